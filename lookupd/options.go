@@ -48,6 +48,8 @@ type Options struct {
 	ServeStaleAfter time.Duration `flag:"serve-stale-after" usage:"how long after a start without a leader lookups are answered from disk, marked stale"`
 	MaxConnections  int           `flag:"max-connections" usage:"most nsqd connections at one time; more wait in accept"`
 
+	CommittedReadsOnly bool `flag:"committed-reads-only" usage:"serve only committed registrations: without a quorum, close nsqd connections instead of answering PENDING"`
+
 	// Who may come, and how. With none of these given everybody may do everything, as with stock.
 
 	ClientTLSCert string `flag:"tls-cert" usage:"certificate (PEM) for nsqds and HTTP clients; those who speak TLS have it on the same ports"`
