@@ -31,16 +31,17 @@ const (
 	answerTimeout = 5 * time.Second
 	// pingInterval is stock's. An nsqlookupd hides those that do not ping.
 	pingInterval = 15 * time.Second
+	// pendingInterval is how often a PING asks whether pending registrations are committed.
+	pendingInterval = 500 * time.Millisecond
 
-	// The first attempt to connect again is made within minBackoff, and each that
-	// follows within twice the time of the one before, up to maxBackoff, or up to loneBackoff
-	// while no nsqlookupd lists this nsqd. One that has denied it is always tried again after
-	// maxBackoff: it does so until somebody has changed a file, and logs it. What held for steadyTime begins anew: longer than
-	// an nsqlookupd that never answers is borne.
-	minBackoff  = 50 * time.Millisecond
-	loneBackoff = 500 * time.Millisecond
-	maxBackoff  = 5 * time.Second
-	steadyTime  = 10 * time.Second
+	// The delay before a reconnect doubles from minBackoff to maxBackoff. The limit is low
+	// because a member without a quorum knows only the nsqds that are connected to it.
+	// An nsqlookupd that denied access logs each attempt, so it is retried after deniedBackoff.
+	// A connection that lasted for steadyTime, which exceeds answerTimeout, resets the delay.
+	minBackoff    = 50 * time.Millisecond
+	maxBackoff    = 500 * time.Millisecond
+	deniedBackoff = 5 * time.Second
+	steadyTime    = 10 * time.Second
 	// hurryInterval is how often at most the end of the last connection makes all links try
 	// at once.
 	hurryInterval = time.Second
@@ -104,6 +105,7 @@ type link struct {
 	heard   time.Time               // the last answer since this nsqd has identified itself; zero: none yet
 	asking  int                     // queries on their way
 	hung    bool                    // the last query was not answered in time
+	pending bool                    // the last answer was not committed
 	live    bool                    // there is a connection, and it has been answered
 	end     context.CancelCauseFunc // of the connection; nil: there has been none
 }
@@ -171,6 +173,36 @@ func (k *link) listed() bool {
 	return time.Since(k.heard) < listedFor
 }
 
+// setPending records whether the last answer was uncommitted.
+func (k *link) setPending(pending bool) {
+	k.mu.Lock()
+	changed := k.pending != pending
+	k.pending = pending
+	k.mu.Unlock()
+	if !changed {
+		return
+	}
+	k.stir()
+	if pending {
+		k.log.Warn("LOOKUPD(" + k.addr + "): registrations are pending; this member serves them but cannot commit them yet")
+	} else {
+		k.log.Info("LOOKUPD(" + k.addr + "): registrations are committed")
+	}
+}
+
+func (k *link) isPending() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.pending
+}
+
+// committed reports whether the current connection has a committed registration.
+func (k *link) committed() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.live && !k.pending
+}
+
 // run connects, and connects again.
 func (k *link) run() {
 	defer k.cancel()
@@ -193,9 +225,8 @@ func (k *link) run() {
 		if time.Since(begun) >= steadyTime {
 			backoff, k.complaint = minBackoff, ""
 		}
-		refused := denied(err)
-		if refused {
-			backoff = maxBackoff
+		if denied(err) {
+			backoff = deniedBackoff
 			k.mu.Lock()
 			k.heard = time.Time{} // and it has ended what was there of earlier connections
 			k.mu.Unlock()
@@ -209,9 +240,6 @@ func (k *link) run() {
 			return
 		}
 		backoff = min(2*backoff, maxBackoff)
-		if !refused && !k.links.connected() {
-			backoff = min(backoff, loneBackoff)
-		}
 	}
 }
 
@@ -326,8 +354,17 @@ func (c *conversation) write(ctx context.Context) error {
 	}
 	ping := time.NewTicker(pingInterval)
 	defer ping.Stop()
+	var recheck <-chan time.Time
 	for {
+		if recheck == nil && c.link.isPending() {
+			recheck = time.After(pendingInterval)
+		}
 		select {
+		case <-recheck:
+			recheck = nil
+			if c.link.isPending() {
+				err = c.ping(ctx)
+			}
 		case <-ping.C:
 			c.link.log.Debug("LOOKUPD(" + c.link.addr + "): sending heartbeat")
 			err = c.ping(ctx)
@@ -544,19 +581,24 @@ func why(err error) error {
 // check looks whether body is an answer to cmd.
 func (c *conversation) check(cmd command, body []byte) error {
 	if cmd.body == nil {
-		if string(body) != "OK" {
+		if string(body) != "OK" && string(body) != wire.Pending {
 			return &stepError{cmd.line, errors.New(shortened(body))}
 		}
+		c.link.setPending(string(body) == wire.Pending)
 		return nil
 	}
 	if len(body) > 2 && string(body[:2]) == "E_" {
 		return &stepError{cmd.line, errors.New(shortened(body))}
 	}
-	var peer peerInfo
-	if err := json.Unmarshal(body, &peer); err != nil {
+	var welcome struct {
+		peerInfo
+		Pending bool `json:"pending"`
+	}
+	if err := json.Unmarshal(body, &welcome); err != nil {
 		return &stepError{"parsing response", errors.New(shortened(body))}
 	}
-	k := c.link
+	k, peer := c.link, welcome.peerInfo
+	k.setPending(welcome.Pending)
 	k.log.Info(fmt.Sprintf("LOOKUPD(%s): peer info %+v", k.addr, peer))
 	if peer.BroadcastAddress == "" {
 		k.log.Error("LOOKUPD(" + k.addr + "): no broadcast address")

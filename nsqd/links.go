@@ -191,6 +191,13 @@ func (l *links) listed() bool {
 	return len(all) == 0 || slices.ContainsFunc(all, (*link).listed)
 }
 
+// committed reports whether an nsqlookupd has committed this nsqd's registration. Unlike
+// listed, it does not count a pending one. It is true if no nsqlookupd is configured.
+func (l *links) committed() bool {
+	all := l.list()
+	return len(all) == 0 || slices.ContainsFunc(all, (*link).committed)
+}
+
 func (l *links) list() []*link {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -311,7 +311,7 @@ func TestLinkBacksOff(t *testing.T) {
 			if gap := dials[i+1].Sub(dials[i]); gap < backoff/2 || gap > backoff {
 				t.Errorf("attempt %d came after %v, want %v to %v", i+1, gap, backoff/2, backoff)
 			}
-			backoff = min(2*backoff, loneBackoff)
+			backoff = min(2*backoff, maxBackoff)
 		}
 		if len(dials) < 600 {
 			t.Errorf("%d attempts in five minutes", len(dials))
@@ -340,8 +340,8 @@ func TestWhoIsRefusedComesSeldom(t *testing.T) {
 		for i := range 10 {
 			c := lookupd.accept()
 			c.hello()
-			if gap := time.Since(last); i > 0 && (gap < maxBackoff/2 || gap > maxBackoff) {
-				t.Errorf("it came back after %v, want %v to %v", gap, maxBackoff/2, maxBackoff)
+			if gap := time.Since(last); i > 0 && (gap < deniedBackoff/2 || gap > deniedBackoff) {
+				t.Errorf("it came back after %v, want %v to %v", gap, deniedBackoff/2, deniedBackoff)
 			}
 			last = time.Now()
 			c.answer("E_UNAUTHORIZED the token is unknown")

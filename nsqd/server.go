@@ -367,6 +367,7 @@ func (s *Server) identity() wire.Identity {
 		TopologyRegion:   s.opts.TopologyRegion,
 		Instance:         s.instance,
 		Farewell:         true,
+		AcceptsPending:   true,
 		Token:            s.opts.LookupdToken,
 	}
 }

@@ -16,7 +16,14 @@ type Identity struct {
 	Token string `json:"auth_token,omitempty"`
 	// Farewell: it says BYE when it ends and has nothing left to deliver.
 	Farewell bool `json:"farewell,omitempty"`
+	// AcceptsPending announces that the nsqd keeps its connection when a command is
+	// answered with Pending.
+	AcceptsPending bool `json:"accepts_pending,omitempty"`
 }
+
+// Pending is the answer of an nsqlookupd that has accepted a command but has not committed
+// it yet. The nsqlookupd commits the command later; the nsqd does not resend it.
+const Pending = "PENDING"
 
 // Info is what an nsqd answers to GET /info. An nsqlookupd says its version alone.
 type Info struct {

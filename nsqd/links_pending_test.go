@@ -1,0 +1,59 @@
+package nsqd
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/internal/nsqtest"
+)
+
+func TestPendingRegistrationIsListedButNotCommitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := nsqtest.NewNetwork()
+		lookupd := listenAs(t, network, "lookupd:4160")
+		l, _ := newTestLinks(t, network, many(1), "lookupd:4160")
+		l.open()
+		want := func(committed bool, when string) {
+			t.Helper()
+			if synctest.Wait(); !l.listed() || l.committed() != committed {
+				t.Errorf("after %s: listed %v, committed %v; want true, %v", when, l.listed(), l.committed(), committed)
+			}
+		}
+		begun := time.Now()
+		c := lookupd.accept()
+		c.hello()
+		c.answer(strings.Replace(welcome, "{", `{"pending":true,`, 1))
+		want(false, "IDENTIFY")
+		for _, line := range []string{"REGISTER topic00000 c", "PING", "PING"} {
+			c.expect(line)
+			c.answer("PENDING")
+			want(false, line)
+		}
+		c.obey("PING")
+		want(true, "the commit")
+		if took := time.Since(begun); took > time.Second {
+			t.Errorf("the commit was noticed after %v", took)
+		}
+	})
+}
+
+func TestRestartedMemberIsReconnectedWithinASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := nsqtest.NewNetwork()
+		other := listenAs(t, network, "other:4160")
+		l, _ := newTestLinks(t, network, new(having), "restarted:4160", "other:4160")
+		l.open()
+		other.accept().welcome().obey("PING")
+		time.Sleep(10 * time.Second)
+		restarted := listenAs(t, network, "restarted:4160")
+		for range 3 {
+			begun := time.Now()
+			restarted.accept().conn.Close()
+			if took := time.Since(begun); took > time.Second {
+				t.Fatalf("reconnected after %v", took)
+			}
+		}
+	})
+}
