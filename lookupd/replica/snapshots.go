@@ -11,6 +11,7 @@ import (
 	"hash/crc64"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -162,12 +163,14 @@ func (s *snapshotStore) describe(id string) (*snapshotMeta, error) {
 	return meta, nil
 }
 
-// whole returns the snapshots that count, the newest first.
-func (s *snapshotStore) whole() (whole []*snapshotMeta, err error) {
+// whole returns the valid snapshots, newest first. inaccessible has the errors, by name, of
+// the snapshots that could not be read and may be valid too.
+func (s *snapshotStore) whole() (whole []*snapshotMeta, inaccessible map[string]error, err error) {
 	names, err := s.names()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	inaccessible = make(map[string]error)
 	for _, name := range names {
 		if strings.HasSuffix(name, unfinishedSuffix) {
 			continue
@@ -178,21 +181,34 @@ func (s *snapshotStore) whole() (whole []*snapshotMeta, err error) {
 			meta, err = s.describe(name)
 		}
 		switch {
-		case errors.Is(err, raftguard.ErrLaterVersion):
-			return nil, unusable("snapshot "+name, err)
-		case err != nil:
-			s.log.Warn("a snapshot is damaged or was interrupted; it is not used", "id", name, "err", err)
-		default:
+		case err == nil:
 			whole = append(whole, meta)
+		case errors.Is(err, raftguard.ErrLaterVersion):
+			return nil, nil, unusable("snapshot "+name, err)
+		case accessAdvice(err) != "":
+			inaccessible[name] = err
+			s.log.Warn("cannot read a snapshot; it is kept but not used", "id", name, "err", err)
+		default:
+			s.log.Warn("a snapshot is damaged or was interrupted; it is not used", "id", name, "err", err)
 		}
 	}
 	slices.SortFunc(whole, newestFirst)
-	return whole, nil
+	return whole, inaccessible, nil
+}
+
+// checkAccess returns an error if List omits a snapshot because it cannot be read.
+func (s *snapshotStore) checkAccess() error {
+	_, inaccessible, err := s.whole()
+	if len(inaccessible) == 0 {
+		return err
+	}
+	name := slices.Max(slices.Collect(maps.Keys(inaccessible)))
+	return unusable("snapshot "+name, inaccessible[name])
 }
 
 // List implements raft.SnapshotStore.
 func (s *snapshotStore) List() (list []*raft.SnapshotMeta, err error) {
-	whole, err := s.whole()
+	whole, _, err := s.whole()
 	for _, meta := range whole[:min(len(whole), retainedSnapshots)] {
 		list = append(list, &meta.SnapshotMeta)
 	}
@@ -253,7 +269,7 @@ func (s *snapshotStore) makeRoom(size int64) error {
 func (s *snapshotStore) reap(retain int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	whole, err := s.whole()
+	whole, inaccessible, err := s.whole()
 	if err != nil || len(whole) == 0 {
 		return
 	}
@@ -263,7 +279,7 @@ func (s *snapshotStore) reap(retain int) {
 	}
 	for _, name := range names {
 		kept := slices.ContainsFunc(whole[:min(len(whole), retain)], func(m *snapshotMeta) bool { return m.ID == name })
-		if kept || strings.HasSuffix(name, unfinishedSuffix) {
+		if kept || inaccessible[name] != nil || strings.HasSuffix(name, unfinishedSuffix) {
 			continue
 		}
 		path := filepath.Join(s.dir, name)

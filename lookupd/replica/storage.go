@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -18,6 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"nsqraft/internal/defect"
+	"nsqraft/internal/dirlist"
+	"nsqraft/internal/diskspace"
 	"nsqraft/internal/durable"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/wal"
@@ -47,7 +48,7 @@ type Storage struct {
 type identity struct {
 	// Format is that of all the data folder. 0 is 1, which was not written down.
 	Format int `json:"format,omitempty"`
-	// MayMove: every member reads the newest format, which the next start brings this folder to.
+	// MayMove allows the next start with LogStoreWAL to migrate the directory to format 2.
 	MayMove  bool   `json:"may_move,omitempty"`
 	Node     string `json:"node_id"`
 	Instance string `json:"instance"`
@@ -101,10 +102,19 @@ func randomID(n int) string {
 	return hex.EncodeToString(b)
 }
 
-// OpenStorage opens or begins the data folder dir of node. fail is called
-// once, when the log can no longer be written; took observes the seconds that
-// each append to it takes.
+// OpenStorage is OpenStorageWith for LogStoreWAL.
 func OpenStorage(dir, node string, fail func(error), took prometheus.Observer, log hclog.Logger) (_ *Storage, err error) {
+	return OpenStorageWith(LogStoreWAL, dir, node, fail, took, log)
+}
+
+// OpenStorageWith opens or creates the data directory dir of node and migrates its log to
+// store. Without enough disk space for that, it logs a warning and keeps the current store.
+// fail is called once, when the log can no longer be written. took observes the duration of
+// each append in seconds.
+func OpenStorageWith(store LogStore, dir, node string, fail func(error), took prometheus.Observer, log hclog.Logger) (_ *Storage, err error) {
+	if err := store.Validate(); err != nil {
+		return nil, err
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create data path: %w", err)
 	}
@@ -137,17 +147,19 @@ func OpenStorage(dir, node string, fail func(error), took prometheus.Observer, l
 	if err := bindIdentity(values, id, dir, fresh); err != nil {
 		return nil, err
 	}
-	format := id.Format
-	entries, wholeFrom, err := openEntries(dir, &id, values, boltFrom)
+	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: diskspace.Free}
+	entries, wholeFrom, err := opener.open(store, log)
 	if err != nil {
 		return nil, err
 	}
-	if id.Format > format {
-		log.Info("the log was moved to files that versions up to 0.3.0 do not read", "path", dir)
+	inUse := LogStoreBoltDB
+	if files, ok := entries.(*wal.Log); ok {
+		inUse, closers = LogStoreWAL, append(closers, files.Close)
 	}
-	if files, ok := entries.(io.Closer); ok {
-		closers = append(closers, files.Close)
+	if opener.postponed != nil {
+		log.Warn("cannot migrate the raft log; keeping the current log store until the next start", "store", inUse, "err", opener.postponed)
 	}
+	log.Info("opened the raft log", "store", inUse, "member", id.Node, "path", dir)
 	onFailure := func(err error) {
 		if errors.Is(err, raftguard.ErrLaterVersion) {
 			fail(unusable("an entry of the cluster's log", err))
@@ -161,7 +173,7 @@ func OpenStorage(dir, node string, fail func(error), took prometheus.Observer, l
 		wholeFrom: wholeFrom,
 		Close:     closeAll,
 	}
-	if left, err := filepath.Glob(filepath.Join(dir, identityFile+".*.tmp")); err == nil {
+	if left, err := dirlist.Match(dir, identityFile+".*.tmp"); err == nil {
 		for _, path := range left { // what a crash left of writeIdentity
 			os.Remove(path)
 		}
@@ -177,14 +189,14 @@ func OpenStorage(dir, node string, fail func(error), took prometheus.Observer, l
 	}
 	closers = append(closers, mark.Close)
 	s.mark = mark
-	return s, s.watch(dir, snapshots, log)
+	return s, s.watch(dir, inUse, snapshots, log)
 }
 
 // watch has the storage know when dir is not its own any more. Nothing is written by name
 // then: it would go into the folder that has taken the place, which may be a backup.
-func (s *Storage) watch(dir string, snapshots *snapshotStore, log hclog.Logger) error {
+func (s *Storage) watch(dir string, store LogStore, snapshots *snapshotStore, log hclog.Logger) error {
 	names := []string{logFile, markFile}
-	if s.identity.Format == dataFormat {
+	if store == LogStoreWAL {
 		names = append(names, logDir, filepath.Join(logDir, wal.MarkFile))
 	}
 	files, err := durable.NoteFolder(dir, names...)
@@ -298,6 +310,21 @@ func loadIdentity(dir, node string) (id identity, fresh bool, err error) {
 		err = fmt.Errorf("data path %s belongs to member %s, this is --node-id %s", dir, id.Node, node)
 	}
 	return id, false, err
+}
+
+// DefaultNodeID returns the ID of a member that was started without --node-id: the ID stored
+// in the data directory dir, or else hostname. If initialCluster lists hostname, the host is
+// meant to be that member, and it never assumes another member's ID.
+func DefaultNodeID(dir, hostname string, initialCluster []string) string {
+	members, _ := parseMembers(initialCluster) // Options.Validate reports the error
+	if _, listed := members[hostname]; listed || dir == "" {
+		return hostname
+	}
+	id, err := readIdentity(dir)
+	if err != nil {
+		return hostname // OpenStorage creates the identity or reports the error
+	}
+	return id.Node
 }
 
 // readIdentity returns the identity in dir if this version can go on with its folder.

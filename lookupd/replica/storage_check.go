@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"runtime/debug"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -37,7 +38,28 @@ func unusable(what string, err error) error {
 			return fmt.Errorf("%s was written by a later version of nsqlookupd (%w); %s", what, err, startLater)
 		}
 	}
+	if advice := accessAdvice(err); advice != "" {
+		return fmt.Errorf("cannot access %s: %w; %s", what, err, advice)
+	}
 	return fmt.Errorf("%s is damaged (%w); %s", what, err, startEmpty)
+}
+
+// accessAdvice returns the remedy for a failed system call, which says nothing about the
+// stored data. It returns "" for other errors and for a missing file, which is damage.
+func accessAdvice(err error) string {
+	const restart = ", then restart this member with the same data path"
+	errno, ok := errors.AsType[syscall.Errno](err)
+	switch {
+	case !ok, errors.Is(errno, fs.ErrNotExist):
+		return ""
+	case errors.Is(errno, fs.ErrPermission):
+		return fmt.Sprintf("give user %d read and write access to all files under --data-path", os.Geteuid()) + restart
+	case errno == syscall.ENOSPC, errno == syscall.EDQUOT:
+		return "free some disk space" + restart
+	case errno == syscall.EMFILE, errno == syscall.ENFILE:
+		return "raise the limit of open files" + restart
+	}
+	return "check the disk and its file system" + restart
 }
 
 // checkWhole returns an error if snapshot and log together lack anything that this member
@@ -48,10 +70,16 @@ func (s *Storage) checkWhole(path string, snapshots []*raft.SnapshotMeta, mark, 
 	if len(snapshots) > 0 {
 		snapshot = snapshots[0].Index
 	}
-	if s.wholeFrom > snapshot+1 {
+	gap, short := s.wholeFrom > snapshot+1, mark > max(snapshot, last)
+	if files, ok := s.snapshots.(*snapshotStore); ok && (gap || short) {
+		if err := files.checkAccess(); err != nil {
+			return err // the missing entries may be in that snapshot
+		}
+	}
+	if gap {
 		return fmt.Errorf("the log in %s begins at entry %d and there is no snapshot of what came before; %s", path, s.wholeFrom, startEmpty)
 	}
-	if mark > max(snapshot, last) {
+	if short {
 		return fmt.Errorf("the log in %s ends at entry %d, but this member has applied entry %d; %s", path, max(snapshot, last), mark, startEmpty)
 	}
 	return nil

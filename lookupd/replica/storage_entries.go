@@ -7,148 +7,185 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"nsqraft/internal/diskspace"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/wal"
 )
 
-// Term, vote and instance are in logFile. So were the entries of the log in format 1 of a data
-// folder; in format 2 they are in logDir, where an append costs a third. A folder of format 1 goes
-// on as it is until every member of the cluster has a version that reads format 2: until then
-// this member may be started with an older version again. The next start moves the entries.
+// A LogStore selects where a member stores Raft log entries. The term and the vote are
+// in raft.db with either store. The zero value means LogStoreWAL.
+type LogStore string
 
-// entriesKey in logFile says where the entries are: in logDir if its value is inLogDir.
+// The values of --raft-log-store.
+const (
+	// LogStoreWAL is the segment files of package wal: data directory format 2. A directory
+	// written by version 0.3.0 or earlier migrates only after all members were upgraded,
+	// so that a rolling upgrade can be rolled back.
+	LogStoreWAL LogStore = "wal"
+	// LogStoreBoltDB is raft-boltdb in raft.db: data directory format 1.
+	LogStoreBoltDB LogStore = "boltdb"
+)
+
+// Validate returns an error if s names no log store.
+func (s LogStore) Validate() error {
+	if s != "" && s != LogStoreWAL && s != LogStoreBoltDB {
+		return fmt.Errorf("--raft-log-store must be %s or %s, not %q", LogStoreWAL, LogStoreBoltDB, s)
+	}
+	return nil
+}
+
+// entriesKey in logFile records the authoritative log store: the WAL if its value is
+// inLogDir, otherwise logFile itself. Writing it commits a migration.
 var entriesKey = []byte("NsqraftEntries")
 
 const inLogDir = "log"
 
-// moveSet is the command set whose members read format 2.
+// moveSet is the first command set whose members read format 2.
 const moveSet = 5
 
-// A splitLog has the entries in one place and the stable values in another.
+// A splitLog combines a log store with a separate stable store.
 type splitLog struct {
 	raft.LogStore
 	raft.StableStore
 }
 
-// A logMove takes the entries of the folder dir from logFile to logDir. Each step may be
-// repeated, and whatever is open of the folder after any of them has all entries.
-type logMove struct {
-	dir  string
-	id   *identity
-	bolt raftguard.Backend // logFile
-	from uint64            // first entry that is needed
+// A logOpener opens the log entries of a data directory and migrates them between stores.
+type logOpener struct {
+	dir      string
+	id       *identity         // updated by a migration
+	bolt     raftguard.Backend // logFile
+	boltFrom uint64            // first index of the gapless tail of bolt's entries; 0 if it has none
+	free     func(dir string) (int64, error)
+
+	// postponed is the reason why open returned another store than the requested one.
+	postponed error
 }
 
-// steps are to be taken in this order. The last but one is the one that counts.
-func (m *logMove) steps() []func() error {
-	return []func() error{m.copy, m.lockOut, m.point, m.clean}
-}
-
-// copy writes the entries to logDir, in place of what an interrupted move has left there.
-func (m *logMove) copy() error {
-	path := filepath.Join(m.dir, logDir)
-	if err := wal.Create(path, m.id.Instance); err != nil {
-		return err
-	}
-	last, err := m.bolt.LastIndex()
-	if err != nil || last == 0 {
-		return err
-	}
-	to, err := wal.Open(path, m.id.Instance, raftguard.Verify)
-	if err != nil {
-		return err
-	}
-	return errors.Join(copyEntries(to, m.bolt, m.from, last), to.Close())
-}
-
-// lockOut has older versions refuse the folder.
-func (m *logMove) lockOut() error {
-	id := *m.id
-	id.Format, id.MayMove = dataFormat, false
-	if err := writeIdentity(m.dir, id); err != nil {
-		return err
-	}
-	*m.id = id
-	return nil
-}
-
-func (m *logMove) point() error { return m.bolt.Set(entriesKey, []byte(inLogDir)) }
-
-// clean deletes the entries that were copied.
-func (m *logMove) clean() error { return deleteEntries(m.bolt) }
-
-func deleteEntries(log raft.LogStore) error {
-	first, err := log.FirstIndex()
-	if err != nil || first == 0 {
-		return err
-	}
-	last, err := log.LastIndex()
-	if err != nil {
-		return err
-	}
-	return log.DeleteRange(first, last)
-}
-
-// copyEntries copies entries from first to last, some at a time.
-func copyEntries(to, from raft.LogStore, first, last uint64) error {
-	const batchEntries, batchBytes = 512, 1 << 20
-	var batch []*raft.Log
-	size := 0
-	for index := first; index <= last; index++ {
-		entry := new(raft.Log)
-		if err := from.GetLog(index, entry); err != nil {
-			return fmt.Errorf("read log entry %d: %w", index, err)
-		}
-		batch, size = append(batch, entry), size+len(entry.Data)
-		if len(batch) < batchEntries && size < batchBytes && index < last {
-			continue
-		}
-		if err := to.StoreLogs(batch); err != nil {
-			return err
-		}
-		batch, size = nil, 0
-	}
-	return nil
-}
-
-// openEntries returns the log's entries from where they are, to be closed if that is an io.Closer,
-// and the index from which on there are all. values is logFile, which has them from boltFrom on if
-// it has any. A log that has just begun is moved like any other.
-func openEntries(dir string, id *identity, values raftguard.Backend, boltFrom uint64) (_ raft.LogStore, wholeFrom uint64, err error) {
-	where, err := values.Get(entriesKey)
+// open returns the log and the index from which it has no gaps. The caller must close a
+// log that is an io.Closer. If the entries cannot be copied to the requested store, open
+// returns the current store and sets o.postponed.
+func (o *logOpener) open(want LogStore, log hclog.Logger) (_ raft.LogStore, wholeFrom uint64, err error) {
+	where, err := o.bolt.Get(entriesKey)
 	if err != nil && err.Error() != "not found" {
-		return nil, 0, fmt.Errorf("read where the log is: %w", err)
+		return nil, 0, fmt.Errorf("read the location of the log: %w", err)
 	}
-	move := &logMove{dir: dir, id: id, bolt: values, from: boltFrom}
-	steps := []func() error{move.clean}
-	if string(where) != inLogDir {
-		if id.Format < dataFormat && !id.MayMove {
-			return values, boltFrom, nil
-		}
-		steps = move.steps()
+	switch inWAL := string(where) == inLogDir; {
+	case inWAL && want == LogStoreBoltDB:
+		return o.migrateToBolt(log)
+	case inWAL:
+		return o.openWAL()
+	case want == LogStoreBoltDB:
+		return o.bolt, o.boltFrom, o.discardWAL()
+	case o.id.Format < dataFormat && !o.id.MayMove:
+		return o.bolt, o.boltFrom, nil
 	}
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return nil, 0, fmt.Errorf("move the log to %s: %w", filepath.Join(dir, logDir), err)
-		}
+	return o.migrateToWAL(log)
+}
+
+func (o *logOpener) walDir() string { return filepath.Join(o.dir, logDir) }
+
+// openWAL opens the authoritative WAL.
+func (o *logOpener) openWAL() (_ *wal.Log, wholeFrom uint64, err error) {
+	if err := deleteEntries(o.bolt); err != nil { // left by an interrupted migration
+		return nil, 0, fmt.Errorf("delete obsolete entries from %s: %w", filepath.Join(o.dir, logFile), err)
 	}
-	log, err := wal.Open(filepath.Join(dir, logDir), id.Instance, raftguard.Verify)
+	entries, err := wal.Open(o.walDir(), o.id.Instance, raftguard.Verify)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, wal.ErrNotOwn) {
-		return nil, 0, notTogether(dir, logDir)
+		return nil, 0, notTogether(o.dir, logDir)
 	}
 	if err != nil {
-		return nil, 0, unusable(filepath.Join(dir, logDir), err)
+		return nil, 0, unusable(o.walDir(), err)
 	}
-	wholeFrom, err = log.FirstIndex()
+	wholeFrom, err = entries.FirstIndex()
 	if err == nil {
-		err = hasTerm(log, values)
+		err = hasTerm(entries, o.bolt)
 	}
 	if err != nil {
-		return nil, 0, errors.Join(unusable(filepath.Join(dir, logDir), err), log.Close())
+		return nil, 0, errors.Join(unusable(o.walDir(), err), entries.Close())
 	}
-	return log, wholeFrom, nil
+	return entries, wholeFrom, nil
+}
+
+// migrateToWAL also creates the WAL of a new member, by migrating its empty log.
+func (o *logOpener) migrateToWAL(log hclog.Logger) (raft.LogStore, uint64, error) {
+	if err := os.RemoveAll(o.walDir()); err != nil { // a partial copy must not count as used space
+		return nil, 0, unusable(o.walDir(), err)
+	}
+	size, err := entryBytes(o.bolt, o.boltFrom)
+	if err != nil {
+		return nil, 0, err
+	}
+	steps := (&logMove{dir: o.dir, id: o.id, bolt: o.bolt, from: o.boltFrom}).steps()
+	if o.postponed = o.checkSpace(size); o.postponed == nil {
+		o.postponed = runSteps(steps[:commitStep])
+	}
+	if o.postponed != nil {
+		return o.bolt, o.boltFrom, os.RemoveAll(o.walDir())
+	}
+	if err := runSteps(steps[commitStep:]); err != nil {
+		return nil, 0, fmt.Errorf("migrate the log to %s: %w", o.walDir(), err)
+	}
+	if size > 0 {
+		log.Info("the log was moved to files that versions up to 0.3.0 do not read", "path", o.dir, "store", LogStoreWAL)
+	}
+	return o.openWAL()
+}
+
+func (o *logOpener) migrateToBolt(log hclog.Logger) (raft.LogStore, uint64, error) {
+	entries, from, err := o.openWAL()
+	if err != nil {
+		return nil, 0, err
+	}
+	if o.postponed = o.checkBoltSpace(entries, from); o.postponed != nil {
+		return entries, from, nil
+	}
+	err = runSteps(revertSteps(o.dir, o.id, o.bolt, entries, from))
+	if err = errors.Join(err, entries.Close()); err != nil {
+		return nil, 0, fmt.Errorf("migrate the log to %s: %w; no entry was lost", filepath.Join(o.dir, logFile), err)
+	}
+	log.Info("the log was moved to "+logFile, "path", o.dir, "store", LogStoreBoltDB)
+	return o.bolt, from, o.discardWAL()
+}
+
+// discardWAL makes the directory one of format 1. logFile must be authoritative.
+func (o *logOpener) discardWAL() error {
+	if err := os.RemoveAll(o.walDir()); err != nil {
+		return unusable(o.walDir(), err)
+	}
+	return markBoltFormat(o.dir, o.id)
+}
+
+// checkBoltSpace checks that entries fit into logFile, which has no entries. The check
+// matters because bbolt never returns the space of a failed copy to the file system.
+func (o *logOpener) checkBoltSpace(entries raft.LogStore, from uint64) error {
+	size, err := entryBytes(entries, from)
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(filepath.Join(o.dir, logFile))
+	if err != nil {
+		return err
+	}
+	// bbolt fills its pages by half, and reuses the free pages of the file.
+	return o.checkSpace(2*size - info.Size())
+}
+
+// checkSpace returns an error if writing size bytes would leave less than logRoom free.
+func (o *logOpener) checkSpace(size int64) error {
+	if size <= 0 {
+		return nil
+	}
+	switch free, err := o.free(o.dir); {
+	case errors.Is(err, diskspace.ErrUnknown):
+	case err != nil:
+		return fmt.Errorf("measure free disk space: %w", err)
+	case free < size+logRoom:
+		return fmt.Errorf("not enough disk space in %s: %d bytes are required, %d are free", o.dir, size+logRoom, free)
+	}
+	return nil
 }
 
 // hasTerm returns an error if there are entries and no term.
@@ -163,63 +200,7 @@ func hasTerm(log raft.LogStore, values raft.StableStore) error {
 	return nil
 }
 
-// noteUpgraded has the next start move the log.
+// noteUpgraded allows the next start with LogStoreWAL to migrate the log.
 func (s *Storage) noteUpgraded() error {
 	return s.changeIdentity(func(id *identity) { id.MayMove = id.Format < dataFormat })
-}
-
-// RevertStorage makes the data folder dir of a member that does not run one that versions up to
-// 0.3.0 read. Interrupted at any point it can be repeated, or the member be started again.
-func RevertStorage(dir string) error {
-	id, err := readIdentity(dir)
-	if err != nil {
-		return err
-	}
-	boltFrom, err := checkLog(filepath.Join(dir, logFile))
-	if err != nil {
-		return err
-	}
-	bolt, err := raftguard.OpenBolt(filepath.Join(dir, logFile))
-	if err != nil {
-		return err
-	}
-	defer bolt.Close()
-	values := sealedValues{bolt}
-	if err := bindIdentity(values, id, dir, false); err != nil {
-		return err
-	}
-	id.MayMove = false
-	log, from, err := openEntries(dir, &id, values, boltFrom)
-	if err != nil {
-		return err
-	}
-	if files, ok := log.(*wal.Log); ok {
-		for _, step := range revertSteps(dir, id, values, log, from) {
-			if err == nil {
-				err = step()
-			}
-		}
-		if err = errors.Join(err, files.Close()); err != nil {
-			return fmt.Errorf("move the log to %s: %w", filepath.Join(dir, logFile), err)
-		}
-	}
-	return os.RemoveAll(filepath.Join(dir, logDir))
-}
-
-// revertSteps are those of a logMove, back. After the last one nothing reads log any more.
-func revertSteps(dir string, id identity, values raftguard.Backend, log raft.LogStore, from uint64) []func() error {
-	return []func() error{
-		func() error {
-			last, err := log.LastIndex()
-			if err != nil || last == 0 {
-				return err
-			}
-			return copyEntries(values, log, from, last)
-		},
-		func() error { return values.Set(entriesKey, nil) },
-		func() error {
-			id.Format, id.MayMove = 0, false
-			return writeIdentity(dir, id)
-		},
-	}
 }

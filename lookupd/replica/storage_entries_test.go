@@ -174,7 +174,7 @@ func TestWayBackKilledAtAnyStep(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, step := range revertSteps(dir, id, sealedValues{bolt}, log, first)[:done] {
+		for _, step := range revertSteps(dir, &id, sealedValues{bolt}, log, first)[:done] {
 			if err := step(); err != nil {
 				t.Fatal(err)
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"nsqraft/internal/dirlist"
 	"nsqraft/internal/durable"
 )
 
@@ -76,7 +77,7 @@ func Open(dir, owner string, verify func(*raft.Log) error) (_ *Log, err error) {
 		l.Close()
 		return nil, err
 	}
-	if left, err := filepath.Glob(filepath.Join(dir, "*.tmp")); err == nil {
+	if left, err := dirlist.Match(dir, "*.tmp"); err == nil {
 		for _, path := range left { // what a crash left of newSegment
 			os.Remove(path)
 		}

@@ -8,38 +8,41 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"nsqraft/internal/dirlist"
 )
 
 // load reads all segments, and leaves the last one ready to be written. The mark says up to which
 // frame the log was once on disk.
 func (l *Log) load(mark uint64, verify func(*raft.Log) error) error {
-	paths, err := filepath.Glob(filepath.Join(l.dir, "*"+segmentSuffix))
+	paths, err := dirlist.Match(l.dir, "*"+segmentSuffix)
 	if err != nil {
 		return err
 	}
 	if len(paths) == 0 {
 		return errors.New("it has no file with entries")
 	}
-	slices.Sort(paths)
-	for i, path := range paths {
-		if err := l.loadSegment(path, i == len(paths)-1, verify); err != nil {
+	var content []byte // of the last segment
+	for _, path := range paths {
+		if content, err = os.ReadFile(path); err != nil {
+			return err
+		}
+		if err := l.loadSegment(path, content, verify); err != nil {
 			return fmt.Errorf("%s: %w", filepath.Base(path), err)
 		}
 	}
 	if mark >= l.next {
 		return fmt.Errorf("it ends with write %d, but had %d", l.next-1, mark)
 	}
-	return nil
+	// This erases a torn tail, so it comes after all checks: a refused log stays unchanged.
+	return l.segments[len(l.segments)-1].rewrite(content)
 }
 
-func (l *Log) loadSegment(path string, last bool, verify func(*raft.Log) error) error {
+// loadSegment opens the segment at path, whose content is b, and replays its frames.
+func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
-	}
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return errors.Join(err, f.Close())
 	}
 	s, err := openSegment(f, b, l.owner)
 	if err != nil {
@@ -73,10 +76,7 @@ func (l *Log) loadSegment(path string, last bool, verify func(*raft.Log) error) 
 	if err := checkEnd(b[s.end:], s.salt); err != nil {
 		return fmt.Errorf("write %d: %w", l.next, err)
 	}
-	if !last {
-		return nil
-	}
-	return s.rewrite(b)
+	return nil
 }
 
 // replay does in memory what the frame h did.

@@ -1,0 +1,185 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"nsqraft/internal/diskspace"
+	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/wal"
+)
+
+// A logMove takes the entries of the folder dir from logFile to logDir. Each step may be
+// repeated, and whatever is open of the folder after any of them has all entries.
+type logMove struct {
+	dir  string
+	id   *identity
+	bolt raftguard.Backend // logFile
+	from uint64            // first entry that is needed
+}
+
+// commitStep is the position in steps of the step that makes the WAL authoritative.
+const commitStep = 2
+
+// steps returns the steps of the migration in order.
+func (m *logMove) steps() []func() error {
+	return []func() error{m.copy, m.lockOut, m.point, m.clean}
+}
+
+// copy writes the entries to logDir, in place of what an interrupted move has left there.
+func (m *logMove) copy() error {
+	path := filepath.Join(m.dir, logDir)
+	if err := wal.Create(path, m.id.Instance); err != nil {
+		return err
+	}
+	last, err := m.bolt.LastIndex()
+	if err != nil || last == 0 {
+		return err
+	}
+	to, err := wal.Open(path, m.id.Instance, raftguard.Verify)
+	if err != nil {
+		return err
+	}
+	return errors.Join(copyEntries(to, m.bolt, m.from, last), to.Close())
+}
+
+// lockOut has older versions refuse the folder.
+func (m *logMove) lockOut() error {
+	id := *m.id
+	id.Format, id.MayMove = dataFormat, false
+	if err := writeIdentity(m.dir, id); err != nil {
+		return err
+	}
+	*m.id = id
+	return nil
+}
+
+func (m *logMove) point() error { return m.bolt.Set(entriesKey, []byte(inLogDir)) }
+
+// clean deletes the entries that were copied.
+func (m *logMove) clean() error { return deleteEntries(m.bolt) }
+
+func deleteEntries(log raft.LogStore) error {
+	first, err := log.FirstIndex()
+	if err != nil || first == 0 {
+		return err
+	}
+	last, err := log.LastIndex()
+	if err != nil {
+		return err
+	}
+	return log.DeleteRange(first, last)
+}
+
+// copyEntries copies entries from first to last, some at a time.
+func copyEntries(to, from raft.LogStore, first, last uint64) error {
+	const batchEntries, batchBytes = 512, 1 << 20
+	var batch []*raft.Log
+	size := 0
+	for index := first; index <= last; index++ {
+		entry := new(raft.Log)
+		if err := from.GetLog(index, entry); err != nil {
+			return fmt.Errorf("read log entry %d: %w", index, err)
+		}
+		batch, size = append(batch, entry), size+len(entry.Data)
+		if len(batch) < batchEntries && size < batchBytes && index < last {
+			continue
+		}
+		if err := to.StoreLogs(batch); err != nil {
+			return err
+		}
+		batch, size = nil, 0
+	}
+	return nil
+}
+
+// entryBytes estimates the encoded size of the entries from index first on.
+func entryBytes(log raft.LogStore, first uint64) (size int64, err error) {
+	const overhead = 112 // per entry in raft-boltdb; the WAL needs less
+	last, err := log.LastIndex()
+	if err != nil || last == 0 {
+		return 0, err
+	}
+	for index := first; index <= last; index++ {
+		var entry raft.Log
+		if err := log.GetLog(index, &entry); err != nil {
+			return 0, fmt.Errorf("read log entry %d: %w", index, err)
+		}
+		size += int64(overhead + len(entry.Data) + len(entry.Extensions))
+	}
+	return size, nil
+}
+
+func runSteps(steps []func() error) error {
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// revertSteps returns the steps that migrate log, a WAL, to values. The second step commits.
+func revertSteps(dir string, id *identity, values raftguard.Backend, log raft.LogStore, from uint64) []func() error {
+	return []func() error{
+		func() error {
+			last, err := log.LastIndex()
+			if err != nil || last == 0 {
+				return err
+			}
+			return copyEntries(values, log, from, last)
+		},
+		func() error { return values.Set(entriesKey, nil) },
+		func() error { return markBoltFormat(dir, id) },
+	}
+}
+
+// markBoltFormat records format 1 in id and on disk. A directory that had format 2 may
+// return to it without waiting for other members.
+func markBoltFormat(dir string, id *identity) error {
+	if id.Format < dataFormat {
+		return nil
+	}
+	id.Format, id.MayMove = 0, true
+	return writeIdentity(dir, *id)
+}
+
+// RevertStorage converts the data directory dir of a stopped member to the format that
+// versions up to 0.3.0 read. After an interruption it can be repeated, or the member started.
+func RevertStorage(dir string) error {
+	id, err := readIdentity(dir)
+	if err != nil {
+		return err
+	}
+	boltFrom, err := checkLog(filepath.Join(dir, logFile))
+	if err != nil {
+		return err
+	}
+	bolt, err := raftguard.OpenBolt(filepath.Join(dir, logFile))
+	if err != nil {
+		return err
+	}
+	defer bolt.Close()
+	values := sealedValues{bolt}
+	if err := bindIdentity(values, id, dir, false); err != nil {
+		return err
+	}
+	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: diskspace.Free}
+	entries, _, err := opener.open(LogStoreBoltDB, hclog.NewNullLogger())
+	if err != nil {
+		return err
+	}
+	if files, ok := entries.(io.Closer); ok {
+		defer files.Close()
+	}
+	if opener.postponed != nil {
+		return fmt.Errorf("migrate the log to %s: %w", filepath.Join(dir, logFile), opener.postponed)
+	}
+	id.MayMove = false // other members may be downgraded too
+	return writeIdentity(dir, id)
+}
