@@ -33,11 +33,13 @@ type Options struct {
 	// The cluster. With none of these given the nsqlookupd is alone and in memory.
 
 	DataPath       string   `flag:"data-path" usage:"folder of this member's replicated log and snapshots; empty: in memory"`
-	NodeID         string   `flag:"node-id" usage:"name of this member in the cluster, for ever (default: the OS hostname)"`
+	NodeID         string   `flag:"node-id" usage:"name of this member in the cluster, for ever (default: the ID stored in --data-path, else the OS hostname)"`
 	RaftAddress    string   `flag:"raft-address" usage:"<addr>:<port> to listen on for the other members"`
 	RaftAdvertise  string   `flag:"raft-advertise" usage:"<host>:<port> at which the other members reach this one; a name is resolved anew on each dial (default: this member's entry of --initial-cluster, else the broadcast address with the raft port)"`
 	InitialCluster []string `flag:"initial-cluster" usage:"<id>=<host>:<port>,... of all first members, the same on each; forms the cluster once, ignored afterwards"`
 	Join           string   `flag:"join" usage:"<host>:<port> of any member of a running cluster that this nsqlookupd shall join, or 'wait' for POST /cluster/add there"`
+
+	RaftLogStore string `flag:"raft-log-store" usage:"where the Raft log is stored: wal or boltdb; an existing log is migrated at startup"`
 
 	RaftTiming         string        `flag:"raft-timing" usage:"lan or wan: presets of the three raft timeouts below"`
 	HeartbeatTimeout   time.Duration `flag:"raft-heartbeat-timeout" usage:"how long a follower waits for its leader; 0: the preset's"`
@@ -63,6 +65,16 @@ type Options struct {
 	TLSCert string `flag:"raft-tls-cert" usage:"certificate (PEM) for the raft port; with it all members must present one"`
 	TLSKey  string `flag:"raft-tls-key" usage:"private key (PEM) of --raft-tls-cert"`
 	TLSCA   string `flag:"raft-tls-ca" usage:"certificate authority (PEM) that signed every member's certificate"`
+
+	defaultNodeID bool // --node-id was not given
+}
+
+// NoteDefault records that the user did not set flag. If that is "node-id", Validate
+// replaces NodeID with the ID stored in DataPath.
+func (o *Options) NoteDefault(flag string) {
+	if flag == "node-id" {
+		o.defaultNodeID = true
+	}
 }
 
 // DefaultOptions returns what a flagless nsqlookupd runs with: stock's
@@ -84,6 +96,7 @@ func DefaultOptions() *Options {
 		LogFormat:               "stock",
 		NodeID:                  host,
 		RaftAddress:             "0.0.0.0:4162",
+		RaftLogStore:            string(replica.LogStoreWAL),
 		RaftTiming:              member.RaftTiming,
 		SessionGrace:            member.SessionGrace,
 		ServeStaleAfter:         member.ServeStaleAfter,
@@ -122,6 +135,12 @@ func (o *Options) member() *replica.Options {
 }
 
 func (o *Options) validateMember() error {
+	if err := replica.LogStore(o.RaftLogStore).Validate(); err != nil {
+		return err
+	}
+	if o.defaultNodeID {
+		o.NodeID = replica.DefaultNodeID(o.DataPath, o.NodeID, o.InitialCluster)
+	}
 	m := o.member()
 	if !m.Clustered() && (o.TLSCert != "" || o.RaftAdvertise != "") {
 		return errors.New("--raft-tls-* and --raft-advertise are for members of a cluster, which need a --data-path")

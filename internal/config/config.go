@@ -83,6 +83,9 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 		remarks.Warnings = append(remarks.Warnings, fmt.Sprintf("these arguments are no flags and are ignored: %q", ignored))
 	}
 	remarks.Notes, err = overlay(options, env)
+	if observer, ok := opts.(defaultObserver); ok {
+		noteDefaults(observer, options)
+	}
 	return remarks, err
 }
 

@@ -50,6 +50,9 @@ func Describe(app string, opts any, file string, env func(string) (string, bool)
 			errs = append(errs, err)
 		}
 	}
+	if observer, ok := opts.(defaultObserver); ok {
+		noteDefaults(observer, options)
+	}
 	for _, o := range options {
 		s := Setting{Flag: o.flag, Key: o.key, Env: o.env, Value: o.String(), Source: o.source, Usage: o.usage}
 		if s.Key == "-" {
