@@ -16,6 +16,8 @@ func whySilent(err error) string {
 	var expired x509.CertificateInvalidError
 	var network *net.OpError
 	switch {
+	case errors.As(err, &dns) && (dns.IsTimeout || dns.IsTemporary):
+		return "the name server has not answered the lookup of " + dns.Name
 	case errors.As(err, &dns):
 		return "the name " + dns.Name + " is not known"
 	case errors.Is(err, syscall.ECONNREFUSED):
