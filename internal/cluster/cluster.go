@@ -25,6 +25,7 @@ type Status struct {
 	Members          []*Member `json:"members"`           // sorted by id
 
 	Waits        string      `json:"waits,omitempty"`          // why the member asked belongs to no cluster yet
+	Moving       string      `json:"moving,omitempty"`         // why the cluster has not yet accepted the new Raft address of the member asked
 	Open         bool        `json:"open,omitempty"`           // whoever reaches the member asked may change the cluster
 	MembersOpen  bool        `json:"members_open,omitempty"`   // whoever reaches the port between members may join, and change the cluster as a member
 	RecoveredBy  string      `json:"recovered_by,omitempty"`   // where a member answers that has gone on alone, as a new cluster, without the one asked
@@ -94,6 +95,11 @@ type Member struct {
 	TCPAddress    string  `json:"tcp_address"` // where nsqds register; empty: not known
 
 	CertificateExpires int64 `json:"certificate_expires,omitempty"` // unix seconds, of the first of its certificates to expire; 0: it has none
+
+	// SlowWriteMS is the duration of a write to the member's disk while that disk is slow enough
+	// to extend the Raft timeouts, and otherwise 0. Unlike FsyncP99MS, it is also measured without
+	// a leader.
+	SlowWriteMS float64 `json:"slow_write_ms,omitempty"`
 
 	// Behind is set by callers that ask more than once. The member still has not applied
 	// what another had applied at the first question.
