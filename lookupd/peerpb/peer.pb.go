@@ -862,8 +862,12 @@ func (x *AddResponse) GetRefusal() string {
 }
 
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	GoesAlone     string                 `protobuf:"bytes,1,opt,name=goes_alone,json=goesAlone,proto3" json:"goes_alone,omitempty"` // raft address of the asker, if it is about to go on without a majority: nobody else may then
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	GoesAlone string                 `protobuf:"bytes,1,opt,name=goes_alone,json=goesAlone,proto3" json:"goes_alone,omitempty"` // raft address of the asker, if it is about to go on without a majority: nobody else may then
+	// Set by members of a recovered cluster.
+	Cluster       string   `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // of the caller
+	Address       string   `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // Raft address of the caller
+	Lineage       *Lineage `protobuf:"bytes,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -905,6 +909,176 @@ func (x *StatusRequest) GetGoesAlone() string {
 	return ""
 }
 
+func (x *StatusRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *StatusRequest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *StatusRequest) GetLineage() *Lineage {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+// A Lineage describes the clusters that recoveries have replaced.
+type Lineage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Clusters      []string               `protobuf:"bytes,1,rep,name=clusters,proto3" json:"clusters,omitempty"`   // their ids, oldest first
+	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"` // Raft addresses of their members
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lineage) Reset() {
+	*x = Lineage{}
+	mi := &file_peer_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lineage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lineage) ProtoMessage() {}
+
+func (x *Lineage) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
+func (*Lineage) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Lineage) GetClusters() []string {
+	if x != nil {
+		return x.Clusters
+	}
+	return nil
+}
+
+func (x *Lineage) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+type RelocateRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Server        string                 `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`   // server id of the caller
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // its new Raft address
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelocateRequest) Reset() {
+	*x = RelocateRequest{}
+	mi := &file_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelocateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelocateRequest) ProtoMessage() {}
+
+func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelocateRequest.ProtoReflect.Descriptor instead.
+func (*RelocateRequest) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RelocateRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *RelocateRequest) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *RelocateRequest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+type RelocateResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelocateResponse) Reset() {
+	*x = RelocateResponse{}
+	mi := &file_peer_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelocateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelocateResponse) ProtoMessage() {}
+
+func (x *RelocateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelocateResponse.ProtoReflect.Descriptor instead.
+func (*RelocateResponse) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{18}
+}
+
 type StatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -925,30 +1099,32 @@ type StatusResponse struct {
 	Ready         bool                   `protobuf:"varint,16,opt,name=ready,proto3" json:"ready,omitempty"` // as /readyz
 	Role          string                 `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`    // raft's state: Leader, Follower, Candidate
 	// What an older node does not say is zero.
-	Clock              int64  `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // unix nanoseconds when it answered
-	Uptime             int64  `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
-	SnapshotIndex      uint64 `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
-	DataBytes          int64  `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // log and snapshots on disk
-	DiskFreeBytes      int64  `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	FsyncP99           int64  `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // nanoseconds, of the last minutes
-	CommitP99          int64  `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // the same; on the leader
-	LeaderSince        int64  `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // unix milliseconds; 0: does not lead
-	Registrations      int64  `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
-	Topics             int64  `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
-	Producers          int64  `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
-	Waiting            bool   `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // empty, and waits to be taken in
-	Out                string `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no member any more; empty: it is one, or does not know
-	LastLogTerm        uint64 `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
-	Former             string `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // the cluster that its own was recovered from; empty: none
-	TcpAddress         string `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // for nsqds
-	CertificateExpires int64  `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // unix seconds, of its first certificate to expire; 0: none
+	Clock              int64    `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // unix nanoseconds when it answered
+	Uptime             int64    `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
+	SnapshotIndex      uint64   `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
+	DataBytes          int64    `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // log and snapshots on disk
+	DiskFreeBytes      int64    `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	FsyncP99           int64    `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // nanoseconds, of the last minutes
+	CommitP99          int64    `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // the same; on the leader
+	LeaderSince        int64    `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // unix milliseconds; 0: does not lead
+	Registrations      int64    `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
+	Topics             int64    `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
+	Producers          int64    `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
+	Waiting            bool     `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // empty, and waits to be taken in
+	Out                string   `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no member any more; empty: it is one, or does not know
+	LastLogTerm        uint64   `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
+	Former             string   `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // the cluster that its own was recovered from; empty: none
+	TcpAddress         string   `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // for nsqds
+	CertificateExpires int64    `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // unix seconds, of its first certificate to expire; 0: none
+	SlowWrite          int64    `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
+	Lineage            *Lineage `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1136,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1149,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -1214,6 +1390,20 @@ func (x *StatusResponse) GetCertificateExpires() int64 {
 	return 0
 }
 
+func (x *StatusResponse) GetSlowWrite() int64 {
+	if x != nil {
+		return x.SlowWrite
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetLineage() *Lineage {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
 type FormRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -1224,7 +1414,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1426,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1439,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{17}
+	return file_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FormRequest) GetCluster() string {
@@ -1274,7 +1464,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1476,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1489,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{18}
+	return file_peer_proto_rawDescGZIP(), []int{21}
 }
 
 type JoinRequest struct {
@@ -1313,7 +1503,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1515,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1528,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{19}
+	return file_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JoinRequest) GetNode() string {
@@ -1371,7 +1561,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1573,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1586,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{20}
+	return file_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JoinResponse) GetCluster() string {
@@ -1415,7 +1605,7 @@ type InviteRequest struct {
 
 func (x *InviteRequest) Reset() {
 	*x = InviteRequest{}
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1427,7 +1617,7 @@ func (x *InviteRequest) String() string {
 func (*InviteRequest) ProtoMessage() {}
 
 func (x *InviteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1630,7 @@ func (x *InviteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteRequest.ProtoReflect.Descriptor instead.
 func (*InviteRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{21}
+	return file_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *InviteRequest) GetVia() string {
@@ -1458,7 +1648,7 @@ type InviteResponse struct {
 
 func (x *InviteResponse) Reset() {
 	*x = InviteResponse{}
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1470,7 +1660,7 @@ func (x *InviteResponse) String() string {
 func (*InviteResponse) ProtoMessage() {}
 
 func (x *InviteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1483,7 +1673,7 @@ func (x *InviteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteResponse.ProtoReflect.Descriptor instead.
 func (*InviteResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{22}
+	return file_peer_proto_rawDescGZIP(), []int{25}
 }
 
 type BelongsRequest struct {
@@ -1496,7 +1686,7 @@ type BelongsRequest struct {
 
 func (x *BelongsRequest) Reset() {
 	*x = BelongsRequest{}
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1698,7 @@ func (x *BelongsRequest) String() string {
 func (*BelongsRequest) ProtoMessage() {}
 
 func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1711,7 @@ func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsRequest.ProtoReflect.Descriptor instead.
 func (*BelongsRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{23}
+	return file_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BelongsRequest) GetCluster() string {
@@ -1547,7 +1737,7 @@ type BelongsResponse struct {
 
 func (x *BelongsResponse) Reset() {
 	*x = BelongsResponse{}
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1749,7 @@ func (x *BelongsResponse) String() string {
 func (*BelongsResponse) ProtoMessage() {}
 
 func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1762,7 @@ func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsResponse.ProtoReflect.Descriptor instead.
 func (*BelongsResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{24}
+	return file_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BelongsResponse) GetOut() string {
@@ -1650,10 +1840,21 @@ const file_peer_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\";\n" +
 	"\vAddResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
-	"\arefusal\x18\x02 \x01(\tR\arefusal\".\n" +
+	"\arefusal\x18\x02 \x01(\tR\arefusal\"\x96\x01\n" +
 	"\rStatusRequest\x12\x1d\n" +
 	"\n" +
-	"goes_alone\x18\x01 \x01(\tR\tgoesAlone\"\xf1\a\n" +
+	"goes_alone\x18\x01 \x01(\tR\tgoesAlone\x12\x18\n" +
+	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x122\n" +
+	"\alineage\x18\x04 \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\"C\n" +
+	"\aLineage\x12\x1a\n" +
+	"\bclusters\x18\x01 \x03(\tR\bclusters\x12\x1c\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"]\n" +
+	"\x0fRelocateRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
+	"\x06server\x18\x02 \x01(\tR\x06server\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x12\n" +
+	"\x10RelocateResponse\"\xc4\b\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1a\n" +
@@ -1692,7 +1893,10 @@ const file_peer_proto_rawDesc = "" +
 	"\x06former\x18  \x01(\tR\x06former\x12\x1f\n" +
 	"\vtcp_address\x18\" \x01(\tR\n" +
 	"tcpAddress\x12/\n" +
-	"\x13certificate_expires\x18! \x01(\x03R\x12certificateExpires\"A\n" +
+	"\x13certificate_expires\x18! \x01(\x03R\x12certificateExpires\x12\x1d\n" +
+	"\n" +
+	"slow_write\x18# \x01(\x03R\tslowWrite\x122\n" +
+	"\alineage\x18$ \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\"A\n" +
 	"\vFormRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
 	"\ainitial\x18\x02 \x01(\tR\ainitial\"\x0e\n" +
@@ -1718,13 +1922,14 @@ const file_peer_proto_rawDesc = "" +
 	"\bTransfer\x12 .nsqraft.lookupd.TransferRequest\x1a!.nsqraft.lookupd.TransferResponse\x12I\n" +
 	"\x06Remove\x12\x1e.nsqraft.lookupd.RemoveRequest\x1a\x1f.nsqraft.lookupd.RemoveResponse\x12@\n" +
 	"\x03Add\x12\x1b.nsqraft.lookupd.AddRequest\x1a\x1c.nsqraft.lookupd.AddResponse\x12I\n" +
-	"\x06Status\x12\x1e.nsqraft.lookupd.StatusRequest\x1a\x1f.nsqraft.lookupd.StatusResponse2\xfc\x02\n" +
+	"\x06Status\x12\x1e.nsqraft.lookupd.StatusRequest\x1a\x1f.nsqraft.lookupd.StatusResponse2\xcd\x03\n" +
 	"\fIntroduction\x12I\n" +
 	"\x06Status\x12\x1e.nsqraft.lookupd.StatusRequest\x1a\x1f.nsqraft.lookupd.StatusResponse\x12C\n" +
 	"\x04Form\x12\x1c.nsqraft.lookupd.FormRequest\x1a\x1d.nsqraft.lookupd.FormResponse\x12C\n" +
 	"\x04Join\x12\x1c.nsqraft.lookupd.JoinRequest\x1a\x1d.nsqraft.lookupd.JoinResponse\x12I\n" +
 	"\x06Invite\x12\x1e.nsqraft.lookupd.InviteRequest\x1a\x1f.nsqraft.lookupd.InviteResponse\x12L\n" +
-	"\aBelongs\x12\x1f.nsqraft.lookupd.BelongsRequest\x1a .nsqraft.lookupd.BelongsResponseB\x18Z\x16nsqraft/lookupd/peerpbb\x06proto3"
+	"\aBelongs\x12\x1f.nsqraft.lookupd.BelongsRequest\x1a .nsqraft.lookupd.BelongsResponse\x12O\n" +
+	"\bRelocate\x12 .nsqraft.lookupd.RelocateRequest\x1a!.nsqraft.lookupd.RelocateResponseB\x18Z\x16nsqraft/lookupd/peerpbb\x06proto3"
 
 var (
 	file_peer_proto_rawDescOnce sync.Once
@@ -1738,7 +1943,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 	return file_peer_proto_rawDescData
 }
 
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_peer_proto_goTypes = []any{
 	(*Hello)(nil),             // 0: nsqraft.lookupd.Hello
 	(*HelloReply)(nil),        // 1: nsqraft.lookupd.HelloReply
@@ -1756,52 +1961,59 @@ var file_peer_proto_goTypes = []any{
 	(*AddRequest)(nil),        // 13: nsqraft.lookupd.AddRequest
 	(*AddResponse)(nil),       // 14: nsqraft.lookupd.AddResponse
 	(*StatusRequest)(nil),     // 15: nsqraft.lookupd.StatusRequest
-	(*StatusResponse)(nil),    // 16: nsqraft.lookupd.StatusResponse
-	(*FormRequest)(nil),       // 17: nsqraft.lookupd.FormRequest
-	(*FormResponse)(nil),      // 18: nsqraft.lookupd.FormResponse
-	(*JoinRequest)(nil),       // 19: nsqraft.lookupd.JoinRequest
-	(*JoinResponse)(nil),      // 20: nsqraft.lookupd.JoinResponse
-	(*InviteRequest)(nil),     // 21: nsqraft.lookupd.InviteRequest
-	(*InviteResponse)(nil),    // 22: nsqraft.lookupd.InviteResponse
-	(*BelongsRequest)(nil),    // 23: nsqraft.lookupd.BelongsRequest
-	(*BelongsResponse)(nil),   // 24: nsqraft.lookupd.BelongsResponse
-	nil,                       // 25: nsqraft.lookupd.RenewRequest.CommandSetsEntry
-	nil,                       // 26: nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	(*Lineage)(nil),           // 16: nsqraft.lookupd.Lineage
+	(*RelocateRequest)(nil),   // 17: nsqraft.lookupd.RelocateRequest
+	(*RelocateResponse)(nil),  // 18: nsqraft.lookupd.RelocateResponse
+	(*StatusResponse)(nil),    // 19: nsqraft.lookupd.StatusResponse
+	(*FormRequest)(nil),       // 20: nsqraft.lookupd.FormRequest
+	(*FormResponse)(nil),      // 21: nsqraft.lookupd.FormResponse
+	(*JoinRequest)(nil),       // 22: nsqraft.lookupd.JoinRequest
+	(*JoinResponse)(nil),      // 23: nsqraft.lookupd.JoinResponse
+	(*InviteRequest)(nil),     // 24: nsqraft.lookupd.InviteRequest
+	(*InviteResponse)(nil),    // 25: nsqraft.lookupd.InviteResponse
+	(*BelongsRequest)(nil),    // 26: nsqraft.lookupd.BelongsRequest
+	(*BelongsResponse)(nil),   // 27: nsqraft.lookupd.BelongsResponse
+	nil,                       // 28: nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	nil,                       // 29: nsqraft.lookupd.RenewResponse.CommandSetsEntry
 }
 var file_peer_proto_depIdxs = []int32{
 	6,  // 0: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
-	25, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	28, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
 	6,  // 2: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
-	26, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	2,  // 4: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
-	4,  // 5: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
-	7,  // 6: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
-	9,  // 7: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
-	11, // 8: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
-	13, // 9: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
-	15, // 10: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
-	15, // 11: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
-	17, // 12: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
-	19, // 13: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
-	21, // 14: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
-	23, // 15: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
-	3,  // 16: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
-	5,  // 17: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
-	8,  // 18: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
-	10, // 19: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
-	12, // 20: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
-	14, // 21: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
-	16, // 22: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
-	16, // 23: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
-	18, // 24: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
-	20, // 25: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
-	22, // 26: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
-	24, // 27: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
-	16, // [16:28] is the sub-list for method output_type
-	4,  // [4:16] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	29, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	16, // 4: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
+	16, // 5: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
+	2,  // 6: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
+	4,  // 7: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
+	7,  // 8: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
+	9,  // 9: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
+	11, // 10: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
+	13, // 11: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
+	15, // 12: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
+	15, // 13: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
+	20, // 14: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
+	22, // 15: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
+	24, // 16: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
+	26, // 17: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
+	17, // 18: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
+	3,  // 19: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
+	5,  // 20: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
+	8,  // 21: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
+	10, // 22: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
+	12, // 23: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
+	14, // 24: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
+	19, // 25: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
+	19, // 26: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
+	21, // 27: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
+	23, // 28: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
+	25, // 29: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
+	27, // 30: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
+	18, // 31: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
+	19, // [19:32] is the sub-list for method output_type
+	6,  // [6:19] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -1815,7 +2027,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -375,11 +375,12 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Introduction_Status_FullMethodName  = "/nsqraft.lookupd.Introduction/Status"
-	Introduction_Form_FullMethodName    = "/nsqraft.lookupd.Introduction/Form"
-	Introduction_Join_FullMethodName    = "/nsqraft.lookupd.Introduction/Join"
-	Introduction_Invite_FullMethodName  = "/nsqraft.lookupd.Introduction/Invite"
-	Introduction_Belongs_FullMethodName = "/nsqraft.lookupd.Introduction/Belongs"
+	Introduction_Status_FullMethodName   = "/nsqraft.lookupd.Introduction/Status"
+	Introduction_Form_FullMethodName     = "/nsqraft.lookupd.Introduction/Form"
+	Introduction_Join_FullMethodName     = "/nsqraft.lookupd.Introduction/Join"
+	Introduction_Invite_FullMethodName   = "/nsqraft.lookupd.Introduction/Invite"
+	Introduction_Belongs_FullMethodName  = "/nsqraft.lookupd.Introduction/Belongs"
+	Introduction_Relocate_FullMethodName = "/nsqraft.lookupd.Introduction/Relocate"
 )
 
 // IntroductionClient is the client API for Introduction service.
@@ -401,6 +402,9 @@ type IntroductionClient interface {
 	// committed. FailedPrecondition: this node does not lead. InvalidArgument: it
 	// belongs to another cluster.
 	Belongs(ctx context.Context, in *BelongsRequest, opts ...grpc.CallOption) (*BelongsResponse, error)
+	// Relocate asks a member to use the caller's new address until a leader has
+	// recorded it. InvalidArgument: the member does not accept the address.
+	Relocate(ctx context.Context, in *RelocateRequest, opts ...grpc.CallOption) (*RelocateResponse, error)
 }
 
 type introductionClient struct {
@@ -461,6 +465,16 @@ func (c *introductionClient) Belongs(ctx context.Context, in *BelongsRequest, op
 	return out, nil
 }
 
+func (c *introductionClient) Relocate(ctx context.Context, in *RelocateRequest, opts ...grpc.CallOption) (*RelocateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RelocateResponse)
+	err := c.cc.Invoke(ctx, Introduction_Relocate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // IntroductionServer is the server API for Introduction service.
 // All implementations must embed UnimplementedIntroductionServer
 // for forward compatibility.
@@ -480,6 +494,9 @@ type IntroductionServer interface {
 	// committed. FailedPrecondition: this node does not lead. InvalidArgument: it
 	// belongs to another cluster.
 	Belongs(context.Context, *BelongsRequest) (*BelongsResponse, error)
+	// Relocate asks a member to use the caller's new address until a leader has
+	// recorded it. InvalidArgument: the member does not accept the address.
+	Relocate(context.Context, *RelocateRequest) (*RelocateResponse, error)
 	mustEmbedUnimplementedIntroductionServer()
 }
 
@@ -504,6 +521,9 @@ func (UnimplementedIntroductionServer) Invite(context.Context, *InviteRequest) (
 }
 func (UnimplementedIntroductionServer) Belongs(context.Context, *BelongsRequest) (*BelongsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Belongs not implemented")
+}
+func (UnimplementedIntroductionServer) Relocate(context.Context, *RelocateRequest) (*RelocateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Relocate not implemented")
 }
 func (UnimplementedIntroductionServer) mustEmbedUnimplementedIntroductionServer() {}
 func (UnimplementedIntroductionServer) testEmbeddedByValue()                      {}
@@ -616,6 +636,24 @@ func _Introduction_Belongs_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Introduction_Relocate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RelocateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(IntroductionServer).Relocate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Introduction_Relocate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(IntroductionServer).Relocate(ctx, req.(*RelocateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Introduction_ServiceDesc is the grpc.ServiceDesc for Introduction service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -642,6 +680,10 @@ var Introduction_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Belongs",
 			Handler:    _Introduction_Belongs_Handler,
+		},
+		{
+			MethodName: "Relocate",
+			Handler:    _Introduction_Relocate_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

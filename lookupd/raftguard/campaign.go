@@ -18,6 +18,9 @@ func (t *Transport) pump() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
+			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && isHeartbeat(req) {
+				t.latencies.noteHeartbeat(req.Term)
+			}
 			if t.refused(rpc) {
 				continue
 			}

@@ -11,6 +11,9 @@
 //	pace.go       no more at a time than a thin link lets through in time
 //	repeat.go     nothing is said twice to a peer that has acknowledged it
 //	acks.go       when a majority of the voters last answered this leader
+//	latency.go    the timeouts that the measured disk and peers need
+//	lease.go      a longer leader lease for slow peers
+//	term.go       no panic when the term cannot be saved
 //	store.go      Store: writes fail for good, are timed and are counted
 //	took.go       what a write to disk takes
 //	checksum.go   a checksum in every log entry
@@ -23,7 +26,7 @@
 // The order is raft.NewLogCache(n, store) over Store over the files; Store
 // says why. (#n is an issue of hashicorp/raft.)
 //
-// One goroutine is started here, besides those of raft.NetworkTransport: pump, by
-// NewTransport; Close waits for it. What Transport and Store record may be read
+// NewTransport starts pump, and Close waits for it. Heartbeats to slow peers run in the
+// background, and Wait waits for them. What Transport and Store record may be read
 // from any goroutine.
 package raftguard

@@ -1,6 +1,7 @@
 package raftguard
 
 import (
+	"math/rand/v2"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,13 +22,49 @@ func (t *Transport) HoldBack(d time.Duration) {
 	t.holdBackUntil.Store(&until)
 }
 
-// RequestPreVote asks the peer id for a pre-vote, unless this server holds back. It
+// RequestPreVote asks the peer id for a pre-vote. A follower refuses until it has noticed the
+// loss of its leader, and Raft asks again only after an election timeout. While a slow disk
+// extends that timeout, the request is repeated here: a pre-vote needs no write.
+func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	t.preVote.Store(req)
+	for {
+		err := t.requestPreVote(id, target, req, resp)
+		if err == nil && (resp.Granted || resp.Term > req.Term) || !t.repeatsPreVote(id, req) {
+			return err
+		}
+		select {
+		case <-time.After(t.lease.base + rand.N(t.lease.base)):
+		case <-t.done:
+			return err
+		}
+		if !t.repeatsPreVote(id, req) {
+			return err
+		}
+		*resp = raft.RequestPreVoteResponse{}
+	}
+}
+
+// repeatsPreVote reports whether Raft still waits for req under an extended election timeout.
+// It is false on a slow link, where overlapping rounds of two candidates would split the vote.
+func (t *Transport) repeatsPreVote(id raft.ServerID, req *raft.RequestPreVoteRequest) bool {
+	r, ping := t.raft.Load(), t.latencies.peer(id).rpcs[pingRPC]
+	_, election := t.NeededTimeouts()
+	return r != nil && election > 2*t.lease.base && ping.sustained() < t.lease.base/2 &&
+		t.preVote.Load() == req && r.State() == raft.Candidate && r.CurrentTerm() < req.Term
+}
+
+// requestPreVote asks the peer id once, unless this server holds back. It
 // then answers for the peer, which hears nothing, that there is none: for an error
 // Raft would log that the peer has failed.
-func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *Transport) requestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if until := t.holdBackUntil.Load(); until != nil && time.Now().Before(*until) {
 		*resp = raft.RequestPreVoteResponse{Term: req.Term} // a later term would be taken for a leader's
 		return nil
 	}
-	return t.NetworkTransport.RequestPreVote(id, addressOf(id, target), req, resp)
+	sent := time.Now()
+	err := t.NetworkTransport.RequestPreVote(id, addressOf(id, target), req, resp)
+	if err == nil {
+		t.latencies.noteResponse(id, pingRPC, sent)
+	}
+	return err
 }

@@ -80,5 +80,6 @@ func (g *stallGate) limitLocked() time.Duration {
 	if g.again > 0 {
 		limit = stallAgain << min(g.again-1, 6) // a minute is too long for anyone
 	}
-	return max(limit, stallUsual*time.Duration(g.store.usual.Load()))
+	usual, _, _ := g.store.WriteLatency()
+	return max(limit, stallUsual*usual)
 }

@@ -55,10 +55,10 @@ type Store struct {
 	beside  atomic.Pointer[time.Time] // beginning of the Watch in flight
 	bytes   atomic.Int64
 	took    lately
-	usual   atomic.Int64 // nanoseconds, as MeasureWrite has found; 0: it has not been called
 
 	mu       sync.Mutex // guards what follows; never held during a call of backend
 	failed   error
+	writes   series  // of entries and stable values
 	cut      bool    // the log's tail was deleted, and nothing stored since
 	voteTerm *uint64 // of a vote whose candidate is still to come
 }
@@ -137,7 +137,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	// goes by the new one all the same.
 	critical := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 
-	err := s.write("store log entries", critical, func() error {
+	err := s.timedWrite("store log entries", critical, func() error {
 		for _, l := range logs {
 			if err := sealOrVerify(l); err != nil {
 				return err

@@ -37,6 +37,31 @@ func (l *lately) bounds(now time.Time) (least, most time.Duration) {
 // at most; 0, 0 if there were not two, or the last is older than latelyFor.
 func (s *Store) Took() (least, most time.Duration) { return s.took.bounds(time.Now()) }
 
+// WriteLatency describes the latest successful writes of entries or stable values: the shorter
+// of the last two, the last one, and when it ended.
+func (s *Store) WriteLatency() (sustained, last time.Duration, at time.Time) {
+	writes := s.writeTimes()
+	return writes.sustained(), writes.last, writes.end
+}
+
+func (s *Store) writeTimes() series {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.writes
+}
+
+// timedWrite is write, and records the duration for WriteLatency.
+func (s *Store) timedWrite(step string, critical bool, do func() error) error {
+	began := time.Now()
+	if err := s.write(step, critical, do); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.writes.note(began, time.Now())
+	return nil
+}
+
 // measured is how many writes MeasureWrite makes. The least of them counts: the others may
 // have waited for somebody else's.
 const measured = 3
@@ -44,7 +69,7 @@ const measured = 3
 // MeasureWrite returns how long one write takes on this disk, found by writing the current
 // term as it is. It is for before Raft starts.
 func (s *Store) MeasureWrite() (least time.Duration, err error) {
-	key := []byte("CurrentTerm") // raft's
+	key := []byte(currentTermKey)
 	term, err := s.GetUint64(key)
 	if err != nil && err.Error() != errNotFound.Error() {
 		return 0, err
@@ -58,6 +83,8 @@ func (s *Store) MeasureWrite() (least time.Duration, err error) {
 			least = took
 		}
 	}
-	s.usual.Store(int64(least))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.writes.last, s.writes.previous = least, least
 	return least, nil
 }

@@ -15,7 +15,7 @@ import (
 const (
 	// rpcTimeout bounds one RPC, its dial included. A black-holed RPC pins the
 	// peer's heartbeats for as long, so it also bounds how soon a healed link is
-	// used again.
+	// used again. It is extended for a slow peer; see patientStream.
 	rpcTimeout = time.Second
 
 	// maxPool is how many idle connections are kept to one peer.
@@ -46,7 +46,11 @@ type Transport struct {
 	gate stallGate
 	raft atomic.Pointer[raft.Raft] // nil until Attach
 
-	holdBackUntil atomic.Pointer[time.Time] // nil: never has
+	latencies latencies
+	lease     leaseExtension
+
+	preVote       atomic.Pointer[raft.RequestPreVoteRequest] // of the current round
+	holdBackUntil atomic.Pointer[time.Time]                  // nil: never has
 
 	checkSnapshot atomic.Pointer[func(*raft.InstallSnapshotRequest) error] // nil: all are taken
 
@@ -62,27 +66,30 @@ type Transport struct {
 func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, logger hclog.Logger) *Transport {
 	t := &Transport{
 		self: self,
-		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream:  stream,
-			Logger:  logger,
-			Timeout: rpcTimeout,
-			MaxPool: maxPool,
-			// More than one, and raft replicates through a pipeline that deadlocks
-			// when a follower answers Success=false to a request while another is in
-			// flight: the follower gets no entry again, though heartbeats go on, and
-			// the leader cannot shut down (#612). Without the pipeline every
-			// request also passes through AppendEntries below.
-			MaxRPCsInFlight: 1,
-		}),
 		acks: ackClock{peers: make(map[raft.ServerID]*peer)},
 		pace: paces{peers: make(map[raft.ServerID]pace)},
 		told: told{peers: make(map[raft.ServerID]acknowledged)},
 		gate: stallGate{store: store, log: logger},
 
+		latencies: latencies{peers: make(map[raft.ServerID]peerLatency)},
+		lease:     leaseExtension{pending: make(map[raft.ServerID]*heartbeatCall)},
+
 		requests: make(chan raft.RPC), // unbuffered, as Campaign promises
 		done:     make(chan struct{}),
 		pumped:   make(chan struct{}),
 	}
+	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  patientStream{stream, t},
+		Logger:  logger,
+		Timeout: rpcTimeout,
+		MaxPool: maxPool,
+		// More than one, and raft replicates through a pipeline that deadlocks
+		// when a follower answers Success=false to a request while another is in
+		// flight: the follower gets no entry again, though heartbeats go on, and
+		// the leader cannot shut down (#612). Without the pipeline every
+		// request also passes through AppendEntries below.
+		MaxRPCsInFlight: 1,
+	})
 	t.bulk = newBulk(stream, logger)
 	go t.pump()
 	return t
@@ -138,26 +145,40 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	*resp = raft.AppendEntriesResponse{}
 	err := t.gate.check()
 	if err == nil {
+		if isHeartbeat(req) {
+			return t.heartbeat(id, target, req, resp)
+		}
 		if before, ok := t.told.still(id, req); ok {
 			*resp = before
 			return nil
 		}
-		by, sent := t.NetworkTransport, time.Now()
-		if t.pace.limit(id, req) {
-			by = t.bulk
-		}
-		err = by.AppendEntries(id, addressOf(id, target), req, resp)
-		t.pace.learn(id, req, time.Since(sent), err)
-		if err == nil {
-			t.acks.record(id, req.Term, sent, resp)
-			t.told.note(id, req, sent, resp)
-			return nil
-		}
+		err = t.send(id, target, req, resp)
 	}
-	if !isHeartbeat(req) {
+	if err != nil && !isHeartbeat(req) {
 		t.hold(id, req.Term)
 	}
 	return err
+}
+
+// send performs one AppendEntries RPC and records its outcome.
+func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	by, sent := t.NetworkTransport, time.Now()
+	if t.pace.limit(id, req) {
+		by = t.bulk
+	}
+	err := by.AppendEntries(id, addressOf(id, target), req, resp)
+	t.pace.learn(id, req, time.Since(sent), err)
+	if err != nil {
+		return err
+	}
+	t.acks.record(id, req.Term, sent, resp)
+	t.told.note(id, req, sent, resp)
+	if isHeartbeat(req) {
+		t.latencies.noteResponse(id, pingRPC, sent)
+	} else if len(req.Entries) > 0 && resp.Success {
+		t.latencies.noteResponse(id, entriesRPC, sent)
+	}
+	return nil
 }
 
 // InstallSnapshot sends a snapshot. It refuses and holds as AppendEntries does.
@@ -179,7 +200,10 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 	began := time.Now()
 	err := t.NetworkTransport.RequestVote(id, addressOf(id, target), req, resp)
 	if r := t.raft.Load(); err != nil && time.Since(began) >= rpcTimeout && r != nil && r.State() == raft.Candidate && r.CurrentTerm() == req.Term {
-		return t.bulk.RequestVote(id, addressOf(id, target), req, resp)
+		err = t.bulk.RequestVote(id, addressOf(id, target), req, resp)
+	}
+	if err == nil {
+		t.latencies.noteResponse(id, voteRPC, began)
 	}
 	return err
 }

@@ -30,7 +30,7 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 		s.voteTerm = &value
 		return s.failed
 	}
-	return s.write("set "+string(key), false, func() error {
+	return s.timedWrite("set "+string(key), false, func() error {
 		return s.backend.SetUint64(key, value)
 	})
 }
@@ -40,7 +40,7 @@ func (s *Store) Set(key, value []byte) error {
 	if string(key) == voteCandidateKey {
 		return s.setVote(value)
 	}
-	return s.write("set "+string(key), false, func() error {
+	return s.timedWrite("set "+string(key), false, func() error {
 		return s.backend.Set(key, value)
 	})
 }
@@ -54,7 +54,7 @@ func (s *Store) setVote(candidate []byte) error {
 		return fmt.Errorf("%s: vote for %q has no term", s.name, candidate)
 	}
 	record := append(binary.BigEndian.AppendUint64(nil, *term), candidate...)
-	return s.write(fmt.Sprintf("vote for %q in term %d", candidate, *term), false, func() error {
+	return s.timedWrite(fmt.Sprintf("vote for %q in term %d", candidate, *term), false, func() error {
 		return s.backend.Set([]byte(voteKey), record)
 	})
 }

@@ -47,7 +47,9 @@
 //	storage_check.go         damage is found before anything relies on the disk
 //	snapshots.go             snapshots on disk: whole, or not there
 //	whysilent.go             what to make of a member that gives no answer
-//	options.go patience.go   what it is told; time-outs that a slow disk can keep
+//	options.go               configuration
+//	timeouts.go              tuner: Raft timeouts that follow the measured latencies
+//	slowdisk.go              diskMonitor: reports a slow disk
 //	recent.go                how long things took of late
 //	broadcast.go             waking all who wait for a change
 //
@@ -62,6 +64,7 @@
 //	duties.lead                     quorum.watch  the term or the context ends
 //	succession.succeed              Member.start  the context ends
 //	duties.renew, housekeep         Member.start  the context ends
+//	tuner.run, diskMonitor.run      Member.start  the context ends
 //	reads.becomeReady               Member.start  the member is ready
 //	membership.enter                Member.start  the member is part of a cluster
 //	membership.checkCluster         Member.start  who the flags name has answered

@@ -101,8 +101,8 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err != nil {
 		return nil, err
 	}
-	if opts, err = opts.patient(env.Store.log, log); err != nil {
-		return nil, err
+	if _, err := env.Store.log.MeasureWrite(); err != nil {
+		return nil, fmt.Errorf("measure the disk of the log: %w", err)
 	}
 	started := time.Now()
 	m := &Member{opts: opts, log: log, store: env.Store, copy: newLocalCopy(opts.TombstoneLifetime, started, env.Fatal)}
@@ -179,6 +179,7 @@ func (m *Member) appoint(env Environment, sessions Sessions, initial map[string]
 	m.report = &report{
 		quorum: q, copy: m.copy, reads: m.reads, membership: m.membership, duties: m.duties, upkeep: m.upkeep,
 		store: m.store, opts: m.opts, metrics: env.Metrics, http: env.HTTP, tcp: env.TCP, expiry: env.Expiry, started: started,
+		disk: &diskMonitor{store: m.store, instance: q.instance, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
 	}
 
 	// What these need of those after them.
@@ -207,6 +208,11 @@ func (m *Member) start() {
 	m.wg.Go(func() { m.duties.renew(m.ctx) })
 	m.wg.Go(func() { m.housekeep(m.ctx) })
 	m.wg.Go(func() { m.reads.becomeReady(m.ctx) })
+	if m.opts.Clustered() {
+		tuner := &tuner{raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log}
+		m.wg.Go(func() { tuner.run(m.ctx) })
+		m.wg.Go(func() { m.report.disk.run(m.ctx) })
+	}
 	if m.membership.entered() {
 		m.wg.Go(func() { m.membership.checkCluster(m.ctx) })
 	} else {
@@ -248,6 +254,7 @@ func (m *Member) Close() error {
 		m.transport.Close() // before what it accepts from, which it would report as a fault
 		m.port.Close()      // ends the reads that Raft's goroutines wait in
 		err := future.Error()
+		m.transport.Wait()
 		m.wg.Wait()
 		stopped <- errors.Join(err, m.store.Close())
 	}()

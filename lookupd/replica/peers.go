@@ -23,8 +23,8 @@ const (
 	// maxMessage bounds one gRPC message: a batch and its envelope with room.
 	maxMessage = 1 << 20
 
-	// connectTimeout bounds one try to open a connection, which takes five round trips with
-	// TLS. The next one may find a link that has healed.
+	// connectTimeout bounds one try to open a connection; see port.connectWithin.
+	// The next one may find a link that has healed.
 	connectTimeout = 1500 * time.Millisecond
 )
 
@@ -71,7 +71,7 @@ func (p *peers) client(id raft.ServerID, addr raft.ServerAddress) (peerpb.PeerCl
 		delete(p.conns, id)
 	}
 	conn, err := newClient(string(addr), func(ctx context.Context) (net.Conn, error) {
-		conn, _, err := p.port.connect(ctx, kindPeer, string(addr), string(id))
+		conn, _, err := p.port.connectWithin(ctx, connectTimeout, kindPeer, string(addr), string(id))
 		return conn, err
 	})
 	if err != nil {
@@ -141,7 +141,7 @@ func newClient(addr string, dial func(context.Context) (net.Conn, error)) (*grpc
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 250 * time.Millisecond},
-			MinConnectTimeout: connectTimeout,
+			MinConnectTimeout: helloTimeout,
 		}),
 	)
 }

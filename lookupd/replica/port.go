@@ -29,11 +29,12 @@ const (
 )
 
 const (
-	helloTimeout = 5 * time.Second // for TLS, kind and hello together
-	maxHello     = 4 << 10
-	maxConns     = 4096 // accepted and dialled; a cluster needs a few for each member
-	maxAccepted  = 256  // connections accepted and not yet taken, of each kind
-	maxLost      = 64   // connections that ended, and nobody has looked why yet
+	helloTimeout  = 5 * time.Second // for TLS, kind and hello together
+	greetingTrips = 2               // round trips for TLS and hello
+	maxHello      = 4 << 10
+	maxConns      = 4096 // accepted and dialled; a cluster needs a few for each member
+	maxAccepted   = 256  // connections accepted and not yet taken, of each kind
+	maxLost       = 64   // connections that ended, and nobody has looked why yet
 )
 
 // A dialer opens a connection to host:port within ctx.
@@ -179,16 +180,27 @@ func (p *port) refusal(to, cluster string) string {
 // connect dials addr, greets, and returns the connection with what the other
 // side said of itself. to may be empty for kindStranger.
 func (p *port) connect(ctx context.Context, kind byte, addr, to string) (net.Conn, *peerpb.HelloReply, error) {
+	return p.connectWithin(ctx, helloTimeout, kind, addr, to)
+}
+
+// connectWithin is connect with a timeout. The TCP handshake measures the round-trip time,
+// and the timeout is extended by the round trips that the greeting needs.
+func (p *port) connectWithin(ctx context.Context, timeout time.Duration, kind byte, addr, to string) (net.Conn, *peerpb.HelloReply, error) {
 	if strings.HasPrefix(addr, vacatedPrefix) {
 		return nil, nil, errVacated
 	}
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
-	raw, err := p.dial(ctx, addr)
+	began := time.Now()
+	dialing, stopDialing := context.WithTimeout(ctx, timeout)
+	defer stopDialing()
+	raw, err := p.dial(dialing, addr)
 	if err != nil {
 		return nil, nil, err
 	}
+	ctx, stopGreeting := context.WithTimeout(ctx, timeout+greetingTrips*time.Since(began))
+	defer stopGreeting()
 	conn, ok := p.track(raw)
 	if !ok {
 		raw.Close()
@@ -361,9 +373,7 @@ type raftStream struct{ *subListener }
 // double.
 func (s *raftStream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	server, target := raftguard.SplitAddress(address)
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	conn, _, err := s.port.connect(ctx, kindRaft, target, string(server))
+	conn, _, err := s.port.connectWithin(context.Background(), timeout, kindRaft, target, string(server))
 	return conn, err
 }
 

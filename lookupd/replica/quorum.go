@@ -40,7 +40,8 @@ type quorum struct {
 	peers     *peers
 	log       hclog.Logger
 
-	stopping atomic.Bool // this member ends: it wants neither leadership nor a lease any more
+	needed   atomic.Int64 // nanoseconds that slow disks or links require of a timeout; set by the tuner
+	stopping atomic.Bool  // this member ends: it wants neither leadership nor a lease any more
 
 	leading       broadcast                     // the known leader, or the own state, changed
 	lastLeader    atomic.Pointer[raft.ServerID] // as noteLeader has found it
@@ -73,6 +74,11 @@ type contacts interface {
 
 // leads reports whether this member leads as far as it knows itself.
 func (q *quorum) leads() bool { return q.raft.State() == raft.Leader }
+
+// contactTimeout returns how long a working member may be silent.
+func (q *quorum) contactTimeout() time.Duration {
+	return max(q.heartbeat, time.Duration(q.needed.Load()))
+}
 
 // lastTerm returns the term of the last entry in this member's log.
 func (q *quorum) lastTerm() uint64 {
@@ -169,7 +175,7 @@ func (q *quorum) voter(id string) (raft.Server, bool) {
 // was then.
 func (q *quorum) answers(s raft.Server) (last uint64, ok bool) {
 	contact, ok := q.transport.Contact(s.ID)
-	return contact.LastLog, ok && contact.Within(q.heartbeat)
+	return contact.LastLog, ok && contact.Within(q.contactTimeout())
 }
 
 // live reports whether s is this leader or has answered it of late.

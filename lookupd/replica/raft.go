@@ -31,6 +31,7 @@ func (m *Member) openRaft(env Environment, only bool) error {
 	stream := &raftStream{m.port.raft}
 	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.log, newCalmLogger(m.log.Named("raft-net")))
 	cfg := m.raftConfig()
+	m.transport.ExtendLease(cfg.LeaderLeaseTimeout)
 	if only {
 		if err := m.bootstrap(cfg); err != nil {
 			return err
@@ -51,7 +52,7 @@ func (m *Member) openRaft(env Environment, only bool) error {
 	if err := m.announceAddress(machine); err != nil {
 		return err
 	}
-	m.raft, err = raft.NewRaft(cfg, machine, m.logs, m.store.log, m.store.snapshots, m.transport)
+	m.raft, err = raft.NewRaft(cfg, machine, m.logs, m.store.log.Stable(m.ctx.Done(), m.log), m.store.snapshots, m.transport)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}

@@ -22,6 +22,7 @@ type report struct {
 	membership *membership
 	duties     *duties
 	upkeep     *upkeep
+	disk       *diskMonitor
 	store      *Storage
 	opts       *Options
 	metrics    *Metrics
@@ -46,7 +47,7 @@ func (r *report) status() *peerpb.StatusResponse {
 		Ready: r.healthy(), Role: r.quorum.raft.State().String(),
 
 		Clock: time.Now().UnixNano(), Uptime: int64(time.Since(r.started)),
-		SnapshotIndex: r.upkeep.snapshotIndex(), FsyncP99: int64(r.metrics.Fsync.recent.p99()),
+		SnapshotIndex: r.upkeep.snapshotIndex(), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),
 		Registrations: int64(counts.Registrations), Topics: int64(counts.Topics), Producers: int64(counts.Producers),
 	}
 	if used := r.upkeep.used.Load(); used != nil {

@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// memberTimeout bounds what /cluster waits for the members it asks.
+	// memberTimeout bounds what /cluster waits for the members it asks. It grows to twice
+	// as much while they are slow.
 	memberTimeout = 500 * time.Millisecond
 
 	// strayFor is how long /cluster names an nsqd that was given up, or went without a word: until
@@ -85,7 +86,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 
 // askMembers returns each server's answer in order.
 func (r *report) askMembers(ctx context.Context, servers []raft.Server, own *peerpb.StatusResponse) []memberAnswer {
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	ctx, cancel := context.WithTimeout(ctx, min(max(memberTimeout, r.quorum.contactTimeout()), 2*memberTimeout))
 	defer cancel()
 	answers := make([]memberAnswer, len(servers))
 	var wg sync.WaitGroup
@@ -122,6 +123,7 @@ func (r *report) memberStatus(s raft.Server, st memberAnswer, leader string, com
 	m.UptimeSeconds, m.SnapshotIndex = int64(time.Duration(st.Uptime).Seconds()), st.SnapshotIndex
 	m.DataBytes, m.DiskFreeBytes, m.CertificateExpires = st.DataBytes, st.DiskFreeBytes, st.CertificateExpires
 	m.FsyncP99MS, m.CommitP99MS = milliseconds(time.Duration(st.FsyncP99)), milliseconds(time.Duration(st.CommitP99))
+	m.SlowWriteMS = milliseconds(time.Duration(st.SlowWrite))
 	m.RoundTripMS, m.ClockSkewMS, m.LeaderSinceMS = milliseconds(st.took), st.skew.Milliseconds(), st.LeaderSince
 	m.Registrations, m.Topics, m.Producers = st.Registrations, st.Topics, st.Producers
 	return m

@@ -73,7 +73,9 @@ func (s *succession) succeed(ctx context.Context) {
 			if !s.crashed(ctx, l.addr) {
 				continue
 			}
-			sleep(ctx, time.Duration(s.rank(ctx, l.id))*rankPause)
+			if !s.awaitTurn(ctx, l.id) {
+				continue
+			}
 			if now, ok := s.following(); !ok || now != l || ctx.Err() != nil {
 				continue
 			}
@@ -117,13 +119,28 @@ func (s *succession) crashed(ctx context.Context, addr raft.ServerAddress) bool 
 	return false
 }
 
+// awaitTurn gives the voters that rank before this member a head start. It returns false if
+// one of them is a candidate by then: on a slow disk it is still saving its term, and a second
+// candidate would split the vote.
+func (s *succession) awaitTurn(ctx context.Context, gone raft.ServerID) bool {
+	rank, _ := s.rank(ctx, gone)
+	if rank == 0 {
+		return true
+	}
+	sleep(ctx, time.Duration(rank)*rankPause)
+	_, contested := s.rank(ctx, gone)
+	return !contested
+}
+
 // rank returns how many voters, but for the leader that is gone, should stand for
 // election before this one: those with more of the log, and of equals those
-// with the lesser id. Who does not answer is taken for an equal.
-func (s *succession) rank(ctx context.Context, gone raft.ServerID) int {
+// with the lesser id. Who does not answer is taken for an equal. Contested reports that
+// one of them is already a candidate.
+func (s *succession) rank(ctx context.Context, gone raft.ServerID) (rank int, contested bool) {
 	ctx, cancel := context.WithTimeout(ctx, rankTimeout)
 	defer cancel()
-	before := make(chan bool)
+	type rival struct{ before, candidate bool }
+	rivals := make(chan rival)
 	asked, own := 0, s.quorum.raft.LastIndex()
 	for _, other := range s.quorum.servers() {
 		if other.Suffrage != raft.Voter || other.ID == s.quorum.self || other.ID == gone {
@@ -131,18 +148,17 @@ func (s *succession) rank(ctx context.Context, gone raft.ServerID) int {
 		}
 		asked++
 		go func() {
-			last := own
+			last, candidate := own, false
 			if st, err := s.status(ctx, string(other.Address)); err == nil {
-				last = st.LastLogIndex
+				last, candidate = st.LastLogIndex, st.Role == raft.Candidate.String()
 			}
-			before <- last > own || last == own && other.ID < s.quorum.self
+			rivals <- rival{last > own || last == own && other.ID < s.quorum.self, candidate}
 		}()
 	}
-	rank := 0
 	for range asked {
-		if <-before {
-			rank++
+		if r := <-rivals; r.before {
+			rank, contested = rank+1, contested || r.candidate
 		}
 	}
-	return rank
+	return rank, contested
 }

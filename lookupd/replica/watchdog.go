@@ -16,9 +16,8 @@ import (
 // transfer is under way stays, over the end of the leadership and into the
 // next, and the leader refuses every write for as long as it leads.
 type transferWatch struct {
-	limit time.Duration // for how long a leader may refuse
-
 	mu    sync.Mutex
+	limit time.Duration // for how long a leader may refuse
 	term  uint64
 	since time.Time // when the leader of term began to refuse; zero: it does not
 }
@@ -28,7 +27,17 @@ type transferWatch struct {
 // gone silent is not: that takes two of Raft's RPC time-outs of 1 s, to dial and
 // to be answered.
 func newTransferWatch(election time.Duration) *transferWatch {
-	return &transferWatch{limit: 3*election + 2*time.Second}
+	w := new(transferWatch)
+	w.allow(election)
+	return w
+}
+
+// allow raises the limit to fit an election timeout. It never lowers it, because a running
+// transfer keeps the timeout with which it started.
+func (w *transferWatch) allow(election time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.limit = max(w.limit, 3*election+2*time.Second)
 }
 
 // note takes the outcome of one raft.Apply in term, and reports whether the
