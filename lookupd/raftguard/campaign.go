@@ -21,7 +21,7 @@ func (t *Transport) pump() {
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && isHeartbeat(req) {
 				t.latencies.noteHeartbeat(req.Term)
 			}
-			if t.refused(rpc) {
+			if t.refused(rpc) || t.refusedPreVote(rpc) {
 				continue
 			}
 			select {

@@ -53,6 +53,18 @@ func (t *Transport) repeatsPreVote(id raft.ServerID, req *raft.RequestPreVoteReq
 		t.preVote.Load() == req && r.State() == raft.Candidate && r.CurrentTerm() < req.Term
 }
 
+// refusedPreVote refuses a pre-vote for a term whose election is already running here. Raft
+// would grant it, and the second candidate would split the vote. The refusal must be temporary,
+// because the peer may be the only server whose log can win.
+func (t *Transport) refusedPreVote(rpc raft.RPC) bool {
+	req, ok := rpc.Command.(*raft.RequestPreVoteRequest)
+	if !ok || t.gate.store == nil || !t.gate.store.electing(req.Term) {
+		return false
+	}
+	rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term}, nil)
+	return true
+}
+
 // requestPreVote asks the peer id once, unless this server holds back. It
 // then answers for the peer, which hears nothing, that there is none: for an error
 // Raft would log that the peer has failed.

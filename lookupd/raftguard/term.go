@@ -22,6 +22,18 @@ func (s *Store) Stable(stop <-chan struct{}, log hclog.Logger) raft.StableStore 
 	return &termStore{s, stop, log}
 }
 
+type termWrite struct {
+	term  uint64
+	saved time.Time // zero while the write is in progress
+}
+
+// electing reports whether this server entered term so recently that the writes of its
+// election may still be in progress.
+func (s *Store) electing(term uint64) bool {
+	w := s.term.Load()
+	return w != nil && w.term == term && (w.saved.IsZero() || time.Since(w.saved) < min(electionWrites*s.writeTimes().last, maxTimeout))
+}
+
 type termStore struct {
 	*Store
 	stop <-chan struct{}
@@ -37,9 +49,11 @@ func (s *termStore) SetUint64(key []byte, term uint64) error {
 	if stored, _ := s.GetUint64(key); stored == term && s.failure() == nil {
 		return nil
 	}
+	s.term.Store(&termWrite{term: term})
 	for first := true; ; first = false {
 		err := s.Store.SetUint64(key, term)
 		if err == nil {
+			s.term.Store(&termWrite{term, time.Now()})
 			return nil
 		}
 		if first && s.failure() == nil {
