@@ -424,6 +424,7 @@ type RenewRequest struct {
 	Server        string                 `protobuf:"bytes,7,opt,name=server,proto3" json:"server,omitempty"`                                                                                                         // its server id
 	CommandSet    uint32                 `protobuf:"varint,8,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // the newest that it knows: see fsm.CommandSet; 0: the first
 	CommandSets   map[string]uint32      `protobuf:"bytes,9,rep,name=command_sets,json=commandSets,proto3" json:"command_sets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // of all members, by server id, as the caller was told last
+	Uncommitted   bool                   `protobuf:"varint,10,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`                                                                                             // the caller holds nsqd commands that it has not committed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -521,6 +522,13 @@ func (x *RenewRequest) GetCommandSets() map[string]uint32 {
 	return nil
 }
 
+func (x *RenewRequest) GetUncommitted() bool {
+	if x != nil {
+		return x.Uncommitted
+	}
+	return false
+}
+
 type RenewResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Applied       uint64                 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`                                                                                                      // index of the leader's copy when it answered
@@ -529,6 +537,7 @@ type RenewResponse struct {
 	Waits         []*Wait                `protobuf:"bytes,4,rep,name=waits,proto3" json:"waits,omitempty"`                                                                                                           // all there are
 	CommandSet    uint32                 `protobuf:"varint,5,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // the newest that every member knows; 0: the first
 	CommandSets   map[string]uint32      `protobuf:"bytes,6,rep,name=command_sets,json=commandSets,proto3" json:"command_sets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // of all members that have told, by server id
+	Unsettled     bool                   `protobuf:"varint,7,opt,name=unsettled,proto3" json:"unsettled,omitempty"`                                                                                                  // a reachable member may still hold uncommitted nsqd commands
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -603,6 +612,13 @@ func (x *RenewResponse) GetCommandSets() map[string]uint32 {
 		return x.CommandSets
 	}
 	return nil
+}
+
+func (x *RenewResponse) GetUnsettled() bool {
+	if x != nil {
+		return x.Unsettled
+	}
+	return false
 }
 
 type TransferRequest struct {
@@ -1803,7 +1819,7 @@ const file_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1f\n" +
 	"\vorphaned_at\x18\x03 \x01(\x04R\n" +
 	"orphanedAt\x12\x16\n" +
-	"\x06waited\x18\x04 \x01(\x03R\x06waited\"\xfc\x02\n" +
+	"\x06waited\x18\x04 \x01(\x03R\x06waited\"\x9e\x03\n" +
 	"\fRenewRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -1814,10 +1830,12 @@ const file_peer_proto_rawDesc = "" +
 	"\x06server\x18\a \x01(\tR\x06server\x12\x1f\n" +
 	"\vcommand_set\x18\b \x01(\rR\n" +
 	"commandSet\x12Q\n" +
-	"\fcommand_sets\x18\t \x03(\v2..nsqraft.lookupd.RenewRequest.CommandSetsEntryR\vcommandSets\x1a>\n" +
+	"\fcommand_sets\x18\t \x03(\v2..nsqraft.lookupd.RenewRequest.CommandSetsEntryR\vcommandSets\x12 \n" +
+	"\vuncommitted\x18\n" +
+	" \x01(\bR\vuncommitted\x1a>\n" +
 	"\x10CommandSetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xb1\x02\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xcf\x02\n" +
 	"\rRenewResponse\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x03R\x03age\x12\x12\n" +
@@ -1825,7 +1843,8 @@ const file_peer_proto_rawDesc = "" +
 	"\x05waits\x18\x04 \x03(\v2\x15.nsqraft.lookupd.WaitR\x05waits\x12\x1f\n" +
 	"\vcommand_set\x18\x05 \x01(\rR\n" +
 	"commandSet\x12R\n" +
-	"\fcommand_sets\x18\x06 \x03(\v2/.nsqraft.lookupd.RenewResponse.CommandSetsEntryR\vcommandSets\x1a>\n" +
+	"\fcommand_sets\x18\x06 \x03(\v2/.nsqraft.lookupd.RenewResponse.CommandSetsEntryR\vcommandSets\x12\x1c\n" +
+	"\tunsettled\x18\a \x01(\bR\tunsettled\x1a>\n" +
 	"\x10CommandSetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"%\n" +
