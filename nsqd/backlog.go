@@ -18,7 +18,7 @@ type backlog struct {
 	// Read-only.
 	mu    *sync.Mutex // the owner's
 	store *store      // nil: ephemeral, what finds no room in memory is dropped
-	pins  int         // see held.stuck
+	pins  int         // see held.wasteful
 
 	// Guarded by mu.
 	limit      int   // messages in memory that are not on disk; 0 with a store: none, not even deferred ones
@@ -160,6 +160,9 @@ func (b *backlog) hold(messages []*Message) []*Message {
 			continue
 		}
 		b.releasable += b.held.finish(known.ticket)
+		if known.over {
+			known.Body = m.Body // gives the record its weight
+		}
 		known.ticket = b.held.add(known)
 		if known.copied {
 			known.copied = false
@@ -205,6 +208,18 @@ func (b *backlog) copied(messages, copies []*Message) {
 	b.letGo()
 }
 
+// evicted forgets messages that left memory for the tail of the disk queue, and releases their
+// earlier records. The caller has held the disk lock since the write, and holds mu.
+func (b *backlog) evicted(batch []parcel) {
+	for _, p := range batch {
+		if m := p.single; m != nil {
+			delete(b.known, m.ID)
+			b.releasable += b.held.finish(m.ticket)
+		}
+	}
+	b.letGo()
+}
+
 // forgetKnown prepares messages that nobody has for being written to the end of the disk
 // queue, and only there: they are not taken for copies then. For until see copiesOf. mu is
 // held.
@@ -240,6 +255,7 @@ func (b *backlog) done(m *Message) {
 	b.told.finished(m.ID)
 	if m.copied {
 		b.useless++
+		m.Body = nil // the ID suffices to recognize the copy
 		return
 	}
 	delete(b.known, m.ID)
@@ -252,12 +268,22 @@ func (b *backlog) done(m *Message) {
 	}
 }
 
-// finished is done for all of the batch, and letGo. mu is held.
+// recycle makes a finished message available for reuse, unless a copy of it is unread or may be
+// being written. mu is held.
+func (b *backlog) recycle(m *Message) {
+	if !m.copied && !b.diskInUse {
+		m.recycle()
+	}
+}
+
+// finished is done for all of the batch, and letGo. The caller must not use the messages
+// afterwards. mu is held.
 func (b *backlog) finished(batch []parcel) {
 	for _, p := range batch {
 		switch {
 		case p.single != nil:
 			b.done(p.single)
+			b.recycle(p.single)
 		case b.told.sender != nil:
 			for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
 				b.told.finished(MessageID(rest[frameHeader-len(MessageID{}):]))
@@ -282,13 +308,19 @@ const writeSizeLimit = 4 << 20
 // write puts the messages on disk, one part after the other, and returns those that
 // it could not. mu is not held.
 func (b *backlog) write(batch []parcel) (left []parcel, err error) {
+	return b.writeWith(b.store.put, batch)
+}
+
+// writeWith passes the batch to put in parts and returns the parcels that were not written. mu is
+// not held.
+func (b *backlog) writeWith(put func([]parcel) error, batch []parcel) (left []parcel, err error) {
 	for len(batch) > 0 {
 		n, size := 0, 0
 		for n < len(batch) && size < writeSizeLimit {
 			size += batch[n].size()
 			n++
 		}
-		if err := b.store.put(batch[:n]); err != nil {
+		if err := put(batch[:n]); err != nil {
 			b.store.forget(batch[:n])
 			return batch, err
 		}

@@ -45,6 +45,10 @@ type Channel struct {
 	armed     int64 // when the timer fires, by Server.clock; 0: it does not
 	latency   *latency
 
+	round        int   // deliveries left in the current round; see rounds.go
+	readAfter    int64 // earliest retry of a failed disk read, by Server.clock
+	rewriteAfter int64 // earliest retry of a failed rewrite, by Server.clock
+
 	messages, finished              uint64
 	requeues, timeouts              uint64
 	zoneLocal, regionLocal, further uint64
@@ -52,9 +56,6 @@ type Channel struct {
 
 // takeMessages bounds what a consumer takes at a time.
 const takeMessages = 128
-
-// readRetry is how long after a failed read from disk the next is tried.
-const readRetry = time.Second
 
 func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	c := &Channel{
@@ -158,6 +159,7 @@ func splitDeferred(batch []parcel, wall int64) (now, later []parcel) {
 
 // postpone keeps the message until due. mu is held.
 func (c *Channel) postpone(m *Message, due int64) {
+	m.moveOut()
 	m.due = due
 	c.deferred.push(m)
 	c.arm(due)
@@ -187,28 +189,20 @@ func (c *Channel) take(co *consumer, batch []delivery) []delivery {
 		}
 		if co.inFlight >= co.ready {
 			co.waits = waitReady
-			if c.backlog.memory.len() > 0 {
-				c.rouse(c.backlog.memory.len()) // somebody else may
+			if len(c.consumers) > 1 {
+				c.rouseForAll() // another consumer may have capacity
 			}
 			return batch
 		}
-		if c.backlog.memory.len() > 0 && c.mayTake(co) {
-			if batch = c.deliver(co, batch); len(batch) > 0 {
-				return batch
-			}
-			continue // all of them were sampled away
+		if c.roundDue() {
+			c.startRound()
+			continue
 		}
-		if c.backlog.memory.len() > 0 || c.backlog.diskInUse || c.backlog.onDisk() == 0 {
+		if c.backlog.memory.len() == 0 || !c.mayTake(co) {
 			c.waitForMessages(co)
 			return batch
 		}
-		c.backlog.lockDisk()
-		c.mu.Unlock()
-		messages, err := c.readDisk()
-		c.mu.Lock()
-		c.backlog.unlockDisk()
-		if !c.arrived(messages, err) {
-			c.waitForMessages(co)
+		if batch = c.deliver(co, batch); len(batch) > 0 { // sampling may drop them all
 			return batch
 		}
 	}
@@ -221,65 +215,15 @@ func (c *Channel) waitForMessages(co *consumer) {
 	}
 }
 
-// readDisk returns messages from disk, where they stay until they are finished. The disk is
-// the caller's; mu is not held.
-func (c *Channel) readDisk() ([]*Message, error) {
-	c.unpin()
-	return c.backlog.store.next()
-}
-
-// arrived moves what readDisk has returned to memory, and says whether all went well. mu is
-// held, and the disk has been the caller's since.
-func (c *Channel) arrived(messages []*Message, err error) bool {
-	messages = c.backlog.hold(messages)
-	if c.deleted {
-		return false
-	}
-	if err != nil {
-		if !c.closing {
-			c.server.log.Error(err.Error(), "topic", c.topic.name, "channel", c.name)
-			c.arm(c.server.clock() + int64(readRetry))
-		}
-		return false
-	}
-	wall := time.Now().UnixNano()
-	for _, m := range messages {
-		if m.notBefore > wall {
-			c.postpone(m, c.server.clock()+m.notBefore-wall)
-		} else {
-			c.backlog.wait(m)
-		}
-	}
-	c.rouse(len(messages))
-	return true
-}
-
-// unpin moves messages that are unfinished for so long that much would have to be
-// kept on disk, and delivered again after a crash, for their sake. The disk is the
-// caller's; mu is not held.
-func (c *Channel) unpin() {
-	b := &c.backlog
-	c.mu.Lock()
-	stuck := b.held.stuck(b.pins)
-	copies := copiesOf(stuck, c.until)
-	c.mu.Unlock()
-	if len(stuck) == 0 {
-		return
-	}
-	left, err := b.write(singles(copies))
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	b.copied(stuck, copies[:len(copies)-len(left)])
-	if err != nil {
-		c.server.log.Error(err.Error(), "topic", c.topic.name, "channel", c.name)
-	}
-}
-
 // deliver puts messages in flight, a share of those in memory. mu is held.
 func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 	memory := &c.backlog.memory
 	// Others that wait shall have some too.
 	n := min(memory.len()/len(c.consumers)+1, memory.len(), takeMessages, int(min(co.ready-co.inFlight, takeMessages)))
+	if c.round > 0 {
+		n = min(n, c.round)
+		c.round -= n
+	}
 	now := c.server.clock()
 	due := now + co.timeout
 	for range n {
@@ -392,19 +336,16 @@ func (c *Channel) finish(co *consumer, ids []MessageID, failed func(MessageID, e
 			continue
 		}
 		c.ended(m)
-		// Who has the disk may be writing a copy of it.
-		unused := !m.stored() && !c.backlog.diskInUse
 		c.backlog.done(m)
 		co.finished++
 		c.finished++
 		if c.latency != nil {
 			c.latency.add(wall - m.Timestamp)
 		}
-		if unused {
-			m.recycle()
-		}
+		c.backlog.recycle(m)
 	}
 	c.backlog.letGo()
+	c.compactLater()
 }
 
 // requeue gives the message back, to be delivered after delay.
@@ -439,6 +380,7 @@ func (c *Channel) touch(co *consumer, id MessageID, max time.Duration) error {
 		return err
 	}
 	c.flights.remove(m)
+	m.moveOut()
 	m.due = min(c.server.clock()+co.timeout, m.sent+int64(max))
 	c.flights.add(m)
 	c.arm(m.due)
@@ -488,6 +430,7 @@ func (c *Channel) fallDue() {
 		c.arm(c.deferred[0].due)
 	}
 	c.rouseForAll()
+	c.compactOnTimer()
 }
 
 // subscribe adds a consumer, unless there are limit of them; 0: no limit.
@@ -572,7 +515,7 @@ func (c *Channel) Empty() error {
 
 // forget drops what is deferred and in flight. mu is held.
 func (c *Channel) forget() {
-	c.deferred = nil
+	c.deferred, c.round = nil, 0
 	for _, m := range c.flights.all() {
 		c.ended(m)
 	}
@@ -666,13 +609,10 @@ func (c *Channel) close() error {
 	b.lockDisk() // a last read has ended
 	b.unlockDisk()
 	// Copies of what was finished are not to be delivered, unless they are far away.
-	for well := true; well && b.useless > 0 && b.onDisk() > 0 && b.onDisk() <= pinned; {
-		b.lockDisk()
-		c.mu.Unlock()
-		messages, err := c.readDisk()
-		c.mu.Lock()
-		b.unlockDisk()
-		well = c.arrived(messages, err)
+	for b.useless > 0 && b.onDisk() > 0 && b.onDisk() <= pinned {
+		if c.readAhead() != nil {
+			break // the unread copies cause duplicates, not loss
+		}
 	}
 	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred))
 	for _, p := range left {

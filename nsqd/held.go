@@ -1,72 +1,89 @@
 package nsqd
 
-// held keeps account of the messages read from a disk queue, which holds on to them
-// until they are finished. Messages are finished in any order; the queue can let go
-// only of those before the first that is not. Its zero value is ready.
+// held tracks the records that were read from a disk queue and not yet released. Messages are
+// finished in any order, but the queue can release only the records before the first unfinished
+// one. The zero value is ready to use.
 type held struct {
-	first    int64      // ticket of messages[0]; 0 before the first message
-	messages []*Message // those from first on; nil: finished
+	first   int64        // ticket of records[0]; 0 before the first message
+	records []heldRecord // in queue order
+
+	unfinished, finished int // total weights of the records
 }
+
+type heldRecord struct {
+	message *Message // nil once finished
+	weight  int
+}
+
+const (
+	// weightUnit is the body size in bytes that weighs as much as one more message. A limit on
+	// weight therefore bounds both the number of messages and their bytes.
+	weightUnit = 2 << 10
+
+	// pinned is the weight of finished records that a queue may retain without compaction:
+	// 8,192 small messages, or 16 MiB of large ones.
+	pinned = 8192
+
+	// compactWeight bounds the weight that one step of compaction moves.
+	compactWeight = 4096
+)
 
 // add returns the ticket of the next message read.
 func (h *held) add(m *Message) int64 {
 	if h.first == 0 {
 		h.first = 1
 	}
-	h.messages = append(h.messages, m)
-	return h.first + int64(len(h.messages)) - 1
+	weight := 1 + len(m.Body)/weightUnit
+	h.records = append(h.records, heldRecord{m, weight})
+	h.unfinished += weight
+	return h.first + int64(len(h.records)) - 1
 }
 
-// finish notes that the message with ticket is finished and returns how many
-// messages the queue may let go of. No message has the ticket 0.
+// finish marks the record with the ticket as finished and returns how many records the queue may
+// release. It ignores ticket 0 and records that are already finished or released.
 func (h *held) finish(ticket int64) (release int64) {
-	if ticket < h.first || ticket >= h.first+int64(len(h.messages)) {
-		return 0 // let go of already, by forget
+	i := ticket - h.first
+	if i < 0 || i >= int64(len(h.records)) || h.records[i].message == nil {
+		return 0
 	}
-	h.messages[ticket-h.first] = nil
-	for release < int64(len(h.messages)) && h.messages[release] == nil {
+	r := &h.records[i]
+	r.message = nil
+	h.unfinished -= r.weight
+	h.finished += r.weight
+	for release < int64(len(h.records)) && h.records[release].message == nil {
+		h.finished -= h.records[release].weight
 		release++
 	}
 	h.first += release
-	h.messages = h.messages[release:]
+	h.records = h.records[release:]
 	return release
 }
 
-const (
-	// pinned is how many messages may be held on disk before those are moved that
-	// keep the others there.
-	pinned = 8192
+// wasteful reports whether the finished records weigh at least pins and more than the unfinished
+// ones. The second condition keeps the cost of compaction proportional to the space it frees.
+func (h *held) wasteful(pins int) bool { return h.finished >= pins && h.finished > h.unfinished }
 
-	// maxMoved bounds what is moved at a time. More unfinished ones than that among
-	// the older half are no exception, and stay.
-	maxMoved = 512
-)
-
-// stuck returns the unfinished messages to which it is due that the queue still holds
-// pins messages or more, and far more than are unfinished: those of the older half.
+// stuck returns the oldest unfinished messages: as many as must move to reduce the finished
+// records to half of pins, up to compactWeight.
 func (h *held) stuck(pins int) (list []*Message) {
-	if len(h.messages) < pins {
-		return nil
-	}
-	// At least as many as are moved must be free to go, or it would never end.
-	older := h.messages[:len(h.messages)/2]
-	most := min(maxMoved, len(older)/2)
-	for _, m := range older {
-		if m == nil {
-			continue
+	retained, moved := h.finished, 0
+	for _, r := range h.records {
+		switch {
+		case retained <= pins/2 || moved >= compactWeight:
+			return list
+		case r.message == nil:
+			retained -= r.weight
+		default:
+			list = append(list, r.message)
+			moved += r.weight
 		}
-		if len(list) == most {
-			return nil
-		}
-		list = append(list, m)
 	}
 	return list
 }
 
-// forget returns how many messages the queue still holds on to, and lets go of them.
+// forget drops all records and returns how many there were.
 func (h *held) forget() (release int64) {
-	release = int64(len(h.messages))
-	h.first += release
-	h.messages = nil
+	release = int64(len(h.records))
+	*h = held{first: h.first + release}
 	return release
 }

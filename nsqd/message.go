@@ -34,6 +34,7 @@ type Message struct {
 	Attempts   uint16
 	over       bool      // finished or dropped
 	copied     bool      // there is a copy of it on disk, still to be read
+	ownsBody   bool      // Body shares its allocation with no other body
 	ticket     int64     // its place among those read from disk, see held; 0: it is not there, or a copy is
 	due        int64     // in flight, deferred: when it falls due, by the channel's clock
 	sent       int64     // in flight: when it was delivered, by the channel's clock
@@ -44,17 +45,21 @@ type Message struct {
 // spare are messages that are finished: the next that are delivered are made of them.
 var spare = sync.Pool{New: func() any { return new(Message) }}
 
+// newMessage returns a zero Message. Messages are never allocated as an array, because one
+// long-lived element would retain the others and their bodies.
+func newMessage() *Message { return spare.Get().(*Message) }
+
 // recycle gives up the message, to which nobody may refer any more.
 func (m *Message) recycle() {
 	*m = Message{}
 	spare.Put(m)
 }
 
-// moveOut gives a message that comes back memory of its own, once: it may stay for long, and
-// would keep alive those that it came with.
+// moveOut copies the body of a potentially long-lived message out of the buffer that it shares
+// with other messages. A body that fills at least half of the largest such buffer stays in place.
 func (m *Message) moveOut() {
-	if m.Attempts == 1 && len(m.Body) < bodyChunk/8 {
-		m.Body = bytes.Clone(m.Body)
+	if !m.ownsBody && len(m.Body) < readSizeLimit/2 {
+		m.Body, m.ownsBody = bytes.Clone(m.Body), true
 	}
 }
 

@@ -93,11 +93,12 @@ func (p parcel) unpacked() []*Message {
 	if p.single != nil {
 		return []*Message{p.single}
 	}
-	messages, rest := make([]Message, p.count), p.frames
+	messages, rest := make([]*Message, p.count), p.frames
 	for i := range messages {
+		messages[i] = newMessage()
 		rest = messages[i].unpack(rest)
 	}
-	return pointers(messages)
+	return messages
 }
 
 // holds reports whether any of the messages is wanted.
@@ -112,14 +113,6 @@ func (p parcel) holds(w wanted) bool {
 		}
 	}
 	return false
-}
-
-func pointers(messages []Message) []*Message {
-	batch := make([]*Message, len(messages))
-	for i := range messages {
-		batch[i] = &messages[i]
-	}
-	return batch
 }
 
 // copiesFor returns the parcels for one more channel, which shares what is packed.
@@ -205,6 +198,8 @@ func (s *shipment) deferred(until int64) []parcel {
 	for _, p := range s.parcels {
 		for _, m := range p.unpacked() {
 			m.notBefore = until
+			m.ownsBody = p.count == 1 && len(p.frames) == cap(p.frames)
+			m.moveOut() // before the fan-out, so that all channels share one copy
 			batch = append(batch, parcel{count: 1, single: m})
 		}
 	}

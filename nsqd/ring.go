@@ -1,5 +1,10 @@
 package nsqd
 
+import (
+	"math/bits"
+	"slices"
+)
+
 // A ring is a queue of messages in memory. Its zero value is empty. It has places for no
 // more than about twice the parcels that it holds.
 type ring struct {
@@ -32,6 +37,46 @@ func (r *ring) pushAll(batch []parcel) {
 	}
 }
 
+// insert queues messages behind the first n.
+func (r *ring) insert(n int, messages []*Message) {
+	ahead := r.popSome(n)
+	if need := r.parcels + len(ahead) + len(messages); need > len(r.buf) {
+		r.resize(max(minRing, 1<<bits.Len(uint(need-1))))
+	}
+	prepend := func(p parcel) {
+		r.head = (r.head - 1) & (len(r.buf) - 1)
+		r.buf[r.head] = p
+		r.parcels++
+		r.count += p.count
+	}
+	for _, m := range slices.Backward(messages) {
+		prepend(parcel{count: 1, single: m})
+	}
+	for _, p := range slices.Backward(ahead) {
+		prepend(p)
+	}
+}
+
+// popLast removes up to n messages from the tail and returns them in order.
+func (r *ring) popLast(n int) (batch []parcel) {
+	for n > 0 && r.count > 0 {
+		last := &r.buf[(r.head+r.parcels-1)&(len(r.buf)-1)]
+		p := *last
+		if p.count > n {
+			*last, p = p.cut(p.count - n)
+		} else {
+			*last = parcel{}
+			r.parcels--
+			r.shrink()
+		}
+		r.count -= p.count
+		n -= p.count
+		batch = append(batch, p)
+	}
+	slices.Reverse(batch)
+	return batch
+}
+
 // pop returns the first message, nil if there is none.
 func (r *ring) pop() *Message {
 	if r.count == 0 {
@@ -40,7 +85,7 @@ func (r *ring) pop() *Message {
 	p := &r.buf[r.head]
 	m := p.single
 	if m == nil {
-		m = spare.Get().(*Message)
+		m = newMessage()
 		p.frames = m.unpack(p.frames)
 	}
 	r.count--
@@ -72,6 +117,11 @@ func (r *ring) drop() {
 	r.buf[r.head] = parcel{}
 	r.head = (r.head + 1) & (len(r.buf) - 1)
 	r.parcels--
+	r.shrink()
+}
+
+// shrink frees most of a buffer that is nearly empty.
+func (r *ring) shrink() {
 	if len(r.buf) > minRing && r.parcels <= len(r.buf)/8 {
 		r.resize(len(r.buf) / 4)
 	}

@@ -134,10 +134,9 @@ func (s *store) next() ([]*Message, error) {
 		}
 		return nil, err
 	}
-	messages := make([]Message, len(bodies))
 	batch := make([]*Message, len(bodies))
 	for i, b := range bodies {
-		m := &messages[i]
+		m := newMessage()
 		if err := m.decode(b); err != nil {
 			return nil, err // the queue returns nothing that is shorter than a header
 		}

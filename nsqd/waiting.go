@@ -41,12 +41,7 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	defer c.mu.Unlock()
 	b := &c.backlog
 	for !c.closing && b.onDisk() > 0 && b.memory.len() < most && b.memory.len()+len(c.deferred) < mostFetched {
-		b.lockDisk()
-		c.mu.Unlock()
-		messages, err := c.readDisk()
-		c.mu.Lock()
-		b.unlockDisk()
-		if c.arrived(messages, err); err != nil {
+		if err := c.readAhead(); err != nil {
 			return nil, err
 		}
 	}
@@ -163,6 +158,7 @@ func (c *Channel) DeleteMessages(ids []MessageID) int {
 	defer c.mu.Unlock()
 	found := c.withdraw(ids)
 	c.backlog.finished(singles(found))
+	c.compactLater()
 	c.topic.roomCame()
 	return len(found)
 }
@@ -178,6 +174,7 @@ func (c *Channel) HurryMessages(ids []MessageID) int {
 	for _, m := range found {
 		m.due = 0
 	}
+	c.round += len(found)
 	c.rouse(len(found))
 	return len(found)
 }
