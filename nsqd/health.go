@@ -27,6 +27,9 @@ type health struct {
 	log  hclog.Logger  // nil: none
 	wake chan struct{} // something has failed: holds one token at most; may be nil
 
+	// damaged, if not nil, is called when a disk queue has lost messages. It is set before any queue is opened.
+	damaged func()
+
 	mu    sync.Mutex
 	ill   map[string]error
 	count atomic.Int32 // of ill: the hot path asks no more than that

@@ -53,6 +53,8 @@ func openStore(o *Options, name string, letGo func(), h *health, log hclog.Logge
 			// What is damaged was reported and is passed over; the queue is well.
 			if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
 				h.failed(name, err)
+			} else if h.damaged != nil {
+				h.damaged()
 			}
 		},
 	})

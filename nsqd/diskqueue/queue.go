@@ -101,6 +101,8 @@ type segment struct {
 	left   int64 // messages that Next has not returned, or unknown
 	kept   bool  // there is a .bad of it
 	keep   bool  // to be renamed to .bad instead of removed
+
+	extents []*extent // of the snapshots that still have to read it
 }
 
 // A position is a place in the queue. One that is at the end of a segment, or in

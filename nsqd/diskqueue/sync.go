@@ -252,6 +252,7 @@ func (q *Queue) removeReleased(from position) error {
 func (q *Queue) removeSegments(gone []*segment) error {
 	var errs []error
 	for _, s := range gone {
+		q.retain(s)
 		name := q.file(s.number)
 		var err error
 		if s.keep {

@@ -4,74 +4,199 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 )
 
-// unreadChunk is about how much Unread shows at a time.
+// unreadChunk is the approximate number of bytes that a Snapshot shows at a time.
 const unreadChunk = 64 << 10
 
-// Unread returns a function that shows the messages that Next has not returned until now, as
-// PutFrames takes them and some at a time, and takes none of them. frames are valid during the
-// call. What Next returns meanwhile may be missing if it is let go of; damage is passed over.
-func (q *Queue) Unread() func(show func(frames []byte, n int) error) error {
-	type part struct{ segment, from, to int64 }
-	var parts []part
+// A Snapshot holds the messages that Next had not returned when it was taken. They remain
+// readable after the queue has removed their segments, except after Empty or Delete.
+// A Snapshot is for one goroutine and must be closed.
+type Snapshot struct {
+	q       *Queue
+	depth   int64
+	extents []*extent
+}
+
+// An extent is the part of a segment that belongs to a Snapshot.
+type extent struct {
+	segment  *segment
+	from, to int64
+
+	// The result of opening the segment just before its removal. Guarded by Queue.mu.
+	file file
+	err  error
+}
+
+// Snapshot returns the messages that Next has not returned yet. It does no I/O.
+func (q *Queue) Snapshot() *Snapshot {
 	q.mu.Lock()
-	for _, s := range q.segments {
-		if s.number < q.head.segment {
-			continue
-		}
-		p := part{segment: s.number, to: s.size}
-		if s.number == q.head.segment {
-			p.from = q.head.offset
-		}
-		parts = append(parts, p)
+	defer q.mu.Unlock()
+	s := q.snapshotLocked()
+	for _, e := range s.extents {
+		e.segment.extents = append(e.segment.extents, e)
 	}
-	q.mu.Unlock()
-	return func(show func([]byte, int) error) error {
-		for _, p := range parts {
-			if err := q.show(p.segment, p.from, p.to, show); err != nil {
-				return err
-			}
+	return s
+}
+
+func (q *Queue) snapshotLocked() *Snapshot {
+	q.advanceLocked()
+	s := &Snapshot{q: q, depth: q.depth}
+	for _, segment := range q.segments[q.indexLocked(q.head.segment):] {
+		e := &extent{segment: segment, to: segment.size}
+		if segment.number == q.head.segment {
+			e.from = q.head.offset
 		}
-		return nil
+		if e.from < e.to {
+			s.extents = append(s.extents, e)
+		}
+	}
+	return s
+}
+
+// Unread is like Snapshot followed by Read, but needs no Close. It silently skips damage and
+// segments that are removed in the meantime.
+func (q *Queue) Unread() func(show func(frames []byte, n int) error) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	s := q.snapshotLocked()
+	return func(show func([]byte, int) error) error {
+		_, err := s.Read(show)
+		return err
 	}
 }
 
-func (q *Queue) show(segment, from, to int64, show func([]byte, int) error) error {
-	f, err := q.dir.Open(q.file(segment), os.O_RDONLY)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+// Intact reports whether every segment with unread messages exists at its full length.
+// It is meant for a closed queue.
+func (q *Queue) Intact() bool {
+	q.mu.Lock()
+	s := q.snapshotLocked()
+	q.mu.Unlock()
+	return !slices.ContainsFunc(s.extents, func(e *extent) bool {
+		size, err := q.dir.Size(q.file(e.segment.number))
+		return err != nil || size < e.to
+	})
+}
+
+// retain opens a segment that is about to be removed for the snapshots that still need it.
+// Unlike a postponed removal, an open file leaves nothing behind after a crash.
+func (q *Queue) retain(s *segment) {
+	q.mu.Lock()
+	extents := slices.Clone(s.extents)
+	q.mu.Unlock()
+	for _, e := range extents {
+		f, err := q.dir.Open(q.file(s.number), os.O_RDONLY)
+		q.mu.Lock()
+		needed := slices.Contains(s.extents, e)
+		if needed {
+			e.file, e.err = f, err
+		}
+		q.mu.Unlock()
+		if !needed && err == nil {
+			f.Close()
+		}
 	}
-	if err != nil {
-		return err
+}
+
+// Read calls show with the messages in the format of PutFrames; frames is valid during the
+// call. damaged reports that messages were skipped because a file is missing, truncated or
+// corrupt. Read may be called once.
+func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, err error) {
+	var shown int64
+	for _, e := range s.extents {
+		f, err := s.open(e)
+		switch {
+		case errors.Is(err, errDropped):
+			return damaged, nil
+		case errors.Is(err, fs.ErrNotExist):
+			damaged = true
+			continue
+		case err != nil:
+			return damaged, err
+		}
+		w := window{format: s.q.format, file: f, end: e.to}
+		skipped, err := w.show(e.from, func(frames []byte, n int) error {
+			shown += int64(n)
+			return show(frames, n)
+		})
+		f.Close()
+		if damaged = damaged || skipped; err != nil {
+			return damaged, err
+		}
 	}
-	defer f.Close()
-	w := window{format: q.format, file: f, end: to}
+	return damaged || shown < s.depth, nil
+}
+
+// errDropped means that the queue removed a segment on purpose and did not retain it.
+var errDropped = errors.New("diskqueue: segment dropped")
+
+// open returns the file of e, which the caller closes.
+func (s *Snapshot) open(e *extent) (file, error) {
+	f, err := s.q.dir.Open(s.q.file(e.segment.number), os.O_RDONLY)
+	retained, errRetained := s.release(e)
+	switch {
+	case err != nil && (retained != nil || errRetained != nil):
+		return retained, errRetained
+	case retained != nil:
+		retained.Close()
+	}
+	return f, err
+}
+
+// release detaches e from its segment and returns the result of retain, if there is one.
+func (s *Snapshot) release(e *extent) (file, error) {
+	s.q.mu.Lock()
+	defer s.q.mu.Unlock()
+	held := slices.Contains(e.segment.extents, e)
+	e.segment.extents = slices.DeleteFunc(e.segment.extents, func(other *extent) bool { return other == e })
+	f, err := e.file, e.err
+	e.file = nil
+	if held && f == nil && err == nil && (len(s.q.segments) == 0 || s.q.segments[0].number > e.segment.number) {
+		err = errDropped
+	}
+	return f, err
+}
+
+// Close releases the segments that Read has not reached.
+func (s *Snapshot) Close() {
+	for _, e := range s.extents {
+		if f, _ := s.release(e); f != nil {
+			f.Close()
+		}
+	}
+}
+
+// show calls show with the frames from offset on, and reports whether it skipped damage.
+func (w *window) show(offset int64, show func([]byte, int) error) (damaged bool, err error) {
 	var frames []byte
 	n := 0
-	for offset := from; offset < to; {
+	for offset < w.end {
 		length, ok, err := w.frame(offset)
+		next := offset + prefix + length
 		if err == nil && !ok {
-			offset, err = w.resume(offset)
-		} else if err == nil {
-			frames, n = append(frames, w.bytes(offset, prefix+length)...), n+1
-			offset += prefix + length
+			damaged = true
+			next, err = w.resume(offset)
 		}
-		if short := (*shortError)(nil); errors.As(err, &short) {
-			break
+		if short, is := errors.AsType[*shortError](err); is {
+			damaged, w.end = true, short.end
+			continue
 		}
 		if err != nil {
-			return err
+			return damaged, err
 		}
-		if len(frames) >= unreadChunk {
+		if ok {
+			frames, n = append(frames, w.bytes(offset, next-offset)...), n+1
+		}
+		if offset = next; len(frames) >= unreadChunk {
 			if err := show(frames, n); err != nil {
-				return err
+				return damaged, err
 			}
 			frames, n = frames[:0], 0
 		}
 	}
 	if n == 0 {
-		return nil
+		return damaged, nil
 	}
-	return show(frames, n)
+	return damaged, show(frames, n)
 }
