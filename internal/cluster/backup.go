@@ -39,6 +39,16 @@ type Restored struct {
 	Paused   []string `json:"paused"`   // of those that are there: topics, and topic/channel; sorted
 	Journal  int      `json:"journal"`  // entries
 	Notices  int      `json:"notices"`
+
+	Skipped Skipped `json:"skipped,omitzero"`
+}
+
+// Skipped counts the records of a backup that the registry lacks and that are not restored.
+type Skipped struct {
+	Journal int `json:"journal"` // audit log entries
+	Notices int `json:"notices"`
+	Pauses  int `json:"pauses"`
+	Copies  int `json:"copies"` // replica assignments
 }
 
 const (

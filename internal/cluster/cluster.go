@@ -39,6 +39,12 @@ type Status struct {
 	Returned     []Copy      `json:"returned,omitempty"` // as Taken, of nsqds that have been back since: those messages are not lost
 	Kept         []Copy      `json:"kept,omitempty"`     // of Absent those whose messages another has, which may be gone too, and does not deliver yet
 	Strays       []string    `json:"strays,omitempty"`   // of nsqds that were orphans until it ended, in the last 30 days, and have not come back: they may run on, and nobody finds them; sorted
+
+	// Paused lists the registry's paused topics ("topic") and channels ("topic/channel").
+	// It is set only in answers to GET /cluster?paused=true.
+	Paused []string `json:"paused,omitempty"`
+	// ServesUncommitted is true if the member's lookups include registrations that it cannot commit.
+	ServesUncommitted bool `json:"serves_uncommitted,omitempty"`
 }
 
 // Whole reports whether there is a leader, and every member that is to vote does so and
