@@ -198,13 +198,6 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	return l.removeUnused()
 }
 
-func indexIn(content []byte) uint64 {
-	if len(content) != 8 {
-		return 0
-	}
-	return binary.BigEndian.Uint64(content)
-}
-
 // frame returns a buffer with room for a header, to which the content is to be added.
 func (l *Log) frame() []byte {
 	if cap(l.buf) > keptBuffer {

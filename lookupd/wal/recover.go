@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -99,7 +100,10 @@ func (l *Log) replay(s *segment, h header, content []byte, verify func(*raft.Log
 			at += size
 		}
 	case cutFrom:
-		l.entries.cut(indexIn(content))
+		if len(content) != 8 {
+			return fmt.Errorf("its index has %d bytes, not 8", len(content))
+		}
+		l.entries.cut(binary.BigEndian.Uint64(content))
 	default:
 		return fmt.Errorf("it is of the unknown kind %d", h.kind)
 	}
