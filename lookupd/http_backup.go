@@ -135,7 +135,11 @@ func missing(now, then *fsm.View, elsewhere bool, commandSet uint32) *loss {
 		before, since := then.Paused(name), now.Paused(name)
 		pause := func(channel string, known bool) {
 			m := fsm.SetPaused(name, channel, true)
-			if !slices.Contains(before, channel) || fsm.CommandSetOf(m) > commandSet || known && (!elsewhere || slices.Contains(since, channel)) {
+			if !slices.Contains(before, channel) || slices.Contains(since, channel) {
+				return
+			}
+			if fsm.CommandSetOf(m) > commandSet || known && !elsewhere {
+				l.Skipped.Pauses++
 				return
 			}
 			l.mutations = append(l.mutations, m)
@@ -165,14 +169,25 @@ func missing(now, then *fsm.View, elsewhere bool, commandSet uint32) *loss {
 		}
 	}
 	if commandSet >= fsm.CommandSetOf(fsm.Record("", nil)) {
-		l.bringBackNotes(now, then, elsewhere)
+		l.restoreNotes(now, then, elsewhere)
+	} else {
+		l.Skipped.Journal, l.Skipped.Notices = len(then.Journal()), len(then.Notices())
+	}
+	// Replica assignments are never restored. An outdated one could make the current replica
+	// delete its messages, and running primaries report theirs again.
+	for c := range then.Copies() {
+		if now.Copy(c.Owner).Index == 0 {
+			l.Skipped.Copies++
+		}
 	}
 	return l
 }
 
-// bringBackNotes is about the journal and the notices.
-func (l *loss) bringBackNotes(now, then *fsm.View, elsewhere bool) {
-	entries, notices := missingNotes(now.Journal(), then.Journal(), elsewhere), missingNotes(now.Notices(), then.Notices(), elsewhere)
+// restoreNotes merges the audit log and the notices of then into now, by ID.
+func (l *loss) restoreNotes(now, then *fsm.View, elsewhere bool) {
+	var entries, notices []fsm.Note
+	entries, l.Skipped.Journal = mergeJournal(now, then.Journal())
+	notices, l.Skipped.Notices = mergeNotices(now, then.Notices(), elsewhere)
 	for _, n := range entries {
 		l.mutations = append(l.mutations, fsm.Record(n.ID, n.Text))
 	}
@@ -180,22 +195,6 @@ func (l *loss) bringBackNotes(now, then *fsm.View, elsewhere bool) {
 		l.mutations = append(l.mutations, fsm.Acknowledge(n.ID, n.Text))
 	}
 	l.Journal, l.Notices = len(entries), len(notices)
-}
-
-// missingNotes returns all of then if there are none now, and those that lack if a restore from elsewhere was
-// cut short: now begins as then did. With others they are not mixed, as the order counts.
-func missingNotes(now, then []fsm.Note, elsewhere bool) []fsm.Note {
-	if len(now) == 0 {
-		return then
-	}
-	if !elsewhere || len(then) == 0 || now[0].ID != then[0].ID {
-		return nil
-	}
-	known := make(map[string]bool)
-	for _, n := range now {
-		known[n.ID] = true
-	}
-	return slices.DeleteFunc(slices.Clone(then), func(n fsm.Note) bool { return known[n.ID] })
 }
 
 // commitAll returns when all mutations are committed, or the first that is not.

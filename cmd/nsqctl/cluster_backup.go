@@ -128,7 +128,7 @@ func newClusterRestoreCommand(p *program) *cobra.Command {
 	var yes, dry, foreign bool
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Bring back what a backup has and the registry lacks; - for stdin",
-		Long: "Creates the topics and channels of the backup that the registry does not have, and\nbrings back the journal and notices if there are none. It takes nothing away. The\nnsqds of the backup register by themselves. A new cluster is another one, and so is\none that was recovered since: add --other-cluster. It also pauses what was paused\nthere, and nsqds have registered since.",
+		Long: "Creates the topics and channels of the backup that the registry does not have, and\nmerges the audit log and notices by ID. It removes nothing and lists what it skips. The\nnsqds of the backup register by themselves. A new cluster is another one, and so is\none that was recovered since: add --other-cluster. It also pauses what was paused\nthere, and nsqds have registered since.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
@@ -146,6 +146,7 @@ func newClusterRestoreCommand(p *program) *cobra.Command {
 			}
 			p.note("the backup is of %s (%s ago), from %s", plan.Backup.Time.Format(time.DateTime+" MST"), span(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
 			p.note("it brings back %s", broughtBack(plan))
+			p.noteSkipped(plan.Skipped)
 			if dry {
 				p.note("nothing was changed (--dry-run)")
 				return p.showRestored(plan)
@@ -218,10 +219,30 @@ func broughtBack(r *cluster.Restored) string {
 	if r.Notices > 0 {
 		parts = append(parts, plural(r.Notices, "notice"))
 	}
+	if len(parts) == 0 && r.Skipped != (cluster.Skipped{}) {
+		return "nothing"
+	}
 	if len(parts) == 0 {
 		return "nothing: the registry has all of it"
 	}
 	return strings.Join(parts, ", ")
+}
+
+// noteSkipped reports the records that a restore leaves out, with the reasons.
+func (p *program) noteSkipped(s cluster.Skipped) {
+	for _, kind := range []struct {
+		count        int
+		noun, reason string
+	}{
+		{s.Journal, "audit log record", "superseded by newer records, or the cluster cannot store more"},
+		{s.Notices, "notice", "withdrawn since the backup, or the cluster cannot store more"},
+		{s.Pauses, "pause", "unpaused since the backup, or a member is too old to store pauses"},
+		{s.Copies, "replica assignment", "running nsqds report theirs again; for a lost nsqd, use nsqctl nsqd takeover"},
+	} {
+		if kind.count > 0 {
+			p.note("it skips %s: %s", plural(kind.count, kind.noun), kind.reason)
+		}
+	}
 }
 
 // showRestored is for programs: people have been told.

@@ -1,0 +1,121 @@
+package lookupd
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+
+	"nsqraft/fsm"
+	"nsqraft/internal/cluster"
+)
+
+// Most audit log entries are events, which readers order by their timestamps. Absences,
+// losses and failovers are state: the last entry about a subject is the valid one. A restore
+// can only append, so it must not put old state behind newer state.
+
+// stateSubject returns a key that is equal for entries that supersede each other, or "" for
+// an event.
+func stateSubject(n fsm.Note) string {
+	var state struct {
+		NSQD string `json:"nsqd"`
+	}
+	for _, prefix := range []string{cluster.AbsencePrefix, cluster.LossPrefix} {
+		if strings.HasPrefix(n.ID, prefix) && json.Unmarshal(n.Text, &state) == nil {
+			return prefix + state.NSQD
+		}
+	}
+	var c cluster.Copy
+	if strings.HasPrefix(n.ID, cluster.CopyPrefix) && json.Unmarshal(n.Text, &c) == nil {
+		return cluster.CopyPrefix + c.ID
+	}
+	return ""
+}
+
+// restoredID returns the ID under which an entry is restored. A renewed entry loses the log
+// indexes in its ID, which would rank it above newer entries of a younger cluster. An entry
+// about a replica is marked as renewed, so that status shows it but no failover or deletion
+// is decided by it: it may be outdated.
+func restoredID(id string) string {
+	base, _, renewed := strings.Cut(id, cluster.Renewed)
+	if renewed || strings.HasPrefix(id, cluster.CopyPrefix) && len(base+cluster.Renewed) <= fsm.MaxNoteID {
+		return base + cluster.Renewed
+	}
+	return id
+}
+
+// firstRecorded returns the log index at which n, or the entry that n renews, was recorded.
+func firstRecorded(n fsm.Note) uint64 {
+	_, indexes, _ := strings.Cut(n.ID, cluster.Renewed)
+	text, _, _ := strings.Cut(indexes, "/")
+	if first, err := strconv.ParseUint(text, 10, 64); err == nil {
+		return first
+	}
+	return n.Index
+}
+
+// mergeJournal returns the entries of backup to append to the audit log of now, and the
+// number of other entries that now lacks. Those are superseded or do not fit.
+func mergeJournal(now *fsm.View, backup []fsm.Note) (entries []fsm.Note, skipped int) {
+	position := make(map[string]int, len(backup))
+	for i, n := range slices.Backward(backup) {
+		position[restoredID(n.ID)] = i
+	}
+	present := make(map[string]bool)
+	current := make(map[string]int) // by subject: the position in backup of now's last entry
+	for _, n := range now.Journal() {
+		id := restoredID(n.ID)
+		i, ok := position[id]
+		if !ok {
+			i = len(backup)
+		}
+		present[id], current[stateSubject(n)] = true, i
+	}
+	newest := make(map[string]uint64) // by subject: the highest firstRecorded so far
+	for i, n := range backup {
+		id, subject, first := restoredID(n.ID), stateSubject(n), firstRecorded(n)
+		switch {
+		case present[id]:
+		case subject != "" && (i < current[subject] || first < newest[subject]):
+			skipped++
+		default:
+			present[id] = true
+			entries = append(entries, fsm.Note{ID: id, Text: n.Text})
+		}
+		newest[subject] = max(newest[subject], first)
+	}
+	fitting := fitJournal(now, entries)
+	return fitting, skipped + len(entries) - len(fitting)
+}
+
+// fitJournal returns the entries that can be appended without evicting any, in their order.
+// It prefers state to events, and newer entries to older ones.
+func fitJournal(now *fsm.View, entries []fsm.Note) []fsm.Note {
+	count, bytes := now.JournalCapacity()
+	fits := make(map[string]bool)
+	for _, state := range []bool{true, false} {
+		for _, n := range slices.Backward(entries) {
+			if (stateSubject(n) != "") == state {
+				count, bytes = count-1, bytes-len(n.ID)-len(n.Text)
+				fits[n.ID] = count >= 0 && bytes >= 0
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(entries), func(n fsm.Note) bool { return !fits[n.ID] })
+}
+
+// mergeNotices returns the notices of backup to add to now, and the number of other notices
+// that now lacks. A cluster that still has notices gets none from its own backup, because
+// the missing ones were withdrawn.
+func mergeNotices(now *fsm.View, backup []fsm.Note, otherCluster bool) (notices []fsm.Note, skipped int) {
+	present := make(map[string]bool)
+	for _, n := range now.Notices() {
+		present[n.ID] = true
+	}
+	notices = slices.DeleteFunc(slices.Clone(backup), func(n fsm.Note) bool { return present[n.ID] })
+	if !otherCluster && len(present) > 0 {
+		return nil, len(notices)
+	}
+	skipped = max(0, len(notices)-now.NoticeCapacity())
+	return notices[skipped:], skipped
+}
