@@ -179,7 +179,7 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := p.view(cmd.Context())
+			v, err := p.channelView(cmd.Context(), args...)
 			if err != nil {
 				return err
 			}

@@ -51,7 +51,7 @@ func newChannelListCommand(p *program) *cobra.Command {
 		Args: between(0, "TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
-				v, err := p.view(ctx)
+				v, err := p.channelView(ctx, args...)
 				if err != nil {
 					return nil, err
 				}
@@ -98,6 +98,8 @@ type channelRow struct {
 	Nodes        int    `json:"nodes"`
 	StaleNodes   int    `json:"stale_nodes"`
 	Condition    string `json:"condition"` // as that of a topicRow
+
+	pausedInRegistry bool // unexported to keep the CSV columns stable
 }
 
 func newChannelRow(c *clusterinfo.Channel, judged judge.Channel) channelRow {
@@ -105,7 +107,7 @@ func newChannelRow(c *clusterinfo.Channel, judged judge.Channel) channelRow {
 		Topic: c.Topic, Channel: c.Name, State: pauseState(c.PausedOn, len(c.Nodes)),
 		Depth: c.Depth, MemoryDepth: c.MemoryDepth, BackendDepth: c.BackendDepth, InFlight: c.InFlight, Deferred: c.Deferred,
 		Requeued: c.Requeued, TimedOut: c.TimedOut, Messages: c.MessageCount, Finished: c.Finished, Clients: c.Clients,
-		Nodes: len(c.Nodes), StaleNodes: c.StaleNodes,
+		Nodes: len(c.Nodes), StaleNodes: c.StaleNodes, pausedInRegistry: c.PausedInRegistry,
 	}
 	r.Condition = condition(r.State, judged.State)
 	return r
@@ -114,7 +116,7 @@ func newChannelRow(c *clusterinfo.Channel, judged judge.Channel) channelRow {
 var channelColumns = []column[channelRow]{
 	{name: "TOPIC", cell: func(r channelRow) cell { return cell{text: r.Topic} }},
 	{name: "CHANNEL", cell: func(r channelRow) cell { return cell{text: r.Channel} }},
-	{name: "STATE", cell: func(r channelRow) cell { return stateCell(r.Condition) }},
+	{name: "STATE", cell: func(r channelRow) cell { return conditionCell(r.Condition, r.State, r.pausedInRegistry) }},
 	{name: "DEPTH", right: true, cell: number(func(r channelRow) int64 { return r.Depth })},
 	{name: "MEMORY", right: true, wide: true, cell: number(func(r channelRow) int64 { return r.MemoryDepth })},
 	{name: "ON DISK", right: true, wide: true, cell: number(func(r channelRow) int64 { return r.BackendDepth })},
@@ -233,7 +235,7 @@ var clientColumns = []column[clientRow]{
 
 // channelPage is the page of one channel.
 func (p *program) channelPage(ctx context.Context, topic, name string) (*page, error) {
-	v, err := p.view(ctx)
+	v, err := p.channelView(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -247,7 +249,9 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*page, e
 		channelRow
 		Nodes   []channelNSQDRow `json:"nodes"`
 		Clients []clientRow      `json:"clients"`
-	}{newChannelRow(c, judged), []channelNSQDRow{}, []clientRow{}}
+
+		PausedInRegistry bool `json:"paused_in_registry,omitempty"`
+	}{newChannelRow(c, judged), []channelNSQDRow{}, []clientRow{}, c.PausedInRegistry}
 	var nsqds []*clusterinfo.Node
 	for _, n := range c.Nodes {
 		value.Nodes = append(value.Nodes, newChannelNSQDRow(n))
@@ -256,6 +260,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*page, e
 	value.Clients = append(value.Clients, p.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
 	return &page{value: value, rows: value.Nodes, err: missing(v), text: func(out *text) {
 		out.line(head, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, count(c.Depth), count(c.InFlight), plural(int(c.Clients), "consumer"))
+		writeRegistryPause(out, c.PausedInRegistry, c.Paused)
 		if out.blank(); len(value.Nodes) > 0 {
 			writeTable(out, channelNSQDColumns, value.Nodes)
 			out.blank()

@@ -20,6 +20,10 @@ func clusterVerdict(c *clusterinfo.Cluster) (tone, string) {
 		}
 	}
 	registry := registryVerdict(c)
+	service := "Lookups are answered from what is known, registrations wait."
+	if c.ServesUncommitted {
+		service = judge.Uncommitted
+	}
 	switch {
 	case c.Role == "removed":
 		return bad, fmt.Sprintf("Removed: %s does not belong to its cluster any more.", c.NodeID)
@@ -32,11 +36,11 @@ func clusterVerdict(c *clusterinfo.Cluster) (tone, string) {
 	case c.RecoveredBy != "" && c.Leader == "":
 		return bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. Start it with an empty --data-path and --join=%s.", c.NodeID, c.RecoveredBy)
 	case c.Leader == "":
-		return bad, fmt.Sprintf("No leader: %d of %s reachable, %d needed. Lookups are answered from what is known, registrations wait. %s",
-			judge.Answering(c), plural(c.Voters, "voter"), judge.Quorum(c.Voters), registry.text)
+		return bad, fmt.Sprintf("No leader: %d of %s reachable, %d needed. %s %s",
+			judge.Answering(c), plural(c.Voters, "voter"), judge.Quorum(c.Voters), service, registry.text)
 	case c.FailureTolerance < 0:
-		return bad, fmt.Sprintf("No quorum: %d of %d voters, %d are needed. Lookups are answered from what is known, registrations wait. %s",
-			up, c.Voters, judge.Quorum(c.Voters), registry.text)
+		return bad, fmt.Sprintf("No quorum: %d of %d voters, %d are needed. %s %s",
+			up, c.Voters, judge.Quorum(c.Voters), service, registry.text)
 	}
 	state, mood, silent := "Healthy", good, ""
 	if joining := newcomers(c); len(joining) > 0 {

@@ -175,6 +175,34 @@ func (p *program) view(ctx context.Context) (*clusterinfo.View, error) {
 	return p.viewOf(ctx, sources(addresses, answers))
 }
 
+// channelView is view for commands that need every channel of the topic args[0], or of all
+// topics if args is empty.
+func (p *program) channelView(ctx context.Context, args ...string) (*clusterinfo.View, error) {
+	v, err := p.view(ctx)
+	if err != nil {
+		return nil, err
+	}
+	topic := ""
+	if len(args) > 0 {
+		topic = args[0]
+	}
+	if v, err = p.client.CompleteChannels(ctx, v, topic); err != nil {
+		return nil, interrupted(ctx, &failure{exitUnreachable, fmt.Errorf("read the registered channels: %w", err), "see nsqctl doctor"})
+	}
+	return v, nil
+}
+
+// noteUnread reports that channel counts taken from v may be too low.
+func (p *program) noteUnread(v *clusterinfo.View) {
+	unread := 0
+	for _, l := range v.Lookupds {
+		unread = max(unread, len(l.ChannelsUnread))
+	}
+	if unread > 0 {
+		p.note("the channels of %s are not counted; nsqctl channel ls lists all", plural(unread, "inactive topic"))
+	}
+}
+
 // viewAll is view, but asks all nsqlookupds, for commands that show how each of them is.
 func (p *program) viewAll(ctx context.Context) (*clusterinfo.View, error) {
 	addresses, _, err := p.find(ctx)
@@ -298,7 +326,7 @@ func (p *program) poll(ctx context.Context, lookupds []string, interval time.Dur
 			}
 			return poller, stop, nil
 		}
-		answers = append(answers, answer{lookupd: l.Address, err: l.Err})
+		answers = append(answers, answer{lookupd: l.Address, err: cmp.Or(l.Err, errLate)})
 	}
 	stop()
 	return nil, nil, unreachable(answers)
@@ -314,7 +342,7 @@ func missing(v *clusterinfo.View) error {
 		// Without replication no nsqlookupd answers for another.
 		for _, l := range v.Lookupds {
 			if l.State != clusterinfo.Up {
-				texts = append(texts, fmt.Sprintf("nsqlookupd %s: %v", l.Address, l.Err))
+				texts = append(texts, fmt.Sprintf("nsqlookupd %s: %v", l.Address, cmp.Or(l.Err, errLate)))
 			}
 		}
 	}

@@ -61,7 +61,7 @@ func (s *devSession) describe(g gap, before *localcluster.Process, survivors []*
 	doomed := g.write == 0 && len(survivors) < s.majority()
 	switch {
 	case doomed: // one may say a moment longer that it leads
-		parts = append(parts, fmt.Sprintf("no leader: %d of %d are no majority; registrations wait", len(survivors), len(s.cluster.Lookupds())))
+		parts = append(parts, fmt.Sprintf("no leader: %d of %d are no majority; discovery continues", len(survivors), len(s.cluster.Lookupds())))
 	case g.leader == nil:
 		parts = append(parts, fmt.Sprintf("no leader within %v", gapWithin))
 	case g.leader == before:

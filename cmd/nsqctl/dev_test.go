@@ -187,7 +187,7 @@ func TestDev(t *testing.T) {
 		d.say("s n3")
 		d.expect(`stopped n3 \((leader|follower)\) -> `)
 		d.say("s n2")
-		d.expect(`stopped n2 \((leader|follower)\) -> no leader: 1 of 3 are no majority; registrations wait; 0 of [\d,]+ lookups on n1 failed`)
+		d.expect(`stopped n2 \((leader|follower)\) -> no leader: 1 of 3 are no majority; discovery continues; 0 of [\d,]+ lookups on n1 failed`)
 		d.say("kill")
 		d.expect(`no member leads: 1 of 3 can talk to each other, and a majority is 2`)
 		d.say("kill n2")

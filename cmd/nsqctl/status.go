@@ -26,6 +26,7 @@ func newStatusCommand(p *program) *cobra.Command {
 				}
 				p.hearNotices(cmd.Context())
 				p.hearPast(cmd.Context(), v)
+				p.noteUnread(v)
 				return p.statusPage(v), nil
 			})
 		},
@@ -46,6 +47,8 @@ type statusReport struct {
 
 	calm string // how all is, if State is ok
 	well bool   // calm says that all is well
+
+	independent bool // several nsqlookupds run, none of them in a cluster
 }
 
 // totals are sums over all nsqds.
@@ -130,6 +133,7 @@ func (p *program) statusPage(v *clusterinfo.View) *page {
 		r.Lookupds = append(r.Lookupds, newLookupdRow(l))
 	}
 	r.Cluster, _ = v.Cluster()
+	r.independent = !judge.Replicated(v) && judge.Standalone(v) > 1
 	pg := &page{value: r, rows: r.Problems}
 	// The worst is first.
 	if len(r.Problems) > 0 {
@@ -157,7 +161,7 @@ func writeStatus(t *text, r *statusReport) {
 	default:
 		t.line(bad, "DOWN: %s", firstSentence(r.Problems[0].Text))
 	}
-	if r.Cluster != nil {
+	if r.Cluster != nil && !r.independent {
 		_, verdict := clusterVerdict(r.Cluster)
 		t.line(plain, "%s", strings.TrimSpace(verdict))
 	} else {

@@ -58,6 +58,7 @@ func newTopicListCommand(p *program) *cobra.Command {
 				if err != nil {
 					return nil, err
 				}
+				p.noteUnread(v)
 				rows := []topicRow{}
 				judged := p.judge.Look(v).Topics
 				for i, t := range v.Topics {
@@ -95,13 +96,15 @@ type topicRow struct {
 	Nodes         int    `json:"nodes"`
 	StaleNodes    int    `json:"stale_nodes"` // of those nsqds whose numbers are old or unknown
 	Condition     string `json:"condition"`   // what the judge says beside State: ok, no consumer, no channel, ...
+
+	pausedInRegistry bool // unexported to keep the CSV columns stable
 }
 
 func newTopicRow(t *clusterinfo.Topic, judged judge.Topic) topicRow {
 	r := topicRow{
 		Topic: t.Name, State: pauseState(t.PausedOn, len(t.Nodes)), Depth: t.Depth, MemoryDepth: t.MemoryDepth, BackendDepth: t.BackendDepth,
 		InFlight: t.InFlight, Deferred: t.Deferred, Requeued: t.Requeued, TimedOut: t.TimedOut, Messages: t.MessageCount, Bytes: t.MessageBytes,
-		Channels: len(t.Channels), Clients: t.Clients, Nodes: len(t.Nodes), StaleNodes: t.StaleNodes,
+		Channels: len(t.Channels), Clients: t.Clients, Nodes: len(t.Nodes), StaleNodes: t.StaleNodes, pausedInRegistry: t.PausedInRegistry,
 	}
 	for _, c := range t.Channels {
 		r.ChannelsDepth += c.Depth
@@ -139,6 +142,24 @@ func pauseState(pausedOn, nsqds int) string {
 	return "paused"
 }
 
+// conditionCell shows condition, and a registry pause that no nsqd shares. pause is a pauseState.
+func conditionCell(condition, pause string, inRegistry bool) cell {
+	if inRegistry && (pause == "ok" || pause == "inactive") {
+		condition += ", paused in registry"
+	}
+	return stateCell(condition)
+}
+
+// writeRegistryPause writes a line if a topic or channel is paused in the registry.
+func writeRegistryPause(out *text, inRegistry, onNSQD bool) {
+	switch {
+	case inRegistry && onNSQD:
+		out.line(faint, "paused in the registry: the next nsqd that creates it starts it paused")
+	case inRegistry:
+		out.line(warning, "paused in the registry, but on no nsqd: the next nsqd that creates it starts it paused")
+	}
+}
+
 func stateCell(state string) cell {
 	switch state {
 	case "ok":
@@ -165,7 +186,7 @@ func number[T any](f func(T) int64) func(T) cell {
 
 var topicColumns = []column[topicRow]{
 	{name: "TOPIC", cell: func(r topicRow) cell { return cell{text: r.Topic} }},
-	{name: "STATE", cell: func(r topicRow) cell { return stateCell(r.Condition) }},
+	{name: "STATE", cell: func(r topicRow) cell { return conditionCell(r.Condition, r.State, r.pausedInRegistry) }},
 	{name: "DEPTH", right: true, cell: number(func(r topicRow) int64 { return r.Depth })},
 	{name: "MEMORY", right: true, wide: true, cell: number(func(r topicRow) int64 { return r.MemoryDepth })},
 	{name: "ON DISK", right: true, wide: true, cell: number(func(r topicRow) int64 { return r.BackendDepth })},
@@ -239,7 +260,7 @@ func pausedCell(paused bool) cell {
 
 // topicPage is the page of one topic.
 func (p *program) topicPage(ctx context.Context, name string) (*page, error) {
-	v, err := p.view(ctx)
+	v, err := p.channelView(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -252,7 +273,9 @@ func (p *program) topicPage(ctx context.Context, name string) (*page, error) {
 		topicRow
 		Nodes    []topicNSQDRow `json:"nodes"`
 		Channels []channelRow   `json:"channels"`
-	}{newTopicRow(t, judged), []topicNSQDRow{}, []channelRow{}}
+
+		PausedInRegistry bool `json:"paused_in_registry,omitempty"`
+	}{newTopicRow(t, judged), []topicNSQDRow{}, []channelRow{}, t.PausedInRegistry}
 	for _, n := range t.Nodes {
 		value.Nodes = append(value.Nodes, newTopicNSQDRow(n))
 	}
@@ -261,6 +284,7 @@ func (p *program) topicPage(ctx context.Context, name string) (*page, error) {
 	}
 	return &page{value: value, rows: value.Nodes, err: missing(v), text: func(out *text) {
 		out.line(head, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, count(t.Depth), count(t.MessageCount), size(t.MessageBytes))
+		writeRegistryPause(out, t.PausedInRegistry, t.Paused)
 		if t.Inactive() {
 			out.line(faint, "no nsqd has it: none has published to it, or those that did are gone")
 		}

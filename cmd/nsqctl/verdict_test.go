@@ -61,7 +61,7 @@ func TestClusterVerdict(t *testing.T) {
 			for _, m := range c.Members {
 				m.Registry = "same"
 			}
-		}), good, "Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02)."},
+		}), good, "Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 98 (ff)."},
 		{"one lags, and was not", three(func(c *clusterinfo.Cluster) {
 			c.Members[2].AppliedIndex, c.Members[2].RegistryHash, c.Members[2].Registry = 98, "ff", "differs"
 		}), warning, "Degraded: 3 of 3 voters, leader n2 (term 7), can lose 1 more. REGISTRIES DIFFER: that of n3 at index 98."},
@@ -70,7 +70,7 @@ func TestClusterVerdict(t *testing.T) {
 			for _, m := range c.Members {
 				m.Registry = "same"
 			}
-		}), warning, "Catching up: 3 of 3 voters (n3 behind), leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02)."},
+		}), warning, "Catching up: 3 of 3 voters (n3 behind), leader n2 (term 7), can lose 1 more. Registry identical on 2 of 3 at index 100 (b3f19c02)."},
 		{"one is being replaced", func() *clusterinfo.Cluster {
 			c := members("n1 leader up", "n2 follower up", "n3 nonvoter")
 			c.Members[2].Voter, c.Voters = true, 3

@@ -154,6 +154,9 @@ func (l *lookupdPoll) lookupd() *Lookupd {
 		Producers:  l.answer.producers,
 		Topics:     l.answer.topics,
 		Channels:   l.answer.channels,
+
+		ChannelsUnread: l.answer.unread,
+		Paused:         l.answer.paused,
 	}
 }
 
@@ -239,6 +242,7 @@ func NewView(at time.Time, lookupds []*Lookupd, nodes []*Node) *View {
 	for _, l := range lookupds {
 		b.addLookupd(l)
 	}
+	b.addPauses(lookupds)
 	slices.SortFunc(b.topics, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
 	return &View{At: at, Lookupds: lookupds, Nodes: nodes, Topics: b.topics}
 }
@@ -401,6 +405,33 @@ func (b *builder) addLookupd(l *Lookupd) {
 		t := b.entry(name).topic
 		for _, channel := range channels {
 			t.channel(channel)
+		}
+	}
+}
+
+// addPauses marks the topics and channels that are paused in a registry. Of each cluster
+// only the best informed member counts, because others may lag.
+func (b *builder) addPauses(lookupds []*Lookupd) {
+	witnesses := make(map[string]*Lookupd)
+	for _, l := range lookupds {
+		if l.Cluster == nil || l.State != Up {
+			continue
+		}
+		if other := witnesses[l.Cluster.ClusterID]; other == nil || betterWitness(l, other) {
+			witnesses[l.Cluster.ClusterID] = l
+		}
+	}
+	for _, l := range witnesses {
+		for _, name := range l.Paused {
+			topic, channel, isChannel := strings.Cut(name, "/")
+			switch e := b.index[topic]; {
+			case e == nil: // created after /topics was answered
+			case !isChannel:
+				e.topic.PausedInRegistry = true
+			case !invalidName(channel):
+				i := e.topic.channel(channel)
+				e.topic.Channels[i].PausedInRegistry = true
+			}
 		}
 	}
 }

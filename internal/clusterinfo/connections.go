@@ -32,7 +32,7 @@ func (t *connections) secure(config *tls.Config) {
 		TLSClientConfig:        config,
 		TLSHandshakeTimeout:    t.opts.ConnectTimeout,
 		MaxResponseHeaderBytes: headerLimit,
-		MaxIdleConnsPerHost:    4,
+		MaxIdleConnsPerHost:    channelRequests,
 		IdleConnTimeout:        90 * time.Second,
 		DisableCompression:     true, // lengths are bounded as they come
 	})

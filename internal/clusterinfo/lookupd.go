@@ -286,8 +286,13 @@ func Orphaned(c *Cluster, n *Node) bool {
 // that is not about a cluster: without its own id, or without a list of members, which
 // is empty only for a node that waits to be taken in.
 func (c *Client) Cluster(ctx context.Context, lookupd string) (*Cluster, error) {
+	return c.clusterOf(ctx, lookupd, nil, 0)
+}
+
+// clusterOf is Cluster with query parameters and a size limit for the answer.
+func (c *Client) clusterOf(ctx context.Context, lookupd string, query url.Values, limit int64) (*Cluster, error) {
 	answer := new(Cluster)
-	_, err := c.getJSON(ctx, lookupd, "/cluster", nil, 0, answer)
+	_, err := c.getJSON(ctx, lookupd, "/cluster", query, limit, answer)
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusNotFound {
 		return nil, of(lookupd, ErrNotClustered)
 	}

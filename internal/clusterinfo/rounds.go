@@ -65,11 +65,14 @@ type lookupdAnswer struct {
 	producers []*Producer // the same slice as in the round before if nothing changed
 	topics    []string
 	channels  map[string][]string
+	unread    []string // see Lookupd.ChannelsUnread
+	paused    []string
 }
 
 type channelsAnswer struct {
 	names []string
-	at    time.Time
+	read  bool      // names is an answer, though perhaps an old one
+	at    time.Time // zero: to be asked first
 }
 
 func newLookupdPoll(address string) *lookupdPoll {
@@ -162,11 +165,14 @@ func (p *Poller) askLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dura
 	if a.cluster, err = p.askCluster(ctx, l); err != nil {
 		return a, 0, err
 	}
+	if a.cluster != nil {
+		a.paused, a.cluster.Paused = a.cluster.Paused, nil
+	}
 	if a.version, err = p.askVersion(ctx, l); err != nil {
 		return a, 0, err
 	}
-	a.channels, err = p.askChannels(ctx, l)
-	return a, roundTrip, err
+	a.channels, a.unread = p.askChannels(ctx, l)
+	return a, roundTrip, nil
 }
 
 // askSame asks for path, and changes last if the answer is another than the last.
@@ -200,7 +206,7 @@ func (p *Poller) askCluster(ctx context.Context, l *lookupdPoll) (*Cluster, erro
 	if time.Since(l.stockAt) < recheck {
 		return nil, nil
 	}
-	cluster, err := p.client.Cluster(ctx, l.address)
+	cluster, err := p.client.clusterOf(ctx, l.address, url.Values{"paused": {"true"}}, listLimit)
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status < 500 || errors.Is(err, ErrNotClustered) {
 		l.stockAt = time.Now()
 		return nil, nil
@@ -222,10 +228,11 @@ func (p *Poller) askVersion(ctx context.Context, l *lookupdPoll) (string, error)
 	return version, err
 }
 
-// askChannels returns the channels of the topics that nobody produces. NSQ has no
-// question about more than one: those not asked about yet come first, then those
-// whose answer is oldest, and it asks on in the next round.
-func (p *Poller) askChannels(ctx context.Context, l *lookupdPoll) (map[string][]string, error) {
+// askChannels returns the channels of the topics that no nsqd has, and the topics whose
+// channels it has not read yet. NSQ needs one request per topic, so each round has a budget
+// and starts with the oldest answers. These channels are optional detail: a slow or failed
+// request does not fail the round.
+func (p *Poller) askChannels(ctx context.Context, l *lookupdPoll) (channels map[string][]string, unread []string) {
 	if len(l.inactive) == 0 {
 		l.channels = nil
 		return nil, nil
@@ -237,30 +244,32 @@ func (p *Poller) askChannels(ctx context.Context, l *lookupdPoll) (map[string][]
 	for _, topic := range l.inactive {
 		known[topic] = l.channels[topic]
 		if !changed[topic].Before(known[topic].at) {
-			known[topic] = channelsAnswer{names: known[topic].names}
+			known[topic] = channelsAnswer{names: known[topic].names, read: known[topic].read}
 		}
 		if now.Sub(known[topic].at) >= channelsEvery {
 			due = append(due, topic)
 		}
 	}
 	slices.SortStableFunc(due, func(a, b string) int { return known[a].at.Compare(known[b].at) })
-	for _, topic := range due[:min(len(due), channelsAtOnce)] {
-		names, err := p.client.channelsOf(ctx, l.address, topic)
-		if err != nil {
-			return nil, err
-		}
-		slices.Sort(names)
-		known[topic] = channelsAnswer{slices.Compact(names), now}
-		if time.Since(now) > p.opts.Interval/2 {
-			break
-		}
+	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout*3/4)
+	defer cancel()
+	until := now.Add(min(p.opts.Interval, p.opts.Timeout) / 2)
+	answers, err := p.client.channelsOfAll(ctx, l.address, due[:min(len(due), channelsAtOnce)], until)
+	if err != nil {
+		p.log.Debug("read the channels of inactive topics", "err", err)
+	}
+	for topic, names := range answers {
+		known[topic] = channelsAnswer{names: names, read: true, at: now}
 	}
 	l.channels = known
-	channels := make(map[string][]string, len(known))
-	for topic, answer := range maps.All(known) {
-		channels[topic] = answer.names
+	channels = make(map[string][]string, len(known))
+	for _, topic := range l.inactive {
+		channels[topic] = known[topic].names
+		if !known[topic].read {
+			unread = append(unread, topic)
+		}
 	}
-	return channels, nil
+	return channels, unread
 }
 
 // changedTopics returns the topics that Refresh was told of, and forgets those that

@@ -101,6 +101,9 @@ type Lookupd struct {
 	Producers  []*Producer
 	Topics     []string            // it knows, sorted
 	Channels   map[string][]string // of the topics that it knows and that none of its Producers has, to their registered channels
+
+	ChannelsUnread []string // keys of Channels whose channels were not read yet
+	Paused         []string // in its registry: "topic" or "topic/channel"
 }
 
 // A Node is one nsqd.
@@ -136,6 +139,7 @@ type Topic struct {
 	MessageCount, MessageBytes                       int64
 	Paused                                           bool           // on some node
 	PausedOn                                         int            // nodes
+	PausedInRegistry                                 bool           // an nsqd that gets the topic starts it paused
 	Nodes                                            []*TopicOnNode // sorted by address
 	Channels                                         []*Channel     // sorted by name, those without a node included
 	Clients                                          int64          // consumers of all channels
@@ -175,6 +179,7 @@ type Channel struct {
 	ZoneLocal, RegionLocal, Global                       int64
 	Paused                                               bool
 	PausedOn                                             int
+	PausedInRegistry                                     bool // an nsqd that gets the channel starts it paused
 	Nodes                                                []*ChannelOnNode
 	StaleNodes                                           int
 	E2ELatency                                           *LatencyStats

@@ -40,7 +40,6 @@ func Slow(fsync time.Duration) bool { return fsync >= slowFsync }
 
 // MemberState says how a member does.
 func MemberState(m *clusterinfo.Member) State {
-	fsync := time.Duration(m.FsyncP99MS * float64(time.Millisecond))
 	switch {
 	case m.Role == "unreachable":
 		return State{Degraded, false, "down", "it does not answer the others"}
@@ -52,6 +51,13 @@ func MemberState(m *clusterinfo.Member) State {
 		return State{Degraded, false, "not ready", "it has not caught up since it was started"}
 	case !m.Healthy:
 		return State{Degraded, false, "no leader", "it answers, and follows no leader"}
+	}
+	return diskState(m)
+}
+
+// diskState is the state of a member by the speed of its disk alone.
+func diskState(m *clusterinfo.Member) State {
+	switch fsync := time.Duration(m.FsyncP99MS * float64(time.Millisecond)); {
 	case fsync >= fatalFsync:
 		return State{Degraded, false, "slow disk", "an fsync takes " + phrase.Span(fsync) + " (p99)"}
 	case fsync >= slowFsync:
@@ -76,7 +82,11 @@ func (l *look) members() {
 		p := Problem{Kind: "not-replicated", Severity: Note,
 			What: "One nsqlookupd runs without a cluster.", Why: "What it knows ends with it.",
 			Do: "Three with --data-path and --initial-cluster survive the loss of one."}
-		if len(c.Members) > 0 {
+		if n := Standalone(l.view); n > 1 {
+			p.What = fmt.Sprintf("%d nsqlookupds run without a cluster.", n)
+			p.Why = "Each has its own registry, which is lost when it exits."
+			p.Do = "To replicate the registry, start them with --data-path and --initial-cluster."
+		} else if len(c.Members) > 0 {
 			p.Since = l.ago(time.Duration(c.Members[0].UptimeSeconds) * time.Second)
 		}
 		l.add(p)
@@ -110,6 +120,11 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 		l.add(Problem{Kind: "no-leader", Severity: Down,
 			What: "The nsqlookupds have no leader.", Why: fmt.Sprintf("%d of %d answer. %s", answer, c.Voters, l.waits()),
 			Do: "One is elected within seconds once they reach each other at their --raft-advertise. If it takes longer, their logs say why."})
+		if len(missing) > 0 {
+			l.add(Problem{Kind: "member-down", Severity: Degraded, What: notAnswering(missing),
+				Why: "With more members running, an election depends less on a slow one.",
+				Do:  "Start " + phrase.List(missing) + " again."})
+		}
 	case !led:
 		l.add(Problem{Kind: "no-leader", Severity: Down,
 			What: "The majority of the nsqlookupds is lost.", Why: fmt.Sprintf("%d of %d answer, %d are needed. %s", answer, c.Voters, need, l.waits()),
@@ -122,7 +137,7 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 			}
 		}
 		l.add(Problem{Kind: "member-down", Severity: Degraded, Since: l.ago(unheard),
-			What: fmt.Sprintf("%s of the cluster %s not answer: %s.", phrase.Count(len(missing), "member"), phrase.Verb(len(missing), "does", "do"), phrase.List(missing)),
+			What: notAnswering(missing),
 			Why:  "Everything goes on, and " + Tolerance(c.FailureTolerance) + ".",
 			Do:   "Start " + phrase.List(missing) + " again. For one that is gone for good, start another with its --node-id, an empty --data-path and --join; if that waits, remove the old one with `nsqctl cluster remove`."})
 	case c.Voters == 1:
@@ -135,6 +150,10 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 		l.add(Problem{Kind: "no-tolerance", Severity: Degraded, What: "The cluster works, but none of its members may fail now.",
 			Do: "Some have not caught up, or are not well: see which. Most often that is over by itself."})
 	}
+}
+
+func notAnswering(missing []string) string {
+	return fmt.Sprintf("%s of the cluster %s not answer: %s.", phrase.Count(len(missing), "member"), phrase.Verb(len(missing), "does", "do"), phrase.List(missing))
 }
 
 // ago returns when that was; zero if d is not positive: that is not known.
@@ -153,8 +172,14 @@ func capital(text string) string {
 	return strings.ToUpper(text[:1]) + text[1:]
 }
 
+// Uncommitted describes the service of members that have no quorum and serve uncommitted registrations.
+const Uncommitted = "Discovery continues: each member serves its stored registry and the nsqds connected to it. Administrative changes and failovers require a quorum."
+
 // waits says what goes on without a leader, and what does not.
 func (l *look) waits() string {
+	if l.cluster.ServesUncommitted {
+		return Uncommitted
+	}
 	old := ""
 	for _, u := range l.view.Lookupds {
 		if age := time.Duration(u.StaleMS) * time.Millisecond; u.State == clusterinfo.Up && age >= time.Second {
@@ -188,15 +213,20 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 	switch {
 	case st.Word == "down", c.Leader == "" && (st.Word == "no leader" || st.Word == "not ready"):
 		// Told already, of all of them: without a leader none is ready.
-	case st.Word == "slow disk":
-		l.add(Problem{Kind: "slow-disk", Severity: st.Severity, Lookupd: m.ID,
-			What: fmt.Sprintf("The disk of member %s is slow.", m.ID),
-			Why:  sentence(st.Why) + "Each registration waits for the disks of a majority, and elections follow from very slow ones.",
-			Do:   "Give its --data-path a disk of its own, or see what else uses it."})
+	case st.Word == "slow disk": // reported below, whatever else is wrong
 	case st.Severity != Fine:
 		l.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
 			What: fmt.Sprintf("Member %s is not up to date.", m.ID), Why: sentence(st.Why),
 			Do: "It catches up by itself once it reaches the leader. If it does not, its log says why."})
+	}
+	if disk := diskState(m); disk.Severity != Fine {
+		if c.Leader == "" {
+			disk.Severity = Degraded // it may be the cause
+		}
+		l.add(Problem{Kind: "slow-disk", Severity: disk.Severity, Lookupd: m.ID,
+			What: fmt.Sprintf("The disk of member %s is slow.", m.ID),
+			Why:  sentence(disk.Why) + "Commits and elections wait for the disks of a quorum.",
+			Do:   "Give its --data-path a disk of its own, or see what else uses it."})
 	}
 	if skew := time.Duration(m.ClockSkewMS) * time.Millisecond; skew.Abs() > muchSkew {
 		l.add(Problem{Kind: "clock", Severity: Note, Lookupd: m.ID,
@@ -273,7 +303,7 @@ func (l *look) elections(c *clusterinfo.Cluster) {
 	if n := len(reigns); n >= manyElections && n > len(c.Members) {
 		l.add(Problem{Kind: "elections", Severity: Degraded,
 			What: "The nsqlookupds elect a new leader again and again.",
-			Why:  fmt.Sprintf("%s in %s. Registrations wait during each.", phrase.Count(n, "election"), phrase.Span(electionSpan)),
+			Why:  fmt.Sprintf("%s in %s. Nothing is committed during an election.", phrase.Count(n, "election"), phrase.Span(electionSpan)),
 			Do:   "Look for a slow disk, a link that loses packets, or a host without CPU time: the members' logs name the reason."})
 	}
 }
@@ -293,7 +323,9 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 		case "differs":
 			return fmt.Sprintf("REGISTRIES DIFFER: that of %s at index %d.", m.ID, m.AppliedIndex), true, false
 		case "same":
-			compared++
+			if MemberState(m).Word != "behind" {
+				compared++
+			}
 		}
 		h, ok := hashes[m.AppliedIndex]
 		switch {
@@ -313,7 +345,8 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 	case len(indexes) == 1:
 		return fmt.Sprintf("Registry at index %d (%s).", newest, short(newest)), false, len(c.Members) == 1
 	case compared == len(c.Members):
-		return fmt.Sprintf("Registry identical at index %d (%s).", newest, short(newest)), false, true
+		common := slices.Min(indexes) // the newest index that all members have applied
+		return fmt.Sprintf("Registry identical at index %d (%s).", common, short(common)), false, true
 	case same == 0:
 		return fmt.Sprintf("Registries at index %d to %d.", slices.Min(indexes), newest), false, false
 	}
@@ -323,7 +356,7 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 			alike++
 		}
 	}
-	if alike = max(alike, compared); alike < len(c.Members) {
+	if alike < len(c.Members) {
 		return fmt.Sprintf("Registry identical on %d of %d at index %d (%s).", alike, len(c.Members), same, short(same)), false, false
 	}
 	return fmt.Sprintf("Registry identical at index %d (%s).", same, short(same)), false, true

@@ -41,6 +41,21 @@ func Replicated(v *clusterinfo.View) bool {
 	return slices.ContainsFunc(v.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.Cluster != nil && u.Cluster.Role != "alone" })
 }
 
+// Standalone returns the number of reachable nsqlookupds that run without a cluster.
+func Standalone(v *clusterinfo.View) int {
+	ids := make(map[string]bool) // one process may be given under several addresses
+	for _, u := range v.Lookupds {
+		switch {
+		case u.State != clusterinfo.Up:
+		case u.Cluster == nil:
+			ids[u.Address] = true
+		case u.Cluster.Role == "alone":
+			ids[u.Cluster.ClusterID] = true
+		}
+	}
+	return len(ids)
+}
+
 // lookupds looks at what nsqlookupds answer from here.
 func (l *look) lookupds() {
 	var silent []*clusterinfo.Lookupd

@@ -1,9 +1,11 @@
 package judge
 
 import (
+	"fmt"
 	"time"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/phrase"
 )
 
@@ -75,6 +77,27 @@ func (t *trail) forSoLong(at time.Time) string {
 		return ""
 	}
 	return "; it was paused " + phrase.Span(at.Sub(since).Round(time.Second)) + " ago"
+}
+
+// registryPauses reports the pauses of t and its channels that only the registry has.
+func (l *look) registryPauses(t *clusterinfo.Topic) {
+	if !t.Inactive() && t.StaleNodes == len(t.Nodes) {
+		return // the state on its nsqds is unknown
+	}
+	add := func(channel, kind, name, args string) {
+		l.add(Problem{Kind: "paused-in-registry", Severity: Note, Topic: t.Name, Channel: channel,
+			What: fmt.Sprintf("%s %s is paused in the registry, but on no nsqd.", capital(kind), name),
+			Why:  "The next nsqd that creates it starts it paused.",
+			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, args)})
+	}
+	if t.PausedInRegistry && !t.Paused {
+		add("", "topic", t.Name, t.Name)
+	}
+	for _, c := range t.Channels {
+		if c.PausedInRegistry && !c.Paused {
+			add(c.Name, "channel", t.Name+" / "+c.Name, t.Name+" "+c.Name)
+		}
+	}
 }
 
 // What to do about a pause.

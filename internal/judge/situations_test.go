@@ -262,6 +262,12 @@ func (w *world) clusterAs(what []string) error {
 				m.Role = "candidate"
 			}
 		}
+	case "serves-uncommitted":
+		c.ServesUncommitted = true
+	case "pauses": // in the registry
+		for _, l := range w.lookupds {
+			l.Paused = what[1:]
+		}
 	case "orphans":
 		c.Orphans = what[1:]
 	case "voters":

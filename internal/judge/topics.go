@@ -34,6 +34,7 @@ func (l *look) topics() {
 	l.verdict.Topics = make([]Topic, len(l.view.Topics))
 	for i, t := range l.view.Topics {
 		l.verdict.Topics[i] = l.topic(t, kept)
+		l.registryPauses(t)
 	}
 	l.judge.trails = kept
 }
