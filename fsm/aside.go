@@ -29,7 +29,7 @@ func (a aside) copy() aside {
 	if a.names == nil {
 		return a
 	}
-	return aside{a.names.Copy()}
+	return aside{cloneMap(a.names)}
 }
 
 // len returns the number of topics of which something is set aside.

@@ -105,7 +105,7 @@ func (r *Registry) mutableLife(id string, epoch uint64) *life {
 	i := slices.IndexFunc(n.lives, func(l *life) bool { return l.epoch == epoch })
 	l := *n.lives[i]
 	l.owner = r.index
-	l.sessions = l.sessions.Copy()
+	l.sessions = cloneMap(l.sessions)
 	n.lives[i] = &l
 	return &l
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 
@@ -112,7 +113,7 @@ func (r *Registry) mutableSession(id *SessionID) *session {
 	}
 	c := *s
 	c.owner = r.index
-	c.topics = s.topics.Copy()
+	c.topics = cloneSet(s.topics)
 	c.aside = s.aside.copy()
 	l.sessions.Set(id.Serial, &c)
 	return &c
@@ -374,4 +375,27 @@ func mergeSorted(a, b []string) []string {
 		}
 	}
 	return append(append(union, a...), b...)
+}
+
+// Registered yields the topic and channel of each registration of a session, in order. Each
+// topic comes first with an empty channel. An unknown session has no registrations.
+func (v *View) Registered(id SessionID) iter.Seq2[string, string] {
+	return func(yield func(topic, channel string) bool) {
+		s := v.session(id)
+		if s == nil {
+			return
+		}
+		s.topics.Scan(func(topic string) bool {
+			if !yield(topic, "") {
+				return false
+			}
+			l, _ := v.Topic(topic).listings.Get(s.producer)
+			for _, channel := range l.holdings[l.find(&id)].channels {
+				if !yield(topic, channel) {
+					return false
+				}
+			}
+			return true
+		})
+	}
 }

@@ -55,9 +55,9 @@ func (r *Registry) mutableTopic(name string) *Topic {
 	}
 	c := *t
 	c.owner = r.index
-	c.channels = t.channels.Copy()
-	c.listings = t.listings.Copy()
-	c.tombstones = t.tombstones.Copy()
+	c.channels = cloneMap(t.channels)
+	c.listings = cloneMap(t.listings)
+	c.tombstones = cloneMap(t.tombstones)
 	r.topics.Set(c.name, &c)
 	return &c
 }
