@@ -23,15 +23,20 @@ const (
 func (d *duties) renew(ctx context.Context) {
 	tick := time.NewTicker(renewEvery)
 	defer tick.Stop()
+	var soon <-chan time.Time
 	for {
 		select {
 		case <-tick.C:
+		case <-soon:
 		case <-d.quorum.leading.wait():
 		case <-ctx.Done():
 			return
 		}
 		if addr, id := d.quorum.raft.LeaderWithID(); id != "" && id != d.quorum.self && !d.quorum.stopping.Load() {
 			d.renewWith(ctx, id, addr)
+			if !d.reads.ready.Load() && d.reads.settling.index.Load() == nil && d.quorum.isMember() {
+				soon = time.After(renewEvery / 4) // readiness waits for the next answer
+			}
 		}
 	}
 }
@@ -41,7 +46,7 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	if err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(renewTimeout, d.quorum.contactTimeout()))
 	defer cancel()
 	v, asked := d.copy.view(), time.Now()
 	_, write := d.succession.took()
@@ -49,6 +54,7 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	resp, err := client.Renew(ctx, &peerpb.RenewRequest{
 		Server: string(d.quorum.self), CommandSet: set, CommandSets: sets,
 		Node: d.quorum.node, Epoch: d.proposer.epoch(), Applied: v.Index(), Hash: v.Hash(), Waits: d.waits.tell(asked), LogWrite: int64(write),
+		Uncommitted: d.uncommitted(),
 	})
 	switch {
 	case err == nil:
@@ -65,6 +71,9 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	d.waits.replace(resp.Waits, time.Now())
 	d.commandSets.replace(resp)
 	d.reads.answered(asked, resp.Applied, time.Duration(resp.Age))
+	if !resp.Unsettled {
+		d.reads.settling.reached(resp.Applied)
+	}
 }
 
 // renewed is the leader's half of it: it notes what a member says of itself, and answers
@@ -89,9 +98,11 @@ func (d *duties) renewed(ctx context.Context, req *peerpb.RenewRequest) (*peerpb
 	d.waits.hear(req.Waits, now)
 	d.commandSets.hear(req, d.quorum.servers())
 	_, sets := d.commandSets.tell(d.quorum.self)
+	d.reads.settling.report(t.number, req.Node, req.Uncommitted)
+	unsettled := d.uncommitted() || !d.reads.othersSettled() // before Applied is read
 	return &peerpb.RenewResponse{
 		Applied: d.copy.view().Index(), Age: int64(age), Live: uint32(d.quorum.liveVoters()), Waits: d.waits.tell(now),
-		CommandSet: d.commandSet(), CommandSets: sets,
+		CommandSet: d.commandSet(), CommandSets: sets, Unsettled: unsettled,
 	}, nil
 }
 

@@ -49,6 +49,7 @@ func newProposer(q *quorum, c *localCopy, sessions Sessions, epoch uint64, log h
 	p := &proposer{quorum: q, copy: c, sessions: sessions, log: log}
 	p.writer = newWriter(q.node, epoch, p.commit, log.Named("writer"))
 	p.writer.now, p.writer.leader, p.writer.onFenced = time.Now, q.knownLeader, sessions.CloseAll
+	p.writer.unapplied.applied = func() uint64 { return c.view().Index() }
 	return p
 }
 
@@ -73,8 +74,14 @@ func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 func (p *proposer) epoch() uint64 { return p.writer.epoch.Load() }
 
 // crowded reports whether more than half of what can wait for a batch does: commands that
-// come now would time out.
-func (p *proposer) crowded() bool { return len(p.writer.queue) > maxQueued/2 }
+// come now would time out. Without a leader the queue cannot drain, and must not keep nsqds out.
+func (p *proposer) crowded() bool {
+	if len(p.writer.queue) <= maxQueued/2 {
+		return false
+	}
+	known, _ := p.quorum.knownLeader()
+	return known
+}
 
 // newSession implements Registry.NewSession.
 func (p *proposer) newSession() fsm.SessionID {

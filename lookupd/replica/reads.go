@@ -42,6 +42,7 @@ type reads struct {
 	readTerm atomic.Uint64 // term whose first entry the leader has applied; 0: does not lead
 	fresh    freshnessClock
 	rounds   readRounds
+	settling settling
 }
 
 // readable implements Registry.Readable.

@@ -13,7 +13,7 @@ func (r *reads) freshness() Freshness {
 		if age, ok := r.leadershipAge(now); ok {
 			// Without a majority for so long a leader steps down, unless it hangs
 			// in its disk; then the others may have elected another by now.
-			return Freshness{LeaderKnown: age <= r.quorum.heartbeat, Stale: age}
+			return Freshness{LeaderKnown: age <= r.quorum.contactTimeout(), Stale: age}
 		}
 	}
 	f := Freshness{LastContact: -1, Stale: -1}
@@ -68,10 +68,16 @@ func (r *reads) becomeReady(ctx context.Context) {
 	defer patience.Stop()
 	tick := time.NewTicker(renewEvery)
 	defer tick.Stop()
+	var caughtUp time.Time
 	for {
 		applied, leading := r.copy.moved.wait(), r.quorum.leading.wait()
+		reported := r.settling.changed.wait()
 		if f := r.freshness(); f.LeaderKnown {
-			if f.Stale >= 0 && r.quorum.isMember() {
+			current := f.Stale >= 0 && r.quorum.isMember()
+			if current && caughtUp.IsZero() {
+				caughtUp = time.Now()
+			}
+			if current && (r.settled() || time.Since(caughtUp) >= maxSettleWait) {
 				if err := r.store.changeIdentity(func(id *identity) { id.WasReady = true }); err != nil {
 					r.log.Error("note that this member was ready", "err", err)
 				}
@@ -84,6 +90,7 @@ func (r *reads) becomeReady(ctx context.Context) {
 		select {
 		case <-applied:
 		case <-leading:
+		case <-reported:
 		case <-tick.C:
 		case <-patience.C:
 			switch {
@@ -158,6 +165,26 @@ func (c *freshnessClock) upTo(index uint64) time.Time {
 	defer c.mu.Unlock()
 	c.settleLocked(index)
 	return c.confirmed
+}
+
+// behindSince returns the time of the oldest probe that a copy at index has not reached, or zero.
+func (c *freshnessClock) behindSince(index uint64) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.settleLocked(index); len(c.probes) == 0 {
+		return time.Time{}
+	}
+	return c.probes[0].at
+}
+
+// maxLag is how long a follower may take to apply the entries that its leader has reported.
+const maxLag = 2 * time.Second
+
+// Lagging reports whether this member has a leader and is known to lack entries that the leader
+// applied more than two seconds ago, for example because its disk is full.
+func (m *Member) Lagging() bool {
+	since := m.reads.fresh.behindSince(m.reads.shown())
+	return !since.IsZero() && time.Since(since) > maxLag && m.Freshness().LeaderKnown
 }
 
 // settleLocked takes the probes off that a copy at index has reached.

@@ -19,7 +19,7 @@ const (
 	takeoverTime = 10 * time.Minute
 	// mostRenewed bounds the entries of a kind that stay in the journal for as long as they
 	// matter. It is little beside what the journal holds: else they would push out each other.
-	mostRenewed = 100
+	mostRenewed = 250
 )
 
 // A memory is what the journal says last of an nsqd, if that matters still.

@@ -76,6 +76,8 @@ type writer struct {
 	epoch atomic.Uint64 // 0 until the registry has accepted this life
 	acked atomic.Uint64 // highest index at which a batch of ours was applied
 
+	unapplied unappliedBatches
+
 	settled chan settlement // to who resolves; closed when run has nothing more for it
 
 	// Owned by run.
@@ -86,6 +88,7 @@ type writer struct {
 
 func newWriter(node string, firstEpoch uint64, commit committer, log hclog.Logger) *writer {
 	w := &writer{node: node, commit: commit, log: log, queue: make(chan *Proposal, maxQueued), settled: make(chan settlement, 1), patience: attemptTimeout}
+	w.unapplied.applied = w.acked.Load
 	w.epoch.Store(firstEpoch)
 	return w
 }
@@ -156,6 +159,9 @@ func (w *writer) run(ctx context.Context) {
 		outcome, err := w.deliver(ctx, batch)
 		switch {
 		case err == nil:
+			if outcome.Status == fsm.StatusApplied {
+				w.unapplied.add(outcome.Index, batch)
+			}
 			w.settle(ctx, outcome)
 		case errors.Is(err, ErrNotLeader):
 			w.takeBack()
