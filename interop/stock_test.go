@@ -39,6 +39,12 @@ func startNSQDOf(t testing.TB, which string, lookupds ...string) *nsqd {
 // startNSQDWith gives it flags as well.
 func startNSQDWith(t testing.TB, which string, flags []string, lookupds ...string) *nsqd {
 	t.Helper()
+	return startNSQDBinary(t, nsqdBin(which), flags, lookupds...)
+}
+
+// startNSQDBinary is startNSQDWith for the executable at bin.
+func startNSQDBinary(t testing.TB, bin string, flags []string, lookupds ...string) *nsqd {
+	t.Helper()
 	d := &nsqd{tcp: freeAddr(t), http: freeAddr(t)}
 	args := append([]string{
 		"--tcp-address=" + d.tcp, "--http-address=" + d.http,
@@ -47,7 +53,7 @@ func startNSQDWith(t testing.TB, which string, flags []string, lookupds ...strin
 	for _, addr := range lookupds {
 		args = append(args, "--lookupd-tcp-address="+addr)
 	}
-	d.process = newProcess(t, "nsqd-"+portOf(d.http), nsqdBin(which), args...)
+	d.process = newProcess(t, "nsqd-"+portOf(d.http), bin, args...)
 	d.start()
 	awaitPing(t, d.process, d.http)
 	return d

@@ -18,12 +18,15 @@
 //	options.go            flags, their defaults, what does not fit together
 //	server.go             New, Open, Close
 //	session.go            one nsqd's V1 connection from magic to close; session_commands.go
+//	session_round.go      committing or deferring its commands
+//	session_interrupted.go sessions that outlive their connection
 //	session_rivals.go     two connections under one name: one nsqd, or two
 //	session_absent.go     nsqds that went without a word
 //	session_departures.go what is left on dead members of an nsqd that has gone
 //	sessions.go           the connections this member holds
 //	http*.go              the HTTP API; http_cluster.go: /cluster; http_journal.go: /journal, /notices
 //	metrics*.go           what Prometheus is told
+//	internal/overlay/     uncommitted changes, served while there is no quorum
 //	replica/              the Raft member
 //	raftguard/            decorators that fence off hashicorp/raft's open bugs
 //	wal/                  the files that Raft's log is in
@@ -34,6 +37,7 @@
 //	goroutine                       started by   ends when
 //	TCP accept, 1 per connection    Server.Open  wire.Server.Close has closed them and waits
 //	v1.followDepartures             Server.Open  the context of HTTP requests ends
+//	Overlay.Run                     Server.Open  the context of HTTP requests ends
 //	HTTP serve, 1 per request       Server.Open  http.Server.Shutdown returns
 package lookupd
 

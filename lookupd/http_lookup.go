@@ -107,7 +107,7 @@ func (a *httpAPI) lookup(r *http.Request) (any, error) {
 	if q.toWrite {
 		return a.lookupToWrite(r, &q)
 	}
-	view, header, err := a.read(r.Context(), &q, (*httpAPI).watchTopic)
+	view, header, err := a.readMerged(r.Context(), &q, (*httpAPI).watchTopic)
 	if err != nil {
 		return nil, err
 	}
@@ -117,6 +117,9 @@ func (a *httpAPI) lookup(r *http.Request) (any, error) {
 		}, Header: header}, nil
 	}
 	topic := view.Topic(q.topic) // of an invalid name there is none
+	if topic == nil && !q.consistent && a.lagging() {
+		return nil, errNodeNotReady // the topic may be among the entries that this member lacks
+	}
 	if topic == nil {
 		return nil, &httpapi.Error{Status: http.StatusNotFound, Text: "TOPIC_NOT_FOUND", Header: header}
 	}
@@ -178,7 +181,7 @@ func (a *httpAPI) listChannels(r *http.Request) (any, error) {
 	if !q.hasTopic {
 		return nil, errMissingTopic
 	}
-	view, header, err := a.read(r.Context(), &q, (*httpAPI).watchTopic)
+	view, header, err := a.readMerged(r.Context(), &q, (*httpAPI).watchTopic)
 	if err != nil {
 		return nil, err
 	}
@@ -201,7 +204,7 @@ func (a *httpAPI) listTopics(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	view, header, err := a.read(r.Context(), &q, (*httpAPI).watchTopics)
+	view, header, err := a.readMerged(r.Context(), &q, (*httpAPI).watchTopics)
 	if err != nil {
 		return nil, err
 	}
@@ -223,7 +226,7 @@ func (a *httpAPI) listNodes(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	view, header, err := a.read(r.Context(), &q, (*httpAPI).watchNodes)
+	view, header, err := a.readMerged(r.Context(), &q, (*httpAPI).watchNodes)
 	if err != nil {
 		return nil, err
 	}

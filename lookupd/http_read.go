@@ -11,6 +11,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/internal/defect"
 	"nsqraft/internal/httpapi"
+	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/replica"
 )
 
@@ -41,6 +42,7 @@ type query struct {
 	topic    string
 	hasTopic bool
 
+	merged     bool          // include the overlay; see readMerged
 	consistent bool          // ?consistent=true: a linearizable read
 	bounded    bool          // ?max_stale=: no answer rather than an older one
 	maxStale   time.Duration // if bounded
@@ -120,9 +122,9 @@ func (a *httpAPI) read(ctx context.Context, q *query, watch watch) (*fsm.View, h
 
 	// Freshness before view: what it says then holds for the view all the more.
 	fresh := a.freshness(q.bounded)
-	view := a.reg.View()
+	state := a.stateFor(q)
 	if q.blocking {
-		fresh, view = a.awaitChange(ctx, q, watch)
+		fresh, state = a.awaitChange(ctx, q, watch)
 	}
 	if q.consistent {
 		// The view shows all that was acknowledged before the call.
@@ -131,7 +133,8 @@ func (a *httpAPI) read(ctx context.Context, q *query, watch watch) (*fsm.View, h
 		}
 	}
 
-	header := a.headers(view.Index(), fresh)
+	view := state.View
+	header := markUncommitted(a.headers(view.Index(), fresh), state.Changes)
 	if q.bounded && (fresh.Stale < 0 || fresh.Stale > q.maxStale) {
 		header = header.Clone()
 		header["Retry-After"] = retrySoon["Retry-After"]
@@ -157,7 +160,7 @@ func (a *httpAPI) awaitConsistent(ctx context.Context) error {
 // awaitChange returns the first view whose answer has changed after q's index,
 // or the newest one when the wait is over, a tombstone ends, the client goes
 // away, the member stops, or too many wait already.
-func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (replica.Freshness, *fsm.View) {
+func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (replica.Freshness, overlay.Merged) {
 	crowded := a.waiting.Add(1) > maxWaiting
 	defer a.waiting.Add(-1)
 
@@ -170,9 +173,15 @@ func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (repli
 		}
 	}()
 	absent := false // the topic asked for, when last looked
+	var uncommitted overlayWatch
 	for stop := crowded; ; {
 		fresh := a.reg.Freshness()
-		view := a.reg.View()
+		var overlayChanged <-chan struct{}
+		if q.merged {
+			overlayChanged = a.overlayChanged()
+		}
+		state := a.stateFor(q)
+		view := state.Committed
 		changed, next := watch(a, view, q.topic)
 		if q.topic != "" && view.Topic(q.topic) == nil {
 			if absent {
@@ -180,8 +189,8 @@ func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (repli
 			}
 			absent = true
 		}
-		if changed > q.index || stop {
-			return fresh, view
+		if changed > q.index || stop || uncommitted.changed(a, state, q, watch) {
+			return fresh, state
 		}
 		var ended <-chan time.Time
 		if !next.IsZero() {
@@ -195,6 +204,9 @@ func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (repli
 		}
 		select {
 		case <-a.reg.Changed(view):
+		case <-overlayChanged:
+		case <-uncommitted.expired:
+			stop = true
 		case <-ended:
 			stop = true
 		case <-over.C:

@@ -20,7 +20,7 @@ func (a *httpAPI) lookupToWrite(r *http.Request, q *query) (any, error) {
 	if !wire.ValidTopic(q.topic) {
 		return nil, errInvalidTopic
 	}
-	view, header, err := a.read(r.Context(), q, (*httpAPI).watchNodes)
+	view, header, err := a.readMerged(r.Context(), q, (*httpAPI).watchNodes)
 	if err != nil {
 		return nil, err
 	}

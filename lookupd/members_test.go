@@ -23,12 +23,17 @@ type members struct {
 	all map[string]*served
 }
 
+const testOverlayLimit = 2000
+
 // served is a member that serves nsqds.
 type served struct {
 	*replica.Member
 	id string
 	v1 *v1
 	up bool
+
+	store *replica.Storage
+	stop  func() // ends the goroutines of v1
 }
 
 // inMembers runs story on members that are ready. connect connects an nsqd to one of them.
@@ -50,7 +55,7 @@ func inMembers(t *testing.T, story func(t *testing.T, c *members, connect func(m
 			n.AwaitReady(10 * time.Second)
 		}
 		story(t, c, func(member int, in string) *client {
-			client := dial(t, c.all[c.ids[member]].v1)
+			client := dialV1(t, c.all[c.ids[member]].v1)
 			client.say("  V1"+in, 1)
 			return client
 		})
@@ -74,10 +79,14 @@ func (c *members) start(id string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	store := replica.MemoryStorage(id)
+	if before := c.all[id]; before != nil {
+		store = before.store
+	}
 	env := replica.Environment{
 		Listener: ln,
 		Dial:     func(ctx context.Context, addr string) (net.Conn, error) { return c.net.Dial(ctx, id, addr) },
-		Store:    replica.MemoryStorage(id), Fatal: func(err error) { c.t.Errorf("%s gave up: %v", id, err) }, Metrics: replica.NewMetrics(),
+		Store:    store, Fatal: func(err error) { c.t.Errorf("%s gave up: %v", id, err) }, Metrics: replica.NewMetrics(),
 	}
 	held := new(sessions)
 	n, err := replica.Open(o, env, held, hclog.NewNullLogger())
@@ -85,14 +94,17 @@ func (c *members) start(id string) {
 		c.t.Fatal(err)
 	}
 	v := newV1(n, held, newMetrics(), hclog.NewNullLogger(), []byte(welcomeText), 5*time.Minute)
-	go v.followDepartures(c.t.Context())
-	c.all[id] = &served{Member: n, id: id, v1: v, up: true}
+	ctx, stop := context.WithCancel(c.t.Context())
+	go v.enableOverlay(n, testOverlayLimit).Run(ctx)
+	go v.followDepartures(ctx)
+	c.all[id] = &served{Member: n, id: id, v1: v, up: true, store: store, stop: stop}
 }
 
 // kill ends a member as SIGKILL does, but for the connections of its nsqds.
 func (c *members) kill(id string) {
 	c.t.Helper()
 	c.all[id].up = false
+	c.all[id].stop()
 	c.net.Kill(id)
 	if err := c.all[id].Close(); err != nil {
 		c.t.Errorf("kill %s: %v", id, err)

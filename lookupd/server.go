@@ -17,9 +17,11 @@ import (
 
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/daemon"
+	"nsqraft/internal/dial"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/typed"
 	"nsqraft/internal/wire"
+	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/replica"
 )
 
@@ -57,6 +59,7 @@ type Server struct {
 	tls          *replica.Certificates // nil: the members talk in plain
 	certificates *clientCertificates   // nil: so do all clients
 	rules        *rules
+	dialer       dial.Dialer // for the other members
 	world        replica.Environment
 	member       *replica.Member
 	tcp          *wire.Server
@@ -210,8 +213,9 @@ func (s *Server) openReplica() (err error) {
 	if s.opts.TLSRequired { // so that nobody shows a token in plain first
 		s.world.HTTP = "https://" + s.world.HTTP
 	}
+	s.opened = append(s.opened, s.dialer.Close)
 	s.world.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		return s.dialer.DialContext(ctx, "tcp", addr)
 	}
 	if s.tls != nil {
 		s.world.TLS = s.tls.Configs
@@ -253,7 +257,12 @@ func (s *Server) serveSessions() error {
 		return fmt.Errorf("answer to IDENTIFY: %w", err)
 	}
 	v1 := newV1(s.member, s.sessions, s.metrics, s.log, welcome, s.opts.InactiveProducerTimeout)
-	v1.rules, s.absent = s.rules, &v1.absent
+	v1.rules, v1.grace, s.absent = s.rules, s.opts.member().SessionGrace, &v1.absent
+	if !s.opts.CommittedReadsOnly {
+		o := v1.enableOverlay(s.member, overlay.DefaultLimit)
+		s.metrics.gauge("uncommitted_entries", "Sessions, registrations and disconnects that this member serves from memory because it cannot commit them.", func() float64 { return float64(o.Len()) })
+		s.wg.Go(func() { o.Run(s.requests) })
+	}
 	s.tcp = wire.NewServer(wire.ServerOptions{Handler: v1.Handle, Logger: s.log, MaxConns: s.opts.MaxConnections, Admit: s.admit})
 	s.metrics.state("connections_full", "1 while as many nsqds are connected as --max-connections allows: more wait.", s.tcp.Full)
 	s.log.Info("TCP: listening on " + s.TCPAddr().String())
@@ -379,7 +388,7 @@ func (s *Server) Close() error {
 			}
 		}
 		s.wg.Wait()
-		s.err = errors.Join(errTCP, s.member.Close())
+		s.err = errors.Join(errTCP, s.member.Close(), s.dialer.Close())
 	})
 	return s.err
 }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -18,6 +19,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/wire"
+	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/replica"
 )
 
@@ -30,9 +32,8 @@ const (
 	// counts as half-open; stock waits for ever. Four of nsqd's pings.
 	minIdleTimeout = time.Minute
 
-	// endTimeout is how long the end of a session may wait for a leader. What
-	// is lost by it the reaper finds: a session in the registry that no
-	// connection of this member holds.
+	// endTimeout is how long a background mutation may wait for a leader. If the end of a
+	// session is lost that way, the member later ends it as a session without a connection.
 	endTimeout = 10 * time.Second
 
 	// silenceRetry is how soon a SetActive that failed is tried again.
@@ -61,6 +62,9 @@ var errReplaced = errors.New("silent, and its nsqd has connected again")
 // its nsqd must reconnect and replay.
 var errSessionEnded = errors.New("session has ended")
 
+// errNotCommitted closes a connection whose command was neither committed nor deferred.
+var errNotCommitted = errors.New("command not committed")
+
 // v1 serves nsqds' connections: the V1 protocol of port 4160.
 type v1 struct {
 	reg      replica.Registry
@@ -70,18 +74,32 @@ type v1 struct {
 	welcome  []byte        // the answer to IDENTIFY
 	inactive time.Duration // --inactive-producer-timeout
 
+	grace time.Duration // --session-grace
+
 	departures departures
 	absent     absentees
 	rules      *rules // nil: everybody may register
 
 	// Owned by followDepartures.
-	renewed uint64 // up to which index of the journal nothing is left to renew
+	quorumSince time.Time // when the member was last without a quorum
+	renewed     uint64    // up to which index of the journal nothing is left to renew
 }
 
 // newV1 serves connections to the lookupd that describes itself by welcome, as
 // encodeWelcome gives it.
 func newV1(reg replica.Registry, sessions *sessions, m *metrics, logger hclog.Logger, welcome []byte, inactive time.Duration) *v1 {
-	return &v1{reg: reg, sessions: sessions, metrics: m, logger: logger, welcome: welcome, inactive: inactive}
+	return &v1{reg: reg, sessions: sessions, metrics: m, logger: logger, welcome: welcome, inactive: inactive, grace: replica.DefaultOptions().SessionGrace}
+}
+
+// enableOverlay makes new sessions defer the commands that member cannot commit. The caller
+// must run the result.
+func (v *v1) enableOverlay(member overlay.Member, limit int) *overlay.Overlay {
+	o := overlay.New(member, overlay.Config{
+		Limit: limit, Log: v.logger,
+		ReconnectTime: func(p *fsmpb.Producer) time.Duration { return reconnectTime(p, v.grace) },
+	})
+	v.sessions.uncommitted.Store(o)
+	return o
 }
 
 // idleTimeout is how long a connection may send nothing. By then its producer
@@ -98,8 +116,12 @@ func (v *v1) Handle(conn net.Conn) {
 
 	var magic [len(magicV1)]byte
 	conn.SetReadDeadline(time.Now().Add(magicTimeout))
-	if _, err := io.ReadFull(conn, magic[:]); err != nil {
-		v.logger.Error(fmt.Sprintf("failed to read protocol version - %s", err), "remote", remote)
+	if n, err := io.ReadFull(conn, magic[:]); err != nil {
+		level := hclog.Error
+		if n == 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) {
+			level = hclog.Debug // a TCP health check
+		}
+		v.logger.Log(level, fmt.Sprintf("failed to read protocol version - %s", err), "remote", remote)
 		return
 	}
 	if string(magic[:]) != magicV1 {
@@ -122,6 +144,9 @@ func (v *v1) Handle(conn net.Conn) {
 	}
 	defer s.end()
 	if err := s.serve(); err != nil {
+		if errors.Is(err, errNotCommitted) {
+			s.keepFor = v.grace
+		}
 		v.logger.Warn("closing the connection of an nsqd", "remote", remote, "err", err)
 	}
 	v.logger.Info(fmt.Sprintf("PROTOCOL(V1): [%s] exiting ioloop", remote))
@@ -131,8 +156,9 @@ func (v *v1) Handle(conn net.Conn) {
 //
 // One goroutine serves it, in rounds: it takes all commands that have arrived,
 // submits their mutations, so that pipelined REGISTERs share batches, and then
-// answers them in order, each once its proposal has committed. Whatever is not
-// committed in time is not answered: the connection ends.
+// answers them in order, each once its proposal has committed. A mutation that is not
+// committed in time goes to the overlay and is answered with PENDING. Without an
+// overlay the connection closes instead.
 type session struct {
 	*v1    // read-only, as all of this paragraph
 	conn   net.Conn
@@ -157,6 +183,12 @@ type session struct {
 	owed       []answer // of this round
 	round      round
 
+	tracked        *overlay.Session // nil before IDENTIFY, and with --committed-reads-only
+	rejectsPending bool             // the nsqd disconnects when it reads PENDING
+	keepFor        time.Duration    // how long the session outlives its connection; see interruptions
+	registered     bool             // the nsqd has sent a REGISTER
+	state          string           // of the last SetState
+
 	silentAt time.Time         // when fallSilent is due; zero: not at all
 	missedAt time.Time         // when missPings is; zero: not identified
 	among    bool              // when last heard, its nsqd had other sessions too
@@ -166,16 +198,10 @@ type session struct {
 	silent   *replica.Proposal // the SetActive{false}; nil: active
 }
 
-// A round bounds the proposals made in it: see RegisterTimeout. They share one
-// context, made for the first of them.
-type round struct {
-	ctx    context.Context // nil: no proposal yet
-	cancel context.CancelFunc
-}
-
 // answer is one reply that is owed.
 type answer struct {
 	text     []byte
+	mutation *fsmpb.Mutation   // that the overlay may defer, or nil
 	proposal *replica.Proposal // nil: nothing to wait for
 	ping     bool              // a PING of an identified nsqd
 	state    string            // what it says of itself with it
@@ -192,9 +218,16 @@ func (s *session) serve() error {
 		if err := s.awaitCommand(); err != nil {
 			return unlessClosed(err)
 		}
+		if !s.rejectsPending {
+			s.keepFor = 0 // the nsqd did wait for the previous answer
+		}
+		arrived := time.Now()
 		last, err := s.takeCommands()
 		if err == nil {
 			err = s.answerOwed()
+		}
+		if time.Since(arrived) >= stockAnswerTimeout && !last && !errors.Is(err, os.ErrDeadlineExceeded) && !isNsqraft(s.info) {
+			s.keepFor = s.grace
 		}
 		if last || err != nil {
 			return unlessClosed(err)
@@ -226,7 +259,7 @@ func (s *session) awaitCommand() error {
 		case err == nil:
 			return nil
 		case !errors.Is(err, os.ErrDeadlineExceeded):
-			s.ended = errors.Is(err, io.EOF)
+			s.ended = errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) && s.deferring()
 			return fmt.Errorf("%w: %w", errBrokenConn, err)
 		case wake.Equal(hangUp):
 			return err
@@ -252,7 +285,7 @@ func (s *session) patience() time.Duration {
 // is there in whole, the first of them in any case. last: nothing is to be read
 // any more once the answers are given.
 func (s *session) takeCommands() (last bool, err error) {
-	for len(s.owed) == 0 || s.lineBuffered() {
+	for len(s.owed) == 0 || s.lineBuffered() || s.readsAhead() {
 		if !s.lineBuffered() {
 			s.conn.SetReadDeadline(time.Now().Add(commandTimeout))
 		}
@@ -297,6 +330,13 @@ func (s *session) lineBuffered() bool {
 // connection ends without the rest of them.
 func (s *session) answerOwed() error {
 	defer s.endRound()
+	if s.rejectsPending && s.round.deferred {
+		// No answer may leave before all commands are in the overlay; see readsAhead.
+		if err := s.w.Flush(); err != nil {
+			return err
+		}
+		s.w = bufio.NewWriterSize(timedWriter{s.conn}, 1<<10+len(s.owed)*(4+len(pendingText)))
+	}
 	for _, a := range s.owed {
 		if err := s.give(a); err != nil {
 			return err
@@ -306,25 +346,26 @@ func (s *session) answerOwed() error {
 }
 
 func (s *session) endRound() {
-	if s.round.ctx != nil {
-		s.round.cancel()
-		s.round = round{}
-	}
+	s.resetRound()
 	clear(s.owed) // they hold on to their mutations
 	s.owed = s.owed[:0]
 }
 
 // give waits for what the answer depends on and writes it.
 func (s *session) give(a answer) error {
-	if a.proposal != nil {
-		if !a.proposal.Settled() {
-			// What is answered already need not wait for this commit.
-			if err := s.w.Flush(); err != nil {
-				return err
-			}
-		}
-		if err := s.await(a); err != nil {
+	if a.proposal != nil && !a.proposal.Settled() {
+		// The earlier answers need not wait for this commit.
+		if err := s.w.Flush(); err != nil {
 			return err
+		}
+	}
+	if a.proposal != nil || a.mutation != nil {
+		committed, err := s.settle(a)
+		if err != nil {
+			return err
+		}
+		if !committed {
+			a.text = s.pendingAnswer(a)
 		}
 	}
 	switch {
@@ -338,39 +379,52 @@ func (s *session) give(a answer) error {
 	return wire.WriteFrame(s.w, a.text)
 }
 
-// await returns once the answer's proposal has committed, or with an error.
-func (s *session) await(a answer) error {
-	result, err := a.proposal.Wait()
-	if a.counted {
-		s.metrics.countRegistration(result, err)
-	}
-	if err != nil {
-		return err
-	}
-	if result == fsm.ResultNoSession {
-		return errSessionEnded
-	}
-	return nil
-}
-
-// end tells the registry that the session is over, unless this member is leaving
-// its sessions to others.
+// end ends the session after its connection has closed. A member that is stopping leaves its
+// sessions to the cluster instead, and an interrupted session stays for s.keepFor.
 func (s *session) end() {
 	s.endRound()
-	if !s.identified || !s.sessions.remove(s.id) {
+	if !s.identified {
 		return
 	}
+	var ending []*session
+	if s.keepFor > 0 {
+		ending = s.sessions.interrupted.keep(s, s.keepFor)
+	} else {
+		ending = append(s.sessions.interrupted.release(fsm.ProducerID(s.info)), s)
+	}
+	if !s.sessions.remove(s.id) {
+		return
+	}
+	if s.keepFor == 0 {
+		s.noteDeparture()
+	}
+	for _, ended := range ending {
+		ended.commitEnd()
+	}
+}
+
+// noteDeparture records that the nsqd may have exited.
+func (s *session) noteDeparture() {
 	v := s.reg.View()
-	if own := v.Session(s.id); s.farewell && own != nil && (own.Topics > 0 || v.Producer(own.Producer).State == cluster.Draining) {
+	own := v.Session(s.id)
+	mayHoldMessages := s.registered && s.deferring() || own != nil && (own.Topics > 0 || v.Producer(own.Producer).State == cluster.Draining)
+	if s.farewell && mayHoldMessages {
 		s.absent.miss(s.info)
 	}
-	// Nobody waits for it: the connection's slot is wanted by others.
-	ctx, cancel := context.WithCancel(context.Background())
-	time.AfterFunc(endTimeout, cancel)
-	s.reg.Submit(ctx, fsm.EndSession(s.id.Serial))
 	if s.ended {
 		s.departures.note(fsm.ProducerID(s.info))
 	}
+}
+
+// commitEnd removes the session from the registry. It does not wait for the commit.
+func (s *session) commitEnd() {
+	if s.tracked != nil {
+		s.tracked.End()
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	time.AfterFunc(endTimeout, cancel)
+	s.reg.Submit(ctx, fsm.EndSession(s.id.Serial))
 }
 
 // timedWriter gives each write to the peer its own deadline.

@@ -30,7 +30,7 @@ const (
 	// moment, or have just ended.
 	farewellKept = time.Minute
 	// mostAbsent bounds those who are missed at one time, mostFarewells those who are not.
-	mostAbsent    = 100
+	mostAbsent    = 1000
 	mostFarewells = 10_000
 )
 
@@ -156,6 +156,10 @@ func (s *session) bye(args []string) (answer, error) {
 		return answer{}, err
 	}
 	s.absent.excuse(args[1])
+	if o := s.sessions.overlay(); o != nil && o.Leaderless() {
+		s.endAbsence(context.Background(), args[0], args[1]) // stays queued until there is a leader
+		return answer{text: pendingText}, nil
+	}
 	return answer{text: okText, proposal: s.endAbsence(s.ctx, args[0], args[1])}, nil
 }
 

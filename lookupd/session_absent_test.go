@@ -27,7 +27,7 @@ func TestAbsentNSQDs(t *testing.T) {
 		old := connect(2, identifyAs(0))
 		old.say("REGISTER t\nPING\n", 2)
 		old.close()
-		client := dial(t, c.all["n2"].v1)
+		client := dialV1(t, c.all["n2"].v1)
 		client.say("  V1BYE polite:4151 polite1\n", 1)
 		client.close()
 		time.Sleep(2 * time.Second)

@@ -14,7 +14,6 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/defect"
 	"nsqraft/internal/wire"
 	"nsqraft/lookupd/replica"
 )
@@ -76,6 +75,10 @@ func (s *session) identify() (answer, error) {
 
 	s.id = s.reg.NewSession()
 	s.identified = true
+	s.rejectsPending = isNsqraft(p) && !peer.AcceptsPending
+	if o := s.sessions.overlay(); o != nil {
+		s.tracked = o.Track(s.id, p, func() { s.conn.Close() })
+	}
 	s.lastUpdate.Store(time.Now().UnixNano())
 	// Before it can be committed, so that the reaper never takes it for a
 	// session without a connection.
@@ -97,6 +100,7 @@ func (s *session) register(args []string) (answer, error) {
 	if done {
 		return answer{text: okText}, nil
 	}
+	s.registered = true
 	s.logChange("REGISTER", topic, channel)
 	a := s.propose(fsm.Register(s.id.Serial, topic, channel))
 	a.text, a.counted = okText, true
@@ -130,47 +134,6 @@ func (s *session) unregister(args []string) (answer, error) {
 	a := s.propose(withdraw(s.id.Serial, topic, channel))
 	a.text, a.counted = okText, true
 	return a, nil
-}
-
-// propose submits m and returns the answer that waits for it. Its time runs
-// from the round's first proposal: all its commands had arrived by then.
-func (s *session) propose(m *fsmpb.Mutation) answer {
-	if defect.Seeded && defect.On(defect.AckFirst) {
-		s.reg.Submit(context.Background(), m)
-		return answer{}
-	}
-	if s.round.ctx == nil {
-		s.round.ctx, s.round.cancel = context.WithTimeout(context.Background(), replica.RegisterTimeout)
-	}
-	return answer{proposal: s.reg.Submit(s.round.ctx, m)}
-}
-
-// unchanged reports whether a command of the session would change nothing, so
-// that it may be answered without a log entry.
-//
-// The local copy alone cannot say so. What this session itself has in flight
-// may change it; and a DeleteTopic that was acknowledged on another member may
-// have taken the registration away without having reached this copy: OK would
-// then promise an nsqd a registration that was gone before it asked. So the
-// local copy only rules the common case out, for free, and the claim is
-// checked by a linearizable read, which is cheaper than an entry.
-//
-// It is waited for here and now: a later command must not overtake the one
-// that the read may yet find to be needed.
-func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
-	if s.round.ctx != nil || changes(s.reg.View()) {
-		return false, nil
-	}
-	ctx, cancel := context.WithTimeout(s.ctx, replica.RegisterTimeout)
-	defer cancel()
-	v, err := s.reg.Consistent(ctx)
-	if err != nil {
-		return false, fmt.Errorf("check a command that seems to change nothing: %w", err)
-	}
-	if v.Session(s.id) == nil {
-		return false, errSessionEnded
-	}
-	return !changes(v), nil
 }
 
 // names checks the arguments of REGISTER and UNREGISTER.
@@ -227,17 +190,24 @@ func (s *session) pinged(now time.Time, state string) error {
 	v := s.reg.View()
 	// A stock nsqd registers all it has before its first PING.
 	if s.replayed == nil || s.replayed.Failed() || s.replayed.Settled() && v.Outdated(s.id) {
-		s.replayed = s.reg.Submit(s.ctx, fsm.FinishReplay(s.id.Serial))
+		s.replayed = s.background(fsm.FinishReplay(s.id.Serial))
+		for _, replaced := range s.sessions.interrupted.release(fsm.ProducerID(s.info)) {
+			replaced.commitEnd()
+		}
 	}
 	own := v.Session(s.id)
 	if s.silent != nil || own != nil && own.Inactive || s.stillMissing(own) {
 		s.silent = nil
 		s.setActive(true)
 	}
-	if p := v.Producer(fsm.ProducerID(s.info)); p != nil {
+	p := v.Producer(fsm.ProducerID(s.info))
+	if p != nil {
 		s.among = len(p.Sessions()) > 1
-		if m := fsm.SetState(s.id.Serial, state); p.State != state && s.reg.CommandSet() >= fsm.CommandSetOf(m) {
-			s.reg.Submit(s.ctx, m) // one that is lost is repeated by the next PING
+	}
+	if state != s.state || p != nil && p.State != state {
+		if m := fsm.SetState(s.id.Serial, state); s.deferring() || s.reg.CommandSet() >= fsm.CommandSetOf(m) {
+			s.state = state
+			s.background(m) // the next PING repeats a lost one
 		}
 	}
 	return nil
@@ -262,7 +232,7 @@ func (s *session) stillMissing(own *fsm.Session) bool {
 // gone reports whether the registry has lost the session. The local copy may
 // lag behind what was acknowledged, so its word is taken for "there" only.
 func (s *session) gone() bool {
-	if s.reg.View().Session(s.id) != nil {
+	if s.reg.View().Session(s.id) != nil || s.deferring() || s.restorable() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, replica.RegisterTimeout)
@@ -285,7 +255,7 @@ func (s *session) fallSilent() {
 }
 
 func (s *session) setActive(active bool) *replica.Proposal {
-	return s.reg.Submit(s.ctx, fsm.SetActive(s.id.Serial, active))
+	return s.background(fsm.SetActive(s.id.Serial, active))
 }
 
 // badBody gives IDENTIFY's errors of wire.ReadBody their text. Where stock has

@@ -58,12 +58,40 @@ func (v *v1) followDepartures(ctx context.Context) {
 	for {
 		select {
 		case <-tick.C:
-			v.endDeparted(ctx)
-			v.noteAbsent(ctx)
-			v.renewMemories(ctx)
+			v.reviewDepartures(ctx)
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+func (v *v1) reviewDepartures(ctx context.Context) {
+	for _, s := range v.sessions.interrupted.releaseExpired(v.sessions.connected) {
+		if !v.sessions.left() {
+			s.noteDeparture()
+			s.commitEnd()
+		}
+	}
+	if o := v.sessions.overlay(); o != nil && o.Leaderless() {
+		// The registry cannot show who has left, so the deadlines start when it can.
+		v.departures.postpone()
+		v.quorumSince = time.Now()
+		return
+	}
+	v.endDeparted(ctx)
+	if time.Since(v.quorumSince) > absentAfter+2*departureTick {
+		v.noteAbsent(ctx)
+	}
+	v.renewMemories(ctx)
+}
+
+// postpone restarts departureTime for all entries.
+func (d *departures) postpone() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := time.Now()
+	for producer := range d.last {
+		d.last[producer] = now
 	}
 }
 
@@ -76,7 +104,7 @@ func (v *v1) endDeparted(ctx context.Context) {
 	defer cancel()
 	var ends []*replica.Proposal
 	for _, producer := range gone {
-		if p := v.reg.View().Producer(producer); p != nil && p.Orphaned() {
+		if p := v.reg.View().Producer(producer); p != nil && p.Orphaned() && !v.sessions.connected(producer) {
 			ends = append(ends, v.reg.Submit(ctx, fsm.EndProducer(producer)))
 		}
 	}

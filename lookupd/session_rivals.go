@@ -32,9 +32,11 @@ func (s *session) open(older []*session) answer {
 	if s.reg.CommandSet() < 2 {
 		return s.propose(fsm.OpenSession(s.id.Serial, s.info))
 	}
+	s.beginRound()
 	for _, o := range older {
-		if !o.heard.Load() && mayBeOne(o.info, s.info) {
-			s.reg.Submit(s.ctx, fsm.SetAside(o.id.Serial))
+		// A deferred SetAside could hide the nsqd before its new registrations are committed.
+		if !s.round.deferred && !o.heard.Load() && mayBeOne(o.info, s.info) {
+			s.reg.Submit(s.round.ctx, fsm.SetAside(o.id.Serial))
 		}
 		o.rival.Store(&rival{s.info, time.Now()})
 		if tcp, ok := o.conn.(*net.TCPConn); ok {

@@ -16,7 +16,7 @@ func TestMembersOfAnEarlierVersionGetWhatTheyKnow(t *testing.T) {
 		v := newTestV1(newFakeRegistry())
 		v.reg.(*fakeRegistry).commandSet = 1
 		a := identified(t, v, 0)
-		b := dial(t, v)
+		b := dialV1(t, v)
 		b.want(b.send("  V1"+identifyAs(0)+"REGISTER t\nUNREGISTER t\n"), welcomeText, "OK", "OK")
 		b.wantLog("open hosta:4150:4151", "register t", "unregister t")
 		a.want(a.send("PING\n"))
@@ -34,7 +34,7 @@ func TestReconnectedNsqdReplacesItsOlderSession(t *testing.T) {
 		v := newTestV1(newFakeRegistry())
 		older := identified(t, v, 0)
 		older.want(older.send("REGISTER deleted\nREGISTER kept\nPING\n"), "OK", "OK", "OK")
-		newer := dial(t, v)
+		newer := dialV1(t, v)
 		newer.want(newer.send("  V1"+identifyAs(0)+"REGISTER kept\nPING\n"), welcomeText, "OK", "OK")
 		newer.wantListed("kept")
 		for range 3 {
@@ -71,7 +71,7 @@ func TestNsqdsWithOneAddressStayListed(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				v := newTestV1(newFakeRegistry())
-				one, two := dial(t, v), dial(t, v)
+				one, two := dialV1(t, v), dial(t, v)
 				one.want(one.send("  V1"+tt.one+"REGISTER both\nREGISTER mine\nPING\n"), welcomeText, "OK", "OK", "OK")
 				time.Sleep(5 * time.Second)
 				two.want(two.send("  V1"+tt.two+"REGISTER both\nREGISTER yours\nPING\n"), welcomeText, "OK", "OK", "OK")
@@ -98,7 +98,7 @@ func TestNsqdsWithOneAddressStayListed(t *testing.T) {
 
 				// Now it is known that there are two: none hides the other.
 				two.close()
-				two = dial(t, v)
+				two = dialV1(t, v)
 				one.want(one.send("REGISTER mine\n"), "OK")
 				two.want(two.send("  V1"+tt.two+"REGISTER yours\nPING\n"), welcomeText, "OK", "OK")
 				two.wantListed("mine", "yours")

@@ -40,8 +40,8 @@ func newTestV1(reg replica.Registry) *v1 {
 	return newV1(reg, new(sessions), newMetrics(), hclog.NewNullLogger(), []byte(welcomeText), 5*time.Minute)
 }
 
-// dial connects to a v1, over a fakeRegistry or a node.
-func dial(t *testing.T, v *v1) *client {
+// dialV1 connects to a v1, over a fakeRegistry or a node.
+func dialV1(t *testing.T, v *v1) *client {
 	ours, theirs := net.Pipe()
 	t.Cleanup(func() { ours.Close() })
 	reg, _ := v.reg.(*fakeRegistry)
@@ -107,7 +107,7 @@ func (c *client) close() {
 // identified connects and identifies as nsqd i.
 func identified(t *testing.T, v *v1, i int) *client {
 	t.Helper()
-	c := dial(t, v)
+	c := dialV1(t, v)
 	c.want(c.send("  V1"+identifyAs(i)), welcomeText)
 	c.reg.log()
 	return c
@@ -215,7 +215,7 @@ func TestSessionTranscripts(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := dial(t, newTestV1(newFakeRegistry()))
+				c := dialV1(t, newTestV1(newFakeRegistry()))
 				c.want(c.send(tt.in), tt.want...)
 				if got := c.closed(); got != tt.closed {
 					t.Errorf("closed: %v, want %v", got, tt.closed)
@@ -235,7 +235,7 @@ func TestSessionTranscripts(t *testing.T) {
 
 func TestIdentifyOpensASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := dial(t, newTestV1(newFakeRegistry()))
+		c := dialV1(t, newTestV1(newFakeRegistry()))
 		c.want(c.send("  V1"+identifyBody(`{"broadcast_address":"b","hostname":"h","http_port":2,"tcp_port":1,"version":"1.2.3",
 			"topology_zone":"z","topology_region":"r","remote_address":"forged"}`)), welcomeText)
 		id := fsm.SessionID{Node: "n1", Epoch: 1, Serial: 1}
@@ -269,7 +269,7 @@ func TestSilentCloseWithoutCommit(t *testing.T) {
 				v := newTestV1(newFakeRegistry())
 				var c *client
 				if name == "IDENTIFY" {
-					c = dial(t, v)
+					c = dialV1(t, v)
 					c.want(c.send("  V1"))
 				} else {
 					c = identified(t, v, 0)
@@ -395,7 +395,7 @@ func TestSessionThatTheRegistryHasLost(t *testing.T) {
 // A local copy that lags does not prove that the session has gone.
 func TestPingOnALaggingCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := dial(t, newTestV1(newFakeRegistry()))
+		c := dialV1(t, newTestV1(newFakeRegistry()))
 		c.reg.lag()
 		c.want(c.send("  V1"+identifyAs(0)+"PING\n"), welcomeText, "OK")
 		c.reg.set(func(f *fakeRegistry) { f.seen, f.fails = fsm.New().View(), replica.ErrUnavailable })
@@ -469,7 +469,7 @@ func TestSlowClients(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := dial(t, newTestV1(newFakeRegistry()))
+				c := dialV1(t, newTestV1(newFakeRegistry()))
 				c.want(c.send(tt.in))
 				time.Sleep(tt.after - time.Millisecond)
 				if c.closed() {

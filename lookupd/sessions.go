@@ -4,8 +4,10 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"nsqraft/fsm"
+	"nsqraft/lookupd/internal/overlay"
 )
 
 // sessions are the live sessions of this member: those whose connections it
@@ -15,6 +17,33 @@ type sessions struct {
 	live    map[fsm.SessionID]*session
 	of      map[string][]*session // the same, by the ProducerID of their nsqds
 	leaving bool
+
+	interrupted interruptions
+	// uncommitted is set after the member has started, which already uses the table.
+	uncommitted atomic.Pointer[overlay.Overlay]
+}
+
+// overlay returns the member's overlay. It is nil with --committed-reads-only.
+func (t *sessions) overlay() *overlay.Overlay { return t.uncommitted.Load() }
+
+// Uncommitted reports whether a command that was answered with PENDING awaits its commit.
+func (t *sessions) Uncommitted() bool {
+	o := t.overlay()
+	return o != nil && o.Uncommitted()
+}
+
+// connected reports whether this member has a connection of the nsqd with that ProducerID.
+func (t *sessions) connected(producer string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.of[producer]) > 0
+}
+
+// left reports whether Leave was called.
+func (t *sessions) left() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.leaving
 }
 
 // add adds a session and returns the older ones of nsqds that call themselves the same.
@@ -47,12 +76,14 @@ func (t *sessions) remove(id fsm.SessionID) bool {
 	return !t.leaving
 }
 
-// Has reports whether this member holds the connection of session id. A session
-// in the registry for which it does not is a stray.
+// Has reports whether session id is connected, interrupted, or about to be ended by the
+// overlay. The member ends its other sessions in the registry.
 func (t *sessions) Has(id fsm.SessionID) bool {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.live[id] != nil
+	live := t.live[id] != nil
+	t.mu.Unlock()
+	o := t.overlay()
+	return live || t.interrupted.has(id) || o != nil && o.Ending(id)
 }
 
 // IDs returns the live sessions in no order.

@@ -1,0 +1,85 @@
+package lookupd
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"strconv"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/lookupd/internal/overlay"
+)
+
+// maxUncommittedWait caps a blocking query while the overlay is in use. Uncommitted changes have
+// no log index, so ?index= cannot show whether the client has missed one between two queries.
+const maxUncommittedWait = time.Second
+
+// readMerged is read for discovery requests. Unless q is consistent, the view includes the
+// uncommitted changes of this member's nsqds.
+func (a *httpAPI) readMerged(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
+	q.merged = !q.consistent
+	return a.read(ctx, q, watch)
+}
+
+// stateFor returns the current state for q. It does not wait for the cluster.
+func (a *httpAPI) stateFor(q *query) overlay.Merged {
+	if o := a.sessions.overlay(); o != nil && q.merged {
+		return o.Merged()
+	}
+	view := a.reg.View()
+	return overlay.Merged{View: view, Committed: view}
+}
+
+// merged returns the registry with the overlay applied, and the number of merged entries.
+func (a *httpAPI) merged() (view *fsm.View, uncommitted int) {
+	state := a.stateFor(&query{merged: true})
+	return state.View, state.Changes
+}
+
+// overlayChanged returns a channel that is closed at the next change of the overlay.
+func (a *httpAPI) overlayChanged() <-chan struct{} {
+	if o := a.sessions.overlay(); o != nil {
+		return o.Changed()
+	}
+	return nil
+}
+
+// lagging reports whether the member is known to be far behind a working leader.
+func (a *httpAPI) lagging() bool {
+	member, ok := a.reg.(interface{ Lagging() bool })
+	return ok && member.Lagging()
+}
+
+// markUncommitted returns header with X-Nsq-Uncommitted if changes is not 0.
+func markUncommitted(header http.Header, changes int) http.Header {
+	if changes > 0 {
+		header = maps.Clone(header)
+		header.Set("X-Nsq-Uncommitted", strconv.Itoa(changes))
+	}
+	return header
+}
+
+// An overlayWatch follows the overlay for one blocking query.
+type overlayWatch struct {
+	started  bool
+	revision uint64           // of the answer at the first call; 0 if the overlay did not affect it
+	expired  <-chan time.Time // fires after maxUncommittedWait; nil until the overlay is in use
+}
+
+// changed reports whether the overlay may have changed the answer to q since the first call.
+func (w *overlayWatch) changed(a *httpAPI, state overlay.Merged, q *query, watch watch) bool {
+	var revision uint64
+	if state.Changes > 0 {
+		if changed, _ := watch(a, state.View, q.topic); changed > state.Committed.Index() {
+			revision = changed
+		}
+		if w.expired == nil {
+			w.expired = time.After(maxUncommittedWait)
+		}
+	}
+	if !w.started {
+		w.started, w.revision = true, revision
+	}
+	return revision != w.revision
+}

@@ -1,0 +1,145 @@
+package overlay
+
+import (
+	"iter"
+	"strings"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+)
+
+// A name is a channel of a topic, or the topic itself if channel is empty.
+type name struct{ topic, channel string }
+
+func ephemeral(name string) bool { return strings.HasSuffix(name, "#ephemeral") }
+
+// registration returns the name that m registers or unregisters. For other mutations the
+// topic is empty.
+func registration(m *fsmpb.Mutation) (n name, registers bool) {
+	switch k := m.GetKind().(type) {
+	case *fsmpb.Mutation_Register:
+		return name{k.Register.Topic, k.Register.Channel}, true
+	case *fsmpb.Mutation_Unregister:
+		return name{k.Unregister.Topic, k.Unregister.Channel}, false
+	case *fsmpb.Mutation_Withdraw:
+		return name{k.Withdraw.Topic, k.Withdraw.Channel}, false
+	}
+	return name{}, false
+}
+
+// changes is the net effect of a sequence of mutations of one session. The zero value is empty.
+type changes struct {
+	topics map[string]*topicChanges
+	names  int // topics and channels in topics
+
+	// The latest mutation of each kind, or nil.
+	finishReplay, setActive, setState *fsmpb.Mutation
+}
+
+// topicChanges is the net effect on one topic. The fields apply in their order.
+type topicChanges struct {
+	unregistered bool
+	registered   bool
+	channels     map[string]bool // true: registered; false: unregistered
+}
+
+func (c *changes) empty() bool {
+	return c.names == 0 && c.finishReplay == nil && c.setActive == nil && c.setState == nil
+}
+
+// add appends m. mayHold reports whether a name may be registered apart from c. The removal
+// of any other name needs no entry, so short-lived channels leave nothing behind.
+func (c *changes) add(m *fsmpb.Mutation, mayHold func(name) bool) {
+	switch n, registers := registration(m); {
+	case m.GetFinishReplay() != nil:
+		c.finishReplay = m
+	case m.GetSetActive() != nil:
+		c.setActive = m
+	case m.GetSetState() != nil:
+		c.setState = m
+	case registers:
+		t := c.take(n.topic)
+		t.registered = true
+		t.setChannel(n.channel, true)
+		c.put(n.topic, t)
+	case n.channel != "":
+		t := c.take(n.topic)
+		delete(t.channels, n.channel)
+		if mayHold(n) {
+			t.setChannel(n.channel, false)
+		}
+		c.put(n.topic, t)
+	case n.topic != "":
+		c.take(n.topic)
+		c.put(n.topic, &topicChanges{unregistered: mayHold(n)})
+	}
+}
+
+func (t *topicChanges) setChannel(channel string, registered bool) {
+	if channel == "" {
+		return
+	}
+	if t.channels == nil {
+		t.channels = make(map[string]bool)
+	}
+	t.channels[channel] = registered
+}
+
+// take removes and returns the changes of a topic. The result is never nil.
+func (c *changes) take(topic string) *topicChanges {
+	t := c.topics[topic]
+	if t == nil {
+		return new(topicChanges)
+	}
+	delete(c.topics, topic)
+	c.names -= 1 + len(t.channels)
+	return t
+}
+
+// put stores the changes of a topic that has none, unless they are empty.
+func (c *changes) put(topic string, t *topicChanges) {
+	if !t.unregistered && !t.registered && len(t.channels) == 0 {
+		return
+	}
+	if c.topics == nil {
+		c.topics = make(map[string]*topicChanges)
+	}
+	c.topics[topic] = t
+	c.names += 1 + len(t.channels)
+}
+
+// mutations yields mutations with the same effect as c, for the session with that serial number.
+func (c *changes) mutations(serial uint64) iter.Seq[*fsmpb.Mutation] {
+	return func(yield func(*fsmpb.Mutation) bool) {
+		for topic, t := range c.topics {
+			if !t.yieldMutations(serial, topic, yield) {
+				return
+			}
+		}
+		for _, m := range []*fsmpb.Mutation{c.finishReplay, c.setActive, c.setState} {
+			if m != nil && !yield(m) {
+				return
+			}
+		}
+	}
+}
+
+func (t *topicChanges) yieldMutations(serial uint64, topic string, yield func(*fsmpb.Mutation) bool) bool {
+	remove := fsm.Withdraw
+	if t.registered {
+		remove = fsm.Unregister // the nsqd has the topic again, so its other sessions keep it
+	}
+	if t.unregistered && !yield(remove(serial, topic, "")) || t.registered && !yield(fsm.Register(serial, topic, "")) {
+		return false
+	}
+	for channel, registered := range t.channels {
+		mutation := fsm.Withdraw
+		if registered {
+			mutation = fsm.Register
+		}
+		if !yield(mutation(serial, topic, channel)) {
+			return false
+		}
+	}
+	return true
+}

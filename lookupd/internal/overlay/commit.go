@@ -1,0 +1,216 @@
+package overlay
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/replica"
+)
+
+// Limits of one commit pass. They leave most of the writer's queue to other proposals.
+const (
+	maxPassSessions  = 1024
+	maxPassMutations = 8192
+)
+
+// A pass is one round of committing.
+type pass struct {
+	mutations   []*fsmpb.Mutation
+	shares      []share
+	names       []name
+	disconnects []*disconnect
+	lost        []*Session
+}
+
+// A share is the part of a pass that belongs to one session.
+type share struct {
+	session  *Session
+	restores int // session.restores when the pass was planned
+	sent     int // how many of session.sent the pass includes
+	from, to int // the range in pass.mutations
+}
+
+// commit runs one pass and reports whether it made progress.
+func (o *Overlay) commit(ctx context.Context) bool {
+	if !o.Uncommitted() || !o.member.Freshness().LeaderKnown {
+		return false
+	}
+	// The probes change nothing. They queue behind all earlier proposals with an unknown
+	// result, and report which sessions the registry has. They also delay the pass until a
+	// quorum exists, so that it commits the latest net effect.
+	sessions := o.candidates()
+	probes := []*fsmpb.Mutation{fsm.Unregister(0, "", "")}
+	for _, s := range sessions {
+		probes = append(probes, fsm.Unregister(s.id.Serial, "", ""))
+	}
+	found, err := o.submit(ctx, probes)
+	if err != nil {
+		return false
+	}
+	p := o.planPass(sessions, found[1:], o.member.CommandSet())
+	for _, s := range p.lost {
+		s.hangUp()
+	}
+	results, err := o.submit(ctx, p.mutations)
+	if err != nil {
+		return false
+	}
+	o.finishPass(p, results)
+	return len(p.mutations) > 0
+}
+
+func (o *Overlay) candidates() (sessions []*Session) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for s := range o.backlogged {
+		if sessions = append(sessions, s); len(sessions) == maxPassSessions {
+			break
+		}
+	}
+	return sessions
+}
+
+// submit proposes the mutations in order and waits for their results. After an error, any
+// prefix of them may be committed; repeating them is harmless.
+func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fsm.Result, error) {
+	var proposals []*replica.Proposal
+	for _, m := range mutations {
+		p := o.member.Submit(ctx, m)
+		if proposals = append(proposals, p); p.Failed() {
+			break
+		}
+	}
+	results := make([]fsm.Result, len(proposals))
+	for i, p := range proposals {
+		var err error
+		if results[i], err = p.Wait(); err != nil {
+			if !errors.Is(ctx.Err(), context.Canceled) {
+				o.config.Log.Debug("commit pending registrations", "err", err)
+			}
+			return nil, err
+		}
+	}
+	return results, nil
+}
+
+// planPass selects the next mutations to commit. found holds the probe result of each session.
+func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet uint32) *pass {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	view := o.member.View()
+	o.restoreLost(view)
+	p := new(pass)
+	remaining := len(o.backlogged)
+	for i, s := range sessions {
+		exists := found[i] != fsm.ResultNoSession
+		switch {
+		case !o.backlogged[s] || len(p.mutations) >= maxPassMutations || s.attemptInFlight():
+			continue
+		case exists || s.unopened:
+			p.addSession(s, exists, commandSet)
+		case view.Session(s.id) != nil:
+			o.checkpoint = view // restoreLost continues when the local registry has caught up
+		default:
+			p.lost = append(p.lost, s)
+		}
+		remaining--
+	}
+	if remaining == 0 {
+		p.addRemovals(o)
+	}
+	o.replay(o.member.Unapplied())
+	return p
+}
+
+func (p *pass) addSession(s *Session, exists bool, commandSet uint32) {
+	from := len(p.mutations)
+	if !exists {
+		p.add(fsm.OpenBeside(s.id.Serial, s.info), commandSet)
+	}
+	s.dropCommittedAttempts(exists)
+	if len(s.sent) < maxPassMutations {
+		s.sent, s.unsent = s.backlog(nil), changes{}
+	}
+	s.local = false
+	s.account()
+	sent := min(len(s.sent), maxPassMutations-len(p.mutations))
+	for _, m := range s.sent[:sent] {
+		p.add(m, commandSet)
+	}
+	p.shares = append(p.shares, share{s, s.restores, sent, from, len(p.mutations)})
+}
+
+func (s *Session) attemptInFlight() bool {
+	return slices.ContainsFunc(s.attempts, func(p *replica.Proposal) bool { return !p.Settled() })
+}
+
+// dropCommittedAttempts removes the mutations whose direct proposal succeeded late. Repeating
+// one could undo a deletion that was committed after it.
+func (s *Session) dropCommittedAttempts(exists bool) {
+	for _, attempt := range s.attempts {
+		if result, _ := attempt.Wait(); !exists || result != fsm.ResultOK {
+			break
+		}
+		s.sent = s.sent[1:]
+	}
+	s.attempts = nil
+}
+
+// add appends m, or its closest equivalent in the command set that all members know. A
+// SetState has none; the next PING repeats it.
+func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {
+	if fsm.CommandSetOf(m) <= commandSet {
+		p.mutations = append(p.mutations, m)
+	} else if open := m.GetOpenBeside(); open != nil {
+		p.mutations = append(p.mutations, fsm.OpenSession(open.Session, open.Producer))
+	} else if w := m.GetWithdraw(); w != nil {
+		p.mutations = append(p.mutations, fsm.Unregister(w.Session, w.Topic, w.Channel))
+	}
+}
+
+func (p *pass) addRemovals(o *Overlay) {
+	for n := range o.names {
+		if len(p.mutations) >= maxPassMutations {
+			return
+		}
+		p.names = append(p.names, n)
+		p.mutations = append(p.mutations, fsm.CreateChannel(n.topic, n.channel))
+	}
+	for key, d := range o.disconnects {
+		if len(p.mutations) >= maxPassMutations {
+			return
+		}
+		if !d.shown || d.committed {
+			continue
+		}
+		p.disconnects = append(p.disconnects, d)
+		if key.producer == "" {
+			p.mutations = append(p.mutations, fsm.EndSession(key.session.Serial))
+		}
+	}
+}
+
+// finishPass removes the committed changes. Merged views replay them until they are applied.
+func (o *Overlay) finishPass(p *pass, results []fsm.Result) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.commits++
+	for _, sh := range p.shares {
+		s := sh.session
+		if o.backlogged[s] && s.restores == sh.restores && !slices.Contains(results[sh.from:sh.to], fsm.ResultNoSession) {
+			s.unopened, s.sent = false, s.sent[sh.sent:]
+			s.account()
+		}
+	}
+	for _, n := range p.names {
+		delete(o.names, n)
+	}
+	for _, d := range p.disconnects {
+		d.committed = true
+	}
+	o.replay(o.member.Unapplied())
+	o.invalidate()
+}

@@ -1,0 +1,114 @@
+package overlay
+
+import (
+	"context"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/lookupd/replica"
+)
+
+// A disconnectKey identifies a closed session. Sessions that were never submitted are keyed by
+// their producer instead, so an nsqd in a restart loop uses one entry.
+type disconnectKey struct {
+	session  fsm.SessionID
+	producer string
+}
+
+// A disconnect is a closed session that the local registry may still list.
+type disconnect struct {
+	producer  string
+	at        time.Time
+	proposal  *replica.Proposal  // the direct attempt to end the session, or nil
+	abandon   context.CancelFunc // of proposal
+	shown     bool               // merged views omit the session, and the Overlay commits its end
+	overdue   bool               // merged views also omit the nsqd's sessions on other members
+	committed bool
+}
+
+// End ends the session in the registry, now or when the member can commit. It does not wait.
+func (s *Session) End() {
+	o := s.overlay
+	d := &disconnect{producer: s.producer, at: time.Now()}
+	if !s.Deferring() {
+		ctx, cancel := context.WithCancel(context.Background())
+		d.proposal, d.abandon = o.member.Submit(ctx, fsm.EndSession(s.id.Serial)), cancel
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.sessions, s)
+	backlogged := s.size > 0
+	if s.local && !backlogged {
+		return // it was refused with ErrFull
+	}
+	s.keepDurableNames()
+	s.unopened, s.sent, s.unsent = false, nil, changes{}
+	s.account()
+
+	key := disconnectKey{session: s.id}
+	if s.local {
+		key = disconnectKey{producer: s.producer}
+	}
+	if o.disconnects[key] != nil {
+		o.invalidate()
+		return
+	}
+	o.disconnects[key] = d
+	if d.proposal == nil || backlogged {
+		o.show(d)
+	}
+}
+
+// keepDurableNames keeps the uncommitted topics and channels of a session that ends. As in
+// upstream NSQ, they stay known without a producer.
+func (s *Session) keepDurableNames() {
+	var net changes
+	for _, m := range s.backlog(nil) {
+		net.add(m, func(name) bool { return false })
+	}
+	for m := range net.mutations(s.id.Serial) {
+		if n, registers := registration(m); registers && !ephemeral(n.topic) && !ephemeral(n.channel) {
+			s.overlay.names[n] = true
+		}
+	}
+}
+
+func (o *Overlay) show(d *disconnect) {
+	if d.proposal != nil {
+		d.abandon()
+		d.proposal = nil
+	}
+	if !d.shown {
+		d.shown = true
+		o.shown++
+	}
+	o.invalidate()
+}
+
+// reviewDisconnects drops the disconnects that view shows, and marks the overdue ones.
+func (o *Overlay) reviewDisconnects(view *fsm.View) {
+	for key, d := range o.disconnects {
+		if d.proposal != nil && d.proposal.Settled() && !d.proposal.Failed() {
+			d.committed = true
+		}
+		switch {
+		case d.committed && view.Session(key.session) == nil:
+			delete(o.disconnects, key)
+			if d.shown {
+				o.shown--
+				o.invalidate()
+			}
+		case !d.overdue && time.Since(d.at) >= overdueAfter:
+			d.overdue = true
+			o.show(d)
+		}
+	}
+}
+
+// Ending reports whether the Overlay is going to commit the end of a session.
+func (o *Overlay) Ending(id fsm.SessionID) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	d := o.disconnects[disconnectKey{session: id}]
+	return d != nil && !d.committed
+}

@@ -1,0 +1,180 @@
+package overlay
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+)
+
+// maxIncrements bounds the mutations that are kept to update the cached view without a rebuild.
+const maxIncrements = 4096
+
+// A Merged is the local registry with an Overlay applied.
+type Merged struct {
+	View      *fsm.View
+	Committed *fsm.View // the registry on which View is based
+	Changes   int       // the number of merged entries; if it is 0, View is Committed
+}
+
+// A merger caches the latest merged view. Its lock is separate from Overlay.mu and is taken
+// first, so that a rebuild does not delay the answers to nsqds.
+type merger struct {
+	mu        sync.Mutex
+	latest    Merged
+	version   uint64
+	fork      *fsm.Fork
+	revisions atomic.Uint64
+	cached    atomic.Bool
+}
+
+// A plan is the work that brings a merger up to date.
+type plan struct {
+	committed *fsm.View
+	version   uint64
+	changes   int
+	rebuild   bool
+	replayed  []*fsmpb.Mutation
+	unopened  []*Session
+	mutations []*fsmpb.Mutation
+}
+
+// Merged returns a view with all changes that were applied or deferred before the call.
+func (o *Overlay) Merged() Merged {
+	m := &o.merger
+	if !o.inUse.Load() && !m.cached.Load() {
+		view := o.member.View()
+		return Merged{View: view, Committed: view}
+	}
+	o.mu.Lock()
+	version, index := o.version, o.member.View().Index()
+	o.mu.Unlock()
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.fork != nil && m.version >= version && m.latest.Committed.Index() >= index {
+		return m.latest
+	}
+	p := o.plan(m.latest.Committed)
+	m.cached.Store(p.changes > 0)
+	if p.changes == 0 {
+		m.fork, m.latest = nil, Merged{}
+		return Merged{View: p.committed, Committed: p.committed}
+	}
+	if p.rebuild {
+		node, epoch := o.member.Life()
+		m.fork = p.committed.Fork(node, epoch, &m.revisions)
+	}
+	p.applyTo(m.fork)
+	m.latest, m.version = Merged{m.fork.View(), p.committed, p.changes}, p.version
+	return m.latest
+}
+
+// plan returns the work for a merger whose cached view is based on cached, which may be nil.
+func (o *Overlay) plan(cached *fsm.View) plan {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	batches := o.member.Unapplied() // before the view, so that each batch is in one of the two
+	view := o.member.View()
+	o.restoreLost(view)
+	p := plan{committed: view, version: o.version, changes: o.visible(), rebuild: o.rebuild || view != cached, mutations: o.increments}
+	o.increments, o.rebuild = nil, false
+	if p.changes == 0 && view.Index() >= o.replayUntil {
+		return p
+	}
+	for _, b := range batches {
+		if b.Index > view.Index() {
+			p.replayed = append(p.replayed, b.Batch.Mutations...)
+		}
+	}
+	p.changes += len(p.replayed)
+	if p.rebuild = p.rebuild || len(p.replayed) > 0; !p.rebuild {
+		return p
+	}
+
+	p.mutations = make([]*fsmpb.Mutation, 0, p.changes)
+	for s := range o.backlogged {
+		if s.unopened {
+			p.unopened = append(p.unopened, s)
+		}
+		p.mutations = s.backlog(p.mutations)
+	}
+	p.mutations = o.appendRemovals(p.mutations)
+	return p
+}
+
+// appendRemovals appends the effect of the closed sessions to list.
+func (o *Overlay) appendRemovals(list []*fsmpb.Mutation) []*fsmpb.Mutation {
+	for n := range o.names {
+		list = append(list, fsm.CreateChannel(n.topic, n.channel))
+	}
+	for key, d := range o.disconnects {
+		if d.shown {
+			list = append(list, fsm.EndSession(key.session.Serial))
+		}
+	}
+	// EndProducer has no effect on an nsqd that has reconnected.
+	for _, d := range o.disconnects {
+		if d.overdue {
+			list = append(list, fsm.EndProducer(d.producer))
+		}
+	}
+	for _, producer := range o.missing {
+		list = append(list, fsm.EndProducer(producer))
+	}
+	return list
+}
+
+func (p plan) applyTo(fork *fsm.Fork) {
+	for _, m := range p.replayed {
+		fork.Apply(m)
+	}
+	for _, s := range p.unopened {
+		if !fork.HasSession(s.id.Serial) {
+			fork.Apply(fsm.OpenBeside(s.id.Serial, s.info))
+		}
+	}
+	for _, m := range p.mutations {
+		fork.Apply(m)
+		if change := m.GetSetActive(); change != nil && !change.Active {
+			// The sessions on other members must not keep a silent nsqd listed.
+			fork.Apply(fsm.FinishReplay(change.Session))
+		}
+	}
+}
+
+// Changed returns a channel that is closed at the next change of the Overlay.
+func (o *Overlay) Changed() <-chan struct{} {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.changed == nil {
+		o.changed = make(chan struct{})
+	}
+	return o.changed
+}
+
+// increment records a change that can be applied to the cached view.
+func (o *Overlay) increment(m *fsmpb.Mutation) {
+	if o.rebuild || len(o.increments) == maxIncrements {
+		o.invalidate()
+		return
+	}
+	o.increments = append(o.increments, m)
+	o.nextVersion()
+}
+
+// invalidate records a change that requires a rebuild of the cached view.
+func (o *Overlay) invalidate() {
+	o.increments, o.rebuild = nil, true
+	o.nextVersion()
+}
+
+func (o *Overlay) nextVersion() {
+	o.version++
+	o.inUse.Store(true)
+	if o.changed != nil {
+		close(o.changed)
+		o.changed = nil
+	}
+}

@@ -1,0 +1,133 @@
+package overlay
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/lookupd/replica"
+)
+
+// isolatedAfter is the staleness at which a member prepares for the loss of its sessions. It
+// is shorter than the member's lease.
+const isolatedAfter = 2 * time.Second
+
+// updateCheckpoint keeps a checkpoint for as long as a leader may end this member's sessions.
+func (o *Overlay) updateCheckpoint(view *fsm.View, fresh replica.Freshness) {
+	if fresh.Stale >= isolatedAfter {
+		o.checkpoint = view
+	} else if o.checkpoint != nil && !o.orphaned(view) {
+		o.checkpoint = nil
+	}
+}
+
+func (o *Overlay) orphaned(view *fsm.View) bool {
+	node, epoch := o.member.Life()
+	return slices.ContainsFunc(view.Lives(), func(l fsm.Life) bool { return l.Node == node && l.Epoch == epoch && l.Orphaned })
+}
+
+// restoreLost defers the registrations of open sessions that the checkpoint has and view lacks.
+//
+// A majority ends the sessions of a partitioned member after --session-grace. Their nsqds are
+// still connected and do not register again, so they would vanish when the partition heals.
+func (o *Overlay) restoreLost(view *fsm.View) {
+	if o.checkpoint == nil || o.checkpoint == view {
+		return
+	}
+	for s := range o.sessions {
+		if view.Session(s.id) == nil && o.checkpoint.Session(s.id) != nil {
+			s.restore(o.checkpoint, view)
+		}
+	}
+	o.checkpoint = view
+}
+
+// restore puts the session's state in before ahead of its backlog. Names that were deleted
+// between before and now stay deleted.
+func (s *Session) restore(before, now *fsm.View) {
+	var net changes
+	for topic, channel := range before.Registered(s.id) {
+		if !deleted(now, name{topic, channel}) {
+			net.add(fsm.Register(s.id.Serial, topic, channel), nil)
+		}
+	}
+	old := before.Session(s.id)
+	if old.Replayed {
+		net.finishReplay = fsm.FinishReplay(s.id.Serial)
+	}
+	if old.Inactive {
+		net.setActive = fsm.SetActive(s.id.Serial, false)
+	}
+	if state := before.Producer(s.producer).State; state != "" {
+		net.setState = fsm.SetState(s.id.Serial, state)
+	}
+	for _, m := range s.backlog(nil) {
+		net.add(m, func(name) bool { return true })
+	}
+	s.unopened, s.sent, s.attempts, s.unsent = true, nil, nil, net
+	s.restores++
+	s.account()
+	s.overlay.invalidate()
+}
+
+// deleted reports whether view lacks a name that does not expire with its last registration.
+func deleted(view *fsm.View, n name) bool {
+	topic := view.Topic(n.topic)
+	switch {
+	case ephemeral(n.topic):
+		return false
+	case topic == nil:
+		return true
+	case n.channel == "" || ephemeral(n.channel):
+		return false
+	}
+	_, found := slices.BinarySearch(topic.Channels(), n.channel)
+	return !found
+}
+
+// Restorable reports whether the Overlay reopens the session if the registry has dropped it.
+func (s *Session) Restorable() bool {
+	o := s.overlay
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return s.unopened || o.checkpoint != nil && o.checkpoint.Session(s.id) != nil
+}
+
+// expected is an nsqd that was connected to this member before the member restarted.
+type expected struct {
+	producer string
+	within   time.Duration // from the start of the member
+}
+
+// expectReconnects lists the nsqds of the member's earlier lives, by deadline.
+func (o *Overlay) expectReconnects() {
+	node, _ := o.member.Life()
+	view := o.member.View()
+	for _, l := range view.Lives() {
+		if l.Node != node {
+			continue
+		}
+		for s := range view.Sessions(node, l.Epoch) {
+			o.expected = append(o.expected, expected{s.Producer, o.config.ReconnectTime(s.Info)})
+		}
+	}
+	slices.SortFunc(o.expected, func(a, b expected) int { return cmp.Compare(a.within, b.within) })
+}
+
+// expireExpected hides the nsqds that did not reconnect after a restart without a quorum. Their
+// disconnects were lost with the process. This is never committed: once there is a leader,
+// --session-grace applies.
+func (o *Overlay) expireExpected(fresh replica.Freshness) {
+	before := len(o.missing)
+	if fresh.Stale >= 0 {
+		o.expected, o.missing = nil, nil
+	}
+	for len(o.expected) > 0 && !fresh.LeaderKnown && time.Since(o.started) >= o.expected[0].within {
+		o.missing = append(o.missing, o.expected[0].producer)
+		o.expected = o.expected[1:]
+	}
+	if len(o.missing) != before {
+		o.invalidate()
+	}
+}

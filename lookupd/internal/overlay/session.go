@@ -1,0 +1,150 @@
+package overlay
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/replica"
+)
+
+// A Session is the Overlay's record of one identified nsqd connection. One goroutine at a
+// time may call its methods.
+type Session struct {
+	overlay  *Overlay
+	id       fsm.SessionID
+	info     *fsmpb.Producer
+	producer string
+	hangUp   func()
+
+	backlogged atomic.Bool
+
+	// Guarded by overlay.mu.
+	unopened bool                // the registry is not known to have the session
+	local    bool                // no mutation of the session was ever submitted
+	sent     []*fsmpb.Mutation   // possibly committed, so they cannot cancel out
+	attempts []*replica.Proposal // the direct proposals of a prefix of sent
+	unsent   changes             // these follow sent
+	size     int                 // its share of overlay.deferred
+	restores int                 // invalidates the commit pass in progress
+	drained  chan struct{}       // closed when the backlog is committed
+	waitFrom uint64              // the value of overlay.commits from which Direct waits
+}
+
+// Track starts the record of a connection. hangUp closes the connection. It is called if the
+// registry has dropped the session and the Overlay cannot restore it.
+func (o *Overlay) Track(id fsm.SessionID, info *fsmpb.Producer, hangUp func()) *Session {
+	s := &Session{overlay: o, id: id, info: info, producer: fsm.ProducerID(info), hangUp: hangUp}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sessions[s] = true
+	return s
+}
+
+// Deferring reports whether the next mutation of the session must go to Defer.
+func (s *Session) Deferring() bool { return s.backlogged.Load() || s.overlay.Leaderless() }
+
+// Direct reports whether the next mutation may be proposed directly. While the member is
+// committing, Direct waits for the session's backlog until ctx ends. Without that wait, a
+// busy connection would never catch up.
+func (s *Session) Direct(ctx context.Context) bool {
+	o := s.overlay
+	if !s.backlogged.Load() || o.Leaderless() {
+		return !s.Deferring()
+	}
+	o.mu.Lock()
+	drained, progress := s.drained, o.commits >= s.waitFrom
+	s.waitFrom = o.commits + 1
+	o.mu.Unlock()
+	if progress {
+		select {
+		case <-drained:
+		case <-ctx.Done():
+		}
+	}
+	return !s.Deferring()
+}
+
+// Defer stores a mutation of the session for a later commit. attempt is the direct
+// proposal of m that gave no result in time, or nil. The only error is ErrFull.
+func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
+	o, submitted := s.overlay, attempt != nil
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	n, registers := registration(m)
+	opens := m.GetOpenSession() != nil || m.GetOpenBeside() != nil
+	// Removals need no limit: only registered names get an entry.
+	if (opens || registers) && o.size() >= o.config.Limit {
+		s.local = s.local || opens && !submitted
+		return ErrFull
+	}
+	switch {
+	case opens:
+		s.unopened, s.local = true, !submitted
+	case submitted && s.unsent.names == 0 && len(s.attempts) == len(s.sent):
+		s.sent, s.attempts = append(s.sent, m), append(s.attempts, attempt)
+	case submitted:
+		s.unsent.add(m, func(name) bool { return true })
+	default:
+		s.unsent.add(m, s.mayHold)
+	}
+	s.account()
+	if registers || ephemeral(n.channel) {
+		o.increment(m)
+	} else {
+		o.invalidate()
+	}
+	return nil
+}
+
+// mayHold reports whether the nsqd may have n registered, apart from the unsent changes.
+func (s *Session) mayHold(n name) bool {
+	registersIt := func(m *fsmpb.Mutation) bool {
+		other, registers := registration(m)
+		return registers && other.topic == n.topic && (n.channel == "" || other.channel == n.channel)
+	}
+	if slices.ContainsFunc(s.sent, registersIt) {
+		return true
+	}
+	for _, b := range s.overlay.member.Unapplied() {
+		if slices.ContainsFunc(b.Batch.Mutations, registersIt) {
+			return true
+		}
+	}
+	view := s.overlay.member.View()
+	if checkpoint := s.overlay.checkpoint; checkpoint != nil && checkpoint.Holds(s.id, n.topic, n.channel) {
+		return true
+	}
+	if own := view.Session(s.id); own != nil && own.Aside > 0 && !ephemeral(n.channel) && view.Topic(n.topic) != nil {
+		return true // the session would get the name back at a later PING
+	}
+	p := view.Producer(s.producer)
+	return p != nil && slices.ContainsFunc(p.Sessions(), func(id fsm.SessionID) bool { return view.Holds(id, n.topic, n.channel) })
+}
+
+// backlog appends the deferred mutations of the session to list, in order.
+func (s *Session) backlog(list []*fsmpb.Mutation) []*fsmpb.Mutation {
+	return slices.AppendSeq(append(list, s.sent...), s.unsent.mutations(s.id.Serial))
+}
+
+// account updates the Overlay after a change of the session's backlog.
+func (s *Session) account() {
+	o, size := s.overlay, 0
+	if s.unopened || len(s.sent) > 0 || !s.unsent.empty() {
+		size = 1 + len(s.sent) + s.unsent.names
+	}
+	switch {
+	case size > 0 && s.size == 0:
+		o.backlogged[s] = true
+		s.drained, s.waitFrom = make(chan struct{}), o.commits+1
+	case size == 0 && s.size > 0:
+		delete(o.backlogged, s)
+		s.sent, s.attempts = nil, nil
+		defer close(s.drained)
+	}
+	o.deferred += size - s.size
+	s.size = size
+	s.backlogged.Store(size > 0)
+}
