@@ -71,7 +71,7 @@ func TestNsqdsWithOneAddressStayListed(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				v := newTestV1(newFakeRegistry())
-				one, two := dialV1(t, v), dial(t, v)
+				one, two := dialV1(t, v), dialV1(t, v)
 				one.want(one.send("  V1"+tt.one+"REGISTER both\nREGISTER mine\nPING\n"), welcomeText, "OK", "OK", "OK")
 				time.Sleep(5 * time.Second)
 				two.want(two.send("  V1"+tt.two+"REGISTER both\nREGISTER yours\nPING\n"), welcomeText, "OK", "OK", "OK")
