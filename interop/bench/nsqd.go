@@ -92,8 +92,15 @@ func (d *nsqd) command(line string) error {
 	return wantText(line, answer, err)
 }
 
+// errPending reports that a member accepted a command but has not committed it.
+var errPending = errors.New("PENDING")
+
 func wantText(line, answer string, err error) error {
-	if err == nil && answer != "OK" {
+	switch {
+	case err != nil:
+	case answer == "PENDING":
+		err = errPending
+	case answer != "OK":
 		err = errors.New(answer)
 	}
 	if err != nil {
@@ -105,20 +112,28 @@ func wantText(line, answer string, err error) error {
 // insist sends a line until it is answered with OK, over a new connection after each
 // failure, and returns how often it failed: a stock nsqd would have given up each
 // time and come back later. err: it went on for readyTimeout.
+//
+// PENDING is not a commit. The line is repeated on the same connection, and a series of
+// PENDING answers counts as one failure.
 func (d *nsqd) insist(line string) (failed int, err error) {
 	begun := time.Now()
 	for {
+		wasPending := errors.Is(err, errPending)
 		if d.conn == nil {
 			err = d.dial()
 		}
-		if err == nil {
+		if d.conn != nil {
 			err = d.command(line)
 		}
 		if err == nil {
 			return failed, nil
 		}
-		failed++
-		d.close()
+		if !errors.Is(err, errPending) {
+			failed++
+			d.close()
+		} else if !wasPending {
+			failed++
+		}
 		if time.Since(begun) > readyTimeout {
 			return failed, err
 		}

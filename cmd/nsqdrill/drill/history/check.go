@@ -33,6 +33,7 @@ func Check(run *Run, l Limits) []Claim {
 		checkLinear,
 		checkReads,
 		checkAge,
+		checkOverlay,
 		checkAvailable,
 		checkRegistrations,
 		checkDeadline,
@@ -195,7 +196,9 @@ func (op *Op) String() string {
 	if op.Session != 0 {
 		s += fmt.Sprintf(" session %d", op.Session)
 	}
-	if op.Outcome != Done {
+	if op.Pending {
+		s += " pending"
+	} else if op.Outcome != Done {
 		s += " " + string(op.Outcome)
 	}
 	if op.Status != 0 {
@@ -203,6 +206,9 @@ func (op *Op) String() string {
 	}
 	if a := op.Answer; a != nil {
 		s += fmt.Sprintf(" = known %v, channels %v, producers %v", a.Known, a.Channels, a.Producers)
+		if a.Uncommitted {
+			s += ", uncommitted"
+		}
 	}
 	return s
 }

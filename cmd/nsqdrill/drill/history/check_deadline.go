@@ -32,7 +32,7 @@ func checkDeadline(e *evidence) []*finding {
 			if !e.reachable(op.Node, op.Call, op.Return) {
 				continue
 			}
-			if op.Outcome == Done {
+			if op.accepted() {
 				sessions[op.Session] = true // others never came about
 			}
 			inTime.seen++

@@ -62,7 +62,7 @@ func (e *evidence) isOut(f *Fault, knows *finding) {
 		}
 		switch op.Kind {
 		case Lookup, Connect, Ping, Register:
-			if knows.seen++; op.Outcome == Done {
+			if knows.seen++; op.accepted() {
 				knows.violate("no member: %s is out of the cluster since %s, and answers: %s%s", op.Node, seconds(f.Began), op, during(e.run, op.Call, op.Return))
 			}
 		}

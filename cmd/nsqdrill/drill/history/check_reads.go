@@ -69,7 +69,7 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 		if l.Call >= p.until {
 			break
 		}
-		if l.Return >= p.until {
+		if l.Return >= p.until || t.present[producer].leftMember(l) {
 			continue
 		}
 		shown := l.Answer.shows(producer)
@@ -107,7 +107,8 @@ func outlived(t *topic, l *Op, present map[string]presences, honest *finding) {
 }
 
 // sameIndex has answers of the same index be the same. Tombstones end without a
-// change of the index: topics that had any are left out.
+// change of the index: topics that had any are left out. So are answers with uncommitted
+// state, which their index does not describe.
 func (e *evidence) sameIndex(t *topic, equal *finding) {
 	if t.tombstoned {
 		return
@@ -115,7 +116,7 @@ func (e *evidence) sameIndex(t *topic, equal *finding) {
 	first := make(map[since]*Op)
 	for _, lookups := range [][]*Op{t.consistent, t.local} {
 		for _, l := range lookups {
-			if l.Answer.Index == 0 {
+			if l.Answer.Index == 0 || l.Answer.Uncommitted {
 				continue
 			}
 			now := asOf(e.turns, l.Call, l.Answer.Index)

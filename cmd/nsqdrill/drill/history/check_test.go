@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -94,6 +95,15 @@ func registered() *script {
 		see("n2", true, 30, 40, "p1:1").see("n2", true, 100_000, 100_010, "p1:1")
 }
 
+// A smallHistory is a history and the expected result of one claim.
+type smallHistory struct {
+	name    string
+	run     *script
+	id      string // of the claim
+	want    Status
+	telling string // in the claim: its first violation, or its evidence
+}
+
 // Each is a history that cannot be, that shows too little, or that is just right.
 func TestSmallHistories(t *testing.T) {
 	lookupFailed := Op{Kind: Lookup, Node: "n2", Topic: "t", Outcome: Unknown, Error: "connection refused"}
@@ -103,13 +113,7 @@ func TestSmallHistories(t *testing.T) {
 	finished := Op{Kind: Finish, Node: "nsqd1", Topic: "m", Channel: "c", Message: "a-1"}
 	channel := Op{Kind: CreateChannel, Node: "nsqd1", Topic: "m", Channel: "c"}
 	made, parted := Op{Kind: CreateTopic, Node: "nsqd1", Topic: "t"}, Op{Kind: DeleteTopic, Node: "nsqd1", Topic: "t"}
-	tests := []struct {
-		name    string
-		run     *script
-		id      string // of the claim
-		want    Status
-		telling string // in the claim: its first violation, or its evidence
-	}{
+	tests := []smallHistory{
 		// Registry.
 		{"registered and there", registered(), "registry/no-lost-registration", Holds, ""},
 		{"not there in the end", quietRun().session(Register, 1, 10, 20, Done).see("n2", true, 30, 40, "p1:1").see("n3", true, 100_000, 100_010),
@@ -411,7 +415,7 @@ func TestSmallHistories(t *testing.T) {
 		{"a lookup fails on a survivor", registered().op(1_500, 1_510, lookupFailed).answer("n2", 1_600, 9, 0, 0, "p1:1").fault("kill", "n1", "leader-kill", 1_000, 3_000), "drill/leader-kill/lookups", Missed, "1 of 2 lookups"},
 	}
 	failed, doubted := make(map[string]bool), make(map[string]bool)
-	for i := range tests {
+	for i := range slices.Concat(tests, overlayHistories()) {
 		tt := &tests[i]
 		t.Run(tt.name, func(t *testing.T) {
 			all := claims(tt.run.done())

@@ -23,6 +23,8 @@
 //	check_topics.go     topics of real nsqds are gone when those delete them, or end
 //	check_reads.go      default reads: as old as they say, never back in time
 //	check_age.go        a node knows how old it is while nothing is broken
+//	overlay.go          when a PENDING command must be committed
+//	check_overlay.go    uncommitted state is visible, genuine, and eventually committed
 //	check_linear.go     consistent reads and writes have one order: porcupine
 //	topic_model.go      the sequential specification of one topic
 //	linear_history.go   calls as porcupine takes them, and its search kept in bounds

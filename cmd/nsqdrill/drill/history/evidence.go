@@ -337,10 +337,10 @@ func (e *evidence) readSession(op *Op, of func(string) *topic) {
 	if s.producer == "" {
 		s.producer = op.Producer
 	}
-	switch op.Outcome {
-	case Done:
+	switch {
+	case op.accepted():
 		s.lastDone = max(s.lastDone, op.Call)
-	case Unknown:
+	case op.Outcome == Unknown:
 		s.waited = max(s.waited, op.Return-op.Call)
 	}
 }

@@ -49,6 +49,10 @@ type Op struct {
 	Error   string        `json:"e,omitempty"` // why it is not Done
 	Status  int           `json:"s,omitempty"` // of HTTP; a mutation that was answered with 404 is Done
 
+	// Pending reports that the member accepted an nsqd's command without committing it.
+	// The Outcome is Unknown: the command may commit at any later time, or never.
+	Pending bool `json:"pending,omitempty"`
+
 	Topic    string `json:"topic,omitempty"`
 	Channel  string `json:"ch,omitempty"`
 	Session  int64  `json:"ses,omitempty"` // number of the nsqd's connection, from 1, never used again
@@ -59,6 +63,9 @@ type Op struct {
 	Message    string  `json:"msg,omitempty"` // of Publish, Receive, Finish: producer-counter
 }
 
+// accepted reports whether the call was answered with OK or PENDING.
+func (op *Op) accepted() bool { return op.Outcome == Done || op.Pending }
+
 // An Answer is what a lookup said.
 type Answer struct {
 	Known       bool     `json:"known,omitempty"` // not 404
@@ -68,6 +75,10 @@ type Answer struct {
 	StaleMS     int64    `json:"stale"`           // X-Nsq-Stale-Ms; -1: unknown, or stock
 	ContactMS   int64    `json:"contact"`         // X-Nsq-Last-Contact; -1: never, or stock
 	KnownLeader bool     `json:"led,omitempty"`   // X-Nsq-Known-Leader
+
+	// Uncommitted reports that the answer carried X-Nsq-Uncommitted: the member merged its
+	// overlay into the committed state of Index.
+	Uncommitted bool `json:"uncommitted,omitempty"`
 }
 
 // A Sample is what a node said of itself in /cluster, or that it did not answer.

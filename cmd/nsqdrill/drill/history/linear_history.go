@@ -60,7 +60,7 @@ func (e *evidence) linearHistory(t *topic) *linearHistory {
 			h.model.tombstoneOf = append(h.model.tombstoneOf, in.producer)
 			h.endTombstone(e, in)
 		}
-		h.add(in, op.Call, returned(op))
+		h.add(in, op.Call, e.appliedBy(t, op))
 	}
 	h.sessions = len(sessions)
 	if len(sessions) <= maxSessions {

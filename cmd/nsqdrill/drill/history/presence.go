@@ -25,6 +25,10 @@ type presence struct {
 	begin, from time.Duration // from is never if it may not have been registered
 	until, gone time.Duration
 	again       bool // it is shown again, after a tombstone
+
+	// held is until when the connection certainly stayed open and nothing removed the
+	// registration. Unlike until, it ignores the session grace and other sessions.
+	held time.Duration
 }
 
 // presences are those of one producer in one topic, by begin.
@@ -60,10 +64,7 @@ func (e *evidence) presences(t *topic) map[string]presences {
 		if op.Kind != Register {
 			continue
 		}
-		p := &presence{register: op, session: e.sessions[op.Session], begin: op.Call, from: never, until: never, gone: never}
-		if op.Outcome == Done {
-			p.from = op.Return
-		}
+		p := &presence{register: op, session: e.sessions[op.Session], begin: op.Call, from: e.committedBy(op), until: never, gone: never}
 		all[p.session.producer] = append(all[p.session.producer], p)
 	}
 	for _, op := range t.ops {
@@ -89,14 +90,15 @@ func (e *evidence) presences(t *topic) map[string]presences {
 				end = e.end(p.session)
 				ends[p.session.id] = end
 			}
+			p.held = min(p.until, p.session.openUntil(), e.nextTurn(p.begin))
 			p.until, p.gone = min(p.until, end.from), min(p.gone, end.to)
 			p.until = min(p.until, e.replaced(p, ps))
 			e.turned(p)
 		}
 	}
 	for producer, ps := range all {
-		if len(ps) == 1 && ps[0].from == never {
-			ps[0].from = firstSeen(t.consistent, producer)
+		if len(ps) == 1 && ps[0].register.Outcome != Done {
+			ps[0].from = min(ps[0].from, firstSeen(t.consistent, producer))
 		}
 	}
 	return all
@@ -144,6 +146,7 @@ func (e *evidence) unregistered(ps presences, op *Op) {
 		switch {
 		case p.session.id == op.Session && p.begin <= op.Call:
 			p.endBy(op)
+			p.gone = min(p.gone, e.committedBy(op))
 		case p.session.id != op.Session && e.hit[p.session.node].overlap(p.begin, op.Return):
 			p.until = min(p.until, op.Call)
 		}

@@ -22,13 +22,15 @@ type presence struct {
 	lost      map[spot]time.Duration // of those that are open: when it was noticed
 	closed    map[spot][]window
 	bySession map[int64][]spot
-	byHost    map[[2]string][]spot // producer, node
-	tombs     map[[2]string]bool   // topic, producer
+	byHost    map[[2]string][]spot     // producer, node
+	tombs     map[[2]string]bool       // topic, producer
+	deleted   map[string]time.Duration // by topic: when its last deletion returned
 }
 
 func presences(run *history.Run) *presence {
 	p := &presence{open: make(map[spot]time.Duration), lost: make(map[spot]time.Duration), closed: make(map[spot][]window),
-		bySession: make(map[int64][]spot), byHost: make(map[[2]string][]spot), tombs: make(map[[2]string]bool)}
+		bySession: make(map[int64][]spot), byHost: make(map[[2]string][]spot), tombs: make(map[[2]string]bool),
+		deleted: make(map[string]time.Duration)}
 	for i := range run.Ops {
 		p.take(&run.Ops[i])
 	}
@@ -49,11 +51,13 @@ func (p *presence) take(op *history.Op) {
 			delete(p.lost, s)
 		}
 	case history.Register:
-		if op.Outcome != history.Done || p.tombs[[2]string{op.Topic, op.Producer}] {
+		if op.Outcome != history.Done && !op.Pending || p.tombs[[2]string{op.Topic, op.Producer}] {
 			return
 		}
 		s := spot{op.Topic, op.Producer, op.Node}
-		if _, ok := p.open[s]; !ok {
+		// A PENDING registration only continues an earlier one. A concurrent deletion of the
+		// topic may be applied after the registration.
+		if _, ok := p.open[s]; !ok && !op.Pending && op.Call >= p.deleted[op.Topic] {
 			p.open[s] = op.Return
 		}
 		p.bySession[op.Session] = append(p.bySession[op.Session], s)
@@ -76,6 +80,8 @@ func (p *presence) take(op *history.Op) {
 	case history.DeleteTopic, history.Tombstone:
 		if op.Kind == history.Tombstone {
 			p.tombs[[2]string{op.Topic, op.Producer}] = true
+		} else {
+			p.deleted[op.Topic] = max(p.deleted[op.Topic], op.Return)
 		}
 		for s := range p.open {
 			if s.topic == op.Topic && (op.Kind == history.DeleteTopic || s.producer == op.Producer) {

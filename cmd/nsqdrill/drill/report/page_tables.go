@@ -97,7 +97,7 @@ type claimRow struct {
 // groupNames are those of the first part of a claim's ID.
 var groupNames = map[string]string{
 	"record": "The drill itself", "faults": "The drill itself",
-	"registry": "Registrations", "linear": "One order of all calls", "reads": "Default lookups",
+	"registry": "Registrations", "linear": "One order of all calls", "reads": "Default lookups", "overlay": "Uncommitted state",
 	"available": "Availability", "deadline": "Deadlines of a stock nsqd", "cluster": "The cluster", "messages": "Messages",
 }
 

@@ -61,7 +61,7 @@ func (w *Workload) crowded(ctx context.Context, topics int) (*session, error) {
 	for range crowdTries {
 		s := w.connect(ctx, w.rec.Client(), w.nodes[0], w.names.producer("c", int(w.made.Add(1))), ourTimeout)
 		if s != nil {
-			if last = s.crowd(topics); last == nil {
+			if last = s.crowd(ctx, topics); last == nil {
 				return s, nil
 			}
 			s.lose(last)
@@ -74,7 +74,7 @@ func (w *Workload) crowded(ctx context.Context, topics int) (*session, error) {
 }
 
 // crowd registers so many topics of chance names.
-func (s *session) crowd(topics int) error {
+func (s *session) crowd(ctx context.Context, topics int) error {
 	for ; topics > 0; topics -= crowdAhead {
 		var lines []byte
 		for range min(topics, crowdAhead) {
@@ -84,17 +84,34 @@ func (s *session) crowd(topics int) error {
 			}
 			lines = append(lines, "#ephemeral\n"...)
 		}
-		s.conn.SetDeadline(time.Now().Add(s.timeout))
-		if _, err := s.conn.Write(lines); err != nil {
+		if err := s.commitBatch(ctx, lines, min(topics, crowdAhead)); err != nil {
 			return err
-		}
-		for range min(topics, crowdAhead) {
-			if answer, err := wire.ReadBody(s.in, maxAnswer); err != nil {
-				return err
-			} else if string(answer) != "OK" {
-				return errors.New(string(answer))
-			}
 		}
 	}
 	return nil
+}
+
+// commitBatch sends n commands without recording them. It repeats them while any is
+// answered with PENDING, for at most the session's timeout.
+func (s *session) commitBatch(ctx context.Context, lines []byte, n int) error {
+	s.conn.SetDeadline(time.Now().Add(s.timeout))
+	for {
+		if _, err := s.conn.Write(lines); err != nil {
+			return err
+		}
+		committed := true
+		for range n {
+			switch answer, err := wire.ReadBody(s.in, maxAnswer); {
+			case err != nil:
+				return err
+			case string(answer) == pendingAnswer:
+				committed = false
+			case string(answer) != "OK":
+				return errors.New(string(answer))
+			}
+		}
+		if committed || !sleep(ctx, confirmInterval) {
+			return ctx.Err()
+		}
+	}
 }

@@ -130,7 +130,7 @@ func (n *simulated) asOurs(at *daemon, rng *rand.Rand) {
 	for n.here.Err() == nil {
 		if s := n.w.connect(n.here, clients[0], at, n.host, ourTimeout); s != nil {
 			if s.pipeline(commands, clients) {
-				n.once(&n.ready)
+				n.reportReady(s)
 				n.once(&n.tried)
 				backoff = minBackoff
 				s.stay(n.here, time.Time{})
@@ -150,8 +150,15 @@ func (n *simulated) replay(s *session) bool {
 			return false
 		}
 	}
-	n.once(&n.ready)
-	return true
+	n.reportReady(s)
+	return !s.ended
+}
+
+// reportReady calls n.ready, if it is set, once the registrations sent on s are committed.
+func (n *simulated) reportReady(s *session) {
+	if n.ready != nil && (!s.pending || s.confirm(n.here, n.names[len(n.names)-1])) {
+		n.once(&n.ready)
+	}
 }
 
 // once calls f, if it is not nil, and never again.

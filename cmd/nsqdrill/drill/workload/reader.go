@@ -92,6 +92,7 @@ func (w *Workload) lookup(ctx context.Context, client int, n *daemon, topic stri
 // readAnswer reads what nsqlookupd says of a topic.
 func readAnswer(r *response) (*history.Answer, error) {
 	a := &history.Answer{Known: r.status == http.StatusOK, StaleMS: -1, ContactMS: -1}
+	a.Uncommitted = r.header.Get("X-Nsq-Uncommitted") != ""
 	if err := readFreshness(a, r.header); err != nil {
 		return nil, err
 	}

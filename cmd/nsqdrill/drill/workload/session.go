@@ -29,6 +29,11 @@ const (
 	// answerSize is what most answers take at most, size included.
 	answerSize = 256
 
+	// pendingAnswer is a member's answer to a command that it accepted but has not committed.
+	pendingAnswer = "PENDING"
+	// confirmInterval is the pause before a client that needs a commit repeats such a command.
+	confirmInterval = 250 * time.Millisecond
+
 	tcpPort  = 4150 // of all simulated nsqds: their hosts differ
 	httpPort = 4151
 )
@@ -54,9 +59,10 @@ type session struct {
 	cut atomic.Int64
 
 	// Owned by who calls.
-	ended bool
-	heard time.Duration // the last answer
-	ping  time.Time     // when the next is due
+	ended   bool
+	pending bool          // the last REGISTER or UNREGISTER was answered with PENDING
+	heard   time.Duration // the last answer
+	ping    time.Time     // when the next is due
 }
 
 // connect opens a session of the simulated nsqd of a host; nil if that failed.
@@ -70,6 +76,8 @@ func (w *Workload) connect(ctx context.Context, client int, n *daemon, host stri
 		if op.Outcome = history.Unknown; s.conn == nil || errors.Is(err, errRefused) {
 			op.Outcome = history.Refused
 		}
+	} else if op.Pending {
+		op.Outcome, op.Error = history.Unknown, pendingAnswer
 	}
 	w.record(op)
 	if err != nil {
@@ -120,10 +128,17 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	}
 	command := append([]byte("  V1IDENTIFY\n"), binary.BigEndian.AppendUint32(nil, uint32(len(body)))...)
 	answer, err := s.exchange(append(command, body...))
-	if err == nil && (len(answer) == 0 || answer[0] != '{') {
-		err = fmt.Errorf("%w: %s", errRefused, answer)
+	if err != nil {
+		return err
 	}
-	return err
+	var welcome struct {
+		Pending bool `json:"pending"`
+	}
+	if json.Unmarshal(answer, &welcome) != nil {
+		return fmt.Errorf("%w: %s", errRefused, answer)
+	}
+	op.Pending = welcome.Pending
+	return nil
 }
 
 // exchange sends a command and returns the answer.
@@ -173,6 +188,17 @@ func (s *session) unregister(topic, channel string) bool {
 	return s.do(command{history.Unregister, "UNREGISTER", topic, channel})
 }
 
+// confirm repeats r, the session's last registration, until the member answers OK. It
+// returns false if the session or ctx ends first.
+func (s *session) confirm(ctx context.Context, r registration) bool {
+	for s.pending {
+		if !sleep(ctx, confirmInterval) || !s.register(r.topic, r.channel) {
+			return false
+		}
+	}
+	return true
+}
+
 // beat sends a PING.
 func (s *session) beat() bool {
 	s.ping = time.Now().Add(s.w.tick())
@@ -220,11 +246,16 @@ func (s *session) take(op *history.Op, c command, err error) error {
 	switch {
 	case err != nil:
 		op.Outcome, op.Error = history.Unknown, err.Error()
+	case string(answer) == pendingAnswer && op.Writes():
+		op.Outcome, op.Pending, op.Error, s.heard = history.Unknown, true, pendingAnswer, op.Return
 	case string(answer) != "OK":
 		err = fmt.Errorf("%s: %s", c.line(), answer)
 		op.Outcome, op.Error = history.Refused, string(answer)
 	default:
 		op.Outcome, s.heard = history.Done, op.Return
+	}
+	if op.Writes() {
+		s.pending = op.Pending
 	}
 	return err
 }

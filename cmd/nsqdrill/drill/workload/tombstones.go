@@ -58,7 +58,7 @@ func (w *Workload) hide(ctx context.Context, name string, home, through *daemon)
 	}
 	defer s.close()
 	topic := w.names.use(w.names.tag + name)
-	if !s.register(topic, "") {
+	if !s.register(topic, "") || !s.confirm(ctx, registration{topic: topic}) {
 		return fmt.Errorf("an nsqd could not register at %s", home.Name)
 	}
 	w.tombstone(ctx, client, through, topic, s.producer)

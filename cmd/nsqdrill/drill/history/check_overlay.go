@@ -1,0 +1,162 @@
+package history
+
+import (
+	"slices"
+	"time"
+)
+
+// checkOverlay checks the overlay: the changes that a member has accepted from its own
+// nsqds, and shows in default reads, while it cannot commit them.
+func checkOverlay(e *evidence) []*finding {
+	visible := newFinding("overlay/visible", true, "A REGISTER or UNREGISTER that was answered with PENDING is visible in that member's default lookups.")
+	kept := newFinding("overlay/keeps-connected", true, "A member keeps listing an nsqd that is connected to it, also while the quorum is lost and while it returns.")
+	genuine := newFinding("overlay/nothing-invented", true, "An answer with uncommitted state contains only topics, channels and nsqds that a client has registered.")
+	committed := newFinding("overlay/committed", true, "A PENDING change of a connected nsqd is committed within 2 s after its member has rejoined a quorum, and the overlay empties.")
+	unmarked := newFinding("overlay/consistent-unmarked", true, "A consistent lookup never contains uncommitted state.")
+	all := []*finding{visible, kept, genuine, committed, unmarked}
+	if !slices.ContainsFunc(e.run.Ops, func(op Op) bool { return op.Pending || op.Answer != nil && op.Answer.Uncommitted }) {
+		for _, f := range all {
+			f.untested = "no member answered with PENDING or with uncommitted state"
+		}
+		return all
+	}
+	for _, t := range e.topics {
+		for _, ps := range t.present {
+			for i, p := range ps {
+				// After an OK, a lagging member may still show an earlier registration and its removal.
+				first := !slices.ContainsFunc(ps[:i], func(q *presence) bool { return q.session.node == p.session.node })
+				if !p.again && (p.register.Pending || first && p.register.Outcome == Done) {
+					e.listedWhileConnected(t, p, visible, kept)
+				}
+				if !p.again && p.register.Pending {
+					expectListing(committed, p.register, lookupsBetween(t.consistent, e.committedBy(p.register), min(p.until, p.held)))
+				}
+			}
+		}
+		for _, op := range t.ops {
+			if op.Pending && op.Kind == Unregister && op.Channel == "" {
+				e.pendingRemoval(t, op, visible, committed)
+			}
+		}
+		nothingInvented(t, genuine)
+	}
+	e.marks(unmarked, committed)
+	for _, f := range all {
+		if f.saw("%d lookups", f.seen); f.seen == 0 {
+			f.untested = "no lookup concerned an uncommitted change"
+		}
+	}
+	return all
+}
+
+// lookupsBetween returns the lookups that began after from and returned before to.
+func lookupsBetween(lookups []*Op, from, to time.Duration) (between []*Op) {
+	for _, l := range after(lookups, from) {
+		if l.Call >= to {
+			break
+		}
+		if l.Return < to {
+			between = append(between, l)
+		}
+	}
+	return between
+}
+
+// lookupsAfter returns the default lookups at op's member between op's answer and to.
+func (t *topic) lookupsAfter(op *Op, to time.Duration) []*Op {
+	return slices.DeleteFunc(lookupsBetween(t.local, op.Return, to), func(l *Op) bool { return l.Node != op.Node })
+}
+
+// expectListing requires each lookup to reflect op, a Register or Unregister.
+func expectListing(f *finding, op *Op, lookups []*Op) {
+	for _, l := range lookups {
+		if f.seen++; l.Answer.shows(op.Producer) != (op.Kind == Register) {
+			f.violate("not reflected: %s ignores %s", l, op)
+		}
+	}
+}
+
+// listedWhileConnected checks the default lookups at the member that accepted p.
+func (e *evidence) listedWhileConnected(t *topic, p *presence, visible, kept *finding) {
+	producer, shown := p.session.producer, never
+	for _, l := range t.lookupsAfter(p.register, p.held) {
+		listed := l.Answer.shows(producer)
+		if shown < l.Call {
+			if kept.seen++; !listed {
+				kept.violate("omitted: %s lacks the connected %s of %s at %s and listed it at %s%s", l.Node, producer, t.name, seconds(l.Call), seconds(shown), during(e.run, l.Call, l.Return))
+			}
+		} else if p.register.Pending {
+			expectListing(visible, p.register, []*Op{l})
+		}
+		if listed {
+			shown = min(shown, l.Return)
+		}
+	}
+}
+
+// pendingRemoval checks a PENDING UNREGISTER of a topic until the producer registers again.
+func (e *evidence) pendingRemoval(t *topic, op *Op, visible, committed *finding) {
+	until := min(e.sessions[op.Session].openUntil(), e.nextTurn(op.Call))
+	for _, p := range t.present[op.Producer] {
+		if p.begin > op.Call || p.session.id != op.Session {
+			until = min(until, p.begin)
+		}
+	}
+	expectListing(visible, op, t.lookupsAfter(op, until))
+	expectListing(committed, op, lookupsBetween(t.consistent, e.committedBy(op), until))
+}
+
+// nothingInvented checks the content of t's answers with uncommitted state.
+func nothingInvented(t *topic, f *finding) {
+	created := make(map[string]time.Duration) // by channel; "" is the topic
+	for _, op := range slices.Backward(t.ops) {
+		if op.Kind == Register || op.Kind == CreateTopic || op.Kind == CreateChannel {
+			created[""], created[op.Channel] = op.Call, op.Call
+		}
+	}
+	for _, l := range t.local {
+		if !l.Answer.Uncommitted || !l.Answer.Known {
+			continue
+		}
+		f.seen++
+		unknown := func(channel string) bool {
+			at, ok := created[channel]
+			return !ok || at > l.Return
+		}
+		if unknown("") || slices.ContainsFunc(l.Answer.Channels, unknown) {
+			f.violate("invented: %s has a topic or channel that no client has created", l)
+		}
+		for _, producer := range l.Answer.Producers {
+			if ps := t.present[producer]; !ps.allowed(0, l.Return) {
+				f.violate("invented: %s", showsWrongly(t, l, producer, ps))
+			}
+		}
+	}
+}
+
+// marks checks which answers carry X-Nsq-Uncommitted. A member that marked all its default
+// answers would escape reads/equal-index, so each must stop after the last fault.
+func (e *evidence) marks(unmarked, committed *finding) {
+	healed := time.Duration(0)
+	for i := range e.run.Faults {
+		healed = max(healed, e.run.Faults[i].lasted().to)
+	}
+	last, emptied := make(map[string]time.Duration), make(map[string]bool)
+	for i := range e.run.Ops {
+		switch l := &e.run.Ops[i]; {
+		case l.Answer == nil:
+		case l.Consistent:
+			if unmarked.seen++; l.Answer.Uncommitted {
+				unmarked.violate("marked: consistent %s", l)
+			}
+		case l.Call > healed:
+			last[l.Node] = l.Call
+			emptied[l.Node] = emptied[l.Node] || !l.Answer.Uncommitted
+		}
+	}
+	for _, node := range e.run.Header.Nodes {
+		if !emptied[node] && last[node] > e.afterStalls(healed, promptly) {
+			committed.violate("never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package history
+
+import (
+	"slices"
+	"time"
+)
+
+// openUntil returns until when the client knows that the connection was open.
+func (s *session) openUntil() time.Duration {
+	if s.end == nil {
+		return never
+	}
+	return s.end.Call
+}
+
+// committedBy returns the time by which the net effect of an nsqd's command must be
+// committed, or never. A PENDING command has the same deadline as a disconnect at that
+// moment, provided that its connection outlasts the deadline: the overlay is in memory only.
+func (e *evidence) committedBy(op *Op) time.Duration {
+	if op.Outcome == Done {
+		return op.Return
+	}
+	if !op.Pending {
+		return never
+	}
+	then := *e.sessions[op.Session]
+	then.lastDone = op.Call
+	if by := e.goneAfter(&then, op.Return, 0); by < then.openUntil() {
+		return by
+	}
+	return never
+}
+
+// appliedBy returns the latest linearization point of a write to t. A member commits only
+// the net effect of PENDING commands, so one that its session reverses may never be applied.
+func (e *evidence) appliedBy(t *topic, op *Op) time.Duration {
+	if !op.Pending {
+		return returned(op)
+	}
+	by := e.committedBy(op)
+	reverses := func(later *Op) bool { return later.Session == op.Session && later.Kind != op.Kind }
+	if slices.ContainsFunc(within(t.ops, op.Call, by), reverses) {
+		return never
+	}
+	return by
+}
+
+// leftMember reports whether l contains uncommitted state of a member that the producer
+// has left. That member cannot verify the producer's sessions with other members, and may
+// omit the producer as an upstream nsqlookupd does.
+func (ps presences) leftMember(l *Op) bool {
+	if !l.Answer.Uncommitted {
+		return false
+	}
+	left := false
+	for _, p := range ps {
+		switch {
+		case p.session.node != l.Node || p.begin > l.Return:
+		case max(p.until, p.held) <= l.Return:
+			left = true
+		case p.register.accepted() && p.register.Return < l.Call:
+			return false
+		}
+	}
+	return left
+}

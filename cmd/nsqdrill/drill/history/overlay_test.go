@@ -1,0 +1,67 @@
+package history
+
+// pending adds a command of session 1 that n1 answers with PENDING.
+func (s *script) pending(kind Kind, at int) *script {
+	s.session(kind, 1, at, at+10, Unknown)
+	s.Ops[len(s.Ops)-1].Pending = true
+	return s
+}
+
+// marked sets X-Nsq-Uncommitted on the last lookup.
+func (s *script) marked(channels ...string) *script {
+	a := s.Ops[len(s.Ops)-1].Answer
+	a.Uncommitted, a.Channels = true, channels
+	return s
+}
+
+// stale adds a default lookup at n1, at index 7 and of unknown age.
+func (s *script) stale(at int, producers ...string) *script {
+	return s.answer("n1", at, 7, -1, -1, producers...)
+}
+
+func overlayHistories() []smallHistory {
+	// n1 is partitioned from 1 s to 9 s, so its PENDING commands are due at 11 s.
+	partitioned := func() *script { return quietRun().fault("isolate", "n1", "leader-isolated", 1_000, 9_000) }
+	added := func() *script { return partitioned().pending(Register, 2_000) }
+	removed := func() *script { return partitioned().session(Register, 1, 10, 20, Done).pending(Unregister, 2_000) }
+	atBoth := func() *script {
+		return partitioned().session(Register, 1, 10, 20, Done).op(10, 20, Op{Kind: Register, Node: "n2", Topic: "t", Session: 2, Producer: "p1:1"}).stale(500, "p1:1")
+	}
+	absent := Op{Kind: Lookup, Node: "n2", Topic: "t", Consistent: true, Answer: &Answer{}}
+	return []smallHistory{
+		{"no overlay", registered(), "overlay/visible", NotTested, "no member answered"},
+		{"pending and listed", added().stale(2_100, "p1:1").marked(), "overlay/visible", Holds, ""},
+		{"pending and not listed", added().stale(2_100), "overlay/visible", Violated, "not reflected"},
+		{"pending and not listed by another member", added().see("n2", false, 2_100, 2_110), "overlay/visible", NotTested, ""},
+		{"pending removal and not listed", removed().stale(2_100).marked(), "overlay/visible", Holds, ""},
+		{"pending removal and listed", removed().stale(2_100, "p1:1"), "overlay/visible", Violated, "unregister"},
+		{"pending removal reversed", removed().pending(Register, 2_050).stale(2_100, "p1:1"), "overlay/visible", Holds, ""},
+
+		{"listed while the quorum returns", added().stale(2_100, "p1:1").stale(9_100, "p1:1"), "overlay/keeps-connected", Holds, ""},
+		{"omitted while the quorum returns", added().stale(2_100, "p1:1").stale(9_100), "overlay/keeps-connected", Violated, "omitted"},
+		{"committed nsqd omitted by the overlay", atBoth().stale(3_000).marked(), "overlay/keeps-connected", Violated, "omitted"},
+		{"marked answer omits a connected nsqd", atBoth().stale(3_000).marked(), "available/never-loses-live-nsqd", Violated, ""},
+		{"marked answer omits an nsqd that left the member", atBoth().session(Disconnect, 1, 2_000, 2_001, Unknown).stale(3_000).marked(), "available/never-loses-live-nsqd", Holds, ""},
+		{"unmarked answer omits an nsqd that left the member", atBoth().session(Disconnect, 1, 2_000, 2_001, Unknown).stale(3_000), "available/never-loses-live-nsqd", Violated, ""},
+
+		{"genuine overlay", added().stale(2_100, "p1:1").marked(), "overlay/nothing-invented", Holds, ""},
+		{"invented nsqd", added().stale(2_100, "p1:1", "p2:1").marked(), "overlay/nothing-invented", Violated, "p2:1"},
+		{"invented channel", added().stale(2_100, "p1:1").marked("c"), "overlay/nothing-invented", Violated, "no client has created"},
+		{"invented topic", added().stale(1_500).marked(), "overlay/nothing-invented", Violated, "no client has created"},
+
+		{"pending committed in time", added().op(10_900, 10_910, absent).see("n2", true, 11_100, 11_110, "p1:1"), "overlay/committed", Holds, ""},
+		{"pending never committed", added().op(11_100, 11_110, absent), "overlay/committed", Violated, "not reflected"},
+		{"pending removal never committed", removed().see("n2", true, 11_100, 11_110, "p1:1"), "overlay/committed", Violated, "unregister"},
+		{"pending lost with its member", added().fault("kill", "n1", "soup", 3_000, 4_000).session(Lost, 1, 2_010, 3_001, Unknown).op(11_100, 11_110, absent), "overlay/committed", NotTested, ""},
+		{"overlay never empties", added().stale(20_000, "p1:1").marked(), "overlay/committed", Violated, "never emptied"},
+
+		{"consistent and unmarked", added().op(3_000, 3_010, absent), "overlay/consistent-unmarked", Holds, ""},
+		{"consistent and marked", added().see("n1", true, 3_000, 3_010, "p1:1").marked(), "overlay/consistent-unmarked", Violated, "marked"},
+
+		{"pending commits late", added().op(8_000, 8_010, absent).see("n2", true, 9_100, 9_110, "p1:1"), "linear/topic", Holds, ""},
+		{"pending leaks into a consistent read", added().see("n1", true, 3_000, 3_010, "p1:1").op(8_000, 8_010, absent), "linear/topic", Violated, ""},
+		{"pending commands cancel out", added().pending(Unregister, 3_000).op(20_000, 20_010, absent), "linear/topic", Holds, ""},
+		{"marked answer differs at an index", added().stale(1_500).stale(1_600).stale(2_100, "p1:1").marked(), "reads/equal-index", Holds, ""},
+		{"unmarked answer differs at an index", added().stale(1_500).stale(2_100, "p1:1"), "reads/equal-index", Violated, ""},
+	}
+}
