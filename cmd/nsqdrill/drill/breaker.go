@@ -224,12 +224,11 @@ func (b *breaker) succeeded(x *broken, limit time.Duration) {
 	}
 }
 
-// stormBegins records that many clients come at once: no fault of the environment.
-func (b *breaker) stormBegins(sessions, topics int) *broken {
+// loadBegins records a fault that consists of client behaviour and leaves the environment alone.
+func (b *breaker) loadBegins(kind, target, detail string) *broken {
 	b.id++
 	x := &broken{record: history.Fault{
-		ID: b.id, Drill: b.drill, Kind: "storm", Target: strings.Join(b.nodes(), ","),
-		Detail: fmt.Sprintf("%d nsqds with %d topics each", sessions, topics), Begin: b.rec.Now(),
+		ID: b.id, Drill: b.drill, Kind: kind, Target: target, Detail: detail, Begin: b.rec.Now(),
 	}}
 	x.record.Began = x.record.Begin
 	b.rec.Fault(x.record)

@@ -3,6 +3,7 @@ package drill
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
@@ -69,6 +70,15 @@ var Catalogue = []*Drill{
 	{Name: "no-quorum", Needs: kinds(env.Isolate),
 		Explain: "cut all members off from each other; lookups go on and say how old they are, writes wait",
 		script:  noQuorum},
+	{Name: "one-survivor", Needs: kinds(env.Kill), Stock: true, NSQD: true,
+		Explain: "kill -9 all members but one; it shows a new topic and a new, moved or killed nsqd within 2 s",
+		script:  oneSurvivor(env.Kill, false)},
+	{Name: "one-survivor-partitioned", Needs: kinds(env.Isolate, env.Kill), Stock: true, NSQD: true,
+		Explain: "partition all members from each other; a member shows a new topic and a new, moved or killed nsqd within 2 s",
+		script:  oneSurvivor(env.Isolate, false)},
+	{Name: "one-survivor-restart", Needs: kinds(env.Kill), Stock: true, NSQD: true,
+		Explain: "kill -9 all members and restart one; it serves stale data within 12 s, and then shows each change within 2 s",
+		script:  oneSurvivor(env.Kill, true)},
 	{Name: "flapping-follower", Needs: kinds(env.Isolate),
 		Explain: "the link of a follower comes and goes every half second",
 		script:  func(b *breaker) { b.flap(b.follower()) }},
@@ -144,6 +154,12 @@ var Catalogue = []*Drill{
 	{Name: "slow-disk", Needs: kinds(env.SlowFsync, env.Wipe),
 		Explain: "a follower comes back with an empty disk on which an fsync takes 500 ms, and has 30,000 topics to fetch; nobody else notices",
 		script:  backBehind(env.Fault{Kind: env.SlowFsync, Amount: 500 * time.Millisecond})},
+	{Name: "disk-turns-slow", Needs: kinds(env.SlowFsync, env.Kill), Stock: true,
+		Explain: "delay each fsync of a running follower by 150 ms, then kill -9 the leader; the others commit within 5 s",
+		script:  slowElection(1, 150*time.Millisecond)},
+	{Name: "disks-turn-slow", Needs: kinds(env.SlowFsync, env.Kill), Stock: true,
+		Explain: "delay each fsync of two running followers by 80 ms, then kill -9 the leader; the others commit within 5 s",
+		script:  slowElection(2, 80*time.Millisecond)},
 	{Name: "disk-hang", Needs: kinds(env.DiskHang),
 		Explain: "no write to the leader's disk returns; another leads",
 		script:  onLeader(env.Fault{Kind: env.DiskHang}, long)},
@@ -177,6 +193,9 @@ var Catalogue = []*Drill{
 	{Name: "nsqd-drain", Needs: kinds(env.Drain), NSQD: true,
 		Explain: "drain an nsqd whose consumers are slow, and kill it after 10 s, as Docker does; it loses no message",
 		script:  drainCutShort},
+	{Name: "poison-message", Stock: true, NSQD: true,
+		Explain: "a consumer with RDY 1 always requeues one message; the backlog in memory and on disk is still delivered",
+		script:  poisonMessage},
 	{Name: "host-lost", Needs: kinds(env.Wipe), Copies: true,
 		Explain: "kill -9 an nsqd with --copies=2 and empty its disk, while messages wait there; its keeper delivers them",
 		script:  onOwner(hostLost)},
@@ -358,7 +377,7 @@ const (
 // reconnect makes a storm of nsqds, which stay for a moment and leave at once.
 func reconnect(b *breaker) {
 	b.do(func(ctx context.Context) error {
-		x := b.stormBegins(stormClients, stormTopics)
+		x := b.loadBegins("storm", strings.Join(b.nodes(), ","), fmt.Sprintf("%d nsqds with %d topics each", stormClients, stormTopics))
 		ctx, cancel := context.WithTimeout(ctx, stormWithin)
 		defer cancel()
 		leave, err := b.load.Storm(ctx, stormClients, stormTopics)

@@ -11,6 +11,8 @@
 //	profile.go    which drills, how often: smoke, standard, long; random by seed
 //	breaker.go    what a drill's script does: begin, hold, end, wait until healed
 //	copies.go     drills of nsqds that have copies of their messages at each other
+//	probes.go     drills that measure discovery and delivery beside upstream NSQ
+//	stock.go      faults that cannot affect upstream NSQ
 //	ended.go      which processes ended that nobody ended
 //	likewise.go   the same victims in another cluster
 //	preflight.go  whether somebody's cluster may be drilled

@@ -106,6 +106,11 @@ type load interface {
 	MakeTopics(ctx context.Context, nsqd string, n int) ([]string, error)
 	DeleteTopic(ctx context.Context, nsqd, topic string) error
 	Look(ctx context.Context, topics []string, d time.Duration) error
+	NewTopic() string
+	CreateTopic(ctx context.Context, nsqd, topic string) error
+	StartProducer(ctx context.Context, topic string, reconnect bool) (address string, stop func())
+	AwaitProducers(ctx context.Context, member, topic string, want func([]string) bool) error
+	Poison(ctx context.Context, nsqd string) (history.Probe, error)
 	Held(ctx context.Context, nsqd string) ([]history.Held, error)
 	Complete(context.Context) bool
 	LastReads(context.Context) error
@@ -116,7 +121,11 @@ type load interface {
 func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*history.Recorder) load) (*history.Run, error) {
 	rng := rand.New(rand.NewPCG(o.Seed, 0x6e737164))
 	h := &health{env: e, nodes: nodes, stock: o.Stock, copies: o.Copies}
-	p, err := newPlan(o, rng, func(d *Drill) string { return missing(e, d, o) })
+	breakable := e
+	if o.Stock {
+		breakable = stockEnv{e}
+	}
+	p, err := newPlan(o, rng, func(d *Drill) string { return missing(breakable, d, o) })
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +147,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	load := newLoad(rec)
 	scr := newScreen(o.Screen, o.Terminal, rec, load, h)
 	announce(ctx, o, p, h, scr)
-	b := &breaker{env: e, health: h, rec: rec, screen: scr, load: load, like: victimsOf(o.Like), crowd: cmp.Or(o.Crowd, usualCrowd)}
+	b := &breaker{env: breakable, health: h, rec: rec, screen: scr, load: load, like: victimsOf(o.Like), crowd: cmp.Or(o.Crowd, usualCrowd)}
 
 	head := o.Header
 	runErr := underLoad(ctx, load, scr, func(ctx context.Context) error {

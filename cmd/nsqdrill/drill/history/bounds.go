@@ -80,4 +80,11 @@ var bounds = map[string]Bound{
 	"takeover-election":    {WriteGap: time.Second, LeaderChanges: 1},
 	"nsqd-rolling-restart": {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"reconnect-storm":      {WriteGap: time.Second, LeaderChanges: 0, Registered: 10 * time.Second},
+
+	"one-survivor":             {Recovery: 5 * time.Second, LeaderChanges: anyNumber},
+	"one-survivor-partitioned": {Recovery: 5 * time.Second, LeaderChanges: anyNumber},
+	"one-survivor-restart":     {Recovery: 5 * time.Second, LeaderChanges: anyNumber},
+	"disk-turns-slow":          {WriteGap: 5 * time.Second, LeaderChanges: anyNumber},
+	"disks-turn-slow":          {WriteGap: 5 * time.Second, LeaderChanges: anyNumber},
+	"poison-message":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 }

@@ -42,6 +42,7 @@ func Check(run *Run, l Limits) []Claim {
 		checkEnded,
 		checkMessages,
 		checkPublishing,
+		checkProbes,
 		checkBounds,
 	}
 	var claims []Claim

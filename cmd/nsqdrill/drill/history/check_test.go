@@ -113,7 +113,7 @@ func TestSmallHistories(t *testing.T) {
 	finished := Op{Kind: Finish, Node: "nsqd1", Topic: "m", Channel: "c", Message: "a-1"}
 	channel := Op{Kind: CreateChannel, Node: "nsqd1", Topic: "m", Channel: "c"}
 	made, parted := Op{Kind: CreateTopic, Node: "nsqd1", Topic: "t"}, Op{Kind: DeleteTopic, Node: "nsqd1", Topic: "t"}
-	tests := []smallHistory{
+	tests := slices.Concat(overlayHistories(), probeHistories(), []smallHistory{
 		// Registry.
 		{"registered and there", registered(), "registry/no-lost-registration", Holds, ""},
 		{"not there in the end", quietRun().session(Register, 1, 10, 20, Done).see("n2", true, 30, 40, "p1:1").see("n3", true, 100_000, 100_010),
@@ -413,9 +413,9 @@ func TestSmallHistories(t *testing.T) {
 		{"one new leader", writesStop(100).sample(900, Sample{Node: "n1", Role: "leader", Term: 1}).sample(1_400, Sample{Node: "n2", Role: "leader", Term: 2}).fault("kill", "n1", "leader-kill", 1_000, 3_000), "drill/leader-kill/leaders", Holds, ""},
 		{"a new leader for nothing", writesStop(100).sample(1_400, Sample{Node: "n2", Role: "leader", Term: 2}).fault("kill", "n3", "follower-kill", 1_000, 3_000), "drill/follower-kill/leaders", Missed, "1 new leader"},
 		{"a lookup fails on a survivor", registered().op(1_500, 1_510, lookupFailed).answer("n2", 1_600, 9, 0, 0, "p1:1").fault("kill", "n1", "leader-kill", 1_000, 3_000), "drill/leader-kill/lookups", Missed, "1 of 2 lookups"},
-	}
+	})
 	failed, doubted := make(map[string]bool), make(map[string]bool)
-	for i := range slices.Concat(tests, overlayHistories()) {
+	for i := range tests {
 		tt := &tests[i]
 		t.Run(tt.name, func(t *testing.T) {
 			all := claims(tt.run.done())

@@ -36,6 +36,7 @@
 //	check_ended.go      no process ends by itself
 //	check_messages.go   at least once for each channel
 //	check_publishing.go publishing needs nothing but its nsqd
+//	probe.go            Probe: discovery and delivery times, and their bounds
 //	check_bounds.go     each drill's numbers
 //	bounds.go           what each drill may cost
 //	figures.go          what each fault did cost

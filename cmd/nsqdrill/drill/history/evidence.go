@@ -152,6 +152,9 @@ func (f *Fault) stopsPart() bool {
 // as one, and excuses nothing.
 const storm = "storm"
 
+// poison is the kind of a consumer that always requeues one message. It excuses nothing either.
+const poison = "poison"
+
 // readFaults finds out who was hit when.
 func (e *evidence) readFaults() {
 	hidden := make(map[string][]interval)
@@ -159,7 +162,7 @@ func (e *evidence) readFaults() {
 	e.deaths = make(map[string][]time.Duration)
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
-		if f.Kind == storm {
+		if f.Kind == storm || f.Kind == poison {
 			continue
 		}
 		for _, node := range f.Targets() {

@@ -125,6 +125,8 @@ type Fault struct {
 	Unfinished int64 `json:"unfinished,omitempty"`
 	// Of what takes an nsqd's memory: what that had in it just before.
 	Held []Held `json:"held,omitempty"`
+	// Probes are the measurements that the drill made during the fault.
+	Probes []Probe `json:"probes,omitempty"`
 }
 
 // Held is what an nsqd said it had in memory for a channel: of the channel and of its

@@ -25,7 +25,7 @@ func overlayHistories() []smallHistory {
 	added := func() *script { return partitioned().pending(Register, 2_000) }
 	removed := func() *script { return partitioned().session(Register, 1, 10, 20, Done).pending(Unregister, 2_000) }
 	atBoth := func() *script {
-		return partitioned().session(Register, 1, 10, 20, Done).op(10, 20, Op{Kind: Register, Node: "n2", Topic: "t", Session: 2, Producer: "p1:1"}).stale(500, "p1:1")
+		return partitioned().session(Register, 1, 10, 20, Done).op(5, 8, Op{Kind: Register, Node: "n2", Topic: "t", Session: 2, Producer: "p1:1"}).answer("n1", 500, 7, 0, 0, "p1:1")
 	}
 	absent := Op{Kind: Lookup, Node: "n2", Topic: "t", Consistent: true, Answer: &Answer{}}
 	return []smallHistory{

@@ -73,6 +73,8 @@ func caveats(j *JSON) []string {
 		"An nsqlookupd of stock’s is expected to list only the nsqds that are connected to it; one of ours all of them.",
 		"After each drill stock is given up to a minute until its nsqds have come back, so that no drill is charged with what another cost. Ours is given none: what it lacks after it is well counts.",
 		"Stock’s answers have no index and no age, and it has no consistent lookups: what follows from them was not tested. What it never promised is counted here, and is no violation of it.",
+		"A wait counts as worse if it exceeds both its bound and stock’s wait. The time without a committed write is not rated, because stock commits nothing. Lookups at a restarted member are not counted until the cluster is healthy: without a quorum it answers 503 until --serve-stale-after, while stock answers at once from an empty registry.",
+		"Stock nsqlookupds have no links to each other and no data on disk. In their run a partition or a slow disk changes nothing, and the rest of the drill is the same.",
 	}
 	if n := len(j.Baseline.Run.Skipped); n > 0 {
 		names := make([]string, 0, n)

@@ -28,6 +28,7 @@
 //	legend.go           what forms and shades mean
 //	again.go            the command that makes a drill again
 //	baseline.go         stock beside ours
+//	versus.go           whether any result is worse than upstream NSQ's
 //	logs.go             what nodes logged around a violation
 //	files.go            the files of a run
 //	words.go            numbers and names as people read them

@@ -45,6 +45,7 @@ func (r *Report) document() *JSON {
 	j.Verdict.Sentence = sentence(r, j)
 	if r.Baseline != nil {
 		j.Baseline = r.Baseline.document()
+		j.Versus = versus(r, j)
 	}
 	if r.Previous != nil {
 		j.Changes = changes(r.Previous, j)

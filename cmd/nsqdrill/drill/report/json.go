@@ -28,8 +28,9 @@ type JSON struct {
 	Leaders  []Reign         `json:"leaders"`  // by their beginnings
 	Calls    []Calls         `json:"calls"`    // by node and class
 	Missing  Missing         `json:"missing"`
-	Baseline *JSON           `json:"baseline,omitempty"` // the same drills against stock
-	Changes  []Change        `json:"changes,omitempty"`  // since the last run in the same folder
+	Baseline *JSON           `json:"baseline,omitempty"`     // the same drills against stock
+	Versus   []Result        `json:"versus_stock,omitempty"` // the comparison with Baseline
+	Changes  []Change        `json:"changes,omitempty"`      // since the last run in the same folder
 }
 
 // A Verdict is what the run came to.

@@ -24,6 +24,7 @@ func (r *Report) markdown() ([]byte, error) {
 	}
 	if r.Baseline != nil {
 		say("Stock NSQ, under the same drills and seed: %s\n", md(r.stockFacts()))
+		say("**%s**\n", md(r.versusSentence()))
 	}
 	b.WriteString(stockTable(j))
 	b.WriteString(drillTable(j))
@@ -87,6 +88,10 @@ func stockTable(j *JSON) string {
 	for _, c := range comparisons(j) {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s | %s |\n", md(c.Drill), md(c.Targets),
 			c.Ours.Lacking, c.Stock.Lacking, c.Ours.LackingFor, c.Stock.LackingFor, c.Ours.Writes, c.Stock.Writes)
+	}
+	b.WriteString("\n| drill | measure | nsqraft | stock | |\n|---|---|--:|--:|---|\n")
+	for _, x := range j.Versus {
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", md(x.Drill), md(x.Measure), md(x.Ours), md(x.Stock), ifBad(x.Worse, "**worse**"))
 	}
 	b.WriteByte('\n')
 	for _, text := range caveats(j) {

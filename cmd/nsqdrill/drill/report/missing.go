@@ -48,7 +48,12 @@ func (p *presence) take(op *history.Op) {
 	switch op.Kind {
 	case history.Connect:
 		for _, s := range p.byHost[[2]string{op.Producer, op.Node}] {
-			delete(p.lost, s)
+			if _, lost := p.lost[s]; lost {
+				p.lost[s] = op.Return // a failed attempt proves no more than that the nsqd still runs
+			}
+			if op.Outcome == history.Done || op.Pending {
+				delete(p.lost, s)
+			}
 		}
 	case history.Register:
 		if op.Outcome != history.Done && !op.Pending || p.tombs[[2]string{op.Topic, op.Producer}] {

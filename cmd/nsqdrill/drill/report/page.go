@@ -46,6 +46,8 @@ type page struct {
 	Legend     []key
 	StockLine  template.HTML // timeline of the baseline
 	Closeups   []closeup
+	Results    []Result
+	Comparison string       // whether any of Results is worse than the baseline's
 	Compared   []comparison // with the baseline
 	Caveats    []string
 	Five       [5]struct{} // figures that are compared
@@ -110,6 +112,7 @@ func (r *Report) page() *page {
 	}
 	if b := r.Baseline; b != nil {
 		p.Stock, p.Compared, p.Caveats = r.stockFacts(), comparisons(j), caveats(j)
+		p.Results, p.Comparison = j.Versus, r.versusSentence()
 		p.StockLine = newScene(b.Run, j.Baseline.Episodes).timeline(window{0, b.Run.Header.Length})
 	}
 	return p

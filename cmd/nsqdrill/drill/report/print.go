@@ -52,6 +52,12 @@ func (r *Report) Print(w io.Writer) {
 	}
 	if r.Baseline != nil {
 		fmt.Fprintf(w, "\nStock NSQ, under the same drills and seed: %s\n", r.stockFacts())
+		fmt.Fprintln(table, "\nDRILL\tMEASURE\tNSQRAFT\tSTOCK\t")
+		for _, x := range j.Versus {
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", x.Drill, x.Measure, x.Ours, x.Stock, ifBad(x.Worse, "WORSE"))
+		}
+		table.Flush()
+		fmt.Fprintf(w, "\n%s\n", r.versusSentence())
 	}
 	fmt.Fprintf(w, "\n%s\n", j.Verdict.Sentence)
 	if j.Run.Command != "" {

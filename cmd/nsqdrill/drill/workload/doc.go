@@ -17,6 +17,8 @@
 //	crowd.go     topics that make the registry large
 //	tombstones.go nsqds that live and are hidden
 //	topics.go    topics of real nsqds, made and deleted
+//	discovery.go new topics and nsqds, and waiting until a member lists them
+//	poison.go    a backlog behind a message that is always requeued
 //	api.go       requests by HTTP, and what their failures mean
 //	reader.go    lookups
 //	sampler.go   what nodes say of themselves

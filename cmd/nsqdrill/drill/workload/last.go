@@ -188,7 +188,7 @@ func (w *Workload) awaitEmpty(ctx context.Context, n *daemon) error {
 
 // waiting returns how many messages an nsqd has, of each channel and of the topic itself.
 func (w *Workload) waiting(ctx context.Context, n *daemon) (int, error) {
-	topics, err := w.stats(ctx, n)
+	topics, err := statsOf(ctx, n, w.names.messages())
 	left := 0
 	for _, t := range topics {
 		left += t.Depth
@@ -207,7 +207,7 @@ func (w *Workload) Held(ctx context.Context, nsqd string) (all []history.Held, e
 	if err != nil {
 		return nil, err
 	}
-	topics, err := w.stats(ctx, n)
+	topics, err := statsOf(ctx, n, w.names.messages())
 	for _, t := range topics {
 		for _, c := range t.Channels {
 			all = append(all, history.Held{At: at, Node: nsqd, Topic: t.Name, Channel: c.Name,
@@ -231,9 +231,9 @@ type topicStats struct {
 	} `json:"channels"`
 }
 
-// stats asks an nsqd about the topic of the messages; none: it does not have it.
-func (w *Workload) stats(ctx context.Context, n *daemon) ([]topicStats, error) {
-	r, err := n.api.do(ctx, http.MethodGet, "/stats?format=json&include_clients=false&topic="+url.QueryEscape(w.names.messages()), "")
+// statsOf returns an nsqd's statistics of topic, or none if it does not have the topic.
+func statsOf(ctx context.Context, n *daemon, topic string) ([]topicStats, error) {
+	r, err := n.api.do(ctx, http.MethodGet, "/stats?format=json&include_clients=false&topic="+url.QueryEscape(topic), "")
 	if err != nil {
 		return nil, err
 	}

@@ -8,9 +8,6 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// idle are the options of a workload that starts no clients of its own.
-var idle = Options{Sessions: -1, Unique: -1, Readers: -1, Mutators: -1, Messages: -1}
-
 // PENDING keeps the session but is no acknowledgement: a storm waits for the OK.
 func TestPendingIsNoAcknowledgement(t *testing.T) {
 	var registers atomic.Int32
@@ -24,7 +21,7 @@ func TestPendingIsNoAcknowledgement(t *testing.T) {
 		return "OK"
 	})
 	l := newNotebook()
-	w := newWorkload(o.env(t), l, idle)
+	w := newWorkload(o.env(t), l, nothing)
 	run(t, w)
 	<-w.started
 	leave, err := w.Storm(t.Context(), 1, 1)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"time"
 
@@ -34,10 +33,8 @@ func (w *Workload) MakeTopics(ctx context.Context, nsqd string, n int) ([]string
 	defer cancel()
 	for _, topic := range topics {
 		for _, node := range w.nodes {
-			for !w.lists(within, node, topic) {
-				if !sleep(within, 20*time.Millisecond) {
-					return nil, fmt.Errorf("%s does not list topic %s of %s: %w", node.Name, topic, nsqd, within.Err())
-				}
+			if err := w.AwaitProducers(within, node.Name, topic, func(listed []string) bool { return len(listed) > 0 }); err != nil {
+				return nil, fmt.Errorf("wait for a new topic of %s: %w", nsqd, err)
 			}
 		}
 	}
@@ -85,14 +82,4 @@ func (w *Workload) change(ctx context.Context, client int, d *daemon, kind histo
 		return fmt.Errorf("%s %s at %s: status %d %s", kind, topic, d.Name, op.Status, op.Error)
 	}
 	return nil
-}
-
-// lists says whether a node names an nsqd of topic.
-func (w *Workload) lists(ctx context.Context, n *daemon, topic string) bool {
-	r, err := n.api.do(ctx, http.MethodGet, "/lookup?topic="+url.QueryEscape(topic), "")
-	if err != nil || r.status != http.StatusOK {
-		return false
-	}
-	answer, err := readAnswer(r)
-	return err == nil && len(answer.Producers) > 0
 }

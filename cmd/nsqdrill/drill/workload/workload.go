@@ -90,7 +90,7 @@ type Workload struct {
 	storms   atomic.Int64
 	slow     atomic.Bool  // consumers are
 	hidden   atomic.Int64 // calls of Tombstones
-	made     atomic.Int64 // calls of MakeTopics
+	made     atomic.Int64 // numbers the topics and nsqds that drills ask for
 
 	mu      sync.Mutex
 	state   state
@@ -140,6 +140,7 @@ const (
 	kindMutator
 	kindReader
 	kindPublisher
+	kindProbe
 )
 
 // Run works until ctx ends and returns when all clients have. What they do they

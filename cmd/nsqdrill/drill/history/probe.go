@@ -1,0 +1,49 @@
+package history
+
+import "time"
+
+// A Probe is a measurement that a drill makes during a fault: how long a client waited for
+// one result. Probes mean the same for nsqraft and upstream NSQ, so they can be compared.
+type Probe struct {
+	Name     string        `json:"name"`               // such as "new topic listed"
+	Delivery bool          `json:"delivery,omitempty"` // it measures message delivery instead of discovery
+	Bound    time.Duration `json:"bound"`              // the longest acceptable wait
+	Begin    time.Duration `json:"t0"`
+	End      time.Duration `json:"t1"`
+	Error    string        `json:"e,omitempty"` // what was still wrong when the client gave up; "": it got the result
+}
+
+// checkProbes checks each probe against its bound.
+func checkProbes(e *evidence) []*finding {
+	discovery := newFinding("available/discovery", false, "A surviving member shows a new topic and a new, moved or killed nsqd within 2 s, with or without a quorum.")
+	delivery := newFinding("messages/fair-delivery", false, "A message that is always requeued never stops the channel's other messages for more than 2 s.")
+	waits := map[*finding]*spread{discovery: {}, delivery: {}}
+	for i := range e.run.Faults {
+		fault := &e.run.Faults[i]
+		for _, p := range fault.Probes {
+			f := discovery
+			if p.Delivery {
+				f = delivery
+			}
+			f.seen++
+			took := e.counted(p.Begin, p.End)
+			waits[f].add(took)
+			switch {
+			case p.Error != "":
+				f.violate("failed: %s, fault %d: %s: gave up at %s after %s: %s", fault.Drill, fault.ID, p.Name, seconds(p.End), seconds(took), p.Error)
+			case took > p.Bound:
+				f.violate("slow: %s, fault %d: %s at %s after %s; the bound is %s", fault.Drill, fault.ID, p.Name, seconds(p.End), seconds(took), seconds(p.Bound))
+			}
+		}
+	}
+	for f, took := range waits {
+		if f.seen == 0 {
+			f.untested = "no drill of this run measures it"
+			continue
+		}
+		f.saw("%s%s", numbered(f.seen, "probe"), e.froze())
+		f.Observed = took.String()
+		e.promise(f, true, "")
+	}
+	return []*finding{discovery, delivery}
+}

@@ -1,0 +1,17 @@
+package history
+
+import "time"
+
+func probeHistories() []smallHistory {
+	probed := func(p Probe) *script {
+		p.Name, p.Bound = "result", 2*time.Second
+		return quietRun().fault("kill", "n1,n2", "one-survivor", 0, 9_000).with(func(r *Run) { r.Faults[0].Probes = []Probe{p} })
+	}
+	return []smallHistory{
+		{"probe in time", probed(Probe{End: 2_000 * ms}), "available/discovery", Holds, "1 probe"},
+		{"probe late", probed(Probe{End: 2_001 * ms}), "available/discovery", Missed, "slow: one-survivor"},
+		{"probe of discovery only", probed(Probe{End: 2_001 * ms}), "messages/fair-delivery", NotTested, ""},
+		{"probe without a result", probed(Probe{Delivery: true, End: ms, Error: "starved"}), "messages/fair-delivery", Missed, "starved"},
+		{"probe of stock", probed(Probe{End: 9_000 * ms}).header(func(h *Header) { h.Against = "stock" }), "available/discovery", NotTested, ""},
+	}
+}

@@ -1,0 +1,88 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"nsqraft/cmd/nsqdrill/drill/history"
+)
+
+// probeInterval is the pause between two lookups of AwaitProducers.
+const probeInterval = 20 * time.Millisecond
+
+// NewTopic returns an unused topic name, which the last reads and Remove will include.
+func (w *Workload) NewTopic() string {
+	return w.names.use(fmt.Sprintf("%sp%d", w.names.tag, w.made.Add(1)))
+}
+
+// CreateTopic creates a topic on a real nsqd. It does not wait for the members.
+func (w *Workload) CreateTopic(ctx context.Context, nsqd, topic string) error {
+	d, err := w.nsqd(nsqd)
+	if err != nil {
+		return err
+	}
+	return w.change(ctx, w.rec.Client(), d, history.CreateTopic, topic)
+}
+
+// StartProducer starts a simulated upstream nsqd at a new address, which registers topic
+// with all members. It returns that address and a function that stops the nsqd and waits for
+// it. With reconnect, the nsqd replaces a lost connection at once, as nsqraft's does.
+func (w *Workload) StartProducer(ctx context.Context, topic string, reconnect bool) (address string, stop func()) {
+	number := int(w.made.Add(1))
+	here, cancel := context.WithCancel(ctx)
+	n := &simulated{w: w, here: here, host: w.names.producer("p", number), nodes: w.nodes,
+		names: []registration{{topic: topic}}, rng: w.rng(kindProbe, number)}
+	done := make(chan struct{})
+	if !w.goRun(func() {
+		defer close(done)
+		defer context.AfterFunc(w.run, cancel)()
+		n.start(!reconnect)
+	}) {
+		close(done)
+	}
+	return producerName(n.host), func() { cancel(); <-done }
+}
+
+// AwaitProducers repeats a default lookup of topic at one member until want accepts the
+// listed addresses. If ctx ends first, the error describes the last answer.
+func (w *Workload) AwaitProducers(ctx context.Context, member, topic string, want func([]string) bool) error {
+	i := slices.IndexFunc(w.nodes, func(n *daemon) bool { return n.Name == member })
+	if i < 0 {
+		return fmt.Errorf("there is no member %s", member)
+	}
+	var last error
+	for {
+		listed, err := listing(ctx, w.nodes[i], topic)
+		switch {
+		case err == nil && want(listed):
+			return nil
+		case err == nil:
+			last = fmt.Errorf("%s lists %v for %s", member, listed, topic)
+		case last == nil || ctx.Err() == nil:
+			last = fmt.Errorf("look up %s at %s: %w", topic, member, err)
+		}
+		if !sleep(ctx, probeInterval) {
+			return last
+		}
+	}
+}
+
+// listing returns the producers of topic at n, without recording the lookup.
+func listing(ctx context.Context, n *daemon, topic string) ([]string, error) {
+	r, err := n.api.do(ctx, http.MethodGet, "/lookup?topic="+url.QueryEscape(topic), "")
+	if err != nil {
+		return nil, err
+	}
+	if r.status != http.StatusOK && r.status != http.StatusNotFound {
+		return nil, fmt.Errorf("status %d", r.status)
+	}
+	answer, err := readAnswer(r)
+	if err != nil {
+		return nil, err
+	}
+	return answer.Producers, nil
+}
