@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path/filepath"
 
+	"nsqraft/internal/dirlist"
 	"nsqraft/internal/localcluster"
 )
 
@@ -35,7 +36,7 @@ func cramp(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bo
 
 // newestSnapshot returns the bytes of the last snapshot in a node's data folder.
 func newestSnapshot(data string) int64 {
-	all, _ := filepath.Glob(filepath.Join(data, "snapshots", "*-*-*")) // the pattern is well formed
+	all, _ := dirlist.Match(filepath.Join(data, "snapshots"), "*-*-*") // a missing directory has none
 	size, newest := int64(0), int64(0)
 	for _, dir := range all {
 		var term, index, at int64
@@ -49,7 +50,7 @@ func newestSnapshot(data string) int64 {
 // Unfinished returns the bytes that a node's disk holds of snapshots that were begun and
 // not finished.
 func (e *Processes) Unfinished(node string) (size int64) {
-	all, _ := filepath.Glob(filepath.Join(e.cluster.Process(node).Data, "snapshots", "*.tmp")) // the pattern is well formed
+	all, _ := dirlist.Match(filepath.Join(e.cluster.Process(node).Data, "snapshots"), "*.tmp") // a missing directory has none
 	for _, dir := range all {
 		size += bytesIn(dir)
 	}

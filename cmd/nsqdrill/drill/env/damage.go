@@ -9,12 +9,13 @@ import (
 	"os"
 	"path/filepath"
 
+	"nsqraft/internal/dirlist"
 	"nsqraft/internal/localcluster"
 )
 
-// entryFiles are those of a node's raft log in its data folder, in the order of their names. Each
+// entryFiles are those of a node's raft log in its log directory, in the order of their names. Each
 // has zeros behind its last entry.
-const entryFiles = "log/*.entries"
+const entryFiles = "*.entries"
 
 // sector is where each write to a log begins.
 const sector = 512
@@ -26,7 +27,7 @@ func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind,
 	if err != nil {
 		return undo, false, err
 	}
-	files, err := filepath.Glob(filepath.Join(p.Data, entryFiles))
+	files, err := dirlist.Match(filepath.Join(p.Data, "log"), entryFiles)
 	if err == nil && len(files) == 0 {
 		err = errors.New("there is none")
 	}
