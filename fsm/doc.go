@@ -26,6 +26,7 @@
 //	topics.go     topics, channels, registrations, tombstones
 //	aside.go      what one session of an nsqd withdraws for the others
 //	paused.go     what nsqds that get a topic begin with paused
+//	settings.go   which topics had a change to their channels or pauses
 //	copies.go     who has copies of an nsqd's messages
 //	deletions.go  channels, and the memory that they were deleted
 //	strays.go     nsqds that were given up and may run on

@@ -7,8 +7,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// Who pauses a topic or a channel does so on each nsqd that has it. An nsqd that gets the
-// topic later asks the registry for its channels, and learns here what is to be paused.
+// The registry records which topics and channels are paused. nsqds subscribe to these pauses.
 
 // setPaused answers ResultNotFound if the topic or the channel is not known.
 func (r *Registry) setPaused(m *fsmpb.SetPaused) Result {
@@ -31,6 +30,7 @@ func (r *Registry) setPaused(m *fsmpb.SetPaused) Result {
 		r.forgetPaused(topic, name)
 	}
 	r.answerChanged(t)
+	r.settingsChanged(topic, name)
 	return ResultOK
 }
 

@@ -45,6 +45,7 @@ type state struct {
 	strays     []Stray
 	paused     *btree.Set[string]       // by pairKey(topic, channel): see paused.go
 	copies     *btree.Map[string, Copy] // by owner
+	history    *settingsChange          // see settings.go
 
 	journal        []Note // the oldest first, as notices
 	journalBytes   int
@@ -76,6 +77,7 @@ func emptyState() state {
 		names:      new(nameList),
 		paused:     new(btree.Set[string]),
 		copies:     new(btree.Map[string, Copy]),
+		history:    new(settingsChange),
 	}
 }
 
@@ -267,7 +269,7 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	case *fsmpb.Mutation_DeleteTopic:
 		return r.deleteTopic(k.DeleteTopic.GetTopic())
 	case *fsmpb.Mutation_CreateChannel:
-		return r.createChannel(k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel())
+		return r.declareChannel(k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel())
 	case *fsmpb.Mutation_DeleteChannel:
 		return r.deleteChannel(b, k.DeleteChannel.GetTopic(), k.DeleteChannel.GetChannel())
 	case *fsmpb.Mutation_Tombstone:

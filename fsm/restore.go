@@ -320,7 +320,7 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 		b.counts.Registrations += 1 + len(h.channels)
 	}
 	for i, name := range rec.GetChannels() {
-		t.channels.Load(name, channel{name, holders[i]})
+		t.channels.Load(name, channel{name: name, holders: holders[i]})
 		b.facts += channelFact(t.name, name)
 	}
 	return nil

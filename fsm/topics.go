@@ -17,8 +17,9 @@ func ephemeral(name string) bool { return strings.HasSuffix(name, ephemeralSuffi
 
 // A channel is a known channel of a topic.
 type channel struct {
-	name    string // the one allocation its holdings share
-	holders int    // holdings that have it
+	name     string // the one allocation its holdings share
+	holders  int    // holdings that have it
+	declared uint64 // see Topic.Declared
 }
 
 // A listing is what the sessions of one producer registered of a topic. It has
@@ -130,6 +131,7 @@ func (r *Registry) createChannel(topic, name string) Result {
 	r.counts.Channels++
 	r.answerChanged(t)
 	r.forgetDeletion(topic, name)
+	r.settingsChanged(topic, name)
 	return ResultOK
 }
 
@@ -163,6 +165,7 @@ func (r *Registry) dropTopic(t *Topic) {
 		return true
 	})
 	r.topics.Delete(t.name)
+	r.settingsChanged(t.name, "")
 	r.facts -= topicFact(t.name)
 	r.counts.Topics--
 	r.topicSetChanged()
@@ -172,6 +175,7 @@ func (r *Registry) dropTopic(t *Topic) {
 func (r *Registry) dropChannel(t *Topic, name string) {
 	r.forgetPaused(t.name, name)
 	t.channels.Delete(name)
+	r.settingsChanged(t.name, name)
 	r.facts -= channelFact(t.name, name)
 	r.counts.Channels--
 	r.answerChanged(t)
