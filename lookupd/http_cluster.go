@@ -18,6 +18,9 @@ func clusterRoutes(n *replica.Member, complete func(*cluster.Status), handle, ha
 	handle(http.MethodGet, "/cluster", func(req *http.Request) (any, error) {
 		st := n.ClusterStatus(req.Context())
 		complete(st)
+		if req.URL.Query().Get("paused") == "true" { // on request: the list can be long
+			st.Paused = n.View().AllPaused()
+		}
 		return st, nil
 	})
 	handle(http.MethodPost, "/cluster/transfer", func(req *http.Request) (any, error) {

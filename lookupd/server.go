@@ -185,7 +185,7 @@ func (s *Server) openStorage() (err error) {
 		s.world.Store = replica.MemoryStorage(s.opts.NodeID)
 		return nil
 	}
-	s.world.Store, err = replica.OpenStorage(s.opts.DataPath, s.opts.NodeID, s.fail, s.metrics.raft.Fsync, s.log)
+	s.world.Store, err = replica.OpenStorageWith(replica.LogStore(s.opts.RaftLogStore), s.opts.DataPath, s.opts.NodeID, s.fail, s.metrics.raft.Fsync, s.log)
 	if err != nil {
 		return err
 	}
@@ -298,6 +298,7 @@ func (s *Server) complete(st *cluster.Status) {
 	st.Kept = keptOf(view, st.Absent)
 	st.Open = s.rules.users.Load() == nil && s.operatorHTTP == nil
 	st.MembersOpen = s.tls == nil && s.opts.member().Clustered()
+	st.ServesUncommitted = !s.opts.CommittedReadsOnly
 }
 
 func (s *Server) serveAt(ln net.Listener, handler http.Handler) *http.Server {
