@@ -50,11 +50,14 @@ func (f *Fork) nextRevision() { f.registry.index = forkRevision | f.revisions.Ad
 
 // Apply applies m if it concerns sessions or creates a name. It ignores other mutations.
 func (f *Fork) Apply(m *fsmpb.Mutation) {
-	switch m.GetKind().(type) {
+	switch k := m.GetKind().(type) {
+	case *fsmpb.Mutation_CreateChannel:
+		// Topic.Declared reports log indexes, which a Fork does not have.
+		f.registry.createChannel(k.CreateChannel.Topic, k.CreateChannel.Channel)
 	case *fsmpb.Mutation_OpenSession, *fsmpb.Mutation_OpenBeside, *fsmpb.Mutation_EndSession, *fsmpb.Mutation_EndProducer,
 		*fsmpb.Mutation_Register, *fsmpb.Mutation_Unregister, *fsmpb.Mutation_Withdraw, *fsmpb.Mutation_SetAside,
 		*fsmpb.Mutation_FinishReplay, *fsmpb.Mutation_SetActive, *fsmpb.Mutation_SetState,
-		*fsmpb.Mutation_CreateTopic, *fsmpb.Mutation_CreateChannel:
+		*fsmpb.Mutation_CreateTopic:
 		f.registry.mutateOne(f.writer, m)
 	}
 }

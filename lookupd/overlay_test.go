@@ -165,7 +165,9 @@ func TestDiscoveryWithOneMember(t *testing.T) {
 				time.Sleep(time.Second)
 				d.want("t", "old started")
 				d.want("any&access=w", "old started")
-				started.command("PING draining\n")
+				if got := started.command("PING draining\n") + " " + old[n.id].command("PING\n"); got != "PENDING OK" {
+					t.Errorf("the answers to PING with and without accepts_pending are %q", got)
+				}
 				d.want("any&access=w", "old")
 				d.want("t&consistent=true", "503")
 				if code := ask(d, "POST /topic/create?topic=x").Code; code != 503 || !d.marked() || n.View().Hash() != hash {

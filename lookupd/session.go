@@ -184,6 +184,7 @@ type session struct {
 	round      round
 
 	tracked        *overlay.Session // nil before IDENTIFY, and with --committed-reads-only
+	acceptsPending bool             // the nsqd learns from the answer to PING whether its session is committed
 	rejectsPending bool             // the nsqd disconnects when it reads PENDING
 	keepFor        time.Duration    // how long the session outlives its connection; see interruptions
 	registered     bool             // the nsqd has sent a REGISTER
@@ -374,6 +375,9 @@ func (s *session) give(a answer) error {
 	case a.ping:
 		if err := s.pinged(time.Now(), a.state); err != nil {
 			return err
+		}
+		if s.acceptsPending && s.tracked != nil && s.tracked.Backlogged() {
+			a.text = pendingText
 		}
 	}
 	return wire.WriteFrame(s.w, a.text)

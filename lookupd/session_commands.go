@@ -75,7 +75,7 @@ func (s *session) identify() (answer, error) {
 
 	s.id = s.reg.NewSession()
 	s.identified = true
-	s.rejectsPending = isNsqraft(p) && !peer.AcceptsPending
+	s.acceptsPending, s.rejectsPending = peer.AcceptsPending, isNsqraft(p) && !peer.AcceptsPending
 	if o := s.sessions.overlay(); o != nil {
 		s.tracked = o.Track(s.id, p, func() { s.conn.Close() })
 	}

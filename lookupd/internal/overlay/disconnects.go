@@ -60,14 +60,16 @@ func (s *Session) End() {
 }
 
 // keepDurableNames keeps the uncommitted topics and channels of a session that ends. As in
-// upstream NSQ, they stay known without a producer.
+// upstream NSQ, they stay known without a producer. Names that the registry already has are
+// skipped, so that a later commit cannot undo their deletion.
 func (s *Session) keepDurableNames() {
+	view := s.overlay.member.View()
 	var net changes
 	for _, m := range s.backlog(nil) {
 		net.add(m, func(name) bool { return false })
 	}
 	for m := range net.mutations(s.id.Serial) {
-		if n, registers := registration(m); registers && !ephemeral(n.topic) && !ephemeral(n.channel) {
+		if n, registers := registration(m); registers && !ephemeral(n.channel) && lacksDurable(view, n) {
 			s.overlay.names[n] = true
 		}
 	}

@@ -48,7 +48,7 @@ func (o *Overlay) restoreLost(view *fsm.View) {
 func (s *Session) restore(before, now *fsm.View) {
 	var net changes
 	for topic, channel := range before.Registered(s.id) {
-		if !deleted(now, name{topic, channel}) {
+		if !lacksDurable(now, name{topic, channel}) {
 			net.add(fsm.Register(s.id.Serial, topic, channel), nil)
 		}
 	}
@@ -71,8 +71,8 @@ func (s *Session) restore(before, now *fsm.View) {
 	s.overlay.invalidate()
 }
 
-// deleted reports whether view lacks a name that does not expire with its last registration.
-func deleted(view *fsm.View, n name) bool {
+// lacksDurable reports whether view lacks a name that does not expire with its last registration.
+func lacksDurable(view *fsm.View, n name) bool {
 	topic := view.Topic(n.topic)
 	switch {
 	case ephemeral(n.topic):

@@ -43,6 +43,9 @@ func (o *Overlay) Track(id fsm.SessionID, info *fsmpb.Producer, hangUp func()) *
 	return s
 }
 
+// Backlogged reports whether the session has deferred changes.
+func (s *Session) Backlogged() bool { return s.backlogged.Load() }
+
 // Deferring reports whether the next mutation of the session must go to Defer.
 func (s *Session) Deferring() bool { return s.backlogged.Load() || s.overlay.Leaderless() }
 
