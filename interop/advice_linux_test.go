@@ -30,6 +30,8 @@ func TestAdvice(t *testing.T) {
 		"copies":               adviceOnCopies,
 		"certificates":         adviceOnCertificates,
 		"consumers":            adviceOnConsumers,
+		"registry pauses":      adviceOnRegistryPauses,
+		"a member that moves":  adviceOnMoving,
 		"disks":                adviceOnDisks,
 		"stock nsqlookupds":    adviceOnStock,
 	}

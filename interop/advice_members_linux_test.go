@@ -299,3 +299,43 @@ func adviceOnStock(o *operator) {
 	o.lookupds = []string{a.http}
 	o.well()
 }
+
+func adviceOnMoving(o *operator) {
+	o.t.Parallel()
+	c := startSwiftCluster(o.t)
+	o.lookupds = httpAddrs(c.nodes)
+	o.well()
+	n1, n2, n3 := c.nodes[0], c.nodes[1], c.nodes[2]
+	n1.Kill()
+	n2.Kill()
+	n3.restart("--initial-cluster=", "--raft-address="+freeAddr(o.t), "--serve-stale-after=1s")
+	o.sees("The cluster has not accepted the new Raft address of nsqlookupd "+n3.http+".",
+		"Start the other members, and check that they can reach its --raft-advertise.")
+	o.restarts(n1.process)
+	o.restarts(n2.process)
+	o.well()
+}
+
+// Upstream tools unpause on the nsqd only, which leaves the pause in the registry.
+func adviceOnRegistryPauses(o *operator) {
+	o.t.Parallel()
+	l := startSubject(o.t, "ours", reachable)
+	o.lookupds = []string{l.http}
+	o.nsqctl("channel create t c")
+	mustSend(o.t, "POST", l.http, "/topic/pause?topic=t", "")
+	mustSend(o.t, "POST", l.http, "/channel/pause?topic=t&channel=c", "")
+	d := startNSQDOf(o.t, "ours", l.tcp)
+	d.createTopic("t")
+	o.await("the nsqd has both pauses", func() (string, bool) {
+		_, said := o.status()
+		return said, !strings.Contains(said, "paused in the registry")
+	})
+	mustSend(o.t, "POST", d.http, "/topic/unpause?topic=t", "")
+	mustSend(o.t, "POST", d.http, "/channel/unpause?topic=t&channel=c", "")
+	o.sees("Topic t is paused in the registry, but on no nsqd.", "If that is not intended, run `nsqctl topic unpause t`.")
+	o.types("")
+	o.well()
+	o.sees("Channel t / c is paused in the registry, but on no nsqd.", "If that is not intended, run `nsqctl channel unpause t c`.")
+	o.types("")
+	o.well()
+}

@@ -134,7 +134,7 @@ func (d *doctor) page() *page {
 var checks = map[string]string{
 	"no-lookupd": "reach", "lookupd-silent": "reach", "not-reached-here": "reach", "nsqd-silent": "reach", "nsqd-not-reached-here": "reach", "nsqd-wrong-answer": "reach", "no-nsqd": "reach", "nsqd-gone": "reach",
 	"no-leader": "quorum", "one-voter": "quorum", "two-voters": "quorum", "no-tolerance": "quorum", "not-replicated": "quorum", "several-clusters": "quorum", "elections": "quorum",
-	"member-down": "member", "member-behind": "member", "removed": "member", "left-behind": "member", "registries-differ": "registry",
+	"member-down": "member", "member-behind": "member", "member-moving": "member", "removed": "member", "left-behind": "member", "registries-differ": "registry",
 	"certificate": "certificates", "data-path-lost": "disk", "little-disk": "disk", "disk-fills": "disk", "slow-disk": "fsync", "clock": "clocks", "versions": "versions",
 	"unregistered": "registered", "orphaned": "registered", "partly-registered": "registered", "no-nsqd-yet": "registered",
 	"namesakes": "broadcast", "nsqd-ill": "health", "nsqd-full": "health",

@@ -57,13 +57,22 @@ func MemberState(m *clusterinfo.Member) State {
 
 // diskState is the state of a member by the speed of its disk alone.
 func diskState(m *clusterinfo.Member) State {
-	switch fsync := time.Duration(m.FsyncP99MS * float64(time.Millisecond)); {
-	case fsync >= fatalFsync:
-		return State{Degraded, false, "slow disk", "an fsync takes " + phrase.Span(fsync) + " (p99)"}
-	case fsync >= slowFsync:
-		return State{Note, false, "slow disk", "an fsync takes " + phrase.Span(fsync) + " (p99)"}
+	switch latency, why := diskLatency(m); {
+	case latency >= fatalFsync:
+		return State{Degraded, false, "slow disk", why}
+	case latency >= slowFsync:
+		return State{Note, false, "slow disk", why}
 	}
 	return State{Fine, false, "up", ""}
+}
+
+// diskLatency returns the worse of a member's two disk measurements, and a description of it.
+func diskLatency(m *clusterinfo.Member) (time.Duration, string) {
+	latency := time.Duration(max(m.FsyncP99MS, m.SlowWriteMS) * float64(time.Millisecond))
+	if m.SlowWriteMS > m.FsyncP99MS {
+		return latency, "a write takes " + phrase.Span(latency)
+	}
+	return latency, "an fsync takes " + phrase.Span(latency) + " (p99)"
 }
 
 // members looks at the cluster as its members see it.
@@ -85,7 +94,6 @@ func (l *look) members() {
 		if n := Standalone(l.view); n > 1 {
 			p.What = fmt.Sprintf("%d nsqlookupds run without a cluster.", n)
 			p.Why = "Each has its own registry, which is lost when it exits."
-			p.Do = "To replicate the registry, start them with --data-path and --initial-cluster."
 		} else if len(c.Members) > 0 {
 			p.Since = l.ago(time.Duration(c.Members[0].UptimeSeconds) * time.Second)
 		}
@@ -123,7 +131,7 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 		if len(missing) > 0 {
 			l.add(Problem{Kind: "member-down", Severity: Degraded, What: notAnswering(missing),
 				Why: "With more members running, an election depends less on a slow one.",
-				Do:  "Start " + phrase.List(missing) + " again."})
+				Do:  restartOrReplace(missing)})
 		}
 	case !led:
 		l.add(Problem{Kind: "no-leader", Severity: Down,
@@ -139,7 +147,7 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 		l.add(Problem{Kind: "member-down", Severity: Degraded, Since: l.ago(unheard),
 			What: notAnswering(missing),
 			Why:  "Everything goes on, and " + Tolerance(c.FailureTolerance) + ".",
-			Do:   "Start " + phrase.List(missing) + " again. For one that is gone for good, start another with its --node-id, an empty --data-path and --join; if that waits, remove the old one with `nsqctl cluster remove`."})
+			Do:   restartOrReplace(missing)})
 	case c.Voters == 1:
 		l.add(Problem{Kind: "one-voter", Severity: Note, What: "The cluster has one voter.", Why: "It may not fail.",
 			Do: "Two more nsqlookupds with --join make it survive the loss of one."})
@@ -154,6 +162,10 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 
 func notAnswering(missing []string) string {
 	return fmt.Sprintf("%s of the cluster %s not answer: %s.", phrase.Count(len(missing), "member"), phrase.Verb(len(missing), "does", "do"), phrase.List(missing))
+}
+
+func restartOrReplace(missing []string) string {
+	return "Start " + phrase.List(missing) + " again. For one that is gone for good, start another with its --node-id, an empty --data-path and --join; if that waits, remove the old one with `nsqctl cluster remove`."
 }
 
 // ago returns when that was; zero if d is not positive: that is not known.
@@ -219,10 +231,12 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 			What: fmt.Sprintf("Member %s is not up to date.", m.ID), Why: sentence(st.Why),
 			Do: "It catches up by itself once it reaches the leader. If it does not, its log says why."})
 	}
-	if disk := diskState(m); disk.Severity != Fine {
-		if c.Leader == "" {
-			disk.Severity = Degraded // it may be the cause
-		}
+	disk := diskState(m)
+	if c.Leader == "" && (disk.Severity != Fine || m.SlowWriteMS > 0) {
+		disk.Severity = Degraded // it may be the cause
+		_, disk.Why = diskLatency(m)
+	}
+	if disk.Severity != Fine {
 		l.add(Problem{Kind: "slow-disk", Severity: disk.Severity, Lookupd: m.ID,
 			What: fmt.Sprintf("The disk of member %s is slow.", m.ID),
 			Why:  sentence(disk.Why) + "Commits and elections wait for the disks of a quorum.",

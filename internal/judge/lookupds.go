@@ -77,6 +77,12 @@ func (l *look) lookupds() {
 		case u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.ClusterID != "":
 			clusters[u.Cluster.ClusterID] = append(clusters[u.Cluster.ClusterID], u.Address)
 		}
+		if u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.Moving != "" {
+			l.add(Problem{Kind: "member-moving", Severity: Degraded, Lookupd: u.Address,
+				What: fmt.Sprintf("The cluster has not accepted the new Raft address of nsqlookupd %s.", u.Address),
+				Why:  capital(strings.TrimSuffix(u.Cluster.Moving, ".")) + ".",
+				Do:   "Start the other members, and check that they can reach its --raft-advertise."})
+		}
 		if u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.DataPathLost {
 			l.add(Problem{Kind: "data-path-lost", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The --data-path of nsqlookupd %s was deleted or replaced while it runs.", u.Address),

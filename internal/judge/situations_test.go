@@ -227,6 +227,8 @@ func (w *world) member(id string, what []string) error {
 		w.cluster.FailureTolerance--
 	case "fsync":
 		m.FsyncP99MS = number(what[1])
+	case "slow-write":
+		m.SlowWriteMS = number(what[1])
 	case "clock":
 		m.ClockSkewMS = int64(number(what[1]))
 	case "disk":
@@ -331,6 +333,8 @@ func (w *world) lookupd(address string, what []string) error {
 		l.Cluster = &clusterinfo.Cluster{ClusterID: "c3", NodeID: "n4", Role: "leader", Leader: "n4", Voters: 1, Ready: true, LeftBehind: []string{"n1"}}
 	case "alone":
 		l.Cluster = &clusterinfo.Cluster{ClusterID: address, NodeID: address, Role: "alone", Leader: address, Voters: 1, Ready: true, Term: 1}
+	case "moving":
+		l.Cluster = &clusterinfo.Cluster{ClusterID: "c1", NodeID: "n3", Role: "follower", Voters: 3, Moving: "no member answers"}
 	case "stranger":
 		l.Cluster = &clusterinfo.Cluster{ClusterID: "c2", NodeID: "m1", Role: "leader", Leader: "m1", Voters: 1, Ready: true, Term: 1}
 	default:
