@@ -58,7 +58,7 @@ func TestMigrationWithoutDiskSpace(t *testing.T) {
 	registerMany(t, n.tcp, topics)
 	n.stop()
 	if out, code := runToEnd(t, n.Bin, "--revert-data-path="+n.data); code != 0 {
-		t.Fatal(out)
+		t.Fatalf("%s", out)
 	}
 	n.start()
 	eventually(t, readyTimeout, "the next start may migrate", func() error {
@@ -109,7 +109,7 @@ func TestStoredNodeID(t *testing.T) {
 	mustSend(t, "POST", n.http, "/topic/create?topic=t", "")
 	n.stop()
 	for _, flag := range []string{"--node-id=" + hostname, "--initial-cluster=" + hostname + "=" + n.raft} {
-		if out, code := runToEnd(t, n.Bin, append(plain, flag)...); code != 1 || !strings.Contains(out, "belongs to member earlier-host") {
+		if out, code := runToEnd(t, n.Bin, append(plain, flag)...); code != 1 || !strings.Contains(string(out), "belongs to member earlier-host") {
 			t.Errorf("%s: exit code %d: %s", flag, code, out)
 		}
 	}
