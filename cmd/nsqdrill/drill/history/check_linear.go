@@ -121,7 +121,7 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 func (h *linearHistory) comesAgain(producer int) bool {
 	times := 0
 	for _, in := range h.steps {
-		if in.kind == Register && h.model.producerOf[in.session] == producer {
+		if in.kind == Register && !in.implied && h.model.producerOf[in.session] == producer {
 			times++
 		}
 	}

@@ -60,7 +60,12 @@ func (e *evidence) linearHistory(t *topic) *linearHistory {
 			h.model.tombstoneOf = append(h.model.tombstoneOf, in.producer)
 			h.endTombstone(e, in)
 		}
-		h.add(in, op.Call, e.appliedBy(t, op))
+		by := e.appliedBy(t, op)
+		h.add(in, op.Call, by)
+		if op.Pending && op.Kind == Register && op.Channel != "" {
+			// The overlay commits the topic separately, even if the channel cancels out.
+			h.add(&step{kind: Register, op: op, session: in.session, channel: -1, implied: true}, op.Call, by)
+		}
 	}
 	h.sessions = len(sessions)
 	if len(sessions) <= maxSessions {
@@ -229,7 +234,7 @@ func (h *linearHistory) of(producer int) []porcupine.Operation {
 		concerned := false
 		switch in.kind {
 		case Register, Unregister, Disconnect:
-			concerned = h.model.producerOf[in.session] == producer
+			concerned = h.model.producerOf[in.session] == producer && !in.implied
 		case Tombstone, tombstoneEnd:
 			concerned = in.producer == producer
 		case Lookup, DeleteTopic:

@@ -28,7 +28,16 @@ func overlayHistories() []smallHistory {
 		return partitioned().session(Register, 1, 10, 20, Done).op(5, 8, Op{Kind: Register, Node: "n2", Topic: "t", Session: 2, Producer: "p1:1"}).answer("n1", 500, 7, 0, 0, "p1:1")
 	}
 	absent := Op{Kind: Lookup, Node: "n2", Topic: "t", Consistent: true, Answer: &Answer{}}
+	channel := func(kind Kind) Op {
+		return Op{Kind: kind, Node: "n1", Topic: "t", Channel: "c", Session: 1, Producer: "p1:1", Outcome: Unknown, Pending: true}
+	}
+	unanswered := func() *script { return quietRun().session(Register, 1, 10, 20, Done).waits(1, 1_000, 2_000) }
 	return []smallHistory{
+		{"unanswered session within the grace", unanswered().see("n2", true, 40_000, 40_010, "p1:1").see("n2", true, 50_000, 50_010), "registry/no-phantom", Holds, ""},
+		{"unanswered session after the grace", unanswered().see("n2", true, 50_000, 50_010, "p1:1"), "registry/no-phantom", Violated, ""},
+		{"pending channel cancels out", partitioned().op(2_000, 2_010, channel(Register)).op(3_000, 3_010, channel(Unregister)).see("n2", true, 20_000, 20_010, "p1:1"), "linear/topic", Holds, ""},
+		{"pending channel is dropped", partitioned().op(2_000, 2_010, channel(Register)).see("n2", true, 20_000, 20_010, "p1:1"), "linear/topic", Violated, ""},
+
 		{"no overlay", registered(), "overlay/visible", NotTested, "no member answered"},
 		{"pending and listed", added().stale(2_100, "p1:1").marked(), "overlay/visible", Holds, ""},
 		{"pending and not listed", added().stale(2_100), "overlay/visible", Violated, "not reflected"},

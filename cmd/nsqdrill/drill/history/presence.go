@@ -254,6 +254,9 @@ func (e *evidence) end(s *session) interval {
 		if e.hidden[s.node].overlap(s.lastDone, s.end.Return) {
 			wait = e.run.Header.Inactive // it may not know that the client has gone
 		}
+		if s.waited > 0 {
+			wait = max(wait, grace) // a member that failed to answer gives the nsqd time to reconnect
+		}
 		over.to = e.goneAfter(s, s.end.Return, wait)
 	}
 	return over

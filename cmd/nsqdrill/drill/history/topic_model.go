@@ -29,6 +29,7 @@ type topicState struct {
 	known      bool
 	channels   uint8
 	sessions   set                 // that hold the topic
+	ended      set                 // sessions that have ended
 	holders    [maxChannels]set    // of each channel
 	tombstones uint16              // that hold
 	deleted    uint8               // channels whose deletion may be remembered
@@ -47,6 +48,7 @@ type step struct {
 	known     bool
 	channels  uint8
 	producers set  // of a Lookup
+	implied   bool // the registration of the topic that a PENDING one of a channel implies
 	foreign   bool // a Lookup that shows what nobody named: it is never right
 }
 
@@ -79,9 +81,14 @@ func (m *topicModel) step(s topicState, in *step) (bool, topicState) {
 	switch in.kind {
 	case Register:
 		s.known = true
-		s.sessions.add(in.session)
 		if in.channel >= 0 {
 			s.create(in.channel)
+		}
+		if in.op.Pending && s.ended.has(in.session) {
+			break // only the names of a closed session are committed
+		}
+		s.sessions.add(in.session)
+		if in.channel >= 0 {
 			s.holders[in.channel].add(in.session)
 		}
 	case Unregister:
@@ -91,6 +98,7 @@ func (m *topicModel) step(s topicState, in *step) (bool, topicState) {
 			m.leave(&s, in.session)
 		}
 	case Disconnect:
+		s.ended.add(in.session)
 		m.leave(&s, in.session)
 	case CreateTopic:
 		s.known = true
@@ -174,7 +182,7 @@ func (m *topicModel) dropTombstones(s *topicState, producer int) {
 
 // clear forgets the topic, but not which channels were deleted one by one.
 func (s *topicState) clear() {
-	*s = topicState{deleted: s.deleted, told: s.told}
+	*s = topicState{deleted: s.deleted, told: s.told, ended: s.ended}
 }
 
 // deleteChannel: 404 is right whenever there is no such channel. 200 is right also

@@ -204,11 +204,15 @@ func TestMissing(t *testing.T) {
 	stock.Header.Against = "stock"
 	down := lookups(op(history.Lookup, "n1", 5*s))
 	down.Faults = []history.Fault{{ID: 1, Kind: "kill", Target: "n1", Begin: 4 * s, End: 6 * s, Healed: 7 * s}}
+	refused, slowDelete := op(history.Connect, "n1", 5*s), op(history.DeleteTopic, "n2", 2*s)
+	refused.Outcome, slowDelete.Return = history.Refused, 4*s
 	tests := []struct {
 		name string
 		run  *history.Run
 		want Missing
 	}{
+		{"it failed to reconnect and exited", lookups(op(history.Lost, "n1", 4*s), refused, op(history.Lookup, "n1", 9*s)), Missing{}},
+		{"it registered during a deletion", lookups(slowDelete, op(history.Register, "n1", 3*s), op(history.Lookup, "n1", 9*s)), Missing{}},
 		{"it is there", lookups(op(history.Lookup, "n1", 5*s, "p")), Missing{}},
 		{"it has not settled", lookups(op(history.Lookup, "n1", 1500*ms)), Missing{}},
 		{"it is not there", lookups(op(history.Lookup, "n2", 5*s), op(history.Lookup, "n2", 7*s), op(history.Lookup, "n2", 9*s, "p")), Missing{Lookups: 2, Empty: 2, Longest: 2.001}},

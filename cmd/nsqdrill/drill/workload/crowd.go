@@ -104,7 +104,7 @@ func (s *session) commitBatch(ctx context.Context, lines []byte, n int) error {
 			switch answer, err := wire.ReadBody(s.in, maxAnswer); {
 			case err != nil:
 				return err
-			case string(answer) == pendingAnswer:
+			case string(answer) == wire.Pending:
 				committed = false
 			case string(answer) != "OK":
 				return errors.New(string(answer))

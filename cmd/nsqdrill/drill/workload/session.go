@@ -29,9 +29,7 @@ const (
 	// answerSize is what most answers take at most, size included.
 	answerSize = 256
 
-	// pendingAnswer is a member's answer to a command that it accepted but has not committed.
-	pendingAnswer = "PENDING"
-	// confirmInterval is the pause before a client that needs a commit repeats such a command.
+	// confirmInterval is the pause before a client that needs a commit repeats a PENDING command.
 	confirmInterval = 250 * time.Millisecond
 
 	tcpPort  = 4150 // of all simulated nsqds: their hosts differ
@@ -77,7 +75,7 @@ func (w *Workload) connect(ctx context.Context, client int, n *daemon, host stri
 			op.Outcome = history.Refused
 		}
 	} else if op.Pending {
-		op.Outcome, op.Error = history.Unknown, pendingAnswer
+		op.Outcome, op.Error = history.Unknown, wire.Pending
 	}
 	w.record(op)
 	if err != nil {
@@ -118,6 +116,9 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
 	identity := map[string]any{
 		"broadcast_address": host, "hostname": host, "tcp_port": tcpPort, "http_port": httpPort, "version": "1.3.0",
+	}
+	if s.timeout == ourTimeout {
+		identity["accepts_pending"] = true
 	}
 	if token := s.node.Shown.LookupdToken; token != "" {
 		identity["auth_token"] = token
@@ -246,8 +247,8 @@ func (s *session) take(op *history.Op, c command, err error) error {
 	switch {
 	case err != nil:
 		op.Outcome, op.Error = history.Unknown, err.Error()
-	case string(answer) == pendingAnswer && op.Writes():
-		op.Outcome, op.Pending, op.Error, s.heard = history.Unknown, true, pendingAnswer, op.Return
+	case string(answer) == wire.Pending && op.Writes():
+		op.Outcome, op.Pending, op.Error, s.heard = history.Unknown, true, wire.Pending, op.Return
 	case string(answer) != "OK":
 		err = fmt.Errorf("%s: %s", c.line(), answer)
 		op.Outcome, op.Error = history.Refused, string(answer)
