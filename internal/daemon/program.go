@@ -51,7 +51,7 @@ type Common struct {
 }
 
 // A Program is a daemon: flags, signals and exit codes around a Server. SIGINT and SIGTERM
-// stop it, SIGHUP reloads.
+// stop it, SIGHUP reloads, SIGPIPE is ignored.
 type Program struct {
 	Name, Version string
 	Defaults      func() Options
@@ -77,6 +77,8 @@ func refusal(env func(string) (string, bool), stocks int) int {
 // cannot start, must not go on or could not stop in good order, 2 for wrong flags; for those and
 // other options that make no sense what refusal says.
 func (p *Program) Run(args []string, env func(string) (string, bool), stdout, stderr io.Writer) int {
+	// By default, writing to a closed log pipe kills the process before it can save its data.
+	signal.Ignore(syscall.SIGPIPE)
 	opts, remarks, err := p.load(args, env, stderr)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
