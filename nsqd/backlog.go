@@ -3,7 +3,6 @@ package nsqd
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 )
 
@@ -30,13 +29,17 @@ type backlog struct {
 	held       held       // what was read from disk and is not finished
 	releasable int64      // messages that the disk can let go of, see letGo
 
+	volatileBytes int64 // diskSize of the memory-only messages, including deferred and in-flight ones
+	reservedBytes int64 // share of the disk reserve; see account
+
 	// known are a channel's messages that were delivered, or read from disk, and are
 	// not finished, and those whose copies are still to be read: see copiesOf. It is
 	// nil in a topic, which has no copies.
-	known   map[MessageID]*Message
-	told    copied
-	copies  int // on disk, still to be read
-	useless int // of those: of finished messages
+	known     map[MessageID]*Message
+	knownPeak int // see shrunk
+	told      copied
+	copies    int // on disk, still to be read
+	useless   int // of those: of finished messages
 
 	aside map[MessageID]struct{} // that another nsqd delivers: see Server.learn
 }
@@ -96,6 +99,7 @@ func (b *backlog) room() int {
 func (b *backlog) arrived(inMemory []parcel) {
 	b.reserved -= countOf(inMemory)
 	b.memory.pushAll(inMemory)
+	b.account(diskSize(inMemory))
 }
 
 // wait keeps in memory one more message, that was read or delivered. mu is held.
@@ -160,6 +164,7 @@ func (b *backlog) hold(messages []*Message) []*Message {
 			continue
 		}
 		b.releasable += b.held.finish(known.ticket)
+		b.unreserve(known)
 		if known.over {
 			known.Body = m.Body // gives the record its weight
 		}
@@ -184,7 +189,7 @@ func (b *backlog) hold(messages []*Message) []*Message {
 func copiesOf(messages []*Message, until func(*Message) int64) []*Message {
 	copies := make([]*Message, len(messages))
 	for i, m := range messages {
-		copies[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: until(m)}
+		copies[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: until(m), ticket: m.ticket}
 	}
 	return copies
 }
@@ -199,6 +204,7 @@ func (b *backlog) copied(messages, copies []*Message) {
 		if m.over { // in the meantime
 			b.useless++
 		} else {
+			b.unreserve(m)
 			b.releasable += b.held.finish(m.ticket)
 		}
 		m.ticket, m.copied = 0, true
@@ -211,6 +217,7 @@ func (b *backlog) copied(messages, copies []*Message) {
 // evicted forgets messages that left memory for the tail of the disk queue, and releases their
 // earlier records. The caller has held the disk lock since the write, and holds mu.
 func (b *backlog) evicted(batch []parcel) {
+	b.volatileBytes -= volatileSize(batch)
 	for _, p := range batch {
 		if m := p.single; m != nil {
 			delete(b.known, m.ID)
@@ -238,7 +245,7 @@ func (b *backlog) volatile() (only []parcel) {
 	b.limit = 0
 	var stored ring
 	for _, p := range b.memory.take() {
-		if p.single != nil && p.single.stored() {
+		if p.stored() {
 			stored.push(p)
 		} else {
 			only = append(only, p)
@@ -248,9 +255,18 @@ func (b *backlog) volatile() (only []parcel) {
 	return only
 }
 
+// unreserve is called before a message is finished or marked as stored. letGo passes the change
+// on to the disk reserve. mu is held.
+func (b *backlog) unreserve(m *Message) {
+	if !m.stored() {
+		b.volatileBytes -= m.diskSize()
+	}
+}
+
 // done notes that the message is finished, or dropped. The disk hears of it from letGo.
 // mu is held.
 func (b *backlog) done(m *Message) {
+	b.unreserve(m)
 	m.over = true
 	b.told.finished(m.ID)
 	if m.copied {
@@ -280,11 +296,13 @@ func (b *backlog) recycle(m *Message) {
 // afterwards. mu is held.
 func (b *backlog) finished(batch []parcel) {
 	for _, p := range batch {
-		switch {
-		case p.single != nil:
+		if p.single != nil {
 			b.done(p.single)
 			b.recycle(p.single)
-		case b.told.sender != nil:
+			continue
+		}
+		b.volatileBytes -= p.diskSize()
+		if b.told.sender != nil {
 			for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
 				b.told.finished(MessageID(rest[frameHeader-len(MessageID{}):]))
 			}
@@ -293,8 +311,11 @@ func (b *backlog) finished(batch []parcel) {
 	b.letGo()
 }
 
-// letGo tells the disk what it need not keep any more. mu is held.
+// letGo releases the disk records, the disk reserve and the index space of finished messages. mu
+// is held.
 func (b *backlog) letGo() {
+	b.account(0)
+	b.known = shrunk(b.known, &b.knownPeak)
 	if b.releasable > 0 {
 		b.store.queue.Release(b.releasable)
 		b.releasable = 0
@@ -305,10 +326,25 @@ func (b *backlog) letGo() {
 // cost an fsync.
 const writeSizeLimit = 4 << 20
 
-// write puts the messages on disk, one part after the other, and returns those that
-// it could not. mu is not held.
+// write moves messages that the caller took from memory to disk, using the space reserved for
+// them. It returns the parcels that were not written. mu is not held.
 func (b *backlog) write(batch []parcel) (left []parcel, err error) {
-	return b.writeWith(b.store.put, batch)
+	left, err = b.writeWith(b.store.put, batch)
+	written := volatileSize(batch[:len(batch)-len(left)])
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.account(-written)
+	return left, err
+}
+
+// writeUnreserved is writeWith for optional writes, which must leave the disk reserve intact.
+func (b *backlog) writeUnreserved(put func([]parcel) error, batch []parcel) (left []parcel, err error) {
+	size := diskSize(batch)
+	if size > 0 && !b.store.reserve.claim(size, rewriteMargin) {
+		return batch, errReserved
+	}
+	defer b.store.reserve.release(size)
+	return b.writeWith(put, batch)
 }
 
 // writeWith passes the batch to put in parts and returns the parcels that were not written. mu is
@@ -343,6 +379,8 @@ func (b *backlog) empty(meanwhile func()) error {
 	}
 	b.held.forget() // the queue forgets too
 	clear(b.known)
+	b.volatileBytes = 0
+	b.letGo()
 	b.copies, b.useless = 0, 0
 	if b.store == nil {
 		return nil
@@ -359,27 +397,46 @@ func (b *backlog) close(messages []parcel) error {
 	if b.store == nil {
 		return nil
 	}
-	// Of those with a copy on disk only the deadlines may have changed since.
-	var copied []*Message
-	messages = slices.DeleteFunc(messages, func(p parcel) bool {
-		isCopied := p.single != nil && p.single.copied
-		if isCopied {
-			copied = append(copied, p.single)
+	var volatile, read []parcel
+	var unmoved []*Message // only their deadlines are updated
+	for _, p := range messages {
+		switch {
+		case !p.stored():
+			volatile = append(volatile, p)
+		case p.single.copied:
+			unmoved = append(unmoved, p.single)
+		default:
+			read = append(read, p)
 		}
-		return isCopied
-	})
-	late := b.store.until.replace(copied)
-	// Those that were read are written again, with their attempts, unless the disk
-	// is full: then they stay where they were.
-	left, err := b.write(messages)
+	}
+	lost := b.salvage(volatile)
+	// Messages that were read are written again to record their attempts. On a full disk they
+	// stay where they are.
+	left, err := b.writeUnreserved(b.store.put, read)
 	if err == nil {
 		if release := b.held.forget(); release > 0 {
 			b.store.queue.Release(release)
 		}
+	} else if errors.Is(err, errReserved) {
+		err = nil
 	}
-	left = slices.DeleteFunc(left, func(p parcel) bool { return p.single != nil && p.single.ticket != 0 })
-	if len(left) > 0 {
-		err = fmt.Errorf("%d messages are lost: %w", countOf(left), err)
+	for _, p := range left {
+		unmoved = append(unmoved, p.single)
 	}
-	return errors.Join(late, err, b.store.close())
+	return errors.Join(lost, err, b.store.until.replace(unmoved), b.store.close())
+}
+
+// salvage is the last attempt to write memory-only messages. If they do not all fit, it writes as
+// many as possible, without their deadlines. The error reports the number lost. mu is not held.
+func (b *backlog) salvage(batch []parcel) error {
+	left, _ := b.write(batch) // a lasting error recurs below
+	for i, p := range left {
+		if p.single != nil {
+			p.single.notBefore = 0
+		}
+		if _, err := b.write(left[i : i+1]); err != nil {
+			return fmt.Errorf("%d messages are lost: %w", countOf(left[i:]), err)
+		}
+	}
+	return nil
 }

@@ -104,6 +104,7 @@ func (c *Channel) put(batch []parcel, stored bool) error {
 	c.messages += uint64(len(later))
 	if !c.deleted {
 		c.backlog.arrived(inMemory)
+		c.backlog.account(diskSize(later))
 		for _, p := range later {
 			c.postpone(p.single, now+p.single.notBefore-wall)
 		}
@@ -128,6 +129,7 @@ func (c *Channel) putInMemory(batch []parcel) bool {
 		return false
 	}
 	c.backlog.memory.pushAll(batch)
+	c.backlog.account(diskSize(batch))
 	c.took(n)
 	return true
 }
@@ -574,7 +576,7 @@ func (c *Channel) flush() error {
 	b.forgetKnown(waiting, c.until)
 	c.mu.Unlock()
 	// What is in flight comes first on disk, so that it is soon read, and recognised.
-	left, err := b.write(singles(copies))
+	left, err := b.writeWith(b.store.put, singles(copies))
 	if err == nil {
 		waiting, err = b.write(waiting)
 	}

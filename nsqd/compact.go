@@ -52,7 +52,7 @@ func (c *Channel) mayRewrite() bool { return c.server.clock() >= c.rewriteAfter 
 // health. The caller holds the disk lock and mu, which is released during I/O.
 func (c *Channel) rewrite(batch []parcel) int {
 	c.mu.Unlock()
-	left, err := c.backlog.writeWith(c.backlog.store.accept, batch)
+	left, err := c.backlog.writeUnreserved(c.backlog.store.accept, batch)
 	c.mu.Lock()
 	if err != nil {
 		c.rewriteAfter = c.server.clock() + int64(readRetry)

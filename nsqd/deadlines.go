@@ -23,6 +23,7 @@ type deadlines struct {
 
 	mu     sync.Mutex
 	byID   map[MessageID]int64
+	peak   int             // of byID; see shrunk
 	unread map[int64]int64 // how many of the messages that nobody has read fall due in each second, since 1970
 
 	// Held while the file is written, and never by those who only ask; mu is taken
@@ -162,8 +163,10 @@ func (d *deadlines) read(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	until := d.byID[id]
-	if second := until / 1e9; d.unread[second] > 0 {
+	if second := until / 1e9; d.unread[second] > 1 {
 		d.unread[second]--
+	} else if until != 0 {
+		delete(d.unread, second)
 	}
 	return until
 }
@@ -189,6 +192,7 @@ func (d *deadlines) take(id MessageID) int64 {
 	until := d.byID[id]
 	if until != 0 {
 		delete(d.byID, id)
+		d.byID = shrunk(d.byID, &d.peak)
 	}
 	return until
 }
@@ -197,7 +201,7 @@ func (d *deadlines) take(id MessageID) int64 {
 func (d *deadlines) clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	clear(d.byID)
+	d.byID, d.peak = make(map[MessageID]int64), 0
 	clear(d.unread)
 }
 

@@ -1,5 +1,7 @@
 package nsqd
 
+import "slices"
+
 // deferred holds the messages that are not to be delivered yet, the one that falls
 // due first on top: a binary heap, because delays are any and come in any order.
 type deferred []*Message
@@ -46,6 +48,9 @@ func (d *deferred) popDue(now int64) *Message {
 	}
 	if len(h) > 0 {
 		h[i] = last
+	}
+	if cap(h) >= shrinkFrom && len(h) <= cap(h)/16 {
+		h = slices.Clone(h)
 	}
 	*d = h
 	return top

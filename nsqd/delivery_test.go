@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"testing"
@@ -71,13 +72,13 @@ func (r *deliveryRig) sleep(d time.Duration) {
 
 func (r *deliveryRig) counts() ChannelStats { return r.c.stats(StatsFilter{}, newStream(r.opts)) }
 
-func dataPathBytes(t testing.TB, dir string) (total int64) {
-	entries, err := os.ReadDir(dir)
+func dataPathBytes(t testing.TB, dir, pattern string) (total int64) {
+	paths, err := filepath.Glob(filepath.Join(dir, pattern))
 	if err != nil {
 		t.Error(err)
 	}
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil {
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil {
 			total += info.Size()
 		}
 	}
@@ -198,7 +199,7 @@ func TestDiskUsageFollowsUnfinishedMessages(t *testing.T) {
 				r.sleep(tt.delay)
 				r.consume(tt.finished, r.fin)
 				r.sleep(3 * l.opts.SyncTimeout)
-				if used := dataPathBytes(l.t, l.opts.DataPath); used > tt.bytes {
+				if used := dataPathBytes(l.t, l.opts.DataPath, "*"); used > tt.bytes {
 					l.t.Errorf("%d bytes on disk, want at most %d", used, tt.bytes)
 				}
 				r = newDeliveryRig(l.killed(), 100)
@@ -246,4 +247,19 @@ func TestSlowMessagesDoNotRetainSharedBuffers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestMemoryIsFreedAfterABurstOfDeferredMessages(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		const total = 100_000
+		r := newDeliveryRig(l, 100)
+		before := liveHeapBytes()
+		r.put(total, 'd', 1, time.Minute)
+		r.consume(total, r.fin) // loads them
+		r.sleep(2 * time.Minute)
+		r.consume(total, r.fin)
+		if grown, n := liveHeapBytes()-before, r.counts().FinishCount; grown > 3<<20 || n != total {
+			l.t.Errorf("%d bytes remain in use after %d of %d messages were finished", grown, n, total)
+		}
+	})
 }

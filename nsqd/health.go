@@ -145,7 +145,7 @@ func (s *Server) watchHealth() {
 			case <-s.stopping.Done():
 				return
 			}
-			if err := probe(s.opts.DataPath); err != nil {
+			if !s.writable() {
 				s.giveBack()
 				continue
 			}
@@ -155,6 +155,15 @@ func (s *Server) watchHealth() {
 			s.log.Info("there is room on the disk again")
 		}
 	}
+}
+
+// writable reports whether a probe file can be written without using the disk reserve.
+func (s *Server) writable() bool {
+	if !s.reserve.claim(probeSize, rewriteMargin) {
+		return false
+	}
+	defer s.reserve.release(probeSize)
+	return probe(s.opts.DataPath) == nil
 }
 
 // diskIsFull reports whether there was no room for more than a few messages at the last look.
@@ -199,6 +208,7 @@ func (s *Server) watchDisk(folder *durable.Folder) {
 			s.health.found()
 			s.log.Info("the data path is there again", "path", s.opts.DataPath)
 		}
+		s.reserve.measure()
 		if free, err := diskspace.Free(filepath.Clean(s.opts.DataPath)); err == nil {
 			s.diskFree.Store(&free)
 		} else {

@@ -55,7 +55,9 @@ func (h *held) finish(ticket int64) (release int64) {
 		release++
 	}
 	h.first += release
-	h.records = h.records[release:]
+	if h.records = h.records[release:]; len(h.records) == 0 && cap(h.records) > readMessages {
+		h.records = nil // frees the array after a burst
+	}
 	return release
 }
 

@@ -80,6 +80,9 @@ func (p *parcel) appendTo(b []byte) []byte {
 	return append(b, p.frames...)
 }
 
+// stored reports whether the parcel's messages have a record on disk.
+func (p *parcel) stored() bool { return p.single != nil && p.single.stored() }
+
 // size returns how long what appendTo appends is.
 func (p *parcel) size() int {
 	if p.single != nil {

@@ -45,6 +45,7 @@ type Server struct {
 	ids       ids
 	started   time.Time
 	health    health
+	reserve   *reserve // nil if no message is kept in memory only
 	failed    chan error
 	drained   chan struct{}
 	stopping  context.Context // ends when Close begins
@@ -105,6 +106,7 @@ func New(opts *Options, log hclog.Logger) *Server {
 		ids:       ids{node: uint64(opts.NodeID)},
 		instance:  rand.Text(),
 		started:   time.Now(),
+		reserve:   newReserve(opts),
 		failed:    make(chan error, 8),
 		drained:   make(chan struct{}),
 		opened:    make(chan struct{}),
@@ -548,7 +550,7 @@ func (s *Server) memoryFor(store *store) int64 {
 // openStore opens what the topic or channel called name keeps on disk; for letGo see the
 // function of this name.
 func (s *Server) openStore(name string, letGo func()) (*store, error) {
-	return openStore(s.opts, name, letGo, &s.health, s.log)
+	return openStore(s.opts, name, letGo, &s.health, s.reserve, s.log)
 }
 
 // retryPumps lets the topics whose channels could not take their messages try again
@@ -558,12 +560,12 @@ func (s *Server) retryPumps() {
 		return
 	}
 	s.background.Go(func() {
-		defer s.retrying.Store(false)
 		select {
 		case <-time.After(readRetry):
 		case <-s.stopping.Done():
 			return
 		}
+		s.retrying.Store(false) // first, so that a pump that fails at once is retried too
 		for _, t := range s.sorted() {
 			t.mu.Lock()
 			t.pump()

@@ -25,16 +25,17 @@ const maxStoredBody = 64 << 20
 // room in memory: a queue of messages, in stock's format, and beside it until when
 // those of them are deferred that are.
 type store struct {
-	name   string
-	queue  *diskqueue.Queue
-	until  *deadlines
-	health *health
+	name    string
+	queue   *diskqueue.Queue
+	until   *deadlines
+	health  *health
+	reserve *reserve // may be nil
 }
 
 // openStore opens the store called name in the server's data path. Before the disk lets
 // go of messages that are done with, letGo is called, if it is not nil.
-func openStore(o *Options, name string, letGo func(), h *health, log hclog.Logger) (*store, error) {
-	s := &store{name: name, health: h}
+func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log hclog.Logger) (*store, error) {
+	s := &store{name: name, health: h, reserve: r}
 	var err error
 	if s.until, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), o.durability()); err != nil {
 		return nil, fmt.Errorf("open the deadlines of %s: %w", name, err)
@@ -82,6 +83,7 @@ func (s *store) put(batch []parcel) (err error) {
 			}
 			return
 		}
+		s.reserve.wrote(batch)
 		s.health.succeeded(s.name)
 	}()
 	if err := s.until.add(batch); err != nil {
@@ -117,9 +119,11 @@ func (s *store) accept(batch []parcel) error {
 // disk already.
 func (s *store) forget(batch []parcel) {
 	for _, p := range batch {
-		if m := p.single; m != nil && m.notBefore != 0 && m.ticket == 0 {
+		if m := p.single; m != nil && m.notBefore != 0 {
 			s.until.read(m.ID)
-			s.until.take(m.ID)
+			if m.ticket == 0 {
+				s.until.take(m.ID)
+			}
 		}
 	}
 }

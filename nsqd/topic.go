@@ -131,6 +131,11 @@ func (t *Topic) store(s *shipment, delay time.Duration) (*copies.Receipt, error)
 		return nil, err
 	}
 	defer t.publishing.Done()
+	claim, err := t.admit(channels, s.parcels)
+	if err != nil {
+		return nil, err
+	}
+	defer t.server.reserve.release(claim)
 	now := time.Now()
 	s.stamp(&t.server.ids, now)
 	batch := s.parcels
@@ -270,6 +275,11 @@ func (t *Topic) runPump() {
 
 // give gives each of the channels copies of messages that have waited in the topic.
 func (t *Topic) give(channels []*Channel, batch []parcel) error {
+	claim, err := t.admitQueued(channels, batch)
+	if err != nil {
+		return err
+	}
+	defer t.server.reserve.release(claim)
 	given, stored := slices.Clone(batch), false
 	for i := range given {
 		if m := given[i].single; m != nil {
@@ -298,7 +308,9 @@ func (t *Topic) handOver() {
 }
 
 // head takes some of what waits in memory, at most so many. mu is held.
-func (t *Topic) head(most int) []parcel { return t.backlog.memory.popSome(min(most, readMessages)) }
+func (t *Topic) head(most int) []parcel {
+	return t.backlog.memory.popSome(min(most, t.server.reserve.pumpBatch(len(t.open))))
+}
 
 // Channel returns the channel called name, a valid name, and makes it if there is
 // none.

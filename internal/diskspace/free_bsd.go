@@ -11,5 +11,8 @@ func Free(dir string) (int64, error) {
 	if err := syscall.Statfs(dir, &st); err != nil {
 		return 0, err
 	}
+	if st.Blocks == 0 { // ramfs, unlimited tmpfs and some FUSE file systems report no size
+		return 0, ErrUnknown
+	}
 	return int64(st.Bavail) * int64(st.Bsize), nil
 }

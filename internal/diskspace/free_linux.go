@@ -9,6 +9,9 @@ func Free(dir string) (int64, error) {
 	if err := syscall.Statfs(dir, &st); err != nil {
 		return 0, err
 	}
+	if st.Blocks == 0 { // ramfs, unlimited tmpfs and some FUSE file systems report no size
+		return 0, ErrUnknown
+	}
 	return available(&st), nil
 }
 

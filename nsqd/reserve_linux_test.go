@@ -1,0 +1,129 @@
+package nsqd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+)
+
+const smallVolumeSize = 4 << 20
+
+// onTmpfs returns options for a data path on a new tmpfs; size 0 means unlimited.
+func onTmpfs(t *testing.T, size int, memQueueSize int64) func(*Options) {
+	dir := t.TempDir()
+	if err := syscall.Mount("nsqraft-test", dir, "tmpfs", 0, fmt.Sprint("size=", size)); err != nil {
+		t.Skipf("needs permission to mount: %v", err)
+	}
+	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
+	return func(o *Options) { o.DataPath, o.MemQueueSize = dir, memQueueSize }
+}
+
+// fillDisk publishes 1,000-byte messages to topic t until one is refused, and returns how many
+// were acknowledged.
+func (l *lab) fillDisk(delay time.Duration) (n int) {
+	topic, err := l.Topic("t")
+	for ; err == nil && n < 2*smallVolumeSize/1000; n++ {
+		if err = topic.Publish([][]byte{make([]byte, 1000)}, delay); errors.Is(err, syscall.ENOSPC) {
+			return n
+		}
+	}
+	l.t.Fatalf("after %d messages: error %v, want a full disk", n, err)
+	return n
+}
+
+func TestShutdownOnAFullDiskLosesNothing(t *testing.T) {
+	for name, tt := range map[string]struct {
+		memQueueSize int64
+		channels     []string
+		delay        time.Duration
+		drain        bool
+	}{
+		"memory only":    {10_000, []string{"c"}, 0, false},
+		"overflow":       {1000, []string{"c"}, 0, false},
+		"three channels": {500, []string{"a", "b", "c"}, 0, false},
+		"no channel":     {1000, nil, 0, false},
+		"deferred":       {1000, []string{"c"}, time.Second, false},
+		"drain":          {1000, []string{"c"}, 0, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			options := onTmpfs(t, smallVolumeSize, tt.memQueueSize)
+			inLab(t, options, func(l *lab) {
+				for _, channel := range tt.channels {
+					l.consumer("t", channel, 0)
+				}
+				acknowledged := l.fillDisk(tt.delay)
+				if used := acknowledged * 1000 * max(1, len(tt.channels)); used < smallVolumeSize*85/100 || l.Health() == nil {
+					l.t.Errorf("refused after %d of %d bytes, with health %v", used, smallVolumeSize, l.Health())
+				}
+				if slices.Contains(tt.channels, "c") {
+					newDeliveryRig(l, 600).consume(600, func(delivery) {})
+				}
+				if tt.drain {
+					l.Drain()
+				}
+				l.close()
+				r := newDeliveryRig(newLab(l.t, options), 100)
+				seen := make(map[MessageID]bool)
+				for i := 0; i < 200 && len(seen) < acknowledged; i++ {
+					r.sleep(time.Second)
+					r.consume(acknowledged, func(d delivery) { seen[d.id] = true; r.fin(d) })
+				}
+				if len(seen) != acknowledged {
+					l.t.Errorf("%d of %d acknowledged messages were delivered", len(seen), acknowledged)
+				}
+			})
+		})
+	}
+}
+
+func TestPublishingResumesAfterAFullDisk(t *testing.T) {
+	inLab(t, onTmpfs(t, smallVolumeSize, 1000), func(l *lab) {
+		r := newDeliveryRig(l, 100)
+		first := l.fillDisk(0)
+		l.publish("e#ephemeral", "needs no disk")
+		for name, free := range map[string]func(){
+			"consuming": func() { r.consume(2*first, r.fin) },
+			"emptying":  func() { r.check(r.c.Empty()) },
+			"deleting":  func() { r.c.unsubscribe(r.co); r.check(l.DeleteTopic("t")); r = newDeliveryRig(l, 100) },
+		} {
+			free()
+			r.sleep(3 * probeInterval)
+			r.check(l.Health())
+			if n := l.fillDisk(0); n < first*98/100 {
+				l.t.Errorf("after %s, %d messages fit, want about %d", name, n, first)
+			}
+		}
+	})
+}
+
+func TestVolumeOfUnknownSizeAcceptsPublishes(t *testing.T) {
+	inLab(t, onTmpfs(t, 0, 1000), func(l *lab) { l.publish("t", "accepted") })
+}
+
+func TestShutdownSavesWhatFitsWhenAnotherProcessFillsTheDisk(t *testing.T) {
+	o := testOptions(t)
+	onTmpfs(t, smallVolumeSize, 10_000)(o)
+	s := New(o, nil)
+	if err := s.Open(); err != nil {
+		t.Fatal(err)
+	}
+	newDeliveryRig(&lab{Server: s, t: t}, 0).put(2000, 'm', 1000, 0)
+	other := filepath.Join(o.DataPath, "other")
+	if err := os.WriteFile(other, make([]byte, smallVolumeSize-1<<20), 0o600); err != nil {
+		t.Error(err)
+	}
+	if err := s.Close(); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("Close returned %v, want a full disk", err)
+	}
+	if err := os.Remove(other); err != nil {
+		t.Fatal(err)
+	}
+	if saved := openServer(t, o).left(); saved < 900 {
+		t.Errorf("%d messages were saved in 1 MiB, want at least 900", saved)
+	}
+}
