@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 
 	"nsqraft/internal/httpapi"
@@ -40,7 +41,10 @@ func (a *httpAPI) messages(r *http.Request) (any, error) {
 	if one != "" {
 		most = mostLookedAt
 	}
-	seen, depth, err := a.look(r, params, most)
+	seen, depth, err := a.look(r, params, most, one == "")
+	if err == nil && one != "" && !slices.ContainsFunc(seen, func(m WaitingMessage) bool { return m.ID.String() == one }) {
+		seen, depth, err = a.look(r, params, most, true)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -61,14 +65,15 @@ func (a *httpAPI) messages(r *http.Request) (any, error) {
 	return answer, nil
 }
 
-// look returns what waits in the channel, or in the topic if no channel is named.
-func (a *httpAPI) look(r *http.Request, params url.Values, most int) (seen []WaitingMessage, depth int64, err error) {
+// look returns what waits in the channel, or in the topic if no channel is named. It reads from
+// disk only if fetch is set.
+func (a *httpAPI) look(r *http.Request, params url.Values, most int, fetch bool) (seen []WaitingMessage, depth int64, err error) {
 	if params.Has("channel") {
 		channel, err := a.channel(r)
 		if err != nil {
 			return nil, 0, err
 		}
-		seen, err = channel.Messages(most)
+		seen, err = channel.list(most, fetch)
 		return seen, channel.depth(), err
 	}
 	name, err := topicArg(params)
@@ -79,7 +84,7 @@ func (a *httpAPI) look(r *http.Request, params url.Values, most int) (seen []Wai
 	if topic == nil {
 		return nil, 0, errTopicNotFound
 	}
-	seen, err = topic.Messages(most)
+	seen, err = topic.list(most, fetch)
 	return seen, topic.depth(), err
 }
 

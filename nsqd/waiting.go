@@ -30,17 +30,34 @@ const (
 	// mostFetched bounds what is kept in memory for the sake of those who look: while
 	// so many messages are there, none is read from disk for them.
 	mostFetched = 4 * mostLookedAt
+	// mostFetchedBytes is the same bound in bytes. It admits the default listing of 20 messages
+	// of the default maximum size.
+	mostFetchedBytes = 24 << 20
 )
+
+// mayFetch reports whether a listing of most messages should read another batch from disk. later
+// are the owner's deferred messages. mu is held.
+func (b *backlog) mayFetch(most int, later []*Message) bool {
+	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later) >= mostFetched {
+		return false
+	}
+	loaded := append(b.memory.all(), singles(later)...)
+	return diskSize(loaded)-volatileSize(loaded) < mostFetchedBytes
+}
 
 // Messages returns up to most of the channel's messages, at most 500: first those that wait,
 // as they will be delivered, then those that are deferred, the first one due first, then
 // those in flight. What is only on disk is read, as if for a consumer, and stays there.
-func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
+// Reading stops at 24 MiB, so fewer messages may be returned than are queued.
+func (c *Channel) Messages(most int) ([]WaitingMessage, error) { return c.list(most, true) }
+
+// list is Messages; it reads from disk only if fetch is set.
+func (c *Channel) list(most int, fetch bool) ([]WaitingMessage, error) {
 	most = min(most, mostLookedAt)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := &c.backlog
-	for !c.closing && b.onDisk() > 0 && b.memory.len() < most && b.memory.len()+len(c.deferred) < mostFetched {
+	for fetch && !c.closing && b.mayFetch(most, c.deferred) {
 		if err := c.readAhead(); err != nil {
 			return nil, err
 		}
@@ -73,13 +90,16 @@ func lookAt(m *Message, state string) WaitingMessage {
 }
 
 // Messages returns up to most of the messages, at most 500, that wait in the topic because it
-// has no channel to give them to, or is paused.
-func (t *Topic) Messages(most int) ([]WaitingMessage, error) {
+// has no channel to give them to, or is paused. Reading from disk stops at 24 MiB.
+func (t *Topic) Messages(most int) ([]WaitingMessage, error) { return t.list(most, true) }
+
+// list is Messages; it reads from disk only if fetch is set.
+func (t *Topic) list(most int, fetch bool) ([]WaitingMessage, error) {
 	most = min(most, mostLookedAt)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := &t.backlog
-	for t.open == nil && !t.closing && b.onDisk() > 0 && b.memory.len() < most {
+	for fetch && t.open == nil && !t.closing && b.mayFetch(most, nil) {
 		b.lockDisk()
 		t.mu.Unlock()
 		messages, err := b.store.next()

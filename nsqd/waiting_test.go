@@ -113,3 +113,42 @@ func TestWaitingMessagesAreNotForAll(t *testing.T) {
 		}
 	}
 }
+
+func TestListingLargeMessagesLoadsBoundedBytes(t *testing.T) {
+	for _, query := range []string{"topic=t", "topic=t&channel=c"} {
+		t.Run(query, func(t *testing.T) {
+			const total = 32 // of 1 MiB each
+			o := testOptions(t)
+			o.MemQueueSize = 0
+			s := openServer(t, o)
+			c := newHTTPClient(t, s)
+			topic, err := s.Topic("t")
+			if err != nil {
+				t.Fatal(err)
+			}
+			b := &topic.backlog
+			if query != "topic=t" {
+				channel, err := topic.Channel("c")
+				if err != nil {
+					t.Fatal(err)
+				}
+				b = &channel.backlog
+			}
+			for range total {
+				if err := topic.Publish([][]byte{make([]byte, 1<<20)}, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+			_, first := c.look(query + "&limit=1")
+			for _, step := range []struct {
+				param string
+				want  int
+			}{{"&id=" + first.Messages[0].ID, 1}, {"", 20}, {"&limit=500", 24}, {"&limit=500", 24}} {
+				_, answer := c.look(query + step.param)
+				if loaded := total - int(b.onDisk()); loaded != step.want || len(answer.Messages) != step.want || answer.Depth != total {
+					t.Errorf("%q: %d of %d messages listed and %d loaded, want %d", step.param, len(answer.Messages), answer.Depth, loaded, step.want)
+				}
+			}
+		})
+	}
+}
