@@ -23,6 +23,9 @@ import (
 // A kill at any moment loses only what was in memory and not on disk: nothing without a
 // memory queue, with --sync-every=1, and once a drain has begun. What was published
 // before it may come again after it was finished, but still to one at a time.
+//
+// Liveness: every due message is delivered within a bounded number of deliveries, however many
+// others are requeued, deferred or time out. For the resource bounds see checkResources.
 func TestNothingIsLostOrDeliveredTwiceAtATime(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var err error
@@ -92,6 +95,9 @@ func playModel(t *testing.T, rt *rapid.T) error {
 		if err := m.step(); err != nil {
 			return err
 		}
+		if err := m.checkResources(); err != nil {
+			return err
+		}
 	}
 	if m.server.Draining() { // so that all that is left can be asked for
 		if err := m.restart(); err != nil {
@@ -104,8 +110,10 @@ func playModel(t *testing.T, rt *rapid.T) error {
 	if err := m.channel.topic.SetPaused(false); err != nil {
 		return err
 	}
-	if err := m.drain(); err != nil {
-		return err
+	for _, phase := range []func() error{m.failingConsumer, m.checkResources, m.drain, m.checkResources, m.checkReleased} {
+		if err := phase(); err != nil {
+			return err
+		}
 	}
 	return m.stop()
 }
@@ -123,6 +131,8 @@ func (m *model) start() error {
 	if m.channel, err = topic.Channel("c"); err != nil {
 		return err
 	}
+	m.channel.mu.Lock()
+	defer m.channel.mu.Unlock()
 	m.channel.backlog.pins = m.pins
 	return nil
 }
@@ -272,7 +282,10 @@ func (m *model) finish() error {
 	if co == nil {
 		return nil
 	}
-	var err error
+	return m.finishMessage(co, body)
+}
+
+func (m *model) finishMessage(co *modelConsumer, body int) (err error) {
 	m.channel.finish(co.consumer, []MessageID{co.has[body].id}, func(_ MessageID, e error) { err = e })
 	if err != nil {
 		return fmt.Errorf("finish %d: %w", body, err)
@@ -293,6 +306,10 @@ func (m *model) requeue() error {
 		return nil
 	}
 	delay := time.Duration(rapid.SampledFrom([]int{0, 500, 20_000}).Draw(m.rt, "delay")) * time.Millisecond
+	return m.requeueMessage(co, body, delay)
+}
+
+func (m *model) requeueMessage(co *modelConsumer, body int, delay time.Duration) error {
 	if err := m.channel.requeue(co.consumer, co.has[body].id, delay); err != nil {
 		return fmt.Errorf("requeue %d: %w", body, err)
 	}
