@@ -48,7 +48,7 @@ type Options struct {
 	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"longest time between a write and its fsync"`
 
 	// Copies.
-	Copies           int           `flag:"copies" usage:"nsqds that have each message, this one included: 1, or 2, and then the other delivers what is left when this host is gone"`
+	Copies           int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 (experimental) to replicate messages to another nsqd, which delivers them if this host is lost"`
 	CopiesRequired   int           `flag:"copies-required" usage:"copies without which a publisher is told that it failed; 1: it reads OK also while no other nsqd keeps copies"`
 	TakeoverAfter    time.Duration `flag:"takeover-after" usage:"how long this nsqd may be gone, without having ended in good order, before the one with the copies delivers them; 0: until nsqctl says so"`
 	CopiesAuthSecret string        `flag:"copies-auth-secret" usage:"secret for the nsqd that keeps copies, if that has an auth server; better given in the environment or the configuration file"`
