@@ -37,7 +37,9 @@ func survivable(code string) bool {
 // and is never nil.
 func (c *client) serve() error {
 	var magic [4]byte
-	if _, err := io.ReadFull(c.in, magic[:]); err != nil {
+	if n, err := io.ReadFull(c.in, magic[:]); n == 0 {
+		return io.EOF // a TCP health check, which may end with a reset, is not an error
+	} else if err != nil {
 		return err
 	}
 	if string(magic[:]) != "  V2" {

@@ -17,11 +17,16 @@ import (
 // maxConfigValue bounds the body of a PUT /config.
 const maxConfigValue = 64 << 10
 
+// outsideCIDR is the reason for errForbidden.
+const outsideCIDR = "the client address is outside --allow-config-from-cidr"
+
 var (
 	errInvalidOption = httpapi.NewError(http.StatusBadRequest, "INVALID_OPTION")
 	errInvalidValue  = httpapi.NewError(http.StatusBadRequest, "INVALID_VALUE")
 	errValueTooBig   = httpapi.NewError(http.StatusRequestEntityTooLarge, "INVALID_VALUE") // or empty
-	errForbidden     = httpapi.NewError(http.StatusForbidden, "FORBIDDEN")
+
+	// The reason is in a header because clients compare the whole message.
+	errForbidden = &httpapi.Error{Status: http.StatusForbidden, Text: "FORBIDDEN", Header: http.Header{"X-Nsq-Reason": {outsideCIDR}}}
 )
 
 // getConfig answers GET /config/<key of the configuration file> with the option's
@@ -82,9 +87,18 @@ func (a *httpAPI) putConfig(r *http.Request) (any, error) {
 	return a.getConfig(r)
 }
 
-// mayConfigure says whether r comes from --allow-config-from-cidr. The same host
-// counts as 127.0.0.1 however it comes: over a unix socket, or from ::1.
+// mayConfigure reports whether r may use the administrative routes, and logs a denial.
 func (a *httpAPI) mayConfigure(r *http.Request) bool {
+	if a.fromAdminNetwork(r) {
+		return true
+	}
+	a.log.Warn("request denied: "+outsideCIDR, "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", a.opts.AllowConfigFromCIDR)
+	return false
+}
+
+// fromAdminNetwork reports whether r comes from --allow-config-from-cidr. A unix socket and
+// ::1 count as 127.0.0.1.
+func (a *httpAPI) fromAdminNetwork(r *http.Request) bool {
 	if a.admins == nil {
 		return false
 	}
