@@ -104,12 +104,29 @@ func DefaultOptions() *Options {
 	}
 }
 
-// Validate fills what follows from other fields and returns the first thing
-// that does not fit, as a sentence that names the flag.
+// Validate is Check without the warnings.
 func (o *Options) Validate() error {
-	if o.InactiveProducerTimeout <= 0 {
-		return errors.New("--inactive-producer-timeout must be more than 0")
+	_, err := o.Check()
+	return err
+}
+
+// Check validates the options and fills in those that follow from others. A questionable
+// value with which upstream nsqlookupd works yields a warning and is replaced if necessary.
+// Errors and warnings name the flag.
+func (o *Options) Check() (warnings []string, err error) {
+	var w typed.Warnings
+	if err := o.validate(&w); err != nil {
+		return nil, err
 	}
+	return w, nil
+}
+
+func (o *Options) validate(w *typed.Warnings) error {
+	if o.InactiveProducerTimeout <= 0 {
+		return errors.New("--inactive-producer-timeout must be greater than 0")
+	}
+	typed.Fit(w, "inactive-producer-timeout", &o.InactiveProducerTimeout, 1, typed.Forever, 1)
+	typed.Fit(w, "tombstone-lifetime", &o.TombstoneLifetime, 0, typed.Forever, 0)
 	if o.MaxConnections < 1 {
 		return errors.New("--max-connections must be at least 1")
 	}
@@ -119,10 +136,26 @@ func (o *Options) Validate() error {
 	if o.ClientTLSCert == "" && (o.TLSRequired || o.ClientTLSCA != "") {
 		return errors.New("--tls-required and --tls-root-ca-file need a --tls-cert")
 	}
-	if err := o.validateAddresses(); err != nil {
+	if err := o.validateListeners(w); err != nil {
 		return err
 	}
-	return o.validateMember()
+	unreachable := o.normalizeBroadcastAddress()
+	clustered := o.member().Clustered()
+	if unreachable != nil && clustered && o.RaftAdvertise == "" && len(o.InitialCluster) == 0 {
+		return fmt.Errorf("%w; it would become this member's Raft address: correct it or set --raft-advertise", unreachable)
+	}
+	if err := o.validateMember(); err != nil {
+		return err
+	}
+	switch {
+	case unreachable == nil:
+	case clustered: // nsqds and nsqctl find the other members by this address
+		o.BroadcastAddress, _, _ = net.SplitHostPort(o.RaftAdvertise)
+		w.Addf("%v; using %s, the host of the Raft address", unreachable, o.BroadcastAddress)
+	default:
+		w.Addf("%v; nsqds may fail to query this nsqlookupd for channels", unreachable)
+	}
+	return nil
 }
 
 // member returns the options of the Raft member.
@@ -163,18 +196,24 @@ func (o *Options) validateMember() error {
 	return nil
 }
 
-func (o *Options) validateAddresses() error {
-	if err := typed.Address(o.TCPAddress); err != nil {
-		return fmt.Errorf("--tcp-address %w", err)
+func (o *Options) validateListeners(w *typed.Warnings) (err error) {
+	if o.TCPAddress, err = typed.ListenAddress(w, "tcp-address", o.TCPAddress); err != nil {
+		return err
 	}
-	if err := typed.Address(o.HTTPAddress); err != nil {
-		return fmt.Errorf("--http-address %w", err)
+	if o.HTTPAddress, err = typed.ListenAddress(w, "http-address", o.HTTPAddress); err != nil {
+		return err
 	}
 	if o.OperatorHTTPAddress != "" {
 		if err := typed.Address(o.OperatorHTTPAddress); err != nil {
 			return fmt.Errorf("--operator-http-address %w", err)
 		}
 	}
+	return nil
+}
+
+// normalizeBroadcastAddress fills in the default and removes IPv6 brackets. It returns an
+// error if other hosts cannot connect to the address.
+func (o *Options) normalizeBroadcastAddress() error {
 	if o.BroadcastAddress == "" {
 		o.BroadcastAddress = DefaultOptions().BroadcastAddress
 	}

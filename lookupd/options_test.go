@@ -1,6 +1,7 @@
 package lookupd
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -31,7 +32,12 @@ func TestOptionsValidate(t *testing.T) {
 		}, ""},
 		{"no port", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=a:4162/"} }, `"4162/" is no port`},
 		{"two addresses to listen on", func(o *Options) { o.HTTPAddress = "127.0.0.1:4161, 127.0.0.2:4161" }, "--http-address"},
-		{"a broadcast address of all", func(o *Options) { o.BroadcastAddress = "0.0.0.0" }, "--broadcast-address"},
+		{"a broadcast address of all", func(o *Options) { o.BroadcastAddress = "0.0.0.0" }, "warning: --broadcast-address"},
+		{"unreachable Raft address", func(o *Options) { o.NodeID, o.DataPath, o.BroadcastAddress = "n1", "d", "a:4160" }, "set --raft-advertise"},
+		{"unreachable broadcast address of a member", func(o *Options) {
+			o.NodeID, o.DataPath, o.InitialCluster, o.BroadcastAddress = "n2", "d", three, "x:1"
+		}, `warning: --broadcast-address "x:1" must be a host, without a port; using b,`},
+		{"empty listen address", func(o *Options) { o.HTTPAddress = "" }, "warning: --http-address"},
 		{"undialable address", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=0.0.0.0:4162"} }, "others cannot dial"},
 		{"bad id", func(o *Options) { o.NodeID, o.DataPath = "n/1", "d" }, "--node-id"},
 		{"bad join", func(o *Options) { o.NodeID, o.DataPath, o.Join = "n1", "d", "a" }, "--join"},
@@ -42,14 +48,17 @@ func TestOptionsValidate(t *testing.T) {
 		{"lease over heartbeat", func(o *Options) { o.LeaderLeaseTimeout = time.Second }, "--raft-leader-lease-timeout"},
 		{"tiny timeout", func(o *Options) { o.LeaderLeaseTimeout = time.Millisecond }, "at least 5ms"},
 		{"no inactive timeout", func(o *Options) { o.InactiveProducerTimeout = 0 }, "--inactive-producer-timeout"},
-		{"negative tombstone lifetime", func(o *Options) { o.TombstoneLifetime = -1 }, "--tombstone-lifetime"},
+		{"negative tombstone lifetime", func(o *Options) { o.TombstoneLifetime = -1 }, "warning: --tombstone-lifetime"},
 		{"certificate without key", func(o *Options) { o.NodeID, o.DataPath, o.TLSCert = "n1", "d", "x" }, "--raft-tls-cert"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			o := DefaultOptions()
 			tt.set(o)
-			err := o.Validate()
+			err := checkOptions(o)
+			if err != nil && strings.HasPrefix(err.Error(), "warning: ") != strings.HasPrefix(tt.want, "warning: ") {
+				t.Errorf("%s: wrong severity: got %v, want %q", tt.name, err, tt.want)
+			}
 			switch {
 			case tt.want == "" && err != nil:
 				t.Errorf("got %v, want valid", err)
@@ -69,4 +78,13 @@ func TestTimingPresets(t *testing.T) {
 	if o.HeartbeatTimeout != 500*time.Millisecond || o.ElectionTimeout != 2*time.Second || o.LeaderLeaseTimeout != 500*time.Millisecond {
 		t.Errorf("got %v/%v/%v, want the wan preset with an election timeout of 2s", o.HeartbeatTimeout, o.ElectionTimeout, o.LeaderLeaseTimeout)
 	}
+}
+
+// checkOptions returns the error of o.Check, or its warnings, each with the prefix "warning: ".
+func checkOptions(o *Options) error {
+	warnings, err := o.Check()
+	for _, w := range warnings {
+		err = errors.Join(err, errors.New("warning: "+w))
+	}
+	return err
 }

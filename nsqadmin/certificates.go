@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/hashicorp/go-hclog"
+
 	"nsqraft/internal/typed"
 )
 
@@ -52,15 +54,18 @@ func (c *certificate) toShow(asked *tls.CertificateRequestInfo) (*tls.Certificat
 
 // clientTLS returns what is used towards daemons: shown, unless that is nil, and the authorities
 // that o names, as their file is now.
-func clientTLS(o *Options, shown *certificate) (*tls.Config, error) {
+func clientTLS(o *Options, shown *certificate, log hclog.Logger) (*tls.Config, error) {
 	config := &tls.Config{InsecureSkipVerify: o.TLSInsecureSkipVerify}
 	if shown != nil {
 		config.GetClientCertificate = shown.toShow
 	}
 	if o.ClientTLSRootCAFile != "" {
-		trust, err := typed.Authorities(o.ClientTLSRootCAFile)
+		trust, err := typed.Bundle(o.ClientTLSRootCAFile)
 		if err != nil {
 			return nil, fmt.Errorf("failed to read TLS root CA file %s - %w", o.ClientTLSRootCAFile, err) // stock's
+		}
+		for _, reason := range trust.Skipped {
+			log.Warn("ignoring part of --http-client-tls-root-ca-file", "reason", reason)
 		}
 		config.RootCAs, config.VerifyConnection = trust.Pool, trust.Verify
 	}

@@ -12,7 +12,6 @@ import (
 
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/logline"
-	"nsqraft/internal/typed"
 )
 
 // maxConfigValue bounds the body of a PUT /config.
@@ -85,10 +84,9 @@ func (s *Server) setLookupds(body []byte) error {
 	if len(s.opts.NSQDHTTPAddresses) > 0 {
 		return errors.New("this nsqadmin asks nsqds")
 	}
-	for _, address := range addresses {
-		if err := typed.Endpoint(address); err != nil {
-			return err
-		}
+	addresses, err := completeEndpoints("lookupd-http-address", addresses)
+	if err != nil {
+		return err
 	}
 	s.lookupds.Store(&addresses)
 	s.poller.SetLookupds(addresses)
@@ -115,6 +113,7 @@ func (s *Server) mayConfigure(r *http.Request) error {
 		ip = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
 	if !network.Contains(ip) {
+		s.log.Warn("request denied: the client address is outside --allow-config-from-cidr", "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", network)
 		return errForbidden
 	}
 	return nil

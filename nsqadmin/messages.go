@@ -217,7 +217,8 @@ type peep struct {
 // run looks until the context ends or the connection does; the error says why that was.
 func (p *peep) run(address, topic, channel string, n int, connectTimeout time.Duration) error {
 	config := nsq.NewConfig()
-	config.DialTimeout, config.WriteTimeout = connectTimeout, connectTimeout
+	config.DialTimeout = connectTimeout
+	config.WriteTimeout = min(max(connectTimeout, 100*time.Millisecond), 5*time.Minute) // the range that go-nsq accepts
 	config.ReadTimeout, config.HeartbeatInterval = 2500*time.Millisecond, time.Second
 	config.UserAgent = "nsqadmin/" + Version
 	if err := config.Validate(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -85,65 +86,91 @@ func DefaultOptions() *Options {
 	}
 }
 
-// Validate returns the first thing that does not fit, as a sentence that names the
-// flag. It brings the base path into its one form: "/", or "/a/b".
-//
-// Unlike stock it resolves no names: one that cannot be resolved yet is a warning
-// of Open, and the page of a daemon that is down.
+// Validate is Check without the warnings.
 func (o *Options) Validate() error {
+	_, err := o.Check()
+	return err
+}
+
+// Check validates the options and normalizes the base path to "/" or "/a/b". A questionable
+// value with which upstream nsqadmin works yields a warning and is replaced if necessary.
+// Errors and warnings name the flag.
+//
+// Unlike upstream, Check resolves no names. Open warns of a name that does not resolve, and
+// the pages show that daemon as down.
+func (o *Options) Check() (warnings []string, err error) {
+	var w typed.Warnings
+	if err := o.validate(&w); err != nil {
+		return nil, err
+	}
+	return w, nil
+}
+
+func (o *Options) validate(w *typed.Warnings) (err error) {
 	if len(o.NSQDHTTPAddresses) == 0 && len(o.LookupdHTTPAddresses) == 0 {
 		return errors.New("--nsqd-http-address or --lookupd-http-address required") // stock's, as the next
 	}
 	if len(o.NSQDHTTPAddresses) != 0 && len(o.LookupdHTTPAddresses) != 0 {
 		return errors.New("use --nsqd-http-address or --lookupd-http-address not both")
 	}
-	for _, address := range o.LookupdHTTPAddresses {
-		if err := typed.Endpoint(address); err != nil {
-			return fmt.Errorf("failed to resolve --lookupd-http-address (%s) - %w", address, err)
-		}
+	if o.LookupdHTTPAddresses, err = completeEndpoints("lookupd-http-address", o.LookupdHTTPAddresses); err != nil {
+		return err
 	}
-	for _, address := range o.NSQDHTTPAddresses {
-		if err := typed.Endpoint(address); err != nil {
-			return fmt.Errorf("failed to resolve --nsqd-http-address (%s) - %w", address, err)
-		}
+	if o.NSQDHTTPAddresses, err = completeEndpoints("nsqd-http-address", o.NSQDHTTPAddresses); err != nil {
+		return err
 	}
-	if err := typed.Address(o.HTTPAddress); err != nil {
-		return fmt.Errorf("--http-address %w", err)
+	if o.HTTPAddress, err = typed.ListenAddress(w, "http-address", o.HTTPAddress); err != nil {
+		return err
 	}
 	if o.PollInterval < 100*time.Millisecond {
 		return errors.New("--poll-interval must be at least 100ms")
 	}
-	if o.ConnectTimeout <= 0 || o.RequestTimeout <= 0 {
-		return errors.New("--http-client-connect-timeout and --http-client-request-timeout must be more than 0")
-	}
+	typed.FitHTTPTimeout(w, "http-client-connect-timeout", &o.ConnectTimeout)
+	typed.FitHTTPTimeout(w, "http-client-request-timeout", &o.RequestTimeout)
 	o.BasePath = path.Clean("/" + o.BasePath)
 	if strings.ContainsAny(o.BasePath, "{}*?#%") {
 		return fmt.Errorf("--base-path %s must be a plain path", o.BasePath)
 	}
-	if err := o.validateGraphite(); err != nil {
-		return err
-	}
-	return o.validateAccess()
+	o.fitIntegrations(w)
+	return o.validateAccess(w)
 }
 
-func (o *Options) validateGraphite() error {
-	if o.GraphiteURL != "" {
-		if u, err := url.Parse(o.GraphiteURL); err != nil {
-			return fmt.Errorf("failed to parse --graphite-url (%s) - %w", o.GraphiteURL, err)
-		} else if u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return fmt.Errorf("--graphite-url %s must begin with http:// or https://", o.GraphiteURL)
+// completeEndpoints returns the daemon addresses of a flag in their complete form.
+func completeEndpoints(flag string, addresses []string) ([]string, error) {
+	complete := slices.Clone(addresses)
+	for i, address := range addresses {
+		complete[i] = typed.CompleteEndpoint(address)
+		if err := typed.Endpoint(complete[i]); err != nil {
+			return nil, fmt.Errorf("failed to resolve --%s (%s) - %w", flag, address, err) // upstream's text
 		}
 	}
-	if o.ProxyGraphite && o.GraphiteURL == "" {
-		return errors.New("--proxy-graphite needs a --graphite-url")
-	}
-	if o.StatsdInterval < time.Second {
-		return errors.New("--statsd-interval must be at least 1s")
-	}
-	return nil
+	return complete, nil
 }
 
-func (o *Options) validateAccess() error {
+// fitIntegrations disables Graphite and notifications if their options are unusable. The rest
+// of nsqadmin works without them.
+func (o *Options) fitIntegrations(w *typed.Warnings) {
+	if o.GraphiteURL != "" && !isHTTPURL(o.GraphiteURL) {
+		w.Addf("--graphite-url is not an http or https URL; Graphite is disabled")
+		o.GraphiteURL = ""
+	}
+	if o.ProxyGraphite && o.GraphiteURL == "" {
+		w.Addf("--proxy-graphite has no effect without --graphite-url")
+		o.ProxyGraphite = false
+	}
+	typed.Fit(w, "statsd-interval", &o.StatsdInterval, time.Second, typed.Forever, time.Second)
+	if o.NotificationHTTPEndpoint != "" && !isHTTPURL(o.NotificationHTTPEndpoint) {
+		w.Addf("--notification-http-endpoint is not an http or https URL; notifications are disabled") // its path is often a secret
+		o.NotificationHTTPEndpoint = ""
+	}
+}
+
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
+}
+
+func (o *Options) validateAccess(w *typed.Warnings) error {
 	if o.ClientTLSCert != "" && o.ClientTLSKey == "" {
 		return errors.New("--http-client-tls-key must be specified with --http-client-tls-cert") // stock's, as the next
 	}
@@ -164,10 +191,7 @@ func (o *Options) validateAccess() error {
 		}
 	}
 	if len(o.AdminUsers) > 0 && o.ACLHTTPHeader == "" && o.AuthFile == "" {
-		return errors.New("--admin-user needs an --acl-http-header or an --auth-file to tell users apart")
-	}
-	if u, err := url.Parse(o.NotificationHTTPEndpoint); o.NotificationHTTPEndpoint != "" && (err != nil || u.Host == "") {
-		return errors.New("--notification-http-endpoint must be a URL such as https://host/path") // its path is often a secret
+		w.Addf("--admin-user matches no user without --acl-http-header or --auth-file; nsqadmin is read-only")
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package nsqadmin
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -18,28 +19,32 @@ func TestValidate(t *testing.T) {
 		{"a name that cannot be resolved", func(o *Options) { o.LookupdHTTPAddresses = []string{"does-not-exist.invalid:4161"} }, ""},
 		{"a URL", func(o *Options) { o.LookupdHTTPAddresses = []string{"https://a.example/lookupd"} }, ""},
 		{"no port", func(o *Options) { o.LookupdHTTPAddresses = []string{"localhost"} }, "failed to resolve --lookupd-http-address (localhost) - "},
-		{"an nsqd without a port", func(o *Options) { o.LookupdHTTPAddresses, o.NSQDHTTPAddresses = nil, []string{"localhost:"} }, "--nsqd-http-address (localhost:)"},
+		{"an nsqd without a port", func(o *Options) { o.LookupdHTTPAddresses, o.NSQDHTTPAddresses = nil, []string{"localhost"} }, "--nsqd-http-address (localhost)"},
+		{"an empty port is port 80", func(o *Options) { o.LookupdHTTPAddresses, o.NSQDHTTPAddresses = nil, []string{"localhost:"} }, ""},
 		{"a URL of nowhere", func(o *Options) { o.LookupdHTTPAddresses = []string{"http:///x"} }, "must be host:port or an http or https URL"},
 		{"a hasty poller", func(o *Options) { o.PollInterval = time.Millisecond }, "--poll-interval"},
-		{"no time to ask", func(o *Options) { o.RequestTimeout = 0 }, "--http-client-request-timeout"},
+		{"no time to ask", func(o *Options) { o.RequestTimeout = 0 }, "warning: --http-client-request-timeout"},
 		{"half a client certificate", func(o *Options) { o.ClientTLSCert = "c" }, "--http-client-tls-key must be specified with --http-client-tls-cert"},
 		{"the other half", func(o *Options) { o.ClientTLSKey = "k" }, "--http-client-tls-cert must be specified with --http-client-tls-key"},
 		{"half a certificate", func(o *Options) { o.TLSKey = "k" }, "--tls-cert and --tls-key"},
 		{"a network that is none", func(o *Options) { o.AllowConfigFromCIDR = "here" }, "failed to parse --allow-config-from-cidr (here) - "},
 		{"from everywhere", func(o *Options) { o.AllowConfigFromCIDR = "" }, ""},
 		{"a proxy that is none", func(o *Options) { o.TrustedProxyCIDRs = []string{"10.0.0.1"} }, "--acl-trusted-proxy-cidr (10.0.0.1)"},
-		{"admins nobody can be", func(o *Options) { o.AdminUsers, o.ACLHTTPHeader = []string{"a"}, "" }, "--admin-user"},
-		{"graphite over what", func(o *Options) { o.GraphiteURL = "graphite:80" }, "--graphite-url"},
-		{"a proxy to nowhere", func(o *Options) { o.ProxyGraphite = true }, "--proxy-graphite"},
-		{"statsd without pause", func(o *Options) { o.StatsdInterval = 0 }, "--statsd-interval"},
-		{"an endpoint without a host", func(o *Options) { o.NotificationHTTPEndpoint = "hook" }, "--notification-http-endpoint"},
+		{"admins nobody can be", func(o *Options) { o.AdminUsers, o.ACLHTTPHeader = []string{"a"}, "" }, "warning: --admin-user"},
+		{"graphite over what", func(o *Options) { o.GraphiteURL = "graphite:80" }, "warning: --graphite-url"},
+		{"a proxy to nowhere", func(o *Options) { o.ProxyGraphite = true }, "warning: --proxy-graphite"},
+		{"statsd without pause", func(o *Options) { o.StatsdInterval = 0 }, "warning: --statsd-interval"},
+		{"an endpoint without a host", func(o *Options) { o.NotificationHTTPEndpoint = "hook" }, "warning: --notification-http-endpoint"},
 		{"a base path with a pattern", func(o *Options) { o.BasePath = "/{x}" }, "--base-path"},
 	}
 	for _, tt := range tests {
 		o := DefaultOptions()
 		o.LookupdHTTPAddresses = []string{"127.0.0.1:4161"}
 		tt.change(o)
-		err := o.Validate()
+		err := checkOptions(o)
+		if err != nil && strings.HasPrefix(err.Error(), "warning: ") != strings.HasPrefix(tt.want, "warning: ") {
+			t.Errorf("%s: wrong severity: got %v, want %q", tt.name, err, tt.want)
+		}
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: error %v, want %q", tt.name, err, tt.want)
 		}
@@ -69,4 +74,13 @@ func TestConfigPageHidesSecrets(t *testing.T) {
 			t.Errorf("--%s is shown as %q, want %q", name, shown[name], want)
 		}
 	}
+}
+
+// checkOptions returns the error of o.Check, or its warnings, each with the prefix "warning: ".
+func checkOptions(o *Options) error {
+	warnings, err := o.Check()
+	for _, w := range warnings {
+		err = errors.Join(err, errors.New("warning: "+w))
+	}
+	return err
 }

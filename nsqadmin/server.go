@@ -117,7 +117,7 @@ func (s *Server) Open() (err error) {
 			return fmt.Errorf("failed to LoadX509KeyPair %s, %s - %w", o.ClientTLSCert, o.ClientTLSKey, errors.Unwrap(err)) // stock's
 		}
 	}
-	clientConfig, err := clientTLS(s.opts, s.shown)
+	clientConfig, err := clientTLS(s.opts, s.shown, s.log)
 	if err != nil {
 		return err
 	}
@@ -228,7 +228,7 @@ func (s *Server) Reload() error {
 		}
 	}
 	s.warnOfCertificates()
-	config, unread := clientTLS(s.opts, s.shown)
+	config, unread := clientTLS(s.opts, s.shown, s.log)
 	if unread == nil {
 		s.client.SetTLS(config)
 	}

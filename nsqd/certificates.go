@@ -26,6 +26,8 @@ type tlsConfigs struct {
 	server *tls.Config // nil without a certificate
 	client *tls.Config
 	own    []tls.Certificate // shown to nsqlookupds
+
+	skipped []string // unusable blocks of the CA file
 }
 
 // loadCertificates reads the files that o names; o must be valid.
@@ -67,8 +69,11 @@ func (c *certificates) lookupd() *tls.Config {
 	return config
 }
 
-// warn has log say if others will refuse the certificate in use.
+// warn logs unusable blocks of the CA file, and why peers will reject the certificate in use.
 func (c *certificates) warn(log hclog.Logger) {
+	for _, reason := range c.current.Load().skipped {
+		log.Warn("ignoring part of --tls-root-ca-file", "reason", reason)
+	}
 	for _, pair := range c.current.Load().own {
 		typed.WarnOfUnfit(log.Warn, c.cert, pair, true)
 	}
@@ -90,10 +95,11 @@ func (c *certificates) reload() error {
 		}
 	}
 	if c.rootCA != "" {
-		trust, err := typed.Authorities(c.rootCA)
+		trust, err := typed.Bundle(c.rootCA)
 		if err != nil {
 			return fmt.Errorf("failed to build TLS config - %w (--tls-root-ca-file)", err)
 		}
+		configs.skipped = trust.Skipped
 		configs.client.RootCAs, configs.client.VerifyConnection = trust.Pool, trust.Verify
 		if configs.server != nil {
 			configs.server.ClientCAs, configs.server.VerifyConnection = trust.Pool, trust.Verify

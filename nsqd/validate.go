@@ -89,9 +89,18 @@ func (v TLSVersion) String() string {
 	return strconv.Itoa(int(v))
 }
 
-// Percentiles are the quantiles of --e2e-processing-latency-percentile, from high to
-// low once they are validated.
+// Percentiles are the quantiles of --e2e-processing-latency-percentile, in the order of
+// /stats. As in upstream nsqd, flags are sorted from high to low and a file keeps its order.
 type Percentiles []float64
+
+// Len implements sort.Interface.
+func (p Percentiles) Len() int { return len(p) }
+
+// Less implements sort.Interface for descending order.
+func (p Percentiles) Less(i, j int) bool { return p[i] > p[j] }
+
+// Swap implements sort.Interface.
+func (p Percentiles) Swap(i, j int) { p[i], p[j] = p[j], p[i] }
 
 // UnmarshalText implements encoding.TextUnmarshaler for numbers with commas.
 func (p *Percentiles) UnmarshalText(text []byte) error {
@@ -117,140 +126,101 @@ func (p Percentiles) String() string {
 }
 
 const (
-	// year stands for ever, and is far from an overflow of a time.
-	year = 365 * 24 * time.Hour
-	// maxSize bounds bodies and buffers: with what goes around them they still
-	// fit into the protocol's int32.
-	maxSize = 1 << 30
 	// maxName bounds names told to nsqlookupd, as our nsqlookupd does.
 	maxName = 255
-	// maxPercentiles bounds what is computed and sent with every /stats.
-	maxPercentiles = 100
 	// maxLookupds bounds connections and goroutines that PUT /config can ask for.
 	maxLookupds = 100
 )
 
-// Validate says in one sentence what does not fit, and fills in what follows from
-// other options: the longest deferral, TLS that a policy for client certificates
-// implies, the host's name where the address to broadcast is empty. It does no other
-// I/O: whether files are there is seen when they are opened.
+// Validate is Check without the warnings.
 func (o *Options) Validate() error {
-	for _, check := range []func() error{
-		o.validateNumbers, o.validateDurations, o.validateAddresses, o.validateWords, o.validateTLS, o.validatePercentiles,
+	_, err := o.Check()
+	return err
+}
+
+// Check validates the options and fills in those that follow from others. A questionable
+// value with which upstream nsqd works yields a warning and is replaced if necessary. Errors
+// and warnings name the flag. Check opens no files.
+func (o *Options) Check() (warnings []string, err error) {
+	if err := o.validateLimits(); err != nil {
+		return nil, err
+	}
+	var w typed.Warnings
+	o.fitLimits(&w)
+	for _, check := range []func(*typed.Warnings) error{
+		o.validateListeners, o.validateBroadcastAddress, o.validatePeers, o.validateWords, o.validateTLS, o.validatePercentiles,
 	} {
-		if err := check(); err != nil {
-			return err
+		if err := check(&w); err != nil {
+			return nil, err
 		}
 	}
 	if o.MaxDeferTimeout == 0 {
 		o.MaxDeferTimeout = o.MaxReqTimeout
 	}
-	return nil
+	return w, nil
 }
 
 // shortestTakeover is less than any restart takes.
 const shortestTakeover = 100 * time.Millisecond
 
-func (o *Options) validateNumbers() error {
-	// Stock's sentences.
-	if o.NodeID < 0 || o.NodeID >= 1024 {
-		return errors.New("--node-id must be [0,1024)")
+func (o *Options) validateListeners(w *typed.Warnings) (err error) {
+	if o.TCPAddress == "" {
+		return errors.New("--tcp-address must be host:port or the path of a unix socket")
 	}
-	if o.MaxDeflateLevel < 1 || o.MaxDeflateLevel > 9 {
-		return errors.New("--max-deflate-level must be [1,9]")
-	}
-	for _, n := range []struct {
-		flag             string
-		value, low, high int64
-	}{
-		{"broadcast-tcp-port", int64(o.BroadcastTCPPort), 0, math.MaxUint16},
-		{"broadcast-http-port", int64(o.BroadcastHTTPPort), 0, math.MaxUint16},
-		{"mem-queue-size", o.MemQueueSize, 0, 1 << 30},
-		{"max-bytes-per-file", o.MaxBytesPerFile, 1, 1 << 40},
-		{"sync-every", o.SyncEvery, 1, math.MaxInt32},
-		{"copies", int64(o.Copies), 1, 2},
-		{"copies-required", int64(o.CopiesRequired), 1, 2},
-		{"max-msg-size", o.MaxMsgSize, 1, maxSize},
-		{"max-body-size", o.MaxBodySize, 1, math.MaxInt32},
-		{"max-rdy-count", o.MaxRdyCount, 1, math.MaxInt32},
-		{"max-output-buffer-size", o.MaxOutputBufferSize, 64, maxSize},
-		{"max-channel-consumers", int64(o.MaxChannelConsumers), 0, math.MaxInt32},
-		{"max-connections", int64(o.MaxConnections), 1, 1 << 24},
-		{"statsd-udp-packet-size", int64(o.StatsdUDPPacketSize), 64, 65507},
-	} {
-		if n.value < n.low || n.value > n.high {
-			return fmt.Errorf("--%s must be from %d to %d, not %d", n.flag, n.low, n.high, n.value)
-		}
-	}
-	return nil
-}
-
-func (o *Options) validateDurations() error {
-	for _, d := range []struct {
-		flag             string
-		value, low, high time.Duration
-	}{
-		{"http-client-connect-timeout", o.HTTPConnectTimeout, time.Millisecond, time.Hour},
-		{"http-client-request-timeout", o.HTTPRequestTimeout, time.Millisecond, time.Hour},
-		{"sync-timeout", o.SyncTimeout, time.Millisecond, 24 * time.Hour},
-		{"takeover-after", o.TakeoverAfter, 0, year},
-		{"msg-timeout", o.MsgTimeout, time.Millisecond, year},
-		{"max-msg-timeout", o.MaxMsgTimeout, time.Millisecond, year},
-		{"max-req-timeout", o.MaxReqTimeout, 0, year},
-		{"max-defer-timeout", o.MaxDeferTimeout, 0, year},
-		{"client-timeout", o.ClientTimeout, 10 * time.Millisecond, year},
-		{"max-heartbeat-interval", o.MaxHeartbeatInterval, time.Millisecond, year},
-		{"max-output-buffer-timeout", o.MaxOutputBufferTimeout, time.Millisecond, time.Hour},
-		{"min-output-buffer-timeout", o.MinOutputBufferTimeout, 0, time.Hour},
-		{"output-buffer-timeout", o.OutputBufferTimeout, 100 * time.Microsecond, time.Hour},
-		{"statsd-interval", o.StatsdInterval, 100 * time.Millisecond, 24 * time.Hour},
-		{"e2e-processing-latency-window-time", o.E2EWindow, 100 * time.Millisecond, 24 * time.Hour},
-		{"drain-timeout", o.DrainTimeout, 0, year},
-	} {
-		if d.value < d.low || d.value > d.high {
-			return fmt.Errorf("--%s must be from %v to %v, not %v", d.flag, d.low, d.high, d.value)
-		}
-	}
-	return nil
-}
-
-func (o *Options) validateAddresses() error {
-	if err := typed.Listener(o.TCPAddress); err != nil {
-		return fmt.Errorf("--tcp-address %w", err)
+	if o.TCPAddress, err = typed.Listener(w, "tcp-address", o.TCPAddress); err != nil {
+		return err
 	}
 	if o.HTTPAddress != "" {
-		if err := typed.Listener(o.HTTPAddress); err != nil {
-			return fmt.Errorf("--http-address %w", err)
+		if o.HTTPAddress, err = typed.Listener(w, "http-address", o.HTTPAddress); err != nil {
+			return err
 		}
 	}
 	if o.HTTPSAddress != "" && o.TLSCert != "" {
-		if err := typed.Address(o.HTTPSAddress); err != nil {
-			return fmt.Errorf("--https-address %w", err)
-		}
+		o.HTTPSAddress, err = typed.ListenAddress(w, "https-address", o.HTTPSAddress)
+	}
+	return err
+}
+
+func (o *Options) validateBroadcastAddress(w *typed.Warnings) error {
+	if err := validText("broadcast-address", o.BroadcastAddress); err != nil { // nsqlookupd would reject it
+		w.Addf("%v; using the hostname", err)
+		o.BroadcastAddress = ""
 	}
 	if o.BroadcastAddress == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return fmt.Errorf("--broadcast-address is needed, the host does not know its name: %w", err)
+			return fmt.Errorf("--broadcast-address is required because the hostname is unknown: %w", err)
 		}
 		o.BroadcastAddress = host
 	}
-	host, err := typed.Host(o.BroadcastAddress)
+	switch host, err := typed.Host(o.BroadcastAddress); {
+	case err == nil:
+		o.BroadcastAddress = host
+	case o.Copies > 1:
+		return fmt.Errorf("--broadcast-address %w; --copies=2 requires an address that other nsqds can connect to", err)
+	default:
+		w.Addf("--broadcast-address %v; clients that discover this nsqd through nsqlookupd may fail to connect", err)
+	}
+	return nil
+}
+
+func (o *Options) validatePeers(w *typed.Warnings) (err error) {
+	// Without any usable nsqlookupd, nsqd still serves the clients that connect directly.
+	o.LookupdTCPAddresses, err = typed.Usable(w, "lookupd-tcp-address", o.LookupdTCPAddresses, typed.Address)
+	if err != nil && o.Copies > 1 {
+		return err
+	}
+	// Without any usable auth server, nsqd would admit every client.
+	o.AuthHTTPAddresses, err = typed.Usable(w, "auth-http-address", o.AuthHTTPAddresses, func(address string) error {
+		return typed.Endpoint(typed.CompleteEndpoint(typed.WithScheme(address)))
+	})
 	if err != nil {
-		return fmt.Errorf("--broadcast-address %w", err)
-	}
-	o.BroadcastAddress = host
-	if err := validLookupds(o.LookupdTCPAddresses); err != nil {
-		return fmt.Errorf("--lookupd-tcp-address %w", err)
-	}
-	for _, addr := range o.AuthHTTPAddresses {
-		if err := typed.Endpoint(addr); err != nil {
-			return fmt.Errorf("--auth-http-address %w", err)
-		}
+		return err
 	}
 	if o.StatsdAddress != "" {
 		if err := typed.Address(o.StatsdAddress); err != nil {
-			return fmt.Errorf("--statsd-address %w", err)
+			w.Addf("--statsd-address %v; statsd is disabled", err)
+			o.StatsdAddress = ""
 		}
 	}
 	if o.AllowConfigFromCIDR != "" {
@@ -261,7 +231,7 @@ func (o *Options) validateAddresses() error {
 	return nil
 }
 
-// validLookupds returns what is wrong with a list of nsqlookupds to register with.
+// validLookupds validates the list of nsqlookupds in a PUT /config request.
 func validLookupds(addrs []string) error {
 	if len(addrs) > maxLookupds {
 		return fmt.Errorf("is given %d times, the most is %d", len(addrs), maxLookupds)
@@ -274,19 +244,28 @@ func validLookupds(addrs []string) error {
 	return nil
 }
 
-func (o *Options) validateWords() error {
+// validText rejects a value that is too long or contains a control character.
+func validText(flag, value string) error {
+	if len(value) > maxName {
+		return fmt.Errorf("--%s is %d bytes long; the maximum is %d", flag, len(value), maxName)
+	}
+	if strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f }) {
+		return fmt.Errorf("--%s %q contains a control character", flag, mask.Option(flag, value))
+	}
+	return nil
+}
+
+func (o *Options) validateWords(w *typed.Warnings) error {
+	if err := validText("statsd-prefix", o.StatsdPrefix); err != nil {
+		w.Addf("%v; statsd may reject the metrics", err)
+	}
 	for _, s := range []struct{ flag, value string }{
-		{"broadcast-address", o.BroadcastAddress},
 		{"topology-zone", o.TopologyZone},
 		{"topology-region", o.TopologyRegion},
 		{"copies-auth-secret", o.CopiesAuthSecret},
-		{"statsd-prefix", o.StatsdPrefix},
 	} {
-		if len(s.value) > maxName {
-			return fmt.Errorf("--%s has %d bytes, the most is %d", s.flag, len(s.value), maxName)
-		}
-		if strings.IndexFunc(s.value, func(r rune) bool { return r < ' ' || r == 0x7f }) >= 0 {
-			return fmt.Errorf("--%s %q holds a control character", s.flag, mask.Option(s.flag, s.value))
+		if err := validText(s.flag, s.value); err != nil {
+			return err
 		}
 	}
 	switch {
@@ -315,18 +294,20 @@ func (o *Options) validateWords() error {
 	return nil
 }
 
-func (o *Options) validateTLS() error {
+func (o *Options) validateTLS(w *typed.Warnings) error {
 	if (o.TLSCert == "") != (o.TLSKey == "") {
-		return errors.New("--tls-cert and --tls-key are given together or not at all")
+		return errors.New("--tls-cert and --tls-key must be set together")
 	}
-	switch o.TLSClientAuthPolicy {
-	case "":
-	case "require", "require-verify":
-		if o.TLSRequired == tlsNotRequired {
-			o.TLSRequired = tlsRequired
+	if policy := o.TLSClientAuthPolicy; policy != "" && policy != "require" && policy != "require-verify" {
+		// Upstream reads every unknown policy as "none". A misspelled request for client
+		// certificates must not admit clients without one.
+		if lower := strings.ToLower(policy); strings.Contains(lower, "requi") || strings.Contains(lower, "verif") || o.TLSCert == "" {
+			return fmt.Errorf("--tls-client-auth-policy must be require, require-verify or empty, not %q", policy)
 		}
-	default:
-		return fmt.Errorf("--tls-client-auth-policy must be require, require-verify or empty, not %q", o.TLSClientAuthPolicy)
+		w.Addf("--tls-client-auth-policy %q is neither require nor require-verify; TLS is required, but client certificates are not checked", policy)
+	}
+	if o.TLSClientAuthPolicy != "" && o.TLSRequired == tlsNotRequired {
+		o.TLSRequired = tlsRequired
 	}
 	if o.TLSMinVersion == 0 {
 		o.TLSMinVersion = tls12
@@ -340,18 +321,15 @@ func (o *Options) validateTLS() error {
 	return nil
 }
 
-func (o *Options) validatePercentiles() error {
-	if len(o.E2EPercentiles) > maxPercentiles {
-		return fmt.Errorf("--e2e-processing-latency-percentile is given %d times, the most is %d", len(o.E2EPercentiles), maxPercentiles)
+func (o *Options) validatePercentiles(w *typed.Warnings) error {
+	if slices.ContainsFunc(o.E2EPercentiles, math.IsNaN) {
+		w.Addf("--e2e-processing-latency-percentile: NaN is not a percentile; ignoring this value")
+		o.E2EPercentiles = slices.DeleteFunc(slices.Clone(o.E2EPercentiles), math.IsNaN)
 	}
 	for _, q := range o.E2EPercentiles {
-		if !(q > 0 && q <= 1) { // NaN too
-			return fmt.Errorf("invalid E2E processing latency percentile: %v", q) // stock's
+		if q <= 0 || q > 1 {
+			return fmt.Errorf("invalid E2E processing latency percentile: %v", q) // upstream's text
 		}
 	}
-	// From high to low, as stock lists them.
-	o.E2EPercentiles = slices.Clone(o.E2EPercentiles)
-	slices.Sort(o.E2EPercentiles)
-	slices.Reverse(o.E2EPercentiles)
 	return nil
 }

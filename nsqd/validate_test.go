@@ -1,6 +1,7 @@
 package nsqd
 
 import (
+	"errors"
 	"math"
 	"reflect"
 	"slices"
@@ -21,28 +22,30 @@ func TestOptionsValidate(t *testing.T) {
 		{"negative node id", func(o *Options) { o.NodeID = -1 }, "--node-id must be [0,1024)"},
 		{"no TCP", func(o *Options) { o.TCPAddress = "" }, "--tcp-address"},
 		{"unix socket", func(o *Options) { o.TCPAddress, o.HTTPAddress = "/run/nsqd.sock", "" }, ""},
-		{"a port alone", func(o *Options) { o.TCPAddress = "4150" }, `--tcp-address "4150" must be host:port`},
-		{"a host alone", func(o *Options) { o.HTTPAddress = "127.0.0.1" }, `--http-address "127.0.0.1" must be host:port`},
-		{"IPv6 without brackets", func(o *Options) { o.TCPAddress = "::1:4150" }, "--tcp-address"},
-		{"a broadcast address with a port", func(o *Options) { o.BroadcastAddress = "10.0.0.5:4150" }, `--broadcast-address "10.0.0.5:4150" must be a host, without a port`},
+		{"a port alone", func(o *Options) { o.TCPAddress = "4150" }, `warning: --tcp-address "4150" is not host:port`},
+		{"a host alone", func(o *Options) { o.HTTPAddress = "127.0.0.1" }, `warning: --http-address "127.0.0.1" is not host:port`},
+		{"IPv6 without brackets", func(o *Options) { o.TCPAddress = "::1:4150" }, "warning: --tcp-address"},
+		{"a broadcast address with a port", func(o *Options) { o.BroadcastAddress = "10.0.0.5:4150" }, `warning: --broadcast-address "10.0.0.5:4150" must be a host, without a port`},
 		{"lookupds", func(o *Options) { o.LookupdTCPAddresses = []string{"a:4160", "[::1]:4160", ":4160"} }, ""},
-		{"lookupd without port", func(o *Options) { o.LookupdTCPAddresses = []string{"a"} }, `--lookupd-tcp-address "a" must be host:port`},
-		{"lookupd with a huge port", func(o *Options) { o.LookupdTCPAddresses = []string{"a:70000"} }, "--lookupd-tcp-address"},
-		{"lookupd with a line end", func(o *Options) { o.LookupdTCPAddresses = []string{"a\n:1"} }, "--lookupd-tcp-address"},
-		{"too many lookupds", func(o *Options) { o.LookupdTCPAddresses = slices.Repeat([]string{"a:1"}, 101) }, "the most is 100"},
+		{"lookupd without port", func(o *Options) { o.LookupdTCPAddresses = []string{"a"} }, `warning: --lookupd-tcp-address: "a" must be host:port`},
+		{"lookupd with a huge port", func(o *Options) { o.LookupdTCPAddresses = []string{"a:70000"} }, "warning: --lookupd-tcp-address"},
+		{"lookupd with a line end", func(o *Options) { o.LookupdTCPAddresses = []string{"a\n:1"} }, "warning: --lookupd-tcp-address"},
+		{"many lookupds", func(o *Options) { o.LookupdTCPAddresses = slices.Repeat([]string{"a:1"}, 101) }, ""},
 		{"auth servers", func(o *Options) { o.AuthHTTPAddresses = []string{"a:80", "https://a/auth?x=1"} }, ""},
 		{"auth server of another kind", func(o *Options) { o.AuthHTTPAddresses = []string{"ftp://a"} }, "--auth-http-address"},
+		{"auth server on port 80", func(o *Options) { o.AuthHTTPAddresses = []string{"a", "a/prefix"} }, ""},
+		{"replication with an unreachable address", func(o *Options) { o.Copies, o.BroadcastAddress = 2, "0.0.0.0" }, "--copies=2 requires an address"},
 		{"auth method", func(o *Options) { o.AuthHTTPMethod = "POST" }, ""},
 		{"bad auth method", func(o *Options) { o.AuthHTTPMethod = "put" }, "--auth-http-request-method"},
 		{"no network", func(o *Options) { o.AllowConfigFromCIDR = "" }, ""},
-		{"a secret with a line end", func(o *Options) { o.CopiesAuthSecret = "abc\n" }, `--copies-auth-secret "***" holds a control character`},
+		{"a secret with a line end", func(o *Options) { o.CopiesAuthSecret = "abc\n" }, `--copies-auth-secret "***" contains a control character`},
 		{"bad network", func(o *Options) { o.AllowConfigFromCIDR = "127.0.0.1" }, "--allow-config-from-cidr"},
 		{"no memory queue", func(o *Options) { o.MemQueueSize = 0 }, ""},
-		{"negative memory queue", func(o *Options) { o.MemQueueSize = -1 }, "--mem-queue-size must be from 0"},
+		{"negative memory queue", func(o *Options) { o.MemQueueSize = -1 }, "--mem-queue-size must be 0 or greater"},
 		{"no output buffering", func(o *Options) { o.OutputBufferTimeout = 0 }, "--output-buffer-timeout"},
-		{"no statsd interval", func(o *Options) { o.StatsdInterval = 0 }, "--statsd-interval"},
+		{"no statsd interval", func(o *Options) { o.StatsdInterval = 0 }, "warning: --statsd-interval"},
 		{"statsd", func(o *Options) { o.StatsdAddress = "localhost:8125" }, ""},
-		{"bad statsd", func(o *Options) { o.StatsdAddress = "localhost" }, "--statsd-address"},
+		{"bad statsd", func(o *Options) { o.StatsdAddress = "localhost" }, "warning: --statsd-address"},
 		{"deflate level", func(o *Options) { o.MaxDeflateLevel = 10 }, "--max-deflate-level must be [1,9]"},
 		{"TLS without certificate", func(o *Options) { o.TLSRequired = tlsRequired }, "cannot require TLS client connections without TLS key and cert"},
 		{"policy without certificate", func(o *Options) { o.TLSClientAuthPolicy = "require" }, "cannot require TLS client connections without TLS key and cert"},
@@ -52,7 +55,7 @@ func TestOptionsValidate(t *testing.T) {
 		{"percentiles", func(o *Options) { o.E2EPercentiles = Percentiles{1, 0.5} }, ""},
 		{"percentile 0", func(o *Options) { o.E2EPercentiles = Percentiles{0} }, "invalid E2E processing latency percentile: 0"},
 		{"percentile over 1", func(o *Options) { o.E2EPercentiles = Percentiles{1.1} }, "invalid E2E processing latency percentile: 1.1"},
-		{"percentile that is none", func(o *Options) { o.E2EPercentiles = Percentiles{math.NaN()} }, "invalid E2E"},
+		{"percentile that is none", func(o *Options) { o.E2EPercentiles = Percentiles{math.NaN()} }, "warning: --e2e-processing-latency-percentile"},
 		{"experiment", func(o *Options) { o.EnableExperiments = []string{experimentTopology} }, ""},
 		{"unknown experiment", func(o *Options) { o.EnableExperiments = []string{"x"} }, "--enable-experiment"},
 		{"long zone", func(o *Options) { o.TopologyZone = strings.Repeat("z", 256) }, "--topology-zone"},
@@ -65,7 +68,10 @@ func TestOptionsValidate(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			o := DefaultOptions()
 			tt.set(o)
-			err := o.Validate()
+			err := checkOptions(o)
+			if err != nil && strings.HasPrefix(err.Error(), "warning: ") != strings.HasPrefix(tt.want, "warning: ") {
+				t.Errorf("%s: wrong severity: got %v, want %q", tt.name, err, tt.want)
+			}
 			switch {
 			case tt.want == "" && err != nil:
 				t.Errorf("got %v, want valid", err)
@@ -90,8 +96,11 @@ func TestEveryNumberHasBounds(t *testing.T) {
 		for _, n := range []int64{math.MinInt64, -1, math.MaxInt64} {
 			o := DefaultOptions()
 			reflect.ValueOf(o).Elem().Field(i).SetInt(n)
-			if err := o.Validate(); err == nil || !strings.Contains(err.Error(), "--"+name+" ") {
+			if err := checkOptions(o); err == nil || !strings.Contains(err.Error(), "--"+name) {
 				t.Errorf("%s=%d: got %v, want a sentence that names the flag", name, n, err)
+			}
+			if again, _ := o.Check(); len(again) > 0 {
+				t.Errorf("%s=%d: still out of range after Check: %q", name, n, again)
 			}
 		}
 	}
@@ -113,8 +122,8 @@ func TestValidateFillsIn(t *testing.T) {
 	if o.BroadcastAddress == "" {
 		t.Error("no address to broadcast")
 	}
-	if !slices.Equal(o.E2EPercentiles, Percentiles{0.99, 0.5}) {
-		t.Errorf("percentiles %v, want them from high to low", o.E2EPercentiles)
+	if !slices.Equal(o.E2EPercentiles, Percentiles{0.5, 0.99}) {
+		t.Errorf("percentiles %v, want the order kept", o.E2EPercentiles)
 	}
 	o = DefaultOptions()
 	o.TLSCert, o.TLSKey, o.TLSClientAuthPolicy, o.TLSRequired = "c", "k", "require-verify", tlsRequiredTCPOnly
@@ -176,4 +185,13 @@ func FuzzOptions(f *testing.F) {
 			t.Errorf("validated once %+v, twice %+v, %v", once, o, err)
 		}
 	})
+}
+
+// checkOptions returns the error of o.Check, or its warnings, each with the prefix "warning: ".
+func checkOptions(o *Options) error {
+	warnings, err := o.Check()
+	for _, w := range warnings {
+		err = errors.Join(err, errors.New("warning: "+w))
+	}
+	return err
 }

@@ -43,7 +43,7 @@ func TestExitCodes(t *testing.T) {
 		{[]string{"--tls-required"}, 1, "cannot require TLS client connections without TLS key and cert"},
 		{[]string{"--mem-queue-size=-1"}, 1, "--mem-queue-size"},
 		{[]string{"--output-buffer-timeout=0"}, 1, "--output-buffer-timeout"},
-		{[]string{"--statsd-interval=0"}, 1, "--statsd-interval"},
+		{[]string{"--statsd-address=127.0.0.1:1", "--statsd-interval=0"}, 1, "--statsd-interval"},
 		{[]string{"--data-path=" + filepath.Join(dir, "missing")}, 1, "failed to lock data-path: "},
 		{[]string{"--data-path=" + dir, "--tcp-address=192.0.2.1:1"}, 1, "failed to instantiate nsqd - listen (192.0.2.1:1) failed - "},
 		{[]string{"--check-health=http://127.0.0.1:1/"}, 1, "127.0.0.1:1"},

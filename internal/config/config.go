@@ -34,7 +34,7 @@ type common struct {
 
 // Remarks are sentences for the user.
 type Remarks struct {
-	Warnings []string // keys of the file that no option has; with --strict-config they are the error
+	Warnings []string // ignored keys, values and arguments; --strict-config makes those of the file an error
 	Notes    []string // values from the environment, which nobody sees who looks at flags and file
 }
 
@@ -51,8 +51,8 @@ func (r Remarks) Log(log hclog.Logger) {
 // Load fills the struct that opts points to for the program called app. On entry
 // it holds the defaults. args are the arguments without the program's name, env
 // is os.LookupEnv or stands in for it, and the usage is written to stderr.
-// Arguments after the flags are ignored, as in stock NSQ, with a warning; but flags behind
-// them are an error. --config,
+// Arguments after the flags are ignored, as in stock NSQ, with a warning; an ignored flag
+// is an error if it controls access, or with --strict-config. --config,
 // --strict-config and --version are added to the flags of opts.
 //
 // The error is flag.ErrHelp if the user asked for the usage, which has been
@@ -71,6 +71,11 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	if _, err := overlay(commonOptions, env); err != nil {
 		return remarks, err
 	}
+	if slices.ContainsFunc(ignored, controlsAccess) || c.Strict && slices.ContainsFunc(ignored, dashed) {
+		return remarks, usageError(stderr, fmt.Errorf("%q is not a flag, so these arguments would be ignored: %q; write flags as --name=value", ignored[0], ignored))
+	}
+	// An empty argument comes from an unset shell variable.
+	ignored = slices.DeleteFunc(ignored, func(arg string) bool { return typed.Trim(arg) == "" })
 	if c.Config != "" {
 		if remarks.Warnings, err = loadFile(c.Config, options); err != nil {
 			return remarks, err
@@ -80,7 +85,7 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 		}
 	}
 	if len(ignored) > 0 {
-		remarks.Warnings = append(remarks.Warnings, fmt.Sprintf("these arguments are no flags and are ignored: %q", ignored))
+		remarks.Warnings = append(remarks.Warnings, fmt.Sprintf("flag parsing stops at the first argument that is not a flag; ignored: %q", ignored))
 	}
 	remarks.Notes, err = overlay(options, env)
 	if observer, ok := opts.(defaultObserver); ok {
@@ -108,14 +113,18 @@ func parseFlags(app string, options []*option, args []string, stderr io.Writer) 
 	case *version:
 		return nil, ErrVersion
 	}
-	rest := mask.Arguments(args)[len(args)-fs.NArg():]
-	if i := slices.IndexFunc(fs.Args(), dashed); i >= 0 {
-		err := fmt.Errorf("%q is no flag, and %q would be ignored behind it", rest[0], rest[i:])
-		fmt.Fprintln(stderr, err)
-		return nil, fmt.Errorf("%w: %w", ErrUsage, err)
+	for _, o := range options {
+		if err := o.checkFilled(o.flagged); err != nil {
+			return nil, usageError(stderr, fmt.Errorf("invalid value for flag -%s: %w", o.flag, err))
+		}
 	}
-	// An empty one is that of a variable that is not set.
-	return slices.DeleteFunc(rest, func(arg string) bool { return typed.Trim(arg) == "" }), nil
+	return mask.Arguments(args)[len(args)-fs.NArg():], nil
+}
+
+// usageError prints err and returns it wrapped in ErrUsage.
+func usageError(stderr io.Writer, err error) error {
+	fmt.Fprintln(stderr, err)
+	return fmt.Errorf("%w: %w", ErrUsage, err)
 }
 
 // dashed reports whether somebody takes arg for a flag; word processors make long dashes.
@@ -142,6 +151,7 @@ func overlay(options []*option, env func(string) (string, bool)) (notes []string
 		if err := o.setText(o.field, text); err != nil {
 			return nil, fmt.Errorf("environment variable %s: %w", name, err)
 		}
+		sortList(o.field)
 		o.source = FromEnvironment
 		notes = append(notes, fmt.Sprintf("--%s is %s, from the variable %s", o.flag, mask.Option(o.flag, o.String()), name))
 	}

@@ -194,16 +194,21 @@ func TestConfigFromEnvironment(t *testing.T) {
 	}
 }
 
-// What follows the flags is not read. Whoever meant flags by it, most often those that
-// close a door, is told before anything starts.
+// Flags after the first other argument are ignored with a warning. They are an error if they
+// control access, or with --strict-config.
 func TestFlagsThatWouldBeIgnored(t *testing.T) {
 	for _, args := range [][]string{
 		{"--verbose", "true", "--port=4"},
 		{"--port=3", "–-port=4"},
 		{"", "--port=4"},
 	} {
-		if _, _, _, err := (run{args: args}).load(t, io.Discard); !errors.Is(err, ErrUsage) {
-			t.Errorf("%q: %v, want ErrUsage", args, err)
+		if got, warnings, _, err := (run{args: args}).load(t, io.Discard); err != nil || got.Port == 4 || len(warnings) != 1 {
+			t.Errorf("%q: port %d, warnings %q, error %v", args, got.Port, warnings, err)
+		}
+		for _, args := range [][]string{append([]string{"--strict-config"}, args...), append(args, "--auth-http-address=a:1")} {
+			if _, _, _, err := (run{args: args}).load(t, io.Discard); !errors.Is(err, ErrUsage) {
+				t.Errorf("%q: %v, want ErrUsage", args, err)
+			}
 		}
 	}
 	_, warnings, _, err := run{args: []string{"--port=3", "x"}}.load(t, io.Discard)
@@ -224,7 +229,7 @@ func TestLoadErrors(t *testing.T) {
 		{"number for integer", run{file: `id = 1.5`}, `key id in PATH: want an integer, have 1.5`},
 		{"out of range", run{file: `port = 65536`}, `key port in PATH: 65536 is out of range`},
 		{"negative", run{file: `port = -1`}, `key port in PATH: "-1" is not a positive integer`},
-		{"integer for bool", run{file: `verbose = 0`}, `key verbose in PATH: want true or false, have 0`},
+		{"integer for bool", run{args: []string{"--strict-config"}, file: `verbose = 0`}, `key verbose in PATH: want true or false, have 0`},
 		{"number for duration", run{file: `tombstone_lifetime = 1.5`}, `key tombstone_lifetime in PATH: want a duration such as "60s", have 1.5`},
 		{"bad duration", run{file: `tombstone_lifetime = "5 s"`}, `key tombstone_lifetime in PATH: "5 s" is not a duration such as 60s`},
 		{"endless duration", run{file: `tombstone_lifetime = 9223372036854775807`}, `key tombstone_lifetime in PATH: "9223372036854775807" is not a duration such as 60s`},
@@ -462,7 +467,7 @@ func TestSecretsAreNotSaid(t *testing.T) {
 		{nil, secret, "--lookupd-token is ***, from the variable X_LOOKUPD_TOKEN"},
 		{[]string{"--lookupd-token=" + secret}, "", ""},
 		{[]string{"--lookupd-token=", secret}, "", `ignored: ["***"]`},
-		{[]string{"--lookupd-token=", secret, "--help"}, "", `"***" is no flag`},
+		{[]string{"--lookupd-token=", secret, "--tls-required"}, "", `"***" is not a flag`},
 		{[]string{file("lookupd_token = '" + secret + "'")}, "", ""},
 		{[]string{file("lookupd_token = " + secret)}, "", "want a string, have ***"},
 		{[]string{file("lookupd_token = x" + secret)}, "", `(last key "lookupd_token"): a secret is given once, as text in quotes`},

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"reflect"
 	"slices"
+
+	"nsqraft/internal/typed"
 )
 
 // A Source is where the value of an option is from.
@@ -38,12 +40,11 @@ func Describe(app string, opts any, file string, env func(string) (string, bool)
 		}
 	}
 	var errs []error
+	var tolerated typed.Warnings
 	for _, o := range options {
 		if value, ok := keys[o.key]; ok && o.key != "-" {
-			if err := o.setTOML(value); err != nil {
-				errs = append(errs, keyError(o.key, file, err))
-			} else {
-				o.source = FromFile
+			if err := o.setFromFile(&tolerated, file, value); err != nil {
+				errs = append(errs, err)
 			}
 		}
 		if _, err := overlay([]*option{o}, env); err != nil {
@@ -60,7 +61,7 @@ func Describe(app string, opts any, file string, env func(string) (string, bool)
 		}
 		settings = append(settings, s)
 	}
-	return settings, unknownKeys(keys, file, options), errors.Join(errs...)
+	return settings, append(unknownKeys(keys, file, options), tolerated...), errors.Join(errs...)
 }
 
 // Keys returns the keys that a file may have for the struct that opts points to, in

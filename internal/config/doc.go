@@ -32,6 +32,7 @@
 //
 //	config.go    Load and the flags it adds
 //	option.go    one option: its names, its value
+//	rules.go     exceptions for individual options
 //	file.go      the TOML file
 //	describe.go  what a file comes to, for those who ask without being the program
 //

@@ -18,7 +18,7 @@ import (
 
 // loadFile sets the options that the TOML file called name has keys for, and
 // warns of keys that no option has.
-func loadFile(name string, options []*option) (warnings []string, err error) {
+func loadFile(name string, options []*option) (warnings typed.Warnings, err error) {
 	keys, err := readFile(name)
 	if err != nil {
 		return nil, err
@@ -31,13 +31,30 @@ func loadFile(name string, options []*option) (warnings []string, err error) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if o, ok := byKey[key]; ok {
-			if err := o.setTOML(keys[key]); err != nil {
-				return nil, keyError(key, name, err)
+			if err := o.setFromFile(&warnings, name, keys[key]); err != nil {
+				return nil, err
 			}
-			o.source = FromFile
 		}
 	}
-	return unknownKeys(keys, name, options), nil
+	return append(unknownKeys(keys, name, options), warnings...), nil
+}
+
+// setFromFile sets the option to its value in file. An invalid value with which upstream NSQ
+// runs is a warning. That includes every value that a flag overrides.
+func (o *option) setFromFile(w *typed.Warnings, file string, value any) error {
+	if n, ok := value.(int64); ok && o.inverted {
+		w.Addf("key %s in %s: reading %d as %t, as upstream NSQ does; write true or false", o.key, file, n, n == 0)
+		value = n == 0
+	}
+	switch err := o.setTOML(value); {
+	case err == nil:
+		o.source = FromFile
+	case o.anyType || o.flagged.IsValid():
+		w.Addf("%v; ignoring this key", keyError(o.key, file, err))
+	default:
+		return keyError(o.key, file, err)
+	}
+	return nil
 }
 
 func readFile(name string) (keys map[string]any, err error) {
@@ -102,18 +119,18 @@ func (o *option) setTOML(value any) error {
 			return setText(v, strings.Join(elements, ","))
 		}
 		if v.Type() == listType {
-			list := make([]string, len(value))
-			for i, element := range value {
+			list := []string{}
+			for _, element := range value {
 				s, ok := element.(string)
 				if !ok {
 					return fmt.Errorf("%v in the list is not a string", element)
 				}
-				list[i] = s
-			}
-			if len(list) > 0 {
-				return o.setText(v, strings.Join(list, ","))
+				list = append(list, o.elements(s)...)
 			}
 			v.Set(reflect.ValueOf(list))
+			if len(value) > 0 {
+				return o.checkFilled(v)
+			}
 			return nil
 		}
 	}

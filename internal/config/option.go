@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -34,24 +35,6 @@ var (
 	listType     = reflect.TypeFor[[]string]()
 	textType     = reflect.TypeFor[encoding.TextUnmarshaler]()
 )
-
-// rules are what is particular to the value of an option.
-type rules struct {
-	verbatim bool // spaces around it belong to it
-	filled   bool // an empty text is no wish for none: without it everybody may do everything
-	shared   bool // client libraries read the variable too: it gives way to the file
-}
-
-// rulesOf are by flag, of all programs. They are no tags, for those are a part of the
-// packages whose options these are.
-var rulesOf = map[string]rules{
-	"log-prefix":        {verbatim: true},
-	"auth-http-address": {filled: true}, // without one everybody is let in
-	"auth-file":         {filled: true},
-	"admin-user":        {filled: true},
-	"tcp-address":       {shared: true},
-	"http-address":      {shared: true},
-}
 
 // optionsOf returns the options of the struct v, in its order.
 func optionsOf(app string, v reflect.Value) []*option {
@@ -110,29 +93,60 @@ func (o *option) String() string {
 	return fmt.Sprint(o.field.Interface())
 }
 
-// Set notes a value given by a flag; a list grows with each.
+// Set records a value given by a flag. A list grows with each call.
 func (o *option) Set(text string) error {
 	v := reflect.New(o.field.Type()).Elem()
-	if err := o.setText(v, text); err != nil {
+	if err := o.parse(v, text); err != nil {
 		return err
 	}
 	if v.Kind() == reflect.Slice && o.flagged.IsValid() {
 		v = reflect.AppendSlice(o.flagged, v)
 	}
+	sortList(v)
 	o.flagged = v
 	return nil
 }
 
-// setText sets v, which is the field or of its type, to what the user has written.
+// sortList sorts v if it implements sort.Interface. It is applied to flags and variables.
+// A file keeps its order, as in upstream NSQ.
+func sortList(v reflect.Value) {
+	if list, ok := v.Interface().(sort.Interface); ok {
+		sort.Sort(list)
+	}
+}
+
+// setText sets v, which has the field's type, to the option's complete value.
 func (o *option) setText(v reflect.Value, text string) error {
+	if err := o.parse(v, text); err != nil {
+		return err
+	}
+	return o.checkFilled(v)
+}
+
+// parse sets v, which has the field's type, to the value that text represents.
+func (o *option) parse(v reflect.Value, text string) error {
 	if !o.verbatim {
 		text = typed.Trim(text)
 	}
-	if err := setText(v, text); err != nil {
-		return err
+	if v.Type() == listType {
+		v.Set(reflect.ValueOf(o.elements(text)))
+		return nil
 	}
-	if o.filled && v.Len() == 0 {
-		return errors.New("it is empty: fill it in, or leave it out")
+	return setText(v, text)
+}
+
+// elements returns the list elements in text.
+func (o *option) elements(text string) []string {
+	if o.split != nil {
+		return o.split(text)
+	}
+	return typed.List(text)
+}
+
+// checkFilled enforces the rule filled on the option's complete value v, if there is one.
+func (o *option) checkFilled(v reflect.Value) error {
+	if o.filled && v.IsValid() && v.Len() == 0 {
+		return errors.New("it is empty, which would disable access control; set a value or remove the option")
 	}
 	return nil
 }
@@ -183,7 +197,7 @@ func setText(v reflect.Value, text string) error {
 	}
 	switch {
 	case v.Type() == durationType:
-		if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms <= maxMilliseconds && ms >= 0 { // as in stock
+		if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms <= maxMilliseconds && ms >= -maxMilliseconds { // as in stock
 			v.SetInt(ms * int64(time.Millisecond))
 			return nil
 		}
@@ -192,8 +206,6 @@ func setText(v reflect.Value, text string) error {
 			return fmt.Errorf("%q is not a duration such as 60s", text)
 		}
 		v.SetInt(int64(d))
-	case v.Type() == listType:
-		v.Set(reflect.ValueOf(typed.List(text)))
 	case v.Kind() == reflect.String:
 		v.SetString(text)
 	case v.Kind() == reflect.Bool:

@@ -31,21 +31,42 @@ func Address(text string) error {
 	return nil
 }
 
-// Socket reports whether text is the path of a unix socket, by a slash in it or by its end:
-// a port or a host alone, which are slips, are none.
+// ListenAddress returns text as a <host>:<port> to listen on. An empty port selects a free
+// one, with a warning.
+func ListenAddress(w *Warnings, flag, text string) (string, error) {
+	if host, port, err := net.SplitHostPort(text); text == "" || err == nil && port == "" {
+		w.Addf("--%s %q has no port; listening on a random port", flag, text)
+		text = net.JoinHostPort(host, "0")
+	}
+	if err := Address(text); err != nil {
+		return text, fmt.Errorf("--%s %w", flag, err)
+	}
+	return text, nil
+}
+
+// Socket reports whether text clearly names a unix socket: it contains a slash, ends in .sock
+// or .socket, or begins with the @ of an abstract socket.
 func Socket(text string) bool {
+	if strings.HasPrefix(text, "@") {
+		return true
+	}
 	if strings.HasSuffix(text, "/") { // a folder, or an address with a slip at its end
 		return false
 	}
 	return strings.Contains(text, "/") && !strings.Contains(text, "://") || strings.HasSuffix(text, ".sock") || strings.HasSuffix(text, ".socket")
 }
 
-// Listener is Address, or the path of a unix socket.
-func Listener(text string) error {
+// Listener is ListenAddress for a flag that also accepts a unix socket. As in upstream nsqd,
+// any file name that is not <host>:<port> is a socket. Socket is true of the result then.
+func Listener(w *Warnings, flag, text string) (string, error) {
 	if Socket(text) {
-		return nil
+		return text, nil
 	}
-	return Address(text)
+	if _, _, err := net.SplitHostPort(text); err != nil && text != "" && !strings.Contains(text, "/") {
+		w.Addf("--%s %q is not host:port; listening on a unix socket of that name in the working directory", flag, text)
+		return "./" + text, nil
+	}
+	return ListenAddress(w, flag, text)
 }
 
 // Reachable is Address for others: with a host and a port that they can dial.
@@ -70,6 +91,35 @@ func Endpoint(text string) error {
 		return fmt.Errorf("%q must be host:port or an http or https URL", text)
 	}
 	return nil
+}
+
+// CompleteEndpoint converts the abbreviated HTTP addresses that upstream NSQ accepts into
+// the form that Endpoint requires. An empty host becomes 127.0.0.1, and an address with a
+// path, a query, a user or an empty port gets the scheme http. Other texts are unchanged.
+func CompleteEndpoint(text string) string {
+	u, err := url.Parse(WithScheme(text))
+	if err != nil || u.Host == "" {
+		return text
+	}
+	if u.Hostname() == "" {
+		u.Host = "127.0.0.1" + u.Host
+		if Address(text) == nil {
+			return u.Host
+		}
+		return u.String()
+	}
+	if strings.ContainsAny(text, "/?@") || strings.HasSuffix(text, ":") {
+		return WithScheme(text)
+	}
+	return text
+}
+
+// WithScheme returns address with the scheme http, unless it has a scheme.
+func WithScheme(address string) string {
+	if strings.Contains(address, "://") {
+		return address
+	}
+	return "http://" + address
 }
 
 // Host returns the host name or IP address that others are to dial: without the brackets
@@ -101,13 +151,13 @@ func oneHost(host string) error {
 		return errors.New("it is empty")
 	}
 	if i := strings.IndexFunc(host, func(r rune) bool { return r <= ' ' || r == 0x7f || strings.ContainsRune(`,;/\?#@"'=`, r) }); i >= 0 {
-		return fmt.Errorf("a name has no %q", host[i])
+		return fmt.Errorf("a host name cannot contain %q", host[i])
 	}
 	if strings.Contains(host, "*") || strings.Contains(host, "..") {
-		return errors.New("it is the name of no host")
+		return errors.New("invalid host name")
 	}
 	if _, err := netip.ParseAddr(host); err != nil && strings.Contains(host, ".") && strings.Trim(host, "0123456789.") == "" {
-		return errors.New("it is no IP address")
+		return errors.New("invalid IP address")
 	}
 	return nil
 }

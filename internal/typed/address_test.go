@@ -1,6 +1,9 @@
 package typed
 
-import "testing"
+import (
+	"errors"
+	"testing"
+)
 
 func TestAddresses(t *testing.T) {
 	const (
@@ -13,7 +16,14 @@ func TestAddresses(t *testing.T) {
 		name string
 		is   int
 		err  func(string) error
-	}{{"Address", address, Address}, {"Reachable", reachableOne, Reachable}, {"Endpoint", endpoint, Endpoint}, {"Listener", listener, Listener}}
+	}{{"Address", address, Address}, {"Reachable", reachableOne, Reachable}, {"Endpoint", endpoint, Endpoint}, {"Listener", listener, func(text string) error {
+		var w Warnings
+		_, err := Listener(&w, "flag", text)
+		if len(w) > 0 {
+			return errors.New(w[0])
+		}
+		return err
+	}}}
 	for text, want := range map[string]int{
 		"a:4150":              address | reachableOne | endpoint | listener,
 		"10.0.0.5:4150":       address | reachableOne | endpoint | listener,
@@ -48,6 +58,18 @@ func TestHost(t *testing.T) {
 		got, err := Host(text)
 		if (err == nil) != (want != "") || err == nil && got != want {
 			t.Errorf("Host(%q) = %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
+func TestCompleteEndpoint(t *testing.T) {
+	for text, want := range map[string]string{
+		"a:1": "a:1", "a": "a", "": "", "https://a/b": "https://a/b", "ftp://a": "ftp://a", "/a": "/a",
+		":1": "127.0.0.1:1", ":1/b": "http://127.0.0.1:1/b", "https://:1": "https://127.0.0.1:1",
+		"a:": "http://a:", "a:1/": "http://a:1/", "u:p@a:1": "http://u:p@a:1", "a:1?b=c": "http://a:1?b=c",
+	} {
+		if got := CompleteEndpoint(text); got != want {
+			t.Errorf("CompleteEndpoint(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"math/big"
 	"slices"
@@ -48,6 +49,7 @@ func Expiry(pairs ...tls.Certificate) (first int64) {
 // Trust is whom a daemon trusts.
 type Trust struct {
 	Pool    *x509.CertPool // authorities
+	Skipped Warnings       // PEM blocks that are not valid certificates
 	revoked map[string]bool
 }
 
@@ -64,9 +66,19 @@ func (t *Trust) Verify(state tls.ConnectionState) error {
 
 func revocation(issuer []byte, serial *big.Int) string { return string(issuer) + serial.String() }
 
-// Authorities reads the certificates that are trusted, and the lists of those that they have
-// revoked: nsqctl tls revoke puts them into the same file. A list counts however old it is.
+// Authorities is Bundle for a file in which every block must be usable.
 func Authorities(name string) (*Trust, error) {
+	trust, err := Bundle(name)
+	if err == nil && len(trust.Skipped) > 0 {
+		return nil, errors.New(trust.Skipped[0])
+	}
+	return trust, err
+}
+
+// Bundle reads CA certificates and their revocation lists, which nsqctl tls revoke appends to
+// the same file. A list applies regardless of its age, and an invalid list is an error. Like
+// upstream NSQ, Bundle skips other blocks, provided that one certificate is valid.
+func Bundle(name string) (*Trust, error) {
 	text, err := ReadPEM(name)
 	if err != nil {
 		return nil, err
@@ -86,14 +98,21 @@ func Authorities(name string) (*Trust, error) {
 		}
 		certificate, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("%s: block %d is no certificate: %w", name, found, err)
+			trust.Skipped.Addf("%s: PEM block %d is not a valid certificate: %v", name, found, err)
+			continue
 		}
 		authorities = append(authorities, certificate)
 		trust.Pool.AddCert(certificate)
 	}
-	// One that is passed over would be missed only by those whose authority it is.
-	if begun := bytes.Count(text, []byte("-----BEGIN")); len(authorities) == 0 || found < begun {
-		return nil, fmt.Errorf("%s: of %d certificates that begin in it %d can be read", name, begun, found)
+	if len(authorities) == 0 {
+		return nil, fmt.Errorf("%s contains no valid certificate", name)
+	}
+	// pem.Decode skips malformed blocks silently.
+	if len(lists) < bytes.Count(text, []byte("-----BEGIN "+RevocationBlock)) {
+		return nil, fmt.Errorf("%s contains a malformed certificate revocation list", name)
+	}
+	if begun := bytes.Count(text, []byte("-----BEGIN")); found < begun {
+		trust.Skipped.Addf("%s: %d of %d PEM blocks are malformed", name, begun-found, begun)
 	}
 	for _, list := range lists {
 		if !slices.ContainsFunc(authorities, func(a *x509.Certificate) bool { return list.CheckSignatureFrom(a) == nil }) {

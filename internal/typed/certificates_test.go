@@ -63,3 +63,21 @@ func TestWrongCertificates(t *testing.T) {
 		}
 	}
 }
+
+func TestBundleSkipsAllButRevocationLists(t *testing.T) {
+	certificate, key := pair(t)
+	for extra, skipped := range map[string]bool{
+		key:                              true,
+		certificate[:100]:                true,
+		"-----BEGIN X509 CRL-----\nAAAA": false,
+		"-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n": false,
+	} {
+		name := write(t, certificate+extra)
+		if trust, err := Bundle(name); (err == nil) != skipped || skipped && len(trust.Skipped) != 1 {
+			t.Errorf("Bundle with %.30q: %+v, %v", extra, trust, err)
+		}
+		if _, err := Authorities(name); err == nil {
+			t.Errorf("Authorities accepts %.30q", extra)
+		}
+	}
+}
