@@ -1,7 +1,6 @@
 package interop
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -224,16 +223,6 @@ func TestUtilityCommandLine(t *testing.T) {
 			if code != want || !regexp.MustCompile(tt.want).Match(out) {
 				t.Errorf("%s %s of %s: status %d, want %d and %s in\n%s", tt.app, tt.args, which, code, want, tt.want, out)
 			}
-		}
-	}
-	for _, app := range []string{"nsq_to_nsq", "nsq_to_http"} {
-		args := []string{source, "--topic=a", "--mode=hostpol", "--post=http://a"}
-		if app == "nsq_to_nsq" {
-			args[3] = "--destination-nsqd-tcp-address=127.0.0.1:1"
-		}
-		args[0] = strings.TrimSpace(source)
-		if out, code := runToEnd(t, ourBin(app), args...); code != 1 || !strings.Contains(string(out), `not "hostpol"`) || bytes.Count(out, []byte("\n")) != 1 {
-			t.Errorf("%s with an unknown mode: status %d, want 1 and one sentence:\n%s", app, code, out)
 		}
 	}
 }

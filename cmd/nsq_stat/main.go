@@ -7,12 +7,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"syscall"
 	"time"
 
@@ -89,17 +91,22 @@ func (o *options) validate() error {
 	if err := consume.OneKind("nsqd-http-address", o.nsqds, o.lookupds); err != nil {
 		return err
 	}
-	for _, addr := range o.nsqds {
-		if err := typed.Endpoint(addr); err != nil {
-			return fmt.Errorf("--nsqd-http-address: %w", err)
+	return cmp.Or(complete("nsqd-http-address", o.nsqds), complete("lookupd-http-address", o.lookupds), o.config.Validate())
+}
+
+// complete validates the HTTP addresses of a flag and rewrites them in their complete form.
+// As in upstream nsq_stat, a host without a port means port 80.
+func complete(flag string, addresses []string) error {
+	for i, addr := range addresses {
+		if host, err := typed.Host(addr); err == nil {
+			addr = net.JoinHostPort(host, "80")
+		}
+		addresses[i] = typed.CompleteEndpoint(addr)
+		if err := typed.Endpoint(addresses[i]); err != nil {
+			return fmt.Errorf("--%s: %w", flag, err)
 		}
 	}
-	for _, addr := range o.lookupds {
-		if err := typed.Endpoint(addr); err != nil {
-			return fmt.Errorf("--lookupd-http-address: %w", err)
-		}
-	}
-	return o.config.Validate()
+	return nil
 }
 
 // report prints a row every interval until ctx ends or all rows are printed. The

@@ -33,7 +33,7 @@ func TestWrongFlags(t *testing.T) {
 		{from + "--count=0", 1, "--count should be positive"},
 		{from + "--http-client-connect-timeout=0s", 1, "--http-client-connect-timeout should be positive"},
 		{from + "--http-client-request-timeout=-1s", 1, "--http-client-request-timeout should be positive"},
-		{"--nsqd-http-address=a", 1, `--nsqd-http-address: "a" must be host:port`},
+		{"--nsqd-http-address=a:70000", 1, `--nsqd-http-address: "a:70000" must be host:port`},
 		{from + "--consumer-opt=no_such_option,1", 2, "no_such_option"},
 		{from + "--consumer-opt=tls_root_ca_file,nowhere.pem", 2, "nowhere.pem"},
 		{"--lookupd-http-address=ftp://a:1", 1, "--lookupd-http-address: "},

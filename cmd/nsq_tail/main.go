@@ -15,6 +15,7 @@ import (
 
 	"nsqraft/internal/command"
 	"nsqraft/internal/consume"
+	"nsqraft/internal/typed"
 )
 
 const app = "nsq_tail"
@@ -38,8 +39,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	if code, done := flags.Parse(args, stdout); done {
 		return code
 	}
-	if err := o.validate(); err != nil {
-		log.Print(err)
+	if !command.Validate(log, o.validate) {
 		return 1
 	}
 	if err := tail(ctx, &o, log, stdout); err != nil {
@@ -59,15 +59,16 @@ func (o *options) register(f *command.Flags) {
 }
 
 // validate also fills in what depends on other flags.
-func (o *options) validate() error {
+func (o *options) validate(w *typed.Warnings) error {
 	if err := o.source.Validate(); err != nil {
 		return err
 	}
-	switch {
-	case len(o.topics) == 0:
+	if len(o.topics) == 0 {
 		return errors.New("--topic required")
-	case o.total < 0:
-		return errors.New("-n must not be negative")
+	}
+	if o.total < 0 {
+		w.Addf("-n=%d is negative; printing messages without a limit", o.total)
+		o.total = 0
 	}
 	if o.channel == "" {
 		o.channel = fmt.Sprintf("tail%06d#ephemeral", rand.IntN(1_000_000))

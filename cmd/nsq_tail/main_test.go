@@ -25,7 +25,7 @@ func TestWrongFlags(t *testing.T) {
 		{"--topic=a", 1, "--nsqd-tcp-address or --lookupd-http-address required"},
 		{"--topic=a --nsqd-tcp-address=b:1 --lookupd-http-address=c:1", 1, "not both"},
 		{"--nsqd-tcp-address=b:1", 1, "--topic required"},
-		{"--topic=a --nsqd-tcp-address=b:1 -n=-1", 1, "-n must not be negative"},
+		{"--topic=t --lookupd-http-address=127.0.0.1:1 -n=-1", 0, "WARNING: -n=-1"},
 	})
 }
 

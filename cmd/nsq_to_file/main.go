@@ -11,6 +11,7 @@ import (
 	"nsqraft/internal/command"
 	"nsqraft/internal/consume"
 	"nsqraft/internal/logline"
+	"nsqraft/internal/typed"
 	"nsqraft/internal/version"
 )
 
@@ -27,6 +28,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	o := options{source: consume.NewOptions(app, log.New(clients, "", 0))}
 	flags := command.NewFlags(app, stderr)
 	flags.OnlyFlags = true
+	flags.Verbatim = []string{"log-prefix"}
 	o.register(flags)
 	if code, done := flags.Parse(args, stdout); done {
 		return code
@@ -37,15 +39,19 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	err := level.UnmarshalText([]byte(o.logLevel))
 	log, _ := logline.New(logline.Options{Prefix: o.logPrefix, Level: level, Output: lines}) // only a format can be wrong
 	clients.Logger = log
+	var warnings typed.Warnings
 	if err == nil {
-		err = o.validate()
+		err = o.validate(&warnings)
 	}
 	if err == nil {
-		err = o.prepare()
+		err = o.prepare(&warnings)
 	}
 	if err != nil {
 		log.Log(logline.Fatal, err.Error())
 		return 1
+	}
+	for _, warning := range warnings {
+		log.Warn(warning)
 	}
 	log.Info(app + " v" + version.Version)
 	if err := newArchive(&o, log).run(ctx, hup); err != nil {

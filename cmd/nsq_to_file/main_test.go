@@ -45,23 +45,20 @@ func TestCommandLine(t *testing.T) {
 		{append(ok, "--http-client-request-timeout=-1s"), 1, "--http-client-request-timeout should be positive"},
 		{append(ok, "--gzip-level=10"), 1, "should be 1-9"},
 		{append(ok, "--sync-interval=0"), 1, "--sync-interval"},
-		{append(ok, "--topic-refresh=0"), 1, "--topic-refresh"},
+		{[]string{"--topic-pattern=a", "--topic-refresh=0"}, 1, "--topic-refresh"},
 		{append(ok, "--max-in-flight=0"), 1, "--max-in-flight"},
 		{append(ok, "--lookupd-http-address=127.0.0.1:2"), 1, "not both"},
 		{[]string{"--topic=a"}, 1, "--nsqd-tcp-address or --lookupd-http-address required"},
 		{[]string{"--nsqd-tcp-address=127.0.0.1:1"}, 1, "--topic or --topic-pattern required"},
 		{[]string{"--nsqd-tcp-address=127.0.0.1:1", "--topic-pattern=a"}, 1, "--lookupd-http-address must be specified"},
-		{append(ok, "--topic=a/b"), 1, `--topic: "a/b"`},
+		{append(ok[1:], "--topic=a/b"), 1, `--topic: "a/b"`},
 		{append(ok, "--topic-pattern=("), 1, "--topic-pattern"},
 		{append(ok, "--topic-pattern=^b"), 1, "matches none"},
 		{append(ok, "--gzip", "--filename-format=<TOPIC>.log"), 1, "<REV>"},
-		{append(ok, "--topic=b", "--filename-format=all.log"), 1, "must contain <TOPIC>"},
-		{append(ok, "--topic=b", "--rotate-size=1", "--filename-format=all<REV>.log"), 1, "must contain <TOPIC>"},
-		{[]string{"--lookupd-http-address=127.0.0.1:1", "--topic-pattern=.", "--output-dir=" + dir, "--filename-format=all"}, 1, "must contain <TOPIC>"},
 		{append(ok, "--output-dir="+notADir), 1, "--output-dir cannot be written to"},
 		{append(ok, "--output-dir="+notADir+"/below"), 1, "--output-dir cannot be made"},
 		{append(ok, "--work-dir="+notADir), 1, "--work-dir cannot be written to"},
-		{append(ok, "--filename-format=../a"), 1, "leads out of --output-dir"},
+		{append(ok, "--work-dir="+dir, "--filename-format=../a<REV>"), 1, "leads out of --output-dir"},
 		{append(ok, "--topic=..", "--topic=z", "--filename-format=<TOPIC>/a"), 1, `topic ".."`},
 		{ok, 1, "none of the nsqds can be connected to"},
 	}
@@ -208,5 +205,21 @@ func TestClientLog(t *testing.T) {
 	want := []string{"INFO: 1 [a/b] (x) connecting", "WARNING: 1 y", "ERROR: z", "ERROR: topic a: no", "INFO: plain text"}
 	if !slices.Equal(got, want) {
 		t.Errorf("logged %q, want %q", got, want)
+	}
+}
+
+func TestWarnsOfSharedFile(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, flags := range []string{
+		"--topic=a --topic=b --filename-format=all.log",
+		"--topic=a --topic=b --rotate-size=1 --filename-format=all<REV>.log",
+		"--topic-pattern=. --filename-format=all",
+	} {
+		var out bytes.Buffer
+		args := append(strings.Fields(flags), "--lookupd-http-address=127.0.0.1:1", "--output-dir="+t.TempDir())
+		if code := run(ctx, args, nil, &out, &out); code != 0 || !strings.Contains(out.String(), "WARNING: --filename-format") {
+			t.Errorf("%s: exit code %d, want 0 and a warning:\n%s", flags, code, &out)
+		}
 	}
 }

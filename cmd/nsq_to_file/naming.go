@@ -46,15 +46,19 @@ func newNaming(o *options, topic string) (naming, error) {
 	// What the format says of folders is the operator's, and cleaned like any path. What
 	// a topic makes of it is not: "." and ".." are names of topics.
 	format = filepath.Clean(strings.TrimLeft(format, "/"))
-	if !filepath.IsLocal(format) {
-		return naming{}, fmt.Errorf("--filename-format leads out of --output-dir: %q", o.filenameFormat)
+	sample := withRev(naming{format, o.datetimeFormat}.at(time.Now()), 0)
+	if o.moves() && !filepath.IsLocal(strings.TrimLeft(sample, "/")) {
+		return naming{}, fmt.Errorf("--filename-format %q leads out of --output-dir, which is not supported with --work-dir", o.filenameFormat)
 	}
-	n := naming{strings.ReplaceAll(format, tokenTopic, topic), o.datetimeFormat}
-	name := withRev(n.at(time.Now()), 0)
-	if !filepath.IsLocal(name) || filepath.Clean(name) != name {
-		return naming{}, fmt.Errorf("no file can be named for topic %q: %q leads to another folder", topic, name)
+	if _, file := filepath.Split(sample); file == "" || file == "." || file == ".." {
+		return naming{}, fmt.Errorf("--filename-format %q does not name a file", o.filenameFormat)
 	}
-	return n, nil
+	for part := range strings.SplitSeq(sample, "/") {
+		if name := strings.ReplaceAll(part, tokenTopic, topic); name != part && (name == "." || name == "..") {
+			return naming{}, fmt.Errorf("cannot name a file for topic %q: the name leads to another directory", topic)
+		}
+	}
+	return naming{strings.ReplaceAll(format, tokenTopic, topic), o.datetimeFormat}, nil
 }
 
 // at returns the name of a file opened at t, in which <REV> is left.

@@ -12,13 +12,14 @@ import (
 
 	"nsqraft/internal/command"
 	"nsqraft/internal/consume"
+	"nsqraft/internal/typed"
 	"nsqraft/internal/wire"
 )
 
 // options are the flags.
 type options struct {
 	source       *consume.Options
-	topics       command.List
+	topics       command.SparseList
 	topicPattern string
 	topicRefresh time.Duration
 	channel      string
@@ -45,6 +46,7 @@ func (o *options) register(f *command.Flags) {
 	// A message is never dropped because it was sent so many times: a full disk, or
 	// a process that is killed again and again, says nothing about the message.
 	o.source.Config.MaxAttempts = 0
+	o.source.Lenient = true
 	o.source.Register(f.FlagSet)
 	f.Var(&o.topics, "topic", "topic to record (may be given several times)")
 	f.StringVar(&o.topicPattern, "topic-pattern", "", "regular expression of the topics to record, which an nsqlookupd has to know; with --topic: of those that are recorded")
@@ -69,12 +71,12 @@ func (o *options) register(f *command.Flags) {
 }
 
 // validate says in one sentence what is wrong with the flags, and makes the pattern.
-func (o *options) validate() error {
+func (o *options) validate(w *typed.Warnings) error {
 	switch {
 	case o.channel == "":
 		return errors.New("--channel is required")
 	case !wire.ValidChannel(o.channel):
-		return fmt.Errorf("--channel: %q is no name of a channel", o.channel)
+		return fmt.Errorf("--channel: %q is not a valid channel name", o.channel)
 	case o.source.ConnectTimeout <= 0:
 		return errors.New("--http-client-connect-timeout should be positive")
 	case o.source.RequestTimeout <= 0:
@@ -83,7 +85,7 @@ func (o *options) validate() error {
 		return fmt.Errorf("invalid --gzip-level value (%d), should be 1-9", o.gzipLevel)
 	case o.syncInterval <= 0:
 		return errors.New("--sync-interval should be positive")
-	case o.topicRefresh <= 0:
+	case o.topicRefresh <= 0 && len(o.topics) == 0: // unused with --topic
 		return errors.New("--topic-refresh should be positive")
 	case o.source.Config.MaxInFlight < 1:
 		return errors.New("--max-in-flight should be positive")
@@ -91,35 +93,39 @@ func (o *options) validate() error {
 	if err := o.source.Validate(); err != nil {
 		return err
 	}
-	return o.validateTopics()
+	return o.validateTopics(w)
 }
 
 // prepare makes the folders, and says in one sentence why files cannot be made there or
 // be named as asked for.
-func (o *options) prepare() error {
+func (o *options) prepare(w *typed.Warnings) error {
 	if err := o.prepareFolders(); err != nil {
 		return err
 	}
 	several := len(o.topics) != 1
 	if several && !o.exclusive() && !strings.Contains(o.filenameFormat, tokenTopic) {
-		return errors.New("--filename-format must contain <TOPIC> where there may be several topics: all of them would go to one file")
+		w.Addf("--filename-format does not contain <TOPIC>; all topics are appended to one file")
 	}
 	// A topic tells what is wrong with the format for all.
 	_, err := newNaming(o, append(o.topics, "topic")[0])
 	return err
 }
 
-func (o *options) validateTopics() (err error) {
+func (o *options) validateTopics(w *typed.Warnings) (err error) {
 	switch {
 	case len(o.topics) == 0 && o.topicPattern == "":
 		return errors.New("--topic or --topic-pattern required")
 	case len(o.topics) == 0 && len(o.source.Lookupds) == 0:
 		return errors.New("--lookupd-http-address must be specified when no --topic specified")
 	}
-	for _, topic := range o.topics {
+	o.topics, err = typed.Usable(w, "topic", o.topics, func(topic string) error {
 		if !wire.ValidTopic(topic) {
-			return fmt.Errorf("--topic: %q is no name of a topic", topic)
+			return fmt.Errorf("%q is not a valid topic name", topic)
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	slices.Sort(o.topics)
 	o.topics = slices.Compact(o.topics)
@@ -143,6 +149,9 @@ func (o *options) wanted(topic string) bool {
 // prepareFolders makes --output-dir and --work-dir, if they are missing, and says in one
 // sentence what is wrong with them. It is called before any of the other methods.
 func (o *options) prepareFolders() error {
+	if o.outputDir == "" && filepath.IsAbs(o.filenameFormat) {
+		o.outputDir = "/"
+	}
 	o.outputDir = filepath.Clean(o.outputDir)
 	if err := makeDir(o.outputDir); err != nil {
 		return fmt.Errorf("--output-dir cannot be made: %w", err)
@@ -157,7 +166,22 @@ func (o *options) prepareFolders() error {
 	if sameDir(o.workDir, o.outputDir) {
 		o.workDir = o.outputDir
 	}
-	return o.tryFolders()
+	err := o.tryFolders()
+	if err != nil && !o.moves() && o.usesExistingSubdirectory() {
+		return nil // --output-dir itself need not be writable
+	}
+	return err
+}
+
+// usesExistingSubdirectory reports whether --filename-format may lead into a directory that
+// exists in --output-dir.
+func (o *options) usesExistingSubdirectory() bool {
+	first, _, nested := strings.Cut(strings.TrimLeft(filepath.Clean(o.filenameFormat), "/"), "/")
+	prefix, _, _ := strings.Cut(first, "<")
+	entries, _ := os.ReadDir(o.outputDir) // an unreadable directory counts as empty
+	return nested && slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+		return !e.Type().IsRegular() && strings.HasPrefix(e.Name(), prefix)
+	})
 }
 
 // tryFolders makes a file where files will be made, and moves it where they will go.

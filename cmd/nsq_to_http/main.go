@@ -12,9 +12,10 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math"
 	"net/http"
 	"net/url"
-	"slices"
+	"regexp"
 	"strings"
 	"time"
 
@@ -23,7 +24,7 @@ import (
 	"nsqraft/internal/command"
 	"nsqraft/internal/consume"
 	"nsqraft/internal/forward"
-	"nsqraft/internal/mask"
+	"nsqraft/internal/typed"
 	"nsqraft/internal/version"
 )
 
@@ -47,6 +48,7 @@ type options struct {
 	requestTimeout time.Duration
 
 	header http.Header // made of headerFlags and contentType by validate
+	toAll  bool        // every message goes to all destinations; set by validate
 }
 
 func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writer) int {
@@ -57,8 +59,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	if code, done := flags.Parse(args, stdout); done {
 		return code
 	}
-	if err := o.validate(); err != nil {
-		log.Print(mask.Text(err.Error()))
+	if !command.Validate(log, o.validate) {
 		return 1
 	}
 	pool := o.forward.Open(append(o.get, o.post...), log)
@@ -86,29 +87,32 @@ func (o *options) register(f *command.Flags) {
 	f.Var(&o.post, "post", "`URL` to POST messages to (may be given several times)")
 	f.Var(&o.headerFlags, "header", "`name: value` of a header to send (may be given several times)")
 	f.StringVar(&o.contentType, "content-type", defaultContentType, "Content-Type of POST requests")
-	f.DurationVar(&o.connectTimeout, "http-client-connect-timeout", 2*time.Second, "longest time to connect to an HTTP server")
-	f.DurationVar(&o.requestTimeout, "http-client-request-timeout", 20*time.Second, "longest time of an HTTP request, its answer included")
+	f.DurationVar(&o.connectTimeout, "http-client-connect-timeout", 2*time.Second, "longest time to connect to an HTTP server; 0: no limit")
+	f.DurationVar(&o.requestTimeout, "http-client-request-timeout", 20*time.Second, "longest time of an HTTP request, its answer included; 0: no limit")
 }
 
 // validate also makes the header.
-func (o *options) validate() error {
+func (o *options) validate(w *typed.Warnings) error {
 	if err := o.source.Validate(); err != nil {
 		return err
 	}
-	if err := o.forward.Validate(); err != nil {
-		return err
+	if o.toAll = !o.forward.Fit(w); o.toAll {
+		w.Addf("--mode %q is not round-robin, hostpool or epsilon-greedy; sending every message to all destinations, as upstream NSQ does", o.forward.Mode)
 	}
+	if math.IsNaN(o.sample) {
+		w.Addf("--sample is not a number; sending all messages")
+		o.sample = 1
+	}
+	typed.Fit(w, "http-client-request-timeout", &o.requestTimeout, 0, math.MaxInt64, 0)
 	switch {
 	case o.topic == "" || o.channel == "":
 		return errors.New("--topic and --channel are required")
 	case o.publishers < 1:
 		return errors.New("-n must be at least 1")
-	case !(o.sample >= 0 && o.sample <= 1): // so that NaN is refused too
+	case o.sample < 0 || o.sample > 1:
 		return errors.New("--sample must be between 0.0 and 1.0")
-	case o.connectTimeout <= 0:
-		return errors.New("--http-client-connect-timeout should be positive")
-	case o.requestTimeout <= 0:
-		return errors.New("--http-client-request-timeout should be positive")
+	case o.connectTimeout < 0:
+		return errors.New("--http-client-connect-timeout must not be negative")
 	case len(o.get) == 0 && len(o.post) == 0:
 		return errors.New("--get or --post required")
 	case len(o.get) > 0 && len(o.post) > 0:
@@ -122,22 +126,34 @@ func (o *options) validate() error {
 		if strings.Count(addr, "%s") != 1 {
 			return fmt.Errorf("--get %q must have %%s once, in place of the message", addr)
 		}
-		if err := validURL(fill(addr, "")); err != nil {
-			return fmt.Errorf("--get: %w", err)
-		}
 	}
-	for _, addr := range slices.Concat(o.get, o.post) {
-		if path, _, _ := strings.Cut(addr, "?"); strings.Count(path, "://") > 1 {
-			return fmt.Errorf("%q are several URLs: give --get or --post for each", addr)
-		}
+	var err error
+	if o.get, err = o.destinations(w, "get", o.get, func(addr string) error { return validURL(fill(addr, "0")) }); err != nil {
+		return err
 	}
-	for _, addr := range o.post {
-		if err := validURL(addr); err != nil {
-			return fmt.Errorf("--post: %w", err)
-		}
+	if o.post, err = o.destinations(w, "post", o.post, validURL); err != nil {
+		return err
 	}
 	return o.makeHeader()
 }
+
+// destinations returns the URLs of a flag that pass check. An invalid URL is an error if no
+// other URL can receive its messages.
+func (o *options) destinations(w *typed.Warnings, flag string, urls []string, check func(string) error) ([]string, error) {
+	for _, addr := range urls {
+		if err := check(addr); err != nil && o.toAll {
+			return nil, fmt.Errorf("--%s: %w", flag, err)
+		}
+		// Such a list would be sent to a wrong path, and messages are dropped after max_attempts.
+		if path, _, _ := strings.Cut(addr, "?"); urlList.MatchString(path) {
+			return nil, fmt.Errorf("--%s %q contains several URLs; repeat --%s for each", flag, addr, flag)
+		}
+	}
+	return typed.Usable(w, flag, urls, check)
+}
+
+// urlList matches a URL that follows a separator.
+var urlList = regexp.MustCompile(`[,;\s]\w+://`)
 
 func validURL(addr string) error {
 	u, err := url.Parse(addr)
@@ -145,7 +161,7 @@ func validURL(addr string) error {
 		return err
 	}
 	if u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return fmt.Errorf("%q is no http or https URL", addr)
+		return fmt.Errorf("%q is not an http or https URL", addr)
 	}
 	return nil
 }

@@ -32,11 +32,13 @@ func TestWrongFlags(t *testing.T) {
 		{from + "--post=http://a --channel=", 1, "--topic and --channel are required"},
 		{from, 1, "--get or --post required"},
 		{from + "--post=http://a --get=http://a/%s", 1, "use --get or --post, not both"},
-		{from + "--post=http://a --mode=hostpol", 1, `not "hostpol"`},
+		{"--topic=t --lookupd-http-address=127.0.0.1:1 --post=http://a --mode=hostpol", 0, `WARNING: --mode "hostpol"`},
+		{from + "--post=http://a --post=b --mode=all", 1, `--post: "b"`},
+		{from + "--post=http://a/,http://b/", 1, "several URLs"},
 		{from + "--post=http://a --sample=1.5", 1, "--sample must be between 0.0 and 1.0"},
-		{from + "--post=http://a --sample=NaN", 1, "--sample must be between 0.0 and 1.0"},
+		{"--topic=t --lookupd-http-address=127.0.0.1:1 --post=http://a --sample=NaN", 0, "WARNING: --sample"},
 		{from + "--post=http://a -n=0", 1, "-n must be at least 1"},
-		{from + "--post=a.example/x", 1, `--post: "a.example/x" is no http or https URL`},
+		{from + "--post=a.example/x", 1, `--post: "a.example/x" is not an http or https URL`},
 		{from + "--post=http://a:port", 1, "--post: "},
 		{from + "--get=http://a/", 1, "must have %s once"},
 		{from + "--get=http://a/%s/%s", 1, "must have %s once"},
@@ -44,8 +46,8 @@ func TestWrongFlags(t *testing.T) {
 		{from + "--post=http://a --content-type=", 1, "--content-type requires a value"},
 		{from + "--post=http://a --header=novalue", 1, "--header number 1 is not of the form name: value"},
 		{from + "--post=http://a --header=a(b):c", 1, "--header"},
-		{from + "--post=http://a --http-client-connect-timeout=0s", 1, "--http-client-connect-timeout should be positive"},
-		{from + "--post=http://a --http-client-request-timeout=-1s", 1, "--http-client-request-timeout should be positive"},
+		{from + "--post=http://a --http-client-connect-timeout=-1s", 1, "--http-client-connect-timeout must not be negative"},
+		{"--topic=t --lookupd-http-address=127.0.0.1:1 --post=http://a --http-client-request-timeout=-1s", 0, "WARNING: --http-client-request-timeout"},
 	})
 }
 

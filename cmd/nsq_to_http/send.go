@@ -39,10 +39,13 @@ type sender struct {
 	client *http.Client
 }
 
-// HandleMessage sends m to one destination.
+// HandleMessage sends m to one destination, or to all if the mode requires that.
 func (s *sender) HandleMessage(m *nsq.Message) error {
 	if s.opts.sample < 1 && rand.Float64() >= s.opts.sample {
 		return nil
+	}
+	if s.opts.toAll {
+		return s.pool.Each(func(address string) error { return s.send(address, m.Body) })
 	}
 	attempt := s.pool.Next()
 	err := s.send(attempt.Address, m.Body)
@@ -62,6 +65,9 @@ func (s *sender) send(address string, message []byte) error {
 		return fmt.Errorf("%s %s: %w", method, mask.Text(address), cause(err))
 	}
 	req.Header = s.opts.header.Clone()
+	if host := req.Header.Get("Host"); host != "" {
+		req.Host = host // net/http ignores the header field
+	}
 	client := *s.client
 	client.CheckRedirect = func(next *http.Request, before []*http.Request) error {
 		return follow(next, before, message)

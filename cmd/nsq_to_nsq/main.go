@@ -33,8 +33,8 @@ type options struct {
 	filter       filter
 	topics       command.List
 	channel      string
-	destinations command.List // TCP addresses
-	topic        string       // to publish to; "": the one consumed
+	destinations command.SparseList // TCP addresses
+	topic        string             // to publish to; "": the one consumed
 	producer     *nsq.Config
 }
 
@@ -47,8 +47,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	if code, done := flags.Parse(args, stdout); done {
 		return code
 	}
-	if err := o.validate(); err != nil {
-		log.Print(err)
+	if !command.Validate(log, o.validate) {
 		return 1
 	}
 	if err := o.republish(ctx, log); err != nil {
@@ -71,12 +70,12 @@ func (o *options) register(f *command.Flags) {
 	f.Var(&o.filter.keep, "whitelist-json-field", "pass on this field of messages, which are JSON objects, and no others (may be given several times)")
 }
 
-func (o *options) validate() error {
+func (o *options) validate(w *typed.Warnings) (err error) {
 	if err := o.source.Validate(); err != nil {
 		return err
 	}
-	if err := o.forward.Validate(); err != nil {
-		return err
+	if !o.forward.Fit(w) {
+		w.Addf("--mode %q is not round-robin, hostpool or epsilon-greedy; using round-robin", o.forward.Mode)
 	}
 	switch {
 	case len(o.topics) == 0 || o.channel == "":
@@ -88,17 +87,15 @@ func (o *options) validate() error {
 	case len(o.destinations) == 0:
 		return errors.New("--destination-nsqd-tcp-address required")
 	case o.filter.value != "" && o.filter.field == "":
-		return errors.New("--require-json-value needs --require-json-field")
+		w.Addf("--require-json-value has no effect without --require-json-field")
 	}
 	for _, topic := range o.topics {
 		if !wire.ValidTopic(topic) {
 			return errors.New("--topic is invalid")
 		}
 	}
-	for _, addr := range o.destinations {
-		if err := typed.Address(addr); err != nil {
-			return fmt.Errorf("--destination-nsqd-tcp-address: %w", err)
-		}
+	if o.destinations, err = typed.Usable(w, "destination-nsqd-tcp-address", o.destinations, typed.Address); err != nil {
+		return err
 	}
 	if err := o.producer.Validate(); err != nil {
 		return fmt.Errorf("--producer-opt: %w", err)

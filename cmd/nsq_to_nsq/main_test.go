@@ -27,8 +27,8 @@ func TestWrongFlags(t *testing.T) {
 		{from + to + "--destination-topic=a(b)", 1, "--destination-topic is invalid"},
 		{from, 1, "--destination-nsqd-tcp-address required"},
 		{from + "--destination-nsqd-tcp-address=http://b:1", 1, "without a scheme"},
-		{from + to + "--mode=hostpol", 1, `not "hostpol"`},
-		{from + to + "--require-json-value=1", 1, "--require-json-value needs --require-json-field"},
+		{to + "--topic=t --lookupd-http-address=127.0.0.1:1 --mode=hostpol", 0, `WARNING: --mode "hostpol"`},
+		{to + "--topic=t --lookupd-http-address=127.0.0.1:1 --require-json-value=1", 0, "WARNING: --require-json-value"},
 		{from + to + "--producer-opt=read_timeout,1s", 1, "--producer-opt: "},
 	})
 }

@@ -47,8 +47,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if code, done := flags.Parse(args, stdout); done {
 		return code
 	}
-	if err := o.validate(); err != nil {
-		log.Print(err)
+	if !command.Validate(log, o.validate) {
 		return 1
 	}
 	if err := o.publishAll(ctx, stdin, log); err != nil {
@@ -67,7 +66,7 @@ func (o *options) register(f *command.Flags) {
 	f.Var(&consume.ClientOption{Config: o.producer}, "producer-opt", "`option,value` of the go-nsq producer, such as snappy,true (may be given several times)")
 }
 
-func (o *options) validate() error {
+func (o *options) validate(w *typed.Warnings) error {
 	switch {
 	case o.topic == "":
 		return errors.New("--topic required")
@@ -76,7 +75,8 @@ func (o *options) validate() error {
 	case len(o.delimiter) != 1:
 		return errors.New("--delimiter must be a single byte")
 	case o.rate < 0:
-		return errors.New("--rate must not be negative")
+		w.Addf("--rate=%d is negative; publishing without a rate limit", o.rate)
+		o.rate = 0
 	}
 	if err := consume.OneKind("nsqd-tcp-address", o.nsqds, o.lookupds); err != nil {
 		return err
@@ -86,8 +86,9 @@ func (o *options) validate() error {
 			return fmt.Errorf("--nsqd-tcp-address: %w", err)
 		}
 	}
-	for _, addr := range o.lookupds {
-		if err := typed.Endpoint(addr); err != nil {
+	for i, addr := range o.lookupds {
+		o.lookupds[i] = typed.CompleteEndpoint(addr)
+		if err := typed.Endpoint(o.lookupds[i]); err != nil {
 			return fmt.Errorf("--lookupd-http-address: %w", err)
 		}
 	}

@@ -32,7 +32,7 @@ func TestWrongFlags(t *testing.T) {
 		{"--topic=t --lookupd-http-address=ftp://a:1", 1, "--lookupd-http-address: "},
 		{"--topic=t --nsqd-tcp-address=a:1 --delimiter=", 1, "--delimiter must be a single byte"},
 		{"--topic=t --nsqd-tcp-address=a:1 --delimiter=ab", 1, "--delimiter must be a single byte"},
-		{"--topic=t --nsqd-tcp-address=a:1 --rate=-1", 1, "--rate must not be negative"},
+		{"--topic=t --nsqd-tcp-address=127.0.0.1:1 --rate=-1", 0, "WARNING: --rate=-1"},
 		{"--topic=t --nsqd-tcp-address=a:1 --producer-opt=read_timeout,1s", 1, "--producer-opt: "},
 	})
 }

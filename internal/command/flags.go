@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log"
 	"regexp"
 	"strings"
 
@@ -43,10 +44,7 @@ func (f *Flags) Parse(args []string, stdout io.Writer) (code int, done bool) {
 		fmt.Fprintln(stdout, f.Name()+" v"+version.Version)
 		return 0, true
 	}
-	if err := f.complete(); err != nil {
-		fmt.Fprintln(f.Output(), err)
-		return 1, true
-	}
+	f.printWarnings()
 	rest := mask.Arguments(args)[len(args)-f.NArg():]
 	if f.NArg() > 0 && f.OnlyFlags {
 		fmt.Fprintf(f.Output(), "unknown arguments: %q\n", rest)
@@ -58,20 +56,31 @@ func (f *Flags) Parse(args []string, stdout io.Writer) (code int, done bool) {
 	return 0, false
 }
 
-// A Completer is the value of a flag that is given several times, of which each may be right and
-// something be missing all the same.
-type Completer interface{ Complete() error }
+// A Warner is a flag value that has warnings about what it ignored, once all flags are parsed.
+type Warner interface{ Warnings() []string }
 
-// complete returns what the first Completer says that is not content, with its flag's name.
-func (f *Flags) complete() (err error) {
+func (f *Flags) printWarnings() {
 	f.Visit(func(given *flag.Flag) {
-		if c, ok := given.Value.(Completer); ok && err == nil {
-			if err = c.Complete(); err != nil {
-				err = fmt.Errorf("--%s: %w", given.Name, err)
+		if w, ok := given.Value.(Warner); ok {
+			for _, warning := range w.Warnings() {
+				fmt.Fprintf(f.Output(), "WARNING: --%s: %s\n", given.Name, warning)
 			}
 		}
 	})
-	return err
+}
+
+// Validate runs a utility's validation and reports whether it passed. It logs either the
+// error or the warnings.
+func Validate(log *log.Logger, validate func(*typed.Warnings) error) bool {
+	var warnings typed.Warnings
+	if err := validate(&warnings); err != nil {
+		log.Print(mask.Text(err.Error()))
+		return false
+	}
+	for _, warning := range warnings {
+		log.Print("WARNING: ", warning)
+	}
+	return true
 }
 
 // Parse has fs parse args. Who asks for the usage gets it, with flag.ErrHelp; who is wrong
@@ -153,6 +162,21 @@ func (l *List) String() string { return strings.Join(*l, ",") }
 
 // Type implements pflag.Value.
 func (l *List) Type() string { return "list" }
+
+// SparseList is a List that keeps an empty value as an element, for validation to skip.
+type SparseList []string
+
+// Set implements flag.Value.
+func (l *SparseList) Set(v string) error {
+	more := typed.List(v)
+	if len(more) == 0 {
+		more = []string{""}
+	}
+	*l = append(*l, more...)
+	return nil
+}
+
+func (l *SparseList) String() string { return strings.Join(*l, ",") }
 
 // Strings is the value of a flag that may be given several times, with commas in it.
 type Strings []string

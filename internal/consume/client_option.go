@@ -2,7 +2,6 @@ package consume
 
 import (
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -14,13 +13,25 @@ import (
 // ClientOption is the value of --consumer-opt and --producer-opt: `option,value` of
 // go-nsq. Files of certificates are read as the daemons read theirs.
 type ClientOption struct {
-	Config    *nsq.Config
+	Config  *nsq.Config
+	Lenient bool // an invalid option is a warning, as in upstream nsq_to_file
+
 	cert, key string
+	ignored   typed.Warnings
 }
 
 // Set implements flag.Value.
 func (o *ClientOption) Set(text string) error {
-	name, value, _ := strings.Cut(text, ",")
+	err := o.set(text)
+	if err != nil && o.Lenient {
+		o.ignored.Addf("%v; ignoring this option", err)
+		return nil
+	}
+	return err
+}
+
+func (o *ClientOption) set(text string) error {
+	name, value, hasValue := strings.Cut(text, ",")
 	name, value = strings.ReplaceAll(typed.Trim(name), "-", "_"), typed.Trim(value)
 	if i := strings.IndexAny(name, " =:"); i >= 0 {
 		return fmt.Errorf("a comma stands between option and value, not %q", name[i])
@@ -31,17 +42,24 @@ func (o *ClientOption) Set(text string) error {
 	case "tls_key":
 		o.key = value
 	case "tls_root_ca_file":
-		trust, err := typed.Authorities(value)
+		trust, err := typed.Bundle(value)
 		if err != nil {
 			return err
 		}
+		o.ignored = append(o.ignored, trust.Skipped...)
 		config, err := o.tls()
 		if err == nil {
 			config.RootCAs, config.VerifyConnection = trust.Pool, trust.Verify
 		}
 		return err
 	default:
-		return (&nsq.ConfigFlag{Config: o.Config}).Set(strings.TrimSuffix(name+","+value, ","))
+		if hasValue {
+			// An empty value is valid for a string option. For a bool it means true.
+			if err := o.Config.Set(name, value); err == nil || value != "" {
+				return err
+			}
+		}
+		return o.Config.Set(name, true)
 	}
 	if o.cert == "" || o.key == "" {
 		return nil // the other follows
@@ -67,15 +85,12 @@ func (o *ClientOption) tls() (*tls.Config, error) {
 	return o.Config.TlsConfig, nil
 }
 
-// Complete implements command.Completer: half a pair would be shown to nobody.
-func (o *ClientOption) Complete() error {
-	switch {
-	case o.cert != "" && o.key == "":
-		return errors.New("tls_cert needs tls_key, the file with its key")
-	case o.key != "" && o.cert == "":
-		return errors.New("tls_key needs tls_cert, the file with its certificate")
+// Warnings implements command.Warner.
+func (o *ClientOption) Warnings() []string {
+	if (o.cert == "") != (o.key == "") {
+		return append(o.ignored, "tls_cert and tls_key must be set together; no client certificate is presented")
 	}
-	return nil
+	return o.ignored
 }
 
 // Discreet implements command.Discreet: auth_secret is one of the options.

@@ -35,23 +35,35 @@ func TestHalfAPair(t *testing.T) {
 	cert, key := "--producer-opt=tls_cert,"+ca.File("client.pem"), "--producer-opt=tls-key,"+ca.File("client.key")
 	for _, tt := range []struct {
 		args []string
-		want string // said, with exit code 1; "": nothing
+		want string // the output
 	}{
 		{nil, ""},
 		{[]string{key, cert}, ""},
-		{[]string{cert}, "--producer-opt: tls_cert needs tls_key, the file with its key\n"},
-		{[]string{key}, "--producer-opt: tls_key needs tls_cert, the file with its certificate\n"},
+		{[]string{cert}, "WARNING: --producer-opt: tls_cert and tls_key must be set together; no client certificate is presented\n"},
+		{[]string{key}, "WARNING: --producer-opt: tls_cert and tls_key must be set together; no client certificate is presented\n"},
 	} {
 		var said bytes.Buffer
 		config := nsq.NewConfig()
 		f := command.NewFlags("to_nsq", &said)
 		f.Var(&ClientOption{Config: config}, "producer-opt", "")
 		code, done := f.Parse(tt.args, &said)
-		if said.String() != tt.want || done != (tt.want != "") || done && code != 1 {
+		if said.String() != tt.want || done {
 			t.Errorf("%s: code %d, done %v, says %q, want %q", strings.Join(tt.args, " "), code, done, said.String(), tt.want)
 		}
 		if shown := config.TlsConfig != nil && len(config.TlsConfig.Certificates) == 1; shown != (len(tt.args) == 2) {
 			t.Errorf("%s: a certificate is shown: %v", strings.Join(tt.args, " "), shown)
 		}
+	}
+}
+
+func TestEmptyOptionValue(t *testing.T) {
+	o := &ClientOption{Config: nsq.NewConfig()}
+	for _, text := range []string{"auth_secret,", "snappy,", "tls_v1"} {
+		if err := o.Set(text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if c := o.Config; c.AuthSecret != "" || !c.Snappy || !c.TlsV1 {
+		t.Errorf("auth_secret %q, snappy %v, tls_v1 %v; want empty, true, true", c.AuthSecret, c.Snappy, c.TlsV1)
 	}
 }

@@ -54,7 +54,7 @@ func TestValidate(t *testing.T) {
 		{[]string{"--nsqd-tcp-address=http://a:1"}, "without a scheme"},
 		{[]string{"--lookupd-http-address=a"}, `--lookupd-http-address: "a" must be host:port`},
 		{[]string{"--lookupd-http-address=ftp://a:1"}, "http or https"},
-		{[]string{"--lookupd-http-address=http://:4161"}, "http or https"},
+		{[]string{"--lookupd-http-address=http://:4161"}, ""},
 		{[]string{"--nsqd-tcp-address=a:1", "--max-in-flight=-1"}, "MaxInFlight"},
 	}
 	for _, tt := range tests {

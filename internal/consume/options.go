@@ -30,6 +30,8 @@ type Options struct {
 	Lookupds command.List // --lookupd-http-address: or these
 	Config   *nsq.Config  // --consumer-opt, --max-in-flight
 
+	Lenient bool // see ClientOption; set it before Register
+
 	Asker *clusterinfo.Client // asks the nsqlookupds; nil: one that Config says how to make
 
 	// Of questions to nsqlookupds; 0: lookupd_poll_timeout, but at most 5 s.
@@ -58,7 +60,7 @@ func NewConfig(app string) *nsq.Config {
 func (o *Options) Register(fs *flag.FlagSet) {
 	fs.Var(&o.NSQDs, "nsqd-tcp-address", "`host:port` (TCP) of an nsqd to consume from (may be given several times)")
 	fs.Var(&o.Lookupds, "lookupd-http-address", "`host:port` (HTTP) of an nsqlookupd that lists the nsqds to consume from (may be given several times)")
-	fs.Var(&ClientOption{Config: o.Config}, "consumer-opt", "`option,value` of the go-nsq consumer, such as max_attempts,10 (may be given several times)")
+	fs.Var(&ClientOption{Config: o.Config, Lenient: o.Lenient}, "consumer-opt", "`option,value` of the go-nsq consumer, such as max_attempts,10 (may be given several times)")
 	fs.IntVar(&o.Config.MaxInFlight, "max-in-flight", o.Config.MaxInFlight, "most messages of a topic that are in flight at one time")
 }
 
@@ -74,11 +76,16 @@ func (o *Options) Validate() error {
 		}
 	}
 	for i, addr := range o.Lookupds {
+		addr = typed.CompleteEndpoint(addr)
 		if err := typed.Endpoint(addr); err != nil {
 			return fmt.Errorf("--lookupd-http-address: %w", err)
 		}
-		// For go-nsq that was the URL to ask. It may be given still.
-		o.Lookupds[i] = strings.TrimSuffix(addr, "/lookup")
+		// go-nsq also accepts the complete URL of the /lookup route.
+		base, query, hasQuery := strings.Cut(addr, "?")
+		o.Lookupds[i] = strings.TrimSuffix(base, "/lookup")
+		if hasQuery {
+			o.Lookupds[i] += "?" + query
+		}
 	}
 	return o.Config.Validate()
 }

@@ -9,8 +9,8 @@ package forward
 
 import (
 	"flag"
-	"fmt"
 	"log"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -18,6 +18,7 @@ import (
 	"github.com/bitly/go-hostpool"
 
 	"nsqraft/internal/mask"
+	"nsqraft/internal/typed"
 )
 
 // The modes of choosing a destination.
@@ -39,15 +40,11 @@ func (o *Options) Register(fs *flag.FlagSet) {
 	fs.IntVar(&o.StatusEvery, "status-every", 250, "requests (to each destination, and to all) between two lines about their times; 0: no lines")
 }
 
-// Validate says in one sentence what is wrong with the options.
-func (o *Options) Validate() error {
-	if !slices.Contains([]string{roundRobin, hostPool, epsilonGreedy}, o.Mode) {
-		return fmt.Errorf("--mode must be round-robin, hostpool or epsilon-greedy, not %q", o.Mode)
-	}
-	if o.StatusEvery < 0 {
-		return fmt.Errorf("--status-every must not be negative")
-	}
-	return nil
+// Fit corrects out-of-range options and reports whether the mode is a known one. With an
+// unknown mode, Pool.Next uses round-robin.
+func (o *Options) Fit(w *typed.Warnings) (knownMode bool) {
+	typed.Fit(w, "status-every", &o.StatusEvery, 0, math.MaxInt, 0)
+	return slices.Contains([]string{roundRobin, hostPool, epsilonGreedy}, o.Mode)
 }
 
 // A Pool chooses among destinations. It is safe for concurrent use.
@@ -110,6 +107,19 @@ func (p *Pool) Next() *Attempt {
 	a.host = p.hosts.Get()
 	a.Address = a.host.Host()
 	return a
+}
+
+// Each calls send for every destination in order, and stops at the first error.
+func (p *Pool) Each(send func(address string) error) error {
+	for _, address := range p.addresses {
+		a := &Attempt{Address: address, pool: p, begun: time.Now()}
+		err := send(address)
+		a.Done(err)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Done says how the attempt ended; err nil: the destination has the message.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"flag"
+	"fmt"
 	"io"
 	"log"
 	"regexp"
@@ -13,6 +14,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"nsqraft/internal/typed"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -25,16 +28,23 @@ func options(t *testing.T, args ...string) (*Options, error) {
 	if err := fs.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	return o, o.Validate()
+	var w typed.Warnings
+	if !o.Fit(&w) {
+		return o, fmt.Errorf("unknown mode %q", o.Mode)
+	}
+	if len(w) > 0 {
+		return o, errors.New(w[0])
+	}
+	return o, nil
 }
 
-func TestValidate(t *testing.T) {
+func TestFit(t *testing.T) {
 	for arg, want := range map[string]string{
 		"--mode=hostpool":       "",
 		"--mode=round-robin":    "",
 		"--mode=epsilon-greedy": "",
-		"--mode=roundrobin":     `not "roundrobin"`,
-		"--mode=":               `not ""`,
+		"--mode=roundrobin":     `unknown mode "roundrobin"`,
+		"--mode=":               `unknown mode ""`,
 		"--status-every=-1":     "--status-every",
 	} {
 		if _, err := options(t, arg); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
