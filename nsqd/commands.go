@@ -112,6 +112,8 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 		return c.subscribe(params)
 	case "KEEP":
 		return c.keep(params)
+	case "LINEAGE":
+		return c.lineage(params)
 	case "LOAD":
 		return c.load()
 	case "TAKE":

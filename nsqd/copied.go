@@ -18,6 +18,7 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/defect"
 	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/diskqueue"
 )
 
 // copied tells the keeper of this nsqd's messages what becomes of those in one topic or channel.
@@ -26,6 +27,13 @@ type copied struct {
 	sender *copies.Sender // nil: there are no copies
 	queue  string
 	epoch  uint64 // of the keeper that is told; 0: none yet
+}
+
+// created announces a channel, so that a failover gives it the messages queued in its topic.
+func (c *copied) created() {
+	if c.sender != nil {
+		c.sender.Created(c.epoch, c.queue)
+	}
 }
 
 func (c *copied) finished(id MessageID) {
@@ -113,7 +121,7 @@ func batches(queues []string, batch []parcel) []copies.Batch {
 type picture struct {
 	queue  string
 	memory []parcel
-	unread func(show func(frames []byte, n int) error) error // on disk
+	unread *diskqueue.Snapshot // on disk
 	until  *deadlines
 	aside  map[MessageID]struct{} // not to be delivered, see Server.learn
 }
@@ -131,7 +139,7 @@ func (b *backlog) picture(epoch uint64, others func() []*Message) picture {
 			memory[i].single = &m
 		}
 	}
-	return picture{b.told.queue, memory, b.store.queue.Unread(), b.store.until, maps.Clone(b.aside)}
+	return picture{b.told.queue, memory, b.store.queue.Snapshot(), b.store.until, maps.Clone(b.aside)}
 }
 
 // pictures are those of the topic and its channels.
@@ -149,6 +157,7 @@ func (t *Topic) pictures(epoch uint64) []picture {
 		all = append(all, c.backlog.picture(epoch, func() []*Message {
 			return copiesOf(slices.Concat(c.flights.all(), c.deferred), c.until)
 		}))
+		c.backlog.told.created()
 		c.mu.Unlock()
 	}
 	return all
@@ -157,16 +166,17 @@ func (t *Topic) pictures(epoch uint64) []picture {
 // sent at a time, of what is in memory.
 const picturePart = 256
 
-func (p *picture) send(put func(copies.Batch) error) error {
+// send passes the messages to put. damaged reports that some could not be read from disk.
+func (p *picture) send(put func(copies.Batch) error) (damaged bool, err error) {
 	queues := []string{p.queue}
 	for part := range slices.Chunk(p.memory, picturePart) {
 		for _, b := range batches(queues, part) {
 			if err := put(b); err != nil {
-				return err
+				return false, err
 			}
 		}
 	}
-	return p.unread(func(frames []byte, n int) error {
+	return p.unread.Read(func(frames []byte, n int) error {
 		if p.until.len() == 0 && len(p.aside) == 0 {
 			return put(copies.Batch{Queues: queues, Frames: [][]byte{frames}, Count: n})
 		}
@@ -191,17 +201,29 @@ func (s *Server) unfinished(epoch uint64, put func(copies.Batch) error) error {
 	s.mu.Lock()
 	s.copyEpoch = epoch // of topics that come from now on
 	s.mu.Unlock()
+	// All snapshots come first: the replica hears of a queue's finishes only after its snapshot.
+	var pictures []picture
 	for _, t := range s.sorted() {
-		if t.ephemeral {
-			continue
+		if !t.ephemeral {
+			pictures = append(pictures, t.pictures(epoch)...)
 		}
-		for _, p := range t.pictures(epoch) {
-			if defect.Seeded && defect.On(defect.NewCopiesOnly) {
-				continue
-			}
-			if err := p.send(put); err != nil {
-				return err
-			}
+	}
+	defer func() {
+		for _, p := range pictures {
+			p.unread.Close()
+		}
+	}()
+	if defect.Seeded && defect.On(defect.NewCopiesOnly) {
+		return nil
+	}
+	for _, p := range pictures {
+		damaged, err := p.send(put)
+		if damaged {
+			s.log.Error("cannot resend all messages: the disk queue is damaged; a replica that has the missing ones will deliver them", "queue", p.queue)
+			s.history.Reset()
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -236,14 +258,23 @@ func (s *Server) newSender() (*copies.Sender, error) {
 	if err := s.beginRunning(); err != nil {
 		return nil, err
 	}
-	o := copies.SenderOptions{
-		ID: id, Name: s.httpAddress, Secret: s.opts.CopiesAuthSecret, TakeoverAfter: s.opts.TakeoverAfter, Log: s.log, Dial: s.dial,
-		Keepers: s.keepers, Complete: s.noteKeeper, All: s.unfinished, Queues: s.queueNames,
-	}
+	s.log.Warn("--copies=2 is experimental: recovery from a fault can deliver many duplicates, and the replication protocol will change")
+	s.openHistory()
+	o := s.peerOptions(id)
+	o.Name, o.TakeoverAfter, o.History = s.httpAddress, s.opts.TakeoverAfter, s.history
+	o.Keepers, o.Complete, o.All, o.Queues = s.keepers, s.noteKeeper, s.unfinished, s.queueNames
+	sender := copies.NewSender(o)
+	s.health.damaged = sender.Damaged
+	return sender, nil
+}
+
+// peerOptions returns the options needed to ask other nsqds about the primary with that ID.
+func (s *Server) peerOptions(id string) copies.SenderOptions {
+	o := copies.SenderOptions{ID: id, Secret: s.opts.CopiesAuthSecret, Log: s.log, Dial: s.dial}
 	if s.opts.TLSCert != "" || s.opts.TLSRootCAFile != "" {
 		o.TLS = func() *tls.Config { return s.certs.lookupd() }
 	}
-	return copies.NewSender(o), nil
+	return o
 }
 
 // httpAddress is what others call this nsqd.

@@ -29,7 +29,7 @@ func (s *Server) HandOver() {
 	if s.handOver.Swap(true) {
 		return
 	}
-	if len(s.keeper.List()) == 0 {
+	if len(s.keeper.List()) == 0 && !s.keeper.Salvaging() {
 		s.Drain()
 		return
 	}
@@ -42,7 +42,7 @@ func (s *Server) HandOver() {
 // inherit returns when no copies of those that are gone are here any more.
 func (s *Server) inherit() {
 	begun, end := time.Now(), time.After(inheritTimeout)
-	for len(s.orphans(begun)) > 0 && !s.Draining() {
+	for (len(s.orphans(begun)) > 0 || s.keeper.Salvaging()) && !s.Draining() {
 		select {
 		case <-time.After(drainTick):
 		case <-s.stopping.Done():
@@ -53,7 +53,10 @@ func (s *Server) inherit() {
 					s.log.Error("what another nsqd had is not handed over, and stays on this disk", "owner", k.Owner, "err", err)
 				}
 			}
-			return
+			if !s.keeper.Salvaging() || s.Health() != nil {
+				return
+			}
+			end = time.After(inheritTimeout)
 		}
 	}
 }

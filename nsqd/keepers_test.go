@@ -154,7 +154,14 @@ func TestOutdatedCopiesGo(t *testing.T) {
 	}
 	p.say(func(c *cluster.Copy) { c.Keeper = "another:4151" })
 	p.keeper.dropOutdated(p.keeper.keeper.List()[0])
-	if kept := p.keeper.keeper.List(); len(kept) != 0 {
+	if len(p.keeper.keeper.List()) != 1 {
+		t.Fatal("the copy was deleted without proof of a newer one")
+	}
+	p.start(nil)
+	p.owner = p.start(func(o *Options) { o.DataPath, o.Copies = p.owner.opts.DataPath, 2 })
+	p.whole()
+	p.keeper.dropOutdated(p.keeper.keeper.List()[0])
+	if kept := p.keeper.keeper.List(); len(kept) != 0 || p.keeper.left() != 0 {
 		t.Fatalf("%+v, though another has newer ones", kept)
 	}
 }

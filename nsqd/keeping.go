@@ -3,7 +3,6 @@ package nsqd
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -47,6 +46,28 @@ func (s *Server) diskOptions() diskqueue.Options {
 		SyncTimeout:     s.opts.SyncTimeout,
 		Plausible:       plausible,
 		Log:             s.log,
+		Failed: func(err error) {
+			if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
+				s.health.failed(replicaStoreName, err)
+			}
+		},
+	}
+}
+
+// replicaStoreName identifies the replica store in the server's health. No queue has this name.
+const replicaStoreName = "copies/"
+
+// probeRounds is the number of rounds of mindCopies between two calls of probeReplicaStore.
+const probeRounds = 10
+
+// probeReplicaStore clears a failure of the replica store once a file can be synced again. No
+// write would clear it, because an unhealthy replica accepts none.
+func (s *Server) probeReplicaStore() {
+	s.health.mu.Lock()
+	_, failed := s.health.ill[replicaStoreName]
+	s.health.mu.Unlock()
+	if failed && probe(s.opts.DataPath) == nil {
+		s.health.succeeded(replicaStoreName)
 	}
 }
 
@@ -69,6 +90,9 @@ func (c *client) keep(params [][]byte) ([]byte, error) {
 	}
 	if c.srv.Draining() {
 		return nil, refusal("E_KEEP_FAILED", "KEEP failed %v", ErrClosing)
+	}
+	if err := c.srv.Health(); err != nil {
+		return nil, refusal("E_KEEP_FAILED", "KEEP failed: this nsqd is unhealthy: %v", err)
 	}
 	if c.keeping == nil {
 		select { // the address is not known before
@@ -147,14 +171,38 @@ func (s *Server) beginFor(queues []string) error {
 }
 
 // deliverFor puts messages that another nsqd had to deliver into the topic or channel called
-// queue here. There are copies of them then, if there are of anything here.
+// queue here. There are copies of them then, if there are of anything here. They are synced
+// when it returns, because the caller deletes its own copy next.
 func (s *Server) deliverFor(queue string, messages []copies.Message) error {
+	if err := s.health.lost(); err != nil {
+		return err
+	}
 	kept, err := s.storeFor(queue, messages)
+	if err == nil {
+		err = s.syncQueue(queue)
+	}
 	if err == nil {
 		err = s.persist()
 	}
 	kept.Wait()
 	return err
+}
+
+// syncQueue syncs the disk queue of a topic or channel, unless it was deleted or is ephemeral.
+func (s *Server) syncQueue(queue string) error {
+	name, channel, _ := strings.Cut(queue, ":")
+	t := s.FindTopic(name)
+	if t == nil {
+		return nil
+	}
+	store := t.backlog.store
+	if c := t.FindChannel(channel); c != nil {
+		store = c.backlog.store
+	}
+	if store == nil {
+		return nil
+	}
+	return store.queue.Sync()
 }
 
 func (s *Server) storeFor(queue string, messages []copies.Message) (*copies.Receipt, error) {
@@ -207,12 +255,22 @@ func (s *Server) mindCopies() {
 	for _, id := range s.keeper.Given() {
 		s.untold.Store(id, []string(nil))
 	}
+	wasLost := false
 	for round := 1; ; round++ {
 		select {
 		case <-time.After(mindInterval):
 		case <-s.stopping.Done():
 			return
 		}
+		lost := s.health.lost() != nil
+		if lost && !wasLost && s.sender != nil {
+			s.sender.Damaged()
+		}
+		wasLost = lost
+		if round%probeRounds == 0 {
+			s.probeReplicaStore()
+		}
+		s.salvage()
 		s.tellTaken()
 		for _, k := range s.keeper.List() {
 			switch {
@@ -234,13 +292,13 @@ func (s *Server) dropOutdated(k cluster.Kept) error {
 	if err != nil || k.Connected {
 		return err
 	}
-	outdated, err := s.outdated(k, last)
+	standing, err := s.standingOf(k, last)
 	switch {
 	case err != nil:
 		return err
-	case outdated:
+	case standing == copyReplaced:
 		return s.forget(k)
-	case last.Owner == cluster.OwnerReplaced:
+	case standing == copyDisowned, last.Owner == cluster.OwnerReplaced:
 		return s.takeOverFrom(k)
 	}
 	return nil
@@ -253,27 +311,6 @@ func (s *Server) saidOf(k cluster.Kept) (last cluster.Copy, err error) {
 		s.keeper.Known(k.ID, last.Keeper)
 	}
 	return last, err
-}
-
-// outdated reports whether another nsqd has newer copies than those that are here. The keeper that the registry
-// names may be this very nsqd, under an address that it had before, or the owner, if that does without copies now.
-// An error: it is in doubt.
-func (s *Server) outdated(k cluster.Kept, last cluster.Copy) (bool, error) {
-	names := s.keeper.Names(k.ID)
-	switch {
-	case last.Keeper == s.httpAddress() || newest(k, last):
-		return false, nil
-	case last.Keeper == last.NSQD, len(names) > 0 && !slices.Contains(names, last.Keeper):
-		return true, nil
-	}
-	other, err := s.keptAt(last.Keeper, k.ID) // another may have got the address since, and the copies
-	switch {
-	case err != nil:
-		return false, fmt.Errorf("nsqd at %s may have newer copies, and does not say: %w", last.Keeper, err)
-	case len(names) == 0 && !other.Complete:
-		return false, fmt.Errorf("nsqd at %s may have newer copies, or have been this one, under another address. If the owner is gone, nsqctl nsqd takeover has the messages delivered", last.Keeper)
-	}
-	return other.Complete, nil
 }
 
 // keptAt returns what the nsqd with that HTTP address has of an owner; a zero Kept if no such nsqd is registered, or it has nothing.
@@ -301,12 +338,6 @@ func (s *Server) keptAt(address, id string) (kept cluster.Kept, err error) {
 		}
 	}
 	return kept, err
-}
-
-// newest reports whether copies are worth something of which the registry says that another nsqd has them: their
-// owner was lost while it sent everything anew, and the other lacks what came since.
-func newest(k cluster.Kept, last cluster.Copy) bool {
-	return (last.Owner == cluster.OwnerGone || last.Owner == cluster.OwnerReplaced) && k.Began.After(last.Since)
 }
 
 func (s *Server) forget(k cluster.Kept) error {
@@ -348,15 +379,18 @@ func (s *Server) takeOverFrom(k cluster.Kept) error {
 	if err != nil {
 		return err
 	}
-	outdated, err := s.outdated(k, last)
+	standing, err := s.standingOf(k, last)
 	if err != nil {
 		return err
 	}
-	if outdated {
+	if standing == copyReplaced {
 		return s.forget(k)
 	}
-	if err := s.decide(k.ID, s.keeper.Names(k.ID), false); err != nil && !(refusedWith(err, "NOT_ITS_KEEPER") && newest(k, last)) {
-		return err
+	if standing != copyDisowned {
+		err := s.decide(k.ID, s.keeper.Names(k.ID), false)
+		if err != nil && !(refusedWith(err, "NOT_ITS_KEEPER") && standing == copyUnreplaced) {
+			return err
+		}
 	}
 	_, err = s.deliverAll(k.ID)
 	return err

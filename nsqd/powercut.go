@@ -74,6 +74,9 @@ func (s *Server) beginAnew() {
 
 // endRunning notes that all is on disk.
 func (s *Server) endRunning() error {
+	if s.history != nil {
+		s.closeHistory()
+	}
 	if s.powerCut.Load() { // but what only the keeper has
 		return nil
 	}

@@ -22,6 +22,7 @@ import (
 	"nsqraft/internal/durable"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/internal/lineage"
 )
 
 var (
@@ -80,6 +81,7 @@ type Server struct {
 	dial     func(ctx context.Context, addr string) (net.Conn, error) // other nsqds
 	registry func(method, path string, query url.Values, answer any) error
 	keeper   *copies.Keeper
+	history  *lineage.History // nil without --copies=2
 
 	clients  clients
 	metadata metadata

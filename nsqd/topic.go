@@ -348,6 +348,7 @@ func (t *Topic) channel(name string, paused bool) (c *Channel, made bool, err er
 	t.server.metadata.version.Add(1)
 	if !c.ephemeral {
 		c.backlog.told.epoch = t.backlog.told.epoch
+		c.backlog.told.created()
 	}
 	t.channels[name] = c
 	t.route()

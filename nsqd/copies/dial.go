@@ -13,6 +13,8 @@ import (
 	"net"
 	"strconv"
 	"time"
+
+	"nsqraft/nsqd/internal/lineage"
 )
 
 const (
@@ -24,6 +26,7 @@ const (
 	frameResponse = 0
 	frameError    = 1
 	maxAnswer     = 16 << 10
+	maxReport     = 64 << 10
 	// maxTaken bounds what a keeper says was taken: ids of 16 million messages.
 	maxTaken = 256 << 20
 )
@@ -118,6 +121,21 @@ func (s *Sender) Take(ctx context.Context, addr string) error {
 	return err
 }
 
+// Lineage asks the nsqd at addr which copies of this primary have been replaced. The report of
+// an earlier version is empty.
+func (s *Sender) Lineage(ctx context.Context, addr string) (report lineage.Report, err error) {
+	answer, err := s.ask(ctx, addr, "LINEAGE "+s.o.ID+"\n", maxReport)
+	if errors.Is(err, errNoLineage) {
+		return report, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(answer, &report)
+	}
+	return report, err
+}
+
+var errNoLineage = errors.New("E_INVALID invalid command LINEAGE")
+
 // Load asks the nsqd at addr how laden it is: the more, the less it should keep.
 func (s *Sender) Load(ctx context.Context, addr string) (int, error) {
 	answer, err := s.ask(ctx, addr, "LOAD\n", maxAnswer)
@@ -176,6 +194,9 @@ func (c *connection) read(most int) ([]byte, error) {
 	case frameError:
 		if bytes.HasSuffix(body, []byte("invalid command KEEP")) {
 			return nil, errors.New("it is of a version without copies")
+		}
+		if string(body) == errNoLineage.Error() {
+			return nil, errNoLineage
 		}
 		return nil, errors.New(string(body))
 	default:

@@ -16,9 +16,12 @@
 //	sender.go  the owner's side; dial.go the connection
 //	keeper.go  the keeper's side; shelf.go one owner's copies, queue.go one of its queues, and
 //	           unfinished.go what a closed one leaves beside its messages; ids.go a set of ids
+//	replace.go the end of a resend; salvage.go delivery of the messages that a primary has lost
 //
-// What a Keeper has on disk is format 1; testdata has some, which every later version opens.
+// What a Keeper has on disk is format 2: format 1 with the files named in replace.go and
+// salvage.go, which earlier versions ignore. testdata has both; every later version opens them.
 //
 // If a connection ends, the owner begins anew with all that is unfinished, at the same keeper
-// if it can. The keeper has the old copies until the new ones are complete.
+// if it can. The keeper has the old copies until the new ones are complete and synced.
+// Package lineage decides whether the old copies can then be deleted unread.
 package copies

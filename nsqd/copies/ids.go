@@ -1,8 +1,10 @@
 package copies
 
 import (
+	"encoding/binary"
 	"iter"
 	"math/bits"
+	"slices"
 )
 
 // An idSet is a set of ids. An owner counts them up in hexadecimal digits, so those of messages that
@@ -79,6 +81,35 @@ func (s *idSet) remove(id ID) bool {
 		s.groups[group] = before &^ bit
 	}
 	return true
+}
+
+// hasAll reports whether other is a subset of s.
+func (s *idSet) hasAll(other *idSet) bool {
+	for group, some := range other.groups {
+		if some&^s.groups[group] != 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// groupSize is the length of an encoded group: its name and its bits.
+const groupSize = len(ID{}) + 8
+
+func (s *idSet) appendGroups(b []byte) []byte {
+	for group, some := range s.groups {
+		b = binary.BigEndian.AppendUint64(append(b, group[:]...), some)
+	}
+	return b
+}
+
+// addGroups adds the IDs that appendGroups encoded. len(b) must be a multiple of groupSize.
+func (s *idSet) addGroups(b []byte) {
+	for g := range slices.Chunk(b, groupSize) {
+		group, some := ID(g), binary.BigEndian.Uint64(g[len(ID{}):])
+		s.size += bits.OnesCount64(some &^ s.groups[group])
+		s.groups[group] |= some
+	}
 }
 
 func (s *idSet) clear() {

@@ -83,6 +83,12 @@ func OpenKeeper(dir string, o diskqueue.Options) (*Keeper, error) {
 
 func (k *Keeper) newShelf(id string) *shelf {
 	s := &shelf{dir: filepath.Join(k.dir, id), taken: filepath.Join(k.dir, id+takenSuffix), options: k.options, about: cluster.Kept{ID: id}}
+	s.options.Failed = func(err error) {
+		s.fail(err)
+		if k.options.Failed != nil {
+			k.options.Failed(err)
+		}
+	}
 	k.shelves[id] = s
 	return s
 }

@@ -21,11 +21,11 @@ const (
 type queue struct {
 	name       string
 	disk       *diskqueue.Queue
-	path       string          // of its files, without what is behind its name
-	bytes      int64           // on disk
-	unfinished *idSet          // nil: all, see readUnfinished
-	returned   map[ID]state    // those that were delivered
-	early      map[ID]struct{} // finished before they came
+	path       string       // of its files, without what is behind its name
+	bytes      int64        // on disk
+	unfinished *idSet       // nil: all, see readUnfinished
+	returned   map[ID]state // those that were delivered
+	early      *idSet       // finished during the resend, which may still bring them
 }
 
 // A state is what a frame does not say, or not any more.
@@ -41,7 +41,7 @@ func openQueue(folder, name string, o diskqueue.Options) (*queue, error) {
 	}
 	return &queue{
 		name: name, disk: disk, path: filepath.Join(folder, name),
-		unfinished: newIDSet(), returned: make(map[ID]state), early: make(map[ID]struct{}),
+		unfinished: newIDSet(), returned: make(map[ID]state), early: newIDSet(),
 	}, nil
 }
 
@@ -54,10 +54,9 @@ func (q *queue) put(frames []byte, ids []ID, until int64) error {
 	}
 	q.bytes += int64(len(frames))
 	q.unfinished.add(ids...)
-	if len(q.early) > 0 {
+	if q.early.size > 0 {
 		for _, id := range ids {
-			if _, finished := q.early[id]; finished {
-				delete(q.early, id)
+			if q.early.has(id) {
 				q.unfinished.remove(id)
 			}
 		}
@@ -71,9 +70,10 @@ func (q *queue) finish(ids []ID, syncing bool) error {
 	for _, id := range ids {
 		if q.unfinished.remove(id) {
 			delete(q.returned, id)
-		} else if syncing {
-			q.early[id] = struct{}{}
 		}
+	}
+	if syncing {
+		q.early.add(ids...)
 	}
 	return q.tidy(2 * len(ids))
 }

@@ -36,6 +36,18 @@ const (
 	recordLeft     = 8 // the owner ends in good order
 )
 
+// The kinds of extensions. Earlier replicas reject unknown records, so an extension is encoded
+// as the deletion of the queue "", which they ignore. Unknown extensions are ignored too.
+const (
+	extensionPosition = 1 // the stream has reached a position, see package lineage
+	extensionHistory  = 2 // the spans that this resend accounts for
+	extensionCreated  = 3 // a channel exists
+)
+
+func appendExtension(b []byte, kind byte, body []byte) []byte {
+	return appendNamed(b, recordDeleted, "", append([]byte{kind}, body...)...)
+}
+
 // beginRecord appends what stands before a record of n bytes.
 func beginRecord(b []byte, kind byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, kind), uint32(n))

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/nsqd/internal/lineage"
 )
 
 const (
@@ -39,6 +41,8 @@ const (
 	lookAgain = time.Second
 	// sayAgain is how often Complete is called for the same keeper: who asks may have lost its disk.
 	sayAgain = 10 * time.Second
+	// positionInterval is the least time between two positions. Each costs both sides a file write.
+	positionInterval = 20 * time.Millisecond
 )
 
 // SenderOptions are those of a Sender.
@@ -66,14 +70,17 @@ type SenderOptions struct {
 	All func(epoch uint64, put func(Batch) error) error
 	// Queues returns the names of all queues.
 	Queues func() []string
-	Log    hclog.Logger
+	// History numbers the stream. All must reset it if messages are unreadable. With nil, a
+	// replica trusts every resend.
+	History *lineage.History
+	Log     hclog.Logger
 }
 
 // An Address is where an nsqd listens.
 type Address struct{ TCP, HTTP string }
 
 // A Sender has a keeper know what this nsqd has to deliver. Its methods may be called from any
-// goroutine, and but for Run none of them waits.
+// goroutine, and but for Run and Damaged none of them waits.
 type Sender struct {
 	o    SenderOptions
 	head []byte // of each command, without the size of the records
@@ -83,6 +90,8 @@ type Sender struct {
 	last    uint64     // epoch
 	problem string     // why there are no copies of everything, "" if that is not known or there are
 	known   string     // HTTP address of the keeper that the registry knows
+
+	replaced lineage.Spans // by the last complete resend
 }
 
 // NewSender returns a Sender that does nothing before Run.
@@ -91,7 +100,36 @@ func NewSender(o SenderOptions) *Sender {
 }
 
 // Rename has what is sent belong to another owner than before. It is called before Run.
-func (s *Sender) Rename(id string) { s.o.ID, s.head = id, headOf(id) }
+func (s *Sender) Rename(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.o.ID, s.head = id, headOf(id)
+}
+
+// Report returns this primary's answer to LINEAGE. It is empty for the ID of another primary.
+func (s *Sender) Report(id string) lineage.Report {
+	s.mu.Lock()
+	own, replaced := id == s.o.ID, s.replaced
+	s.mu.Unlock()
+	if !own || s.o.History == nil {
+		return lineage.Report{}
+	}
+	return lineage.Report{Replaced: replaced, Primary: true, History: s.o.History.Spans()}
+}
+
+// Damaged records that this primary may have lost messages, and schedules a resend, after
+// which the replica delivers the missing ones. It waits for the disk.
+func (s *Sender) Damaged() {
+	if s.o.History == nil {
+		return
+	}
+	s.o.History.Reset()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.link != nil {
+		s.link.damaged = true
+	}
+}
 
 func headOf(id string) []byte { return []byte("KEEP " + id + "\n\x00\x00\x00\x00") }
 
@@ -123,8 +161,9 @@ type command struct {
 
 // A link is the time with one keeper.
 type link struct {
-	epoch uint64
-	addr  Address
+	epoch   uint64
+	addr    Address
+	history lineage.Spans // before the first position of this link
 
 	// Guarded by Sender.mu.
 	open     *command   // not full yet; nil: none
@@ -135,6 +174,7 @@ type link struct {
 	complete bool       // the keeper has all
 	lingers  bool       // open is sent soon
 	again    bool       // a queue was emptied while its messages were on their way: all is sent anew
+	damaged  bool       // see Sender.Damaged
 	ended    error      // why it is over
 
 	wake chan struct{} // holds a token when there may be something to send
@@ -215,11 +255,19 @@ func (s *Sender) serve(ctx context.Context, addr Address) error {
 	if err != nil {
 		return err
 	}
+	var history lineage.Spans
+	if s.o.History != nil {
+		history = s.o.History.Spans()
+	}
+	name, queues := s.o.Name(), s.o.Queues()
 	s.mu.Lock()
 	s.last++
-	l := &link{epoch: s.last, addr: addr, wake: make(chan struct{}, 1), room: make(chan struct{}, 1), over: make(chan struct{})}
+	l := &link{epoch: s.last, addr: addr, history: history, wake: make(chan struct{}, 1), room: make(chan struct{}, 1), over: make(chan struct{})}
 	s.link = l
 	s.mu.Unlock()
+	s.tell(l.epoch, func(c *command) {
+		c.text, c.finished = s.appendHistory(appendBegin(c.text, name, s.o.TakeoverAfter, queues), history), -1
+	})
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	all.Go(func() { s.end(l, s.write(ctx, l, conn)) })
@@ -348,6 +396,13 @@ func (s *Sender) Returned(epoch uint64, queue string, id ID, attempts uint16, un
 	})
 }
 
+// Created announces that the queue exists, even if it never receives a message.
+func (s *Sender) Created(epoch uint64, queue string) {
+	s.tell(epoch, func(c *command) {
+		c.text, c.finished = appendExtension(c.text, extensionCreated, appendName(nil, queue)), -1
+	})
+}
+
 // Emptied tells it that the queue has nothing any more.
 func (s *Sender) Emptied(epoch uint64, queue string) { s.dropped(epoch, recordEmptied, queue) }
 
@@ -382,18 +437,21 @@ func (s *Sender) synchronize(l *link) {
 		}
 		return nil
 	}
-	queues := s.o.Queues()
-	s.tell(l.epoch, func(c *command) { c.text, c.finished = appendBegin(c.text, s.o.Name(), s.o.TakeoverAfter, queues), -1 })
 	if err := s.o.All(l.epoch, put); err != nil {
 		if !errors.Is(err, errOver) {
 			s.end(l, fmt.Errorf("read what is unfinished: %w", err))
 		}
 		return
 	}
+	var history lineage.Spans
+	if s.o.History != nil { // it may have been reset during the resend
+		now := s.o.History.Spans()
+		history = slices.DeleteFunc(l.history, func(span lineage.Span) bool { return !now.Covers(lineage.Spans{span}) })
+	}
 	again := false
 	end := s.tell(l.epoch, func(c *command) {
 		if again = l.again; !again {
-			c.text, c.finished = beginRecord(c.text, recordEnd, 0), -1
+			c.text, c.finished = beginRecord(s.appendHistory(c.text, history), recordEnd, 0), -1
 		}
 	})
 	switch {
@@ -401,9 +459,19 @@ func (s *Sender) synchronize(l *link) {
 		s.end(l, errAgain)
 	case end != nil:
 		if <-end.done; end.kept {
+			s.mu.Lock()
+			s.replaced = history
+			s.mu.Unlock()
 			s.announce(l)
 		}
 	}
+}
+
+func (s *Sender) appendHistory(b []byte, history lineage.Spans) []byte {
+	if s.o.History == nil {
+		return b
+	}
+	return appendExtension(b, extensionHistory, history.Append(nil))
 }
 
 // announce has others know where the copies are, for as long as they are there.
@@ -452,6 +520,7 @@ var (
 func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 	idle := time.NewTicker(idleInterval)
 	defer idle.Stop()
+	var numbered time.Time // when the last position was sent
 	for {
 		asked := false
 		select {
@@ -470,6 +539,10 @@ func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 				break
 			}
 			asked = false
+			if s.o.History != nil && c.sent.Sub(numbered) >= positionInterval {
+				numbered = c.sent
+				c.text = appendExtension(c.text, extensionPosition, binary.BigEndian.AppendUint64(nil, s.o.History.Advance()))
+			}
 			binary.BigEndian.PutUint32(c.text[len(s.head)-4:], uint32(len(c.text)-len(s.head)))
 			conn.SetWriteDeadline(time.Now().Add(patience))
 			if _, err := conn.Write(c.text); err != nil {
@@ -496,6 +569,8 @@ func (s *Sender) next(l *link, asked bool) (*command, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
+	case l.damaged && l.complete:
+		return nil, errors.New("this nsqd found damage on its disk and must resend its messages")
 	case l.bytes > maxBehind:
 		return nil, fmt.Errorf("it is %d MB behind", l.bytes>>20)
 	case len(l.sent) > 0 && time.Since(l.sent[0].sent) > patience:

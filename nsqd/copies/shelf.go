@@ -12,10 +12,13 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/durable"
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/lineage"
 )
 
 // A shelf has the copies of one owner: those that are complete, and while the owner sends all
@@ -33,6 +36,14 @@ type shelf struct {
 	folder  int                      // of queues; 0: none since the keeper has started
 	syncing bool                     // the owner has not sent all yet
 	allowed func(topic string) error // of the owner's connection
+
+	// The state of the current copy, also guarded by turn.
+	listed     map[string]bool // see dropUnlisted
+	span       lineage.Span    // the positions received
+	history    lineage.Spans   // the spans that the resend accounts for
+	hasHistory bool            // false for a primary of an earlier version
+
+	failed atomic.Pointer[error] // see fail
 
 	mu     sync.Mutex // a leaf
 	about  cluster.Kept
@@ -56,6 +67,9 @@ func (s *shelf) apply(records []byte, allowed func(topic string) error) error {
 		if in.bad {
 			return errRecord
 		}
+	}
+	if err := errors.Join(s.failure(), s.dropUnlisted()); err != nil {
+		return err
 	}
 	s.count()
 	return nil
@@ -107,10 +121,13 @@ func (s *shelf) record(kind byte, in *reader) error {
 		return errors.Join(q.empty(), s.dropOlder(q.name))
 	case recordDeleted:
 		name := in.name()
+		if name == "" {
+			return s.extension(in)
+		}
 		err := s.dropOlder(name)
 		if q := s.queues[name]; q != nil {
 			delete(s.queues, name)
-			err = errors.Join(err, q.disk.Delete())
+			err = errors.Join(err, q.disk.Delete(), os.Remove(q.path+unfinishedSuffix))
 		}
 		return err
 	case recordEnd:
@@ -122,6 +139,24 @@ func (s *shelf) record(kind byte, in *reader) error {
 		return unknownRecord(kind)
 	}
 	return nil
+}
+
+func (s *shelf) extension(in *reader) (err error) {
+	switch in.number(1) {
+	case extensionPosition:
+		if position := in.number(8); !in.bad {
+			err = s.advance(position)
+		}
+	case extensionHistory:
+		history, ok := lineage.Decode(in.rest)
+		s.history, s.hasHistory, in.bad = history, true, !ok
+	case extensionCreated:
+		// A topic needs authorization only once it has messages.
+		if name := in.name(); s.allowed == nil || s.allowed(topicOf(name)) == nil {
+			_, err = s.queue(name)
+		}
+	}
+	return err
 }
 
 // queue returns the copies of a queue, and makes room for them if there is none.
@@ -140,6 +175,7 @@ func (s *shelf) queue(name string) (*queue, error) {
 	q, err := openQueue(s.path(s.folder), name, s.options)
 	if err == nil {
 		s.queues[name] = q
+		err = os.WriteFile(q.path+unfinishedSuffix, nil, 0o600)
 	}
 	return q, err
 }
@@ -166,23 +202,40 @@ func (s *shelf) dropOlder(queue string) error {
 	if !s.syncing {
 		return nil
 	}
-	return s.dropOlderThan(s.folder, func(q string) bool { return q == queue })
-}
-
-// dropOlderThan drops queues from the folders before that one.
-func (s *shelf) dropOlderThan(folder int, gone func(queue string) bool) error {
 	folders, err := s.folders()
 	for _, n := range folders {
-		if n == folder {
-			break
+		if n != s.folder {
+			err = errors.Join(err, dropQueues(s.path(n), func(q string) bool { return q == queue }))
 		}
-		files, errRead := os.ReadDir(s.path(n))
-		err = errors.Join(err, errRead)
-		for _, f := range files {
-			if queue := queueOf(f.Name()); queue != "" && gone(queue) {
-				err = errors.Join(err, os.Remove(filepath.Join(s.path(n), f.Name())))
-			}
+	}
+	return err
+}
+
+// dropUnlisted drops from older copies the queues that the primary deleted while it was
+// disconnected. It runs after the command with recordBegin, which also carries the history.
+func (s *shelf) dropUnlisted() error {
+	listed := s.listed
+	if s.listed = nil; len(listed) == 0 { // early versions list no queues
+		return nil
+	}
+	folders, err := s.folders()
+	for _, n := range folders {
+		if n != s.folder && s.accounted(n) {
+			err = errors.Join(err, dropQueues(s.path(n), func(q string) bool { return !listed[q] }))
 		}
+	}
+	return err
+}
+
+// dropQueues removes from dir the files of the closed queues that gone selects.
+func dropQueues(dir string, gone func(queue string) bool) error {
+	files, err := os.ReadDir(dir)
+	files = slices.DeleteFunc(files, func(f fs.DirEntry) bool {
+		queue := queueOf(f.Name())
+		return queue == "" || !gone(queue)
+	})
+	for _, f := range files {
+		err = errors.Join(err, os.Remove(filepath.Join(dir, f.Name())))
 	}
 	return err
 }
@@ -221,11 +274,8 @@ func (s *shelf) begin(in *reader) error {
 		return err
 	}
 	s.queues, s.folder, s.syncing = make(map[string]*queue), next, true
-	if len(there) > 0 { // else it is of a version that does not name them, or has none
-		if err := s.dropOlderThan(next, func(queue string) bool { return !there[queue] }); err != nil {
-			return err
-		}
-	}
+	s.listed, s.span, s.history, s.hasHistory = there, lineage.Span{}, nil, false
+	s.failed.Store(nil)
 	// It knows what was taken from it, or would not send.
 	if err := os.Remove(s.taken); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -251,22 +301,7 @@ func (s *shelf) note(change func(*cluster.Kept)) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(s.dir, aboutFile), b, 0o600)
-}
-
-// end forgets what the owner had sent before the last begin.
-func (s *shelf) end() error {
-	s.syncing = false
-	for _, q := range s.queues {
-		clear(q.early)
-	}
-	folders, err := s.folders()
-	for _, n := range folders {
-		if n != s.folder {
-			err = errors.Join(err, os.RemoveAll(s.path(n)))
-		}
-	}
-	return err
+	return durable.WriteFile(filepath.Join(s.dir, aboutFile), b)
 }
 
 // close puts all on disk.
@@ -307,7 +342,11 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 		return 0, err
 	}
 	if begin != nil {
-		names, err := s.queueNames(folders)
+		var dirs []string
+		for _, n := range folders {
+			dirs = append(dirs, s.path(n))
+		}
+		names, err := queueNames(dirs...)
 		if err == nil {
 			err = begin(names)
 		}
@@ -318,7 +357,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 	for _, n := range folders {
 		queues := s.queues
 		if n != s.folder {
-			if queues, err = s.reopen(n); err != nil {
+			if queues, err = reopen(s.path(n), s.options); err != nil {
 				return taken, err
 			}
 			defer func() {
@@ -348,10 +387,10 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 }
 
 // queueNames returns the names of the queues in the folders, in order.
-func (s *shelf) queueNames(folders []int) ([]string, error) {
+func queueNames(dirs ...string) ([]string, error) {
 	var names []string
-	for _, n := range folders {
-		files, err := os.ReadDir(s.path(n))
+	for _, dir := range dirs {
+		files, err := os.ReadDir(dir)
 		if err != nil {
 			return nil, err
 		}
@@ -387,8 +426,8 @@ func (s *shelf) forget() error {
 }
 
 // reopen opens what was kept before this keeper was started, or before the owner began anew.
-func (s *shelf) reopen(folder int) (map[string]*queue, error) {
-	files, err := os.ReadDir(s.path(folder))
+func reopen(dir string, o diskqueue.Options) (map[string]*queue, error) {
+	files, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -398,7 +437,7 @@ func (s *shelf) reopen(folder int) (map[string]*queue, error) {
 		if name == "" || queues[name] != nil || strings.HasSuffix(file.Name(), unfinishedSuffix) {
 			continue
 		}
-		q, err := openQueue(s.path(folder), name, s.options)
+		q, err := openQueue(dir, name, o)
 		if err != nil {
 			return nil, err
 		}

@@ -7,7 +7,8 @@ import (
 )
 
 // The file beside a closed queue says which of its messages are unfinished: a checksum, and for
-// each the id, the attempts and until when it is deferred, as state has them.
+// each the id, the attempts and until when it is deferred, as state has them. The file is empty while
+// the queue is open, and so records a channel that has no messages.
 const (
 	unfinishedSuffix = ".unfinished"
 	unfinishedSize   = len(ID{}) + 2 + 8
@@ -45,7 +46,7 @@ func (q *queue) readUnfinished() {
 // close puts all on disk.
 func (q *queue) close() error {
 	if q.unfinished != nil && q.writeUnfinished() != nil {
-		os.Remove(q.path + unfinishedSuffix) // the disk is full: then some come again
+		os.Truncate(q.path+unfinishedSuffix, 0) // the disk is full: then some come again
 	}
 	return q.disk.Close()
 }
