@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -47,8 +48,9 @@ type peers struct {
 }
 
 type peerConn struct {
-	addr raft.ServerAddress
-	conn *grpc.ClientConn
+	addr    raft.ServerAddress
+	conn    *grpc.ClientConn
+	settled atomic.Pointer[time.Time] // by when a first RPC on the latest connection could complete
 }
 
 func newPeers(p *port) *peers {
@@ -70,24 +72,28 @@ func (p *peers) client(id raft.ServerID, addr raft.ServerAddress) (peerpb.PeerCl
 		c.conn.Close()
 		delete(p.conns, id)
 	}
+	c := &peerConn{addr: addr}
 	conn, err := newClient(string(addr), func(ctx context.Context) (net.Conn, error) {
+		began := time.Now()
 		conn, _, err := p.port.connectWithin(ctx, connectTimeout, kindPeer, string(addr), string(id))
+		c.settled.Store(new(time.Now().Add(2 * time.Since(began))))
 		return conn, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	p.conns[id] = &peerConn{addr, conn}
+	c.conn, p.conns[id] = conn, c
 	return peerpb.NewPeerClient(conn), nil
 }
 
 // reset gives up the connection to id: it went silent, and the next one may
 // find another way. One that is still being opened has its own time for that: over a far
-// link that takes longer than a question.
+// link that takes longer than a question. A connection that has just opened is kept too: the RPC
+// that timed out spent its time waiting for it.
 func (p *peers) reset(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c, ok := p.conns[id]; ok && c.conn.GetState() == connectivity.Ready {
+	if c, ok := p.conns[id]; ok && c.conn.GetState() == connectivity.Ready && !time.Now().Before(*c.settled.Load()) {
 		c.conn.Close()
 		delete(p.conns, id)
 	}

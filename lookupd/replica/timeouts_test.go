@@ -93,12 +93,13 @@ func TestTimeoutsAdapt(t *testing.T) {
 					c.t.Errorf("committed after %v, want at most %v", took, tt.limit)
 				}
 
+				time.Sleep(3 * time.Second) // a slow leader hands over
 				term := n.raft.CurrentTerm()
-				for range 4 {
+				for range 3 {
 					time.Sleep(3 * time.Second)
 					c.created(n.id, "later")
 				}
-				if now := n.raft.CurrentTerm(); now > term+1 { // a slow leader may hand over
+				if now := n.raft.CurrentTerm(); now != term {
 					c.t.Errorf("leadership is unstable: the term rose from %d to %d", term, now)
 				}
 
