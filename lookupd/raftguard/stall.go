@@ -64,7 +64,7 @@ func (g *stallGate) check() error {
 		if now.Sub(g.closed) >= stallPause {
 			g.again = 0
 		}
-		if now.Sub(began) < g.limitLocked() {
+		if now.Sub(began) < g.limitLocked(began) {
 			return nil
 		}
 		g.stalled, g.closed = began, now
@@ -74,12 +74,14 @@ func (g *stallGate) check() error {
 	return fmt.Errorf("the log's disk hangs: storing for %v", now.Sub(began).Round(time.Millisecond))
 }
 
-// limitLocked returns for how long a StoreLogs may take now.
-func (g *stallGate) limitLocked() time.Duration {
+// limitLocked returns for how long the StoreLogs that started at began may take.
+func (g *stallGate) limitLocked(began time.Time) time.Duration {
 	limit := stallLimit
 	if g.again > 0 {
 		limit = stallAgain << min(g.again-1, 6) // a minute is too long for anyone
 	}
-	usual, _, _ := g.store.WriteLatency()
-	return max(limit, stallUsual*usual)
+	if usual, _, at := g.store.WriteLatency(); began.Sub(at) < maxTimeout {
+		limit = max(limit, min(stallUsual*usual, maxTimeout))
+	}
+	return limit
 }
