@@ -55,6 +55,7 @@ type Store struct {
 	beside  atomic.Pointer[time.Time] // beginning of the Watch in flight
 	bytes   atomic.Int64
 	took    lately
+	sealed  atomic.Bool               // see SealVote
 	term    atomic.Pointer[termWrite] // the latest; nil: none by this process
 
 	mu       sync.Mutex // guards what follows; never held during a call of backend

@@ -54,9 +54,27 @@ func (s *Store) setVote(candidate []byte) error {
 		return fmt.Errorf("%s: vote for %q has no term", s.name, candidate)
 	}
 	record := append(binary.BigEndian.AppendUint64(nil, *term), candidate...)
-	return s.timedWrite(fmt.Sprintf("vote for %q in term %d", candidate, *term), false, func() error {
+	err := s.timedWrite(fmt.Sprintf("vote for %q in term %d", candidate, *term), false, func() error {
 		return s.backend.Set([]byte(voteKey), record)
 	})
+	if err == nil {
+		s.sealed.Store(false)
+	}
+	return err
+}
+
+// SealVote prevents Raft from granting the stored vote a second time. Raft identifies the
+// candidate by its address, so a server that took over that address would get the vote too.
+// Call it whenever addresses may have changed. Later votes are not affected.
+func (s *Store) SealVote() { s.sealed.Store(true) }
+
+// GetOptional is Get, but returns nil and no error for an absent key.
+func (s *Store) GetOptional(key []byte) ([]byte, error) {
+	value, err := s.Get(key)
+	if err != nil && err.Error() == errNotFound.Error() {
+		return nil, nil
+	}
+	return value, err
 }
 
 // GetUint64 implements raft.StableStore. Before the first vote the error for
@@ -73,6 +91,9 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 func (s *Store) Get(key []byte) ([]byte, error) {
 	if string(key) == voteCandidateKey {
 		_, candidate, err := s.vote()
+		if err == nil && s.sealed.Load() {
+			return []byte("sealed"), nil // not an address
+		}
 		return candidate, err
 	}
 	return s.backend.Get(key)

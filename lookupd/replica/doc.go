@@ -33,6 +33,8 @@
 //
 //	raft.go                  Raft as it is set up; asking.go: waiting for its answers
 //	readdress.go             a member that comes back at another address
+//	addressbook.go           new addresses that the configuration lacks; quarantine
+//	lineage.go               the clusters that recoveries have replaced
 //	recovery.go              a survivor that goes on alone
 //	backup.go                the registry, for a file
 //	machine.go               the state machine as Raft gets it: marks, snapshots that fit
@@ -68,6 +70,7 @@
 //	reads.becomeReady               Member.start  the member is ready
 //	membership.enter                Member.start  the member is part of a cluster
 //	membership.checkCluster         Member.start  who the flags name has answered
+//	membership.relocate             Member.start  a leader has recorded the new address
 //	membership.doubt                Member.start  the member has left, or the context ends
 //	a round of consistent reads     readRounds    after at most consistentWait/2
 //	Raft's own                      openRaft      raft.Shutdown, waited for in Close

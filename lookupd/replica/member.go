@@ -56,6 +56,8 @@ type Member struct {
 	transport *raftguard.Transport
 	logs      *raftLog
 	raft      *raft.Raft
+	lineage   *lineage
+	movedFrom string // the configured address at startup, if it is not the current one
 	grpc      []*grpc.Server
 
 	// The owners. Each goes by those before it.
@@ -111,6 +113,9 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err := m.store.goAlone(m.raftConfig(), opts.address()); err != nil {
 		return nil, err
 	}
+	if m.lineage, err = loadLineage(m.store); err != nil {
+		return nil, err
+	}
 	replayed, err := m.copy.restore(m.store, opts.DataPath, log)
 	if err != nil {
 		return nil, err
@@ -144,7 +149,7 @@ func (m *Member) openPort(env Environment) {
 	m.port = newPort(ln, m.opts.address(), env.Dial, m.log.Named("port"))
 	m.port.self = func() (string, string) { return m.store.cluster(), string(m.quorum.self) }
 	m.port.met = func(cluster, server string) {
-		if former := m.store.former(); former != "" && cluster == former {
+		if m.lineage.replaced(cluster) {
 			m.membership.left.note(nodeOf(raft.ServerID(server)))
 		}
 	}
@@ -169,7 +174,7 @@ func (m *Member) appoint(env Environment, sessions Sessions, initial map[string]
 	}
 	m.membership = &membership{
 		quorum: q, configuration: m.raft, succession: m.succession, applyNothing: m.proposer.applyNothing, reads: m.reads, sessions: sessions,
-		peers: m.peers, greet: m.peers.greet, store: m.store, opts: m.opts, initial: initial, fatal: env.Fatal, log: m.log,
+		peers: m.peers, greet: m.peers.greet, store: m.store, opts: m.opts, initial: initial, lineage: m.lineage, fatal: env.Fatal, log: m.log,
 	}
 	m.duties = &duties{
 		quorum: q, copy: m.copy, reads: m.reads, proposer: m.proposer, succession: m.succession, promote: m.membership.promote,
@@ -212,6 +217,9 @@ func (m *Member) start() {
 		tuner := &tuner{raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log}
 		m.wg.Go(func() { tuner.run(m.ctx) })
 		m.wg.Go(func() { m.report.disk.run(m.ctx) })
+	}
+	if m.movedFrom != "" {
+		m.wg.Go(func() { m.membership.relocate(m.ctx, m.movedFrom) })
 	}
 	if m.membership.entered() {
 		m.wg.Go(func() { m.membership.checkCluster(m.ctx) })
@@ -288,8 +296,13 @@ func (m *Member) AwaitReady(limit time.Duration) {
 
 // View, Readable, Consistent, Changed, Freshness, Now, Tombstoned, CommandSet, Submit and
 // NewSession implement Registry.
-func (m *Member) View() *fsm.View                                   { return m.copy.view() }
-func (m *Member) Readable(ctx context.Context) (*fsm.View, error)   { return m.reads.readable(ctx) }
+func (m *Member) View() *fsm.View { return m.copy.view() }
+func (m *Member) Readable(ctx context.Context) (*fsm.View, error) {
+	if m.membership.superseded() {
+		return nil, ErrNotReady
+	}
+	return m.reads.readable(ctx)
+}
 func (m *Member) Consistent(ctx context.Context) (*fsm.View, error) { return m.reads.consistent(ctx) }
 func (m *Member) Changed(v *fsm.View) <-chan struct{}               { return m.copy.changed(v) }
 func (m *Member) Freshness() Freshness                              { return m.reads.freshness() }

@@ -39,6 +39,7 @@ type membership struct {
 	peers         *peers
 	greet         func(context.Context, raft.Server) error // returns nil if that very instance answers
 	store         *Storage
+	lineage       *lineage
 	opts          *Options
 	initial       map[string]string // addresses by id, of --initial-cluster
 	fatal         func(error)
@@ -49,8 +50,9 @@ type membership struct {
 	tooOld raft.ServerID // which promote has warned of last
 	claim  claim         // to go on alone, see recover
 
-	out   atomic.Pointer[string] // why this is no member any more; see departed
-	lacks atomic.Pointer[string] // why it is none yet; see enter
+	out    atomic.Pointer[string] // why this is no member any more; see departed
+	lacks  atomic.Pointer[string] // why it is none yet; see enter
+	moving atomic.Pointer[string] // why its new address is not recorded yet; see relocate
 	// Who has gone on alone without this member, see Recover; nil: not heard of. And who was left
 	// behind when this one did.
 	recoveredBy atomic.Pointer[successor]
@@ -182,20 +184,17 @@ func (m *membership) moved(ctx context.Context, s raft.Server) error {
 	return nil
 }
 
-// promote makes voters of the non-voters that have caught up, and notes where this leader is. Whose place one
+// promote makes voters of the non-voters that have caught up, and records new addresses. Whose place one
 // takes is removed first: with the two of them the majority would need the new
 // one at once. Were this leader to end in between, the next would go on here.
 func (m *membership) promote(ctx context.Context) {
+	if err := m.recordAddresses(ctx); err != nil {
+		m.log.Warn("record a new address", "err", err)
+	}
 	servers := m.quorum.servers()
 	for _, s := range servers {
 		if ctx.Err() != nil {
 			return
-		}
-		if s.ID == m.quorum.self && string(s.Address) != m.opts.address() { // it was alone, and has moved
-			if err := await(ctx, m.configuration.AddVoter(s.ID, raft.ServerAddress(m.opts.address()), 0, dutyTimeout)); err != nil {
-				m.log.Warn("note this member's new address", "err", err)
-			}
-			continue
 		}
 		joins := s.Suffrage == raft.Nonvoter
 		if isVacated(s) || joins && !(m.caughtUp(s) && m.canApply(s)) {

@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -58,7 +57,7 @@ func (m *membership) doubt(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, renewEvery) {
 		if time.Since(checked) >= checkPause {
 			m.checkSuccessor(ctx)
-			m.findRivals(ctx)
+			m.spreadLineage(ctx)
 			checked = time.Now()
 		}
 		known, _ := m.quorum.knownLeader()
@@ -89,11 +88,11 @@ type successor struct {
 // leftBehind reports whether the member that says st has gone on alone without this one. It notes
 // that, and logs it once.
 func (m *membership) leftBehind(st *peerpb.StatusResponse) bool {
-	if st.Former == "" || st.Former != m.store.cluster() {
+	if !recoveredFrom(st, m.store.cluster()) {
 		return false
 	}
 	if m.recoveredBy.Swap(&successor{st.Address, time.Now()}) == nil {
-		m.log.Error("this cluster was recovered without this member, which goes on in the old one; start it with an empty --data-path to join", "by", st.Node)
+		m.log.Error("this cluster was recovered without this member, which goes on in the old one; start it with an empty --data-path to join", "by", st.Address)
 	}
 	return true
 }
@@ -110,27 +109,6 @@ func (m *membership) checkSuccessor(ctx context.Context) {
 	st, err := m.peers.askStatus(ctx, by.address)
 	if err == nil && !m.leftBehind(st) || err != nil && time.Since(by.heard) > claimLifetime {
 		m.recoveredBy.CompareAndSwap(by, nil)
-	}
-}
-
-// findRivals notes who has gone on alone from the same cluster as this member, when another survivor was
-// recovered while this one was down. Neither has the other among its members: --initial-cluster may name it.
-func (m *membership) findRivals(ctx context.Context) {
-	former := m.store.former()
-	if former == "" {
-		return
-	}
-	members := m.quorum.servers()
-	for id, addr := range m.initial {
-		if slices.ContainsFunc(members, func(s raft.Server) bool { return nodeOf(s.ID) == id }) {
-			continue
-		}
-		ctx, cancel := context.WithTimeout(ctx, introTimeout)
-		st, err := m.peers.askStatus(ctx, addr)
-		cancel()
-		if err == nil && st.Former == former && st.Cluster != m.store.cluster() {
-			m.left.note(st.Node)
-		}
 	}
 }
 

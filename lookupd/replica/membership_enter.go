@@ -139,7 +139,7 @@ func (m *membership) checkCluster(ctx context.Context) {
 			own := m.store.cluster()
 			switch {
 			case st.Empty || st.Cluster == own:
-			case st.Cluster == m.store.former():
+			case m.lineage.replaced(st.Cluster):
 				m.log.Warn("a lost member of the cluster that this one was recovered from is back; start it with an empty --data-path to have it join", "address", addr)
 			case m.leftBehind(st):
 			default:
@@ -303,6 +303,9 @@ func (m *membership) joinVia(ctx context.Context, addr string) error {
 	})
 	if err != nil {
 		return &refusedJoin{st.LeaderAddress, err}
+	}
+	if err := m.lineage.merge(ctx, st.Lineage); err != nil {
+		return err
 	}
 	return m.store.setCluster(resp.Cluster)
 }

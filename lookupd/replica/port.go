@@ -65,6 +65,8 @@ type port struct {
 	self      func() (cluster, server string)
 	met       func(cluster, server string) // is told who says hello, also if it is refused; may be nil
 
+	quarantine quarantine
+
 	raft     *subListener
 	peer     *subListener
 	stranger *subListener
@@ -149,6 +151,9 @@ func (p *port) greet(conn *portConn) error {
 	}
 	if kind[0] != kindStranger {
 		reply.Refusal = p.refusal(hello.To, hello.Cluster)
+		if reply.Refusal == "" && !p.quarantine.admits(raft.ServerID(hello.From)) {
+			reply.Refusal = errQuarantined.Error()
+		}
 	}
 	if err := writeMessage(conn, reply); err != nil {
 		return fmt.Errorf("write hello: %w", err)
@@ -366,13 +371,20 @@ func (portAddr) Network() string  { return "tcp" }
 func (a portAddr) String() string { return string(a) }
 
 // raftStream is the internal port as hashicorp/raft sees it.
-type raftStream struct{ *subListener }
+type raftStream struct {
+	*subListener
+	book *addressBook
+}
 
 // Dial greets the very server that is meant, and nobody else who may answer at
 // its address: a wiped member there is another instance, and its vote would count
 // double.
 func (s *raftStream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	server, target := raftguard.SplitAddress(address)
+	if !s.port.quarantine.admits(server) {
+		return nil, errQuarantined
+	}
+	target = string(s.book.locate(raft.Server{ID: server, Address: raft.ServerAddress(target)}))
 	conn, _, err := s.port.connectWithin(context.Background(), timeout, kindRaft, target, string(server))
 	return conn, err
 }

@@ -40,6 +40,7 @@ type quorum struct {
 	peers     *peers
 	log       hclog.Logger
 
+	book     addressBook
 	needed   atomic.Int64 // nanoseconds that slow disks or links require of a timeout; set by the tuner
 	stopping atomic.Bool  // this member ends: it wants neither leadership nor a lease any more
 
@@ -134,16 +135,20 @@ func (q *quorum) atLeader(ctx context.Context, here func(context.Context) error,
 	return nil
 }
 
-// servers returns the members of the newest configuration this one knows.
-func (q *quorum) servers() []raft.Server {
+// servers returns the members of the newest configuration this one knows, with the
+// addresses at which to dial them.
+func (q *quorum) servers() []raft.Server { return q.book.locateAll(q.configured()) }
+
+// configured returns the members as Raft has recorded them. The result must not be modified.
+func (q *quorum) configured() []raft.Server {
 	return q.raft.GetConfiguration().Configuration().Servers
 }
 
-func (q *quorum) hasConfiguration() bool { return len(q.servers()) > 0 }
+func (q *quorum) hasConfiguration() bool { return len(q.configured()) > 0 }
 
 // isMember reports whether this very instance is in the configuration.
 func (q *quorum) isMember() bool {
-	for _, s := range q.servers() {
+	for _, s := range q.configured() {
 		if s.ID == q.self {
 			return true
 		}
@@ -153,7 +158,7 @@ func (q *quorum) isMember() bool {
 
 func (q *quorum) voterIDs() []raft.ServerID {
 	var ids []raft.ServerID
-	for _, s := range q.servers() {
+	for _, s := range q.configured() {
 		if s.Suffrage == raft.Voter {
 			ids = append(ids, s.ID)
 		}

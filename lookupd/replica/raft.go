@@ -28,7 +28,7 @@ var maxEntries = map[string]int{"lan": 64, "wan": 256}
 // openRaft starts Raft on what the storage holds. If this member is the only one, it begins the
 // log of a cluster of its own, unless there is one.
 func (m *Member) openRaft(env Environment, only bool) error {
-	stream := &raftStream{m.port.raft}
+	stream := &raftStream{m.port.raft, &m.quorum.book}
 	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.log, newCalmLogger(m.log.Named("raft-net")))
 	cfg := m.raftConfig()
 	m.transport.ExtendLease(cfg.LeaderLeaseTimeout)
@@ -49,7 +49,8 @@ func (m *Member) openRaft(env Environment, only bool) error {
 		return errors.Join(m.logs.offer(offered), m.store.makeRoom(offered.Size))
 	})
 	machine := m.copy.marked(m.store, m.logs, env.Metrics.Snapshot)
-	if err := m.announceAddress(machine); err != nil {
+	m.store.log.SealVote()
+	if err := m.detectMove(machine); err != nil {
 		return err
 	}
 	m.raft, err = raft.NewRaft(cfg, machine, m.logs, m.store.log.Stable(m.ctx.Done(), m.log), m.store.snapshots, m.transport)

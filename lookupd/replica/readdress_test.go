@@ -74,14 +74,39 @@ func TestACopyDoesNotMoveAMember(t *testing.T) {
 	})
 }
 
+// A copy exits, even if the flags of the other members confirm its address.
+func TestACopyExits(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		original := c.nodes["n1"]
+		c.at("copy:4162")
+		c.stop("n2")
+		if err := c.start("n2").membership.acceptMove(t.Context(), original.quorum.self, "copy:4162"); !errors.Is(err, ErrRejected) {
+			t.Errorf("n2 answers the copy with %v, want ErrRejected", err)
+		}
+		store, first := MemoryStorage("n1"), new(raft.Log)
+		store.identity.Instance, store.identity.Cluster = original.quorum.instance, original.store.cluster()
+		if err := errors.Join(original.store.log.GetLog(1, first), store.log.StoreLog(first)); err != nil {
+			t.Fatal(err)
+		}
+		c.nodes["copy"] = &testNode{id: "copy", store: store}
+		at := c.tweak
+		c.tweak = func(o *Options) { at(o); o.NodeID = "n1" }
+		n := c.start("copy")
+		c.eventually(2*duplicateTimeout, "the copy exits", func() bool { return len(n.failed) > 0 })
+		if err := <-n.failed; !strings.Contains(err.Error(), "is alive at n1:4162") || !c.leader().whole(3) {
+			t.Errorf("the copy exits with %v; members: %v", err, c.leader().quorum.servers())
+		}
+	})
+}
+
 // The address of another member is refused for good, and that is heard as such.
 func TestAMemberDoesNotMoveToAnother(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, moves := c.leader(), c.followers()[0]
 		opts := *moves.opts
 		opts.RaftAdvertise = leader.opts.address()
-		moved := &Member{opts: &opts, quorum: moves.quorum, peers: moves.peers, store: moves.store}
-		if err := moved.announceTo(t.Context(), leader.quorum.servers()); !errors.As(err, new(Conflict)) || !strings.HasPrefix(err.Error(), "ADDRESS_TAKEN") {
+		moved := &membership{opts: &opts, quorum: moves.quorum, peers: moves.peers, store: moves.store}
+		if err := moved.announceToLeader(t.Context(), leader.opts.address()); !errors.As(err, new(Conflict)) || !strings.HasPrefix(err.Error(), "ADDRESS_TAKEN") {
 			t.Errorf("it is told %v, want a Conflict", err)
 		}
 	})
@@ -97,9 +122,12 @@ func TestAMemberDoesNotMoveWithoutALeader(t *testing.T) {
 			c.kill(n.id)
 		}
 		time.Sleep(10 * time.Second)
-		asked := []raft.Server{{Address: raft.ServerAddress(last.opts.address())}, {Address: "n4:4162"}, {Address: "nobody:4162"}}
-		if err := last.announceTo(t.Context(), asked); err == nil || !strings.Contains(err.Error(), "knows of no leader") {
-			t.Errorf("it is told %v", err)
+		c.kill(last.id)
+		c.tweak = func(o *Options) { o.InitialCluster, o.Join, o.RaftAdvertise = nil, "n4:4162", last.id+":5162" }
+		c.start(last.id)
+		time.Sleep(3 * time.Second)
+		if why := last.ClusterStatus(t.Context()).Moving; !strings.Contains(why, "knows of no leader") {
+			t.Errorf("moving is %q", why)
 		}
 	})
 }

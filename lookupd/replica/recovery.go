@@ -44,7 +44,7 @@ func (m *membership) recover(ctx context.Context) error {
 		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has gone on alone; start this one with an empty --data-path and --join=" + successor)
 	}
 	voters := len(m.quorum.voterIDs())
-	if known, _ := m.quorum.knownLeader(); known || 1+len(answers) > voters/2 {
+	if known, _ := m.quorum.knownLeader(); known || m.electorate(answers) > voters/2 {
 		return Conflict(fmt.Sprintf("QUORUM_LIVES: %d of %d voters are there, and elect a leader by themselves", 1+len(answers), voters))
 	}
 	own := logEnd{m.quorum.lastTerm(), m.quorum.raft.LastIndex()}
@@ -61,17 +61,34 @@ func (m *membership) recover(ctx context.Context) error {
 	if by := m.claim.take(); by != "" {
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to go on alone; if it does not within a minute, ask this one again")
 	}
-	if _, rival := m.askVoters(ctx, &peerpb.StatusRequest{GoesAlone: m.opts.address()}); rival != "" {
+	self, _ := findServer(m.quorum.servers(), m.quorum.self) // peers may not know a new address
+	if _, rival := m.askVoters(ctx, &peerpb.StatusRequest{GoesAlone: string(self.Address)}); rival != "" {
 		m.claim.drop()
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + rival + " was asked to go on alone at the same time; ask one of the two again")
 	}
-	if err := m.store.changeIdentity(func(id *identity) { id.Recovering = randomID(16) }); err != nil {
+	err := m.lineage.merge(ctx, &peerpb.Lineage{Clusters: []string{m.store.cluster()}, Addresses: m.knownAddresses()})
+	if err == nil {
+		err = m.store.changeIdentity(func(id *identity) { id.Recovering = randomID(16) })
+	}
+	if err != nil {
 		m.claim.drop()
 		return err
 	}
 	m.log.Warn("going on alone on request: a majority is lost", "cluster", m.store.cluster(), "entry", own.index)
 	m.fatal(ErrRestart)
 	return nil
+}
+
+// electorate returns how many voters can take part in one election: either the others that
+// answered, or this member and those of them that accept its address.
+func (m *membership) electorate(answers []*peerpb.StatusResponse) int {
+	withSelf := 1
+	for _, st := range answers {
+		if m.peers.port.quarantine.admits(serverID(st.Node, st.Instance)) {
+			withSelf++
+		}
+	}
+	return max(withSelf, len(answers))
 }
 
 // makeRoomAlone returns errNoRoom unless what goAlone will write fits on the disk: a snapshot with all that
@@ -133,13 +150,13 @@ func (c *claim) yield(by string) bool {
 // goesAlone reports whether this member is about to go on alone, as the one at by is too. If it is
 // not, it leaves that to by, which may be "".
 func (m *membership) goesAlone(by string) bool {
-	known := slices.ContainsFunc(m.quorum.servers(), func(s raft.Server) bool { return string(s.Address) == by })
+	known := slices.ContainsFunc(append(m.quorum.servers(), m.quorum.configured()...), func(s raft.Server) bool { return string(s.Address) == by })
 	return known && !m.claim.yield(by)
 }
 
 // leftMembers are those that still run in the cluster that this member has left to go on alone, or have
 // left it so themselves. The first take it for one of theirs, dial it, and say in their hello who they are.
-// For the others see findRivals.
+// For the others see spreadLineage.
 type leftMembers struct {
 	mu    sync.Mutex
 	heard map[string]time.Time // by node id
@@ -196,7 +213,7 @@ func (m *membership) askVoters(ctx context.Context, req *peerpb.StatusRequest) (
 			mu.Lock()
 			defer mu.Unlock()
 			switch own := m.store.cluster(); {
-			case st.Former == own:
+			case recoveredFrom(st, own):
 				successor = string(s.Address)
 			case serverID(st.Node, st.Instance) == s.ID && st.Cluster == own && st.Out == "":
 				answers = append(answers, st)

@@ -44,7 +44,7 @@ func (r *report) status() *peerpb.StatusResponse {
 		Leader: string(leader), LeaderAddress: string(addr),
 		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(),
 		AppliedIndex: v.Index(), LastLogIndex: r.quorum.raft.LastIndex(), LastLogTerm: r.quorum.lastTerm(), Hash: v.Hash(),
-		Ready: r.healthy(), Role: r.quorum.raft.State().String(),
+		Ready: r.healthy(), Role: r.quorum.raft.State().String(), Lineage: r.membership.lineage.current.Load(),
 
 		Clock: time.Now().UnixNano(), Uptime: int64(time.Since(r.started)),
 		SnapshotIndex: r.upkeep.snapshotIndex(), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),

@@ -44,6 +44,9 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	if lacks := r.membership.lacks.Load(); lacks != nil {
 		st.Waits = *lacks
 	}
+	if why := r.membership.moving.Load(); why != nil {
+		st.Moving = *why
+	}
 	st.LeftBehind = r.membership.left.ids()
 	servers := r.quorum.servers()
 	answers := r.askMembers(ctx, servers, own)

@@ -88,7 +88,8 @@ type introductionService struct {
 	report     *report
 }
 
-func (s *introductionService) Status(_ context.Context, req *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
+func (s *introductionService) Status(ctx context.Context, req *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
+	s.membership.receiveLineage(ctx, req)
 	st := s.report.status()
 	if s.membership.goesAlone(req.GoesAlone) {
 		st.Former = st.Cluster // as it is about to be
@@ -108,6 +109,16 @@ func (s *introductionService) Join(ctx context.Context, req *peerpb.JoinRequest)
 		return nil, toStatus(err)
 	}
 	return &peerpb.JoinResponse{Cluster: s.membership.store.cluster()}, nil
+}
+
+func (s *introductionService) Relocate(ctx context.Context, req *peerpb.RelocateRequest) (*peerpb.RelocateResponse, error) {
+	if own := s.membership.store.cluster(); req.Cluster != own {
+		return nil, toStatus(fmt.Errorf("%w: this is cluster %s, not %q", ErrRejected, own, req.Cluster))
+	}
+	if err := s.membership.acceptMove(ctx, raft.ServerID(req.Server), req.Address); err != nil {
+		return nil, toStatus(err)
+	}
+	return &peerpb.RelocateResponse{}, nil
 }
 
 func (s *introductionService) Invite(ctx context.Context, req *peerpb.InviteRequest) (*peerpb.InviteResponse, error) {
