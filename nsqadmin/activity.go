@@ -301,7 +301,7 @@ func differing(v *clusterinfo.View) (a, b string, index uint64) {
 func (w *watchman) leads(r *reign, now time.Time) {
 	text := fmt.Sprintf("member %s leads in term %d", r.node, r.term)
 	if r.node == "" {
-		text = fmt.Sprintf("no member leads (term %d): lookups are answered, registrations wait", r.term)
+		text = fmt.Sprintf("no member leads (term %d): lookups are answered, nothing is committed", r.term)
 	}
 	w.activity.add(&event{Event: cluster.Event{At: now, Kind: "leader", Node: r.node, Text: text}, key: fmt.Sprintf("leader %s %d", r.node, r.term)})
 }

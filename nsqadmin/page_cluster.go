@@ -79,6 +79,8 @@ type lostLeader struct {
 	Missing []string
 	Healthy int
 	Quorum  int
+
+	Uncommitted bool // lookups include uncommitted registrations
 }
 
 func (p *pages) cluster(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -157,11 +159,13 @@ func (d *clusterPage) sumUp(p *pages, v *clusterinfo.View, c *clusterinfo.Cluste
 		}
 	}
 	switch {
+	case c.Role == "alone" && judge.Standalone(v) > 1:
+		d.Level, d.Summary = notice, fmt.Sprintf("%d nsqlookupds run without a cluster: each has its own registry.", judge.Standalone(v))
 	case c.Role == "alone":
 		d.Level, d.Summary = notice, "One nsqlookupd, without a cluster: while it is down nobody finds an nsqd."
 	case c.Leader == "":
 		d.Level = bad
-		d.Lost = &lostLeader{Since: v.At, Stale: staleness(v), Quorum: c.Voters/2 + 1}
+		d.Lost = &lostLeader{Since: v.At, Stale: staleness(v), Quorum: c.Voters/2 + 1, Uncommitted: c.ServesUncommitted}
 		for _, r := range reigns {
 			if r.node == "" && r.to.IsZero() {
 				d.Lost.Since = r.from
