@@ -71,6 +71,9 @@ type httpAPI struct {
 	rules    *rules          // nil: everybody may do everything
 	full     func() bool     // no more nsqds can connect; nil: they can
 
+	clusterID   func() string // set before the first subscription
+	subscribers sync.RWMutex  // read-locked by each running subscription
+
 	waiting atomic.Int64 // blocking queries
 	reading atomic.Pointer[reading]
 	stamp   atomic.Pointer[stamp]
@@ -115,6 +118,7 @@ func (a *httpAPI) routes(more func(handle, handleBody handleFunc)) http.Handler 
 	v1("GET", "/channels", a.listChannels)
 	v1("GET", "/nodes", a.listNodes)
 	v1("GET", "/debug", a.dump)
+	rt.Upgrade(wire.SubscriptionPath, a.subscribe)
 
 	v1("POST", "/topic/create", ofTopic(a.createTopic))
 	v1("POST", "/topic/delete", ofTopic(a.deleteTopic))

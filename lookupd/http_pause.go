@@ -9,8 +9,8 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// What is paused here pauses nothing on the nsqds that are there: who pauses asks each of
-// them. The registry keeps it for those that get the topic later, which ask for its channels.
+// The registry records pauses, and nsqds that subscribe to it apply them. Upstream and older
+// nsqds do not subscribe, so nsqctl and nsqadmin also pause each nsqd directly.
 
 var errTopicNotFound = httpapi.NewError(http.StatusNotFound, "TOPIC_NOT_FOUND")
 
@@ -34,6 +34,6 @@ func (a *httpAPI) setPaused(r *http.Request, topic, channel string, paused bool,
 	if result == fsm.ResultNotFound {
 		return notFound
 	}
-	a.logger.Info(fmt.Sprintf("DB: new nsqds of topic(%s) begin with channel(%s) paused: %v", topic, channel, paused))
+	a.logger.Info(fmt.Sprintf("DB: topic(%s) channel(%s) paused: %v", topic, channel, paused))
 	return nil
 }

@@ -279,6 +279,8 @@ func (s *Server) serveSessions() error {
 func (s *Server) serveHTTP() error {
 	api := newHTTPAPI(s.requests, s.member, s.member, s.sessions, s.metrics, s.log, s.opts.TombstoneLifetime)
 	api.full, api.rules = s.tcp.Full, s.rules
+	api.clusterID = s.member.ClusterID
+	s.wg.Go(api.awaitSubscribers)
 	handler := api.routes(func(handle, handleBody handleFunc) { clusterRoutes(s.member, s.complete, handle, handleBody) })
 	if s.opts.TLSRequired {
 		handler = demandTLS(handler, portOf(s.HTTPAddr()))

@@ -3,7 +3,6 @@ package nsqd
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,12 +17,14 @@ import (
 	"strings"
 	"time"
 
+	netdial "nsqraft/internal/dial"
 	"nsqraft/internal/mask"
 )
 
 // authServers are the HTTP servers that say what a client may do. With none of them
 // everybody may do everything.
 type authServers struct {
+	dialer netdial.Dialer
 	urls   []string
 	post   bool
 	client *http.Client
@@ -46,13 +47,24 @@ func newAuthServers(o *Options, certs *certificates) *authServers {
 		}
 		a.urls = append(a.urls, address)
 	}
-	dialer := &net.Dialer{Timeout: o.HTTPConnectTimeout}
+	bounded := func(ctx context.Context) (context.Context, context.CancelFunc) {
+		if o.HTTPConnectTimeout <= 0 {
+			return context.WithCancel(ctx)
+		}
+		return context.WithTimeout(ctx, o.HTTPConnectTimeout)
+	}
 	a.client = &http.Client{
 		Timeout: o.HTTPRequestTimeout,
 		Transport: &http.Transport{
-			DialContext: dialer.DialContext,
+			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+				ctx, cancel := bounded(ctx)
+				defer cancel()
+				return a.dialer.DialContext(ctx, network, address)
+			},
 			DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-				return (&tls.Dialer{NetDialer: dialer, Config: certs.client()}).DialContext(ctx, network, address)
+				ctx, cancel := bounded(ctx)
+				defer cancel()
+				return a.dialer.DialTLS(ctx, address, certs.client())
 			},
 		},
 	}
@@ -64,6 +76,7 @@ func (a *authServers) enabled() bool { return len(a.urls) > 0 }
 func (a *authServers) close() {
 	if a != nil {
 		a.client.CloseIdleConnections()
+		a.dialer.Close()
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"nsqraft/internal/defect"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // copied tells the keeper of this nsqd's messages what becomes of those in one topic or channel.
@@ -305,20 +306,15 @@ func ownerID(path, fresh string) (string, error) {
 }
 
 // askRegistry asks the nsqlookupds one after the other until one answers that knows the path. Its error is a
-// *statusError if the last one refused.
+// *lookup.StatusError if the last one refused.
 func (s *Server) askRegistry(method, path string, query url.Values, v any) error {
 	err := errors.New("no nsqlookupd is there")
-	for _, k := range s.links.list() {
-		addr := k.httpAddress()
-		if addr == "" {
-			continue
-		}
-		err = s.links.ask(k, method, addr, path, query, v)
-		refused, ok := errors.AsType[*statusError](err)
+	for err = range s.links.Ask(method, path, query, v) {
+		refused, ok := errors.AsType[*lookup.StatusError](err)
 		switch {
-		case ok && strings.Contains(refused.text, "NOT_FOUND"):
+		case ok && strings.Contains(refused.Text, "NOT_FOUND"):
 			err = fmt.Errorf("%w: stock's and older ones know nothing of copies", err)
-		case err == nil || ok && refused.status < http.StatusInternalServerError:
+		case err == nil || ok && refused.Status < http.StatusInternalServerError:
 			return err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"nsqraft/internal/cluster"
 	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // A pair are two nsqds on real sockets: the first has its copies at the second. It is their
@@ -50,12 +51,12 @@ func (p *pair) answer(_, path string, query url.Values, answer any) error {
 			return errors.New("no majority")
 		}
 		if p.copy.Keeper != query.Get("keeper") {
-			return &statusError{"registry", 409, "NOT_ITS_KEEPER"}
+			return &lookup.StatusError{Addr: "registry", Status: 409, Text: "NOT_ITS_KEEPER"}
 		}
 		p.copy.Taken = true
 	}
 	if p.copy.ID == "" {
-		return &statusError{"registry", 404, "NO_COPIES"}
+		return &lookup.StatusError{Addr: "registry", Status: 404, Text: "NO_COPIES"}
 	}
 	*answer.(*cluster.Copy) = p.copy
 	return nil

@@ -28,6 +28,7 @@ import (
 
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/nsqtest"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 var (
@@ -241,7 +242,7 @@ func (s *story) start(h *modelHost) {
 	if err := server.takeOver(); err != nil {
 		s.t.Fatal(err)
 	}
-	server.links.client.Transport = bubbleHTTP(func(r *http.Request) (any, error) { return s.copiesAt(r.Context(), h, hostOf(r.URL.Host)) })
+	server.links.HTTP.Transport = bubbleHTTP(func(r *http.Request) (any, error) { return s.copiesAt(r.Context(), h, hostOf(r.URL.Host)) })
 	s.mu.Lock()
 	h.server, h.dead, h.consumers = server, false, make(map[string]*consumer)
 	s.mu.Unlock()
@@ -357,7 +358,7 @@ func (s *story) decide(path string, query url.Values, answer any) error {
 	if path == "/copies/keep" {
 		before := c
 		if known && !before.Taken && before.NSQD != query.Get("nsqd") && s.claims[before.NSQD] == id && listed(hostOf(before.NSQD)) {
-			return &statusError{"registry", http.StatusConflict, "SAME_ID"}
+			return &lookup.StatusError{Addr: "registry", Status: http.StatusConflict, Text: "SAME_ID"}
 		}
 		c, known = cluster.Copy{ID: id, NSQD: query.Get("nsqd"), Keeper: query.Get("keeper"), Since: time.Now()}, true
 		if c.NSQD == before.NSQD && c.Keeper == before.Keeper && !before.Taken {
@@ -366,14 +367,14 @@ func (s *story) decide(path string, query url.Values, answer any) error {
 		s.claims[c.NSQD] = id
 	}
 	if !known {
-		return &statusError{"registry", http.StatusNotFound, "NO_COPIES"}
+		return &lookup.StatusError{Addr: "registry", Status: http.StatusNotFound, Text: "NO_COPIES"}
 	}
 	if path == "/copies/take" {
 		switch {
 		case c.Keeper != query.Get("keeper"):
-			return &statusError{"registry", http.StatusConflict, "NOT_ITS_KEEPER"}
+			return &lookup.StatusError{Addr: "registry", Status: http.StatusConflict, Text: "NOT_ITS_KEEPER"}
 		case !c.Taken && query.Get("asked") != "true" && s.claims[c.NSQD] == id && listed(hostOf(c.NSQD)):
-			return &statusError{"registry", http.StatusConflict, "OWNER_REGISTERED"}
+			return &lookup.StatusError{Addr: "registry", Status: http.StatusConflict, Text: "OWNER_REGISTERED"}
 		}
 		c.Taken = true
 	}

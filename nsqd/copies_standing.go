@@ -12,6 +12,7 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/lineage"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // A standing classifies the copy of a disconnected primary.
@@ -97,7 +98,7 @@ func (s *Server) askLineage(last cluster.Copy, spans lineage.Spans) (known linea
 	var named, others []copies.Address
 	for _, p := range nodes.Producers {
 		switch addr := addressOf(p); {
-		case addr.HTTP == s.httpAddress() || !ours(p.Version):
+		case addr.HTTP == s.httpAddress() || !lookup.Ours(p.Version):
 		case addr.HTTP == last.Keeper || addr.HTTP == last.NSQD:
 			named = append(named, addr)
 		default: // the replica or the primary may have moved

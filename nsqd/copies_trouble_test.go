@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"nsqraft/internal/nsqtest"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // Whatever keeps an nsqd from having copies is said in plain words, and with the right options
@@ -135,7 +136,9 @@ func TestCopiesThatNoRegistryKnows(t *testing.T) {
 	p.whole()
 	topic, _ := p.queue(p.owner, "t", "c")
 	p.publish(topic, 0, 10, 0)
-	p.keeper.registry = func(string, string, url.Values, any) error { return &statusError{"registry", 404, "NO_COPIES"} }
+	p.keeper.registry = func(string, string, url.Values, any) error {
+		return &lookup.StatusError{Addr: "registry", Status: 404, Text: "NO_COPIES"}
+	}
 	p.owner.stop()
 	kept := func() string { return p.keeper.keeper.List()[0].Problem }
 	p.eventually("the keeper says why it does not deliver", func() bool { return strings.Contains(kept(), "another cluster") })

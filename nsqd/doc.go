@@ -55,8 +55,7 @@
 //	Topic.runPump                  ends when the topic is empty or closing; Topic.shut waits
 //	Server.keepMetadata, watchHealth, watchDisk
 //	                               end when Close begins
-//	Topic.precreate                asks the lookupds about a new topic; bounded in time
-//	links                          two per lookupd; links.close waits
+//	lookup.Client                  registration and subscription; its Close waits
 //	HTTP, statsd                   closeHTTP, closeStatsd wait
 //	Channel.fallDue                by a timer that is armed while something is in
 //	                               flight or deferred; does not wait for anything
@@ -79,8 +78,8 @@
 //	client.go      a connection: reading, heartbeats, frames
 //	commands.go    the commands of protocol V2; publish.go, identify.go, auth.go
 //	clients.go     who is connected
-//	links.go       registration with nsqlookupds; link.go one of them, farewell.go, link_query.go
-//	               what they know of a topic
+//	links.go       the client of the nsqlookupds: see internal/lookup
+//	topic_subscription.go  applies the registry's channels and pauses
 //	metadata.go    nsqd.dat; atomicfile.go; datapath_lock*.go: one nsqd a folder
 //	http.go        the HTTP API, with http_*.go
 //	stats.go       what /stats, metrics.go and statsd.go show; memory.go

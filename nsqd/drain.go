@@ -24,7 +24,7 @@ func (s *Server) Drain() {
 	if err := s.flush(); err != nil {
 		s.log.Error("the drain goes on with messages that are in memory only", "err", err)
 	}
-	s.links.beginAnew()
+	s.links.Reconnect()
 	s.background.Go(s.awaitQuiet)
 }
 

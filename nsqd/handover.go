@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // An nsqd that leaves for good, or does without copies from now on, leaves none behind that nobody minds.
@@ -70,7 +71,7 @@ func (s *Server) withdraw(id string) {
 	}
 	for {
 		err := s.noteNoKeeper(id)
-		if refused, ok := errors.AsType[*statusError](err); err == nil || ok && refused.status < http.StatusInternalServerError {
+		if refused, ok := errors.AsType[*lookup.StatusError](err); err == nil || ok && refused.Status < http.StatusInternalServerError {
 			break
 		}
 		select {

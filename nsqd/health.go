@@ -197,7 +197,7 @@ func (s *Server) watchDisk(folder *durable.Folder) {
 	for {
 		if state := s.state(); state != told {
 			told = state
-			s.links.stateChanged()
+			s.links.StateChanged()
 		}
 		err := folder.Check()
 		switch known := s.health.lost() != nil; {

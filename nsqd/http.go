@@ -18,6 +18,7 @@ import (
 
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 const (
@@ -239,8 +240,8 @@ func (a *httpAPI) readyz(*http.Request) (any, error) {
 	default:
 		if err := a.srv.Health(); err != nil {
 			reason = "disk: " + err.Error()
-		} else if !a.srv.links.listed() {
-			reason = unlisted
+		} else if !a.srv.links.Listed() {
+			reason = lookup.Unlisted
 		} else if own := a.srv.ownCopies(); own != nil && !own.Complete && a.srv.opts.CopiesRequired > 1 {
 			reason = "publishers are refused (--copies-required): " + cmp.Or(own.Problem, "no other nsqd has copies of all yet")
 		}
@@ -329,6 +330,9 @@ func (a *httpAPI) pauseTopic(paused bool) httpapi.Handler {
 		if topic == nil {
 			return nil, errTopicNotFound
 		}
+		if !paused {
+			topic.logLocalUnpause("")
+		}
 		return nil, httpError(topic.SetPaused(paused))
 	}
 }
@@ -363,6 +367,9 @@ func (a *httpAPI) pauseChannel(paused bool) httpapi.Handler {
 		channel, err := a.channel(r)
 		if err != nil {
 			return nil, err
+		}
+		if !paused {
+			channel.topic.logLocalUnpause(channel.name)
 		}
 		return nil, httpError(channel.SetPaused(paused))
 	}

@@ -65,7 +65,7 @@ func (a *httpAPI) putConfig(r *http.Request) (any, error) {
 		if json.Unmarshal(body, &addresses) != nil || validLookupds(addresses) != nil {
 			return nil, errInvalidValue
 		}
-		a.srv.links.set(addresses)
+		a.srv.links.SetAddresses(addresses)
 	case "drain":
 		// There is no way back: consumers have been told, and perhaps are gone.
 		drain := a.srv.Drain
@@ -126,7 +126,7 @@ func (a *httpAPI) option(key string) (value any, ok bool) {
 	case "log_level":
 		return httpapi.LogLevel(a.log.GetLevel()), true
 	case "nsqlookupd_tcp_addresses":
-		return httpapi.OptionValue(a.srv.links.addresses()), true
+		return httpapi.OptionValue(a.srv.links.Addresses()), true
 	case "broadcast_tcp_port":
 		return broadcastPort(a.opts.BroadcastTCPPort, a.srv.TCPAddr()), true
 	case "broadcast_http_port":

@@ -16,6 +16,7 @@ import (
 
 	"nsqraft/internal/cluster"
 	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 const (
@@ -75,7 +76,7 @@ func (s *Server) candidates(nodes []cluster.ListedNSQD) []candidate {
 	var all []candidate
 	for _, p := range nodes {
 		c := candidate{Address: addressOf(p)}
-		if c.HTTP == own || p.State != "" || !ours(p.Version) {
+		if c.HTTP == own || p.State != "" || !lookup.Ours(p.Version) {
 			continue
 		}
 		if p.Hostname == self.Hostname {

@@ -19,6 +19,7 @@ import (
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 var errNoCopies = httpapi.NewError(http.StatusBadRequest, "NO_COPIES: it was started without --copies=2")
@@ -322,7 +323,7 @@ func (s *Server) keptAt(address, id string) (kept cluster.Kept, err error) {
 	if !slices.ContainsFunc(nodes.Producers, func(p cluster.ListedNSQD) bool { return addressOf(p).HTTP == address }) {
 		return kept, nil
 	}
-	resp, err := s.links.client.Get("http://" + address + "/copies")
+	resp, err := s.links.HTTP.Get("http://" + address + "/copies")
 	if err != nil {
 		return kept, err
 	}
@@ -331,7 +332,7 @@ func (s *Server) keptAt(address, id string) (kept cluster.Kept, err error) {
 		return kept, errors.New(resp.Status)
 	}
 	var all cluster.Copies
-	err = json.NewDecoder(io.LimitReader(resp.Body, maxAnswerBody)).Decode(&all)
+	err = json.NewDecoder(io.LimitReader(resp.Body, lookup.MaxAnswerBody)).Decode(&all)
 	for _, k := range all.Kept {
 		if k.ID == id {
 			kept = k
@@ -367,7 +368,7 @@ func (s *Server) decide(id string, before []string, asked bool) (err error) {
 func (s *Server) tellTaken() {
 	s.untold.Range(func(id, before any) bool {
 		err := s.decide(id.(string), before.([]string), false)
-		if refused, ok := errors.AsType[*statusError](err); err == nil || ok && refused.status < http.StatusInternalServerError {
+		if refused, ok := errors.AsType[*lookup.StatusError](err); err == nil || ok && refused.Status < http.StatusInternalServerError {
 			s.untold.Delete(id)
 		}
 		return true
@@ -398,8 +399,8 @@ func (s *Server) takeOverFrom(k cluster.Kept) error {
 
 // refusedWith reports whether err is a refusal of an nsqlookupd with this word.
 func refusedWith(err error, word string) bool {
-	refused, ok := errors.AsType[*statusError](err)
-	return ok && strings.Contains(refused.text, word)
+	refused, ok := errors.AsType[*lookup.StatusError](err)
+	return ok && strings.Contains(refused.Text, word)
 }
 
 // explain notes why an owner's messages are not delivered here, or would not be, and logs that if it is new. nil: they are.

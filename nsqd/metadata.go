@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // metadata is what the server needs to keep nsqd.dat, in which topics and channels
@@ -42,6 +43,9 @@ type savedTopic struct {
 	Name     string         `json:"name"`
 	Paused   bool           `json:"paused"`
 	Channels []savedChannel `json:"channels"`
+
+	// Subscription is optional. Upstream nsqd and older versions ignore and drop it.
+	Subscription *lookup.State `json:"subscription,omitempty"`
 }
 
 type savedChannel struct {
@@ -121,17 +125,20 @@ func (s *Server) loadTopic(saved savedTopic) error {
 		s.log.Warn("skipping creation of invalid topic " + saved.Name)
 		return nil
 	}
-	t, _, err := s.topic(saved.Name, saved.Paused, true)
+	t, made, err := s.topic(saved.Name, saved.Paused, true)
 	if err != nil {
 		return err
 	}
-	defer t.start()
+	if made { // the file may name a topic twice
+		t.subscribe(&saved)
+		defer t.start()
+	}
 	for _, sc := range saved.Channels {
 		if !wire.ValidChannel(sc.Name) {
 			s.log.Warn("skipping creation of invalid channel " + sc.Name)
 			continue
 		}
-		if _, _, err := t.channel(sc.Name, sc.Paused); err != nil {
+		if _, _, err := t.channel(sc.Name, sc.Paused, byRequest); err != nil {
 			return err
 		}
 	}
@@ -191,9 +198,9 @@ func (s *Server) save() error {
 }
 
 func (t *Topic) saved() savedTopic {
-	channels := t.sorted()
 	t.mu.Lock()
-	saved := savedTopic{Name: t.name, Paused: t.paused}
+	channels := byName(t.channels)
+	saved := savedTopic{Name: t.name, Paused: t.paused, Subscription: t.subscription.State()}
 	t.mu.Unlock()
 	for _, c := range channels {
 		if c.ephemeral {
@@ -212,6 +219,12 @@ func (s *Server) changed(topic, channel string, exists bool) {
 	s.metadata.mu.Lock()
 	s.metadata.events = append(s.metadata.events, event{topic, channel, exists})
 	s.metadata.mu.Unlock()
+	s.wakeMetadata()
+}
+
+// saveSoon has nsqd.dat written in the background.
+func (s *Server) saveSoon() {
+	s.metadata.version.Add(1)
 	s.wakeMetadata()
 }
 
@@ -240,7 +253,9 @@ func (s *Server) keepMetadata() {
 		s.metadata.mu.Unlock()
 		err := s.persist()
 		for _, e := range events { // also after an error: that a topic is here is true
-			s.links.notify(e.topic, e.channel, e.exists)
+			if !e.exists || !s.Draining() { // a draining nsqd must not be listed again
+				s.links.Notify(e.topic, e.channel, e.exists)
+			}
 		}
 		if err == nil {
 			continue

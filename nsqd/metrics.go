@@ -115,7 +115,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	g := gatherer(ch)
 	g.gauge(descStart, float64(s.srv.StartTime().UnixNano())/1e9)
 	g.gauge(descHealthy, number(s.srv.Health() == nil))
-	g.gauge(descListed, number(s.srv.links.listed()))
+	g.gauge(descListed, number(s.srv.links.Listed()))
 	g.gauge(descDraining, number(s.srv.Draining()))
 	g.gauge(descFull, number(s.srv.tcp.Full()))
 	if free := s.srv.diskFree.Load(); free != nil {

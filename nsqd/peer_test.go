@@ -91,13 +91,13 @@ func newLabLogging(t testing.TB, log hclog.Logger, change func(*Options)) *lab {
 	if err := l.takeOver(); err != nil {
 		t.Fatal(err)
 	}
-	l.links.dial = func(ctx context.Context, addr string) (net.Conn, error) { return l.network.Dial(ctx, "nsqd", addr) }
+	l.links.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return l.network.Dial(ctx, "nsqd", addr) }
 	ln, err := l.network.Listen("nsqd:4150")
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.accept(ln)
-	l.links.open()
+	l.links.Open()
 	return l
 }
 

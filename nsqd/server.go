@@ -19,10 +19,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/cluster"
+	netdial "nsqraft/internal/dial"
 	"nsqraft/internal/durable"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/lineage"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 var (
@@ -41,6 +43,7 @@ type Server struct {
 	// Read-only after New.
 	opts      *Options
 	log       hclog.Logger
+	links     *lookup.Client
 	zoneAware bool
 	instance  string // random: see wire.Identity
 	ids       ids
@@ -54,7 +57,6 @@ type Server struct {
 
 	// Set by Open, read-only afterwards.
 	lock    io.Closer // of the data path
-	links   *links
 	certs   *certificates
 	auth    *authServers
 	tcp     *wire.Server
@@ -83,6 +85,7 @@ type Server struct {
 	keeper   *copies.Keeper
 	history  *lineage.History // nil without --copies=2
 
+	dialer   netdial.Dialer
 	clients  clients
 	metadata metadata
 
@@ -115,9 +118,10 @@ func New(opts *Options, log hclog.Logger) *Server {
 		topics:    make(map[string]*Topic),
 		busy:      make(map[string]struct{}),
 	}
+	s.links = s.newLinks()
 	s.registry = s.askRegistry
 	s.dial = func(ctx context.Context, addr string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		return s.dialer.DialContext(ctx, "tcp", addr)
 	}
 	s.free = sync.NewCond(&s.mu)
 	s.stopping, s.stop = context.WithCancel(context.Background())
@@ -151,7 +155,7 @@ func (s *Server) Open() (err error) {
 		return err
 	}
 	s.openStatsd()
-	s.links.open()
+	s.links.Open()
 	s.openCopies()
 	return nil
 }
@@ -174,8 +178,6 @@ func (s *Server) takeOver() (err error) {
 		return err
 	}
 	s.certs.warn(s.log)
-	s.links = newLinks(s.opts, s.identity, s.registrations, s.certs, s.log)
-	s.links.state = s.state
 	s.auth = newAuthServers(s.opts, s.certs)
 	if s.sender, err = s.newSender(); err != nil {
 		return err
@@ -245,9 +247,7 @@ func (s *Server) close() error {
 	s.stop()
 	s.closeStatsd()
 	// First of all the lookupds hear of it: nobody new shall come.
-	if s.links != nil {
-		s.links.close()
-	}
+	s.links.Close()
 	if s.tcp != nil {
 		s.log.Info("TCP: closing " + s.tcpAddr.String())
 		errs = append(errs, s.tcp.StopAccepting())
@@ -255,8 +255,8 @@ func (s *Server) close() error {
 		s.tcp.Close()
 	}
 	s.closeHTTP()
-	if s.links != nil && s.lock != nil && s.left() == 0 {
-		s.links.farewell()
+	if s.lock != nil && s.left() == 0 {
+		s.links.Farewell()
 	}
 	if s.lock != nil {
 		err := s.closeTopics()
@@ -271,6 +271,7 @@ func (s *Server) close() error {
 	s.log.Info("NSQ: stopping subsystems")
 	s.auth.close()
 	s.background.Wait()
+	s.dialer.Close()
 	if s.lock != nil {
 		errs = append(errs, s.lock.Close())
 	}
@@ -389,15 +390,15 @@ func (s *Server) state() string {
 
 // registrations returns all topics and channels, as lookupds are to know them: of one that
 // drains none.
-func (s *Server) registrations() []registration {
+func (s *Server) registrations() []lookup.Registration {
 	if s.Draining() {
 		return nil
 	}
-	var all []registration
+	var all []lookup.Registration
 	for _, t := range s.sorted() {
-		all = append(all, registration{topic: t.name})
+		all = append(all, lookup.Registration{Topic: t.name})
 		for _, c := range t.sorted() {
-			all = append(all, registration{topic: t.name, channel: c.name})
+			all = append(all, lookup.Registration{Topic: t.name, Channel: c.name})
 		}
 	}
 	return all
@@ -439,21 +440,18 @@ func (s *Server) Topic(name string) (*Topic, error) {
 	if t := s.FindTopic(name); t != nil {
 		return t, nil
 	}
-	ask := len(s.links.addresses()) > 0
-	t, made, err := s.topic(name, false, ask)
+	t, made, err := s.topic(name, false, false)
 	if !made {
 		return t, err
 	}
 	s.log.Info("TOPIC(" + name + "): created")
 	s.changed(name, "", true)
-	if ask {
-		s.background.Go(func() { t.precreate(s.stopping) })
-	}
 	return t, nil
 }
 
-// topic does that without telling anybody.
-func (s *Server) topic(name string, paused, starting bool) (t *Topic, made bool, err error) {
+// topic is Topic without the log line and the registration. With loading, the caller must
+// call Topic.subscribe, load the channels and call Topic.start.
+func (s *Server) topic(name string, paused, loading bool) (t *Topic, made bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.isBusy(name) {
@@ -467,7 +465,7 @@ func (s *Server) topic(name string, paused, starting bool) (t *Topic, made bool,
 	}
 	s.busy[name] = struct{}{}
 	s.mu.Unlock()
-	t, err = newTopic(s, name, paused, starting)
+	t, err = newTopic(s, name, paused, loading)
 	s.mu.Lock()
 	delete(s.busy, name)
 	s.free.Broadcast()
@@ -477,6 +475,9 @@ func (s *Server) topic(name string, paused, starting bool) (t *Topic, made bool,
 	s.metadata.version.Add(1)
 	if !t.ephemeral {
 		t.backlog.told.epoch = s.copyEpoch
+	}
+	if !loading {
+		t.subscribe(nil)
 	}
 	s.topics[name] = t
 	return t, true, nil
@@ -529,6 +530,7 @@ func (s *Server) detach(t *Topic) {
 func (s *Server) discard(t *Topic) error {
 	s.log.Info("TOPIC(" + t.name + "): deleting")
 	err := t.remove()
+	t.subscription.Close()
 	s.mu.Lock()
 	delete(s.busy, t.name)
 	s.free.Broadcast()

@@ -920,7 +920,7 @@ func TestStatsOfClients(t *testing.T) {
 func TestPrecreatedChannels(t *testing.T) {
 	inLab(t, func(o *Options) { o.LookupdTCPAddresses = []string{"lookupd:4160"} }, func(l *lab) {
 		answers := make(chan string)
-		l.links.client.Transport = roundTrip(func(r *http.Request) (*http.Response, error) {
+		l.links.HTTP.Transport = roundTrip(func(r *http.Request) (*http.Response, error) {
 			select {
 			case names := <-answers:
 				return respond(200, names)
@@ -928,17 +928,7 @@ func TestPrecreatedChannels(t *testing.T) {
 				return nil, r.Context().Err()
 			}
 		})
-		lookupd := listenAs(t, l.network, "lookupd:4160").accept()
-		lookupd.hello()
-		lookupd.answer(welcome)
-		go func() { // it agrees with all
-			for {
-				if _, err := lookupd.r.ReadString('\n'); err != nil {
-					return
-				}
-				lookupd.answer("OK")
-			}
-		}()
+		l.acceptAsLookupd("lookupd:4160")
 		synctest.Wait()
 
 		begun := time.Now()
@@ -963,12 +953,12 @@ func TestPrecreatedChannels(t *testing.T) {
 			t.Errorf("%d channels, want 3", n)
 		}
 
-		// It does not wait for long.
+		// Without an answer, the hold is bounded.
 		begun = time.Now()
 		c := l.dial(pub("u", "m"), sub("u", "c"), "RDY 1\n")
 		c.want("OK", "OK")
 		elapsed(t, begun, 0, "answered")
 		c.fin(c.wantMessage("m", 1))
-		elapsed(t, begun, channelsWait, "delivered")
+		elapsed(t, begun, 7*time.Second, "delivered")
 	})
 }

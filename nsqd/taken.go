@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // An nsqd that was gone for long may find that its keeper has delivered what it had: then it
@@ -66,8 +67,8 @@ func (s *Server) learn() {
 }
 
 func (s *Server) learnFrom(ctx context.Context) error {
-	if !s.links.listed() { // until then the keeper may still take over, after the answer
-		return errors.New("no nsqlookupd lists this nsqd yet")
+	if !s.links.Committed() { // until then the keeper may still take over, after the answer
+		return errors.New("no nsqlookupd has committed this nsqd's registration yet")
 	}
 	var last cluster.Copy
 	err := s.registry(http.MethodGet, "/copies", url.Values{"id": {s.ownerID}, "consistent": {"true"}}, &last)
@@ -75,7 +76,7 @@ func (s *Server) learnFrom(ctx context.Context) error {
 	if err == nil && !last.Taken && s.powerCut.Load() {
 		err = s.giveUp(ctx, &last)
 	}
-	if refused, ok := errors.AsType[*statusError](err); ok && refused.status == http.StatusNotFound || err == nil && !last.Taken {
+	if refused, ok := errors.AsType[*lookup.StatusError](err); ok && refused.Status == http.StatusNotFound || err == nil && !last.Taken {
 		return nil
 	}
 	if err != nil {
@@ -115,7 +116,7 @@ func (s *Server) takenBy(ctx context.Context, keeper string) ([]byte, error) {
 	}
 	for _, p := range nodes.Producers {
 		other := addressOf(p)
-		if other.TCP == addr || other.HTTP == s.httpAddress() || !ours(p.Version) {
+		if other.TCP == addr || other.HTTP == s.httpAddress() || !lookup.Ours(p.Version) {
 			continue
 		}
 		if taken, _ := s.sender.Taken(ctx, other.TCP); len(taken) > 0 {

@@ -1,7 +1,6 @@
 package nsqd
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"math"
@@ -13,15 +12,17 @@ import (
 	"nsqraft/internal/defect"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // A Topic copies each message published to it into every one of its channels. What
 // is published while it has none, or is paused, waits in the topic.
 type Topic struct {
 	// Read-only.
-	name      string
-	server    *Server
-	ephemeral bool
+	name         string
+	server       *Server
+	ephemeral    bool
+	subscription *lookup.Subscription // changes of channels are reported to it under mu
 
 	messages, bytes atomic.Uint64 // published
 	packer          packer
@@ -315,16 +316,29 @@ func (t *Topic) head(most int) []parcel {
 // Channel returns the channel called name, a valid name, and makes it if there is
 // none.
 func (t *Topic) Channel(name string) (*Channel, error) {
-	c, made, err := t.channel(name, false)
+	c, made, err := t.channel(name, false, byRequest)
 	if made {
-		t.server.log.Info("TOPIC(" + t.name + "): new channel(" + name + ")")
-		t.server.changed(t.name, name, true)
+		t.announce(name)
 	}
 	return c, err
 }
 
-// channel does that without telling anybody.
-func (t *Topic) channel(name string, paused bool) (c *Channel, made bool, err error) {
+// announce logs, stores and registers a new channel.
+func (t *Topic) announce(channel string) {
+	t.server.log.Info("TOPIC(" + t.name + "): new channel(" + channel + ")")
+	t.server.changed(t.name, channel, true)
+}
+
+// A channelOrigin is the reason for creating a channel.
+type channelOrigin int
+
+const (
+	byRequest  channelOrigin = iota // overrides an earlier deletion
+	byRegistry                      // fails with ErrClosing after a deletion
+)
+
+// channel is Channel without announce.
+func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Channel, made bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for t.isBusy(name) {
@@ -335,6 +349,9 @@ func (t *Topic) channel(name string, paused bool) (c *Channel, made bool, err er
 	}
 	if c, ok := t.channels[name]; ok {
 		return c, false, nil
+	}
+	if origin == byRegistry && !t.subscription.Wants(name) {
+		return nil, false, ErrClosing
 	}
 	t.busy[name] = struct{}{}
 	t.mu.Unlock()
@@ -351,6 +368,9 @@ func (t *Topic) channel(name string, paused bool) (c *Channel, made bool, err er
 		c.backlog.told.created()
 	}
 	t.channels[name] = c
+	if t.subscription.ChannelCreated(name) {
+		t.followPause(name, true)
+	}
 	t.route()
 	return c, true, nil
 }
@@ -371,6 +391,11 @@ func (t *Topic) FindChannel(name string) *Channel {
 // ephemeral topic goes with its last channel. ErrChannelNotFound if there is none.
 func (t *Topic) DeleteChannel(name string) error {
 	t.mu.Lock()
+	for t.isBusy(name) {
+		t.free.Wait()
+	}
+	// Also if there is no such channel: the subscription may be about to create it.
+	t.subscription.ChannelDeleted(name)
 	c, ok := t.channels[name]
 	ok = ok && !t.closing
 	if ok {
@@ -378,6 +403,7 @@ func (t *Topic) DeleteChannel(name string) error {
 	}
 	t.mu.Unlock()
 	if !ok {
+		t.server.saveSoon()
 		return ErrChannelNotFound
 	}
 	return t.discard(c)
@@ -472,29 +498,6 @@ func (t *Topic) addChannels(names []string) error {
 		}
 	}
 	return nil
-}
-
-// precreate makes the channels that the lookupds know of the topic, pauses what is paused
-// elsewhere, and starts it.
-func (t *Topic) precreate(ctx context.Context) {
-	defer t.start()
-	known, err := t.server.links.channels(ctx, t.name)
-	if err != nil {
-		t.server.log.Warn("failed to query nsqlookupd for channels to pre-create for topic " + t.name + " - " + err.Error())
-	}
-	if known.Paused {
-		err := t.SetPaused(true)
-		t.server.log.Info("TOPIC("+t.name+"): begins paused, as it is elsewhere", "err", err)
-	}
-	for _, name := range known.Channels {
-		c, err := t.Channel(name)
-		if err == nil && slices.Contains(known.PausedChannels, name) {
-			err = c.SetPaused(true)
-		}
-		if err != nil && !errors.Is(err, ErrClosing) {
-			t.server.log.Error("channel is not pre-created", "topic", t.name, "channel", name, "err", err)
-		}
-	}
 }
 
 // shut ends publishes and the pump, and returns the channels that are left.

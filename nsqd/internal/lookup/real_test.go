@@ -1,4 +1,4 @@
-package nsqd
+package lookup
 
 import (
 	"encoding/json"
@@ -60,9 +60,9 @@ func TestLinksWithOurLookupds(t *testing.T) {
 	defer http.DefaultClient.CloseIdleConnections()
 	a, b := lookupdtest.Start(t), lookupdtest.Start(t)
 	before := goleak.IgnoreCurrent()
-	has := &having{all: []registration{{"t1", "c1"}, {"t2", ""}}}
+	has := &having{all: []Registration{{"t1", "c1"}, {"t2", ""}}}
 	l, _ := newTestLinks(t, nil, has, a.TCP, b.TCP)
-	l.open()
+	l.Open()
 	knows := func(want string, of ...*lookupdtest.Lookupd) {
 		t.Helper()
 		for _, lookupd := range of {
@@ -71,31 +71,29 @@ func TestLinksWithOurLookupds(t *testing.T) {
 	}
 	knows("nsqd:t1,t2", a, b)
 	// A topic may be known before its channels are.
-	eventually(t, "they know c1", func() bool {
-		known, err := l.channels(t.Context(), "t1")
-		return err == nil && slices.Equal(known.Channels, []string{"c1"})
-	})
-	if known, err := l.channels(t.Context(), "unknown"); err != nil || len(known.Channels) > 0 {
-		t.Errorf("channels of an unknown topic: %v, %v", known, err)
+	known, unknown := subscribe(l, "t1"), subscribe(l, "unknown")
+	eventually(t, "they know c1", func() bool { return known.String() == "c1" })
+	if got := <-unknown.released; got != "" {
+		t.Errorf("channels of an unknown topic: %v", got)
 	}
 
-	has.change(registration{"t3", ""}, true)
-	l.notify("t3", "", true)
-	has.change(registration{"t1", ""}, false)
-	l.notify("t1", "", false)
+	has.change(Registration{"t3", ""}, true)
+	l.Notify("t3", "", true)
+	has.change(Registration{"t1", ""}, false)
+	l.Notify("t1", "", false)
 	knows("nsqd:t2,t3", a, b)
 
 	// One restarts with nothing in its memory.
 	a.Close()
-	has.change(registration{"t4", ""}, true)
-	l.notify("t4", "", true)
+	has.change(Registration{"t4", ""}, true)
+	l.Notify("t4", "", true)
 	knows("nsqd:t2,t3,t4", b)
 	a = lookupdtest.StartAt(t, a.TCP, a.HTTP)
 	knows("nsqd:t2,t3,t4", a)
 
-	l.set([]string{a.TCP})
+	l.SetAddresses([]string{a.TCP})
 	knows("", b)
-	l.close()
+	l.Close()
 	knows("", a)
 	a.Close()
 	b.Close()
@@ -109,8 +107,8 @@ func TestReplayToOurLookupd(t *testing.T) {
 	has := many(3000)
 	begun := time.Now()
 	l, lines := newTestLinks(t, nil, has, lookupd.TCP)
-	l.open()
-	last := has.all[len(has.all)-1].topic
+	l.Open()
+	last := has.all[len(has.all)-1].Topic
 	eventually(t, "the last topic is registered", func() bool {
 		resp, err := http.Get("http://" + lookupd.HTTP + "/lookup?topic=" + last)
 		if err != nil {
@@ -120,7 +118,7 @@ func TestReplayToOurLookupd(t *testing.T) {
 		return resp.StatusCode == http.StatusOK
 	})
 	t.Logf("%d registrations in %v", len(has.all), time.Since(begun))
-	l.close()
+	l.Close()
 	if strings.Contains(lines.String(), "ERROR") {
 		t.Errorf("something failed:\n%s", lines)
 	}
@@ -136,14 +134,14 @@ func TestLinksEndAtOnce(t *testing.T) {
 	defer silent.Close()
 	before := goleak.IgnoreCurrent()
 	l, _ := newTestLinks(t, nil, many(10), silent.Addr().String(), "127.0.0.1:1", "host.invalid:4160")
-	l.open()
+	l.Open()
 	conn, err := silent.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
 	begun := time.Now()
-	l.close()
+	l.Close()
 	if took := time.Since(begun); took > time.Second {
 		t.Errorf("close took %v", took)
 	}

@@ -1,4 +1,4 @@
-package nsqd
+package lookup
 
 import (
 	"bufio"
@@ -13,7 +13,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -77,44 +76,42 @@ type peerInfo struct {
 
 // A notice says that a registration exists now, or does not any more.
 type notice struct {
-	registration
+	Registration
 	exists bool
 }
 
 // A link keeps this nsqd registered with one nsqlookupd, until its context ends.
 type link struct {
 	// Read-only after newLink.
-	links  *links
-	addr   string
-	log    hclog.Logger
-	ctx    context.Context
-	cancel context.CancelFunc
-	wake   chan struct{} // holds one element if there is something to take
-	hurry  chan struct{} // received from only while run waits to connect again
-	tried  chan struct{} // closed once the nsqlookupd has said who it is, or the first connection has failed
-	try    func()        // closes tried
+	client     *Client
+	addr       string
+	log        hclog.Logger
+	ctx        context.Context
+	cancel     context.CancelFunc
+	wake       chan struct{} // holds one element if there is something to take
+	hurry      chan struct{} // received from only while run waits to connect again
+	identified chan struct{} // holds one element after IDENTIFY was answered
+	source     *source
 
 	// Owned by run.
 	complained time.Time // when a failure was last logged above debug
 	complaint  string    // its step
 
-	mu      sync.Mutex
-	notices []notice
-	behind  bool                    // notices were dropped, and will be until they are taken
-	peer    peerInfo                // of the last connection that got so far
-	heard   time.Time               // the last answer since this nsqd has identified itself; zero: none yet
-	asking  int                     // queries on their way
-	hung    bool                    // the last query was not answered in time
-	pending bool                    // the last answer was not committed
-	live    bool                    // there is a connection, and it has been answered
-	end     context.CancelCauseFunc // of the connection; nil: there has been none
+	mu       sync.Mutex
+	notices  []notice
+	behind   bool                    // notices were dropped, and will be until they are taken
+	peer     peerInfo                // of the last connection that got so far
+	heard    time.Time               // the last answer since this nsqd has identified itself; zero: none yet
+	fallback bool                    // HTTP requests go to the dialled host, not to the announced one
+	pending  bool                    // the last answer was not committed
+	live     bool                    // there is a connection, and it has been answered
+	end      context.CancelCauseFunc // of the connection; nil: there has been none
 }
 
-func newLink(l *links, addr string) *link {
+func newLink(l *Client, addr string) *link {
 	ctx, cancel := context.WithCancel(l.ctx)
-	tried := make(chan struct{})
-	return &link{links: l, addr: addr, log: l.log, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), hurry: make(chan struct{}),
-		tried: tried, try: sync.OnceFunc(func() { close(tried) })}
+	return &link{client: l, addr: addr, log: l.log, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), hurry: make(chan struct{}),
+		identified: make(chan struct{}, 1), source: newSource()}
 }
 
 // notify never blocks.
@@ -131,9 +128,12 @@ func (k *link) notify(n notice) {
 }
 
 // stir has the connection look whether there is something to tell.
-func (k *link) stir() {
+func (k *link) stir() { signal(k.wake) }
+
+// signal puts an element into c, unless c is full.
+func signal(c chan<- struct{}) {
 	select {
-	case k.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -154,16 +154,6 @@ func (k *link) take() (notices []notice, behind bool) {
 	notices, behind = k.notices, k.behind
 	k.notices, k.behind = nil, false
 	return notices, behind
-}
-
-// httpAddress returns where the nsqlookupd answers questions, "" if it has not said.
-func (k *link) httpAddress() string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.peer.BroadcastAddress == "" || k.peer.HTTPPort <= 0 || k.peer.HTTPPort > 65535 {
-		return ""
-	}
-	return net.JoinHostPort(k.peer.BroadcastAddress, strconv.Itoa(k.peer.HTTPPort))
 }
 
 // listed reports whether consumers that ask the nsqlookupd find this nsqd, as far as is known.
@@ -215,7 +205,9 @@ func (k *link) run() {
 		}
 		k.log.Log(level, "LOOKUP connecting to "+k.addr)
 		err := k.converse()
-		k.try()
+		if k.httpAddress() == "" {
+			k.client.topics.failed(k.source)
+		}
 		if k.ctx.Err() != nil {
 			return
 		}
@@ -232,7 +224,7 @@ func (k *link) run() {
 			k.mu.Unlock()
 		}
 		k.complain(err)
-		k.links.hurry(k)
+		k.client.hurry(k)
 		select {
 		case <-time.After(backoff/2 + rand.N(backoff/2)):
 		case <-k.hurry:
@@ -283,7 +275,7 @@ func (k *link) complain(err error) {
 // lasts. It returns why it ended.
 func (k *link) converse() error {
 	dialing, cancel := context.WithTimeout(k.ctx, dialTimeout)
-	conn, err := k.links.dial(dialing, k.addr)
+	conn, err := k.client.connect(dialing, k.addr)
 	cancel()
 	if err != nil {
 		return &stepError{"connect", err}
@@ -334,7 +326,7 @@ type command struct {
 
 // write sends what there is to be told until ctx or the connection ends.
 func (c *conversation) write(ctx context.Context) error {
-	body, err := json.Marshal(c.link.links.self())
+	body, err := json.Marshal(c.link.client.config.Identity())
 	if err != nil {
 		return &stepError{"IDENTIFY", err}
 	}
@@ -375,7 +367,7 @@ func (c *conversation) write(ctx context.Context) error {
 			} else {
 				err = c.follow(ctx, notices)
 			}
-			if err == nil && c.link.links.state() != c.state {
+			if err == nil && c.link.client.config.State() != c.state {
 				err = c.ping(ctx)
 			}
 		case <-ctx.Done():
@@ -390,7 +382,7 @@ func (c *conversation) write(ctx context.Context) error {
 // ping says that this nsqd is there, and how it is: who has no use for that, as stock's, does
 // not read so far.
 func (c *conversation) ping(ctx context.Context) error {
-	c.state = c.link.links.state()
+	c.state = c.link.client.config.State()
 	return c.send(ctx, []command{{line: strings.TrimSpace("PING " + c.state)}})
 }
 
@@ -399,7 +391,7 @@ func (c *conversation) follow(ctx context.Context, notices []notice) error {
 	var commands []command
 	for _, n := range notices {
 		kind := "topic"
-		if n.channel != "" {
+		if n.Channel != "" {
 			kind = "channel"
 		}
 		cmd := c.learn(n)
@@ -412,31 +404,31 @@ func (c *conversation) follow(ctx context.Context, notices []notice) error {
 // catchUp sends the difference between what is there and what is known: everything,
 // on a new connection.
 func (c *conversation) catchUp(ctx context.Context) error {
-	registrations := c.link.links.current()
+	registrations := c.link.client.config.Registrations()
 	want := make(map[string]map[string]bool)
 	for _, r := range registrations {
-		if want[r.topic] == nil {
-			want[r.topic] = make(map[string]bool)
+		if want[r.Topic] == nil {
+			want[r.Topic] = make(map[string]bool)
 		}
-		if r.channel != "" {
-			want[r.topic][r.channel] = true
+		if r.Channel != "" {
+			want[r.Topic][r.Channel] = true
 		}
 	}
 	var notices []notice
 	for _, topic := range slices.Sorted(maps.Keys(c.known)) {
 		if want[topic] == nil {
-			notices = append(notices, notice{registration{topic, ""}, false})
+			notices = append(notices, notice{Registration{topic, ""}, false})
 			continue
 		}
 		for _, channel := range slices.Sorted(maps.Keys(c.known[topic])) {
 			if !want[topic][channel] {
-				notices = append(notices, notice{registration{topic, channel}, false})
+				notices = append(notices, notice{Registration{topic, channel}, false})
 			}
 		}
 	}
 	for _, r := range registrations {
-		known := c.known[r.topic] != nil
-		if r.channel != "" && !c.known[r.topic][r.channel] || r.channel == "" && !known && len(want[r.topic]) == 0 {
+		known := c.known[r.Topic] != nil
+		if r.Channel != "" && !c.known[r.Topic][r.Channel] || r.Channel == "" && !known && len(want[r.Topic]) == 0 {
 			notices = append(notices, notice{r, true})
 		}
 	}
@@ -453,23 +445,23 @@ func (c *conversation) catchUp(ctx context.Context) error {
 
 // learn notes what the nsqlookupd will know, and returns the command that tells it.
 func (c *conversation) learn(n notice) command {
-	name := n.topic
-	if n.channel != "" {
-		name += " " + n.channel
+	name := n.Topic
+	if n.Channel != "" {
+		name += " " + n.Channel
 	}
 	if n.exists {
-		if c.known[n.topic] == nil {
-			c.known[n.topic] = make(map[string]bool)
+		if c.known[n.Topic] == nil {
+			c.known[n.Topic] = make(map[string]bool)
 		}
-		if n.channel != "" {
-			c.known[n.topic][n.channel] = true
+		if n.Channel != "" {
+			c.known[n.Topic][n.Channel] = true
 		}
 		return command{line: "REGISTER " + name}
 	}
-	if n.channel == "" {
-		delete(c.known, n.topic) // with its channels, there as here
+	if n.Channel == "" {
+		delete(c.known, n.Topic) // with its channels, there as here
 	} else {
-		delete(c.known[n.topic], n.channel)
+		delete(c.known[n.Topic], n.Channel)
 	}
 	return command{line: "UNREGISTER " + name}
 }
@@ -604,9 +596,9 @@ func (c *conversation) check(cmd command, body []byte) error {
 		k.log.Error("LOOKUPD(" + k.addr + "): no broadcast address")
 	}
 	k.mu.Lock()
-	k.peer = peer
+	k.peer, k.fallback = peer, false
 	k.mu.Unlock()
-	k.try()
+	signal(k.identified)
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package nsqd
+package lookup
 
 import (
 	"bufio"
@@ -16,14 +16,14 @@ import (
 // farewellTimeout bounds what an nsqd that ends waits for nsqlookupds.
 const farewellTimeout = 500 * time.Millisecond
 
-// farewell tells our nsqlookupds that nobody need miss this nsqd, which has ended its
+// Farewell tells our nsqlookupds that nobody need miss this nsqd, which has ended its
 // registrations and has no message left: from one that ends without it, they remember
 // that it is gone. Stock's do not know the word.
-func (l *links) farewell() {
-	self := l.self()
+func (l *Client) Farewell() {
+	self := l.config.Identity()
 	bye := fmt.Sprintf("%sBYE %s %s", magicV1, net.JoinHostPort(self.BroadcastAddress, strconv.Itoa(self.HTTPPort)), self.Instance)
-	if l.token != "" {
-		bye += " " + l.token
+	if l.config.Token != "" {
+		bye += " " + l.config.Token
 	}
 	bye += "\n"
 	ctx, cancel := context.WithTimeout(context.Background(), farewellTimeout)
@@ -39,8 +39,8 @@ func (l *links) farewell() {
 
 // say sends a line and waits for its answer, whatever that is: who does not hear it will
 // only miss this nsqd for nothing.
-func (l *links) say(ctx context.Context, addr, line string) {
-	conn, err := l.dial(ctx, addr)
+func (l *Client) say(ctx context.Context, addr, line string) {
+	conn, err := l.connect(ctx, addr)
 	if err != nil {
 		return
 	}
@@ -55,8 +55,8 @@ func (l *links) say(ctx context.Context, addr, line string) {
 func (k *link) ours() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return ours(k.peer.Version)
+	return Ours(k.peer.Version)
 }
 
-// ours reports whether a daemon of that version is of this project, not stock's.
-func ours(version string) bool { return strings.Contains(version, "+raft") }
+// Ours reports whether a daemon of that version is of this project, not stock's.
+func Ours(version string) bool { return strings.Contains(version, "+raft") }

@@ -1,4 +1,4 @@
-package nsqd
+package lookup
 
 import (
 	"strings"
@@ -14,11 +14,11 @@ func TestPendingRegistrationIsListedButNotCommitted(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
 		l, _ := newTestLinks(t, network, many(1), "lookupd:4160")
-		l.open()
+		l.Open()
 		want := func(committed bool, when string) {
 			t.Helper()
-			if synctest.Wait(); !l.listed() || l.committed() != committed {
-				t.Errorf("after %s: listed %v, committed %v; want true, %v", when, l.listed(), l.committed(), committed)
+			if synctest.Wait(); !l.Listed() || l.Committed() != committed {
+				t.Errorf("after %s: listed %v, committed %v; want true, %v", when, l.Listed(), l.Committed(), committed)
 			}
 		}
 		begun := time.Now()
@@ -44,7 +44,7 @@ func TestRestartedMemberIsReconnectedWithinASecond(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		other := listenAs(t, network, "other:4160")
 		l, _ := newTestLinks(t, network, new(having), "restarted:4160", "other:4160")
-		l.open()
+		l.Open()
 		other.accept().welcome().obey("PING")
 		time.Sleep(10 * time.Second)
 		restarted := listenAs(t, network, "restarted:4160")

@@ -1,0 +1,79 @@
+package wire
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+)
+
+// An nsqd follows the settings of its topics over one connection to each nsqlookupd. It sends
+// GET SubscriptionPath with "Upgrade: " + SubscriptionProtocol. After the 101 response, the
+// nsqd writes SubscriptionRequests and the nsqlookupd writes SubscriptionEvents, one JSON
+// object per line. Both sides ignore unknown keys.
+const (
+	SubscriptionPath     = "/subscription"
+	SubscriptionProtocol = "nsq-subscription/1"
+
+	// SubscriptionHeartbeat is the longest interval between an acknowledgement and the next request.
+	SubscriptionHeartbeat = 15 * time.Second
+	// MaxSubscriptionRequest and MaxSubscriptionEvent bound a line, in bytes.
+	MaxSubscriptionRequest = 128 << 10
+	MaxSubscriptionEvent   = 16 << 20
+)
+
+// A SubscriptionRequest changes the set of followed topics; an empty one is a heartbeat.
+// The answer is one event for each topic in Add, even if it is followed already, and then an
+// event with Ack.
+type SubscriptionRequest struct {
+	Remove []string `json:"remove,omitempty"` // applied before Add
+	Add    []string `json:"add,omitempty"`
+}
+
+// A SubscriptionEvent carries the settings of one topic, an acknowledgement or an error.
+type SubscriptionEvent struct {
+	Cluster    string         `json:"cluster_id,omitempty"`
+	Index      uint64         `json:"index,omitempty"`      // of the committed state; comparable within Cluster
+	Requested  bool           `json:"requested,omitempty"`  // answers the current request, rather than reporting a change
+	Consistent bool           `json:"consistent,omitempty"` // includes everything committed before the request
+	Topic      *TopicSettings `json:"topic,omitempty"`
+	Ack        bool           `json:"ack,omitempty"`
+	Error      string         `json:"error,omitempty"` // the nsqlookupd closes the connection next
+}
+
+// TopicSettings is the complete state of a topic that nsqds follow.
+type TopicSettings struct {
+	Name     string            `json:"name"`
+	Exists   bool              `json:"exists,omitempty"` // in the committed state
+	Paused   bool              `json:"paused,omitempty"`
+	Channels []ChannelSettings `json:"channels,omitempty"` // durable channels only
+}
+
+// ChannelSettings is the state of one durable channel.
+type ChannelSettings struct {
+	Name     string `json:"name"`
+	Paused   bool   `json:"paused,omitempty"`
+	Pending  bool   `json:"pending,omitempty"`  // registered at this member, but not committed as of the event's index
+	Declared uint64 `json:"declared,omitempty"` // index at which /channel/create added it; 0: an nsqd registered it, or unknown
+}
+
+// ReadJSONLines decodes each line of r, of at most max bytes, and passes it to handle. It
+// returns the first error, including one of handle, and io.EOF at the end of r.
+func ReadJSONLines[T any](r io.Reader, max int, handle func(T) error) error {
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, max)
+	for lines.Scan() {
+		var v T
+		if err := json.Unmarshal(lines.Bytes(), &v); err != nil {
+			return fmt.Errorf("decode line: %w", err)
+		}
+		if err := handle(v); err != nil {
+			return err
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return fmt.Errorf("read line: %w", err)
+	}
+	return io.EOF
+}

@@ -1,0 +1,297 @@
+package lookup
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/dial"
+	"nsqraft/internal/wire"
+)
+
+// A Registration names a channel of this nsqd, or a topic if Channel is empty.
+type Registration struct{ Topic, Channel string }
+
+// Config configures a Client. The Client holds no lock while it calls the functions.
+type Config struct {
+	Addresses []string           // TCP addresses of the nsqlookupds
+	Follow    bool               // also connect to the other members of their cluster
+	DataPath  string             // directory in which Follow stores the members
+	Token     string             // presented with HTTP requests and BYE
+	TLS       func() *tls.Config // called for each connection; nil: no TLS
+
+	ConnectTimeout, RequestTimeout time.Duration // of HTTP requests; 0: none
+
+	Identity      func() wire.Identity  // called for each connection
+	Registrations func() []Registration // in any order; a topic with channels may be omitted
+	State         func() string         // "", cluster.Draining or cluster.Failing
+}
+
+// A Client keeps an nsqd registered with its nsqlookupds and follows the settings of its
+// topics. Each nsqlookupd has its own link, so a slow one delays no other. A Client is safe
+// for concurrent use.
+type Client struct {
+	// Dial connects to an nsqlookupd, and HTTP sends requests. They may be replaced before use.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	HTTP *http.Client
+
+	// Read-only after New.
+	config Config
+	log    hclog.Logger
+	topics *topics
+	ctx    context.Context // ends with Close
+	cancel context.CancelFunc
+
+	mu      sync.Mutex
+	given   []string       // by SetAddresses
+	hurried time.Time      // see hurry
+	all     []*link        // the given ones in order, then the members that follow found
+	closed  bool           // no link is added
+	wg      sync.WaitGroup // Add only under mu while !closed
+}
+
+// keepAlive detects within about a second that an nsqlookupd's host has rebooted without
+// closing the connection. A silent host is left to the PING timeout.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 60}
+
+// New returns a Client that starts no goroutine before Open. The caller closes dialer
+// after Close and Farewell.
+func New(config Config, dialer *dial.Dialer, log hclog.Logger) *Client {
+	l := &Client{config: config, log: log, topics: newTopics(config, log)}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := dialer.DialContext(ctx, "tcp", addr)
+		if tcp, ok := conn.(*net.TCPConn); ok {
+			tcp.SetKeepAliveConfig(keepAlive) // without it, PING detects the reboot
+		}
+		return conn, err
+	}
+	l.HTTP = l.newHTTPClient()
+	return l
+}
+
+// connect dials an nsqlookupd, with TLS if that is configured.
+func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := l.Dial(ctx, addr)
+	if err != nil || l.config.TLS == nil {
+		return conn, err
+	}
+	config := l.config.TLS().Clone()
+	config.ServerName, _, _ = net.SplitHostPort(addr)
+	secured := tls.Client(conn, config)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return secured, nil
+}
+
+// Open begins to connect. It waits for nothing.
+func (l *Client) Open() {
+	if self := l.config.Identity(); len(l.config.Addresses) > 0 && (self.HTTPPort == 0 || self.TCPPort == 0) {
+		l.log.Warn("stock nsqlookupds refuse an nsqd without a TCP and an HTTP port; --broadcast-tcp-port and --broadcast-http-port can name others",
+			"tcp_port", self.TCPPort, "http_port", self.HTTPPort)
+	}
+	l.SetAddresses(l.config.Addresses)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.closed {
+		l.wg.Go(l.watch)
+		l.wg.Go(func() { l.topics.run(l.ctx) })
+		if l.config.Follow {
+			l.wg.Go(l.follow)
+		}
+	}
+}
+
+// watch says when no nsqlookupd lists this nsqd any more, and when one does again.
+func (l *Client) watch() {
+	was := true
+	for {
+		select {
+		case <-time.After(pingInterval):
+		case <-l.ctx.Done():
+			return
+		}
+		is := l.Listed()
+		switch {
+		case was && !is:
+			l.log.Warn("LOOKUP " + Unlisted)
+		case !was && is:
+			l.log.Info("LOOKUP this nsqd is listed again")
+		}
+		was = is
+	}
+}
+
+// Unlisted describes the problem while Listed is false.
+const Unlisted = "no nsqlookupd lists this nsqd: consumers do not find it"
+
+// SetAddresses replaces the nsqlookupds to be registered with. Those that stay keep their
+// connection; from the others this nsqd vanishes at once. One that is given twice
+// counts once. It does nothing after Close.
+func (l *Client) SetAddresses(addrs []string) {
+	l.mu.Lock()
+	l.given = addrs
+	l.mu.Unlock()
+	l.connectTo(addrs)
+}
+
+// connectTo replaces the links without changing the configured addresses.
+func (l *Client) connectTo(addrs []string) {
+	added, removed := l.replace(addrs)
+	for _, addr := range added {
+		l.log.Info("LOOKUP(" + addr + "): adding peer")
+	}
+	for _, addr := range removed {
+		l.log.Info("LOOKUP(" + addr + "): removing peer")
+	}
+}
+
+func (l *Client) replace(addrs []string) (added, removed []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return nil, nil
+	}
+	old := l.all
+	l.all = nil
+	for _, addr := range addrs {
+		if find(l.all, addr) != nil {
+			continue
+		}
+		k := find(old, addr)
+		if k == nil {
+			k = newLink(l, addr)
+			l.wg.Go(k.run)
+			l.wg.Go(k.subscribe)
+			added = append(added, addr)
+		}
+		l.all = append(l.all, k)
+	}
+	for _, k := range old {
+		if find(l.all, k.addr) == nil {
+			k.cancel()
+			removed = append(removed, k.addr)
+		}
+	}
+	sources := make([]*source, len(l.all))
+	for i, k := range l.all {
+		sources[i] = k.source
+	}
+	l.topics.setSources(sources)
+	return added, removed
+}
+
+// find returns the link to addr, nil if there is none.
+func find(all []*link, addr string) *link {
+	if i := slices.IndexFunc(all, func(k *link) bool { return k.addr == addr }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+// Addresses returns the nsqlookupds in the order of SetAddresses.
+func (l *Client) Addresses() []string {
+	addrs := []string{}
+	for _, k := range l.list() {
+		addrs = append(addrs, k.addr)
+	}
+	return addrs
+}
+
+// Listed reports whether some nsqlookupd lists this nsqd. One that is to be registered with
+// none needs no list.
+func (l *Client) Listed() bool {
+	all := l.list()
+	return len(all) == 0 || slices.ContainsFunc(all, (*link).listed)
+}
+
+// Committed reports whether an nsqlookupd has committed this nsqd's registration. Unlike
+// Listed, it does not count a pending one. It is true if no nsqlookupd is configured.
+func (l *Client) Committed() bool {
+	all := l.list()
+	return len(all) == 0 || slices.ContainsFunc(all, (*link).committed)
+}
+
+func (l *Client) list() []*link {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.all)
+}
+
+// Notify tells every nsqlookupd that the channel of topic, or topic itself if
+// channel is empty, exists now or does not any more. It never blocks. Each is told
+// in the order of the calls; one that is too far behind is told, instead, how what
+// is there differs from what it knows. The change must be visible to Config.Registrations before
+// the call.
+func (l *Client) Notify(topic, channel string, exists bool) {
+	for _, k := range l.list() {
+		k.notify(notice{Registration{topic, channel}, exists})
+	}
+}
+
+// StateChanged has every nsqlookupd receive the result of Config.State soon. It never blocks.
+func (l *Client) StateChanged() {
+	for _, k := range l.list() {
+		k.stir()
+	}
+}
+
+// Reconnect ends all connections, by which every nsqlookupd forgets at once what this nsqd
+// has registered, and makes new ones for what there is now.
+func (l *Client) Reconnect() {
+	for _, k := range l.list() {
+		k.hangUp()
+	}
+}
+
+// connected reports whether some nsqlookupd has a connection of this nsqd.
+func (l *Client) connected() bool {
+	return slices.ContainsFunc(l.list(), func(k *link) bool {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		return k.live
+	})
+}
+
+// hurry is called when a connection of k has ended. If it was the last, every other link that
+// waits to connect again does so now: nobody lists this nsqd any more.
+func (l *Client) hurry(k *link) {
+	k.mu.Lock()
+	was := k.live
+	k.live = false
+	k.mu.Unlock()
+	if !was || l.connected() {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if time.Since(l.hurried) < hurryInterval {
+		return
+	}
+	l.hurried = time.Now()
+	for _, other := range l.all {
+		select {
+		case other.hurry <- struct{}{}: // k does not wait
+		default:
+		}
+	}
+}
+
+// Close ends all connections at once, by which every nsqlookupd forgets this nsqd,
+// and waits for the goroutines. It may be called twice.
+func (l *Client) Close() {
+	l.mu.Lock()
+	l.closed = true
+	l.mu.Unlock()
+	l.cancel()
+	l.wg.Wait()
+	l.HTTP.CloseIdleConnections()
+}

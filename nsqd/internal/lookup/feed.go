@@ -1,0 +1,261 @@
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/wire"
+)
+
+const (
+	// maxBatch bounds the topics of one request, to stay within wire.MaxSubscriptionRequest.
+	maxBatch = 512
+	// An nsqlookupd without subscriptions is asked about sweepSize topics, in rotation, every
+	// sweepInterval. The rate is low because upstream nsqlookupd logs each request.
+	sweepInterval = 15 * time.Second
+	sweepSize     = 64
+)
+
+var errNoSubscriptions = errors.New("nsqlookupd does not offer subscriptions")
+
+// subscribe receives topic settings from the nsqlookupd until the link is removed.
+func (k *link) subscribe() {
+	var retry <-chan time.Time
+	var warned time.Time
+	backoff := minBackoff
+	for {
+		select {
+		case <-k.identified:
+		case <-retry:
+		case <-k.ctx.Done():
+			return
+		}
+		begun := time.Now()
+		err := k.receive()
+		if k.ctx.Err() != nil {
+			return
+		}
+		k.client.topics.failed(k.source)
+		level := hclog.Debug
+		if backoff >= maxBackoff && time.Since(warned) >= repeatInterval {
+			level, warned = hclog.Warn, time.Now()
+		}
+		k.log.Log(level, "LOOKUPD("+k.addr+"): cannot follow channels and pauses, retrying", "err", err)
+		if backoff = min(2*backoff, maxBackoff); forbidden(err) {
+			backoff = deniedBackoff
+		} else if time.Since(begun) >= steadyTime {
+			backoff = minBackoff
+		}
+		retry = time.After(backoff/2 + rand.N(backoff/2))
+	}
+}
+
+// forbidden reports whether the nsqlookupd rejected this nsqd's token or certificate.
+func forbidden(err error) bool {
+	e, ok := errors.AsType[*StatusError](err)
+	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden) || denied(err)
+}
+
+// receive streams if the nsqlookupd can, and polls otherwise, until there is an error.
+func (k *link) receive() error {
+	for {
+		if k.httpAddress() == "" {
+			return errors.New("nsqlookupd has announced no HTTP port")
+		}
+		k.client.topics.identified(k.source)
+		if k.ours() {
+			if err := k.stream(); !errors.Is(err, errNoSubscriptions) {
+				return err
+			}
+		}
+		if err := k.poll(); err != nil {
+			return err
+		}
+	}
+}
+
+// upgrade opens a subscription connection.
+func (k *link) upgrade(timeout time.Duration) (io.ReadWriteCloser, error) {
+	ctx, cancel := context.WithTimeout(k.ctx, timeout)
+	defer cancel() // does not affect an upgraded connection
+	req := k.newRequest(ctx, http.MethodGet, wire.SubscriptionPath, nil)
+	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Upgrade", wire.SubscriptionProtocol)
+	body, err := k.do(k.client.HTTP.Transport.RoundTrip, req, http.StatusSwitchingProtocols)
+	if e, ok := errors.AsType[*StatusError](err); ok && e.Status != http.StatusServiceUnavailable {
+		return nil, errNoSubscriptions // an older version, or a proxy that refuses upgrades
+	}
+	if err != nil {
+		return nil, err
+	}
+	conn, ok := body.(io.ReadWriteCloser)
+	if !ok {
+		body.Close()
+		return nil, errNoSubscriptions
+	}
+	return conn, nil
+}
+
+// stream follows all topics over one connection, and returns why that ended.
+func (k *link) stream() error {
+	timeout := max(k.client.config.RequestTimeout, answerTimeout)
+	conn, err := k.upgrade(timeout)
+	if err != nil {
+		return err
+	}
+	ctx, end := context.WithCancelCause(k.ctx)
+	s := &stream{topics: k.client.topics, source: k.source, out: json.NewEncoder(conn), events: make(chan wire.SubscriptionEvent), timeout: timeout}
+	s.overdue = time.AfterFunc(timeout, func() { end(fmt.Errorf("no answer within %v", timeout)) })
+	defer s.overdue.Stop()
+	var others sync.WaitGroup
+	others.Go(func() {
+		<-ctx.Done()
+		conn.Close()
+	})
+	others.Go(func() { end(s.read(ctx, conn)) })
+	s.topics.streaming(s.source)
+	end(s.run(ctx))
+	others.Wait()
+	return context.Cause(ctx)
+}
+
+// A stream is one subscription connection. It has at most one request in flight.
+type stream struct {
+	topics  *topics
+	source  *source
+	out     *json.Encoder
+	events  chan wire.SubscriptionEvent
+	timeout time.Duration
+	overdue *time.Timer // ends the connection; runs while a request is in flight
+}
+
+func (s *stream) read(ctx context.Context, r io.Reader) error {
+	return wire.ReadJSONLines(r, wire.MaxSubscriptionEvent, func(e wire.SubscriptionEvent) error {
+		if e.Error != "" {
+			return fmt.Errorf("nsqlookupd ended the subscription: %.200s", e.Error)
+		}
+		select {
+		case s.events <- e:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+}
+
+func (s *stream) run(ctx context.Context) error {
+	heartbeat := time.NewTicker(wire.SubscriptionHeartbeat)
+	defer heartbeat.Stop()
+	err := s.exchange(ctx)
+	for err == nil {
+		select {
+		case e := <-s.events:
+			s.topics.received(s.source, e, question{})
+		case <-s.source.wake:
+			err = s.exchange(ctx)
+		case <-heartbeat.C:
+			s.topics.reconfirm(s.source)
+			err = s.exchange(ctx)
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	return err
+}
+
+// exchange sends one request and handles events until it is acknowledged.
+func (s *stream) exchange(ctx context.Context) error {
+	questions, removed := s.topics.take(s.source, maxBatch)
+	request := wire.SubscriptionRequest{Remove: removed}
+	asked := make(map[string]question)
+	for _, q := range questions {
+		request.Add = append(request.Add, q.sub.name)
+		asked[q.sub.name] = q
+	}
+	s.overdue.Reset(s.timeout)
+	defer s.overdue.Stop()
+	if err := s.out.Encode(request); err != nil {
+		return err
+	}
+	for {
+		select {
+		case e := <-s.events:
+			var q question
+			if e.Requested && e.Topic != nil {
+				q = asked[e.Topic.Name]
+				s.overdue.Reset(s.timeout)
+			}
+			if s.topics.received(s.source, e, q); e.Ack {
+				return nil
+			}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// poll asks GET /channels about each new topic, and about the others in rotation. It returns
+// nil after a reconnect, because the nsqlookupd may have been upgraded.
+func (k *link) poll() error {
+	sweep := time.NewTicker(sweepInterval)
+	defer sweep.Stop()
+	for {
+		questions, _ := k.client.topics.take(k.source, maxQueries)
+		errs := make([]error, len(questions))
+		var queries sync.WaitGroup
+		for i, q := range questions {
+			queries.Go(func() { errs[i] = k.query(q) })
+		}
+		queries.Wait()
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+		select {
+		case <-k.source.wake:
+		case <-sweep.C:
+			k.client.topics.sweep(k.source)
+		case <-k.identified:
+			return nil
+		case <-k.ctx.Done():
+			return k.ctx.Err()
+		}
+	}
+}
+
+// query asks about one topic.
+func (k *link) query(q question) error {
+	params := url.Values{"topic": {q.sub.name}}
+	if k.ours() && !q.first {
+		// This answer has no cluster ID by which a lagging member could be recognized.
+		params.Set("consistent", "true")
+	}
+	var known cluster.Channels
+	if err := k.ask(http.MethodGet, "/channels", params, &known); err != nil {
+		if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusServiceUnavailable && !q.first {
+			return nil // no quorum; the rotation returns to this topic
+		}
+		k.client.topics.askAgain(k.source, q)
+		return err
+	}
+	settings := &wire.TopicSettings{Name: q.sub.name, Paused: known.Paused}
+	slices.Sort(known.PausedChannels)
+	for _, name := range known.Channels {
+		_, paused := slices.BinarySearch(known.PausedChannels, name)
+		settings.Channels = append(settings.Channels, wire.ChannelSettings{Name: name, Paused: paused})
+	}
+	k.client.topics.received(k.source, wire.SubscriptionEvent{Topic: settings}, q)
+	return nil
+}

@@ -1,0 +1,213 @@
+package lookup
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/durable"
+)
+
+// With --lookupd-follow, an nsqd connects to every member of the cluster and tracks changes
+// of membership. It always keeps the configured addresses, and it stores the members in the
+// data path for the next start.
+
+const (
+	// followInterval is how often a member is asked who the members are, and firstLook how
+	// often until one has answered.
+	followInterval = 15 * time.Second
+	firstLook      = time.Second
+)
+
+// follow tracks the members until the Client is closed.
+func (l *Client) follow() {
+	file := filepath.Join(l.config.DataPath, membersFile)
+	known := l.remembered(file)
+	if len(known.Members) > 0 {
+		l.connectTo(l.withKnown(known.Members))
+	}
+	wait := firstLook
+	for {
+		select {
+		case <-time.After(wait):
+		case <-l.ctx.Done():
+			return
+		}
+		l.mu.Lock()
+		if !slices.Equal(known.Given, l.given) {
+			known = newMembership(l.given)
+		}
+		l.mu.Unlock()
+		if next := l.survey(known); !next.equal(known) {
+			known = next
+			l.remember(file, known)
+		}
+		if len(known.Members) > 0 {
+			l.connectTo(l.withKnown(known.Members))
+			wait = followInterval
+		}
+	}
+}
+
+// membersFile is the name of the file that stores a membership.
+const membersFile = "nsqlookupds.json"
+
+// A membership is the members that were found through the addresses in Given. It does not
+// apply to other addresses, which may belong to another cluster.
+type membership struct {
+	Given    []string          `json:"given"`
+	Members  map[string]string `json:"members"`            // TCP addresses by instance
+	Clusters map[string]string `json:"clusters,omitempty"` // cluster IDs by TCP address
+}
+
+func newMembership(given []string) membership {
+	return membership{given, make(map[string]string), make(map[string]string)}
+}
+
+func (m membership) equal(other membership) bool {
+	return maps.Equal(m.Members, other.Members) && maps.Equal(m.Clusters, other.Clusters)
+}
+
+// remembered returns the membership stored in file, or an empty one.
+func (l *Client) remembered(file string) membership {
+	var m membership
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(text, &m)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		l.log.Warn("LOOKUP the members of the cluster are not remembered", "err", err)
+	}
+	if err != nil || m.Members == nil || !slices.Equal(m.Given, l.config.Addresses) {
+		return newMembership(l.config.Addresses)
+	}
+	return m
+}
+
+func (l *Client) remember(file string, m membership) {
+	m.Given = l.config.Addresses // the next start does not know of SetAddresses
+	text, err := json.Marshal(m)
+	if err == nil {
+		err = durable.WriteFile(file, text)
+	}
+	if err != nil {
+		l.log.Warn("LOOKUP the members of the cluster will not be remembered after a restart", "err", err)
+	}
+}
+
+// A report is the answer to GET /cluster of the nsqlookupd that is dialled at addr.
+type report struct {
+	addr string
+	cluster.Status
+}
+
+// member reports whether the nsqlookupd considers itself part of a live cluster.
+func (r report) member() bool {
+	return len(r.Members) > 0 && r.Role != "removed" && r.Role != "alone" && r.RecoveredBy == ""
+}
+
+// current reports whether the list of members is up to date.
+func (r report) current() bool { return r.member() && r.Leader != "" && r.Ready }
+
+// survey returns the updated membership. One current member that confirms it is enough;
+// before any change, all nsqlookupds are asked.
+func (l *Client) survey(known membership) membership {
+	var reports []report
+	for _, k := range l.list() {
+		if k.httpAddress() == "" || !k.ours() {
+			continue
+		}
+		r := report{addr: k.addr}
+		if err := k.ask(http.MethodGet, "/cluster", nil, &r.Status); err != nil {
+			l.log.Debug("LOOKUPD("+k.addr+"): its cluster is not known", "err", err)
+			continue
+		}
+		reports = append(reports, r)
+		if r.current() && r.Whole() && len(r.Members) == len(known.Members) && known.updated(reports).equal(known) {
+			return known
+		}
+	}
+	return known.updated(reports)
+}
+
+// updated returns m after the reports. A member is dropped only on the report of a current
+// member of its own cluster, or of the cluster that replaced it. If a recovery has left two
+// working clusters, the members of both are kept.
+func (m membership) updated(reports []report) membership {
+	reports = slices.DeleteFunc(slices.Clone(reports), func(r report) bool { return !r.member() })
+	decided := make(map[string]bool) // clusters whose members are known from a current report
+	for _, r := range reports {
+		if r.current() {
+			// Older versions stored no cluster ID.
+			decided[r.ClusterID], decided[m.Clusters[r.addr]], decided[""] = true, true, true
+		}
+	}
+	next := newMembership(m.Given)
+	for _, addr := range m.Given {
+		next.Clusters[addr] = m.Clusters[addr]
+	}
+	for instance, addr := range m.Members {
+		running := slices.ContainsFunc(reports, func(r report) bool { return r.Instance == instance })
+		if running || !decided[m.Clusters[addr]] {
+			next.Members[instance], next.Clusters[addr] = addr, m.Clusters[addr]
+		}
+	}
+	for _, r := range reports {
+		for _, member := range r.Members {
+			if member == nil || !r.current() && len(decided) > 0 {
+				continue
+			}
+			if addr := cmp.Or(member.TCPAddress, next.Members[member.Instance], m.Members[member.Instance]); addr != "" {
+				next.Members[member.Instance] = addr
+				if r.current() || next.Clusters[addr] == "" {
+					next.Clusters[addr] = r.ClusterID
+				}
+			}
+		}
+	}
+	for _, r := range reports { // a member knows its own cluster best
+		if _, kept := next.Clusters[r.addr]; kept && r.current() {
+			next.Clusters[r.addr] = r.ClusterID
+		}
+	}
+	return next
+}
+
+// withKnown returns the nsqlookupds that were given and, behind them, the members in known that
+// none of those is.
+func (l *Client) withKnown(known map[string]string) []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	addrs, taken := slices.Clone(l.given), slices.Clone(l.given)
+	for _, k := range l.all {
+		if slices.Contains(l.given, k.addr) { // perhaps by another name than it has for itself
+			taken = append(taken, k.announced())
+		}
+	}
+	for _, addr := range slices.Sorted(maps.Values(known)) {
+		if !slices.Contains(taken, addr) {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
+}
+
+// announced returns where the nsqlookupd says that nsqds reach it, "" if it has not said.
+func (k *link) announced() string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.peer.BroadcastAddress == "" {
+		return ""
+	}
+	return net.JoinHostPort(k.peer.BroadcastAddress, strconv.Itoa(k.peer.TCPPort))
+}

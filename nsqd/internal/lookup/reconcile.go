@@ -1,0 +1,284 @@
+package lookup
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"nsqraft/internal/wire"
+)
+
+const (
+	// maxClusters bounds the clusters that a topic remembers. An nsqlookupd without a data
+	// path is a new cluster after each restart.
+	maxClusters = 16
+	// keptDeletions is how many deleted channels a topic remembers in addition to those that
+	// the registry still lists. maxDeletions bounds the total.
+	keptDeletions = 1024
+	maxDeletions  = 100_000
+)
+
+// A phase says how the next answer about a topic is interpreted.
+type phase string
+
+const (
+	// phaseFollowing: only changes in the registry are applied.
+	phaseFollowing phase = ""
+	// phaseNew: the topic has had no answer yet, and takes all channels and pauses.
+	phaseNew phase = "new"
+	// phaseAdopting: the topic existed while deletions were not recorded. A channel that the
+	// registry lists and the topic lacks may have been deleted, so it is treated as deleted.
+	phaseAdopting phase = "adopting"
+)
+
+// State is the part of a Subscription that must survive a restart. The nsqd stores it as
+// JSON, atomically with the topic's channels and pauses.
+type State struct {
+	Phase    phase          `json:"phase,omitempty"`
+	Deleted  []string       `json:"deleted,omitempty"`  // channels, oldest deletion first
+	Clusters []clusterState `json:"clusters,omitempty"` // least recently heard first
+}
+
+// A clusterState is the newest answer of one cluster about a topic.
+type clusterState struct {
+	ID     string   `json:"id"` // "": all nsqlookupds that are polled
+	Index  uint64   `json:"index,omitempty"`
+	Paused []string `json:"paused,omitempty"` // sorted channels; "" is the topic; never modified
+
+	// Fence is an index that was current after the topic's last local deletion; 0: none. A
+	// channel declared after Fence was recreated on purpose. A cluster first heard after the
+	// deletion gets no fence: restoring a backup into it declares every channel.
+	Fence      uint64 `json:"fence,omitempty"`
+	NeedsFence bool   `json:"needs_fence,omitempty"`
+}
+
+// An Update is what a topic must change to follow the registry.
+type Update struct {
+	Create  []string        // missing channels
+	Paused  map[string]bool // new pause state by existing channel; "" is the topic
+	Skipped []string        // channels that are newly assumed to have been deleted here
+	Save    bool            // State has changed and must be stored
+}
+
+// A reconciler turns the answers about one topic into Updates. It never deletes a channel.
+//
+// The registry keeps a channel's name after an nsqd deletes the channel, and any nsqd that
+// still has the channel registers it again. Neither the presence of a name nor its return
+// therefore shows that the channel is wanted, and local deletions are recorded instead.
+type reconciler struct {
+	phase     phase
+	clusters  []clusterState
+	local     map[string]bool   // the topic's durable channels
+	missing   map[string]bool   // channels to create, and whether they start paused
+	deleted   map[string]uint64 // by channel: the value of deletions at that time
+	deletions uint64
+	former    []string // channels of a deleted topic of the same name
+	unsaved   bool
+}
+
+func newReconciler(s State) *reconciler {
+	r := &reconciler{phase: s.Phase, clusters: slices.Clone(s.Clusters),
+		local: make(map[string]bool), missing: make(map[string]bool), deleted: make(map[string]uint64)}
+	for _, name := range s.Deleted {
+		r.exclude(name)
+	}
+	return r
+}
+
+func (r *reconciler) state() *State {
+	return &State{Phase: r.phase, Deleted: r.deletedByAge(), Clusters: slices.Clone(r.clusters)}
+}
+
+func (r *reconciler) deletedByAge() []string {
+	return slices.SortedFunc(maps.Keys(r.deleted), func(a, b string) int { return cmp.Compare(r.deleted[a], r.deleted[b]) })
+}
+
+// created records that the channel exists, and reports whether it starts paused.
+func (r *reconciler) created(name string) (paused bool) {
+	paused = r.missing[name]
+	r.local[name] = true
+	delete(r.missing, name)
+	delete(r.deleted, name)
+	return paused
+}
+
+// remove records a local deletion.
+func (r *reconciler) remove(name string) {
+	r.exclude(name)
+	for i := range r.clusters {
+		c := &r.clusters[i]
+		c.Fence, c.NeedsFence = 0, c.ID != ""
+	}
+}
+
+func (r *reconciler) exclude(name string) {
+	delete(r.local, name)
+	delete(r.missing, name)
+	r.deletions++
+	r.deleted[name] = r.deletions
+	if len(r.deleted) > maxDeletions {
+		r.prune(maxDeletions-keptDeletions, nil)
+	}
+}
+
+// prune forgets all but the newest keep deletions of channels that are not listed.
+func (r *reconciler) prune(keep int, listed map[string]bool) {
+	if len(r.deleted) <= keep {
+		return
+	}
+	names := slices.DeleteFunc(r.deletedByAge(), func(name string) bool { return listed[name] })
+	for _, name := range names[:max(0, len(names)-keep)] {
+		delete(r.deleted, name)
+	}
+}
+
+// cluster returns the state of a cluster, or nil. It is valid until the next reconcile.
+func (r *reconciler) cluster(id string) *clusterState {
+	if i := slices.IndexFunc(r.clusters, func(c clusterState) bool { return c.ID == id }); i >= 0 {
+		return &r.clusters[i]
+	}
+	return nil
+}
+
+// A mark is the state of a reconciler at the time of a request.
+type mark struct{ deletions, index uint64 }
+
+func (r *reconciler) mark(cluster string) mark {
+	m := mark{deletions: r.deletions}
+	if c := r.cluster(cluster); c != nil {
+		m.index = c.Index
+	}
+	return m
+}
+
+// confirmed records that a request sent at m was answered consistently at index.
+func (r *reconciler) confirmed(cluster string, index uint64, m mark) {
+	c := r.cluster(cluster)
+	if c == nil {
+		return
+	}
+	if index < m.index { // the whole cluster was rolled back, for example to disk snapshots
+		c.Index, r.unsaved = index, true
+	}
+	if c.NeedsFence && m.deletions == r.deletions {
+		c.Fence, c.NeedsFence, r.unsaved = index, false, true
+	}
+}
+
+// reconcile applies answers, which it may reorder, and returns the changes.
+func (r *reconciler) reconcile(answers []wire.SubscriptionEvent) Update {
+	u := Update{Paused: make(map[string]bool)}
+	listed := make(map[string]bool)
+	current := false
+	slices.SortFunc(answers, func(a, b wire.SubscriptionEvent) int { return cmp.Compare(b.Index, a.Index) })
+	for _, a := range answers {
+		r.apply(a, &u)
+		current = current || a.Consistent || a.Cluster == ""
+		for _, c := range a.Topic.Channels {
+			listed[c.Name] = true
+		}
+	}
+	if r.phase == phaseNew && len(answers) > 0 || r.phase == phaseAdopting && current {
+		r.startFollowing()
+	}
+	if current {
+		r.prune(keptDeletions, listed)
+	}
+	u.Create = slices.Sorted(maps.Keys(r.missing))
+	u.Save, r.unsaved = r.unsaved, false
+	return u
+}
+
+// startFollowing ends the first phase. A recreated topic starts with the channels that the
+// registry lists, as in upstream NSQ; its other former channels stay deleted.
+func (r *reconciler) startFollowing() {
+	for _, name := range r.former {
+		if _, wanted := r.missing[name]; !wanted && !r.local[name] {
+			r.remove(name)
+		}
+	}
+	r.phase, r.former, r.unsaved = phaseFollowing, nil, true
+}
+
+// apply applies one answer. Of a lagging member's answer, only pending channels count.
+func (r *reconciler) apply(a wire.SubscriptionEvent, u *Update) {
+	known := r.cluster(a.Cluster)
+	lagging := known != nil && a.Index < known.Index
+	if !lagging {
+		known = r.record(a, r.applyPauses(a, known, u))
+	}
+	for _, c := range a.Topic.Channels {
+		if r.local[c.Name] || lagging && !c.Pending {
+			continue
+		}
+		switch deleted := r.deleted[c.Name] > 0; {
+		case deleted && (known.Fence == 0 || c.Declared <= known.Fence):
+		case r.phase == phaseAdopting && !deleted:
+			r.remove(c.Name)
+			u.Skipped = append(u.Skipped, c.Name)
+		default:
+			delete(r.deleted, c.Name)
+			r.missing[c.Name] = r.missing[c.Name] || c.Paused
+		}
+	}
+}
+
+// applyPauses adds the pauses that changed since the cluster's last answer to u, and returns
+// all pauses of a. Because only changes count, a local pause or unpause stays in effect.
+func (r *reconciler) applyPauses(a wire.SubscriptionEvent, last *clusterState, u *Update) (all []string) {
+	visit := func(name string, paused bool) {
+		if paused {
+			all = append(all, name)
+		}
+		hadPause := func(c clusterState) bool {
+			_, found := slices.BinarySearch(c.Paused, name)
+			return found
+		}
+		changed := false
+		switch {
+		case r.phase == phaseNew:
+			changed = paused
+		case a.Cluster == "": // polled answers have no order
+		case r.phase == phaseAdopting: // it may have been unpaused here
+		case last != nil:
+			changed = paused != hadPause(*last)
+		default: // a cluster that has lost its data must unpause nothing
+			changed = paused && !slices.ContainsFunc(r.clusters, hadPause)
+		}
+		if changed && (name == "" || r.local[name]) {
+			u.Paused[name] = paused
+		} else if _, wanted := r.missing[name]; changed && wanted {
+			r.missing[name] = paused
+		}
+	}
+	// Deleting a name from the registry drops its pause, but must not resume delivery.
+	if a.Topic.Exists || a.Topic.Paused {
+		visit("", a.Topic.Paused)
+	}
+	for _, c := range a.Topic.Channels {
+		if !c.Pending {
+			visit(c.Name, c.Paused)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// record stores a as the newest answer of its cluster.
+func (r *reconciler) record(a wire.SubscriptionEvent, paused []string) *clusterState {
+	c := clusterState{ID: a.Cluster}
+	if last := r.cluster(a.Cluster); last != nil {
+		c = *last
+	}
+	r.unsaved = r.unsaved || !slices.Equal(c.Paused, paused)
+	c.Index, c.Paused = a.Index, paused
+	r.clusters = slices.DeleteFunc(r.clusters, func(o clusterState) bool { return o.ID == c.ID })
+	r.clusters = append(r.clusters[max(0, len(r.clusters)+1-maxClusters):], c)
+	return &r.clusters[len(r.clusters)-1]
+}
+
+// unconfirmed reports whether the topic needs a consistent answer from the cluster.
+func (r *reconciler) unconfirmed(cluster string) bool {
+	c := r.cluster(cluster)
+	return r.phase == phaseAdopting || c != nil && c.NeedsFence
+}

@@ -1,0 +1,186 @@
+package lookup
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"nsqraft/internal/wire"
+)
+
+// event returns an answer. A channel is written "c", "c!" (paused), "c?" (pending) or "c@5"
+// (declared at index 5). "!" pauses the topic.
+func event(cluster string, index uint64, channels ...string) wire.SubscriptionEvent {
+	e := wire.SubscriptionEvent{Cluster: cluster, Index: index, Topic: &wire.TopicSettings{Exists: true}}
+	for _, word := range channels {
+		name, declared, _ := strings.Cut(word, "@")
+		c := wire.ChannelSettings{Name: strings.TrimRight(name, "!?"), Paused: strings.HasSuffix(name, "!"), Pending: strings.HasSuffix(name, "?")}
+		if c.Declared, _ = strconv.ParseUint(declared, 10, 64); c.Name == "" {
+			e.Topic.Paused = true
+		} else {
+			e.Topic.Channels = append(e.Topic.Channels, c)
+		}
+	}
+	return e
+}
+
+// A model is a topic that follows a reconciler.
+type model struct {
+	*reconciler
+	paused map[string]bool // by existing channel; "" is the topic
+}
+
+func newModel() *model { return &model{newReconciler(State{Phase: phaseNew}), map[string]bool{}} }
+
+func (m *model) hear(e wire.SubscriptionEvent) {
+	u := m.reconcile([]wire.SubscriptionEvent{e})
+	maps.Copy(m.paused, u.Paused)
+	for _, name := range u.Create {
+		m.paused[name] = m.created(name)
+	}
+}
+
+func (m *model) restart(s *State) {
+	var loaded State
+	stored, _ := json.Marshal(s)
+	json.Unmarshal(stored, &loaded)
+	local := m.local
+	m.reconciler = newReconciler(loaded)
+	for name := range local {
+		m.created(name)
+	}
+}
+
+// do runs one step. "ask" is a consistent answer and "hear" any other: CLUSTER INDEX CHANNEL...
+func (m *model) do(step string) {
+	switch w := strings.Fields(step); w[0] {
+	case "ask", "hear":
+		index, _ := strconv.ParseUint(w[2], 10, 64)
+		e := event(w[1], index, w[3:]...)
+		if e.Consistent = w[0] == "ask"; e.Consistent {
+			m.confirmed(e.Cluster, index, m.mark(e.Cluster))
+		}
+		m.hear(e)
+	case "poll":
+		m.hear(event("", 0, w[1:]...))
+	case "create":
+		m.paused[w[1]] = m.created(w[1])
+	case "delete":
+		m.remove(w[1])
+		delete(m.paused, w[1])
+	case "pause", "unpause":
+		m.paused[w[1]] = w[0] == "pause"
+	case "former":
+		m.former = w[1:]
+	case "restart":
+		m.restart(m.state())
+	case "upgrade":
+		m.restart(&State{Phase: phaseAdopting})
+	default:
+		panic(step)
+	}
+}
+
+func (m *model) String() string {
+	names := slices.Sorted(maps.Keys(m.paused))
+	for i, name := range names {
+		if m.paused[name] {
+			names[i] += "!"
+		}
+	}
+	return strings.TrimSpace(strings.Join(names, " "))
+}
+
+func TestReconcile(t *testing.T) {
+	for _, tt := range []struct{ name, steps, want string }{
+		{"later channel", "ask x 1 a; hear x 2 a b", "a b"},
+		{"the registry deletes no messages", "ask x 1 a; hear x 2", "a"},
+		{"deletion survives a restart", "ask x 1 a@1; delete a; restart; ask x 2 a@1 b; poll a", "b"},
+		{"another nsqd registers it again", "ask x 1 a; hear x 2; delete a; ask x 2; hear x 2 a?; hear x 3 a", ""},
+		{"deletion overtakes creation", "ask x 1; delete a; hear x 2 a@2; ask x 3", ""},
+		{"an operator recreates it", "ask x 1 a; delete a; ask x 2; restart; hear x 3 a@3", "a"},
+		{"recreated and deleted again", "ask x 1 a; delete a; ask x 2; hear x 3 a@3; delete a; hear x 3 a@3", ""},
+		{"backup restored into a new cluster", "ask x 1 a; delete a; ask x 2 a; ask y 1; ask y 1; hear y 9 a@9", ""},
+		{"lagging member", "ask x 5; restart; hear x 4 ! old live?", "live"},
+		{"cluster rolled back", "ask x 50; ask x 3; hear x 4 a", "a"},
+		{"recreated topic", "former a b; ask x 1 a; hear x 2 a b c", "a c"},
+		{"upgrade keeps earlier deletions", "create a; upgrade; hear x 1 a; ask x 2 a! old; hear x 3 a! old b", "a b"},
+		{"new topic starts paused", "create a; poll ! a! b! c", "! a! b! c"},
+		{"pause", "ask x 1 a; hear x 2 ! a!", "! a!"},
+		{"unpause during a restart", "ask x 1 ! a!; restart; ask x 2 a", "a"},
+		{"local unpause stays", "ask x 1 a!; unpause a; restart; ask x 2 a!; ask y 1 a!; poll a!", "a"},
+		{"local pause stays", "ask x 1 a; pause a; restart; ask x 2 a", "a!"},
+		{"lost registry unpauses nothing", "ask x 1 ! a!; ask y 1 a; poll a", "! a!"},
+		{"deletion from the registry unpauses nothing", "ask x 1 a!; hear x 2; hear x 3 a", "a!"},
+	} {
+		m := newModel()
+		for step := range strings.SplitSeq(tt.steps, ";") {
+			m.do(step)
+		}
+		if got := m.String(); got != tt.want {
+			t.Errorf("%s: %s: got %q, want %q", tt.name, tt.steps, got, tt.want)
+		}
+	}
+}
+
+func TestDeletionsAreBoundedButListedOnesAreKept(t *testing.T) {
+	m := newModel()
+	m.do("delete listed")
+	for i := range 2 * keptDeletions {
+		m.remove(fmt.Sprint("c", i))
+	}
+	m.do("poll listed")
+	if m.do("poll listed"); m.String() != "" || len(m.deleted) != keptDeletions+1 {
+		t.Errorf("channels %q, %d deletions", m, len(m.deleted))
+	}
+}
+
+// Answers arrive late and out of order. A deleted channel returns only if an operator has
+// declared it since, and a listed channel that was never deleted exists in the end.
+func TestDeletedChannelStaysDeleted(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		m := newModel()
+		log := [][]string{nil} // the registry's channels by index
+		deleted, everDeleted := false, false
+		var inFlight []func()
+		answer := func(index int) wire.SubscriptionEvent { return event("x", uint64(index), log[index]...) }
+		t.Repeat(map[string]func(*rapid.T){
+			"change registry": func(t *rapid.T) {
+				switch {
+				case log[len(log)-1] != nil:
+					log = append(log, nil)
+				case rapid.Bool().Draw(t, "by an operator"):
+					log, deleted = append(log, []string{fmt.Sprint("c@", len(log))}), false
+				default:
+					log = append(log, []string{"c"})
+				}
+			},
+			"delete":  func(*rapid.T) { m.do("delete c"); deleted, everDeleted = true, true },
+			"restart": func(*rapid.T) { m.do("restart"); inFlight = nil },
+			"push":    func(t *rapid.T) { m.hear(answer(rapid.IntRange(0, len(log)-1).Draw(t, "index"))) },
+			"ask": func(*rapid.T) {
+				e, mark := answer(len(log)-1), m.mark("x")
+				inFlight = append(inFlight, func() { m.confirmed("x", e.Index, mark); m.hear(e) })
+			},
+			"answer": func(t *rapid.T) {
+				if len(inFlight) > 0 {
+					rapid.SampledFrom(inFlight).Draw(t, "answer")()
+				}
+			},
+			"": func(t *rapid.T) {
+				if deleted && m.local["c"] {
+					t.Fatal("the channel came back")
+				}
+			},
+		})
+		if m.hear(answer(len(log) - 1)); !everDeleted && log[len(log)-1] != nil && !m.local["c"] {
+			t.Fatal("the channel is missing")
+		}
+	})
+}

@@ -1,0 +1,142 @@
+package lookup
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"nsqraft/internal/wire"
+)
+
+// A Topic is the nsqd's side of a Subscription. One goroutine calls all Topics.
+type Topic interface {
+	// Apply calls next once and carries out the Update. It must call next and set the pauses
+	// under the lock that it holds for Subscription.State. After an error, Apply is called again.
+	Apply(next func() Update) error
+	// Release ends the hold on the topic's messages. It is called at most once.
+	Release()
+}
+
+// A Subscription keeps one topic up to date with the registry. Its methods do not block
+// and do not call the Topic. The caller must serialize them with the changes that they report.
+type Subscription struct {
+	topics *topics
+	name   string
+	topic  Topic
+
+	// Guarded by topics.mu.
+	rules   *reconciler
+	heard   map[*source]bool                   // sources that have answered a question
+	answers map[*source]wire.SubscriptionEvent // the newest of each, not applied yet
+	since   time.Time                          // start of the wait for the first answers
+	held    bool                               // Release is still to be called
+	timer   *time.Timer                        // for the next step of the wait, or a retry
+}
+
+// Subscribe follows a topic that was just created. If held is true, the topic must keep its
+// messages from its channels until Release. A name may have one open Subscription.
+func (l *Client) Subscribe(name string, topic Topic) (s *Subscription, held bool) {
+	return l.topics.add(name, topic, State{Phase: phaseNew})
+}
+
+// Resume is Subscribe for a topic that was loaded from disk, with its stored State or nil.
+// The caller reports the topic's channels with ChannelCreated before Client.Open.
+func (l *Client) Resume(name string, topic Topic, stored *State) (s *Subscription, held bool) {
+	if stored == nil {
+		stored = &State{Phase: phaseAdopting}
+	}
+	return l.topics.add(name, topic, *stored)
+}
+
+// State returns the state to store. It is nil if the nsqd has no nsqlookupd.
+func (s *Subscription) State() *State {
+	s.topics.mu.Lock()
+	defer s.topics.mu.Unlock()
+	if !s.topics.configured {
+		return nil
+	}
+	return s.rules.state()
+}
+
+// Wants reports whether a channel of Update.Create must still be created. It is false if the
+// channel was deleted in the meantime.
+func (s *Subscription) Wants(channel string) bool {
+	s.topics.mu.Lock()
+	defer s.topics.mu.Unlock()
+	_, wanted := s.rules.missing[channel]
+	return wanted
+}
+
+// Paused reports whether the newest answer has a pause for the channel, or for the topic if
+// channel is empty.
+func (s *Subscription) Paused(channel string) bool {
+	s.topics.mu.Lock()
+	defer s.topics.mu.Unlock()
+	clusters := s.rules.clusters
+	return len(clusters) > 0 && slices.Contains(clusters[len(clusters)-1].Paused, channel)
+}
+
+// ChannelCreated records that the topic has the channel, and reports whether it starts paused.
+func (s *Subscription) ChannelCreated(channel string) (paused bool) {
+	if wire.Ephemeral(channel) {
+		return false
+	}
+	s.topics.mu.Lock()
+	defer s.topics.mu.Unlock()
+	return s.rules.created(channel)
+}
+
+// ChannelDeleted records a request to delete the channel, whether or not the topic had it.
+// The Subscription creates it again only if an operator later adds it to the registry.
+func (s *Subscription) ChannelDeleted(channel string) {
+	if wire.Ephemeral(channel) {
+		return
+	}
+	s.topics.mu.Lock()
+	defer s.topics.mu.Unlock()
+	s.rules.remove(channel)
+	s.topics.confirm(s)
+}
+
+// Close ends the Subscription of a deleted topic. A call to the Topic may still be running.
+func (s *Subscription) Close() {
+	t := s.topics
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.all, s.name)
+	delete(t.due, s)
+	delete(t.waiting, s)
+	s.stopTimer()
+	for _, src := range t.sources {
+		delete(src.urgent, s.name)
+		delete(src.queued, s.name)
+		if src.followed[s.name] {
+			src.ask(s.name, false)
+		}
+	}
+	channels := slices.Concat(s.rules.former, s.rules.deletedByAge(), slices.Collect(maps.Keys(s.rules.local)))
+	if len(channels) > 0 {
+		slices.Sort(channels)
+		t.deleted = append(t.deleted[max(0, len(t.deleted)+1-keptDeletions):], deletedTopic{s.name, slices.Compact(channels)})
+	}
+}
+
+func (s *Subscription) stopTimer() {
+	if s.timer != nil {
+		s.timer.Stop()
+		s.timer = nil
+	}
+}
+
+// next consumes the collected answers.
+func (s *Subscription) next() Update {
+	s.topics.mu.Lock()
+	defer s.topics.mu.Unlock()
+	before := s.rules.deletions
+	u := s.rules.reconcile(slices.Collect(maps.Values(s.answers)))
+	s.answers = nil
+	if s.rules.deletions != before {
+		s.topics.confirm(s)
+	}
+	return u
+}

@@ -1,0 +1,362 @@
+package lookup
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/wire"
+)
+
+const (
+	// minHold is how long a new topic without any answer waits for retries. It exceeds
+	// upstream's default request timeout.
+	minHold = 7 * time.Second
+	// shortHold bounds the wait for an answer that is unlikely to add a channel.
+	shortHold = time.Second
+	// applyRetry is the delay after a topic has failed to create a channel.
+	applyRetry = time.Second
+)
+
+// A source is one nsqlookupd as a provider of settings. topics.mu guards its fields.
+type source struct {
+	wake           chan struct{}   // holds one element if topics are queued
+	urgent, queued map[string]bool // topics to ask about or to remove; new topics are urgent
+	followed       map[string]bool // topics that the stream follows; nil without a stream
+	swept          string          // the last topic of the previous sweep
+
+	identified bool   // it has answered IDENTIFY at least once
+	failing    bool   // its last attempt failed
+	cluster    string // "": unknown
+}
+
+func newSource() *source {
+	return &source{wake: make(chan struct{}, 1), urgent: make(map[string]bool), queued: make(map[string]bool)}
+}
+
+func (src *source) ask(topic string, urgent bool) {
+	if urgent {
+		delete(src.queued, topic)
+		src.urgent[topic] = true
+	} else if !src.urgent[topic] {
+		src.queued[topic] = true
+	}
+	signal(src.wake)
+}
+
+// A question is a request for the settings of one topic.
+type question struct {
+	sub   *Subscription
+	mark  mark
+	first bool // the topic has had no answer yet
+}
+
+type deletedTopic struct {
+	name     string
+	channels []string
+}
+
+// topics connects all Subscriptions to all sources.
+type topics struct {
+	log  hclog.Logger
+	hold time.Duration // limit of a hold while a request is in flight
+	wake chan struct{} // holds one element if Subscriptions are due
+
+	mu         sync.Mutex
+	configured bool // there are sources, or Open will add them
+	sources    []*source
+	all        map[string]*Subscription
+	waiting    map[*Subscription]bool // collecting their first answers, to apply them together
+	due        map[*Subscription]bool // to be examined by run
+	deleted    []deletedTopic         // oldest first
+}
+
+func newTopics(c Config, log hclog.Logger) *topics {
+	return &topics{
+		log: log, hold: max(minHold, c.RequestTimeout), wake: make(chan struct{}, 1), configured: len(c.Addresses) > 0,
+		all: make(map[string]*Subscription), waiting: make(map[*Subscription]bool), due: make(map[*Subscription]bool),
+	}
+}
+
+func (t *topics) add(name string, topic Topic, state State) (s *Subscription, held bool) {
+	s = &Subscription{topics: t, name: name, topic: topic, rules: newReconciler(state), heard: make(map[*source]bool)}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.all[name] = s
+	if i := slices.IndexFunc(t.deleted, func(d deletedTopic) bool { return d.name == name }); i >= 0 {
+		s.rules.former = t.deleted[i].channels
+		t.deleted = slices.Delete(t.deleted, i, i+1)
+	}
+	if t.configured {
+		t.waiting[s], s.held = true, state.Phase != phaseAdopting
+		t.schedule(s)
+	}
+	for _, src := range t.sources {
+		src.ask(name, true)
+	}
+	return s, s.held
+}
+
+// setSources replaces the sources. A new one is asked about all topics.
+func (t *topics) setSources(sources []*source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, src := range sources {
+		if !slices.Contains(t.sources, src) {
+			t.askAll(src)
+		}
+	}
+	for _, src := range t.sources {
+		if !slices.Contains(sources, src) {
+			for _, s := range t.all {
+				delete(s.heard, src)
+			}
+		}
+	}
+	t.sources, t.configured = sources, len(sources) > 0
+	t.scheduleWaiting()
+}
+
+// askAll queues every topic. mu is held.
+func (t *topics) askAll(src *source) {
+	for name, s := range t.all {
+		src.ask(name, s.rules.phase == phaseNew)
+	}
+}
+
+// identified records that the HTTP address of src is known.
+func (t *topics) identified(src *source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !src.identified {
+		src.identified, src.failing = true, false
+	}
+}
+
+// streaming records that src has a new connection, which follows no topic yet.
+func (t *topics) streaming(src *source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	src.followed = make(map[string]bool)
+	t.askAll(src)
+}
+
+// failed records that src cannot answer at present.
+func (t *topics) failed(src *source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	src.followed = nil
+	if !src.failing {
+		src.failing = true
+		t.scheduleWaiting()
+	}
+}
+
+// take dequeues up to limit topics: questions, and topics that the stream must stop following.
+func (t *topics) take(src *source, limit int) (questions []question, removed []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, queue := range []map[string]bool{src.urgent, src.queued} {
+		for name := range queue {
+			if len(questions)+len(removed) == limit {
+				signal(src.wake)
+				return questions, removed
+			}
+			delete(queue, name)
+			s := t.all[name]
+			if s == nil {
+				delete(src.followed, name)
+				removed = append(removed, name)
+				continue
+			}
+			questions = append(questions, question{s, s.rules.mark(src.cluster), s.rules.phase == phaseNew})
+			if src.followed != nil {
+				src.followed[name] = true
+			}
+		}
+	}
+	return questions, removed
+}
+
+// askAgain queues a question that has failed.
+func (t *topics) askAgain(src *source, q question) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	src.ask(q.sub.name, q.first)
+}
+
+// sweep queues the next topics in rotation.
+func (t *topics) sweep(src *source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	names := slices.Sorted(maps.Keys(t.all))
+	start, found := slices.BinarySearch(names, src.swept)
+	if found {
+		start++
+	}
+	for i := range min(sweepSize, len(names)) {
+		src.swept = names[(start+i)%len(names)]
+		src.ask(src.swept, false)
+	}
+}
+
+// confirm asks the streams about s again, to get a fence for a deletion. mu is held.
+func (t *topics) confirm(s *Subscription) {
+	for _, src := range t.sources {
+		if src.followed[s.name] {
+			src.ask(s.name, false)
+		}
+	}
+}
+
+// reconfirm queues the topics that still need a consistent answer.
+func (t *topics) reconfirm(src *source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for name, s := range t.all {
+		if s.rules.unconfirmed(src.cluster) {
+			src.ask(name, false)
+		}
+	}
+}
+
+// received takes an event from src. q is the question that it answers, or zero.
+func (t *topics) received(src *source, e wire.SubscriptionEvent, q question) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	src.failing, src.cluster = false, e.Cluster
+	if e.Topic == nil {
+		return
+	}
+	s := t.all[e.Topic.Name]
+	if s == nil || s != q.sub && !s.heard[src] {
+		return // meant for a deleted topic of the same name
+	}
+	s.heard[src] = true
+	if e.Consistent {
+		s.rules.confirmed(e.Cluster, e.Index, q.mark)
+	}
+	e.Topic.Channels = slices.DeleteFunc(e.Topic.Channels, func(c wire.ChannelSettings) bool {
+		return !wire.ValidChannel(c.Name) || wire.Ephemeral(c.Name)
+	})
+	e.Consistent = e.Consistent || !e.Requested && s.answers[src].Consistent // it is newer still
+	if s.answers == nil {
+		s.answers = make(map[*source]wire.SubscriptionEvent)
+	}
+	s.answers[src] = e
+	t.schedule(s)
+}
+
+// schedule has run examine s. mu is held.
+func (t *topics) schedule(s *Subscription) {
+	t.due[s] = true
+	signal(t.wake)
+}
+
+func (t *topics) scheduleWaiting() {
+	for s := range t.waiting {
+		t.schedule(s)
+	}
+}
+
+// scheduleAfter is schedule with a delay. mu is held.
+func (t *topics) scheduleAfter(s *Subscription, delay time.Duration) {
+	s.timer = time.AfterFunc(delay, func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.schedule(s)
+	})
+}
+
+// run applies answers to the topics until ctx ends.
+func (t *topics) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		t.mu.Lock()
+		due := t.due
+		t.due = make(map[*Subscription]bool)
+		t.mu.Unlock()
+		for s := range due {
+			if ctx.Err() == nil && t.ready(s) {
+				t.apply(s)
+			}
+		}
+		select {
+		case <-t.wake:
+		case <-ctx.Done():
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.all {
+		s.stopTimer()
+	}
+}
+
+// ready reports whether the answers for s are to be applied now.
+func (t *topics) ready(s *Subscription) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s.stopTimer()
+	if t.waiting[s] {
+		if s.since.IsZero() { // not in add: loading the other topics may take long
+			s.since = time.Now()
+		}
+		if left := t.waitLimit(s) - time.Since(s.since); left > 0 {
+			t.scheduleAfter(s, left)
+			return false
+		}
+		delete(t.waiting, s)
+	}
+	return t.all[s.name] == s
+}
+
+// waitLimit returns how long s waits for its first answers, given those it has. mu is held.
+func (t *topics) waitLimit(s *Subscription) (limit time.Duration) {
+	// An ephemeral topic drops the messages that exceed its memory, so it does not wait for retries.
+	if len(s.answers) == 0 && s.rules.phase == phaseNew && t.configured && !wire.Ephemeral(s.name) {
+		limit = minHold
+	}
+	for _, src := range t.sources {
+		represented, consistent := false, false // by another member of its cluster
+		for _, a := range s.answers {
+			if src.cluster != "" && a.Cluster == src.cluster {
+				represented, consistent = true, consistent || a.Consistent
+			}
+		}
+		switch {
+		case s.heard[src] || src.failing || consistent:
+		case represented || !src.identified || s.rules.phase == phaseFollowing:
+			limit = max(limit, shortHold)
+		default:
+			return t.hold
+		}
+	}
+	return limit
+}
+
+// apply updates the topic and ends its hold.
+func (t *topics) apply(s *Subscription) {
+	err := s.topic.Apply(s.next)
+	t.mu.Lock()
+	if err != nil {
+		t.scheduleAfter(s, applyRetry)
+	}
+	release := s.held && (err == nil || time.Since(s.since) >= minHold)
+	s.held = s.held && !release
+	unanswered := s.rules.phase == phaseNew
+	t.mu.Unlock()
+	if err != nil {
+		t.log.Error("failed to create a channel of the registry, retrying", "topic", s.name, "err", err)
+	}
+	if !release {
+		return
+	}
+	if unanswered {
+		t.log.Warn("failed to query nsqlookupd for channels to pre-create for topic " + s.name + " - no answer; the topic starts without them and adds them when an nsqlookupd answers")
+	}
+	s.topic.Release()
+}
