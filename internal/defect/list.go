@@ -21,6 +21,10 @@ const (
 	IndexGoesBack  Defect = "index-goes-back"
 	ShowTombstoned Defect = "show-tombstoned"
 
+	// nsqlookupd: the overlay.
+	HidePending Defect = "hide-pending"
+	DropPending Defect = "drop-pending"
+
 	// nsqd.
 	DeliverNothing  Defect = "deliver-nothing"
 	DropMessages    Defect = "drop-messages"
@@ -47,6 +51,8 @@ var All = []struct {
 	{AlwaysFresh, "X-Nsq-Stale-Ms is always 0"},
 	{IndexGoesBack, "one in 100 answers is as of an earlier index than the one before"},
 	{ShowTombstoned, "tombstones hide nobody"},
+	{HidePending, "default reads ignore commands that were answered with PENDING"},
+	{DropPending, "PENDING registrations are discarded instead of committed when the quorum returns"},
 	{DeliverNothing, "nsqd acknowledges what is published and delivers none of it"},
 	{DropMessages, "nsqd acknowledges one in 100 publishes and throws it away"},
 	{CorruptMessages, "nsqd changes a byte of one in 100 messages"},

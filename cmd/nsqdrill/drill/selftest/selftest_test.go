@@ -55,6 +55,8 @@ var proofs = []proof{
 	{defect.AlwaysFresh, "leader-isolated", "reads/honest-age", false},
 	{defect.IndexGoesBack, "follower-kill", "reads/monotonic", false},
 	{defect.ShowTombstoned, "follower-kill", "registry/tombstone", false},
+	{defect.HidePending, "leader-isolated", "overlay/visible", false},
+	{defect.DropPending, "leader-isolated", "overlay/committed", false},
 	{defect.DeliverNothing, "nsqd-stop", "messages/delivered", false},
 	{defect.DropMessages, "nsqd-stop", "messages/delivered", false},
 	{defect.CorruptMessages, "nsqd-stop", "messages/nothing-from-nowhere", false},
