@@ -122,7 +122,7 @@ func (r *trial) start(args string) {
 	variables := map[string]string{
 		"TCP": r.tcp, "HTTP": r.http, "TOPIC": r.topic, "WEB": web.Listener.Addr().String(),
 		"NSQD": r.source.tcp, "NSQD_HTTP": r.source.http, "LOOKUPD": r.lookupd, "LOOKUPD_PORT": portOf(r.lookupd),
-		"CERT": r.cert, "KEY": r.key,
+		"CERT": r.cert, "KEY": r.key, "DIR": r.dir,
 		"BUNDLE": writeFile(r.t, "bundle.pem", string(host.Tail(r.cert, 100))+string(host.Tail(r.key, 100))),
 	}
 	for arg := range strings.FieldsSeq(args + " " + r.args) {

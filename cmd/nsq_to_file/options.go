@@ -166,11 +166,10 @@ func (o *options) prepareFolders() error {
 	if sameDir(o.workDir, o.outputDir) {
 		o.workDir = o.outputDir
 	}
-	err := o.tryFolders()
-	if err != nil && !o.moves() && o.usesExistingSubdirectory() {
+	if !o.moves() && o.usesExistingSubdirectory() {
 		return nil // --output-dir itself need not be writable
 	}
-	return err
+	return o.tryFolders()
 }
 
 // usesExistingSubdirectory reports whether --filename-format may lead into a directory that
