@@ -37,7 +37,7 @@ type Drainer interface {
 
 // Options are a pointer to the struct of a program's options, for config.Load.
 type Options interface {
-	Validate() error
+	Check() (warnings []string, err error)
 	Common() Common
 }
 
@@ -117,10 +117,12 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
 	failed := func(err error) { log.Log(logline.Fatal, "failed to instantiate "+p.Name+" - "+mask.Text(err.Error())) } // stock's words
-	if err := opts.Validate(); err != nil {
+	warnings, err := opts.Check()
+	if err != nil {
 		failed(err)
 		return refusal(env, 1)
 	}
+	config.Remarks{Warnings: warnings}.Log(log)
 	for {
 		server, err := p.open(opts, log)
 		if err != nil {

@@ -96,8 +96,8 @@ type fakeOptions struct {
 	wrong    error
 }
 
-func (o *fakeOptions) Validate() error { return o.wrong }
-func (o *fakeOptions) Common() Common  { return Common{LogLevel: o.LogLevel} }
+func (o *fakeOptions) Check() ([]string, error) { return nil, o.wrong }
+func (o *fakeOptions) Common() Common           { return Common{LogLevel: o.LogLevel} }
 
 func TestReload(t *testing.T) {
 	log, err := logline.New(logline.Options{Output: new(bytes.Buffer)})
@@ -128,7 +128,7 @@ func TestRefusedConfiguration(t *testing.T) {
 	invalid := errors.New("it makes no sense")
 	for name, tt := range map[string]struct {
 		args   []string
-		wrong  error // of Validate
+		wrong  error // of Check
 		opened error
 		stocks int
 		asked  int
