@@ -43,7 +43,7 @@ type reserve struct {
 
 // newReserve returns nil if the options keep no message in memory only.
 func newReserve(o *Options) *reserve {
-	if o.durability().inMemory(o.MemQueueSize) == 0 {
+	if o.durability().inMemory(o.MemQueueSize) <= 0 {
 		return nil
 	}
 	return &reserve{

@@ -141,12 +141,15 @@ func (s *store) next() ([]*Message, error) {
 		return nil, err
 	}
 	batch := make([]*Message, len(bodies))
+	anyDeferred := s.until.len() > 0 // a deadline is recorded before its message is written
 	for i, b := range bodies {
 		m := newMessage()
 		if err := m.decode(b); err != nil {
 			return nil, err // the queue returns nothing that is shorter than a header
 		}
-		m.notBefore = s.until.read(m.ID) // which stays, as the message does
+		if anyDeferred {
+			m.notBefore = s.until.read(m.ID) // which stays, as the message does
+		}
 		batch[i] = m
 	}
 	return batch, nil
