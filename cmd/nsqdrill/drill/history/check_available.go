@@ -143,7 +143,7 @@ func (e *evidence) keeps(t *topic, producer string, p *presence, first bool, nod
 		if l.Call >= p.until {
 			return
 		}
-		if l.Return >= p.until || t.present[producer].leftMember(l) {
+		if l.Return >= p.until || e.leftMember(t, producer, l) {
 			continue
 		}
 		switch {

@@ -130,8 +130,8 @@ func (h *linearHistory) comesAgain(producer int) bool {
 
 // onlyRegistrations says whether nobody but producers and their sessions changes the topic.
 func (h *linearHistory) onlyRegistrations() bool {
-	return !slices.ContainsFunc(h.steps, func(in *step) bool {
-		switch in.kind {
+	return !slices.ContainsFunc(h.topic.ops, func(op *Op) bool {
+		switch op.Kind {
 		case CreateTopic, CreateChannel, DeleteTopic, DeleteChannel, Tombstone:
 			return true
 		}

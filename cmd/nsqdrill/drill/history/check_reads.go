@@ -69,7 +69,7 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 		if l.Call >= p.until {
 			break
 		}
-		if l.Return >= p.until || t.present[producer].leftMember(l) {
+		if l.Return >= p.until || e.leftMember(t, producer, l) {
 			continue
 		}
 		shown := l.Answer.shows(producer)

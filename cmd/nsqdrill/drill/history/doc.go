@@ -28,6 +28,7 @@
 //	check_linear.go     consistent reads and writes have one order: porcupine
 //	topic_model.go      the sequential specification of one topic
 //	linear_history.go   calls as porcupine takes them, and its search kept in bounds
+//	linear_pending.go   PENDING commands that the search can omit
 //	check_available.go  surviving nodes answer, and lose no live nsqd
 //	check_registrations.go nsqds get in
 //	check_deadline.go   nsqd's 1 s deadline

@@ -58,6 +58,7 @@ type session struct {
 	first    time.Duration // call of the first
 	lastDone time.Duration // call of the last one that was answered
 	end      *Op           // Disconnect, Vanish or Lost; nil: it stayed open
+	late     bool          // the last answer came after an upstream nsqd's deadline
 	waited   time.Duration // for how long a command had that was not answered; 0: there was none
 }
 
@@ -342,7 +343,7 @@ func (e *evidence) readSession(op *Op, of func(string) *topic) {
 	}
 	switch {
 	case op.accepted():
-		s.lastDone = max(s.lastDone, op.Call)
+		s.lastDone, s.late = max(s.lastDone, op.Call), op.Return-op.Call >= deadline
 	case op.Outcome == Unknown:
 		s.waited = max(s.waited, op.Return-op.Call)
 	}

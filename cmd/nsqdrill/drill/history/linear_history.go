@@ -40,7 +40,7 @@ func (e *evidence) linearHistory(t *topic) *linearHistory {
 		}
 		return i
 	}
-	for _, op := range t.ops {
+	for _, op := range e.reducePending(t) {
 		in := &step{kind: op.Kind, op: op, channel: -1}
 		if op.Channel != "" {
 			in.channel = channels.number(op.Channel)

@@ -48,12 +48,14 @@ func (e *evidence) appliedBy(t *topic, op *Op) time.Duration {
 // leftMember reports whether l contains uncommitted state of a member that the producer
 // has left. That member cannot verify the producer's sessions with other members, and may
 // omit the producer as an upstream nsqlookupd does.
-func (ps presences) leftMember(l *Op) bool {
+func (e *evidence) leftMember(t *topic, producer string, l *Op) bool {
 	if !l.Answer.Uncommitted {
 		return false
 	}
-	left := false
-	for _, p := range ps {
+	left := slices.ContainsFunc(e.nsqds[producer], func(s *session) bool {
+		return s.node == l.Node && s.waited > 0 && s.first <= l.Return // it gave up, possibly at IDENTIFY
+	})
+	for _, p := range t.present[producer] {
 		switch {
 		case p.session.node != l.Node || p.begin > l.Return:
 		case max(p.until, p.held) <= l.Return:

@@ -32,7 +32,17 @@ func overlayHistories() []smallHistory {
 		return Op{Kind: kind, Node: "n1", Topic: "t", Channel: "c", Session: 1, Producer: "p1:1", Outcome: Unknown, Pending: true}
 	}
 	unanswered := func() *script { return quietRun().session(Register, 1, 10, 20, Done).waits(1, 1_000, 2_000) }
+	transient := func() *script {
+		s := partitioned()
+		for id := range int64(40) {
+			s.session(Register, id+1, 2_000, 2_010, Unknown).Ops[2*id].Pending = true
+			s.session(Disconnect, id+1, 3_000, 3_001, Unknown)
+		}
+		return s
+	}
 	return []smallHistory{
+		{"transient nsqds leave their topic", transient().op(8_000, 8_010, absent).see("n2", true, 20_000, 20_010), "linear/topic", Holds, ""},
+		{"the topic of transient nsqds disappears", transient().see("n2", true, 9_500, 9_510).op(20_000, 20_010, absent), "linear/topic", Violated, ""},
 		{"unanswered session within the grace", unanswered().see("n2", true, 40_000, 40_010, "p1:1").see("n2", true, 50_000, 50_010), "registry/no-phantom", Holds, ""},
 		{"unanswered session after the grace", unanswered().see("n2", true, 50_000, 50_010, "p1:1"), "registry/no-phantom", Violated, ""},
 		{"pending channel cancels out", partitioned().op(2_000, 2_010, channel(Register)).op(3_000, 3_010, channel(Unregister)).see("n2", true, 20_000, 20_010, "p1:1"), "linear/topic", Holds, ""},

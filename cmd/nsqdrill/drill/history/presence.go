@@ -237,25 +237,25 @@ func (e *evidence) end(s *session) interval {
 	if s.end == nil {
 		return over
 	}
+	wait := time.Duration(0)
+	if s.waited > 0 || s.late {
+		wait = grace // a member that failed to answer in time lets the nsqd reconnect
+	}
 	switch s.end.Kind {
 	case Disconnect:
 		over.from = min(over.from, s.end.Call)
 		if s.end.Outcome == Done {
 			over.to = s.end.Return
 		} else {
-			over.to = e.goneAfter(s, s.end.Return, 0)
+			over.to = e.goneAfter(s, s.end.Return, wait)
 		}
 	case Vanish:
 		over.from = min(over.from, s.end.Call)
 		over.to = e.goneAfter(s, s.end.Call, e.run.Header.Inactive)
 	case Lost:
 		over.from = min(over.from, e.lostFrom(s))
-		wait := time.Duration(0)
 		if e.hidden[s.node].overlap(s.lastDone, s.end.Return) {
-			wait = e.run.Header.Inactive // it may not know that the client has gone
-		}
-		if s.waited > 0 {
-			wait = max(wait, grace) // a member that failed to answer gives the nsqd time to reconnect
+			wait = max(wait, e.run.Header.Inactive) // it may not know that the client has gone
 		}
 		over.to = e.goneAfter(s, s.end.Return, wait)
 	}

@@ -14,6 +14,10 @@ import (
 // changeInterval is how often a mutator does something, on average.
 const changeInterval = 100 * time.Millisecond
 
+// maxPending bounds the PENDING commands of a mutator's session. Each of them may commit at
+// any later time, which doubles the linearizability search.
+const maxPending = 4
+
 // A mutator changes the few topics of the present generation, together with the others,
 // by HTTP and as an nsqd. In each generation its nsqd is another one.
 type mutator struct {
@@ -65,10 +69,11 @@ func (m *mutator) act() {
 	topic := m.w.names.mutable(m.generation, m.rng)
 	channel := mutableChannels[m.rng.IntN(len(mutableChannels))]
 	dice := m.rng.IntN(100)
+	asNSQD := m.session != nil && m.session.pending < maxPending
 	switch {
-	case dice < 30 && m.session != nil:
+	case dice < 30 && asNSQD:
 		m.session.register(topic, m.oneOf("", channel))
-	case dice < 45 && m.session != nil:
+	case dice < 45 && asNSQD:
 		m.session.unregister(topic, m.oneOf("", channel))
 	case dice < 60:
 		m.post(history.CreateTopic, "/topic/create", topic, "")
@@ -78,7 +83,7 @@ func (m *mutator) act() {
 		m.post(history.DeleteChannel, "/channel/delete", topic, channel)
 	case dice < 92:
 		m.post(history.DeleteTopic, "/topic/delete", topic, "")
-	case m.session != nil:
+	case asNSQD:
 		m.tombstone(topic)
 	}
 }

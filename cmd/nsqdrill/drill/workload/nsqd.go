@@ -156,7 +156,7 @@ func (n *simulated) replay(s *session) bool {
 
 // reportReady calls n.ready, if it is set, once the registrations sent on s are committed.
 func (n *simulated) reportReady(s *session) {
-	if n.ready != nil && (!s.pending || s.confirm(n.here, n.names[len(n.names)-1])) {
+	if n.ready != nil && (s.pending == 0 || s.confirm(n.here, n.names[len(n.names)-1])) {
 		n.once(&n.ready)
 	}
 }

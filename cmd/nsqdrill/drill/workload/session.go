@@ -58,7 +58,7 @@ type session struct {
 
 	// Owned by who calls.
 	ended   bool
-	pending bool          // the last REGISTER or UNREGISTER was answered with PENDING
+	pending int           // REGISTERs and UNREGISTERs answered with PENDING since the last one with OK
 	heard   time.Duration // the last answer
 	ping    time.Time     // when the next is due
 }
@@ -192,7 +192,7 @@ func (s *session) unregister(topic, channel string) bool {
 // confirm repeats r, the session's last registration, until the member answers OK. It
 // returns false if the session or ctx ends first.
 func (s *session) confirm(ctx context.Context, r registration) bool {
-	for s.pending {
+	for s.pending > 0 {
 		if !sleep(ctx, confirmInterval) || !s.register(r.topic, r.channel) {
 			return false
 		}
@@ -247,7 +247,7 @@ func (s *session) take(op *history.Op, c command, err error) error {
 	switch {
 	case err != nil:
 		op.Outcome, op.Error = history.Unknown, err.Error()
-	case string(answer) == wire.Pending && op.Writes():
+	case string(answer) == wire.Pending:
 		op.Outcome, op.Pending, op.Error, s.heard = history.Unknown, true, wire.Pending, op.Return
 	case string(answer) != "OK":
 		err = fmt.Errorf("%s: %s", c.line(), answer)
@@ -256,7 +256,9 @@ func (s *session) take(op *history.Op, c command, err error) error {
 		op.Outcome, s.heard = history.Done, op.Return
 	}
 	if op.Writes() {
-		s.pending = op.Pending
+		if s.pending++; !op.Pending {
+			s.pending = 0
+		}
 	}
 	return err
 }
