@@ -259,15 +259,14 @@ func (s *Sender) serve(ctx context.Context, addr Address) error {
 	if s.o.History != nil {
 		history = s.o.History.Spans()
 	}
-	name, queues := s.o.Name(), s.o.Queues()
+	// The first position precedes all messages: a copy without one could never be proven replaced.
+	begin := s.appendPosition(s.appendHistory(appendBegin(nil, s.o.Name(), s.o.TakeoverAfter, s.o.Queues()), history))
 	s.mu.Lock()
 	s.last++
 	l := &link{epoch: s.last, addr: addr, history: history, wake: make(chan struct{}, 1), room: make(chan struct{}, 1), over: make(chan struct{})}
 	s.link = l
 	s.mu.Unlock()
-	s.tell(l.epoch, func(c *command) {
-		c.text, c.finished = s.appendHistory(appendBegin(c.text, name, s.o.TakeoverAfter, queues), history), -1
-	})
+	s.tell(l.epoch, func(c *command) { c.text, c.finished = append(c.text, begin...), -1 })
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	all.Go(func() { s.end(l, s.write(ctx, l, conn)) })
@@ -467,6 +466,14 @@ func (s *Sender) synchronize(l *link) {
 	}
 }
 
+// appendPosition advances the history, which writes a file, so mu must not be held.
+func (s *Sender) appendPosition(b []byte) []byte {
+	if s.o.History == nil {
+		return b
+	}
+	return appendExtension(b, extensionPosition, binary.BigEndian.AppendUint64(nil, s.o.History.Advance()))
+}
+
 func (s *Sender) appendHistory(b []byte, history lineage.Spans) []byte {
 	if s.o.History == nil {
 		return b
@@ -520,7 +527,7 @@ var (
 func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 	idle := time.NewTicker(idleInterval)
 	defer idle.Stop()
-	var numbered time.Time // when the last position was sent
+	numbered := time.Now() // when the last position was sent
 	for {
 		asked := false
 		select {
@@ -539,9 +546,8 @@ func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 				break
 			}
 			asked = false
-			if s.o.History != nil && c.sent.Sub(numbered) >= positionInterval {
-				numbered = c.sent
-				c.text = appendExtension(c.text, extensionPosition, binary.BigEndian.AppendUint64(nil, s.o.History.Advance()))
+			if c.sent.Sub(numbered) >= positionInterval {
+				c.text, numbered = s.appendPosition(c.text), c.sent
 			}
 			binary.BigEndian.PutUint32(c.text[len(s.head)-4:], uint32(len(c.text)-len(s.head)))
 			conn.SetWriteDeadline(time.Now().Add(patience))
