@@ -64,6 +64,7 @@
 //	                      prometheus_linux_test.go: Prometheus' engine on scrapes of real processes
 //	dashboard_linux_test.go  what alerts and dashboard show is there to be shown
 //	docs_linux_test.go    what README.md and docs/ tell readers to type, typed (root)
+//	reference_test.go     generates and checks docs/reference; checks the links of the manual
 //	secrets_test.go       options that hold a secret: no log and no answer has it
 //	commandline_test.go   flags, configuration file, signals, exit status
 package interop

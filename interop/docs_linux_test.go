@@ -36,6 +36,7 @@ func TestDocs(t *testing.T) {
 	}
 	dev := r.background("make", "exec unshare --pid --fork --kill-child --mount-proc make -C '"+top+"' run <keys")
 	r.wantSaid(dev, started[:len(started)-1]) // the last line is for a terminal
+	r.quickStart()
 	r.env = regexp.MustCompile(`export .*`).FindString(strings.Join(started, "\n"))
 	tail := r.background("tail", "exec ./bin/nsqctl tail greetings")
 	eventually(t, docsLimit, "a look that waits", tail.says("there is no topic greetings yet\n", 0))
@@ -58,17 +59,35 @@ func TestDocs(t *testing.T) {
 	waiting := blocks(t, "docs/nsqd.md")
 	r.follow(waiting[len(waiting)-1])
 
-	for _, command := range blocks(t, "README.md")[1] {
-		if out := r.run(command); strings.Contains(command, "/lookup?") && !strings.Contains(out, `"tcp_port":4150`) {
-			t.Errorf("%s\n%s", command, out)
-		}
-	}
 	r.env += "; PATH=$PWD/bin:$PATH" // these pages are for installed programs
 	r.run("nsqctl channel create orders billing")
 	r.follow(blocks(t, "docs/nsqctl.md")[0])
 	r.press("q")
 	if status, err := dev.Wait(docsLimit); err != nil || status != 0 {
 		t.Errorf("make run ends with %d, %v", status, err)
+	}
+}
+
+// quickStart runs the README's commands. They precede the tour, as they do for a reader.
+func (r *reader) quickStart() {
+	r.t.Helper()
+	commands := blocks(r.t, "README.md")[1]
+	if len(commands) != 3 {
+		r.t.Fatalf("README.md shows %q; want a publish, a lookup and a consumer", commands)
+	}
+	if out := r.run(commands[0]); out != "OK" {
+		r.t.Fatalf("%s\n%s", commands[0], out)
+	}
+	eventually(r.t, docsLimit, commands[1], func() error { // registration is asynchronous
+		if out := r.run(commands[1]); !strings.Contains(out, `"tcp_port":4150`) {
+			return fmt.Errorf("the nsqd is not listed: %s", out)
+		}
+		return nil
+	})
+	consumer := r.background("nsq_tail", "exec "+commands[2])
+	eventually(r.t, docsLimit, commands[2], consumer.says("hello\n", 0))
+	if status, err := consumer.Wait(docsLimit); err != nil || status != 0 {
+		r.t.Fatalf("%s exited with %d, %v", commands[2], status, err)
 	}
 }
 

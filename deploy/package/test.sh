@@ -205,13 +205,13 @@ elsewhere() { on lookup4 'curl -sf http://127.0.0.1:4151/ping && test -e /srv/qu
 eventually 10 "nsqd has its data in another folder" elsewhere
 on lookup4 'systemctl disable --now nsqd' 2>/dev/null
 
-for section in Restart Upgrade "Replace a member" "Add a member, and take one out" "Change a member's address" "Back up"; do
+for section in "Rolling restart" Upgrade "Replace a member" "Add or remove a member" "Change a member's address" "Backup and restore"; do
     follow docs/operate.md "$section"
 done
 for host in lookup2 lookup3; do on "$host" 'systemctl kill --signal=KILL nsqlookupd; systemctl stop nsqlookupd; rm -rf /var/lib/nsqlookupd/*'; done
 leaderless() { [[ $(on lookup1 'nsqctl cluster status || true') == "No leader"* ]]; }
 eventually 20 "a majority is lost" leaderless
-follow docs/operate.md "A majority is lost for good"
+follow docs/operate.md "Disaster recovery"
 for i in 1 2 3; do
     eventually 60 "lookup$i finds the nsqd" lists "lookup$i" greetings
     [[ $(on "lookup$i" "curl -sf http://127.0.0.1:4161/topics") == *'"by-hand"'* ]] || die "lookup$i has lost what was created by hand"
@@ -245,7 +245,7 @@ for i in 1 2 3; do eventually 60 "lookup$i finds stock's nsqd" lists "lookup$i" 
 follow docs/migrate.md nsqd
 publish moved two
 eventually 150 "the same consumer gets a message of ours" received two
-follow docs/migrate.md Back
+follow docs/migrate.md Rollback
 publish moved three
 eventually 150 "and of stock's again" received three
 
