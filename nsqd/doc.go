@@ -17,7 +17,7 @@
 // Everything goes in batches: what an MPUB brings, what a consumer takes, what one
 // read of a socket or of the disk finds. Nothing runs around with messages: the
 // publisher's goroutine brings them to the channel, the consumer's fetches them, and
-// reads the disk itself when memory is empty. A consumer that finds nothing waits
+// reads the disk itself, once per round. A consumer that finds nothing waits
 // for its wake; an idle topic or channel has no goroutine, no timer and no open file.
 //
 // What a topic cannot give to its channels, because it has none, is paused, or the
@@ -58,7 +58,8 @@
 //	lookup.Client                  registration and subscription; its Close waits
 //	HTTP, statsd                   closeHTTP, closeStatsd wait
 //	Channel.fallDue                by a timer that is armed while something is in
-//	                               flight or deferred; does not wait for anything
+//	                               flight or deferred, or compaction is due; closing the
+//	                               channel waits for its disk lock
 //
 // # Files
 //
@@ -69,6 +70,9 @@
 //	consumer.go    a subscription
 //	flights.go     what is in flight
 //	backlog.go     what waits; ring.go in memory, store.go on disk
+//	rounds.go      fair delivery from memory and disk
+//	compact.go     compaction of a channel's disk queue
+//	reserve.go     disk space reserved for in-memory messages
 //	held.go        what was read from disk and is not finished
 //	waiting.go     messages that are looked at, deleted or moved where they wait
 //	deferred.go    what is not due yet; deadlines.go: over a restart
