@@ -534,6 +534,7 @@ func TestEphemeralTopicThatStarts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		topic.subscribe(nil)
 		c := l.consumer(topic.name, "c#ephemeral", 5)
 		l.publish(topic.name, "early")
 		topic.start()
