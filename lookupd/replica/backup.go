@@ -16,7 +16,7 @@ func (m *Member) Backup(ctx context.Context) (*fsm.View, *cluster.Backup, error)
 	view, err := m.Consistent(ctx)
 	consistent := err == nil
 	if !consistent {
-		if view, err = m.Readable(ctx); err != nil {
+		if view, err = m.reads.readable(ctx); err != nil { // also if superseded: it may hold entries that the recovery lost
 			return nil, nil, err
 		}
 	}

@@ -52,6 +52,9 @@ func TestSplitIsReportedWithoutTheRecoveredMember(t *testing.T) {
 				if _, err := old.Readable(t.Context()); !errors.Is(err, ErrNotReady) {
 					t.Errorf("read on the left-behind member: %v, want ErrNotReady", err)
 				}
+				if _, _, err := old.Backup(t.Context()); err != nil {
+					t.Errorf("backup of the left-behind member: %v", err)
+				}
 				c.start("n2")
 				time.Sleep(2 * checkPause)
 				if got := current.ClusterStatus(t.Context()).LeftBehind; !slices.Equal(got, []string{"n1", "n2"}) {
