@@ -48,6 +48,7 @@
 //	storage_entries.go       where the log's entries are, and moving those of an older folder
 //	storage_check.go         damage is found before anything relies on the disk
 //	snapshots.go             snapshots on disk: whole, or not there
+//	preresolve.go            resolves the members' names before an election needs them
 //	whysilent.go             what to make of a member that gives no answer
 //	options.go               configuration
 //	timeouts.go              tuner: Raft timeouts that follow the measured latencies
@@ -71,6 +72,7 @@
 //	membership.enter                Member.start  the member is part of a cluster
 //	membership.checkCluster         Member.start  who the flags name has answered
 //	membership.relocate             Member.start  a leader has recorded the new address
+//	membership.preresolve           Member.start  the member has left, or the context ends
 //	membership.doubt                Member.start  the member has left, or the context ends
 //	a round of consistent reads     readRounds    after at most consistentWait/2
 //	Raft's own                      openRaft      raft.Shutdown, waited for in Close

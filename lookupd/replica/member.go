@@ -215,6 +215,7 @@ func (m *Member) start() {
 	m.wg.Go(func() { m.reads.becomeReady(m.ctx) })
 	if m.opts.Clustered() {
 		tuner := &tuner{raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log}
+		m.wg.Go(func() { m.membership.preresolve(m.ctx) })
 		m.wg.Go(func() { tuner.run(m.ctx) })
 		m.wg.Go(func() { m.report.disk.run(m.ctx) })
 	}
