@@ -127,6 +127,13 @@ type piece struct {
 // append writes frames and then lets readers see them, all or none. It returns
 // the batch they are part of.
 func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err error) {
+	if q.o.Admit != nil {
+		done, err := q.o.Admit(int64(len(frames)))
+		if err != nil {
+			return nil, 0, err
+		}
+		defer done()
+	}
 	q.writing.Lock()
 	defer q.writing.Unlock()
 

@@ -42,6 +42,10 @@ type Options struct {
 	// on disk when it returns. It must not call the queue.
 	LetGo func()
 
+	// Admit, if not nil, is called before size bytes are appended. An error fails the Put like a
+	// failed write. Otherwise done is called after the write. Neither may call the queue.
+	Admit func(size int64) (done func(), err error)
+
 	// Plausible says whether a message may begin with these MinMessage bytes.
 	// With it, what comes after damage in a segment is found again; without it
 	// (nil), damage costs the rest of its segment.
