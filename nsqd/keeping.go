@@ -45,6 +45,7 @@ func (s *Server) diskOptions() diskqueue.Options {
 		MaxMessage:      headerSize + int(max(s.opts.MaxMsgSize, maxStoredBody)),
 		SyncEvery:       s.opts.SyncEvery,
 		SyncTimeout:     s.opts.SyncTimeout,
+		Admit:           s.reserve.admitWrite,
 		Plausible:       plausible,
 		Log:             s.log,
 		Failed: func(err error) {
@@ -67,7 +68,7 @@ func (s *Server) probeReplicaStore() {
 	s.health.mu.Lock()
 	_, failed := s.health.ill[replicaStoreName]
 	s.health.mu.Unlock()
-	if failed && probe(s.opts.DataPath) == nil {
+	if failed && s.writable() {
 		s.health.succeeded(replicaStoreName)
 	}
 }
@@ -217,6 +218,11 @@ func (s *Server) storeFor(queue string, messages []copies.Message) (*copies.Rece
 	for i, m := range messages {
 		own[i] = &Message{ID: s.ids.id(number + uint64(i)), Timestamp: m.Timestamp, Attempts: m.Attempts, Body: m.Body, notBefore: m.Until}
 	}
+	size := diskSize(singles(own))
+	if !s.reserve.claim(size, rewriteMargin) {
+		return nil, errReserved
+	}
+	defer s.reserve.release(size)
 	t.copying.RLock()
 	defer t.copying.RUnlock()
 	if !inChannel {

@@ -105,6 +105,20 @@ func (r *reserve) wrote(batch []parcel) {
 	}
 }
 
+// admitWrite implements diskqueue.Options.Admit for queues that belong to no topic or channel.
+func (r *reserve) admitWrite(size int64) (done func(), err error) {
+	if r == nil {
+		return func() {}, nil
+	}
+	if !r.claim(size, publishMargin) {
+		return nil, errReserved
+	}
+	return func() {
+		r.written.Add(size + queueOverhead)
+		r.release(size)
+	}, nil
+}
+
 // diskSize returns the bytes that the message needs on disk. It includes a deadline record,
 // because a consumer can defer any message.
 func (m *Message) diskSize() int64 { return int64(frameHeader + len(m.Body) + deadlineSize) }

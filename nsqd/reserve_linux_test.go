@@ -9,6 +9,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/diskqueue"
 )
 
 const smallVolumeSize = 4 << 20
@@ -125,5 +128,35 @@ func TestShutdownSavesWhatFitsWhenAnotherProcessFillsTheDisk(t *testing.T) {
 	}
 	if saved := openServer(t, o).left(); saved < 900 {
 		t.Errorf("%d messages were saved in 1 MiB, want at least 900", saved)
+	}
+}
+
+func TestReplicationLeavesTheReserveIntact(t *testing.T) {
+	for _, writer := range []string{"replica store", "failover"} {
+		t.Run(writer, func(t *testing.T) {
+			options := onTmpfs(t, smallVolumeSize, 10_000)
+			inLab(t, options, func(l *lab) {
+				r := newDeliveryRig(l, 0)
+				r.put(2000, 'm', 1000, 0)
+				q, err := diskqueue.Open(l.opts.DataPath, "replica", l.diskOptions())
+				r.check(err)
+				body := make([]byte, 50_000)
+				for n := 0; err == nil && n <= smallVolumeSize; n += len(body) {
+					if writer == "failover" {
+						err = l.deliverFor("u:c", []copies.Message{{Body: body}})
+					} else {
+						err = q.Put(body)
+					}
+				}
+				if !errors.Is(err, syscall.ENOSPC) {
+					l.t.Errorf("error %v, want a full disk", err)
+				}
+				r.check(q.Close())
+				l.close()
+				if depth := newLab(l.t, options).channel("t", "c").Depth; depth != 2000 {
+					l.t.Errorf("%d messages were saved, want 2000", depth)
+				}
+			})
+		})
 	}
 }
