@@ -164,6 +164,9 @@ func TestNSQDLookupdHangs(t *testing.T) {
 			t.Errorf("the second PUB to %s took %v", topic, took)
 		}
 		eventually(t, seenTimeout, "registered where nothing hangs", listed([]string{well.http}, topic, d.http))
+		if i == 0 { // the hung nsqlookupd may know other channels, so it gets upstream's 5 s once
+			eventually(t, seenTimeout, "the hold ends", d.channel(topic, "before", "2 deep", func(c channelState) bool { return c.Depth == 2 }))
+		}
 		if got := channelsOf(t, d, topic); got != "before=2" {
 			t.Errorf("channels of %s: %s, want before=2", topic, got)
 		}
