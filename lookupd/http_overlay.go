@@ -32,12 +32,6 @@ func (a *httpAPI) stateFor(q *query) overlay.Merged {
 	return overlay.Merged{View: view, Committed: view}
 }
 
-// merged returns the registry with the overlay applied, and the number of merged entries.
-func (a *httpAPI) merged() (view *fsm.View, uncommitted int) {
-	state := a.stateFor(&query{merged: true})
-	return state.View, state.Changes
-}
-
 // overlayChanged returns a channel that is closed at the next change of the overlay.
 func (a *httpAPI) overlayChanged() <-chan struct{} {
 	if o := a.sessions.overlay(); o != nil {
