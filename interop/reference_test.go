@@ -49,7 +49,7 @@ func TestReference(t *testing.T) {
 	t.Run("http.md", func(t *testing.T) {
 		documented := documentedRoutes(t)
 		released := strings.Split(strings.TrimSpace(fileText(t, "testdata/surface/routes.txt")), "\n")
-		served := s.routes(t, slices.Concat(documented, released))
+		served := s.routes(t, slices.Concat(documented, released, sharedPaths(t)))
 		slices.Sort(served)
 		if diff := cmp.Diff(documented, slices.Compact(served)); diff != "" {
 			t.Errorf("update the tables of %s/http.md\n-documented +served:\n%s", referenceDir, diff)
@@ -82,6 +82,27 @@ func documentedRoutes(t *testing.T) (routes []string) {
 		}
 	}
 	slices.Sort(routes)
+	return routes
+}
+
+// sharedPaths returns a candidate route on each daemon for every path that a shared
+// package declares. show.routes finds only the paths in a daemon's own package.
+func sharedPaths(t *testing.T) (routes []string) {
+	declaration := regexp.MustCompile(` = "(/[\w{}./-]+)"`)
+	files, err := filepath.Glob("../internal/*/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		for _, m := range declaration.FindAllStringSubmatch(fileText(t, file), -1) {
+			for _, app := range daemons {
+				routes = append(routes, app+" GET "+m[1])
+			}
+		}
+	}
 	return routes
 }
 
