@@ -81,14 +81,14 @@ var actions = map[string]actionKind{
 	"tombstone_topic_producer": {admin, topicOnNsqd, "tombstoned topic %s", (*Server).tombstone},
 	"publish":                  {operator, makesTopic, "published to topic %s", (*Server).publish},
 	"delete_messages":          {admin, aChannel, "deleted %s", (*Server).changeMessages},
-	"hurry_messages":           {operator, aChannel, "had %s delivered next", (*Server).changeMessages},
+	"hurry_messages":           {operator, aChannel, "prioritized %s", (*Server).changeMessages},
 	"move_messages":            {admin, aChannel, "moved %s", (*Server).changeMessages},
-	"acknowledge_problem":      {operator, aProblem, "knows of %s", (*Server).acknowledge},
-	"withdraw_notice":          {operator, aProblem, "does not know of %s any more", (*Server).acknowledge},
-	"drain_nsqd":               {admin, anNsqd, "began to drain nsqd %s", (*Server).drain},
-	"transfer_leadership":      {admin, aMemberOrNone, "transferred the leadership to %s", (*Server).transfer},
+	"acknowledge_problem":      {operator, aProblem, "silenced %s", (*Server).acknowledge},
+	"withdraw_notice":          {operator, aProblem, "removed the silence on %s", (*Server).acknowledge},
+	"drain_nsqd":               {admin, anNsqd, "started draining nsqd %s", (*Server).drain},
+	"transfer_leadership":      {admin, aMemberOrNone, "transferred leadership to %s", (*Server).transfer},
 	"remove_member":            {admin, aMember, "removed member %s", (*Server).removeMember},
-	"snapshot":                 {admin, aMember, "made member %s write a snapshot", (*Server).snapshot},
+	"snapshot":                 {admin, aMember, "created a snapshot on member %s", (*Server).snapshot},
 }
 
 var (
@@ -102,7 +102,7 @@ var (
 	errNodeNotFound    = httpapi.NewError(http.StatusNotFound, "NODE_NOT_FOUND")
 	errNotClustered    = httpapi.NewError(http.StatusNotFound, "NOT_CLUSTERED")
 
-	errNoNode = errors.New("none is up")
+	errNoNode = errors.New("no nsqd is available")
 )
 
 // do checks the names and the role, acts, records it, notifies, and returns what
@@ -260,16 +260,16 @@ func (a *action) sentence(kind actionKind, user string, results []clusterinfo.Re
 		name += " to topic " + a.to
 	}
 	if name == "" {
-		name = "the most advanced member"
+		name = "the most up-to-date member"
 	}
 	if user == "" {
-		user = "somebody"
+		user = "an anonymous user"
 	}
 	text := user + " " + fmt.Sprintf(kind.done, name)
 	failed, unknown := tally(results)
 	switch {
 	case len(results) == 0:
-		text += ", which changed nothing: there was no nsqd to ask"
+		text += ", which changed nothing: no nsqd has the topic or channel"
 	case failed > 0 && failed == len(results):
 		text += ", which failed"
 	case failed > 0:
@@ -277,9 +277,9 @@ func (a *action) sentence(kind actionKind, user string, results []clusterinfo.Re
 	}
 	switch {
 	case unknown > 0 && unknown == len(results):
-		text += ", of unknown outcome: it may still happen"
+		text += "; the outcome is unknown and the action may still take effect"
 	case unknown > 0:
-		text += fmt.Sprintf(", of unknown outcome on %d of %d daemons: it may still happen there", unknown, len(results))
+		text += fmt.Sprintf("; the outcome is unknown on %d of %d daemons, where the action may still take effect", unknown, len(results))
 	}
 	return text
 }

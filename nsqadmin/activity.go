@@ -219,7 +219,7 @@ func (w *watchman) observe(v *clusterinfo.View, now time.Time) {
 	for address := range w.nodes {
 		if !listed[address] {
 			delete(w.nodes, address)
-			w.note(now, "nsqd", address, "gone", "nsqd "+address+" is gone: no nsqlookupd lists it, and it does not answer")
+			w.note(now, "nsqd", address, "gone", "nsqd "+address+" is unreachable and no longer registered with any nsqlookupd")
 		}
 	}
 	w.registry(v, now)
@@ -239,17 +239,17 @@ func (w *watchman) daemon(kind string, states map[string]clusterinfo.State, addr
 	states[address] = state
 	switch {
 	case !known && kind == "nsqd" && w.begun && state == clusterinfo.Up:
-		w.note(now, kind, address, "appeared", "nsqd "+address+" appeared")
+		w.note(now, kind, address, "appeared", "nsqd "+address+" was discovered")
 	case state == clusterinfo.Down && was != clusterinfo.Down:
-		text := kind + " " + address + " does not answer"
+		text := kind + " " + address + " is unreachable"
 		if err != nil {
 			text += ": " + reason(err)
 		}
 		w.note(now, kind, address, "down", text)
 	case was == clusterinfo.Down && state != clusterinfo.Down:
-		w.note(now, kind, address, "up", kind+" "+address+" answers again")
+		w.note(now, kind, address, "up", kind+" "+address+" is reachable again")
 	case known && state == clusterinfo.Draining && was != clusterinfo.Draining:
-		w.note(now, kind, address, "draining", kind+" "+address+" drains: it takes nothing new")
+		w.note(now, kind, address, "draining", kind+" "+address+" is draining and rejects publishes")
 	}
 }
 
@@ -299,9 +299,9 @@ func differing(v *clusterinfo.View) (a, b string, index uint64) {
 
 // leads notes the beginning of a reign.
 func (w *watchman) leads(r *reign, now time.Time) {
-	text := fmt.Sprintf("member %s leads in term %d", r.node, r.term)
+	text := fmt.Sprintf("member %s is the leader in term %d", r.node, r.term)
 	if r.node == "" {
-		text = fmt.Sprintf("no member leads (term %d): lookups are answered, nothing is committed", r.term)
+		text = fmt.Sprintf("no leader (term %d): lookups are served, but changes cannot be committed", r.term)
 	}
 	w.activity.add(&event{Event: cluster.Event{At: now, Kind: "leader", Node: r.node, Text: text}, key: fmt.Sprintf("leader %s %d", r.node, r.term)})
 }

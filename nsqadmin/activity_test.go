@@ -61,13 +61,13 @@ func TestWhatTheWatchmanSees(t *testing.T) {
 		{"nothing", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}}, nil},
 		{"slow once", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", suspect)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}}, nil},
 		{"down and up", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", suspect)}}, {Nodes: []*clusterinfo.Node{node("a", down)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}},
-			[]string{"nsqd a does not answer: connection refused", "nsqd a answers again"}},
+			[]string{"nsqd a is unreachable: connection refused", "nsqd a is reachable again"}},
 		{"one more", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", up), node("b", clusterinfo.Unknown)}}, {Nodes: []*clusterinfo.Node{node("a", up), node("b", up)}}},
-			[]string{"nsqd b appeared"}},
+			[]string{"nsqd b was discovered"}},
 		{"one less", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up), node("b", up)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}},
-			[]string{"nsqd b is gone: no nsqlookupd lists it, and it does not answer"}},
+			[]string{"nsqd b is unreachable and no longer registered with any nsqlookupd"}},
 		{"a drain", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", draining)}}, {Nodes: []*clusterinfo.Node{node("a", draining)}}},
-			[]string{"nsqd a drains: it takes nothing new"}},
+			[]string{"nsqd a is draining and rejects publishes"}},
 		{"registries that differ", []*clusterinfo.View{
 			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "x", 7, up), lookupd("n2", "x", 7, up)}},
 			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "x", 7, up)}}, // behind

@@ -57,7 +57,7 @@ type doneJSON struct {
 	Results []resultJSON `json:"results,omitempty"`
 }
 
-var errNoAnswer = errors.New("no daemon has answered yet")
+var errNoAnswer = errors.New("no daemon has responded yet")
 
 // current returns the newest View and a message about daemons that do not answer. The
 // error is 502 if nothing is known at all.
@@ -133,7 +133,7 @@ func staleNode(n *clusterinfo.Node, now time.Time) string {
 		return "nsqd " + n.Address + ": " + reason(n.Err)
 	}
 	age := now.Sub(n.StatsAt).Round(time.Second)
-	return "nsqd " + n.Address + " (its numbers are " + age.String() + " old): " + reason(n.Err)
+	return "nsqd " + n.Address + " (statistics are " + age.String() + " old): " + reason(n.Err)
 }
 
 // maxWarnings bounds the sentences of one message.
@@ -165,7 +165,7 @@ func answerTo(results []clusterinfo.Result, err error) (any, error) {
 	}
 	var failed []string
 	if len(results) == 0 {
-		failed = append(failed, "nothing was changed: there was no nsqd to ask")
+		failed = append(failed, "nothing was changed: no nsqd has the topic or channel")
 	}
 	for _, r := range results {
 		if r.Err != nil {

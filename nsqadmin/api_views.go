@@ -350,7 +350,7 @@ func withMissing(message string, nodes []string) string {
 	if len(nodes) == 0 {
 		return message
 	}
-	text := "clients of " + joined(nodes) + " are not shown: no answer in time"
+	text := "clients of " + joined(nodes) + " are not shown: the request timed out"
 	if message == "" {
 		return "WARNING: " + text
 	}

@@ -37,7 +37,7 @@ func (r role) String() string { return roleNames[r] }
 func (r *role) UnmarshalText(text []byte) error {
 	i := slices.Index(roleNames, string(text))
 	if i < 0 {
-		return fmt.Errorf("%q is none of the roles viewer, operator and admin", text)
+		return fmt.Errorf("unknown role %q: use viewer, operator or admin", text)
 	}
 	*r = role(i)
 	return nil
@@ -68,7 +68,7 @@ func loadUsers(file string) (*users, error) {
 	}
 	for name, entry := range u.Users {
 		if entry.Certificate != "" {
-			return nil, fmt.Errorf("read --auth-file %s: user %s has a certificate, which nsqadmin does not ask for: give a password or a token_sha256", file, name)
+			return nil, fmt.Errorf("read --auth-file %s: user %s has a certificate, but nsqadmin does not support client certificates; set password or token_sha256 instead", file, name)
 		}
 	}
 	return u, nil
@@ -263,7 +263,7 @@ func (a *authenticator) fromProxy(r *http.Request) string {
 	if !a.trusted(r.RemoteAddr) {
 		if name != "" {
 			a.ignored.Do(func() {
-				a.log.Warn("a header that names the user is ignored: it does not come from a --acl-trusted-proxy-cidr",
+				a.log.Warn("ignoring the user header: the client address is outside --acl-trusted-proxy-cidr",
 					"header", a.header, "remote", r.RemoteAddr)
 			})
 		}

@@ -82,7 +82,7 @@ func (s *Server) setLookupds(body []byte) error {
 		return err
 	}
 	if len(s.opts.NSQDHTTPAddresses) > 0 {
-		return errors.New("this nsqadmin asks nsqds")
+		return errors.New("cannot set nsqlookupd addresses: nsqadmin was started with --nsqd-http-address")
 	}
 	addresses, err := completeEndpoints("lookupd-http-address", addresses)
 	if err != nil {

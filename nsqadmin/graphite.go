@@ -61,7 +61,7 @@ func (s *Server) renderProxy(target *url.URL, transport http.RoundTripper) http.
 			return nil
 		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			s.log.Warn("graphite does not answer", "err", err)
+			s.log.Warn("Graphite request failed", "err", err)
 			s.refuse(w, r, httpapi.NewError(http.StatusBadGateway, "UPSTREAM_ERROR: "+err.Error()))
 		},
 	}
@@ -82,7 +82,7 @@ func (s *Server) graphiteRate(r *http.Request, client *http.Client) (any, error)
 	}
 	value, err := s.graphiteValue(r, client, params.Get("target"))
 	if err != nil {
-		return nil, fmt.Errorf("ask graphite: %w", err) // 500, as in stock
+		return nil, fmt.Errorf("query Graphite: %w", err) // 500, as in stock
 	}
 	rate := "N/A"
 	if value != nil && *value >= 0 {
@@ -118,7 +118,7 @@ func (s *Server) graphiteValue(r *http.Request, client *http.Client, target stri
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("it answers %s", resp.Status)
+		return nil, fmt.Errorf("unexpected status %s", resp.Status)
 	}
 	var series []struct {
 		Points [][]*float64 `json:"datapoints"`

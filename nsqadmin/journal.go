@@ -121,7 +121,7 @@ func (e *event) log(log hclog.Logger) {
 			attributes = append(attributes, about[0], about[1])
 		}
 	}
-	log.Info("an action was carried out", append(attributes, "results", results)...)
+	log.Info("action performed", append(attributes, "results", results)...)
 }
 
 // followJournal takes in what the nsqlookupds' journal tells until the server stops.
@@ -178,7 +178,7 @@ func (s *Server) writeJournal() {
 			continue
 		}
 		if retry == firstRetry { // once may be an election
-			s.log.Warn("the journal cannot be written; events are kept until it can", "err", err)
+			s.log.Warn("failed to write to the audit log; keeping the events and retrying", "err", err)
 		}
 		retry = min(max(2*retry, firstRetry), lastRetry)
 		select {
@@ -195,7 +195,7 @@ func (s *Server) write(ctx context.Context, e *event) error {
 	switch {
 	case err == nil:
 	case refused && refusal.Status < http.StatusInternalServerError:
-		s.log.Error("an event is not taken into the journal", "event", e.Text, "err", err)
+		s.log.Error("nsqlookupd rejected an audit log event", "event", e.Text, "err", err)
 	default:
 		return err
 	}
@@ -209,7 +209,7 @@ func (s *Server) writeRest() {
 	defer cancel()
 	for e, _ := s.activity.toWrite(); e != nil && s.journal.Load(); e, _ = s.activity.toWrite() {
 		if err := s.write(ctx, e); err != nil {
-			s.log.Warn("events were not written to the journal before the end", "err", err)
+			s.log.Warn("failed to write pending events to the audit log before shutdown", "err", err)
 			return
 		}
 	}

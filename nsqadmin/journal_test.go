@@ -165,7 +165,7 @@ func TestWhatAllSeeIsToldOnce(t *testing.T) {
 	seeing, a = newWatchman(again), again
 	see(70, down, seeing)
 	see(200, up, seeing, alsoSeeing)
-	const away, back = "nsqd x:1 does not answer: refused", "nsqd x:1 answers again"
+	const away, back = "nsqd x:1 is unreachable: refused", "nsqd x:1 is reachable again"
 	want := []string{back, away, back, away, back, away}
 	for _, a := range []*activity{a, b} {
 		if got := texts(a.newest(100, nil)); !slices.Equal(got, want) {
@@ -197,7 +197,7 @@ func TestActivityOfSeveral(t *testing.T) {
 	}
 	c := startWith(t, lookupds[1])
 	got := c.await(actions, "what was done before its start", func(r reply) bool { return strings.Count(r.body, `"action":`) == 3 })
-	if !strings.Contains(got.body, "somebody created topic last") {
+	if !strings.Contains(got.body, "an anonymous user created topic last") {
 		t.Errorf("after a restart the activity is %s", got.body)
 	}
 }
@@ -212,7 +212,7 @@ func TestActivityWithoutAJournal(t *testing.T) {
 	} {
 		in := start(t, change)
 		in.do200("POST", "/api/topics", `{"topic":"t"}`)
-		if got := in.get("/api/activity?kind=action"); !strings.Contains(got.body, "somebody created topic t") {
+		if got := in.get("/api/activity?kind=action"); !strings.Contains(got.body, "an anonymous user created topic t") {
 			t.Errorf("%s: %s", name, got.body)
 		}
 	}
@@ -231,7 +231,7 @@ func TestEventsWaitForAJournal(t *testing.T) {
 	stock.CloseClientConnections()
 	stock.Close()
 	lookupd := lookupdtest.StartAt(t, nsqtest.FreeAddress(t), address)
-	startWith(t, lookupd).await("/api/activity", "what was done before", has("somebody created topic t"))
+	startWith(t, lookupd).await("/api/activity", "what was done before", has("an anonymous user created topic t"))
 }
 
 func TestActionsAreLogged(t *testing.T) {
@@ -276,7 +276,7 @@ func TestWhatIsRememberedIsToldOnce(t *testing.T) {
 	later := newActivity(time.Unix(2000, 0))
 	later.hear(j)
 	newWatchman(later).remember(found, viewOf(&clusterinfo.Cluster{Lost: []cluster.Loss{lost}, Absent: []cluster.Absence{absent}}), now)
-	if got := texts(later.newest(10, nil)); !slices.Equal(got, []string{"nsqd y:1 is gone, with 9 messages on it", "nsqd x:1 came back without 7 messages that it had"}) {
+	if got := texts(later.newest(10, nil)); !slices.Equal(got, []string{"nsqd y:1 is unreachable and holds 9 messages", "nsqd x:1 restarted and lost 7 messages"}) {
 		t.Errorf("who was started later tells %q", got)
 	}
 }

@@ -300,7 +300,7 @@ func (s *Server) peekable(ctx context.Context, t *clusterinfo.Topic) (nodes []*c
 			continue
 		}
 		if on.Stats != nil && on.Stats.Paused {
-			left = append(left, "nsqd "+on.Node.Address+": the topic is paused there")
+			left = append(left, "nsqd "+on.Node.Address+": the topic is paused on this nsqd")
 		}
 		nodes = append(nodes, on.Node)
 	}
@@ -310,14 +310,14 @@ func (s *Server) peekable(ctx context.Context, t *clusterinfo.Topic) (nodes []*c
 // unfit says why an nsqd may not be listened to, "" if it may.
 func (s *Server) unfit(ctx context.Context, on *clusterinfo.TopicOnNode, topic string) string {
 	if on.Node.Stale() {
-		return "no answer"
+		return "unreachable"
 	}
 	stats, err := s.client.Stats(ctx, on.Node.Address, clusterinfo.StatsFilter{Topic: topic})
 	switch {
 	case err != nil:
 		return reason(err)
 	case !hasChannel(stats, topic):
-		return "the topic has no channel there, and a look would take the messages that wait for one"
+		return "the topic has no channel on this nsqd, so peeking would consume its queued messages"
 	}
 	return ""
 }

@@ -29,16 +29,16 @@ func newMetricsPage() *metricsPage {
 		registry: prometheus.NewRegistry(),
 		actions: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "nsqadmin_actions_total",
-			Help: "Actions by name, and by whether they were done on all daemons, on some or on none, or on none for certain (unknown).",
+			Help: "Administrative actions by name and outcome: succeeded on all, some or no daemons, or unknown.",
 		}, []string{"action", "result"}),
 		notifications: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "nsqadmin_notifications_total",
-			Help: "Notifications of actions by what became of them.",
+			Help: "Action notifications by delivery result.",
 		}, []string{"result"}),
 	}
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name:        "nsqadmin_build_info",
-		Help:        "1, with the versions of nsqadmin and Go as labels.",
+		Help:        "Always 1. The labels give the nsqadmin and Go versions.",
 		ConstLabels: prometheus.Labels{"version": Version, "goversion": runtime.Version()},
 	})
 	build.Set(1)
@@ -62,7 +62,7 @@ func (m *metricsPage) certificates(all ...*certificate) {
 	if expiry() > 0 {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "nsqadmin_certificate_expiry_timestamp_seconds",
-			Help: "When the first of the certificates expires, in Unix seconds.",
+			Help: "Earliest certificate expiry time, in Unix seconds.",
 		}, func() float64 { return float64(expiry()) }))
 	}
 }
@@ -90,15 +90,15 @@ func gauge(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	topicsGauge    = gauge("topics", "Topics that are known.")
-	channelsGauge  = gauge("channels", "Channels that are known.")
-	depthGauge     = gauge("depth", "Messages that wait in all topics and channels.")
-	inFlightGauge  = gauge("in_flight", "Messages that consumers have in hand.")
+	topicsGauge    = gauge("topics", "Number of topics.")
+	channelsGauge  = gauge("channels", "Number of channels.")
+	depthGauge     = gauge("depth", "Messages queued in all topics and channels.")
+	inFlightGauge  = gauge("in_flight", "Messages delivered to consumers and not yet finished.")
 	consumersGauge = gauge("consumers", "Consumers of all channels.")
 	nodesGauge     = gauge("nodes", "nsqds by state.", "state")
 	lookupdsGauge  = gauge("nsqlookupds", "nsqlookupds by state.", "state")
-	viewAgeGauge   = gauge("view_age_seconds", "Age of the newest numbers.")
-	streamsGauge   = gauge("event_streams", "Browsers and programs that listen to events.")
+	viewAgeGauge   = gauge("view_age_seconds", "Age of the most recent statistics, in seconds.")
+	streamsGauge   = gauge("event_streams", "Open event stream connections.")
 )
 
 func (v viewScraper) Describe(ch chan<- *prometheus.Desc) {
@@ -159,7 +159,7 @@ func (s *Server) readyz(*http.Request) (any, error) {
 	warnings, answered := trouble(v)
 	var text strings.Builder
 	if !asked(v) && time.Since(s.opened) < firstWait {
-		return nil, httpapi.NewError(http.StatusServiceUnavailable, "[-]view failed: the daemons have not been asked yet\n")
+		return nil, httpapi.NewError(http.StatusServiceUnavailable, "[-]view failed: the daemons have not been polled yet\n")
 	}
 	fmt.Fprintf(&text, "[+]view ok\n")
 	if answered && len(warnings) == 0 {

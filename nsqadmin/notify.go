@@ -99,7 +99,7 @@ func (n *notifier) notify(r *http.Request, user string, a *action, results []res
 	case n.queue <- note:
 	default:
 		n.count.WithLabelValues("dropped").Inc()
-		n.log.Error("a notification is dropped: the endpoint does not keep up", "action", a.name, "topic", a.topic, "channel", a.channel)
+		n.log.Error("notification dropped: the queue for --notification-http-endpoint is full", "action", a.name, "topic", a.topic, "channel", a.channel)
 	}
 }
 
@@ -113,11 +113,11 @@ func (n *notifier) run(ctx context.Context) {
 				n.count.WithLabelValues("sent").Inc()
 			} else {
 				n.count.WithLabelValues("failed").Inc()
-				n.log.Error("a notification was not delivered", "action", note.Action, "topic", note.Topic, "channel", note.Channel, "err", err)
+				n.log.Error("failed to deliver a notification", "action", note.Action, "topic", note.Topic, "channel", note.Channel, "err", err)
 			}
 		case <-ctx.Done():
 			if left := len(n.queue); left > 0 {
-				n.log.Warn("notifications were not sent before the end", "count", left)
+				n.log.Warn("discarding unsent notifications at shutdown", "count", left)
 			}
 			return
 		}
@@ -144,7 +144,7 @@ func (n *notifier) send(ctx context.Context, note *notification) error {
 	defer resp.Body.Close()
 	io.CopyN(io.Discard, resp.Body, 64<<10) // so that the connection can be used again
 	if resp.StatusCode >= 300 {
-		return fmt.Errorf("the endpoint answers %s", resp.Status)
+		return fmt.Errorf("the endpoint returned %s", resp.Status)
 	}
 	return nil
 }

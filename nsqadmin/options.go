@@ -24,45 +24,45 @@ import (
 type Options struct {
 	// Where it listens, and whom it asks.
 	HTTPAddress          string        `flag:"http-address" usage:"<addr>:<port> to listen on for HTTP clients"`
-	BasePath             string        `flag:"base-path" usage:"path below which everything is served"`
-	DevStaticDir         string        `flag:"dev-static-dir" usage:"folder to read the assets from instead of the program (for work on them)"`
-	LookupdHTTPAddresses []string      `flag:"lookupd-http-address" cfg:"nsqlookupd_http_addresses" usage:"<addr>:<port>, or a URL, of an nsqlookupd"`
-	NSQDHTTPAddresses    []string      `flag:"nsqd-http-address" cfg:"nsqd_http_addresses" usage:"<addr>:<port>, or a URL, of an nsqd; instead of nsqlookupds"`
-	PollInterval         time.Duration `flag:"poll-interval" usage:"time between two questions to one daemon; one whose answers cost much is asked less often"`
+	BasePath             string        `flag:"base-path" usage:"URL path prefix for all pages and API routes"`
+	DevStaticDir         string        `flag:"dev-static-dir" usage:"directory to serve static assets from instead of the embedded files (for development)"`
+	LookupdHTTPAddresses []string      `flag:"lookupd-http-address" cfg:"nsqlookupd_http_addresses" usage:"HTTP address (<addr>:<port> or URL) of an nsqlookupd"`
+	NSQDHTTPAddresses    []string      `flag:"nsqd-http-address" cfg:"nsqd_http_addresses" usage:"HTTP address (<addr>:<port> or URL) of an nsqd; cannot be combined with --lookupd-http-address"`
+	PollInterval         time.Duration `flag:"poll-interval" usage:"interval between polls of each daemon; a daemon that is expensive to poll is polled less often"`
 
-	ConnectTimeout        time.Duration `flag:"http-client-connect-timeout" usage:"how long to wait for a connection to a daemon"`
-	RequestTimeout        time.Duration `flag:"http-client-request-timeout" usage:"how long to wait for the answer of a daemon"`
-	TLSInsecureSkipVerify bool          `flag:"http-client-tls-insecure-skip-verify" usage:"accept any certificate of a daemon"`
-	ClientTLSRootCAFile   string        `flag:"http-client-tls-root-ca-file" usage:"authorities (PEM) of the daemons' certificates"`
-	LookupdToken          string        `flag:"lookupd-token" usage:"token shown to nsqlookupds that have an --auth-file; better given in the environment or the configuration file"`
-	ClientTLSCert         string        `flag:"http-client-tls-cert" usage:"certificate (PEM) shown to daemons"`
+	ConnectTimeout        time.Duration `flag:"http-client-connect-timeout" usage:"timeout for connecting to nsqd or nsqlookupd"`
+	RequestTimeout        time.Duration `flag:"http-client-request-timeout" usage:"timeout for a request to nsqd or nsqlookupd"`
+	TLSInsecureSkipVerify bool          `flag:"http-client-tls-insecure-skip-verify" usage:"do not verify the TLS certificates of nsqd and nsqlookupd"`
+	ClientTLSRootCAFile   string        `flag:"http-client-tls-root-ca-file" usage:"CA file (PEM) for verifying the certificates of nsqd and nsqlookupd"`
+	LookupdToken          string        `flag:"lookupd-token" usage:"bearer token for nsqlookupds that use --auth-file; set it in the environment or the configuration file to keep it out of the process list"`
+	ClientTLSCert         string        `flag:"http-client-tls-cert" usage:"client certificate (PEM) presented to nsqd and nsqlookupd"`
 	ClientTLSKey          string        `flag:"http-client-tls-key" usage:"private key (PEM) of --http-client-tls-cert"`
 
 	// Graphs of somebody else's.
-	GraphiteURL         string        `flag:"graphite-url" usage:"URL of graphite"`
-	ProxyGraphite       bool          `flag:"proxy-graphite" usage:"pass /render on to graphite"`
+	GraphiteURL         string        `flag:"graphite-url" usage:"URL of the Graphite server"`
+	ProxyGraphite       bool          `flag:"proxy-graphite" usage:"proxy /render requests to Graphite"`
 	StatsdPrefix        string        `flag:"statsd-prefix" usage:"prefix of the keys that nsqds send to statsd; %s stands for the host"`
-	StatsdCounterFormat string        `flag:"statsd-counter-format" usage:"what statsd makes of a counter's key; empty: nothing"`
-	StatsdGaugeFormat   string        `flag:"statsd-gauge-format" usage:"what statsd makes of a gauge's key; empty: nothing"`
-	StatsdInterval      time.Duration `flag:"statsd-interval" usage:"the nsqds' --statsd-interval"`
+	StatsdCounterFormat string        `flag:"statsd-counter-format" usage:"format that statsd applies to counter keys; if empty, keys are unchanged"`
+	StatsdGaugeFormat   string        `flag:"statsd-gauge-format" usage:"format that statsd applies to gauge keys; if empty, keys are unchanged"`
+	StatsdInterval      time.Duration `flag:"statsd-interval" usage:"interval at which the nsqds send to statsd; must match their --statsd-interval"`
 
 	// Who may do what.
-	AllowConfigFromCIDR string   `flag:"allow-config-from-cidr" usage:"network from which /config may be read and set; empty: from everywhere"`
-	ACLHTTPHeader       string   `flag:"acl-http-header" usage:"header in which a trusted proxy names the user"`
-	AdminUsers          []string `flag:"admin-user" cfg:"admin_users" usage:"user who may do everything; with none and no --auth-file everybody may"`
-	TrustedProxyCIDRs   []string `flag:"acl-trusted-proxy-cidr" usage:"network of proxies whose --acl-http-header is believed (default: 127.0.0.0/8 and ::1/128; with --auth-file: none)"`
-	AuthFile            string   `flag:"auth-file" usage:"TOML file of users: [users.NAME] with role (viewer, operator or admin), password (bcrypt) and/or token_sha256; anonymous = ROLE for all others; read again on SIGHUP"`
-	TrustedOrigins      []string `flag:"trusted-origin" usage:"<scheme>://<host>[:<port>] of a site whose pages may act here, such as a proxy that changes the Host header"`
-	TLSCert             string   `flag:"tls-cert" usage:"certificate (PEM); with it nsqadmin speaks HTTPS"`
+	AllowConfigFromCIDR string   `flag:"allow-config-from-cidr" usage:"network (CIDR) allowed to read and change /config; if empty, all addresses are allowed"`
+	ACLHTTPHeader       string   `flag:"acl-http-header" usage:"HTTP header in which a trusted proxy passes the authenticated user name"`
+	AdminUsers          []string `flag:"admin-user" cfg:"admin_users" usage:"user with the admin role; without this flag and --auth-file, all clients are admins"`
+	TrustedProxyCIDRs   []string `flag:"acl-trusted-proxy-cidr" usage:"network (CIDR) of proxies trusted to set --acl-http-header (default: 127.0.0.0/8 and ::1/128; with --auth-file: none)"`
+	AuthFile            string   `flag:"auth-file" usage:"TOML file of users: [users.NAME] with role (viewer, operator or admin), password (bcrypt) and/or token_sha256; anonymous = ROLE for unauthenticated clients; reloaded on SIGHUP"`
+	TrustedOrigins      []string `flag:"trusted-origin" usage:"origin (<scheme>://<host>[:<port>]) allowed to submit cross-origin actions, such as a proxy that changes the Host header"`
+	TLSCert             string   `flag:"tls-cert" usage:"server certificate (PEM); enables HTTPS"`
 	TLSKey              string   `flag:"tls-key" usage:"private key (PEM) of --tls-cert"`
-	DisableMessageView  bool     `flag:"disable-message-view" usage:"show nobody the bodies of messages"`
+	DisableMessageView  bool     `flag:"disable-message-view" usage:"hide message bodies from all users"`
 
-	NotificationHTTPEndpoint string `flag:"notification-http-endpoint" usage:"URL to which each action is POSTed"`
+	NotificationHTTPEndpoint string `flag:"notification-http-endpoint" usage:"URL that receives a POST request for each administrative action"`
 
 	// Log.
-	LogLevel  logline.Level `flag:"log-level" usage:"debug, info, warn, error or fatal"`
+	LogLevel  logline.Level `flag:"log-level" usage:"minimum log level: debug, info, warn, error or fatal"`
 	LogPrefix string        `flag:"log-prefix" usage:"log message prefix"`
-	LogFormat string        `flag:"log-format" usage:"stock (one line of text) or json"`
+	LogFormat string        `flag:"log-format" usage:"log format: stock (upstream NSQ's text format) or json"`
 	Verbose   bool          `flag:"verbose" usage:"accepted for compatibility; has no effect"`
 }
 
@@ -129,7 +129,7 @@ func (o *Options) validate(w *typed.Warnings) (err error) {
 	typed.FitHTTPTimeout(w, "http-client-request-timeout", &o.RequestTimeout)
 	o.BasePath = path.Clean("/" + o.BasePath)
 	if strings.ContainsAny(o.BasePath, "{}*?#%") {
-		return fmt.Errorf("--base-path %s must be a plain path", o.BasePath)
+		return fmt.Errorf("--base-path %s must be a plain path, without any of {}*?#%%", o.BasePath)
 	}
 	o.fitIntegrations(w)
 	return o.validateAccess(w)
@@ -178,7 +178,7 @@ func (o *Options) validateAccess(w *typed.Warnings) error {
 		return errors.New("--http-client-tls-cert must be specified with --http-client-tls-key")
 	}
 	if (o.TLSCert == "") != (o.TLSKey == "") {
-		return errors.New("--tls-cert and --tls-key are given together or not at all")
+		return errors.New("--tls-cert and --tls-key must be specified together")
 	}
 	if o.AllowConfigFromCIDR != "" {
 		if _, err := netip.ParsePrefix(o.AllowConfigFromCIDR); err != nil {

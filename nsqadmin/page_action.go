@@ -198,7 +198,7 @@ func total(hs []holding) (n int64) {
 // drops says how many messages go where.
 func drops(hs []holding, rest string) string {
 	if len(hs) == 0 {
-		return "No nsqd has it: no message is dropped."
+		return "The queue exists on no nsqd, so no messages are dropped."
 	}
 	parts := make([]string, len(hs))
 	for i, h := range hs {
@@ -210,11 +210,11 @@ func drops(hs []holding, rest string) string {
 func (c *confirmation) emptying(t *clusterinfo.Topic, channel string, nodes []string) {
 	hs := holdings(t, channel, nodes)
 	if channel == "" {
-		c.Effects = append(c.Effects, drops(hs, ""), "Only what no channel has received yet; channels keep their messages.")
+		c.Effects = append(c.Effects, drops(hs, ""), "Only the topic's own queue is emptied. Channels keep their messages.")
 	} else {
-		c.Effects = append(c.Effects, drops(hs, " In flight and deferred ones are counted."))
+		c.Effects = append(c.Effects, drops(hs, " This includes in-flight and deferred messages."))
 	}
-	c.Effects = append(c.Effects, "What is published from now on is not affected.")
+	c.Effects = append(c.Effects, "Messages published later are not affected.")
 	c.silent(hs)
 }
 
@@ -222,20 +222,20 @@ func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []st
 	if channel != "" {
 		c.Effects = append(c.Effects, drops(holdings(t, channel, nodes), ""))
 		if ch := t.Channel(channel); ch != nil && ch.Clients > 0 {
-			c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s; when they come back they make the channel anew, empty.", phrase.Count(ch.Clients, "consumer")))
+			c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the channel, without its messages.", phrase.Count(ch.Clients, "consumer")))
 		}
 		if len(t.Channels) == 1 {
-			c.Beware = append(c.Beware, fmt.Sprintf("It is the last channel of %s: from then on messages wait in the topic, and the next channel gets all of them.", t.Name))
+			c.Beware = append(c.Beware, fmt.Sprintf("This is the last channel of %s. New messages will be queued in the topic and delivered to the next channel that is created.", t.Name))
 		}
 		c.silent(holdings(t, channel, nodes))
 		return
 	}
 	hs := everything(t, nodes)
-	c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, those of %s included.", phrase.Count(total(hs), "message"), phrase.Count(len(hs), "nsqd"), phrase.Count(len(t.Channels), "channel")))
+	c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, including the messages in %s.", phrase.Count(total(hs), "message"), phrase.Count(len(hs), "nsqd"), phrase.Count(len(t.Channels), "channel")))
 	if t.Clients > 0 {
-		c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s; when they come back they make the topic anew, empty.", phrase.Count(t.Clients, "consumer")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the topic, without its messages.", phrase.Count(t.Clients, "consumer")))
 	}
-	c.Beware = append(c.Beware, "A producer that publishes to it makes it anew.")
+	c.Beware = append(c.Beware, "Publishing to the topic recreates it.")
 	c.silent(hs)
 }
 
@@ -243,18 +243,18 @@ func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []st
 func (c *confirmation) silent(hs []holding) {
 	for _, h := range hs {
 		if h.node.Stale() && h.node.State != clusterinfo.Unknown {
-			c.Beware = append(c.Beware, fmt.Sprintf("%s does not answer: its %s stay until you do it again.", h.node.Address, phrase.Count(h.depth, "message")))
+			c.Beware = append(c.Beware, fmt.Sprintf("%s is unreachable and keeps its %s. Repeat the action when it is reachable.", h.node.Address, phrase.Count(h.depth, "message")))
 		}
 	}
 }
 
 func tombstoning(t *clusterinfo.Topic, node string) (effects, beware []string) {
 	effects = []string{
-		fmt.Sprintf("Consumers of %s stop finding it on %s, for the --tombstone-lifetime of the nsqlookupds (45 s).", t.Name, node),
-		"The topic is deleted on that nsqd with its channels and their messages; other nsqds keep theirs.",
+		fmt.Sprintf("Lookups of %s omit %s for nsqlookupd's --tombstone-lifetime (45 s by default).", t.Name, node),
+		"The topic is deleted on that nsqd with its channels and their messages. Other nsqds are not affected.",
 	}
-	effects = append(effects, "Drops "+phrase.Count(total(everything(t, []string{node})), "message")+", those in flight and deferred included.")
-	return effects, []string{"First stop producers from publishing to it there: a publish makes the topic anew on that nsqd, and after the lifetime it is found again."}
+	effects = append(effects, "Drops "+phrase.Count(total(everything(t, []string{node})), "message")+", including in-flight and deferred messages.")
+	return effects, []string{"First stop publishing to this topic on that nsqd. A publish recreates the topic, and consumers discover it again when the tombstone expires."}
 }
 
 // act does what a form of a topic or channel asks for.
@@ -273,7 +273,7 @@ func (p *pages) act(r *http.Request, v *clusterinfo.View, topic, channel string)
 		own = channel
 	}
 	if d.typed && r.PostForm.Get("typed") != own {
-		return p.confirmPage(r, v, name, topic, channel, nodes, "That is not the name. Nothing was done.")
+		return p.confirmPage(r, v, name, topic, channel, nodes, "The name does not match. Nothing was done.")
 	}
 	a := action{name: actionName(name, channel), topic: topic, channel: channel, nodes: nodes}
 	if name == "tombstone" {
@@ -302,7 +302,7 @@ func (p *pages) act(r *http.Request, v *clusterinfo.View, topic, channel string)
 }
 
 // nobodyAsked says why an action without results is not done, and what to do.
-const nobodyAsked = "No nsqd has it yet, so nobody was asked. It comes to an nsqd with the first message or consumer: do it then."
+const nobodyAsked = "No nsqd has this topic or channel yet. Repeat the action after the first message is published or a consumer subscribes."
 
 // finish redirects to back with text if all went well; else it lists what did not, with
 // a form to do it again there.
@@ -347,7 +347,7 @@ func (p *pages) finish(text string, results []clusterinfo.Result, again []field,
 		o.Retry = append(o.Retry, field{"node", address})
 	}
 	if o.Failed > o.Unknown {
-		o.Text = "Where it failed, nothing is known to have changed."
+		o.Text = "The failed targets reported no change."
 	}
 	return o.page(text)
 }
@@ -355,7 +355,7 @@ func (p *pages) finish(text string, results []clusterinfo.Result, again []field,
 func (o *report) page(text string) *page {
 	pg := &page{Template: "outcome", Title: text, Frozen: true, Data: o}
 	if o.Unknown > 0 {
-		o.Text = strings.TrimSpace(o.Text + " Where the outcome is unknown, no answer came: it may still happen. Look before you try again.")
+		o.Text = strings.TrimSpace(o.Text + " Targets marked unknown did not confirm the action, but it may still take effect. Check their state before you retry.")
 	}
 	if o.Unknown == o.Failed {
 		if o.Succeed == 0 {
@@ -366,7 +366,7 @@ func (o *report) page(text string) *page {
 		pg.Status = http.StatusBadGateway
 		o.Title = "Failed everywhere: " + strings.ToLower(text[:1]) + text[1:]
 	} else {
-		o.Title = "Failed in part: " + strings.ToLower(text[:1]) + text[1:]
+		o.Title = "Partially failed: " + strings.ToLower(text[:1]) + text[1:]
 	}
 	return pg
 }
@@ -387,7 +387,7 @@ func (p *pages) create(r *http.Request, topic, channel, back string) (*page, err
 	to := p.base + link(trim("topics", topic, channel)...)
 	t := p.src.view().Topic(topic)
 	if _, role := p.src.who(r); role >= operator && t != nil && (channel == "" || t.Channel(channel) != nil) {
-		return &page{redirect: to, flash: "Nothing to create: there is a " + titleOf(topic, channel) + " already."}, nil
+		return &page{redirect: to, flash: "Nothing to create: " + titleOf(topic, channel) + " already exists."}, nil
 	}
 	results, err := p.src.do(r, a)
 	if e, ok := errors.AsType[*httpapi.Error](err); ok && e.Status == http.StatusBadRequest {

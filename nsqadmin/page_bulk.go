@@ -71,7 +71,7 @@ func (p *pages) previewBulk(r *http.Request, name string, rows []*judged, wrong 
 	back := p.base + "/topics?" + url.Values{"q": {r.FormValue("q")}, "f": {r.FormValue("f")}}.Encode()
 	if !ticked(r) && len(rows) > 0 {
 		c := &confirmation{
-			Title: "No topic is ticked.", Effects: []string{"Tick some in the list, or choose all that pass the filter."},
+			Title: "No topic is selected.", Effects: []string{"Select topics in the list, or apply the action to all topics that match the filter."},
 			Button: "All " + integer(len(rows)), Ask: name, To: p.base + "/topics", Back: back,
 			Fields: []field{{"action", name}, {"all", "1"}, {"q", r.FormValue("q")}, {"f", r.FormValue("f")}},
 		}
@@ -97,23 +97,23 @@ func (p *pages) previewBulk(r *http.Request, name string, rows []*judged, wrong 
 	if r.Form.Has("all") {
 		c.Fields = append(c.Fields, field{"all", "1"})
 	}
-	c.Effects = []string{"These: " + phrase.List(names) + "."}
+	c.Effects = []string{"Topics: " + phrase.List(names) + "."}
 	switch name {
 	case "delete":
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s, those of all channels included; disconnects %s.", phrase.Count(waiting, "message"), phrase.Count(consumers, "consumer")))
-		c.Beware = []string{"Producers that publish to them make them anew."}
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s, including the messages in all channels. Disconnects %s.", phrase.Count(waiting, "message"), phrase.Count(consumers, "consumer")))
+		c.Beware = []string{"Publishing to a deleted topic recreates it."}
 	case "empty":
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s that no channel has received yet; channels keep theirs.", phrase.Count(inTopics, "message")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s that no channel has received yet. Channels keep their messages.", phrase.Count(inTopics, "message")))
 	case "pause":
-		c.Effects = append(c.Effects, "Messages wait in the topics and reach no channel until they are unpaused.")
+		c.Effects = append(c.Effects, "Messages are queued in the topics and are not passed to channels until you unpause the topics.")
 	case "unpause":
-		c.Effects = append(c.Effects, "Messages flow into the channels again.")
+		c.Effects = append(c.Effects, "The topics resume passing messages to their channels.")
 	}
 	switch {
 	case len(rows) == 0:
-		c.Title, c.Effects, c.Button, c.Type = "No topic is chosen.", []string{"Nothing passes the filter."}, "", ""
+		c.Title, c.Effects, c.Button, c.Type = "The selection is empty.", []string{"No topic matches the filter."}, "", ""
 	case len(rows) > maxBulk:
-		c.Effects = append(c.Effects, fmt.Sprintf("That is more than %s at once: narrow the filter.", integer(maxBulk)))
+		c.Effects = append(c.Effects, fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", integer(maxBulk)))
 		c.Button, c.Type = "", ""
 	}
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil
@@ -135,9 +135,9 @@ func (p *pages) topicsAct(w http.ResponseWriter, r *http.Request) (*page, error)
 	case r.PostForm.Get("confirmed") == "" || !ticked(r) || len(rows) == 0 || len(rows) > maxBulk:
 		return p.previewBulk(r, name, rows, "")
 	case r.PostForm.Get("expect") != fingerprint(rows):
-		return p.previewBulk(r, name, rows, "Meanwhile others pass the filter. Nothing was done: look again.")
+		return p.previewBulk(r, name, rows, "The set of matching topics has changed. Nothing was done. Review the list and confirm again.")
 	case d.typed && r.PostForm.Get("typed") != toType(rows):
-		return p.previewBulk(r, name, rows, "That is not "+toType(rows)+". Nothing was done.")
+		return p.previewBulk(r, name, rows, "The confirmation does not match "+toType(rows)+". Nothing was done.")
 	}
 	return p.bulk(r, name, d, rows)
 }
@@ -160,7 +160,7 @@ func (p *pages) bulk(r *http.Request, name string, d formAction, rows []*judged)
 	}
 	wg.Wait()
 	back := p.base + "/topics?" + keep(url.Values{}, "q", r.PostForm.Get("q"), "f", r.PostForm.Get("f")).Encode()
-	o := &report{To: p.base + "/topics", Back: back, Text: "Topics without an entry were done everywhere."}
+	o := &report{To: p.base + "/topics", Back: back, Text: "The action succeeded for all topics that are not listed."}
 	var failed []*judged
 	var nobody []string // has these topics
 	for i, one := range all {
@@ -195,7 +195,7 @@ func (p *pages) bulk(r *http.Request, name string, d formAction, rows []*judged)
 		if len(nobody) == len(rows) {
 			return p.finish(text, nil, nil, o.To, back), nil
 		}
-		text += fmt.Sprintf(", and not %s, which no nsqd has yet", phrase.List(nobody))
+		text += fmt.Sprintf("; skipped %s, which no nsqd has yet", phrase.List(nobody))
 	}
 	if o.Failed == 0 {
 		return &page{redirect: back, flash: text + "."}, nil

@@ -76,7 +76,7 @@ var clientColumns = []column[clientRow]{
 	{Key: "client", Title: "Consumer", compare: func(a, b clientRow) int { return strings.Compare(a.Name, b.Name) }},
 	{Key: "agent", Title: "User agent", compare: func(a, b clientRow) int { return strings.Compare(a.UserAgent, b.UserAgent) }},
 	{Key: "nsqd", Title: "nsqd", compare: func(a, b clientRow) int { return strings.Compare(a.NSQD, b.NSQD) }},
-	{Key: "rdy", Title: "RDY", Number: true, Help: "how many messages it is ready for", compare: func(a, b clientRow) int { return cmp.Compare(a.ReadyCount, b.ReadyCount) }},
+	{Key: "rdy", Title: "RDY", Number: true, Help: "maximum number of in-flight messages that the consumer accepts", compare: func(a, b clientRow) int { return cmp.Compare(a.ReadyCount, b.ReadyCount) }},
 	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.InFlightCount, b.InFlightCount) }},
 	{Key: "finished", Title: "Finished", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.FinishCount, b.FinishCount) }},
 	{Key: "requeued", Title: "Requeued", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.RequeueCount, b.RequeueCount) }},
@@ -145,19 +145,19 @@ func drainTime(depth int64, pub, fin float64) (text, why string) {
 	net := fin - pub
 	switch {
 	case depth == 0:
-		return "", "nothing waits"
+		return "", "no messages are queued"
 	case math.IsNaN(net):
 		return "", "rates are not known yet"
 	case net <= 0.005 && fin <= 0.005:
-		return "never", "nothing is finished"
+		return "never", "consumers are not finishing messages"
 	case net <= 0.005:
-		return "never", "no more is finished than comes in"
+		return "never", "messages arrive at least as fast as consumers finish them"
 	}
 	seconds := float64(depth) / net
 	if seconds > 365*24*3600 {
-		return "over a year", "at the rates of now"
+		return "over a year", "at the current rates"
 	}
-	return phrase.Span(time.Duration(math.Ceil(seconds)) * time.Second), "at the rates of now"
+	return phrase.Span(time.Duration(math.Ceil(seconds)) * time.Second), "at the current rates"
 }
 
 // consumers returns those of a topic, of one of its channels, or of an nsqd.
@@ -191,7 +191,7 @@ func newClientRow(c *clusterinfo.ClientStats, topic, channel, nsqd string) clien
 			row.Badges = append(row.Badges, badge{word, why})
 		}
 	}
-	add(c.SampleRate > 0, fmt.Sprintf("sampled %d %%", c.SampleRate), "it gets only a part of the messages")
+	add(c.SampleRate > 0, fmt.Sprintf("sampled %d %%", c.SampleRate), "the consumer receives only a sample of the messages")
 	add(c.TLS, "TLS", strings.TrimSpace(c.TLSVersion+" "+c.CipherSuite))
 	add(c.Deflate, "deflate", "compressed")
 	add(c.Snappy, "snappy", "compressed")
@@ -217,5 +217,5 @@ func backoffHint(rows []clientRow) string {
 	if idle == 0 {
 		return ""
 	}
-	return fmt.Sprintf("RDY 0 on %d of %s: they back off after failures, or their max in flight is less than the number of nsqds.", idle, phrase.Count(len(rows), "connection"))
+	return fmt.Sprintf("RDY 0 on %d of %s: the consumers are backing off after failures, or their max_in_flight is less than the number of nsqds.", idle, phrase.Count(len(rows), "connection"))
 }

@@ -40,15 +40,15 @@ type lookupdRow struct {
 func (d *clusterPage) Nothing() string {
 	switch up := d.AnyUp(); {
 	case d.Asked == 0:
-		return "nsqadmin asks nsqds only."
+		return "No nsqlookupd is configured."
 	case d.Asked == 1 && up:
 		return "The nsqlookupd is not replicated."
 	case d.Asked == 1:
-		return "The nsqlookupd does not answer."
+		return "The nsqlookupd is unreachable."
 	case up:
 		return fmt.Sprintf("None of the %d nsqlookupds is replicated.", d.Asked)
 	}
-	return fmt.Sprintf("None of the %d nsqlookupds answers.", d.Asked)
+	return fmt.Sprintf("None of the %d nsqlookupds is reachable.", d.Asked)
 }
 
 // Addresses are those of the nsqlookupds.
@@ -162,7 +162,7 @@ func (d *clusterPage) sumUp(p *pages, v *clusterinfo.View, c *clusterinfo.Cluste
 	case c.Role == "alone" && judge.Standalone(v) > 1:
 		d.Level, d.Summary = notice, fmt.Sprintf("%d nsqlookupds run without a cluster: each has its own registry.", judge.Standalone(v))
 	case c.Role == "alone":
-		d.Level, d.Summary = notice, "One nsqlookupd, without a cluster: while it is down nobody finds an nsqd."
+		d.Level, d.Summary = notice, "One standalone nsqlookupd: if it fails, consumers cannot discover nsqds."
 	case c.Leader == "":
 		d.Level = bad
 		d.Lost = &lostLeader{Since: v.At, Stale: staleness(v), Quorum: c.Voters/2 + 1, Uncommitted: c.ServesUncommitted}
@@ -178,8 +178,8 @@ func (d *clusterPage) sumUp(p *pages, v *clusterinfo.View, c *clusterinfo.Cluste
 				d.Lost.Healthy++
 			}
 		}
-		d.Summary = fmt.Sprintf("%d of %s %s, %d are needed: no leader for %s, term %d.", d.Lost.Healthy, phrase.Count(c.Voters, "voter"),
-			phrase.Verb(d.Lost.Healthy, "answers", "answer"), d.Lost.Quorum, phrase.Span(d.To.Sub(d.Lost.Since).Round(time.Second)), c.Term)
+		d.Summary = fmt.Sprintf("%d of %s %s reachable; a quorum requires %d. No leader for %s (term %d).", d.Lost.Healthy, phrase.Count(c.Voters, "voter"),
+			phrase.Verb(d.Lost.Healthy, "is", "are"), d.Lost.Quorum, phrase.Span(d.To.Sub(d.Lost.Since).Round(time.Second)), c.Term)
 	default:
 		d.Level = good
 		if healthy < c.Voters || c.FailureTolerance == 0 && c.Voters > 2 {
@@ -193,7 +193,7 @@ func (d *clusterPage) sumUp(p *pages, v *clusterinfo.View, c *clusterinfo.Cluste
 		if !d.LeaderSince.IsZero() {
 			since = " for " + phrase.Span(d.To.Sub(d.LeaderSince).Round(time.Second))
 		}
-		d.Summary = fmt.Sprintf("%d of %s healthy, %s leads term %d%s, %s.", healthy, phrase.Count(c.Voters, "voter"), c.Leader, c.Term, since, lose)
+		d.Summary = fmt.Sprintf("%d of %s healthy; the cluster %s. Leader: %s%s (term %d).", healthy, phrase.Count(c.Voters, "voter"), lose, c.Leader, since, c.Term)
 	}
 }
 
@@ -224,11 +224,11 @@ func (p *pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, 
 	d := &confirmation{To: self, Back: self, Err: wrong, Fields: []field{{"action", name}, {"node", node}, {"confirmed", "1"}}}
 	switch name {
 	case "transfer":
-		d.Title, d.Button = "Let "+node+" lead?", "Transfer leadership"
+		d.Title, d.Button = "Transfer leadership to "+node+"?", "Transfer leadership"
 		if node == "" {
-			d.Title, d.Button = c.Leader+" steps down?", "Step down"
+			d.Title, d.Button = "Make "+c.Leader+" step down as leader?", "Step down"
 		}
-		d.Effects = []string{"Changes wait for a moment, lookups do not. No registration is lost.", c.Leader + " follows from then on."}
+		d.Effects = []string{"Writes pause briefly. Lookups are not affected. No registration is lost.", c.Leader + " becomes a follower."}
 	case "remove":
 		d.Title, d.Button, d.Danger, d.Type = "Remove "+node+" from the cluster?", "Remove", true, node
 		d.Effects, d.Beware = removal(c, m)
@@ -253,20 +253,20 @@ func removal(c *clusterinfo.Cluster, m *clusterinfo.Member) (effects, beware []s
 		}
 	}
 	if !m.Voter {
-		return []string{"It has no vote: the majority stays as it is."}, nil
+		return []string{"This member is not a voter, so the quorum does not change."}, nil
 	}
 	quorum := voters/2 + 1
 	effects = []string{
-		fmt.Sprintf("%s remain, of which %d are healthy; %d are a majority.", phrase.Count(voters, "voter"), healthy, quorum),
-		"It must not come back with its old data: start it with an empty data path to let it join again.",
+		fmt.Sprintf("The cluster will have %s (%d healthy). A quorum will require %d.", phrase.Count(voters, "voter"), healthy, quorum),
+		"Do not restart the removed member with its old data. To rejoin, start it with an empty --data-path.",
 	}
 	switch {
 	case voters == 0:
-		beware = []string{"It is the only voter: without it there is no cluster."}
+		beware = []string{"The only voter cannot be removed."}
 	case c.Leader == "":
-		beware = []string{"There is no leader that could commit it. Bring a majority back first."}
+		beware = []string{"There is no leader to commit the removal. Restore the quorum first."}
 	case healthy < quorum:
-		beware = []string{"The remaining healthy voters would be no majority: nothing could be changed any more. Bring another one back first."}
+		beware = []string{"The remaining healthy voters would not form a quorum, so no change could be committed. Restore another voter first."}
 	}
 	return effects, beware
 }
@@ -292,7 +292,7 @@ func (p *pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error
 			return p.confirmMember(r, v, name, node, "Nothing was done.")
 		}
 		if r.PostForm.Get("typed") != node {
-			return p.confirmMember(r, v, name, node, "That is not the name. Nothing was done.")
+			return p.confirmMember(r, v, name, node, "The name does not match. Nothing was done.")
 		}
 	}
 	results, err := p.src.do(r, a)
@@ -300,12 +300,12 @@ func (p *pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error
 		return nil, err
 	}
 	text := map[string]string{
-		"transfer": "Handed leadership to " + node,
+		"transfer": "Transferred leadership to " + node,
 		"remove":   "Removed " + node,
 		"snapshot": "Wrote a snapshot of " + node,
 	}[name]
 	if name == "transfer" && node == "" {
-		text = "Handed leadership on"
+		text = "Transferred leadership"
 	}
 	self := p.base + "/cluster"
 	return p.finish(text, results, []field{{"action", name}, {"node", node}, {"confirmed", "1"}, {"typed", node}}, self, self), nil

@@ -34,23 +34,23 @@ type suggestion struct {
 
 // plain says in words what the codes of the API mean.
 var plain = map[string][2]string{
-	"FORBIDDEN":             {"You may not do that.", "Your role does not include it. Ask an admin, or see --admin-user and --auth-file."},
-	"MESSAGE_VIEW_DISABLED": {"Messages are not shown here.", "nsqadmin runs with --disable-message-view."},
-	"BODY_TOO_BIG":          {"That is too much at once.", "A form may have 1 MiB. Publish larger messages to nsqd itself."},
+	"FORBIDDEN":             {"Permission denied.", "Your role does not allow this action. Ask an admin; roles are set with --admin-user and --auth-file."},
+	"MESSAGE_VIEW_DISABLED": {"Message viewing is disabled.", "nsqadmin runs with --disable-message-view."},
+	"BODY_TOO_BIG":          {"The request is too large.", "Forms are limited to 1 MiB. Publish larger messages directly to nsqd."},
 	"INVALID_REQUEST":       {"The request cannot be read.", "Go back and try again."},
-	"INVALID_TOPIC":         {"That is no name for a topic.", "1 to 64 letters, digits, dots, dashes and underscores; #ephemeral at the end is allowed."},
-	"INVALID_CHANNEL":       {"That is no name for a channel.", "1 to 64 letters, digits, dots, dashes and underscores; #ephemeral at the end is allowed."},
+	"INVALID_TOPIC":         {"Invalid topic name.", "Use 1 to 64 letters, digits, dots, dashes and underscores. The name may end in #ephemeral."},
+	"INVALID_CHANNEL":       {"Invalid channel name.", "Use 1 to 64 letters, digits, dots, dashes and underscores. The name may end in #ephemeral."},
 	"TOPIC_NOT_FOUND":       {"There is no such topic.", "It may have been deleted."},
 	"CHANNEL_NOT_FOUND":     {"There is no such channel.", "It may have been deleted."},
-	"NODE_NOT_FOUND":        {"There is no such nsqd.", "It may have gone."},
+	"NODE_NOT_FOUND":        {"There is no such nsqd.", "It may have stopped or unregistered."},
 	"INVALID_ACTION":        {"There is no such action.", "Go back and use one of the buttons."},
-	"CROSS_ORIGIN":          {"Refused: this is of a page at another address.", "nsqadmin does what its own pages ask for."},
-	"UNAUTHORIZED":          {"You are not logged in.", "Name or password is missing or wrong. An admin finds the users in the file of --auth-file."},
-	"LOGGED_OUT":            {"You are logged out.", "If the browser asks for a password, cancel that: it has forgotten yours."},
-	"TOO_MANY_LOGINS":       {"Too many log in at this moment.", "Try again in a few seconds."},
-	"TOO_MANY_PEEKS":        {"Too many look at messages at this moment.", "Try again in a few seconds."},
-	"INTERNAL_ERROR":        {"That failed within nsqadmin.", "Its log says why."},
-	"METHOD_NOT_ALLOWED":    {"That cannot be done here.", "Go back and use one of the links."},
+	"CROSS_ORIGIN":          {"Cross-origin request rejected.", "nsqadmin accepts actions only from its own pages and from trusted origins."},
+	"UNAUTHORIZED":          {"You are not logged in.", "The user name or password is missing or wrong. Users are defined in the --auth-file."},
+	"LOGGED_OUT":            {"You are logged out.", "If the browser asks for a password, cancel the prompt."},
+	"TOO_MANY_LOGINS":       {"Too many concurrent logins.", "Try again in a few seconds."},
+	"TOO_MANY_PEEKS":        {"Too many concurrent requests to view messages.", "Try again in a few seconds."},
+	"INTERNAL_ERROR":        {"Internal error.", "See the nsqadmin log for the cause."},
+	"METHOD_NOT_ALLOWED":    {"HTTP method not allowed.", "Go back and use one of the links."},
 }
 
 // failure is the page of err.
@@ -65,13 +65,13 @@ func (p *pages) failure(r *http.Request, err error) *page {
 
 // faultOf says in words what an error of the API means.
 func faultOf(e *httpapi.Error) *fault {
-	f := &fault{Text: "That failed.", Do: "Try again; if it goes on, look at the log of nsqadmin.", Raw: e.Text}
+	f := &fault{Text: "The request failed.", Do: "Try again. If the error persists, check the nsqadmin log.", Raw: e.Text}
 	if words, ok := plain[e.Text]; ok {
 		f.Text, f.Do = words[0], words[1]
 	} else if e.Status == http.StatusBadRequest {
-		f.Text, f.Do = "That is not understood.", "Go back and correct it."
+		f.Text, f.Do = "Invalid request.", "Go back and correct the input."
 	} else if e.Status == http.StatusBadGateway {
-		f.Text, f.Do = "No daemon did it.", "Look at their state, then try again."
+		f.Text, f.Do = "The request failed on every daemon.", "Check the state of the nsqds and nsqlookupds, then try again."
 	}
 	return f
 }
@@ -88,7 +88,7 @@ func (s *Server) refusal(r *http.Request, e *httpapi.Error) []byte {
 		login = s.base + "/login"
 	}
 	if e.Status == http.StatusNotFound {
-		f.Text, f.Do = "There is no such page.", "nsqadmin runs with --base-path="+s.opts.BasePath+": a proxy in front must pass paths on with it."
+		f.Text, f.Do = "There is no such page.", "nsqadmin runs with --base-path="+s.opts.BasePath+". A reverse proxy must keep this prefix in the paths that it forwards."
 	}
 	var b bytes.Buffer
 	if err := templates["refused"].ExecuteTemplate(&b, "refused", struct {
@@ -104,12 +104,12 @@ func (s *Server) refusal(r *http.Request, e *httpapi.Error) []byte {
 func originAdvice(r *http.Request) []string {
 	origin := r.Header.Get("Origin")
 	if u, err := url.Parse(origin); err != nil || u.Host == "" {
-		return []string{"Go to nsqadmin's own page and do it there."}
+		return []string{"Open nsqadmin directly and repeat the action."}
 	}
 	return []string{
-		"The page is at " + origin + ", and nsqadmin was asked as " + r.Host + ".",
-		"If " + origin + " is where you see nsqadmin, a proxy in between changes the Host header. Let it pass it on (nginx: proxy_set_header Host $http_host;), or start nsqadmin with --trusted-origin=" + origin + ".",
-		"If it is another site, that site tried to change something here, and nothing was changed.",
+		"The request came from " + origin + ", but its Host header is " + r.Host + ".",
+		"If " + origin + " is your nsqadmin address, a proxy is changing the Host header. Configure the proxy to preserve it (nginx: proxy_set_header Host $http_host;), or start nsqadmin with --trusted-origin=" + origin + ".",
+		"Otherwise, another site attempted an action in nsqadmin. Nothing was changed.",
 	}
 }
 
@@ -117,7 +117,7 @@ func originAdvice(r *http.Request) []string {
 func (p *pages) missing(what, name string, names []string, path func(name string) []string) *page {
 	f := &fault{
 		Text:  fmt.Sprintf("There is no %s called %s.", what, cutText(100, name)),
-		Do:    "It may have been deleted, or the address has a mistake.",
+		Do:    "It may have been deleted, or the URL may be wrong.",
 		Likes: what + "s",
 		Raw:   strings.ToUpper(what) + "_NOT_FOUND",
 	}
@@ -155,17 +155,17 @@ func silent(v *clusterinfo.View) bool {
 func (p *pages) notYet(what, name, nav, why string) *page {
 	f := &fault{
 		Text:  fmt.Sprintf("It is not known yet whether there is a %s called %s.", what, cutText(100, name)),
-		Do:    why + " This page looks again by itself.",
+		Do:    why + " This page reloads automatically.",
 		Likes: what + "s",
 		Raw:   "NOT_KNOWN_YET",
 	}
 	if what == "nsqd" {
 		f.Text = strings.Replace(f.Text, "a nsqd", "an nsqd", 1)
 	}
-	return &page{Template: "error", Title: "Not known yet", Nav: nav, Status: http.StatusServiceUnavailable, Again: lookAgain, Data: f}
+	return &page{Template: "error", Title: "Waiting for data", Nav: nav, Status: http.StatusServiceUnavailable, Again: lookAgain, Data: f}
 }
 
-const nobodyAnswered = "No daemon has answered since nsqadmin was started."
+const nobodyAnswered = "No daemon has responded since nsqadmin started."
 
 // unknown answers for every path that is no page.
 func (p *pages) unknown(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -173,7 +173,7 @@ func (p *pages) unknown(w http.ResponseWriter, r *http.Request) (*page, error) {
 	first, _, _ := strings.Cut(strings.Trim(strings.TrimPrefix(r.URL.Path, p.base), "/"), "/")
 	pg := p.missing("page", r.URL.Path, nil, nil)
 	f := pg.Data.(*fault)
-	f.Raw, f.Do = "NOT_FOUND", "The menu above leads to every page."
+	f.Raw, f.Do = "NOT_FOUND", "Choose a page from the menu above."
 	for _, like := range alike(first, all) {
 		f.Meant = append(f.Meant, suggestion{like, []string{like}})
 	}

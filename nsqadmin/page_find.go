@@ -80,7 +80,7 @@ func foundTopics(w *verdict, match func(string) bool) (rows []foundRow) {
 	for i := range w.topics {
 		if t := &w.topics[i]; match(t.Name) {
 			rows = append(rows, foundRow{Path: []string{"topics", t.Name}, Name: t.Name, State: ofWhole(t),
-				Facts: fmt.Sprintf("%s, %s waiting", phrase.Count(len(t.Channels), "channel"), phrase.Count(t.Total(), "message"))})
+				Facts: fmt.Sprintf("%s, %s queued", phrase.Count(len(t.Channels), "channel"), phrase.Count(t.Total(), "message"))})
 		}
 	}
 	return rows
@@ -92,7 +92,7 @@ func foundChannels(w *verdict, match func(string) bool) (rows []foundRow) {
 		for j, c := range t.Channels {
 			if match(c.Name) {
 				rows = append(rows, foundRow{Path: []string{"topics", t.Name, c.Name}, Name: c.Name, Where: "topic " + t.Name, State: statusOf(t.channels[j].State),
-					Facts: fmt.Sprintf("%s, %s waiting", phrase.Count(c.Clients, "consumer"), phrase.Count(c.Depth, "message"))})
+					Facts: fmt.Sprintf("%s, %s queued", phrase.Count(c.Clients, "consumer"), phrase.Count(c.Depth, "message"))})
 			}
 		}
 	}
@@ -103,7 +103,7 @@ func foundNSQDs(v *clusterinfo.View, match func(string) bool) (rows []foundRow) 
 	for _, n := range v.Nodes {
 		if match(n.Address) || match(n.Hostname) || match(n.TCPAddress()) {
 			rows = append(rows, foundRow{Path: []string{"nodes", n.Address}, Name: n.Address, Where: n.Hostname, State: statusOf(judge.NSQDState(n, v.At)),
-				Facts: fmt.Sprintf("%s, %s waiting", phrase.Count(n.Clients, "consumer"), phrase.Count(n.Depth, "message"))})
+				Facts: fmt.Sprintf("%s, %s queued", phrase.Count(n.Clients, "consumer"), phrase.Count(n.Depth, "message"))})
 		}
 	}
 	return rows
@@ -124,7 +124,7 @@ func foundConsumers(consumers []clientRow, match func(string) bool) (rows []foun
 
 func consumerState(c clientRow) status {
 	if c.ReadyCount == 0 {
-		return status{caution, "not ready", "it takes no messages: RDY 0"}
+		return status{caution, "not ready", "the consumer is not accepting messages (RDY 0)"}
 	}
 	return status{good, "ready", ""}
 }

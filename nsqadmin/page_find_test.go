@@ -18,8 +18,8 @@ func TestFind(t *testing.T) {
 	s.get("/find?q=10.0.3.8").want(t, 200, "Consumers 1 other", "not ready")
 	s.get("/find?q=queue2").want(t, 200, "nsqds 1 10.0.0.2:4151 queue2 up")
 	s.get("/find?q=/^ord/").want(t, 200, "Topics 1 orders")
-	s.get("/find?q=/(/").want(t, 200, "This is no expression")
-	s.get("/find?q=nowhere").want(t, 200, "Nothing has this in its name.")
+	s.get("/find?q=/(/").want(t, 200, "Invalid regular expression")
+	s.get("/find?q=nowhere").want(t, 200, "No name matches the search.")
 	page := s.get("/find")
 	if fs := faults(page.body, ""); fs != nil {
 		t.Error(fs)

@@ -14,21 +14,21 @@ import (
 type knownPage struct {
 	ID, Kind string
 	Problems []problem
-	Spans    []string
+	Spans    []field // Name is the label of the option
 }
 
 // knownFor are for how long somebody may say that a problem is known.
 var knownFor = []struct {
-	name  string
-	until func(now time.Time) time.Time
+	name, label string
+	until       func(now time.Time) time.Time
 }{
-	{"an hour", func(now time.Time) time.Time { return now.Add(time.Hour) }},
-	{"a day", func(now time.Time) time.Time { return now.AddDate(0, 0, 1) }},
-	{"until Monday", func(now time.Time) time.Time {
+	{"an hour", "1 hour", func(now time.Time) time.Time { return now.Add(time.Hour) }},
+	{"a day", "1 day", func(now time.Time) time.Time { return now.AddDate(0, 0, 1) }},
+	{"until Monday", "until Monday 06:00 UTC", func(now time.Time) time.Time {
 		days := (int(time.Monday-now.Weekday())+6)%7 + 1
 		return time.Date(now.Year(), now.Month(), now.Day()+days, 6, 0, 0, 0, time.UTC)
 	}},
-	{"for good: it is meant to be so", func(time.Time) time.Time { return time.Time{} }},
+	{"for good: it is meant to be so", "indefinitely", func(time.Time) time.Time { return time.Time{} }},
 }
 
 func (p *pages) problemsOf(id, kind string) []problem {
@@ -43,9 +43,9 @@ func (p *pages) setAside(w http.ResponseWriter, r *http.Request) (*page, error) 
 	data := &knownPage{ID: r.FormValue("id"), Kind: r.FormValue("kind")}
 	data.Problems = p.problemsOf(data.ID, data.Kind)
 	for _, span := range knownFor {
-		data.Spans = append(data.Spans, span.name)
+		data.Spans = append(data.Spans, field{span.label, span.name})
 	}
-	return &page{Template: "known", Title: "Known", Nav: "overview", Frozen: true, Data: data}, nil
+	return &page{Template: "known", Title: "Silence problems", Nav: "overview", Frozen: true, Data: data}, nil
 }
 
 func (p *pages) setAsideAct(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -56,11 +56,11 @@ func (p *pages) setAsideAct(w http.ResponseWriter, r *http.Request) (*page, erro
 	if f.Get("action") == "withdraw" {
 		a.name, a.problems = "withdraw_notice", []string{f.Get("id")}
 		results, err := p.src.do(r, a)
-		return p.finish("Not known any more", results, nil, self, self), err
+		return p.finish("Removed the silence", results, nil, self, self), err
 	}
 	i := slices.IndexFunc(knownFor, func(k struct {
-		name  string
-		until func(time.Time) time.Time
+		name, label string
+		until       func(time.Time) time.Time
 	}) bool {
 		return k.name == f.Get("for")
 	})
@@ -77,5 +77,5 @@ func (p *pages) setAsideAct(w http.ResponseWriter, r *http.Request) (*page, erro
 	if err != nil {
 		return nil, err
 	}
-	return p.finish("Known: "+phrase.Count(len(problems), "problem"), results, nil, self, self), nil
+	return p.finish("Silenced "+phrase.Count(len(problems), "problem"), results, nil, self, self), nil
 }

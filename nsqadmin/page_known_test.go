@@ -15,12 +15,12 @@ func TestKnownProblems(t *testing.T) {
 	s := newSite(t, f, "")
 	const id = "no-consumer|zz|cold||"
 	got := s.get("/")
-	got.want(t, 200, "Channel zz / cold has messages and no consumer.", "Known…")
+	got.want(t, 200, "Channel zz / cold has messages and no consumer.", "Silence…")
 	if leads := `href="/known?id=no-consumer%7Czz%7Ccold%7C%7C"`; !strings.Contains(got.body, leads) {
 		t.Errorf("no link with %s", leads)
 	}
 	s.get("/known?id="+id).want(t, 200, "Channel zz / cold has messages and no consumer.", "until Monday")
-	s.get("/known?id=over").want(t, 200, "This is over.")
+	s.get("/known?id=over").want(t, 200, "This problem is no longer reported.")
 	if got := s.post("/known", "id", id, "for", "until Monday", "why", "cold storage"); got.status != 303 {
 		t.Fatalf("%d\n%s", got.status, got.words())
 	}
@@ -35,7 +35,7 @@ func TestKnownProblems(t *testing.T) {
 
 	f.notices = map[string]judge.Notice{id: *a.notice}
 	got = s.get("/")
-	got.want(t, 200, "Nothing new is wrong, and 1 problem is known: Channel zz / cold has messages and no consumer.", "Nothing new.", "1 problem that is known", "Known by ann until Monday 16 March 06:00 UTC: cold storage")
+	got.want(t, 200, "Nothing new is wrong, and 1 problem is known: Channel zz / cold has messages and no consumer.", "No new problems.", "1 silenced problem", "Silenced by ann until Monday 16 March 06:00 UTC: cold storage")
 	if fs := faults(got.body, ""); fs != nil {
 		t.Error(fs)
 	}

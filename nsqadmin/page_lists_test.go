@@ -36,12 +36,12 @@ func TestLongListsComeInPages(t *testing.T) {
 		rows  int
 		texts []string
 	}{
-		node:                                        {`<details class="fold"`, 100, []string{"Topics 10,001", "topic.00099", "The page of each topic has its consumers"}},
+		node:                                        {`<details class="fold"`, 100, []string{"Topics 10,001", "topic.00099", "Open a topic to see its consumers"}},
 		node + "?page=2":                            {`<details class="fold"`, 100, []string{"topic.00100", "topic.00199"}},
 		node + "?page=9999":                         {`<details class="fold"`, 1, []string{"wide", "All 3,000 channels"}},
 		node + "?q=topic.0123":                      {`<details class="fold"`, 10, []string{"Topics 10 of 10,001", "topic.01239"}},
-		node + "?q=nothing":                         {`<details class="fold"`, 0, []string{"No topic passes the filter."}},
-		node + "?q=/(/":                             {`<details class="fold"`, 0, []string{"This is no expression"}},
+		node + "?q=nothing":                         {`<details class="fold"`, 0, []string{"No topic matches the filter."}},
+		node + "?q=/(/":                             {`<details class="fold"`, 0, []string{"Invalid regular expression"}},
 		"/topics/wide":                              {`<tr data-key="`, 101, []string{"Channels 3,000", "busy", "And 2,991 more: sort by state to see the worst first."}},
 		"/topics/wide?sort=-depth":                  {`<tr data-key="`, 101, []string{"busy"}},
 		"/topics/wide?q=2998":                       {`<tr data-key="`, 2, []string{"Channels 1 of 3,000", "channel.2998"}},
@@ -50,7 +50,7 @@ func TestLongListsComeInPages(t *testing.T) {
 		"/topics/wide?tab=consumers&q=HOST.431":     {`<tr data-key="`, 10, []string{"Consumers 10 of 5,000", "host.4319"}},
 		"/topics/wide/busy":                         {`<tr data-key="`, 101, []string{"Consumers 5,000", "host.0099"}},
 		"/topics/wide/busy?page=2&sort=-client":     {`<tr data-key="`, 101, []string{"host.4899", "host.4800"}},
-		"/topics/wide/busy?q=/host.43[12]/&page=77": {`<tr data-key="`, 21, []string{"20 pass the filter", "host.4329"}},
+		"/topics/wide/busy?q=/host.43[12]/&page=77": {`<tr data-key="`, 21, []string{"20 match the filter", "host.4329"}},
 	} {
 		got := s.get(path)
 		got.want(t, 200, want.texts...)
@@ -85,7 +85,7 @@ func TestANodeShowsSomeConsumersOfEachChannel(t *testing.T) {
 		c.Clients = append(c.Clients, &clusterinfo.ClientStats{Hostname: fmt.Sprintf("host.%02d", i)})
 	}
 	got := newSite(t, f, "").get("/nodes/" + address)
-	got.want(t, 200, "billing-1", "host.18", "11 more on the page of the channel")
+	got.want(t, 200, "billing-1", "host.18", "11 more on the channel page")
 	if strings.Contains(got.body, "host.19") {
 		t.Error("more than 20 consumers are shown")
 	}
@@ -105,7 +105,7 @@ func TestTheDepthOfATopicOnANodeHasItsChannels(t *testing.T) {
 	row := newTopicNode(topic.Nodes[0], time.Time{})
 	s := newSite(t, &fake{v: v, role: admin}, "")
 	s.get("/topics/orders").want(t, 200, "up "+integer(row.Depth)+" 126 1.20M")
-	s.get("/topics/orders?confirm=tombstone&node="+row.Node.Address).want(t, 200, "Drops "+phrase.Count(row.Depth+3*12, "message")+", those in flight")
+	s.get("/topics/orders?confirm=tombstone&node="+row.Node.Address).want(t, 200, "Drops "+phrase.Count(row.Depth+3*12, "message")+", including in-flight")
 }
 
 func TestTheTopicsOfAnNsqlookupdAreAllOfThem(t *testing.T) {

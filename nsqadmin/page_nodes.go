@@ -36,7 +36,7 @@ type nodeRow struct {
 var nodeColumns = []column[nodeRow]{
 	{Key: "node", Title: "nsqd", compare: func(a, b nodeRow) int { return strings.Compare(a.Address, b.Address) }},
 	{Key: "state", Title: "State", compare: func(a, b nodeRow) int { return cmp.Compare(b.State.Level.rank(), a.State.Level.rank()) }},
-	{Key: "registered", Title: "Registered", Number: true, Help: "with how many of the nsqlookupds", compare: func(a, b nodeRow) int { return cmp.Compare(len(a.Lookupds), len(b.Lookupds)) }},
+	{Key: "registered", Title: "Registered", Number: true, Help: "number of nsqlookupds that list this nsqd", compare: func(a, b nodeRow) int { return cmp.Compare(len(a.Lookupds), len(b.Lookupds)) }},
 	{Key: "topics", Title: "Topics", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.TopicCount(), b.TopicCount()) }},
 	{Key: "depth", Title: "Depth", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.Depth, b.Depth) }},
 	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.InFlight, b.InFlight) }},
@@ -224,7 +224,7 @@ func (p *pages) nodeAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 		return nil, err
 	}
 	self := p.base + link("nodes", n.Address)
-	return p.finish("Began to drain nsqd "+n.Address, results, []field{{"action", "drain"}, {"confirmed", "1"}}, self, self), nil
+	return p.finish("Started draining nsqd "+n.Address, results, []field{{"action", "drain"}, {"confirmed", "1"}}, self, self), nil
 }
 
 func (p *pages) confirmDrain(r *http.Request, n *clusterinfo.Node) (*page, error) {
@@ -236,13 +236,13 @@ func (p *pages) confirmDrain(r *http.Request, n *clusterinfo.Node) (*page, error
 		Title: "Drain nsqd " + n.Address + "?", Button: "Drain", Danger: true, To: self, Back: self,
 		Fields: []field{{"action", "drain"}, {"confirmed", "1"}},
 		Effects: []string{
-			"It takes no new messages: producers get an error and must publish elsewhere.",
-			phrase.Count(n.Depth+n.InFlight, "message") + " on it are delivered to consumers as usual; when none is left, it unregisters.",
+			"The nsqd rejects new messages. Producers get an error and must publish to another nsqd.",
+			"The nsqd continues to deliver its " + phrase.Count(n.Depth+n.InFlight, "message") + " and unregisters when it is empty.",
 		},
-		Beware: []string{"Start it again to end this."},
+		Beware: []string{"To cancel the drain, restart the nsqd."},
 	}
 	if n.Clients == 0 && n.Depth > 0 {
-		c.Beware = append(c.Beware, "It has no consumer: it will not get empty.")
+		c.Beware = append(c.Beware, "The nsqd has no consumers. The drain cannot finish until a consumer connects.")
 	}
 	return &page{Template: "confirm", Title: c.Title, Nav: "nodes", Frozen: true, Data: c}, nil
 }

@@ -142,7 +142,7 @@ func (p *pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node) []card {
 	nodes := by[clusterinfo.Up] + by[clusterinfo.Suspect] + by[clusterinfo.Down] + by[clusterinfo.Draining] + by[clusterinfo.Unknown]
 	of := ""
 	if stale > 0 {
-		of = fmt.Sprintf("%d of %d nsqds answer", nodes-stale, nodes)
+		of = fmt.Sprintf("%d of %d nsqds reporting", nodes-stale, nodes)
 	}
 	rateOf := func(m metric) string {
 		if x, ok := p.src.latest(key{}, m); ok {
@@ -217,7 +217,7 @@ func lookupCard(v *clusterinfo.View) card {
 	out := card{Label: "nsqlookupds up", Value: integer(up), Unit: " of " + integer(len(v.Lookupds)), Level: good, Path: []string{"lookup"}}
 	switch {
 	case len(v.Lookupds) == 0:
-		out.Level, out.Note = neutral, "none is asked"
+		out.Level, out.Note = neutral, "none configured"
 	case up == 0:
 		out.Level = bad
 	case up < len(v.Lookupds):

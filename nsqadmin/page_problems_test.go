@@ -100,7 +100,7 @@ func TestManyProblemsOfAKindLeadToWhatTheyAreAbout(t *testing.T) {
 				t.Errorf("%s: %s has nothing of %q", p.Kind, to, one.What)
 			}
 		}
-		if banner := s.get("/").body; !strings.Contains(banner, `<a href="`+link[1]+`">Look</a>`) && p.Severity != judge.Note {
+		if banner := s.get("/").body; !strings.Contains(banner, `<a href="`+link[1]+`">Details</a>`) && p.Severity != judge.Note {
 			t.Errorf("%s: the banner does not lead to %s", p.Kind, to)
 		}
 	}

@@ -19,8 +19,8 @@ func TestTheOverviewLeadsToAllThatNeedsSomebody(t *testing.T) {
 		m.FsyncP99MS, m.ClockSkewMS = 900, 90_000
 	}
 	got := newSite(t, f, "").get("/")
-	got.want(t, 200, "11 channels have messages and no consumer. since 15:09:26 slow / b, z0 / c, z1 / c and 8 more.",
-		"3 more. All that need you: topics , nsqds , the cluster .")
+	got.want(t, 200, "11 channels have messages and no consumer. Since 15:09:26 . slow / b, z0 / c, z1 / c and 8 more.",
+		"3 more. See all problems: topics , nsqds , the cluster .")
 	if !strings.Contains(got.body, `href="/topics?f=attention" aria-label="Open: 11 channels`) {
 		t.Error("the eleven are not led to")
 	}
@@ -36,8 +36,8 @@ func TestNumbersThatWereNeverKnown(t *testing.T) {
 	topic := f.v.Topic("orders")
 	topic.Nodes = append(topic.Nodes, &clusterinfo.TopicOnNode{Node: lost, Stats: &clusterinfo.TopicStats{Name: "orders"}})
 	got := newSite(t, f, "").get("/topics/orders")
-	got.want(t, 200, "Numbers of 10.0.0.5:4151 were never known; totals lack them.")
-	if strings.Contains(got.words(), "last known") {
+	got.want(t, 200, "Statistics from 10.0.0.5:4151 were never received. Totals exclude them.")
+	if strings.Contains(got.words(), "last reported") {
 		t.Error("they are said to be the last known")
 	}
 }

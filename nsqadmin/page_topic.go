@@ -67,7 +67,7 @@ func newTopicNode(n *clusterinfo.TopicOnNode, now time.Time) topicNode {
 		row.State = status{notice, "paused", "on this nsqd"}
 	}
 	if n.Tombstoned {
-		row.State = status{notice, "tombstoned", "consumers do not find the topic here until the tombstone expires"}
+		row.State = status{notice, "tombstoned", "lookups of this topic omit this nsqd until the tombstone expires"}
 	}
 	return row
 }
@@ -121,7 +121,7 @@ func (p *pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic
 	if c = t.Channel(name); c == nil {
 		answered := func(n *clusterinfo.TopicOnNode) bool { return !n.Node.StatsAt.IsZero() }
 		if len(t.Nodes) > 0 && !slices.ContainsFunc(t.Nodes, answered) {
-			return nil, nil, p.notYet("channel", name, "topics", "None of the nsqds that have topic "+t.Name+" has answered since nsqadmin was started.")
+			return nil, nil, p.notYet("channel", name, "topics", "None of the nsqds that have topic "+t.Name+" has responded since nsqadmin started.")
 		}
 		names := make([]string, len(t.Channels))
 		for i, c := range t.Channels {
@@ -138,8 +138,8 @@ func (p *pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic
 var topicNodeColumns = []column[topicNode]{
 	{Key: "node", Title: "nsqd", compare: func(a, b topicNode) int { return strings.Compare(a.Node.Address, b.Node.Address) }},
 	{Key: "state", Title: "State", compare: func(a, b topicNode) int { return cmp.Compare(b.State.Level.rank(), a.State.Level.rank()) }},
-	{Key: "depth", Title: "Depth", Number: true, Help: "messages that wait on the nsqd, in the topic itself and in its channels", compare: func(a, b topicNode) int { return cmp.Compare(a.Depth, b.Depth) }},
-	{Key: "disk", Title: "On disk", Number: true, Help: "those of them that are not in memory", compare: func(a, b topicNode) int { return cmp.Compare(a.OnDisk, b.OnDisk) }},
+	{Key: "depth", Title: "Depth", Number: true, Help: "messages queued on this nsqd in the topic and its channels", compare: func(a, b topicNode) int { return cmp.Compare(a.Depth, b.Depth) }},
+	{Key: "disk", Title: "On disk", Number: true, Help: "queued messages stored on disk", compare: func(a, b topicNode) int { return cmp.Compare(a.OnDisk, b.OnDisk) }},
 	{Key: "messages", Title: "Messages", Number: true, Help: "published since the nsqd started", compare: func(a, b topicNode) int { return cmp.Compare(a.Stats.MessageCount, b.Stats.MessageCount) }},
 	{Key: "bytes", Title: "Bytes", Number: true, compare: func(a, b topicNode) int { return cmp.Compare(a.Stats.MessageBytes, b.Stats.MessageBytes) }},
 	{Key: "channels", Title: "Channels", Number: true, compare: func(a, b topicNode) int { return cmp.Compare(len(a.Stats.Channels), len(b.Stats.Channels)) }},
@@ -155,7 +155,7 @@ var channelColumns = []column[channelRow]{
 	{Key: "deferred", Title: "Deferred", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.Deferred, b.Deferred) }},
 	{Key: "requeued", Title: "Requeued", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.Requeued, b.Requeued) }},
 	{Key: "timedout", Title: "Timed out", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.TimedOut, b.TimedOut) }},
-	{Key: "p99", Title: "p99", Number: true, Help: "the greatest of the nsqds", compare: func(a, b channelRow) int { return byFloat(a.P99, b.P99) }},
+	{Key: "p99", Title: "p99", Number: true, Help: "99th percentile of the time from publish to finish; maximum across nsqds", compare: func(a, b channelRow) int { return byFloat(a.P99, b.P99) }},
 	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.Clients, b.Clients) }},
 }
 
@@ -280,10 +280,10 @@ func oldNumbers(nodes []*clusterinfo.Node) (out []string) {
 		}
 	}
 	if len(old) > 0 {
-		out = append(out, "Numbers of "+phrase.List(old)+" are the last known; totals contain them.")
+		out = append(out, "Statistics from "+phrase.List(old)+" are out of date. Totals include the last reported values.")
 	}
 	if len(never) > 0 {
-		out = append(out, "Numbers of "+phrase.List(never)+" were never known; totals lack them.")
+		out = append(out, "Statistics from "+phrase.List(never)+" were never received. Totals exclude them.")
 	}
 	return out
 }
@@ -430,7 +430,7 @@ func (p *pages) peekPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.To
 	m := &messages{Count: min(max(n, 1), maxPeek), Filter: cutText(200, r.FormValue("filter")), Looked: true}
 	match, err := matcher(m.Filter)
 	if err != nil {
-		m.Problem, m.Looked = "The filter is no expression: "+err.Error(), false
+		m.Problem, m.Looked = "The filter is not a valid regular expression: "+err.Error(), false
 		return p.topicPage(r, v, t, "messages", m), nil
 	}
 	seen, err := p.src.peek(r, t.Name, m.Count, peekWait)
@@ -475,7 +475,7 @@ func (p *pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 	if text := f.Get("times"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > 1000 {
-			return again("How often: a number from 1 to 1,000. Nothing was published.")
+			return again("Count must be a number from 1 to 1,000. Nothing was published.")
 		}
 		m.Times = n
 	}
@@ -483,7 +483,7 @@ func (p *pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 	if m.Defer != "" {
 		d, err := time.ParseDuration(m.Defer)
 		if err != nil || d < 0 {
-			return again("Defer by: a duration such as 500ms, 30s or 1h. Nothing was published.")
+			return again("The delay must be a duration such as 500ms, 30s or 1h. Nothing was published.")
 		}
 		deferred = d
 	}

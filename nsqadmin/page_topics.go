@@ -46,11 +46,11 @@ const topicsAPage = 50
 var topicColumns = []column[*judged]{
 	{Key: "name", Title: "Topic", compare: func(a, b *judged) int { return strings.Compare(a.Name, b.Name) }},
 	{Key: "state", Title: "State", compare: func(a, b *judged) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) }},
-	{Key: "depth", Title: "Depth", Line: "10 min", Number: true, Help: "messages that wait, in memory and on disk", compare: func(a, b *judged) int { return cmp.Compare(a.Total(), b.Total()) }},
+	{Key: "depth", Title: "Depth", Line: "10 min", Number: true, Help: "queued messages, in memory and on disk", compare: func(a, b *judged) int { return cmp.Compare(a.Total(), b.Total()) }},
 	{Key: "pub", Title: "Pub/s", Line: "10 min", Number: true, compare: func(a, b *judged) int { return byFloat(a.pub, b.pub) }},
 	{Key: "fin", Title: "Fin/s", Number: true, compare: func(a, b *judged) int { return byFloat(a.fin, b.fin) }},
 	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b *judged) int { return cmp.Compare(a.InFlight, b.InFlight) }},
-	{Key: "p99", Title: "p99", Number: true, Help: "99 % of messages are finished within; the greatest of the nsqds", compare: func(a, b *judged) int { return byFloat(p99(a.E2ELatency), p99(b.E2ELatency)) }},
+	{Key: "p99", Title: "p99", Number: true, Help: "99th percentile of the time from publish to finish; maximum across nsqds", compare: func(a, b *judged) int { return byFloat(p99(a.E2ELatency), p99(b.E2ELatency)) }},
 	{Key: "channels", Title: "Channels", Number: true, compare: func(a, b *judged) int { return cmp.Compare(len(a.Channels), len(b.Channels)) }},
 	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b *judged) int { return cmp.Compare(a.Clients, b.Clients) }},
 }

@@ -41,7 +41,7 @@ func (p *pages) waitingOf(r *http.Request, topic, channel string) (*page, error)
 	for _, m := range found {
 		data.Messages = append(data.Messages, waitingLine{shownMessage: show(&m.peeked, topic), State: stateOf(m), When: m, Key: m.Node + " " + m.ID})
 	}
-	return &page{Template: "waiting", Title: "Waiting in " + titleOf(topic, channel), Nav: "topics", Frozen: true, Data: data}, nil
+	return &page{Template: "waiting", Title: "Queued messages in " + titleOf(topic, channel), Nav: "topics", Frozen: true, Data: data}, nil
 }
 
 func waitingIn(v *clusterinfo.View, topic, channel string) int64 {
@@ -61,17 +61,17 @@ func waitingIn(v *clusterinfo.View, topic, channel string) int64 {
 func stateOf(m *waitingMessage) status {
 	switch m.State {
 	case "deferred":
-		return status{neutral, "deferred", "it is not delivered before its time"}
+		return status{neutral, "deferred", "not delivered until its delay expires"}
 	case "in_flight":
-		return status{notice, "in flight", "a consumer has it, and has not finished it"}
+		return status{notice, "in flight", "delivered to a consumer and not yet finished"}
 	}
-	return status{good, "waiting", "the next consumer that is ready gets it"}
+	return status{good, "queued", "ready for delivery to a consumer"}
 }
 
 // messageActions are what can be done to messages that wait, by the name of the button.
 var messageActions = map[string]struct{ done, name string }{
 	"delete": {"Deleted", "delete_messages"},
-	"hurry":  {"Delivered next", "hurry_messages"},
+	"hurry":  {"Prioritized", "hurry_messages"},
 	"move":   {"Moved", "move_messages"},
 }
 
@@ -93,11 +93,11 @@ func (p *pages) waitingAct(w http.ResponseWriter, r *http.Request) (*page, error
 	}
 	switch keys := f["message"]; {
 	case len(keys) == 0:
-		return again("No message was chosen. Nothing was done.")
+		return again("No message is selected. Nothing was done.")
 	case d.name == "move_messages" && (to == "" || to == topic):
-		return again("Name another topic to move them to. Nothing was done.")
+		return again("Enter a different topic as the destination. Nothing was done.")
 	case d.name == "move_messages" && !wire.ValidTopic(to):
-		return again("No topic can be called " + strconv.Quote(to) + ": letters, digits, and . _ - are allowed, 64 at most. Nothing was done.")
+		return again("Invalid topic name " + strconv.Quote(to) + ": use 1 to 64 letters, digits, dots, dashes and underscores. Nothing was done.")
 	}
 	if d.name == "delete_messages" && f.Get("confirmed") == "" {
 		return p.confirmDeletion(f, self), nil
@@ -115,7 +115,7 @@ func (p *pages) confirmDeletion(chosen url.Values, back string) *page {
 	keys := chosen["message"]
 	c := &confirmation{
 		Title: "Delete " + phrase.Count(len(keys), "message") + " of " + titleOf(chosen.Get("topic"), chosen.Get("channel")) + "?", Danger: true,
-		Effects: []string{"No consumer gets " + phrase.Verb(len(keys), "it", "them") + " any more."},
+		Effects: []string{"The " + phrase.Verb(len(keys), "message is", "messages are") + " permanently removed from this channel."},
 		Button:  "Delete", To: p.base + "/waiting", Back: back,
 		Fields: []field{{"action", "delete"}, {"confirmed", "1"}, {"topic", chosen.Get("topic")}, {"channel", chosen.Get("channel")}},
 	}

@@ -16,11 +16,11 @@ func TestWaitingMessages(t *testing.T) {
 	f.missing = []string{"nsqd 10.0.0.3:4151: this nsqd does not show the messages that wait on it"}
 	s := newSite(t, f, "")
 	page := s.get("/waiting?topic=orders&channel=billing")
-	page.want(t, 200, "0123456789abcdef waiting", "attempts 3", `{ "a": "<b>" }`, "deferred", "until 15:10:26", "10.0.0.3:4151: this nsqd does not show", "Deliver next", "Delete")
+	page.want(t, 200, "0123456789abcdef queued", "attempts 3", `{ "a": "<b>" }`, "deferred", "until 15:10:26", "10.0.0.3:4151: this nsqd does not show", "Deliver next", "Delete")
 	if fs := faults(page.body, ""); fs != nil {
 		t.Error(fs)
 	}
-	s.get("/topics/orders/billing").want(t, 200, "Look at the messages that wait")
+	s.get("/topics/orders/billing").want(t, 200, "Browse queued messages")
 	s.get("/waiting?topic=absent").want(t, 404)
 
 	one := []string{"topic", "orders", "channel", "billing", "message", "10.0.0.1:4151 0123456789abcdef"}
@@ -33,9 +33,9 @@ func TestWaitingMessages(t *testing.T) {
 		{append([]string{"action", "delete"}, one...), 200, "Delete 1 message of "},
 		{append([]string{"action", "delete", "confirmed", "1"}, one...), 303, "delete_messages"},
 		{append([]string{"action", "move", "to", "dead-letters"}, one...), 303, "move_messages"},
-		{append([]string{"action", "move", "to", "orders"}, one...), 422, "Name another topic"},
-		{append([]string{"action", "move", "to", "a b!"}, one...), 422, "No topic can be called"},
-		{[]string{"action", "delete", "topic", "orders", "channel", "billing"}, 422, "No message was chosen. Nothing was done."},
+		{append([]string{"action", "move", "to", "orders"}, one...), 422, "Enter a different topic"},
+		{append([]string{"action", "move", "to", "a b!"}, one...), 422, "Invalid topic name"},
+		{[]string{"action", "delete", "topic", "orders", "channel", "billing"}, 422, "No message is selected. Nothing was done."},
 		{append([]string{"action", "eat"}, one...), 400, ""},
 	} {
 		f.done = nil

@@ -355,17 +355,17 @@ func TestHostileNamesAreHarmless(t *testing.T) {
 
 func TestNumbersOfNodesThatDoNotAnswerHaveTheirAge(t *testing.T) {
 	s := newSite(t, hungFake(), "")
-	s.get("/topics/slow").want(t, 200, "2 of 3 nsqds", "41 s ago", "Numbers of 10.0.0.4:4151 are the last known", "partly known", "p99 max of nsqds")
+	s.get("/topics/slow").want(t, 200, "2 of 3 nsqds", "41 s ago", "Statistics from 10.0.0.4:4151 are out of date", "partly known", "p99 max of nsqds")
 	s.get("/topics/slow/a").want(t, 200, "2 of 3 nsqds", "41 s ago")
 	s.get("/topics/stuck").want(t, 200, "no answer", "5,040", "0 of 1 nsqds")
 	s.get("/nodes").want(t, 200, "15,246", "41 s ago", "has not answered since it was first asked")
-	s.get("/").want(t, 200, "3 of 5 nsqds answer", "nsqd 10.0.0.5:4151 is registered, but does not answer.", "Look, and at 4 more")
+	s.get("/").want(t, 200, "3 of 5 nsqds reporting", "nsqd 10.0.0.5:4151 is registered, but does not answer.", "Details and 4 more")
 	s.get("/topics").want(t, 200, "1 of 3 nsqds do not answer")
 
 	dead := newSite(t, deadFake(), "")
 	dead.get("/").want(t, 200, "No nsqlookupd answers.", "0 of 3", "1,128")
 	dead.get("/topics/orders").want(t, 200, "759", "2m ago", "0 of 3 nsqds", "none of its nsqds answers; the numbers are the last known")
-	dead.get("/cluster").want(t, 200, "None of the 3 nsqlookupds answers.")
+	dead.get("/cluster").want(t, 200, "None of the 3 nsqlookupds is reachable.")
 	dead.get("/topics/orders/billing").want(t, 200, "Consumers of 10.0.0.1:4151, 10.0.0.2:4151 and 10.0.0.3:4151 are not shown")
 
 	newSite(t, emptyFake(), "").get("/").want(t, 200, "Starting.", "No topic yet")
@@ -425,21 +425,21 @@ func TestLatenciesOfNodesThatKeepDifferentOnes(t *testing.T) {
 // A screen reader must not read out each new number.
 func TestOnlyTheVerdictIsReadOutAndNotItsNumbers(t *testing.T) {
 	got := newSite(t, hungFake(), "").get("/topics/slow").body
-	if n := strings.Count(got, "aria-live"); n != 1 || !strings.Contains(got, `aria-live="polite">Trouble: nsqd 10.0.0.5:4151 is registered, but does not answer.</span>`) {
+	if n := strings.Count(got, "aria-live"); n != 1 || !strings.Contains(got, `aria-live="polite">Critical: nsqd 10.0.0.5:4151 is registered, but does not answer.</span>`) {
 		t.Errorf("%d live regions:\n%s", n, got)
 	}
 }
 
 func TestTheClusterPage(t *testing.T) {
-	newSite(t, healthyFake(), "").get("/cluster").want(t, 200, "3 of 3 voters healthy, n2 leads term 7 for 21m, can lose 1 more.",
-		"Registry identical at index 48211 (b3f19c02).", "Who led", "no leader", "n2 leads, term 7")
+	newSite(t, healthyFake(), "").get("/cluster").want(t, 200, "3 of 3 voters healthy; the cluster can lose 1 more. Leader: n2 for 21m (term 7).",
+		"Registry identical at index 48211 (b3f19c02).", "Leader history", "no leader", "n2 leads, term 7")
 	s := newSite(t, leaderlessFake(), "")
 	s.get("/cluster").want(t, 200, "The majority of the nsqlookupds is lost. Start n2 and n3 again.",
-		"1 of 3 voters answers, 2 are needed: no leader for 1m7s, term 7.", "Still works", "Waits", "What to do", "unreachable")
-	s.get("/").want(t, 200, "The majority of the nsqlookupds is lost. since 15:08:19", "Lookups are answered from what is known, 1m8s old; registrations and changes wait. Start n2 and n3 again.")
+		"1 of 3 voters is reachable; a quorum requires 2. No leader for 1m7s (term 7).", "Still works", "Unavailable", "How to recover", "unreachable")
+	s.get("/").want(t, 200, "The majority of the nsqlookupds is lost. Since 15:08:19", "Lookups are answered from what is known, 1m8s old; registrations and changes wait. Start n2 and n3 again.")
 	newSite(t, stockFake(), "").get("/cluster").want(t, 200, "None of the 2 nsqlookupds is replicated.", "not replicated")
 
-	newSite(t, nsqdsFake(), "").get("/cluster").want(t, 200, "All is well. 3 nsqds up.", "nsqadmin asks nsqds only.")
+	newSite(t, nsqdsFake(), "").get("/cluster").want(t, 200, "All is well. 3 nsqds up.", "No nsqlookupd is configured.")
 
 	f := healthyFake()
 	f.v.Lookupds[0].Cluster.Members[0].RegistryHash = "ffffffffffffffff"
@@ -464,16 +464,16 @@ func TestWhatIsLostInAMoment(t *testing.T) {
 
 func TestMembersAreRemovedOnlyIfAMajorityIsLeft(t *testing.T) {
 	s := newSite(t, healthyFake(), "")
-	s.get("/cluster?confirm=remove&node=n1").want(t, 200, "2 voters remain, of which 2 are healthy; 2 are a majority.", "Type n1 to go on")
-	s.post("/cluster", "action", "remove", "node", "n1", "confirmed", "1", "typed", "n2").want(t, 422, "That is not the name. Nothing was done.")
+	s.get("/cluster?confirm=remove&node=n1").want(t, 200, "The cluster will have 2 voters (2 healthy). A quorum will require 2.", "Type n1 to confirm")
+	s.post("/cluster", "action", "remove", "node", "n1", "confirmed", "1", "typed", "n2").want(t, 422, "The name does not match. Nothing was done.")
 	s.fake.v.Lookupds[0].Cluster.Members[2].Healthy = false
-	s.get("/cluster?confirm=remove&node=n1").want(t, 200, "would be no majority")
+	s.get("/cluster?confirm=remove&node=n1").want(t, 200, "would not form a quorum")
 	s.post("/cluster", "action", "remove", "node", "n1", "confirmed", "1", "typed", "n1").want(t, 422, "Nothing was done.")
 	if len(s.done) != 0 {
 		t.Fatalf("done: %+v", s.done)
 	}
 	s.post("/cluster", "action", "remove", "node", "n3", "confirmed", "1", "typed", "n3").want(t, 303)
-	s.post("/cluster", "action", "transfer", "node", "n2").want(t, 200, "Let n2 lead?")
+	s.post("/cluster", "action", "transfer", "node", "n2").want(t, 200, "Transfer leadership to n2?")
 	s.post("/cluster", "action", "transfer", "node", "n1", "confirmed", "1").want(t, 303)
 	s.post("/cluster", "action", "snapshot", "node", "n1").want(t, 303)
 	s.post("/cluster", "action", "explode").want(t, 400, "There is no such action.")
@@ -491,7 +491,7 @@ func TestNonAdminsSeeNoButtons(t *testing.T) {
 	s.role = viewer
 	for _, path := range allPaths(s.fake) {
 		if strings.Contains(path, "confirm=") {
-			s.get(path).want(t, 403, "You may not do that.")
+			s.get(path).want(t, 403, "Permission denied.")
 			continue
 		}
 		got := s.get(path)
@@ -517,11 +517,11 @@ func TestDestructiveActionsAskFirst(t *testing.T) {
 	ok := []clusterinfo.Result{{Address: "10.0.0.1:4151", Kind: "nsqd"}, {Address: "10.0.0.2:4151", Kind: "nsqd"}, {Address: "n1:4161", Kind: "nsqlookupd"}}
 	s.results = ok
 	s.post("/topics/slow/b", "action", "empty").want(t, 200, "Empty channel slow / b?", "Drops 15,534 messages on 3 nsqds: 10.0.0.2:4151 (5,178), 10.0.0.3:4151 (5,178) and 10.0.0.4:4151 (5,178).",
-		"10.0.0.4:4151 does not answer: its 5,178 messages stay until you do it again.")
-	s.get("/topics/stuck/only?confirm=delete").want(t, 200, "It is the last channel of stuck", "Type only to go on", "Disconnects 2 consumers")
-	s.get("/topics/orders?confirm=tombstone&node=10.0.0.1:4151").want(t, 200, "Tombstone topic orders on nsqd 10.0.0.1:4151?", "Consumers of orders stop finding it", "Drops 289 messages, those in flight and deferred included.")
-	s.get("/nodes/10.0.0.1:4151?confirm=drain").want(t, 200, "Drain nsqd 10.0.0.1:4151?", "It takes no new messages")
-	s.post("/topics/orders", "action", "delete", "confirmed", "1", "typed", "order").want(t, 422, "That is not the name. Nothing was done.")
+		"10.0.0.4:4151 is unreachable and keeps its 5,178 messages. Repeat the action when it is reachable.")
+	s.get("/topics/stuck/only?confirm=delete").want(t, 200, "This is the last channel of stuck", "Type only to confirm", "Disconnects 2 consumers")
+	s.get("/topics/orders?confirm=tombstone&node=10.0.0.1:4151").want(t, 200, "Tombstone topic orders on nsqd 10.0.0.1:4151?", "Lookups of orders omit 10.0.0.1:4151", "Drops 289 messages, including in-flight and deferred messages.")
+	s.get("/nodes/10.0.0.1:4151?confirm=drain").want(t, 200, "Drain nsqd 10.0.0.1:4151?", "The nsqd rejects new messages")
+	s.post("/topics/orders", "action", "delete", "confirmed", "1", "typed", "order").want(t, 422, "The name does not match. Nothing was done.")
 	s.post("/topics/orders", "action", "explode").want(t, 400)
 	s.post("/topics/orders", "action", "tombstone", "confirmed", "1").want(t, 400)
 	s.post("/topics/orders/billing", "action", "tombstone", "confirmed", "1", "node", "10.0.0.1:4151").want(t, 400)
@@ -562,7 +562,7 @@ func TestPartialFailuresAreListedAndCanBeRetried(t *testing.T) {
 		{Address: "10.0.0.2:4151", Kind: "nsqd", Took: 3 * time.Millisecond}, {Address: "10.0.0.4:4151", Kind: "nsqd", Err: errors.New("timeout <2s>"), Took: 2 * time.Second},
 	}
 	got := s.post("/topics/slow/b", "action", "empty", "confirmed", "1")
-	got.want(t, 200, "Failed in part: emptied channel slow / b", "nsqd 10.0.0.2:4151 done 3 ms", "nsqd 10.0.0.4:4151 failed timeout <2s> 2 s", "Try again where it failed")
+	got.want(t, 200, "Partially failed: emptied channel slow / b", "nsqd 10.0.0.2:4151 done 3 ms", "nsqd 10.0.0.4:4151 failed timeout <2s> 2 s", "Retry failed targets")
 	if !strings.Contains(got.body, `name="node" value="10.0.0.4:4151"`) || strings.Contains(got.body, `name="node" value="10.0.0.2:4151"`) {
 		t.Errorf("retries elsewhere:\n%s", got.body)
 	}
@@ -577,7 +577,7 @@ func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
 	late := clusterinfo.Result{Address: "10.0.0.4:4151", Kind: "nsqd", Err: fmt.Errorf("%w: no answer within 2s", clusterinfo.ErrUnknownOutcome)}
 	refused := clusterinfo.Result{Address: "10.0.0.3:4151", Kind: "nsqd", Err: errors.New("connection refused")}
 	done := clusterinfo.Result{Address: "10.0.0.2:4151", Kind: "nsqd"}
-	const failed, may = "Where it failed, nothing is known to have changed.", "it may still happen. Look before you try again."
+	const failed, may = "The failed targets reported no change.", "it may still take effect. Check their state before you retry."
 	for _, tt := range []struct {
 		name     string
 		results  []clusterinfo.Result
@@ -588,9 +588,9 @@ func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
 		sentence string
 		metric   string
 	}{
-		{"all", []clusterinfo.Result{late}, 504, "Outcome unknown: emptied", false, 504, "somebody emptied channel b of topic slow, of unknown outcome: it may still happen", "unknown"},
-		{"one", []clusterinfo.Result{done, late}, 200, "Outcome unknown: emptied", false, 0, "somebody emptied channel b of topic slow, of unknown outcome on 1 of 2 daemons: it may still happen there", "partial"},
-		{"and failed", []clusterinfo.Result{refused, late}, 200, "Failed in part: emptied", true, 504, "somebody emptied channel b of topic slow, which failed on 1 of 2 daemons, of unknown outcome on 1 of 2 daemons: it may still happen there", "unknown"},
+		{"all", []clusterinfo.Result{late}, 504, "Outcome unknown: emptied", false, 504, "an anonymous user emptied channel b of topic slow; the outcome is unknown and the action may still take effect", "unknown"},
+		{"one", []clusterinfo.Result{done, late}, 200, "Outcome unknown: emptied", false, 0, "an anonymous user emptied channel b of topic slow; the outcome is unknown on 1 of 2 daemons, where the action may still take effect", "partial"},
+		{"and failed", []clusterinfo.Result{refused, late}, 200, "Partially failed: emptied", true, 504, "an anonymous user emptied channel b of topic slow, which failed on 1 of 2 daemons; the outcome is unknown on 1 of 2 daemons, where the action may still take effect", "unknown"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := newSite(t, hungFake(), "")
@@ -630,21 +630,21 @@ func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
 
 func TestBulk(t *testing.T) {
 	s := newSite(t, hungFake(), "")
-	s.get("/topics?confirm=delete&name=audit&name=clicks").want(t, 200, "Delete 2 topics?", "These: audit and clicks.", "Drops 369 messages", "Type 2 to go on")
-	s.get("/topics?confirm=delete&name=audit").want(t, 200, "Delete 1 topic?", "Type audit to go on")
-	s.post("/topics", "action", "delete", "confirmed", "1", "expect", fingerprint([]*judged{{Topic: s.v.Topic("audit")}}), "typed", "1", "name", "audit").want(t, 422, "That is not audit.")
-	s.get("/topics?confirm=pause&f=noconsumer").want(t, 200, "No topic is ticked.", "All 1")
-	s.post("/topics", "action", "pause", "confirmed", "1", "f", "noconsumer", "expect", fingerprint([]*judged{{Topic: s.v.Topic("slow")}})).want(t, 200, "No topic is ticked.")
-	s.get("/topics?confirm=pause&f=noconsumer&all=1").want(t, 200, "Pause 1 topic?", "These: slow.")
-	s.get("/topics?confirm=pause&q=nothing").want(t, 200, "No topic is chosen.")
+	s.get("/topics?confirm=delete&name=audit&name=clicks").want(t, 200, "Delete 2 topics?", "Topics: audit and clicks.", "Drops 369 messages", "Type 2 to confirm")
+	s.get("/topics?confirm=delete&name=audit").want(t, 200, "Delete 1 topic?", "Type audit to confirm")
+	s.post("/topics", "action", "delete", "confirmed", "1", "expect", fingerprint([]*judged{{Topic: s.v.Topic("audit")}}), "typed", "1", "name", "audit").want(t, 422, "The confirmation does not match audit.")
+	s.get("/topics?confirm=pause&f=noconsumer").want(t, 200, "No topic is selected.", "All 1")
+	s.post("/topics", "action", "pause", "confirmed", "1", "f", "noconsumer", "expect", fingerprint([]*judged{{Topic: s.v.Topic("slow")}})).want(t, 200, "No topic is selected.")
+	s.get("/topics?confirm=pause&f=noconsumer&all=1").want(t, 200, "Pause 1 topic?", "Topics: slow.")
+	s.get("/topics?confirm=pause&q=nothing").want(t, 200, "The selection is empty.")
 	expect := func(path string) string {
 		_, rest, _ := strings.Cut(s.get(path).body, `name="expect" value="`)
 		print, _, _ := strings.Cut(rest, `"`)
 		return print
 	}
 	two := expect("/topics?confirm=delete&name=audit&name=clicks")
-	s.post("/topics", "action", "delete", "confirmed", "1", "expect", two, "typed", "3", "name", "audit", "name", "clicks").want(t, 422, "That is not 2. Nothing was done.")
-	s.post("/topics", "action", "delete", "confirmed", "1", "expect", two, "typed", "2", "name", "audit", "name", "orders").want(t, 422, "Meanwhile others pass the filter.")
+	s.post("/topics", "action", "delete", "confirmed", "1", "expect", two, "typed", "3", "name", "audit", "name", "clicks").want(t, 422, "The confirmation does not match 2. Nothing was done.")
+	s.post("/topics", "action", "delete", "confirmed", "1", "expect", two, "typed", "2", "name", "audit", "name", "orders").want(t, 422, "The set of matching topics has changed.")
 	s.post("/topics", "action", "pause", "q", "s", "all", "1").want(t, 200, "Pause 5 topics?")
 	if len(s.done) != 0 {
 		t.Fatalf("done: %+v", s.done)
@@ -677,10 +677,10 @@ func TestCreateAndPublish(t *testing.T) {
 		}
 	}
 	s.post("/topics/orders", "action", "publish", "body", "a\r\nb", "times", "3", "defer", "30s", "node", "10.0.0.1:4151").want(t, 303)
-	s.post("/topics/orders", "action", "publish", "body", "x", "times", "many").want(t, 422, "How often: a number")
-	s.post("/topics/orders", "action", "publish", "body", "x", "defer", "soon").want(t, 422, "Defer by: a duration")
+	s.post("/topics/orders", "action", "publish", "body", "x", "times", "many").want(t, 422, "Count must be a number")
+	s.post("/topics/orders", "action", "publish", "body", "x", "defer", "soon").want(t, 422, "The delay must be a duration")
 	s.post("/topics/orders", "action", "publish", "body", "").want(t, 422, "A message needs a body.")
-	s.post("/topics/orders", "action", "publish", "body", strings.Repeat("x", maxForm)).want(t, 413, "That is too much at once.")
+	s.post("/topics/orders", "action", "publish", "body", strings.Repeat("x", maxForm)).want(t, 413, "The request is too large.")
 	if len(s.done) != 3 {
 		t.Fatalf("did %+v", s.done)
 	}
@@ -690,7 +690,7 @@ func TestCreateAndPublish(t *testing.T) {
 	if a := s.done[2]; string(a.body) != "a\nb" || a.count != 3 || a.deferred != 30*time.Second || a.node != "10.0.0.1:4151" {
 		t.Errorf("did %+v", a)
 	}
-	s.get("/topics/new").want(t, 200, "inactive", "Created, and no nsqd has it yet: that is as it should be.")
+	s.get("/topics/new").want(t, 200, "inactive", "No nsqd has this topic yet, which is normal for a new topic.")
 }
 
 func TestTheFirstMessageGoesToAnNsqdThatThereIs(t *testing.T) {
@@ -703,7 +703,7 @@ func TestAWrongNameKeepsTheForm(t *testing.T) {
 	s := newSite(t, healthyFake(), "")
 	s.err = errInvalidTopic
 	got := s.post("/topics", "action", "create", "topic", "two words", "channel", "c")
-	got.want(t, 400, "That is no name for a topic.", "Nothing was created.")
+	got.want(t, 400, "Invalid topic name.", "Nothing was created.")
 	if !strings.Contains(got.body, `value="two words"`) || !strings.Contains(got.body, `value="c"`) {
 		t.Error("what was typed is lost")
 	}
@@ -730,7 +730,7 @@ func TestPeekFilters(t *testing.T) {
 	s := newSite(t, healthyFake(), "")
 	s.get("/topics/orders?tab=messages&peek=1&count=3").want(t, 200, "3 messages seen in 3 s")
 	s.post("/topics/orders", "action", "peek", "count", "3", "filter", "/^pl.in/").want(t, 200, "3 messages seen in 3 s, 1 of them contains /^pl.in/", "plain text")
-	s.post("/topics/orders", "action", "peek", "filter", "/(/").want(t, 200, "The filter is no expression")
+	s.post("/topics/orders", "action", "peek", "filter", "/(/").want(t, 200, "The filter is not a valid regular expression")
 	s.options.messageView = false
 	s.get("/topics/orders?tab=messages").want(t, 200, "nsqadmin runs with --disable-message-view")
 }
@@ -758,7 +758,7 @@ func TestTheTopicListFiltersSortsAndPages(t *testing.T) {
 	if got := order("/topics?q=TOPIC.0000"); len(got) != 10 {
 		t.Errorf("in another case: %v", got)
 	}
-	s.get("/topics?q=/(/").want(t, 200, "This is no expression", "No topic passes the filter.")
+	s.get("/topics?q=/(/").want(t, 200, "Invalid regular expression", "No topic matches the filter.")
 
 	rows, err := csv.NewReader(strings.NewReader(s.get("/topics?q=0001&format=csv").body)).ReadAll()
 	if err != nil || len(rows) != 12 || rows[1][0] != "topic.00001" {
@@ -797,7 +797,7 @@ func TestWhatNobodyCanKnowIsNotMissing(t *testing.T) {
 		s := newSite(t, f, "")
 		for _, path := range []string{"/topics/fresh", "/topics/fresh/c", "/nodes/10.0.0.9:4151"} {
 			got := s.get(path)
-			got.want(t, 503, "It is not known yet whether there is a", "No daemon has answered since nsqadmin was started.")
+			got.want(t, 503, "It is not known yet whether there is a", "No daemon has responded since nsqadmin started.")
 			if got.header.Get("Refresh") != "2" || strings.Contains(got.body, "NOT_FOUND") {
 				t.Errorf("%s of %s: refresh %q\n%s", path, name, got.header.Get("Refresh"), got.body)
 			}
@@ -812,7 +812,7 @@ func TestWhatNobodyCanKnowIsNotMissing(t *testing.T) {
 	f.v.Topics = append(f.v.Topics, &clusterinfo.Topic{Name: "zz", StaleNodes: 1, Nodes: []*clusterinfo.TopicOnNode{{Node: lost, Stats: &clusterinfo.TopicStats{Name: "zz"}}}})
 	s := newSite(t, f, "")
 	s.get("/topics/zz").want(t, 200, "zz")
-	s.get("/topics/zz/c").want(t, 503, "It is not known yet whether there is a channel called c.", "None of the nsqds that have topic zz has answered")
+	s.get("/topics/zz/c").want(t, 503, "It is not known yet whether there is a channel called c.", "None of the nsqds that have topic zz has responded")
 	if got := s.get("/topics/absent"); got.status != 404 || got.header.Get("Refresh") != "" {
 		t.Errorf("absent: %d, refresh %q", got.status, got.header.Get("Refresh"))
 	}
@@ -886,7 +886,7 @@ func TestWhatLostNsqdsAreCalled(t *testing.T) {
 			if len(problems) == 0 || !strings.Contains(problems[0].What+" "+problems[0].Why, tt.text) || !strings.Contains(problems[0].Do, tt.do) {
 				t.Errorf("got %+v", problems)
 			}
-			newSite(t, f, "").get("/nodes/"+n.Address).want(t, 200, tt.word, "The error as it came", tt.err.Error())
+			newSite(t, f, "").get("/nodes/"+n.Address).want(t, 200, tt.word, "Error details", tt.err.Error())
 		})
 	}
 }

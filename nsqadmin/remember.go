@@ -46,7 +46,7 @@ func lossOf(p *problem, c *clusterinfo.Cluster) *event {
 	if slices.ContainsFunc(c.Lost, func(l cluster.Loss) bool { return l.NSQD == lost.NSQD && l.Since.Equal(lost.Since) }) {
 		return nil
 	}
-	return &event{Event: cluster.Event{At: lost.Since, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s came back without %s that it had", p.NSQD, phrase.Count(p.Size, "message"))},
+	return &event{Event: cluster.Event{At: lost.Since, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s restarted and lost %s", p.NSQD, phrase.Count(p.Size, "message"))},
 		key: fmt.Sprintf("%s%s/%d", cluster.LossPrefix, p.NSQD, lost.Since.Unix()), about: lost}
 }
 
@@ -59,6 +59,6 @@ func absenceOf(p *problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time
 		return nil
 	}
 	absence := cluster.Absence{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}
-	return &event{Event: cluster.Event{At: now, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s is gone, with %s on it", p.NSQD, phrase.Count(p.Size, "message"))},
+	return &event{Event: cluster.Event{At: now, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s is unreachable and holds %s", p.NSQD, phrase.Count(p.Size, "message"))},
 		key: fmt.Sprintf("%s%s/%d", cluster.AbsencePrefix, p.NSQD, p.Since.Unix()/60), about: absence}
 }

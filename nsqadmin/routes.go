@@ -46,7 +46,7 @@ func (s *Server) handler() (http.Handler, error) {
 	}
 	foreign.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.refusedOrigin.Do(func() {
-			s.log.Warn("an action was refused: it is of a page at another address than that at which nsqadmin was asked; if a proxy is in between, see --trusted-origin",
+			s.log.Warn("cross-origin request rejected; if a proxy changes the Host header, set --trusted-origin",
 				"origin", r.Header.Get("Origin"), "host", r.Host, "remote", r.RemoteAddr)
 		})
 		s.refuse(w, r, errCrossOrigin)

@@ -191,7 +191,7 @@ func (s *Server) warnOfNames() {
 			host = h
 		}
 		if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil && s.stopping.Err() == nil {
-			s.log.Warn("an address cannot be resolved", "address", address, "err", err)
+			s.log.Warn("failed to resolve an address", "address", address, "err", err)
 		}
 	}
 }

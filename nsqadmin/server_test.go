@@ -237,7 +237,7 @@ func TestAnActionThatNobodyWasAskedForIsNotDone(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	in := startWith(t, lookupd)
 	in.do200("POST", "/api/topics", `{"topic":"t","channel":"c"}`)
-	if got := in.ask("POST", "/api/topics/t", `{"action":"empty"}`); got.status != 200 || got.JSON["message"] != "WARNING: nothing was changed: there was no nsqd to ask" {
+	if got := in.ask("POST", "/api/topics/t", `{"action":"empty"}`); got.status != 200 || got.JSON["message"] != "WARNING: nothing was changed: no nsqd has the topic or channel" {
 		t.Errorf("an inactive topic is emptied: %d %s", got.status, got.body)
 	}
 	form := func(r *http.Request) { r.Header.Set("Content-Type", "application/x-www-form-urlencoded") }

@@ -175,7 +175,7 @@ func TestLooksAtMessages(t *testing.T) {
 		if !strings.HasPrefix(first["body"].(string), "message ") || first["node"] != a.HTTP || first["size"].(float64) < 9 || len(first["id"].(string)) != 16 {
 			t.Errorf("a message is shown as %v", first)
 		}
-		if !strings.Contains(got.JSON["message"].(string), "nsqd "+b.HTTP+": the topic has no channel there") {
+		if !strings.Contains(got.JSON["message"].(string), "nsqd "+b.HTTP+": the topic has no channel on this nsqd") {
 			t.Errorf("message %q, want that the nsqd without a channel is left out", got.JSON["message"])
 		}
 		break

@@ -243,12 +243,12 @@ func (w *verdict) pausedAt(topic, channel string) time.Time {
 func (w *verdict) channel(topic, channel string) status {
 	i, ok := w.index(topic)
 	if !ok {
-		return status{neutral, "unknown", "not asked yet"}
+		return status{neutral, "unknown", "not polled yet"}
 	}
 	t := &w.topics[i]
 	at := slices.IndexFunc(t.Channels, func(c *clusterinfo.Channel) bool { return c.Name == channel })
 	if at < 0 {
-		return status{neutral, "unknown", "not asked yet"}
+		return status{neutral, "unknown", "not polled yet"}
 	}
 	return statusOf(t.channels[at].State)
 }
@@ -257,13 +257,13 @@ func (w *verdict) channel(topic, channel string) status {
 func (w *verdict) sumUp(v *clusterinfo.View, known []judge.Known) {
 	switch {
 	case v.At.IsZero():
-		w.Level, w.Text, w.Do = neutral, "Starting.", "No daemon has answered yet; this takes a second or two."
+		w.Level, w.Text, w.Do = neutral, "Starting.", "Waiting for the first response from a daemon."
 		return
 	case len(w.Problems) == 0 || w.Problems[0].Level == notice:
 		calm, well := judge.Calm(known)
 		w.Level, w.Text, w.Do = good, calm+".", w.healthy(v)
 		if !well {
-			w.Level, w.LinkText = notice, "Look"
+			w.Level, w.LinkText = notice, "Details"
 		}
 		if n := len(w.Problems); n > 0 {
 			w.LinkText = phrase.Count(n, "hint")
@@ -271,9 +271,9 @@ func (w *verdict) sumUp(v *clusterinfo.View, known []judge.Known) {
 		return
 	}
 	first := w.Problems[0]
-	w.Level, w.Text, w.Do, w.Path, w.Query, w.LinkText = first.Level, first.What, first.Do, first.Path, first.Query, "Look"
+	w.Level, w.Text, w.Do, w.Path, w.Query, w.LinkText = first.Level, first.What, first.Do, first.Path, first.Query, "Details"
 	if more := len(w.Problems) - 1; more > 0 {
-		w.LinkText = fmt.Sprintf("Look, and at %d more", more)
+		w.LinkText = fmt.Sprintf("Details and %d more", more)
 		w.Path = nil
 	}
 }
@@ -285,9 +285,9 @@ func (w *verdict) Mark() string { return map[level]string{bad: "✖", caution: "
 func (w *verdict) Spoken() string {
 	switch w.Level {
 	case bad:
-		return "Trouble: " + w.Text
+		return "Critical: " + w.Text
 	case caution:
-		return "Needs you: " + w.Text
+		return "Needs attention: " + w.Text
 	}
 	return w.Text
 }
@@ -348,7 +348,7 @@ var kinds = []struct {
 	is         func(*judged) bool
 }{
 	{"", "All", func(*judged) bool { return true }},
-	{"attention", "Needs you", func(t *judged) bool { return t.needs || t.Level.rank() >= caution.rank() }},
+	{"attention", "Needs attention", func(t *judged) bool { return t.needs || t.Level.rank() >= caution.rank() }},
 	{"backlog", "Backlog", func(t *judged) bool { return t.backlog }},
 	{"noconsumer", "No consumer", func(t *judged) bool { return t.noConsumer }},
 	{"paused", "Paused", func(t *judged) bool { return t.paused }},

@@ -66,7 +66,7 @@ func (s *Server) waiting(r *http.Request, topic, channel string) (messages []*wa
 	return messages, left, nil
 }
 
-var errSilent = errors.New("it does not answer")
+var errSilent = errors.New("unreachable")
 
 func newWaiting(nsqd string, m clusterinfo.Message) *waitingMessage {
 	w := &waitingMessage{State: m.State, peeked: peeked{
@@ -80,7 +80,7 @@ func newWaiting(nsqd string, m clusterinfo.Message) *waitingMessage {
 
 // errNotItsNSQD is the result for an address that is of no nsqd with the topic: it comes from
 // a form, and nobody else is to be asked for anything.
-var errNotItsNSQD = errors.New("no nsqd of this address has the topic")
+var errNotItsNSQD = errors.New("no nsqd at this address has the topic")
 
 // changeMessages deletes, hurries or moves the action's messages, each on its nsqd.
 func (s *Server) changeMessages(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
@@ -99,7 +99,7 @@ func (s *Server) changeMessages(ctx context.Context, a *action, v *clusterinfo.V
 		start := time.Now()
 		done, err := s.client.ChangeMessages(ctx, nsqd, a.topic, a.channel, verb, ids, a.to)
 		if missing := len(ids) - done; err == nil && missing > 0 {
-			err = fmt.Errorf("%s of %d %s not there to be changed: finished, or in flight", phrase.Count(missing, "message"), len(ids), phrase.Verb(missing, "was", "were"))
+			err = fmt.Errorf("%s of %d %s not changed: already finished or in flight", phrase.Count(missing, "message"), len(ids), phrase.Verb(missing, "was", "were"))
 		}
 		results = append(results, clusterinfo.Result{Address: nsqd, Kind: "nsqd", Err: err, Took: time.Since(start)})
 	}

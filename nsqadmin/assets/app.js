@@ -24,7 +24,7 @@ function showPill() {
   age.hidden = !frozen && (live || now - shown < silence)
   document.body.classList.toggle('away', !frozen && !age.hidden)
   const seconds = Math.round((now - shown) / 1000), of = $('footer time')?.textContent
-  if (!age.hidden && of) age.textContent = `Numbers of ${of}, ${seconds < 100 ? seconds + ' s' : Math.round(seconds / 60) + ' min'} old`
+  if (!age.hidden && of) age.textContent = `Data from ${of}, ${seconds < 100 ? seconds + ' s' : Math.round(seconds / 60) + ' min'} old`
 }
 
 // read fetches a page that nobody sees, for parts of it. It says so, and what is shown once
@@ -138,7 +138,7 @@ async function entitle() {
   try {
     document.title = (await read(location.href)).title
   } catch {
-    document.title = '✖ nsqadmin does not answer'
+    document.title = '✖ nsqadmin is unreachable'
   }
 }
 function hear() {
@@ -187,7 +187,7 @@ function chosen() {
   const text = $('#chosen')
   if (!text) return
   const n = $$('input[name=name]:checked').length
-  text.textContent = n ? `With the ${n} ticked:` : text.dataset.none
+  text.textContent = n ? `${n} selected:` : text.dataset.none
 }
 
 document.addEventListener('change', e => {
@@ -228,7 +228,7 @@ document.addEventListener('click', async e => {
       await navigator.clipboard.writeText(copy.dataset.copy)
       copy.textContent = 'Copied'
     } catch {
-      copy.textContent = copySelected(copy.dataset.copy) ? 'Copied' : 'Copy refused'
+      copy.textContent = copySelected(copy.dataset.copy) ? 'Copied' : 'Copy failed'
       copy.focus()
     }
     setTimeout(() => { copy.textContent = was }, 1200)

@@ -61,15 +61,15 @@ func TestTroubleIsSettledByKeyboardAlone(t *testing.T) {
 		t.Errorf("after a refresh %q has the focus", got)
 	}
 	tb.press(kb.Enter)
-	tb.see("Numbers of 2 of 2 nsqds")
+	tb.see("Reporting 2 of 2 nsqds")
 
-	tb.tabTo("Look at the messages that wait")
+	tb.tabTo("Browse queued messages")
 	tb.press(kb.Enter)
-	tb.see("Waiting messages")
+	tb.see("Queued messages")
 	tb.see(`"number": 1`)
 	tb.tabTo("archive")
 	tb.press(kb.Enter)
-	tb.see("Numbers of 2 of 2 nsqds")
+	tb.see("Reporting 2 of 2 nsqds")
 
 	tb.tabTo("Empty")
 	tb.press(kb.Enter)
@@ -102,13 +102,13 @@ func TestTroubleIsSettledByKeyboardAlone(t *testing.T) {
 	tb.tabTo("Overview")
 	tb.press(kb.Enter)
 	tb.see("Fastest growing")
-	tb.tabTo("Known: Channel orders / billing has messages and no consumer.")
+	tb.tabTo("Silence: Channel orders / billing has messages and no consumer.")
 	tb.press(kb.Enter)
-	tb.see("Who knows of a problem need not be told of it")
-	tb.tabTo("Set aside")
+	tb.see("A silence hides a problem from all users")
+	tb.tabTo("Silence")
 	tb.press(" ")
-	tb.see("Known: 1 problem")
-	tb.see("1 problem that is known")
+	tb.see("Silenced 1 problem")
+	tb.see("1 silenced problem")
 }
 
 func TestKeyboard(t *testing.T) {
@@ -144,7 +144,7 @@ func TestKeyboard(t *testing.T) {
 	newReader(t, s.base).sees("/topics/orders/archive", "Depth 1,240")
 	time.Sleep(3 * time.Second) // a live page has it within one
 	tb.fact("Depth", "240")
-	tb.until("it says how old its numbers are", "/^Numbers of .*, \\d+ s old$/.test(document.querySelector('#age').innerText)")
+	tb.until("it says how old its numbers are", "/^Data from .*, \\d+ s old$/.test(document.querySelector('#age').innerText)")
 	tb.shot("frozen")
 	tb.press(" ")
 	tb.fact("Depth", "1,240")

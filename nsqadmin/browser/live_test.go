@@ -3,6 +3,7 @@ package browser
 import (
 	"context"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -43,7 +44,7 @@ func (tb *tab) namesLeader(s *stack, not *localcluster.Process) *localcluster.Pr
 	tb.t.Helper()
 	for end := time.Now().Add(patience); ; time.Sleep(glance) {
 		p := s.leader()
-		if p != not && eval[bool](tb, shows+".includes("+quote(p.Name+" leads term")+")") {
+		if p != not && eval[bool](tb, shows+".includes("+quote("Leader: "+p.Name+" ")+")") {
 			return p
 		}
 		if time.Now().After(end) {
@@ -64,7 +65,7 @@ func TestKilledLeaderIsSeenWithoutAReload(t *testing.T) {
 	killed := time.Now()
 	tb.namesLeader(s, old)
 	t.Logf("the page names the next leader %v after the kill", time.Since(killed).Round(time.Millisecond))
-	tb.see("unreachable")
+	tb.see(old.Name + " unreachable")
 	tb.see("cannot lose another")
 	tb.stayed()
 	tb.shot("cluster-leader-killed")
@@ -72,7 +73,7 @@ func TestKilledLeaderIsSeenWithoutAReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	tb.see("can lose 1 more")
-	tb.gone("unreachable")
+	tb.gone(old.Name + " unreachable")
 	tb.stayed()
 	tb.audit("after an election")
 	tb.shot("cluster-healed")
@@ -91,7 +92,8 @@ func TestLeaderlessClusterSaysWhatWorksAndWhatWaits(t *testing.T) {
 	}
 	tb.see("The majority of the nsqlookupds is lost.")
 	tb.see("Lookups: consumers find the nsqds that were registered")
-	tb.see("nsqds repeat their registration until it is committed")
+	tb.see("each member lists the nsqds connected to it")
+	tb.see("Unavailable Consistent reads and failovers.")
 	tb.see("Start n1 and n2 again")
 	tb.until(last.Name+" waits, and is not said to refuse lookups", "[...document.querySelectorAll('tr')].some(r => r.innerText.includes("+quote(last.Name)+") && r.innerText.includes('waiting'))")
 	tb.stayed()
@@ -168,7 +170,7 @@ func TestSilenceIsNotLive(t *testing.T) {
 		t.Fatal(err)
 	}
 	tb.see("Reconnecting")
-	tb.until("it says how old its numbers are", "/^Numbers of .*:.*:.*, \\d+ s old$/.test(document.querySelector('#age').innerText)")
+	tb.until("it says how old its numbers are", "/^Data from .*:.*:.*, \\d+ s old$/.test(document.querySelector('#age').innerText)")
 	tb.until("that can be seen", "getComputedStyle(document.querySelector('#age')).opacity === '1'")
 	tb.shot("silence")
 	s.publish("orders", 500)
@@ -211,11 +213,12 @@ func TestStoppedNSQDSlowsNoPageAndItsNumbersStay(t *testing.T) {
 	if err := hung.Pause(); err != nil {
 		t.Fatal(err)
 	}
+	staleDepth := regexp.MustCompile(`\b120 \S+ s ago`) // the page can also show the age of a pause
 	got := r.until("/topics/orders/archive", "says how old the numbers of "+hung.Name+" are", func(s *sheet) bool {
-		return strings.Contains(words(s.doc), " s ago")
+		return staleDepth.MatchString(words(s.doc))
 	})
 	expectPage(t, got, http.StatusOK, "240")
-	expectPage(t, r.get("/waiting?topic=orders&channel=billing"), http.StatusOK, "nsqd "+hung.HTTP+": it does not answer")
+	expectPage(t, r.get("/waiting?topic=orders&channel=billing"), http.StatusOK, "nsqd "+hung.HTTP+": unreachable")
 	after, path := slowest()
 	t.Logf("the slowest page takes %v, with an nsqd stopped %v", before.Round(time.Microsecond), after.Round(time.Microsecond))
 	// 150 ms is what a page may wait for the clients of a channel.
@@ -235,7 +238,7 @@ func TestStoppedNSQDSlowsNoPageAndItsNumbersStay(t *testing.T) {
 		tb.expect("502") // that of the page that says which nsqd did it
 		tb.open("/topics/orders/archive")
 		tb.button("Pause")
-		tb.see("Try again where it failed")
+		tb.see("Retry failed targets")
 		tb.audit("after an action that one nsqd did not answer")
 		tb.shot("nsqd-stopped-outcome")
 		tb.width(390)
@@ -245,6 +248,6 @@ func TestStoppedNSQDSlowsNoPageAndItsNumbersStay(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.until("/topics/orders/archive", "is up to date again", func(s *sheet) bool {
-		return !strings.Contains(words(s.doc), " s ago")
+		return !staleDepth.MatchString(words(s.doc)) && strings.Contains(words(s.doc), "Reporting 2 of 2 nsqds")
 	})
 }

@@ -119,7 +119,7 @@ func TestBehindNginxAsItComes(t *testing.T) {
 	tb.see("Copied")
 	tb.expect("403")
 	tb.button("Unpause")
-	tb.see("Refused: this is of a page at another address.")
+	tb.see("Cross-origin request rejected.")
 	tb.see("proxy_set_header Host $http_host;")
 	tb.audit("refused")
 	tb.shot("nginx-refused")

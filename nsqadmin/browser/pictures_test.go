@@ -60,7 +60,7 @@ func TestPictures(t *testing.T) {
 			tb.picture(filepath.Join(*pictures, name+"-"+scheme+".png"))
 		}
 	}
-	take("overview", "/", "Last events")
+	take("overview", "/", "Recent events")
 	take("topics", "/topics", "orders")
 	take("topic", "/topics/orders", "billing")
 	tb.open("/cluster")
@@ -68,8 +68,8 @@ func TestPictures(t *testing.T) {
 	if err := old.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	tb.see("unreachable")
-	take("cluster-leader-killed", "/cluster", "unreachable")
+	tb.see(old.Name + " unreachable")
+	take("cluster-leader-killed", "/cluster", old.Name+" unreachable")
 	if err := old.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -92,9 +92,9 @@ func TestWhoMayOnlyLook(t *testing.T) {
 			}
 		}
 	}
-	expectPage(t, r.get("/topics/orders?confirm=delete"), http.StatusForbidden, "You may not do that")
+	expectPage(t, r.get("/topics/orders?confirm=delete"), http.StatusForbidden, "Permission denied")
 	forged := form{method: http.MethodPost, action: parseURL(t, s.base+"/topics/orders"), fields: url.Values{"action": {"delete"}, "confirmed": {"1"}, "typed": {"orders"}}}
-	expectPage(t, r.submit(forged), http.StatusForbidden, "You may not do that")
+	expectPage(t, r.submit(forged), http.StatusForbidden, "Permission denied")
 	expectPage(t, r.get("/topics/orders"), http.StatusOK, "Depth 480")
 
 	r.header = http.Header{"X-Forwarded-User": {"alice"}}
@@ -204,7 +204,7 @@ func TestFormsWithoutJavaScript(t *testing.T) {
 	got = r.submit(r.get("/topics").form(t, "Create"), "topic", "made", "channel", "here")
 	expectPage(t, got, http.StatusOK, "Created channel made / here")
 	got = r.submit(r.get("/topics").form(t, "Create"), "topic", "not a name")
-	expectPage(t, got, http.StatusBadRequest, "no name for a topic")
+	expectPage(t, got, http.StatusBadRequest, "Invalid topic name")
 
 	got = r.submit(r.get("/topics/orders?tab=messages").form(t, "Publish"), "body", "hello from a form", "times", "3")
 	expectPage(t, got, http.StatusOK, "Published")
@@ -217,7 +217,7 @@ func TestFormsWithoutJavaScript(t *testing.T) {
 	}
 
 	got = r.submit(r.get("/topics?q=orders").form(t, "Pause"))
-	expectPage(t, got, http.StatusOK, "No topic is ticked.")
+	expectPage(t, got, http.StatusOK, "No topic is selected.")
 	got = r.submit(got.form(t, "All 1"))
 	expectPage(t, got, http.StatusOK, "Pause 1 topic?")
 	got = r.submit(got.form(t, "Pause 1 topic"))

@@ -252,5 +252,5 @@ func (s *stack) fill() {
 	r.sees("/topics/lonely", "Depth 14")
 	r.sees("/topics/temp%23ephemeral/now%23ephemeral", "2 of 2 nsqds")
 	r.sees("/topics/clicks/stats", "Consumers 2")
-	r.sees("/cluster", "leads term")
+	r.sees("/cluster", "Leader: ")
 }
