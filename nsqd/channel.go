@@ -497,6 +497,9 @@ func (c *Channel) setReady(co *consumer, n int64) {
 
 // SetPaused says whether consumers are sent messages, and writes that to nsqd.dat.
 func (c *Channel) SetPaused(paused bool) error {
+	c.topic.mu.Lock()
+	c.topic.subscription.PauseChanging(c.name)
+	c.topic.mu.Unlock()
 	c.mu.Lock()
 	c.paused = paused
 	c.rouseForAll()

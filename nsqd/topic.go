@@ -465,6 +465,7 @@ func (t *Topic) closeUnused() bool {
 // nsqd.dat.
 func (t *Topic) SetPaused(paused bool) error {
 	t.mu.Lock()
+	t.subscription.PauseChanging("")
 	t.paused = paused
 	t.route()
 	t.mu.Unlock()

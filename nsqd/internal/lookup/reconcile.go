@@ -74,6 +74,11 @@ type reconciler struct {
 	deletions uint64
 	former    []string // channels of a deleted topic of the same name
 	unsaved   bool
+
+	// An event that was in transit during a local pause or unpause may be older than that
+	// request. The registry's pause of the name is ignored until a later question is answered.
+	overridden map[string]uint64 // by channel, "" for the topic: the value of overrides at that time
+	overrides  uint64
 }
 
 func newReconciler(s State) *reconciler {
@@ -114,11 +119,21 @@ func (r *reconciler) remove(name string) {
 func (r *reconciler) exclude(name string) {
 	delete(r.local, name)
 	delete(r.missing, name)
+	delete(r.overridden, name)
 	r.deletions++
 	r.deleted[name] = r.deletions
 	if len(r.deleted) > maxDeletions {
 		r.prune(maxDeletions-keptDeletions, nil)
 	}
+}
+
+// override records a local pause or unpause of a channel, or of the topic if name is empty.
+func (r *reconciler) override(name string) {
+	if r.overridden == nil {
+		r.overridden = make(map[string]uint64)
+	}
+	r.overrides++
+	r.overridden[name] = r.overrides
 }
 
 // prune forgets all but the newest keep deletions of channels that are not listed.
@@ -141,14 +156,19 @@ func (r *reconciler) cluster(id string) *clusterState {
 }
 
 // A mark is the state of a reconciler at the time of a request.
-type mark struct{ deletions, index uint64 }
+type mark struct{ deletions, overrides, index uint64 }
 
 func (r *reconciler) mark(cluster string) mark {
-	m := mark{deletions: r.deletions}
+	m := mark{deletions: r.deletions, overrides: r.overrides}
 	if c := r.cluster(cluster); c != nil {
 		m.index = c.Index
 	}
 	return m
+}
+
+// answered records that a request sent at m was answered.
+func (r *reconciler) answered(m mark) {
+	maps.DeleteFunc(r.overridden, func(_ string, at uint64) bool { return at <= m.overrides })
 }
 
 // confirmed records that a request sent at m was answered consistently at index.
@@ -227,12 +247,15 @@ func (r *reconciler) apply(a wire.SubscriptionEvent, u *Update) {
 // all pauses of a. Because only changes count, a local pause or unpause stays in effect.
 func (r *reconciler) applyPauses(a wire.SubscriptionEvent, last *clusterState, u *Update) (all []string) {
 	visit := func(name string, paused bool) {
-		if paused {
-			all = append(all, name)
-		}
 		hadPause := func(c clusterState) bool {
 			_, found := slices.BinarySearch(c.Paused, name)
 			return found
+		}
+		if last != nil && a.Cluster != "" && r.overridden[name] > 0 {
+			paused = hadPause(*last)
+		}
+		if paused {
+			all = append(all, name)
 		}
 		changed := false
 		switch {

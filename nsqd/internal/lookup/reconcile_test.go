@@ -64,6 +64,7 @@ func (m *model) do(step string) {
 		index, _ := strconv.ParseUint(w[2], 10, 64)
 		e := event(w[1], index, w[3:]...)
 		if e.Consistent = w[0] == "ask"; e.Consistent {
+			m.answered(m.mark(e.Cluster))
 			m.confirmed(e.Cluster, index, m.mark(e.Cluster))
 		}
 		m.hear(e)
@@ -75,6 +76,7 @@ func (m *model) do(step string) {
 		m.remove(w[1])
 		delete(m.paused, w[1])
 	case "pause", "unpause":
+		m.override(w[1])
 		m.paused[w[1]] = w[0] == "pause"
 	case "former":
 		m.former = w[1:]
@@ -116,6 +118,10 @@ func TestReconcile(t *testing.T) {
 		{"unpause during a restart", "ask x 1 ! a!; restart; ask x 2 a", "a"},
 		{"local unpause stays", "ask x 1 a!; unpause a; restart; ask x 2 a!; ask y 1 a!; poll a!", "a"},
 		{"local pause stays", "ask x 1 a; pause a; restart; ask x 2 a", "a!"},
+		{"late pause event", "ask x 1 a; pause a; unpause a; hear x 2 a!", "a"},
+		{"late unpause event", "ask x 1 a!; unpause a; pause a; hear x 2 a", "a!"},
+		{"registry pause during a local unpause", "ask x 1 a; unpause a; hear x 2 a!; ask x 2 a!", "a!"},
+		{"registry unpause after a local pause", "ask x 1 a; pause a; ask x 2 a!; hear x 3 a", "a"},
 		{"lost registry unpauses nothing", "ask x 1 ! a!; ask y 1 a; poll a", "! a!"},
 		{"deletion from the registry unpauses nothing", "ask x 1 a!; hear x 2; hear x 3 a", "a!"},
 	} {

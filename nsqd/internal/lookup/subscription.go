@@ -98,6 +98,18 @@ func (s *Subscription) ChannelDeleted(channel string) {
 	s.topics.confirm(s)
 }
 
+// PauseChanging records a local request to pause or unpause the channel, or the topic if
+// channel is empty. Events that are already in transit do not undo the request.
+func (s *Subscription) PauseChanging(channel string) {
+	if wire.Ephemeral(channel) {
+		return
+	}
+	s.topics.mu.Lock()
+	defer s.topics.mu.Unlock()
+	s.rules.override(channel)
+	s.topics.confirm(s)
+}
+
 // Close ends the Subscription of a deleted topic. A call to the Topic may still be running.
 func (s *Subscription) Close() {
 	t := s.topics

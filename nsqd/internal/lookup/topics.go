@@ -204,7 +204,7 @@ func (t *topics) sweep(src *source) {
 	}
 }
 
-// confirm asks the streams about s again, to get a fence for a deletion. mu is held.
+// confirm asks the streams about s again, to order their events after a local change. mu is held.
 func (t *topics) confirm(s *Subscription) {
 	for _, src := range t.sources {
 		if src.followed[s.name] {
@@ -237,6 +237,9 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question) {
 		return // meant for a deleted topic of the same name
 	}
 	s.heard[src] = true
+	if s == q.sub {
+		s.rules.answered(q.mark)
+	}
 	if e.Consistent {
 		s.rules.confirmed(e.Cluster, e.Index, q.mark)
 	}
