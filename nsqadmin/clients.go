@@ -105,8 +105,8 @@ func (l *clientLists) close() {
 }
 
 // clients returns the clients of one channel, by nsqd, if topic and channel are given, all
-// clients of one nsqd, if node is given, and all there are if nothing is. It asks only nsqds that are up, waits at
-// most 150 ms in all, and gives the answers of the last second again. missing are the
+// clients of one nsqd, if node is given, and all there are if nothing is. It asks only nsqds that are up, waits
+// until ctx is done or the requests time out, and gives the answers of the last second again. missing are the
 // nsqds whose clients are not in the result.
 func (s *Server) clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
 	v := s.view()
@@ -130,8 +130,6 @@ func (s *Server) clients(ctx context.Context, topic, channel, node string) (stat
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, clientsWait)
-	defer cancel()
 	stats = make(map[string]*clusterinfo.NodeStats)
 	for _, n := range nodes {
 		list := lists[n.Address]
@@ -164,4 +162,12 @@ func (l *clientList) answer() *clusterinfo.NodeStats {
 	default:
 	}
 	return nil
+}
+
+// clients is Server.clients limited to clientsWait. A page refreshes itself and shows a late
+// answer then. An API client asks once, so the API waits for the request timeout.
+func (p *pages) clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
+	ctx, cancel := context.WithTimeout(ctx, clientsWait)
+	defer cancel()
+	return p.src.clients(ctx, topic, channel, node)
 }

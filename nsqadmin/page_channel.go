@@ -162,7 +162,7 @@ func drainTime(depth int64, pub, fin float64) (text, why string) {
 
 // consumers returns those of a topic, of one of its channels, or of an nsqd.
 func (p *pages) consumers(r *http.Request, topic, channel, node string) (rows []clientRow, missing []string) {
-	stats, missing := p.src.clients(r.Context(), topic, channel, node)
+	stats, missing := p.clients(r.Context(), topic, channel, node)
 	for address, s := range stats {
 		for _, t := range s.Topics {
 			if topic != "" && t.Name != topic {

@@ -168,7 +168,7 @@ func (p *pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 	data.List, topics = partOf(r.URL.Query(), topics, func(t *clusterinfo.TopicStats) []string { return []string{t.Name} })
 	consumers := map[key][]*clusterinfo.ClientStats{}
 	if data.Many = data.List.All > rowsAPage; !data.Many {
-		stats, missing := p.src.clients(r.Context(), "", "", n.Address)
+		stats, missing := p.clients(r.Context(), "", "", n.Address)
 		data.Unknown = len(missing) > 0
 		if s := stats[n.Address]; s != nil {
 			data.Memory = cmp.Or(s.Memory, data.Memory)

@@ -10,6 +10,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -421,6 +424,26 @@ func TestAHungNsqdHoldsUpNobody(t *testing.T) {
 		t.Errorf("it took %v", took)
 	}
 	in.await("/api/topics/t", "a warning about the one that hangs", has("WARNING: nsqd "+hung.Addr().String()))
+}
+
+// A script asks once, so the API waits for the consumers of a slow nsqd longer than a page does.
+func TestAPIWaitsForTheClientsOfASlowNsqd(t *testing.T) {
+	node := nsqdtest.Start(t)
+	node.Publish("t", "1")
+	node.Post("/channel/create?topic=t&channel=c", "")
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.HTTP})
+	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("channel") == "c" {
+			time.Sleep(2 * clientsWait)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(slow.Close)
+	in := start(t, func(o *Options) {
+		o.NSQDHTTPAddresses = []string{slow.Listener.Addr().String()}
+		o.PollInterval = time.Minute
+	})
+	in.do200("GET", "/api/topics/t/c", "") // fails on the warning that clients are missing
 }
 
 // A page right after the start waits for the first answers, as the API does.
