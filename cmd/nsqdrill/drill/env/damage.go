@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"time"
 
 	"nsqraft/internal/dirlist"
 	"nsqraft/internal/localcluster"
@@ -48,7 +49,7 @@ func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind,
 		return undo, false, err
 	}
 	return func(ctx context.Context) error {
-		if p.State() != localcluster.Down {
+		if survives(ctx, p) {
 			return nil
 		}
 		if err := empty(p.Data); err != nil {
@@ -56,6 +57,15 @@ func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind,
 		}
 		return start(p)(ctx)
 	}, verified, nil
+}
+
+// survives waits until p is ready or has exited, and reports whether it still runs. A member
+// that has only just started may not have read its log yet.
+func survives(ctx context.Context, p *localcluster.Process) bool {
+	for ctx.Err() == nil && p.State() != localcluster.Down && ping(ctx, nodeOf(p)) != nil {
+		time.Sleep(readyPause)
+	}
+	return settled(ctx, p)
 }
 
 // flipBit flips one bit of the last entries of a log.
