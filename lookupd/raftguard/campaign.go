@@ -62,8 +62,8 @@ func (t *Transport) Campaign(ctx context.Context) error {
 	case t.requests <- rpc:
 		return nil
 	case <-t.done:
-		return fmt.Errorf("stand for election: %w", raft.ErrTransportShutdown)
+		return fmt.Errorf("start an election: %w", raft.ErrTransportShutdown)
 	case <-ctx.Done():
-		return fmt.Errorf("stand for election: raft is busy: %w", context.Cause(ctx))
+		return fmt.Errorf("start an election: raft is busy: %w", context.Cause(ctx))
 	}
 }

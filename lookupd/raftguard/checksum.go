@@ -15,7 +15,7 @@ var (
 	ErrCorrupt = errors.New("corrupt log entry")
 
 	// ErrLaterVersion is wrapped by the errors for what only a later version can read.
-	ErrLaterVersion = errors.New("a format unknown to this version")
+	ErrLaterVersion = errors.New("unsupported format")
 )
 
 // CorruptError says that a log entry is not what its leader wrote.
@@ -70,17 +70,17 @@ func Verify(l *raft.Log) error {
 		return &CorruptError{Index: l.Index, Reason: fmt.Sprintf(format, args...)}
 	}
 	if len(l.Extensions) == 0 {
-		return refuse("it carries no checksum")
+		return refuse("it has no checksum")
 	}
 	version, sum := l.Extensions[0], l.Extensions[1:]
 	got := binary.BigEndian.AppendUint32(nil, checksum(l))
 	switch matches := bytes.Equal(sum, got); {
 	case version > sealVersion && !matches: // else the version is what was damaged
-		return fmt.Errorf("%w: the checksum of log entry %d has format %d; this one reads %d", ErrLaterVersion, l.Index, version, sealVersion)
+		return fmt.Errorf("%w: the checksum of log entry %d has format %d; this version supports up to %d", ErrLaterVersion, l.Index, version, sealVersion)
 	case version != sealVersion || len(sum) != len(got):
 		return refuse("its checksum is in an unknown format (% x)", l.Extensions)
 	case !matches:
-		return refuse("its checksum is %x, its content has %x", sum, got)
+		return refuse("checksum mismatch: stored %x, computed %x", sum, got)
 	}
 	return nil
 }

@@ -69,9 +69,9 @@ func (g *stallGate) check() error {
 		}
 		g.stalled, g.closed = began, now
 		g.again++
-		g.log.Error("the log's disk hangs; leaving leadership to another server", "for", now.Sub(began).Round(time.Millisecond))
+		g.log.Error("a raft log write is stalled; suspending heartbeats so that another member becomes the leader", "for", now.Sub(began).Round(time.Millisecond))
 	}
-	return fmt.Errorf("the log's disk hangs: storing for %v", now.Sub(began).Round(time.Millisecond))
+	return fmt.Errorf("a raft log write has been stalled for %v", now.Sub(began).Round(time.Millisecond))
 }
 
 // limitLocked returns for how long the StoreLogs that started at began may take.

@@ -24,7 +24,7 @@ type Backend interface {
 
 // ErrNoRoom is wrapped by the error of a Backend that found no room for a write, and is as if
 // the write had not been tried.
-var ErrNoRoom = errors.New("there is no room for it")
+var ErrNoRoom = errors.New("not enough disk space")
 
 var (
 	_ raft.LogStore    = (*Store)(nil)
@@ -94,7 +94,7 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 	case err != nil: // undecodable or unreadable
 		err = &CorruptError{Reason: err.Error()}
 	case l.Index != index:
-		err = &CorruptError{Reason: fmt.Sprintf("entry %d is in its place", l.Index)}
+		err = &CorruptError{Reason: fmt.Sprintf("found entry %d at its index", l.Index)}
 	default:
 		err = Verify(&l)
 	}

@@ -54,7 +54,7 @@ func TestVerify(t *testing.T) {
 		{"data", func(l *raft.Log) { l.Data[2] ^= 1 }, "log entry 7 is corrupt"},
 		{"no data", func(l *raft.Log) { l.Data = nil }, "log entry 7 is corrupt"},
 		{"checksum", func(l *raft.Log) { l.Extensions[3] ^= 1 }, "log entry 7 is corrupt"},
-		{"no checksum", func(l *raft.Log) { l.Extensions = nil }, "carries no checksum"},
+		{"no checksum", func(l *raft.Log) { l.Extensions = nil }, "has no checksum"},
 		{"half a checksum", func(l *raft.Log) { l.Extensions = l.Extensions[:3] }, "unknown format"},
 		{"a version to come", func(l *raft.Log) { l.Extensions[0]++ }, "unknown format"},
 	}

@@ -117,7 +117,7 @@ func (t *Transport) refused(rpc raft.RPC) bool {
 	if err == nil {
 		return false
 	}
-	t.gate.log.Error("refused a snapshot of the leader's", "index", req.LastLogIndex, "size", req.Size, "err", err)
+	t.gate.log.Error("rejected a snapshot from the leader", "index", req.LastLogIndex, "size", req.Size, "err", err)
 	io.Copy(io.Discard, rpc.Reader) // the next request comes behind it
 	rpc.Respond(&raft.InstallSnapshotResponse{}, err)
 	return true

@@ -43,12 +43,12 @@ func TestSilentNodeIsAnnouncedOnceAndItsReturnToo(t *testing.T) {
 		for round := 1; round <= 2; round++ {
 			c.net.Isolate(cut.id)
 			time.Sleep(20 * time.Second)
-			if got := c.heard.count("member is silent", "node="+cut.id); got != round {
+			if got := c.heard.count("member stopped renewing its lease", "node="+cut.id); got != round {
 				t.Errorf("cut off for the %d. time: announced %d times", round, got)
 			}
 			c.net.Heal()
 			time.Sleep(20 * time.Second)
-			if got := c.heard.count("member is back", "node="+cut.id); got != round {
+			if got := c.heard.count("member renewed its lease again", "node="+cut.id); got != round {
 				t.Errorf("back for the %d. time: announced %d times", round, got)
 			}
 		}
@@ -68,11 +68,11 @@ func TestLeaderWhoseDiskHangsAnnouncesNothing(t *testing.T) {
 		c.writable(c.followersOf(old)[0])
 		time.Sleep(20 * time.Second)
 		for _, n := range c.followersOf(old) {
-			if got := c.heard.count("member is silent", "node="+n.id); got != 0 {
+			if got := c.heard.count("member stopped renewing its lease", "node="+n.id); got != 0 {
 				t.Errorf("%s, which lives, was said to be silent %d times", n.id, got)
 			}
 		}
-		if got := c.heard.count("member is silent", "node="+old.id); got != 1 {
+		if got := c.heard.count("member stopped renewing its lease", "node="+old.id); got != 1 {
 			t.Errorf("the old leader was said to be silent %d times, want once", got)
 		}
 	})

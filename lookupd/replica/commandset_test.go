@@ -66,8 +66,8 @@ func TestAnOlderMemberGetsNoVoteAmongNewerOnes(t *testing.T) {
 			t.Fatal(refusal, err)
 		}
 		time.Sleep(time.Minute)
-		if _, votes := c.leader().quorum.voter("n4"); votes || c.heard.count("older version gets no vote", "node=n4") != 1 {
-			t.Errorf("it votes: %v, and is warned of %d times", votes, c.heard.count("older version gets no vote", "node=n4"))
+		if _, votes := c.leader().quorum.voter("n4"); votes || c.heard.count("runs an older version than all voters", "node=n4") != 1 {
+			t.Errorf("it votes: %v, and is warned of %d times", votes, c.heard.count("runs an older version than all voters", "node=n4"))
 		}
 		c.kill("n4")
 		c.votes(c.start("n4")) // as if it had been upgraded

@@ -40,7 +40,7 @@ func (c *localCopy) view() *fsm.View { return c.registry.View() }
 // return: Raft's goroutine, on which it is called, must not apply the next one.
 func (c *localCopy) cannotApply(err error) {
 	if errors.Is(err, fsm.ErrUnknownKind) || errors.Is(err, raftguard.ErrLaterVersion) {
-		err = unusable("an entry of the cluster's log", err)
+		err = unusable("a replicated Raft log entry", err)
 	}
 	c.fatal(err)
 	runtime.Goexit()
@@ -92,7 +92,7 @@ func (c *localCopy) restore(store *Storage, path string, log hclog.Logger) (repl
 	}
 	last, err := store.log.LastIndex()
 	if err != nil {
-		return 0, fmt.Errorf("read the log's end: %w", err)
+		return 0, fmt.Errorf("read the last log index: %w", err)
 	}
 	if err := store.checkWhole(path, snapshots, mark, last); err != nil {
 		return 0, err

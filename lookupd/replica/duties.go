@@ -62,7 +62,7 @@ type term struct {
 // lead does the duties of the term number until ctx ends, which is when leadership does.
 func (d *duties) lead(ctx context.Context, number uint64) {
 	if err := d.begin(ctx, number); err != nil {
-		d.log.Debug("term ended before it began", "term", number, "err", err)
+		d.log.Debug("lost leadership before applying the first entry of the term", "term", number, "err", err)
 		return
 	}
 	t := &term{number: number, since: time.Now()}
@@ -100,7 +100,7 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		for more := true; more && ctx.Err() == nil; {
 			var err error
 			if more, err = d.run(ctx, t); err != nil && ctx.Err() == nil {
-				d.log.Debug("leader's duties", "term", number, "err", err)
+				d.log.Debug("leader maintenance failed", "term", number, "err", err)
 			}
 		}
 		last = time.Now()
@@ -191,7 +191,7 @@ func (d *duties) decide(t *term, now time.Time) (decisions []*fsmpb.Mutation, mo
 		// A process that may be back has been given the time to say so to this leader.
 		case waited > grace && (silent > leaseTTL || !newest):
 			if t.leases.beginEnding(id) {
-				d.log.Warn("session grace is over", "node", l.Node, "sessions", l.Sessions)
+				d.log.Warn("--session-grace expired; removing the orphaned nsqd sessions of a member", "node", l.Node, "sessions", l.Sessions)
 			}
 			more = more || l.Sessions > endChunk
 			decisions = append(decisions, fsm.EndNode(l.Node, l.Epoch, t.number, endChunk))
@@ -216,9 +216,9 @@ func (d *duties) announce(t *term, now time.Time) {
 		verdict, silent := t.leases.committed(life{l.Node, l.Epoch}, l.Orphaned, now)
 		switch verdict {
 		case isSilent:
-			d.log.Warn("member is silent; its sessions are orphaned", "node", l.Node, "silent", silent.Round(time.Millisecond), "sessions", l.Sessions, "grace", d.opts.SessionGrace)
+			d.log.Warn("member stopped renewing its lease; its nsqd sessions are orphaned and stay listed for the grace period", "node", l.Node, "silent", silent.Round(time.Millisecond), "sessions", l.Sessions, "grace", d.opts.SessionGrace)
 		case isBack:
-			d.log.Info("member is back", "node", l.Node, "sessions", l.Sessions)
+			d.log.Info("member renewed its lease again; its nsqd sessions are no longer orphaned", "node", l.Node, "sessions", l.Sessions)
 		}
 	}
 }

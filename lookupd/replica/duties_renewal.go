@@ -59,7 +59,7 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	switch {
 	case err == nil:
 	case errors.Is(fromStatus(err), errOtherTruth):
-		d.fatal(fmt.Errorf("up to entry %d this member has applied others than the cluster: %s; %s", v.Index(), oldCopy, emptyTheFew))
+		d.fatal(fmt.Errorf("the entries that this member has applied up to index %d differ from the cluster's: %s; %s", v.Index(), oldCopy, emptyTheFew))
 		return
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		d.quorum.peers.reset(id)
@@ -115,7 +115,7 @@ func (d *duties) commandSet() uint32 {
 }
 
 // errOtherTruth is what a leader answers a member whose copy differs from its own.
-var errOtherTruth = errors.New("the leader has another registry at the same index")
+var errOtherTruth = errors.New("the leader's registry differs at the same log index")
 
 // compareHash says loudly when another member's copy differs from this one's. The other has
 // to go then, with errOtherTruth, unless so many differ that it may be this one that is wrong,
@@ -123,7 +123,7 @@ var errOtherTruth = errors.New("the leader has another registry at the same inde
 func (d *duties) compareHash(other string, index, hash uint64) error {
 	differs, news := d.copy.hashes.compare(other, index, hash)
 	if differs && news {
-		d.log.Error("this member and another have different registries at the same index; stop one, move its data path away and start it empty",
+		d.log.Error("this member and another member have different registries at the same log index; stop one of them, move its data directory away and restart it with an empty --data-path",
 			"node", other, "index", index)
 	}
 	voters := len(d.quorum.voterIDs())

@@ -162,7 +162,7 @@ func (c *testCluster) registering(lasts, settled time.Duration) (slowest time.Du
 }
 
 func TestLeaderWithASlowDiskLeavesLeadershipToAFasterOne(t *testing.T) {
-	const handed = "handing leadership to a faster one"
+	const handed = "transferring leadership to a member with a faster disk"
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
 		old.disk.slow.Store(int64(200 * time.Millisecond))

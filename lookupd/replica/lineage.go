@@ -33,7 +33,7 @@ func loadLineage(store *Storage) (*lineage, error) {
 		err = proto.Unmarshal(data, stored)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the former cluster ids: %w", err)
+		return nil, fmt.Errorf("read the former cluster IDs: %w", err)
 	}
 	stored.Clusters = union(stored.Clusters, []string{store.former()}) // all that older versions record
 	l := &lineage{store: store, saving: make(chan struct{}, 1)}
@@ -71,7 +71,7 @@ func (l *lineage) merge(ctx context.Context, other *peerpb.Lineage) error {
 		err = l.store.log.Set(lineageKey, data)
 	}
 	if err != nil {
-		return fmt.Errorf("save the former cluster ids: %w", err)
+		return fmt.Errorf("save the former cluster IDs: %w", err)
 	}
 	l.current.Store(merged)
 	return nil
@@ -114,7 +114,7 @@ func (m *membership) receiveLineage(ctx context.Context, req *peerpb.StatusReque
 		m.leftBehind(&peerpb.StatusResponse{Cluster: req.Cluster, Address: req.Address, Lineage: req.Lineage})
 	default:
 		if err := m.lineage.merge(ctx, req.Lineage); err != nil {
-			m.log.Warn("merge the former cluster ids of another member", "err", err)
+			m.log.Warn("cannot save the former cluster IDs received from another member", "err", err)
 		}
 	}
 }

@@ -106,7 +106,7 @@ func (m *markedMachine) Restore(snapshot io.ReadCloser) error {
 	before := m.log.applied()
 	err := m.Machine.Restore(snapshot)
 	if errors.Is(err, fsm.ErrSnapshotVersion) {
-		m.fatal(unusable("the snapshot that the leader sent", err))
+		m.fatal(unusable("the snapshot received from the leader", err))
 	}
 	if err != nil || m.log.applied() == before {
 		return err
@@ -134,7 +134,7 @@ func (s measuredSnapshot) Persist(sink raft.SnapshotSink) error {
 		err = s.machine.makeRoom(int64(size))
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("the log is kept until there is a snapshot: %w", err), sink.Cancel())
+		return errors.Join(fmt.Errorf("cannot compact the Raft log until a snapshot succeeds: %w", err), sink.Cancel())
 	}
 	return s.FSMSnapshot.Persist(sink)
 }

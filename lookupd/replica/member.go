@@ -104,7 +104,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 		return nil, err
 	}
 	if _, err := env.Store.log.MeasureWrite(); err != nil {
-		return nil, fmt.Errorf("measure the disk of the log: %w", err)
+		return nil, fmt.Errorf("measure the write latency of the data directory: %w", err)
 	}
 	started := time.Now()
 	m := &Member{opts: opts, log: log, store: env.Store, copy: newLocalCopy(opts.TombstoneLifetime, started, env.Fatal)}

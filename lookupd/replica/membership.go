@@ -77,7 +77,7 @@ const vacatedPrefix = "lost/" // no host has a slash in its name
 
 // errVacated is what dialling a vacated address gives. Raft asks there for votes, and
 // sends heartbeats, several times a second; that nobody answers is no news.
-var errVacated = errors.New("its member has lost its disk, and another instance has not taken its place yet")
+var errVacated = errors.New("the member lost its data, and its new instance is not a voter yet")
 
 // isVacated reports whether the place of s is kept for another instance.
 func isVacated(s raft.Server) bool { return s.Address == vacated(s.ID) }
@@ -101,7 +101,7 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 		return ErrNotLeader
 	}
 	if !validNodeID(req.Node) || len(req.Instance) < 8 || !validNodeID(req.Instance) {
-		return fmt.Errorf("%w: member %q instance %q", ErrRejected, req.Node, req.Instance)
+		return fmt.Errorf("%w: invalid member ID %q or instance ID %q", ErrRejected, req.Node, req.Instance)
 	}
 	if err := typed.Reachable(req.Address); err != nil {
 		return fmt.Errorf("%w: address %q: %w", ErrRejected, req.Address, err)
@@ -123,10 +123,10 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 				return err
 			}
 		case string(s.Address) == req.Address && nodeOf(s.ID) != req.Node:
-			return Conflict(fmt.Sprintf("ADDRESS_TAKEN: %s is that of member %s", req.Address, nodeOf(s.ID)))
+			return Conflict(fmt.Sprintf("ADDRESS_TAKEN: %s is the address of member %s", req.Address, nodeOf(s.ID)))
 		}
 	}
-	m.log.Info("taking a member in", "node", req.Node, "instance", req.Instance, "address", req.Address)
+	m.log.Info("adding a member as a non-voter", "node", req.Node, "instance", req.Instance, "address", req.Address)
 	if err := await(ctx, m.configuration.AddNonvoter(id, raft.ServerAddress(req.Address), 0, joinTimeout)); err != nil {
 		return fmt.Errorf("add %s: %w", id, err)
 	}
@@ -136,7 +136,7 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 // vacate frees the address of an instance that is lost. One that never had a vote
 // leaves nothing behind.
 func (m *membership) vacate(ctx context.Context, s raft.Server) error {
-	m.log.Warn("member lost its disk and comes back as another instance", "node", nodeOf(s.ID), "old", instanceOf(s.ID), "voted", s.Suffrage == raft.Voter)
+	m.log.Warn("member lost its data and is rejoining as a new instance", "node", nodeOf(s.ID), "old", instanceOf(s.ID), "voted", s.Suffrage == raft.Voter)
 	if s.Suffrage != raft.Voter {
 		if err := await(ctx, m.configuration.RemoveServer(s.ID, 0, joinTimeout)); err != nil {
 			return fmt.Errorf("remove %s: %w", s.ID, err)
@@ -156,7 +156,7 @@ func (m *membership) vacate(ctx context.Context, s raft.Server) error {
 func (m *membership) replaceable(ctx context.Context, s raft.Server, by string) error {
 	contact, ok := m.quorum.transport.Contact(s.ID)
 	if s.ID == m.quorum.self || ok && time.Since(contact.At) < recentContact {
-		return fmt.Errorf("%w: the id %s is in use by a live instance", ErrRejected, nodeOf(s.ID))
+		return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd", ErrRejected, nodeOf(s.ID))
 	}
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
@@ -166,9 +166,9 @@ func (m *membership) replaceable(ctx context.Context, s raft.Server, by string) 
 	case string(s.Address) == by, errors.Is(err, errRefused), errors.Is(err, syscall.ECONNREFUSED):
 		return nil
 	default:
-		return fmt.Errorf("member %s at %s does not answer (%w) but may live; if it never comes back, remove it first: POST /cluster/remove?node=%s", nodeOf(s.ID), s.Address, err, nodeOf(s.ID))
+		return fmt.Errorf("member %s at %s does not respond (%w) but may still be running; if it is permanently lost, remove it first: POST /cluster/remove?node=%s", nodeOf(s.ID), s.Address, err, nodeOf(s.ID))
 	}
-	return fmt.Errorf("%w: the id %s is in use by a live instance at %s", ErrRejected, nodeOf(s.ID), s.Address)
+	return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd at %s", ErrRejected, nodeOf(s.ID), s.Address)
 }
 
 // moved returns an error while the member s still lives at the address where it is known: who
@@ -179,7 +179,7 @@ func (m *membership) moved(ctx context.Context, s raft.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
 	if heard || m.greet(ctx, s) == nil {
-		return fmt.Errorf("%w: member %s is alive at %s", ErrRejected, nodeOf(s.ID), s.Address)
+		return fmt.Errorf("%w: member %s is still running at %s", ErrRejected, nodeOf(s.ID), s.Address)
 	}
 	return nil
 }
@@ -189,7 +189,7 @@ func (m *membership) moved(ctx context.Context, s raft.Server) error {
 // one at once. Were this leader to end in between, the next would go on here.
 func (m *membership) promote(ctx context.Context) {
 	if err := m.recordAddresses(ctx); err != nil {
-		m.log.Warn("record a new address", "err", err)
+		m.log.Warn("cannot record the new address of a member", "err", err)
 	}
 	servers := m.quorum.servers()
 	for _, s := range servers {
@@ -201,17 +201,17 @@ func (m *membership) promote(ctx context.Context) {
 			continue
 		}
 		if err := m.succeedLost(ctx, s, servers); err != nil {
-			m.log.Warn("remove a lost instance", "node", nodeOf(s.ID), "err", err)
+			m.log.Warn("cannot remove the old instance of a replaced member", "node", nodeOf(s.ID), "err", err)
 			continue
 		}
 		if !joins {
 			continue
 		}
 		if err := await(ctx, m.configuration.AddVoter(s.ID, s.Address, 0, dutyTimeout)); err != nil {
-			m.log.Warn("promote", "node", nodeOf(s.ID), "err", err)
+			m.log.Warn("cannot promote a member to voter", "node", nodeOf(s.ID), "err", err)
 			continue
 		}
-		m.log.Info("member has caught up and votes now", "node", nodeOf(s.ID))
+		m.log.Info("member has caught up and is now a voter", "node", nodeOf(s.ID))
 	}
 }
 
@@ -228,7 +228,7 @@ func (m *membership) canApply(s raft.Server) bool {
 	its, needed := m.commandSets(s.ID)
 	if its > 0 && its < needed && m.tooOld != s.ID {
 		m.tooOld = s.ID
-		m.log.Warn("a member of an older version gets no vote, as all others are newer; upgrade it, or remove it", "node", nodeOf(s.ID))
+		m.log.Warn("cannot promote a member to voter: it runs an older version than all voters; upgrade or remove it", "node", nodeOf(s.ID))
 	}
 	return its >= needed
 }
@@ -267,11 +267,11 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 	}
 	switch {
 	case len(gone) == 0:
-		return fmt.Errorf("%w: %s is no member of this cluster", ErrRejected, id)
+		return fmt.Errorf("%w: %s is not a member of this cluster", ErrRejected, id)
 	case m.quorum.leads() && live < voters/2+1:
 		// They would have to commit it. Until the others are back neither they nor who
 		// is to go could lead.
-		return Conflict(fmt.Sprintf("NO_QUORUM_LEFT: without %s there are %d voters, of which %d answer", id, voters, live))
+		return Conflict(fmt.Sprintf("NO_QUORUM_LEFT: removing %s would cause quorum loss: %d voters would remain, with only %d reachable", id, voters, live))
 	case id == m.quorum.node && m.quorum.leads():
 		next, err := m.succession.transferAway(ctx, "")
 		if err != nil {

@@ -15,7 +15,7 @@ const (
 	// member still.
 	doubtPause = time.Second
 	// lostPlace is why an instance is out whose member has come back as another one.
-	lostPlace = "another instance of this member has taken its place"
+	lostPlace = "it was replaced by a new instance with the same member ID"
 	// removedByRequest is why one is out that an operator has removed.
 	removedByRequest = "it was removed from the cluster"
 )
@@ -36,7 +36,7 @@ func (m *membership) departed() string {
 // stays as it is from now on, so it answers nobody from it. The cluster lists its nsqds
 // for the grace, as those of a member that is dead.
 func (m *membership) depart(why string) {
-	m.log.Error("this member does not belong to its cluster any more, and turns nsqds and lookups away; stop it, or start it with an empty --data-path to join anew",
+	m.log.Error("this nsqlookupd is no longer a member of its cluster and rejects nsqds and lookups; stop it, or restart it with an empty --data-path to rejoin",
 		"cluster", m.store.cluster(), "why", why)
 	m.out.Store(&why)
 	m.reads.close()
@@ -70,7 +70,7 @@ func (m *membership) doubt(ctx context.Context) {
 		}
 		if why := m.askWhetherOut(ctx); why != "" {
 			if err := m.store.log.Set(departureKey, []byte(why)); err != nil {
-				m.log.Error("note that this member has left the cluster", "err", err)
+				m.log.Error("cannot record on disk that this member has left the cluster", "err", err)
 			}
 			m.depart(why)
 			return
@@ -92,7 +92,7 @@ func (m *membership) leftBehind(st *peerpb.StatusResponse) bool {
 		return false
 	}
 	if m.recoveredBy.Swap(&successor{st.Address, time.Now()}) == nil {
-		m.log.Error("this cluster was recovered without this member, which goes on in the old one; start it with an empty --data-path to join", "by", st.Address)
+		m.log.Error("the cluster was recovered without this member, which still belongs to the old cluster; restart it with an empty --data-path to join the recovered cluster", "by", st.Address)
 	}
 	return true
 }
@@ -136,7 +136,7 @@ func (m *membership) askWhetherOut(ctx context.Context) string {
 			return err
 		})
 		if err != nil {
-			m.log.Debug("ask whether this is a member still", "leader", st.LeaderAddress, "err", err)
+			m.log.Debug("cannot ask the leader whether this nsqlookupd is still a member", "leader", st.LeaderAddress, "err", err)
 			return ""
 		}
 		return resp.Out

@@ -76,7 +76,7 @@ func (m *membership) tryEnter(ctx context.Context) error {
 	}
 	if len(m.initial) == 0 {
 		// Taken in by a cluster, and stopped before its answer was noted.
-		return errors.New("this nsqlookupd was about to join a cluster; start it with --join again")
+		return errors.New("this nsqlookupd was stopped while joining a cluster; restart it with --join")
 	}
 	others, silent := m.askInitialMembers(ctx)
 	joined := ""     // a member that has come by --join, and cannot tell how its cluster was formed
@@ -97,18 +97,18 @@ func (m *membership) tryEnter(ctx context.Context) error {
 			}
 			leaderless = id
 		default:
-			return fmt.Errorf("%s runs in a cluster that was formed as --initial-cluster %q, not %q; use --join to join it", id, st.Initial, m.initialKey())
+			return fmt.Errorf("%s belongs to a cluster that was formed with --initial-cluster %q, not %q; use --join to join that cluster", id, st.Initial, m.initialKey())
 		}
 	}
 	if leaderless != "" {
 		return m.joinVia(ctx, m.initial[leaderless])
 	}
 	if joined != "" {
-		return fmt.Errorf("%s runs in a cluster, and nobody answers who was there when it was formed as --initial-cluster; use --join to join it", joined)
+		return fmt.Errorf("%s already belongs to a cluster, and no reachable member can confirm that it was formed with this --initial-cluster; use --join to join that cluster", joined)
 	}
 	for _, id := range sortedIDs(m.initial) {
 		if err := silent[id]; err != nil {
-			return fmt.Errorf("waiting for %s at %s, as all of --initial-cluster must be there once to form it: %s", id, m.initial[id], whySilent(err))
+			return fmt.Errorf("waiting for %s at %s (all members of --initial-cluster must be running to form the cluster): %s", id, m.initial[id], whySilent(err))
 		}
 	}
 	if first := sortedIDs(m.initial)[0]; first != m.quorum.node {
@@ -140,11 +140,11 @@ func (m *membership) checkCluster(ctx context.Context) {
 			switch {
 			case st.Empty || st.Cluster == own:
 			case m.lineage.replaced(st.Cluster):
-				m.log.Warn("a lost member of the cluster that this one was recovered from is back; start it with an empty --data-path to have it join", "address", addr)
+				m.log.Warn("a member that was lost before the recovery is running again in the old cluster; restart it with an empty --data-path to join this cluster", "address", addr)
 			case m.leftBehind(st):
 			default:
 				strangers++
-				m.log.Error("a member that the flags name belongs to another cluster", "address", addr, "its", st.Cluster, "ours", own)
+				m.log.Error("a member listed in --initial-cluster or --join belongs to another cluster", "address", addr, "its", st.Cluster, "ours", own)
 			}
 		}
 		if strangers < need {
@@ -152,7 +152,7 @@ func (m *membership) checkCluster(ctx context.Context) {
 		}
 	}
 	if strangers >= need && m.store.former() == "" && ctx.Err() == nil && !m.hearsOfLeader(ctx) {
-		m.fatal(fmt.Errorf("the data path belongs to cluster %s, but what the flags name to another one; use the right data path, or an empty one to join", m.store.cluster()))
+		m.fatal(fmt.Errorf("the data directory belongs to cluster %s, but --initial-cluster or --join points to another cluster; use the correct --data-path, or an empty one to join that cluster", m.store.cluster()))
 	}
 }
 
@@ -237,10 +237,10 @@ func (m *membership) form(ctx context.Context, others map[string]*peerpb.StatusR
 			continue
 		}
 		if st.Node != id {
-			return fmt.Errorf("%s answers as member %s, --initial-cluster says %s", m.initial[id], st.Node, id)
+			return fmt.Errorf("the nsqlookupd at %s has member ID %s, but --initial-cluster lists it as %s", m.initial[id], st.Node, id)
 		}
 		if st.Initial != m.initialKey() {
-			return fmt.Errorf("%s was started with --initial-cluster %q, this one with %q", id, st.Initial, m.initialKey())
+			return fmt.Errorf("%s was started with --initial-cluster %q, but this member with %q", id, st.Initial, m.initialKey())
 		}
 		servers = append(servers, raft.Server{ID: serverID(st.Node, st.Instance), Address: raft.ServerAddress(m.initial[id])})
 	}
@@ -272,11 +272,11 @@ func (m *membership) form(ctx context.Context, others map[string]*peerpb.StatusR
 func (m *membership) acceptForm(req *peerpb.FormRequest) error {
 	switch {
 	case len(m.initial) == 0 || req.Initial != m.initialKey():
-		return fmt.Errorf("%w: this one was started with --initial-cluster %q, not %q", ErrRejected, m.initialKey(), req.Initial)
+		return fmt.Errorf("%w: this member was started with --initial-cluster %q, not %q", ErrRejected, m.initialKey(), req.Initial)
 	case m.quorum.raft.LastIndex() > 0:
-		return fmt.Errorf("%w: this one is part of cluster %s already", ErrRejected, m.store.cluster())
+		return fmt.Errorf("%w: this member already belongs to cluster %s", ErrRejected, m.store.cluster())
 	case req.Cluster == "":
-		return fmt.Errorf("%w: no cluster id", ErrRejected)
+		return fmt.Errorf("%w: the request has no cluster ID", ErrRejected)
 	}
 	return m.store.setCluster(req.Cluster)
 }
@@ -291,10 +291,10 @@ func (m *membership) joinVia(ctx context.Context, addr string) error {
 		return fmt.Errorf("join via %s: %s", addr, whySilent(err))
 	}
 	if st.Out != "" {
-		return fmt.Errorf("join via %s: %s is no member itself: %s; name another", addr, st.Node, st.Out)
+		return fmt.Errorf("join via %s: %s is no longer a member: %s; use the address of another member", addr, st.Node, st.Out)
 	}
 	if st.LeaderAddress == "" {
-		return fmt.Errorf("join via %s: the cluster has no leader now", addr)
+		return fmt.Errorf("join via %s: the cluster currently has no leader", addr)
 	}
 	var resp *peerpb.JoinResponse
 	err = m.peers.introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {

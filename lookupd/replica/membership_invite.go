@@ -52,7 +52,7 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 	}
 	st, err := m.askWithin(ctx, address)
 	if err != nil {
-		return "", fmt.Sprintf("%s: no nsqlookupd answers at %s: %s", refusedSilent, address, whySilent(err)), nil
+		return "", fmt.Sprintf("%s: no nsqlookupd responds at %s: %s", refusedSilent, address, whySilent(err)), nil
 	}
 	if refusal := m.unsuitable(st); refusal != "" {
 		return "", refusal, nil
@@ -60,7 +60,7 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 	if st.Address != address {
 		// The others will go there.
 		if at, err := m.askWithin(ctx, st.Address); err != nil || at.Instance != st.Instance {
-			return "", fmt.Sprintf("%s: %s says that it is reached at %s, but is not (%v); check its --raft-advertise", refusedSilent, st.Node, st.Address, err), nil
+			return "", fmt.Sprintf("%s: %s is not reachable at its advertised address %s (%v); check its --raft-advertise", refusedSilent, st.Node, st.Address, err), nil
 		}
 	}
 	err = m.peers.introduce(ctx, st.Address, func(c peerpb.IntroductionClient) error {
@@ -73,7 +73,7 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 	case codes.InvalidArgument:
 		return "", fmt.Sprintf("%s: %s", RefusedByNode, status.Convert(err).Message()), nil
 	default:
-		m.log.Warn("invite a node", "node", st.Node, "address", st.Address, "err", err)
+		m.log.Warn("cannot invite an nsqlookupd to join the cluster", "node", st.Node, "address", st.Address, "err", err)
 		return "", "", fmt.Errorf("%w: invite %s: %w", ErrUnknown, st.Node, err)
 	}
 }
@@ -93,13 +93,13 @@ func (m *membership) unsuitable(st *peerpb.StatusResponse) string {
 	}
 	switch {
 	case member && st.Cluster == m.store.cluster():
-		return fmt.Sprintf("%s: %s is a member already", refusedMember, st.Node)
+		return fmt.Sprintf("%s: %s is already a member", refusedMember, st.Node)
 	case st.Cluster != "" && st.Cluster != m.store.cluster():
 		return fmt.Sprintf("%s: %s belongs to cluster %s, not to %s", refusedForeign, st.Node, st.Cluster, m.store.cluster())
 	case !st.Empty && !member:
-		return fmt.Sprintf("%s: %s has the data of an earlier time; start it with an empty --data-path", refusedUsed, st.Node)
+		return fmt.Sprintf("%s: %s has data from an earlier membership; restart it with an empty --data-path", refusedUsed, st.Node)
 	case !st.Waiting:
-		return fmt.Sprintf("%s: %s does not wait to be taken in; start it with --join=%s", refusedAwake, st.Node, joinWait)
+		return fmt.Sprintf("%s: %s is not waiting to be added; restart it with --join=%s", refusedAwake, st.Node, joinWait)
 	}
 	return ""
 }
@@ -111,12 +111,12 @@ func (m *membership) acceptInvite(ctx context.Context, req *peerpb.InviteRequest
 		return fmt.Errorf("%w: invited by %q: %w", ErrRejected, req.Via, err)
 	}
 	if !m.waiting() {
-		return fmt.Errorf("%w: %s does not wait to be taken in", ErrRejected, m.quorum.node)
+		return fmt.Errorf("%w: %s is not waiting to be added to a cluster", ErrRejected, m.quorum.node)
 	}
 	if err := m.joinVia(ctx, req.Via); err != nil {
 		return fromStatus(err)
 	}
-	m.log.Info("taken in", "cluster", m.store.cluster(), "by", req.Via)
+	m.log.Info("joined the cluster", "cluster", m.store.cluster(), "by", req.Via)
 	return nil
 }
 
@@ -131,5 +131,5 @@ func (m *membership) awaitInvite(ctx context.Context) error {
 			return nil
 		}
 	}
-	return errors.New("waiting to be taken in: POST /cluster/add?address=" + m.opts.address() + " to any member of the cluster")
+	return errors.New("waiting to be added: send POST /cluster/add?address=" + m.opts.address() + " to any member of the cluster")
 }

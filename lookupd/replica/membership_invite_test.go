@@ -88,7 +88,7 @@ func TestNodesThatAreNotTakenIn(t *testing.T) {
 			c.start(id)
 		}
 		c.eventually(10*time.Second, "n5 knows", func() bool { return c.nodes["n5"].membership.departed() != "" })
-		if err := c.nodes["n6"].membership.joinVia(t.Context(), "n5:4162"); err == nil || !strings.Contains(err.Error(), "n5 is no member itself: it was removed") {
+		if err := c.nodes["n6"].membership.joinVia(t.Context(), "n5:4162"); err == nil || !strings.Contains(err.Error(), "n5 is no longer a member: it was removed") {
 			t.Errorf("n6 joins via n5: %v", err)
 		}
 		c.must(c.nodes["n7"].do(t.Context(), fsm.CreateTopic("theirs")))

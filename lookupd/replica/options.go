@@ -78,7 +78,7 @@ func (o *Options) Validate() error {
 		return errors.New("--tombstone-lifetime must not be negative")
 	}
 	if o.SessionGrace < minSessionGrace {
-		return fmt.Errorf("--session-grace must be at least %v: a stock nsqd takes up to 30s to come back", minSessionGrace)
+		return fmt.Errorf("--session-grace must be at least %v: an upstream nsqd needs up to 30s to reconnect", minSessionGrace)
 	}
 	if o.ServeStaleAfter < 0 {
 		return errors.New("--serve-stale-after must not be negative")
@@ -99,7 +99,7 @@ func (o *Options) validateTimings() error {
 			*d = preset[i]
 		}
 		if *d < 5*time.Millisecond {
-			return errors.New("the raft timeouts must be at least 5ms")
+			return errors.New("--raft-heartbeat-timeout, --raft-election-timeout and --raft-leader-lease-timeout must be at least 5ms")
 		}
 	}
 	if o.ElectionTimeout < o.HeartbeatTimeout {
@@ -113,7 +113,7 @@ func (o *Options) validateTimings() error {
 
 func (o *Options) validateCluster() error {
 	if o.DataPath == "" {
-		return errors.New("--initial-cluster and --join need a --data-path to keep the replicated log in")
+		return errors.New("--initial-cluster and --join require --data-path, the directory for the Raft log")
 	}
 	if len(o.InitialCluster) > 0 && o.Join != "" {
 		return errors.New("use --initial-cluster to form a cluster or --join to join one, not both")
@@ -133,7 +133,7 @@ func (o *Options) validateCluster() error {
 		if o.RaftAdvertise == "" {
 			o.RaftAdvertise = self
 		} else if o.RaftAdvertise != self {
-			return fmt.Errorf("--raft-advertise %s is not what --initial-cluster says of %s: %s", o.RaftAdvertise, o.NodeID, self)
+			return fmt.Errorf("--raft-advertise %s differs from the address of %s in --initial-cluster, %s", o.RaftAdvertise, o.NodeID, self)
 		}
 	}
 	if o.RaftAdvertise == "" {
@@ -166,13 +166,13 @@ func parseMembers(entries []string) (map[string]string, error) {
 			return nil, fmt.Errorf("--initial-cluster: %q is not <id>=<host>:<port>", entry)
 		}
 		if !validNodeID(id) {
-			return nil, fmt.Errorf("--initial-cluster: %q is no id of a member", id)
+			return nil, fmt.Errorf("--initial-cluster: %q is not a valid member ID", id)
 		}
 		if err := typed.Reachable(addr); err != nil {
 			return nil, fmt.Errorf("--initial-cluster: %s: %w", id, err)
 		}
 		if _, ok := members[id]; ok {
-			return nil, fmt.Errorf("--initial-cluster names %s twice", id)
+			return nil, fmt.Errorf("--initial-cluster lists %s twice", id)
 		}
 		if other, ok := seen[addr]; ok {
 			return nil, fmt.Errorf("--initial-cluster gives %s and %s the same address %s", other, id, addr)

@@ -50,7 +50,7 @@ type greetingError struct {
 	err  error
 }
 
-func (e *greetingError) Error() string { return "greet " + e.addr + ": " + e.err.Error() }
+func (e *greetingError) Error() string { return "handshake with " + e.addr + ": " + e.err.Error() }
 func (e *greetingError) Unwrap() error { return e.err }
 
 // port is the internal port: it greets each accepted connection and hands it
@@ -101,7 +101,7 @@ func (p *port) serve() {
 			if p.isClosed() {
 				return
 			}
-			p.log.Warn("accept on the raft port", "err", err)
+			p.log.Warn("cannot accept a connection on the raft port", "err", err)
 			time.Sleep(50 * time.Millisecond)
 			continue
 		}
@@ -134,7 +134,7 @@ func (p *port) greet(conn *portConn) error {
 	}
 	var kind [1]byte
 	if _, err := io.ReadFull(conn, kind[:]); err != nil {
-		return fmt.Errorf("read kind: %w", err)
+		return fmt.Errorf("read connection type: %w", err)
 	}
 	hello := &peerpb.Hello{}
 	if err := readMessage(conn, hello); err != nil {
@@ -147,7 +147,7 @@ func (p *port) greet(conn *portConn) error {
 	reply.Cluster, reply.Server = p.self()
 	target := map[byte]*subListener{kindRaft: p.raft, kindPeer: p.peer, kindStranger: p.stranger}[kind[0]]
 	if target == nil {
-		return fmt.Errorf("kind byte %#x", kind[0])
+		return fmt.Errorf("unknown connection type %#x", kind[0])
 	}
 	if kind[0] != kindStranger {
 		reply.Refusal = p.refusal(hello.To, hello.Cluster)
@@ -343,7 +343,7 @@ func (l *subListener) deliver(conn *portConn) error {
 	case <-l.done:
 		return net.ErrClosed
 	default:
-		return errors.New("too many connections wait to be accepted")
+		return errors.New("too many connections are waiting to be accepted")
 	}
 }
 
@@ -398,7 +398,7 @@ func readMessage(r io.Reader, m proto.Message) error {
 	}
 	n := binary.BigEndian.Uint16(size[:])
 	if n > maxHello {
-		return fmt.Errorf("message of %d bytes", n)
+		return fmt.Errorf("handshake message of %d bytes is too large", n)
 	}
 	buf := make([]byte, n)
 	if _, err := io.ReadFull(r, buf); err != nil {
@@ -413,7 +413,7 @@ func writeMessage(w io.Writer, m proto.Message) error {
 		return err
 	}
 	if len(body) > maxHello {
-		return fmt.Errorf("message of %d bytes", len(body))
+		return fmt.Errorf("handshake message of %d bytes is too large", len(body))
 	}
 	bw := bufio.NewWriterSize(w, len(body)+2)
 	binary.Write(bw, binary.BigEndian, uint16(len(body)))

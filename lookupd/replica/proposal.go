@@ -14,7 +14,7 @@ import (
 var (
 	// ErrUnavailable: it was certainly not committed and never will be; there
 	// was no leader, no quorum or no room in time. Worth a retry later.
-	ErrUnavailable = errors.New("no leader to commit it")
+	ErrUnavailable = errors.New("no leader is available to commit the change")
 	// ErrUnknown: it may or may not have been, or yet be, committed.
 	ErrUnknown = errors.New("outcome unknown")
 	// ErrNotReady: this member has not caught up with the cluster since its start.

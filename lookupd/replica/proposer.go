@@ -59,11 +59,11 @@ func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 	if why := p.departed(); why != "" {
 		// The leader it knew would still take it, and an nsqd that connects again at once be
 		// registered through a member that never renews its lease.
-		proposal.Resolve(0, fmt.Errorf("%w: this member does not belong to its cluster any more: %s", ErrUnavailable, why))
+		proposal.Resolve(0, fmt.Errorf("%w: this nsqlookupd is no longer a member of its cluster: %s", ErrUnavailable, why))
 		return proposal
 	}
 	if set := fsm.CommandSetOf(m); set > 1 && set > p.commandSet() {
-		proposal.Resolve(0, fmt.Errorf("%w: a member of an earlier version would stop at it", ErrUnavailable))
+		proposal.Resolve(0, fmt.Errorf("%w: not all members are known to support this change, and an older member would exit on it", ErrUnavailable))
 		return proposal
 	}
 	p.writer.submit(proposal)
@@ -123,13 +123,13 @@ func (p *proposer) apply(ctx context.Context, batch []byte) (fsm.Outcome, error)
 		enqueue = max(time.Millisecond, time.Until(deadline))
 	}
 	if !p.asked.begin() {
-		return fsm.Outcome{}, fmt.Errorf("%w: it is stopping", ErrNotLeader)
+		return fsm.Outcome{}, fmt.Errorf("%w: this member is shutting down", ErrNotLeader)
 	}
 	term := p.quorum.raft.CurrentTerm()
 	future := p.append(batch, enqueue)
 	err := await(ctx, endingFuture{future, p.asked.pending.Done})
 	if ctx.Err() == nil && p.transfers.note(err, term, time.Now()) {
-		p.fatal(fmt.Errorf("a leadership transfer does not come to an end, and until it does this leader would refuse every write (hashicorp/raft#696); start this member again: %w", err))
+		p.fatal(fmt.Errorf("a leadership transfer is stuck, so this leader rejects every write (hashicorp/raft#696); restart this member: %w", err))
 	}
 	if err != nil {
 		return fsm.Outcome{}, raftError(err)
@@ -190,6 +190,6 @@ func (p *proposer) endStrays(ctx context.Context) {
 func (p *proposer) orphan(ctx context.Context) {
 	orphaned := p.submit(ctx, fsm.OrphanNode(p.quorum.node, p.epoch(), 0))
 	if _, err := orphaned.Wait(); err != nil {
-		p.log.Warn("could not tell the cluster that this member leaves; its lease will run out instead", "err", err)
+		p.log.Warn("cannot notify the cluster that this member is shutting down; the cluster will notice when the member's lease expires", "err", err)
 	}
 }

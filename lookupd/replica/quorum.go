@@ -267,7 +267,7 @@ func (q *quorum) noteLeader() {
 		} else {
 			q.leaderChanges.Add(1)
 			q.transport.HoldBack(0) // what it was for has come about
-			q.log.Info("leader", "node", nodeOf(leader), "term", q.raft.CurrentTerm())
+			q.log.Info("leader elected", "node", nodeOf(leader), "term", q.raft.CurrentTerm())
 		}
 	}
 	q.leading.notify()

@@ -70,7 +70,7 @@ func (m *membership) relocate(ctx context.Context, from string) {
 		if original := found[m.quorum.self]; original == nil {
 			err = m.announce(ctx, found)
 		} else {
-			err = fmt.Errorf("%s is a copy of the data of member %s, which is alive at %s; stop that process first, or use an empty --data-path and another --node-id", m.opts.DataPath, m.quorum.node, original.Address)
+			err = fmt.Errorf("%s is a copy of the data of member %s, which is still running at %s; stop that process first, or use an empty --data-path and another --node-id", m.opts.DataPath, m.quorum.node, original.Address)
 			if time.Since(began) >= duplicateTimeout {
 				m.fatal(err)
 				return
@@ -123,7 +123,7 @@ func (m *membership) findMembers(ctx context.Context) map[raft.ServerID]*peerpb.
 // announce asks the leader to record this member's address. If that fails, it asks each of the
 // found members to accept the address, and returns why the leader has not recorded it.
 func (m *membership) announce(ctx context.Context, found map[raft.ServerID]*peerpb.StatusResponse) error {
-	err := errors.New("this member knows of no leader; start a majority of the members with the new addresses in --initial-cluster, or run `nsqctl cluster recover` if the majority is permanently lost")
+	err := errors.New("no leader is known; start a quorum of the members with the new addresses in --initial-cluster, or run `nsqctl cluster recover` if the quorum is permanently lost")
 	for _, st := range found {
 		if st.LeaderAddress == "" || st.LeaderAddress == m.opts.address() {
 			continue
@@ -138,7 +138,7 @@ func (m *membership) announce(ctx context.Context, found map[raft.ServerID]*peer
 	for id, st := range found {
 		wg.Go(func() {
 			if err := m.exchangeAddresses(ctx, id, st.Address); err != nil {
-				m.log.Debug("exchange addresses", "node", st.Node, "err", err)
+				m.log.Debug("cannot exchange addresses with a member", "node", st.Node, "err", err)
 				return
 			}
 			m.peers.port.quarantine.admit(id)

@@ -68,7 +68,7 @@ func TestACopyDoesNotMoveAMember(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, lives := c.leader(), c.followers()[0]
 		join := &peerpb.JoinRequest{Node: lives.id, Instance: lives.quorum.instance, Address: "elsewhere:4162"}
-		if err := leader.membership.acceptJoin(t.Context(), join); !errors.Is(err, ErrRejected) || !strings.Contains(err.Error(), "is alive at "+lives.id+":4162") {
+		if err := leader.membership.acceptJoin(t.Context(), join); !errors.Is(err, ErrRejected) || !strings.Contains(err.Error(), "is still running at "+lives.id+":4162") {
 			t.Errorf("the copy is told %v", err)
 		}
 	})
@@ -93,7 +93,7 @@ func TestACopyExits(t *testing.T) {
 		c.tweak = func(o *Options) { at(o); o.NodeID = "n1" }
 		n := c.start("copy")
 		c.eventually(2*duplicateTimeout, "the copy exits", func() bool { return len(n.failed) > 0 })
-		if err := <-n.failed; !strings.Contains(err.Error(), "is alive at n1:4162") || !c.leader().whole(3) {
+		if err := <-n.failed; !strings.Contains(err.Error(), "is still running at n1:4162") || !c.leader().whole(3) {
 			t.Errorf("the copy exits with %v; members: %v", err, c.leader().quorum.servers())
 		}
 	})
@@ -126,7 +126,7 @@ func TestAMemberDoesNotMoveWithoutALeader(t *testing.T) {
 		c.tweak = func(o *Options) { o.InitialCluster, o.Join, o.RaftAdvertise = nil, "n4:4162", last.id+":5162" }
 		c.start(last.id)
 		time.Sleep(3 * time.Second)
-		if why := last.ClusterStatus(t.Context()).Moving; !strings.Contains(why, "knows of no leader") {
+		if why := last.ClusterStatus(t.Context()).Moving; !strings.Contains(why, "no leader is known") {
 			t.Errorf("moving is %q", why)
 		}
 	})

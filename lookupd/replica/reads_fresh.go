@@ -79,7 +79,7 @@ func (r *reads) becomeReady(ctx context.Context) {
 			}
 			if current && (r.settled() || time.Since(caughtUp) >= maxSettleWait) {
 				if err := r.store.changeIdentity(func(id *identity) { id.WasReady = true }); err != nil {
-					r.log.Error("note that this member was ready", "err", err)
+					r.log.Error("cannot record on disk that this member has been ready", "err", err)
 				}
 				r.log.Info("ready", "index", r.copy.view().Index(), "after", time.Since(r.started).Round(time.Millisecond))
 				r.open()
@@ -96,9 +96,9 @@ func (r *reads) becomeReady(ctx context.Context) {
 			switch {
 			case !r.quorum.hasConfiguration(), r.departed() != "": // another duty says what it waits for
 			case !r.store.wasReady():
-				r.log.Warn("no leader yet; this member has never been ready, and answers no lookups")
+				r.log.Warn("no leader yet; rejecting lookups because this member has never caught up with the cluster")
 			default:
-				r.log.Warn("no leader yet; serving what this member's disk holds, marked stale", "index", r.copy.view().Index())
+				r.log.Warn("no leader yet; serving lookups from the registry stored on disk, marked as stale", "index", r.copy.view().Index())
 				r.open()
 				return
 			}

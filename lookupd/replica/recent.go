@@ -110,8 +110,8 @@ type Metrics struct {
 
 func NewMetrics() *Metrics {
 	return &Metrics{
-		Apply:    timing{newRaftHistogram("apply", "Time from proposing a batch to its committed result."), newRecentTimes()},
-		Fsync:    timing{newRaftHistogram("fsync", "Time of one append to the log on disk."), newRecentTimes()},
+		Apply:    timing{newRaftHistogram("apply", "Time to commit and apply one batch of registry changes, measured on the leader."), newRecentTimes()},
+		Fsync:    timing{newRaftHistogram("fsync", "Time to append to the Raft log on disk, including fsync."), newRecentTimes()},
 		Snapshot: newRaftHistogram("snapshot", "Time to write one snapshot."),
 	}
 }

@@ -25,7 +25,7 @@ import (
 // make the new one forget what it has promised since.
 
 // ErrRestart is what a member is ended with that is to be opened again at once.
-var ErrRestart = errors.New("it begins anew, to go on alone")
+var ErrRestart = errors.New("restarting to force a new single-member cluster")
 
 // Recover has this member go on alone, and ends it with ErrRestart: it does so when it is
 // opened again. It is a Conflict while a majority answers, or another survivor knows more,
@@ -37,20 +37,20 @@ func (m *membership) recover(ctx context.Context) error {
 	case m.departed() != "":
 		return Conflict("NO_MEMBER: " + m.departed())
 	case !m.entered() || !m.opts.Clustered():
-		return Conflict("NO_MEMBER: this nsqlookupd belongs to no cluster")
+		return Conflict("NO_MEMBER: this nsqlookupd does not belong to a cluster")
 	}
 	answers, successor := m.askVoters(ctx, &peerpb.StatusRequest{})
 	if successor != "" {
-		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has gone on alone; start this one with an empty --data-path and --join=" + successor)
+		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has already forced a new cluster; restart this member with an empty --data-path and --join=" + successor)
 	}
 	voters := len(m.quorum.voterIDs())
 	if known, _ := m.quorum.knownLeader(); known || m.electorate(answers) > voters/2 {
-		return Conflict(fmt.Sprintf("QUORUM_LIVES: %d of %d voters are there, and elect a leader by themselves", 1+len(answers), voters))
+		return Conflict(fmt.Sprintf("QUORUM_LIVES: %d of %d voters are reachable and can elect a leader, so no recovery is needed", 1+len(answers), voters))
 	}
 	own := logEnd{m.quorum.lastTerm(), m.quorum.raft.LastIndex()}
 	for _, st := range answers {
 		if (logEnd{cmp.Or(st.LastLogTerm, own.term), st.LastLogIndex}).compare(own) > 0 { // an older version does not tell the term
-			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: the log of %s goes on to entry %d of term %d, this one's to %d of %d", st.Node, st.LastLogIndex, st.LastLogTerm, own.index, own.term))
+			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: %s has a newer log (index %d, term %d) than this member (index %d, term %d); recover from that member instead", st.Node, st.LastLogIndex, st.LastLogTerm, own.index, own.term))
 		}
 	}
 	if err := m.makeRoomAlone(); errors.Is(err, errNoRoom) {
@@ -59,12 +59,12 @@ func (m *membership) recover(ctx context.Context) error {
 		return err
 	}
 	if by := m.claim.take(); by != "" {
-		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to go on alone; if it does not within a minute, ask this one again")
+		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to force a new cluster; if it has not done so in a minute, retry on this member")
 	}
 	self, _ := findServer(m.quorum.servers(), m.quorum.self) // peers may not know a new address
 	if _, rival := m.askVoters(ctx, &peerpb.StatusRequest{GoesAlone: string(self.Address)}); rival != "" {
 		m.claim.drop()
-		return Conflict("RECOVERY_UNDER_WAY: the member at " + rival + " was asked to go on alone at the same time; ask one of the two again")
+		return Conflict("RECOVERY_UNDER_WAY: the member at " + rival + " received a recovery request at the same time; retry on only one of the two members")
 	}
 	err := m.lineage.merge(ctx, &peerpb.Lineage{Clusters: []string{m.store.cluster()}, Addresses: m.knownAddresses()})
 	if err == nil {
@@ -74,7 +74,7 @@ func (m *membership) recover(ctx context.Context) error {
 		m.claim.drop()
 		return err
 	}
-	m.log.Warn("going on alone on request: a majority is lost", "cluster", m.store.cluster(), "entry", own.index)
+	m.log.Warn("forcing a new single-member cluster on request: the quorum is lost", "cluster", m.store.cluster(), "entry", own.index)
 	m.fatal(ErrRestart)
 	return nil
 }
@@ -239,13 +239,13 @@ func (s *Storage) goAlone(cfg *raft.Config, address string) (err error) {
 		}
 	}()
 	machine := fsm.NewMachine(fsm.New(), fsm.Hooks{Verify: verify, Fatal: func(err error) {
-		unreadable = unusable("an entry of the log", err)
+		unreadable = unusable("a Raft log entry", err)
 		panic(unreadable)
 	}})
 	alone := raft.Configuration{Servers: []raft.Server{{ID: cfg.LocalID, Address: raft.ServerAddress(address)}}}
 	_, nobody := raft.NewInmemTransport("") // snapshots in memory want one
 	if err := raft.RecoverCluster(cfg, machine, s.log, s.log, s.snapshots, nobody, alone); err != nil {
-		return fmt.Errorf("go on alone: %w", err)
+		return fmt.Errorf("force a new single-member cluster: %w", err)
 	}
 	return s.changeIdentity(func(id *identity) { id.Former, id.Cluster, id.Recovering = id.Cluster, id.Recovering, "" })
 }

@@ -53,7 +53,7 @@ func TestRecoverAndJoinAgain(t *testing.T) {
 			}
 			return errNoRoom
 		}
-		c.wantConflict(last, "NO_ROOM: no room for a snapshot")
+		c.wantConflict(last, "NO_ROOM: not enough disk space for a snapshot")
 		if last.View().Topic("orders") == nil || len(last.failed) > 0 {
 			t.Error("it does not go on")
 		}
@@ -146,7 +146,7 @@ func TestRecoverOneOfTwoSurvivors(t *testing.T) {
 		time.Sleep(10 * time.Second) // nobody leads any more
 		behind = c.start(behind.id)
 		time.Sleep(10 * time.Second)
-		c.wantConflict(behind, "OTHER_KNOWS_MORE: the log of "+ahead.id)
+		c.wantConflict(behind, "OTHER_KNOWS_MORE: "+ahead.id+" has a newer log")
 		n := c.recoverAs(ahead.id)
 		c.eventually(10*time.Second, "it leads", func() bool { return n.whole(1) && n.View().Topic("orders") != nil })
 		c.eventually(10*time.Second, "who was left behind says so", func() bool {

@@ -21,9 +21,9 @@ import (
 
 const (
 	// oldCopy is how that comes about.
-	oldCopy = "an old copy of a data path was put back, here or on the others"
+	oldCopy = "an old copy of a data directory was restored on this member or on the others"
 	// emptyTheFew is what to do: most have to keep what they have, or nobody could vote.
-	emptyTheFew = startEmpty + "; but if most members end with this, start them as they are while those that run are stopped, and those empty after them"
+	emptyTheFew = startEmpty + "; however, if a majority of the members exit with this error, keep their data: stop the members that are still running, restart the majority, then start the stopped members with empty data directories"
 )
 
 // unchecked reports whether a defect is on that has to be found by its consequences, which
@@ -67,7 +67,7 @@ func (l *raftLog) DeleteRange(first, last uint64) error {
 
 // contradicted ends the process: the cluster has other entries than this member has applied.
 func (l *raftLog) contradicted(index, applied uint64) error {
-	err := fmt.Errorf("by the cluster the log in %s ends before entry %d, but this member has applied entry %d: %s; %s", l.path, index, applied, oldCopy, emptyTheFew)
+	err := fmt.Errorf("the log in %s conflicts with the cluster's log at entry %d, but this member has applied entry %d: %s; %s", l.path, index, applied, oldCopy, emptyTheFew)
 	l.fatal(err)
 	return err
 }
@@ -108,11 +108,11 @@ func (l *raftLog) installed() error {
 		return err
 	}
 	if err := l.LogCache.DeleteRange(first, last); err != nil {
-		return fmt.Errorf("delete the log that a snapshot has replaced: %w", err)
+		return fmt.Errorf("delete the log entries replaced by a snapshot: %w", err)
 	}
 	if last > snapshot.LastLogIndex {
 		// Raft still takes the deleted entry for its last one, and would refuse all that follows.
-		err := fmt.Errorf("the log had entries up to %d that were never committed, and Raft does not notice that a snapshot has replaced them (hashicorp/raft#697); start this member again", last)
+		err := fmt.Errorf("a snapshot replaced uncommitted log entries up to index %d, and Raft cannot continue from it without a restart (hashicorp/raft#697); restart this member", last)
 		l.fatal(err)
 		return err
 	}

@@ -26,10 +26,10 @@ func (r *report) health() []Check {
 	member := failing(!r.quorum.isMember(), "this nsqlookupd is not part of a cluster")
 	if r.quorum.isMember() && !slices.Contains(r.quorum.voterIDs(), r.quorum.self) {
 		// Whoever replaces members one by one may go on with the next when this one is ready.
-		member = errors.New("this member does not vote yet; it does when it has caught up")
+		member = errors.New("this member is not a voter yet; it becomes one after catching up")
 	}
 	if why := r.membership.departed(); why != "" {
-		member = fmt.Errorf("this member does not belong to its cluster any more: %s; start it with an empty --data-path to join anew", why)
+		member = fmt.Errorf("this nsqlookupd is no longer a member of its cluster: %s; restart it with an empty --data-path to rejoin", why)
 	}
 	fresh := r.reads.freshness()
 	known, behind := fresh.LeaderKnown, fresh.Stale
@@ -37,7 +37,7 @@ func (r *report) health() []Check {
 		{"running", failing(r.quorum.stopping.Load(), "this member is stopping")},
 		{"member", member},
 		{"leader", failing(!known, "no leader is known")},
-		{"caught-up", failing(!r.reads.ready.Load() || behind < 0 || behind > readyStale, "the registry is not as far as the leader's")},
+		{"caught-up", failing(!r.reads.ready.Load() || behind < 0 || behind > readyStale, "the registry has not caught up with the leader")},
 	}
 }
 

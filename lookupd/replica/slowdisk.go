@@ -56,6 +56,6 @@ func (d *diskMonitor) probe() {
 		return
 	}
 	if err := d.store.log.Set(instanceKey, []byte(d.instance)); err != nil {
-		d.log.Debug("measure the disk", "err", err)
+		d.log.Debug("cannot measure the disk write latency", "err", err)
 	}
 }

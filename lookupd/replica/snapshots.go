@@ -41,7 +41,7 @@ const (
 )
 
 // errNoRoom: a snapshot does not fit on the disk.
-var errNoRoom = errors.New("no room for a snapshot")
+var errNoRoom = errors.New("not enough disk space for a snapshot")
 
 // snapshotStore keeps snapshots in the folders and files of hashicorp/raft's
 // FileSnapshotStore, one folder each, called TERM-INDEX-MILLISECONDS:
@@ -122,7 +122,7 @@ func (s *snapshotStore) adopt(names []string) error {
 			continue
 		}
 		state.Close()
-		s.log.Warn("using a snapshot that was interrupted when all of it was on disk", "id", meta.ID, "index", meta.Index)
+		s.log.Warn("using an interrupted snapshot whose data is complete", "id", meta.ID, "index", meta.Index)
 		return writeSum(filepath.Join(s.dir, meta.ID))
 	}
 	return nil
@@ -155,10 +155,10 @@ func (s *snapshotStore) describe(id string) (*snapshotMeta, error) {
 		return nil, err
 	}
 	if meta.Version > raft.SnapshotVersionMax {
-		return nil, fmt.Errorf("%w: its description has version %d", raftguard.ErrLaterVersion, meta.Version)
+		return nil, fmt.Errorf("%w: its metadata has version %d", raftguard.ErrLaterVersion, meta.Version)
 	}
 	if meta.ID != id {
-		return nil, fmt.Errorf("it describes %q", meta.ID)
+		return nil, fmt.Errorf("its metadata belongs to snapshot %q", meta.ID)
 	}
 	return meta, nil
 }
@@ -189,7 +189,7 @@ func (s *snapshotStore) whole() (whole []*snapshotMeta, inaccessible map[string]
 			inaccessible[name] = err
 			s.log.Warn("cannot read a snapshot; it is kept but not used", "id", name, "err", err)
 		default:
-			s.log.Warn("a snapshot is damaged or was interrupted; it is not used", "id", name, "err", err)
+			s.log.Warn("ignoring a damaged or incomplete snapshot", "id", name, "err", err)
 		}
 	}
 	slices.SortFunc(whole, newestFirst)
@@ -258,9 +258,9 @@ func (s *snapshotStore) makeRoom(size int64) error {
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("find room for a snapshot: %w", err)
+		return fmt.Errorf("check free disk space for a snapshot: %w", err)
 	case !ok:
-		return fmt.Errorf("%w: it has %d bytes, and %d are free in %s, of which the log needs %d", errNoRoom, size, free, s.dir, logRoom)
+		return fmt.Errorf("%w: the snapshot needs %d bytes; %d bytes are free in %s, of which %d are reserved for the Raft log", errNoRoom, size, free, s.dir, logRoom)
 	}
 	return nil
 }
@@ -297,7 +297,7 @@ func (s *snapshotStore) reap(retain int) {
 // written.
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
-		return nil, fmt.Errorf("create snapshot: version %d", version)
+		return nil, fmt.Errorf("create snapshot: unsupported version %d", version)
 	}
 	return &snapshotSink{store: s, sum: crc64.New(ecma), meta: snapshotMeta{SnapshotMeta: raft.SnapshotMeta{
 		Version: version, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()),
@@ -430,7 +430,7 @@ func checkSum(dir string) error {
 	}
 	sum, err := metaSum(dir)
 	if err == nil && sum != string(want) {
-		err = errors.New("its description has a wrong checksum")
+		err = errors.New("its metadata has a wrong checksum")
 	}
 	return err
 }

@@ -116,7 +116,7 @@ func OpenStorageWith(store LogStore, dir, node string, fail func(error), took pr
 		return nil, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("create data path: %w", err)
+		return nil, fmt.Errorf("create data directory: %w", err)
 	}
 	id, fresh, err := loadIdentity(dir, node)
 	if err != nil {
@@ -162,10 +162,10 @@ func OpenStorageWith(store LogStore, dir, node string, fail func(error), took pr
 	log.Info("opened the raft log", "store", inUse, "member", id.Node, "path", dir)
 	onFailure := func(err error) {
 		if errors.Is(err, raftguard.ErrLaterVersion) {
-			fail(unusable("an entry of the cluster's log", err))
+			fail(unusable("a replicated Raft log entry", err))
 			return
 		}
-		fail(fmt.Errorf("the raft log can no longer be written, nothing more is acknowledged on it: %w", err))
+		fail(fmt.Errorf("the raft log can no longer be written, so this member cannot acknowledge writes: %w", err))
 	}
 	s := &Storage{
 		identity:  id,
@@ -300,14 +300,14 @@ func loadIdentity(dir, node string) (id identity, fresh bool, err error) {
 	if errors.Is(err, os.ErrNotExist) {
 		for _, name := range []string{logFile, logDir} {
 			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-				return id, false, fmt.Errorf("%s holds a raft log but no %s: it cannot be told whose it is; move the folder away and start this member with an empty one", dir, identityFile)
+				return id, false, fmt.Errorf("%s contains a raft log but no %s, so the log's member is unknown; move the data directory away and start this member with an empty one", dir, identityFile)
 			}
 		}
 		id = newIdentity(node)
 		return id, true, writeIdentity(dir, id)
 	}
 	if err == nil && id.Node != node {
-		err = fmt.Errorf("data path %s belongs to member %s, this is --node-id %s", dir, id.Node, node)
+		err = fmt.Errorf("data directory %s belongs to member %s, but --node-id is %s", dir, id.Node, node)
 	}
 	return id, false, err
 }
@@ -336,10 +336,10 @@ func readIdentity(dir string) (id identity, err error) {
 	}
 	var later struct{ Format int } // whatever else has changed
 	if json.Unmarshal(data, &later) == nil && later.Format > dataFormat {
-		return id, unusable("data path "+dir, fmt.Errorf("%w: its format is %d; this one reads %d", raftguard.ErrLaterVersion, later.Format, dataFormat))
+		return id, unusable("data directory "+dir, fmt.Errorf("%w: it has format %d; this version supports up to %d", raftguard.ErrLaterVersion, later.Format, dataFormat))
 	}
 	if err := json.Unmarshal(data, &id); err != nil || id.Node == "" || id.Instance == "" {
-		return id, fmt.Errorf("%s is damaged; move the folder away and start this member with an empty one", path)
+		return id, fmt.Errorf("%s is damaged; move the data directory away and start this member with an empty one", path)
 	}
 	return id, nil
 }
@@ -360,11 +360,11 @@ func writeIdentity(dir string, id identity) error {
 func bindIdentity(values raftguard.Backend, id identity, dir string, fresh bool) error {
 	bound, err := values.Get(instanceKey)
 	if err != nil && err.Error() != "not found" {
-		return fmt.Errorf("read the log's instance: %w", err)
+		return fmt.Errorf("read the instance ID of the log: %w", err)
 	}
 	last, err := values.LastIndex()
 	if err != nil {
-		return fmt.Errorf("read the log's end: %w", err)
+		return fmt.Errorf("read the last log index: %w", err)
 	}
 	switch {
 	case string(bound) == id.Instance:
@@ -378,7 +378,7 @@ func bindIdentity(values raftguard.Backend, id identity, dir string, fresh bool)
 
 // notTogether says that the identity in dir is not that of what is called name there.
 func notTogether(dir, name string) error {
-	return fmt.Errorf("%s and %s in %s do not belong together (the log was deleted or copied from elsewhere); move the folder away and start this member with an empty one: the others will bring it up to date", identityFile, name, dir)
+	return fmt.Errorf("%s and %s in %s do not belong together (the log was deleted or copied from elsewhere); move the data directory away and start this member with an empty one: it will catch up from the other members", identityFile, name, dir)
 }
 
 // forgetHalfBegun lets a cluster be begun again whose first start was killed when Raft
@@ -392,7 +392,7 @@ func (s *Storage) forgetHalfBegun() error {
 	}
 	last, err := s.log.LastIndex()
 	if err != nil {
-		return fmt.Errorf("read the log's end: %w", err)
+		return fmt.Errorf("read the last log index: %w", err)
 	}
 	snapshots, err := s.snapshots.List()
 	if err != nil || term != 1 || last > 0 || len(snapshots) > 0 {

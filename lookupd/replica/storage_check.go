@@ -24,9 +24,9 @@ import (
 const (
 	// startEmpty is what to do with a damaged disk. Nothing is repaired in place:
 	// what a member has forgotten of its log or votes it must not guess.
-	startEmpty = "move the data path away and start this member with an empty one: the others will bring it up to date"
+	startEmpty = "move the data directory away and start this member with an empty one: it will catch up from the other members"
 	// startLater is what to do with data that is in order, but not for this version.
-	startLater = "it is in order: start this member with that version or a later one"
+	startLater = "the data is intact: start this member with that version or a later one"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -77,7 +77,7 @@ func (s *Storage) checkWhole(path string, snapshots []*raft.SnapshotMeta, mark, 
 		}
 	}
 	if gap {
-		return fmt.Errorf("the log in %s begins at entry %d and there is no snapshot of what came before; %s", path, s.wholeFrom, startEmpty)
+		return fmt.Errorf("the log in %s begins at entry %d and no snapshot covers the earlier entries; %s", path, s.wholeFrom, startEmpty)
 	}
 	if short {
 		return fmt.Errorf("the log in %s ends at entry %d, but this member has applied entry %d; %s", path, max(snapshot, last), mark, startEmpty)
@@ -129,7 +129,7 @@ func checkLog(path string) (wholeFrom uint64, err error) {
 	defer db.Close()
 	err = db.View(func(tx *bbolt.Tx) error {
 		if missing := tx.Size() - info.Size(); missing > 0 {
-			return fmt.Errorf("%d bytes of it are missing", missing)
+			return fmt.Errorf("the file is truncated by %d bytes", missing)
 		}
 		if err := checkMetas(path, db.Info().PageSize); err != nil {
 			return err
@@ -163,13 +163,13 @@ func checkMetas(path string, pageSize int) error {
 		sum := fnv.New64a()
 		sum.Write(meta[:checksum])
 		if binary.NativeEndian.Uint32(meta[:]) != magic || binary.NativeEndian.Uint64(meta[checksum:]) != sum.Sum64() {
-			return fmt.Errorf("its meta page %d is not as it was written", page)
+			return fmt.Errorf("its meta page %d is corrupt", page)
 		}
 	}
 	return nil
 }
 
-var errNoTerm = errors.New("it has a log and no term")
+var errNoTerm = errors.New("it has log entries but no Raft term")
 
 // checkBuckets checks raft-boltdb's two buckets, of which store is a reader.
 func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err error) {
@@ -178,16 +178,16 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 		return 0, nil // its making was interrupted
 	}
 	if logs == nil || conf == nil {
-		return 0, errors.New("a part of it is missing")
+		return 0, errors.New("its logs or conf bucket is missing")
 	}
 	var last uint64
 	err = logs.ForEach(func(key, _ []byte) error {
 		if len(key) != 8 {
-			return fmt.Errorf("log key %x", key)
+			return fmt.Errorf("invalid log key %x", key)
 		}
 		index := binary.BigEndian.Uint64(key)
 		if index <= last {
-			return fmt.Errorf("log entry %d after %d", index, last)
+			return fmt.Errorf("log entry %d is out of order: it follows entry %d", index, last)
 		}
 		if index != last+1 || wholeFrom == 0 {
 			wholeFrom = index
@@ -198,7 +198,7 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 			return fmt.Errorf("log entry %d: %w", index, err)
 		}
 		if entry.Index != index {
-			return fmt.Errorf("log entry %d in the place of %d", entry.Index, index)
+			return fmt.Errorf("log entry %d is stored at index %d", entry.Index, index)
 		}
 		return raftguard.Verify(&entry)
 	})
@@ -259,7 +259,7 @@ func (s sealedValues) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, fmt.Errorf("the value of %q has %d bytes", key, len(value))
+		return 0, fmt.Errorf("the value of %q has %d bytes, expected 8", key, len(value))
 	}
 	return binary.BigEndian.Uint64(value), nil
 }

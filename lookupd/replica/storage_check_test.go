@@ -29,8 +29,8 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 		damage func(t *testing.T, dir string)
 		want   string
 	}{
-		{"older or newer meta page, 0", flipMeta(0), "meta page 0 is not as it was written"},
-		{"older or newer meta page, 1", flipMeta(1), "meta page 1 is not as it was written"},
+		{"older or newer meta page, 0", flipMeta(0), "meta page 0 is corrupt"},
+		{"older or newer meta page, 1", flipMeta(1), "meta page 1 is corrupt"},
 		{"a bit of the term", func(t *testing.T, dir string) {
 			inBolt(t, dir, func(tx *bbolt.Tx) error {
 				conf := tx.Bucket([]byte("conf"))
@@ -41,7 +41,7 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 		}, `the value of "CurrentTerm" has a wrong checksum`},
 		{"no term", func(t *testing.T, dir string) {
 			inBolt(t, dir, func(tx *bbolt.Tx) error { return tx.Bucket([]byte("conf")).Delete([]byte("CurrentTerm")) })
-		}, "a log and no term"},
+		}, "log entries but no Raft term"},
 		{"the log's last entry is gone", func(t *testing.T, dir string) {
 			inBolt(t, dir, func(tx *bbolt.Tx) error {
 				last := tx.Bucket([]byte("logs")).Cursor()
@@ -58,7 +58,7 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 			if err := os.RemoveAll(filepath.Join(dir, snapshotsDir)); err != nil {
 				t.Fatal(err)
 			}
-		}, "and there is no snapshot of what came before"},
+		}, "and no snapshot covers the earlier entries"},
 		{"a bit of an entry", func(t *testing.T, dir string) {
 			inBolt(t, dir, func(tx *bbolt.Tx) error {
 				logs := tx.Bucket([]byte("logs"))
@@ -71,7 +71,7 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 				entry[at] ^= 1
 				return logs.Put(append([]byte(nil), key...), entry)
 			})
-		}, "its checksum is"},
+		}, "checksum mismatch"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -129,7 +129,7 @@ func (o *logOpener) migrateToWAL(log hclog.Logger) (raft.LogStore, uint64, error
 		return nil, 0, fmt.Errorf("migrate the log to %s: %w", o.walDir(), err)
 	}
 	if size > 0 {
-		log.Info("the log was moved to files that versions up to 0.3.0 do not read", "path", o.dir, "store", LogStoreWAL)
+		log.Info("migrated the raft log to the wal store, which versions up to 0.3.0 cannot read", "path", o.dir, "store", LogStoreWAL)
 	}
 	return o.openWAL()
 }
@@ -146,7 +146,7 @@ func (o *logOpener) migrateToBolt(log hclog.Logger) (raft.LogStore, uint64, erro
 	if err = errors.Join(err, entries.Close()); err != nil {
 		return nil, 0, fmt.Errorf("migrate the log to %s: %w; no entry was lost", filepath.Join(o.dir, logFile), err)
 	}
-	log.Info("the log was moved to "+logFile, "path", o.dir, "store", LogStoreBoltDB)
+	log.Info("migrated the raft log to "+logFile, "path", o.dir, "store", LogStoreBoltDB)
 	return o.bolt, from, o.discardWAL()
 }
 

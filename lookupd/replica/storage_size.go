@@ -32,9 +32,9 @@ func (f *dataFolder) usage() (diskUsage, error) {
 	err := f.Check()
 	lost := errors.Is(err, durable.ErrLost)
 	if was := f.lost.Swap(lost); lost && !was {
-		f.log.Error("this member goes on, but all that it holds is gone when it ends; start it again with an empty --data-path while other members run, which bring it up to date; if it has none, only what nsqds register comes back", "err", err)
+		f.log.Error("this member keeps running without its data directory and will lose its data when it exits; restart it with an empty --data-path while the other members are running, so that it catches up from them; without other members, only the registrations that nsqds send again are recovered", "err", err)
 	} else if was && !lost && err == nil {
-		f.log.Info("the data path is there again", "path", f.dir)
+		f.log.Info("the data directory is available again", "path", f.dir)
 	}
 	if err != nil {
 		return diskUsage{}, err

@@ -64,7 +64,7 @@ func TestStorageRefusesWhatIsNotItsOwn(t *testing.T) {
 		want   string
 	}{
 		{"another node's folder", func(*testing.T, string) {}, "n2", "belongs to member n1"},
-		{"identity gone", func(t *testing.T, dir string) { remove(t, dir, identityFile) }, "n1", "holds a raft log but no identity.json"},
+		{"identity gone", func(t *testing.T, dir string) { remove(t, dir, identityFile) }, "n1", "contains a raft log but no identity.json"},
 		{"identity damaged", func(t *testing.T, dir string) { overwrite(t, dir, identityFile, "{") }, "n1", "damaged"},
 		{"log deleted", func(t *testing.T, dir string) { remove(t, dir, logFile) }, "n1", "do not belong together"},
 		{"its entries deleted", func(t *testing.T, dir string) { remove(t, dir, logDir) }, "n1", "do not belong together"},

@@ -52,7 +52,7 @@ func (s *succession) transferAsked(ctx context.Context, to string) error {
 	}
 	next, err := s.transferAway(ctx, to)
 	if err == nil && to != "" && nodeOf(next.ID) != to {
-		return Conflict(fmt.Sprintf("OVERTAKEN: %s leads now, since %s took too long", nodeOf(next.ID), to))
+		return Conflict(fmt.Sprintf("OVERTAKEN: %s became the leader because %s took too long", nodeOf(next.ID), to))
 	}
 	return err
 }
@@ -100,17 +100,17 @@ func (s *succession) transferLocally(ctx context.Context, to string) error {
 	target, ok := s.successor()
 	if to != "" {
 		if target, ok = s.quorum.voter(to); !ok {
-			return fmt.Errorf("%w: %s is no voter of this cluster", ErrRejected, to)
+			return fmt.Errorf("%w: %s is not a voter in this cluster", ErrRejected, to)
 		}
 		if _, ok = s.quorum.answers(target); !ok && s.quorum.leads() {
-			return Conflict("NO_SUCCESSOR: " + to + " does not answer")
+			return Conflict("NO_SUCCESSOR: " + to + " does not respond")
 		}
 	}
 	if !ok && s.quorum.leads() {
-		return Conflict("NO_SUCCESSOR: no other voter that could lead answers")
+		return Conflict("NO_SUCCESSOR: no other voter is reachable to take over leadership")
 	}
 	if !s.asked.begin() {
-		return fmt.Errorf("%w: it is stopping", ErrNotLeader)
+		return fmt.Errorf("%w: this member is shutting down", ErrNotLeader)
 	}
 	// Raft never answers a transfer that it had not begun when it was shut down, so Close
 	// waits for this one as for an entry.
@@ -142,7 +142,7 @@ func (s *succession) handOver(ctx context.Context) {
 	s.quorum.stopping.Store(true)
 	for try := 0; try < 3 && ctx.Err() == nil && s.quorum.leads() && len(s.quorum.voterIDs()) > 1; try++ {
 		if err := s.transferLocally(ctx, ""); err != nil {
-			s.log.Warn("leadership transfer", "err", err)
+			s.log.Warn("leadership transfer failed", "err", err)
 			sleep(ctx, 20*time.Millisecond)
 			continue
 		}

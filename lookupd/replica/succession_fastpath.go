@@ -80,10 +80,10 @@ func (s *succession) succeed(ctx context.Context) {
 				continue
 			}
 			stoodAgainst = l
-			s.log.Warn("the leader's process is gone; standing for election", "leader", nodeOf(l.id), "term", l.term)
+			s.log.Warn("the leader's process has exited; starting an election", "leader", nodeOf(l.id), "term", l.term)
 			campaign, cancel := context.WithTimeout(ctx, campaignTimeout)
 			if err := s.campaign(campaign); err != nil {
-				s.log.Debug("not standing for election", "err", err)
+				s.log.Debug("cannot start an election", "err", err)
 			}
 			cancel()
 		case <-ctx.Done():

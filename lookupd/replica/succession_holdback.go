@@ -33,7 +33,7 @@ func (s *succession) holdBack(term uint64) {
 		return
 	}
 	s.quorum.transport.HoldBack(pause)
-	s.log.Warn("no majority answered this leader; leaving the election to the others", "term", term, "for", pause)
+	s.log.Warn("this leader lost contact with the quorum; delaying its candidacy so that another member is elected", "term", term, "for", pause)
 }
 
 // holdBackPause returns how long the others may take to elect one of themselves. A

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-const heldBack = "leaving the election to the others"
+const heldBack = "delaying its candidacy"
 
 // losesLease cuts the leader off until it has given up, and no longer.
 func (c *testCluster) losesLease(leader *testNode) {

@@ -36,13 +36,13 @@ func (s *succession) yield(ctx context.Context) {
 	if !ok || theirs*fasterLog > took {
 		return
 	}
-	s.log.Warn("this member's disk is slow; handing leadership to a faster one", "write", took.Round(time.Millisecond),
+	s.log.Warn("this member's disk is slow; transferring leadership to a member with a faster disk", "write", took.Round(time.Millisecond),
 		"node", nodeOf(to.ID), "its_write", theirs.Round(time.Microsecond))
 	s.yielded = time.Now() // also if it fails: writes are refused meanwhile
 	transfer, cancel := context.WithTimeout(ctx, dutyTimeout)
 	defer cancel()
 	if err := s.transferLocally(transfer, nodeOf(to.ID)); err != nil && ctx.Err() == nil { // ctx ends with leadership
-		s.log.Warn("leadership transfer", "err", err)
+		s.log.Warn("leadership transfer failed", "err", err)
 	}
 }
 

@@ -28,7 +28,7 @@ func (t *tuner) run(ctx context.Context) {
 	for {
 		changed := t.quorum.leading.wait()
 		if err := t.tune(); err != nil {
-			t.log.Error("adapt the Raft timeouts", "err", err)
+			t.log.Error("cannot adapt the Raft timeouts", "err", err)
 		}
 		select {
 		case <-tick.C:

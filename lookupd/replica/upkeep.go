@@ -33,19 +33,19 @@ type upkeep struct {
 // tick does what is due. It is called once a second.
 func (u *upkeep) tick() {
 	if err := u.store.mark.Sync(); err != nil {
-		u.log.Error("sync commit mark", "err", err)
+		u.log.Error("cannot sync the commit mark to disk", "err", err)
 	}
 	u.measureDisk()
 	if u.known() >= moveSet {
 		if err := u.store.noteUpgraded(); err != nil {
-			u.log.Error("note that all members have this version", "err", err)
+			u.log.Error("cannot record on disk that all members are upgraded", "err", err)
 		}
 	}
 	if u.replayed+u.store.log.LogBytes() > snapshotBytes {
 		u.replayed = 0
 		u.store.log.ResetLogBytes()
 		if err := u.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			u.log.Warn("snapshot", "err", err)
+			u.log.Warn("cannot write a snapshot", "err", err)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func (u *upkeep) snapshot(ctx context.Context) (uint64, error) {
 func (u *upkeep) snapshotIndex() uint64 {
 	index, err := strconv.ParseUint(u.raft.Stats()["last_snapshot_index"], 10, 64)
 	if err != nil {
-		panic("raft does not tell its last snapshot's index: " + err.Error())
+		panic("cannot parse last_snapshot_index in the raft statistics: " + err.Error())
 	}
 	return index
 }
@@ -86,7 +86,7 @@ func (u *upkeep) measureDisk() {
 	}
 	used, err := u.store.usage()
 	if err != nil {
-		u.log.Debug("measure the data folder", "err", err)
+		u.log.Debug("cannot measure the size of the data directory", "err", err)
 		return
 	}
 	u.used.Store(&used)

@@ -36,7 +36,7 @@ func TestStuckTransferEndsTheProcess(t *testing.T) {
 
 		// This node does not take that way.
 		time.Sleep(time.Second)
-		if err := leader.succession.transferLocally(t.Context(), away.id); err == nil || !strings.Contains(err.Error(), away.id+" does not answer") {
+		if err := leader.succession.transferLocally(t.Context(), away.id); err == nil || !strings.Contains(err.Error(), away.id+" does not respond") {
 			t.Errorf("transfer to a server that is away: %v, want it refused", err)
 		}
 		c.must(follower.do(t.Context(), fsm.CreateTopic("writable")))

@@ -17,22 +17,22 @@ func whySilent(err error) string {
 	var network *net.OpError
 	switch {
 	case errors.As(err, &dns) && (dns.IsTimeout || dns.IsTemporary):
-		return "the name server has not answered the lookup of " + dns.Name
+		return "the DNS server did not answer the query for " + dns.Name
 	case errors.As(err, &dns):
-		return "the name " + dns.Name + " is not known"
+		return "the host name " + dns.Name + " does not resolve"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "nobody listens there"
+		return "nothing is listening at that address"
 	case errors.As(err, &expired) && expired.Reason == x509.Expired:
 		return "its certificate has expired, or is not valid yet"
 	case errors.As(err, &untrusted):
 		return "its certificate is not trusted: " + untrusted.Err.Error()
 	case isAlert(err):
 		errors.As(err, &network)
-		return "it does not trust the certificate of this member, and its log says why: " + network.Err.Error()
+		return "it rejected this member's certificate (see its log for the reason): " + network.Err.Error()
 	case errors.As(err, &network) && network.Op == "dial":
-		return "no connection: " + network.Err.Error()
+		return "cannot connect: " + network.Err.Error()
 	case errors.As(err, new(*greetingError)):
-		return "who listens there does not greet as a member does: it has to be the port of --raft-address, and --raft-tls-cert is for all members or for none"
+		return "the Raft handshake failed: check that the address has the member's --raft-address port, and that --raft-tls-cert is set on all members or on none"
 	}
 	return err.Error()
 }

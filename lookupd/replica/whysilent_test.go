@@ -16,7 +16,7 @@ func TestWhyANodeIsSilent(t *testing.T) {
 	ours, theirs := nsqtest.NewAuthority(t), nsqtest.NewAuthority(t)
 	good := certificatesOf(t, ours, "a")
 	named := func(c *x509.Certificate) { c.DNSNames = []string{"b"} }
-	const greeting = "does not greet as a member does"
+	const greeting = "the Raft handshake failed"
 	for _, tt := range []struct {
 		name        string
 		here, there *Certificates
@@ -27,7 +27,7 @@ func TestWhyANodeIsSilent(t *testing.T) {
 		{"its authority is another", good, certificatesOf(t, theirs, "b"), "its certificate is not trusted: x509: certificate signed by unknown authority"},
 		{"its certificate is for another name", good, certificatesOf(t, ours, "elsewhere"), "x509: certificate is valid for elsewhere, not b"},
 		{"its certificate has expired", good, certificatesOf(t, ours, "old", named, func(c *x509.Certificate) { c.NotAfter = time.Unix(1, 0) }), "its certificate has expired"},
-		{"ours is for servers only", certificatesOf(t, ours, "server", func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }), certificatesOf(t, ours, "b"), "it does not trust the certificate of this member, and its log says why: tls: bad certificate"},
+		{"ours is for servers only", certificatesOf(t, ours, "server", func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }), certificatesOf(t, ours, "b"), "it rejected this member's certificate (see its log for the reason): tls: bad certificate"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

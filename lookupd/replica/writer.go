@@ -98,7 +98,7 @@ func (w *writer) submit(p *Proposal) {
 	select {
 	case w.queue <- p:
 	default:
-		p.Resolve(0, fmt.Errorf("%w: %d mutations wait already", ErrUnavailable, maxQueued))
+		p.Resolve(0, fmt.Errorf("%w: the write queue is full (%d changes)", ErrUnavailable, maxQueued))
 	}
 }
 
@@ -166,7 +166,7 @@ func (w *writer) run(ctx context.Context) {
 		case errors.Is(err, ErrNotLeader):
 			w.takeBack()
 		case errors.Is(err, ErrRejected):
-			w.log.Error("a batch was refused", "err", err)
+			w.log.Error("a batch of registry changes was rejected", "err", err)
 			w.sequence--
 			w.resolveHeld(fmt.Errorf("%w: %w", ErrUnavailable, err))
 		default: // ctx has ended
@@ -196,7 +196,7 @@ func (w *writer) begin(ctx context.Context) error {
 			w.acknowledge(outcome.Index)
 			return nil
 		}
-		w.log.Warn("this member has lived before with a later epoch; following it", "ours", w.epoch.Load(), "known", outcome.Epoch)
+		w.log.Warn("the registry has a later epoch from a previous run of this member; continuing from that epoch", "ours", w.epoch.Load(), "known", outcome.Epoch)
 		w.epoch.Store(outcome.Epoch + 1)
 		w.onFenced() // what connected meanwhile has ids of the epoch that was refused
 	}
@@ -296,7 +296,7 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 			if took >= w.patience {
 				w.patience = min(2*w.patience, maxAttempt)
 			}
-			w.log.Debug("outcome of a batch unknown, sending it again", "sequence", batch.Sequence, "err", err)
+			w.log.Debug("the outcome of a batch is unknown; sending it again", "sequence", batch.Sequence, "err", err)
 		}
 		sleep(ctx, retryPause)
 		if err := w.awaitLeader(ctx); err != nil {
@@ -335,7 +335,7 @@ func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 	}
 	// The registry knows another life of this member, or has lost what it knew
 	// of this one. Either way the sessions held here are not in it.
-	w.log.Error("the cluster does not know this life of the member; its sessions start over",
+	w.log.Error("the cluster does not recognize this member's epoch or batch sequence; closing all nsqd connections so that the nsqds register again",
 		"epoch", w.epoch.Load(), "sequence", w.sequence, "known_epoch", outcome.Epoch, "known_sequence", outcome.Sequence)
 	w.resolveHeld(ErrUnknown)
 	w.epoch.Store(max(outcome.Epoch, w.epoch.Load()) + 1)

@@ -32,7 +32,7 @@ func (e *entries) find(index uint64) (place, bool) {
 // check returns an error if an entry cannot be added at index, because another is there.
 func (e *entries) check(index uint64) error {
 	if last := e.last(); index <= last || index == 0 {
-		return fmt.Errorf("entry %d comes after %d", index, last)
+		return fmt.Errorf("entry %d cannot follow entry %d", index, last)
 	}
 	return nil
 }

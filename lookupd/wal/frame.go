@@ -88,11 +88,11 @@ func appendEntry(b []byte, l *raft.Log) []byte {
 // bytes it takes.
 func decodeEntry(b []byte, l *raft.Log) (size int, err error) {
 	if len(b) < entrySize {
-		return 0, errors.New("an entry is cut off")
+		return 0, errors.New("an entry is truncated")
 	}
 	data, extensions := int64(binary.BigEndian.Uint32(b[25:])), int64(binary.BigEndian.Uint32(b[29:]))
 	if entrySize+data+extensions > int64(len(b)) {
-		return 0, errors.New("an entry is cut off")
+		return 0, errors.New("an entry is truncated")
 	}
 	size = int(entrySize + data + extensions)
 	*l = raft.Log{Index: binary.BigEndian.Uint64(b), Term: binary.BigEndian.Uint64(b[8:]), Type: raft.LogType(b[16])}

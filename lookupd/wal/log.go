@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNotOwn is wrapped by the error of Open for the log of another owner.
-var ErrNotOwn = errors.New("it is not the log of this member")
+var ErrNotOwn = errors.New("the log belongs to another member")
 
 const (
 	// MarkFile is in the folder of each log, for as long as the log is there.
@@ -153,7 +153,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	places := make([]place, len(logs))
 	for i, log := range logs {
 		if log.Index != logs[0].Index+uint64(i) {
-			return fmt.Errorf("entry %d comes after %d", log.Index, logs[0].Index+uint64(i)-1)
+			return fmt.Errorf("entry %d cannot follow entry %d", log.Index, logs[0].Index+uint64(i)-1)
 		}
 		at := len(b)
 		b = appendEntry(b, log)
@@ -193,7 +193,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		l.entries.forget(to)
 		l.mu.Unlock()
 	default:
-		return fmt.Errorf("entries %d to %d are neither the beginning nor the end of the log, which has %d to %d", from, to, first, last)
+		return fmt.Errorf("cannot delete entries %d to %d from the middle of the log, which has entries %d to %d", from, to, first, last)
 	}
 	return l.removeUnused()
 }

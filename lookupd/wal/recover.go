@@ -21,7 +21,7 @@ func (l *Log) load(mark uint64, verify func(*raft.Log) error) error {
 		return err
 	}
 	if len(paths) == 0 {
-		return errors.New("it has no file with entries")
+		return errors.New("the log has no segment files")
 	}
 	var content []byte // of the last segment
 	for _, path := range paths {
@@ -33,7 +33,7 @@ func (l *Log) load(mark uint64, verify func(*raft.Log) error) error {
 		}
 	}
 	if mark >= l.next {
-		return fmt.Errorf("it ends with write %d, but had %d", l.next-1, mark)
+		return fmt.Errorf("the log ends at frame %d, but frame %d was already synced", l.next-1, mark)
 	}
 	// This erases a torn tail, so it comes after all checks: a refused log stays unchanged.
 	return l.segments[len(l.segments)-1].rewrite(content)
@@ -54,7 +54,7 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 		l.next = s.first
 	}
 	if s.first != l.next {
-		return fmt.Errorf("it begins with write %d, and the file before it ends with %d", s.first, l.next-1)
+		return fmt.Errorf("the segment starts at frame %d, but the previous segment ends at frame %d", s.first, l.next-1)
 	}
 	for {
 		h, ok := headerAt(b[s.end:], s.salt)
@@ -66,16 +66,16 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 			break
 		}
 		if h.number != l.next {
-			return fmt.Errorf("write %d is in the place of %d", h.number, l.next)
+			return fmt.Errorf("found frame %d, expected frame %d", h.number, l.next)
 		}
 		if err := l.replay(s, h, content, verify); err != nil {
-			return fmt.Errorf("write %d: %w", h.number, err)
+			return fmt.Errorf("frame %d: %w", h.number, err)
 		}
 		s.end += int64(h.extent())
 		l.next++
 	}
 	if err := checkEnd(b[s.end:], s.salt); err != nil {
-		return fmt.Errorf("write %d: %w", l.next, err)
+		return fmt.Errorf("frame %d: %w", l.next, err)
 	}
 	return nil
 }
@@ -101,11 +101,11 @@ func (l *Log) replay(s *segment, h header, content []byte, verify func(*raft.Log
 		}
 	case cutFrom:
 		if len(content) != 8 {
-			return fmt.Errorf("its index has %d bytes, not 8", len(content))
+			return fmt.Errorf("the truncation index has %d bytes, expected 8", len(content))
 		}
 		l.entries.cut(binary.BigEndian.Uint64(content))
 	default:
-		return fmt.Errorf("it is of the unknown kind %d", h.kind)
+		return fmt.Errorf("unknown frame type %d", h.kind)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (l *Log) replay(s *segment, h header, content []byte, verify func(*raft.Log
 func checkEnd(rest []byte, salt uint32) error {
 	for at := sector; at < len(rest); at += sector {
 		if _, ok := headerAt(rest[at:], salt); ok {
-			return errors.New("it is not as it was written, and another comes after it")
+			return errors.New("the frame is corrupt and is followed by another frame")
 		}
 	}
 	extent := min(sector, len(rest))
@@ -131,7 +131,7 @@ func checkEnd(rest []byte, salt uint32) error {
 		}
 	}
 	if extent > 0 {
-		return errors.New("it is not as it was written")
+		return errors.New("the frame is corrupt")
 	}
 	return nil
 }

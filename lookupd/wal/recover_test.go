@@ -81,7 +81,7 @@ func TestMissingEndIsNoticed(t *testing.T) {
 		"zeros":   append(bytes.Clone(file[:at]), make([]byte, end-at)...),
 	} {
 		must(t, os.WriteFile(path, damaged, 0o600))
-		if _, err := Open(dir, "me", accept); err == nil || !strings.Contains(err.Error(), "it ends with write 4, but had 5") {
+		if _, err := Open(dir, "me", accept); err == nil || !strings.Contains(err.Error(), "the log ends at frame 4, but frame 5 was already synced") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
