@@ -35,7 +35,7 @@ func (r role) String() string { return roleNames[r] }
 func (r *role) UnmarshalText(text []byte) error {
 	i := slices.Index(roleNames, string(text))
 	if i < 0 {
-		return fmt.Errorf("%q is none of the roles %s", text, strings.Join(roleNames, ", "))
+		return fmt.Errorf("unknown role %q; valid roles are %s", text, strings.Join(roleNames, ", "))
 	}
 	*r = role(i)
 	return nil
@@ -64,7 +64,7 @@ func (r *rules) reload() error {
 	}
 	for name, u := range users.Users {
 		if u.Password != "" {
-			return fmt.Errorf("read --auth-file %s: user %s has a password, which nsqlookupd does not ask for: give a token_sha256 or a certificate", r.file, name)
+			return fmt.Errorf("read --auth-file %s: user %s has a password, but nsqlookupd does not support passwords; set token_sha256 or certificate instead", r.file, name)
 		}
 	}
 	r.users.Store(users)
@@ -85,17 +85,17 @@ func (r *rules) refusal(c *x509.Certificate, token string, wanted role) string {
 		}
 	} else if c != nil {
 		if name, has, known = users.ByCertificate(c); !known && users.Anonymous == nil {
-			return fmt.Sprintf("no user has the certificate of %s", nameOf(c))
+			return fmt.Sprintf("no user in --auth-file matches the certificate of %s", nameOf(c))
 		}
 	}
 	if !known {
 		if users.Anonymous == nil {
-			return "it takes a token or a certificate"
+			return "a token or a client certificate is required"
 		}
-		name, has = "who shows no credentials", *users.Anonymous
+		name, has = "an anonymous client", *users.Anonymous
 	}
 	if has < wanted {
-		return fmt.Sprintf("%s is %s, and this takes %s", name, has, wanted)
+		return fmt.Sprintf("role %s is required, but %s has role %s", wanted, name, has)
 	}
 	return ""
 }
@@ -139,7 +139,7 @@ func (r *rules) admit(req *http.Request) error {
 	if why == "" {
 		return nil
 	}
-	r.log.Warn("refused", "method", req.Method, "path", req.URL.Path, "remote", req.RemoteAddr, "why", why)
+	r.log.Warn("access denied", "method", req.Method, "path", req.URL.Path, "remote", req.RemoteAddr, "why", why)
 	if token == "" && shown == nil {
 		return &httpapi.Error{Status: http.StatusUnauthorized, Text: "UNAUTHORIZED: " + why, Header: http.Header{"Www-Authenticate": {`Bearer realm="nsqlookupd"`}}}
 	}
@@ -150,7 +150,7 @@ func (r *rules) admit(req *http.Request) error {
 func operatorsElsewhere(next http.Handler, address string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if wanted, asks := needed(r); asks && wanted == admin {
-			forbid(w, fmt.Sprintf(`{"message":%q}`, "OPERATORS_ELSEWHERE: this is answered at "+address+" alone"))
+			forbid(w, fmt.Sprintf(`{"message":%q}`, "OPERATORS_ELSEWHERE: admin endpoints are served only at "+address))
 			return
 		}
 		next.ServeHTTP(w, r)

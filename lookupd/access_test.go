@@ -107,13 +107,13 @@ func TestRolesOverHTTP(t *testing.T) {
 	}{
 		{"GET /ping", "", "", 200, ""},
 		{"GET /topics", "", "", 200, ""},
-		{"POST /topic/create?topic=t", "", "", 401, "UNAUTHORIZED: who shows no credentials is viewer, and this takes operator"},
+		{"POST /topic/create?topic=t", "", "", 401, "UNAUTHORIZED: role operator is required, but an anonymous client has role viewer"},
 		{"POST /topic/create?topic=t", "", "wrong", 403, "FORBIDDEN: the token is unknown"},
 		{"GET /topics", "", "wrong", 403, "FORBIDDEN: the token is unknown"},
-		{"POST /topic/create?topic=t", "queue1", "", 403, "FORBIDDEN: queue1 is nsqd, and this takes operator"},
+		{"POST /topic/create?topic=t", "queue1", "", 403, "FORBIDDEN: role operator is required, but queue1 has role nsqd"},
 		{"POST /topic/create?topic=t", "", "editor-token", 200, ""},
-		{"POST /cluster/snapshot", "", "editor-token", 403, "FORBIDDEN: editor is operator, and this takes admin"},
-		{"GET /debug/pprof/heap", "", "", 401, "takes admin"},
+		{"POST /cluster/snapshot", "", "editor-token", 403, "FORBIDDEN: role admin is required, but editor has role operator"},
+		{"GET /debug/pprof/heap", "", "", 401, "role admin is required"},
 		{"GET /debug", "boss", "", 200, ""},
 		{"GET /topics", "nobody", "", 200, ""}, // a certificate that no user has is no credential
 	} {
@@ -127,7 +127,7 @@ func TestRolesOverHTTP(t *testing.T) {
 			}
 		}
 	}
-	if log := s.log.String(); !strings.Contains(log, `refused: method=POST path=/cluster/snapshot remote=127.0.0.1:`) || !strings.Contains(log, "editor is operator") {
+	if log := s.log.String(); !strings.Contains(log, `access denied: method=POST path=/cluster/snapshot remote=127.0.0.1:`) || !strings.Contains(log, "editor has role operator") {
 		t.Errorf("the log does not say who was refused:\n%s", log)
 	}
 }
@@ -161,9 +161,9 @@ func TestRolesOfNSQDs(t *testing.T) {
 		{nil, "queue1-token", `{"broadcast_address"`},
 		{s.config("queue1"), "", `{"broadcast_address"`},
 		{s.config(""), "queue1-token", `{"broadcast_address"`},
-		{nil, "", "E_UNAUTHORIZED who shows no credentials is viewer, and this takes nsqd"},
+		{nil, "", "E_UNAUTHORIZED role nsqd is required, but an anonymous client has role viewer"},
 		{nil, "queue2-token", "E_UNAUTHORIZED the token is unknown"},
-		{s.config("nobody"), "", "E_UNAUTHORIZED who shows no credentials is viewer"},
+		{s.config("nobody"), "", "E_UNAUTHORIZED role nsqd is required, but an anonymous client has role viewer"},
 	} {
 		if got, err := s.register(tt.config, tt.token); err != nil || !strings.HasPrefix(got, tt.want) {
 			t.Errorf("%q, %v; want %q", got, err, tt.want)
@@ -266,7 +266,7 @@ func TestOpenConnectionsEndWithTheTrustInThem(t *testing.T) {
 	if err := os.WriteFile(s.srv.opts.AuthFile, []byte("anonymous = \"viewer\"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ends(conn, "an nsqd may not register any more")
+	ends(conn, "an nsqd that is no longer authorized to register")
 }
 
 func TestExpiryIsTold(t *testing.T) {
@@ -302,7 +302,7 @@ func TestOperatorsHaveAnAddressOfTheirOwn(t *testing.T) {
 	s := startSecured(t, func(o *Options) { o.AuthFile, o.OperatorHTTPAddress = "", "127.0.0.1:0" })
 	at := s.srv.operatorHTTP.Addr().String()
 	for _, request := range []string{"GET /debug", "POST /cluster/remove?node=n9", "GET /debug/pprof/heap", "GET /cluster/backup"} {
-		if status, body, err := s.ask(request, "", "", true); err != nil || status != 403 || !strings.Contains(body, "OPERATORS_ELSEWHERE: this is answered at "+at+" alone") {
+		if status, body, err := s.ask(request, "", "", true); err != nil || status != 403 || !strings.Contains(body, "OPERATORS_ELSEWHERE: admin endpoints are served only at "+at+`"`) {
 			t.Errorf("%s: %d %s, %v", request, status, body, err)
 		}
 	}

@@ -175,7 +175,7 @@ func (a *httpAPI) readyz(*http.Request) (any, error) {
 		}
 	}
 	if a.full != nil && a.full() { // lookups are answered all the same
-		fmt.Fprintf(&text, "[!]connections: all that --max-connections allows are taken, more nsqds wait\n")
+		fmt.Fprintf(&text, "[!]connections: the --max-connections limit is reached; further nsqd connections must wait\n")
 	}
 	if !ready {
 		return nil, &httpapi.Error{Status: http.StatusServiceUnavailable, Text: text.String(), Header: retrySoon}

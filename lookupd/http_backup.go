@@ -61,7 +61,7 @@ func restore(m *replica.Member, r *http.Request) (any, error) {
 		return nil, errNodeNotReady
 	}
 	if about.ClusterID != own && params.Get("other_cluster") != "true" {
-		return nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf("BACKUP_OF_ANOTHER_CLUSTER: it is of cluster %s, and this is %s", about.ClusterID, own))
+		return nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf("BACKUP_OF_ANOTHER_CLUSTER: the backup is from cluster %s, but this is cluster %s", about.ClusterID, own))
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), mutationTimeout)
 	defer cancel()

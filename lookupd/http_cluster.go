@@ -64,7 +64,7 @@ func clusterRoutes(n *replica.Member, complete func(*cluster.Status), handle, ha
 		}
 		id, refusal, err := n.Add(req.Context(), q.Get("address"))
 		if err != nil {
-			return nil, memberError(err, replica.RefusedByNode+": the leader is of a version that cannot; start it with --join")
+			return nil, memberError(err, replica.RefusedByNode+": the leader's version does not support /cluster/add; start the new nsqlookupd with --join=HOST:PORT instead")
 		}
 		if refusal != "" {
 			return nil, refusalError(refusal)

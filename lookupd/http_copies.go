@@ -25,9 +25,9 @@ var (
 	errMissingKeeper = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
 	errMissingNSQD   = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
 	errNoCopies      = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
-	errNotKeeper     = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd has newer copies")
-	errCopyChanged   = httpapi.NewError(http.StatusServiceUnavailable, "COPIES_CHANGED: something else was said of them a moment ago; ask again")
-	errOwnerListed   = httpapi.NewError(http.StatusConflict, "OWNER_REGISTERED: the nsqd is there and delivers its messages itself")
+	errNotKeeper     = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd is the current replica of this primary")
+	errCopyChanged   = httpapi.NewError(http.StatusServiceUnavailable, "COPIES_CHANGED: the replica assignment was changed concurrently; retry the request")
+	errOwnerListed   = httpapi.NewError(http.StatusConflict, "OWNER_REGISTERED: the primary is still registered and delivers its own messages")
 )
 
 func (a *httpAPI) copyRoutes(rt *httpapi.Router) {
@@ -140,7 +140,7 @@ func (a *httpAPI) noteKeeper(r *http.Request) (any, error) {
 	switch {
 	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.delivers(view, last, index):
 		// The older one's keeper would take its copies for outdated.
-		return nil, httpapi.NewError(http.StatusConflict, "SAME_ID: nsqd "+last.NSQD+" has copies under the same id: was a data path copied?")
+		return nil, httpapi.NewError(http.StatusConflict, "SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
 	case view.Copy(id).Index > 0 && last == (cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}):
 		return last, nil // an owner says so again and again
 	}
@@ -181,7 +181,7 @@ func (a *httpAPI) takeCopy(r *http.Request) (any, error) {
 	if err := a.setCopy(r, view, c, decision); err != nil {
 		return nil, err
 	}
-	a.logger.Warn("an nsqd is gone; another delivers its messages", "nsqd", c.NSQD, "keeper", keeper)
+	a.logger.Warn("message failover: a replica now delivers the messages of its primary", "nsqd", c.NSQD, "keeper", keeper)
 	return decided, nil
 }
 

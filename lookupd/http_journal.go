@@ -18,10 +18,10 @@ import (
 
 var (
 	errMissingID    = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_ID")
-	errInvalidID    = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: it has at most "+strconv.Itoa(fsm.MaxNoteID)+" bytes of UTF-8")
+	errInvalidID    = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to "+strconv.Itoa(fsm.MaxNoteID)+" bytes of UTF-8")
 	errInvalidAfter = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_AFTER")
-	errInvalidNote  = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: it is not a JSON object")
-	errOlderMember  = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "OLDER_MEMBER: not every member has said that it can keep this", Header: retrySoon}
+	errInvalidNote  = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: the body must be a JSON object")
+	errOlderMember  = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "OLDER_MEMBER: not all members have confirmed support for this operation; retry, or upgrade the older members", Header: retrySoon}
 )
 
 // journalRoutes adds the journal and the notices: see fsm.Note.
@@ -109,7 +109,7 @@ func (a *httpAPI) acknowledge(r *http.Request) (any, error) {
 	if err := a.commitNote(r, fsm.Acknowledge(id, notice)); err != nil {
 		return nil, err
 	}
-	a.logger.Info("a problem was acknowledged", "problem", id, "notice", string(notice))
+	a.logger.Info("a warning was silenced", "problem", id, "notice", string(notice))
 	return nil, nil
 }
 
@@ -126,7 +126,7 @@ func (a *httpAPI) withdrawNotice(r *http.Request) (any, error) {
 	if err := a.commitNote(r, fsm.Acknowledge(id, nil)); err != nil {
 		return nil, err
 	}
-	a.logger.Info("a notice was withdrawn", "problem", id)
+	a.logger.Info("a silence was removed", "problem", id)
 	return nil, nil
 }
 
@@ -159,7 +159,7 @@ func noteArgs(r *http.Request, most int) (id string, text []byte, err error) {
 		return "", nil, httpapi.NewError(http.StatusBadRequest, "INVALID_REQUEST")
 	}
 	if len(body) > most {
-		return "", nil, httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: it has at most "+strconv.Itoa(most)+" bytes")
+		return "", nil, httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the body must be at most "+strconv.Itoa(most)+" bytes")
 	}
 	var compact bytes.Buffer
 	if json.Compact(&compact, body) != nil || compact.Bytes()[0] != '{' {

@@ -36,16 +36,16 @@ func newMetrics() *metrics {
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "nsqlookupd_http_request_duration_seconds",
-			Help:    "Time to answer HTTP requests, without blocking queries.",
+			Help:    "Duration of HTTP requests, excluding blocking queries.",
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 3, 10},
 		}, []string{"route", "method", "code"}),
 		registrations: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "nsqlookupd_registrations_total",
-			Help: "REGISTER and UNREGISTER commands proposed for this member's nsqds, by what became of them.",
+			Help: "REGISTER and UNREGISTER commands that this member proposed for its nsqds, by result.",
 		}, []string{"result"}),
 		lookups: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "nsqlookupd_lookups_total",
-			Help: "Requests of /lookup by result.",
+			Help: "Requests to /lookup, by result.",
 		}, []string{"result"}),
 		raft: replica.NewMetrics(),
 	}
@@ -56,7 +56,7 @@ func newMetrics() *metrics {
 
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name:        "nsqlookupd_build_info",
-		Help:        "1, with the versions of nsqlookupd and Go as labels.",
+		Help:        "Always 1. The labels give the nsqlookupd and Go versions.",
 		ConstLabels: prometheus.Labels{"version": Version, "goversion": runtime.Version()},
 	})
 	build.Set(1)
@@ -89,8 +89,8 @@ func (m *metrics) gauge(name, help string, value func() float64) {
 
 // watchStorage adds what is read of the data path at each scrape.
 func (m *metrics) watchStorage(n *replica.Member) {
-	m.state("data_path_lost", "1 if the data path was deleted or replaced while this member runs: what it holds is gone when it ends.", n.DataPathLost)
-	m.state("snapshot_has_no_room", "1 if the last snapshot did not fit on the disk: the log grows until one does.", n.SnapshotWithoutRoom)
+	m.state("data_path_lost", "1 if the data directory was deleted or replaced while this member was running. The member loses its data when it exits.", n.DataPathLost)
+	m.state("snapshot_has_no_room", "1 if the last snapshot failed for lack of disk space. The Raft log grows until a snapshot succeeds.", n.SnapshotWithoutRoom)
 }
 
 // handler answers /metrics.

@@ -22,49 +22,49 @@ type Options struct {
 
 	TCPAddress              string        `flag:"tcp-address" usage:"<addr>:<port> to listen on for TCP clients (nsqd)"`
 	HTTPAddress             string        `flag:"http-address" usage:"<addr>:<port> to listen on for HTTP clients"`
-	BroadcastAddress        string        `flag:"broadcast-address" usage:"address of this nsqlookupd, told to nsqds (default: the OS hostname)"`
-	InactiveProducerTimeout time.Duration `flag:"inactive-producer-timeout" usage:"how long after its last PING a producer stays in /lookup and /nodes"`
-	TombstoneLifetime       time.Duration `flag:"tombstone-lifetime" usage:"how long a tombstone hides a producer of a topic"`
-	LogLevel                logline.Level `flag:"log-level" usage:"debug, info, warn, error or fatal"`
+	BroadcastAddress        string        `flag:"broadcast-address" usage:"address that this nsqlookupd advertises to nsqds (default: the OS hostname)"`
+	InactiveProducerTimeout time.Duration `flag:"inactive-producer-timeout" usage:"how long an nsqd stays in /lookup and /nodes after its last PING"`
+	TombstoneLifetime       time.Duration `flag:"tombstone-lifetime" usage:"how long a tombstone hides an nsqd from lookups of a topic"`
+	LogLevel                logline.Level `flag:"log-level" usage:"log verbosity: debug, info, warn, error or fatal"`
 	LogPrefix               string        `flag:"log-prefix" usage:"log message prefix"`
-	LogFormat               string        `flag:"log-format" usage:"stock (one line of text) or json"`
+	LogFormat               string        `flag:"log-format" usage:"log format: stock (upstream NSQ's text format) or json"`
 	Verbose                 bool          `flag:"verbose" usage:"accepted for compatibility; has no effect"`
 
 	// The cluster. With none of these given the nsqlookupd is alone and in memory.
 
-	DataPath       string   `flag:"data-path" usage:"folder of this member's replicated log and snapshots; empty: in memory"`
-	NodeID         string   `flag:"node-id" usage:"name of this member in the cluster, for ever (default: the ID stored in --data-path, else the OS hostname)"`
-	RaftAddress    string   `flag:"raft-address" usage:"<addr>:<port> to listen on for the other members"`
-	RaftAdvertise  string   `flag:"raft-advertise" usage:"<host>:<port> at which the other members reach this one; a name is resolved anew on each dial (default: this member's entry of --initial-cluster, else the broadcast address with the raft port)"`
-	InitialCluster []string `flag:"initial-cluster" usage:"<id>=<host>:<port>,... of all first members, the same on each; forms the cluster once, ignored afterwards"`
-	Join           string   `flag:"join" usage:"<host>:<port> of any member of a running cluster that this nsqlookupd shall join, or 'wait' for POST /cluster/add there"`
+	DataPath       string   `flag:"data-path" usage:"directory for this member's Raft log and snapshots; if empty, nsqlookupd runs standalone and in memory"`
+	NodeID         string   `flag:"node-id" usage:"permanent ID of this member in the cluster (default: the ID stored in --data-path, else the OS hostname)"`
+	RaftAddress    string   `flag:"raft-address" usage:"<addr>:<port> to listen on for Raft traffic from the other members"`
+	RaftAdvertise  string   `flag:"raft-advertise" usage:"<host>:<port> at which the other members reach this one; a host name is resolved again for each connection (default: this member's entry in --initial-cluster, else --broadcast-address with the port of --raft-address)"`
+	InitialCluster []string `flag:"initial-cluster" usage:"<id>=<host>:<port>,... of all initial members, used to form a new cluster; must be the same on each member"`
+	Join           string   `flag:"join" usage:"Raft <host>:<port> of any member of a running cluster to join, or 'wait' to wait until a member receives POST /cluster/add"`
 
 	RaftLogStore string `flag:"raft-log-store" usage:"where the Raft log is stored: wal or boltdb; an existing log is migrated at startup"`
 
-	RaftTiming         string        `flag:"raft-timing" usage:"lan or wan: presets of the three raft timeouts below"`
-	HeartbeatTimeout   time.Duration `flag:"raft-heartbeat-timeout" usage:"how long a follower waits for its leader; 0: the preset's"`
-	ElectionTimeout    time.Duration `flag:"raft-election-timeout" usage:"how long a candidate waits for votes, at least the heartbeat timeout; 0: the preset's"`
-	LeaderLeaseTimeout time.Duration `flag:"raft-leader-lease-timeout" usage:"how long a leader without a majority stays leader, at most the heartbeat timeout; 0: the preset's"`
+	RaftTiming         string        `flag:"raft-timing" usage:"preset for the Raft heartbeat, election and leader lease timeouts: lan or wan"`
+	HeartbeatTimeout   time.Duration `flag:"raft-heartbeat-timeout" usage:"how long a follower waits for the leader before starting an election; 0 uses the --raft-timing preset"`
+	ElectionTimeout    time.Duration `flag:"raft-election-timeout" usage:"how long a candidate waits for votes; must be at least the heartbeat timeout; 0 uses the --raft-timing preset"`
+	LeaderLeaseTimeout time.Duration `flag:"raft-leader-lease-timeout" usage:"how long a leader stays leader without contact with a quorum; must be at most the heartbeat timeout; 0 uses the --raft-timing preset"`
 
-	SessionGrace    time.Duration `flag:"session-grace" usage:"how long the producers of a dead member stay listed, at least 31s"`
-	ServeStaleAfter time.Duration `flag:"serve-stale-after" usage:"how long after a start without a leader lookups are answered from disk, marked stale"`
-	MaxConnections  int           `flag:"max-connections" usage:"most nsqd connections at one time; more wait in accept"`
+	SessionGrace    time.Duration `flag:"session-grace" usage:"how long the nsqds registered through a failed member stay listed; must be at least 31s"`
+	ServeStaleAfter time.Duration `flag:"serve-stale-after" usage:"how long a starting member waits for a leader before it serves lookups from its stored registry, marked as stale"`
+	MaxConnections  int           `flag:"max-connections" usage:"maximum number of concurrent nsqd connections; further connections wait to be accepted"`
 
 	CommittedReadsOnly bool `flag:"committed-reads-only" usage:"serve only committed registrations: without a quorum, close nsqd connections instead of answering PENDING"`
 
 	// Who may come, and how. With none of these given everybody may do everything, as with stock.
 
-	ClientTLSCert string `flag:"tls-cert" usage:"certificate (PEM) for nsqds and HTTP clients; those who speak TLS have it on the same ports"`
+	ClientTLSCert string `flag:"tls-cert" usage:"server certificate (PEM) for nsqds and HTTP clients; TLS and plaintext are served on the same ports"`
 	ClientTLSKey  string `flag:"tls-key" usage:"private key (PEM) of --tls-cert"`
-	ClientTLSCA   string `flag:"tls-root-ca-file" usage:"authorities (PEM) of the certificates that clients may show, for --auth-file"`
-	TLSRequired   bool   `flag:"tls-required" usage:"refuse clients that do not speak TLS; stock's nsqds do not"`
-	AuthFile      string `flag:"auth-file" usage:"file that says who may look, register, create and delete, and change the cluster (default: everybody may)"`
+	ClientTLSCA   string `flag:"tls-root-ca-file" usage:"CA certificates (PEM) used to verify client certificates for --auth-file"`
+	TLSRequired   bool   `flag:"tls-required" usage:"reject clients that do not use TLS, which includes every upstream nsqd"`
+	AuthFile      string `flag:"auth-file" usage:"file that assigns the roles viewer, nsqd, operator and admin to tokens and client certificates (default: no access control)"`
 
-	OperatorHTTPAddress string `flag:"operator-http-address" usage:"<addr>:<port> for those who change the cluster, back it up and read /debug, which --http-address refuses then; the other members and nsqctl are told this one (default: --http-address is for all)"`
+	OperatorHTTPAddress string `flag:"operator-http-address" usage:"separate <addr>:<port> for the admin endpoints (cluster changes, backups and /debug), which --http-address then rejects; this address is advertised to the other members and nsqctl (default: --http-address serves all endpoints)"`
 
-	TLSCert string `flag:"raft-tls-cert" usage:"certificate (PEM) for the raft port; with it all members must present one"`
+	TLSCert string `flag:"raft-tls-cert" usage:"certificate (PEM) for mutual TLS on the Raft port; if set, every member must present a certificate"`
 	TLSKey  string `flag:"raft-tls-key" usage:"private key (PEM) of --raft-tls-cert"`
-	TLSCA   string `flag:"raft-tls-ca" usage:"certificate authority (PEM) that signed every member's certificate"`
+	TLSCA   string `flag:"raft-tls-ca" usage:"CA certificate (PEM) that signed every member's certificate"`
 
 	defaultNodeID bool // --node-id was not given
 }
@@ -131,10 +131,10 @@ func (o *Options) validate(w *typed.Warnings) error {
 		return errors.New("--max-connections must be at least 1")
 	}
 	if (o.ClientTLSCert == "") != (o.ClientTLSKey == "") {
-		return errors.New("--tls-cert and --tls-key are given together or not at all")
+		return errors.New("--tls-cert and --tls-key must be set together")
 	}
 	if o.ClientTLSCert == "" && (o.TLSRequired || o.ClientTLSCA != "") {
-		return errors.New("--tls-required and --tls-root-ca-file need a --tls-cert")
+		return errors.New("--tls-required and --tls-root-ca-file require --tls-cert")
 	}
 	if err := o.validateListeners(w); err != nil {
 		return err
@@ -176,10 +176,10 @@ func (o *Options) validateMember() error {
 	}
 	m := o.member()
 	if !m.Clustered() && (o.TLSCert != "" || o.RaftAdvertise != "") {
-		return errors.New("--raft-tls-* and --raft-advertise are for members of a cluster, which need a --data-path")
+		return errors.New("--raft-tls-* and --raft-advertise apply only to cluster members and require --data-path")
 	}
 	if (o.TLSCert == "") != (o.TLSKey == "") || (o.TLSCert == "") != (o.TLSCA == "") {
-		return errors.New("--raft-tls-cert, --raft-tls-key and --raft-tls-ca are given together or not at all")
+		return errors.New("--raft-tls-cert, --raft-tls-key and --raft-tls-ca must be set together")
 	}
 	if m.Clustered() {
 		if err := typed.Address(o.RaftAddress); err != nil {

@@ -18,13 +18,13 @@ func TestOptionsValidate(t *testing.T) {
 		{"three nodes", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n2", "d", three }, ""},
 		{"alone on disk", func(o *Options) { o.NodeID, o.DataPath = "n1", "d" }, ""},
 		{"join", func(o *Options) { o.NodeID, o.DataPath, o.Join = "n4", "d", "a:4162" }, ""},
-		{"no data path", func(o *Options) { o.NodeID, o.InitialCluster = "n1", three }, "need a --data-path"},
+		{"no data path", func(o *Options) { o.NodeID, o.InitialCluster = "n1", three }, "require --data-path"},
 		{"both ways in", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster, o.Join = "n1", "d", three, "a:4162" }, "not both"},
 		{"not listed", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n4", "d", three }, "no entry for this member"},
 		{"other advertise", func(o *Options) {
 			o.NodeID, o.DataPath, o.InitialCluster, o.RaftAdvertise = "n1", "d", three, "x:1"
-		}, "is not what --initial-cluster says"},
-		{"twice the same id", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=a:1", "n1=b:1"} }, "names n1 twice"},
+		}, "differs from the address of"},
+		{"twice the same id", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=a:1", "n1=b:1"} }, "lists n1 twice"},
 		{"twice the same address", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=a:1", "n2=a:1"} }, "the same address"},
 		{"no address", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1"} }, "is not <id>=<host>:<port>"},
 		{"spaces in a list", func(o *Options) {
@@ -41,7 +41,7 @@ func TestOptionsValidate(t *testing.T) {
 		{"undialable address", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=0.0.0.0:4162"} }, "others cannot dial"},
 		{"bad id", func(o *Options) { o.NodeID, o.DataPath = "n/1", "d" }, "--node-id"},
 		{"bad join", func(o *Options) { o.NodeID, o.DataPath, o.Join = "n1", "d", "a" }, "--join"},
-		{"TLS without cluster", func(o *Options) { o.TLSCert = "x" }, "need a --data-path"},
+		{"TLS without cluster", func(o *Options) { o.TLSCert = "x" }, "require --data-path"},
 		{"short grace", func(o *Options) { o.SessionGrace = 30 * time.Second }, "--session-grace"},
 		{"unknown timing", func(o *Options) { o.RaftTiming = "alone" }, "--raft-timing"},
 		{"election under heartbeat", func(o *Options) { o.HeartbeatTimeout, o.ElectionTimeout = time.Second, 500*time.Millisecond }, "--raft-election-timeout"},

@@ -95,7 +95,7 @@ func (l *securedListener) Accept() (net.Conn, error) {
 const tlsHandshake = 0x16
 
 // errPlain ends a connection without TLS where that is required.
-var errPlain = errors.New("it does not speak TLS, which --tls-required wants")
+var errPlain = errors.New("the client does not use TLS, but --tls-required is set")
 
 // A securedConn finds out with the first byte whether its client speaks TLS: clients speak
 // first, in both protocols.
@@ -195,7 +195,7 @@ func nameOf(c *x509.Certificate) string {
 	case len(c.IPAddresses) > 0:
 		return c.IPAddresses[0].String()
 	}
-	return "somebody without a name, serial number " + c.SerialNumber.String()
+	return "an unnamed client with serial number " + c.SerialNumber.String()
 }
 
 // certificate returns the verified one that the client has shown, nil if there is none.

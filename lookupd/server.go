@@ -120,7 +120,7 @@ func (s *Server) listen() (err error) {
 		return nil
 	}
 	if s.operatorHTTP, err = net.Listen("tcp", s.opts.OperatorHTTPAddress); err != nil {
-		return fmt.Errorf("listen for operators: %w", err)
+		return fmt.Errorf("listen on --operator-http-address: %w", err)
 	}
 	s.opened = append(s.opened, s.operatorHTTP.Close)
 	return nil
@@ -233,7 +233,7 @@ func (s *Server) openReplica() (err error) {
 	s.metrics.watch(s.member, s.sessions, s.member.Stats)
 	s.metrics.watchStorage(s.member)
 	if s.expiry() > 0 {
-		s.metrics.gauge("certificate_expiry_timestamp_seconds", "When the first of the certificates expires, in Unix seconds.", func() float64 { return float64(s.expiry()) })
+		s.metrics.gauge("certificate_expiry_timestamp_seconds", "Earliest expiry of the TLS certificates in use, as a Unix timestamp in seconds.", func() float64 { return float64(s.expiry()) })
 	}
 	return nil
 }
@@ -254,7 +254,7 @@ func (s *Server) operatorAddress() string {
 func (s *Server) serveSessions() error {
 	welcome, err := encodeWelcome(s.opts.BroadcastAddress, portOf(s.TCPAddr()), portOf(s.HTTPAddr()))
 	if err != nil {
-		return fmt.Errorf("answer to IDENTIFY: %w", err)
+		return fmt.Errorf("build the IDENTIFY response: %w", err)
 	}
 	v1 := newV1(s.member, s.sessions, s.metrics, s.log, welcome, s.opts.InactiveProducerTimeout)
 	v1.rules, v1.grace, s.absent = s.rules, s.opts.member().SessionGrace, &v1.absent
@@ -264,7 +264,7 @@ func (s *Server) serveSessions() error {
 		s.wg.Go(func() { o.Run(s.requests) })
 	}
 	s.tcp = wire.NewServer(wire.ServerOptions{Handler: v1.Handle, Logger: s.log, MaxConns: s.opts.MaxConnections, Admit: s.admit})
-	s.metrics.state("connections_full", "1 while as many nsqds are connected as --max-connections allows: more wait.", s.tcp.Full)
+	s.metrics.state("connections_full", "1 while the --max-connections limit is reached. Further nsqd connections must wait.", s.tcp.Full)
 	s.log.Info("TCP: listening on " + s.TCPAddr().String())
 	s.wg.Go(func() { v1.followDepartures(s.requests) })
 	s.wg.Go(func() {
@@ -336,7 +336,7 @@ func (s *Server) fail(err error) {
 	if errors.Is(err, replica.ErrRestart) {
 		err = daemon.ErrRestart
 	} else {
-		s.log.Error("this member cannot go on", "err", err)
+		s.log.Error("fatal error; this member is shutting down", "err", err)
 	}
 	select {
 	case s.failed <- err:

@@ -52,15 +52,15 @@ const (
 const magicV1 = "  V1"
 
 // errBrokenConn: the peer, or this member, has closed the connection.
-var errBrokenConn = errors.New("connection ended")
+var errBrokenConn = errors.New("connection closed")
 
 // errReplaced: another connection of an nsqd that calls itself the same has come, and
 // nothing was heard on this one since.
-var errReplaced = errors.New("silent, and its nsqd has connected again")
+var errReplaced = errors.New("the connection missed two PINGs, and the nsqd has a newer connection")
 
 // errSessionEnded: the registry does not have the session any more, so that
 // its nsqd must reconnect and replay.
-var errSessionEnded = errors.New("session has ended")
+var errSessionEnded = errors.New("the session is no longer in the registry")
 
 // errNotCommitted closes a connection whose command was neither committed nor deferred.
 var errNotCommitted = errors.New("command not committed")

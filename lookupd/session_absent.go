@@ -150,7 +150,7 @@ func (s *session) bye(args []string) (answer, error) {
 		token, args = args[2], args[:2]
 	}
 	if len(args) != 2 || len(args[0]) > maxField+len(":65535") || args[1] == "" || len(args[1]) > maxField || strings.ContainsFunc(args[0]+args[1], unicode.IsControl) {
-		return answer{}, &wire.Error{Code: "E_INVALID", Text: "BYE wants an address and an instance"}
+		return answer{}, &wire.Error{Code: "E_INVALID", Text: "BYE requires an address and an instance ID"}
 	}
 	if err := s.mayRegister(token); err != nil {
 		return answer{}, err

@@ -332,7 +332,7 @@ func (s *session) mayRegister(token string) error {
 func encodeWelcome(broadcastAddress string, tcpPort, httpPort int) ([]byte, error) {
 	hostname, err := os.Hostname()
 	if err != nil {
-		return nil, fmt.Errorf("find this host's name: %w", err)
+		return nil, fmt.Errorf("get the host name: %w", err)
 	}
 	return json.Marshal(struct {
 		BroadcastAddress string `json:"broadcast_address"`

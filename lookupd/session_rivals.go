@@ -69,7 +69,7 @@ func (s *session) speak() {
 	s.rival.Store(nil)
 	s.setActive(true)
 	if !s.heard.Swap(true) && !fsm.SameProcess(s.info, r.info) {
-		s.logger.Warn("two connected nsqds announce the same address, and consumers find only one of them; give each a --broadcast-address or ports of its own",
+		s.logger.Warn("two connected nsqds announce the same address, and consumers find only one of them; give each nsqd its own --broadcast-address or ports",
 			"address", fsm.ProducerID(s.info), "one", fsm.Whereabouts(s.info), "other", fsm.Whereabouts(r.info))
 	}
 }

@@ -122,7 +122,7 @@ func (t *sessions) CloseRefused() {
 	t.mu.Unlock()
 	for _, s := range live {
 		if err := s.mayRegister(s.token); err != nil {
-			s.logger.Warn("an nsqd may not register any more", "nsqd", fsm.ProducerID(s.info), "remote", s.remote, "why", err)
+			s.logger.Warn("closing the connection of an nsqd that is no longer authorized to register", "nsqd", fsm.ProducerID(s.info), "remote", s.remote, "why", err)
 			s.conn.Close()
 		}
 	}

@@ -20,8 +20,8 @@ import (
 // options are the server's and the program's own.
 type options struct {
 	lookupd.Options
-	CheckHealth    string `flag:"check-health" cfg:"-" usage:"ask this URL (such as http://127.0.0.1:4161/livez) and exit, with 0 if it answers 200: a container's health check"`
-	RevertDataPath string `flag:"revert-data-path" cfg:"-" usage:"make this data path, of a member that does not run, one that version 0.3.0 reads, and exit"`
+	CheckHealth    string `flag:"check-health" cfg:"-" usage:"request this URL (such as http://127.0.0.1:4161/livez) and exit, with code 0 if the status is 200; intended for container health checks"`
+	RevertDataPath string `flag:"revert-data-path" cfg:"-" usage:"convert the data directory of a stopped member to the format of version 0.3.0, for a downgrade, and exit"`
 }
 
 func (o *options) Common() daemon.Common {

@@ -89,7 +89,7 @@ func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fs
 		var err error
 		if results[i], err = p.Wait(); err != nil {
 			if !errors.Is(ctx.Err(), context.Canceled) {
-				o.config.Log.Debug("commit pending registrations", "err", err)
+				o.config.Log.Debug("cannot commit pending registrations", "err", err)
 			}
 			return nil, err
 		}
