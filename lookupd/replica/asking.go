@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// await returns the error of future, or ctx's if that ends first. The future of
-// a leader whose disk hangs resolves when the disk comes back or Raft shuts
-// down: that, at the latest, ends the goroutine.
+// await waits for future and returns its error, or the error of ctx if ctx is done first. If the
+// leader's disk hangs, the future resolves only when the disk recovers or Raft shuts down. The
+// helper goroutine exits then at the latest.
 func await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- future.Error() }()
@@ -22,8 +22,8 @@ func await(ctx context.Context, future raft.Future) error {
 	}
 }
 
-// endingFuture calls ended when Error returns, however long nobody waits for it
-// any more.
+// endingFuture calls ended when the wrapped future's Error returns, even if the caller of await
+// has given up by then.
 type endingFuture struct {
 	raft.Future
 	ended func()
@@ -34,17 +34,17 @@ func (f endingFuture) Error() error {
 	return f.Future.Error()
 }
 
-// unanswered counts the entries and transfers that Raft has been asked for and has not
-// answered yet. It forgets to answer for some when it shuts down (hashicorp/raft#498), so
-// Close waits for them first.
+// unanswered counts the entries and leadership transfers that were submitted to Raft and have no
+// result yet. Raft never resolves some of them if it shuts down (hashicorp/raft#498), so Close
+// waits for them first.
 type unanswered struct {
-	mu      sync.Mutex // none is begun after end: both hold it
+	mu      sync.Mutex // held by begin and end, so that no request begins after end
 	ended   bool
 	pending sync.WaitGroup
 }
 
-// begin counts one more, unless this member is being closed. Who gets true calls
-// pending.Done when it is answered.
+// begin counts one request and returns true, or returns false if the member is closing. After
+// true, the caller must call pending.Done when the request has a result.
 func (u *unanswered) begin() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -54,15 +54,15 @@ func (u *unanswered) begin() bool {
 	return !u.ended
 }
 
-// end has none begin any more.
+// end makes all later calls of begin return false.
 func (u *unanswered) end() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.ended = true
 }
 
-// wait waits, for at most limit, until what has begun has got to the log or certainly
-// will not.
+// wait waits at most limit until every counted request has reached the log or has definitely
+// failed.
 func (u *unanswered) wait(limit time.Duration) {
 	answered := make(chan struct{})
 	go func() {

@@ -8,9 +8,9 @@ import (
 	"nsqraft/internal/cluster"
 )
 
-// Backup returns the registry, and what a file that holds it says of it. With a leader that
-// is all that anybody was acknowledged before the call; without one it is what this member
-// has. ErrNotReady: it has not caught up since its start, and there is no leader.
+// Backup returns a view of the registry and the header for its backup file. With a leader, the
+// view includes every write acknowledged before the call. Without one, it is the local state. The
+// error is ErrNotReady if there is no leader and the member is not ready to serve reads.
 func (m *Member) Backup(ctx context.Context) (*fsm.View, *cluster.Backup, error) {
 	now := time.Now()
 	view, err := m.Consistent(ctx)
@@ -27,6 +27,5 @@ func (m *Member) Backup(ctx context.Context) (*fsm.View, *cluster.Backup, error)
 	}, nil
 }
 
-// ClusterID returns the id of the cluster that this member belongs to, "" while it belongs to
-// none.
+// ClusterID returns the ID of this member's cluster, or "" if it has not joined one.
 func (m *Member) ClusterID() string { return m.store.cluster() }

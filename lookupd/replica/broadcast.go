@@ -2,7 +2,7 @@ package replica
 
 import "sync"
 
-// A broadcast wakes all who wait for something to change.
+// A broadcast notifies any number of waiters of a change. The zero value is ready to use.
 type broadcast struct {
 	mu sync.Mutex
 	ch chan struct{}

@@ -8,8 +8,8 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// Certificates are what this member shows other members and trusts of them. Both
-// sides of a connection must present a certificate of the one authority.
+// Certificates holds the certificate and the CA for mutual TLS between members. Both sides of a
+// connection must present a certificate signed by that CA.
 type Certificates struct {
 	cert, key, ca string // files
 	current       atomic.Pointer[tlsPair]
@@ -17,7 +17,7 @@ type Certificates struct {
 
 type tlsPair struct{ server, client *tls.Config }
 
-// LoadCertificates reads the certificate, its key and the authority, each a PEM file.
+// LoadCertificates reads the certificate, its key and the CA from PEM files.
 func LoadCertificates(cert, key, ca string) (*Certificates, error) {
 	c := &Certificates{cert: cert, key: key, ca: ca}
 	return c, c.Reload()
@@ -29,7 +29,7 @@ func (c *Certificates) Configs() (server, client *tls.Config) {
 	return pair.server, pair.client
 }
 
-// Reload reads the files again. After an error those in use stay.
+// Reload reads the files again. After an error, the previous certificates remain in use.
 func (c *Certificates) Reload() error {
 	pair, err := typed.KeyPair(c.cert, c.key)
 	if err != nil {

@@ -12,18 +12,18 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// commandSets knows which commands each member can apply, by the numbers of
-// fsm.CommandSet. A member tells its own with each renewal of its lease, and learns from
-// the answer what the leader knows of all: so the next leader knows it too, also of
-// members that are away. Who has told nothing has the first set.
+// commandSets tracks the command set (see fsm.CommandSet) of each member. A member sends its own
+// with each lease renewal, and the response carries the leader's complete table. The next leader
+// therefore knows the sets too, even those of members that are down. A member that has never
+// reported is assumed to have set 1.
 type commandSets struct {
 	mu     sync.Mutex
-	own    uint32            // 0: fsm.CommandSet; a test's node may be older than it is
+	own    uint32            // 0 means fsm.CommandSet; tests set it to simulate an older version
 	of     map[string]uint32 // by server id
-	common uint32            // as the leader said last
+	common uint32            // the set that all members support, as last reported by the leader
 }
 
-// tell returns this member's own, and what is known of all, itself included.
+// tell returns this member's command set and the table of all known sets, including its own.
 func (c *commandSets) tell(self raft.ServerID) (own uint32, of map[string]uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,12 +40,12 @@ func (c *commandSets) ownLocked() uint32 {
 	return c.own
 }
 
-// hear takes what a member says in a renewal: of itself it knows best, of others
-// something if this leader has heard nothing yet.
+// hear updates the leader's table from a lease renewal. The sender's own set always replaces the
+// stored one. Its entries for other members only fill gaps.
 func (c *commandSets) hear(req *peerpb.RenewRequest, members []raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	of := make(map[string]uint32, len(members)) // who has left is forgotten
+	of := make(map[string]uint32, len(members)) // drops former members
 	for _, m := range members {
 		id := string(m.ID)
 		known, ok := c.of[id]
@@ -53,7 +53,7 @@ func (c *commandSets) hear(req *peerpb.RenewRequest, members []raft.Server) {
 			known, ok = req.CommandSets[id]
 		}
 		if nodeOf(m.ID) == req.Node {
-			known, ok = 1, true // a version that does not name its server
+			known, ok = 1, true // an older version does not send its server ID
 			if id == req.Server {
 				known = max(1, req.CommandSet)
 			}
@@ -65,14 +65,14 @@ func (c *commandSets) hear(req *peerpb.RenewRequest, members []raft.Server) {
 	c.of = of
 }
 
-// replace takes the leader's word.
+// replace replaces the table with the leader's.
 func (c *commandSets) replace(resp *peerpb.RenewResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.of, c.common = resp.CommandSets, resp.CommandSet
 }
 
-// least returns the newest set that all members know, this one included.
+// least returns the newest command set that all members support, including this one.
 func (c *commandSets) least(self raft.ServerID, members []raft.Server) uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,8 +85,8 @@ func (c *commandSets) least(self raft.ServerID, members []raft.Server) uint32 {
 	return least
 }
 
-// newestKinds is the newest set with a kind of its own: who knows it can apply every log. Later
-// ones tell of something else.
+// newestKinds is the newest command set that introduced a kind of mutation. A member that
+// supports it can apply any log. Later sets only signal other capabilities.
 var newestKinds = func() (newest uint32) {
 	kinds := new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
@@ -97,8 +97,8 @@ var newestKinds = func() (newest uint32) {
 	return newest
 }()
 
-// beside returns the set of the member s, 0 before it has told, and the one that s needs to apply
-// what the voters may have written.
+// beside returns the command set of member s, or 0 if s has not reported it, and the set that s
+// needs to apply everything that the voters may have written.
 func (c *commandSets) beside(s, self raft.ServerID, members []raft.Server) (set, voters uint32) {
 	voters = c.least(self, slices.DeleteFunc(slices.Clone(members), func(m raft.Server) bool { return m.Suffrage != raft.Voter }))
 	c.mu.Lock()

@@ -14,15 +14,15 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// A localCopy is this member's copy of the registry: restored from its disk, and moved on by
-// the log. It remembers what it was like, to be compared with the others' copies.
+// A localCopy is this member's copy of the registry. It is restored from disk and then updated
+// from the log. It keeps its recent hashes for comparison with other members.
 type localCopy struct {
 	registry   *fsm.Registry
 	machine    *fsm.Machine
 	fatal      func(error)
 	hashes     hashHistory
 	tombstones *tombstoneTimes
-	moved      broadcast // the view moved on
+	moved      broadcast // notified when the view changes
 }
 
 func newLocalCopy(tombstoneLifetime time.Duration, now time.Time, fatal func(error)) *localCopy {
@@ -33,11 +33,11 @@ func newLocalCopy(tombstoneLifetime time.Duration, now time.Time, fatal func(err
 	return c
 }
 
-// view returns the copy as it is. It never waits.
+// view returns the current state. It never blocks.
 func (c *localCopy) view() *fsm.View { return c.registry.View() }
 
-// cannotApply ends the process over an entry that the state machine refuses. It does not
-// return: Raft's goroutine, on which it is called, must not apply the next one.
+// cannotApply reports a fatal error for an entry that the state machine rejects. It runs on
+// Raft's goroutine and does not return, because Raft must not apply the next entry.
 func (c *localCopy) cannotApply(err error) {
 	if errors.Is(err, fsm.ErrUnknownKind) || errors.Is(err, raftguard.ErrLaterVersion) {
 		err = unusable("a replicated Raft log entry", err)
@@ -63,10 +63,10 @@ func (c *localCopy) changed(v *fsm.View) <-chan struct{} {
 
 var closedChannel = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// restore brings the copy to where this member had applied it before: the newest
-// snapshot, then the log up to the commit mark, of which it returns the bytes. Raft will
-// hand over the same entries again once it learns that they are committed; the machine
-// skips what it has.
+// restore rebuilds the state that this member had applied before it stopped: it loads the newest
+// snapshot and replays the log up to the commit mark. It returns the number of replayed bytes.
+// Raft delivers the same entries again once it learns that they are committed, and the state
+// machine skips them.
 func (c *localCopy) restore(store *Storage, path string, log hclog.Logger) (replayed int64, err error) {
 	if defect.Seeded && defect.On(defect.ServeUnready) {
 		return 0, nil
@@ -83,7 +83,7 @@ func (c *localCopy) restore(store *Storage, path string, log hclog.Logger) (repl
 		if err != nil {
 			return 0, unusable("snapshot "+snapshots[0].ID, err)
 		}
-		c.registry.Advance(meta.Index, meta.Term) // that of a recovery may end with what is no command
+		c.registry.Advance(meta.Index, meta.Term) // a recovery's snapshot may end with an entry that is not a command
 		log.Info("restored snapshot", "id", meta.ID, "index", meta.Index)
 	}
 	mark, err := store.mark.Load()
@@ -107,7 +107,7 @@ func (c *localCopy) restore(store *Storage, path string, log hclog.Logger) (repl
 	return replayed, nil
 }
 
-// replay applies one entry as Raft hands it to its state machine.
+// replay applies the log entry at index in the same way as Raft would, and returns its size.
 func (c *localCopy) replay(store *Storage, index uint64) (bytes int64, err error) {
 	var entry raft.Log
 	if err := store.log.GetLog(index, &entry); err != nil {

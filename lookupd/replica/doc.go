@@ -1,79 +1,91 @@
-// Package replica is a member of the cluster of nsqlookupds: it holds a copy of the
-// registry, and has mutations committed to the Raft log before they count.
+// Package replica implements one member of an nsqlookupd cluster. A member holds a local copy of
+// the registry, and commits every mutation to the Raft log before it takes effect. The package is
+// unrelated to message replication between nsqds.
 //
-// What it promises is said by Registry. ../DESIGN.md says why it is built as it is.
+// Registry documents the guarantees, and ../DESIGN.md explains the design.
 //
-// A Member begins and ends; what is asked of it its owners answer. Each has the fields that
-// only it uses, and goes by those before it:
+// The comments use these terms:
 //
-//	registry.go              what the edge asks of a member; proposal.go: a mutation on its way
-//	member.go                Member: Open makes the owners and tells each whom to ask; Close
-//	copy.go                  localCopy: the registry as this member has it; hashes.go, tombstones.go
-//	quorum.go                quorum: who votes, who leads, who is there
-//	proposer.go              proposer: what this member wants committed; writer.go: in batches, once
-//	reads.go                 reads: from where on a read is consistent
-//	reads_fresh.go           how fresh the copy is, and when it is ready
-//	succession.go            succession: who leads next
-//	succession_yield.go      another member, since this one's disk is slow
-//	succession_holdback.go   another, since this one has lost its lease
-//	succession_fastpath.go   this one, since the leader's process has died
-//	membership.go            membership: who belongs to the cluster
-//	membership_enter.go      forming or joining one
-//	membership_invite.go     taking in a node that waits for it
-//	membership_departure.go  learning that one is no member any more
-//	duties.go                duties: what the leader decides on leases, grace and tombstones
-//	duties_renewal.go        a member's lease, and what it and the leader tell each other with it
-//	leases.go waits.go       what a leader knows of each life of a member, and what outlasts it
-//	commandset.go            which mutations all members know, during an upgrade
-//	upkeep.go                upkeep: commit mark, snapshots, and what the disk holds
-//	report.go                report: how this member is; report_health.go; report_cluster.go: all
-//	remembered.go            what the journal says of nsqds, and how it stays there
+//   - An instance is one data directory of a member. A member that loses its data rejoins as
+//     a new instance, which is a different Raft server.
+//   - A life is one run of a member's process, identified by the node ID and an epoch.
+//   - A session is the registry's record of one nsqd connection. It is orphaned when its life
+//     has stopped or lost its lease, and is removed after --session-grace.
+//   - A command set is a version number for the mutations that a member can apply.
 //
-// Below them:
+// Member starts and stops the components and delegates all requests to them. Each component owns
+// its state and depends on the components listed before it:
 //
-//	raft.go                  Raft as it is set up; asking.go: waiting for its answers
-//	readdress.go             a member that comes back at another address
+//	registry.go              Registry: the API for sessions and HTTP; proposal.go: a pending mutation
+//	member.go                Member: Open creates and connects the components; Close
+//	copy.go                  localCopy: the local registry; hashes.go, tombstones.go
+//	quorum.go                quorum: the voters, the leader and the reachable members
+//	proposer.go              proposer: commits mutations; writer.go: batching, exactly once
+//	writer_unapplied.go      committed batches that the local registry does not show yet
+//	reads.go                 reads: local and linearizable reads
+//	reads_fresh.go           staleness and readiness
+//	reads_settled.go         waiting at startup for the uncommitted registrations of other members
+//	succession.go            succession: leadership transfer
+//	succession_yield.go      transferring leadership away from a slow disk
+//	succession_holdback.go   delaying the candidacy of a leader that lost its quorum
+//	succession_fastpath.go   fast election after the leader's process has died
+//	membership.go            membership: adding, promoting and removing members
+//	membership_enter.go      forming or joining a cluster
+//	membership_invite.go     adding a node that runs with --join=wait
+//	membership_departure.go  detecting that this member was removed
+//	duties.go                duties: the leader's expiry of leases, sessions and tombstones
+//	duties_renewal.go        lease renewal, and the state exchanged with it
+//	leases.go waits.go       leases of the current term; elapsed grace periods across terms
+//	commandset.go            the mutations that all members support during an upgrade
+//	upkeep.go                upkeep: commit mark, snapshots and disk usage
+//	report.go                report: member status; report_health.go; report_cluster.go: cluster status
+//	remembered.go            audit log records of absent nsqds, lost messages and failovers
+//
+// They build on:
+//
+//	raft.go                  Raft configuration and startup; asking.go: waiting for Raft futures
+//	readdress.go             a member that restarts at a new address
 //	addressbook.go           new addresses that the configuration lacks; quarantine
 //	lineage.go               the clusters that recoveries have replaced
-//	recovery.go              a survivor that goes on alone
-//	backup.go                the registry, for a file
-//	machine.go               the state machine as Raft gets it: marks, snapshots that fit
-//	replaced.go              a log that is not the cluster's: old copies of data folders
-//	trailing.go              what stays of the log behind a snapshot
-//	watchdog.go              bugs of Raft that only a new process gets rid of
-//	raftlog.go               Raft's repetitions, written once
-//	port.go                  the port between members; certificates.go: its TLS
-//	peers.go services.go     gRPC to the others, and for them
-//	storage.go               data folder, identity, commit mark; storage_size.go: what it takes
-//	storage_entries.go       where the log's entries are, and moving those of an older folder
-//	storage_check.go         damage is found before anything relies on the disk
-//	snapshots.go             snapshots on disk: whole, or not there
+//	recovery.go              forcing a new single-member cluster after quorum loss
+//	backup.go                registry backups
+//	machine.go               the FSM passed to Raft: commit mark, disk space check for snapshots
+//	replaced.go              detecting restored old copies of data directories
+//	trailing.go              log retention after a snapshot
+//	watchdog.go              detecting Raft bugs that require a restart
+//	raftlog.go               rate limiting of Raft's log messages
+//	port.go                  the internal (Raft) port; certificates.go: its TLS
+//	peers.go services.go     gRPC clients and servers between members
+//	storage.go               data directory, identity, commit mark; storage_size.go: disk usage
+//	storage_entries.go       selecting the log store; storage_migrate.go: migrating between stores
+//	storage_check.go         integrity checks at startup
+//	snapshots.go             the crash-safe snapshot store
 //	preresolve.go            resolves the members' names before an election needs them
-//	whysilent.go             what to make of a member that gives no answer
+//	whysilent.go             explains connection errors to the operator
 //	options.go               configuration
 //	timeouts.go              tuner: Raft timeouts that follow the measured latencies
 //	slowdisk.go              diskMonitor: reports a slow disk
-//	recent.go                how long things took of late
-//	broadcast.go             waking all who wait for a change
+//	recent.go                recent latency percentiles and metrics
+//	broadcast.go             change notification for multiple waiters
 //
-// Who runs which goroutine:
+// Goroutines:
 //
-//	goroutine                       started by    ends when
+//	goroutine                       started by    exits when
 //	port: accept, greet             Member.start  port.Close, which waits
 //	gRPC servers                    Member.start  Member.Close
-//	writer.run                      Member.start  the member's context ends
+//	writer.run                      Member.start  the member's context is done
 //	settlement.resolve              writer.run    writer.run returns
-//	quorum.watch                    Member.start  the context ends
-//	duties.lead                     quorum.watch  the term or the context ends
-//	succession.succeed              Member.start  the context ends
-//	duties.renew, housekeep         Member.start  the context ends
-//	tuner.run, diskMonitor.run      Member.start  the context ends
+//	quorum.watch                    Member.start  the context is done
+//	duties.lead                     quorum.watch  the term ends or the context is done
+//	succession.succeed              Member.start  the context is done
+//	duties.renew, housekeep         Member.start  the context is done
+//	tuner.run, diskMonitor.run      Member.start  the context is done
 //	reads.becomeReady               Member.start  the member is ready
 //	membership.enter                Member.start  the member is part of a cluster
-//	membership.checkCluster         Member.start  who the flags name has answered
+//	membership.checkCluster         Member.start  all members listed in the flags have responded
 //	membership.relocate             Member.start  a leader has recorded the new address
-//	membership.preresolve           Member.start  the member has left, or the context ends
-//	membership.doubt                Member.start  the member has left, or the context ends
+//	membership.preresolve           Member.start  the member has left, or the context is done
+//	membership.doubt                Member.start  the member has left, or the context is done
 //	a round of consistent reads     readRounds    after at most consistentWait/2
-//	Raft's own                      openRaft      raft.Shutdown, waited for in Close
+//	Raft's own                      openRaft      raft.Shutdown, which Close waits for
 package replica

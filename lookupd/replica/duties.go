@@ -14,25 +14,23 @@ import (
 )
 
 const (
-	// dutyTick is how often the leader looks at leases, tombstones and members.
+	// dutyTick is the interval at which the leader checks leases, tombstones and members.
 	dutyTick = 500 * time.Millisecond
-	// lateTick: a tick that comes this late means that this process was stopped
-	// or starved. The others may have renewed in vain, so all leases start anew.
+	// lateTick is the gap between ticks that indicates a paused or starved process. Renewals may
+	// have been missed in that time, so all leases restart.
 	lateTick = 2 * dutyTick
-	// endChunk bounds the sessions that one log entry ends, and so what Apply
-	// takes for it.
+	// endChunk limits the sessions that one log entry ends, and thus the duration of Apply.
 	endChunk = 256
-	// dutyTimeout bounds one decision on its way to the log.
+	// dutyTimeout limits the time to commit one decision.
 	dutyTimeout = 2 * time.Second
-	// maxClears bounds the tombstones taken off in one tick.
+	// maxClears limits the tombstones removed in one tick.
 	maxClears = 1024
 )
 
-// duties are what a member does for the others' sake: it renews its lease with the leader
-// (duties_renewal.go) and, while it leads, decides whose sessions and tombstones have had
-// their time. Only the decisions are replicated; the clocks they are made by are the
-// leader's own and start anew with it, but for what the grace of orphaned sessions has
-// lasted already: see waits.
+// duties runs a member's periodic cluster work. A follower renews its lease with the leader
+// (duties_renewal.go). The leader decides which sessions and tombstones have expired. Only the
+// decisions are replicated. The timers are local to the leader and restart with each term, except
+// for the elapsed grace period of orphaned sessions; see waits.
 type duties struct {
 	// Read-only.
 	quorum     *quorum
@@ -40,26 +38,26 @@ type duties struct {
 	reads      *reads
 	proposer   *proposer
 	succession *succession
-	promote    func(context.Context)              // gives a vote to members that have caught up
-	noteDisk   func(raft.ServerID, time.Duration) // tells Raft's transport what a member's writes take
+	promote    func(context.Context)              // promotes the non-voters that have caught up
+	noteDisk   func(raft.ServerID, time.Duration) // reports a member's write latency to the transport
 	opts       *Options
 	fatal      func(error)
 	log        hclog.Logger
 
-	term        atomic.Pointer[term] // that this member leads; nil: none
+	term        atomic.Pointer[term] // the term that this member leads, or nil
 	waits       waits
 	commandSets commandSets
 	toldLive    atomic.Uint32 // live voters as the leader last counted them
 }
 
-// A term is one that this member leads, and has applied an entry of.
+// A term is a Raft term in which this member is the leader and has applied an entry.
 type term struct {
 	number uint64
 	since  time.Time
 	leases leases
 }
 
-// lead does the duties of the term number until ctx ends, which is when leadership does.
+// lead runs the leader's work for the given term. The caller cancels ctx when leadership ends.
 func (d *duties) lead(ctx context.Context, number uint64) {
 	if err := d.begin(ctx, number); err != nil {
 		d.log.Debug("lost leadership before applying the first entry of the term", "term", number, "err", err)
@@ -92,7 +90,7 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		now := time.Now()
 		late := now.Sub(last) > lateTick
 		last = now
-		if late { // nobody's wait is counted since they were looked at last
+		if late { // the time since the last tick does not count towards any grace period
 			d.waits.count(now)
 			t.leases.restart(now)
 			continue
@@ -107,8 +105,8 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 	}
 }
 
-// begin has an entry of the new term applied: everything acknowledged by
-// earlier leaders comes before it.
+// begin commits and applies an empty entry in the new term. All entries acknowledged by earlier
+// leaders precede it.
 func (d *duties) begin(ctx context.Context, number uint64) error {
 	for {
 		err := d.proposer.applyNothing(ctx)
@@ -119,23 +117,24 @@ func (d *duties) begin(ctx context.Context, number uint64) error {
 	}
 }
 
-// run decides what time has decided, and has it committed.
+// run commits the expiry decisions that are due and promotes non-voters. If more is true, the
+// caller should call it again immediately.
 func (d *duties) run(ctx context.Context, t *term) (more bool, err error) {
 	if d.proposer.transfers.refusing() {
-		// If nobody writes, nobody would notice when that is over, or that it is not.
+		// Without a write, the watchdog could not tell whether the transfer has ended or is
+		// stuck.
 		ctx, cancel := context.WithTimeout(ctx, dutyTimeout)
 		defer cancel()
 		return false, d.proposer.applyNothing(ctx)
 	}
-	d.announce(t, time.Now()) // what was committed after its proposal was given up
+	d.announce(t, time.Now()) // decisions that were committed after their proposal timed out
 	decisions, more := d.decide(t, time.Now())
 	d.promote(ctx)
 	if len(decisions) == 0 {
 		return false, nil
 	}
-	// The clock was read before this: whoever led at that time or later may
-	// decide by it. And the decision says its term: should it be committed in
-	// another one, it changes nothing.
+	// The decisions are valid only if this member was still the leader after it read the clock.
+	// Each decision also carries its term, and has no effect if it is committed in another term.
 	confirm, cancel := context.WithTimeout(ctx, dutyTimeout)
 	err = d.quorum.confirmLeadership(confirm, t.number, time.Now())
 	cancel()
@@ -157,8 +156,8 @@ func (d *duties) run(ctx context.Context, t *term) (more bool, err error) {
 	return more, nil
 }
 
-// decide returns the decisions that are due; more: and again at once, because
-// one entry ends only so many sessions.
+// decide returns the decisions that are due. more reports that sessions remain to be ended,
+// because one entry ends at most endChunk of them.
 func (d *duties) decide(t *term, now time.Time) (decisions []*fsmpb.Mutation, more bool) {
 	view := d.copy.view()
 	known, waiting := make(map[life]bool), make(map[life]bool)
@@ -188,7 +187,7 @@ func (d *duties) decide(t *term, now time.Time) (decisions []*fsmpb.Mutation, mo
 		case back && silent <= leaseTTL && newest:
 			t.leases.judge(id, isBack)
 			decisions = append(decisions, fsm.ReclaimNode(l.Node, l.Epoch, t.number))
-		// A process that may be back has been given the time to say so to this leader.
+		// A life that may still be running first gets one lease period to contact this leader.
 		case waited > grace && (silent > leaseTTL || !newest):
 			if t.leases.beginEnding(id) {
 				d.log.Warn("--session-grace expired; removing the orphaned nsqd sessions of a member", "node", l.Node, "sessions", l.Sessions)
@@ -210,7 +209,7 @@ func (d *duties) decide(t *term, now time.Time) (decisions []*fsmpb.Mutation, mo
 	return decisions, more
 }
 
-// announce tells operators which verdicts are committed since it was called last.
+// announce logs the verdicts that were committed since the previous call.
 func (d *duties) announce(t *term, now time.Time) {
 	for _, l := range d.copy.view().Lives() {
 		verdict, silent := t.leases.committed(life{l.Node, l.Epoch}, l.Orphaned, now)
@@ -223,8 +222,8 @@ func (d *duties) announce(t *term, now time.Time) {
 	}
 }
 
-// lastLife reports whether lives[i] is its member's newest: lives are sorted by
-// member, then epoch.
+// lastLife reports whether lives[i] is the newest life of its member. lives must be sorted by
+// member, then by epoch.
 func lastLife(lives []fsm.Life, i int) bool {
 	return i == len(lives)-1 || lives[i+1].Node != lives[i].Node
 }

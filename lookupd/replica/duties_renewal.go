@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// renewEvery is how often a member renews its lease, and so how fresh it can
-	// say that its copy is.
+	// renewEvery is the interval between lease renewals. It is also the resolution of the
+	// staleness that a follower reports.
 	renewEvery   = 100 * time.Millisecond
 	renewTimeout = 500 * time.Millisecond
 )
 
-// renew keeps this member's lease with whoever leads, and learns by the same
-// question how fresh its own copy is.
+// renew renews this member's lease with the current leader until ctx is done. The responses also
+// determine the staleness of the local registry.
 func (d *duties) renew(ctx context.Context) {
 	tick := time.NewTicker(renewEvery)
 	defer tick.Stop()
@@ -76,8 +76,8 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	}
 }
 
-// renewed is the leader's half of it: it notes what a member says of itself, and answers
-// what it knows of all.
+// renewed handles a lease renewal on the leader. It records the sender's state and returns the
+// state of the cluster.
 func (d *duties) renewed(ctx context.Context, req *peerpb.RenewRequest) (*peerpb.RenewResponse, error) {
 	t := d.term.Load()
 	now := time.Now()
@@ -114,12 +114,13 @@ func (d *duties) commandSet() uint32 {
 	return d.commandSets.told()
 }
 
-// errOtherTruth is what a leader answers a member whose copy differs from its own.
+// errOtherTruth is the leader's response to a member whose registry has diverged. That member
+// exits.
 var errOtherTruth = errors.New("the leader's registry differs at the same log index")
 
-// compareHash says loudly when another member's copy differs from this one's. The other has
-// to go then, with errOtherTruth, unless so many differ that it may be this one that is wrong,
-// or there would be no majority without it.
+// compareHash logs an error if another member's registry hash at index differs from the local
+// one. It then returns errOtherTruth, which stops the other member, with two exceptions: so many
+// members differ that the leader may be the wrong one, or the cluster would lose its quorum.
 func (d *duties) compareHash(other string, index, hash uint64) error {
 	differs, news := d.copy.hashes.compare(other, index, hash)
 	if differs && news {
@@ -133,14 +134,14 @@ func (d *duties) compareHash(other string, index, hash uint64) error {
 	return errOtherTruth
 }
 
-// compareLength returns errOtherTruth if another member has applied more than was ever
-// committed, as a newer copy of a data path among older ones has. While the cluster has
-// not come to the same index again there is nothing to compare its registry with.
+// compareLength returns errOtherTruth if another member has applied more entries than the cluster
+// has committed. This happens when the others were restored from older copies of their data
+// directories. compareHash cannot detect it until the cluster reaches that index again.
 func (d *duties) compareLength(ctx context.Context, applied uint64) error {
 	if applied <= d.quorum.raft.LastIndex() || unchecked() {
 		return nil
 	}
-	// It may be this member that is behind, and not the leader any more.
+	// This member may be a deposed leader that is behind.
 	committed, err := d.reads.confirmed(ctx)
 	if err == nil && applied > committed {
 		err = errOtherTruth

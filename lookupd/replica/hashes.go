@@ -2,12 +2,12 @@ package replica
 
 import "sync"
 
-// hashHistory remembers the registry's hash at recent indexes, so that copies
-// which are a few entries apart can be compared at an index both have had.
+// hashHistory stores the registry's hash at recent indexes, so that members that are a few
+// entries apart can be compared at a common index.
 type hashHistory struct {
 	mu     sync.Mutex
 	recent [4096]struct{ index, hash uint64 }
-	differ map[string]bool // members whose copy was last seen to differ
+	differ map[string]bool // by node ID: whether the last comparison found a difference
 }
 
 func (h *hashHistory) note(index, hash uint64) {
@@ -16,7 +16,7 @@ func (h *hashHistory) note(index, hash uint64) {
 	h.recent[index%uint64(len(h.recent))] = struct{ index, hash uint64 }{index, hash}
 }
 
-// at returns the hash of this member's copy at index, if it is remembered.
+// at returns the local hash at index, if the history still has it.
 func (h *hashHistory) at(index uint64) (hash uint64, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -24,8 +24,9 @@ func (h *hashHistory) at(index uint64) (hash uint64, ok bool) {
 	return own.hash, own.index == index && index != 0
 }
 
-// compare returns whether node's copy differs at index, and whether that is
-// news. Of one that cannot be compared it says nothing: it may be another by now.
+// compare reports whether node's hash at index differs from the local one, and whether that
+// result has changed since the last comparison. If the history lacks index, both are false: an
+// earlier result may describe an instance that has since been replaced.
 func (h *hashHistory) compare(node string, index, hash uint64) (differs, news bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -41,7 +42,7 @@ func (h *hashHistory) compare(node string, index, hash uint64) (differs, news bo
 	return h.differ[node], was != h.differ[node]
 }
 
-// odd returns how many members' copies were last seen to differ.
+// odd returns the number of members whose last comparison found a difference.
 func (h *hashHistory) odd() (count int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

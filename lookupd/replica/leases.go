@@ -5,33 +5,32 @@ import (
 	"time"
 )
 
-// leaseTTL is how long a member may be silent before the leader calls its
-// sessions orphaned. Nothing disappears by it; see --session-grace.
+// leaseTTL is how long a member may go without a renewal before the leader orphans its sessions.
+// Orphaned sessions stay listed for --session-grace.
 const leaseTTL = 3 * time.Second
 
-// life is one epoch of one member's process.
+// life identifies one run of a member's process.
 type life struct {
 	node  string
 	epoch uint64
 }
 
-// leases are what a leader knows, in one term, of each life of the members.
+// leases holds the lease of every life, for one term of a leader.
 type leases struct {
 	mu sync.Mutex
 	of map[life]*lease
 }
 
-// lease is what this leader knows of one life of a member. Neither time is from
-// before this leader's term.
+// lease is the leader's record of one life. Both times are within the current term.
 type lease struct {
 	heard    time.Time // last renewed
-	orphaned time.Time // first seen orphaned; zero: is not
-	ending   bool      // its grace is over, and it was said
-	decided  verdict   // and not yet seen to be committed
+	orphaned time.Time // first seen orphaned; zero if not orphaned
+	ending   bool      // the expiry of its grace period has been logged
+	decided  verdict   // proposed, and not yet seen committed
 }
 
-// A verdict is a decision that operators hear of once it is committed: a leader
-// whose log hangs decides the same again and again, and it comes to nothing.
+// A verdict is a decision about a lease. It is logged only after it is committed, because a
+// leader with a stalled log repeats the same decision without effect.
 type verdict int
 
 const (
@@ -40,7 +39,7 @@ const (
 	isBack
 )
 
-// renewed notes that a member lives.
+// renewed records a renewal of l's lease.
 func (ls *leases) renewed(l life) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -48,8 +47,8 @@ func (ls *leases) renewed(l life) {
 	ls.ofLocked(l, now).heard = now
 }
 
-// ofLocked returns what is known of l; a life that is new to this leader
-// was heard of at now.
+// ofLocked returns the lease of l. A life that is new to this leader gets a lease that was
+// renewed at now.
 func (ls *leases) ofLocked(l life, now time.Time) *lease {
 	known, ok := ls.of[l]
 	if !ok {
@@ -62,7 +61,7 @@ func (ls *leases) ofLocked(l life, now time.Time) *lease {
 	return known
 }
 
-// restart makes all leases as good as just renewed.
+// restart resets all leases as if they were renewed at now.
 func (ls *leases) restart(now time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -74,8 +73,8 @@ func (ls *leases) restart(now time.Time) {
 	}
 }
 
-// look returns for how long l has been silent, and whether it has been heard
-// of since it was orphaned. No verdict on it is left.
+// look returns the time since l's last renewal, and whether l has renewed since it was orphaned.
+// It clears any pending verdict on l.
 func (ls *leases) look(l life, orphaned bool, now time.Time) (silent time.Duration, back bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -90,14 +89,15 @@ func (ls *leases) look(l life, orphaned bool, now time.Time) (silent time.Durati
 	return now.Sub(known.heard), orphaned && known.heard.After(known.orphaned)
 }
 
-// judge notes the verdict on l.
+// judge records a pending verdict on l.
 func (ls *leases) judge(l life, v verdict) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.ofLocked(l, time.Now()).decided = v
 }
 
-// committed returns, once, the verdict on l that its state shows to be committed.
+// committed returns and clears the pending verdict on l if orphaned shows that it is committed.
+// It also returns the time since the last renewal.
 func (ls *leases) committed(l life, orphaned bool, now time.Time) (v verdict, silent time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -108,7 +108,7 @@ func (ls *leases) committed(l life, orphaned bool, now time.Time) (v verdict, si
 	return v, now.Sub(known.heard)
 }
 
-// beginEnding reports, once, that the sessions of l end now.
+// beginEnding marks the sessions of l as expiring. It returns true only the first time.
 func (ls *leases) beginEnding(l life) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

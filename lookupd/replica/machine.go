@@ -14,20 +14,20 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// markedMachine notes each entry as applied before it is visible, so that a
-// read never shows what a restart could forget.
+// markedMachine stores each entry's index in the commit mark before it applies the entry, so that
+// a read never shows state that a restart could lose.
 type markedMachine struct {
 	*fsm.Machine
 	mark     commitMark
-	store    *raftguard.Store // on whose disk the mark is
+	store    *raftguard.Store // shares a disk with the mark
 	log      *raftLog
-	marked   uint64 // highest index noted
+	marked   uint64 // highest index stored in the mark
 	fatal    func(error)
 	took     prometheus.Observer // seconds to write one snapshot
 	makeRoom func(size int64) error
 }
 
-// marked returns the machine as Raft gets it, after restore.
+// marked returns the FSM to pass to Raft. Call it after restore.
 func (c *localCopy) marked(store *Storage, log *raftLog, took prometheus.Observer) *markedMachine {
 	return &markedMachine{
 		Machine: c.machine, mark: store.mark, store: store.log, log: log, marked: c.view().Index(),
@@ -47,7 +47,7 @@ func (m *markedMachine) Apply(entry *raft.Log) any {
 	return m.Machine.Apply(entry)
 }
 
-// verify checks an entry by its checksum. One that a seeded defect has changed has none.
+// verify checks the checksum of an entry. An entry changed by a seeded defect has none.
 func verify(entry *raft.Log) error {
 	if defect.Seeded && len(entry.Extensions) == 0 && spoils() {
 		return nil
@@ -55,11 +55,11 @@ func verify(entry *raft.Log) error {
 	return raftguard.Verify(entry)
 }
 
-// spoils says whether a seeded defect changes entries.
+// spoils reports whether a seeded defect that changes entries is enabled.
 func spoils() bool { return defect.On(defect.KeepClosed) || defect.On(defect.LoseRegistrations) }
 
-// spoiled returns the entry, with some mutations that change nothing if a seeded defect
-// wants that, on every member alike.
+// spoiled returns entry with some mutations replaced by no-ops, if a seeded defect requires that.
+// The result is the same on every member.
 func spoiled(entry *raft.Log) *raft.Log {
 	if !spoils() {
 		return entry
@@ -88,13 +88,14 @@ func (m *markedMachine) StoreConfiguration(index uint64, c raft.Configuration) {
 	m.Machine.StoreConfiguration(index, c)
 }
 
-// note moves the mark on. What Raft replays after a start is below it.
+// note advances the commit mark to index. It ignores lower indexes, which Raft replays after a
+// restart.
 func (m *markedMachine) note(index uint64) {
 	if index <= m.marked {
 		return
 	}
-	// A disk may hang in this write first, and Raft ask for the next only when a
-	// command has been given up and is tried again: a second later.
+	// Watch includes this write in stall detection. The disk may hang here first, and Raft's next
+	// write may come only a second later, when a command has timed out and is retried.
 	if err := m.store.Watch(func() error { return m.mark.Store(index) }); err != nil {
 		m.fatal(err)
 	}
@@ -119,7 +120,7 @@ func (m *markedMachine) Snapshot() (raft.FSMSnapshot, error) {
 	return measuredSnapshot{snapshot, m}, err
 }
 
-// A measuredSnapshot is not begun unless it fits on the disk, and takes its time.
+// A measuredSnapshot checks for free disk space before it writes, and records its duration.
 type measuredSnapshot struct {
 	raft.FSMSnapshot
 	machine *markedMachine
@@ -139,7 +140,7 @@ func (s measuredSnapshot) Persist(sink raft.SnapshotSink) error {
 	return s.FSMSnapshot.Persist(sink)
 }
 
-// A sizeSink takes a snapshot only to count its bytes.
+// A sizeSink is a snapshot sink that counts the bytes and discards them.
 type sizeSink int64
 
 func (s *sizeSink) Write(p []byte) (int, error) { *s += sizeSink(len(p)); return len(p), nil }

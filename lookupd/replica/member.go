@@ -22,17 +22,17 @@ import (
 )
 
 const (
-	// houseTick is how often housekeep looks.
+	// houseTick is the interval of housekeep.
 	houseTick = time.Second
-	// shutdownWait bounds what a stopping member waits for Raft's goroutines.
+	// shutdownWait limits how long Close waits for Raft's goroutines.
 	shutdownWait = 2 * time.Second
 )
 
-// serverID is a member's name within Raft: another instance of the same member
-// (one that lost its disk) is another server.
+// serverID returns the Raft server ID of an instance. A member that has lost its data has a new
+// instance ID, and is therefore a different server.
 func serverID(node, instance string) raft.ServerID { return raft.ServerID(node + "/" + instance) }
 
-// nodeOf and instanceOf take a server id apart.
+// nodeOf returns the node ID part of a server ID; instanceOf returns the other part.
 func nodeOf(id raft.ServerID) string {
 	node, _, _ := strings.Cut(string(id), "/")
 	return node
@@ -43,10 +43,10 @@ func instanceOf(id raft.ServerID) string {
 	return instance
 }
 
-// A Member is one of the cluster of nsqlookupds. It begins and ends what a member is made
-// of; what is asked of it its owners answer.
+// A Member is one member of an nsqlookupd cluster. It starts and stops the components, and
+// delegates all requests to them.
 type Member struct {
-	// What Open has opened, in this order. Read-only after it.
+	// Resources, in the order in which Open acquires them. Read-only afterwards.
 	opts      *Options
 	log       hclog.Logger
 	store     *Storage
@@ -60,7 +60,7 @@ type Member struct {
 	movedFrom string // the configured address at startup, if it is not the current one
 	grpc      []*grpc.Server
 
-	// The owners. Each goes by those before it.
+	// Components. Each depends on those before it.
 	quorum     *quorum
 	proposer   *proposer
 	reads      *reads
@@ -76,28 +76,28 @@ type Member struct {
 	wg     sync.WaitGroup
 }
 
-// Sessions is what a member must know of the connections it serves.
+// Sessions is a member's access to the nsqd connections that it serves.
 type Sessions interface {
 	Has(fsm.SessionID) bool
 	CloseAll()
 	Leave()
 }
 
-// Environment is the world a member lives in: the real one, or a test's.
+// Environment holds the external dependencies of a member. Tests replace them.
 type Environment struct {
-	Listener net.Listener // of the internal port; nil: the member is alone
+	Listener net.Listener // the internal port; nil for a standalone member
 	Dial     dialer
-	TLS      func() (server, client *tls.Config) // nil: plain
-	Expiry   func() int64                        // of the first certificate to expire, in Unix seconds, 0 if there is none; nil: none
+	TLS      func() (server, client *tls.Config) // nil disables TLS
+	Expiry   func() int64                        // earliest certificate expiry in Unix seconds, or 0; may be nil
 	Store    *Storage
 	Fatal    func(error)
-	HTTP     string // HTTP address that others are told
-	TCP      string // and that for nsqds
+	HTTP     string // advertised HTTP address
+	TCP      string // advertised TCP address for nsqds
 	Metrics  *Metrics
 }
 
-// Open restores what the storage holds, starts Raft and the member's own
-// goroutines, and returns without waiting for a leader.
+// Open restores the registry from env.Store and starts Raft and the member's goroutines. It does
+// not wait for a leader.
 func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (_ *Member, err error) {
 	initial, err := parseMembers(opts.InitialCluster)
 	if err != nil {
@@ -157,7 +157,7 @@ func (m *Member) openPort(env Environment) {
 	m.peers = newPeers(m.port)
 }
 
-// appoint makes the owners, and tells each whom to ask.
+// appoint creates the components and connects them.
 func (m *Member) appoint(env Environment, sessions Sessions, initial map[string]string, started time.Time) {
 	q := m.quorum
 	q.raft, q.transport, q.peers = m.raft, m.transport, m.peers
@@ -187,7 +187,7 @@ func (m *Member) appoint(env Environment, sessions Sessions, initial map[string]
 		disk: &diskMonitor{store: m.store, instance: q.instance, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
 	}
 
-	// What these need of those after them.
+	// Dependencies on components that were created later.
 	m.membership.commandSets = func(s raft.ServerID) (its, needed uint32) {
 		return m.duties.commandSets.beside(s, q.self, q.servers())
 	}
@@ -195,7 +195,7 @@ func (m *Member) appoint(env Environment, sessions Sessions, initial map[string]
 	m.proposer.departed, m.reads.departed = m.membership.departed, m.membership.departed
 }
 
-// start begins the member's goroutines; Close ends them and waits.
+// start starts the member's goroutines. Close stops them and waits.
 func (m *Member) start() {
 	m.port.wg.Add(1)
 	go m.port.serve()
@@ -230,7 +230,7 @@ func (m *Member) start() {
 	m.wg.Go(func() { m.membership.doubt(m.ctx) })
 }
 
-// housekeep does once a second what no event asks for.
+// housekeep runs periodic maintenance every houseTick until ctx is done.
 func (m *Member) housekeep(ctx context.Context) {
 	tick := time.NewTicker(houseTick)
 	defer tick.Stop()
@@ -245,9 +245,9 @@ func (m *Member) housekeep(ctx context.Context) {
 	}
 }
 
-// Close ends Raft membership without a word to the others; Leave comes first
-// when there is time for manners. It waits for all goroutines, but for at most
-// shutdownWait: one of Raft's may hang in a dead disk.
+// Close stops the member without notifying the cluster. For a graceful shutdown, call Leave
+// first. Close waits at most shutdownWait for the goroutines, because Raft may be blocked on a
+// failed disk.
 func (m *Member) Close() error {
 	m.quorum.stopping.Store(true)
 	m.asked.end()
@@ -260,8 +260,8 @@ func (m *Member) Close() error {
 			s.Stop()
 		}
 		m.peers.Close()
-		m.transport.Close() // before what it accepts from, which it would report as a fault
-		m.port.Close()      // ends the reads that Raft's goroutines wait in
+		m.transport.Close() // before the port, or it would log accept errors
+		m.port.Close()      // unblocks the reads of Raft's goroutines
 		err := future.Error()
 		m.transport.Wait()
 		m.wg.Wait()
@@ -275,9 +275,9 @@ func (m *Member) Close() error {
 	}
 }
 
-// Leave hands leadership on, lets what is in flight be committed, and leaves
-// this member's sessions to the cluster, which keeps their producers listed
-// until they have reconnected or the grace is over.
+// Leave prepares a graceful shutdown. It transfers leadership, waits for pending mutations and
+// orphans this member's sessions. The cluster keeps their nsqds listed until they reconnect or
+// the grace period expires.
 func (m *Member) Leave(ctx context.Context) {
 	m.HandOver(ctx)
 	if m.opts.Clustered() && m.membership.departed() == "" && m.store.recovering() == "" {
@@ -285,7 +285,7 @@ func (m *Member) Leave(ctx context.Context) {
 	}
 }
 
-// HandOver transfers leadership if this member has it, which wants none any more.
+// HandOver marks the member as stopping, and transfers leadership if it is the leader.
 func (m *Member) HandOver(ctx context.Context) { m.succession.handOver(ctx) }
 
 // AwaitReady waits until this member is ready, for at most limit.
@@ -315,28 +315,28 @@ func (m *Member) Submit(ctx context.Context, x *fsmpb.Mutation) *Proposal {
 }
 func (m *Member) NewSession() fsm.SessionID { return m.proposer.newSession() }
 
-// Crowded reports whether more than half of what can wait for a batch does: commands that
-// come now would time out.
+// Crowded reports whether the write queue is more than half full while a leader is known. New
+// commands would then time out.
 func (m *Member) Crowded() bool { return m.proposer.crowded() }
 
-// Transfer hands leadership to the member to, or to the most advanced voter if to is
-// empty, whoever leads now.
+// Transfer moves leadership to the member with ID to, or to the most up-to-date voter if to is
+// empty. A follower forwards the request to the leader.
 func (m *Member) Transfer(ctx context.Context, to string) error {
 	return m.succession.transfer(ctx, to)
 }
 
-// Add has the leader take in the node whose internal port is at address, whoever
-// leads now, and returns its id; or, with a nil error, why it was not.
+// Add adds the node whose internal port is at address, and returns its ID. If the node cannot be
+// added, refusal gives the reason and err is nil. A follower forwards the request to the leader.
 func (m *Member) Add(ctx context.Context, address string) (id, refusal string, err error) {
 	return m.membership.add(ctx, address)
 }
 
-// Remove takes a member out of the cluster, whoever leads now.
+// Remove removes a member from the cluster. A follower forwards the request to the leader.
 func (m *Member) Remove(ctx context.Context, id string) error { return m.membership.remove(ctx, id) }
 
-// Snapshot writes a snapshot now and returns the index of the newest, which is an
-// older one if nothing has come since. ErrUnknown: it takes longer than
-// snapshotTimeout, and goes on.
+// Snapshot writes a snapshot and returns the index of the newest one. If nothing has changed,
+// that is an existing snapshot. After snapshotTimeout it returns ErrUnknown, and the snapshot
+// continues in the background.
 func (m *Member) Snapshot(ctx context.Context) (uint64, error) { return m.upkeep.snapshot(ctx) }
 
 // DataPathLost reports whether the data path was deleted or replaced while this member runs.
@@ -345,12 +345,12 @@ func (m *Member) DataPathLost() bool { return m.store.lost() }
 // SnapshotWithoutRoom reports whether the last snapshot did not fit on the disk.
 func (m *Member) SnapshotWithoutRoom() bool { return m.store.full() }
 
-// Health returns what must hold before a load balancer sends requests here. Lookups are
-// answered under weaker conditions, see reads.becomeReady.
+// Health returns the readiness checks that must pass before a load balancer sends requests to
+// this member. Lookups are served under weaker conditions; see reads.becomeReady.
 func (m *Member) Health() []Check { return m.report.health() }
 
-// Stats returns what the Raft side tells for one scrape.
+// Stats returns the Raft statistics for one metrics scrape.
 func (m *Member) Stats() Stats { return m.report.stats() }
 
-// ClusterStatus returns what GET /cluster says.
+// ClusterStatus queries all members and returns the response to GET /cluster.
 func (m *Member) ClusterStatus(ctx context.Context) *cluster.Status { return m.report.cluster(ctx) }

@@ -17,17 +17,16 @@ import (
 )
 
 const (
-	// joinTimeout bounds what a join may take on the leader: two changes of
-	// the configuration.
+	// joinTimeout limits a join on the leader, which needs up to two configuration changes.
 	joinTimeout = 5 * time.Second
-	// promoteLag is how many entries a non-voter may lack to be made a voter.
+	// promoteLag is the maximum number of entries by which a non-voter may lag when it is
+	// promoted.
 	promoteLag = 100
 )
 
-// A membership decides who belongs to the cluster. As the leader it takes members in, gives
-// them a vote when they have caught up, and removes them; for itself this member forms or
-// joins a cluster (membership_enter.go, membership_invite.go), and finds out when it is no
-// member any more (membership_departure.go).
+// A membership manages the members of the cluster. On the leader it adds, promotes and removes
+// members. On every member it forms or joins a cluster (membership_enter.go,
+// membership_invite.go) and detects the member's own removal (membership_departure.go).
 type membership struct {
 	// Read-only.
 	quorum        *quorum
@@ -35,31 +34,32 @@ type membership struct {
 	succession    *succession
 	reads         *reads
 	sessions      Sessions
-	applyNothing  func(context.Context) error // has an entry of this leader's committed
+	applyNothing  func(context.Context) error // commits an empty entry as the leader
 	peers         *peers
-	greet         func(context.Context, raft.Server) error // returns nil if that very instance answers
+	greet         func(context.Context, raft.Server) error // returns nil if exactly that instance responds
 	store         *Storage
 	lineage       *lineage
 	opts          *Options
-	initial       map[string]string // addresses by id, of --initial-cluster
+	initial       map[string]string // --initial-cluster: addresses by node ID
 	fatal         func(error)
 	log           hclog.Logger
-	// The command set of a member, 0 before it has told, and the one that it needs: see commandSets.
+	// commandSets returns a member's command set (0 if not reported yet) and the set that it
+	// needs to become a voter; see commandSets.beside.
 	commandSets func(raft.ServerID) (its, needed uint32)
 
-	tooOld raft.ServerID // which promote has warned of last
-	claim  claim         // to go on alone, see recover
+	tooOld raft.ServerID // the last member that canApply warned about
+	claim  claim         // the right to force a new cluster; see recover
 
-	out    atomic.Pointer[string] // why this is no member any more; see departed
-	lacks  atomic.Pointer[string] // why it is none yet; see enter
+	out    atomic.Pointer[string] // why this instance is no longer a member; see departed
+	lacks  atomic.Pointer[string] // why it has not joined yet; see enter
 	moving atomic.Pointer[string] // why its new address is not recorded yet; see relocate
-	// Who has gone on alone without this member, see Recover; nil: not heard of. And who was left
-	// behind when this one did.
+	// recoveredBy is the member that forced a new cluster without this one (see Recover), or nil
+	// if none is known. left holds the members that this cluster's recovery left behind.
 	recoveredBy atomic.Pointer[successor]
 	left        leftMembers
 }
 
-// configuration is the members as the leader's *raft.Raft can change them.
+// configuration is the part of *raft.Raft that changes the membership.
 type configuration interface {
 	BootstrapCluster(raft.Configuration) raft.Future
 	AddNonvoter(id raft.ServerID, address raft.ServerAddress, previous uint64, timeout time.Duration) raft.IndexFuture
@@ -67,23 +67,23 @@ type configuration interface {
 	RemoveServer(id raft.ServerID, previous uint64, timeout time.Duration) raft.IndexFuture
 }
 
-// vacated is the address that a voter gets whose member has lost its disk and comes
-// back as another instance. Nobody answers there, but its vote still counts for
-// what a majority is: the cluster does not become a smaller one, which might
-// lose its majority for good by the next loss, before the new instance votes.
+// vacated returns the placeholder address of a voter that lost its data and is rejoining as a new
+// instance. The address is unreachable, but the voter still counts towards the quorum size until
+// the new instance can vote. Removing it earlier would shrink the cluster, and the next failure
+// could then cause permanent quorum loss.
 func vacated(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(vacatedPrefix + id) }
 
 const vacatedPrefix = "lost/" // no host has a slash in its name
 
-// errVacated is what dialling a vacated address gives. Raft asks there for votes, and
-// sends heartbeats, several times a second; that nobody answers is no news.
+// errVacated is the result of dialling a vacated address. It is not logged, because Raft sends
+// vote requests and heartbeats there several times a second.
 var errVacated = errors.New("the member lost its data, and its new instance is not a voter yet")
 
-// isVacated reports whether the place of s is kept for another instance.
+// isVacated reports whether s is a placeholder for a lost instance.
 func isVacated(s raft.Server) bool { return s.Address == vacated(s.ID) }
 
-// successorOf reports whether another instance is to take the place of s, and keptFor
-// whether a vote is kept for s.
+// successorOf reports whether servers has a new instance that is to replace s. keptFor reports
+// whether servers has a placeholder that s is to replace.
 func successorOf(s raft.Server, servers []raft.Server) bool {
 	return slices.ContainsFunc(servers, func(o raft.Server) bool { return o.ID != s.ID && nodeOf(o.ID) == nodeOf(s.ID) && !isVacated(o) })
 }
@@ -92,10 +92,12 @@ func keptFor(s raft.Server, servers []raft.Server) bool {
 	return slices.ContainsFunc(servers, func(o raft.Server) bool { return o.ID != s.ID && nodeOf(o.ID) == nodeOf(s.ID) && isVacated(o) })
 }
 
-// acceptJoin takes a node in as a non-voter; promote makes it a voter once it
-// has caught up. A node that comes back under a known id without its disk is a
-// new instance: what the old one knew of terms and votes is gone and its voice
-// with it, so it is out for good, and its place is kept until then.
+// acceptJoin adds a node as a non-voter; promote makes it a voter once it has caught up. It must
+// run on the leader.
+//
+// A node with a known ID and an empty data directory is a new instance. The old instance's terms
+// and votes are lost, so it must never vote again. It stays as a placeholder (see vacated) until
+// the new instance is promoted.
 func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) error {
 	if !m.quorum.leads() {
 		return ErrNotLeader
@@ -110,7 +112,7 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	for _, s := range m.quorum.servers() {
 		switch {
 		case s.ID == id && string(s.Address) == req.Address:
-			return nil // taken in by an earlier try
+			return nil // added by an earlier attempt
 		case s.ID == id:
 			if err := m.moved(ctx, s); err != nil {
 				return err
@@ -133,8 +135,8 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	return nil
 }
 
-// vacate frees the address of an instance that is lost. One that never had a vote
-// leaves nothing behind.
+// vacate frees the address of a lost instance. A voter becomes a placeholder, and a non-voter is
+// removed.
 func (m *membership) vacate(ctx context.Context, s raft.Server) error {
 	m.log.Warn("member lost its data and is rejoining as a new instance", "node", nodeOf(s.ID), "old", instanceOf(s.ID), "voted", s.Suffrage == raft.Voter)
 	if s.Suffrage != raft.Voter {
@@ -149,10 +151,10 @@ func (m *membership) vacate(ctx context.Context, s raft.Server) error {
 	return nil
 }
 
-// replaceable returns an error while the member s lives: it is this member, or
-// has just answered it, or still answers at its address. The address alone
-// would not do: it may lead to another process while Raft's connections to
-// this one go on.
+// replaceable returns nil if a new instance at address by may replace s. It returns an error if s
+// may still be running: s is this member, has responded recently, responds now, or is silent at
+// another address. Probing the address is not enough, because the address may lead to a new
+// process while Raft's connections to the old one still work.
 func (m *membership) replaceable(ctx context.Context, s raft.Server, by string) error {
 	contact, ok := m.quorum.transport.Contact(s.ID)
 	if s.ID == m.quorum.self || ok && time.Since(contact.At) < recentContact {
@@ -171,8 +173,8 @@ func (m *membership) replaceable(ctx context.Context, s raft.Server, by string) 
 	return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd at %s", ErrRejected, nodeOf(s.ID), s.Address)
 }
 
-// moved returns an error while the member s still lives at the address where it is known: who
-// comes from another one has a copy of its data then.
+// moved returns an error if s is still running at its known address. A process with the same
+// identity at another address then has a copy of its data directory.
 func (m *membership) moved(ctx context.Context, s raft.Server) error {
 	contact, ok := m.quorum.transport.Contact(s.ID)
 	heard := s.ID == m.quorum.self || ok && time.Since(contact.At) < recentContact
@@ -184,9 +186,10 @@ func (m *membership) moved(ctx context.Context, s raft.Server) error {
 	return nil
 }
 
-// promote makes voters of the non-voters that have caught up, and records new addresses. Whose place one
-// takes is removed first: with the two of them the majority would need the new
-// one at once. Were this leader to end in between, the next would go on here.
+// promote records new addresses and promotes the non-voters that have caught up. It removes the
+// placeholder of a replaced instance first, because with both as voters the quorum would
+// immediately depend on the new one. If the leader fails between the two steps, the next leader
+// completes them.
 func (m *membership) promote(ctx context.Context) {
 	if err := m.recordAddresses(ctx); err != nil {
 		m.log.Warn("cannot record the new address of a member", "err", err)
@@ -215,15 +218,15 @@ func (m *membership) promote(ctx context.Context) {
 	}
 }
 
-// caughtUp reports whether s has just answered this leader and lacks little of
-// its log.
+// caughtUp reports whether s has responded to this leader recently and lags by at most promoteLag
+// entries.
 func (m *membership) caughtUp(s raft.Server) bool {
 	contact, ok := m.quorum.transport.Contact(s.ID)
 	return ok && contact.Within(recentContact) && contact.LastLog+promoteLag >= m.quorum.raft.LastIndex()
 }
 
-// canApply reports whether s knows all commands that the voters may have written. One that does
-// not would end at the first of them, and the vote of it would be missing.
+// canApply reports whether s supports all commands that the voters may have written. Otherwise s
+// would exit at the first unknown command, and the cluster would lack its vote.
 func (m *membership) canApply(s raft.Server) bool {
 	its, needed := m.commandSets(s.ID)
 	if its > 0 && its < needed && m.tooOld != s.ID {
@@ -233,7 +236,7 @@ func (m *membership) canApply(s raft.Server) bool {
 	return its >= needed
 }
 
-// succeedLost removes the lost instances of the member that s is the present one of.
+// succeedLost removes the placeholders that have the same node ID as s.
 func (m *membership) succeedLost(ctx context.Context, s raft.Server, servers []raft.Server) error {
 	for _, lost := range servers {
 		if isVacated(lost) && nodeOf(lost.ID) == nodeOf(s.ID) {
@@ -255,12 +258,12 @@ func (m *membership) remove(ctx context.Context, id string) error {
 		})
 }
 
-// removeLocally removes a member with all its instances, so that also one that is
-// being replaced is gone, and its vote. A leader that is to go itself hands over
-// first and has its successor do it: nobody has to notice that it has gone.
+// removeLocally removes all instances of a member, including a placeholder. It must run on the
+// leader. To remove itself, the leader transfers leadership and asks the new leader, so that the
+// followers need not wait for an election timeout.
 func (m *membership) removeLocally(ctx context.Context, id string) error {
 	gone, voters, live := m.without(id)
-	// Who has just begun to lead has heard nobody yet.
+	// A new leader has had no contact with its followers yet.
 	for begun := time.Now(); live < voters/2+1 && m.quorum.leads() && time.Since(begun) < recentContact && ctx.Err() == nil; {
 		sleep(ctx, retryPause)
 		gone, voters, live = m.without(id)
@@ -269,8 +272,8 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 	case len(gone) == 0:
 		return fmt.Errorf("%w: %s is not a member of this cluster", ErrRejected, id)
 	case m.quorum.leads() && live < voters/2+1:
-		// They would have to commit it. Until the others are back neither they nor who
-		// is to go could lead.
+		// The remaining voters must commit the removal. Until enough of them return, neither they
+		// nor the removed member could become the leader.
 		return Conflict(fmt.Sprintf("NO_QUORUM_LEFT: removing %s would cause quorum loss: %d voters would remain, with only %d reachable", id, voters, live))
 	case id == m.quorum.node && m.quorum.leads():
 		next, err := m.succession.transferAway(ctx, "")
@@ -292,8 +295,8 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 	return nil
 }
 
-// without returns the member's servers, how many voters there are beside them, and how
-// many of those this leader has just heard.
+// without returns the servers of member id, the number of other voters, and how many of those are
+// reachable from this leader.
 func (m *membership) without(id string) (gone []raft.Server, voters, live int) {
 	for _, s := range m.quorum.servers() {
 		switch {
@@ -309,7 +312,7 @@ func (m *membership) without(id string) (gone []raft.Server, voters, live int) {
 	return gone, voters, live
 }
 
-// removeAt has leader remove a member, this one.
+// removeAt asks leader to remove member id, which is this member.
 func (m *membership) removeAt(ctx context.Context, leader raft.Server, id string) error {
 	client, err := m.peers.client(leader.ID, leader.Address)
 	if err != nil {

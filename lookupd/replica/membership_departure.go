@@ -11,20 +11,20 @@ import (
 )
 
 const (
-	// doubtPause is how often a member that hears of no leader asks whether it is a
-	// member still.
+	// doubtPause is the interval at which a member without a leader checks whether it was
+	// removed.
 	doubtPause = time.Second
-	// lostPlace is why an instance is out whose member has come back as another one.
+	// lostPlace is the departure reason of an instance that a new instance has replaced.
 	lostPlace = "it was replaced by a new instance with the same member ID"
-	// removedByRequest is why one is out that an operator has removed.
+	// removedByRequest is the departure reason of a member that an operator has removed.
 	removedByRequest = "it was removed from the cluster"
 )
 
-// departureKey holds in the stable store why this instance is no member any more.
+// departureKey is the stable store key of the departure reason.
 var departureKey = []byte("NsqraftDeparture")
 
-// departed returns why this instance is no member any more, "" while it is one, or
-// does not know better.
+// departed returns the reason why this instance is no longer a member, or "" if it is not known
+// to have been removed.
 func (m *membership) departed() string {
 	if why := m.out.Load(); why != nil {
 		return *why
@@ -32,9 +32,9 @@ func (m *membership) departed() string {
 	return ""
 }
 
-// depart ends this member's part in the cluster for good: its copy of the registry
-// stays as it is from now on, so it answers nobody from it. The cluster lists its nsqds
-// for the grace, as those of a member that is dead.
+// depart permanently stops serving lookups and nsqds, because the local registry no longer
+// receives updates. The cluster keeps this member's nsqds listed for the grace period, as it does
+// for a failed member.
 func (m *membership) depart(why string) {
 	m.log.Error("this nsqlookupd is no longer a member of its cluster and rejects nsqds and lookups; stop it, or restart it with an empty --data-path to rejoin",
 		"cluster", m.store.cluster(), "why", why)
@@ -44,10 +44,10 @@ func (m *membership) depart(why string) {
 	m.sessions.CloseAll()
 }
 
-// doubt finds out when this instance has left the cluster, and returns
-// then. Nobody tells it: a member may be down or cut off when it is removed. So it asks,
-// if the configuration that it has got last is without it, and while it hears of no
-// leader; and remembers the answer on its disk.
+// doubt watches for the removal of this instance, and returns after it or when ctx is done. The
+// cluster sends no notification, because the member may be down or partitioned at the time. So
+// doubt polls the other members while the latest configuration omits this instance or no leader
+// is known. It stores the result on disk.
 func (m *membership) doubt(ctx context.Context) {
 	if why, err := m.store.log.Get(departureKey); err == nil && len(why) > 0 {
 		m.depart(string(why))
@@ -79,14 +79,14 @@ func (m *membership) doubt(ctx context.Context) {
 	}
 }
 
-// A successor has gone on alone without this member.
+// A successor is a member that has forced a new cluster without this member.
 type successor struct {
 	address string
-	heard   time.Time // when it last said so
+	heard   time.Time // time of the last confirmation
 }
 
-// leftBehind reports whether the member that says st has gone on alone without this one. It notes
-// that, and logs it once.
+// leftBehind reports whether st comes from a cluster that was recovered from this member's
+// cluster. If so, it records the successor and logs that once.
 func (m *membership) leftBehind(st *peerpb.StatusResponse) bool {
 	if !recoveredFrom(st, m.store.cluster()) {
 		return false
@@ -97,8 +97,9 @@ func (m *membership) leftBehind(st *peerpb.StatusResponse) bool {
 	return true
 }
 
-// checkSuccessor forgets who has gone on alone if it has joined this cluster since, or is gone for
-// as long as its claim would count. To be asked also tells it that this member is still there.
+// checkSuccessor polls the successor, and forgets it if it has rejoined this cluster or has been
+// unreachable for claimLifetime. The request also shows the successor that this member is still
+// running.
 func (m *membership) checkSuccessor(ctx context.Context) {
 	by := m.recoveredBy.Load()
 	if by == nil {
@@ -112,8 +113,8 @@ func (m *membership) checkSuccessor(ctx context.Context) {
 	}
 }
 
-// askWhetherOut asks the leader, by way of every member this one knows of, and
-// returns why this instance is no member; "" if it is one, or nobody can tell.
+// askWhetherOut finds the leader through any known member and asks whether this instance was
+// removed. It returns the reason, or "" if the instance is a member or no leader responds.
 func (m *membership) askWhetherOut(ctx context.Context) string {
 	asked := map[string]bool{m.opts.address(): true}
 	ask := func(addr string) string {
@@ -157,8 +158,8 @@ func (m *membership) askWhetherOut(ctx context.Context) string {
 	return ""
 }
 
-// belongs is the leader's answer to that: why the server id is no member, "" if it
-// is one.
+// belongs handles the request of askWhetherOut on the leader. It returns the reason why server id
+// is not a member, or "" if it is one.
 func (m *membership) belongs(ctx context.Context, cluster string, id raft.ServerID) (out string, err error) {
 	if cluster != m.store.cluster() {
 		return "", fmt.Errorf("%w: this is cluster %s, not %q", ErrRejected, m.store.cluster(), cluster)
@@ -170,8 +171,8 @@ func (m *membership) belongs(ctx context.Context, cluster string, id raft.Server
 	if out = outOf(m.quorum.servers(), id); out == "" {
 		return "", nil
 	}
-	// What is not committed may be taken back, by the next leader if not by this one;
-	// an entry after it that this one has committed says that it is.
+	// An uncommitted configuration change can still be reverted, also by a later leader.
+	// Committing another entry in the same term proves that the change is committed.
 	if err := m.applyNothing(ctx); err != nil {
 		return "", err
 	}
@@ -181,7 +182,7 @@ func (m *membership) belongs(ctx context.Context, cluster string, id raft.Server
 	return out, nil
 }
 
-// outOf says why id is not among servers, "" if it is.
+// outOf returns the reason why id is not among servers, or "" if it is.
 func outOf(servers []raft.Server, id raft.ServerID) string {
 	why := removedByRequest
 	for _, s := range servers {

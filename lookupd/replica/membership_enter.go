@@ -15,21 +15,20 @@ import (
 )
 
 const (
-	// enterPause is waited between tries to form or join a cluster.
+	// enterPause is the delay between attempts to form or join a cluster.
 	enterPause = 200 * time.Millisecond
-	// checkPause is waited between rounds of checkCluster.
+	// checkPause is the delay between rounds of checkCluster.
 	checkPause = 5 * time.Second
-	// introTimeout bounds one question to a node that may not be there.
+	// introTimeout limits one request to a node that may be unreachable.
 	introTimeout = time.Second
 )
 
-// entered reports whether this member is part of a cluster and knows which. The
-// first alone is not enough: a leader replicates to whom it has just taken in
-// before its answer is there, and a member that cannot name its cluster is
-// refused by all others.
+// entered reports whether this member has both a Raft configuration and a cluster ID. The
+// configuration alone is not enough: the leader replicates to a new member before the join
+// response arrives, and peers reject a member without the cluster ID.
 func (m *membership) entered() bool { return m.quorum.hasConfiguration() && m.store.cluster() != "" }
 
-// initialKey is --initial-cluster in a form that can be compared.
+// initialKey returns --initial-cluster in a canonical form for comparison.
 func (m *membership) initialKey() string {
 	var entries []string
 	for _, id := range sortedIDs(m.initial) {
@@ -38,7 +37,7 @@ func (m *membership) initialKey() string {
 	return strings.Join(entries, ",")
 }
 
-// idsOf returns what an initialKey says without the addresses.
+// idsOf returns the comma-separated node IDs of an initialKey.
 func idsOf(initial string) string {
 	var ids []string
 	for entry := range strings.SplitSeq(initial, ",") {
@@ -48,9 +47,9 @@ func idsOf(initial string) string {
 	return strings.Join(ids, ",")
 }
 
-// enter makes an empty node part of a cluster: one that runs already, by
-// --join or because a member of --initial-cluster is in it, or a new one. It
-// returns once this member is. An answer that got lost is asked for again.
+// enter retries until this empty node is part of a cluster or ctx is done. The node joins a
+// running cluster through --join or through a member of --initial-cluster, or else forms a new
+// one. A request whose response was lost is repeated.
 func (m *membership) enter(ctx context.Context) {
 	defer m.lacks.Store(nil)
 	said := ""
@@ -75,23 +74,23 @@ func (m *membership) tryEnter(ctx context.Context) error {
 		return m.joinVia(ctx, m.opts.Join)
 	}
 	if len(m.initial) == 0 {
-		// Taken in by a cluster, and stopped before its answer was noted.
+		// A cluster added this node, but the node stopped before it stored the cluster ID.
 		return errors.New("this nsqlookupd was stopped while joining a cluster; restart it with --join")
 	}
 	others, silent := m.askInitialMembers(ctx)
-	joined := ""     // a member that has come by --join, and cannot tell how its cluster was formed
-	leaderless := "" // one that cannot take this member in now; after a recovery another one can
+	joined := ""     // a member that used --join, and so cannot confirm --initial-cluster
+	leaderless := "" // a member without a leader; after a recovery, another member may have one
 	for _, id := range sortedIDs(m.initial) {
 		st := others[id]
 		if st == nil || st.Empty {
 			continue
 		}
-		// The cluster runs already, and this member is one of its first members
-		// that has lost its disk. Anyone else has to say --join.
+		// The cluster already exists. Only an initial member that has lost its data may rejoin
+		// this way. Other nodes must use --join.
 		switch idsOf(st.Initial) {
 		case "":
 			joined = id
-		case idsOf(m.initialKey()): // some may have other addresses since
+		case idsOf(m.initialKey()): // addresses may have changed since
 			if st.LeaderAddress != "" {
 				return m.joinVia(ctx, m.initial[id])
 			}
@@ -117,13 +116,14 @@ func (m *membership) tryEnter(ctx context.Context) error {
 	return m.form(ctx, others)
 }
 
-// checkCluster ends a member that has the data of one cluster and flags that
-// point at another: it would go on in its old cluster, or for nothing, while
-// its operator thinks that it is in the new one. It asks until everyone named
-// has answered once. One stranger among the named is the stranger's mistake and
-// only said; it takes the one that --join names, or a majority of
-// --initial-cluster, and a member that hears of no leader but itself. It does not take one that
-// was recovered: it has what is left, and who was started anew without it is in the wrong.
+// checkCluster stops a member whose data belongs to one cluster while its flags point to another.
+// Otherwise it would continue in its old cluster, or without one, while the operator expects it
+// in the new cluster. It polls until every listed member has responded once.
+//
+// A single foreign member is probably misconfigured itself, and is only logged. The error is
+// fatal if the --join target or a majority of --initial-cluster is foreign, and hearsOfLeader is
+// false. It is never fatal for a recovered member: that member has the surviving data, and the
+// cluster that was formed without it is the mistake.
 func (m *membership) checkCluster(ctx context.Context) {
 	named, need := m.named()
 	strangers := 0
@@ -156,8 +156,8 @@ func (m *membership) checkCluster(ctx context.Context) {
 	}
 }
 
-// named returns the addresses of other members in the flags, and how many of them
-// tell which cluster is meant.
+// named returns the addresses of the other members in --join or --initial-cluster, and how many
+// of them must agree to identify the intended cluster.
 func (m *membership) named() (addresses map[string]bool, need int) {
 	addresses = make(map[string]bool)
 	if m.opts.Join == joinWait {
@@ -175,8 +175,8 @@ func (m *membership) named() (addresses map[string]bool, need int) {
 	return addresses, len(m.initial)/2 + 1
 }
 
-// hearsOfLeader waits for another member to lead, as long as this member would
-// wait for one before it serves what it has.
+// hearsOfLeader reports whether this member's cluster has a leader within --serve-stale-after. It
+// is always false for a single-member cluster.
 func (m *membership) hearsOfLeader(ctx context.Context) bool {
 	if len(m.quorum.servers()) == 1 {
 		return false
@@ -199,8 +199,8 @@ func (m *membership) hearsOfLeader(ctx context.Context) bool {
 	}
 }
 
-// askInitialMembers returns the status of each other initial member that answers, and why
-// the rest does not.
+// askInitialMembers queries the other initial members. It returns the statuses of those that
+// respond and the errors of the rest, by node ID.
 func (m *membership) askInitialMembers(ctx context.Context) (answers map[string]*peerpb.StatusResponse, silent map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
@@ -226,9 +226,9 @@ func (m *membership) askInitialMembers(ctx context.Context) (answers map[string]
 	return answers, silent
 }
 
-// form begins the cluster. Only the first of the initial members does, only
-// while all the others are there, empty, and of the same opinion about who
-// belongs to it: so it can be done once and from one side only.
+// form bootstraps the cluster. Only the initial member with the lowest ID calls it, and only when
+// all others are reachable, are empty and have the same --initial-cluster. A cluster is therefore
+// formed only once, by one member.
 func (m *membership) form(ctx context.Context, others map[string]*peerpb.StatusResponse) error {
 	servers := []raft.Server{{ID: m.quorum.self, Address: raft.ServerAddress(m.opts.address())}}
 	for _, id := range sortedIDs(m.initial) {
@@ -266,9 +266,8 @@ func (m *membership) form(ctx context.Context, others map[string]*peerpb.StatusR
 	return nil
 }
 
-// acceptForm makes this member part of the cluster that another initial member
-// is forming. A cluster id from an attempt that came to nothing may be
-// replaced: as long as the log is empty nothing was promised to anyone.
+// acceptForm stores the ID of the cluster that another initial member is forming. It may replace
+// the ID from a failed attempt, because nothing has been acknowledged while the log is empty.
 func (m *membership) acceptForm(req *peerpb.FormRequest) error {
 	switch {
 	case len(m.initial) == 0 || req.Initial != m.initialKey():
@@ -281,8 +280,7 @@ func (m *membership) acceptForm(req *peerpb.FormRequest) error {
 	return m.store.setCluster(req.Cluster)
 }
 
-// joinVia asks the leader of the cluster that the node at addr is in to take
-// this one in.
+// joinVia finds the leader through the member at addr, and asks it to add this node.
 func (m *membership) joinVia(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*joinTimeout)
 	defer cancel()
@@ -310,7 +308,7 @@ func (m *membership) joinVia(ctx context.Context, addr string) error {
 	return m.store.setCluster(resp.Cluster)
 }
 
-// A refusedJoin says what the leader at via said, without gRPC's words for it.
+// A refusedJoin is a join error from the leader at via. Its text omits the gRPC prefix.
 type refusedJoin struct {
 	via string
 	err error

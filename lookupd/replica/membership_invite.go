@@ -12,10 +12,10 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// joinWait is the --join of a node that waits to be taken in.
+// joinWait is the --join value of a node that waits for POST /cluster/add.
 const joinWait = "wait"
 
-// Why a node is not taken in. Each begins what a client of /cluster/add is told.
+// Error codes of /cluster/add. Each is the prefix of a refusal.
 const (
 	RefusedAddress = "INVALID_ARG_ADDRESS"
 	refusedSilent  = "NODE_UNREACHABLE"
@@ -26,7 +26,7 @@ const (
 	RefusedByNode  = "NODE_REFUSED"
 )
 
-// waiting reports whether this node is empty and waits to be taken in.
+// waiting reports whether this node runs with --join=wait and has not been added yet.
 func (m *membership) waiting() bool { return m.opts.Join == joinWait && !m.entered() }
 
 // add implements Member.Add.
@@ -44,8 +44,8 @@ func (m *membership) add(ctx context.Context, address string) (id, refusal strin
 	return id, refusal, err
 }
 
-// addLocally finds out who is at address and asks it to join: so what the join
-// then goes by is the node's own word, as with --join.
+// addLocally checks the node at address and invites it to join. It must run on the leader. The
+// node then sends a normal join request with its own identity and address, as with --join.
 func (m *membership) addLocally(ctx context.Context, address string) (id, refusal string, err error) {
 	if err := typed.Reachable(address); err != nil {
 		return "", fmt.Sprintf("%s: %q: %v", RefusedAddress, address, err), nil
@@ -58,7 +58,7 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 		return "", refusal, nil
 	}
 	if st.Address != address {
-		// The others will go there.
+		// The other members will dial the advertised address.
 		if at, err := m.askWithin(ctx, st.Address); err != nil || at.Instance != st.Instance {
 			return "", fmt.Sprintf("%s: %s is not reachable at its advertised address %s (%v); check its --raft-advertise", refusedSilent, st.Node, st.Address, err), nil
 		}
@@ -84,10 +84,10 @@ func (m *membership) askWithin(ctx context.Context, address string) (*peerpb.Sta
 	return m.peers.askStatus(ctx, address)
 }
 
-// unsuitable says why the node that says st cannot be taken in; "" if it can.
+// unsuitable returns the reason why the node with status st cannot be added, or "" if it can.
 func (m *membership) unsuitable(st *peerpb.StatusResponse) string {
 	id := serverID(st.Node, st.Instance)
-	member := false // of this configuration, be it that it does not know yet
+	member := false // in this configuration, even if the node does not know that yet
 	for _, s := range m.quorum.servers() {
 		member = member || s.ID == id
 	}
@@ -104,8 +104,8 @@ func (m *membership) unsuitable(st *peerpb.StatusResponse) string {
 	return ""
 }
 
-// acceptInvite joins by way of the leader that asks for it, as enter does by
-// way of the address in --join.
+// acceptInvite joins the cluster through the inviting leader, as enter does through the --join
+// address.
 func (m *membership) acceptInvite(ctx context.Context, req *peerpb.InviteRequest) error {
 	if err := typed.Reachable(req.Via); err != nil {
 		return fmt.Errorf("%w: invited by %q: %w", ErrRejected, req.Via, err)
@@ -120,8 +120,8 @@ func (m *membership) acceptInvite(ctx context.Context, req *peerpb.InviteRequest
 	return nil
 }
 
-// awaitInvite is enter's try for a node that waits. One that was stopped between
-// being taken in and hearing which cluster that is asks those it knows of.
+// awaitInvite is one attempt of enter for --join=wait. If the node was added but stopped before
+// it stored the cluster ID, it repeats the join through the members in its configuration.
 func (m *membership) awaitInvite(ctx context.Context) error {
 	for _, s := range m.quorum.servers() {
 		if s.ID == m.quorum.self {

@@ -10,13 +10,13 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// Options are those of a Raft member. Their meaning is that of nsqlookupd's flags of
-// the same names.
+// Options configures a Raft member. The fields correspond to the nsqlookupd flags of the same
+// names.
 type Options struct {
-	DataPath       string   // empty: in memory, and alone
-	NodeID         string   // in the cluster, for ever
-	RaftAdvertise  string   // where the others reach this one; empty: as --initial-cluster says, else Fallback
-	Fallback       string   // for RaftAdvertise
+	DataPath       string   // empty: standalone and in memory
+	NodeID         string   // permanent member ID
+	RaftAdvertise  string   // advertised Raft address; empty: from InitialCluster, else Fallback
+	Fallback       string   // default of RaftAdvertise
 	InitialCluster []string // id=host:port
 	Join           string   // host:port, or joinWait
 
@@ -30,7 +30,7 @@ type Options struct {
 	TombstoneLifetime time.Duration
 }
 
-// DefaultOptions returns those of nsqlookupd's defaults.
+// DefaultOptions returns the defaults of nsqlookupd.
 func DefaultOptions() *Options {
 	return &Options{
 		RaftTiming:        "lan",
@@ -40,39 +40,38 @@ func DefaultOptions() *Options {
 	}
 }
 
-// minSessionGrace: a stock nsqd notices a dead lookupd at one of its 15 s
-// ticks and reconnects at the next, so that a shorter grace would hide live
-// producers.
+// minSessionGrace covers the reconnect time of an upstream nsqd, which notices a dead nsqlookupd
+// at one 15 s tick and reconnects at the next. A shorter grace period would hide running nsqds.
 const minSessionGrace = 31 * time.Second
 
-// alone is the timing of a member without others, which is no choice.
+// alone is the timing preset of a standalone member. Users cannot select it.
 const alone = "alone"
 
-// timings are the presets of --raft-timing: heartbeat, election and leader
-// lease time-outs. With lan's a leader that fell silent is succeeded within
-// 700 ms; shorter ones made a busy machine's members depose each other. The lease
-// is as long as it may be: no read relies on it. A single member has nobody to wait for.
+// timings holds the presets of --raft-timing: the heartbeat, election and leader lease timeouts.
+// With lan, a silent leader is replaced within 700 ms. Shorter timeouts cause spurious elections
+// on a busy machine. The lease has the maximum allowed length, because no read relies on it. A
+// standalone member has no peers to wait for.
 var timings = map[string][3]time.Duration{
 	"lan": {200 * time.Millisecond, 200 * time.Millisecond, 200 * time.Millisecond},
 	"wan": {500 * time.Millisecond, 500 * time.Millisecond, 500 * time.Millisecond},
 	alone: {10 * time.Millisecond, 10 * time.Millisecond, 10 * time.Millisecond},
 }
 
-// Clustered reports whether any other member may ever talk to this one.
+// Clustered reports whether the member can have peers, as opposed to running standalone.
 func (o *Options) Clustered() bool {
 	return o.DataPath != "" || len(o.InitialCluster) > 0 || o.Join != ""
 }
 
-// address returns where the others reach this member.
+// address returns the advertised Raft address.
 func (o *Options) address() string {
 	if o.RaftAdvertise == "" {
-		return "localhost:0" // alone: nobody dials it
+		return "localhost:0" // standalone: never dialled
 	}
 	return o.RaftAdvertise
 }
 
-// Validate fills what follows from other fields and returns the first thing
-// that does not fit, as a sentence that names the flag.
+// Validate fills in derived fields and returns the first problem that it finds. The error names
+// the flag.
 func (o *Options) Validate() error {
 	if o.TombstoneLifetime < 0 {
 		return errors.New("--tombstone-lifetime must not be negative")

@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	// maxMessage bounds one gRPC message: a batch and its envelope with room.
+	// maxMessage limits one gRPC message, in bytes. It fits a batch with ample margin.
 	maxMessage = 1 << 20
 
-	// connectTimeout bounds one try to open a connection; see port.connectWithin.
-	// The next one may find a link that has healed.
+	// connectTimeout limits one connection attempt; see port.connectWithin. It is short so that
+	// the next attempt soon finds a link that has recovered.
 	connectTimeout = 1500 * time.Millisecond
 )
 
@@ -37,8 +37,8 @@ func grpcOptions() []grpc.ServerOption {
 	}
 }
 
-// peers holds one gRPC connection to each other member, dialled through the
-// internal port and so only to the very instance that is a member.
+// peers holds one gRPC connection to each other member. The handshake of the internal port
+// ensures that each connection reaches the expected instance.
 type peers struct {
 	port *port
 
@@ -57,8 +57,7 @@ func newPeers(p *port) *peers {
 	return &peers{port: p, conns: make(map[raft.ServerID]*peerConn)}
 }
 
-// client returns the Peer service of the member id at addr, without dialling
-// yet.
+// client returns a Peer client for member id at addr. The connection is opened on first use.
 func (p *peers) client(id raft.ServerID, addr raft.ServerAddress) (peerpb.PeerClient, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -86,10 +85,10 @@ func (p *peers) client(id raft.ServerID, addr raft.ServerAddress) (peerpb.PeerCl
 	return peerpb.NewPeerClient(conn), nil
 }
 
-// reset gives up the connection to id: it went silent, and the next one may
-// find another way. One that is still being opened has its own time for that: over a far
-// link that takes longer than a question. A connection that has just opened is kept too: the RPC
-// that timed out spent its time waiting for it.
+// reset closes the connection to id after a timeout, because a new connection may take a working
+// route. It keeps a connection that is still opening, which on a slow link takes longer than a
+// request. It also keeps a connection that has just opened, because the RPC that timed out spent
+// its time waiting for it.
 func (p *peers) reset(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -99,8 +98,9 @@ func (p *peers) reset(id raft.ServerID) {
 	}
 }
 
-// introduce calls f with the Introduction service of whoever answers at addr. That no
-// connection can be opened is said in the port's own error, not in gRPC's.
+// introduce calls f with an Introduction client for whichever node listens at addr. It dials
+// before it creates the client, so that a connection failure returns the port's error instead of
+// a gRPC status.
 func (p *peers) introduce(ctx context.Context, addr string, f func(peerpb.IntroductionClient) error) error {
 	opened, _, err := p.port.connect(ctx, kindStranger, addr, "")
 	if err != nil {
@@ -115,7 +115,7 @@ func (p *peers) introduce(ctx context.Context, addr string, f func(peerpb.Introd
 	return f(peerpb.NewIntroductionClient(conn))
 }
 
-// askStatus returns what the node at addr, whoever it is, says of itself.
+// askStatus returns the status of whichever node listens at addr.
 func (p *peers) askStatus(ctx context.Context, addr string) (*peerpb.StatusResponse, error) {
 	return p.askStatusWith(ctx, addr, &peerpb.StatusRequest{})
 }
@@ -131,7 +131,7 @@ func (p *peers) askStatusWith(ctx context.Context, addr string, req *peerpb.Stat
 	return st, nil
 }
 
-// greet returns nil if the very server s answers at its address.
+// greet returns nil if exactly the instance s completes a handshake at its address.
 func (p *peers) greet(ctx context.Context, s raft.Server) error {
 	conn, _, err := p.port.connect(ctx, kindPeer, string(s.Address), string(s.ID))
 	if err == nil {
@@ -162,8 +162,8 @@ func (p *peers) Close() {
 	}
 }
 
-// toStatus turns the errors that a caller on another member branches on into
-// codes; fromStatus turns the codes back.
+// toStatus converts the errors that remote callers distinguish into gRPC status codes. fromStatus
+// is the inverse.
 func toStatus(err error) error {
 	switch {
 	case err == nil:
@@ -187,7 +187,7 @@ func fromStatus(err error) error {
 		return nil
 	case codes.FailedPrecondition:
 		return fmt.Errorf("%w: %s", ErrNotLeader, status.Convert(err).Message())
-	case codes.InvalidArgument, codes.Unimplemented: // by an older version
+	case codes.InvalidArgument, codes.Unimplemented: // Unimplemented comes from an older version
 		return fmt.Errorf("%w: %s", ErrRejected, status.Convert(err).Message())
 	case codes.OutOfRange:
 		return Conflict(status.Convert(err).Message())

@@ -21,11 +21,11 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// The first byte of a connection to the internal port says what it carries.
+// The first byte of a connection to the internal port selects its protocol.
 const (
 	kindRaft     byte = 1 // hashicorp/raft's transport
 	kindPeer     byte = 2 // gRPC between members
-	kindStranger byte = 3 // gRPC with a node that is no member yet
+	kindStranger byte = 3 // gRPC with a node that need not be a member
 )
 
 const (
@@ -33,18 +33,18 @@ const (
 	greetingTrips = 2               // round trips for TLS and hello
 	maxHello      = 4 << 10
 	maxConns      = 4096 // accepted and dialled; a cluster needs a few for each member
-	maxAccepted   = 256  // connections accepted and not yet taken, of each kind
-	maxLost       = 64   // connections that ended, and nobody has looked why yet
+	maxAccepted   = 256  // per kind: connections queued for Accept
+	maxLost       = 64   // capacity of port.lost
 )
 
 // A dialer opens a connection to host:port within ctx.
 type dialer func(ctx context.Context, addr string) (net.Conn, error)
 
-// errRefused is what dialling a member gives that does not want to talk to us:
-// another cluster's, another instance's, or one that does not know us.
+// errRefused means that the peer rejected the handshake: it belongs to another cluster, is
+// another instance, or is in quarantine.
 var errRefused = errors.New("refused")
 
-// A greetingError says why who listens at an address is not talked with.
+// A greetingError is a failed handshake with the process at addr.
 type greetingError struct {
 	addr string
 	err  error
@@ -53,17 +53,17 @@ type greetingError struct {
 func (e *greetingError) Error() string { return "handshake with " + e.addr + ": " + e.err.Error() }
 func (e *greetingError) Unwrap() error { return e.err }
 
-// port is the internal port: it greets each accepted connection and hands it
-// to Raft or to gRPC by its first byte, and dials both on other members.
+// port is the internal port. It performs the handshake on each accepted connection and passes the
+// connection to Raft or gRPC according to its first byte. It also dials other members.
 type port struct {
 	// Read-only after newPort.
 	ln        net.Listener
 	advertise string
 	dial      dialer
-	tls       func() (server, client *tls.Config) // nil: plain
+	tls       func() (server, client *tls.Config) // nil disables TLS
 	log       hclog.Logger
 	self      func() (cluster, server string)
-	met       func(cluster, server string) // is told who says hello, also if it is refused; may be nil
+	met       func(cluster, server string) // called for every hello, even a rejected one; may be nil
 
 	quarantine quarantine
 
@@ -71,11 +71,11 @@ type port struct {
 	peer     *subListener
 	stranger *subListener
 
-	// lost tells whose connection, by server id, has ended, whichever side dialled
-	// or ended it. If nobody takes it, what more is to tell is dropped.
+	// lost receives the peer's server ID whenever a member connection closes, regardless of which
+	// side dialled or closed it. Events are dropped while the channel is full.
 	lost chan string
 
-	ctx    context.Context // ends with Close, and what is being dialled with it
+	ctx    context.Context // cancelled by Close, which aborts pending dials
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
@@ -91,8 +91,8 @@ func newPort(ln net.Listener, advertise string, dial dialer, log hclog.Logger) *
 	return p
 }
 
-// serve accepts until Close. Greetings happen in a goroutine each, so that a
-// silent stranger holds up nobody.
+// serve accepts connections until Close. Each handshake has its own goroutine, so that a silent
+// client does not block others.
 func (p *port) serve() {
 	defer p.wg.Done()
 	for {
@@ -107,7 +107,7 @@ func (p *port) serve() {
 		}
 		tracked, ok := p.track(conn)
 		if !ok {
-			conn.Close() // closed, or too many: Accept tells which
+			conn.Close() // the port is closed or full; if closed, the next Accept fails
 			continue
 		}
 		p.wg.Add(1)
@@ -116,7 +116,7 @@ func (p *port) serve() {
 			if err := p.greet(tracked); err != nil {
 				level := hclog.Debug
 				if errors.As(err, new(*tls.CertificateVerificationError)) {
-					level = hclog.Warn // the other side is not told why
+					level = hclog.Warn // the peer does not learn the reason
 				}
 				p.log.Log(level, "refused a connection to the raft port", "remote", conn.RemoteAddr(), "err", err)
 				tracked.Close()
@@ -125,7 +125,7 @@ func (p *port) serve() {
 	}
 }
 
-// greet answers one hello and hands the connection on.
+// greet performs the server side of the handshake and passes conn to its subListener.
 func (p *port) greet(conn *portConn) error {
 	conn.SetDeadline(time.Now().Add(helloTimeout))
 	if p.tls != nil {
@@ -168,9 +168,9 @@ func (p *port) greet(conn *portConn) error {
 	return target.deliver(conn)
 }
 
-// refusal says why a connection meant for a member is refused; "" admits it. That the
-// dialler is a member is not asked: one that lags behind may not know its leader yet.
-// What counts is that the dialler means this instance and this cluster.
+// refusal returns the reason to reject a member connection, or "" to accept it. The dialler must
+// name this instance and this cluster. It need not be in the local configuration, because a
+// lagging member may not know its leader yet.
 func (p *port) refusal(to, cluster string) string {
 	own, self := p.self()
 	if to != self {
@@ -182,8 +182,8 @@ func (p *port) refusal(to, cluster string) string {
 	return ""
 }
 
-// connect dials addr, greets, and returns the connection with what the other
-// side said of itself. to may be empty for kindStranger.
+// connect dials addr, performs the handshake, and returns the connection and the peer's reply. to
+// is the expected server ID, and may be empty for kindStranger.
 func (p *port) connect(ctx context.Context, kind byte, addr, to string) (net.Conn, *peerpb.HelloReply, error) {
 	return p.connectWithin(ctx, helloTimeout, kind, addr, to)
 }
@@ -238,7 +238,8 @@ func (p *port) introduce(ctx context.Context, conn *portConn, kind byte, addr, t
 	if unsent == nil {
 		unsent = writeMessage(conn, hello)
 	}
-	// Also if that failed: who does not trust this member has said so before it left.
+	// Read even if the write failed: a peer that rejects this member's certificate sends a TLS
+	// alert before it closes.
 	reply := &peerpb.HelloReply{}
 	if err := readMessage(conn, reply); err != nil {
 		if unsent != nil && !isAlert(err) {
@@ -255,8 +256,8 @@ func (p *port) introduce(ctx context.Context, conn *portConn, kind byte, addr, t
 	return reply, nil
 }
 
-// Close ends the listener, every live connection and every dial: Raft's transport
-// and gRPC wait for their reads, which have no deadline of their own.
+// Close closes the listener and all connections, and aborts pending dials. Raft's transport and
+// gRPC need that to shut down, because their reads have no deadline.
 func (p *port) Close() error {
 	p.mu.Lock()
 	if p.closed {
@@ -287,8 +288,8 @@ func (p *port) isClosed() bool {
 	return p.closed
 }
 
-// track takes conn among those that Close ends; ok is false if the port is
-// closed or has maxConns already.
+// track registers conn so that Close closes it. It returns false if the port is closed or already
+// has maxConns connections.
 func (p *port) track(conn net.Conn) (*portConn, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -301,10 +302,10 @@ func (p *port) track(conn net.Conn) (*portConn, bool) {
 
 // portConn is a live connection of the internal port.
 type portConn struct {
-	net.Conn // TLS once greeted with it
+	net.Conn // the TLS connection, if TLS is in use
 	raw      net.Conn
 	port     *port
-	peer     string // server id of the other side, once greeted; "" for strangers
+	peer     string // the peer's server ID after the handshake; "" for kindStranger
 }
 
 // Close is also called as soon as a read or write fails.
@@ -323,7 +324,7 @@ func (c *portConn) Close() error {
 	return c.Conn.Close()
 }
 
-// subListener is the part of the internal port that carries one kind.
+// subListener is a net.Listener for the connections of one kind.
 type subListener struct {
 	port  *port
 	conns chan *portConn
@@ -335,7 +336,7 @@ func newSubListener(p *port) *subListener {
 	return &subListener{port: p, conns: make(chan *portConn, maxAccepted), done: make(chan struct{})}
 }
 
-// deliver refuses what nobody accepts in time, rather than hold it open.
+// deliver queues conn for Accept. It returns an error instead of blocking if the queue is full.
 func (l *subListener) deliver(conn *portConn) error {
 	select {
 	case l.conns <- conn:
@@ -363,22 +364,21 @@ func (l *subListener) Close() error {
 
 func (l *subListener) Addr() net.Addr { return portAddr(l.port.advertise) }
 
-// portAddr is an address as the configuration names it: a DNS name stays one
-// and is resolved on every dial.
+// portAddr is an unresolved address from the configuration. A host name is resolved on every
+// dial.
 type portAddr string
 
 func (portAddr) Network() string  { return "tcp" }
 func (a portAddr) String() string { return string(a) }
 
-// raftStream is the internal port as hashicorp/raft sees it.
+// raftStream adapts the internal port to raft.StreamLayer.
 type raftStream struct {
 	*subListener
 	book *addressBook
 }
 
-// Dial greets the very server that is meant, and nobody else who may answer at
-// its address: a wiped member there is another instance, and its vote would count
-// double.
+// Dial connects only to the server ID contained in address. A wiped member at the same host and
+// port is another instance, and its vote would otherwise count twice.
 func (s *raftStream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	server, target := raftguard.SplitAddress(address)
 	if !s.port.quarantine.admits(server) {
@@ -389,8 +389,8 @@ func (s *raftStream) Dial(address raft.ServerAddress, timeout time.Duration) (ne
 	return conn, err
 }
 
-// readMessage reads a message of at most maxHello bytes after its length in
-// two bytes, and nothing beyond it.
+// readMessage reads a 2-byte length and a message of at most maxHello bytes. It never reads
+// beyond the message.
 func readMessage(r io.Reader, m proto.Message) error {
 	var size [2]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
@@ -421,7 +421,7 @@ func writeMessage(w io.Writer, m proto.Message) error {
 	return bw.Flush()
 }
 
-// deafListener is the internal port of a member that is alone.
+// deafListener is the listener of a standalone member. It accepts no connections.
 type deafListener struct{ done chan struct{} }
 
 func newDeafListener() *deafListener { return &deafListener{done: make(chan struct{})} }

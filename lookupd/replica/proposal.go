@@ -10,34 +10,35 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// What can become of a proposal besides its result.
+// Errors of proposals and reads.
 var (
-	// ErrUnavailable: it was certainly not committed and never will be; there
-	// was no leader, no quorum or no room in time. Worth a retry later.
+	// ErrUnavailable means that the mutation was not committed and never will be, because there
+	// was no leader, quorum or queue space in time. The caller may retry later.
 	ErrUnavailable = errors.New("no leader is available to commit the change")
-	// ErrUnknown: it may or may not have been, or yet be, committed.
+	// ErrUnknown means that the mutation may have been committed, or may still be.
 	ErrUnknown = errors.New("outcome unknown")
-	// ErrNotReady: this member has not caught up with the cluster since its start.
+	// ErrNotReady means that this member has not caught up with the cluster since it started.
 	ErrNotReady = errors.New("not ready")
 )
 
-// RegisterTimeout bounds one IDENTIFY, REGISTER or UNREGISTER from the
-// moment it was read. A stock nsqd gives up on the connection after 1 s
-// without an answer, ignores what an error answer says, and heals only by
-// reconnecting: so no answer at all, and sooner than it gives up.
+// RegisterTimeout limits the commit of one IDENTIFY, REGISTER or UNREGISTER, from the time it was
+// read. An upstream nsqd disconnects after 1 s without a response, ignores error responses, and
+// recovers only by reconnecting. So before that second is over, the member responds with PENDING
+// or closes the connection.
 const RegisterTimeout = 800 * time.Millisecond
 
-// Freshness says how old what a member serves may be.
+// Freshness describes how stale a member's registry may be.
 type Freshness struct {
 	LeaderKnown bool
-	// LastContact: since the leader was heard; 0 on the leader; negative: never.
+	// LastContact is the time since the last contact with the leader. It is 0 on the leader, and
+	// negative if there has been none.
 	LastContact time.Duration
-	// Stale: everything acknowledged before now minus Stale is in the view.
-	// Never less than the truth; negative: unbounded (no leader since start).
+	// Stale is an upper bound: the view includes every write acknowledged more than Stale ago. It
+	// is negative if no bound is known, because there has been no leader since startup.
 	Stale time.Duration
 }
 
-// A Proposal is a mutation on its way through the log.
+// A Proposal is a submitted mutation and its eventual result.
 type Proposal struct {
 	// Read-only after NewProposal.
 	mutation *fsmpb.Mutation
@@ -50,13 +51,13 @@ type Proposal struct {
 	err    error
 }
 
-// NewProposal returns a proposal of m, which is given up when ctx ends.
+// NewProposal returns a proposal of m, which is abandoned when ctx is done.
 func NewProposal(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 	return &Proposal{mutation: m, ctx: ctx, done: make(chan struct{})}
 }
 
-// Take marks the proposal as one that a leader may have, unless its context has ended: then
-// it is never sent.
+// Take marks the proposal as sent and returns true. If its context is done, Take returns false
+// and the proposal must not be sent.
 func (p *Proposal) Take() bool {
 	if p.ctx.Err() != nil {
 		p.state.CompareAndSwap(proposalQueued, proposalAbandoned)
@@ -64,14 +65,15 @@ func (p *Proposal) Take() bool {
 	return p.state.CompareAndSwap(proposalQueued, proposalSent)
 }
 
-// Resolve is called once, by whoever took the proposal from the queue.
+// Resolve sets the outcome. The code that dequeued the proposal must call it exactly once.
 func (p *Proposal) Resolve(result fsm.Result, err error) {
 	p.result, p.err = result, err
 	close(p.done)
 }
 
-// Wait returns the outcome. If the proposal's context ends first, the error is
-// ErrUnavailable when no leader has seen it, and none will; else ErrUnknown.
+// Wait blocks until the proposal has an outcome or its context is done. In the second case the
+// error is ErrUnavailable if the proposal was never sent, which also prevents sending it, and
+// otherwise ErrUnknown.
 func (p *Proposal) Wait() (fsm.Result, error) {
 	select {
 	case <-p.done:
@@ -92,11 +94,11 @@ func (p *Proposal) Wait() (fsm.Result, error) {
 	return 0, ErrUnknown
 }
 
-// Failed reports whether p is certain not to have been committed, or not known to be:
-// submitting the same again does no harm.
+// Failed reports whether p was resolved with an error, so that it is either not committed or its
+// outcome is unknown. Submitting the mutation again is harmless.
 func (p *Proposal) Failed() bool { return p.Settled() && p.err != nil }
 
-// Settled reports whether the outcome is there.
+// Settled reports whether p has an outcome. It does not block.
 func (p *Proposal) Settled() bool {
 	select {
 	case <-p.done:

@@ -23,8 +23,8 @@ const (
 	strayTimeout = 5 * time.Second
 )
 
-// A proposer has committed what this member's sessions and clients want changed: its writer
-// makes batches of it, and the leader, here or there, appends those to the log.
+// A proposer commits the mutations of this member's sessions and HTTP clients. Its writer groups
+// them into batches, and the local or remote leader appends those to the log.
 type proposer struct {
 	// Read-only after Open.
 	quorum     *quorum
@@ -32,19 +32,19 @@ type proposer struct {
 	sessions   Sessions
 	log        hclog.Logger
 	writer     *writer
-	append     func(batch []byte, timeout time.Duration) raft.ApplyFuture // to the log, if this member leads
+	append     func(batch []byte, timeout time.Duration) raft.ApplyFuture // raft.Apply; succeeds only on the leader
 	asked      *unanswered
 	transfers  *transferWatch
 	took       prometheus.Observer // seconds from append to the result
 	fatal      func(error)
-	departed   func() string // why this is no member any more; "" while it is
-	commandSet func() uint32 // the newest set of mutations that all members know
+	departed   func() string // see membership.departed
+	commandSet func() uint32 // the newest command set that all members support
 
 	serial atomic.Uint64 // of the newest session
 }
 
-// newProposer returns a proposer whose writer's first epoch is epoch. What else it needs is
-// for the caller to set.
+// newProposer returns a proposer whose writer starts at epoch. The caller must set the remaining
+// fields.
 func newProposer(q *quorum, c *localCopy, sessions Sessions, epoch uint64, log hclog.Logger) *proposer {
 	p := &proposer{quorum: q, copy: c, sessions: sessions, log: log}
 	p.writer = newWriter(q.node, epoch, p.commit, log.Named("writer"))
@@ -57,8 +57,8 @@ func newProposer(q *quorum, c *localCopy, sessions Sessions, epoch uint64, log h
 func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 	proposal := NewProposal(ctx, m)
 	if why := p.departed(); why != "" {
-		// The leader it knew would still take it, and an nsqd that connects again at once be
-		// registered through a member that never renews its lease.
+		// The last known leader would still accept the mutation. An nsqd that reconnects
+		// immediately would then be registered through a member that never renews its lease.
 		proposal.Resolve(0, fmt.Errorf("%w: this nsqlookupd is no longer a member of its cluster: %s", ErrUnavailable, why))
 		return proposal
 	}
@@ -70,11 +70,12 @@ func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 	return proposal
 }
 
-// epoch returns that of this life of the member.
+// epoch returns the epoch of this member's current life.
 func (p *proposer) epoch() uint64 { return p.writer.epoch.Load() }
 
-// crowded reports whether more than half of what can wait for a batch does: commands that
-// come now would time out. Without a leader the queue cannot drain, and must not keep nsqds out.
+// crowded reports whether the write queue is more than half full, so that new commands would time
+// out. It is false without a leader: the queue cannot drain then, and must not keep nsqds from
+// connecting.
 func (p *proposer) crowded() bool {
 	if len(p.writer.queue) <= maxQueued/2 {
 		return false
@@ -88,7 +89,8 @@ func (p *proposer) newSession() fsm.SessionID {
 	return fsm.SessionID{Node: p.quorum.node, Epoch: p.epoch(), Serial: p.serial.Add(1)}
 }
 
-// commit is the writer's committer: the leader's log, wherever the leader is.
+// commit is the writer's committer. It applies batch locally on the leader, and otherwise
+// forwards it to the leader.
 func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error) {
 	addr, id := p.quorum.raft.LeaderWithID()
 	if p.quorum.leads() {
@@ -115,7 +117,7 @@ func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error
 	return fsm.Outcome{Status: fsm.Status(resp.Status), Index: resp.Index, Results: results, Epoch: resp.Epoch, Sequence: resp.Sequence}, nil
 }
 
-// apply commits a batch on this member's own log, if it leads.
+// apply commits a batch through the local Raft. It returns ErrNotLeader on a follower.
 func (p *proposer) apply(ctx context.Context, batch []byte) (fsm.Outcome, error) {
 	begun := time.Now()
 	enqueue := attemptTimeout
@@ -138,7 +140,7 @@ func (p *proposer) apply(ctx context.Context, batch []byte) (fsm.Outcome, error)
 	return future.Response().(fsm.Outcome), nil
 }
 
-// applyNothing has an entry applied that changes nothing.
+// applyNothing commits and applies an empty entry. It must run on the leader.
 func (p *proposer) applyNothing(ctx context.Context) error {
 	data, err := fsm.Encode(&fsmpb.Batch{Time: time.Now().UnixNano()})
 	if err != nil {
@@ -148,8 +150,8 @@ func (p *proposer) applyNothing(ctx context.Context) error {
 	return err
 }
 
-// raftError says what an error of raft.Apply means for the entry: certainly
-// not committed, or nobody knows.
+// raftError classifies an error of raft.Apply as ErrNotLeader (definitely not committed) or
+// ErrUnknown.
 func raftError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrEnqueueTimeout):
@@ -159,10 +161,10 @@ func raftError(err error) error {
 	}
 }
 
-// endStrays ends what the registry credits to this member though it holds no
-// such connection: a session whose end could not be proposed when it came. A
-// member that stops has closed them itself and leaves them to the cluster; it is
-// said to stop before it closes the first, so that is asked last.
+// endStrays ends this member's sessions that are in the registry but have no connection, because
+// their end could not be committed at the time. A stopping member closes its connections but must
+// leave the sessions in the registry. It sets stopping before it closes the first one, so
+// stopping is checked after sessions.Has.
 func (p *proposer) endStrays(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
 	defer cancel()
@@ -185,8 +187,8 @@ func (p *proposer) endStrays(ctx context.Context) {
 	}
 }
 
-// orphan leaves this member's sessions to the cluster, which keeps their producers
-// listed until they have reconnected or the grace is over.
+// orphan marks this member's sessions as orphaned. The cluster keeps their nsqds listed until
+// they reconnect or the grace period expires.
 func (p *proposer) orphan(ctx context.Context) {
 	orphaned := p.submit(ctx, fsm.OrphanNode(p.quorum.node, p.epoch(), 0))
 	if _, err := orphaned.Wait(); err != nil {

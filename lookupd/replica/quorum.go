@@ -14,27 +14,28 @@ import (
 )
 
 const (
-	// recentContact: a member that answered the leader this recently is live.
+	// recentContact is how long a member counts as reachable after its last response to the
+	// leader.
 	recentContact = time.Second
-	// changeTimeout bounds what an operator asks of the leader: one whose disk
-	// hangs, or that fell silent, does not even refuse.
+	// changeTimeout limits an operator's request to the leader. A leader that is unreachable or
+	// has a stalled disk would never respond.
 	changeTimeout = 5 * time.Second
 )
 
-// A Conflict is why a change of the members, or of who leads, was not made: as the
-// cluster is now it would do harm. It begins with what a client of /cluster branches on.
+// A Conflict is the error for a membership or leadership change that is unsafe in the cluster's
+// current state. Its text starts with the error code that /cluster clients match.
 type Conflict string
 
 func (c Conflict) Error() string { return string(c) }
 
-// A quorum knows who votes, who leads and, while this member leads, who of the others is
-// there. All other owners go by it.
+// A quorum tracks the voters, the leader and, on the leader, which members are reachable. All
+// other components depend on it.
 type quorum struct {
 	// Read-only.
-	node      string        // this member's id, for ever
-	instance  string        // of its disk
-	self      raft.ServerID // both
-	heartbeat time.Duration // time-out of Raft's
+	node      string        // permanent member ID
+	instance  string        // ID of its data directory
+	self      raft.ServerID // node and instance combined
+	heartbeat time.Duration // configured Raft heartbeat timeout
 	raft      consensus
 	transport contacts
 	peers     *peers
@@ -42,14 +43,14 @@ type quorum struct {
 
 	book     addressBook
 	needed   atomic.Int64 // nanoseconds that slow disks or links require of a timeout; set by the tuner
-	stopping atomic.Bool  // this member ends: it wants neither leadership nor a lease any more
+	stopping atomic.Bool  // shutting down: the member no longer seeks leadership or renews its lease
 
-	leading       broadcast                     // the known leader, or the own state, changed
-	lastLeader    atomic.Pointer[raft.ServerID] // as noteLeader has found it
+	leading       broadcast                     // notified when the known leader or the local Raft state changes
+	lastLeader    atomic.Pointer[raft.ServerID] // the leader last seen by noteLeader
 	leaderChanges atomic.Uint64
 }
 
-// consensus is what the owners ask a *raft.Raft.
+// consensus is the part of *raft.Raft that the components use.
 type consensus interface {
 	State() raft.RaftState
 	CurrentTerm() uint64
@@ -64,8 +65,8 @@ type consensus interface {
 	DeregisterObserver(*raft.Observer)
 }
 
-// contacts are what the others have answered this member as a leader, as its
-// *raftguard.Transport knows, and whether it stands for election again.
+// contacts is the part of *raftguard.Transport that reports the peers' responses to this leader
+// and delays its candidacy.
 type contacts interface {
 	Contact(raft.ServerID) (raftguard.Contact, bool)
 	MajorityAcked(term uint64, voters []raft.ServerID) time.Time
@@ -73,7 +74,7 @@ type contacts interface {
 	HoldBack(time.Duration)
 }
 
-// leads reports whether this member leads as far as it knows itself.
+// leads reports whether the local Raft state is Leader. It does not confirm that with a quorum.
 func (q *quorum) leads() bool { return q.raft.State() == raft.Leader }
 
 // contactTimeout returns how long a working member may be silent.
@@ -85,13 +86,13 @@ func (q *quorum) contactTimeout() time.Duration {
 func (q *quorum) lastTerm() uint64 {
 	term, err := strconv.ParseUint(q.raft.Stats()["last_log_term"], 10, 64)
 	if err != nil {
-		return 0 // Raft always tells it
+		return 0 // Raft always reports it
 	}
 	return term
 }
 
-// knownLeader reports whether some member leads as far as this one knows, and
-// returns a channel that is closed when that may have changed.
+// knownLeader reports whether this member knows a leader, and returns a channel that is closed
+// when that may have changed.
 func (q *quorum) knownLeader() (known bool, changed <-chan struct{}) {
 	changed = q.leading.wait()
 	_, id := q.raft.LeaderWithID()
@@ -101,7 +102,8 @@ func (q *quorum) knownLeader() (known bool, changed <-chan struct{}) {
 	return id != "", changed
 }
 
-// confirmLeadership returns nil if this member led term at some time after since.
+// confirmLeadership returns nil once a quorum has confirmed that this member was the leader of
+// term at some time after since.
 func (q *quorum) confirmLeadership(ctx context.Context, term uint64, since time.Time) error {
 	q.raft.VerifyLeader()
 	if err := q.transport.WaitAcked(ctx, term, since, q.voterIDs()); err != nil {
@@ -113,8 +115,8 @@ func (q *quorum) confirmLeadership(ctx context.Context, term uint64, since time.
 	return nil
 }
 
-// atLeader does what only the leader can: here, if this member leads, else there,
-// on whoever does, within changeTimeout.
+// atLeader runs a leader-only operation within changeTimeout. It calls here if this member is the
+// leader, and otherwise calls there with a client for the leader.
 func (q *quorum) atLeader(ctx context.Context, here func(context.Context) error, there func(context.Context, peerpb.PeerClient) error) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -135,8 +137,7 @@ func (q *quorum) atLeader(ctx context.Context, here func(context.Context) error,
 	return nil
 }
 
-// servers returns the members of the newest configuration this one knows, with the
-// addresses at which to dial them.
+// servers returns the members of the latest known configuration, with the addresses to dial.
 func (q *quorum) servers() []raft.Server { return q.book.locateAll(q.configured()) }
 
 // configured returns the members as Raft has recorded them. The result must not be modified.
@@ -146,7 +147,7 @@ func (q *quorum) configured() []raft.Server {
 
 func (q *quorum) hasConfiguration() bool { return len(q.configured()) > 0 }
 
-// isMember reports whether this very instance is in the configuration.
+// isMember reports whether this instance is in the configuration.
 func (q *quorum) isMember() bool {
 	for _, s := range q.configured() {
 		if s.ID == q.self {
@@ -166,7 +167,7 @@ func (q *quorum) voterIDs() []raft.ServerID {
 	return ids
 }
 
-// voter returns the server by which the member id votes.
+// voter returns the voting instance of member id. It ignores placeholders.
 func (q *quorum) voter(id string) (raft.Server, bool) {
 	for _, s := range q.servers() {
 		if nodeOf(s.ID) == id && s.Suffrage == raft.Voter && !isVacated(s) {
@@ -176,14 +177,14 @@ func (q *quorum) voter(id string) (raft.Server, bool) {
 	return raft.Server{}, false
 }
 
-// answers reports whether s has just answered this leader, and how far its log
-// was then.
+// answers reports whether s has responded to this leader within contactTimeout, and returns its
+// last log index at that time.
 func (q *quorum) answers(s raft.Server) (last uint64, ok bool) {
 	contact, ok := q.transport.Contact(s.ID)
 	return contact.LastLog, ok && contact.Within(q.contactTimeout())
 }
 
-// live reports whether s is this leader or has answered it of late.
+// live reports whether s is this leader or has responded to it within recentContact.
 func (q *quorum) live(s raft.Server) bool {
 	contact, ok := q.transport.Contact(s.ID)
 	return s.ID == q.self || ok && contact.Within(recentContact)
@@ -200,8 +201,8 @@ func (q *quorum) liveVoters() int {
 	return live
 }
 
-// watch follows Raft's leadership until ctx ends: it runs lead while this member leads a
-// term, calls ended when it has ceased to, and wakes all who wait for a leader.
+// watch follows Raft's leadership until ctx is done. It runs lead for each term that this member
+// leads, calls ended when it steps down, and notifies q.leading of leader changes.
 func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term uint64), ended func(term uint64)) {
 	events := make(chan raft.Observation, 64)
 	observer := raft.NewObserver(events, false, func(o *raft.Observation) bool {
@@ -222,7 +223,7 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 	for {
 		if now := q.raft.CurrentTerm(); !q.leads() {
 			if term != 0 {
-				ended(term) // first of all: its election time-out runs
+				ended(term) // first, because the election timer is already running
 			}
 			stop()
 			stop, term = func() {}, 0
@@ -234,7 +235,8 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 		case <-events:
 			q.noteLeader()
 		case <-poll.C:
-			// Only if it did: a notification cuts attempts in flight short.
+			// Notify only on a real change, because a notification cancels commit attempts in
+			// flight.
 			_, leader := q.raft.LeaderWithID()
 			if noted := q.lastLeader.Load(); noted == nil && leader != "" || noted != nil && *noted != leader {
 				q.noteLeader()
@@ -245,7 +247,7 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 	}
 }
 
-// during runs f on a goroutine; the returned function ends its context and waits.
+// during runs f in a goroutine. The returned function cancels f's context and waits for f.
 func during(ctx context.Context, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -256,8 +258,7 @@ func during(ctx context.Context, f func(context.Context)) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// noteLeader tells operators who leads when that changes, ends what holdBack has
-// begun, and wakes all who wait for it.
+// noteLeader logs a leader change and notifies q.leading. A new leader also cancels holdBack.
 func (q *quorum) noteLeader() {
 	_, leader := q.raft.LeaderWithID()
 	previous := q.lastLeader.Swap(&leader)
@@ -266,7 +267,7 @@ func (q *quorum) noteLeader() {
 			q.log.Warn("no leader", "term", q.raft.CurrentTerm())
 		} else {
 			q.leaderChanges.Add(1)
-			q.transport.HoldBack(0) // what it was for has come about
+			q.transport.HoldBack(0) // a leader exists, so the delay is no longer needed
 			q.log.Info("leader elected", "node", nodeOf(leader), "term", q.raft.CurrentTerm())
 		}
 	}

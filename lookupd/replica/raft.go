@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	// snapshotBytes of log since the last snapshot make the next one due. A
-	// restart applies what comes after it, some 170,000 registrations, in about
-	// a second; a snapshot of a million takes a tenth of that to write, and to
-	// read back.
+	// snapshotBytes is the log growth that triggers a snapshot. It corresponds to about 170,000
+	// registrations, which a restart replays in about a second. Writing or reading a snapshot of
+	// a million registrations takes a tenth of that.
 	snapshotBytes = 8 << 20
-	// logCache entries are kept decoded, for replication.
+	// logCache is the number of decoded entries cached for replication.
 	logCache = 512
 )
 
-// maxEntries are in one request to a peer, by --raft-timing; what is too much for the peer is
-// left out: see raftguard. Over a long way it is what a peer that was away catches up by. Raft
-// makes room for all in each request, of an idle leader too.
+// maxEntries is the maximum number of entries in one AppendEntries request, by --raft-timing.
+// raftguard shortens requests that are too large for a peer. On a high-latency link, this limit
+// determines how fast a peer catches up. Raft allocates space for the maximum in every request,
+// even when idle.
 var maxEntries = map[string]int{"lan": 64, "wan": 256}
 
-// openRaft starts Raft on what the storage holds. If this member is the only one, it begins the
-// log of a cluster of its own, unless there is one.
+// openRaft starts Raft on the stored state. If only is true and there is no state, it first
+// bootstraps a single-member cluster.
 func (m *Member) openRaft(env Environment, only bool) error {
 	stream := &raftStream{m.port.raft, &m.quorum.book}
 	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.log, newCalmLogger(m.log.Named("raft-net")))
@@ -42,7 +42,7 @@ func (m *Member) openRaft(env Environment, only bool) error {
 		return err
 	}
 	m.logs = &raftLog{LogCache: cache, applied: func() uint64 { return m.copy.view().Index() }, fatal: env.Fatal, path: m.opts.DataPath, snapshots: m.store.snapshots}
-	if m.opts.Clustered() { // else nobody catches up from it
+	if m.opts.Clustered() { // a standalone member has no followers to catch up
 		m.logs.trailing.Store(trailingLogs)
 	}
 	m.transport.CheckSnapshots(func(offered *raft.InstallSnapshotRequest) error {
@@ -68,24 +68,26 @@ func (m *Member) raftConfig() *raft.Config {
 	c.ElectionTimeout = m.opts.ElectionTimeout
 	c.LeaderLeaseTimeout = m.opts.LeaderLeaseTimeout
 	if !m.opts.Clustered() {
-		// Nobody to wait for: lead at once, as stock serves at once.
+		// A standalone member elects itself immediately, because upstream nsqlookupd serves
+		// immediately.
 		t := timings[alone]
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t[0], t[1], t[2]
 	}
-	c.CommitTimeout = 5 * time.Millisecond // what a follower lags behind when idle
+	c.CommitTimeout = 5 * time.Millisecond // the lag of a follower in an idle cluster
 	c.MaxAppendEntries = maxEntries[m.opts.RaftTiming]
-	// What came after the last snapshot is what a restart reads twice more, and applies.
+	// Frequent snapshots shorten restarts, which read the later entries twice more and apply
+	// them.
 	c.SnapshotInterval = 10 * time.Second
 	c.SnapshotThreshold = 2048
-	c.TrailingLogs = 1         // what else is kept is the log's to say: see spare
-	c.ShutdownOnRemove = false // a removed member goes on answering lookups, marked stale
+	c.TrailingLogs = 1         // raftLog.spare decides how many more entries to keep
+	c.ShutdownOnRemove = false // a removed member keeps running; see membership.depart
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
 	c.Logger = newCalmLogger(m.log.Named("raft"))
 	return c
 }
 
-// bootstrap begins the log with this member alone, unless there is one already.
+// bootstrap creates a single-member cluster unless Raft state already exists.
 func (m *Member) bootstrap(cfg *raft.Config) error {
 	if exists, err := raft.HasExistingState(m.store.log, m.store.log, m.store.snapshots); exists || err != nil {
 		return err

@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// calmFor is how long a line of Raft's is not written again. A peer that is
-	// down makes a dozen a second, all alike but for the time.
+	// calmFor is how long repetitions of a log message are suppressed. A peer that is down causes
+	// a dozen identical messages per second.
 	calmFor = 30 * time.Second
-	// maxCalm bounds the lines that are remembered; beyond it all are forgotten.
+	// maxCalm limits the tracked messages. When it is reached, all are forgotten.
 	maxCalm = 256
 )
 
-// calmLogger passes each line of Raft's on at once, and its repetitions at
-// debug level for calmFor; the next one after that says how many there were.
-// Of errVacated it says nothing.
+// calmLogger rate-limits Raft's log. It writes the first occurrence of a message immediately, and
+// repetitions within calmFor at debug level. The next occurrence after that includes their count.
+// Messages with errVacated are dropped.
 type calmLogger struct {
 	hclog.Logger
 	seen *seenLines
@@ -57,7 +57,7 @@ func (l *calmLogger) Named(name string) hclog.Logger {
 	return &calmLogger{l.Logger.Named(name), l.seen}
 }
 
-// lineKey is what makes two lines the same: the message, and whom it is about.
+// lineKey returns the key that identifies repetitions: the message and the peer that it concerns.
 func lineKey(msg string, args []any) string {
 	for i := 0; i+1 < len(args); i += 2 {
 		switch args[i] {
@@ -75,11 +75,11 @@ type seenLines struct {
 
 type seenLine struct {
 	written  time.Time
-	repeated int // since
+	repeated int // suppressed since written
 }
 
-// note reports whether a line may be written now, and how often it was not
-// since it last was.
+// note reports whether a message may be written now, and how often it was suppressed since it was
+// last written.
 func (s *seenLines) note(key string, now time.Time) (repeated int, pass bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,26 +15,25 @@ import (
 )
 
 const (
-	// ownWritesWait bounds how long a read waits for this member's copy to show
-	// what this member has acknowledged. A healthy copy is there in 10 ms; one
-	// that is cut off must go on answering.
+	// ownWritesWait limits how long a read waits for the local registry to show this member's
+	// acknowledged writes. A healthy member needs 10 ms. A partitioned member must keep serving.
 	ownWritesWait = 250 * time.Millisecond
-	// consistentWait bounds a linearizable read: 503 within 1 s.
+	// consistentWait limits a linearizable read, so that a failure returns 503 within 1 s.
 	consistentWait = 800 * time.Millisecond
-	// confirmPoll is how often a copy that is far enough is asked whether it is confirmed.
+	// confirmPoll is the polling interval for Raft's commit index once the local registry has
+	// reached the required index.
 	confirmPoll = 2 * time.Millisecond
 )
 
-// reads decides what this member may answer from its copy: whether it is ready to answer
-// at all, how fresh the copy is, and from where on a read is consistent.
+// reads controls reads of the local registry: readiness, staleness and linearizable reads.
 type reads struct {
 	// Read-only.
 	quorum   *quorum
 	copy     *localCopy
 	store    *Storage
-	acked    func() uint64 // index of the newest that this member has acknowledged
-	departed func() string // why it is no member any more; "" while it is
-	patience time.Duration // how long without a leader until it serves what its disk holds
+	acked    func() uint64 // highest index of a write that this member has acknowledged
+	departed func() string // see membership.departed
+	patience time.Duration // --serve-stale-after
 	started  time.Time
 	log      hclog.Logger
 
@@ -60,12 +59,12 @@ func (r *reads) readable(ctx context.Context) (*fsm.View, error) {
 	return r.copy.view(), nil
 }
 
-// shown returns up to which index this copy certainly is the cluster's. What came from
-// the disk counts only once a leader has confirmed it: indexes alone would not tell the
-// log of an old copy of a data folder from the one that the cluster has gone on with.
+// shown returns the index up to which the local registry is known to match the cluster. Entries
+// restored from disk count only after a leader has confirmed them, because indexes alone cannot
+// distinguish an old copy of a data directory from the cluster's current log.
 func (r *reads) shown() uint64 { return min(r.copy.view().Index(), r.quorum.raft.CommitIndex()) }
 
-// awaitIndex waits until the copy shows index.
+// awaitIndex waits until shown reaches index or ctx is done.
 func (r *reads) awaitIndex(ctx context.Context, index uint64) error {
 	for {
 		moved := r.copy.moved.wait()
@@ -102,8 +101,8 @@ func (r *reads) consistent(ctx context.Context) (*fsm.View, error) {
 	return r.copy.view(), nil
 }
 
-// readIndex asks whoever leads, until ctx ends, for an index that covers all
-// that was acknowledged before the call.
+// readIndex obtains from the leader an index that covers every write acknowledged before the
+// call. It retries until ctx is done.
 func (r *reads) readIndex(ctx context.Context) (uint64, error) {
 	for {
 		known, changed := r.quorum.knownLeader()
@@ -147,17 +146,16 @@ func (r *reads) readIndexOnce(ctx context.Context) (uint64, error) {
 	return resp.Index, nil
 }
 
-// confirmed returns what confirm does, in one round for all who wait for it.
+// confirmed returns the result of confirm. Concurrent callers share one round.
 func (r *reads) confirmed(ctx context.Context) (uint64, error) { return r.rounds.do(ctx, r.confirm) }
 
-// confirm is the leader's half of a linearizable read. What was
-// acknowledged before the call is at or below its commit index, provided that
-//   - an entry of its own term has been applied: a new leader's commit index
-//     may still lag behind what its predecessor acknowledged;
-//   - it was still the leader after the index was read: a majority must have
-//     answered something that was sent later. raft.VerifyLeader alone is content
-//     with the answer to an earlier heartbeat; here it only makes the next one
-//     come at once.
+// confirm is the leader's part of a linearizable read. It returns the commit index, which covers
+// every write acknowledged before the call under two conditions:
+//   - The leader has applied an entry of its own term. Before that, its commit index may lag
+//     behind the writes that its predecessor acknowledged.
+//   - It was still the leader after it read the index: a quorum has responded to a request
+//     that was sent later. raft.VerifyLeader also accepts the response to an earlier
+//     heartbeat, so it only serves to trigger the next heartbeat immediately.
 func (r *reads) confirm(ctx context.Context) (uint64, error) {
 	if defect.Seeded && defect.On(defect.ReadUnverified) {
 		return r.quorum.raft.CommitIndex(), nil
@@ -187,7 +185,7 @@ type readRound struct {
 	err   error
 }
 
-// do returns what a call of confirm gives that began after do was called.
+// do returns the result of a call of confirm that started after do was called.
 func (r *readRounds) do(ctx context.Context, confirm func(context.Context) (uint64, error)) (uint64, error) {
 	r.mu.Lock()
 	round := r.next
@@ -207,8 +205,8 @@ func (r *readRounds) do(ctx context.Context, confirm func(context.Context) (uint
 	}
 }
 
-// startLocked makes next the running round. The goroutine ends by itself
-// within consistentWait/2, and starts the one after it.
+// startLocked starts the round r.next. Its goroutine exits within consistentWait/2, and starts
+// the following round if one is waiting.
 func (r *readRounds) startLocked(confirm func(context.Context) (uint64, error)) {
 	round := r.next
 	r.running, r.next = round, nil

@@ -11,8 +11,8 @@ func (r *reads) freshness() Freshness {
 	now := time.Now()
 	if r.quorum.leads() {
 		if age, ok := r.leadershipAge(now); ok {
-			// Without a majority for so long a leader steps down, unless it hangs
-			// in its disk; then the others may have elected another by now.
+			// A leader steps down after this long without a quorum, unless its disk is stalled.
+			// In that case the others may already have elected a new leader.
 			return Freshness{LeaderKnown: age <= r.quorum.contactTimeout(), Stale: age}
 		}
 	}
@@ -28,8 +28,8 @@ func (r *reads) freshness() Freshness {
 	return f
 }
 
-// leadershipAge returns how long ago this member last certainly led; ok is false
-// if it does not lead or has not applied anything of its term yet.
+// leadershipAge returns the time since a quorum last confirmed this member's leadership. ok is
+// false if it is not the leader or has not applied an entry of its term.
 func (r *reads) leadershipAge(now time.Time) (age time.Duration, ok bool) {
 	term := r.quorum.raft.CurrentTerm()
 	if r.readTerm.Load() != term {
@@ -42,27 +42,26 @@ func (r *reads) leadershipAge(now time.Time) (age time.Duration, ok bool) {
 	return max(0, now.Sub(at)), true
 }
 
-// beginTerm has this member answer as the leader of term, of which it has applied an entry.
+// beginTerm enables leader reads for term. The member must have applied an entry of that term.
 func (r *reads) beginTerm(term uint64) { r.readTerm.Store(term) }
 
-// endTerm ends that. What a leader knew of its copy stays true when it leads no more.
+// endTerm disables leader reads for term. It keeps the last confirmation by a quorum, which
+// remains a valid staleness bound.
 func (r *reads) endTerm(term uint64) {
 	r.fresh.answered(r.quorum.transport.MajorityAcked(term, r.quorum.voterIDs()), 0, r.shown())
 	r.readTerm.CompareAndSwap(term, 0)
 }
 
-// answered takes the leader's answer to a question that was asked at a time: how far it had
-// applied, and for how long before it had not been sure of leading.
+// answered records the leader's response to a renewal that was sent at asked. applied is the
+// leader's applied index, and age is its leadershipAge.
 func (r *reads) answered(asked time.Time, applied uint64, age time.Duration) {
 	r.fresh.answered(asked.Add(-age), applied, r.shown())
 }
 
-// becomeReady opens this member to readers once its copy shows all that the
-// cluster had acknowledged when the member came up; or, if there is nobody to
-// ask, what it showed before it stopped, after --serve-stale-after without a
-// leader. A member that began with an empty disk has shown nothing before it is
-// ready for the first time: what it has got of the others' copy until then may
-// be any part of it.
+// becomeReady enables reads once the local registry includes every write that the cluster had
+// acknowledged when the member started. After --serve-stale-after without a leader, it enables
+// reads of the stored state instead. A member that has never been ready keeps waiting, because
+// its stored state may be an arbitrary part of the registry.
 func (r *reads) becomeReady(ctx context.Context) {
 	patience := time.NewTimer(r.patience)
 	defer patience.Stop()
@@ -94,7 +93,7 @@ func (r *reads) becomeReady(ctx context.Context) {
 		case <-tick.C:
 		case <-patience.C:
 			switch {
-			case !r.quorum.hasConfiguration(), r.departed() != "": // another duty says what it waits for
+			case !r.quorum.hasConfiguration(), r.departed() != "": // enter or doubt logs the reason
 			case !r.store.wasReady():
 				r.log.Warn("no leader yet; rejecting lookups because this member has never caught up with the cluster")
 			default:
@@ -108,7 +107,7 @@ func (r *reads) becomeReady(ctx context.Context) {
 	}
 }
 
-// open lets readers in, unless this member has left the cluster.
+// open enables reads, unless this member has left the cluster.
 func (r *reads) open() {
 	r.ready.Store(true)
 	if r.departed() != "" {
@@ -116,7 +115,7 @@ func (r *reads) open() {
 	}
 }
 
-// close turns readers away.
+// close disables reads.
 func (r *reads) close() { r.ready.Store(false) }
 
 // awaitReady waits until this member is ready, or ctx ends.
@@ -126,17 +125,15 @@ func (r *reads) awaitReady(ctx context.Context) {
 	}
 }
 
-// freshnessClock knows up to when the local copy shows everything. A member
-// asks the leader "how far are you?" at a time t of its own clock; once its
-// copy has applied that far, and the leader has confirmed it, it is as fresh as
-// t, less the time for which the leader itself was not sure of leading. No
-// clocks are compared, no delay of the network is guessed, and the answer errs
-// only to the safe side. Raft's LastContact would not do: heartbeats carry no
-// commit index.
+// freshnessClock tracks the time up to which the local registry is complete. The member asks for
+// the leader's applied index at local time t. Once it has applied that index and the leader has
+// confirmed it, the registry is complete up to t, minus the leader's leadershipAge. This compares
+// no clocks, assumes no network delay, and can only overestimate staleness. Raft's LastContact is
+// not suitable, because heartbeats carry no commit index.
 type freshnessClock struct {
 	mu        sync.Mutex
-	confirmed time.Time    // the copy shows all up to here
-	probes    []freshProbe // answered, copy not there yet; oldest first
+	confirmed time.Time    // the registry is complete up to this time
+	probes    []freshProbe // probes whose index is not reached yet, oldest first
 }
 
 type freshProbe struct {
@@ -144,22 +141,21 @@ type freshProbe struct {
 	index uint64
 }
 
-// maxProbes bounds what is remembered while the copy lags; the oldest are the
-// ones that it will reach.
+// maxProbes limits the probes stored while the registry lags. The oldest are kept, because it
+// reaches them first.
 const maxProbes = 64
 
-// answered notes a probe of a copy that shows index have now.
+// answered records that the leader had applied index at time at. have is the current local index.
 func (c *freshnessClock) answered(at time.Time, index, have uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.settleLocked(have) // nobody may be reading
+	c.settleLocked(have) // without readers, nothing else removes probes
 	if len(c.probes) < maxProbes {
 		c.probes = append(c.probes, freshProbe{at, index})
 	}
 }
 
-// upTo returns the time up to which a copy that shows index shows everything; zero if
-// that is not known.
+// upTo returns the time up to which a registry at index is complete, or zero if that is unknown.
 func (c *freshnessClock) upTo(index uint64) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,7 +183,7 @@ func (m *Member) Lagging() bool {
 	return !since.IsZero() && time.Since(since) > maxLag && m.Freshness().LeaderKnown
 }
 
-// settleLocked takes the probes off that a copy at index has reached.
+// settleLocked removes the probes that a registry at index has reached, and advances confirmed.
 func (c *freshnessClock) settleLocked(index uint64) {
 	reached := 0
 	for _, p := range c.probes {

@@ -9,8 +9,7 @@ import (
 )
 
 const (
-	// recentSlot and recentSlots: what is older than three minutes is forgotten,
-	// half a minute at a time.
+	// recentSlot and recentSlots define a three-minute window that advances in steps of 30 s.
 	recentSlot  = 30 * time.Second
 	recentSlots = 6
 
@@ -20,8 +19,8 @@ const (
 	recentBuckets    = 23*bucketsPerDouble + 1
 )
 
-// recentTimes are how long something took in the last two and a half to three
-// minutes. It takes no lock and no more memory than 5 KB.
+// recentTimes is a histogram of the durations observed in the last 2.5 to 3 minutes. It is
+// lock-free and uses at most 5 KB.
 type recentTimes struct {
 	began time.Time
 	slots [recentSlots]atomic.Pointer[timeSlot]
@@ -51,7 +50,7 @@ func (r *recentTimes) observe(d time.Duration) {
 	slot.counts[bucketOf(d)].Add(1)
 }
 
-// p99 returns what 99 of 100 took at most, at most 9 % too much; 0 if there was none.
+// p99 returns the 99th percentile, overestimated by at most 9 %, or 0 without samples.
 func (r *recentTimes) p99() time.Duration {
 	oldest := r.slot() - recentSlots + 1
 	var counts [recentBuckets]uint64
@@ -89,7 +88,7 @@ func bucketEnd(b int) time.Duration {
 	return time.Duration(float64(firstBucket) * math.Exp2(float64(b)/bucketsPerDouble))
 }
 
-// A timing is a histogram of all of a process's life that knows its recent part too.
+// A timing is a cumulative Prometheus histogram that also tracks recent percentiles.
 type timing struct {
 	prometheus.Histogram
 	recent *recentTimes
@@ -101,7 +100,7 @@ func (t timing) Observe(seconds float64) {
 	t.recent.observe(time.Duration(seconds * float64(time.Second)))
 }
 
-// Metrics are what the Raft member observes, in seconds.
+// Metrics holds the latency histograms of a Raft member, in seconds.
 type Metrics struct {
 	Apply    timing               // from proposing a batch to its result
 	Fsync    timing               // one append to the log on disk

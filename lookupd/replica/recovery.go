@@ -16,20 +16,21 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// When a majority of the members is lost for good, nobody can lead any more, and nobody is
-// let in. An operator may then have one survivor go on alone, with all that is in its log:
-// also what was never committed, for who could say so is gone.
+// After permanent quorum loss, the cluster can neither elect a leader nor add members. An
+// operator can then force a new single-member cluster from one survivor. The survivor keeps its
+// whole log, including uncommitted entries, because the members that knew whether they were
+// committed are lost.
 //
-// It becomes a cluster with an id of its own. The lost members may come back with their
-// disks, and would be a majority of the old one: they are strangers then, and cannot
-// make the new one forget what it has promised since.
+// The new cluster gets a new ID. If the lost members return with their data, they form a quorum
+// of the old cluster only, and cannot overwrite the writes that the new cluster has acknowledged.
 
-// ErrRestart is what a member is ended with that is to be opened again at once.
+// ErrRestart is passed to Environment.Fatal when the member must be closed and reopened
+// immediately.
 var ErrRestart = errors.New("restarting to force a new single-member cluster")
 
-// Recover has this member go on alone, and ends it with ErrRestart: it does so when it is
-// opened again. It is a Conflict while a majority answers, or another survivor knows more,
-// or what it takes does not fit on the disk.
+// Recover schedules a forced single-member cluster and stops the member with ErrRestart. The next
+// Open performs the recovery. Recover returns a Conflict if a quorum is reachable, another
+// survivor has a newer log, another recovery has started, or disk space is insufficient.
 func (m *Member) Recover(ctx context.Context) error { return m.membership.recover(ctx) }
 
 func (m *membership) recover(ctx context.Context) error {
@@ -49,7 +50,7 @@ func (m *membership) recover(ctx context.Context) error {
 	}
 	own := logEnd{m.quorum.lastTerm(), m.quorum.raft.LastIndex()}
 	for _, st := range answers {
-		if (logEnd{cmp.Or(st.LastLogTerm, own.term), st.LastLogIndex}).compare(own) > 0 { // an older version does not tell the term
+		if (logEnd{cmp.Or(st.LastLogTerm, own.term), st.LastLogIndex}).compare(own) > 0 { // an older version does not report the term
 			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: %s has a newer log (index %d, term %d) than this member (index %d, term %d); recover from that member instead", st.Node, st.LastLogIndex, st.LastLogTerm, own.index, own.term))
 		}
 	}
@@ -91,8 +92,9 @@ func (m *membership) electorate(answers []*peerpb.StatusResponse) int {
 	return max(withSelf, len(answers))
 }
 
-// makeRoomAlone returns errNoRoom unless what goAlone will write fits on the disk: a snapshot with all that
-// is in the log. It would fail at the next start, when this member answers nobody any more.
+// makeRoomAlone returns errNoRoom unless the disk has space for the snapshot that goAlone writes,
+// which covers the whole log. Without this check the recovery would fail during the restart, when
+// the member no longer serves requests.
 func (m *membership) makeRoomAlone() error {
 	view, size := m.reads.copy.view(), sizeSink(0)
 	if err := view.WriteSnapshot(&size); err != nil {
@@ -108,19 +110,20 @@ func (m *membership) makeRoomAlone() error {
 	return m.store.makeRoom(int64(size))
 }
 
-// A claim is the right to go on alone. Of several survivors one may have it: who takes it tells the
-// others, which remember that while it begins anew and does not answer.
+// A claim is the exclusive right to force a new cluster. The survivor that takes it notifies the
+// others, which remember it while that survivor restarts and cannot respond.
 type claim struct {
 	mu    sync.Mutex
 	taken bool      // by this member
-	by    string    // the address of the last other one that said so
-	at    time.Time // when it did
+	by    string    // address of the last other member that announced a claim
+	at    time.Time // time of that announcement
 }
 
-// claimLifetime is how long another member's claim counts: after that it answers, or is lost too.
+// claimLifetime is how long another member's claim is valid. By then that member has restarted,
+// or is lost too.
 const claimLifetime = time.Minute
 
-// take returns who has the claim, "" if it is this member's now.
+// take acquires the claim and returns "", or returns the address of the member that holds it.
 func (c *claim) take() (by string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -137,7 +140,7 @@ func (c *claim) drop() {
 	c.taken = false
 }
 
-// yield leaves the claim to the member at by, and reports whether it could.
+// yield grants the claim to the member at by. It returns false if this member holds the claim.
 func (c *claim) yield(by string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,25 +150,25 @@ func (c *claim) yield(by string) bool {
 	return !c.taken
 }
 
-// goesAlone reports whether this member is about to go on alone, as the one at by is too. If it is
-// not, it leaves that to by, which may be "".
+// goesAlone handles a claim announced by the member at address by. It returns true if this member
+// holds the claim itself, and otherwise grants it. An empty or unknown address is ignored.
 func (m *membership) goesAlone(by string) bool {
 	known := slices.ContainsFunc(append(m.quorum.servers(), m.quorum.configured()...), func(s raft.Server) bool { return string(s.Address) == by })
 	return known && !m.claim.yield(by)
 }
 
-// leftMembers are those that still run in the cluster that this member has left to go on alone, or have
-// left it so themselves. The first take it for one of theirs, dial it, and say in their hello who they are.
-// For the others see spreadLineage.
+// leftMembers tracks the members that still run in the cluster that this one was recovered from,
+// or that were recovered from it separately. The first kind still dial this member and identify
+// themselves in the handshake. spreadLineage finds the second kind.
 type leftMembers struct {
 	mu    sync.Mutex
 	heard map[string]time.Time // by node id
 }
 
 const (
-	// leftLifetime is how long a hello of one counts. Each comes again after checkPause.
+	// leftLifetime is how long a contact counts. Such a member makes contact every checkPause.
 	leftLifetime = 3 * checkPause
-	maxLeft      = 64 // a cluster has fewer
+	maxLeft      = 64 // more than any cluster has
 )
 
 func (l *leftMembers) note(node string) {
@@ -179,7 +182,7 @@ func (l *leftMembers) note(node string) {
 	}
 }
 
-// ids returns who they are, sorted.
+// ids returns the sorted node IDs seen within leftLifetime.
 func (l *leftMembers) ids() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -187,15 +190,16 @@ func (l *leftMembers) ids() []string {
 	return slices.Sorted(maps.Keys(l.heard))
 }
 
-// A logEnd is the last entry of a log: the greater one is of whom Raft would elect.
+// A logEnd is the position of the last log entry. Raft elects the member with the greater one.
 type logEnd struct{ term, index uint64 }
 
 func (e logEnd) compare(o logEnd) int {
 	return cmp.Or(cmp.Compare(e.term, o.term), cmp.Compare(e.index, o.index))
 }
 
-// askVoters returns what the other voters say of themselves that answer as members, and the
-// address of one that has gone on alone already, "" if none has.
+// askVoters sends req to the other voters and returns the statuses of those that are still
+// members. successor is the address of a voter that has forced a new cluster or holds the claim
+// to do so, or "".
 func (m *membership) askVoters(ctx context.Context, req *peerpb.StatusRequest) (answers []*peerpb.StatusResponse, successor string) {
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
@@ -224,13 +228,13 @@ func (m *membership) askVoters(ctx context.Context, req *peerpb.StatusRequest) (
 	return answers, successor
 }
 
-// goAlone makes the log that of a new cluster with only this member, if Recover has asked for
-// it. Interrupted at any point it is done again at the next start.
+// goAlone converts the stored state to a new single-member cluster, if Recover has scheduled
+// that. After an interruption at any point, the next start repeats it.
 func (s *Storage) goAlone(cfg *raft.Config, address string) (err error) {
 	if s.recovering() == "" {
 		return nil
 	}
-	var unreadable error // an entry that Raft's recovery would not tell of
+	var unreadable error // for an entry that raft.RecoverCluster would not report
 	defer func() {
 		if v := recover(); v != nil && v != any(unreadable) {
 			panic(v)
@@ -243,22 +247,21 @@ func (s *Storage) goAlone(cfg *raft.Config, address string) (err error) {
 		panic(unreadable)
 	}})
 	alone := raft.Configuration{Servers: []raft.Server{{ID: cfg.LocalID, Address: raft.ServerAddress(address)}}}
-	_, nobody := raft.NewInmemTransport("") // snapshots in memory want one
+	_, nobody := raft.NewInmemTransport("") // the in-memory snapshot store requires a transport
 	if err := raft.RecoverCluster(cfg, machine, s.log, s.log, s.snapshots, nobody, alone); err != nil {
 		return fmt.Errorf("force a new single-member cluster: %w", err)
 	}
 	return s.changeIdentity(func(id *identity) { id.Former, id.Cluster, id.Recovering = id.Cluster, id.Recovering, "" })
 }
 
-// recovering returns the id of the cluster that this member is about to begin alone, "" if it
-// is not.
+// recovering returns the ID of the new cluster if a recovery is scheduled, and otherwise "".
 func (s *Storage) recovering() string {
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()
 	return s.identity.Recovering
 }
 
-// former returns the id of the cluster that this member's was recovered from, "" if it was not.
+// former returns the ID of the cluster that this member's cluster was recovered from, or "".
 func (s *Storage) former() string {
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()

@@ -8,41 +8,40 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// Registry is what connections and HTTP handlers need of the member: its local
-// copy of the replicated registry, and the way to change it.
+// Registry is the API through which sessions and HTTP handlers read and change the replicated
+// registry.
 type Registry interface {
-	// View returns the local copy as it is. It never waits.
+	// View returns the current local state. It never blocks.
 	View() *fsm.View
 
-	// Readable waits, briefly and within ctx, until the local copy shows all
-	// that this member has acknowledged, and returns View. ErrNotReady: the member
-	// may not answer yet.
+	// Readable waits briefly, within ctx, until the local state includes every write that this
+	// member has acknowledged, and then returns View. It returns ErrNotReady if the member may
+	// not serve reads.
 	Readable(ctx context.Context) (*fsm.View, error)
 
-	// Consistent returns a view that shows everything acknowledged anywhere
-	// before the call: a linearizable read. ErrUnavailable without a quorum.
+	// Consistent performs a linearizable read: the view includes every write that any member
+	// acknowledged before the call. It returns ErrUnavailable without a quorum.
 	Consistent(ctx context.Context) (*fsm.View, error)
 
 	// Changed returns a channel that is closed at the first view newer than v.
 	Changed(v *fsm.View) <-chan struct{}
 
-	// Freshness says how View relates to the cluster's truth now.
+	// Freshness returns the current staleness of View.
 	Freshness() Freshness
 
-	// Now is the time, with a reading of the monotonic clock.
+	// Now returns the current time, with a monotonic clock reading.
 	Now() time.Time
 
-	// Tombstoned returns since when, by Now, this member has had the tombstones of
-	// time at: a jump of anybody's wall clock hides and shows nothing.
+	// Tombstoned returns the local time, comparable with Now, at which this member applied the
+	// tombstones with timestamp at. Wall clock jumps therefore do not affect their lifetime.
 	Tombstoned(at time.Time) time.Time
 
-	// CommandSet returns the newest set of mutations that every member of the
-	// cluster knows: see fsm.CommandSet. Submit refuses others.
+	// CommandSet returns the newest command set that every member supports; see fsm.CommandSet.
+	// Submit rejects newer mutations.
 	CommandSet() uint32
 
-	// Submit queues m for the next batch and returns at once, also when there
-	// is no leader. The proposal fails when ctx ends; a mutation whose ctx
-	// ended before it was sent is never sent.
+	// Submit queues m for the next batch and returns immediately, even without a leader. The
+	// proposal fails when ctx is done. If it has not been sent by then, it is never sent.
 	Submit(ctx context.Context, m *fsmpb.Mutation) *Proposal
 
 	// NewSession returns the id of a new session of this member.

@@ -13,25 +13,27 @@ import (
 )
 
 const (
-	// lossFor is how long /cluster tells that an nsqd has lost messages.
+	// lossFor is how long /cluster reports that an nsqd has lost messages.
 	lossFor = 24 * time.Hour
-	// takeoverTime is in what time an nsqd has all messages of another in its own topics, and copies of them.
+	// takeoverTime is the time that a replica may need after a failover to move all messages into
+	// its own topics and replicate them.
 	takeoverTime = 10 * time.Minute
-	// mostRenewed bounds the entries of a kind that stay in the journal for as long as they
-	// matter. It is little beside what the journal holds: else they would push out each other.
+	// mostRenewed limits the audit log entries of one kind that Renewals keeps alive. It is small
+	// compared with the audit log, so that renewed entries do not evict each other.
 	mostRenewed = 250
 )
 
-// A memory is what the journal says last of an nsqd, if that matters still.
+// A memory is the latest audit log entry about one nsqd, decoded as T.
 type memory[T any] struct {
 	note  fsm.Note
-	first uint64 // the index at which it was recorded first
+	first uint64 // log index of the original entry, before any renewal
 	nsqd  string
 	what  T
 }
 
-// memories returns what the entries whose ids begin with prefix say last of each nsqd, in their
-// order. read returns of whom one is, and whether it matters.
+// memories returns the latest audit log entry about each nsqd, among the entries whose IDs start
+// with prefix, in log order. read returns the nsqd of an entry and whether the entry is still
+// relevant. An nsqd whose latest entry is not relevant is omitted.
 func memories[T any](v *fsm.View, prefix string, read func(*T) (nsqd string, matters bool)) (all []memory[T]) {
 	last := make(map[string]uint64) // by nsqd
 	for _, n := range v.Journal() {
@@ -41,7 +43,7 @@ func memories[T any](v *fsm.View, prefix string, read func(*T) (nsqd string, mat
 		}
 		matters := false
 		if m.nsqd, matters = read(&m.what); m.first < last[m.nsqd] {
-			continue // it was renewed while there was news
+			continue // a renewal of an entry that was already superseded
 		}
 		last[m.nsqd] = m.first
 		all = slices.DeleteFunc(all, func(other memory[T]) bool { return other.nsqd == m.nsqd })
@@ -67,21 +69,22 @@ func absences(v *fsm.View, now time.Time) []memory[cluster.Absence] {
 	})
 }
 
-// Absences returns what the journal says last of each nsqd that went without a word within
-// strayFor of now, in the order in which they went. Some may be back.
+// Absences returns the latest audit log record of each nsqd that disconnected unexpectedly within
+// strayFor before now, oldest first. Some of the nsqds may have returned.
 func Absences(v *fsm.View, now time.Time) []cluster.Absence { return said(absences(v, now)) }
 
-// losses returns which nsqds have come back without all of their messages, within lossFor of now.
+// losses returns the nsqds that returned with messages missing within lossFor before now.
 func losses(v *fsm.View, now time.Time) []cluster.Loss { return said(lossesIn(v, now)) }
 
-// takenOver returns the copies that another nsqd delivers since strayFor of now, unless their owner has had
-// others since.
+// takenOver returns the message failovers within strayFor before now. It omits a failover if the
+// audit log has a later replica assignment of the same primary.
 func takenOver(v *fsm.View, now time.Time) []memory[cluster.Copy] {
 	return memories(v, cluster.CopyPrefix, func(c *cluster.Copy) (string, bool) { return c.ID, c.Taken && now.Sub(c.Since) < strayFor })
 }
 
-// taken returns the copies that another nsqd delivers since lossFor of now, and apart those whose owner has
-// been back: it has copies again, or has gone once more with what came since.
+// taken returns the message failovers within lossFor before now. Those whose primary has since
+// returned are in returned instead: the primary has a replica again, or has disconnected again
+// with newer messages.
 func taken(v *fsm.View, now time.Time) (taken, returned []cluster.Copy) {
 	absent := Absences(v, now)
 	for _, c := range said(takenOver(v, now)) {
@@ -98,7 +101,8 @@ func taken(v *fsm.View, now time.Time) (taken, returned []cluster.Copy) {
 	return taken, returned
 }
 
-// HalfTaken returns the copies of which nobody may deliver all: the nsqd that was to do so went itself soon after.
+// HalfTaken returns the failovers that may be incomplete, because the replica itself disappeared
+// within takeoverTime and has not returned.
 func HalfTaken(v *fsm.View, now time.Time) []cluster.Copy {
 	absent, back := Absences(v, now), listed(v)
 	return slices.DeleteFunc(said(takenOver(v, now)), func(c cluster.Copy) bool {
@@ -117,9 +121,9 @@ func said[T any](memories []memory[T]) (all []T) {
 	return all
 }
 
-// stillAbsent returns the Absences of nsqds that have not registered since. A stray is absent too,
-// though nobody saw it go: the members it was connected to had gone. Nobody misses one whose messages another
-// delivers, once that has been told for lossFor.
+// stillAbsent returns the Absences of nsqds that have not registered since. It includes strays,
+// whose disconnect was not observed because their members had failed. It omits an nsqd whose
+// completed failover has been reported for lossFor.
 func stillAbsent(v *fsm.View, now time.Time) []cluster.Absence {
 	absent := Absences(v, now)
 	for _, s := range v.Strays() {
@@ -138,7 +142,7 @@ func stillAbsent(v *fsm.View, now time.Time) []cluster.Absence {
 	})
 }
 
-// Registered reports whether an nsqd with that HTTP address is.
+// Registered reports whether an nsqd with the given HTTP address is registered.
 func Registered(v *fsm.View, address string) bool { return listed(v)[address] }
 
 // listed returns the HTTP addresses of all nsqds that are registered.
@@ -150,9 +154,9 @@ func listed(v *fsm.View) map[string]bool {
 	return all
 }
 
-// Renewals returns mutations that write anew what the journal says of nsqds that are missed, or have
-// lost messages, where that is about to fall out of it; also who delivers what the missed ones had. Those of
-// all members are the same.
+// Renewals returns mutations that record again the audit log entries that are about to be evicted
+// but still matter: absent nsqds, their failovers, and message losses. All members compute the
+// same mutations.
 func Renewals(v *fsm.View, now time.Time) (all []*fsmpb.Mutation) {
 	fading := v.JournalFading()
 	if fading == 0 {
@@ -167,7 +171,8 @@ func Renewals(v *fsm.View, now time.Time) (all []*fsmpb.Mutation) {
 	return slices.Concat(renewals(absent), renewals(taken), renewals(fadingOf(lossesIn(v, now), fading)))
 }
 
-// fadingOf returns those of the newest memories that were recorded until that index.
+// fadingOf returns those of the newest mostRenewed memories that were recorded at or before
+// index.
 func fadingOf[T any](all []memory[T], index uint64) []memory[T] {
 	all = all[max(0, len(all)-mostRenewed):]
 	return slices.DeleteFunc(all, func(m memory[T]) bool { return m.note.Index > index })

@@ -10,45 +10,44 @@ import (
 	"nsqraft/internal/defect"
 )
 
-// What a member has applied was committed, and Raft never takes that back. Operators do:
-// when old copies of data folders are put back on a majority, the cluster goes on from
-// there, and later entries get the indexes of those that a newer copy, or a member that was
-// never stopped, has applied already. To go by the index alone, and pass over what is
-// applied, would make a member that answers another truth for ever.
+// An applied entry is committed, and Raft never reverts it. An operator can, by restoring old
+// copies of the data directories of a majority. The cluster then continues from that point and
+// reuses indexes that a newer copy, or a member that kept running, has already applied. If that
+// member skipped entries by index alone, its registry would diverge permanently.
 //
-// Raft notices only by the terms, and the cluster may have come to the same ones again. So
-// the leader compares registries too: see compareHash.
+// Raft detects the conflict only through terms, and the cluster may reach the same terms again.
+// So the leader also compares registry hashes; see compareHash.
 
 const (
-	// oldCopy is how that comes about.
+	// oldCopy is the cause given in the error messages.
 	oldCopy = "an old copy of a data directory was restored on this member or on the others"
-	// emptyTheFew is what to do: most have to keep what they have, or nobody could vote.
+	// emptyTheFew is the remedy. A majority must keep its data, or no leader could be elected.
 	emptyTheFew = startEmpty + "; however, if a majority of the members exit with this error, keep their data: stop the members that are still running, restart the majority, then start the stopped members with empty data directories"
 )
 
-// unchecked reports whether a defect is on that has to be found by its consequences, which
-// these checks would prevent.
+// unchecked reports whether these checks are disabled for a seeded defect, which nsqdrill must
+// detect by its effects.
 func unchecked() bool {
 	return defect.Seeded && (defect.On(defect.SameInstance) || defect.On(defect.NoSync) || defect.On(defect.SkipEntries))
 }
 
-// A raftLog is the log as Raft gets it. It refuses to have cut off what this member has
-// applied, and ends the process.
+// A raftLog is the log store passed to Raft. Instead of truncating applied entries, it reports a
+// fatal error.
 type raftLog struct {
 	*raft.LogCache
 	applied func() uint64
 	fatal   func(error)
-	path    string // of the data folder
+	path    string // the data directory
 
 	snapshots raft.SnapshotStore
-	trailing  atomic.Int64 // entries that are kept behind a snapshot at the most, see spare
+	trailing  atomic.Int64 // maximum number of entries kept after a snapshot; see spare
 
 	// offered is the snapshot that the leader sent last.
 	offered atomic.Pointer[raft.InstallSnapshotRequest]
 }
 
-// DeleteRange implements raft.LogStore. Raft deletes the end of the log where the leader has
-// other entries, and the beginning, never up to the end, behind a snapshot.
+// DeleteRange implements raft.LogStore. Raft deletes a suffix that conflicts with the leader's
+// log, or a prefix that a snapshot covers. A prefix never includes the last entry.
 func (l *raftLog) DeleteRange(first, last uint64) error {
 	end, err := l.LastIndex()
 	if err != nil || end == 0 { // a snapshot has replaced all of it, see installed
@@ -65,14 +64,16 @@ func (l *raftLog) DeleteRange(first, last uint64) error {
 	return l.LogCache.DeleteRange(first, last)
 }
 
-// contradicted ends the process: the cluster has other entries than this member has applied.
+// contradicted reports and returns the fatal error that the cluster's log conflicts at index with
+// the entries that this member has applied.
 func (l *raftLog) contradicted(index, applied uint64) error {
 	err := fmt.Errorf("the log in %s conflicts with the cluster's log at entry %d, but this member has applied entry %d: %s; %s", l.path, index, applied, oldCopy, emptyTheFew)
 	l.fatal(err)
 	return err
 }
 
-// offer looks at a snapshot that the leader is about to send.
+// offer records a snapshot that the leader is about to send. It fails if the snapshot conflicts
+// with an applied entry.
 func (l *raftLog) offer(snapshot *raft.InstallSnapshotRequest) error {
 	l.offered.Store(snapshot)
 	applied := l.applied()
@@ -84,12 +85,13 @@ func (l *raftLog) offer(snapshot *raft.InstallSnapshotRequest) error {
 	if err == nil && own.Term != snapshot.LastLogTerm {
 		return l.contradicted(snapshot.LastLogIndex, applied)
 	}
-	return nil // the same, or in a snapshot of this member's own
+	return nil // the entry matches, or was already compacted
 }
 
-// installed is called when the state machine has taken over the snapshot that was
-// offered last. Unless the log goes on from there, nothing in it is the cluster's any
-// more, and must never be sent to another member. Raft would keep it (hashicorp/raft#697).
+// installed must be called after the state machine has restored the last offered snapshot. It
+// deletes the whole log unless the log contains the snapshot's last entry. Otherwise the entries
+// are not the cluster's and must never be replicated, but Raft would keep them
+// (hashicorp/raft#697).
 func (l *raftLog) installed() error {
 	snapshot := l.offered.Load()
 	var own raft.Log
@@ -111,7 +113,8 @@ func (l *raftLog) installed() error {
 		return fmt.Errorf("delete the log entries replaced by a snapshot: %w", err)
 	}
 	if last > snapshot.LastLogIndex {
-		// Raft still takes the deleted entry for its last one, and would refuse all that follows.
+		// Raft still treats the deleted entry as its last one, and would reject all further
+		// entries.
 		err := fmt.Errorf("a snapshot replaced uncommitted log entries up to index %d, and Raft cannot continue from it without a restart (hashicorp/raft#697); restart this member", last)
 		l.fatal(err)
 		return err

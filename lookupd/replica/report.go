@@ -13,7 +13,7 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// A report tells how this member is, and what it hears of the others.
+// A report produces the status of this member and of the cluster.
 type report struct {
 	// Read-only.
 	quorum     *quorum
@@ -31,8 +31,8 @@ type report struct {
 	started    time.Time
 }
 
-// status is what this member says of itself. It asks neither disk nor network:
-// it is asked for once a second by everyone who watches.
+// status returns this member's status. It does no disk or network I/O, because every monitoring
+// client requests it once a second.
 func (r *report) status() *peerpb.StatusResponse {
 	v := r.copy.view()
 	counts := v.Counts()
@@ -62,14 +62,14 @@ func (r *report) status() *peerpb.StatusResponse {
 	return st
 }
 
-// A memberAnswer is what a member said of itself just now.
+// A memberAnswer is a member's response to a status request.
 type memberAnswer struct {
-	*peerpb.StatusResponse               // nil: nothing
-	took                   time.Duration // there and back; 0: not known
+	*peerpb.StatusResponse               // nil if it did not respond
+	took                   time.Duration // round-trip time; 0 if unknown
 	skew                   time.Duration // its clock minus this member's
 }
 
-// askMember asks a member over the connection that is kept to it.
+// askMember requests the status of s over the persistent connection.
 func (r *report) askMember(ctx context.Context, s raft.Server) (a memberAnswer) {
 	client, err := r.quorum.peers.client(s.ID, s.Address)
 	if err != nil {
@@ -86,11 +86,12 @@ func (r *report) askMember(ctx context.Context, s raft.Server) (a memberAnswer) 
 			a.StatusResponse = st
 		}
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		// The one to the leader carries proposals too; renewWith decides about it.
+		// The connection to the leader also carries proposals, so only renewWith and commit reset
+		// it.
 		if _, leader := r.quorum.raft.LeaderWithID(); leader != s.ID {
 			r.quorum.peers.reset(s.ID)
 		}
-	default: // it may have gone on alone
+	default: // it may have forced a new cluster
 		if st, err := r.quorum.peers.askStatus(ctx, string(s.Address)); err == nil {
 			r.membership.leftBehind(st)
 		}

@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// memberTimeout bounds what /cluster waits for the members it asks. It grows to twice
-	// as much while they are slow.
+	// memberTimeout limits how long /cluster waits for the other members. It is extended up to
+	// twice this value while they are slow.
 	memberTimeout = 500 * time.Millisecond
 
-	// strayFor is how long /cluster names an nsqd that was given up, or went without a word: until
-	// nobody waits any more for what it had.
+	// strayFor is how long /cluster reports a stray or absent nsqd. After that, its messages are
+	// assumed to be no longer needed.
 	strayFor = 30 * 24 * time.Hour
 )
 
@@ -62,7 +62,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 			st.Voters++
 		}
 		if isVacated(s) && successorOf(s, servers) {
-			continue // told as the other one
+			continue // the new instance is reported instead
 		}
 		m := r.memberStatus(s, answers[i], string(leader), commit)
 		switch {
@@ -132,12 +132,12 @@ func (r *report) memberStatus(s raft.Server, st memberAnswer, leader string, com
 	return m
 }
 
-// compared says whether a member's copy of the registry is the same as this member's
-// was, or is, at the same index.
+// compared compares a member's registry hash with the local hash at the same index. It returns
+// "same", "differs", or "" if the local hash is unknown.
 func (r *report) compared(st *peerpb.StatusResponse) string {
 	own, ok := r.copy.hashes.at(st.AppliedIndex)
 	if v := r.copy.view(); v.Index() == st.AppliedIndex {
-		own, ok = v.Hash(), true // also if it is from a snapshot
+		own, ok = v.Hash(), true // the history lacks the index of a restored snapshot
 	}
 	switch {
 	case !ok:
@@ -148,8 +148,8 @@ func (r *report) compared(st *peerpb.StatusResponse) string {
 	return "differs"
 }
 
-// Dependents returns the HTTP addresses of the nsqds that are registered through
-// node and, as far as is known, through no other: those that vanish with it, sorted.
+// Dependents returns the sorted HTTP addresses of the nsqds that are registered through node and
+// have no live session on another member. They would disappear from lookups without node.
 func Dependents(v *fsm.View, node string) []string {
 	addresses := []string{}
 	for p := range v.Producers() {
@@ -169,8 +169,7 @@ func Dependents(v *fsm.View, node string) []string {
 	return addresses
 }
 
-// orphans returns the HTTP addresses of the nsqds that were connected only to members that
-// have gone, sorted.
+// orphans returns the sorted HTTP addresses of the nsqds whose sessions are all orphaned.
 func orphans(v *fsm.View) (addresses []string) {
 	for p := range v.Producers() {
 		if p.Orphaned() {
@@ -181,8 +180,8 @@ func orphans(v *fsm.View) (addresses []string) {
 	return addresses
 }
 
-// strays returns the HTTP addresses of the nsqds that the registry has given up within
-// strayFor of now, sorted.
+// strays returns the sorted HTTP addresses of the nsqds whose orphaned sessions expired within
+// strayFor before now.
 func strays(v *fsm.View, now time.Time) (addresses []string) {
 	for _, s := range v.Strays() {
 		if now.Sub(s.Since) < strayFor {
@@ -193,7 +192,8 @@ func strays(v *fsm.View, now time.Time) (addresses []string) {
 	return addresses
 }
 
-// findNamesakes returns all there are, sorted by ProducerID.
+// findNamesakes returns the groups of nsqds that advertise the same address, sorted by
+// ProducerID.
 func findNamesakes(v *fsm.View) (all []cluster.Namesakes) {
 	for p := range v.Producers() {
 		if infos := p.Namesakes(); len(infos) > 1 {
@@ -212,17 +212,17 @@ func Announced(p *fsmpb.Producer) string {
 	return net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(int(p.HttpPort)))
 }
 
-// milliseconds returns d to the microsecond.
+// milliseconds returns d in milliseconds, with microsecond precision.
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// contactMS is how long ago this member and the member id heard of each other:
-// on the leader of any member, on a follower of the leader alone.
+// contactMS returns the milliseconds since the last contact with member id, or -1 if unknown. The
+// leader knows this for every member, and a follower only for the leader.
 func (r *report) contactMS(id raft.ServerID) int64 {
 	if id == r.quorum.self {
 		return 0
 	}
 	if r.quorum.leads() {
-		// What it heard when it led before says nothing of the time between.
+		// A contact from an earlier term says nothing about the time since.
 		contact, ok := r.quorum.transport.Contact(id)
 		if d := r.duties.term.Load(); !ok || d == nil || contact.At.Before(d.since) {
 			return -1

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A Check is one condition of readiness: it holds if err is nil.
+// A Check is one readiness condition. It passes if Err is nil.
 type Check struct {
 	Name string
 	Err  error
@@ -25,7 +25,8 @@ func (r *report) health() []Check {
 	}
 	member := failing(!r.quorum.isMember(), "this nsqlookupd is not part of a cluster")
 	if r.quorum.isMember() && !slices.Contains(r.quorum.voterIDs(), r.quorum.self) {
-		// Whoever replaces members one by one may go on with the next when this one is ready.
+		// An operator who replaces members one at a time continues as soon as this one is ready,
+		// so it must be a voter by then.
 		member = errors.New("this member is not a voter yet; it becomes one after catching up")
 	}
 	if why := r.membership.departed(); why != "" {
@@ -41,10 +42,10 @@ func (r *report) health() []Check {
 	}
 }
 
-// readyStale is how stale a copy may be before others are preferred to it.
+// readyStale is the staleness above which a member reports that it is not ready.
 const readyStale = 5 * time.Second
 
-// healthy reports whether all that health checks holds.
+// healthy reports whether all health checks pass.
 func (r *report) healthy() bool {
 	for _, c := range r.health() {
 		if c.Err != nil {
@@ -54,7 +55,7 @@ func (r *report) healthy() bool {
 	return true
 }
 
-// Stats is what the Raft side tells for one scrape.
+// Stats holds the Raft statistics for one metrics scrape.
 type Stats struct {
 	HasLeader, IsLeader                           bool
 	Term, CommitIndex, AppliedIndex, LastLogIndex uint64
@@ -85,7 +86,7 @@ func (r *report) stats() Stats {
 			st.FollowerLag[nodeOf(s.ID)] = st.LastLogIndex - min(st.LastLogIndex, contact.LastLog)
 		}
 	}
-	live := 0 // as the leader counts them; a follower hears of nobody else
+	live := 0 // counted by the leader, because a follower has no contact with other followers
 	switch {
 	case st.IsLeader:
 		live = r.quorum.liveVoters()

@@ -10,7 +10,7 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// peerService answers the other members.
+// peerService serves the RPCs of other members.
 type peerService struct {
 	peerpb.UnimplementedPeerServer
 	proposer   *proposer
@@ -22,7 +22,7 @@ type peerService struct {
 }
 
 func (s *peerService) Propose(ctx context.Context, req *peerpb.ProposeRequest) (*peerpb.ProposeResponse, error) {
-	// A bad batch must die here: once in the log it would stop every replica.
+	// Reject an invalid batch here. In the log, it would stop every member.
 	if _, err := fsm.Decode(req.Batch); err != nil {
 		return nil, toStatus(fmt.Errorf("%w: %w", ErrRejected, err))
 	}
@@ -65,7 +65,8 @@ func (s *peerService) Remove(ctx context.Context, req *peerpb.RemoveRequest) (*p
 }
 
 func (s *peerService) Add(ctx context.Context, req *peerpb.AddRequest) (*peerpb.AddResponse, error) {
-	// The next leader would do as well, but whoever asked this one goes by its word.
+	// Any leader could add the node, but the caller relies on this member's checks, which are
+	// valid only on the leader.
 	if !s.membership.quorum.leads() {
 		return nil, toStatus(ErrNotLeader)
 	}
@@ -80,8 +81,8 @@ func (s *peerService) Status(context.Context, *peerpb.StatusRequest) (*peerpb.St
 	return s.report.status(), nil
 }
 
-// introductionService answers nodes that are no members yet, and anyone who
-// asks how this one is.
+// introductionService serves the RPCs that need no membership: status requests, and forming or
+// joining a cluster.
 type introductionService struct {
 	peerpb.UnimplementedIntroductionServer
 	membership *membership
@@ -92,7 +93,7 @@ func (s *introductionService) Status(ctx context.Context, req *peerpb.StatusRequ
 	s.membership.receiveLineage(ctx, req)
 	st := s.report.status()
 	if s.membership.goesAlone(req.GoesAlone) {
-		st.Former = st.Cluster // as it is about to be
+		st.Former = st.Cluster // report the recovery that is about to happen
 	}
 	return st, nil
 }

@@ -34,39 +34,38 @@ const (
 	snapshotSumFile   = "meta.crc"
 	unfinishedSuffix  = ".tmp"
 
-	// retainedSnapshots: the newest, and the one before in case of damage.
+	// retainedSnapshots keeps the newest snapshot, and the previous one in case of damage.
 	retainedSnapshots = 2
-	// logRoom is what a snapshot leaves free for the log, which goes on meanwhile.
+	// logRoom is the disk space, in bytes, that a snapshot must leave free for log appends.
 	logRoom = 1 << 20
 )
 
-// errNoRoom: a snapshot does not fit on the disk.
+// errNoRoom means that a snapshot does not fit on the disk.
 var errNoRoom = errors.New("not enough disk space for a snapshot")
 
-// snapshotStore keeps snapshots in the folders and files of hashicorp/raft's
-// FileSnapshotStore, one folder each, called TERM-INDEX-MILLISECONDS:
+// snapshotStore stores snapshots in the layout of hashicorp/raft's FileSnapshotStore. Each has a
+// directory named TERM-INDEX-MILLISECONDS:
 //
-//	state.bin  what the state machine wrote
+//	state.bin  the state machine's data
 //	meta.json  index, term, members, and the CRC-64 of state.bin
-//	meta.crc   the CRC-32C of meta.json, in text
+//	meta.crc   the CRC-32C of meta.json, as text
 //
-// It stands in for that store because a snapshot of it that fails keeps its room
-// and its open file (hashicorp/raft#714), and because nothing there says whether
-// the description, from which Raft takes index, term and members, is as it was written.
+// It replaces FileSnapshotStore for two reasons. That store leaks the disk space and the open
+// file of a failed snapshot (hashicorp/raft#714). It also has no checksum for the metadata, from
+// which Raft reads the index, term and members.
 //
-// A folder gets its name when all in it is on disk, and only then are older ones
-// removed: whenever the process ends, a snapshot counts wholly or not at all, and if
-// there was one that counted there still is. Until then, and from when it is
-// removed, its name ends in ".tmp".
+// A directory's name ends in ".tmp" while it is being written or removed. It is renamed after all
+// its files are synced, and only then are older snapshots removed. After a crash, each snapshot
+// is therefore complete or ignored, and the last complete one is never lost.
 type snapshotStore struct {
 	dir  string
 	log  hclog.Logger
 	free func(dir string) (int64, error)
 
-	mu sync.Mutex // held while folders get and lose their names: Raft may write one snapshot while it receives another
+	mu sync.Mutex // guards renames: Raft may write one snapshot while it receives another
 }
 
-// snapshotMeta is what meta.json holds.
+// snapshotMeta is the content of meta.json.
 type snapshotMeta struct {
 	raft.SnapshotMeta
 	CRC []byte
@@ -74,8 +73,8 @@ type snapshotMeta struct {
 
 var ecma = crc64.MakeTable(crc64.ECMA)
 
-// openSnapshots opens or begins the snapshots in the data folder dataPath, and removes
-// what was left unfinished there.
+// openSnapshots opens or creates the snapshot store in the data directory dataPath, and removes
+// unfinished snapshots.
 func openSnapshots(dataPath string, log hclog.Logger) (*snapshotStore, error) {
 	s := &snapshotStore{dir: filepath.Join(dataPath, snapshotsDir), log: log, free: diskspace.Free}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
@@ -97,9 +96,9 @@ func openSnapshots(dataPath string, log hclog.Logger) (*snapshotStore, error) {
 	return s, s.adopt(names)
 }
 
-// adopt lets the newest snapshot without meta.crc count if no other does. Earlier versions
-// wrote that file last, after they had removed older snapshots, so that two interruptions
-// in a row left nothing else.
+// adopt accepts the newest intact snapshot without meta.crc if there is no valid snapshot.
+// Earlier versions wrote that file last, after removing older snapshots, so two consecutive
+// crashes could leave no other.
 func (s *snapshotStore) adopt(names []string) error {
 	if whole, err := s.List(); err != nil || len(whole) > 0 {
 		return err
@@ -128,7 +127,7 @@ func (s *snapshotStore) adopt(names []string) error {
 	return nil
 }
 
-// names returns the names of all folders, unfinished ones too.
+// names returns the names of all snapshot directories, including unfinished ones.
 func (s *snapshotStore) names() (names []string, err error) {
 	entries, err := os.ReadDir(s.dir)
 	for _, entry := range entries {
@@ -143,8 +142,8 @@ func newestFirst(a, b *snapshotMeta) int {
 	return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Index, a.Index), strings.Compare(b.ID, a.ID))
 }
 
-// describe reads the description of the snapshot id, whatever its checksum says. The
-// error is raftguard.ErrLaterVersion for one that only a later version understands.
+// describe reads the metadata of snapshot id without verifying its checksum. The error wraps
+// raftguard.ErrLaterVersion if the format is newer than this version supports.
 func (s *snapshotStore) describe(id string) (*snapshotMeta, error) {
 	b, err := os.ReadFile(filepath.Join(s.dir, id, snapshotMetaFile))
 	if err != nil {
@@ -215,8 +214,7 @@ func (s *snapshotStore) List() (list []*raft.SnapshotMeta, err error) {
 	return list, err
 }
 
-// Open implements raft.SnapshotStore. What it returns was read once already, and is
-// what was written.
+// Open implements raft.SnapshotStore. It verifies the checksum of the data before it returns.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, err := s.describe(id)
 	if err != nil {
@@ -241,8 +239,8 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return &meta.SnapshotMeta, f, nil
 }
 
-// makeRoom returns errNoRoom if size bytes do not fit, also not when all snapshots but
-// the newest are removed.
+// makeRoom checks that a snapshot of size bytes fits on the disk. If necessary, it removes all
+// snapshots except the newest. It returns errNoRoom if that is not enough.
 func (s *snapshotStore) makeRoom(size int64) error {
 	fits := func() (free int64, ok bool, err error) {
 		free, err = s.free(s.dir)
@@ -265,7 +263,8 @@ func (s *snapshotStore) makeRoom(size int64) error {
 	return nil
 }
 
-// reap removes all but the newest snapshots. One that it cannot remove only takes room.
+// reap removes all snapshots except the newest retain. A failure only wastes disk space, and is
+// logged.
 func (s *snapshotStore) reap(retain int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -283,7 +282,7 @@ func (s *snapshotStore) reap(retain int) {
 			continue
 		}
 		path := filepath.Join(s.dir, name)
-		err := os.Rename(path, path+unfinishedSuffix) // what is half removed must not look damaged
+		err := os.Rename(path, path+unfinishedSuffix) // a partly removed snapshot must not look damaged
 		if err == nil {
 			err = os.RemoveAll(path + unfinishedSuffix)
 		}
@@ -317,7 +316,7 @@ type snapshotSink struct {
 // ID implements raft.SnapshotSink.
 func (k *snapshotSink) ID() string { return k.meta.ID }
 
-// path returns where the snapshot is until it counts.
+// path returns the temporary directory of the snapshot.
 func (k *snapshotSink) path() string {
 	return filepath.Join(k.store.dir, k.meta.ID+unfinishedSuffix)
 }
@@ -344,8 +343,8 @@ func (k *snapshotSink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close implements raft.SnapshotSink: from now on the snapshot counts, or there is
-// nothing left of it.
+// Close implements raft.SnapshotSink. It makes the snapshot durable and visible, or removes it
+// after an error.
 func (k *snapshotSink) Close() error {
 	if k.ended {
 		return nil
@@ -359,7 +358,7 @@ func (k *snapshotSink) Close() error {
 	return nil
 }
 
-// steps are what Close does, in their order. After each of them the process may end.
+// steps returns the steps of Close in order. A crash after any of them is safe.
 func (k *snapshotSink) steps() []func() error {
 	return []func() error{
 		k.begin,
@@ -384,7 +383,7 @@ func (k *snapshotSink) steps() []func() error {
 	}
 }
 
-// Cancel implements raft.SnapshotSink: it gives back the room at once.
+// Cancel implements raft.SnapshotSink. It frees the disk space immediately.
 func (k *snapshotSink) Cancel() error {
 	if k.ended {
 		return nil
@@ -399,7 +398,7 @@ func (k *snapshotSink) Cancel() error {
 	return nil
 }
 
-// writeSynced writes a new file through to the disk.
+// writeSynced creates or replaces a file and syncs it.
 func writeSynced(path string, content []byte) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -409,7 +408,7 @@ func writeSynced(path string, content []byte) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// writeSum seals the description of the snapshot in dir.
+// writeSum writes and syncs meta.crc for the snapshot in dir.
 func writeSum(dir string) error {
 	sum, err := metaSum(dir)
 	if err != nil {
@@ -421,8 +420,7 @@ func writeSum(dir string) error {
 	return durable.SyncDir(dir)
 }
 
-// checkSum returns an error if the description of the snapshot in dir is not the one
-// that was sealed.
+// checkSum verifies meta.json against meta.crc for the snapshot in dir.
 func checkSum(dir string) error {
 	want, err := os.ReadFile(filepath.Join(dir, snapshotSumFile))
 	if err != nil {
@@ -435,7 +433,7 @@ func checkSum(dir string) error {
 	return err
 }
 
-// metaSum is the checksum of the description of the snapshot in dir, in text.
+// metaSum returns the checksum of meta.json in dir, in the format of meta.crc.
 func metaSum(dir string) (string, error) {
 	b, err := os.ReadFile(filepath.Join(dir, snapshotMetaFile))
 	if err != nil {

@@ -24,51 +24,50 @@ import (
 	"nsqraft/lookupd/wal"
 )
 
-// Storage is what a member keeps over a restart. Tests hand in one in memory.
+// Storage is the persistent state of a member. Tests and standalone members use MemoryStorage.
 type Storage struct {
 	identityMu   sync.Mutex
-	identity     identity             // as it is on the disk
-	saveIdentity func(identity) error // writes it there
+	identity     identity             // as stored on disk
+	saveIdentity func(identity) error // writes the identity to disk
 
 	log       *raftguard.Store // Raft's log, term and vote
-	wholeFrom uint64           // the log as it was opened has all entries from here on; 0: it was empty
+	wholeFrom uint64           // at startup, the log had no gaps from this index on; 0 if it was empty
 	snapshots raft.SnapshotStore
-	makeRoom  func(size int64) error // for a snapshot, or errNoRoom
+	makeRoom  func(size int64) error // checks the disk space for a snapshot; see errNoRoom
 	mark      commitMark
 	usage     func() (diskUsage, error) // nil in memory
-	lost      func() bool               // the data folder was deleted or replaced since it was opened
+	lost      func() bool               // the data directory was deleted or replaced since it was opened
 	full      func() bool               // the last snapshot did not fit
 
 	Close func() error
 }
 
-// identity is who a member is, for ever. It lies beside the log: whoever has lost
-// the log has lost the identity too and comes back as somebody else, so that
-// it cannot vote a second time on what it has forgotten.
+// identity is the permanent identity of a member. It is stored with the log, so a member that
+// loses its log also loses its identity. It then rejoins as a new instance, and cannot vote twice
+// in a term that it has forgotten.
 type identity struct {
-	// Format is that of all the data folder. 0 is 1, which was not written down.
+	// Format is the version of the whole data directory. Format 1 is stored as 0.
 	Format int `json:"format,omitempty"`
 	// MayMove allows the next start with LogStoreWAL to migrate the directory to format 2.
 	MayMove  bool   `json:"may_move,omitempty"`
 	Node     string `json:"node_id"`
 	Instance string `json:"instance"`
 	Cluster  string `json:"cluster_id"` // empty until the member belongs to one
-	// WasReady: its copy has once been whole. Until then it has answered nobody, and what
-	// its disk holds may be any part of the registry.
+	// WasReady records that the member has caught up at least once. Until then it has served no
+	// lookups, and its stored registry may be incomplete.
 	WasReady bool `json:"was_ready,omitempty"`
-	// Recovering is the id of the cluster that this member begins alone at its next start,
-	// and Former that of the cluster it has so left: see recovery.go.
+	// Recovering is the ID of the single-member cluster to force at the next start. Former is the
+	// ID of the cluster before the last recovery. See recovery.go.
 	Recovering string `json:"recovering,omitempty"`
 	Former     string `json:"former_cluster_id,omitempty"`
 }
 
-// A commitMark keeps the highest index that this member has applied, so that
-// after a restart without a leader it serves nothing older than it served
-// before.
+// A commitMark stores the highest index that this member has applied. After a restart without a
+// leader, the member therefore serves nothing older than it served before.
 type commitMark interface {
 	Load() (uint64, error)
 	Store(index uint64) error
-	Sync() error // what was stored survives a power cut
+	Sync() error // makes the stored index survive a power failure
 }
 
 const (
@@ -77,13 +76,12 @@ const (
 	logDir       = "log"
 	markFile     = "commit.mark"
 
-	// dataFormat is the newest format of a data folder that this version reads.
+	// dataFormat is the newest data directory format that this version reads.
 	dataFormat = 2
 )
 
-// instanceKey holds the identity's instance in the stable store as well: an
-// identity file that was copied to another log, or kept when the log was
-// deleted, must not pass.
+// instanceKey stores the instance ID in the stable store too. This detects an identity file that
+// was copied next to another log, or kept when the log was deleted.
 var instanceKey = []byte("NsqraftInstance")
 
 var currentTermKey = []byte("CurrentTerm") // Raft's
@@ -174,7 +172,7 @@ func OpenStorageWith(store LogStore, dir, node string, fail func(error), took pr
 		Close:     closeAll,
 	}
 	if left, err := dirlist.Match(dir, identityFile+".*.tmp"); err == nil {
-		for _, path := range left { // what a crash left of writeIdentity
+		for _, path := range left { // temporary files of an interrupted writeIdentity
 			os.Remove(path)
 		}
 	}
@@ -192,8 +190,8 @@ func OpenStorageWith(store LogStore, dir, node string, fail func(error), took pr
 	return s, s.watch(dir, inUse, snapshots, log)
 }
 
-// watch has the storage know when dir is not its own any more. Nothing is written by name
-// then: it would go into the folder that has taken the place, which may be a backup.
+// watch sets up the detection of a deleted or replaced data directory. Once that happens, no file
+// is written by path, because it would go into the replacement, which may be a backup.
 func (s *Storage) watch(dir string, store LogStore, snapshots *snapshotStore, log hclog.Logger) error {
 	names := []string{logFile, markFile}
 	if store == LogStoreWAL {
@@ -234,7 +232,7 @@ func (b timedBackend) StoreLogs(logs []*raft.Log) error {
 	return b.Backend.StoreLogs(logs)
 }
 
-// MemoryStorage is the storage of a member that forgets everything at its end.
+// MemoryStorage returns a Storage that keeps all state in memory.
 func MemoryStorage(node string) *Storage {
 	return &Storage{
 		identity:     newIdentity(node),
@@ -249,15 +247,14 @@ func MemoryStorage(node string) *Storage {
 	}
 }
 
-// cluster returns the id of the cluster that this member belongs to, "" while it belongs
-// to none.
+// cluster returns the ID of this member's cluster, or "" if it has not joined one.
 func (s *Storage) cluster() string {
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()
 	return s.identity.Cluster
 }
 
-// ownCluster returns the cluster's id, or a new one.
+// ownCluster returns the stored cluster ID, or a new random ID if there is none.
 func (s *Storage) ownCluster() string {
 	if id := s.cluster(); id != "" {
 		return id
@@ -265,7 +262,7 @@ func (s *Storage) ownCluster() string {
 	return randomID(16)
 }
 
-// setCluster makes this member part of cluster, on its disk first.
+// setCluster durably sets the cluster ID.
 func (s *Storage) setCluster(cluster string) error {
 	return s.changeIdentity(func(id *identity) { id.Cluster = cluster })
 }
@@ -277,8 +274,8 @@ func (s *Storage) wasReady() bool {
 	return s.identity.WasReady
 }
 
-// changeIdentity changes what may change of it. The disk is waited for under the lock: two
-// answers to whom this member belongs to would be worse.
+// changeIdentity applies change to the identity and saves it. It holds the lock during the disk
+// write, because blocking readers is better than reporting two different cluster IDs.
 func (s *Storage) changeIdentity(change func(*identity)) error {
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()
@@ -293,8 +290,8 @@ func (s *Storage) changeIdentity(change func(*identity)) error {
 	return nil
 }
 
-// loadIdentity reads the identity in dir, or makes the first one if dir holds
-// nothing of a node yet.
+// loadIdentity reads the identity in dir and checks that it belongs to node. If dir has no member
+// data, it creates an identity and sets fresh.
 func loadIdentity(dir, node string) (id identity, fresh bool, err error) {
 	id, err = readIdentity(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -327,14 +324,15 @@ func DefaultNodeID(dir, hostname string, initialCluster []string) string {
 	return id.Node
 }
 
-// readIdentity returns the identity in dir if this version can go on with its folder.
+// readIdentity reads the identity in dir. It fails if this version does not support the
+// directory's format.
 func readIdentity(dir string) (id identity, err error) {
 	path := filepath.Join(dir, identityFile)
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return id, fmt.Errorf("read identity: %w", err)
 	}
-	var later struct{ Format int } // whatever else has changed
+	var later struct{ Format int } // a later format may have changed the other fields
 	if json.Unmarshal(data, &later) == nil && later.Format > dataFormat {
 		return id, unusable("data directory "+dir, fmt.Errorf("%w: it has format %d; this version supports up to %d", raftguard.ErrLaterVersion, later.Format, dataFormat))
 	}
@@ -344,7 +342,7 @@ func readIdentity(dir string) (id identity, err error) {
 	return id, nil
 }
 
-// writeIdentity replaces the file at once or not at all.
+// writeIdentity replaces the identity file atomically.
 func writeIdentity(dir string, id identity) error {
 	data, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
@@ -356,7 +354,8 @@ func writeIdentity(dir string, id identity) error {
 	return nil
 }
 
-// bindIdentity ties the stable store to the identity, or refuses the pair.
+// bindIdentity checks that the stable store belongs to id. In a new, empty store it records the
+// instance ID.
 func bindIdentity(values raftguard.Backend, id identity, dir string, fresh bool) error {
 	bound, err := values.Get(instanceKey)
 	if err != nil && err.Error() != "not found" {
@@ -376,15 +375,16 @@ func bindIdentity(values raftguard.Backend, id identity, dir string, fresh bool)
 	}
 }
 
-// notTogether says that the identity in dir is not that of what is called name there.
+// notTogether returns the error for an identity file in dir that does not match the log called
+// name.
 func notTogether(dir, name string) error {
 	return fmt.Errorf("%s and %s in %s do not belong together (the log was deleted or copied from elsewhere); move the data directory away and start this member with an empty one: it will catch up from the other members", identityFile, name, dir)
 }
 
-// forgetHalfBegun lets a cluster be begun again whose first start was killed when Raft
-// had written the first term and not yet who the members are: Raft would take that for
-// the state of a member, for ever. No other member has ever seen that term: the first
-// election is for the next one.
+// forgetHalfBegun undoes a bootstrap that was killed after Raft wrote term 1 and before it wrote
+// the configuration. Raft would otherwise treat that as existing state and never bootstrap.
+// Resetting the term is safe: no other member has seen it, because the first election is for term
+// 2.
 func (s *Storage) forgetHalfBegun() error {
 	term, err := s.log.GetUint64(currentTermKey)
 	if err != nil && err.Error() != "not found" {

@@ -22,16 +22,17 @@ import (
 )
 
 const (
-	// startEmpty is what to do with a damaged disk. Nothing is repaired in place:
-	// what a member has forgotten of its log or votes it must not guess.
+	// startEmpty is the remedy for damaged data. Nothing is repaired in place, because a member
+	// must not guess the entries or votes that it has lost.
 	startEmpty = "move the data directory away and start this member with an empty one: it will catch up from the other members"
-	// startLater is what to do with data that is in order, but not for this version.
+	// startLater is the remedy for intact data in a newer format.
 	startLater = "the data is intact: start this member with that version or a later one"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// unusable says that this member cannot go on with what, and what to do about it.
+// unusable returns an error that explains why what cannot be used (newer format, access error or
+// damage) and gives the remedy.
 func unusable(what string, err error) error {
 	for _, later := range []error{raftguard.ErrLaterVersion, fsm.ErrUnknownKind, fsm.ErrSnapshotVersion} {
 		if errors.Is(err, later) {
@@ -62,11 +63,11 @@ func accessAdvice(err error) string {
 	return "check the disk and its file system" + restart
 }
 
-// checkWhole returns an error if snapshot and log together lack anything that this member
-// has had: up to the commit mark, in the data folder at path. Its vote would then count for
-// what it does not know any more.
+// checkWhole returns an error if the newest snapshot and the log together do not cover all
+// entries up to the commit mark. The member would otherwise vote without entries that it has
+// acknowledged. path is the data directory, for the error message.
 func (s *Storage) checkWhole(path string, snapshots []*raft.SnapshotMeta, mark, last uint64) error {
-	var snapshot uint64 // up to where it holds everything, as Raft will see it
+	var snapshot uint64 // index of the snapshot that Raft will use
 	if len(snapshots) > 0 {
 		snapshot = snapshots[0].Index
 	}
@@ -85,17 +86,16 @@ func (s *Storage) checkWhole(path string, snapshots []*raft.SnapshotMeta, mark, 
 	return nil
 }
 
-// checkTimeout is how long checkLog waits for another process to let go of the file.
+// checkTimeout is how long checkLog waits for another process to release the file lock.
 const checkTimeout = time.Second
 
-// checkLog reads the raft-boltdb file at path from one end to the other, before
-// anything relies on it, and returns the index from which on its log has every
-// entry; 0 for an empty log. A file that does not exist is in order.
+// checkLog verifies the whole raft-boltdb file at path. It returns the index from which the log
+// has no gaps, or 0 if the log is empty or the file does not exist. Call it before anything else
+// opens the file.
 //
-// bbolt maps the file into memory and believes what it finds there: damage would
-// end the process by a fault or a panic, on whichever goroutine met it first, or
-// pass for a shorter log. Here it is met on this goroutine, which can say so.
-// It costs one pass over the log, about what Raft's own scan does.
+// bbolt memory-maps the file and trusts its content. Damage would cause a fault or a panic on an
+// arbitrary goroutine, or look like a shorter log. checkLog encounters it on one goroutine and
+// returns an error. It costs one pass over the log, about as much as Raft's own scan.
 func checkLog(path string) (wholeFrom uint64, err error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
@@ -140,14 +140,13 @@ func checkLog(path string) (wholeFrom uint64, err error) {
 	return wholeFrom, err
 }
 
-// checkMetas checks bbolt's two meta pages, which take turns: each commit writes
-// the older one anew. If one is damaged bbolt makes do with the other, and may
-// so go back by a transaction, which may have been an acknowledged entry or a
-// vote. The meta is within one sector, so a power cut does not tear it.
+// checkMetas verifies both of bbolt's meta pages. Each commit overwrites the older one. If one is
+// damaged, bbolt silently uses the other and may lose the last transaction, which may be an
+// acknowledged entry or a vote. A meta fits in one sector, so a power failure cannot tear it.
 func checkMetas(path string, pageSize int) error {
 	const (
 		header   = 16 // of a page
-		checksum = 56 // where the FNV-1a of all before it is, within the meta
+		checksum = 56 // offset in the meta of the FNV-1a hash of the preceding bytes
 		magic    = 0xED0CDAED
 	)
 	f, err := os.Open(path)
@@ -171,11 +170,11 @@ func checkMetas(path string, pageSize int) error {
 
 var errNoTerm = errors.New("it has log entries but no Raft term")
 
-// checkBuckets checks raft-boltdb's two buckets, of which store is a reader.
+// checkBuckets verifies raft-boltdb's two buckets in tx. store must read the same file.
 func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err error) {
 	logs, conf := tx.Bucket([]byte("logs")), tx.Bucket([]byte("conf"))
 	if logs == nil && conf == nil {
-		return 0, nil // its making was interrupted
+		return 0, nil // the creation of the file was interrupted
 	}
 	if logs == nil || conf == nil {
 		return 0, errors.New("its logs or conf bucket is missing")
@@ -217,8 +216,8 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 	return wholeFrom, err
 }
 
-// sealedValues adds a checksum to each stable value of a Backend: a term or a vote
-// with a flipped bit would be believed.
+// sealedValues adds a checksum to each stable value of a Backend, to detect a corrupt term or
+// vote.
 type sealedValues struct{ raftguard.Backend }
 
 // seal returns value followed by a checksum of key and value.

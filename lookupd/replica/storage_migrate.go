@@ -14,8 +14,8 @@ import (
 	"nsqraft/lookupd/wal"
 )
 
-// A logMove takes the entries of the folder dir from logFile to logDir. Each step may be
-// repeated, and whatever is open of the folder after any of them has all entries.
+// A logMove migrates the entries of data directory dir from logFile to logDir. Each step is
+// idempotent, and after a crash at any step the authoritative store has all entries.
 type logMove struct {
 	dir  string
 	id   *identity
@@ -31,7 +31,7 @@ func (m *logMove) steps() []func() error {
 	return []func() error{m.copy, m.lockOut, m.point, m.clean}
 }
 
-// copy writes the entries to logDir, in place of what an interrupted move has left there.
+// copy writes the entries to logDir, replacing the remains of an interrupted migration.
 func (m *logMove) copy() error {
 	path := filepath.Join(m.dir, logDir)
 	if err := wal.Create(path, m.id.Instance); err != nil {
@@ -48,7 +48,7 @@ func (m *logMove) copy() error {
 	return errors.Join(copyEntries(to, m.bolt, m.from, last), to.Close())
 }
 
-// lockOut has older versions refuse the folder.
+// lockOut raises the directory's format, so that older versions reject it.
 func (m *logMove) lockOut() error {
 	id := *m.id
 	id.Format, id.MayMove = dataFormat, false
@@ -76,7 +76,7 @@ func deleteEntries(log raft.LogStore) error {
 	return log.DeleteRange(first, last)
 }
 
-// copyEntries copies entries from first to last, some at a time.
+// copyEntries copies the entries from first to last in batches.
 func copyEntries(to, from raft.LogStore, first, last uint64) error {
 	const batchEntries, batchBytes = 512, 1 << 20
 	var batch []*raft.Log

@@ -12,13 +12,13 @@ import (
 	"nsqraft/internal/durable"
 )
 
-// A diskUsage is what a data folder takes, and what its file system has left.
+// A diskUsage holds the size of a data directory and the free space of its file system.
 type diskUsage struct {
 	data int64 // bytes of log and snapshots
-	free int64 // bytes; 0 where it cannot be told
+	free int64 // bytes; 0 if unknown
 }
 
-// A dataFolder is the folder of a running member, which looks at it once a second.
+// A dataFolder is the data directory of a running member, which checks it once a second.
 type dataFolder struct {
 	*durable.Folder
 	dir  string
@@ -27,7 +27,7 @@ type dataFolder struct {
 	full atomic.Bool // the last snapshot did not fit
 }
 
-// usage measures the folder, and says when it is lost.
+// usage measures the directory. It also updates f.lost and logs each change of it.
 func (f *dataFolder) usage() (diskUsage, error) {
 	err := f.Check()
 	lost := errors.Is(err, durable.ErrLost)
@@ -42,7 +42,7 @@ func (f *dataFolder) usage() (diskUsage, error) {
 	return usageOf(f.dir)
 }
 
-// usageOf measures the data folder dir.
+// usageOf measures the data directory dir.
 func usageOf(dir string) (u diskUsage, err error) {
 	err = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
@@ -63,6 +63,6 @@ func usageOf(dir string) (u diskUsage, err error) {
 	if errors.Is(err, diskspace.ErrUnknown) {
 		return u, nil
 	}
-	u.free = max(free, 1) // 0 would say that it is not known
+	u.free = max(free, 1) // 0 means unknown
 	return u, err
 }

@@ -13,26 +13,27 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// A succession decides who leads next. It hands leadership on when an operator asks for
-// it, this member stops or its disk is slow (yield.go); it leaves an election to the others
-// (holdback.go), or stands for one at once since the leader's process has died (fastpath.go).
+// A succession manages leadership changes. It transfers leadership on request, at shutdown, or
+// when the local disk is slow (succession_yield.go). It also delays this member's candidacy after
+// a loss of quorum (succession_holdback.go), and starts an election immediately when the leader's
+// process has died (succession_fastpath.go).
 type succession struct {
 	// Read-only.
 	quorum   *quorum
 	opts     *Options
 	handTo   func(raft.ServerID, raft.ServerAddress) raft.Future // Raft's transfer of leadership
 	asked    *unanswered
-	campaign func(context.Context) error // stands for election, without a pre-vote
-	lost     <-chan string               // ids of servers of which a connection has ended
+	campaign func(context.Context) error // starts an election without a pre-vote
+	lost     <-chan string               // server IDs of closed connections
 	dial     dialer
-	status   func(ctx context.Context, addr string) (*peerpb.StatusResponse, error) // what the member there says of itself
-	took     func() (least, most time.Duration)                                     // by writes to this member's log lately
+	status   func(ctx context.Context, addr string) (*peerpb.StatusResponse, error) // queries the member at addr
+	took     func() (least, most time.Duration)                                     // recent write latency of the local log
 	log      hclog.Logger
 
-	yielded time.Time // when this member last did; of the goroutine that leads
+	yielded time.Time // time of the last attempt by yield; owned by duties.lead
 
 	mu     sync.Mutex
-	theirs map[string]time.Duration // what writes to the others' logs took, by id, as told in this term
+	theirs map[string]time.Duration // log write latency by node ID, as reported in this term
 }
 
 // transfer implements Member.Transfer.
@@ -45,7 +46,7 @@ func (s *succession) transfer(ctx context.Context, to string) error {
 		})
 }
 
-// transferAsked is transfer where this member leads.
+// transferAsked performs transfer on the leader.
 func (s *succession) transferAsked(ctx context.Context, to string) error {
 	if to == s.quorum.node && s.quorum.leads() {
 		return nil
@@ -57,11 +58,10 @@ func (s *succession) transferAsked(ctx context.Context, to string) error {
 	return err
 }
 
-// transferAway hands leadership on as transferLocally does, waits until another member
-// leads, and returns it. Raft gives a transfer up after one election time-out, but a
-// successor whose disk is busy may need longer for its own vote, and still win. It is
-// asked again only if this member has been elected anew: twice in one term may leave
-// Raft stuck (see transferWatch).
+// transferAway calls transferLocally, waits until another member is the leader, and returns that
+// member. Raft abandons a transfer after one election timeout, but a target with a busy disk may
+// need longer to save its vote and still win. The transfer is repeated only after this member is
+// re-elected, because two transfers in one term can leave Raft stuck (see transferWatch).
 func (s *succession) transferAway(ctx context.Context, to string) (next raft.Server, err error) {
 	for asked := uint64(0); ; {
 		_, changed := s.quorum.knownLeader()
@@ -73,7 +73,7 @@ func (s *succession) transferAway(ctx context.Context, to string) (next raft.Ser
 			switch refused := errors.As(err, new(Conflict)); {
 			case errors.Is(err, ErrRejected), refused && asked == 0:
 				return next, err
-			case refused: // Raft has not been asked: the successor is still busy
+			case refused: // no transfer was started: the target is still busy
 				sleep(ctx, retryPause)
 			default:
 				asked = term
@@ -94,8 +94,9 @@ func (s *succession) transferAway(ctx context.Context, to string) (next raft.Ser
 	}
 }
 
-// transferLocally hands leadership on, and only to a voter that answers: Raft
-// would wait for the others, and may do so for ever (see transferWatch).
+// transferLocally asks Raft to transfer leadership to the member with ID to, or to the best
+// successor if to is empty. The target must be a reachable voter, because Raft may wait forever
+// for any other (see transferWatch).
 func (s *succession) transferLocally(ctx context.Context, to string) error {
 	target, ok := s.successor()
 	if to != "" {
@@ -112,8 +113,8 @@ func (s *succession) transferLocally(ctx context.Context, to string) error {
 	if !s.asked.begin() {
 		return fmt.Errorf("%w: this member is shutting down", ErrNotLeader)
 	}
-	// Raft never answers a transfer that it had not begun when it was shut down, so Close
-	// waits for this one as for an entry.
+	// Raft never resolves a transfer that it had not started before its shutdown, so Close must
+	// wait for this one as it does for entries.
 	err := await(ctx, endingFuture{s.handTo(target.ID, target.Address), s.asked.pending.Done})
 	if errors.Is(err, raft.ErrNotLeader) {
 		return ErrNotLeader
@@ -121,8 +122,7 @@ func (s *succession) transferLocally(ctx context.Context, to string) error {
 	return err
 }
 
-// successor returns the most advanced of the other voters that answer this
-// leader.
+// successor returns the reachable voter with the longest log, other than this leader.
 func (s *succession) successor() (best raft.Server, ok bool) {
 	var most uint64
 	for _, other := range s.quorum.servers() {
@@ -136,8 +136,8 @@ func (s *succession) successor() (best raft.Server, ok bool) {
 	return best, ok
 }
 
-// handOver has this member stop, and transfers leadership if it has it. Writes that race
-// with a transfer can make it fail, so it is tried again.
+// handOver marks this member as stopping, and transfers leadership if it is the leader. It tries
+// up to three times, because concurrent writes can make a transfer fail.
 func (s *succession) handOver(ctx context.Context) {
 	s.quorum.stopping.Store(true)
 	for try := 0; try < 3 && ctx.Err() == nil && s.quorum.leads() && len(s.quorum.voterIDs()) > 1; try++ {

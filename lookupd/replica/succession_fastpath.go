@@ -10,54 +10,54 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader whose process has died is succeeded in about 10 ms, rather than
-// after the heartbeat time-outs of all followers. Its kernel tells: it ends the
-// connections, and refuses new ones. A host that has died or is cut off tells
-// nothing, a process that is stopped or starved still has a kernel that accepts,
-// and one lost connection means nothing: then it is for the time-outs.
+// When the leader's process dies, its kernel closes the connections and refuses new ones.
+// Followers use that signal to elect a new leader in about 10 ms, instead of waiting for their
+// heartbeat timeouts. All other failures are left to the timeouts: a dead or partitioned host
+// sends nothing, the kernel of a paused or starved process still accepts connections, and one
+// closed connection proves nothing.
 
 const (
-	// A dying process may accept a moment longer than its first connection lives.
-	// So the leader's port is tried for about 90 ms, and must refuse twice running.
+	// A dying process may still accept connections just after its first connection closes. So the
+	// leader's port is probed for about 90 ms, and must refuse twice in a row.
 	crashProbes   = 30
 	crashRefusals = 2
 	probePause    = 3 * time.Millisecond
 
-	// rankPause parts the followers that have seen the same crash: the most
-	// advanced stands first, the next only if nothing came of it.
+	// rankPause staggers the followers that detected the same crash. The one with the longest log
+	// starts an election first, and the next only if that has no result.
 	rankPause = 30 * time.Millisecond
-	// rankTimeout bounds the question how far the others are.
+	// rankTimeout limits the query for the other followers' log positions.
 	rankTimeout = 20 * time.Millisecond
-	// campaignTimeout bounds how long Raft may be busy otherwise: what was true
-	// of the leader may have changed after it.
+	// campaignTimeout limits the wait for a busy Raft. After it, the observation of the leader
+	// may be outdated.
 	campaignTimeout = 20 * time.Millisecond
 )
 
-// leadership is one server's leading of one term.
+// leadership identifies the leader of one term.
 type leadership struct {
 	id   raft.ServerID
 	addr raft.ServerAddress
 	term uint64
 }
 
-// following returns whom this member follows. ok is false if it follows nobody, or
-// could not succeed anybody.
+// following returns the current leader. ok is false unless this member is a voting follower that
+// knows its leader and is not stopping.
 func (s *succession) following() (l leadership, ok bool) {
 	l.term = s.quorum.raft.CurrentTerm()
 	l.addr, l.id = s.quorum.raft.LeaderWithID()
 	votes := slices.Contains(s.quorum.voterIDs(), s.quorum.self)
-	// Raft forgets the leader before it moves to another term: if the term is
-	// the same afterwards, the leader was of that term.
+	// Raft clears the leader before it changes the term. If the term is unchanged afterwards, the
+	// leader belongs to that term.
 	ok = l.id != "" && l.id != s.quorum.self && s.quorum.raft.CurrentTerm() == l.term &&
 		s.quorum.raft.State() == raft.Follower && votes && !s.quorum.stopping.Load()
 	return l, ok
 }
 
-// succeed makes this member stand for election when the leader's process has
-// died, once for each leader and term.
+// succeed starts an election when the leader's process has died, at most once per leader and
+// term. It runs until ctx is done.
 //
-// That the end of a connection was the leader's is only its own word. A lie
-// costs a few dials: it is the refusal that decides.
+// The server ID of a closed connection is only what the peer claimed in the handshake. A false
+// claim costs a few dials, because only refused connections trigger the election.
 func (s *succession) succeed(ctx context.Context) {
 	var stoodAgainst leadership
 	for {
@@ -68,7 +68,7 @@ func (s *succession) succeed(ctx context.Context) {
 				continue
 			}
 			for len(s.lost) > 0 {
-				<-s.lost // what is found out now answers for these as well
+				<-s.lost // the following probe covers these events too
 			}
 			if !s.crashed(ctx, l.addr) {
 				continue
@@ -92,8 +92,8 @@ func (s *succession) succeed(ctx context.Context) {
 	}
 }
 
-// crashed reports whether nobody listens at addr any more, by the word of the
-// kernel there. It does not wait longer than it takes to miss the heartbeats.
+// crashed reports whether the host at addr refuses connections. It gives up after the heartbeat
+// timeout, when Raft would detect the failure itself.
 func (s *succession) crashed(ctx context.Context, addr raft.ServerAddress) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.HeartbeatTimeout)
 	defer cancel()
@@ -102,7 +102,7 @@ func (s *succession) crashed(ctx context.Context, addr raft.ServerAddress) bool 
 		conn, err := s.dial(ctx, string(addr))
 		switch {
 		case ctx.Err() != nil:
-			return false // also if one of several addresses has refused
+			return false // even if one of several addresses has refused
 		case errors.Is(err, syscall.ECONNREFUSED):
 			refusals++
 		default:
@@ -132,10 +132,10 @@ func (s *succession) awaitTurn(ctx context.Context, gone raft.ServerID) bool {
 	return !contested
 }
 
-// rank returns how many voters, but for the leader that is gone, should stand for
-// election before this one: those with more of the log, and of equals those
-// with the lesser id. Who does not answer is taken for an equal. Contested reports that
-// one of them is already a candidate.
+// rank returns the number of voters, excluding the dead leader gone, that should start an
+// election before this member. A longer log ranks first, then a lower ID. A voter that does not
+// respond is assumed to have an equally long log. contested reports that one of them is already a
+// candidate.
 func (s *succession) rank(ctx context.Context, gone raft.ServerID) (rank int, contested bool) {
 	ctx, cancel := context.WithTimeout(ctx, rankTimeout)
 	defer cancel()

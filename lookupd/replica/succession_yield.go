@@ -8,25 +8,24 @@ import (
 )
 
 const (
-	// slowLog is what a write to the leader's log may take. A command waits for the
-	// batch on its way and then for its own, and each of them for the write in
-	// progress and then for its own: four writes, within RegisterTimeout.
+	// slowLog is the highest acceptable write latency of the leader's log. A command waits for
+	// the batch in flight and then for its own, and each batch waits for the write in progress
+	// and then for its own. These four writes must fit within RegisterTimeout.
 	slowLog = 150 * time.Millisecond
-	// yieldTick is how often the leader looks.
+	// yieldTick is the interval at which the leader checks its write latency.
 	yieldTick = 50 * time.Millisecond
-	// fasterLog is how many times as fast another member's has to be. Where the disks
-	// of all are slow leadership stays where it is.
+	// fasterLog is the factor by which another member's log must be faster. If all disks are
+	// slow, leadership does not move.
 	fasterLog = 3
-	// yieldPause is the least time between two such attempts of a member. It can be
-	// short: leadership that comes back has met a slower disk.
+	// yieldPause is the minimum time between two transfer attempts of one member. It can be
+	// short, because leadership returns only from an even slower disk.
 	yieldPause = 10 * time.Second
 )
 
-// yield hands leadership on if every commit waits for this member's disk, and with
-// another leader would not: for a commit the faster majority is enough, but Raft
-// has the leader write an entry before it sends it to anyone. What all writes took
-// here at least is held against what any took there: should the disks of all have
-// become slow just now, the others have not said so yet.
+// yield transfers leadership if the local disk is slow and another voter's is much faster. A
+// commit needs only the fastest quorum, but Raft's leader writes each entry before it sends it,
+// so its disk delays every commit. yield compares the local minimum with the other member's
+// maximum. If all disks have just become slow, the others have not reported that yet.
 func (s *succession) yield(ctx context.Context) {
 	took, _ := s.took()
 	if took < slowLog || !s.yielded.IsZero() && time.Since(s.yielded) < yieldPause {
@@ -38,7 +37,7 @@ func (s *succession) yield(ctx context.Context) {
 	}
 	s.log.Warn("this member's disk is slow; transferring leadership to a member with a faster disk", "write", took.Round(time.Millisecond),
 		"node", nodeOf(to.ID), "its_write", theirs.Round(time.Microsecond))
-	s.yielded = time.Now() // also if it fails: writes are refused meanwhile
+	s.yielded = time.Now() // even if it fails, because writes are rejected during a transfer
 	transfer, cancel := context.WithTimeout(ctx, dutyTimeout)
 	defer cancel()
 	if err := s.transferLocally(transfer, nodeOf(to.ID)); err != nil && ctx.Err() == nil { // ctx ends with leadership
@@ -46,8 +45,8 @@ func (s *succession) yield(ctx context.Context) {
 	}
 }
 
-// fastest returns the voter whose log takes least, of those that answer and have
-// said what it takes.
+// fastest returns the reachable voter with the lowest reported write latency, other than this
+// member.
 func (s *succession) fastest() (best raft.Server, took time.Duration, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,14 +62,14 @@ func (s *succession) fastest() (best raft.Server, took time.Duration, ok bool) {
 	return best, took, ok
 }
 
-// beginTerm forgets what the others said to this member when it led before.
+// beginTerm discards the write latencies reported in earlier terms.
 func (s *succession) beginTerm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.theirs = make(map[string]time.Duration)
 }
 
-// noteLogWrite notes how long writes to another member's log take lately.
+// noteLogWrite records another member's recent log write latency.
 func (s *succession) noteLogWrite(node string, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

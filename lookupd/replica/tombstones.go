@@ -5,27 +5,26 @@ import (
 	"time"
 )
 
-// tombstoneTimes knows since when this member has had each tombstone. A tombstone's own
-// time is that of another member's clock, or of this one's before somebody set it; so its
-// life is counted from when it was applied here, by the monotonic clock.
+// tombstoneTimes records when this member applied each tombstone. A tombstone's timestamp comes
+// from another member's clock, or from a local clock that may have been changed since. So its
+// lifetime is measured on the monotonic clock from the time it was applied.
 //
-// One that came with a snapshot, or in the log that a start replays, has its whole life
-// before it: for how long it was there nobody here knows. It ends when the leader, who
-// does, takes it off.
+// The age of a tombstone from a snapshot or from the replay at startup is unknown, so it gets a
+// full lifetime. It ends earlier if the leader, which knows its age, removes it.
 type tombstoneTimes struct {
 	lifetime time.Duration // read-only
 
 	mu       sync.Mutex
-	applied  map[int64]time.Time // by the tombstone's own time, Unix nanoseconds
-	restored time.Time           // when all others came
+	applied  map[int64]time.Time // by the tombstone's timestamp in Unix nanoseconds
+	restored time.Time           // the time for tombstones that are not in applied
 }
 
 func newTombstoneTimes(lifetime time.Duration, now time.Time) *tombstoneTimes {
 	return &tombstoneTimes{lifetime: lifetime, applied: make(map[int64]time.Time), restored: now}
 }
 
-// note notes that the tombstones of time at were applied just now. Those whose life is
-// long over are forgotten.
+// note records that the tombstones with timestamp at were just applied. It drops records older
+// than twice the lifetime.
 func (t *tombstoneTimes) note(at int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -38,14 +37,14 @@ func (t *tombstoneTimes) note(at int64) {
 	t.applied[at] = now
 }
 
-// restore notes that a snapshot was restored just now.
+// restore records that a snapshot was just restored.
 func (t *tombstoneTimes) restore() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.restored = time.Now()
 }
 
-// since returns when the tombstone of time at was applied here.
+// since returns the local time at which the tombstone with timestamp at was applied.
 func (t *tombstoneTimes) since(at time.Time) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()

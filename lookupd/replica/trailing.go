@@ -3,17 +3,17 @@ package replica
 import "github.com/hashicorp/raft"
 
 const (
-	// trailingLogs entries at the most are kept behind a snapshot, so that a member that was
-	// away for a while catches up from the log.
+	// trailingLogs is the maximum number of entries kept after a snapshot, so that a briefly
+	// absent member can catch up from the log.
 	trailingLogs = 10240
 
-	// trailingBytes of them are kept however small the snapshot is.
+	// trailingBytes is the amount of entry data that is kept even if the snapshot is smaller.
 	trailingBytes = 1 << 20
 )
 
-// spare returns the last entry from first to last that a snapshot may replace. The newest
-// are kept, as long as they take no more than the newest snapshot does: for a member that
-// needs more of them that is the shorter way.
+// spare returns the highest index from first to last that compaction may delete, or first-1 for
+// none. It keeps the newest entries up to the size of the newest snapshot. A member that lags
+// further catches up faster from the snapshot.
 func (l *raftLog) spare(first, last uint64) (uint64, error) {
 	left := int64(trailingBytes)
 	snapshots, err := l.snapshots.List()

@@ -12,25 +12,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// snapshotTimeout bounds what who asks for a snapshot waits for it.
+// snapshotTimeout limits how long Member.Snapshot waits.
 const snapshotTimeout = 10 * time.Second
 
-// upkeep is what a member does for its disk: it keeps the commit mark and the snapshots
-// up to date, and measures what there is.
+// upkeep maintains the data directory: it syncs the commit mark, triggers snapshots and measures
+// disk usage.
 type upkeep struct {
 	// Read-only.
 	raft  *raft.Raft
 	store *Storage
 	log   hclog.Logger
-	known func() uint32 // the newest command set of all members
+	known func() uint32 // the newest command set that all members support
 
-	replayed int64 // bytes of log that an earlier process left without a snapshot; of who calls tick
+	replayed int64 // log bytes replayed at startup and not yet in a snapshot; owned by the caller of tick
 
-	snapshotting atomic.Bool               // on request
+	snapshotting atomic.Bool               // a requested snapshot is in progress
 	used         atomic.Pointer[diskUsage] // of the data path; nil: not measured
 }
 
-// tick does what is due. It is called once a second.
+// tick performs the periodic maintenance. It is called once a second.
 func (u *upkeep) tick() {
 	if err := u.store.mark.Sync(); err != nil {
 		u.log.Error("cannot sync the commit mark to disk", "err", err)
@@ -50,7 +50,7 @@ func (u *upkeep) tick() {
 	}
 }
 
-// ErrSnapshotting: another snapshot was asked for and is not written yet.
+// ErrSnapshotting means that a previously requested snapshot is still being written.
 var ErrSnapshotting = errors.New("a snapshot is being written")
 
 // snapshot implements Member.Snapshot.
@@ -79,7 +79,7 @@ func (u *upkeep) snapshotIndex() uint64 {
 	return index
 }
 
-// measureDisk notes what the data folder takes. A disk may hang in it.
+// measureDisk updates u.used. It can block on a stalled disk.
 func (u *upkeep) measureDisk() {
 	if u.store.usage == nil {
 		return

@@ -8,36 +8,37 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// waits knows for how much of the grace each orphaned life has waited. The leader
-// counts that and tells it with every renewal, so that the next one goes on from there:
-// else a cluster whose leader changes more often than once in a grace would list
-// what is gone for ever. Only time counts that a leader saw go by on its own monotonic
-// clock. What passes without one does not, for nobody can register meanwhile; and if
-// none is left who remembers, a grace begins anew.
+// waits tracks the elapsed grace period of each orphaned life. The leader counts the time and
+// sends it with every renewal response, so that the next leader can continue. Otherwise a cluster
+// that changes leaders more than once per grace period would list dead nsqds forever.
+//
+// Only time measured on a leader's monotonic clock counts. Time without a leader does not,
+// because no registration can be committed then. If no running member has the elapsed time, the
+// grace period restarts.
 type waits struct {
 	mu      sync.Mutex
 	of      map[life]wait
-	counted time.Time // up to when they are; zero: this member does not lead
+	counted time.Time // the time up to which of is counted; zero on a follower
 }
 
-// A wait is of one orphaning: a life that was reclaimed and is orphaned again has
-// all of its grace before it.
+// A wait is the elapsed grace period since one orphaning. A life that is reclaimed and orphaned
+// again gets a full grace period.
 type wait struct {
-	orphaning uint64        // index of its entry
-	waited    time.Duration // by the clocks of those who led
+	orphaning uint64        // log index of the orphaning
+	waited    time.Duration // measured by the leaders' clocks
 }
 
-// count counts what passes from now on; what has passed since the last pass is not.
+// count starts counting at now. The time since the last pass is discarded.
 func (w *waits) count(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.counted = now
 }
 
-// stop ends what count began.
+// stop stops counting.
 func (w *waits) stop() { w.count(time.Time{}) }
 
-// pass counts for all what has passed since count or the last pass.
+// pass adds the time since count or the previous pass to every wait.
 func (w *waits) pass(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -49,8 +50,8 @@ func (w *waits) pass(now time.Time) {
 	w.counted = now
 }
 
-// uncountedLocked returns what has passed since it was counted last. A leader whose
-// log hangs comes late; that was no time in which to register.
+// uncountedLocked returns the time since the last count or pass, capped at lateTick. A longer gap
+// means that the leader was stalled, and nsqds could not register during it.
 func (w *waits) uncountedLocked(now time.Time) time.Duration {
 	if w.counted.IsZero() {
 		return 0
@@ -58,8 +59,8 @@ func (w *waits) uncountedLocked(now time.Time) time.Duration {
 	return max(0, min(now.Sub(w.counted), lateTick))
 }
 
-// waited returns for how long l, which is orphaned, has waited: for silent at least,
-// for which it was not heard of.
+// waited returns the elapsed grace period of the orphaned life l. The result is at least silent,
+// the time since l's last renewal.
 func (w *waits) waited(l fsm.Life, silent time.Duration) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -80,7 +81,7 @@ func (w *waits) putLocked(l life, known wait) {
 	w.of[l] = known
 }
 
-// keep forgets those of all other lives.
+// keep drops the waits of all lives that are not in waiting.
 func (w *waits) keep(waiting map[life]bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -91,8 +92,8 @@ func (w *waits) keep(waiting map[life]bool) {
 	}
 }
 
-// hear takes what another member remembers. Of two words on one orphaning the longer
-// is as true, and of two orphanings the later one is the one that lasts.
+// hear merges the waits reported by another member. For the same orphaning the longer time wins,
+// and otherwise the later orphaning wins.
 func (w *waits) hear(told []*peerpb.Wait, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -100,7 +101,7 @@ func (w *waits) hear(told []*peerpb.Wait, now time.Time) {
 }
 
 func (w *waits) hearLocked(told []*peerpb.Wait, now time.Time) {
-	passed := w.uncountedLocked(now) // will be added: it may be a leader's own word that comes back
+	passed := w.uncountedLocked(now) // the next pass adds this, and the report may be this leader's own value
 	for _, t := range told {
 		id, heard := life{t.Node, t.Epoch}, wait{t.OrphanedAt, time.Duration(t.Waited) - passed}
 		known, ok := w.of[id]
@@ -110,7 +111,7 @@ func (w *waits) hearLocked(told []*peerpb.Wait, now time.Time) {
 	}
 }
 
-// replace forgets all but what the leader, who has heard it before, says.
+// replace replaces all waits with the leader's, which already include this member's report.
 func (w *waits) replace(told []*peerpb.Wait, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -118,7 +119,7 @@ func (w *waits) replace(told []*peerpb.Wait, now time.Time) {
 	w.hearLocked(told, now)
 }
 
-// tell returns all that is known, as of now.
+// tell returns all waits as of now.
 func (w *waits) tell(now time.Time) []*peerpb.Wait {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -8,24 +8,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// What follows are open bugs of hashicorp/raft that leave a member useless until
-// its process ends. They can be told by their symptoms, and so it ends.
+// This file detects open hashicorp/raft bugs that disable a member until it restarts. The member
+// recognizes their symptoms and exits.
 
-// transferWatch sees a leadership transfer that never comes to an end
-// (hashicorp/raft#696): one of its goroutines waits for ever, the mark that a
-// transfer is under way stays, over the end of the leadership and into the
-// next, and the leader refuses every write for as long as it leads.
+// transferWatch detects a leadership transfer that never finishes (hashicorp/raft#696). One of
+// Raft's goroutines blocks forever, and the transfer-in-progress flag stays set, even in later
+// terms. The member then rejects every write whenever it is the leader.
 type transferWatch struct {
 	mu    sync.Mutex
-	limit time.Duration // for how long a leader may refuse
+	limit time.Duration // how long a leader may reject writes
 	term  uint64
-	since time.Time // when the leader of term began to refuse; zero: it does not
+	since time.Time // when the leader of term began to reject writes; zero if it accepts them
 }
 
-// newTransferWatch returns a watch for a given election time-out. An honest
-// transfer is given up after one, but its request to a server that has just
-// gone silent is not: that takes two of Raft's RPC time-outs of 1 s, to dial and
-// to be answered.
+// newTransferWatch returns a watch for the given election timeout. Raft abandons a normal
+// transfer after one election timeout, but not its request to a server that has just become
+// unreachable. That request can take two RPC timeouts of 1 s: one to dial and one for the
+// response.
 func newTransferWatch(election time.Duration) *transferWatch {
 	w := new(transferWatch)
 	w.allow(election)
@@ -40,8 +39,7 @@ func (w *transferWatch) allow(election time.Duration) {
 	w.limit = max(w.limit, 3*election+2*time.Second)
 }
 
-// note takes the outcome of one raft.Apply in term, and reports whether the
-// transfer is stuck.
+// note records the result of one raft.Apply in term, and reports whether the transfer is stuck.
 func (w *transferWatch) note(err error, term uint64, now time.Time) (stuck bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -55,7 +53,7 @@ func (w *transferWatch) note(err error, term uint64, now time.Time) (stuck bool)
 	return now.Sub(w.since) > w.limit
 }
 
-// refusing reports whether the last outcome noted was a refusal.
+// refusing reports whether the last recorded write was rejected because of a transfer.
 func (w *transferWatch) refusing() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

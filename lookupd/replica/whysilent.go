@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// whySilent says why a node that is to be in one cluster with this one gives no answer, from the
-// error of asking it. The same cause gives the same words.
+// whySilent explains to the operator why a request to a prospective peer failed. The text is
+// stable for each cause, so that callers can suppress repetitions.
 func whySilent(err error) string {
 	var dns *net.DNSError
 	var untrusted *tls.CertificateVerificationError
@@ -37,7 +37,7 @@ func whySilent(err error) string {
 	return err.Error()
 }
 
-// isAlert tells whether err is what the other side said, by way of TLS, before it ended a connection.
+// isAlert reports whether err is a TLS alert sent by the peer.
 func isAlert(err error) bool {
 	var network *net.OpError
 	return errors.As(err, &network) && network.Op == "remote error"

@@ -17,73 +17,71 @@ import (
 )
 
 const (
-	// A batch is one log entry: small enough that 64 of them fit one
-	// AppendEntries comfortably, large enough that a storm of registrations
-	// is bound by neither disk nor network round trips.
+	// A batch is one log entry. It is small enough that 64 batches fit in one AppendEntries, and
+	// large enough that a burst of registrations is not limited by disk or network round trips.
 	maxBatchMutations = 1024
 	maxBatchBytes     = 64 << 10
 
-	// maxQueued bounds the mutations that wait for a batch. A full queue
-	// refuses at once: the session closes and its nsqd comes back later.
+	// maxQueued limits the mutations that wait for a batch. When the queue is full, a proposal
+	// fails immediately with ErrUnavailable.
 	maxQueued = 1 << 15
 
-	// attemptTimeout bounds the first try to have a batch committed. A leader that
-	// stays silent for longer has most likely been succeeded. But where disks are slow a
-	// commit takes longer, and what is sent again waits behind it: so each further try has
-	// twice the time, up to maxAttempt.
+	// attemptTimeout limits the first attempt to commit a batch. A leader that is silent for
+	// longer has probably been replaced. On slow disks, however, a commit takes longer and a
+	// retry queues behind it. So the timeout doubles with each attempt, up to maxAttempt.
 	attemptTimeout = time.Second
 	maxAttempt     = 16 * time.Second
-	// resolvedAtOnce bounds how many sessions become ready to go on at one time.
+	// resolvedAtOnce limits the sessions that are woken before the goroutine yields.
 	resolvedAtOnce = 64
-	// retryPause is waited between attempts that failed at once.
+	// retryPause is the delay after an attempt that failed immediately.
 	retryPause = 5 * time.Millisecond
 )
 
 var (
-	// ErrNotLeader: certainly not committed; another member leads, or none.
+	// ErrNotLeader means that the request was definitely not committed, because the member that
+	// received it is not the leader.
 	ErrNotLeader = errors.New("not the leader")
-	// ErrRejected: what was asked for is at fault itself and will never be done.
+	// ErrRejected means that the request is invalid, so a retry cannot succeed.
 	ErrRejected = errors.New("refused")
 )
 
-// States of a proposal, which move once from queued to one of the others and
-// back to queued only while it is certain that no leader has it.
+// States of a proposal. It moves from queued to one of the others, and returns to queued only if
+// it is certain that no leader has received it.
 const (
 	proposalQueued    int32 = iota
 	proposalSent            // part of a batch that a leader may have
 	proposalAbandoned       // its context ended first; it is never sent
 )
 
-// A committer has one encoded batch committed and returns what became of it.
-// ErrNotLeader: certainly nothing. ErrRejected: never will. Any other error:
-// unknown, the same batch is to be sent again.
+// A committer commits one encoded batch and returns its outcome. After ErrNotLeader the batch was
+// not committed, and after ErrRejected it never will be. After any other error the outcome is
+// unknown, and the caller must send the same batch again.
 type committer func(ctx context.Context, batch []byte) (fsm.Outcome, error)
 
-// A writer gathers the mutations of one member into batches and has them
-// committed, one batch at a time and in order. A batch whose outcome is
-// unknown is sent again, unchanged, until it is known; the registry applies it
-// once because batches are numbered within the writer's epoch.
+// A writer groups the mutations of one member into batches, and commits one batch at a time, in
+// order. It resends a batch unchanged until the outcome is known. The registry applies each batch
+// only once, because batches have sequence numbers within the writer's epoch.
 type writer struct {
 	// Read-only after newWriter.
 	node     string
 	commit   committer
 	now      func() time.Time
 	leader   func() (known bool, changed <-chan struct{})
-	onFenced func() // another life of this member exists: its sessions are not ours
+	onFenced func() // called when the epoch changes, which invalidates the open sessions
 	log      hclog.Logger
 	queue    chan *Proposal
 
-	epoch atomic.Uint64 // 0 until the registry has accepted this life
+	epoch atomic.Uint64 // of this life; raised if the registry rejects it
 	acked atomic.Uint64 // highest index at which a batch of ours was applied
 
 	unapplied unappliedBatches
 
-	settled chan settlement // to who resolves; closed when run has nothing more for it
+	settled chan settlement // to the resolving goroutine; closed when run returns
 
 	// Owned by run.
 	sequence uint64
-	held     []*Proposal   // taken from the queue, known to no leader
-	patience time.Duration // of the next try
+	held     []*Proposal   // dequeued and not yet resolved
+	patience time.Duration // timeout of the next attempt
 }
 
 func newWriter(node string, firstEpoch uint64, commit committer, log hclog.Logger) *writer {
@@ -93,7 +91,7 @@ func newWriter(node string, firstEpoch uint64, commit committer, log hclog.Logge
 	return w
 }
 
-// submit queues p, or resolves it with ErrUnavailable if there is no room.
+// submit queues p, or resolves it with ErrUnavailable if the queue is full.
 func (w *writer) submit(p *Proposal) {
 	select {
 	case w.queue <- p:
@@ -102,7 +100,7 @@ func (w *writer) submit(p *Proposal) {
 	}
 }
 
-// A settlement is what became of proposals: their results in the same order, or an error
+// A settlement is the outcome of a batch: either one result per proposal, in order, or one error
 // for all.
 type settlement struct {
 	proposals []*Proposal
@@ -110,9 +108,8 @@ type settlement struct {
 	err       error
 }
 
-// resolve tells them, some at a time. All at once a thousand sessions would be ready to
-// write their answers, and what Raft gets from other members, its heartbeats too, would
-// wait behind them.
+// resolve resolves the proposals and yields after every resolvedAtOnce. Waking a thousand
+// sessions at once would delay the goroutines that handle Raft's messages, including heartbeats.
 func (s settlement) resolve() {
 	for i, p := range s.proposals {
 		if s.err != nil {
@@ -126,7 +123,7 @@ func (s settlement) resolve() {
 	}
 }
 
-// run commits batches until ctx ends, and resolves what is left then.
+// run commits batches until ctx is done, and then fails the remaining proposals.
 func (w *writer) run(ctx context.Context) {
 	var resolving sync.WaitGroup
 	resolving.Go(func() {
@@ -176,10 +173,9 @@ func (w *writer) run(ctx context.Context) {
 	}
 }
 
-// begin announces this life of the member with an empty batch, so that the
-// sessions of earlier lives are orphaned before the first new one opens. A
-// registry that knows a later epoch, left by a clock that was ahead, makes
-// ours follow it.
+// begin commits an empty batch that announces this life, so that the sessions of earlier lives
+// are orphaned before a new one opens. If the registry has a later epoch, left by a clock that
+// was ahead, the writer continues after that epoch.
 func (w *writer) begin(ctx context.Context) error {
 	for {
 		if err := w.awaitLeader(ctx); err != nil {
@@ -198,7 +194,7 @@ func (w *writer) begin(ctx context.Context) error {
 		}
 		w.log.Warn("the registry has a later epoch from a previous run of this member; continuing from that epoch", "ours", w.epoch.Load(), "known", outcome.Epoch)
 		w.epoch.Store(outcome.Epoch + 1)
-		w.onFenced() // what connected meanwhile has ids of the epoch that was refused
+		w.onFenced() // sessions opened so far have IDs with the rejected epoch
 	}
 }
 
@@ -221,8 +217,8 @@ func (w *writer) awaitLeader(ctx context.Context) error {
 	}
 }
 
-// gather fills w.held from the queue, as far as one batch goes, and returns
-// the batch; what was abandoned meanwhile is left out.
+// gather fills w.held from the queue up to the batch limits, and returns the batch. It fails and
+// omits abandoned proposals.
 func (w *writer) gather() *fsmpb.Batch {
 	waiting := w.held
 	w.held = nil
@@ -281,8 +277,8 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 			w.patience = min(max(attemptTimeout, 2*took), maxAttempt)
 			return outcome, nil
 		case errors.Is(err, ErrRejected) && sent:
-			// One leader may have it, the next, of an older version, never will.
-			// Whether another batch may follow it cannot be known: start over.
+			// One leader may have appended the batch, but its successor, an older version,
+			// rejects it. The next valid sequence number is unknown, so start a new epoch.
 			return fsm.Outcome{Status: fsm.StatusGap, Epoch: batch.Epoch, Sequence: batch.Sequence}, nil
 		case errors.Is(err, ErrRejected):
 			return fsm.Outcome{}, err
@@ -305,7 +301,7 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 	}
 }
 
-// attempt is one try, given up when leadership moves.
+// attempt tries once to commit data. It is cancelled when the leader changes.
 func (w *writer) attempt(ctx context.Context, data []byte) (fsm.Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, w.patience)
 	defer cancel()
@@ -325,7 +321,8 @@ func (w *writer) attempt(ctx context.Context, data []byte) (fsm.Outcome, error) 
 	return outcome, err
 }
 
-// settle tells the proposals of the delivered batch what became of them.
+// settle resolves the proposals of the delivered batch. If the registry did not apply the batch,
+// settle starts a new epoch.
 func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 	if outcome.Status == fsm.StatusApplied && len(outcome.Results) == len(w.held) {
 		w.acknowledge(outcome.Index)
@@ -333,8 +330,8 @@ func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 		w.held = nil
 		return
 	}
-	// The registry knows another life of this member, or has lost what it knew
-	// of this one. Either way the sessions held here are not in it.
+	// The registry has a later life of this member, or has lost its record of this one. In both
+	// cases it lacks the open sessions.
 	w.log.Error("the cluster does not recognize this member's epoch or batch sequence; closing all nsqd connections so that the nsqds register again",
 		"epoch", w.epoch.Load(), "sequence", w.sequence, "known_epoch", outcome.Epoch, "known_sequence", outcome.Sequence)
 	w.resolveHeld(ErrUnknown)
@@ -343,16 +340,16 @@ func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 	w.begin(ctx)
 }
 
-// acknowledge notes that a batch of ours was applied at index: reads on this
-// member wait for it.
+// acknowledge records that a batch of this writer was applied at index. Local reads wait for that
+// index.
 func (w *writer) acknowledge(index uint64) {
 	if index > w.acked.Load() {
 		w.acked.Store(index)
 	}
 }
 
-// takeBack returns the proposals of a batch that no leader has to the queue's
-// head.
+// takeBack requeues the proposals of a batch that no leader received. They go first into the next
+// batch.
 func (w *writer) takeBack() {
 	w.sequence--
 	for _, p := range w.held {
