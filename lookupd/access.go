@@ -17,21 +17,21 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// A role is what somebody may do; each includes those before it.
+// A role is a level of access. Each role includes the permissions of those before it.
 type role int
 
 const (
-	viewer   role = iota // looks
-	producer             // registers topics and channels and says who has copies, as an nsqd does
-	operator             // also creates and deletes them, sets tombstones, writes the journal
-	admin                // also changes the cluster, and looks into the process
+	viewer   role = iota // reads the registry
+	producer             // also registers topics, channels and replica assignments, as an nsqd does
+	operator             // also creates and deletes topics and channels, sets tombstones, writes the audit log
+	admin                // also changes the cluster and reads /debug
 )
 
 var roleNames = []string{"viewer", "nsqd", "operator", "admin"}
 
 func (r role) String() string { return roleNames[r] }
 
-// UnmarshalText takes the names of roles.
+// UnmarshalText parses a role name.
 func (r *role) UnmarshalText(text []byte) error {
 	i := slices.Index(roleNames, string(text))
 	if i < 0 {
@@ -41,7 +41,7 @@ func (r *role) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// rules say who may do what. Without --auth-file everybody may do everything, as with stock's.
+// rules enforces --auth-file. Without that file all requests are allowed, as in upstream NSQ.
 type rules struct {
 	file  string // "": none
 	log   hclog.Logger
@@ -53,7 +53,7 @@ func newRules(file string, log hclog.Logger) (*rules, error) {
 	return r, r.reload()
 }
 
-// reload reads the file anew. After an error what was read before holds.
+// reload reads the file again. After an error, the previous rules remain in effect.
 func (r *rules) reload() error {
 	if r.file == "" {
 		return nil
@@ -71,8 +71,8 @@ func (r *rules) reload() error {
 	return nil
 }
 
-// refusal says why somebody may not do something; "" if they may. Who they are a verified
-// certificate says, which may be nil, or a token, which may be empty.
+// refusal returns the reason why a client lacks the role wanted, or "" if it has it. The client
+// is identified by token or, if that is empty, by the verified certificate c, which may be nil.
 func (r *rules) refusal(c *x509.Certificate, token string, wanted role) string {
 	users := r.users.Load()
 	if users == nil {
@@ -100,15 +100,16 @@ func (r *rules) refusal(c *x509.Certificate, token string, wanted role) string {
 	return ""
 }
 
-// connKey is that of the connection in a request's context.
+// connKey is the context key of a request's connection.
 type connKey struct{}
 
-// withConn lets requests know their connection: it is http.Server.ConnContext.
+// withConn is an http.Server.ConnContext that stores conn under connKey.
 func withConn(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, conn)
 }
 
-// needed returns the role that a request takes. Probes take none: ok is false.
+// needed returns the role that a request requires. ok is false for health probes, which require
+// none.
 func needed(r *http.Request) (wanted role, ok bool) {
 	path := strings.ToLower(r.URL.Path)
 	switch {
@@ -124,8 +125,8 @@ func needed(r *http.Request) (wanted role, ok bool) {
 	return operator, true
 }
 
-// admit returns a 401 or 403 for a request of somebody who may not do what they want, and has
-// the log say who that was. It is a httpapi.Router's.
+// admit is the httpapi.Router's Admit hook. If the client lacks the required role, it logs the
+// denial and returns a 401 or 403 error.
 func (r *rules) admit(req *http.Request) error {
 	wanted, asks := needed(req)
 	if !asks || r.users.Load() == nil {
@@ -146,7 +147,8 @@ func (r *rules) admit(req *http.Request) error {
 	return httpapi.NewError(http.StatusForbidden, "FORBIDDEN: "+why)
 }
 
-// operatorsElsewhere refuses what takes an admin, and says where that is answered.
+// operatorsElsewhere rejects requests that require the admin role, with an error that names the
+// address that serves them.
 func operatorsElsewhere(next http.Handler, address string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if wanted, asks := needed(r); asks && wanted == admin {
@@ -157,7 +159,7 @@ func operatorsElsewhere(next http.Handler, address string) http.Handler {
 	})
 }
 
-// forbid answers 403 before any route is looked for.
+// forbid writes a 403 response without going through the router.
 func forbid(w http.ResponseWriter, body string) {
 	w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
@@ -165,7 +167,7 @@ func forbid(w http.ResponseWriter, body string) {
 	io.WriteString(w, body)
 }
 
-// certificateOf returns the verified certificate that a client has shown, nil if there is none.
+// certificateOf returns the client's verified certificate, or nil.
 func certificateOf(conn net.Conn) *x509.Certificate {
 	if c, ok := conn.(*securedConn); ok {
 		return c.certificate()

@@ -24,22 +24,21 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// Version is what /info and IDENTIFY answer.
+// Version is the version reported by /info and IDENTIFY.
 const Version = version.Version
 
 const (
-	// mutationTimeout bounds a mutation over HTTP. Nobody is cut off after 1 s
-	// here, and an election is over long before.
+	// mutationTimeout limits a write over HTTP. Unlike upstream nsqds, HTTP clients do not
+	// disconnect after 1 s, so it can be long enough to cover an election.
 	mutationTimeout = 3 * time.Second
 
-	// maxNode bounds the node of a tombstone: a broadcast address and a port.
+	// maxNode is the maximum length of a tombstone's node: a broadcast address and a port.
 	maxNode = maxField + len(":65535")
 )
 
-// health is what the readiness probe asks of the member.
+// health is the part of the member that /readyz uses.
 type health interface {
-	// Health returns all that must hold before requests are sent to this member,
-	// always the same checks in the same order.
+	// Health returns the readiness checks, always the same ones in the same order.
 	Health() []replica.Check
 }
 
@@ -58,7 +57,7 @@ var (
 	errNoLeader        = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "NO_LEADER", Header: retrySoon}
 )
 
-// httpAPI answers the HTTP port: stock nsqlookupd's endpoints, probes, metrics.
+// httpAPI serves the HTTP port: upstream nsqlookupd's endpoints, probes and metrics.
 type httpAPI struct {
 	// Read-only after newHTTPAPI.
 	reg      replica.Registry
@@ -68,8 +67,8 @@ type httpAPI struct {
 	logger   hclog.Logger
 	lifetime time.Duration   // --tombstone-lifetime
 	stopping context.Context // ends blocking queries
-	rules    *rules          // nil: everybody may do everything
-	full     func() bool     // no more nsqds can connect; nil: they can
+	rules    *rules          // nil disables access control
+	full     func() bool     // reports whether --max-connections is reached; may be nil
 
 	clusterID   func() string // set before the first subscription
 	subscribers sync.RWMutex  // read-locked by each running subscription
@@ -79,11 +78,11 @@ type httpAPI struct {
 	stamp   atomic.Pointer[stamp]
 	nodes   memo
 	topics  memo
-	dumping sync.Mutex // one /debug at a time: an answer is as large as the registry
+	dumping sync.Mutex // serializes /debug, whose response is as large as the registry
 }
 
-// newHTTPAPI returns the API of a member. When stopping ends, blocking queries
-// are answered at once with what there is.
+// newHTTPAPI returns the HTTP API of a member. When stopping is done, blocking queries return the
+// current state immediately.
 func newHTTPAPI(stopping context.Context, reg replica.Registry, h health, sessions *sessions, m *metrics, logger hclog.Logger, tombstoneLifetime time.Duration) *httpAPI {
 	return &httpAPI{
 		reg:      reg,
@@ -96,11 +95,11 @@ func newHTTPAPI(stopping context.Context, reg replica.Registry, h health, sessio
 	}
 }
 
-// handleFunc makes a route with answers in the V1 form.
+// handleFunc registers a route whose responses use NSQ's V1 format.
 type handleFunc func(method, path string, h httpapi.Handler)
 
-// routes returns the handler of the HTTP port. more, which may be nil, adds
-// routes of its own by handle, and by handleBody those whose handlers read a body.
+// routes returns the handler of the HTTP port. If more is not nil, it is called to add routes:
+// with handleBody for handlers that read a request body, and with handle for the others.
 func (a *httpAPI) routes(more func(handle, handleBody handleFunc)) http.Handler {
 	rt := httpapi.NewRouter(a.logger)
 	if a.rules != nil {
@@ -136,7 +135,7 @@ func (a *httpAPI) routes(more func(handle, handleBody handleFunc)) http.Handler 
 	rt.PlainText("GET", "/readyz", a.readyz)
 	rt.Handle("GET", "/metrics", a.metrics.handler())
 
-	// As in stock the index has no slash at its end here, unlike nsqd's.
+	// As in upstream NSQ, this path has no trailing slash, unlike nsqd's.
 	rt.Handle("GET", "/debug/pprof", http.HandlerFunc(pprof.Index))
 	rt.Handle("GET", "/debug/pprof/cmdline", http.HandlerFunc(httpapi.CommandLine))
 	rt.Handle("GET", "/debug/pprof/symbol", http.HandlerFunc(pprof.Symbol))
@@ -162,7 +161,7 @@ func (a *httpAPI) info(*http.Request) (any, error) {
 	}{Version}, nil
 }
 
-// readyz answers 200 if all checks hold, else 503, with a line for each.
+// readyz returns one line per check, with status 200 if all pass and 503 otherwise.
 func (a *httpAPI) readyz(*http.Request) (any, error) {
 	var text strings.Builder
 	ready := true
@@ -174,7 +173,7 @@ func (a *httpAPI) readyz(*http.Request) (any, error) {
 			fmt.Fprintf(&text, "[+]%s ok\n", c.Name)
 		}
 	}
-	if a.full != nil && a.full() { // lookups are answered all the same
+	if a.full != nil && a.full() { // only a warning, because lookups still work
 		fmt.Fprintf(&text, "[!]connections: the --max-connections limit is reached; further nsqd connections must wait\n")
 	}
 	if !ready {
@@ -183,8 +182,8 @@ func (a *httpAPI) readyz(*http.Request) (any, error) {
 	return text.String(), nil
 }
 
-// ofTopic answers a request that changes the topic it names. Unlike with stock a name that
-// no topic can have is refused: there "*" deletes every topic.
+// ofTopic returns a handler that validates the topic parameter and calls change. Upstream NSQ
+// does not validate the name, and deletes every topic for "*".
 func ofTopic(change func(r *http.Request, params url.Values, topic string) error) httpapi.Handler {
 	return func(r *http.Request) (any, error) {
 		params, err := httpapi.Query(r)
@@ -199,7 +198,7 @@ func ofTopic(change func(r *http.Request, params url.Values, topic string) error
 	}
 }
 
-// ofChannel answers a request that changes the channel it names.
+// ofChannel returns a handler that validates the topic and channel parameters and calls change.
 func ofChannel(change func(r *http.Request, topic, channel string) error) httpapi.Handler {
 	return ofTopic(func(r *http.Request, params url.Values, topic string) error {
 		channel, err := channelArg(params)
@@ -275,7 +274,7 @@ func (a *httpAPI) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error)
 	return result, err
 }
 
-// topicArg returns the topic that a mutation is about.
+// topicArg returns the validated topic parameter.
 func topicArg(params url.Values) (string, error) {
 	if !params.Has("topic") {
 		return "", errMissingTopic
@@ -287,7 +286,7 @@ func topicArg(params url.Values) (string, error) {
 	return topic, nil
 }
 
-// channelArg returns the channel that a mutation is about.
+// channelArg returns the validated channel parameter.
 func channelArg(params url.Values) (string, error) {
 	if !params.Has("channel") {
 		return "", errMissingChannel

@@ -21,16 +21,16 @@ import (
 const (
 	// backupConsistent is how long a backup waits for a leader.
 	backupConsistent = 3 * time.Second
-	// maxBackup bounds the backup that is taken: a registry of ten million registrations
-	// has a tenth of it.
+	// maxBackup is the largest backup, in bytes, that restore accepts. A registry with ten
+	// million registrations needs a tenth of it.
 	maxBackup = 4 << 30
-	// restoreAtOnce mutations are under way together.
+	// restoreAtOnce is the number of mutations that restore submits together.
 	restoreAtOnce = 1000
-	// restoreTimeout bounds the commit of so many: an election may come between.
+	// restoreTimeout limits the commit of one such group. It allows for an election.
 	restoreTimeout = 10 * time.Second
 )
 
-// backup answers with the registry as a cluster.Backup.
+// backup serves GET /cluster/backup: a cluster.Backup header and a snapshot of the registry.
 func backup(m *replica.Member, r *http.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), backupConsistent)
 	defer cancel()
@@ -44,9 +44,9 @@ func backup(m *replica.Member, r *http.Request) (any, error) {
 	}, nil
 }
 
-// restore brings back what the backup in the body has and the registry lacks; it takes
-// nothing away. With ?dry_run=true it only says what that would be. A backup of another
-// cluster wants ?other_cluster=true.
+// restore serves POST /cluster/restore. It adds the data that the backup in the body has and the
+// registry lacks, and never removes anything. With ?dry_run=true it only reports the changes. A
+// backup of another cluster requires ?other_cluster=true.
 func restore(m *replica.Member, r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
@@ -72,7 +72,7 @@ func restore(m *replica.Member, r *http.Request) (any, error) {
 	elsewhere := about.ClusterID != own
 	lost := missing(now, then, elsewhere, fsm.CommandSet)
 	for m.CommandSet() < lost.commandSet() && ctx.Err() == nil {
-		select { // a cluster that has just begun does not know yet what all members can keep
+		select { // a new cluster needs a moment to learn the command sets of its members
 		case <-time.After(50 * time.Millisecond):
 		case <-ctx.Done():
 		}
@@ -107,13 +107,13 @@ func readBackup(body io.Reader) (*cluster.Backup, *fsm.View, error) {
 	return about, registry.View(), nil
 }
 
-// A loss is what a registry lacks of an earlier one.
+// A loss is the data that a backup has and the registry lacks.
 type loss struct {
 	cluster.Restored
-	mutations []*fsmpb.Mutation // that bring it back
+	mutations []*fsmpb.Mutation // restore that data
 }
 
-// commandSet returns the first one that has all of l's mutations.
+// commandSet returns the oldest command set that includes all of l's mutations.
 func (l *loss) commandSet() (set uint32) {
 	for _, m := range l.mutations {
 		set = max(set, fsm.CommandSetOf(m))
@@ -121,11 +121,14 @@ func (l *loss) commandSet() (set uint32) {
 	return set
 }
 
-// missing returns what now lacks of then: topics and channels, paused if they were, the journal and
-// notices. Who registered there, and what goes with its last nsqd, comes back with the nsqds. They may have
-// registered a name before this: elsewhere, where then is of another cluster, that is paused as it was there.
-// In its own somebody may have had it go on since. What takes a mutation that is not in commandSet, the newest
-// that all members know, stays away, too.
+// missing returns the data that the backup then has and the registry now lacks: durable topics
+// and channels, their pauses, the audit log and silences. Registrations and ephemeral names are
+// omitted, because the nsqds register them again.
+//
+// A name may already exist because an nsqd has registered it. Its pause is then restored only if
+// elsewhere is true, meaning that the backup is from another cluster. In the same cluster, an
+// operator may have unpaused it since. Mutations newer than commandSet, the newest set that all
+// members support, are skipped.
 func missing(now, then *fsm.View, elsewhere bool, commandSet uint32) *loss {
 	l := &loss{Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}}}
 	for _, name := range then.TopicNames() {
@@ -197,7 +200,7 @@ func (l *loss) restoreNotes(now, then *fsm.View, elsewhere bool) {
 	l.Journal, l.Notices = len(entries), len(notices)
 }
 
-// commitAll returns when all mutations are committed, or the first that is not.
+// commitAll submits the mutations and waits until all are committed or one fails.
 func commitAll(ctx context.Context, reg replica.Registry, mutations []*fsmpb.Mutation) error {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()

@@ -10,8 +10,9 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// clusterRoutes adds what only a replicated lookupd has. Handlers of handleBody read the body
-// of the request. complete adds what the member does not know itself.
+// clusterRoutes adds the /cluster routes, which upstream NSQ lacks. handleBody registers handlers
+// that read a request body. complete fills in the status fields that the Raft member does not
+// know.
 func clusterRoutes(n *replica.Member, complete func(*cluster.Status), handle, handleBody handleFunc) {
 	handle(http.MethodGet, "/cluster/backup", func(req *http.Request) (any, error) { return backup(n, req) })
 	handleBody(http.MethodPost, "/cluster/restore", func(req *http.Request) (any, error) { return restore(n, req) })
@@ -88,17 +89,17 @@ func clusterRoutes(n *replica.Member, complete func(*cluster.Status), handle, ha
 	})
 }
 
-// refusalError is what a client sees of an nsqlookupd that is not taken in.
+// refusalError converts a refusal from Member.Add to an HTTP error.
 func refusalError(refusal string) error {
-	code := http.StatusConflict // another nsqlookupd, or this one later, would do
+	code := http.StatusConflict // the request is valid, but the node's current state prevents it
 	if strings.HasPrefix(refusal, replica.RefusedAddress) {
 		code = http.StatusBadRequest
 	}
 	return httpapi.NewError(code, refusal)
 }
 
-// memberError is what a client sees of a change of members that failed;
-// invalid is the text for a member that cannot be meant.
+// memberError converts the error of a membership or leadership change to an HTTP error. invalid
+// is the response text for replica.ErrRejected.
 func memberError(err error, invalid string) error {
 	switch {
 	case err == nil:
@@ -110,7 +111,7 @@ func memberError(err error, invalid string) error {
 	case errors.As(err, new(replica.Conflict)):
 		return httpapi.NewError(http.StatusConflict, err.Error())
 	default:
-		// It may have happened: /cluster tells.
+		// The change may have been applied. GET /cluster shows the result.
 		return errUnknownOutcome
 	}
 }

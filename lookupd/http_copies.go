@@ -17,9 +17,10 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// An nsqd with --copies=2 has another keep copies of its messages. The registry knows which, and
-// decides once, for that one, that it delivers them. While some members know no SetCopy, and for
-// what was said before, that is in the journal: of a decision there the first with its id counts.
+// An nsqd with --copies=2 (the primary, or owner) replicates its messages to another nsqd (the
+// replica, or keeper). The registry stores that assignment, and decides the failover to the
+// replica exactly once. While some members do not support SetCopy, these records go to the audit
+// log, and older records remain there. Of audit log entries with the same ID, the first is kept.
 
 var (
 	errMissingKeeper = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
@@ -36,7 +37,8 @@ func (a *httpAPI) copyRoutes(rt *httpapi.Router) {
 	rt.V1("POST", "/copies/take", a.metrics.timed("/copies/take", "POST", a.takeCopy))
 }
 
-// lastCopy returns what was said last of an owner's copies, and the index of that; 0: nothing was.
+// lastCopy returns the latest replica assignment of the primary id and its log index. The index
+// is 0 if there is none.
 func lastCopy(v *fsm.View, id string) (last cluster.Copy, index uint64) {
 	if c := v.Copy(id); c.Index > 0 {
 		return saidOf(c), c.Index
@@ -53,7 +55,8 @@ func saidOf(c fsm.Copy) cluster.Copy {
 	return cluster.Copy{ID: c.Owner, NSQD: c.Nsqd, Keeper: c.Keeper, Since: time.Unix(0, c.Since).UTC(), Taken: c.Taken}
 }
 
-// copiesInJournal leaves out what was written anew for GET /cluster: that is no news.
+// copiesInJournal yields the replica assignments and failovers in the audit log, with their
+// indexes. It skips renewed entries, which only keep old records visible in GET /cluster.
 func copiesInJournal(v *fsm.View) iter.Seq2[cluster.Copy, uint64] {
 	return func(yield func(cluster.Copy, uint64) bool) {
 		for _, n := range v.Journal() {
@@ -65,8 +68,9 @@ func copiesInJournal(v *fsm.View) iter.Seq2[cluster.Copy, uint64] {
 	}
 }
 
-// keptOf returns the newest copies of what the absent have, if nobody delivers them yet: the nsqd that has them may
-// be gone, too. One that has gone back to --copies=1 is its own keeper.
+// keptOf returns the latest replica assignment of each absent nsqd whose failover has not
+// happened or is incomplete. The replica may be absent too. An nsqd that has returned to
+// --copies=1 is recorded as its own replica, and is omitted.
 func keptOf(v *fsm.View, absent []cluster.Absence) (kept []cluster.Copy) {
 	if len(absent) == 0 {
 		return nil
@@ -87,7 +91,7 @@ func keptOf(v *fsm.View, absent []cluster.Absence) (kept []cluster.Copy) {
 	return kept
 }
 
-// getCopy tells an owner, or whoever asks, who has its copies.
+// getCopy serves GET /copies: the replica assignment of a primary, and the primary's state.
 func (a *httpAPI) getCopy(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -119,7 +123,7 @@ func (a *httpAPI) getCopy(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: c, Header: header}, nil
 }
 
-// noteKeeper is an owner's word that a keeper has copies of everything.
+// noteKeeper serves POST /copies/keep, by which a primary reports that its replica is in sync.
 func (a *httpAPI) noteKeeper(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
 	if err != nil {
@@ -139,15 +143,16 @@ func (a *httpAPI) noteKeeper(r *http.Request) (any, error) {
 	last, index := lastCopy(view, id)
 	switch {
 	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.delivers(view, last, index):
-		// The older one's keeper would take its copies for outdated.
+		// The first nsqd's replica would consider its messages outdated.
 		return nil, httpapi.NewError(http.StatusConflict, "SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
 	case view.Copy(id).Index > 0 && last == (cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}):
-		return last, nil // an owner says so again and again
+		return last, nil // primaries repeat this request
 	}
 	return c, a.setCopy(r, view, c, strconv.FormatInt(c.Since.UnixNano(), 10))
 }
 
-// takeCopy decides that a keeper delivers what an owner had to, unless that is there.
+// takeCopy serves POST /copies/take, which commits the failover to a replica. It fails if the
+// primary is still running, unless the primary requested the failover (?asked=true).
 func (a *httpAPI) takeCopy(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
 	if err != nil {
@@ -169,13 +174,13 @@ func (a *httpAPI) takeCopy(r *http.Request) (any, error) {
 		return nil, errNotKeeper
 	case c.Taken:
 		return c, nil
-	case params.Get("asked") != "true" && a.delivers(view, c, index): // else by the owner itself
+	case params.Get("asked") != "true" && a.delivers(view, c, index): // asked: the primary requested the failover
 		return nil, errOwnerListed
 	}
 	c.Taken = true
 	decision, decided := strconv.FormatUint(index, 10)+"/taken", c
 	decided.Since = time.Now().UTC()
-	if err := a.recordCopy(r, decided, decision); err != nil { // for GET /cluster, which looks whether it holds
+	if err := a.recordCopy(r, decided, decision); err != nil { // for GET /cluster, which checks that the failover took effect
 		return nil, err
 	}
 	if err := a.setCopy(r, view, c, decision); err != nil {
@@ -185,13 +190,15 @@ func (a *httpAPI) takeCopy(r *http.Request) (any, error) {
 	return decided, nil
 }
 
-// delivers reports whether the owner of c, which the journal has at index, is there and delivers its messages itself.
+// delivers reports whether the primary of c, which was recorded at index, is running and delivers
+// its own messages.
 func (a *httpAPI) delivers(v *fsm.View, c cluster.Copy, index uint64) bool {
 	return replica.Registered(v, c.NSQD) && a.heard(v, c.NSQD) && !replaced(v, c, index)
 }
 
-// heard reports whether a member hears the nsqd that is registered with an address. Nobody closes the connections
-// of one whose host has lost its power, and nobody ends its registration if its nsqlookupd was on that host too.
+// heard reports whether the nsqd with that HTTP address is active on a live member and has not
+// missed its PINGs here. Being registered is not enough. After a power failure its connections
+// stay open, and if its member was on the same host, nothing ends its session.
 func (a *httpAPI) heard(v *fsm.View, nsqd string) bool {
 	for p := range v.Producers() {
 		if replica.Announced(p.Info) == nsqd && p.Active && !p.Orphaned() && !a.silent(p) {
@@ -201,8 +208,10 @@ func (a *httpAPI) heard(v *fsm.View, nsqd string) bool {
 	return false
 }
 
-// replaced reports whether another nsqd has had copies since under the address of c's owner: that has lost its disk.
-// The other may be gone too. If its messages are taken over, what counts is when it had copies, not when that was.
+// replaced reports whether an nsqd with another replication ID has since recorded a replica under
+// the address of c's primary, which means that the primary lost its disk. The newer nsqd may have
+// failed too. If it was failed over, the time of its assignment counts, not the time of the
+// failover.
 func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 	replaces := func(other cluster.Copy, at uint64) bool {
 		return at > index && other.NSQD == c.NSQD && other.ID != c.ID
@@ -213,14 +222,15 @@ func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 		}
 	}
 	for other, at := range copiesInJournal(v) {
-		if replaces(other, at) && !other.Taken { // what was said before that is there, too
+		if replaces(other, at) && !other.Taken { // the audit log also has the assignment before a failover
 			return true
 		}
 	}
 	return false
 }
 
-// setCopy has the registry know c in the place of what view has; entry names that in a journal.
+// setCopy commits c, provided that the record in view is still current. If not all members
+// support SetCopy, it writes an audit log entry instead, with entry as the suffix of its ID.
 func (a *httpAPI) setCopy(r *http.Request, view *fsm.View, c cluster.Copy, entry string) error {
 	m := fsm.SetCopy(&fsmpb.Copy{Owner: c.ID, Nsqd: c.NSQD, Keeper: c.Keeper, Since: c.Since.UnixNano(), Taken: c.Taken}, view.Copy(c.ID).Index)
 	if a.reg.CommandSet() < fsm.CommandSetOf(m) {

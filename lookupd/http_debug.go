@@ -10,26 +10,25 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// registration is a producer of a topic or channel as /debug lists it, fields
-// in stock's order, which is the alphabet's.
+// registration is one producer of a topic or channel in /debug. The fields are in alphabetical
+// order, as in upstream NSQ.
 type registration struct {
 	BroadcastAddress string `json:"broadcast_address"`
 	Hostname         string `json:"hostname"`
 	HTTPPort         uint32 `json:"http_port"`
-	ID               string `json:"id"` // stock's identity of a producer: its remote address
+	ID               string `json:"id"` // the remote address, by which upstream NSQ identifies a producer
 	// Unix nanoseconds of the last PING or IDENTIFY on a connection to this
 	// member; 0 if the producer has none to it, because PINGs are not replicated.
 	LastUpdate     int64  `json:"last_update"`
 	TCPPort        uint32 `json:"tcp_port"`
-	Tombstoned     bool   `json:"tombstoned"`    // also after the tombstone's lifetime
+	Tombstoned     bool   `json:"tombstoned"`    // stays true after the tombstone's lifetime
 	TombstonedAt   int64  `json:"tombstoned_at"` // Unix nanoseconds; 0: never
 	TopologyRegion string `json:"topology_region"`
 	TopologyZone   string `json:"topology_zone"`
 	Version        string `json:"version"`
 }
 
-// dump answers /debug: all registrations by "category:key:subkey", without
-// those that have no producers.
+// dump serves /debug: all registrations that have producers, keyed by "category:key:subkey".
 func (a *httpAPI) dump(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -68,7 +67,7 @@ func (a *httpAPI) registrations(v *fsm.View) map[string][]registration {
 			for i, p := range producers {
 				tombstonedAt := p.TombstonedAt
 				if channel != "" {
-					tombstonedAt = time.Time{} // as in stock: of a topic only
+					tombstonedAt = time.Time{} // as in upstream NSQ, only topics have tombstones
 				}
 				list[i] = newRegistration(p.Info, lastUpdate[p.ID], tombstonedAt)
 			}

@@ -24,7 +24,7 @@ var (
 	errOlderMember  = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "OLDER_MEMBER: not all members have confirmed support for this operation; retry, or upgrade the older members", Header: retrySoon}
 )
 
-// journalRoutes adds the journal and the notices: see fsm.Note.
+// journalRoutes adds the routes of the audit log (journal) and silences (notices); see fsm.Note.
 func (a *httpAPI) journalRoutes(rt *httpapi.Router) {
 	for _, route := range []struct {
 		method, path string
@@ -41,8 +41,8 @@ func (a *httpAPI) journalRoutes(rt *httpapi.Router) {
 	}
 }
 
-// listJournal answers with the entries, the newest last; with ?after= only with those
-// that were recorded after that index.
+// listJournal returns the audit log, oldest entry first. ?after= selects the entries after that
+// index.
 func (a *httpAPI) listJournal(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -73,7 +73,7 @@ func (a *httpAPI) listJournal(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: answer, Header: header}, nil
 }
 
-// listNotices answers with one for each acknowledged problem, the newest last.
+// listNotices returns one silence per problem, oldest first.
 func (a *httpAPI) listNotices(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
@@ -92,7 +92,7 @@ func (a *httpAPI) listNotices(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: answer, Header: header}, nil
 }
 
-// record adds an entry. One whose id the journal has is done already.
+// record adds an audit log entry. It succeeds without effect if the ID already exists.
 func (a *httpAPI) record(r *http.Request) (any, error) {
 	id, entry, err := noteArgs(r, fsm.MaxEntry)
 	if err != nil {
@@ -113,7 +113,7 @@ func (a *httpAPI) acknowledge(r *http.Request) (any, error) {
 	return nil, nil
 }
 
-// withdrawNotice is content if there is none.
+// withdrawNotice removes a silence. It also succeeds if there is none.
 func (a *httpAPI) withdrawNotice(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
@@ -135,8 +135,9 @@ func (a *httpAPI) commitNote(r *http.Request, m *fsmpb.Mutation) error {
 	return err
 }
 
-// commitNew is commit for a mutation that earlier versions do not know. It tells a member that is too old, or has just been started, from a leader that
-// is missing.
+// commitNew is commit for a mutation that earlier versions do not support. If there is a leader
+// but some member is too old or has not reported its command set yet, it returns errOlderMember
+// instead of errNoLeader.
 func (a *httpAPI) commitNew(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
 	result, err := a.commit(r, m)
 	if err == errNoLeader && a.reg.Freshness().LeaderKnown && a.reg.CommandSet() < fsm.CommandSetOf(m) {
@@ -145,7 +146,8 @@ func (a *httpAPI) commitNew(r *http.Request, m *fsmpb.Mutation) (fsm.Result, err
 	return result, err
 }
 
-// noteArgs returns the id and the JSON object of a note, which has most bytes at most.
+// noteArgs returns the id parameter and the compacted request body, which must be a JSON object
+// no larger than most bytes.
 func noteArgs(r *http.Request, most int) (id string, text []byte, err error) {
 	params, err := httpapi.Query(r)
 	if err != nil {

@@ -27,10 +27,10 @@ func listedNSQD(p *fsmpb.Producer) cluster.NSQD {
 	}
 }
 
-// An encoding is a JSON body and how long it holds unless the registry changes.
+// An encoding is a cached JSON body. It is valid until it expires or the registry changes.
 type encoding struct {
-	body  any       // httpapi.JSON, in the interface that every answer needs it in
-	until time.Time // zero: for ever
+	body  any       // an httpapi.JSON, stored as the interface type that responses need
+	until time.Time // expiry; zero: never
 }
 
 // holds reports whether e may still be served.
@@ -38,8 +38,8 @@ func (e *encoding) holds(now func() time.Time) bool {
 	return e.until.IsZero() || now().Before(e.until)
 }
 
-// A memo keeps the newest encoding of an answer, so that it is made once for
-// each change and not once for each request. The zero value is empty.
+// A memo caches the latest encoding of a response, so that it is encoded once per change instead
+// of once per request. The zero value is empty.
 type memo struct {
 	newest atomic.Pointer[memoised]
 	mu     sync.Mutex // held while encoding, so that one request does it for all
@@ -47,11 +47,11 @@ type memo struct {
 
 type memoised struct {
 	encoding
-	changed uint64 // index as of which it holds
+	changed uint64 // index of the last change that the encoding includes
 }
 
-// get returns the answer that last changed at the given index, which encode
-// makes if it has to be made.
+// get returns the body of the response that last changed at index changed. It calls encode if
+// that body is not cached.
 func (m *memo) get(changed uint64, now func() time.Time, encode func() (encoding, error)) (any, error) {
 	if e := m.newest.Load(); e != nil && e.changed == changed && e.holds(now) {
 		return e.body, nil
@@ -69,7 +69,7 @@ func (m *memo) get(changed uint64, now func() time.Time, encode func() (encoding
 	return e.body, nil
 }
 
-// encode returns v as an encoding that holds until then.
+// encode marshals v into an encoding that expires at until.
 func encode(v any, until time.Time) (encoding, error) {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -78,8 +78,8 @@ func encode(v any, until time.Time) (encoding, error) {
 	return encoding{httpapi.JSON(body), until}, nil
 }
 
-// tombstoned reports whether a tombstone set at (zero: none) hides its
-// producer now, and until when.
+// tombstoned reports whether the tombstone with timestamp at hides its producer at now, and when
+// it expires. A zero at means no tombstone.
 func (a *httpAPI) tombstoned(at, now time.Time) (hidden bool, until time.Time) {
 	if at.IsZero() || defect.Seeded && defect.On(defect.ShowTombstoned) {
 		return false, time.Time{}
@@ -88,7 +88,7 @@ func (a *httpAPI) tombstoned(at, now time.Time) (hidden bool, until time.Time) {
 	return now.Before(until), until
 }
 
-// earlier returns the earlier of two times of which zero means never.
+// earlier returns the earlier of two times. A zero time means never.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
@@ -116,7 +116,7 @@ func (a *httpAPI) lookup(r *http.Request) (any, error) {
 			Channels: nonNil(everyChannel(view)), Producers: a.everyProducer(view, a.reg.Now()),
 		}, Header: header}, nil
 	}
-	topic := view.Topic(q.topic) // of an invalid name there is none
+	topic := view.Topic(q.topic) // nil for an invalid name
 	if topic == nil && !q.consistent && a.lagging() {
 		return nil, errNodeNotReady // the topic may be among the entries that this member lacks
 	}
@@ -130,8 +130,8 @@ func (a *httpAPI) lookup(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: body, Header: header}, nil
 }
 
-// lookupBody returns the body of /lookup for topic, which keeps it until it
-// changes. Two requests may both make it, with the same outcome.
+// lookupBody returns the /lookup body of topic, and caches it in the topic until that changes.
+// Concurrent requests may both encode it, with the same result.
 func (a *httpAPI) lookupBody(topic *fsm.Topic) (any, error) {
 	if e := topic.Memo().Load(); e != nil {
 		if e := (*e).(*encoding); e.holds(a.reg.Now) {
@@ -239,7 +239,7 @@ func (a *httpAPI) listNodes(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: body, Header: header}, nil
 }
 
-// encodeNodes lists the active producers, those without topics too.
+// encodeNodes encodes the /nodes body: all active producers, including those without topics.
 func (a *httpAPI) encodeNodes(v *fsm.View) (encoding, error) {
 	now := a.reg.Now()
 	nodes := []cluster.ListedNSQD{}
@@ -272,7 +272,7 @@ func (a *httpAPI) watchNodes(v *fsm.View, _ string) (changed uint64, next time.T
 	return v.NodesChanged(), next
 }
 
-// nonNil makes an empty list of none, for JSON to be [] and not null.
+// nonNil replaces a nil slice with an empty one, so that JSON has [] instead of null.
 func nonNil(list []string) []string {
 	if list == nil {
 		return []string{}

@@ -20,10 +20,10 @@ const (
 	consistentTimeout = time.Second
 
 	defaultWait = 30 * time.Second
-	maxWait     = 10 * time.Minute // a longer ?wait= is cut to it
+	maxWait     = 10 * time.Minute // upper limit of ?wait=
 
-	// maxWaiting bounds the blocking queries that wait at one time; beyond it
-	// they are answered at once, as if their wait were over.
+	// maxWaiting limits the concurrent blocking queries. Further queries return immediately, as
+	// if they had timed out.
 	maxWaiting = 10_000
 )
 
@@ -37,29 +37,29 @@ var (
 	errNoQuorum          = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "NO_QUORUM", Header: retrySoon}
 )
 
-// query is what a request for a part of the registry asks.
+// query holds the parameters of a read request.
 type query struct {
 	topic    string
 	hasTopic bool
 
 	merged     bool          // include the overlay; see readMerged
 	consistent bool          // ?consistent=true: a linearizable read
-	bounded    bool          // ?max_stale=: no answer rather than an older one
+	bounded    bool          // ?max_stale=: fail if the state is staler
 	maxStale   time.Duration // if bounded
 	blocking   bool          // ?index=: wait for a change after index
 	index      uint64        // if blocking
 	wait       time.Duration // if blocking
 
-	toWrite      bool   // ?access=w: for a producer of messages
-	zone, region string // ?topology_zone=, ?topology_region=: where it is
+	toWrite      bool   // ?access=w: a lookup for a publisher
+	zone, region string // ?topology_zone=, ?topology_region=: the publisher's location
 }
 
-// parseQuery reads the parameters of r; the first of a name counts, unknown ones
-// are ignored. Its errors are *httpapi.Error.
+// parseQuery parses the parameters of r. It uses the first value of a repeated parameter and
+// ignores unknown ones. Its errors are *httpapi.Error.
 func parseQuery(r *http.Request) (query, error) {
 	raw := r.URL.RawQuery
 	if topic, ok := strings.CutPrefix(raw, "topic="); ok && !strings.ContainsAny(topic, "&%+;") {
-		return query{topic: topic, hasTopic: true}, nil // what nearly all clients ask, without a map
+		return query{topic: topic, hasTopic: true}, nil // fast path for the usual request, without a map
 	}
 	params, err := httpapi.Query(r)
 	if err != nil {
@@ -101,14 +101,14 @@ func parseQuery(r *http.Request) (query, error) {
 	return q, nil
 }
 
-// A watch says at which index an answer (about topic, if it is about one) last
-// changed in v, and when it will change next by the mere passing of time, which
-// is when a tombstone's lifetime ends; zero: never.
+// A watch returns the index at which a response last changed in v, and the time at which it will
+// next change because a tombstone expires (zero: never). Responses that are not about one topic
+// ignore topic.
 type watch func(a *httpAPI, v *fsm.View, topic string) (changed uint64, next time.Time)
 
-// read returns the view to answer q from, as fresh as q asks, and the headers
-// that tell how fresh that is. For a blocking query it waits until watch says
-// that the answer has changed. Its errors are *httpapi.Error.
+// read returns a view with the consistency that q requests, and the headers that describe its
+// staleness. A blocking query first waits until watch reports a change. Its errors are
+// *httpapi.Error.
 func (a *httpAPI) read(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
 	var start time.Time
 	if q.consistent {
@@ -120,14 +120,14 @@ func (a *httpAPI) read(ctx context.Context, q *query, watch watch) (*fsm.View, h
 		return nil, nil, errNodeNotReady
 	}
 
-	// Freshness before view: what it says then holds for the view all the more.
+	// Read the staleness first, so that it is also an upper bound for the newer view.
 	fresh := a.freshness(q.bounded)
 	state := a.stateFor(q)
 	if q.blocking {
 		fresh, state = a.awaitChange(ctx, q, watch)
 	}
 	if q.consistent {
-		// The view shows all that was acknowledged before the call.
+		// The view includes every write acknowledged before the call.
 		if since := time.Since(start); fresh.Stale < 0 || since < fresh.Stale {
 			fresh.Stale = since
 		}
@@ -143,7 +143,8 @@ func (a *httpAPI) read(ctx context.Context, q *query, watch watch) (*fsm.View, h
 	return view, header, nil
 }
 
-// awaitConsistent returns once View shows everything acknowledged before.
+// awaitConsistent waits until View includes every write acknowledged before the call. Its errors
+// are *httpapi.Error.
 func (a *httpAPI) awaitConsistent(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, consistentTimeout)
 	defer cancel()
@@ -157,9 +158,9 @@ func (a *httpAPI) awaitConsistent(ctx context.Context) error {
 	return nil
 }
 
-// awaitChange returns the first view whose answer has changed after q's index,
-// or the newest one when the wait is over, a tombstone ends, the client goes
-// away, the member stops, or too many wait already.
+// awaitChange returns the first view in which the response has changed after q.index. It returns
+// the current view instead when q.wait elapses, a tombstone expires, the client disconnects, the
+// member stops, or maxWaiting is exceeded.
 func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (replica.Freshness, overlay.Merged) {
 	crowded := a.waiting.Add(1) > maxWaiting
 	defer a.waiting.Add(-1)
@@ -172,7 +173,7 @@ func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (repli
 			ending.Stop()
 		}
 	}()
-	absent := false // the topic asked for, when last looked
+	absent := false // the topic did not exist at the previous check
 	var uncommitted overlayWatch
 	for stop := crowded; ; {
 		fresh := a.reg.Freshness()
@@ -185,7 +186,7 @@ func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (repli
 		changed, next := watch(a, view, q.topic)
 		if q.topic != "" && view.Topic(q.topic) == nil {
 			if absent {
-				changed = 0 // some other topic came or went
+				changed = 0 // only other topics were added or removed
 			}
 			absent = true
 		}
@@ -219,18 +220,17 @@ func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (repli
 	}
 }
 
-// A reading is what the registry's Freshness said at a time.
+// A reading is a cached result of Registry.Freshness.
 type reading struct {
 	replica.Freshness
 	at time.Time
 }
 
-// freshness returns the registry's Freshness as of now. It asks at most once a
-// millisecond, because the answer costs more than the rest of a lookup, and
-// unless exact adds to a reading the time that has gone by since: an answer
-// that is a little too old says so itself.
+// freshness returns the registry's current Freshness. Computing it costs more than the rest of a
+// lookup, so unless exact is set, a reading is reused for up to 1 ms. The reading's age is added
+// to it, so staleness is never understated.
 func (a *httpAPI) freshness(exact bool) replica.Freshness {
-	now := time.Now() // before asking, so that a reading seems rather older than it is
+	now := time.Now() // before the call, so that the age of a reading is overestimated
 	if last := a.reading.Load(); last != nil && !exact {
 		if age := now.Sub(last.at); age < time.Millisecond {
 			age = max(age, 0)
@@ -249,8 +249,8 @@ func (a *httpAPI) freshness(exact bool) replica.Freshness {
 	return fresh.Freshness
 }
 
-// stamp is a set of response headers and what they were made from. Most answers
-// within a millisecond share one.
+// stamp caches a set of response headers with the values that they encode. Most responses within
+// one millisecond share a stamp.
 type stamp struct {
 	index       uint64
 	known       bool
@@ -259,15 +259,15 @@ type stamp struct {
 	header      http.Header
 }
 
-// headers tells a client what an answer is worth:
+// headers returns the headers that describe the freshness of a response:
 //
-//	X-Nsq-Index         the index of the log the answer is as of
+//	X-Nsq-Index         the log index of the response
 //	X-Nsq-Known-Leader  true or false
-//	X-Nsq-Last-Contact  milliseconds since the leader was heard; -1: never
-//	X-Nsq-Stale-Ms      everything acknowledged longer ago is in the answer,
-//	                    rounded up; -1: nothing is known of what is missing
+//	X-Nsq-Last-Contact  milliseconds since the last contact with the leader; -1: never
+//	X-Nsq-Stale-Ms      the response includes every write acknowledged longer ago
+//	                    than this, rounded up; -1: unknown
 //
-// Callers do not modify it.
+// Callers must not modify the result.
 func (a *httpAPI) headers(index uint64, f replica.Freshness) http.Header {
 	s := stamp{
 		index:       index,
@@ -295,7 +295,7 @@ func (a *httpAPI) headers(index uint64, f replica.Freshness) http.Header {
 	return s.header
 }
 
-// ceilMillis returns d in whole milliseconds, never less than d; -1 if negative.
+// ceilMillis returns d in milliseconds, rounded up, or -1 if d is negative.
 func ceilMillis(d time.Duration) int64 {
 	if d < 0 {
 		return -1

@@ -8,12 +8,11 @@ import (
 	"nsqraft/internal/cluster"
 )
 
-// everyTopic asks /lookup and /channels for all topics at once, as in stock. Nothing that
-// changes the registry takes it.
+// everyTopic selects all topics in /lookup and /channels, as in upstream NSQ. Write endpoints
+// reject it.
 const everyTopic = "*"
 
-// everyProducer returns the active nsqds that have a topic, without those that a
-// tombstone hides for each of theirs.
+// everyProducer returns the active nsqds that have at least one topic without a tombstone.
 func (a *httpAPI) everyProducer(v *fsm.View, now time.Time) []cluster.NSQD {
 	all := []cluster.NSQD{}
 	for p := range v.Producers() {
@@ -30,8 +29,8 @@ func (a *httpAPI) everyProducer(v *fsm.View, now time.Time) []cluster.NSQD {
 	return all
 }
 
-// everyChannel returns the channels of all topics, sorted: a name as often as there are
-// topics that have it.
+// everyChannel returns the sorted channels of all topics. A name appears once for each topic that
+// has it.
 func everyChannel(v *fsm.View) (all []string) {
 	for _, topic := range v.TopicNames() {
 		all = append(all, v.Topic(topic).Channels()...)

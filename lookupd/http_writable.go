@@ -14,8 +14,8 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// lookupToWrite answers ?access=w: the nsqds that take messages of a topic, the best first.
-// A topic that is not there yet can be written to as well; an nsqd makes it.
+// lookupToWrite serves /lookup?access=w: the nsqds that accept publishes to a topic, best first.
+// The topic need not exist, because nsqd creates it on the first publish.
 func (a *httpAPI) lookupToWrite(r *http.Request, q *query) (any, error) {
 	if !wire.ValidTopic(q.topic) {
 		return nil, errInvalidTopic
@@ -34,16 +34,16 @@ func (a *httpAPI) lookupToWrite(r *http.Request, q *query) (any, error) {
 	return &httpapi.Response{Value: answer, Header: header}, nil
 }
 
-// A writable is an nsqd that takes messages, and what speaks for another one.
+// A writable is an nsqd that accepts publishes, with the criteria that rank it.
 type writable struct {
 	info     *fsmpb.Producer
-	doubtful bool // it is silent, or the member that it was connected to is gone, and so it may be
-	distance int  // from who asks: 0 its host, then its zone, its region, elsewhere
-	new      bool // it has not got the topic, and so no consumers of it yet
+	doubtful bool // it has missed PINGs or its sessions are orphaned, so it may be down
+	distance int  // from the client: 0 same host, 1 same zone, 2 same region, 3 elsewhere
+	new      bool // it does not have the topic yet, and so no consumers of it
 }
 
-// writable returns the nsqds in the order in which to try them. Among equals it is another
-// each time, so that not all write to one.
+// writable returns the nsqds in the order in which a publisher should try them. Ties are shuffled
+// to spread the load.
 func (a *httpAPI) writable(view *fsm.View, remote string, q *query) []writable {
 	var found []writable
 	now := a.reg.Now()
@@ -70,7 +70,7 @@ func (a *httpAPI) writable(view *fsm.View, remote string, q *query) []writable {
 	return found
 }
 
-// silent reports whether this member is connected to p and two pings have not come.
+// silent reports whether p is connected to this member and has missed two PINGs.
 func (a *httpAPI) silent(p *fsm.Producer) bool {
 	var last int64
 	for _, id := range p.Sessions() {

@@ -15,9 +15,8 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// metrics are what /metrics tells of one member, in a registry of its own. Each
-// is declared here once; what happens on a hot path has its series looked up
-// beforehand.
+// metrics holds the Prometheus metrics of one member, in its own registry. Series that are
+// updated on hot paths are looked up in advance.
 type metrics struct {
 	registry *prometheus.Registry
 
@@ -30,7 +29,7 @@ type metrics struct {
 	raft *replica.Metrics
 }
 
-// newMetrics returns the metrics of a member, still without those of watch.
+// newMetrics returns the metrics of a member. watch adds those that are collected at scrape time.
 func newMetrics() *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
@@ -67,13 +66,13 @@ func newMetrics() *metrics {
 	return m
 }
 
-// watch adds what is read at each scrape: the registry's sizes, the number of
-// connections, and what stats returns.
+// watch registers the metrics that are collected at each scrape: the registry's sizes, the number
+// of connections, and the result of stats.
 func (m *metrics) watch(reg replica.Registry, sessions *sessions, stats func() replica.Stats) {
 	m.registry.MustRegister(&scraper{reg, sessions, stats})
 }
 
-// state adds a gauge that is 1 while something holds, and else 0.
+// state registers a gauge that is 1 while holds returns true, and otherwise 0.
 func (m *metrics) state(name, help string, holds func() bool) {
 	m.gauge(name, help, func() float64 {
 		if holds() {
@@ -87,18 +86,18 @@ func (m *metrics) gauge(name, help string, value func() float64) {
 	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "nsqlookupd_" + name, Help: help}, value))
 }
 
-// watchStorage adds what is read of the data path at each scrape.
+// watchStorage registers the gauges for the state of the data directory.
 func (m *metrics) watchStorage(n *replica.Member) {
 	m.state("data_path_lost", "1 if the data directory was deleted or replaced while this member was running. The member loses its data when it exits.", n.DataPathLost)
 	m.state("snapshot_has_no_room", "1 if the last snapshot failed for lack of disk space. The Raft log grows until a snapshot succeeds.", n.SnapshotWithoutRoom)
 }
 
-// handler answers /metrics.
+// handler returns the handler of /metrics.
 func (m *metrics) handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{})
 }
 
-// countRegistration counts a REGISTER or UNREGISTER by what became of it.
+// countRegistration counts a REGISTER or UNREGISTER by its result.
 func (m *metrics) countRegistration(result fsm.Result, err error) {
 	switch {
 	case errors.Is(err, replica.ErrUnavailable):
@@ -112,7 +111,7 @@ func (m *metrics) countRegistration(result fsm.Result, err error) {
 	}
 }
 
-// countedLookups counts what h answers to /lookup.
+// countedLookups wraps the /lookup handler h and counts its results.
 func (m *metrics) countedLookups(h httpapi.Handler) httpapi.Handler {
 	ok := m.lookups.WithLabelValues("ok")
 	return func(r *http.Request) (any, error) {
@@ -144,8 +143,8 @@ func lookupResult(err error) string {
 	return "error"
 }
 
-// timed observes how long h takes, by route, method and status. Blocking queries
-// are left out: how long they take is the client's choice.
+// timed wraps h and records its duration by route, method and status. Blocking queries are
+// excluded, because the client chooses their duration.
 func (m *metrics) timed(route, method string, h httpapi.Handler) httpapi.Handler {
 	timed := httpapi.Timed(m.requests, route, method, h)
 	return func(r *http.Request) (any, error) {

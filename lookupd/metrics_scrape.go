@@ -6,7 +6,7 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// scraper collects what is a state rather than an event.
+// scraper collects the metrics that describe current state at scrape time.
 type scraper struct {
 	reg      replica.Registry
 	sessions *sessions

@@ -14,11 +14,10 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// Options configure a Server. Each field names its flag in its tag; the
-// configuration file's key is the flag with '-' turned into '_'. DefaultOptions
-// gives the defaults, Validate says in one sentence what does not fit.
+// Options configures a Server. Each field's tag names its flag. The key in the configuration file
+// is the flag name with '_' for '-'. Start from DefaultOptions, and call Validate before use.
 type Options struct {
-	// Stock nsqlookupd's own.
+	// Options of upstream nsqlookupd.
 
 	TCPAddress              string        `flag:"tcp-address" usage:"<addr>:<port> to listen on for TCP clients (nsqd)"`
 	HTTPAddress             string        `flag:"http-address" usage:"<addr>:<port> to listen on for HTTP clients"`
@@ -30,7 +29,7 @@ type Options struct {
 	LogFormat               string        `flag:"log-format" usage:"log format: stock (upstream NSQ's text format) or json"`
 	Verbose                 bool          `flag:"verbose" usage:"accepted for compatibility; has no effect"`
 
-	// The cluster. With none of these given the nsqlookupd is alone and in memory.
+	// Cluster options. Without them, nsqlookupd runs standalone and in memory.
 
 	DataPath       string   `flag:"data-path" usage:"directory for this member's Raft log and snapshots; if empty, nsqlookupd runs standalone and in memory"`
 	NodeID         string   `flag:"node-id" usage:"permanent ID of this member in the cluster (default: the ID stored in --data-path, else the OS hostname)"`
@@ -52,7 +51,7 @@ type Options struct {
 
 	CommittedReadsOnly bool `flag:"committed-reads-only" usage:"serve only committed registrations: without a quorum, close nsqd connections instead of answering PENDING"`
 
-	// Who may come, and how. With none of these given everybody may do everything, as with stock.
+	// TLS and access control. Without them, all requests are allowed, as in upstream NSQ.
 
 	ClientTLSCert string `flag:"tls-cert" usage:"server certificate (PEM) for nsqds and HTTP clients; TLS and plaintext are served on the same ports"`
 	ClientTLSKey  string `flag:"tls-key" usage:"private key (PEM) of --tls-cert"`
@@ -77,8 +76,8 @@ func (o *Options) NoteDefault(flag string) {
 	}
 }
 
-// DefaultOptions returns what a flagless nsqlookupd runs with: stock's
-// defaults, alone and in memory.
+// DefaultOptions returns the options of an nsqlookupd without flags: upstream's defaults,
+// standalone and in memory.
 func DefaultOptions() *Options {
 	host, err := os.Hostname()
 	if err != nil {

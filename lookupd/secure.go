@@ -15,14 +15,14 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// clientCertificates are what this nsqlookupd shows nsqds and HTTP clients, and whom it
-// trusts of them.
+// clientCertificates holds the server certificate for nsqds and HTTP clients, and the CAs that
+// verify their certificates.
 type clientCertificates struct {
 	cert, key, ca string // files; ca may be empty
 	current       atomic.Pointer[tls.Config]
 
 	mu    sync.Mutex
-	known map[*securedConn]struct{} // open connections of clients that have shown a certificate
+	known map[*securedConn]struct{} // open connections whose clients presented a certificate
 }
 
 func loadClientCertificates(cert, key, ca string) (*clientCertificates, error) {
@@ -31,8 +31,8 @@ func loadClientCertificates(cert, key, ca string) (*clientCertificates, error) {
 	return c, c.reload()
 }
 
-// reload reads the files anew: connections made from then on have the new ones. After an error
-// those in use stay.
+// reload reads the files again, for new connections. After an error, the previous certificates
+// remain in use.
 func (c *clientCertificates) reload() error {
 	pair, err := typed.KeyPair(c.cert, c.key)
 	if err != nil {
@@ -51,8 +51,8 @@ func (c *clientCertificates) reload() error {
 	return nil
 }
 
-// hangUpRevoked ends the connections of clients whose certificate has been revoked since, and
-// tells refused of each.
+// hangUpRevoked closes the connections whose client certificate has been revoked, and calls
+// refused for each.
 func (c *clientCertificates) hangUpRevoked(refused func(net.Addr, error)) {
 	config := c.current.Load()
 	if config.VerifyConnection == nil {
@@ -64,14 +64,13 @@ func (c *clientCertificates) hangUpRevoked(refused func(net.Addr, error)) {
 	for _, conn := range open {
 		if err := config.VerifyConnection(conn.tls.Load().ConnectionState()); err != nil {
 			refused(conn.RemoteAddr(), err)
-			conn.Conn.Close() // under who uses it
+			conn.Conn.Close() // close the raw connection, because another goroutine is using the TLS layer
 		}
 	}
 }
 
-// secured returns ln with TLS for clients that speak it. Others go on in plain, unless
-// required. refused, which may be nil, is told with whom no connection came about, and why; who
-// reads has the error too.
+// secured wraps ln to serve TLS and, unless required is set, plaintext on the same port. refused,
+// which may be nil, is called for each failed TLS handshake. Read returns the same error.
 func (c *clientCertificates) secured(ln net.Listener, required bool, refused func(net.Addr, error)) net.Listener {
 	return &securedListener{ln, c, required, refused}
 }
@@ -91,26 +90,27 @@ func (l *securedListener) Accept() (net.Conn, error) {
 	return &securedConn{Conn: conn, certificates: l.certificates, config: l.certificates.current.Load(), required: l.required, refused: l.refused}, nil
 }
 
-// tlsHandshake is the first byte of whoever speaks TLS. Neither HTTP nor NSQ begins with it.
+// tlsHandshake is the first byte of a TLS connection. Neither HTTP nor NSQ's protocol starts with
+// it.
 const tlsHandshake = 0x16
 
-// errPlain ends a connection without TLS where that is required.
+// errPlain rejects a plaintext connection when TLS is required.
 var errPlain = errors.New("the client does not use TLS, but --tls-required is set")
 
-// A securedConn finds out with the first byte whether its client speaks TLS: clients speak
-// first, in both protocols.
+// A securedConn detects TLS from the first byte that the client sends. The client sends first in
+// both HTTP and NSQ's protocol.
 type securedConn struct {
-	net.Conn     // as it was accepted
+	net.Conn     // the raw connection
 	certificates *clientCertificates
 	config       *tls.Config
 	required     bool
 	refused      func(net.Addr, error)
 
-	tls atomic.Pointer[tls.Conn] // nil: it does not, or has not said anything yet
+	tls atomic.Pointer[tls.Conn] // nil for plaintext, and before the first byte
 
-	// Owned by who reads.
+	// Owned by the reading goroutine.
 	begun   bool
-	pending []byte // what was read of a plain one to find out
+	pending []byte // the first byte of a plaintext connection, not yet returned by Read
 }
 
 func (c *securedConn) Read(p []byte) (int, error) {
@@ -177,7 +177,7 @@ func (c *securedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// named says of whom the certificate is that err is about, if it is about one.
+// named adds the certificate's name to err if it is a verification error.
 func named(err error) error {
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(e.UnverifiedCertificates) > 0 {
 		return fmt.Errorf("the certificate of %s: %w", nameOf(e.UnverifiedCertificates[0]), err)
@@ -185,7 +185,8 @@ func named(err error) error {
 	return err
 }
 
-// nameOf returns what a certificate calls its owner.
+// nameOf returns a name for the subject of c: its common name, first DNS name, first IP address
+// or serial number.
 func nameOf(c *x509.Certificate) string {
 	switch {
 	case c.Subject.CommonName != "":
@@ -198,7 +199,7 @@ func nameOf(c *x509.Certificate) string {
 	return "an unnamed client with serial number " + c.SerialNumber.String()
 }
 
-// certificate returns the verified one that the client has shown, nil if there is none.
+// certificate returns the client's verified certificate, or nil.
 func (c *securedConn) certificate() *x509.Certificate {
 	secure := c.tls.Load()
 	if secure == nil {
@@ -210,7 +211,7 @@ func (c *securedConn) certificate() *x509.Certificate {
 	return nil
 }
 
-// A begunConn gives what was read of it already first.
+// A begunConn returns the bytes in begun before it reads from Conn.
 type begunConn struct {
 	net.Conn
 	begun []byte
@@ -225,8 +226,8 @@ func (c *begunConn) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
-// demandTLS answers a request that came in plain with where it is to be asked, as nsqd does with
-// its --tls-required. Probes are answered: who sends them has no certificates.
+// demandTLS rejects plaintext requests with TLS_REQUIRED and the HTTPS port, as nsqd does with
+// --tls-required. Health probes are exempt, because their senders have no certificates.
 func demandTLS(next http.Handler, port int) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, _ := r.Context().Value(connKey{}).(*securedConn)

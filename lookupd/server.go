@@ -26,22 +26,21 @@ import (
 )
 
 const (
-	// leaveTimeout bounds what a graceful stop waits for the cluster to take
-	// over; after it the member just goes, which costs the others a lease.
+	// leaveTimeout limits how long a graceful shutdown waits for the cluster. After it the member
+	// exits anyway, and the others must wait for its lease to expire.
 	leaveTimeout = 2 * time.Second
-	// httpDrain bounds what requests in flight may take at a stop.
+	// httpDrain limits how long a shutdown waits for HTTP requests in flight.
 	httpDrain = 2 * time.Second
-	// aloneWait bounds what a member without others takes to elect itself.
+	// aloneWait limits how long Open waits for a standalone member to elect itself.
 	aloneWait = 5 * time.Second
-	// maxHTTPConns bounds the HTTP connections at one time, blocking queries
-	// included; more wait in accept.
+	// maxHTTPConns limits the concurrent HTTP connections, including blocking queries. Further
+	// connections wait to be accepted.
 	maxHTTPConns = 32768
-	// admitPoll is how often a herd that waits in accept is looked at again.
+	// admitPoll is the interval at which admit checks the write queue.
 	admitPoll = 10 * time.Millisecond
 )
 
-// A Server is one nsqlookupd: a TCP and an HTTP listener over a Raft member's
-// copy of the registry.
+// A Server is one nsqlookupd: a Raft member with TCP and HTTP listeners that serve its registry.
 type Server struct {
 	// Read-only after New.
 	opts *Options
@@ -55,9 +54,9 @@ type Server struct {
 	endRequests  context.CancelFunc
 	tcpListener  net.Listener
 	httpListener net.Listener
-	operatorHTTP net.Listener          // nil: httpListener is for all
-	tls          *replica.Certificates // nil: the members talk in plain
-	certificates *clientCertificates   // nil: so do all clients
+	operatorHTTP net.Listener          // nil if httpListener serves all endpoints
+	tls          *replica.Certificates // nil without TLS between members
+	certificates *clientCertificates   // nil without TLS for clients
 	rules        *rules
 	dialer       dial.Dialer // for the other members
 	world        replica.Environment
@@ -65,9 +64,9 @@ type Server struct {
 	tcp          *wire.Server
 	http         *http.Server
 	operators    *http.Server   // nil without operatorHTTP
-	opened       []func() error // what to close if the next step fails
+	opened       []func() error // cleanup functions for a failed Open
 
-	failed chan error // buffered; the first thing that ended the server
+	failed chan error // buffered; receives the first fatal error
 	wg     sync.WaitGroup
 	close  sync.Once
 	err    error // of Close
@@ -82,8 +81,8 @@ func New(opts *Options, log hclog.Logger) *Server {
 	return &Server{opts: opts, log: log, failed: make(chan error, 1)}
 }
 
-// Open takes the ports, restores what --data-path holds and begins to serve.
-// It does not wait for the cluster. On error nothing is left open.
+// Open binds the ports, restores the state in --data-path and starts serving. It does not wait
+// for the cluster. After an error, nothing is left open.
 func (s *Server) Open() error {
 	s.metrics, s.sessions = newMetrics(), new(sessions)
 	s.requests, s.endRequests = context.WithCancel(context.Background())
@@ -106,7 +105,8 @@ func (s *Server) Open() error {
 	return nil
 }
 
-// listen takes the ports for nsqds and HTTP clients. Who connects waits until they are served.
+// listen binds the ports for nsqds and HTTP clients. Early connections wait in the listen
+// backlog.
 func (s *Server) listen() (err error) {
 	if s.tcpListener, err = net.Listen("tcp", s.opts.TCPAddress); err != nil {
 		return fmt.Errorf("listen for nsqds: %w", err)
@@ -126,8 +126,8 @@ func (s *Server) listen() (err error) {
 	return nil
 }
 
-// loadCertificates reads those for the port between members and for clients, if there are any,
-// and who may do what.
+// loadCertificates reads --auth-file and the certificates for clients and for the Raft port, if
+// they are configured.
 func (s *Server) loadCertificates() (err error) {
 	if s.rules, err = newRules(s.opts.AuthFile, s.log); err != nil {
 		return err
@@ -170,8 +170,8 @@ func (s *Server) expiry() int64 {
 	return typed.Expiry(slices.Collect(maps.Values(s.shown()))...)
 }
 
-// secured returns ln with what clients may speak on it. HTTP clients are told that they have to
-// speak TLS, so that they come again.
+// secured adds TLS to ln if --tls-cert is set. HTTP listeners pass false for required, so that
+// demandTLS can tell plaintext clients to retry with TLS.
 func (s *Server) secured(ln net.Listener, required bool, refused func(net.Addr, error)) net.Listener {
 	if s.certificates == nil {
 		return ln
@@ -179,7 +179,7 @@ func (s *Server) secured(ln net.Listener, required bool, refused func(net.Addr, 
 	return s.certificates.secured(ln, required, refused)
 }
 
-// openStorage opens the data folder. A member that is alone keeps nothing over a restart.
+// openStorage opens the data directory. A standalone member uses memory instead.
 func (s *Server) openStorage() (err error) {
 	if !s.opts.member().Clustered() {
 		s.world.Store = replica.MemoryStorage(s.opts.NodeID)
@@ -193,7 +193,7 @@ func (s *Server) openStorage() (err error) {
 	return nil
 }
 
-// openPort takes the port between members. One that is alone has none.
+// openPort binds the Raft port. A standalone member has none.
 func (s *Server) openPort() (err error) {
 	if !s.opts.member().Clustered() {
 		return nil
@@ -210,7 +210,7 @@ func (s *Server) openReplica() (err error) {
 	s.world.Fatal, s.world.Metrics = s.fail, s.metrics.raft
 	s.world.HTTP = s.operatorAddress()
 	s.world.TCP = net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.TCPAddr())))
-	if s.opts.TLSRequired { // so that nobody shows a token in plain first
+	if s.opts.TLSRequired { // so that no client first sends its token in plaintext
 		s.world.HTTP = "https://" + s.world.HTTP
 	}
 	s.opened = append(s.opened, s.dialer.Close)
@@ -226,8 +226,8 @@ func (s *Server) openReplica() (err error) {
 	}
 	s.opened = append(s.opened, s.member.Close)
 	if !s.opts.member().Clustered() {
-		// Stock answers from the moment it listens; what connects until then
-		// waits in the backlog.
+		// Upstream nsqlookupd serves as soon as it listens. Until this member is ready,
+		// connections wait in the listen backlog.
 		s.member.AwaitReady(aloneWait)
 	}
 	s.metrics.watch(s.member, s.sessions, s.member.Stats)
@@ -238,19 +238,19 @@ func (s *Server) openReplica() (err error) {
 	return nil
 }
 
-// operatorAddress returns where this member answers those who operate the cluster.
+// operatorAddress returns the advertised address of this member's admin endpoints.
 func (s *Server) operatorAddress() string {
 	if s.operatorHTTP == nil {
 		return net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.HTTPAddr())))
 	}
-	host, _, _ := net.SplitHostPort(s.opts.OperatorHTTPAddress) // it was listened on
+	host, _, _ := net.SplitHostPort(s.opts.OperatorHTTPAddress) // valid, because Listen accepted it
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = s.opts.BroadcastAddress
 	}
 	return net.JoinHostPort(host, strconv.Itoa(portOf(s.operatorHTTP.Addr())))
 }
 
-// serveSessions begins to answer nsqds.
+// serveSessions starts serving nsqd connections.
 func (s *Server) serveSessions() error {
 	welcome, err := encodeWelcome(s.opts.BroadcastAddress, portOf(s.TCPAddr()), portOf(s.HTTPAddr()))
 	if err != nil {
@@ -275,7 +275,7 @@ func (s *Server) serveSessions() error {
 	return nil
 }
 
-// serveHTTP begins to answer HTTP clients.
+// serveHTTP starts serving HTTP clients.
 func (s *Server) serveHTTP() error {
 	api := newHTTPAPI(s.requests, s.member, s.member, s.sessions, s.metrics, s.log, s.opts.TombstoneLifetime)
 	api.full, api.rules = s.tcp.Full, s.rules
@@ -293,7 +293,7 @@ func (s *Server) serveHTTP() error {
 	return nil
 }
 
-// complete adds to what the member says of the cluster.
+// complete fills in the fields of the cluster status that the Raft member does not know.
 func (s *Server) complete(st *cluster.Status) {
 	view := s.member.View()
 	st.Absent = s.absent.with(st.Absent, view)
@@ -315,8 +315,8 @@ func (s *Server) serveAt(ln net.Listener, handler http.Handler) *http.Server {
 	return server
 }
 
-// admit holds a herd in accept while the writer has more than half of what it
-// can queue: commands that wait there would time out.
+// admit delays accepting nsqd connections while the write queue is more than half full, because
+// their commands would time out.
 func (s *Server) admit(ctx context.Context) error {
 	for s.member.Crowded() {
 		select {
@@ -328,8 +328,8 @@ func (s *Server) admit(ctx context.Context) error {
 	return nil
 }
 
-// Failed delivers the error that ended the server from within: it can no
-// longer keep its promises, and the process should end.
+// Failed returns a channel that receives a fatal error. The server can then no longer meet its
+// guarantees, and the process should exit.
 func (s *Server) Failed() <-chan error { return s.failed }
 
 func (s *Server) fail(err error) {
@@ -348,7 +348,8 @@ func (s *Server) fail(err error) {
 func (s *Server) TCPAddr() net.Addr  { return s.tcpListener.Addr() }
 func (s *Server) HTTPAddr() net.Addr { return s.httpListener.Addr() }
 
-// Reload reads the certificates and --auth-file anew. Of what cannot be read the old stays.
+// Reload reads the certificates and --auth-file again, and disconnects clients that are no longer
+// allowed. If a file cannot be read, its previous content remains in effect.
 func (s *Server) Reload() error {
 	err := s.rules.reload()
 	s.sessions.CloseRefused()
@@ -363,14 +364,14 @@ func (s *Server) Reload() error {
 	return err
 }
 
-// refused says why there is no TLS connection with somebody, or is none any more.
+// refused logs a TLS connection that was rejected or closed.
 func (s *Server) refused(remote net.Addr, err error) {
 	s.log.Warn("TLS connection refused", "remote", remote, "why", err)
 }
 
-// Close stops gracefully, within a few seconds: leadership is handed on, what
-// is in flight is committed, and the producers registered here stay listed
-// until they have come back or the grace is over. It may be called twice.
+// Close shuts down gracefully within a few seconds. It transfers leadership and commits pending
+// mutations. The nsqds registered here stay listed until they reconnect or the grace period
+// expires. Close may be called more than once.
 func (s *Server) Close() error {
 	s.close.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)

@@ -28,20 +28,20 @@ const (
 	commandTimeout = 10 * time.Second // from a command's first byte to its last, IDENTIFY's body included
 	writeTimeout   = 5 * time.Second  // for a peer that does not read its answers
 
-	// minIdleTimeout is the least time without a byte after which a connection
-	// counts as half-open; stock waits for ever. Four of nsqd's pings.
+	// minIdleTimeout is the minimum idle time after which a connection is considered half-open.
+	// It equals four PING intervals of nsqd. Upstream nsqlookupd waits forever.
 	minIdleTimeout = time.Minute
 
 	// endTimeout is how long a background mutation may wait for a leader. If the end of a
 	// session is lost that way, the member later ends it as a session without a connection.
 	endTimeout = 10 * time.Second
 
-	// silenceRetry is how soon a SetActive that failed is tried again.
+	// silenceRetry is the delay before a failed SetActive is retried.
 	silenceRetry = 10 * time.Second
 
-	// missedPings is how long a connection is silent when two of nsqd's pings, one every
-	// 15 s, have not come. That ends nothing by itself: see session.missPings, which
-	// looks again every missedRetry.
+	// missedPings is the idle time that means two missed PINGs; nsqd sends one every 15 s. It
+	// does not close the connection by itself. See session.missPings, which then runs every
+	// missedRetry.
 	missedPings = 31 * time.Second
 	missedRetry = 5 * time.Second
 
@@ -51,21 +51,21 @@ const (
 
 const magicV1 = "  V1"
 
-// errBrokenConn: the peer, or this member, has closed the connection.
+// errBrokenConn means that the peer or this member has closed the connection.
 var errBrokenConn = errors.New("connection closed")
 
-// errReplaced: another connection of an nsqd that calls itself the same has come, and
-// nothing was heard on this one since.
+// errReplaced closes a connection that has been silent since a newer connection identified with
+// the same address.
 var errReplaced = errors.New("the connection missed two PINGs, and the nsqd has a newer connection")
 
-// errSessionEnded: the registry does not have the session any more, so that
-// its nsqd must reconnect and replay.
+// errSessionEnded means that the registry no longer has the session, so the nsqd must reconnect
+// and register again.
 var errSessionEnded = errors.New("the session is no longer in the registry")
 
 // errNotCommitted closes a connection whose command was neither committed nor deferred.
 var errNotCommitted = errors.New("command not committed")
 
-// v1 serves nsqds' connections: the V1 protocol of port 4160.
+// v1 serves the V1 TCP protocol that nsqds use on port 4160.
 type v1 struct {
 	reg      replica.Registry
 	sessions *sessions
@@ -78,15 +78,14 @@ type v1 struct {
 
 	departures departures
 	absent     absentees
-	rules      *rules // nil: everybody may register
+	rules      *rules // nil disables access control
 
 	// Owned by followDepartures.
 	quorumSince time.Time // when the member was last without a quorum
-	renewed     uint64    // up to which index of the journal nothing is left to renew
+	renewed     uint64    // the audit log needs no renewals up to this index
 }
 
-// newV1 serves connections to the lookupd that describes itself by welcome, as
-// encodeWelcome gives it.
+// newV1 returns the protocol handler. welcome is the IDENTIFY response, from encodeWelcome.
 func newV1(reg replica.Registry, sessions *sessions, m *metrics, logger hclog.Logger, welcome []byte, inactive time.Duration) *v1 {
 	return &v1{reg: reg, sessions: sessions, metrics: m, logger: logger, welcome: welcome, inactive: inactive, grace: replica.DefaultOptions().SessionGrace}
 }
@@ -102,13 +101,12 @@ func (v *v1) enableOverlay(member overlay.Member, limit int) *overlay.Overlay {
 	return o
 }
 
-// idleTimeout is how long a connection may send nothing. By then its producer
-// has been hidden as inactive for as long as it took to become so.
+// idleTimeout returns how long an identified connection may be silent before it is closed: twice
+// --inactive-producer-timeout, and at least minIdleTimeout.
 func (v *v1) idleTimeout() time.Duration { return max(2*v.inactive, minIdleTimeout) }
 
-// Handle serves one connection from its magic to its end, the handler of a
-// wire.Server. The connection is closed, and its session's end is on its way,
-// when it returns.
+// Handle is the handler of a wire.Server. It serves one connection until that closes. When it
+// returns, the connection is closed and session.end has run.
 func (v *v1) Handle(conn net.Conn) {
 	defer conn.Close()
 	remote := conn.RemoteAddr().String()
@@ -152,15 +150,14 @@ func (v *v1) Handle(conn net.Conn) {
 	v.logger.Info(fmt.Sprintf("PROTOCOL(V1): [%s] exiting ioloop", remote))
 }
 
-// session is one nsqd's V1 connection from magic to close.
+// session is one V1 connection of an nsqd.
 //
-// One goroutine serves it, in rounds: it takes all commands that have arrived,
-// submits their mutations, so that pipelined REGISTERs share batches, and then
-// answers them in order, each once its proposal has committed. A mutation that is not
-// committed in time goes to the overlay and is answered with PENDING. Without an
-// overlay the connection closes instead.
+// One goroutine serves it in rounds. A round reads all commands that have arrived and submits
+// their mutations, so that pipelined REGISTERs share batches. It then answers them in order, each
+// after its proposal has committed. A mutation that is not committed in time goes to the overlay
+// and is answered with PENDING. Without an overlay the connection closes instead.
 type session struct {
-	*v1    // read-only, as all of this paragraph
+	*v1    // the fields of this group are read-only
 	conn   net.Conn
 	remote string
 	ctx    context.Context // ends with the connection
@@ -169,13 +166,13 @@ type session struct {
 	lastUpdate atomic.Int64
 
 	info  *fsmpb.Producer // read-only once the session is live
-	token string          // that it has shown, for CloseRefused
-	// farewell: it says BYE when it ends with nothing left.
+	token string          // from IDENTIFY, for CloseRefused
+	// farewell is true if the nsqd sends BYE when it exits without messages.
 	farewell bool
-	rival    atomic.Pointer[rival] // who has connected since under the same name; nil: nobody, or this one was heard since
-	heard    atomic.Bool           // this one was heard after another had connected under its name
+	rival    atomic.Pointer[rival] // a newer connection with the same address; nil if none, or after speak
+	heard    atomic.Bool           // this connection sent a command after a rival had connected
 
-	// Owned by the goroutine in serve, as all below; id is zero until IDENTIFY.
+	// The remaining fields are owned by the goroutine in serve. id is zero until IDENTIFY.
 	id         fsm.SessionID
 	identified bool
 	r          *bufio.Reader
@@ -190,30 +187,30 @@ type session struct {
 	registered     bool             // the nsqd has sent a REGISTER
 	state          string           // of the last SetState
 
-	silentAt time.Time         // when fallSilent is due; zero: not at all
-	missedAt time.Time         // when missPings is; zero: not identified
-	among    bool              // when last heard, its nsqd had other sessions too
-	missing  bool              // when last heard, something was set aside of it
-	ended    bool              // by its nsqd
+	silentAt time.Time         // when fallSilent is due; zero: never
+	missedAt time.Time         // when missPings is due; zero before IDENTIFY
+	among    bool              // at the last PING, the nsqd had other sessions too
+	missing  bool              // at the last PING, some of its registrations were set aside
+	ended    bool              // the nsqd closed the connection
 	replayed *replica.Proposal // the FinishReplay; nil: none yet
 	silent   *replica.Proposal // the SetActive{false}; nil: active
 }
 
-// answer is one reply that is owed.
+// answer is one response that has not been written yet.
 type answer struct {
 	text     []byte
 	mutation *fsmpb.Mutation   // that the overlay may defer, or nil
 	proposal *replica.Proposal // nil: nothing to wait for
 	ping     bool              // a PING of an identified nsqd
-	state    string            // what it says of itself with it
+	state    string            // the state that the nsqd sent with the PING
 	identify bool              // the answer to IDENTIFY
 	counted  bool              // a REGISTER or UNREGISTER
 }
 
 var okText = []byte("OK")
 
-// serve takes commands and answers them until the connection ends, or its right
-// to be heard. The error, if any, is why the peer is left without a word.
+// serve reads and answers commands until the connection closes or must be closed. A non-nil error
+// is the reason for closing it without a response.
 func (s *session) serve() error {
 	for {
 		if err := s.awaitCommand(); err != nil {
@@ -236,8 +233,8 @@ func (s *session) serve() error {
 	}
 }
 
-// unlessClosed is err, or nil if that says only that the connection is closed, by
-// the peer or by this member, which then had its own word to say.
+// unlessClosed returns nil for errBrokenConn and err otherwise. A close by the peer is normal,
+// and a close by this member was already logged.
 func unlessClosed(err error) error {
 	if errors.Is(err, errBrokenConn) {
 		return nil
@@ -245,8 +242,8 @@ func unlessClosed(err error) error {
 	return err
 }
 
-// awaitCommand returns when there is something to read. Meanwhile it watches how
-// long the peer is silent.
+// awaitCommand waits until there is data to read. Meanwhile it handles the timers for missed
+// PINGs, inactivity and the idle timeout.
 func (s *session) awaitCommand() error {
 	if s.r.Buffered() > 0 {
 		return nil
@@ -274,7 +271,8 @@ func (s *session) awaitCommand() error {
 	}
 }
 
-// patience is how long the peer may send nothing: an nsqd identifies at once.
+// patience returns the idle timeout. It is shorter before IDENTIFY, which an nsqd sends
+// immediately.
 func (s *session) patience() time.Duration {
 	if !s.identified {
 		return minIdleTimeout
@@ -282,9 +280,8 @@ func (s *session) patience() time.Duration {
 	return s.idleTimeout()
 }
 
-// takeCommands carries out the commands that have arrived, up to the last that
-// is there in whole, the first of them in any case. last: nothing is to be read
-// any more once the answers are given.
+// takeCommands executes at least one command, and then all further commands that are completely
+// buffered. If last is true, the connection must close after the responses are written.
 func (s *session) takeCommands() (last bool, err error) {
 	for len(s.owed) == 0 || s.lineBuffered() || s.readsAhead() {
 		if !s.lineBuffered() {
@@ -292,8 +289,8 @@ func (s *session) takeCommands() (last bool, err error) {
 		}
 		a, err := s.takeCommand()
 		if refused := (*wire.Error)(nil); errors.As(err, &refused) {
-			// As in stock, every error ends the connection; what was asked before it
-			// is answered before it.
+			// As in upstream NSQ, every error closes the connection. Earlier commands are
+			// answered first.
 			s.logger.Error(fmt.Sprintf("[%s] - %s", s.remote, err))
 			a, last, err = answer{text: []byte(refused.Error())}, true, nil
 		}
@@ -327,8 +324,8 @@ func (s *session) lineBuffered() bool {
 	return bytes.IndexByte(buffered, '\n') >= 0
 }
 
-// answerOwed gives the answers of the round, which is then over. An error: the
-// connection ends without the rest of them.
+// answerOwed writes the responses of the round and ends it. After an error, the connection must
+// close without the remaining responses.
 func (s *session) answerOwed() error {
 	defer s.endRound()
 	if s.rejectsPending && s.round.deferred {
@@ -348,11 +345,11 @@ func (s *session) answerOwed() error {
 
 func (s *session) endRound() {
 	s.resetRound()
-	clear(s.owed) // they hold on to their mutations
+	clear(s.owed) // release the mutations
 	s.owed = s.owed[:0]
 }
 
-// give waits for what the answer depends on and writes it.
+// give waits for the commit that a depends on, if any, and writes the response.
 func (s *session) give(a answer) error {
 	if a.proposal != nil && !a.proposal.Settled() {
 		// The earlier answers need not wait for this commit.

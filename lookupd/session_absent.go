@@ -18,33 +18,34 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// An nsqd that ends with nothing left says BYE. One that goes without has been killed, has lost
-// its host, or keeps messages for its next start: nobody is told of them but by who remembers
-// it. So the registry does, in the journal.
+// An nsqd that exits without messages sends BYE. One that disconnects without BYE was killed,
+// lost its host, or keeps messages for its next start. Nothing else would report those messages,
+// so the registry records the nsqd as absent in the audit log.
 const (
-	// absentAfter is how long an nsqd that is only started again may take.
+	// absentAfter is the time allowed for a restart before an absence is recorded.
 	absentAfter = 5 * time.Second
-	// absentShown is when who asks this member is told already; a BYE is there long before.
+	// absentShown is the time after which this member's own status reports the absence. A BYE
+	// arrives much sooner.
 	absentShown = time.Second
-	// farewellKept is how long a BYE is remembered: the other connections of its nsqd end in a
-	// moment, or have just ended.
+	// farewellKept is how long a BYE is remembered. The nsqd's other connections close shortly
+	// before or after it.
 	farewellKept = time.Minute
-	// mostAbsent bounds those who are missed at one time, mostFarewells those who are not.
+	// mostAbsent limits the pending absences, and mostFarewells the remembered BYEs.
 	mostAbsent    = 1000
 	mostFarewells = 10_000
 )
 
-// absentees are the nsqds whose connection has just ended, and those that said BYE. The zero
-// value is empty and ready to use.
+// absentees tracks the nsqds that have just disconnected, and those that have sent BYE. The zero
+// value is ready to use.
 type absentees struct {
 	mu        sync.Mutex
 	missed    map[string]absentee  // by instance
-	farewells map[string]time.Time // the same
+	farewells map[string]time.Time // by instance
 }
 
 type absentee struct {
 	info  *fsmpb.Producer
-	moved bool // it was started again with another address
+	moved bool // it restarted with another broadcast address
 	cluster.Absence
 }
 
@@ -59,8 +60,8 @@ func (a *absentees) miss(info *fsmpb.Producer) {
 	}
 }
 
-// arrive looks whether an nsqd that has just come is one that is missed, be it at another address:
-// from the same host, at the same ports.
+// arrive handles an nsqd that has just identified. It cancels a pending absence with the same
+// address, and marks one with the same host and ports as moved.
 func (a *absentees) arrive(info *fsmpb.Producer) {
 	host := func(p *fsmpb.Producer) string {
 		host, _, _ := net.SplitHostPort(p.RemoteAddress)
@@ -98,7 +99,7 @@ func (a *absentees) excuse(instance string) {
 	delete(a.missed, instance)
 }
 
-// due returns those that have been missed for long enough, by instance.
+// due returns the absences that are older than absentAfter, by instance.
 func (a *absentees) due() map[string]absentee {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -113,8 +114,9 @@ func (a *absentees) due() map[string]absentee {
 	return due
 }
 
-// with returns those that the registry knows to be absent, and with them those that are about to be. What
-// it knows of one that was back meanwhile, and has gone again, is no news of it.
+// with returns the absences in known, which come from the registry, plus the pending ones older
+// than absentShown. It drops a known absence if the nsqd has since returned and disconnected
+// again.
 func (a *absentees) with(known []cluster.Absence, view *fsm.View) []cluster.Absence {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -142,8 +144,8 @@ func (a *absentees) settled(instance string) {
 	delete(a.missed, instance)
 }
 
-// bye takes the word of an nsqd that has ended with nothing left: BYE ADDRESS INSTANCE
-// and, where one is needed, a token; on a connection without a session.
+// bye handles "BYE ADDRESS INSTANCE [TOKEN]", by which an nsqd reports that it has exited without
+// messages. The nsqd sends it on a connection without a session.
 func (s *session) bye(args []string) (answer, error) {
 	token := ""
 	if len(args) == 3 {
@@ -163,7 +165,8 @@ func (s *session) bye(args []string) (answer, error) {
 	return answer{text: okText, proposal: s.endAbsence(s.ctx, args[0], args[1])}, nil
 }
 
-// endAbsence has the registry know that an nsqd is missed no more; nil if it is not.
+// endAbsence proposes a record that ends the absence of nsqd. It returns nil if no absence is
+// recorded.
 func (v *v1) endAbsence(ctx context.Context, nsqd, instance string) *replica.Proposal {
 	for _, missed := range replica.Absences(v.reg.View(), time.Now()) {
 		if missed.NSQD == nsqd {
@@ -173,8 +176,8 @@ func (v *v1) endAbsence(ctx context.Context, nsqd, instance string) *replica.Pro
 	return nil
 }
 
-// noteAbsent has the registry remember who is missed. Every member that had a connection does
-// so; the journal keeps one entry.
+// noteAbsent records the absences that are due. Every member that had a connection to the nsqd
+// does this, and the audit log keeps one entry.
 func (v *v1) noteAbsent(ctx context.Context) {
 	if v.reg.CommandSet() < fsm.CommandSetOf(fsm.Record("", nil)) {
 		return
@@ -187,8 +190,9 @@ func (v *v1) noteAbsent(ctx context.Context) {
 	}
 }
 
-// note has the registry know what became of one who is missed, and returns true once this member's
-// copy of it does, which may lag behind: it tells of who was missed at that address before until then.
+// note proposes the record for one pending absence. It returns true when the absence can be
+// dropped: the local registry shows the record, or none is needed or accepted. Until then, a
+// lagging local registry could report an earlier absence at the same address.
 func (v *v1) note(ctx context.Context, instance string, m *absentee) bool {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
@@ -209,11 +213,12 @@ func (v *v1) note(ctx context.Context, instance string, m *absentee) bool {
 	return errors.Is(err, replica.ErrRejected)
 }
 
-// absenceID is that of the journal's entry, of which there is one however many members miss the nsqd.
+// absenceID returns the ID of an absence in the audit log. It is the same on all members, so
+// there is only one entry.
 func absenceID(nsqd, instance string) string { return cluster.AbsencePrefix + nsqd + "/" + instance }
 
 func (v *v1) submitAbsence(ctx context.Context, instance string, a cluster.Absence) *replica.Proposal {
-	text, _ := json.Marshal(a) // it is made of strings and a time
+	text, _ := json.Marshal(a) // cannot fail: only strings and a time
 	id := absenceID(a.NSQD, instance)
 	if a.Over {
 		id += "/over"
@@ -221,7 +226,8 @@ func (v *v1) submitAbsence(ctx context.Context, instance string, a cluster.Absen
 	return v.reg.Submit(ctx, fsm.Record(id, text))
 }
 
-// renewMemories has the journal keep who is missed, however much else is written to it.
+// renewMemories commits replica.Renewals, so that other audit log entries never evict the records
+// of absent nsqds.
 func (v *v1) renewMemories(ctx context.Context) {
 	view := v.reg.View()
 	if view.JournalChanged() == v.renewed {

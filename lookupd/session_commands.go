@@ -18,15 +18,15 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// maxField bounds the strings of an IDENTIFY: no host name is longer, and all
-// of them are kept by every member for ever and answered with every lookup.
+// maxField is the maximum length of a string in IDENTIFY. No host name is longer. Every member
+// stores these strings and returns them in every lookup.
 const maxField = 255
 
-// exec carries out one line. A *wire.Error in the chain of the error is for the
-// client, any other ends the connection without a word.
+// exec executes one command line. An error that wraps a *wire.Error is sent to the client. Any
+// other error closes the connection without a response.
 func (s *session) exec(line []byte) (answer, error) {
-	// As stock: the whole line trimmed of white space, then cut at each single
-	// space, so that two in a row hold an empty argument.
+	// As in upstream NSQ, trim the line and split at every space, so that two consecutive spaces
+	// enclose an empty argument.
 	name, rest, found := strings.Cut(string(bytes.TrimSpace(line)), " ")
 	var args []string
 	if found {
@@ -51,7 +51,7 @@ func (s *session) identify() (answer, error) {
 	if s.identified {
 		return answer{}, &wire.Error{Code: "E_INVALID", Text: "cannot IDENTIFY again"}
 	}
-	// The body may be a while in coming; what came before is answered now.
+	// The body may arrive late, so answer the earlier commands first.
 	if err := s.answerOwed(); err != nil {
 		return answer{}, err
 	}
@@ -80,7 +80,7 @@ func (s *session) identify() (answer, error) {
 		s.tracked = o.Track(s.id, p, func() { s.conn.Close() })
 	}
 	s.lastUpdate.Store(time.Now().UnixNano())
-	// Before it can be committed, so that the reaper never takes it for a
+	// Add the session before it can be committed, so that endStrays never mistakes it for a
 	// session without a connection.
 	a := s.open(s.sessions.add(s))
 	a.text, a.identify = s.welcome, true
@@ -112,9 +112,10 @@ func (s *session) unregister(args []string) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
-	// Until its replay has finished, orphaned sessions of the same nsqd may
-	// hold what this one does not, and lose it by the same command. And what
-	// another session has withdrawn is set aside until this one says so too.
+	// An UNREGISTER can matter even if this session lacks the name. Until the nsqd has sent all
+	// its registrations, its orphaned sessions may hold the name, and this command removes it
+	// from them too. Also, a name that another session has withdrawn stays set aside until this
+	// session withdraws it as well.
 	changes := func(v *fsm.View) bool {
 		own := v.Session(s.id)
 		return own != nil && (!own.Replayed || own.Aside > 0) || v.Holds(s.id, topic, channel)
@@ -136,7 +137,7 @@ func (s *session) unregister(args []string) (answer, error) {
 	return a, nil
 }
 
-// names checks the arguments of REGISTER and UNREGISTER.
+// names validates and returns the arguments of REGISTER or UNREGISTER.
 func (s *session) names(command string, args []string) (topic, channel string, err error) {
 	if !s.identified {
 		return "", "", &wire.Error{Code: "E_INVALID", Text: "client must IDENTIFY"}
@@ -168,15 +169,14 @@ func (s *session) logChange(command, topic, channel string) {
 	s.logger.Info(fmt.Sprintf("DB: client(%s) %s category:%s key:%s subkey:%s", s.remote, command, category, topic, channel))
 }
 
-// identifiedAt starts to watch the PINGs.
+// identifiedAt starts the timers for missed PINGs.
 func (s *session) identifiedAt(now time.Time) {
 	s.lastUpdate.Store(now.UnixNano())
 	s.silentAt, s.missedAt = now.Add(s.inactive), now.Add(missedPings)
 }
 
-// pinged takes a PING of an identified nsqd, when all that was asked before it has
-// been answered. Nothing is waited for, and in
-// the ordinary case nothing is submitted.
+// pinged handles a PING of an identified nsqd, after all earlier commands have been answered. It
+// does not wait for commits, and usually submits nothing.
 func (s *session) pinged(now time.Time, state string) error {
 	last := time.Unix(0, s.lastUpdate.Swap(now.UnixNano()))
 	if s.logger.IsDebug() {
@@ -188,7 +188,7 @@ func (s *session) pinged(now time.Time, state string) error {
 		return errSessionEnded
 	}
 	v := s.reg.View()
-	// A stock nsqd registers all it has before its first PING.
+	// An upstream nsqd sends all its registrations before its first PING.
 	if s.replayed == nil || s.replayed.Failed() || s.replayed.Settled() && v.Outdated(s.id) {
 		s.replayed = s.background(fsm.FinishReplay(s.id.Serial))
 		for _, replaced := range s.sessions.interrupted.release(fsm.ProducerID(s.info)) {
@@ -213,7 +213,8 @@ func (s *session) pinged(now time.Time, state string) error {
 	return nil
 }
 
-// stateOf returns what an nsqd says of itself with a PING. Stock's says nothing.
+// stateOf returns the state that an nsqd sends as the argument of PING, or "" if it is missing or
+// invalid. Upstream nsqd sends none.
 func stateOf(args []string) string {
 	if len(args) == 0 || len(args[0]) > fsm.MaxState || strings.ContainsFunc(args[0], func(r rune) bool { return r < 'a' || r > 'z' }) {
 		return ""
@@ -221,16 +222,16 @@ func stateOf(args []string) string {
 	return args[0]
 }
 
-// stillMissing reports whether something is set aside of the session now and was at the
-// PING before: its nsqd would have withdrawn it by now if it had it no more.
+// stillMissing reports whether the session had registrations set aside at both this PING and the
+// previous one. If the nsqd no longer had them, it would have withdrawn them by now.
 func (s *session) stillMissing(own *fsm.Session) bool {
 	before := s.missing
 	s.missing = own != nil && own.Aside > 0
 	return before && s.missing
 }
 
-// gone reports whether the registry has lost the session. The local copy may
-// lag behind what was acknowledged, so its word is taken for "there" only.
+// gone reports whether the registry has dropped the session. The local registry may lag, so a
+// missing session is confirmed with a linearizable read.
 func (s *session) gone() bool {
 	if s.reg.View().Session(s.id) != nil || s.deferring() || s.restorable() {
 		return false
@@ -241,9 +242,8 @@ func (s *session) gone() bool {
 	return err == nil && v.Session(s.id) == nil
 }
 
-// fallSilent hides the producer, as far as this session goes: no PING for
-// --inactive-producer-timeout. Until that is committed it is looked at again
-// every silenceRetry.
+// fallSilent marks the session inactive after --inactive-producer-timeout without a PING. Until
+// that is committed, it is called again every silenceRetry.
 func (s *session) fallSilent() {
 	if s.silent == nil || s.silent.Failed() {
 		s.silent = s.setActive(false)
@@ -258,8 +258,8 @@ func (s *session) setActive(active bool) *replica.Proposal {
 	return s.background(fsm.SetActive(s.id.Serial, active))
 }
 
-// badBody gives IDENTIFY's errors of wire.ReadBody their text. Where stock has
-// none (it panics, or takes gigabytes) the words are stock nsqd's.
+// badBody converts an error of wire.ReadBody to IDENTIFY's protocol error. Where upstream
+// nsqlookupd has no error (it panics or allocates gigabytes), the text is upstream nsqd's.
 func badBody(err error) error {
 	var size *wire.SizeError
 	text := "IDENTIFY failed to read body"
@@ -276,10 +276,10 @@ func badBody(err error) error {
 	return fmt.Errorf("%w - %w", &wire.Error{Code: "E_BAD_BODY", Text: text}, err)
 }
 
-// decodeProducer reads an IDENTIFY's body. What it accepts can go into the log:
-// valid UTF-8 without control characters, bounded, ports that exist.
+// decodeProducer parses and validates the body of IDENTIFY. The result is safe to store in the
+// log: strings are bounded, valid UTF-8 without control characters, and ports are in range.
 func decodeProducer(body []byte) (p *fsmpb.Producer, peer wire.Identity, err error) {
-	// As in stock, U+FFFD takes the place of what is no UTF-8.
+	// As in upstream NSQ, invalid UTF-8 is replaced with U+FFFD.
 	if err := json.Unmarshal(body, &peer); err != nil {
 		return nil, peer, fmt.Errorf("%w - %w", &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY failed to decode JSON body"}, err)
 	}
@@ -316,7 +316,8 @@ func decodeProducer(body []byte) (p *fsmpb.Producer, peer wire.Identity, err err
 	}, peer, nil
 }
 
-// mayRegister returns what an nsqd is told that may not.
+// mayRegister returns E_UNAUTHORIZED unless token or the connection's certificate has the nsqd
+// role.
 func (s *session) mayRegister(token string) error {
 	if s.rules == nil {
 		return nil
@@ -327,8 +328,8 @@ func (s *session) mayRegister(token string) error {
 	return nil
 }
 
-// encodeWelcome returns what IDENTIFY is answered: how nsqds reach this
-// lookupd, keys in stock's order.
+// encodeWelcome returns the IDENTIFY response, which tells nsqds how to reach this nsqlookupd.
+// The keys are in upstream's order.
 func encodeWelcome(broadcastAddress string, tcpPort, httpPort int) ([]byte, error) {
 	hostname, err := os.Hostname()
 	if err != nil {

@@ -9,14 +9,15 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// An nsqd that ends closes its connections, and each member ends the session that it holds.
-// On a member that has died a moment before nobody does, and the nsqd would be listed for
-// --session-grace. So who has seen it go looks for what is left of it.
+// When an nsqd exits, each member ends its own session of that nsqd. A member that has just
+// failed cannot, so the nsqd would stay listed for --session-grace. A member that saw the nsqd
+// disconnect therefore removes its orphaned sessions too.
 const (
-	// departureTick is how often: an nsqd that has only lost its connections is back
-	// before the first time.
+	// departureTick is the interval between checks. An nsqd that has only lost its connections
+	// reconnects before the first one.
 	departureTick = time.Second
-	// departureTime is for how long: by then a member that has died is known to be dead.
+	// departureTime is how long the checks continue. By then, the sessions of a failed member are
+	// orphaned.
 	departureTime = 10 * time.Second
 )
 
@@ -24,7 +25,7 @@ const (
 // departureTime. The zero value is empty and ready to use.
 type departures struct {
 	mu   sync.Mutex
-	last map[string]time.Time // when, by ProducerID
+	last map[string]time.Time // time of the disconnect, by ProducerID
 }
 
 func (d *departures) note(producer string) {
@@ -36,7 +37,7 @@ func (d *departures) note(producer string) {
 	d.last[producer] = time.Now()
 }
 
-// recent returns them, and forgets the others.
+// recent returns the ProducerIDs noted within departureTime, and drops older entries.
 func (d *departures) recent() (producers []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -50,8 +51,8 @@ func (d *departures) recent() (producers []string) {
 	return producers
 }
 
-// followDepartures ends what nsqds that have gone have left on members that have died, and has
-// the registry remember those that went without a word. It returns when ctx ends.
+// followDepartures removes the orphaned sessions of nsqds that have exited, and records the nsqds
+// that disconnected unexpectedly. It runs until ctx is done.
 func (v *v1) followDepartures(ctx context.Context) {
 	tick := time.NewTicker(departureTick)
 	defer tick.Stop()
@@ -73,7 +74,8 @@ func (v *v1) reviewDepartures(ctx context.Context) {
 		}
 	}
 	if o := v.sessions.overlay(); o != nil && o.Leaderless() {
-		// The registry cannot show who has left, so the deadlines start when it can.
+		// Without a leader the registry cannot show disconnects, so the deadlines start when the
+		// quorum returns.
 		v.departures.postpone()
 		v.quorumSince = time.Now()
 		return

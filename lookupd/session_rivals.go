@@ -8,26 +8,28 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// Two connections under one name are an nsqd that has connected again, whose older
-// connection is half dead, or two nsqds that announce the same address: cloned hosts, two
-// installations behind one. Nobody can say which when the second identifies, but the
-// older one of two nsqds will be heard again. Until then the older session is set aside
-// if both may be one nsqd, so that what that one has no more vanishes at once.
+// Two connections with the same address have two possible causes. One nsqd may have reconnected
+// while its old connection is half-open. Or two nsqds advertise the same address, such as cloned
+// hosts or two installations behind one address. The cases look alike at IDENTIFY, but only in
+// the second does the older connection send commands again. Until it does, the older session is
+// set aside if both may belong to one nsqd, so that registrations that the nsqd no longer has
+// disappear immediately.
 
-// rivalAge is how old a rival is before what comes on the older connection proves that
-// there are two: this process may have been stopped, and read old commands.
+// rivalAge is the time after which a command on the older connection proves that there are two
+// nsqds. An earlier command may be an old one that this process read late, after a pause.
 const rivalAge = time.Second
 
-// probing finds out within 3 s that a connection has no other end any more.
+// probing detects a half-open connection within 3 s.
 var probing = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 2}
 
-// A rival has identified as the same nsqd on a later connection.
+// A rival is a newer connection that identified with the same address.
 type rival struct {
 	info  *fsmpb.Producer
 	since time.Time
 }
 
-// open opens the session in the registry, beside the older ones of its name.
+// open proposes the new session. older holds this member's other sessions with the same address,
+// which stay open.
 func (s *session) open(older []*session) answer {
 	if s.reg.CommandSet() < 2 {
 		return s.propose(fsm.OpenSession(s.id.Serial, s.info))
@@ -46,7 +48,7 @@ func (s *session) open(older []*session) answer {
 	return s.propose(fsm.OpenBeside(s.id.Serial, s.info))
 }
 
-// mayBeOne reports whether two connections to this member may be of one nsqd.
+// mayBeOne reports whether two connections to this member may come from the same nsqd.
 func mayBeOne(a, b *fsmpb.Producer) bool {
 	return fsm.SameNsqd(a, b) && hostOf(a.RemoteAddress) == hostOf(b.RemoteAddress)
 }
@@ -59,8 +61,8 @@ func hostOf(addr string) string {
 	return host
 }
 
-// speak notes that a command has come. If another nsqd has connected under this one's
-// name, there are two.
+// speak is called for every command. If a rival has existed for rivalAge, both connections are
+// alive, so speak reactivates this session and warns if they come from different processes.
 func (s *session) speak() {
 	r := s.rival.Load()
 	if r == nil || time.Since(r.since) < rivalAge {
@@ -74,14 +76,14 @@ func (s *session) speak() {
 	}
 }
 
-// missPings is called when two PINGs have not come.
+// missPings handles two missed PINGs. It returns errReplaced if the nsqd has a newer connection.
 func (s *session) missPings() error {
 	s.missedAt = time.Now().Add(missedRetry)
 	if s.rival.Load() != nil {
 		return errReplaced
 	}
-	// A link that was cut in silence, and an nsqd that has ended on all others: it
-	// would be listed for --inactive-producer-timeout.
+	// If this link failed silently and the nsqd has closed all its other sessions, it has
+	// probably exited. Hide it now instead of after --inactive-producer-timeout.
 	p := s.reg.View().Producer(fsm.ProducerID(s.info))
 	if s.among && s.silent == nil && p != nil && len(p.Sessions()) == 1 {
 		s.fallSilent()

@@ -10,12 +10,12 @@ import (
 	"nsqraft/lookupd/internal/overlay"
 )
 
-// sessions are the live sessions of this member: those whose connections it
-// holds. The zero value is empty and ready to use.
+// sessions is the table of the identified nsqd connections of this member. The zero value is
+// ready to use.
 type sessions struct {
 	mu      sync.Mutex
 	live    map[fsm.SessionID]*session
-	of      map[string][]*session // the same, by the ProducerID of their nsqds
+	of      map[string][]*session // the same sessions, by ProducerID
 	leaving bool
 
 	interrupted interruptions
@@ -46,7 +46,7 @@ func (t *sessions) left() bool {
 	return t.leaving
 }
 
-// add adds a session and returns the older ones of nsqds that call themselves the same.
+// add adds s and returns the older sessions with the same ProducerID.
 func (t *sessions) add(s *session) (older []*session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -60,8 +60,8 @@ func (t *sessions) add(s *session) (older []*session) {
 	return older
 }
 
-// remove forgets a session whose connection has ended and reports whether the
-// registry shall be told.
+// remove removes a session whose connection has closed. It reports whether the caller should end
+// the session in the registry, which is false after Leave.
 func (t *sessions) remove(id fsm.SessionID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -86,7 +86,7 @@ func (t *sessions) Has(id fsm.SessionID) bool {
 	return live || t.interrupted.has(id) || o != nil && o.Ending(id)
 }
 
-// IDs returns the live sessions in no order.
+// IDs returns the IDs of the live sessions in unspecified order.
 func (t *sessions) IDs() []fsm.SessionID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -104,8 +104,8 @@ func (t *sessions) Len() int {
 	return len(t.live)
 }
 
-// Close closes the connection of session id without a word, so that its nsqd
-// reconnects and replays. It does not wait; an unknown id is no error.
+// Close closes the connection of session id without a response, so that its nsqd reconnects and
+// registers again. It does not wait, and ignores an unknown id.
 func (t *sessions) Close(id fsm.SessionID) {
 	t.mu.Lock()
 	s := t.live[id]
@@ -115,7 +115,7 @@ func (t *sessions) Close(id fsm.SessionID) {
 	}
 }
 
-// CloseRefused closes the connections of nsqds that may not register any more.
+// CloseRefused closes the connections of nsqds that are no longer authorized to register.
 func (t *sessions) CloseRefused() {
 	t.mu.Lock()
 	live := slices.Collect(maps.Values(t.live))
@@ -128,16 +128,15 @@ func (t *sessions) CloseRefused() {
 	}
 }
 
-// CloseAll does for every live session what Close does for one.
+// CloseAll calls Close for every live session.
 func (t *sessions) CloseAll() {
 	for _, id := range t.IDs() {
 		t.Close(id)
 	}
 }
 
-// Leave makes the sessions that end from now on stay in the registry: the member
-// stops gracefully and its producers shall be listed until they are back
-// elsewhere.
+// Leave keeps the sessions that close from now on in the registry. It is called at a graceful
+// shutdown, so that the nsqds stay listed until they reconnect.
 func (t *sessions) Leave() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,12 +1,12 @@
-// Command nsqlookupd tells consumers which nsqds produce a topic.
+// Command nsqlookupd tells consumers which nsqds have a topic.
 //
-// With stock's flags alone it is alone and in memory, as stock nsqlookupd is.
-// With --data-path and --initial-cluster or --join it is a member of a cluster
-// that agrees on the registry and survives losing a member.
+// With only upstream's flags it runs standalone and in memory, like upstream nsqlookupd. With
+// --data-path and either --initial-cluster or --join, it is a member of a Raft cluster that
+// replicates the registry and survives the loss of a member.
 //
-// Exit codes: 0 after SIGINT or SIGTERM, 1 when it cannot start or must not go
-// on, 2 for flags it does not know. What NSQ_CONFIG_EXIT_CODE says takes the place of 2, and
-// of 1 where the configuration is why it cannot start.
+// The exit code is 0 after SIGINT or SIGTERM, 1 after a startup failure or a fatal error, and 2
+// for invalid flags. If NSQ_CONFIG_EXIT_CODE is set, its value replaces 2, and also 1 when the
+// cause is an invalid configuration.
 package main
 
 import (
@@ -17,7 +17,7 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-// options are the server's and the program's own.
+// options adds the command's own flags to the server's options.
 type options struct {
 	lookupd.Options
 	CheckHealth    string `flag:"check-health" cfg:"-" usage:"request this URL (such as http://127.0.0.1:4161/livez) and exit, with code 0 if the status is 200; intended for container health checks"`

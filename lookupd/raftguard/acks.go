@@ -10,37 +10,37 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ackClock knows, for each peer, which of the requests that were sent to it as
-// leader it has answered. Raft's VerifyLeader does not do: an answer to a
-// heartbeat sent before the call satisfies it.
+// ackClock records, for each peer, the send time of the latest request that the peer has
+// acknowledged to this leader. Raft's VerifyLeader is not sufficient, because it accepts the
+// response to a heartbeat that was sent before the call.
 type ackClock struct {
 	mu    sync.Mutex // a leaf
 	peers map[raft.ServerID]*peer
-	moved chan struct{} // closed at the next answer; nil while nobody waits
+	moved chan struct{} // closed at the next response; nil without waiters
 }
 
 // peer is guarded by its clock's mu.
 type peer struct {
-	// The newest term in which the peer has accepted this leader, and when the
-	// newest request was sent that it accepted in that term.
+	// term is the latest term in which the peer has accepted this leader. acked is the send time
+	// of the latest request that it accepted in that term.
 	term  uint64
 	acked time.Time
 
-	sent    time.Time // when the request was sent whose answer said contact.LastLog
+	sent    time.Time // send time of the request that produced contact.LastLog
 	contact Contact
 
-	answered chan struct{} // closed at the next answer; nil while nobody waits
+	answered chan struct{} // closed at the next response; nil without waiters
 }
 
-// Contact is what a leader has last heard from a peer.
+// Contact describes a peer's latest response to the leader.
 type Contact struct {
-	At      time.Time     // when the newest answer came
-	Took    time.Duration // from the request to it
+	At      time.Time     // arrival time of the response
+	Took    time.Duration // its round-trip time
 	LastLog uint64        // the peer's last log index just before it handled that request
 }
 
-// Within reports whether the peer was heard within d; one that takes long for its answers,
-// as over a slow disk, has twice the time of the last.
+// Within reports whether the peer responded within d, or within twice its last response time if
+// that is longer. The latter allows for a slow disk.
 func (c Contact) Within(d time.Duration) bool { return time.Since(c.At) <= max(d, 2*c.Took) }
 
 func (c *ackClock) record(id raft.ServerID, term uint64, sent time.Time, resp *raft.AppendEntriesResponse) {
@@ -52,8 +52,8 @@ func (c *ackClock) record(id raft.ServerID, term uint64, sent time.Time, resp *r
 		p.answered = nil
 	}
 
-	// Heartbeats and replication run side by side, and those of the last
-	// leadership may still be coming to an end: answers come in any order.
+	// Responses can arrive in any order: heartbeats and replication run concurrently, and
+	// requests from the previous term may still be in flight.
 	p.contact.At = time.Now()
 	p.contact.Took = p.contact.At.Sub(sent)
 	if !sent.Before(p.sent) {
@@ -98,7 +98,7 @@ func (c *ackClock) ackedLocked(term uint64, id raft.ServerID) time.Time {
 	return time.Time{}
 }
 
-// majorityLocked counts self's answer as given now.
+// majorityLocked implements MajorityAcked. self counts as having acknowledged now.
 func (c *ackClock) majorityLocked(term uint64, voters []raft.ServerID, self raft.ServerID) time.Time {
 	acked := make([]time.Time, 0, len(voters))
 	for _, id := range voters {
@@ -115,8 +115,8 @@ func (c *ackClock) majorityLocked(term uint64, voters []raft.ServerID, self raft
 	return acked[len(acked)/2]
 }
 
-// Contact returns what was last heard from the peer id in answer to an
-// AppendEntries of any term, successful or not; ok is false if nothing ever was.
+// Contact returns the latest response of peer id to an AppendEntries of any term, successful or
+// not. ok is false if there has been none.
 func (t *Transport) Contact(id raft.ServerID) (contact Contact, ok bool) {
 	t.acks.mu.Lock()
 	defer t.acks.mu.Unlock()
@@ -127,31 +127,29 @@ func (t *Transport) Contact(id raft.ServerID) (contact Contact, ok bool) {
 	return p.contact, true
 }
 
-// Acked returns when the newest request was sent that the peer id has accepted
-// from this server as the leader of term; zero if it has accepted none, or has
-// accepted one of a later term since. At that time or after, the peer had
-// not yet heard of a later term.
+// Acked returns the send time of the latest request that peer id accepted from this server as the
+// leader of term. It is zero if there is none, or if the peer has since accepted a request of a
+// later term. At the returned time, the peer had not seen a later term.
 func (t *Transport) Acked(term uint64, id raft.ServerID) time.Time {
 	t.acks.mu.Lock()
 	defer t.acks.mu.Unlock()
 	return t.acks.ackedLocked(term, id)
 }
 
-// MajorityAcked returns the newest time such that a majority of voters has
-// accepted, from this server as the leader of term, something sent at that time
-// or after; zero if no majority has. This server, if among voters, counts as
-// having answered just now.
+// MajorityAcked returns the latest time at or after which this server, as the leader of term,
+// sent requests that a quorum of voters accepted. It is zero if there is no such quorum. If this
+// server is in voters, it counts as having accepted now.
 //
-// No leader of a later term had been elected by that time.
+// No leader of a later term had been elected by the returned time.
 func (t *Transport) MajorityAcked(term uint64, voters []raft.ServerID) time.Time {
 	t.acks.mu.Lock()
 	defer t.acks.mu.Unlock()
 	return t.acks.majorityLocked(term, voters, t.self)
 }
 
-// WaitAcked waits until MajorityAcked is not before since, a time.Now of this
-// process. If ctx ends first its cause is in the error. It sends nothing: the
-// next heartbeats do, and raft.VerifyLeader makes them come at once.
+// WaitAcked waits until MajorityAcked is at or after since, which must come from time.Now in this
+// process. If ctx is done first, the error wraps its cause. WaitAcked sends nothing and relies on
+// the next heartbeats, which raft.VerifyLeader triggers immediately.
 func (t *Transport) WaitAcked(ctx context.Context, term uint64, since time.Time, voters []raft.ServerID) error {
 	c := &t.acks
 	for {

@@ -13,23 +13,23 @@ import (
 	"nsqraft/internal/durable"
 )
 
-// lockTimeout is how long OpenBolt waits for another process to let go of the
-// file: long enough for one that is on its way out.
+// lockTimeout is how long OpenBolt waits for the file lock. It is long enough for a previous
+// process that is exiting.
 const lockTimeout = time.Second
 
-// OpenBolt opens the raft-boltdb file at path, and makes it if there is none.
-// It gives up after a second if another process has the file open.
+// OpenBolt opens or creates the raft-boltdb file at path. It fails after one second if another
+// process has the file open.
 //
-// Opening commits a transaction of its own. That matters after a failed fsync: what
-// the page cache still shows, and no sync would write any more, is then on disk
-// before Raft reads it and takes it for stored.
+// Opening commits a transaction. After a failed fsync, the page cache may hold data that no later
+// sync would write. The commit puts it on disk before Raft reads it and assumes that it is
+// durable.
 func OpenBolt(path string) (*raftboltdb.BoltStore, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
 		Path: path,
 		BoltOptions: &bbolt.Options{
 			Timeout: lockTimeout,
-			// The list of free pages is found by a scan on opening, rather than
-			// written with every commit. It is long after a log was compacted.
+			// Rebuild the free list at open instead of writing it with every commit, because it
+			// is long after a log compaction.
 			NoFreelistSync: true,
 			FreelistType:   bbolt.FreelistMapType,
 		},
@@ -40,7 +40,7 @@ func OpenBolt(path string) (*raftboltdb.BoltStore, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open raft store %s: %w", path, err)
 	}
-	// bbolt syncs the file, not the name it has just given to it.
+	// bbolt syncs the file, but not its new directory entry.
 	if err := durable.SyncDir(filepath.Dir(path)); err != nil {
 		store.Close()
 		return nil, fmt.Errorf("open raft store %s: %w", path, err)

@@ -10,18 +10,17 @@ import (
 )
 
 const (
-	// snapshotTimeout is what a snapshot may take at the least: the peer syncs it half a
-	// dozen times before it answers. Raft sends one that was not answered in time again,
-	// and again.
+	// snapshotTimeout is the minimum timeout for sending a snapshot. The peer syncs about six
+	// times before it responds, and Raft resends the snapshot after every timeout.
 	snapshotTimeout = 10 * time.Second
 
-	// snapshotRate is how many bytes of a larger one have to pass in a snapshotTimeout: half
-	// of what a link of 1 Mbit/s lets through.
+	// snapshotRate is the number of snapshot bytes for which one more snapshotTimeout is allowed.
+	// It corresponds to half of a 1 Mbit/s link.
 	snapshotRate = 640 << 10
 )
 
-// newBulk returns what sends snapshots, and whatever else takes its time. It dials on
-// stream, and accepts nothing.
+// newBulk returns a transport with long timeouts, for snapshots and other slow requests. It dials
+// through stream and accepts no connections.
 func newBulk(stream raft.StreamLayer, log hclog.Logger) *raft.NetworkTransport {
 	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  &dialOnly{StreamLayer: stream, closed: make(chan struct{})},

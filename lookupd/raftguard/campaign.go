@@ -7,12 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Consumer implements raft.Transport: what peers ask of this server, and what
-// Campaign does.
+// Consumer implements raft.Transport. The channel carries the requests of peers and of Campaign.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.requests }
 
-// pump hands on what peers ask until done is closed. A request that Raft has not
-// taken by then is answered by the NetworkTransport, which is closing.
+// pump forwards the peers' requests to Raft until done is closed. The closing NetworkTransport
+// answers any request that Raft has not received by then.
 func (t *Transport) pump() {
 	defer close(t.pumped)
 	for {
@@ -35,28 +34,24 @@ func (t *Transport) pump() {
 	}
 }
 
-// Campaign makes this server, which must be a voter, stand for election at once,
-// by the request with which a leader hands over leadership. Its votes are asked
-// without a pre-vote, and given even by servers that still believe in their
-// leader. It returns when Raft has taken the request; if ctx ends first, then
-// Raft never gets it.
+// Campaign makes this server, which must be a voter, start an election immediately. It injects
+// the TimeoutNow request of a leadership transfer, so there is no pre-vote, and servers vote even
+// if they still have a leader. Campaign returns when Raft has received the request. If ctx is
+// done first, Raft never receives it.
 //
-// Whatever the caller believes, and however wrongly, no entry is lost by it: the
-// election is one like any other. It is for a term of its own, a vote is given
-// once a term and on disk, and only to a log as complete as the voter's. What a
-// mistake costs is a leader that was well, as with a transfer that nobody asked
-// for. So it also costs nothing that is read under a leader's lease, because
-// nothing is: consistent reads ask a majority.
+// A mistaken call cannot lose entries, because the election is a normal one: it has its own term,
+// and each server durably grants one vote per term, only to a log as complete as its own. A
+// mistake only deposes a healthy leader, like an unrequested transfer. Reads are unaffected too,
+// because consistent reads confirm with a quorum instead of relying on the lease.
 //
-// But deposing a leader that is alive, and still sends heartbeats, is just what
-// makes #695 strike. Campaign is safe only since heartbeats are handled in
-// order; see SetHeartbeatHandler.
+// However, deposing a leader that still sends heartbeats triggers #695. Campaign is safe only
+// because heartbeats are handled in order; see SetHeartbeatHandler.
 func (t *Transport) Campaign(ctx context.Context) error {
 	rpc := raft.RPC{
 		Command: &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.self), Addr: []byte(t.LocalAddr()),
 		}},
-		RespChan: make(chan raft.RPCResponse, 1), // has nothing to say, but must not block Raft
+		RespChan: make(chan raft.RPCResponse, 1), // the response is ignored, but must not block Raft
 	}
 	select {
 	case t.requests <- rpc:

@@ -11,14 +11,14 @@ import (
 )
 
 var (
-	// ErrCorrupt is what errors.Is finds in every CorruptError.
+	// ErrCorrupt is wrapped by every CorruptError.
 	ErrCorrupt = errors.New("corrupt log entry")
 
-	// ErrLaterVersion is wrapped by the errors for what only a later version can read.
+	// ErrLaterVersion is wrapped by errors for data in a format newer than this version supports.
 	ErrLaterVersion = errors.New("unsupported format")
 )
 
-// CorruptError says that a log entry is not what its leader wrote.
+// CorruptError reports a log entry that differs from what its leader wrote.
 type CorruptError struct {
 	Store  string // the name given to NewStore; empty if the entry came from elsewhere
 	Index  uint64
@@ -35,12 +35,12 @@ func (e *CorruptError) Error() string {
 // Unwrap returns ErrCorrupt.
 func (e *CorruptError) Unwrap() error { return ErrCorrupt }
 
-// A seal is what raft.Log.Extensions holds in all our entries: a version byte,
-// then the CRC-32C of index, term, type and data. Raft stores and sends
-// Extensions with the entry and gives them no meaning, so a follower checks
-// what the leader computed before anything was written or sent.
+// sealVersion is the format of the seal in every entry's raft.Log.Extensions: a version byte,
+// then the CRC-32C of the index, term, type and data. Raft stores and sends Extensions without
+// interpreting it, so a follower verifies the checksum that the leader computed before any write
+// or transfer.
 //
-// AppendedAt is left out. Nothing depends on it, and its encoding rounds it.
+// AppendedAt is excluded. Nothing depends on it, and its encoding rounds it.
 const sealVersion = 1
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -61,10 +61,9 @@ func sealOrVerify(l *raft.Log) error {
 	return nil
 }
 
-// Verify checks an entry that went through a Store, on this server or on its
-// leader, against the checksum it carries. The error is ErrLaterVersion if that has a
-// later format, else a *CorruptError; an entry without a checksum is one, too, for every
-// entry of our clusters has one.
+// Verify checks the checksum of an entry that has passed through a Store, on this server or on
+// its leader. The error wraps ErrLaterVersion if the checksum has a newer format, and is
+// otherwise a *CorruptError. A missing checksum is corruption too, because every entry has one.
 func Verify(l *raft.Log) error {
 	refuse := func(format string, args ...any) error {
 		return &CorruptError{Index: l.Index, Reason: fmt.Sprintf(format, args...)}
@@ -75,7 +74,7 @@ func Verify(l *raft.Log) error {
 	version, sum := l.Extensions[0], l.Extensions[1:]
 	got := binary.BigEndian.AppendUint32(nil, checksum(l))
 	switch matches := bytes.Equal(sum, got); {
-	case version > sealVersion && !matches: // else the version is what was damaged
+	case version > sealVersion && !matches: // if the sum matches, the version byte is damaged
 		return fmt.Errorf("%w: the checksum of log entry %d has format %d; this version supports up to %d", ErrLaterVersion, l.Index, version, sealVersion)
 	case version != sealVersion || len(sum) != len(got):
 		return refuse("its checksum is in an unknown format (% x)", l.Extensions)

@@ -1,32 +1,31 @@
-// Package raftguard fences off what is known to be wrong with hashicorp/raft
-// v1.7.3 and raft-boltdb v2.3.1, by decorating the transport and the stores
-// that Raft is given. Raft itself stays as it is.
+// Package raftguard works around known problems of hashicorp/raft v1.7.3 and raft-boltdb v2.3.1.
+// It decorates the transport and the stores that are passed to Raft, and does not modify Raft
+// itself. #n refers to an issue of hashicorp/raft.
 //
-//	transport.go  Transport: heartbeats in order (#695), no pipeline (#612)
-//	hold.go       a follower that returns is caught up at once
-//	stall.go      a leader whose disk hangs falls silent (#503, #666)
-//	campaign.go   standing for election at once
-//	holdback.go   not standing for election for a while
-//	bulk.go       snapshots have time, also for a slow disk
-//	pace.go       no more at a time than a thin link lets through in time
-//	repeat.go     nothing is said twice to a peer that has acknowledged it
-//	acks.go       when a majority of the voters last answered this leader
+//	transport.go  Transport: ordered heartbeats (#695), no pipelining (#612)
+//	hold.go       a returning follower catches up without backoff
+//	stall.go      a leader with a stalled disk stops its heartbeats (#503, #666)
+//	campaign.go   starting an election immediately
+//	holdback.go   delaying this server's candidacy
+//	bulk.go       longer timeouts for snapshots and slow disks
+//	pace.go       limiting request sizes to a link's bandwidth
+//	repeat.go     suppressing identical empty requests
+//	acks.go       when a quorum last acknowledged this leader
 //	latency.go    the timeouts that the measured disk and peers need
 //	lease.go      a longer leader lease for slow peers
 //	term.go       no panic when the term cannot be saved
-//	store.go      Store: writes fail for good, are timed and are counted
-//	took.go       what a write to disk takes
+//	store.go      Store: permanent write failures, write timing and byte counts
+//	took.go       disk write latency
 //	checksum.go   a checksum in every log entry
-//	vote.go       a vote is one record (#661)
+//	vote.go       storing a vote as one record (#661)
 //	bolt.go       opening the file with terms and votes
 //
-// What can only be noticed, and not prevented (#696, #697), is the business of
-// whoever runs Raft, as is when to call Campaign and HoldBack.
+// The caller is responsible for the bugs that can be detected but not prevented (#696, #697), and
+// decides when to call Campaign and HoldBack.
 //
-// The order is raft.NewLogCache(n, store) over Store over the files; Store
-// says why. (#n is an issue of hashicorp/raft.)
+// The layers must be raft.NewLogCache on top of Store on top of the files; see Store.
 //
 // NewTransport starts pump, and Close waits for it. Heartbeats to slow peers run in the
-// background, and Wait waits for them. What Transport and Store record may be read
-// from any goroutine.
+// background, and Wait waits for them. The measurements of Transport and Store may be read from
+// any goroutine.
 package raftguard

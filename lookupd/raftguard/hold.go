@@ -7,24 +7,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// holdSlice is how often a held request looks whether it still has a purpose,
-// and so about what it adds to the time that Raft takes to shut down.
+// holdSlice is the interval at which hold checks whether it should still wait. It can delay
+// Raft's shutdown by about that much.
 const holdSlice = 50 * time.Millisecond
 
-// hold waits, when a request of the leader of term got no answer from the peer
-// id, until the peer answers one again: heartbeats go on beside it, and Raft
-// never waits longer than half a heartbeat time-out between two of those.
+// hold is called after a replication request to peer id has failed, and waits until the peer
+// responds again. Heartbeats continue meanwhile, at most half a heartbeat timeout apart.
 //
-// Were the error returned at once, Raft would double its pause before the next
-// request each time, up to 10 s, and a follower that comes back would stay
-// without entries for as long, though its heartbeats are green. Returned when
-// the peer is back, it costs the first pause, 10 ms, and the request is made
-// anew from what the log is by then.
+// If the error were returned immediately, Raft would back off exponentially up to 10 s. A
+// returning follower would then get heartbeats but no entries for that long. Returning the error
+// only when the peer is back costs just the first backoff of 10 ms, and Raft builds a new request
+// from the current log.
 //
-// It gives up when the transport is closed, when the term or the leadership is
-// over, and when id has left the configuration: only then does Raft want its
-// goroutine back. (A transfer of leadership also waits for that goroutine. So
-// leadership must not be transferred to a peer that does not answer.)
+// hold also returns when the transport is closed, the term or the leadership ends, or id leaves
+// the configuration. Only in those cases does Raft need its goroutine back. A leadership transfer
+// also waits for that goroutine, so leadership must not be transferred to an unreachable peer.
 func (t *Transport) hold(id raft.ServerID, term uint64) {
 	answered := t.acks.nextAnswer(id)
 	tick := time.NewTicker(holdSlice)
@@ -40,8 +37,8 @@ func (t *Transport) hold(id raft.ServerID, term uint64) {
 	}
 }
 
-// replicates reports whether Raft leads term and wants the peer id to have its
-// log.
+// replicates reports whether this server is the leader of term and peer id is in the
+// configuration.
 func (t *Transport) replicates(id raft.ServerID, term uint64) bool {
 	r := t.raft.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&

@@ -7,16 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// HoldBack keeps this server from standing for election of its own accord until d
-// from now, instead of what an earlier call said; with d of 0 it stands again. It
-// asks nobody for a pre-vote meanwhile, and so wins none.
+// HoldBack prevents this server from starting an election on its own for the duration d, by
+// suppressing its pre-vote requests. It replaces any earlier call, and a d of 0 ends the delay.
 //
-// What it is asked for itself it gives as ever, so the others can elect one of
-// themselves. An election without a pre-vote is not held back either: it was asked
-// for, by Campaign or by a leader that hands over.
+// The server still grants votes, so the others can elect a leader. Elections without a pre-vote,
+// started by Campaign or by a leadership transfer, are not affected.
 //
-// No entry is at stake, only time: until d is over the cluster has no leader if
-// none of the others can be one.
+// No entry is at risk. At worst the cluster has no leader for d, if no other server can win.
 func (t *Transport) HoldBack(d time.Duration) {
 	until := time.Now().Add(d)
 	t.holdBackUntil.Store(&until)
@@ -65,12 +62,11 @@ func (t *Transport) refusedPreVote(rpc raft.RPC) bool {
 	return true
 }
 
-// requestPreVote asks the peer id once, unless this server holds back. It
-// then answers for the peer, which hears nothing, that there is none: for an error
-// Raft would log that the peer has failed.
+// requestPreVote sends one pre-vote request to peer id. During HoldBack it sends nothing and
+// returns a refusal. It does not return an error then, because Raft would log a peer failure.
 func (t *Transport) requestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if until := t.holdBackUntil.Load(); until != nil && time.Now().Before(*until) {
-		*resp = raft.RequestPreVoteResponse{Term: req.Term} // a later term would be taken for a leader's
+		*resp = raft.RequestPreVoteResponse{Term: req.Term} // Raft would take a later term for a leader's
 		return nil
 	}
 	sent := time.Now()

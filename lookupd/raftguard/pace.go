@@ -8,31 +8,32 @@ import (
 )
 
 const (
-	// A request to a peer carries at least one entry, and of more as many bytes as the
-	// last ones show to pass in time.
+	// minPace and maxPace bound the size limit of a request, in bytes of entry data. The limit
+	// adapts to the measured transfer times. A request always carries at least one entry.
 	minPace = 64 << 10
 	maxPace = 4 << 20
 
-	// slow is what a request may take; comfortable is what one of twice the size may.
+	// slow is the transfer time above which the limit is halved. The limit is doubled if twice
+	// the transfer time is below comfortable.
 	slow        = rpcTimeout / 2
 	comfortable = rpcTimeout * 2 / 3
 )
 
-// paces know how much each peer can be sent at a time: all that Raft would send takes
-// longer over a thin link than a request may, and the peer would never catch up.
+// paces limits the request size for each peer. On a low-bandwidth link, Raft's full requests
+// would time out, and the peer would never catch up.
 type paces struct {
 	mu    sync.Mutex // a leaf
 	peers map[raft.ServerID]pace
 }
 
 type pace struct {
-	most int           // bytes of entries in a request
-	trip time.Duration // there and back: what a request without entries takes; 0: there was none
-	disk time.Duration // what a write takes there; 0: not known
+	most int           // maximum bytes of entry data in a request
+	trip time.Duration // round-trip time of a request without entries; 0 if unknown
+	disk time.Duration // the peer's write latency; 0 if unknown
 }
 
-// NoteDisk notes what the peer id has said that a write to its log takes; 0: nothing new.
-// Where that is much, requests with entries have more time.
+// NoteDisk records the log write latency that peer id has reported. A value of 0 is ignored. If
+// the latency is high, requests with entries get a longer timeout.
 func (t *Transport) NoteDisk(id raft.ServerID, write time.Duration) {
 	if write == 0 {
 		return
@@ -44,8 +45,8 @@ func (t *Transport) NoteDisk(id raft.ServerID, write time.Duration) {
 	t.pace.peers[id] = p
 }
 
-// limit takes entries out of the request that are too many for the peer. Raft sends them
-// next. slowDisk reports that a write takes the peer about as long as a request has.
+// limit truncates req to the peer's size limit. Raft sends the remaining entries next. slowDisk
+// reports that the peer's write latency is too close to the RPC timeout.
 func (p *paces) limit(id raft.ServerID, req *raft.AppendEntriesRequest) (slowDisk bool) {
 	if len(req.Entries) == 0 {
 		return false
@@ -63,7 +64,7 @@ func (p *paces) limit(id raft.ServerID, req *raft.AppendEntriesRequest) (slowDis
 	return peer.disk > slow/2
 }
 
-// learn notes how long the peer took over a request, or that it gave no answer.
+// learn adapts the peer's size limit to the duration or failure of a request.
 func (p *paces) learn(id raft.ServerID, req *raft.AppendEntriesRequest, took time.Duration, err error) {
 	size := 0
 	for _, entry := range req.Entries {
@@ -72,12 +73,12 @@ func (p *paces) learn(id raft.ServerID, req *raft.AppendEntriesRequest, took tim
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[id]
-	passing := took - peer.trip - peer.disk // what depends on the size
+	passing := took - peer.trip - peer.disk // the part that depends on the size
 	switch most := max(peer.most, minPace); {
 	case size == 0 && err != nil:
 	case size == 0 && (peer.trip == 0 || took < peer.trip):
 		peer.trip = took
-	case size == 0: // most likely it had to wait for others
+	case size == 0: // probably delayed by other requests
 		peer.trip += (took - peer.trip) / 16
 	case err != nil || passing > slow:
 		peer.most = max(most/2, minPace)

@@ -7,14 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// repeatAfter is how long a peer that has acknowledged what it was told is not told the
-// same again. It is what Raft may take a silent peer's last sign of life to be younger
-// than it is, and what a peer that has just started may wait for the commit index.
+// repeatAfter is how long an acknowledged request is not sent again. Raft may underestimate a
+// peer's silence by this much, and a restarted peer may wait this long for the commit index.
 const repeatAfter = 50 * time.Millisecond
 
-// told remembers the last request without entries that each peer has acknowledged. Raft
-// sends one every few milliseconds, so that followers soon learn the commit index; while
-// nothing is written they all say the same, and were most of what an idle cluster costs.
+// told caches the last request without entries that each peer has acknowledged. Raft sends one
+// every few milliseconds to propagate the commit index. In an idle cluster they are identical,
+// and would cause most of its load.
 type told struct {
 	mu    sync.Mutex // a leaf
 	peers map[raft.ServerID]acknowledged
@@ -26,14 +25,14 @@ type acknowledged struct {
 	resp raft.AppendEntriesResponse
 }
 
-// said is what a request without entries tells a peer.
+// said is the content of a request without entries.
 type said struct{ term, previous, previousTerm, commit uint64 }
 
 func saying(req *raft.AppendEntriesRequest) said {
 	return said{req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex}
 }
 
-// still returns what the peer has answered to the same request within repeatAfter.
+// still returns the peer's response to an identical request that was sent within repeatAfter.
 func (t *told) still(id raft.ServerID, req *raft.AppendEntriesRequest) (raft.AppendEntriesResponse, bool) {
 	if isHeartbeat(req) || len(req.Entries) > 0 {
 		return raft.AppendEntriesResponse{}, false

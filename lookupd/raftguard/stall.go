@@ -9,40 +9,37 @@ import (
 )
 
 const (
-	// stallLimit is how long one StoreLogs may take before its server must not
-	// lead any longer. It is long for a disk that works, and about what an
-	// election takes. On a disk that is always slow it is stallUsual of its writes.
+	// stallLimit is how long one StoreLogs may take before the server gives up leadership. It is
+	// long for a working disk, and about as long as an election. On a consistently slow disk, the
+	// limit is stallUsual times the usual write latency.
 	stallLimit = 250 * time.Millisecond
 	stallUsual = 4
 
-	// stallAgain is the same if it has given up leadership within stallPause before,
-	// and twice as long each further time. A disk that hangs does so again. But if
-	// the disks of all are slow, then passing leadership round would only add
-	// elections to the slowness.
+	// stallAgain replaces stallLimit if the server has given up leadership within stallPause, and
+	// doubles with each repetition. A failing disk stalls again. But if all disks are slow,
+	// rotating the leadership would only add elections to the delay.
 	stallAgain = time.Second
 	stallPause = time.Minute
 )
 
-// stallGate makes a leader whose disk hangs fall silent, so that another is
-// elected. Raft would do nothing for as long as the disk hangs: it stores an
-// entry on its main goroutine, before it sends it to anyone, and that goroutine
-// is also the one to step down; but heartbeats, and the requests that carry the
-// commit index, come from goroutines of their own, and keep the followers
-// content (#503, #666).
+// stallGate blocks the requests of a leader whose disk is stalled, so that the followers elect
+// another. Raft alone would make no progress during the stall. It stores each entry on its main
+// goroutine before sending it, and that goroutine is also the one that steps down. Heartbeats and
+// commit index updates come from other goroutines, and keep the followers from starting an
+// election (#503, #666).
 //
-// Raft goes on taking itself for the leader until the disk returns. It commits
-// nothing meanwhile, and confirms nothing: no majority answers what is not
-// sent. A request that was under way when the gate closed may still
-// refresh its follower, once. Afterwards it hears of the new term, or steps down
-// by its own lease, whichever its main goroutine meets first.
+// Raft considers itself the leader until the disk recovers. It commits and confirms nothing
+// meanwhile, because no requests reach a quorum. A request that was in flight when the gate
+// closed may still reset one follower's timer once. After the stall, Raft steps down when it sees
+// the new term or its lease expires.
 type stallGate struct {
 	store *Store // nil: never stalled
 	log   hclog.Logger
 
 	mu      sync.Mutex
-	stalled time.Time // the beginning of the StoreLogs for which the gate was last closed
-	closed  time.Time // and when it closed
-	again   int       // how often it has, without a stallPause between
+	stalled time.Time // start of the StoreLogs that last closed the gate
+	closed  time.Time // when the gate last closed
+	again   int       // consecutive closings less than stallPause apart
 }
 
 // check returns an error while the gate is closed.
@@ -74,11 +71,11 @@ func (g *stallGate) check() error {
 	return fmt.Errorf("a raft log write has been stalled for %v", now.Sub(began).Round(time.Millisecond))
 }
 
-// limitLocked returns for how long the StoreLogs that started at began may take.
+// limitLocked returns the time limit for the StoreLogs that started at began.
 func (g *stallGate) limitLocked(began time.Time) time.Duration {
 	limit := stallLimit
 	if g.again > 0 {
-		limit = stallAgain << min(g.again-1, 6) // a minute is too long for anyone
+		limit = stallAgain << min(g.again-1, 6) // capped at about a minute
 	}
 	if usual, _, at := g.store.WriteLatency(); began.Sub(at) < maxTimeout {
 		limit = max(limit, min(stallUsual*usual, maxTimeout))

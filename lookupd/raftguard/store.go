@@ -14,16 +14,16 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 )
 
-// Backend keeps the log and the stable values of one server, as one thing that
-// fails as one: files, or memory. Each of its writes must happen wholly or not at
-// all, and its log may have gaps (it is no raft.MonotonicLogStore).
+// Backend stores the log and the stable values of one server, in files or in memory, and fails as
+// a unit. Each write must be atomic. The log may have gaps, so it is not a
+// raft.MonotonicLogStore.
 type Backend interface {
 	raft.LogStore
 	raft.StableStore
 }
 
-// ErrNoRoom is wrapped by the error of a Backend that found no room for a write, and is as if
-// the write had not been tried.
+// ErrNoRoom is wrapped by a Backend's error if a write failed for lack of disk space and left the
+// Backend unchanged.
 var ErrNoRoom = errors.New("not enough disk space")
 
 var (
@@ -33,18 +33,16 @@ var (
 
 // Store decorates a Backend:
 //
-//   - Every log entry carries a checksum, made by the leader, verified by each
-//     server before it stores the entry and whenever it reads it back.
-//   - After a failed write, or a read that met damage, it has failed: every
-//     later write returns the same error, because an acknowledgement on that log
-//     would mean nothing. Reads go on. The one exception is at recoverable.
-//   - A vote is written at once, not in two halves; see vote.go.
-//   - It tells how long a StoreLogs has been in flight, and how many bytes of log
-//     were stored.
+//   - Every log entry has a checksum. The leader computes it, and each server verifies it
+//     before storing the entry and on every read.
+//   - After a failed write or a corrupt read, the Store has failed permanently. Every later
+//     write returns the same error, because an acknowledgement from that log would be
+//     meaningless. Reads continue to work. See recoverable for the exception.
+//   - A vote is written atomically; see vote.go.
+//   - It reports how long a StoreLogs has been in flight, and how many log bytes were stored.
 //
-// A raft.LogCache belongs on top of it, never beneath. Beneath, the cache would
-// hide the kind of an error from it (it keeps only the text), and every read
-// that the cache serves from memory would be checksummed again.
+// A raft.LogCache must be on top of the Store. Below it, the cache would hide error types (it
+// keeps only the text), and every cached read would be checksummed again.
 type Store struct {
 	// Read-only after NewStore.
 	backend   Backend
@@ -52,7 +50,7 @@ type Store struct {
 	onFailure func(error)
 
 	storing atomic.Pointer[time.Time] // when the StoreLogs in flight began
-	beside  atomic.Pointer[time.Time] // beginning of the Watch in flight
+	beside  atomic.Pointer[time.Time] // when the Watch in flight began
 	bytes   atomic.Int64
 	took    lately
 	sealed  atomic.Bool               // see SealVote
@@ -62,13 +60,13 @@ type Store struct {
 	failed   error
 	writes   series  // of entries and stable values
 	cut      bool    // the log's tail was deleted, and nothing stored since
-	voteTerm *uint64 // of a vote whose candidate is still to come
+	voteTerm *uint64 // the term of a vote whose candidate has not been set yet
 }
 
-// NewStore returns a Store over backend; name says in errors which it is, best
-// by its path. When the store fails, onFailure is called once with the
-// error, on the goroutine that met it, so it must not wait for Raft. It should
-// end the process: Raft goes on being elected over a store that fails (#614).
+// NewStore returns a Store over backend. name identifies it in errors, preferably by its path.
+// When the Store fails, onFailure is called once on the goroutine that got the error, so it must
+// not wait for Raft. It should exit the process, because Raft keeps electing a server whose store
+// fails (#614).
 func NewStore(backend Backend, name string, onFailure func(error)) *Store {
 	return &Store{backend: backend, name: name, onFailure: onFailure}
 }
@@ -79,12 +77,12 @@ func (s *Store) FirstIndex() (uint64, error) { return s.backend.FirstIndex() }
 // LastIndex implements raft.LogStore.
 func (s *Store) LastIndex() (uint64, error) { return s.backend.LastIndex() }
 
-// GetLog reads the entry at index. The error is raft.ErrLogNotFound if there is
-// none, a *CorruptError if it is not the one that was stored, and ErrLaterVersion as
-// Verify. Raft cannot recover from the latter two: it panics, or as a leader tries for
-// ever to send the entry to a follower. So they fail the store.
+// GetLog reads the entry at index. The error is raft.ErrLogNotFound if there is none, a
+// *CorruptError if it is damaged, and wraps ErrLaterVersion as in Verify. The last two fail the
+// Store, because Raft cannot recover from them: it panics or, as the leader, retries the entry
+// forever.
 func (s *Store) GetLog(index uint64, log *raft.Log) error {
-	var l raft.Log // not *log: that must not end up with half an entry
+	var l raft.Log // *log must not receive a partial entry
 	err := s.backend.GetLog(index, &l)
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):
@@ -115,18 +113,16 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 // StoreLog implements raft.LogStore.
 func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs gives a checksum to each of logs that has none, and verifies the
-// others, which come from a leader, before it stores any.
+// StoreLogs adds a checksum to each entry that has none, verifies the entries that came from a
+// leader, and only then stores them.
 //
-// The checksums are written into the entries themselves, for the LogCache above
-// keeps those very pointers and serves them to followers. No one else can look at
-// an entry meanwhile. On a leader, dispatchLogs calls this on the main goroutine
-// with entries inside the futures of Apply: their callers read no more of them
-// than the index, and only after the future is answered; replication asks for
-// an index only after setLastLog, and the FSM gets the entry only after it is
-// committed, both after this has returned. On a follower the entries were just
-// decoded for the one request at hand. raft.BootstrapCluster runs alone. So
-// there is no other reader before the return, and no writer after it.
+// The checksums are written into the entries in place, because the LogCache above keeps these
+// pointers and serves them to followers. That is free of data races. On a leader, dispatchLogs
+// calls StoreLogs on the main goroutine with the entries inside Apply futures. The callers of
+// Apply read only the index, and only after the future resolves. Replication reads an entry only
+// after setLastLog, and the FSM only after the commit; both follow the return. On a follower, the
+// entries were just decoded for the current request. raft.BootstrapCluster runs alone. So there
+// is no other reader before the return, and no writer after it.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	began := time.Now()
 	s.storing.Store(&began)
@@ -135,8 +131,8 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		s.took.note(began, time.Now())
 	}()
 
-	// A leader that cannot store a change of the configuration steps down, but
-	// goes by the new one all the same.
+	// A leader that cannot store a configuration change steps down, but still uses the new
+	// configuration.
 	critical := slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration })
 
 	err := s.timedWrite("store log entries", critical, func() error {
@@ -178,8 +174,8 @@ func (s *Store) setCut(cut bool) {
 	s.cut = cut
 }
 
-// Watch runs a write to the disk of the log that is not one of this Store, so that
-// StoringSince knows of it. There must not be two at a time.
+// Watch runs write, another write to the log's disk, and includes it in StoringSince. Calls must
+// not overlap.
 func (s *Store) Watch(write func() error) error {
 	began := time.Now()
 	s.beside.Store(&began)
@@ -187,8 +183,8 @@ func (s *Store) Watch(write func() error) error {
 	return write()
 }
 
-// StoringSince returns when the StoreLogs or the Watch now in flight began, the
-// earlier of the two; zero if none is. Raft never has two StoreLogs.
+// StoringSince returns the start time of the StoreLogs or Watch in flight, whichever is earlier,
+// or zero if there is none. Raft never calls StoreLogs concurrently.
 func (s *Store) StoringSince() time.Time {
 	var since time.Time
 	for _, began := range []*time.Time{s.storing.Load(), s.beside.Load()} {
@@ -199,24 +195,23 @@ func (s *Store) StoringSince() time.Time {
 	return since
 }
 
-// LogBytes returns how many bytes of log entries were stored since the last
-// ResetLogBytes. It is what a snapshot would spare: Raft counts only entries.
+// LogBytes returns the bytes of log entries stored since the last ResetLogBytes. Callers use it
+// to trigger snapshots by size, because Raft counts only entries.
 func (s *Store) LogBytes() int64 { return s.bytes.Load() }
 
-// ResetLogBytes starts the count of LogBytes anew.
+// ResetLogBytes sets LogBytes to 0.
 func (s *Store) ResetLogBytes() { s.bytes.Store(0) }
 
-// write runs one write of the backend, unless the store has failed, and decides
-// what a failure means. critical tells that Raft does not undo, in memory,
-// what it could not write.
+// write runs one backend write, unless the Store has failed. An error fails the Store unless it
+// is recoverable. critical makes every error fatal, for writes that Raft does not undo in memory.
 func (s *Store) write(step string, critical bool, do func() error) error {
 	if err := s.failure(); err != nil {
 		return err
 	}
 	err := do()
 	if err == nil {
-		// If another write has failed meanwhile, then this one came after it on
-		// the same disk, and may have been reported as synced when it was not.
+		// If another write has failed meanwhile, this one may have been reported as synced
+		// although it was not.
 		return s.failure()
 	}
 	err = fmt.Errorf("%s: %s: %w", s.name, step, err)
@@ -229,20 +224,19 @@ func (s *Store) write(step string, critical bool, do func() error) error {
 	return err
 }
 
-// recoverable tells whether after err the store is still as if the write had
-// not been tried, on disk, in memory and in the eyes of Raft.
+// recoverable reports whether a write that failed with err left everything unchanged: on disk, in
+// memory and in Raft's state.
 //
-// So it is if the entries were refused before they touched the disk, if the backend
-// says so by ErrNoRoom, and if bbolt found no room for its pages: it writes them
-// beside those in use, and rolls back. It is not if fsync found no room, which may
-// have lost anything. What tells them apart is that bbolt returns a write's
-// *fs.PathError as it is, but from fdatasync a bare errno and from growing the file a
-// bare text.
+// That is true if the entries were rejected before the write, if the backend returns ErrNoRoom,
+// and if bbolt ran out of space while writing pages, because it writes to unused pages and rolls
+// back. It is false if fsync ran out of space, which may have lost any data. The cases can be
+// distinguished because bbolt returns the *fs.PathError of a write unchanged, but a bare errno
+// from fdatasync and plain text from growing the file.
 //
-// Raft then steps down, or answers the leader with a failure, and tries again,
-// with two exceptions. If it has just deleted the log's conflicting tail, it still
-// takes the deleted entry for its last one until the next is stored, and
-// could build on it; and see StoreLogs for changes of the configuration.
+// After such an error, Raft steps down or reports the failure to the leader, and retries. There
+// are two exceptions. If Raft has just deleted a conflicting suffix, it treats the deleted entry
+// as its last one until the next is stored, and could build on it. For configuration changes, see
+// StoreLogs.
 func recoverable(err error) bool {
 	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNoRoom) {
 		return true

@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// latelyFor is for how long it counts what a StoreLogs took.
+// latelyFor is how long a measurement of StoreLogs stays valid.
 const latelyFor = 5 * time.Second
 
-// lately are what the last two took. One alone says little: a disk may be busy.
+// lately holds the durations of the last two StoreLogs calls. One sample is not enough, because
+// the disk may have been briefly busy.
 type lately struct {
 	mu   sync.Mutex
-	took [2]time.Duration // the last first; 0: none yet
-	end  time.Time        // of the last
+	took [2]time.Duration // newest first; 0: no sample yet
+	end  time.Time        // end of the newest
 }
 
 func (l *lately) note(began, end time.Time) {
@@ -33,8 +34,8 @@ func (l *lately) bounds(now time.Time) (least, most time.Duration) {
 	return least, most
 }
 
-// Took returns how long a StoreLogs takes lately: what the last two took at least and
-// at most; 0, 0 if there were not two, or the last is older than latelyFor.
+// Took returns the shorter and the longer duration of the last two StoreLogs calls. It returns 0,
+// 0 if there were fewer than two, or if the last is older than latelyFor.
 func (s *Store) Took() (least, most time.Duration) { return s.took.bounds(time.Now()) }
 
 // WriteLatency describes the latest successful writes of entries or stable values: the shorter
@@ -62,12 +63,12 @@ func (s *Store) timedWrite(step string, critical bool, do func() error) error {
 	return nil
 }
 
-// measured is how many writes MeasureWrite makes. The least of them counts: the others may
-// have waited for somebody else's.
+// measured is the number of writes in MeasureWrite. The fastest counts, because the others may
+// have waited for unrelated I/O.
 const measured = 3
 
-// MeasureWrite returns how long one write takes on this disk, found by writing the current
-// term as it is. It is for before Raft starts.
+// MeasureWrite returns the latency of one disk write, measured by rewriting the current term. It
+// must be called before Raft starts.
 func (s *Store) MeasureWrite() (least time.Duration, err error) {
 	key := []byte(currentTermKey)
 	term, err := s.GetUint64(key)

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// rpcTimeout bounds one RPC, its dial included. A black-holed RPC pins the
-	// peer's heartbeats for as long, so it also bounds how soon a healed link is
-	// used again. It is extended for a slow peer; see patientStream.
+	// rpcTimeout limits one RPC, including the dial. An RPC without a response blocks the peer's
+	// heartbeats for that long, so it also bounds how soon a recovered link is used again. It is
+	// extended for a slow peer; see patientStream.
 	rpcTimeout = time.Second
 
 	// maxPool is how many idle connections are kept to one peer.
@@ -28,14 +28,15 @@ var (
 	_ raft.WithClose   = (*Transport)(nil)
 )
 
-// Transport is a raft.NetworkTransport that hands heartbeats to Raft in the
-// order of everything else, never pipelines, remembers which peers answered what
-// a leader sent, and when it was sent, waits for peers that are away, falls
-// silent while this server's disk hangs, and can make Raft stand for election, or
-// hold back from it.
+// Transport is a raft.NetworkTransport with these changes:
 //
-// It stands in for the NetworkTransport it embeds wherever Raft asks for more
-// than a raft.Transport (pre-votes, Close).
+//   - It delivers heartbeats in order with other requests, and never pipelines.
+//   - It records which requests each peer has acknowledged, and when they were sent.
+//   - It waits for unreachable peers instead of letting Raft back off.
+//   - It sends nothing to followers while the local disk is stalled.
+//   - It can start an election, or delay one.
+//
+// It also implements the optional interfaces of the embedded NetworkTransport (pre-votes, Close).
 type Transport struct {
 	*raft.NetworkTransport
 	self raft.ServerID // read-only after NewTransport
@@ -50,9 +51,9 @@ type Transport struct {
 	lease     leaseExtension
 
 	preVote       atomic.Pointer[raft.RequestPreVoteRequest] // of the current round
-	holdBackUntil atomic.Pointer[time.Time]                  // nil: never has
+	holdBackUntil atomic.Pointer[time.Time]                  // nil until HoldBack is called
 
-	checkSnapshot atomic.Pointer[func(*raft.InstallSnapshotRequest) error] // nil: all are taken
+	checkSnapshot atomic.Pointer[func(*raft.InstallSnapshotRequest) error] // nil accepts all snapshots
 
 	requests chan raft.RPC // to Raft
 	done     chan struct{} // closed by Close
@@ -60,9 +61,9 @@ type Transport struct {
 	once     sync.Once
 }
 
-// NewTransport returns the transport of the server self, which accepts and
-// dials on stream. While a StoreLogs of store hangs it sends nothing to followers;
-// store may be nil. It begins to accept at once; Close closes stream.
+// NewTransport returns the transport of server self, which accepts and dials on stream. It sends
+// nothing to followers while a StoreLogs of store is stalled; store may be nil. It starts
+// accepting immediately, and Close closes stream.
 func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, logger hclog.Logger) *Transport {
 	t := &Transport{
 		self: self,
@@ -83,11 +84,10 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 		Logger:  logger,
 		Timeout: rpcTimeout,
 		MaxPool: maxPool,
-		// More than one, and raft replicates through a pipeline that deadlocks
-		// when a follower answers Success=false to a request while another is in
-		// flight: the follower gets no entry again, though heartbeats go on, and
-		// the leader cannot shut down (#612). Without the pipeline every
-		// request also passes through AppendEntries below.
+		// With a larger value, Raft replicates through a pipeline. That deadlocks if a follower
+		// responds Success=false while another request is in flight: the follower receives
+		// heartbeats but no more entries, and the leader cannot shut down (#612). Without the
+		// pipeline, every request also passes through AppendEntries below.
 		MaxRPCsInFlight: 1,
 	})
 	t.bulk = newBulk(stream, logger)
@@ -95,18 +95,17 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 	return t
 }
 
-// Attach tells the transport which Raft it serves. Until then no request is
-// held for a peer that is away: see hold.
+// Attach sets the Raft that uses the transport. Until then, failed requests return immediately;
+// see hold.
 func (t *Transport) Attach(r *raft.Raft) { t.raft.Store(r) }
 
-// CheckSnapshots has check called with each snapshot that a leader offers to this
-// server, before Raft hears of it. After an error nothing of it is kept, and the leader
-// tries again.
+// CheckSnapshots sets a function that is called for each snapshot from a leader, before Raft
+// receives it. If check returns an error, the snapshot is discarded and the leader retries.
 func (t *Transport) CheckSnapshots(check func(*raft.InstallSnapshotRequest) error) {
 	t.checkSnapshot.Store(&check)
 }
 
-// refused answers an offered snapshot that must not be taken.
+// refused rejects rpc and returns true if it is a snapshot that fails the check.
 func (t *Transport) refused(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.InstallSnapshotRequest)
 	check := t.checkSnapshot.Load()
@@ -118,30 +117,28 @@ func (t *Transport) refused(rpc raft.RPC) bool {
 		return false
 	}
 	t.gate.log.Error("rejected a snapshot from the leader", "index", req.LastLogIndex, "size", req.Size, "err", err)
-	io.Copy(io.Discard, rpc.Reader) // the next request comes behind it
+	io.Copy(io.Discard, rpc.Reader) // the next request follows the snapshot on this connection
 	rpc.Respond(&raft.InstallSnapshotResponse{}, err)
 	return true
 }
 
-// SetHeartbeatHandler ignores the handler, so that heartbeats reach Raft through
-// Consumer and are handled on its main goroutine like every other request.
+// SetHeartbeatHandler ignores the handler, so that heartbeats reach Raft through Consumer and are
+// handled on its main goroutine like every other request.
 //
-// The handler would be called on the connection's goroutine and change term,
-// state and leader while the main goroutine is in the middle of another request.
-// A follower could then promise a new term in a heartbeat and afterwards
-// acknowledge an entry of the old one: replicas diverge for good (#695).
+// The handler would run on the connection's goroutine, and change the term, state and leader
+// while the main goroutine handles another request. A follower could then accept a new term in a
+// heartbeat and afterwards acknowledge an entry of the old term, so that the logs diverge
+// permanently (#695).
 //
-// The price is that a follower busy with its disk answers heartbeats late. It
-// starts no election meanwhile, as its election timer is on the same goroutine.
+// The cost is that a follower that is waiting for its disk answers heartbeats late. It starts no
+// election meanwhile, because its election timer is on the same goroutine.
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// AppendEntries sends one request, heartbeat or not, and notes the answer. If
-// there is none to a request that is no heartbeat, it returns only when the
-// peer answers again; see hold. What the peer has just acknowledged it is not told again;
-// see told.
+// AppendEntries sends one request and records the response. If a request other than a heartbeat
+// fails, it returns only when the peer responds again; see hold. A request that the peer has just
+// acknowledged is not sent again; see told.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	// Raft's loops decode every answer into the same struct. No field of an
-	// earlier one may count as this one's.
+	// Raft reuses resp, so clear the fields of the previous response.
 	*resp = raft.AppendEntriesResponse{}
 	err := t.gate.check()
 	if err == nil {
@@ -181,7 +178,8 @@ func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.
 	return nil
 }
 
-// InstallSnapshot sends a snapshot. It refuses and holds as AppendEntries does.
+// InstallSnapshot sends a snapshot. Like AppendEntries, it fails while the local disk is stalled,
+// and calls hold after a failure.
 func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := t.gate.check()
 	if err == nil {
@@ -193,9 +191,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	return err
 }
 
-// RequestVote asks the peer id for its vote. That takes two writes to the peer's disk: one
-// that was not done with them in time is asked again, once and with more time. What it has
-// granted it grants again.
+// RequestVote asks peer id for its vote, which needs two writes to the peer's disk. After a
+// timeout it retries once with a longer timeout. That is safe, because a peer repeats a vote that
+// it has granted.
 func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	began := time.Now()
 	err := t.NetworkTransport.RequestVote(id, addressOf(id, target), req, resp)
@@ -208,38 +206,35 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 	return err
 }
 
-// TimeoutNow only says whom it means.
+// TimeoutNow implements raft.Transport. It only adds the server ID to the address; see addressOf.
 func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	return t.NetworkTransport.TimeoutNow(id, addressOf(id, target), req, resp)
 }
 
-// addressOf is the address that NetworkTransport dials, and keeps idle
-// connections by: it names the server too. A server that another has replaced
-// at the same address would otherwise be sent, over a connection that is left
-// from its time, what is meant for the other, and its answers would count as
-// the other's.
+// addressOf returns the address that NetworkTransport dials and uses as the key of its connection
+// pool. It includes the server ID. Otherwise, after a server is replaced at the same address, a
+// pooled connection to the old server would carry requests for the new one, and the responses
+// would count as the new server's.
 func addressOf(id raft.ServerID, target raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(string(id) + "@" + string(target))
 }
 
-// SplitAddress takes apart what a StreamLayer is asked to dial: which server is
-// meant, and the address that the configuration has of it.
+// SplitAddress splits an address passed to a StreamLayer into the server ID and its configured
+// address.
 func SplitAddress(address raft.ServerAddress) (id raft.ServerID, target string) {
 	server, target, _ := strings.Cut(string(address), "@")
 	return raft.ServerID(server), target
 }
 
-// isHeartbeat tells heartbeats from replication just as NetworkTransport does
-// when it receives them.
+// isHeartbeat reports whether req is a heartbeat, by the same test as NetworkTransport.
 func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.Term != 0 && len(req.RPCHeader.Addr) > 0 &&
 		req.PrevLogEntry == 0 && req.PrevLogTerm == 0 &&
 		len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
 
-// Close stops accepting, closes the stream layer and the idle connections to
-// peers, which NetworkTransport alone would leave open. Connections that peers
-// opened are the stream layer's to close.
+// Close stops accepting, and closes the stream layer and the idle connections to peers, which
+// NetworkTransport would leave open. The stream layer must close the inbound connections.
 func (t *Transport) Close() error {
 	t.once.Do(func() { close(t.done) })
 	<-t.pumped

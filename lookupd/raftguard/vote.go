@@ -6,23 +6,22 @@ import (
 	"fmt"
 )
 
-// Raft writes a vote as two values, the term and then the candidate. A crash
-// between them leaves the new term with the candidate of an older vote, and if
-// that one asks again it gets the vote as a duplicate, without the check that
-// its log is complete (#661). So the term waits in memory for the candidate,
-// and the two are one record.
+// Raft writes a vote as two values: the term, then the candidate. A crash between them pairs the
+// new term with the candidate of an older vote. If that candidate asks again, Raft treats the
+// request as a duplicate and grants it without checking the log (#661). So Store keeps the term
+// in memory until the candidate is set, and writes both as one record.
 const (
 	voteTermKey      = "LastVoteTerm" // raft's
 	voteCandidateKey = "LastVoteCand" // raft's
-	voteKey          = "LastVote"     // ours: the term as 8 bytes, big-endian, then the candidate
+	voteKey          = "LastVote"     // Store's record: the term as 8 bytes, big-endian, then the candidate
 )
 
-// errNotFound has the text by which Raft knows an absent value. Not every
-// backend returns an error for one, nor need it.
+// errNotFound has the text by which Raft recognizes an absent value. A backend may also return an
+// empty value without an error.
 var errNotFound = errors.New("not found")
 
-// SetUint64 implements raft.StableStore. The term of a vote is written, and can
-// be read back, with its candidate.
+// SetUint64 implements raft.StableStore. The term of a vote is stored, and becomes readable, only
+// when its candidate is set.
 func (s *Store) SetUint64(key []byte, value uint64) error {
 	if string(key) == voteTermKey {
 		s.mu.Lock()

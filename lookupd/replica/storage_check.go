@@ -31,8 +31,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// unusable returns an error that explains why what cannot be used (newer format, access error or
-// damage) and gives the remedy.
+// unusable returns an error that explains why the data named by what cannot be used (newer
+// format, access error or damage), and gives the remedy.
 func unusable(what string, err error) error {
 	for _, later := range []error{raftguard.ErrLaterVersion, fsm.ErrUnknownKind, fsm.ErrSnapshotVersion} {
 		if errors.Is(err, later) {

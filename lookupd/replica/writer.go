@@ -72,7 +72,7 @@ type writer struct {
 	queue    chan *Proposal
 
 	epoch atomic.Uint64 // of this life; raised if the registry rejects it
-	acked atomic.Uint64 // highest index at which a batch of ours was applied
+	acked atomic.Uint64 // highest index at which a batch of this writer was applied
 
 	unapplied unappliedBatches
 

@@ -1,23 +1,27 @@
-// Package wal keeps Raft's log in files that are only written at their end: an append is one
-// write and one fdatasync.
+// Package wal stores Raft's log in append-only files. An append costs one write and one
+// fdatasync.
 //
-//	log.go      Log: the log as Raft uses it
-//	segment.go  Segments, the files that it is in: making, growing and deleting them
-//	frame.go    what one append writes, and how entries are encoded
-//	recover.go  reading all of it when it is opened: what a crash has torn, and what is damaged
+//	log.go      Log: the raft.LogStore
+//	entries.go  the in-memory index of the entries
+//	segment.go  creating, growing and deleting segment files
+//	frame.go    the encoding of frames and entries
+//	recover.go  reading the log at Open, and distinguishing torn writes from corruption
 //
-// A log is a folder. Each segment in it begins with a sector that says whose it is, and goes on
-// with frames. A frame is one append: some entries, or the index from which on there are none any
-// more. It begins a new sector, has a number that is one more than that of the frame before, and
-// checksums. Behind the last frame there are zeros, so that most appends change no size.
+// A log is a directory of segments. Each segment starts with a header sector that names its
+// owner, followed by frames. A frame is one append, and holds either entries or the index from
+// which the log is truncated. It starts at a sector boundary, and has a consecutive number and
+// checksums. The segment is padded with zeros after the last frame, so that most appends do not
+// change the file size.
 //
-// The end of a log that was cut short by a crash was never acknowledged, and is dropped. What is
-// damaged looks otherwise, and Open says so:
+// A frame that a crash has torn was never acknowledged, and is dropped. Open reports these cases
+// as corruption instead:
 //
-//   - a frame that is not as it was written, with another behind it
-//   - the last frame, if none of its sectors is missing: a disk writes a sector whole or not at all
-//   - frames up to the one that the mark beside them names: it was synced before the mark was
-//     written. Only a power cut may have taken the mark's last moves.
+//   - an invalid frame that is followed by another frame
+//   - an invalid last frame that has all its sectors, because a disk writes each sector
+//     atomically
+//   - a missing frame up to the number in the mark file, because a frame is synced before the
+//     mark is updated. Only a power failure can lose the mark's latest updates.
 //
-// There is no goroutine here. Reads may run beside each other and beside one write.
+// The package starts no goroutines. Reads may run concurrently with each other and with one
+// write.
 package wal

@@ -2,13 +2,13 @@ package wal
 
 import "fmt"
 
-// entries say where the entries of a log are.
+// entries is the in-memory index from log indexes to file positions.
 type entries struct {
-	first  uint64 // index of the first, if there is one
+	first  uint64 // log index of places[0], if there is one
 	places []place
 }
 
-// A place is where one entry is.
+// A place is the location of one entry in a segment.
 type place struct {
 	segment  *segment
 	at, size uint32 // bytes
@@ -29,7 +29,7 @@ func (e *entries) find(index uint64) (place, bool) {
 	return e.places[index-e.first], true
 }
 
-// check returns an error if an entry cannot be added at index, because another is there.
+// check returns an error unless index is greater than the last index.
 func (e *entries) check(index uint64) error {
 	if last := e.last(); index <= last || index == 0 {
 		return fmt.Errorf("entry %d cannot follow entry %d", index, last)
@@ -37,7 +37,7 @@ func (e *entries) check(index uint64) error {
 	return nil
 }
 
-// add adds an entry. If it does not follow the last, the ones before are forgotten.
+// add appends an entry. If it leaves a gap, all earlier entries are dropped.
 func (e *entries) add(index uint64, p place) {
 	if last := e.last(); last == 0 || index != last+1 {
 		e.first, e.places = index, nil
@@ -45,14 +45,14 @@ func (e *entries) add(index uint64, p place) {
 	e.places = append(e.places, p)
 }
 
-// cut forgets the entries from index on.
+// cut drops the entries from index on.
 func (e *entries) cut(index uint64) {
 	if last := e.last(); index <= last {
 		e.places = e.places[:max(index, e.first)-e.first]
 	}
 }
 
-// forget forgets the entries up to index, which is not the last.
+// forget drops the entries up to and including index, which must be below the last index.
 func (e *entries) forget(index uint64) {
 	if index >= e.first {
 		e.places = e.places[index-e.first+1:]

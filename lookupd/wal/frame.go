@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// sector is what a disk writes whole or not at all, and where frames begin.
+	// sector is the unit that a disk writes atomically, in bytes. Frames are aligned to it.
 	sector = 512
-	// headerSize is that of a frame's header, entrySize that of an entry without its content.
+	// headerSize is the size of a frame header, and entrySize the size of an entry without its
+	// data and extensions.
 	headerSize, entrySize = 24, 33
 )
 
@@ -24,22 +25,22 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// A header begins a frame. Its checksum, like that of the content, goes on from the segment's
-// salt: nothing that a client has written into an entry passes for one.
+// A header starts a frame. The checksums of the header and of the content are seeded with the
+// segment's salt, so that client data inside an entry is never mistaken for a header.
 type header struct {
 	kind   uint32
 	number uint64
-	size   uint32 // of the content behind it
-	sum    uint32 // of that
+	size   uint32 // of the content, in bytes
+	sum    uint32 // checksum of the content
 }
 
-// extent returns how many bytes of the file the frame takes.
+// extent returns the size of the frame in the file, including padding.
 func (h header) extent() int { return roundUp(headerSize+int(h.size), sector) }
 
 func roundUp(n, to int) int { return (n + to - 1) / to * to }
 
-// seal writes the header of the frame whose content is in b from headerSize on, and returns b
-// with zeros up to the next sector.
+// seal fills in the header of the frame whose content starts at b[headerSize], and returns b
+// padded with zeros to a sector boundary.
 func seal(b []byte, kind uint32, number uint64, salt uint32) []byte {
 	content := b[headerSize:]
 	binary.BigEndian.PutUint32(b[4:], kind)
@@ -61,7 +62,8 @@ func headerAt(b []byte, salt uint32) (h header, ok bool) {
 	}, true
 }
 
-// contentOf returns the content of the frame at the beginning of b, if it is as it was written.
+// contentOf returns the content of the frame at the start of b. ok is false if it is truncated or
+// fails its checksum.
 func (h header) contentOf(b []byte, salt uint32) (content []byte, ok bool) {
 	if h.extent() > len(b) {
 		return nil, false
@@ -84,8 +86,8 @@ func appendEntry(b []byte, l *raft.Log) []byte {
 	return append(append(b, l.Data...), l.Extensions...)
 }
 
-// decodeEntry reads the entry at the beginning of b, which l then shares, and returns how many
-// bytes it takes.
+// decodeEntry decodes the entry at the start of b into l and returns its encoded size. l refers
+// to the memory of b.
 func decodeEntry(b []byte, l *raft.Log) (size int, err error) {
 	if len(b) < entrySize {
 		return 0, errors.New("an entry is truncated")

@@ -14,39 +14,40 @@ import (
 	"nsqraft/internal/durable"
 )
 
-// ErrNotOwn is wrapped by the error of Open for the log of another owner.
+// ErrNotOwn is wrapped by the error of Open if the log belongs to another owner.
 var ErrNotOwn = errors.New("the log belongs to another member")
 
 const (
-	// MarkFile is in the folder of each log, for as long as the log is there.
+	// MarkFile holds the number of the last synced frame. It is in the log's directory for the
+	// life of the log.
 	MarkFile = "end.mark"
-	// keptBuffer is how large a buffer for frames is kept.
+	// keptBuffer is the capacity, in bytes, up to which the frame buffer is reused.
 	keptBuffer = 1 << 20
 )
 
-// Log is a raft.LogStore whose entries have consecutive indexes. If one comes that does not
-// follow the last, because a snapshot has taken the place of those between, then the ones before
-// are gone.
+// Log is a raft.LogStore whose entries have consecutive indexes. Storing an entry after a gap,
+// which happens when a snapshot covers the missing entries, discards all earlier entries.
 //
-// An error that wraps raftguard.ErrNoRoom has left the log as it was. After any other error of a
-// write it must not be written any more.
+// An error that wraps raftguard.ErrNoRoom leaves the log unchanged. After any other write error,
+// the log must not be written again.
 type Log struct {
 	// Read-only after Open.
 	dir, owner string
-	mark       *durable.Mark // the last frame that is on disk
+	mark       *durable.Mark // number of the last synced frame
 
 	writing  sync.Mutex // held during a write; guards what follows
-	segments []*segment // the oldest first; the last one is written
+	segments []*segment // oldest first; appends go to the last
 	next     uint64     // number of the next frame
 	buf      []byte
 
-	mu      sync.RWMutex // never held while a disk is waited for
+	mu      sync.RWMutex // never held during disk I/O
 	entries entries
 }
 
 var _ raft.LogStore = (*Log)(nil)
 
-// Create makes an empty log of owner in the folder dir, in place of what is there.
+// Create creates an empty log for owner in the directory dir. It deletes any existing content of
+// dir.
 func Create(dir, owner string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err
@@ -61,9 +62,9 @@ func Create(dir, owner string) error {
 	return errors.Join(s.file.Close(), durable.SyncDir(filepath.Dir(dir)))
 }
 
-// Open opens the log of owner in dir. It reads all of it, and returns an error if anything but the
-// end of an unfinished write is not as it was written, or verify refuses an entry. No other process
-// may have it open: who opens it sees to that.
+// Open opens and reads the whole log of owner in dir. It drops a torn last write, and returns an
+// error for any other damage or if verify rejects an entry. The caller must ensure that no other
+// process has the log open.
 func Open(dir, owner string, verify func(*raft.Log) error) (_ *Log, err error) {
 	l := &Log{dir: dir, owner: owner}
 	if l.mark, err = durable.OpenMark(filepath.Join(dir, MarkFile)); err != nil {
@@ -78,7 +79,7 @@ func Open(dir, owner string, verify func(*raft.Log) error) (_ *Log, err error) {
 		return nil, err
 	}
 	if left, err := dirlist.Match(dir, "*.tmp"); err == nil {
-		for _, path := range left { // what a crash left of newSegment
+		for _, path := range left { // temporary files of an interrupted newSegment
 			os.Remove(path)
 		}
 	}
@@ -139,14 +140,15 @@ func (l *Log) find(index uint64) (place, bool) {
 // StoreLog implements raft.LogStore.
 func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs returns when logs are on disk, all of them.
+// StoreLogs appends logs as one frame and returns after it is synced. The indexes must be
+// consecutive.
 func (l *Log) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
 	l.writing.Lock()
 	defer l.writing.Unlock()
-	if err := l.entries.check(logs[0].Index); err != nil { // writers alone change entries
+	if err := l.entries.check(logs[0].Index); err != nil { // no need for mu, because only writers change entries
 		return err
 	}
 	b := l.frame()
@@ -171,8 +173,8 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange deletes the beginning of the log or its end. The end is gone for good when it
-// returns; of the beginning some may be there again when the log is opened.
+// DeleteRange deletes a prefix or a suffix of the log. Deleting a suffix is durable. Part of a
+// deleted prefix may reappear after the next Open.
 func (l *Log) DeleteRange(from, to uint64) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -198,7 +200,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	return l.removeUnused()
 }
 
-// frame returns a buffer with room for a header, to which the content is to be added.
+// frame returns a reused buffer with space for a header. The caller appends the content.
 func (l *Log) frame() []byte {
 	if cap(l.buf) > keptBuffer {
 		l.buf = nil
@@ -206,7 +208,7 @@ func (l *Log) frame() []byte {
 	return append(l.buf[:0], make([]byte, headerSize)...)
 }
 
-// write appends a frame, and returns where it is.
+// write appends and syncs a frame, and returns its segment and offset.
 func (l *Log) write(b []byte, kind uint32) (s *segment, at int64, err error) {
 	s = l.segments[len(l.segments)-1]
 	if s.end >= segmentSize {
@@ -220,7 +222,7 @@ func (l *Log) write(b []byte, kind uint32) (s *segment, at int64, err error) {
 		return nil, 0, err
 	}
 	if !unsynced(s) {
-		if err := l.mark.Store(l.next); err != nil { // not wrapped: the frame is there, whatever this one lacked
+		if err := l.mark.Store(l.next); err != nil { // not wrapped: the frame is written, so the error must not look recoverable
 			return nil, 0, fmt.Errorf("%v", err)
 		}
 	}
@@ -228,7 +230,8 @@ func (l *Log) write(b []byte, kind uint32) (s *segment, at int64, err error) {
 	return s, at, nil
 }
 
-// removeUnused deletes the oldest segments, up to the first that has an entry, but never the last.
+// removeUnused deletes the segments before the first one that has a live entry. It always keeps
+// the last segment.
 func (l *Log) removeUnused() error {
 	for len(l.segments) > 1 && (len(l.entries.places) == 0 || l.entries.places[0].segment != l.segments[0]) {
 		if err := l.segments[0].remove(); err != nil {

@@ -13,8 +13,8 @@ import (
 	"nsqraft/internal/dirlist"
 )
 
-// load reads all segments, and leaves the last one ready to be written. The mark says up to which
-// frame the log was once on disk.
+// load reads all segments and prepares the last one for appends. mark is the number of a frame
+// that is known to have been synced.
 func (l *Log) load(mark uint64, verify func(*raft.Log) error) error {
 	paths, err := dirlist.Match(l.dir, "*"+segmentSuffix)
 	if err != nil {
@@ -80,7 +80,7 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 	return nil
 }
 
-// replay does in memory what the frame h did.
+// replay applies the frame h to the in-memory index.
 func (l *Log) replay(s *segment, h header, content []byte, verify func(*raft.Log) error) error {
 	switch h.kind {
 	case storeEntries:
@@ -110,8 +110,8 @@ func (l *Log) replay(s *segment, h header, content []byte, verify func(*raft.Log
 	return nil
 }
 
-// checkEnd returns an error if what is in rest, where the next frame would begin, is one that was
-// damaged, and not one that a crash has torn, or none.
+// checkEnd examines rest, the bytes after the last valid frame. It returns nil if they are empty,
+// zero or a torn write, and an error if they are a corrupt frame.
 func checkEnd(rest []byte, salt uint32) error {
 	for at := sector; at < len(rest); at += sector {
 		if _, ok := headerAt(rest[at:], salt); ok {

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// segmentSize is what a segment has when the next one is begun. Only whole segments are
-	// deleted behind a snapshot.
+	// segmentSize is the size in bytes at which a new segment is started. Compaction deletes only
+	// whole segments.
 	segmentSize = 2 << 20
-	// growth is by how much a segment grows at a time.
+	// growth is the step, in bytes, by which a segment grows.
 	growth = 256 << 10
 
 	segmentSuffix = ".entries"
@@ -27,23 +27,23 @@ const (
 	format        = 1
 )
 
-// A segment is one file of a log. Its first sector has, after magic and format, the salt of its
-// checksums, the number of its first frame, the length of the owner's name and that name; and a
-// checksum of all that at its end.
+// A segment is one file of a log. Its first sector holds the magic, the format, the checksum
+// salt, the number of the first frame, and the owner's name with its length. The sector ends with
+// a checksum.
 type segment struct {
 	file  *os.File
 	salt  uint32
 	first uint64 // number of the first frame
-	end   int64  // of the last frame
-	size  int64  // what is between end and size is zero
+	end   int64  // offset after the last frame
+	size  int64  // file size; the bytes from end to size are zero
 }
 
 func segmentPath(dir string, first uint64) string {
 	return filepath.Join(dir, fmt.Sprintf("%020d%s", first, segmentSuffix))
 }
 
-// newSegment makes the segment whose first frame will be number first. It has its name only
-// when what it begins with is on disk.
+// newSegment creates the segment whose first frame will have the number first. The file gets its
+// name only after its header is synced.
 func newSegment(dir, owner string, first uint64) (*segment, error) {
 	b := append(make([]byte, 0, sector), magic...)
 	salt := rand.Uint32()
@@ -64,7 +64,7 @@ func newSegment(dir, owner string, first uint64) (*segment, error) {
 	return &segment{file: f, salt: salt, first: first, end: sector, size: sector}, nil
 }
 
-// openSegment checks what the segment begins with, of which b is the whole content.
+// openSegment validates the header of the segment f, whose whole content is b.
 func openSegment(f *os.File, b []byte, owner string) (*segment, error) {
 	switch {
 	case len(b) < sector || string(b[:len(magic)]) != magic || crc32.Checksum(b[:sector-4], castagnoli) != binary.BigEndian.Uint32(b[sector-4:]):
@@ -79,7 +79,7 @@ func openSegment(f *os.File, b []byte, owner string) (*segment, error) {
 	return &segment{file: f, salt: binary.BigEndian.Uint32(b[12:]), first: binary.BigEndian.Uint64(b[16:]), end: sector, size: int64(len(b))}, nil
 }
 
-// append writes a frame behind the last, and returns where it begins once it is on disk.
+// append writes and syncs a frame at the end of the segment, and returns its offset.
 func (s *segment) append(frame []byte) (at int64, err error) {
 	if err := s.grow(s.end + int64(len(frame))); err != nil {
 		return 0, unchanged(err)
@@ -88,7 +88,7 @@ func (s *segment) append(frame []byte) (at int64, err error) {
 	if err != nil && n == 0 {
 		return 0, unchanged(err)
 	}
-	if err != nil { // not wrapped: it may have been a lack of room, but all is not as it was
+	if err != nil { // not wrapped: even for ENOSPC, a partial write is not recoverable
 		return 0, fmt.Errorf("%d of %d bytes were written: %v", n, len(frame), err)
 	}
 	if err := s.sync(); err != nil {
@@ -99,10 +99,10 @@ func (s *segment) append(frame []byte) (at int64, err error) {
 	return at, nil
 }
 
-// grow makes room up to need, and then some.
+// grow extends the file with zeros to at least need bytes, rounded up to growth.
 //
-// It writes a page at a time: Linux would keep a larger write as one piece in its cache, and
-// count all of it as written anew with each small frame that comes into it.
+// It writes one page at a time. Linux would cache a larger write as one unit, and count the whole
+// unit as rewritten for each small frame appended to it.
 func (s *segment) grow(need int64) error {
 	if need <= s.size {
 		return nil
@@ -128,15 +128,15 @@ func (s *segment) sync() error {
 	return durable.SyncData(s.file)
 }
 
-// unsynced reports whether a defect leaves s unsynced. It does not at the beginning of a log, where
-// the members are: without them nobody could see what else is lost.
+// unsynced reports whether a seeded defect skips the sync of s. The start of the log is always
+// synced, because it holds the configuration, without which no other loss could be observed.
 func unsynced(s *segment) bool {
 	const members = 32 * sector
 	return defect.Seeded && defect.On(defect.NoSync) && (s.first > 1 || s.end > members)
 }
 
-// rewrite writes what the segment is to have, its frames and then zeros, once more. After a
-// failed sync the page cache may show what no later sync would write.
+// rewrite writes and syncs the whole segment again: the valid frames in b, then zeros. After a
+// failed sync, the page cache may hold data that no later sync would write.
 func (s *segment) rewrite(b []byte) error {
 	clear(b[s.end:])
 	if _, err := s.file.WriteAt(b, 0); err != nil {
@@ -149,7 +149,8 @@ func (s *segment) remove() error {
 	return errors.Join(os.Remove(s.file.Name()), s.file.Close())
 }
 
-// unchanged says of a lack of room that it has left the log as it was.
+// unchanged wraps an out-of-space error in raftguard.ErrNoRoom, which tells the caller that the
+// log is unchanged.
 func unchanged(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("%w: %w", raftguard.ErrNoRoom, err)
