@@ -190,7 +190,7 @@ func (a *authServers) askOne(ctx context.Context, address string, query url.Valu
 	case err != nil:
 		return nil, err
 	case len(body) > maxAuthAnswer:
-		return nil, fmt.Errorf("its answer is longer than %d bytes", maxAuthAnswer)
+		return nil, fmt.Errorf("the response is longer than %d bytes", maxAuthAnswer)
 	case response.StatusCode != http.StatusOK:
 		return nil, fmt.Errorf("got response %s %q", response.Status, body[:min(len(body), 200)])
 	}

@@ -435,7 +435,7 @@ func (b *backlog) salvage(batch []parcel) error {
 			p.single.notBefore = 0
 		}
 		if _, err := b.write(left[i : i+1]); err != nil {
-			return fmt.Errorf("%d messages are lost: %w", countOf(left[i:]), err)
+			return fmt.Errorf("lost %d in-memory messages that could not be written to disk: %w", countOf(left[i:]), err)
 		}
 	}
 	return nil

@@ -218,7 +218,7 @@ func (c *client) read(p []byte) (int, error) {
 			c.nextBeat = now.Add(interval)
 		}
 		if now.Sub(c.lastCommand) >= 2*interval {
-			c.hangUp(fmt.Errorf("no command for two heartbeat intervals of %v: %w", interval, err))
+			c.hangUp(fmt.Errorf("the client sent no command for two heartbeat intervals of %v: %w", interval, err))
 		}
 	}
 }

@@ -57,7 +57,7 @@ func TestComplaints(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
-	book.await(t, "an HTTP server answers there; nsqds register at nsqlookupd's --tcp-address")
+	book.await(t, "this address is an HTTP port; set --lookupd-tcp-address to nsqlookupd's --tcp-address")
 
 	c := dial(t, s, sub("t", "c"), strings.Repeat("FIN 0123456789abcdef\n", 3))
 	c.want("OK")

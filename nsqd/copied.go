@@ -64,7 +64,7 @@ func (c *copied) deleted() {
 
 // errNotCopied is Publish's answer with --copies-required=2 while nobody keeps copies. The
 // message is here all the same, and is delivered.
-var errNotCopied = errors.New("no second nsqd has a copy of it (--copies-required)")
+var errNotCopied = errors.New("the message is queued, but it was not replicated (--copies-required)")
 
 // copyOut sends messages to the keeper that come into the channels, or the topic itself if there
 // are none. Until the caller has stored them here, copying must be held for reading.
@@ -297,10 +297,10 @@ func ownerID(path, fresh string) (string, error) {
 		err = writeFile(path, []byte(fresh))
 	}
 	if err != nil {
-		return "", fmt.Errorf("the id under which copies are kept: %w", err)
+		return "", fmt.Errorf("load or create the replication ID: %w", err)
 	}
 	if !copies.ValidOwner(id) {
-		return "", fmt.Errorf("%s does not hold the id under which copies are kept: put back what it had, or delete it, and what the keeper has is delivered twice", path)
+		return "", fmt.Errorf("%s does not contain a valid replication ID: restore the file, or delete it and accept duplicate messages from the replica", path)
 	}
 	return id, nil
 }
@@ -308,12 +308,12 @@ func ownerID(path, fresh string) (string, error) {
 // askRegistry asks the nsqlookupds one after the other until one answers that knows the path. Its error is a
 // *lookup.StatusError if the last one refused.
 func (s *Server) askRegistry(method, path string, query url.Values, v any) error {
-	err := errors.New("no nsqlookupd is there")
+	err := errors.New("no nsqlookupd is reachable")
 	for err = range s.links.Ask(method, path, query, v) {
 		refused, ok := errors.AsType[*lookup.StatusError](err)
 		switch {
 		case ok && strings.Contains(refused.Text, "NOT_FOUND"):
-			err = fmt.Errorf("%w: stock's and older ones know nothing of copies", err)
+			err = fmt.Errorf("%w: upstream and older nsqlookupds do not support replication", err)
 		case err == nil || ok && refused.Status < http.StatusInternalServerError:
 			return err
 		}

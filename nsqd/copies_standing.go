@@ -79,11 +79,11 @@ func (s *Server) standingWithoutSpans(k cluster.Kept, last cluster.Copy) (standi
 	other, err := s.keptAt(last.Keeper, k.ID) // another nsqd may have this one's former address, and the copy
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("nsqd at %s may have newer copies, and does not say: %w", last.Keeper, err)
+		return 0, fmt.Errorf("nsqd at %s may have newer copies, but querying it failed: %w", last.Keeper, err)
 	case other.Complete:
 		return copyReplaced, nil
 	case len(names) == 0:
-		return 0, fmt.Errorf("nsqd at %s may have newer copies, or have been this one, under another address. If the owner is gone, nsqctl nsqd takeover has the messages delivered", last.Keeper)
+		return 0, fmt.Errorf("nsqd at %s may have newer copies, or that may be this nsqd's former address. If the primary is permanently lost, run nsqctl nsqd takeover with the primary's address", last.Keeper)
 	}
 	return copyRegistered, nil
 }
@@ -115,7 +115,7 @@ func (s *Server) askLineage(last cluster.Copy, spans lineage.Spans) (known linea
 		cancel()
 		switch {
 		case errAsk != nil && addr.HTTP == last.Keeper:
-			err = fmt.Errorf("nsqd at %s may have newer copies, but did not answer: %w", last.Keeper, errAsk)
+			err = fmt.Errorf("nsqd at %s may have newer copies, but did not respond: %w", last.Keeper, errAsk)
 		case errAsk != nil:
 		case report.Replaced.Covers(spans):
 			return report, nil

@@ -66,7 +66,7 @@ func TestWhyThereAreNoCopies(t *testing.T) {
 		{"an owner whose certificate is another's", both(secure, verifying), both(trusting, certified(other)), "certificate"},
 		{"a secret", asking, secret("all"), ""},
 		{"a secret over TLS", both(secure, asking), both(trusting, secret("all")), ""},
-		{"no secret", asking, nil, "it has an auth server, and wants this nsqd's --copies-auth-secret"},
+		{"no secret", asking, nil, "that nsqd uses an auth server; set --copies-auth-secret on this nsqd"},
 		{"a wrong secret", asking, secret("x"), "AUTH failed"},
 		{"a secret for some topics", asking, secret("orders"), `AUTH failed for KEEP on "payments"`},
 	} {
@@ -104,7 +104,7 @@ func TestFileWithTheOwnersID(t *testing.T) {
 			t.Fatal(err)
 		}
 		id, err := ownerID(path, "FRESH")
-		if id != tt.id || (err == nil) != (id != "") || err != nil && !strings.HasPrefix(err.Error(), path+" does not hold the id") {
+		if id != tt.id || (err == nil) != (id != "") || err != nil && !strings.HasPrefix(err.Error(), path+" does not contain a valid replication ID") {
 			t.Errorf("%q: %q, %v, want %q", tt.text, id, err, tt.id)
 		}
 		want := tt.text

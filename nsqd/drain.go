@@ -22,7 +22,7 @@ func (s *Server) Drain() {
 	}
 	s.log.Info("draining")
 	if err := s.flush(); err != nil {
-		s.log.Error("the drain goes on with messages that are in memory only", "err", err)
+		s.log.Error("failed to write in-memory messages to disk; the drain continues with those messages only in memory", "err", err)
 	}
 	s.links.Reconnect()
 	s.background.Go(s.awaitQuiet)
@@ -48,7 +48,7 @@ func (s *Server) awaitQuiet() {
 		select {
 		case <-tick.C:
 		case <-over:
-			s.log.Warn("the drain takes too long; what is left stays on disk", "timeout", s.opts.DrainTimeout)
+			s.log.Warn("drain timed out; the remaining messages stay on disk", "timeout", s.opts.DrainTimeout)
 			close(s.drained)
 			return
 		case <-s.stopping.Done():

@@ -81,7 +81,7 @@ func TestMetadataThatCannotBeWritten(t *testing.T) {
 func TestMetadataThatIsNone(t *testing.T) {
 	for content, want := range map[string]string{
 		"":               "unexpected end of JSON input",
-		`{"topics":12}`:  "topics in it is a JSON number",
+		`{"topics":12}`:  "topics must not be a JSON number",
 		`{"topics":[{]}`: "invalid character",
 	} {
 		o := DefaultOptions()

@@ -51,7 +51,7 @@ func (s *Server) inherit() {
 		case <-end:
 			for _, k := range s.orphans(begun) {
 				if _, err := s.takeUnasked(k.ID); err != nil {
-					s.log.Error("what another nsqd had is not handed over, and stays on this disk", "owner", k.Owner, "err", err)
+					s.log.Error("failed to hand over the messages replicated from another nsqd; they remain on this disk", "owner", k.Owner, "err", err)
 				}
 			}
 			if !s.keeper.Salvaging() || s.Health() != nil {
@@ -66,7 +66,7 @@ func (s *Server) inherit() {
 // that would have the copies for ever, or deliver one day what was finished long ago.
 func (s *Server) withdraw(id string) {
 	if lost, err := s.lostPower(); lost || err != nil {
-		s.log.Warn("what is missing here since the power was cut is at the nsqd with the copies: nsqctl nsqd takeover has it delivered", "err", err)
+		s.log.Warn("messages may be missing here after a power failure, and the former replica still has them; to deliver them, run nsqctl nsqd takeover with this nsqd's address", "err", err)
 		return
 	}
 	for {
@@ -81,7 +81,7 @@ func (s *Server) withdraw(id string) {
 		}
 	}
 	if err := s.endRunning(); err != nil {
-		s.log.Warn("the next start with --copies=2 has the keeper deliver everything", "err", err)
+		s.log.Warn("failed to record that replication is disabled; after a reboot, the next start with --copies=2 can cause a failover and duplicate messages", "err", err)
 	}
 }
 
@@ -96,7 +96,7 @@ func (s *Server) noteNoKeeper(id string) error {
 	}
 	err := s.registry(http.MethodPost, "/copies/keep", url.Values{"id": {id}, "nsqd": {self}, "keeper": {self}}, new(cluster.Copy))
 	if err == nil {
-		s.log.Info("there are no copies any more of what is here: another nsqd drops those that it has", "nsqd", last.Keeper)
+		s.log.Info("replication is disabled; the former replica will delete its copy of this nsqd's messages", "nsqd", last.Keeper)
 	}
 	return err
 }

@@ -152,7 +152,7 @@ func (s *Server) watchHealth() {
 			for _, name := range names {
 				s.health.succeeded(name)
 			}
-			s.log.Info("there is room on the disk again")
+			s.log.Info("disk writes succeed again")
 		}
 	}
 }
@@ -202,11 +202,11 @@ func (s *Server) watchDisk(folder *durable.Folder) {
 		err := folder.Check()
 		switch known := s.health.lost() != nil; {
 		case errors.Is(err, durable.ErrLost) && !known:
-			s.health.failed(dataPathName, fmt.Errorf("%w: nsqd keeps only what it has in memory; put the folder back, or start nsqd again with one that is there", err))
+			s.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
 			s.metadata.written.Store(false) // a folder that takes its place needs nsqd.dat too
 		case err == nil && known:
 			s.health.found()
-			s.log.Info("the data path is there again", "path", s.opts.DataPath)
+			s.log.Info("the data directory is available again", "path", s.opts.DataPath)
 		}
 		s.reserve.measure()
 		if free, err := diskspace.Free(filepath.Clean(s.opts.DataPath)); err == nil {

@@ -243,17 +243,17 @@ func (a *httpAPI) readyz(*http.Request) (any, error) {
 		} else if !a.srv.links.Listed() {
 			reason = lookup.Unlisted
 		} else if own := a.srv.ownCopies(); own != nil && !own.Complete && a.srv.opts.CopiesRequired > 1 {
-			reason = "publishers are refused (--copies-required): " + cmp.Or(own.Problem, "no other nsqd has copies of all yet")
+			reason = "publishes are rejected (--copies-required): " + cmp.Or(own.Problem, "no replica has all messages yet")
 		}
 	}
 	if reason != "" {
 		return nil, httpapi.NewError(http.StatusServiceUnavailable, "NOK - "+reason)
 	}
 	if own := a.srv.ownCopies(); own != nil && !own.Complete {
-		return "OK - messages would not outlive this nsqd: " + cmp.Or(own.Problem, "no other has copies of all yet"), nil
+		return "OK - replication is incomplete: " + cmp.Or(own.Problem, "no replica has all messages yet"), nil
 	}
 	if a.srv.tcp.Full() { // publishers over HTTP are welcome
-		return "OK - all connections that --max-connections allows are taken, more wait", nil
+		return "OK - the --max-connections limit is reached; new TCP connections wait to be accepted", nil
 	}
 	return "OK", nil
 }

@@ -79,7 +79,7 @@ func (a *httpAPI) putConfig(r *http.Request) (any, error) {
 		default:
 			return nil, errInvalidValue
 		}
-		a.log.Info("drain asked for over HTTP", "remote", r.RemoteAddr)
+		a.log.Info("drain requested over HTTP", "remote", r.RemoteAddr)
 		drain()
 	default:
 		return nil, errInvalidOption

@@ -22,7 +22,7 @@ func listen(address string) (net.Listener, error) {
 	ln, err := net.Listen(network, address)
 	if err != nil && network == "unix" && errors.Is(err, syscall.EADDRINUSE) && abandoned(address) {
 		if err := os.Remove(address); err != nil {
-			return nil, fmt.Errorf("remove the socket of a process that is gone: %w", err)
+			return nil, fmt.Errorf("remove stale unix socket: %w", err)
 		}
 		ln, err = net.Listen(network, address)
 	}

@@ -23,7 +23,7 @@ var (
 	errBodyTooBig    = httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG")
 
 	errNotWritten = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED")
-	errOneCopy    = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED: it is delivered, but no second nsqd has it (--copies-required)")
+	errOneCopy    = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED: the message is queued and will be delivered, but it was not replicated (--copies-required)")
 
 	// errBodyBroken is stock's answer to a body that ends early, or stalls.
 	errBodyBroken = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR")
@@ -135,7 +135,7 @@ func (a *httpAPI) binary(params url.Values) bool {
 	}
 	value, known := boolArg(params, "binary")
 	if !known {
-		a.log.Warn("deprecated value for the parameter binary of /mpub", "value", params.Get("binary"))
+		a.log.Warn("deprecated value for the binary parameter of /mpub; treating it as true", "value", params.Get("binary"))
 		return true
 	}
 	return value

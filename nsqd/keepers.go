@@ -52,7 +52,7 @@ func (s *Server) keepers(ctx context.Context) ([]copies.Address, error) {
 	all := s.candidates(nodes.Producers)
 	onlyHere := len(all) > 0 && all[0].near == 2
 	if onlyHere && !s.onlyHere {
-		s.log.Warn("all other nsqds are on this host: copies there do not outlive it")
+		s.log.Warn("all candidate replicas are on this host, so replicated messages will not survive the loss of the host")
 	}
 	s.onlyHere = onlyHere
 	best := all[:min(len(all), mostAsked)]
@@ -117,7 +117,7 @@ func (s *Server) weigh(ctx context.Context, all []candidate) {
 			c := &all[i]
 			var err error
 			if c.load, err = s.sender.Load(ctx, c.TCP); err != nil {
-				s.log.Debug("an nsqd does not say what it keeps", "nsqd", c.HTTP, "err", err)
+				s.log.Debug("failed to query the load of a candidate replica", "nsqd", c.HTTP, "err", err)
 				c.load = math.MaxInt
 			} else if c.before {
 				c.load -= worthMoving

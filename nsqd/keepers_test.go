@@ -132,7 +132,7 @@ func TestOneHostIsSaidOnce(t *testing.T) {
 		if _, err := s.keepers(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Count(log.String(), "all other nsqds are on this host"); got != step.warnings {
+		if got := strings.Count(log.String(), "all candidate replicas are on this host"); got != step.warnings {
 			t.Errorf("%d warnings after round %d, want %d", got, i+1, step.warnings)
 		}
 	}

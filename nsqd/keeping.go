@@ -22,7 +22,7 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 )
 
-var errNoCopies = httpapi.NewError(http.StatusBadRequest, "NO_COPIES: it was started without --copies=2")
+var errNoCopies = httpapi.NewError(http.StatusBadRequest, "NO_COPIES: this nsqd was started without --copies=2")
 
 // maxRecords bounds a KEEP beside its largest message.
 const maxRecords = 16 << 20
@@ -111,7 +111,7 @@ func (c *client) keep(params [][]byte) ([]byte, error) {
 		return okText, nil
 	}
 	if err := c.keeping(records); err != nil {
-		c.srv.log.Error("copies of another nsqd are not kept", "err", err)
+		c.srv.log.Error("failed to store messages replicated from another nsqd", "err", err)
 		if _, ok := errors.AsType[*wire.Error](err); !ok {
 			err = refusal("E_KEEP_FAILED", "KEEP failed %v", err)
 		}
@@ -143,7 +143,7 @@ func (c *client) taken(params [][]byte) ([]byte, error) {
 	}
 	taken, err := c.srv.keeper.Taken(string(params[1]))
 	if own := c.srv.ownCopies(); err == nil && len(taken) > 0 && own != nil && !own.Complete {
-		err = errors.New("there are no copies yet of what was taken") // but those that the owner would set aside
+		err = errors.New("the messages taken over in the failover are not replicated yet") // but those that the owner would set aside
 	}
 	if err != nil {
 		return nil, refusal("E_KEEP_FAILED", "TAKEN failed %v", err)
@@ -353,7 +353,7 @@ func (s *Server) forget(k cluster.Kept) error {
 	case errors.Is(err, copies.ErrConnected): // the next round asks again
 		return nil
 	case err == nil:
-		s.log.Info("dropping copies, as another nsqd has newer ones", "owner", k.Owner)
+		s.log.Info("deleting an obsolete copy of another nsqd's messages", "owner", k.Owner)
 	}
 	return err
 }
@@ -414,14 +414,14 @@ func (s *Server) explain(k cluster.Kept, err error) {
 	problem := ""
 	switch {
 	case refusedWith(err, "NO_COPIES"):
-		problem = "the nsqlookupds of this nsqd know nothing of these copies: its owner may belong to another cluster, or have sent them a moment ago. If it is gone, nsqctl nsqd takeover has the messages delivered"
+		problem = "this replica's nsqlookupds have no record of the copy: its primary may belong to another cluster, or may have only just sent it. If the primary is permanently lost, run nsqctl nsqd takeover with its address"
 	case refusedWith(err, "OWNER_REGISTERED"):
-		problem = "an nsqd is registered at the owner's address. That ends within a minute if the owner is gone; if it is another, nsqctl nsqd takeover has the messages delivered"
+		problem = "an nsqd is still registered at the primary's address. If the primary is down, the registration expires within a minute; if a different nsqd uses that address, run nsqctl nsqd takeover with it"
 	case err != nil:
 		problem = err.Error()
 	}
 	if s.keeper.Explain(k.ID, problem) && problem != "" {
-		s.log.Warn("messages of another nsqd are not taken over by themselves", "owner", k.Owner, "why", problem)
+		s.log.Warn("automatic failover of another nsqd's messages is blocked", "owner", k.Owner, "why", problem)
 	}
 }
 
@@ -435,7 +435,7 @@ func (s *Server) deliverAll(id string) (messages int, err error) {
 	}
 	messages, err = s.keeper.Take(id, s.deliverFor)
 	if err == nil {
-		s.log.Warn("this nsqd delivers the messages of another from now on", "owner", owner, "id", id, "messages", messages)
+		s.log.Warn("failover complete: this nsqd now delivers the messages of another nsqd", "owner", owner, "id", id, "messages", messages)
 	}
 	return messages, err
 }
@@ -469,7 +469,7 @@ func (s *Server) takeUnasked(id string) (messages int, err error) {
 	names := s.keeper.Names(id)
 	untold := s.decide(id, names, false)
 	if untold != nil {
-		s.log.Warn("the registry does not know yet that messages are taken over", "id", id, "err", untold)
+		s.log.Warn("failed to record the failover in the registry; continuing, and retrying later", "id", id, "err", untold)
 	}
 	messages, err = s.deliverAll(id)
 	if err == nil && untold != nil {
@@ -492,7 +492,7 @@ func (a *httpAPI) takeCopies(r *http.Request) (any, error) {
 	case errors.Is(err, copies.ErrConnected):
 		return nil, httpapi.NewError(http.StatusConflict, "OWNER_CONNECTED")
 	case err != nil:
-		a.log.Error("take over the messages of another nsqd", "id", id, "taken", taken, "err", err)
+		a.log.Error("failover failed", "id", id, "taken", taken, "err", err)
 		return nil, httpapi.NewError(http.StatusInternalServerError, "TAKE_FAILED")
 	}
 	return struct {

@@ -83,7 +83,7 @@ func (m *Message) appendFrame(b []byte) []byte {
 // decode fills m from what a queue on disk held, which it keeps.
 func (m *Message) decode(b []byte) error {
 	if len(b) < headerSize {
-		return fmt.Errorf("a message of %d bytes is shorter than its header", len(b))
+		return fmt.Errorf("a message of %d bytes is shorter than the message header", len(b))
 	}
 	m.Timestamp = int64(binary.BigEndian.Uint64(b))
 	m.Attempts = binary.BigEndian.Uint16(b[8:])

@@ -83,7 +83,7 @@ func (s *Server) metadataPath() string { return filepath.Join(s.opts.DataPath, "
 func (s *Server) load() error {
 	path := s.metadataPath()
 	if info, err := os.Stat(path); err == nil && info.Size() > maxMetadata {
-		return fmt.Errorf("failed to load metadata - %s has %d bytes, more than %d", path, info.Size(), maxMetadata)
+		return fmt.Errorf("failed to load metadata - %s is %d bytes long; the maximum is %d", path, info.Size(), maxMetadata)
 	}
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -94,11 +94,11 @@ func (s *Server) load() error {
 		return fmt.Errorf("failed to load metadata - %w", err)
 	}
 	if format := formatOf(b); format > dataFormat {
-		return fmt.Errorf("%s was written by a later version of nsqd (format %d, this one reads %d): start that version again", path, format, dataFormat)
+		return fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, format, dataFormat)
 	}
 	saved, err := decodeMetadata(b)
 	if err != nil {
-		return fmt.Errorf("failed to parse metadata in %s - %w (restore it, or remove it to begin without topics)", path, err)
+		return fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
 	}
 	s.metadata.found = true
 	for _, st := range saved.Topics {
@@ -115,7 +115,7 @@ func (s *Server) load() error {
 func decodeMetadata(b []byte) (saved savedMetadata, err error) {
 	err = json.Unmarshal(b, &saved)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		err = fmt.Errorf("%s in it is a JSON %s", cmp.Or(wrong.Field, "what"), wrong.Value)
+		err = fmt.Errorf("%s must not be a JSON %s", cmp.Or(wrong.Field, "the top-level value"), wrong.Value)
 	}
 	return saved, err
 }

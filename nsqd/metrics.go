@@ -32,13 +32,13 @@ func newMetrics(s *Server) *metrics {
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "nsqd_http_request_duration_seconds",
-			Help:    "Time to answer HTTP requests, their bodies included.",
+			Help:    "Duration of HTTP requests, including the transfer of their bodies.",
 			Buckets: []float64{.00005, .0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 5, 30},
 		}, []string{"route", "method", "code"}),
 	}
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name:        "nsqd_build_info",
-		Help:        "1, with the versions of nsqd and Go as labels.",
+		Help:        "Always 1. The labels give the versions of nsqd and Go.",
 		ConstLabels: prometheus.Labels{"version": Version, "goversion": runtime.Version()},
 	})
 	build.Set(1)
@@ -62,38 +62,38 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descStart     = describe("start_time_seconds", "When nsqd was started, in Unix seconds.")
-	descHealthy   = describe("healthy", "0 if the last write to a queue on disk failed, or the data path is gone.")
-	descListed    = describe("listed", "0 while no nsqlookupd lists this nsqd, though it is to be registered: consumers do not find it.")
-	descDraining  = describe("draining", "1 while nsqd lets consumers finish and takes nothing new.")
-	descFull      = describe("connections_full", "1 while as many TCP clients are connected as --max-connections allows: more wait.")
-	descDiskFree  = describe("disk_free_bytes", "Bytes that may still be written to the file system of the data path.")
-	descCopied    = describe("copies_complete", "With --copies=2: 1 while another nsqd has copies of all messages.")
-	descKept      = describe("copies_kept_messages", "Messages of other nsqds that this one has copies of, counted in each channel.")
-	descExpiry    = describe("certificate_expiry_timestamp_seconds", "When the certificate expires, in Unix seconds.")
-	descTopics    = describe("topics", "Topics, ephemeral ones included.")
-	descChannels  = describe("channels", "Channels of all topics, ephemeral ones included.")
-	descConsumers = describe("consumers", "Subscribed consumers of all channels.")
+	descStart     = describe("start_time_seconds", "Start time of nsqd, in Unix seconds.")
+	descHealthy   = describe("healthy", "1 if nsqd is healthy; 0 after a disk error, while disk space is too low, or while the data directory is missing.")
+	descListed    = describe("listed", "0 while this nsqd is registered with none of its configured nsqlookupds, so that consumers cannot discover it; otherwise 1.")
+	descDraining  = describe("draining", "1 while nsqd is draining: it rejects publishes and subscriptions, and lets connected consumers finish.")
+	descFull      = describe("connections_full", "1 while the --max-connections limit is reached and new TCP connections wait to be accepted.")
+	descDiskFree  = describe("disk_free_bytes", "Free space in the file system of the data directory, in bytes.")
+	descCopied    = describe("copies_complete", "1 while a replica has all of this nsqd's messages. Exported only with --copies=2.")
+	descKept      = describe("copies_kept_messages", "Messages that this nsqd stores as a replica for other nsqds, counted once per channel.")
+	descExpiry    = describe("certificate_expiry_timestamp_seconds", "Expiry time of the TLS certificate, in Unix seconds.")
+	descTopics    = describe("topics", "Number of topics, including ephemeral topics.")
+	descChannels  = describe("channels", "Number of channels in all topics, including ephemeral channels.")
+	descConsumers = describe("consumers", "Number of consumers subscribed to all channels.")
 	descDepth     = describe("depth_messages", "Messages queued in all topics and channels.")
-	descInFlight  = describe("in_flight_messages", "Messages sent to consumers and not finished, of all channels.")
-	descDeferred  = describe("deferred_messages", "Messages that wait for their time, of all channels.")
-	descLeftOut   = describe("queues_left_out", "Topics and channels that have no series of their own here.")
+	descInFlight  = describe("in_flight_messages", "Messages sent to consumers and not yet finished, in all channels.")
+	descDeferred  = describe("deferred_messages", "Messages scheduled for later delivery, in all channels.")
+	descLeftOut   = describe("queues_left_out", "Topics and channels without their own series, because they are ephemeral or exceed the limit of 5,000 queues.")
 
 	descTopicDepth    = describe("topic_depth_messages", "Messages queued in the topic.", "topic")
 	descTopicDisk     = describe("topic_backend_depth_messages", "Messages queued in the topic on disk.", "topic")
-	descTopicMessages = describe("topic_messages_total", "Messages published since nsqd was started.", "topic")
-	descTopicBytes    = describe("topic_message_bytes_total", "Bytes of bodies published since nsqd was started.", "topic")
+	descTopicMessages = describe("topic_messages_total", "Messages published to the topic since nsqd started.", "topic")
+	descTopicBytes    = describe("topic_message_bytes_total", "Bytes of message bodies published to the topic since nsqd started.", "topic")
 	descTopicPaused   = describe("topic_paused", "1 while the topic is paused.", "topic")
 
 	descChannelDepth    = describe("channel_depth_messages", "Messages queued in the channel.", "topic", "channel")
 	descChannelDisk     = describe("channel_backend_depth_messages", "Messages queued in the channel on disk.", "topic", "channel")
-	descChannelInFlight = describe("channel_in_flight_messages", "Messages sent to consumers and not finished.", "topic", "channel")
-	descChannelDeferred = describe("channel_deferred_messages", "Messages that wait for their time.", "topic", "channel")
-	descChannelMessages = describe("channel_messages_total", "Messages that came to the channel since nsqd was started.", "topic", "channel")
+	descChannelInFlight = describe("channel_in_flight_messages", "Messages sent to the channel's consumers and not yet finished.", "topic", "channel")
+	descChannelDeferred = describe("channel_deferred_messages", "Messages in the channel that are scheduled for later delivery.", "topic", "channel")
+	descChannelMessages = describe("channel_messages_total", "Messages received by the channel since nsqd started.", "topic", "channel")
 	descChannelFinished = describe("channel_finished_total", "Messages finished by consumers.", "topic", "channel")
 	descChannelRequeues = describe("channel_requeues_total", "Messages requeued by consumers.", "topic", "channel")
-	descChannelTimeouts = describe("channel_timeouts_total", "Messages not finished in time.", "topic", "channel")
-	descChannelClients  = describe("channel_consumers", "Subscribed consumers.", "topic", "channel")
+	descChannelTimeouts = describe("channel_timeouts_total", "In-flight messages that timed out.", "topic", "channel")
+	descChannelClients  = describe("channel_consumers", "Number of consumers subscribed to the channel.", "topic", "channel")
 	descChannelPaused   = describe("channel_paused", "1 while the channel is paused.", "topic", "channel")
 	descChannelLatency  = describe("channel_e2e_latency_seconds", "Time from publish to finish.", "topic", "channel", "quantile")
 )

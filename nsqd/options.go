@@ -19,91 +19,91 @@ import (
 // one sentence what does not fit.
 type Options struct {
 	// Who and where.
-	NodeID              int64         `flag:"node-id" cfg:"id" usage:"unique part of message ids, in [0,1024) (default: from a hash of the OS hostname)"`
+	NodeID              int64         `flag:"node-id" cfg:"id" usage:"unique node ID used in message IDs, in [0,1024) (default: from a hash of the OS hostname)"`
 	WorkerID            bool          `flag:"worker-id" usage:"accepted for compatibility; has no effect, use --node-id"`
 	TCPAddress          string        `flag:"tcp-address" usage:"<addr>:<port>, or the path of a unix socket, to listen on for TCP clients"`
-	HTTPAddress         string        `flag:"http-address" usage:"<addr>:<port>, or the path of a unix socket, to listen on for HTTP clients; empty: no HTTP"`
-	HTTPSAddress        string        `flag:"https-address" usage:"<addr>:<port> to listen on for HTTPS clients, with --tls-cert and --tls-key"`
-	BroadcastAddress    string        `flag:"broadcast-address" usage:"address told to nsqlookupd (default: the OS hostname)"`
-	BroadcastTCPPort    int           `flag:"broadcast-tcp-port" usage:"TCP port told to nsqlookupd; 0: the port listened on"`
-	BroadcastHTTPPort   int           `flag:"broadcast-http-port" usage:"HTTP port told to nsqlookupd; 0: the port listened on"`
+	HTTPAddress         string        `flag:"http-address" usage:"<addr>:<port>, or the path of a unix socket, to listen on for HTTP clients; empty disables HTTP"`
+	HTTPSAddress        string        `flag:"https-address" usage:"<addr>:<port> to listen on for HTTPS clients; used only with --tls-cert and --tls-key"`
+	BroadcastAddress    string        `flag:"broadcast-address" usage:"host name or IP address to advertise to nsqlookupd (default: the OS hostname)"`
+	BroadcastTCPPort    int           `flag:"broadcast-tcp-port" usage:"TCP port to advertise to nsqlookupd; 0 uses the listening port"`
+	BroadcastHTTPPort   int           `flag:"broadcast-http-port" usage:"HTTP port to advertise to nsqlookupd; 0 uses the listening port"`
 	LookupdTCPAddresses []string      `flag:"lookupd-tcp-address" cfg:"nsqlookupd_tcp_addresses" usage:"<addr>:<port> of an nsqlookupd to register with"`
-	TopologyZone        string        `flag:"topology-zone" usage:"zone of this nsqd, for zone-aware consumers"`
-	TopologyRegion      string        `flag:"topology-region" usage:"region of this nsqd, for zone-aware consumers"`
-	EnableExperiments   []string      `flag:"enable-experiment" cfg:"enable_experiment" usage:"experiment to switch on: topology-aware-consumption"`
-	AuthHTTPAddresses   []string      `flag:"auth-http-address" cfg:"auth_http_addresses" usage:"<addr>:<port>, or a URL, of an auth server"`
-	AuthHTTPMethod      string        `flag:"auth-http-request-method" usage:"method of requests to the auth server: get or post"`
-	LookupdFollow       bool          `flag:"lookupd-follow" usage:"register with all members of the cluster that an nsqlookupd given belongs to, also with those that join later, and leave those that leave it"`
-	LookupdTLS          bool          `flag:"lookupd-tls" usage:"speak TLS to nsqlookupds, with --tls-cert if there is one; --tls-root-ca-file says whom to trust"`
-	LookupdToken        string        `flag:"lookupd-token" usage:"token of this nsqd in the --auth-file of nsqlookupds; better given in the environment or the configuration file"`
-	HTTPConnectTimeout  time.Duration `flag:"http-client-connect-timeout" usage:"how long to wait for a connection to an auth server or nsqlookupd"`
-	HTTPRequestTimeout  time.Duration `flag:"http-client-request-timeout" usage:"how long to wait for the answer of an auth server or nsqlookupd"`
-	AllowConfigFromCIDR string        `flag:"allow-config-from-cidr" usage:"network from which PUT /config is allowed; empty: from nowhere"`
+	TopologyZone        string        `flag:"topology-zone" usage:"zone of this nsqd, used for topology-aware consumption and replica placement"`
+	TopologyRegion      string        `flag:"topology-region" usage:"region of this nsqd, used for topology-aware consumption"`
+	EnableExperiments   []string      `flag:"enable-experiment" cfg:"enable_experiment" usage:"experimental feature to enable: topology-aware-consumption"`
+	AuthHTTPAddresses   []string      `flag:"auth-http-address" cfg:"auth_http_addresses" usage:"<addr>:<port> or URL of an auth server"`
+	AuthHTTPMethod      string        `flag:"auth-http-request-method" usage:"HTTP method for requests to the auth server: get or post"`
+	LookupdFollow       bool          `flag:"lookupd-follow" usage:"register with every member of the cluster that the configured nsqlookupds belong to, and follow membership changes"`
+	LookupdTLS          bool          `flag:"lookupd-tls" usage:"connect to nsqlookupds over TLS, verifying them with --tls-root-ca-file and presenting --tls-cert if it is set"`
+	LookupdToken        string        `flag:"lookupd-token" usage:"token that authenticates this nsqd to nsqlookupds that use --auth-file; prefer setting it in the environment or the configuration file"`
+	HTTPConnectTimeout  time.Duration `flag:"http-client-connect-timeout" usage:"timeout for opening an HTTP connection to an auth server or nsqlookupd"`
+	HTTPRequestTimeout  time.Duration `flag:"http-client-request-timeout" usage:"timeout for an HTTP request to an auth server or nsqlookupd"`
+	AllowConfigFromCIDR string        `flag:"allow-config-from-cidr" usage:"network (CIDR) whose clients may use PUT /config and /messages, which lets them reconfigure and drain nsqd, and read, delete, expedite and move queued messages; empty denies all clients"`
 
 	// Queues and disk.
-	DataPath        string        `flag:"data-path" usage:"folder of messages on disk and of nsqd.dat (default: the working directory)"`
-	MemQueueSize    int64         `flag:"mem-queue-size" usage:"messages kept in memory per topic and per channel; 0: all go to disk"`
-	MaxBytesPerFile int64         `flag:"max-bytes-per-file" usage:"bytes of a file on disk before the next is begun"`
-	SyncEvery       int64         `flag:"sync-every" usage:"messages written per fsync; 1: no publisher is answered before its messages are on disk"`
-	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"longest time between a write and its fsync"`
+	DataPath        string        `flag:"data-path" usage:"directory for disk-backed messages and nsqd.dat (default: the working directory)"`
+	MemQueueSize    int64         `flag:"mem-queue-size" usage:"number of messages to keep in memory per topic and per channel; 0 queues all messages on disk"`
+	MaxBytesPerFile int64         `flag:"max-bytes-per-file" usage:"maximum size of a disk queue file, in bytes, before a new file is started"`
+	SyncEvery       int64         `flag:"sync-every" usage:"number of messages written per fsync; with 1, a publish is acknowledged only after its messages are synced to disk"`
+	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time between a write and its fsync"`
 
 	// Copies.
 	Copies           int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 (experimental) to replicate messages to another nsqd, which delivers them if this host is lost"`
-	CopiesRequired   int           `flag:"copies-required" usage:"copies without which a publisher is told that it failed; 1: it reads OK also while no other nsqd keeps copies"`
-	TakeoverAfter    time.Duration `flag:"takeover-after" usage:"how long this nsqd may be gone, without having ended in good order, before the one with the copies delivers them; 0: until nsqctl says so"`
-	CopiesAuthSecret string        `flag:"copies-auth-secret" usage:"secret for the nsqd that keeps copies, if that has an auth server; better given in the environment or the configuration file"`
+	CopiesRequired   int           `flag:"copies-required" usage:"number of nsqds that must store a message for its publish to succeed: with 1, publishes succeed even without a replica; with 2, they fail"`
+	TakeoverAfter    time.Duration `flag:"takeover-after" usage:"failover delay: how long after this nsqd disconnects unexpectedly its replica starts delivering its messages; 0 disables automatic failover, which then requires nsqctl nsqd takeover"`
+	CopiesAuthSecret string        `flag:"copies-auth-secret" usage:"secret with which this nsqd authenticates for replication to other nsqds that use an auth server; prefer setting it in the environment or the configuration file"`
 
 	// Messages and commands.
-	MsgTimeout      time.Duration `flag:"msg-timeout" usage:"how long a consumer may take to finish a message, unless it asks otherwise"`
-	MaxMsgTimeout   time.Duration `flag:"max-msg-timeout" usage:"longest time a consumer may take to finish a message"`
-	MaxMsgSize      int64         `flag:"max-msg-size" usage:"largest body of a message, in bytes"`
-	MaxBodySize     int64         `flag:"max-body-size" usage:"largest body of a command, in bytes"`
-	MaxReqTimeout   time.Duration `flag:"max-req-timeout" usage:"longest delay of a requeued message"`
-	MaxDeferTimeout time.Duration `flag:"max-defer-timeout" usage:"longest delay of a deferred publish; 0: --max-req-timeout"`
-	ClientTimeout   time.Duration `flag:"client-timeout" usage:"heartbeats are sent at half of it, and a client that has said nothing for it is closed"`
+	MsgTimeout      time.Duration `flag:"msg-timeout" usage:"default time that a consumer has to finish a message before it is requeued"`
+	MaxMsgTimeout   time.Duration `flag:"max-msg-timeout" usage:"maximum message timeout that a consumer can request or reach with TOUCH"`
+	MaxMsgSize      int64         `flag:"max-msg-size" usage:"maximum size of a message body, in bytes"`
+	MaxBodySize     int64         `flag:"max-body-size" usage:"maximum size of a command body, such as an MPUB batch, in bytes"`
+	MaxReqTimeout   time.Duration `flag:"max-req-timeout" usage:"maximum delay of a requeued message"`
+	MaxDeferTimeout time.Duration `flag:"max-defer-timeout" usage:"maximum delay of a deferred publish; 0 uses --max-req-timeout"`
+	ClientTimeout   time.Duration `flag:"client-timeout" usage:"time after which a client that has sent no command is disconnected; heartbeats are sent at half this interval, unless the client requests another"`
 
 	// Clients.
-	MaxHeartbeatInterval   time.Duration `flag:"max-heartbeat-interval" usage:"longest heartbeat interval a client may ask for"`
-	MaxRdyCount            int64         `flag:"max-rdy-count" usage:"most messages a client may have in flight"`
-	MaxOutputBufferSize    int64         `flag:"max-output-buffer-size" usage:"largest output buffer a client may ask for, in bytes"`
-	MaxOutputBufferTimeout time.Duration `flag:"max-output-buffer-timeout" usage:"longest output buffering a client may ask for"`
-	MinOutputBufferTimeout time.Duration `flag:"min-output-buffer-timeout" usage:"shortest output buffering a client may ask for"`
-	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"longest time a message is buffered before it is sent, unless the client asks otherwise"`
-	MaxChannelConsumers    int           `flag:"max-channel-consumers" usage:"most consumers of a channel on this nsqd; 0: any number"`
-	MaxConnections         int           `flag:"max-connections" usage:"most TCP clients at one time; more wait in accept"`
+	MaxHeartbeatInterval   time.Duration `flag:"max-heartbeat-interval" usage:"maximum heartbeat interval that a client can request"`
+	MaxRdyCount            int64         `flag:"max-rdy-count" usage:"maximum RDY count: the number of messages that a client can have in flight"`
+	MaxOutputBufferSize    int64         `flag:"max-output-buffer-size" usage:"maximum output buffer size that a client can request, in bytes; the requested size has no effect"`
+	MaxOutputBufferTimeout time.Duration `flag:"max-output-buffer-timeout" usage:"maximum output buffer timeout that a client can request; the requested timeout has no effect"`
+	MinOutputBufferTimeout time.Duration `flag:"min-output-buffer-timeout" usage:"minimum output buffer timeout that a client can request; the requested timeout has no effect"`
+	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"default output buffer timeout reported to clients in the IDENTIFY response; it has no effect on delivery, because messages are sent immediately"`
+	MaxChannelConsumers    int           `flag:"max-channel-consumers" usage:"maximum number of consumers per channel on this nsqd; 0 means no limit"`
+	MaxConnections         int           `flag:"max-connections" usage:"maximum number of concurrent TCP clients; further connections wait to be accepted"`
 
 	// Accepted for compatibility: time-outs are timers here and nothing is scanned.
-	QueueScanSelectionCount int `flag:"queue-scan-selection-count" usage:"accepted for compatibility; has no effect, queues are not scanned"`
-	QueueScanWorkerPoolMax  int `flag:"queue-scan-worker-pool-max" usage:"accepted for compatibility; has no effect, queues are not scanned"`
+	QueueScanSelectionCount int `flag:"queue-scan-selection-count" usage:"accepted for compatibility; has no effect, because queues are not scanned"`
+	QueueScanWorkerPoolMax  int `flag:"queue-scan-worker-pool-max" usage:"accepted for compatibility; has no effect, because queues are not scanned"`
 
 	// TLS and compression.
-	TLSCert             string      `flag:"tls-cert" usage:"certificate file (PEM)"`
-	TLSKey              string      `flag:"tls-key" usage:"private key file (PEM)"`
-	TLSClientAuthPolicy string      `flag:"tls-client-auth-policy" usage:"require (any client certificate) or require-verify; empty: none is asked for"`
-	TLSRootCAFile       string      `flag:"tls-root-ca-file" usage:"authorities (PEM) of client certificates and of auth servers"`
-	TLSRequired         TLSRequired `flag:"tls-required" usage:"true, false, or tcp-https: for TCP clients only"`
-	TLSMinVersion       TLSVersion  `flag:"tls-min-version" usage:"tls1.0, tls1.1, tls1.2 or tls1.3"`
-	DeflateEnabled      bool        `flag:"deflate" usage:"offer deflate to clients"`
-	MaxDeflateLevel     int         `flag:"max-deflate-level" usage:"highest deflate level a client may ask for, 1 to 9"`
-	SnappyEnabled       bool        `flag:"snappy" usage:"offer snappy to clients"`
+	TLSCert             string      `flag:"tls-cert" usage:"TLS certificate file (PEM)"`
+	TLSKey              string      `flag:"tls-key" usage:"TLS private key file (PEM)"`
+	TLSClientAuthPolicy string      `flag:"tls-client-auth-policy" usage:"client certificate policy: require (accept any certificate) or require-verify (verify it); empty requests no certificate"`
+	TLSRootCAFile       string      `flag:"tls-root-ca-file" usage:"CA certificates (PEM) used to verify clients, auth servers, nsqlookupds and other nsqds"`
+	TLSRequired         TLSRequired `flag:"tls-required" usage:"require TLS from clients: true, false, or tcp-https, which requires it on the TCP port but still allows plain HTTP"`
+	TLSMinVersion       TLSVersion  `flag:"tls-min-version" usage:"minimum TLS version: tls1.0, tls1.1, tls1.2 or tls1.3"`
+	DeflateEnabled      bool        `flag:"deflate" usage:"allow clients to negotiate deflate compression"`
+	MaxDeflateLevel     int         `flag:"max-deflate-level" usage:"maximum deflate compression level that a client can negotiate, 1 to 9"`
+	SnappyEnabled       bool        `flag:"snappy" usage:"allow clients to negotiate snappy compression"`
 
 	// Statistics.
-	StatsdAddress          string        `flag:"statsd-address" usage:"<addr>:<port> (UDP) of a statsd daemon; empty: none"`
+	StatsdAddress          string        `flag:"statsd-address" usage:"<addr>:<port> (UDP) of a statsd daemon; empty disables statsd"`
 	StatsdPrefix           string        `flag:"statsd-prefix" usage:"prefix of keys sent to statsd; %s is replaced by the broadcast address and port"`
-	StatsdInterval         time.Duration `flag:"statsd-interval" usage:"time between two pushes to statsd"`
+	StatsdInterval         time.Duration `flag:"statsd-interval" usage:"interval between pushes to statsd"`
 	StatsdMemStats         bool          `flag:"statsd-mem-stats" usage:"send memory statistics to statsd"`
-	StatsdUDPPacketSize    int           `flag:"statsd-udp-packet-size" usage:"largest UDP packet to statsd, in bytes"`
-	StatsdExcludeEphemeral bool          `flag:"statsd-exclude-ephemeral" usage:"leave ephemeral topics and channels out of statsd"`
-	E2EPercentiles         Percentiles   `flag:"e2e-processing-latency-percentile" cfg:"e2e_processing_latency_percentiles" usage:"percentiles, in (0,1], of the time from publish to finish to keep; several with commas"`
-	E2EWindow              time.Duration `flag:"e2e-processing-latency-window-time" usage:"time over which those percentiles are computed"`
+	StatsdUDPPacketSize    int           `flag:"statsd-udp-packet-size" usage:"maximum size of a UDP packet sent to statsd, in bytes"`
+	StatsdExcludeEphemeral bool          `flag:"statsd-exclude-ephemeral" usage:"exclude ephemeral topics and channels from statsd metrics"`
+	E2EPercentiles         Percentiles   `flag:"e2e-processing-latency-percentile" cfg:"e2e_processing_latency_percentiles" usage:"comma-separated percentiles, in (0,1], of the end-to-end latency (from publish to finish) to track"`
+	E2EWindow              time.Duration `flag:"e2e-processing-latency-window-time" usage:"sliding window over which end-to-end latency percentiles are computed"`
 
 	// Log and end.
-	LogLevel     logline.Level `flag:"log-level" usage:"debug, info, warn, error or fatal"`
+	LogLevel     logline.Level `flag:"log-level" usage:"log level: debug, info, warn, error or fatal"`
 	LogPrefix    string        `flag:"log-prefix" usage:"log message prefix"`
-	LogFormat    string        `flag:"log-format" usage:"stock (one line of text) or json"`
+	LogFormat    string        `flag:"log-format" usage:"log format: stock (plain text, as in upstream NSQ) or json"`
 	Verbose      bool          `flag:"verbose" usage:"accepted for compatibility; has no effect"`
-	SigtermMode  string        `flag:"sigterm-mode" usage:"what SIGTERM does: shutdown, or drain: deregister and take nothing new, let consumers finish, then end"`
-	DrainTimeout time.Duration `flag:"drain-timeout" usage:"longest a drain lasts before the messages that are left are kept on disk; 0: until they are gone"`
+	SigtermMode  string        `flag:"sigterm-mode" usage:"action on SIGTERM: shutdown, or drain, which unregisters topics, rejects publishes and lets connected consumers finish before exiting"`
+	DrainTimeout time.Duration `flag:"drain-timeout" usage:"maximum duration of a drain, after which nsqd exits and leaves the remaining messages on disk; 0 means no limit"`
 }
 
 // DefaultOptions returns what a flagless nsqd runs with.

@@ -29,7 +29,7 @@ func (s *Server) lostPower() (lost bool, err error) {
 	boot, _ := os.ReadFile(bootIDFile)
 	before, err := os.ReadFile(s.runningPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("look whether the power was cut: %w", err)
+		return false, fmt.Errorf("check for an earlier power failure: %w", err)
 	}
 	return len(boot) > 0 && len(before) > 0 && string(before) != string(boot) && s.opts.SyncEvery > 1, nil
 }
@@ -53,7 +53,7 @@ func (s *Server) recovered() {
 	}
 	boot, _ := os.ReadFile(bootIDFile)
 	if err := writeFile(s.runningPath(), boot); err != nil {
-		s.log.Warn("the next start has the keeper deliver everything once more", "err", err)
+		s.log.Warn("failed to record the recovery from a power failure; the next start will cause another failover and duplicate messages", "err", err)
 		return
 	}
 	s.powerCut.Store(false)
@@ -63,10 +63,10 @@ func (s *Server) recovered() {
 // it finds that the one before is gone, and delivers all that it had.
 func (s *Server) beginAnew() {
 	if err := writeFile(s.ownerIDPath(), []byte(s.instance)); err != nil {
-		s.log.Error("what may be lost here, as the power was cut, is delivered by nobody", "err", err)
+		s.log.Error("failed to store a new replication ID after a power failure; messages lost in the failure will not be recovered from the replica", "err", err)
 		return
 	}
-	s.log.Warn("the nsqd with the copies delivers all that was here when the power was cut once it is back: some is delivered twice", "nsqd", s.keptBy)
+	s.log.Warn("the replica could not be reached after a power failure; when it returns, it will deliver all messages queued before the failure, so some will be delivered twice", "nsqd", s.keptBy)
 	s.ownerID, s.keptBy = s.instance, ""
 	s.sender.Rename(s.ownerID)
 	s.recovered()
@@ -94,7 +94,7 @@ func (s *Server) giveUp(ctx context.Context, last *cluster.Copy) error {
 		err = s.sender.Take(ctx, addr)
 	}
 	if err != nil {
-		return fmt.Errorf("have nsqd at %s deliver what may be lost here, as the power was cut: %w", last.Keeper, err)
+		return fmt.Errorf("ask the replica at %s to deliver messages that may have been lost in a power failure: %w", last.Keeper, err)
 	}
 	last.Taken = true
 	return nil

@@ -242,7 +242,7 @@ func (s *Server) Close() error {
 func (s *Server) close() error {
 	var errs []error
 	if s.sender != nil && !s.sender.Leave(s.handOver.Load()) && s.handOver.Load() && s.left() > 0 {
-		errs = append(errs, errors.New("what is left was not handed over: nobody keeps copies of it"))
+		errs = append(errs, errors.New("hand-over failed: no replica confirmed that it has the remaining messages"))
 	}
 	s.stop()
 	s.closeStatsd()

@@ -38,7 +38,7 @@ func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log
 	s := &store{name: name, health: h, reserve: r}
 	var err error
 	if s.until, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), o.durability()); err != nil {
-		return nil, fmt.Errorf("open the deadlines of %s: %w", name, err)
+		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
 	s.queue, err = diskqueue.Open(o.DataPath, name, diskqueue.Options{
 		MaxBytesPerFile: o.MaxBytesPerFile,

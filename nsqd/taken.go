@@ -44,7 +44,7 @@ func (s *Server) learn() {
 		}
 	}()
 	if err := s.recall(); err != nil {
-		s.log.Warn("it is not known what another nsqd has delivered before: some may be delivered twice", "err", err)
+		s.log.Warn("failed to load the IDs of messages taken over in an earlier failover; some messages may be delivered twice", "err", err)
 	}
 	ctx, cancel := context.WithTimeout(s.stopping, learnTimeout)
 	defer cancel()
@@ -60,7 +60,7 @@ func (s *Server) learn() {
 			if s.stopping.Err() == nil && s.powerCut.Load() {
 				s.beginAnew()
 			}
-			s.log.Warn("it is not known whether another nsqd has delivered what is here: some may be delivered twice", "err", err)
+			s.log.Warn("failed to determine whether the replica took over this nsqd's messages; some may be delivered twice", "err", err)
 			return
 		}
 	}
@@ -94,9 +94,9 @@ func (s *Server) learnFrom(ctx context.Context) error {
 		return err
 	}
 	if err := s.recall(); err != nil {
-		return fmt.Errorf("what nsqd at %s has taken from here: %w", last.Keeper, err)
+		return fmt.Errorf("load the IDs of the messages that the replica at %s took over: %w", last.Keeper, err)
 	}
-	s.log.Warn("another nsqd delivers what this one had", "nsqd", last.Keeper, "since", last.Since)
+	s.log.Warn("a failover occurred while this nsqd was down; the replica delivers the messages that it took over", "nsqd", last.Keeper, "since", last.Since)
 	return nil
 }
 
@@ -124,7 +124,7 @@ func (s *Server) takenBy(ctx context.Context, keeper string) ([]byte, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask nsqd at %s, which has taken messages from here: %w", keeper, err)
+		return nil, fmt.Errorf("ask the replica at %s which messages it took over: %w", keeper, err)
 	}
 	return nil, nil
 }
@@ -163,7 +163,7 @@ func (s *Server) tcpAddressOf(address string) (string, error) {
 			return a.TCP, nil
 		}
 	}
-	return "", fmt.Errorf("nsqd at %s is not there", address)
+	return "", fmt.Errorf("nsqd at %s is not registered", address)
 }
 
 // readTaken reads what copies.Keeper.Taken returns: ids by queue.

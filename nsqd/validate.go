@@ -234,7 +234,7 @@ func (o *Options) validatePeers(w *typed.Warnings) (err error) {
 // validLookupds validates the list of nsqlookupds in a PUT /config request.
 func validLookupds(addrs []string) error {
 	if len(addrs) > maxLookupds {
-		return fmt.Errorf("is given %d times, the most is %d", len(addrs), maxLookupds)
+		return fmt.Errorf("has %d addresses; the maximum is %d", len(addrs), maxLookupds)
 	}
 	for _, addr := range addrs {
 		if err := typed.Address(addr); err != nil {
@@ -270,15 +270,15 @@ func (o *Options) validateWords(w *typed.Warnings) error {
 	}
 	switch {
 	case o.Copies > 1 && len(o.LookupdTCPAddresses) == 0:
-		return errors.New("--copies=2 needs --lookupd-tcp-address: that is where other nsqds are found")
+		return errors.New("--copies=2 requires --lookupd-tcp-address, because replicas are discovered through nsqlookupd")
 	case o.CopiesRequired > o.Copies:
-		return errors.New("--copies-required=2 needs --copies=2")
+		return errors.New("--copies-required=2 requires --copies=2")
 	case o.TakeoverAfter > 0 && o.TakeoverAfter < shortestTakeover:
-		return fmt.Errorf("--takeover-after %v is over before any nsqd is back: write 5s for five seconds, as a number alone is in ms", o.TakeoverAfter)
+		return fmt.Errorf("--takeover-after %v is shorter than any nsqd restart; a number without a unit is in milliseconds, so write 5s for five seconds", o.TakeoverAfter)
 	}
 	for _, e := range o.EnableExperiments {
 		if e != experimentTopology {
-			return fmt.Errorf("--enable-experiment %q is not known, there is %s", e, experimentTopology)
+			return fmt.Errorf("--enable-experiment %q is unknown; the only experiment is %s", e, experimentTopology)
 		}
 	}
 	o.AuthHTTPMethod = strings.ToLower(o.AuthHTTPMethod)

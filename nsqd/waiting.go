@@ -200,7 +200,7 @@ func (c *Channel) HurryMessages(ids []MessageID) int {
 }
 
 // errSameTopic: a message cannot be moved to where it is.
-var errSameTopic = errors.New("the messages are in this topic already")
+var errSameTopic = errors.New("the messages are already in this topic")
 
 // MoveMessages publishes those of the messages that wait or are deferred to another topic of
 // the server, and drops them here then. One that a consumer takes meanwhile is in both.

@@ -22,7 +22,7 @@ import (
 // options are the server's and the program's own.
 type options struct {
 	nsqd.Options
-	CheckHealth string `flag:"check-health" cfg:"-" usage:"ask this URL (such as http://127.0.0.1:4151/livez) and exit, with 0 if it answers 200: a container's health check"`
+	CheckHealth string `flag:"check-health" cfg:"-" usage:"request this URL (such as http://127.0.0.1:4151/livez) and exit with 0 if the status is 200; intended for container health checks"`
 }
 
 func (o *options) Common() daemon.Common {

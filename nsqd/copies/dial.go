@@ -81,7 +81,7 @@ func (c *connection) introduce(ctx context.Context, addr string, config *tls.Con
 		Auth bool `json:"auth_required"`
 	}
 	if err := json.Unmarshal(answer, &has); err != nil {
-		return fmt.Errorf("its answer to IDENTIFY: %w", err)
+		return fmt.Errorf("decode the IDENTIFY response: %w", err)
 	}
 	if has.TLS {
 		config = config.Clone()
@@ -101,7 +101,7 @@ func (c *connection) introduce(ctx context.Context, addr string, config *tls.Con
 		return nil
 	}
 	if secret == "" {
-		return errors.New("it has an auth server, and wants this nsqd's --copies-auth-secret")
+		return errors.New("that nsqd uses an auth server; set --copies-auth-secret on this nsqd")
 	}
 	if err := c.command("AUTH", []byte(secret)); err != nil {
 		return err
@@ -179,7 +179,7 @@ func (c *connection) read(most int) ([]byte, error) {
 	}
 	size := int(binary.BigEndian.Uint32(head[:])) - 4
 	if size < 0 || size > most {
-		return nil, fmt.Errorf("an answer of %d bytes", size)
+		return nil, fmt.Errorf("invalid response size of %d bytes", size)
 	}
 	body := make([]byte, size)
 	if _, err := io.ReadFull(c.in, body); err != nil {
@@ -193,13 +193,13 @@ func (c *connection) read(most int) ([]byte, error) {
 		return body, nil
 	case frameError:
 		if bytes.HasSuffix(body, []byte("invalid command KEEP")) {
-			return nil, errors.New("it is of a version without copies")
+			return nil, errors.New("that nsqd runs a version that does not support replication")
 		}
 		if string(body) == errNoLineage.Error() {
 			return nil, errNoLineage
 		}
 		return nil, errors.New(string(body))
 	default:
-		return nil, fmt.Errorf("a frame of type %d", kind)
+		return nil, fmt.Errorf("unexpected frame type %d", kind)
 	}
 }

@@ -34,11 +34,11 @@ type about struct {
 
 var (
 	// ErrConnected: what a living owner has is not taken from it.
-	ErrConnected = errors.New("the owner is connected: it delivers its messages itself")
+	ErrConnected = errors.New("the primary is still connected and delivers its own messages")
 	// ErrNotKept: there are no copies of such an owner.
-	ErrNotKept = errors.New("no copies are kept of it")
+	ErrNotKept = errors.New("this nsqd stores no copy for that primary")
 
-	errTaking = errors.New("what it had is being taken over")
+	errTaking = errors.New("a failover or deletion of the primary's copy is in progress")
 )
 
 // A Keeper has the copies of all owners that have chosen this nsqd.
@@ -64,7 +64,7 @@ func OpenKeeper(dir string, o diskqueue.Options) (*Keeper, error) {
 	k := &Keeper{dir: dir, options: o, shelves: make(map[string]*shelf)}
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("look for copies of other nsqds: %w", err)
+		return nil, fmt.Errorf("list the replica store: %w", err)
 	}
 	for _, e := range entries {
 		if ValidOwner(e.Name()) {
@@ -107,7 +107,7 @@ func validQueue(name string) bool {
 // it is not nil, is asked once for each topic or channel whether that may come.
 func (k *Keeper) Connect(id string, allowed func(topic string) error) (keep func(records []byte) error, end func(), err error) {
 	if !ValidOwner(id) {
-		return nil, nil, fmt.Errorf("%q is no id of an owner", id)
+		return nil, nil, fmt.Errorf("%q is not a valid replication ID", id)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -122,7 +122,7 @@ func (k *Keeper) Connect(id string, allowed func(topic string) error) (keep func
 	defer s.mu.Unlock()
 	switch {
 	case s.about.Connected:
-		return nil, nil, errors.New("another nsqd sends copies under the same id: was a data path copied?")
+		return nil, nil, errors.New("another connected nsqd has the same replication ID (copies.id); was a data path copied?")
 	case s.ending:
 		return nil, nil, errTaking
 	}

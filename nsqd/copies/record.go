@@ -97,7 +97,7 @@ func appendReturned(b []byte, queue string, id ID, attempts uint16, until int64)
 }
 
 // errRecord is the end of a command that holds no whole records.
-var errRecord = errors.New("a record of copies is cut off or damaged")
+var errRecord = errors.New("a replication record is truncated or corrupt")
 
 // A reader takes records apart. After the first that is too short all are empty, and bad.
 type reader struct {
@@ -168,5 +168,5 @@ func (r *reader) ids() (ids []ID) {
 }
 
 func unknownRecord(kind byte) error {
-	return fmt.Errorf("a record of kind %d is not known here: the owner is of a later version", kind)
+	return fmt.Errorf("unknown replication record type %d: the primary runs a later version", kind)
 }

@@ -191,10 +191,10 @@ func (s *Sender) Run(ctx context.Context, known string) {
 	for ctx.Err() == nil {
 		addrs, err := s.o.Keepers(ctx)
 		if err == nil && len(addrs) == 0 {
-			err = errors.New("there is no other nsqd that could")
+			err = errors.New("no other nsqd is eligible")
 		}
 		if err != nil {
-			s.explain("nobody keeps copies of this nsqd's messages: " + err.Error())
+			s.explain("cannot find a replica: " + err.Error())
 		}
 		var failed []string
 		for _, addr := range addrs {
@@ -208,7 +208,7 @@ func (s *Sender) Run(ctx context.Context, known string) {
 			failed = append(failed, addr.TCP+": "+err.Error())
 		}
 		if len(failed) > 0 {
-			s.explain("no other nsqd keeps copies: " + strings.Join(failed[:min(len(failed), maxExplained)], "; "))
+			s.explain("cannot replicate to any nsqd: " + strings.Join(failed[:min(len(failed), maxExplained)], "; "))
 		}
 		select {
 		case <-time.After(lookAgain):
@@ -286,7 +286,7 @@ func (s *Sender) serve(ctx context.Context, addr Address) error {
 	if errors.Is(l.ended, context.Canceled) { // this nsqd ends
 		return nil
 	}
-	s.explain("the copies at " + addr.TCP + " have come to an end: " + l.ended.Error())
+	s.explain("replication to " + addr.TCP + " was interrupted: " + l.ended.Error())
 	return nil
 }
 
@@ -438,7 +438,7 @@ func (s *Sender) synchronize(l *link) {
 	}
 	if err := s.o.All(l.epoch, put); err != nil {
 		if !errors.Is(err, errOver) {
-			s.end(l, fmt.Errorf("read what is unfinished: %w", err))
+			s.end(l, fmt.Errorf("read the backlog for the replica: %w", err))
 		}
 		return
 	}
@@ -489,13 +489,13 @@ func (s *Sender) announce(l *link) {
 		switch {
 		case complete: // whoever does not hear it now knows it from before
 		case err != nil:
-			s.explain("copies of all messages are at " + l.addr.TCP + ", but nobody would deliver them: " + err.Error())
+			s.explain("all messages are replicated to " + l.addr.TCP + ", but failover is not possible until the registry records that replica: " + err.Error())
 			pause = lookAgain
 		default:
 			s.mu.Lock()
 			l.complete, s.known, s.problem = true, l.addr.HTTP, ""
 			s.mu.Unlock()
-			s.o.Log.Info("copies of all messages are at " + l.addr.TCP)
+			s.o.Log.Info("all messages are replicated to " + l.addr.TCP)
 			complete = true
 		}
 		select {
@@ -518,9 +518,9 @@ func (s *Sender) Leave(handOver bool) (told bool) {
 }
 
 var (
-	errOver = errors.New("the keeper is gone")
+	errOver = errors.New("the connection to the replica was closed")
 	// errAgain: what was emptied may be among what was sent after it.
-	errAgain = errors.New("a topic or channel was emptied while its messages were on their way")
+	errAgain = errors.New("a topic or channel was emptied or deleted during the resend")
 )
 
 // write sends commands.
@@ -578,9 +578,9 @@ func (s *Sender) next(l *link, asked bool) (*command, error) {
 	case l.damaged && l.complete:
 		return nil, errors.New("this nsqd found damage on its disk and must resend its messages")
 	case l.bytes > maxBehind:
-		return nil, fmt.Errorf("it is %d MB behind", l.bytes>>20)
+		return nil, fmt.Errorf("the replica is %d MB behind", l.bytes>>20)
 	case len(l.sent) > 0 && time.Since(l.sent[0].sent) > patience:
-		return nil, fmt.Errorf("no answer within %v", patience)
+		return nil, fmt.Errorf("no response within %v", patience)
 	case len(l.sent) >= maxInFlight:
 		return nil, nil
 	}
@@ -609,7 +609,7 @@ func (s *Sender) read(l *link, conn *connection) error {
 		s.mu.Lock()
 		if len(l.sent) == 0 {
 			s.mu.Unlock()
-			return errors.New("an answer to nothing")
+			return errors.New("received a response with no command outstanding")
 		}
 		c, held := l.sent[0], len(l.sent) >= maxInFlight
 		l.sent = l.sent[1:]

@@ -29,7 +29,7 @@ func TestKeeperOfAnOlderVersion(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), lookAgain/2)
 		defer cancel()
 		s.Run(ctx, "")
-		if got := s.Problem(); !strings.Contains(got, "b:4150: it is of a version without copies") {
+		if got := s.Problem(); !strings.Contains(got, "b:4150: that nsqd runs a version that does not support replication") {
 			t.Errorf("the problem is %q", got)
 		}
 	})

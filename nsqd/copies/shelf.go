@@ -80,7 +80,7 @@ func (s *shelf) record(kind byte, in *reader) error {
 		return s.begin(in)
 	}
 	if s.folder == 0 {
-		return errors.New("the owner has not begun to send what it has")
+		return errors.New("received a replication record before the primary began its resend")
 	}
 	switch kind {
 	case recordPut:
@@ -165,7 +165,7 @@ func (s *shelf) queue(name string) (*queue, error) {
 		return q, nil
 	}
 	if !validQueue(name) {
-		return nil, fmt.Errorf("%q is no name of a topic or channel", name)
+		return nil, fmt.Errorf("%q is not a valid topic or channel name", name)
 	}
 	if topic, _, _ := strings.Cut(name, ":"); s.allowed != nil {
 		if err := s.allowed(topic); err != nil {
@@ -374,7 +374,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 				return s.noteTaken(name, messages) // else an owner that is back delivers them too
 			})
 			if taken += some; err != nil {
-				return taken, fmt.Errorf("take over what waits in %s: %w", name, err)
+				return taken, fmt.Errorf("take over the messages queued in %s: %w", name, err)
 			}
 			if err := queues[name].disk.Delete(); err != nil {
 				return taken, err

@@ -23,9 +23,9 @@ func damages(r *reports) []*Damage {
 
 func TestDamageTellsTheLengthThatWasRead(t *testing.T) {
 	for head, reason := range map[string]string{
-		"\x7f\x00\x00\x01": "its length reads 2130706433, allowed are 1 to 50, and 28 bytes are left",
-		"\xff\xff\xff\xff": "its length reads -1, allowed are 1 to 50, and 28 bytes are left",
-		"\x00\x00\x00\x30": "its length reads 48, allowed are 1 to 50, and 28 bytes are left",
+		"\x7f\x00\x00\x01": "the length field is 2130706433 (allowed: 1 to 50), and 28 bytes remain in the file",
+		"\xff\xff\xff\xff": "the length field is -1 (allowed: 1 to 50), and 28 bytes remain in the file",
+		"\x00\x00\x00\x30": "the length field is 48 (allowed: 1 to 50), and 28 bytes remain in the file",
 	} {
 		dir := t.TempDir()
 		var r reports
@@ -83,25 +83,25 @@ func TestWhatIsMissingAtOpenIsReportedOnce(t *testing.T) {
 		left    []string
 		reports []string
 	}{
-		{"first gone", steps{remove(1)}, m(20, 50), []string{segmentName(1) + " is damaged: the file is gone, 8 messages are missing"}},
-		{"middle gone", steps{remove(2)}, join(m(12, 20), m(30, 50)), []string{segmentName(2) + " is damaged: the file is gone, 10 messages are missing"}},
-		{"last gone", steps{remove(4)}, m(12, 40), []string{segmentName(4) + " is damaged from 0 to 180: the file is gone, 10 messages are missing"}},
+		{"first gone", steps{remove(1)}, m(20, 50), []string{segmentName(1) + " is damaged: the file is missing, 8 messages are missing"}},
+		{"middle gone", steps{remove(2)}, join(m(12, 20), m(30, 50)), []string{segmentName(2) + " is damaged: the file is missing, 10 messages are missing"}},
+		{"last gone", steps{remove(4)}, m(12, 40), []string{segmentName(4) + " is damaged from byte 0 to 180: the file is missing, 10 messages are missing"}},
 		{"two gone", steps{remove(2), remove(3)}, join(m(12, 20), m(40, 50)), []string{
-			segmentName(2) + " is damaged: the file is gone, as are all up to " + segmentName(3) + ", 20 messages are missing"}},
+			segmentName(2) + " is damaged: the file is missing, as are all files up to " + segmentName(3) + ", 20 messages are missing"}},
 		{"two apart", steps{remove(1), remove(3)}, join(m(20, 30), m(40, 50)), []string{
-			segmentName(1) + " is damaged: the file is gone, 18 messages are missing in all",
-			segmentName(3) + " is damaged: the file is gone, 18 messages are missing in all"}},
-		{"all gone", steps{remove(1), remove(2), remove(3), remove(4)}, nil, []string{"as are all up to " + segmentName(4) + ", 38 messages are missing"}},
-		{"first empty", steps{cut(1, 0)}, m(20, 50), []string{segmentName(1) + " is damaged from 0 to 36: the file is shorter than its positions say, 8 messages are missing"}},
+			segmentName(1) + " is damaged: the file is missing, 18 messages are missing in total",
+			segmentName(3) + " is damaged: the file is missing, 18 messages are missing in total"}},
+		{"all gone", steps{remove(1), remove(2), remove(3), remove(4)}, nil, []string{"as are all files up to " + segmentName(4) + ", 38 messages are missing"}},
+		{"first empty", steps{cut(1, 0)}, m(20, 50), []string{segmentName(1) + " is damaged from byte 0 to 36: the file is shorter than the queue's metadata records, 8 messages are missing"}},
 		{"middle empty", steps{cut(2, 0)}, join(m(12, 20), m(30, 50)), []string{segmentName(2) + " is damaged: the file is empty, 10 messages are missing"}},
-		{"last empty", steps{cut(4, 0)}, m(12, 40), []string{segmentName(4) + " is damaged from 0 to 180: the file is shorter than its positions say, 10 messages are missing"}},
-		{"last cut", steps{cut(4, 3*size)}, m(12, 43), []string{segmentName(4) + " is damaged from 54 to 180: the file is shorter than its positions say, 7 messages are missing"}},
+		{"last empty", steps{cut(4, 0)}, m(12, 40), []string{segmentName(4) + " is damaged from byte 0 to 180: the file is shorter than the queue's metadata records, 10 messages are missing"}},
+		{"last cut", steps{cut(4, 3*size)}, m(12, 43), []string{segmentName(4) + " is damaged from byte 54 to 180: the file is shorter than the queue's metadata records, 7 messages are missing"}},
 		{"more than the positions know", steps{remove(2), meta("28\n1,36\n3,180\n")}, join(m(12, 20), m(30, 50)), []string{
-			segmentName(2) + " is damaged: the file is gone, 10 messages are missing"}},
+			segmentName(2) + " is damaged: the file is missing, 10 messages are missing"}},
 		{"more in the last", steps{remove(2), meta("35\n1,36\n4,126\n")}, join(m(12, 20), m(30, 50)), []string{
-			segmentName(2) + " is damaged: the file is gone, 10 messages are missing"}},
+			segmentName(2) + " is damaged: the file is missing, 10 messages are missing"}},
 		{"read beyond written", steps{meta("38\n4,36\n1,36\n")}, m(10, 50), []string{
-			"meta.dat is damaged from 0 to 13: the read position 4,36 is beyond the write position 1,36; every segment is read"}},
+			"meta.dat is damaged from byte 0 to 13: the read position 4,36 is beyond the write position 1,36; all segments are read from the beginning"}},
 		{"read beyond all", steps{meta("38\n9,0\n4,180\n")}, m(10, 50), []string{"the read position 9,0 is beyond the write position 4,180"}},
 		{"nothing", nil, m(12, 50), nil},
 	} {
@@ -187,7 +187,7 @@ func TestWhatIsMissingFromASegmentThatIsNotCountedIsReported(t *testing.T) {
 		left := append([]string{}, all[2:10*tt.segment+tt.keep]...)
 		want(t, got, append(append(left, all[10*(tt.segment+1):]...), "after", "and more"))
 		d := damages(&r)
-		if len(d) != 1 || d[0].Reason != fmt.Sprintf("in the segments up to this one %d messages are missing", tt.missing) || d[0].File != segmentName(4) {
+		if len(d) != 1 || d[0].Reason != fmt.Sprintf("%d messages are missing from the segments up to and including this one", tt.missing) || d[0].File != segmentName(4) {
 			t.Errorf("%v: reported %v", tt, r.all())
 		}
 		if err := q.Close(); err != nil {

@@ -154,7 +154,7 @@ func TestQueueIsAFIFO(t *testing.T) {
 					t.Fatalf("damage where there is none: %q", bad)
 				}
 				for _, d := range damages(&r) {
-					if d.Reason != "half a message at the end, cut off" {
+					if d.Reason != "removed an incomplete message from the end of the file" {
 						t.Fatalf("damage where there is none: %v", d)
 					}
 				}

@@ -151,10 +151,10 @@ func (q *Queue) locate(s *segment, offset int64) (reason string, err error) {
 	}
 	if !ok {
 		if peek := q.window.peek(); offset+peek <= q.window.end {
-			return fmt.Sprintf("no message there: its length reads %d, allowed are %d to %d, and %d bytes are left",
+			return fmt.Sprintf("invalid message header: the length field is %d (allowed: %d to %d), and %d bytes remain in the file",
 				n, q.format.min, q.format.max, q.window.end-offset-prefix), nil
 		}
-		return "too short for a message", nil
+		return "the remaining bytes are too short for a message", nil
 	}
 	return "", nil
 }
@@ -212,7 +212,7 @@ func (q *Queue) strike(at position, err error) (string, error) {
 func (q *Queue) shrink(s *segment, end int64) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	d := &Damage{File: q.file(s.number), From: end, To: s.size, Reason: "the file is shorter than it was, or gone"}
+	d := &Damage{File: q.file(s.number), From: end, To: s.size, Reason: "the file was truncated or deleted"}
 	end = max(end, q.head.offset)
 	s.size = end
 	q.skipped = true

@@ -54,19 +54,19 @@ func (q *Queue) PutFrames(frames []byte, n int) error {
 	found := 0
 	for rest := frames; len(rest) > 0; found++ {
 		if len(rest) < prefix {
-			return fmt.Errorf("put to disk queue %s: %d bytes after the last message", q.name, len(rest))
+			return fmt.Errorf("put to disk queue %s: %d trailing bytes after the last message", q.name, len(rest))
 		}
 		length := int(int32(binary.BigEndian.Uint32(rest)))
 		if err := q.checkLength(length); err != nil {
 			return err
 		}
 		if length > len(rest)-prefix {
-			return fmt.Errorf("put to disk queue %s: message of %d bytes has only %d", q.name, length, len(rest)-prefix)
+			return fmt.Errorf("put to disk queue %s: a message declares %d bytes but has only %d", q.name, length, len(rest)-prefix)
 		}
 		rest = rest[prefix+length:]
 	}
 	if found != n {
-		return fmt.Errorf("put to disk queue %s: %d messages, not %d", q.name, found, n)
+		return fmt.Errorf("put to disk queue %s: found %d messages, expected %d", q.name, found, n)
 	}
 	if n == 0 {
 		return nil
@@ -76,7 +76,7 @@ func (q *Queue) PutFrames(frames []byte, n int) error {
 
 func (q *Queue) checkLength(n int) error {
 	if n < q.o.MinMessage || n > q.o.MaxMessage {
-		return fmt.Errorf("put to disk queue %s: message of %d bytes, not within %d and %d", q.name, n, q.o.MinMessage, q.o.MaxMessage)
+		return fmt.Errorf("put to disk queue %s: message size %d is outside the allowed range of %d to %d bytes", q.name, n, q.o.MinMessage, q.o.MaxMessage)
 	}
 	return nil
 }

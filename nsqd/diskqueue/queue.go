@@ -91,7 +91,7 @@ func (d *Damage) Error() string {
 	if d.From >= d.To {
 		return fmt.Sprintf("diskqueue: %s is damaged: %s", d.File, d.Reason)
 	}
-	return fmt.Sprintf("diskqueue: %s is damaged from %d to %d: %s", d.File, d.From, d.To, d.Reason)
+	return fmt.Sprintf("diskqueue: %s is damaged from byte %d to %d: %s", d.File, d.From, d.To, d.Reason)
 }
 
 // unknown is the number of messages left in a segment of an earlier process that
@@ -407,7 +407,7 @@ func (q *Queue) settleDepthLocked(last *segment, rest []*segment) {
 	}
 	missing := q.depth - depth
 	if missing > 0 && !q.skipped {
-		q.missed = &Damage{File: q.file(last.number), Reason: fmt.Sprintf("in the segments up to this one %d messages are missing", missing)}
+		q.missed = &Damage{File: q.file(last.number), Reason: fmt.Sprintf("%d messages are missing from the segments up to and including this one", missing)}
 	}
 	if missing != 0 {
 		q.depth = depth

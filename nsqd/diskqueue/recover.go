@@ -38,11 +38,11 @@ func (s state) String() string {
 func parseState(text []byte) (s state, err error) {
 	lines := bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
 	if len(lines) != 3 {
-		return state{}, fmt.Errorf("%d lines, not 3", len(lines))
+		return state{}, fmt.Errorf("found %d lines, expected 3", len(lines))
 	}
 	fields := append(strings.Split(string(lines[1]), ","), strings.Split(string(lines[2]), ",")...)
 	if len(fields) != 4 {
-		return state{}, fmt.Errorf("%d positions, not 4", len(fields))
+		return state{}, fmt.Errorf("found %d position fields, expected 4", len(fields))
 	}
 	if s.depth, err = strconv.ParseInt(string(lines[0]), 10, 64); err != nil {
 		return state{}, err
@@ -52,7 +52,7 @@ func parseState(text []byte) (s state, err error) {
 			return state{}, err
 		}
 		if *into < 0 || *into > 1<<60 {
-			return state{}, fmt.Errorf("position %d", *into)
+			return state{}, fmt.Errorf("position %d is out of range", *into)
 		}
 	}
 	if s.tail.before(s.released) {
@@ -117,7 +117,7 @@ func (q *Queue) forgetMeta() {
 		f.Close()
 	}
 	if err != nil {
-		q.report(fmt.Errorf("forget positions of disk queue %s: %w", q.name, err))
+		q.report(fmt.Errorf("reset positions of disk queue %s: %w", q.name, err))
 	}
 }
 
@@ -135,7 +135,7 @@ func (q *Queue) recover() error {
 		}
 		q.hasMeta = true
 		if meta, err = parseState(text); err != nil {
-			q.report(&Damage{File: q.meta(), To: int64(len(text)), Reason: err.Error() + "; every segment is read"})
+			q.report(&Damage{File: q.meta(), To: int64(len(text)), Reason: err.Error() + "; all segments are read from the beginning"})
 			q.reportOnce()
 			meta = state{}
 			break
@@ -251,12 +251,12 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		return 0
 	}
 	gone := func(first, last int64) {
-		d := &Damage{File: q.file(first), To: least(first), Reason: "the file is gone"}
+		d := &Damage{File: q.file(first), To: least(first), Reason: "the file is missing"}
 		if first == from {
 			d.From = meta.released.offset
 		}
 		if last > first {
-			d.Reason = fmt.Sprintf("the file is gone, as are all up to %s", q.file(last))
+			d.Reason = fmt.Sprintf("the file is missing, as are all files up to %s", q.file(last))
 		}
 		all = append(all, d)
 	}
@@ -271,7 +271,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		next = s.number + 1
 		switch end := least(s.number); {
 		case s.size < end:
-			all = append(all, &Damage{File: q.file(s.number), From: s.size, To: end, Reason: "the file is shorter than its positions say"})
+			all = append(all, &Damage{File: q.file(s.number), From: s.size, To: end, Reason: "the file is shorter than the queue's metadata records"})
 		case s.size == 0 && s.number < to:
 			all = append(all, &Damage{File: q.file(s.number), Reason: emptied})
 		}
@@ -303,7 +303,7 @@ func (q *Queue) reportMissing(missing []*Damage, lost int64) {
 		case len(missing) == 1:
 			d.Reason += fmt.Sprintf(", %d messages are missing", lost)
 		default:
-			d.Reason += fmt.Sprintf(", %d messages are missing in all", lost)
+			d.Reason += fmt.Sprintf(", %d messages are missing in total", lost)
 		}
 		q.report(d)
 	}
@@ -450,11 +450,11 @@ func (q *Queue) survey(s *segment, offset int64, last bool) (int64, error) {
 			return 0, err
 		}
 		if torn {
-			q.report(&Damage{File: q.file(s.number), From: sound, To: s.size, Reason: "half a message at the end, cut off"})
+			q.report(&Damage{File: q.file(s.number), From: sound, To: s.size, Reason: "removed an incomplete message from the end of the file"})
 			// Should this fail, the rest is not ours all the same, and cut off
 			// before anything is appended.
 			if err := f.Truncate(sound); err != nil {
-				q.report(fmt.Errorf("cut off %s: %w", q.file(s.number), err))
+				q.report(fmt.Errorf("truncate %s: %w", q.file(s.number), err))
 			}
 			s.size = sound
 			damaged = false
@@ -474,9 +474,9 @@ func (q *Queue) removeStale(first int64) {
 		if _, err := q.dir.Size(name); err != nil {
 			return
 		}
-		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): removing a segment that was read", q.name), "file", name)
+		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): removing a consumed segment", q.name), "file", name)
 		if err := q.dir.Remove(name); err != nil {
-			q.report(fmt.Errorf("remove a segment that was read: %w", err))
+			q.report(fmt.Errorf("remove a consumed segment: %w", err))
 			return
 		}
 	}

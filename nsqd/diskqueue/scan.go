@@ -47,7 +47,9 @@ type window struct {
 // shortError says that a segment ends before its known end.
 type shortError struct{ end int64 }
 
-func (e *shortError) Error() string { return fmt.Sprintf("segment ends at %d", e.end) }
+func (e *shortError) Error() string {
+	return fmt.Sprintf("segment ends unexpectedly at byte %d", e.end)
+}
 
 // has says whether n bytes from offset on, or what the segment has of them, are
 // in the window.

@@ -207,7 +207,7 @@ func (q *Queue) removeDrained() (bool, error) {
 		return false, nil
 	}
 	segments, s := q.clear()
-	q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): disk is full, removing what was read", q.name), "segments", len(segments))
+	q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): disk is full, removing consumed segments", q.name), "segments", len(segments))
 	err := q.writeMeta(s)
 	if err != nil {
 		q.forgetMeta()
@@ -261,7 +261,7 @@ func (q *Queue) removeSegments(gone []*segment) error {
 			err = q.dir.Remove(name)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("remove a segment that was read: %w", err))
+			errs = append(errs, fmt.Errorf("remove a consumed segment: %w", err))
 		}
 	}
 	return errors.Join(errs...)

@@ -95,7 +95,7 @@ func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
 // Open begins to connect. It waits for nothing.
 func (l *Client) Open() {
 	if self := l.config.Identity(); len(l.config.Addresses) > 0 && (self.HTTPPort == 0 || self.TCPPort == 0) {
-		l.log.Warn("stock nsqlookupds refuse an nsqd without a TCP and an HTTP port; --broadcast-tcp-port and --broadcast-http-port can name others",
+		l.log.Warn("upstream nsqlookupd rejects an nsqd that does not advertise both a TCP and an HTTP port; set --broadcast-tcp-port and --broadcast-http-port",
 			"tcp_port", self.TCPPort, "http_port", self.HTTPPort)
 	}
 	l.SetAddresses(l.config.Addresses)
@@ -124,14 +124,14 @@ func (l *Client) watch() {
 		case was && !is:
 			l.log.Warn("LOOKUP " + Unlisted)
 		case !was && is:
-			l.log.Info("LOOKUP this nsqd is listed again")
+			l.log.Info("LOOKUP this nsqd is registered with an nsqlookupd again")
 		}
 		was = is
 	}
 }
 
 // Unlisted describes the problem while Listed is false.
-const Unlisted = "no nsqlookupd lists this nsqd: consumers do not find it"
+const Unlisted = "this nsqd is not registered with any nsqlookupd, so consumers cannot discover it"
 
 // SetAddresses replaces the nsqlookupds to be registered with. Those that stay keep their
 // connection; from the others this nsqd vanishes at once. One that is given twice

@@ -53,7 +53,7 @@ func (k *link) subscribe() {
 		if backoff >= maxBackoff && time.Since(warned) >= repeatInterval {
 			level, warned = hclog.Warn, time.Now()
 		}
-		k.log.Log(level, "LOOKUPD("+k.addr+"): cannot follow channels and pauses, retrying", "err", err)
+		k.log.Log(level, "LOOKUPD("+k.addr+"): failed to receive channels and pauses from the registry, retrying", "err", err)
 		if backoff = min(2*backoff, maxBackoff); forbidden(err) {
 			backoff = deniedBackoff
 		} else if time.Since(begun) >= steadyTime {
@@ -73,7 +73,7 @@ func forbidden(err error) bool {
 func (k *link) receive() error {
 	for {
 		if k.httpAddress() == "" {
-			return errors.New("nsqlookupd has announced no HTTP port")
+			return errors.New("nsqlookupd has not advertised an HTTP port")
 		}
 		k.client.topics.identified(k.source)
 		if k.ours() {
@@ -118,7 +118,7 @@ func (k *link) stream() error {
 	}
 	ctx, end := context.WithCancelCause(k.ctx)
 	s := &stream{topics: k.client.topics, source: k.source, out: json.NewEncoder(conn), events: make(chan wire.SubscriptionEvent), timeout: timeout}
-	s.overdue = time.AfterFunc(timeout, func() { end(fmt.Errorf("no answer within %v", timeout)) })
+	s.overdue = time.AfterFunc(timeout, func() { end(fmt.Errorf("no response within %v", timeout)) })
 	defer s.overdue.Stop()
 	var others sync.WaitGroup
 	others.Go(func() {

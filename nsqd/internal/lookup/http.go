@@ -29,7 +29,7 @@ type StatusError struct {
 }
 
 func (e *StatusError) Error() string {
-	return fmt.Sprintf("nsqlookupd at %s answers %s", e.Addr, e.Text)
+	return fmt.Sprintf("nsqlookupd at %s returned %s", e.Addr, e.Text)
 }
 
 // A dialError is a failure to connect: no request was sent.
@@ -143,7 +143,7 @@ func (k *link) ask(method, path string, query url.Values, v any) error {
 	}
 	defer body.Close()
 	if err := json.NewDecoder(io.LimitReader(body, MaxAnswerBody)).Decode(v); err != nil {
-		return fmt.Errorf("answer of nsqlookupd at %s: %w", req.URL.Host, err)
+		return fmt.Errorf("decode the response of nsqlookupd at %s: %w", req.URL.Host, err)
 	}
 	return nil
 }

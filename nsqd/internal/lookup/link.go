@@ -236,7 +236,7 @@ func (k *link) run() {
 }
 
 // errAnew ends a connection that is to be replaced by another.
-var errAnew = errors.New("the connection begins anew")
+var errAnew = errors.New("reconnect requested")
 
 // A stepError is the end of a connection, and at which step it was.
 type stepError struct {
@@ -438,7 +438,7 @@ func (c *conversation) catchUp(ctx context.Context) error {
 		c.link.log.Debug("LOOKUPD(" + c.link.addr + "): " + commands[i].line)
 	}
 	if len(notices) > 0 {
-		c.link.log.Info("LOOKUPD("+c.link.addr+"): bringing up to date", "commands", len(notices))
+		c.link.log.Info("LOOKUPD("+c.link.addr+"): synchronizing registrations", "commands", len(notices))
 	}
 	return c.send(ctx, commands)
 }
@@ -541,7 +541,7 @@ func (c *conversation) read() error {
 		case err != nil:
 			return &stepError{cmd.line, why(err)}
 		case !ok:
-			return &stepError{"connection closed", fmt.Errorf("an answer to nothing: %s", shortened(body))}
+			return &stepError{"connection closed", fmt.Errorf("received a response with no command outstanding: %s", shortened(body))}
 		}
 		if err := c.check(cmd, body); err != nil {
 			return err
@@ -556,13 +556,13 @@ const httpAsSize = 'H'<<24 | 'T'<<16 | 'T'<<8 | 'P'
 // why returns the cause of a failed read in the fewest words.
 func why(err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return fmt.Errorf("no answer within %v", answerTimeout)
+		return fmt.Errorf("no response within %v", answerTimeout)
 	}
 	if size, ok := errors.AsType[*wire.SizeError](err); ok {
 		if size.Size == httpAsSize {
-			return errors.New("an HTTP server answers there; nsqds register at nsqlookupd's --tcp-address, port 4160 unless it was told otherwise")
+			return errors.New("this address is an HTTP port; set --lookupd-tcp-address to nsqlookupd's --tcp-address (port 4160 by default)")
 		}
-		return fmt.Errorf("not an answer: %w", size)
+		return fmt.Errorf("invalid response: %w", size)
 	}
 	if errors.Is(err, io.EOF) {
 		return errors.New("nsqlookupd has closed the connection")

@@ -255,7 +255,7 @@ func TestLinkPingsAndGivesUpOnSilence(t *testing.T) {
 			t.Errorf("given up after %v without an answer, want %v", got, answerTimeout)
 		}
 		lookupd.accept().welcome()
-		if want := "ERROR: LOOKUPD(lookupd:4160): PING - no answer within 5s"; !strings.Contains(lines.String(), want) {
+		if want := "ERROR: LOOKUPD(lookupd:4160): PING - no response within 5s"; !strings.Contains(lines.String(), want) {
 			t.Errorf("no line with %q in:\n%s", want, lines)
 		}
 	})
@@ -388,21 +388,21 @@ func TestBadAnswersEndTheConnection(t *testing.T) {
 		close  bool   // afterwards
 		log    string
 	}{
-		{"length -1", "\xff\xff\xff\xff", false, "IDENTIFY - not an answer: body size -1 is not in 1..16384"},
-		{"length 0", "\x00\x00\x00\x00", false, "IDENTIFY - not an answer: body size 0 is"},
-		{"huge length", "\x7f\xff\xff\xff", false, "IDENTIFY - not an answer: body size 2147483647 is"},
-		{"HTTP", "HTTP/1.1 400 Bad Request\r\n\r\n", false, "IDENTIFY - an HTTP server answers there"},
+		{"length -1", "\xff\xff\xff\xff", false, "IDENTIFY - invalid response: body size -1 is not in 1..16384"},
+		{"length 0", "\x00\x00\x00\x00", false, "IDENTIFY - invalid response: body size 0 is"},
+		{"huge length", "\x7f\xff\xff\xff", false, "IDENTIFY - invalid response: body size 2147483647 is"},
+		{"HTTP", "HTTP/1.1 400 Bad Request\r\n\r\n", false, "IDENTIFY - this address is an HTTP port"},
 		{"no JSON", frame("garbage"), false, "parsing response - garbage"},
 		{"JSON of another kind", frame(`[1]`), false, "parsing response - [1]"},
 		{"a line break", frame("a\nFATAL: x"), false, `parsing response - a\nFATAL: x`},
 		{"an error to IDENTIFY", frame("E_BAD_BODY IDENTIFY missing fields"), true, "IDENTIFY - E_BAD_BODY IDENTIFY missing fields"},
 		{"an error to REGISTER", frame(welcome) + frame("E_INVALID no"), false, "REGISTER a - E_INVALID no"},
 		{"JSON to REGISTER", frame(welcome) + frame(welcome), false, "REGISTER a - {"},
-		{"too many answers", frame(welcome) + frame("OK") + frame("OK") + frame("OK"), false, "connection closed - an answer to nothing: OK"},
+		{"too many answers", frame(welcome) + frame("OK") + frame("OK") + frame("OK"), false, "connection closed - received a response with no command outstanding: OK"},
 		{"half an answer", frame(welcome) + "\x00\x00\x00\x02O", true, "REGISTER a - failed to read body: unexpected EOF"},
-		{"half an answer, and silence", frame(welcome) + "\x00\x00\x00\x02O", false, "REGISTER a - no answer within 5s"},
+		{"half an answer, and silence", frame(welcome) + "\x00\x00\x00\x02O", false, "REGISTER a - no response within 5s"},
 		{"nothing", "", true, "IDENTIFY - nsqlookupd has closed the connection"},
-		{"silence", "", false, "IDENTIFY - no answer within 5s"},
+		{"silence", "", false, "IDENTIFY - no response within 5s"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

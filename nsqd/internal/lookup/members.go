@@ -86,7 +86,7 @@ func (l *Client) remembered(file string) membership {
 		err = json.Unmarshal(text, &m)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.log.Warn("LOOKUP the members of the cluster are not remembered", "err", err)
+		l.log.Warn("LOOKUP failed to load the saved list of cluster members; starting with the configured addresses", "err", err)
 	}
 	if err != nil || m.Members == nil || !slices.Equal(m.Given, l.config.Addresses) {
 		return newMembership(l.config.Addresses)
@@ -101,7 +101,7 @@ func (l *Client) remember(file string, m membership) {
 		err = durable.WriteFile(file, text)
 	}
 	if err != nil {
-		l.log.Warn("LOOKUP the members of the cluster will not be remembered after a restart", "err", err)
+		l.log.Warn("LOOKUP failed to save the list of cluster members for the next start", "err", err)
 	}
 }
 
@@ -129,7 +129,7 @@ func (l *Client) survey(known membership) membership {
 		}
 		r := report{addr: k.addr}
 		if err := k.ask(http.MethodGet, "/cluster", nil, &r.Status); err != nil {
-			l.log.Debug("LOOKUPD("+k.addr+"): its cluster is not known", "err", err)
+			l.log.Debug("LOOKUPD("+k.addr+"): failed to query the cluster's members", "err", err)
 			continue
 		}
 		reports = append(reports, r)

@@ -353,13 +353,13 @@ func (t *topics) apply(s *Subscription) {
 	unanswered := s.rules.phase == phaseNew
 	t.mu.Unlock()
 	if err != nil {
-		t.log.Error("failed to create a channel of the registry, retrying", "topic", s.name, "err", err)
+		t.log.Error("failed to create a channel listed in the registry, retrying", "topic", s.name, "err", err)
 	}
 	if !release {
 		return
 	}
 	if unanswered {
-		t.log.Warn("failed to query nsqlookupd for channels to pre-create for topic " + s.name + " - no answer; the topic starts without them and adds them when an nsqlookupd answers")
+		t.log.Warn("failed to query nsqlookupd for channels to pre-create for topic " + s.name + " - no response; the topic starts without them and adds them when an nsqlookupd responds")
 	}
 	s.topic.Release()
 }
