@@ -2,9 +2,10 @@ package nsqd
 
 import "nsqraft/internal/durable"
 
-// writeFile replaces the file at path by one with content, mode 0600: after a crash
-// there is the old one or the new one, whole. When it returns the new one is on disk.
+// writeFile atomically replaces the file at path with content, using mode 0600. A crash leaves
+// either the complete old file or the complete new one. The new file is synced when writeFile
+// returns.
 func writeFile(path string, content []byte) error { return durable.WriteFile(path, content) }
 
-// syncDir makes the names in dir durable.
+// syncDir makes the entries of the directory dir durable.
 func syncDir(dir string) error { return durable.SyncDir(dir) }

@@ -21,8 +21,8 @@ import (
 	"nsqraft/internal/mask"
 )
 
-// authServers are the HTTP servers that say what a client may do. With none of them
-// everybody may do everything.
+// authServers is a client for the HTTP servers that authorize TCP clients. If none is configured,
+// every client may do everything.
 type authServers struct {
 	dialer netdial.Dialer
 	urls   []string
@@ -31,14 +31,14 @@ type authServers struct {
 }
 
 const (
-	// maxAuthAnswer bounds an auth server's answer.
+	// maxAuthAnswer is the maximum size of an auth server's response, in bytes.
 	maxAuthAnswer = 1 << 20
-	// maxAuthTTL bounds for how long one counts.
+	// maxAuthTTL is the longest time for which a response is cached.
 	maxAuthTTL = 365 * 24 * time.Hour
 )
 
-// newAuthServers returns the servers of o, which are asked over TLS with what certs
-// trusts.
+// newAuthServers returns a client for the auth servers in o. HTTPS servers are verified against the
+// CAs in certs.
 func newAuthServers(o *Options, certs *certificates) *authServers {
 	a := &authServers{post: strings.EqualFold(o.AuthHTTPMethod, "post")}
 	for _, address := range o.AuthHTTPAddresses {
@@ -80,24 +80,24 @@ func (a *authServers) close() {
 	}
 }
 
-// authState is what an auth server said of a client.
+// authState is an auth server's response about one client.
 type authState struct {
-	secret      string // what the client has shown
+	secret      string // presented by the client in AUTH
 	expires     time.Time
 	identity    string
 	identityURL string
 	grants      []grant
 }
 
-// A grant allows what is in permissions on topics and channels that match. As in
-// stock the expressions match anywhere in a name unless they are anchored.
+// A grant gives permissions on the topics and channels that match its regular expressions. As in
+// upstream nsqd, an expression matches anywhere in a name unless it is anchored.
 type grant struct {
 	topic       *regexp.Regexp
 	channels    []*regexp.Regexp
 	permissions []string
 }
 
-// authAnswer is the JSON of an auth server.
+// authAnswer is the JSON response of an auth server.
 type authAnswer struct {
 	TTL            int    `json:"ttl"` // seconds
 	Identity       string `json:"identity"`
@@ -109,7 +109,7 @@ type authAnswer struct {
 	} `json:"authorizations"`
 }
 
-// parseAuth reads an auth server's answer, of a time now.
+// parseAuth parses an auth server's response. The TTL counts from now.
 func parseAuth(body []byte, now time.Time) (*authState, error) {
 	var answer authAnswer
 	if err := json.Unmarshal(body, &answer); err != nil {
@@ -143,8 +143,8 @@ func parseAuth(body []byte, now time.Time) (*authState, error) {
 	return state, nil
 }
 
-// allows says whether the client may publish to the topic, or with a channel
-// subscribe to that.
+// allows reports whether the client may subscribe to the channel or, if channel is empty, publish
+// to the topic.
 func (s *authState) allows(topic, channel string) bool {
 	need := "subscribe"
 	if channel == "" {
@@ -156,7 +156,8 @@ func (s *authState) allows(topic, channel string) bool {
 	})
 }
 
-// ask asks the servers, beginning with any of them, until one answers.
+// ask queries the auth servers in turn, starting at a random one, and returns the first valid
+// response.
 func (a *authServers) ask(ctx context.Context, query url.Values) (*authState, error) {
 	var errs []error
 	first := rand.IntN(len(a.urls))
@@ -179,7 +180,7 @@ func (a *authServers) askOne(ctx context.Context, address string, query url.Valu
 	request.Header.Set("Accept", "application/vnd.nsq; version=1.0")
 	response, err := a.client.Do(request)
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
-		err = wrapped.Err // without the URL, which has the client's secret
+		err = wrapped.Err // drop the URL, which contains the client's secret
 	}
 	if err != nil {
 		return nil, err
@@ -221,7 +222,7 @@ func (a *authServers) request(ctx context.Context, address string, query url.Val
 	return http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 }
 
-// authenticate is AUTH.
+// authenticate handles AUTH.
 func (c *client) authenticate(params [][]byte) ([]byte, error) {
 	if c.state() != stateInit {
 		return nil, invalid("cannot AUTH in current state")
@@ -257,7 +258,8 @@ func (c *client) authenticate(params [][]byte) ([]byte, error) {
 	return answer, nil
 }
 
-// queryAuth asks an auth server what the client may do with secret, and keeps that.
+// queryAuth asks an auth server for the permissions that secret grants, and caches them in the
+// client.
 func (c *client) queryAuth(secret string) (*authState, error) {
 	query := url.Values{
 		"remote_ip":   {hostOf(c.conn.RemoteAddr().String())},
@@ -277,7 +279,7 @@ func (c *client) queryAuth(secret string) (*authState, error) {
 	return state, nil
 }
 
-// commonName returns that of the client's certificate, "" if it has shown none.
+// commonName returns the common name of the client's certificate, or "" if it presented none.
 func (c *client) commonName() string {
 	if c.about.tls == nil || len(c.about.tls.PeerCertificates) == 0 {
 		return ""
@@ -285,7 +287,8 @@ func (c *client) commonName() string {
 	return c.about.tls.PeerCertificates[0].Subject.CommonName
 }
 
-// authorize says whether the client may use the command on the topic, and channel.
+// authorize returns an error unless the client may use command on the topic and channel. channel is
+// empty for a publish.
 func (c *client) authorize(command, topic, channel string) error {
 	if !c.srv.auth.enabled() {
 		return nil
@@ -297,7 +300,8 @@ func (c *client) authorize(command, topic, channel string) error {
 	return err
 }
 
-// granted returns what the client may do, with an auth server.
+// granted returns the client's permissions, and refreshes them if they have expired. An auth server
+// must be configured.
 func (c *client) granted(command string) (*authState, error) {
 	state := c.about.auth
 	if state == nil || len(state.grants) == 0 {
@@ -313,8 +317,9 @@ func (c *client) granted(command string) (*authState, error) {
 	return state, nil
 }
 
-// authorizeCopies says whether the client may use the command, which is another nsqd's. For each topic that
-// it sends, KEEP needs what PUB does.
+// authorizeCopies returns an error unless the client may use a replication command. It checks only
+// that the client is authenticated; KEEP also requires the publish permission for each topic that
+// it replicates.
 func (c *client) authorizeCopies(command string) error {
 	if !c.srv.auth.enabled() {
 		return nil

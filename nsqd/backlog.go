@@ -6,42 +6,42 @@ import (
 	"sync"
 )
 
-// A backlog holds what waits in a topic or a channel: messages in memory up to a
-// limit, and the others on disk. What is on disk stays there until it is finished,
-// whoever has read it: whatever ends nsqd, it comes back.
+// A backlog holds the queued messages of a topic or channel: in memory up to a limit, and the rest
+// on disk. A message on disk stays there until it is finished, even after it has been read, so it
+// survives any exit of the process.
 //
-// A backlog is a part of its owner and guarded by the owner's mutex. Who has locked it
-// gives it up for as long as he reads or drops what is on disk, and has the disk to
-// himself meanwhile: see lockDisk.
+// A backlog is embedded in its topic or channel, the owner, and is guarded by the owner's mutex.
+// The mutex is released while the disk queue is read or emptied; lockDisk provides exclusive access
+// during that time.
 type backlog struct {
 	// Read-only.
 	mu    *sync.Mutex // the owner's
-	store *store      // nil: ephemeral, what finds no room in memory is dropped
+	store *store      // nil if ephemeral: messages that do not fit in memory are dropped
 	pins  int         // see held.wasteful
 
 	// Guarded by mu.
-	limit      int   // messages in memory that are not on disk; 0 with a store: none, not even deferred ones
-	wanted     int64 // messages that somebody is ready for: more room, where there is no disk
+	limit      int   // maximum of memory-only messages; 0 with a store: even deferred messages go to disk
+	wanted     int64 // messages that consumers are ready for; raises the limit if there is no store
 	memory     ring
-	reserved   int        // room in memory for messages on their way, see put
+	reserved   int        // memory slots reserved by calls of put in progress
 	diskInUse  bool       // see lockDisk
-	diskFree   *sync.Cond // diskInUse has become false
-	held       held       // what was read from disk and is not finished
-	releasable int64      // messages that the disk can let go of, see letGo
+	diskFree   *sync.Cond // broadcast when diskInUse becomes false
+	held       held       // records that were read from disk and not yet released
+	releasable int64      // records that the next letGo releases
 
 	volatileBytes int64 // diskSize of the memory-only messages, including deferred and in-flight ones
 	reservedBytes int64 // share of the disk reserve; see account
 
-	// known are a channel's messages that were delivered, or read from disk, and are
-	// not finished, and those whose copies are still to be read: see copiesOf. It is
-	// nil in a topic, which has no copies.
+	// known indexes a channel's unfinished messages that were delivered or read from disk, and the
+	// messages that have an unread copy on disk (see copiesOf). It is nil in a topic, which writes
+	// no such copies.
 	known     map[MessageID]*Message
 	knownPeak int // see shrunk
 	told      copied
-	copies    int // on disk, still to be read
-	useless   int // of those: of finished messages
+	copies    int // unread copies on disk
+	useless   int // unread copies whose messages are finished
 
-	aside map[MessageID]struct{} // that another nsqd delivers: see Server.learn
+	aside map[MessageID]struct{} // messages that the replica took over: see Server.learn
 }
 
 func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
@@ -49,17 +49,20 @@ func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
 	b.diskFree = sync.NewCond(mu)
 }
 
-// bypassed says whether put has no message stay in memory only. mu is not held.
+// bypassed reports whether put would write all messages to disk and keep none in memory. mu is not
+// held.
 func (b *backlog) bypassed(stored bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.store != nil && (stored || b.limit == 0)
 }
 
-// put takes a batch: as many as there is room for are returned, and the caller
-// gives them to b.arrived under the mutex. The others are on disk, or
-// all is undone and the error says why not. With stored, they come from a disk and go
-// to one, if there is any. mu is not held.
+// put queues a batch. It reserves memory for as many messages as fit and returns them; the caller
+// must pass them to b.arrived with mu held. The remaining messages are written to disk, or dropped
+// if there is no store. After an error, none of the batch is queued.
+//
+// stored means that the messages come from a disk queue; they then all go to the store, if there is
+// one. mu is not held.
 func (b *backlog) put(batch []parcel, stored bool) (inMemory []parcel, err error) {
 	n := countOf(batch)
 	b.mu.Lock()
@@ -86,7 +89,7 @@ func (b *backlog) put(batch []parcel, stored bool) (inMemory []parcel, err error
 	return inMemory, nil
 }
 
-// room returns how many more messages memory takes. mu is held.
+// room returns how many more messages fit in memory. mu is held.
 func (b *backlog) room() int {
 	room := b.limit - b.memory.len() - b.reserved
 	if b.store == nil {
@@ -95,17 +98,19 @@ func (b *backlog) room() int {
 	return max(0, room)
 }
 
-// arrived keeps in memory what put has returned, instead of its reservation. mu is held.
+// arrived adds the messages returned by put to the memory queue and ends their reservation. mu is
+// held.
 func (b *backlog) arrived(inMemory []parcel) {
 	b.reserved -= countOf(inMemory)
 	b.memory.pushAll(inMemory)
 	b.account(diskSize(inMemory))
 }
 
-// wait keeps in memory one more message, that was read or delivered. mu is held.
+// wait appends a message that was already read or delivered to the memory queue. mu is held.
 func (b *backlog) wait(m *Message) { b.memory.push(parcel{count: 1, single: m}) }
 
-// onDisk returns how many messages are to be read from disk. mu need not be held.
+// onDisk returns the number of unread records in the disk queue, including copies. mu need not be
+// held.
 func (b *backlog) onDisk() int64 {
 	if b.store == nil {
 		return 0
@@ -113,11 +118,12 @@ func (b *backlog) onDisk() int64 {
 	return b.store.queue.Depth()
 }
 
-// backendDepth returns how many messages wait on disk. mu is held.
+// backendDepth returns the number of messages queued on disk, excluding copies. mu is held.
 func (b *backlog) backendDepth() int64 { return max(0, b.onDisk()-int64(b.copies)) }
 
-// later returns how many of those that wait on disk are deferred beyond now, in ns since 1970. Of
-// copies that is not known, and none is counted in their place. mu is held.
+// later returns how many messages queued on disk are deferred beyond now, in Unix nanoseconds. It
+// is not known which copies are deferred, so all copies are subtracted and the result may be too
+// low. mu is held.
 func (b *backlog) later(now int64) int64 {
 	if b.store == nil {
 		return 0
@@ -125,11 +131,11 @@ func (b *backlog) later(now int64) int64 {
 	return min(b.backendDepth(), max(0, b.store.until.later(now)-int64(b.copies)))
 }
 
-// depth returns how many messages wait. mu is held.
+// depth returns the number of queued messages, in memory and on disk. mu is held.
 func (b *backlog) depth() int64 { return int64(b.memory.len()) + b.backendDepth() }
 
-// lockDisk waits until nobody else reads or drops what is on disk. mu is held
-// before and after, but not in between.
+// lockDisk acquires the exclusive right to read or empty the disk queue. mu is held, and released
+// while waiting.
 func (b *backlog) lockDisk() {
 	for b.diskInUse {
 		b.diskFree.Wait()
@@ -137,14 +143,15 @@ func (b *backlog) lockDisk() {
 	b.diskInUse = true
 }
 
-// unlockDisk ends lockDisk. mu is held.
+// unlockDisk releases the lock acquired by lockDisk. mu is held.
 func (b *backlog) unlockDisk() {
 	b.diskInUse = false
 	b.diskFree.Broadcast()
 }
 
-// hold notes that the messages were read, and returns those that are not here
-// already: of some there are two on disk, see copiesOf, also after a crash. mu is held.
+// hold records that messages were read from disk, and returns those that the backlog does not
+// already have. A message can have two records on disk, because of copiesOf or after a crash. mu is
+// held.
 func (b *backlog) hold(messages []*Message) []*Message {
 	fresh := messages[:0]
 	for _, m := range messages {
@@ -182,9 +189,9 @@ func (b *backlog) hold(messages []*Message) []*Message {
 	return fresh
 }
 
-// copiesOf returns copies of messages that stay in memory, to be written to the end of the
-// disk queue, which then lets go of where they were, if they were there: see copied. When
-// they are read they are recognised. until returns until when a message is deferred, or 0.
+// copiesOf returns copies of messages that stay in memory. The caller appends the copies to the
+// disk queue and then calls copied, which releases the earlier records, if there are any. hold
+// recognizes a copy by its ID when it is read. until returns a message's deferral deadline, or 0.
 // mu is held.
 func copiesOf(messages []*Message, until func(*Message) int64) []*Message {
 	copies := make([]*Message, len(messages))
@@ -194,14 +201,14 @@ func copiesOf(messages []*Message, until func(*Message) int64) []*Message {
 	return copies
 }
 
-// copied notes that the copies are on disk, each of the message in its place. mu is held,
-// and the disk has been the caller's since copiesOf.
+// copied records that copies[i], a copy of messages[i], was written to disk. The caller holds mu,
+// and has held the disk lock since copiesOf.
 func (b *backlog) copied(messages, copies []*Message) {
 	for i, m := range messages[:len(copies)] {
 		if until := copies[i].notBefore; until != 0 {
-			m.notBefore = until // which is in the file of deadlines now
+			m.notBefore = until // now recorded in the deadlines file
 		}
-		if m.over { // in the meantime
+		if m.over { // finished during the write
 			b.useless++
 		} else {
 			b.unreserve(m)
@@ -227,9 +234,9 @@ func (b *backlog) evicted(batch []parcel) {
 	b.letGo()
 }
 
-// forgetKnown prepares messages that nobody has for being written to the end of the disk
-// queue, and only there: they are not taken for copies then. For until see copiesOf. mu is
-// held.
+// forgetKnown prepares queued or deferred messages for being moved from memory to the tail of the
+// disk queue. It removes them from the index, so that hold does not mistake them for copies. For
+// until, see copiesOf. mu is held.
 func (b *backlog) forgetKnown(batch []parcel, until func(*Message) int64) {
 	for _, p := range batch {
 		if m := p.single; m != nil {
@@ -239,8 +246,8 @@ func (b *backlog) forgetKnown(batch []parcel, until func(*Message) int64) {
 	}
 }
 
-// volatile removes from memory the messages that are only there, and returns them. From
-// now on none are. mu is held.
+// volatile removes the memory-only messages from the memory queue and returns them. It also sets
+// the memory limit to 0, so that all later messages go to disk. mu is held.
 func (b *backlog) volatile() (only []parcel) {
 	b.limit = 0
 	var stored ring
@@ -263,8 +270,8 @@ func (b *backlog) unreserve(m *Message) {
 	}
 }
 
-// done notes that the message is finished, or dropped. The disk hears of it from letGo.
-// mu is held.
+// done marks a message as finished or dropped. Its disk record is released by the next letGo. mu is
+// held.
 func (b *backlog) done(m *Message) {
 	b.unreserve(m)
 	m.over = true
@@ -292,8 +299,8 @@ func (b *backlog) recycle(m *Message) {
 	}
 }
 
-// finished is done for all of the batch, and letGo. The caller must not use the messages
-// afterwards. mu is held.
+// finished calls done for every message of the batch, and then letGo. The caller must not use the
+// messages afterwards. mu is held.
 func (b *backlog) finished(batch []parcel) {
 	for _, p := range batch {
 		if p.single != nil {
@@ -322,8 +329,8 @@ func (b *backlog) letGo() {
 	}
 }
 
-// writeSizeLimit bounds the parts that write makes of many messages, each of which may
-// cost an fsync.
+// writeSizeLimit is the approximate size in bytes of the parts into which writeWith splits a batch.
+// Each part may cost an fsync.
 const writeSizeLimit = 4 << 20
 
 // write moves messages that the caller took from memory to disk, using the space reserved for
@@ -365,8 +372,8 @@ func (b *backlog) writeWith(put func([]parcel) error, batch []parcel) (left []pa
 	return nil, nil
 }
 
-// empty drops what waits. mu is not held; meanwhile is called with it held, once
-// nothing comes from the disk any more.
+// empty drops all queued messages. mu is not held. If meanwhile is not nil, it is called with mu
+// held, after any disk read in progress has finished.
 func (b *backlog) empty(meanwhile func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -377,7 +384,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	if meanwhile != nil {
 		meanwhile()
 	}
-	b.held.forget() // the queue forgets too
+	b.held.forget() // emptying the disk queue drops its held records too
 	clear(b.known)
 	b.volatileBytes = 0
 	b.letGo()
@@ -391,8 +398,8 @@ func (b *backlog) empty(meanwhile func()) error {
 	return err
 }
 
-// close puts on disk all messages that are left, and closes it. Nobody else uses the
-// backlog any more.
+// close writes the remaining messages to disk and closes the store. The backlog must no longer be
+// in use.
 func (b *backlog) close(messages []parcel) error {
 	if b.store == nil {
 		return nil

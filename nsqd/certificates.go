@@ -10,14 +10,14 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// certificates are what this nsqd shows its clients and trusts of others. They may
-// be reloaded at any time: connections made from then on have the new ones.
+// certificates holds the certificate that this nsqd presents and the CAs that it trusts. They can
+// be reloaded at any time; only later connections use the new ones.
 type certificates struct {
 	// Read-only after loadCertificates.
-	cert, key, rootCA string // files; "" for none
+	cert, key, rootCA string // file paths; "" if not set
 	minVersion        uint16
 	clientAuth        tls.ClientAuthType
-	listening         *tls.Config // points to current; nil without a certificate
+	listening         *tls.Config // delegates to current; nil without a certificate
 
 	current atomic.Pointer[tlsConfigs]
 }
@@ -25,7 +25,7 @@ type certificates struct {
 type tlsConfigs struct {
 	server *tls.Config // nil without a certificate
 	client *tls.Config
-	own    []tls.Certificate // shown to nsqlookupds
+	own    []tls.Certificate // presented to nsqlookupds and other nsqds
 
 	skipped []string // unusable blocks of the CA file
 }
@@ -53,15 +53,16 @@ func loadCertificates(o *Options) (*certificates, error) {
 	return c, nil
 }
 
-// server returns the configuration for clients of this nsqd, which follows
-// reloads by itself; nil if there is no certificate, and so no TLS.
+// server returns the TLS configuration for incoming connections, which always uses the most
+// recently loaded certificates. It returns nil if there is no certificate, which disables TLS.
 func (c *certificates) server() *tls.Config { return c.listening }
 
-// client returns the configuration for dialling auth servers, to be asked for anew
-// with each connection. It is shared: clone it before changing it.
+// client returns the TLS configuration for dialling auth servers. Call it for each connection, so
+// that reloads take effect. The result is shared: clone it before changing it.
 func (c *certificates) client() *tls.Config { return c.current.Load().client }
 
-// lookupd returns the configuration for dialling nsqlookupds, as client.
+// lookupd returns the TLS configuration for dialling nsqlookupds and other nsqds. Unlike client, it
+// includes this nsqd's certificate.
 func (c *certificates) lookupd() *tls.Config {
 	configs := c.current.Load()
 	config := configs.client.Clone()
@@ -79,13 +80,13 @@ func (c *certificates) warn(log hclog.Logger) {
 	}
 }
 
-// reload reads the files anew. On error what was read before stays.
+// reload reads the files again. After an error, the previous certificates remain in use.
 func (c *certificates) reload() error {
 	configs := &tlsConfigs{client: &tls.Config{MinVersion: c.minVersion}}
 	if c.cert != "" {
 		pair, err := typed.KeyPair(c.cert, c.key)
 		if err != nil {
-			return fmt.Errorf("failed to build TLS config - %w (--tls-cert, --tls-key)", err) // stock's beginning
+			return fmt.Errorf("failed to build TLS config - %w (--tls-cert, --tls-key)", err) // starts with upstream's text
 		}
 		configs.own = []tls.Certificate{pair}
 		configs.server = &tls.Config{

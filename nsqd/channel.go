@@ -18,12 +18,11 @@ var (
 	errTooMany     = errors.New("too many consumers")
 )
 
-// A Channel gives each of its messages to one subscribed consumer, and to another
-// if that one does not finish it in time.
+// A Channel delivers each of its messages to one subscribed consumer, and delivers it again if that
+// consumer does not finish it in time.
 //
-// A message is in one of four places: waiting (in memory or on disk), deferred, in
-// flight, or gone. Consumers come and take what waits, see take; nobody runs around
-// with messages, and an idle channel has neither goroutine nor timer.
+// A message is either queued (in memory or on disk), deferred, in flight or finished. Consumers
+// pull messages with take, so the channel needs no goroutine. An idle channel has no timer either.
 type Channel struct {
 	// Read-only.
 	name      string
@@ -36,13 +35,13 @@ type Channel struct {
 	flights   flights
 	deferred  deferred
 	consumers []*consumer                // subscribed
-	idle      [elsewhere + 1][]*consumer // wait for messages, longest first; by distance
-	roomy     [elsewhere + 1]int         // how many may be sent more messages; by distance
+	idle      [elsewhere + 1][]*consumer // consumers waiting for messages, by distance, longest wait first
+	roomy     [elsewhere + 1]int         // number of consumers that can accept a message, by distance
 	paused    bool
 	closing   bool
 	deleted   bool
 	timer     *time.Timer
-	armed     int64 // when the timer fires, by Server.clock; 0: it does not
+	armed     int64 // when the timer fires, by Server.clock; 0 if it is not armed
 	latency   *latency
 
 	round        int   // deliveries left in the current round; see rounds.go
@@ -54,7 +53,7 @@ type Channel struct {
 	zoneLocal, regionLocal, further uint64
 }
 
-// takeMessages bounds what a consumer takes at a time.
+// takeMessages is the maximum number of messages that a consumer takes at a time.
 const takeMessages = 128
 
 func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
@@ -81,15 +80,15 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	return c, nil
 }
 
-// put takes a batch; stored: from a disk, and it stays on one if the channel has any.
-// An error means that none of it was taken.
+// put queues a batch. stored means that the messages come from a disk queue; a durable channel then
+// writes them all to disk. After an error, none of the batch is queued.
 func (c *Channel) put(batch []parcel, stored bool) error {
 	if !stored && c.putInMemory(batch) {
 		return nil
 	}
 	now, wall := c.server.clock(), time.Now().UnixNano()
 	var later []parcel
-	if !c.backlog.bypassed(stored) { // else they come back from disk, and are deferred then
+	if !c.backlog.bypassed(stored) { // otherwise they go to disk, and are deferred when they are read
 		batch, later = splitDeferred(batch, wall)
 	}
 	inMemory, err := c.backlog.put(batch, stored)
@@ -97,7 +96,7 @@ func (c *Channel) put(batch []parcel, stored bool) error {
 	defer c.mu.Unlock()
 	if err != nil {
 		if c.deleted {
-			return nil // nobody misses them
+			return nil // the messages would have been deleted anyway
 		}
 		return err
 	}
@@ -113,8 +112,8 @@ func (c *Channel) put(batch []parcel, stored bool) error {
 	return nil
 }
 
-// putInMemory is put for a batch of which nothing is deferred and for all of which there is
-// room in memory, as there nearly always is.
+// putInMemory is the fast path of put, for a batch of packed, and therefore not deferred, messages
+// that all fit in memory. It reports whether it queued the batch.
 func (c *Channel) putInMemory(batch []parcel) bool {
 	n := 0
 	for i := range batch {
@@ -134,7 +133,7 @@ func (c *Channel) putInMemory(batch []parcel) bool {
 	return true
 }
 
-// took notes that n more messages wait. mu is held.
+// took counts n newly queued messages and wakes consumers for them. mu is held.
 func (c *Channel) took(n int) {
 	c.messages += uint64(n)
 	if c.backlog.memory.parcels > packAfter && !c.topic.packer.crowded.Load() {
@@ -143,7 +142,8 @@ func (c *Channel) took(n int) {
 	c.rouse(n)
 }
 
-// splitDeferred separates the messages that are deferred beyond wall from the others.
+// splitDeferred separates the messages that are deferred beyond wall, in Unix nanoseconds, from the
+// others.
 func splitDeferred(batch []parcel, wall int64) (now, later []parcel) {
 	isLater := func(p parcel) bool { return p.single != nil && p.single.notBefore > wall }
 	if !slices.ContainsFunc(batch, isLater) {
@@ -159,7 +159,7 @@ func splitDeferred(batch []parcel, wall int64) (now, later []parcel) {
 	return now, later
 }
 
-// postpone keeps the message until due. mu is held.
+// postpone defers the message until due, by Server.clock. mu is held.
 func (c *Channel) postpone(m *Message, due int64) {
 	m.moveOut()
 	m.due = due
@@ -167,8 +167,8 @@ func (c *Channel) postpone(m *Message, due int64) {
 	c.arm(due)
 }
 
-// A delivery is what a consumer is sent of a message. It is a copy: while it is
-// written the message may time out, and go to another.
+// A delivery holds the fields of a message that are sent to a consumer. They are copied because the
+// message can time out and go to another consumer during the write.
 type delivery struct {
 	id        MessageID
 	timestamp int64
@@ -176,10 +176,10 @@ type delivery struct {
 	body      []byte
 }
 
-// take appends to batch what the consumer is to be sent now, and puts that in
-// flight. If that is nothing, the consumer waits for its wake.
+// take marks the consumer's next messages as in flight and appends them to batch. If it appends
+// none, the consumer must wait on its wake channel before calling again.
 //
-// It must not be called twice at a time for one consumer.
+// Calls for the same consumer must not overlap.
 func (c *Channel) take(co *consumer, batch []delivery) []delivery {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -217,10 +217,11 @@ func (c *Channel) waitForMessages(co *consumer) {
 	}
 }
 
-// deliver puts messages in flight, a share of those in memory. mu is held.
+// deliver marks the consumer's share of the memory queue as in flight and appends it to batch. mu
+// is held.
 func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 	memory := &c.backlog.memory
-	// Others that wait shall have some too.
+	// Leave a share for the other consumers.
 	n := min(memory.len()/len(c.consumers)+1, memory.len(), takeMessages, int(min(co.ready-co.inFlight, takeMessages)))
 	if c.round > 0 {
 		n = min(n, c.round)
@@ -237,7 +238,7 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 		}
 		m.Attempts++
 		m.consumer, m.sent, m.due = co, now, due
-		if m.ticket == 0 { // else it is known since it was read
+		if m.ticket == 0 { // otherwise it was indexed when it was read from disk
 			c.backlog.known[m.ID] = m
 		}
 		c.flights.add(m)
@@ -251,14 +252,13 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 		c.countLocality(co, uint64(len(batch)))
 		c.arm(due)
 		if c.server.zoneAware && memory.len() > 0 {
-			c.arm(now + int64(sendPatience)) // then those that are further may have them
+			c.arm(now + int64(sendPatience)) // more distant consumers may take the rest then
 		}
 	}
 	return batch
 }
 
-// rouse wakes up to n of the consumers that wait for messages, the nearest first. mu is
-// held.
+// rouse wakes up to n idle consumers, the nearest first. mu is held.
 func (c *Channel) rouse(n int) {
 	if c.paused || c.closing {
 		return
@@ -279,10 +279,11 @@ func (c *Channel) rouse(n int) {
 	}
 }
 
-// rouseForAll wakes as many consumers as there are messages that wait. mu is held.
+// rouseForAll wakes one idle consumer for each queued message. mu is held.
 func (c *Channel) rouseForAll() { c.rouse(int(min(c.backlog.depth(), math.MaxInt32))) }
 
-// resize sets how many messages the consumer may have in flight, and has. mu is held.
+// resize sets the consumer's RDY count and in-flight count, and updates the totals that depend on
+// them. mu is held.
 func (c *Channel) resize(co *consumer, ready, inFlight int64) {
 	before := co.room()
 	co.ready, co.inFlight = ready, inFlight
@@ -299,7 +300,8 @@ func (c *Channel) resize(co *consumer, ready, inFlight int64) {
 	}
 }
 
-// ended takes the message out of flight. mu is held.
+// ended removes the message from the in-flight set, and wakes its consumer if that was at its RDY
+// limit. mu is held.
 func (c *Channel) ended(m *Message) {
 	co := m.consumer
 	c.flights.remove(m)
@@ -310,7 +312,8 @@ func (c *Channel) ended(m *Message) {
 	}
 }
 
-// inFlight returns the message if co has it. mu is held.
+// inFlight returns the message with the given ID, or an error if it is not in flight to co. mu is
+// held.
 func (c *Channel) inFlight(co *consumer, id MessageID) (*Message, error) {
 	m := c.backlog.known[id]
 	switch {
@@ -322,8 +325,8 @@ func (c *Channel) inFlight(co *consumer, id MessageID) (*Message, error) {
 	return m, nil
 }
 
-// finish ends the messages with those ids, and calls failed for each that is not
-// the consumer's, with the mutex held.
+// finish finishes the messages with the given IDs. It calls failed, with mu held, for each ID that
+// is not in flight to co.
 func (c *Channel) finish(co *consumer, ids []MessageID, failed func(MessageID, error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -350,7 +353,7 @@ func (c *Channel) finish(co *consumer, ids []MessageID, failed func(MessageID, e
 	c.compactLater()
 }
 
-// requeue gives the message back, to be delivered after delay.
+// requeue returns an in-flight message to the channel, to be delivered again after delay.
 func (c *Channel) requeue(co *consumer, id MessageID, delay time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -373,7 +376,8 @@ func (c *Channel) requeue(co *consumer, id MessageID, delay time.Duration) error
 	return nil
 }
 
-// touch gives the consumer its time-out anew, but not beyond max after the delivery.
+// touch restarts the timeout of an in-flight message. The new deadline is at most max after the
+// delivery.
 func (c *Channel) touch(co *consumer, id MessageID, max time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -389,7 +393,7 @@ func (c *Channel) touch(co *consumer, id MessageID, max time.Duration) error {
 	return nil
 }
 
-// arm makes the timer fire at due, if it does not before. mu is held.
+// arm makes the timer fire at due, by Server.clock, unless it already fires earlier. mu is held.
 func (c *Channel) arm(due int64) {
 	if c.closing || c.armed != 0 && c.armed <= due {
 		return
@@ -403,8 +407,8 @@ func (c *Channel) arm(due int64) {
 	c.timer.Reset(d)
 }
 
-// fallDue is what the timer runs: it gives back what was not finished in time, and
-// lets go what was deferred until now.
+// fallDue is the timer's callback. It requeues the in-flight messages that have timed out and the
+// deferred messages that are due, and runs compaction.
 func (c *Channel) fallDue() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -435,7 +439,7 @@ func (c *Channel) fallDue() {
 	c.compactOnTimer()
 }
 
-// subscribe adds a consumer, unless there are limit of them; 0: no limit.
+// subscribe adds a consumer. It fails if the channel already has limit consumers; 0 means no limit.
 func (c *Channel) subscribe(co *consumer, limit int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -451,8 +455,8 @@ func (c *Channel) subscribe(co *consumer, limit int) error {
 	return nil
 }
 
-// unsubscribe removes a consumer. What it has in flight stays so until it times
-// out. An ephemeral channel is deleted with its last consumer.
+// unsubscribe removes a consumer. Its messages stay in flight until they time out. An ephemeral
+// channel is deleted when its last consumer leaves.
 func (c *Channel) unsubscribe(co *consumer) {
 	c.mu.Lock()
 	i := slices.Index(c.consumers, co)
@@ -465,7 +469,7 @@ func (c *Channel) unsubscribe(co *consumer) {
 	co.gone = true
 	c.resize(co, 0, co.inFlight)
 	c.flights.leave(co.flying)
-	c.rouseForAll() // if it was woken for a message, another shall take that
+	c.rouseForAll() // this consumer may have been woken for a message that another must now take
 	last := c.ephemeral && len(c.consumers) == 0 && !c.closing
 	c.mu.Unlock()
 	if last {
@@ -473,8 +477,7 @@ func (c *Channel) unsubscribe(co *consumer) {
 	}
 }
 
-// closeUnused begins the end of the channel, unless it has consumers. It says whether
-// it did.
+// closeUnused marks the channel as closing unless it has consumers, and reports whether it did.
 func (c *Channel) closeUnused() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -495,7 +498,7 @@ func (c *Channel) setReady(co *consumer, n int64) {
 	}
 }
 
-// SetPaused says whether consumers are sent messages, and writes that to nsqd.dat.
+// SetPaused pauses or resumes delivery to consumers, and saves the setting in nsqd.dat.
 func (c *Channel) SetPaused(paused bool) error {
 	c.topic.mu.Lock()
 	c.topic.subscription.PauseChanging(c.name)
@@ -508,17 +511,17 @@ func (c *Channel) SetPaused(paused bool) error {
 	return c.server.persist()
 }
 
-// Empty drops what waits, is deferred or is in flight.
+// Empty drops all queued, deferred and in-flight messages.
 func (c *Channel) Empty() error {
 	err := c.backlog.empty(c.forget)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rouseForAll() // for who found the disk in use
+	c.rouseForAll() // a consumer may have found the disk locked
 	c.topic.roomCame()
 	return err
 }
 
-// forget drops what is deferred and in flight. mu is held.
+// forget drops the deferred and in-flight messages. mu is held.
 func (c *Channel) forget() {
 	c.deferred, c.round = nil, 0
 	for _, m := range c.flights.all() {
@@ -526,7 +529,8 @@ func (c *Channel) forget() {
 	}
 }
 
-// shut makes the channel take and give nothing more and returns its consumers.
+// shut marks the channel as closing, which stops deliveries and subscriptions, and returns its
+// consumers.
 func (c *Channel) shut(deleted bool) []*consumer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -538,7 +542,7 @@ func (c *Channel) shut(deleted bool) []*consumer {
 	return slices.Clone(c.consumers)
 }
 
-// remove deletes the channel with its messages and ends its clients.
+// remove deletes the channel with its messages and disconnects its consumers.
 func (c *Channel) remove() error {
 	for _, co := range c.shut(true) {
 		co.evict()
@@ -553,8 +557,9 @@ func (c *Channel) remove() error {
 	return err
 }
 
-// flush puts on disk what is in memory only. What waits or is deferred comes from
-// there again; consumers keep what they have. What is put later goes to disk too.
+// flush writes the memory-only messages to disk. Queued and deferred messages leave memory and are
+// read back later. In-flight messages stay with their consumers and get a copy on disk. After
+// flush, all new messages go to disk.
 func (c *Channel) flush() error {
 	b := &c.backlog
 	if b.store == nil {
@@ -578,7 +583,7 @@ func (c *Channel) flush() error {
 	copies := copiesOf(flying, c.until)
 	b.forgetKnown(waiting, c.until)
 	c.mu.Unlock()
-	// What is in flight comes first on disk, so that it is soon read, and recognised.
+	// Write the copies of in-flight messages first, so that they are soon read and recognized.
 	left, err := b.writeWith(b.store.put, singles(copies))
 	if err == nil {
 		waiting, err = b.write(waiting)
@@ -592,13 +597,13 @@ func (c *Channel) flush() error {
 			b.memory.push(p)
 		}
 	}
-	c.rouseForAll() // for who found the disk in use
+	c.rouseForAll() // a consumer may have found the disk locked
 	c.topic.roomCame()
 	return err
 }
 
-// until returns until when the message is deferred, in ns since 1970; 0 if it is not.
-// mu is held.
+// until returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not deferred. mu
+// is held.
 func (c *Channel) until(m *Message) int64 {
 	if now := c.server.clock(); m.consumer == nil && m.due > now {
 		return time.Now().UnixNano() + m.due - now
@@ -606,14 +611,16 @@ func (c *Channel) until(m *Message) int64 {
 	return 0
 }
 
-// close puts all messages to disk. Nobody publishes to the channel any more.
+// close writes all messages to disk and closes the store. All publishes to the channel must have
+// finished.
 func (c *Channel) close() error {
 	c.shut(false)
 	b := &c.backlog
 	c.mu.Lock()
-	b.lockDisk() // a last read has ended
+	b.lockDisk() // waits for a read in progress
 	b.unlockDisk()
-	// Copies of what was finished are not to be delivered, unless they are far away.
+	// Read past the copies of finished messages, so that a restart does not deliver them again.
+	// With a long backlog on disk, this would take too long and is skipped.
 	for b.useless > 0 && b.onDisk() > 0 && b.onDisk() <= pinned {
 		if c.readAhead() != nil {
 			break // the unread copies cause duplicates, not loss

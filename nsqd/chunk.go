@@ -5,27 +5,29 @@ import (
 	"weak"
 )
 
-// packAfter is how many parcels wait in a channel before messages that are published one by one
-// are packed too.
+// packAfter is the number of parcels in a channel's memory queue above which singly published
+// messages are packed into chunks too.
 const packAfter = 64
 
-// A chunk is memory for messages that are published one by one.
+// A chunk is a buffer shared by singly published messages.
 type chunk struct {
 	used  int
 	bytes [16<<10 - 8]byte
 }
 
-// A packer packs messages that are published one by one beside each other while many wait:
-// alone, the place of each in the queues of its channels takes more than its header. Its zero
-// value is ready.
+// A packer stores singly published messages contiguously while a channel has a backlog. Otherwise
+// each message needs its own parcel in every channel, which is larger than the message header. The
+// zero value is ready to use.
 type packer struct {
-	crowded atomic.Bool // some channel has many parcels
+	crowded atomic.Bool // a channel has more than packAfter parcels
 
-	// Guarded by the topic's mutex. The messages in a chunk keep it, nobody else.
+	// Guarded by the topic's mutex. The pointer is weak, so that only its messages keep a chunk
+	// alive.
 	chunk weak.Pointer[chunk]
 }
 
-// gather moves a lone message to where its predecessors are. The topic's mutex is held.
+// gather copies a single small message into the current chunk, directly after the previous one. It
+// does nothing unless a channel is crowded. The topic's mutex is held.
 func (k *packer) gather(s *shipment) {
 	if s.count != 1 || !k.crowded.Load() || len(s.parcels[0].frames) > len(chunk{}.bytes)/8 {
 		return
@@ -33,7 +35,7 @@ func (k *packer) gather(s *shipment) {
 	frame := s.parcels[0].frames
 	c := k.chunk.Value()
 	if c == nil || len(c.bytes)-c.used < len(frame) {
-		k.crowded.Store(false) // unless a channel says so again
+		k.crowded.Store(false) // a channel that is still crowded sets it again
 		c = new(chunk)
 		k.chunk = weak.Make(c)
 	}
@@ -42,7 +44,7 @@ func (k *packer) gather(s *shipment) {
 	s.parcels[0].frames = c.bytes[from:c.used]
 }
 
-// join makes one of two parcels whose messages are beside each other in memory.
+// join extends p by next if their messages are adjacent in memory, and reports whether it did.
 func (p *parcel) join(next *parcel) bool {
 	n := len(p.frames)
 	if n == 0 || len(next.frames) == 0 || cap(p.frames) == n || &p.frames[:n+1][n] != &next.frames[0] {

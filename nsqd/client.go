@@ -23,23 +23,24 @@ const (
 )
 
 const (
-	// readBuffer holds commands that have arrived and wait their turn.
+	// readBuffer is the size of the buffer for received commands, in bytes.
 	readBuffer = 16 << 10
 
-	// maxResponses bounds the answers held back while more commands are read.
+	// maxResponses bounds the bytes of responses that are buffered while more commands are read.
 	maxResponses = 16 << 10
 
-	// maxWrite is about what is written of messages at a time.
+	// maxWrite is the approximate number of message bytes per write.
 	maxWrite = 64 << 10
 
-	// lastCommands bounds how long the commands of a client that is closed may take.
+	// lastCommands bounds the time for processing the remaining commands of a client that is being
+	// disconnected.
 	lastCommands = time.Second
 
-	// unlimitedWrite bounds one write to a client that wants no heartbeats.
+	// unlimitedWrite is the write timeout for a client that has disabled heartbeats.
 	unlimitedWrite = time.Minute
 )
 
-// clientState is a client's place in the protocol; the numbers are seen in /stats.
+// clientState is a client's protocol state. The numeric values appear in /stats.
 type clientState int32
 
 const (
@@ -48,9 +49,8 @@ const (
 	stateClosing    clientState = 4
 )
 
-// A client is one TCP connection, from its magic to its end. The goroutine in serve
-// reads its commands and answers them; once it has subscribed, that in deliver sends
-// it messages.
+// A client is one TCP connection. The goroutine in serve reads its commands and responds to them.
+// After SUB, a second goroutine, in deliver, sends it messages.
 type client struct {
 	// Read-only.
 	srv       *Server
@@ -59,56 +59,56 @@ type client struct {
 
 	// Owned by the goroutine in serve.
 	layer       io.ReadWriter // the connection, or TLS over it
-	in          *bufio.Reader // over that and a decompressor
-	responses   []byte        // not written yet, see read
+	in          *bufio.Reader // reads from layer, through a decompressor if one was negotiated
+	responses   []byte        // buffered, see read
 	lastCommand time.Time
 	nextBeat    time.Time
-	deadline    time.Time // what conn's read deadline is set to
-	upgrading   bool      // no heartbeats: the peer awaits something else
-	topic       *Topic    // that of the last publish
+	deadline    time.Time // conn's current read deadline
+	upgrading   bool      // a TLS handshake is in progress, so heartbeats must not be sent
+	topic       *Topic    // the topic of the last publish
 	consumer    *consumer // nil until SUB
 	channel     *Channel
 	delivering  sync.WaitGroup
 	fins        []MessageID
 	refusals    int       // see complain
-	complained  time.Time // the last time
+	complained  time.Time // when complain last logged
 	sampled     int32
-	timeout     time.Duration      // of messages
-	keeping     func([]byte) error // nil until KEEP; kept ends it
+	timeout     time.Duration      // message timeout
+	keeping     func([]byte) error // stores replication records; nil until KEEP; kept closes the session
 	kept        func()
-	records     []byte // room for those of the next KEEP
+	records     []byte // buffer reused for the records of each KEEP
 
-	heartbeat atomic.Int64             // ns; 0: none
+	heartbeat atomic.Int64             // interval in nanoseconds; 0 if disabled
 	ending    atomic.Pointer[lastRead] // nil until hangUp
 	done      chan struct{}
-	idle      chan struct{} // deliver sends to it while it has nothing to send, and closes it; made by SUB
+	idle      chan struct{} // created by SUB; deliver sends on it while it is idle, and closes it on exit
 
-	// Held while a frame is written, so that frames do not mix. Its writes are
-	// bounded by the heartbeat interval.
+	// writing is held while a frame is written, so that frames do not interleave. Each write times
+	// out after the heartbeat interval.
 	writing sync.Mutex
 	out     io.Writer
-	flush   func() error // after a write, to get it out of a compressor; nil: not needed
-	unheard bool         // a write has failed: nothing more is written
+	flush   func() error // flushes the compressor after a write; nil without compression
+	unheard bool         // a write has failed, so further writes are skipped
 
-	mu    sync.Mutex // of what others ask, see stats
+	mu    sync.Mutex // guards about, which other goroutines read: see stats
 	about about
 }
 
-// about is what a client has told of itself, and what is told to others.
+// about holds the client's metadata and the state that /stats reports.
 type about struct {
 	id, hostname, agent string
 	zone, region        string
 	state               clientState
 	sampleRate          int32
 	snappy, deflate     bool
-	tls                 *tls.ConnectionState // nil: none
+	tls                 *tls.ConnectionState // nil without TLS
 	auth                *authState
 	channel             *Channel // nil until SUB
 	consumer            *consumer
 	published           map[string]uint64 // by topic
 }
 
-// serveTCP serves one connection and returns when it is to be closed.
+// serveTCP serves one connection. The caller closes the connection when it returns.
 func (s *Server) serveTCP(conn net.Conn) {
 	remote := conn.RemoteAddr().String()
 	s.log.Info("TCP: new client(" + remote + ")")
@@ -131,7 +131,7 @@ func (s *Server) serveTCP(conn net.Conn) {
 	defer c.end()
 
 	err := c.serve()
-	c.flushResponses() // if that cannot be, the client is gone
+	c.flushResponses() // a failure means that the client has already disconnected
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
 		s.log.Info("PROTOCOL(V2): [" + remote + "] exiting ioloop")
@@ -140,22 +140,23 @@ func (s *Server) serveTCP(conn net.Conn) {
 	}
 }
 
-// A lastRead says why a client is closed, and until when its last commands are read.
+// A lastRead holds the reason for disconnecting a client and the deadline for reading its remaining
+// commands.
 type lastRead struct {
 	why   error
 	until time.Time
 }
 
-// hangUp ends the connection once the commands that have come are done: a FIN thrown
-// away is a message that comes again. It does not wait.
+// hangUp closes the connection after the commands already received have been processed, because
+// discarding a FIN would cause a duplicate delivery. It does not block.
 func (c *client) hangUp(why error) {
 	last := &lastRead{why, time.Now().Add(lastCommands)}
 	if !c.ending.CompareAndSwap(nil, last) {
 		return
 	}
 	c.conn.SetWriteDeadline(last.until)
-	// What has come can still be read, and behind it is the end. An error means that
-	// there is an end already.
+	// After CloseRead, data already received can still be read, followed by EOF. An error means
+	// that the connection is already closed.
 	if half, ok := c.conn.(interface{ CloseRead() error }); ok {
 		half.CloseRead()
 	} else {
@@ -163,7 +164,7 @@ func (c *client) hangUp(why error) {
 	}
 }
 
-// end undoes what the client has begun.
+// end releases the client's replication session and subscription, and waits for deliver to exit.
 func (c *client) end() {
 	close(c.done)
 	if c.kept != nil {
@@ -172,7 +173,7 @@ func (c *client) end() {
 	if c.consumer == nil {
 		return
 	}
-	c.conn.Close() // a write of deliver's ends
+	c.conn.Close() // interrupts a write in deliver
 	c.delivering.Wait()
 	c.channel.unsubscribe(c.consumer)
 }
@@ -184,17 +185,16 @@ func hostOf(address string) string {
 	return address
 }
 
-// setHeartbeat sets the interval of heartbeats; 0 for none.
+// setHeartbeat sets the heartbeat interval; 0 disables heartbeats.
 func (c *client) setHeartbeat(interval time.Duration) {
 	c.heartbeat.Store(int64(interval))
 	c.nextBeat = time.Now().Add(interval)
-	c.deadline = time.Time{}.Add(1) // unlike any that may follow
+	c.deadline = time.Time{}.Add(1) // differs from every real deadline, so armRead sets a new one
 }
 
-// read reads from the connection for the layers above it: TLS, a decompressor, and
-// at last the buffer that commands are read from. Before it waits it writes the
-// answers to all commands that came in one go; and while it waits it sends the
-// heartbeats. A command has to be complete two heartbeats after the one before it.
+// read reads from the connection on behalf of the layers above it: TLS, a decompressor and the
+// command buffer. Before it blocks, it writes the buffered responses. While it blocks, it sends
+// heartbeats. It disconnects a client that completes no command within two heartbeat intervals.
 func (c *client) read(p []byte) (int, error) {
 	c.flushResponses()
 	for {
@@ -225,10 +225,10 @@ func (c *client) read(p []byte) (int, error) {
 
 var heartbeatText = []byte("_heartbeat_")
 
-// armRead sets the read deadline, if it is not set to what it should be.
+// armRead updates the read deadline if necessary.
 func (c *client) armRead() error {
 	if c.upgrading {
-		return nil // the deadline is the upgrade's
+		return nil // upgradeTLS has set the deadline
 	}
 	if last := c.ending.Load(); last != nil {
 		return c.conn.SetReadDeadline(last.until)
@@ -241,8 +241,8 @@ func (c *client) armRead() error {
 			want = patience
 		}
 	}
-	// A deadline that comes too early costs one more turn of read's loop; to move
-	// it at each command would cost more.
+	// Keep a deadline that is too early. It costs one more iteration of the loop in read, which is
+	// cheaper than moving the deadline for every command.
 	if c.deadline.Equal(want) || interval > 0 && c.deadline.After(time.Now()) && c.deadline.Before(want) {
 		return nil
 	}
@@ -258,7 +258,7 @@ func (c *client) write(p []byte) {
 	c.flushWritten()
 }
 
-// writePart writes a part of a frame, while writing is held. If it cannot, the client hangs up.
+// writePart writes part of a frame, and disconnects the client if that fails. c.writing is held.
 func (c *client) writePart(p []byte) {
 	if c.unheard {
 		return
@@ -269,7 +269,7 @@ func (c *client) writePart(p []byte) {
 	}
 }
 
-// flushWritten ends a row of parts.
+// flushWritten flushes the compressor after a series of writePart calls. c.writing is held.
 func (c *client) flushWritten() {
 	if c.unheard || c.flush == nil {
 		return
@@ -290,8 +290,8 @@ func (c *client) writeFrame(kind uint32, payload []byte) {
 	c.write(appendFrame(make([]byte, 0, 8+len(payload)), kind, payload))
 }
 
-// respond answers a command. The answer is written before the next wait, with those
-// before and after it.
+// respond buffers the response to a command. Buffered responses are written together, at the latest
+// before the next read from the connection.
 func (c *client) respond(kind uint32, payload []byte) {
 	c.responses = appendFrame(c.responses, kind, payload)
 	if len(c.responses) > maxResponses {
@@ -306,7 +306,8 @@ func (c *client) flushResponses() {
 	}
 }
 
-// deliver sends the client messages of its channel until it ends, or is about to.
+// deliver sends the channel's messages to the client until the client disconnects or hangUp is
+// called.
 func (c *client) deliver() {
 	defer close(c.idle)
 	batch := make([]delivery, 0, takeMessages)
@@ -322,8 +323,8 @@ func (c *client) deliver() {
 			continue
 		}
 		c.send(batch)
-		clear(batch)      // bodies are not held while nothing comes
-		runtime.Gosched() // others that were woken for messages take their share first
+		clear(batch)      // do not retain the bodies while idle
+		runtime.Gosched() // let the other woken consumers take their share first
 	}
 }
 
@@ -332,7 +333,7 @@ var writeBuffers = sync.Pool{New: func() any {
 	return &b
 }}
 
-// send writes messages, all in one write unless they are many or large.
+// send writes messages to the client, in one write if they fit in maxWrite bytes.
 func (c *client) send(batch []delivery) {
 	pooled := writeBuffers.Get().(*[]byte)
 	defer writeBuffers.Put(pooled)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// clients are those that are connected. The zero value has none.
+// clients is the set of connected TCP clients. The zero value is empty.
 type clients struct {
 	mu  sync.Mutex
 	all map[*client]struct{}
@@ -30,8 +30,8 @@ func (cs *clients) remove(c *client) {
 	delete(cs.all, c)
 }
 
-// hangUp closes all clients, and returns once the commands that had come are done, or
-// lastCommands later.
+// hangUp disconnects all clients. It returns when the commands already received have been
+// processed, or after lastCommands.
 func (cs *clients) hangUp(why error) {
 	cs.mu.Lock()
 	all := slices.Collect(maps.Keys(cs.all))
@@ -49,7 +49,8 @@ func (cs *clients) hangUp(why error) {
 	}
 }
 
-// producers returns those that have published, by address; nil if there are none.
+// producers returns the statistics of the clients that have published, sorted by address, or nil if
+// there are none.
 func (cs *clients) producers() []ClientStats {
 	cs.mu.Lock()
 	all := slices.Collect(maps.Keys(cs.all))
@@ -80,8 +81,8 @@ func (c *client) countPublished(topic string, n int) {
 	c.about.published[topic] += uint64(n)
 }
 
-// stats returns what is known of the client itself; counts of messages are its
-// channel's.
+// stats returns the client's statistics without the consumer's message counts, which Channel.count
+// adds.
 func (c *client) stats() ClientStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,9 +111,9 @@ func (c *client) stats() ClientStats {
 	if a.tls != nil {
 		stats.TLS = true
 		stats.CipherSuite = tls.CipherSuiteName(a.tls.CipherSuite)
-		stats.TLSVersion = strings.Replace(tls.VersionName(a.tls.Version), " ", "", 1) // stock has no space
+		stats.TLSVersion = strings.Replace(tls.VersionName(a.tls.Version), " ", "", 1) // upstream's format has no space
 		stats.TLSNegotiatedProtocol = a.tls.NegotiatedProtocol
-		stats.TLSNegotiatedProtocolIsMutual = true // as stock, whose library has said so since ALPN
+		stats.TLSNegotiatedProtocolIsMutual = true // as upstream: crypto/tls always reports true since ALPN
 	}
 	return stats
 }

@@ -12,29 +12,29 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// maxLine bounds a command's line, its newline included, as in stock.
+// maxLine is the maximum length of a command line, including its newline, as in upstream nsqd.
 const maxLine = 16 << 10
 
 var okText = []byte("OK")
 
-// invalid returns an error of the most common kind.
+// invalid returns an E_INVALID protocol error.
 func invalid(format string, args ...any) error {
 	return &wire.Error{Code: "E_INVALID", Text: fmt.Sprintf(format, args...)}
 }
 
-// refusal returns an error as the client sees it.
+// refusal returns a protocol error with the given code, to be sent to the client.
 func refusal(code, format string, args ...any) error {
 	return &wire.Error{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// survivable are the codes after which the connection stays open: a message that
-// has timed out is none of the client's faults.
+// survivable reports whether the connection stays open after an error with this code. These errors
+// occur when a message has timed out, which is not a protocol violation.
 func survivable(code string) bool {
 	return code == "E_FIN_FAILED" || code == "E_REQ_FAILED" || code == "E_TOUCH_FAILED"
 }
 
-// serve reads and runs commands until the client goes, or has to; the error says why,
-// and is never nil.
+// serve reads and runs commands until the client disconnects or causes a fatal error. It always
+// returns a non-nil error that gives the reason.
 func (c *client) serve() error {
 	var magic [4]byte
 	if n, err := io.ReadFull(c.in, magic[:]); n == 0 {
@@ -69,11 +69,11 @@ func (c *client) serve() error {
 	}
 }
 
-// complainEvery is the least time between two lines in the log about what one client is
-// refused: a consumer that is too slow is refused thousands of FINs in a row.
+// complainEvery is the minimum interval between log lines about one client's non-fatal errors. A
+// slow consumer can cause thousands of failed FINs in a row.
 const complainEvery = time.Second
 
-// complain logs a refusal that does not end the client: consumers seldom show it.
+// complain logs a non-fatal protocol error, because consumers seldom report these themselves.
 func (c *client) complain(refused *wire.Error) {
 	c.refusals++
 	if now := time.Now(); now.Sub(c.complained) >= complainEvery {
@@ -82,7 +82,7 @@ func (c *client) complain(refused *wire.Error) {
 	}
 }
 
-// run runs one command. A *wire.Error is for the client.
+// run runs one command. An error of type *wire.Error is sent to the client.
 func (c *client) run(params [][]byte) (response []byte, err error) {
 	command := string(params[0])
 	if command == "IDENTIFY" {
@@ -136,7 +136,7 @@ func (c *client) setState(s clientState) {
 	c.about.state = s
 }
 
-// subscribe makes the client a consumer.
+// subscribe handles SUB, which makes the client a consumer.
 func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	if c.state() != stateInit {
 		return nil, invalid("cannot SUB in current state")
@@ -178,7 +178,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	c.about.channel, c.about.consumer = ch, consumer
 	c.mu.Unlock()
 	c.setState(stateSubscribed)
-	// The answer goes before the first message.
+	// The response must precede the first message.
 	c.respond(frameResponse, okText)
 	c.flushResponses()
 	c.idle = make(chan struct{})
@@ -186,8 +186,8 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	return nil, nil
 }
 
-// subscribeTries bounds how often SUB makes a topic or channel anew that is deleted
-// under it: an ephemeral one goes whenever its last consumer does.
+// subscribeTries bounds how often SUB recreates a topic or channel that is deleted concurrently. An
+// ephemeral one is deleted whenever its last consumer leaves.
 const subscribeTries = 10
 
 func (s *Server) subscribe(topic, channel string, co *consumer) (*Channel, error) {
@@ -236,8 +236,8 @@ func (c *client) ready(params [][]byte) error {
 	return nil
 }
 
-// parseNumber parses decimal digits; none are 0, as in stock. What is too large for
-// an int64, which in stock wraps, is the largest.
+// parseNumber parses decimal digits. Empty input is 0, as in upstream nsqd. A number that overflows
+// an int64 yields math.MaxInt64, whereas upstream wraps around.
 func parseNumber(digits []byte) (int64, error) {
 	if len(digits) == 0 {
 		return 0, nil
@@ -249,14 +249,15 @@ func parseNumber(digits []byte) (int64, error) {
 	return int64(n), err
 }
 
-// parseDelay parses milliseconds. What no duration can hold is the longest.
+// parseDelay parses a number of milliseconds, and caps it at the longest time.Duration.
 func parseDelay(digits []byte) (time.Duration, error) {
 	const longest = int64(math.MaxInt64 / time.Millisecond)
 	ms, err := parseNumber(digits)
 	return time.Duration(min(ms, longest)) * time.Millisecond, err
 }
 
-// mine checks that the command may name a message, and returns its id.
+// mine validates a FIN, REQ or TOUCH command and returns its message ID. least is the minimum
+// length of params, including the command name.
 func (c *client) mine(command string, params [][]byte, least int) (id MessageID, err error) {
 	if c.state() != stateSubscribed && c.state() != stateClosing {
 		return id, invalid("cannot %s in current state", command)
@@ -270,8 +271,8 @@ func (c *client) mine(command string, params [][]byte, least int) (id MessageID,
 	return MessageID(params[1]), nil
 }
 
-// finLine is a FIN on the wire: all are of one length, so that those which have
-// come already are found without parsing, and finished together.
+// finLine is the length of a FIN command. Because it is fixed, buffered FINs can be recognized
+// without full parsing and finished in one batch.
 const finLine = len("FIN ") + len(MessageID{}) + len("\n")
 
 func (c *client) finish(params [][]byte) error {
@@ -333,6 +334,6 @@ func (c *client) startClose() ([]byte, error) {
 	}
 	c.setState(stateClosing)
 	c.channel.setReady(c.consumer, 0)
-	<-c.idle // clients stop reading at the answer: no message may come behind it
+	<-c.idle // clients stop reading after CLOSE_WAIT, so no message may follow it
 	return []byte("CLOSE_WAIT"), nil
 }

@@ -1,44 +1,44 @@
 package nsqd
 
-// A consumer is one subscription of a client to a channel: what it may be sent, and
-// what it has been sent and has not finished.
+// A consumer is one client's subscription to a channel. It tracks the client's RDY count and
+// in-flight messages.
 type consumer struct {
 	// Read-only once it has subscribed.
-	timeout    int64 // ns a message may be in flight
-	sampleRate int32 // of a hundred messages so many are delivered and the others dropped; 0: all
+	timeout    int64 // message timeout, in nanoseconds
+	sampleRate int32 // percentage of messages to deliver, dropping the rest; 0 delivers all
 	zone       string
 	region     string
-	evict      func()             // closes the client, when the channel is deleted; does not wait
-	describe   func() ClientStats // all but what is below; must not wait for the channel
+	evict      func()             // disconnects the client when the channel is deleted; does not block
+	describe   func() ClientStats // client statistics without the counts below; must not lock the channel
 	distance   distance           // from the server; set by Channel.subscribe
 
-	// There may be something to take from the channel: holds one token at most.
+	// wake signals that the channel may have messages for this consumer. Its capacity is 1.
 	wake chan struct{}
 
 	// Guarded by the channel's mutex.
-	ready    int64 // messages that may be in flight
+	ready    int64 // RDY count
 	inFlight int64
-	flying   *flightList // they are in it, among those of others
+	flying   *flightList // holds the in-flight messages; shared by consumers with the same timeout
 	waits    wait
-	sending  int64 // since when it has written what it took last, by the channel's clock; 0: it takes
-	gone     bool  // unsubscribed; only here until nothing is in flight any more
+	sending  int64 // when it began writing its last batch, by Server.clock; 0 if it is not writing
+	gone     bool  // unsubscribed; only its in-flight messages still refer to it
 
 	delivered, finished, requeued uint64
 }
 
-// wait says what a consumer that has taken nothing waits for.
+// wait is the reason why a consumer is sleeping.
 type wait int8
 
 const (
 	waitNone     wait = iota
-	waitMessages      // it is in channel.idle
-	waitReady         // for its own messages to be finished, or for RDY
+	waitMessages      // no messages are available; the consumer is in Channel.idle
+	waitReady         // at its RDY limit, until a message leaves flight or RDY is raised
 )
 
 // room returns how many more messages the consumer may be sent.
 func (co *consumer) room() int64 { return max(0, co.ready-co.inFlight) }
 
-// rouse lets the consumer take again.
+// rouse wakes the consumer, so that it calls Channel.take again.
 func (co *consumer) rouse() {
 	co.waits = waitNone
 	select {

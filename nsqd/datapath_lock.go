@@ -6,9 +6,9 @@ import (
 	"os"
 )
 
-// lockDataPath takes dir, or the working directory if it is empty, for this process
-// alone until the result is closed, or the process ends. A folder that another nsqd
-// has is an error at once; so is one that does not exist.
+// lockDataPath locks dir, or the working directory if dir is empty, until the result is closed or
+// the process exits. It fails immediately if the directory does not exist or another nsqd has
+// locked it.
 func lockDataPath(dir string) (io.Closer, error) {
 	if dir == "" {
 		dir = "."
@@ -23,7 +23,7 @@ func lockDataPath(dir string) (io.Closer, error) {
 	}
 	if err := flock(f); err != nil {
 		f.Close()
-		// Stock's sentence.
+		// Upstream's text.
 		return nil, fmt.Errorf("failed to lock data-path: cannot flock directory %s - %w (possibly in use by another instance of nsqd)", dir, err)
 	}
 	return f, nil

@@ -4,5 +4,5 @@ package nsqd
 
 import "os"
 
-// flock does nothing where there is no flock(2), as stock.
+// flock does nothing on systems without flock(2), as in upstream nsqd.
 func flock(*os.File) error { return nil }

@@ -9,13 +9,13 @@ import (
 	"sync"
 )
 
-// deadlines remember until when the messages in a queue on disk are deferred, for
-// which the queue's format has no place: stock delivers them at once after a
-// restart, and so it does with ours.
+// deadlines stores the deferral deadlines of the messages in a disk queue, whose format has no
+// field for them. Upstream nsqd ignores this file and delivers deferred messages immediately after
+// a restart.
 //
-// The file holds records of an id and a time (int64, ns since 1970). A message that
-// is in no record is not deferred; a record without a message harms nobody and is
-// left out when the file is written anew.
+// Each record in the file holds a message ID and a time (int64, Unix nanoseconds). A message
+// without a record is not deferred. A record without a message is harmless, and is dropped when the
+// file is rewritten.
 type deadlines struct {
 	// Read-only.
 	path       string
@@ -24,10 +24,9 @@ type deadlines struct {
 	mu     sync.Mutex
 	byID   map[MessageID]int64
 	peak   int             // of byID; see shrunk
-	unread map[int64]int64 // how many of the messages that nobody has read fall due in each second, since 1970
+	unread map[int64]int64 // number of unread messages that are due in each Unix second
 
-	// Held while the file is written, and never by those who only ask; mu is taken
-	// after it.
+	// writing is held while the file is written, and is acquired before mu. Lookups do not need it.
 	writing sync.Mutex
 	file    *os.File // opened for the first record
 	records int      // in file
@@ -35,8 +34,7 @@ type deadlines struct {
 
 const deadlineSize = len(MessageID{}) + 8
 
-// slack is how many records without a message the file may hold before it is
-// written anew.
+// slack is the number of obsolete records that the file may hold before it is rewritten.
 const slack = 4096
 
 func openDeadlines(path string, durability durability) (*deadlines, error) {
@@ -48,7 +46,7 @@ func openDeadlines(path string, durability durability) (*deadlines, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Half a record at the end is from a crash; its message was not acknowledged.
+	// A partial record at the end was left by a crash. Its message was not acknowledged.
 	for ; len(b) >= deadlineSize; b = b[deadlineSize:] {
 		d.byID[MessageID(b)] = int64(binary.BigEndian.Uint64(b[len(MessageID{}):]))
 	}
@@ -58,7 +56,7 @@ func openDeadlines(path string, durability durability) (*deadlines, error) {
 	return d, nil
 }
 
-// add remembers those of the messages that are deferred, and writes that to the file.
+// add records the deadlines of the batch's deferred messages, in memory and in the file.
 func (d *deadlines) add(batch []parcel) error {
 	var records []byte
 	for _, p := range batch {
@@ -82,8 +80,7 @@ func (d *deadlines) add(batch []parcel) error {
 	return d.append(records)
 }
 
-// replace is add, and forgets what was remembered of those messages that are not deferred any
-// more.
+// replace is like add, but also drops the deadlines of those messages that are no longer deferred.
 func (d *deadlines) replace(messages []*Message) error {
 	for _, m := range messages {
 		if m.notBefore == 0 {
@@ -97,10 +94,11 @@ func appendDeadline(b []byte, id MessageID, until int64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, id[:]...), uint64(until))
 }
 
-// append writes records. d.writing is held.
+// append appends records to the file, or rewrites the file if it is not open or has too many
+// obsolete records. d.writing is held.
 func (d *deadlines) append(records []byte) error {
 	if d.file == nil || d.records > 2*d.len()+slack {
-		if err := d.rewrite(); err != nil { // with these records
+		if err := d.rewrite(); err != nil { // includes these records, which are already in byID
 			return err
 		}
 		f, err := os.OpenFile(d.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
@@ -111,8 +109,8 @@ func (d *deadlines) append(records []byte) error {
 		return syncDir(filepath.Dir(d.path))
 	}
 	if err := d.durability.write(d.file, records); err != nil {
-		// Half a record may be there, behind which none could be read: the next are
-		// written with all others, anew.
+		// A partial record would make all later ones unreadable. Closing the file makes the next
+		// append rewrite it.
 		d.file.Close()
 		d.file = nil
 		return err
@@ -121,11 +119,11 @@ func (d *deadlines) append(records []byte) error {
 	return nil
 }
 
-// rewrite replaces the file by one with the records that are needed, or by none.
-// d.writing is held.
+// rewrite replaces the file with one that holds only the current deadlines, or removes it if there
+// are none. d.writing is held.
 func (d *deadlines) rewrite() error {
 	if d.file != nil {
-		d.file.Close() // all in it was synced, or is written again
+		d.file.Close() // an error does not matter, because the content is rewritten
 		d.file = nil
 	}
 	var records []byte
@@ -150,15 +148,15 @@ func (d *deadlines) len() int {
 	return len(d.byID)
 }
 
-// of returns until when a message in the queue is deferred; 0 if it is not.
+// of returns the deadline of a message in Unix nanoseconds, or 0 if it is not deferred.
 func (d *deadlines) of(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.byID[id]
 }
 
-// read returns until when a message is deferred that was read from the queue, or did not get into
-// it; 0 if it is not.
+// read is like of, but also stops counting the message as unread. It is called for a message that
+// was read from the disk queue or could not be written to it.
 func (d *deadlines) read(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -171,7 +169,8 @@ func (d *deadlines) read(id MessageID) int64 {
 	return until
 }
 
-// later returns how many messages that nobody has read are deferred beyond now, to the second.
+// later returns how many unread messages are deferred beyond now, in Unix nanoseconds, with a
+// resolution of one second.
 func (d *deadlines) later(now int64) (n int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -185,7 +184,7 @@ func (d *deadlines) later(now int64) (n int64) {
 	return n
 }
 
-// take forgets until when the message is deferred, and returns it; 0 if it is not.
+// take removes and returns the deadline of a message, or 0 if it is not deferred.
 func (d *deadlines) take(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -197,7 +196,7 @@ func (d *deadlines) take(id MessageID) int64 {
 	return until
 }
 
-// clear forgets all.
+// clear drops all deadlines from memory.
 func (d *deadlines) clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -205,7 +204,7 @@ func (d *deadlines) clear() {
 	clear(d.unread)
 }
 
-// close writes what is remembered.
+// close writes the current deadlines and closes the file.
 func (d *deadlines) close() error {
 	d.writing.Lock()
 	defer d.writing.Unlock()

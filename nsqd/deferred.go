@@ -2,8 +2,8 @@ package nsqd
 
 import "slices"
 
-// deferred holds the messages that are not to be delivered yet, the one that falls
-// due first on top: a binary heap, because delays are any and come in any order.
+// deferred holds a channel's deferred messages. It is a binary min-heap ordered by due time,
+// because delays are arbitrary.
 type deferred []*Message
 
 func (d *deferred) push(m *Message) {
@@ -21,7 +21,7 @@ func (d *deferred) push(m *Message) {
 	*d = h
 }
 
-// popDue removes and returns the first message if it is due at now, else nil.
+// popDue removes and returns the earliest message if it is due at now, and returns nil otherwise.
 func (d *deferred) popDue(now int64) *Message {
 	h := *d
 	if len(h) == 0 || h[0].due > now {

@@ -6,16 +6,17 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// drainTick is how often a drain looks whether it is over.
+// drainTick is the interval at which a drain checks whether it is complete.
 const drainTick = 50 * time.Millisecond
 
-// Drain ends an nsqd softly. It deregisters its topics from the lookupds, which know it as
-// draining from then on, and refuses new
-// messages, topics and subscriptions; consumers that are connected go on until
-// nothing is in flight and nothing waits for them. It returns when every message is on
-// disk, whatever ends the process from then on, and does not wait for consumers; Drained
-// is closed when they are done, or Options.DrainTimeout is over. What is left then,
-// deferred messages and those of channels without consumers, Close keeps.
+// Drain prepares a graceful shutdown. It unregisters all topics from the nsqlookupds, which then
+// list this nsqd as draining, and rejects new messages, topics and subscriptions. Connected
+// consumers continue until no message is in flight or queued for them.
+//
+// Drain returns when every message is on disk, so that killing the process loses nothing. It does
+// not wait for consumers: Drained is closed when they are done or Options.DrainTimeout expires.
+// Close preserves the remaining messages, such as deferred ones and those in channels without
+// consumers.
 func (s *Server) Drain() {
 	if s.draining.Swap(true) {
 		return
@@ -28,17 +29,17 @@ func (s *Server) Drain() {
 	s.background.Go(s.awaitQuiet)
 }
 
-// flush puts on disk what is in memory only. Nobody publishes any more.
+// flush writes all memory-only messages to disk. New publishes must already be rejected.
 func (s *Server) flush() error { return together(s.sorted(), (*Topic).flush) }
 
-// Draining says whether Drain was called.
+// Draining reports whether Drain was called.
 func (s *Server) Draining() bool { return s.draining.Load() }
 
-// Drained is closed when a drain is over.
+// Drained returns a channel that is closed when a drain has completed or timed out.
 func (s *Server) Drained() <-chan struct{} { return s.drained }
 
 func (s *Server) awaitQuiet() {
-	var over <-chan time.Time // never, with a time-out of 0
+	var over <-chan time.Time // nil, and so never ready, without a timeout
 	if s.opts.DrainTimeout > 0 {
 		over = time.After(s.opts.DrainTimeout)
 	}
@@ -59,7 +60,7 @@ func (s *Server) awaitQuiet() {
 	close(s.drained)
 }
 
-// quiet says whether no consumer has or waits for a message.
+// quiet reports whether no message is in flight or queued for a connected consumer.
 func (s *Server) quiet() bool {
 	for _, t := range s.sorted() {
 		for _, c := range t.sorted() {
@@ -71,20 +72,21 @@ func (s *Server) quiet() bool {
 	return true
 }
 
-// placed says whether a keeper of copies has all that is left.
+// placed reports whether the replica has all remaining messages, or none remain.
 func (s *Server) placed() bool {
 	_, complete := s.sender.Keeper()
 	return complete || s.left() == 0
 }
 
-// active says whether a message is in flight, or will be when its consumers go on.
+// active reports whether a message is in flight, or is queued and can be delivered to a connected
+// consumer.
 func (c *Channel) active() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.flights.count > 0 || len(c.consumers) > 0 && !c.paused && (c.backlog.depth() > 0 || c.backlog.diskInUse)
 }
 
-// left returns how many messages somebody could miss, counted in each topic and channel.
+// left returns the number of unfinished messages, summed over all durable topics and channels.
 func (s *Server) left() (messages int) {
 	for _, t := range s.Stats(StatsFilter{}).Topics {
 		if !wire.Ephemeral(t.Name) {

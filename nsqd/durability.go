@@ -5,21 +5,21 @@ import (
 	"sync"
 )
 
-// A durability says what a message survives once its publisher was answered.
+// A durability implements the guarantee that an acknowledged publish gives.
 type durability interface {
-	// inMemory returns how many messages may wait in memory only where there is a disk,
-	// if --mem-queue-size allows most.
+	// inMemory returns how many memory-only messages a durable queue may hold, given most, the
+	// value of --mem-queue-size.
 	inMemory(most int64) int64
-	// write appends b to a file beside the messages.
+	// write appends b to an auxiliary file of a queue, such as its deadlines.
 	write(f *os.File, b []byte) error
-	// toEach calls put for each of n channels that are to have a message.
+	// toEach calls put for each of the n channels that receive a batch, and waits for all calls.
 	toEach(n int, put func(i int))
-	// names returns when the topic and its channels are as safe as their messages; persist
-	// writes nsqd.dat, if it lacks anything.
+	// names makes the list of topics and channels as durable as their messages. persist writes
+	// nsqd.dat if it is out of date.
 	names(persist func() error) error
 }
 
-// durability returns what --sync-every asks for.
+// durability returns the mode selected by --sync-every and --copies.
 func (o *Options) durability() durability {
 	switch {
 	case o.SyncEvery == 1:
@@ -30,7 +30,7 @@ func (o *Options) durability() durability {
 	return buffered{}
 }
 
-// buffered is the default, and stock's only one: fsyncs follow in the background.
+// buffered is the default mode, and the only one in upstream nsqd: fsyncs happen in the background.
 type buffered struct{}
 
 func (buffered) inMemory(most int64) int64 { return most }
@@ -48,16 +48,16 @@ func (buffered) toEach(n int, put func(i int)) {
 
 func (buffered) names(func() error) error { return nil }
 
-// copiedAside is --copies=2: once an nsqd runs again after a crash its keeper has only what it
-// still knows of. So nothing may be in memory only.
+// copiedAside is the mode of --copies=2. After a primary restarts from a crash, its resend replaces
+// the replica's copy, so no message may be in memory only.
 type copiedAside struct{ buffered }
 
 func (copiedAside) inMemory(int64) int64 { return 0 }
 
 func (copiedAside) names(persist func() error) error { return persist() }
 
-// synced is --sync-every=1: an fsync comes before the answer, also of what a crash must not
-// forget besides the message. The disk queue, which is told the same, syncs the message.
+// synced is the mode of --sync-every=1. Deadlines and nsqd.dat are synced before a publish is
+// acknowledged. The disk queue receives the same option and syncs the messages itself.
 type synced struct{}
 
 func (synced) inMemory(int64) int64 { return 0 }
@@ -69,7 +69,7 @@ func (synced) write(f *os.File, b []byte) error {
 	return f.Sync()
 }
 
-// toEach has the channels wait for their fsyncs at the same time.
+// toEach calls put concurrently, so that the channels wait for their fsyncs in parallel.
 func (synced) toEach(n int, put func(i int)) {
 	var wg sync.WaitGroup
 	for i := range n {

@@ -1,14 +1,13 @@
 package nsqd
 
-// flights are the messages in flight of a channel, in a list for each time-out that its
-// consumers have: what falls due is found without asking all of them. Its zero value is
-// empty.
+// flights holds a channel's in-flight messages, in one list per distinct message timeout. Expired
+// messages can therefore be found without visiting every consumer. The zero value is empty.
 type flights struct {
 	count int
-	lists map[int64]*flightList // by time-out
+	lists map[int64]*flightList // by timeout
 }
 
-// join returns the list for a consumer with that time-out, which leaves it in the end.
+// join returns the list for a consumer with the given timeout. The consumer must later call leave.
 func (f *flights) join(timeout int64) *flightList {
 	l := f.lists[timeout]
 	if l == nil {
@@ -27,7 +26,7 @@ func (f *flights) leave(l *flightList) {
 	f.tidy(l)
 }
 
-// add puts the message in flight to its consumer.
+// add records the message as in flight to m.consumer.
 func (f *flights) add(m *Message) {
 	m.consumer.flying.insert(m)
 	f.count++
@@ -39,7 +38,7 @@ func (f *flights) remove(m *Message) {
 	f.tidy(m.consumer.flying)
 }
 
-// tidy drops a list that nobody uses any more.
+// tidy drops the list if it has neither consumers nor messages.
 func (f *flights) tidy(l *flightList) {
 	if l.consumers == 0 && l.first == nil {
 		delete(f.lists, l.timeout)
@@ -56,11 +55,11 @@ func (f *flights) all() []*Message {
 	return messages
 }
 
-// A flightList holds messages in flight with one time-out in the order in which they fall
-// due, so that they nearly always come at the end.
+// A flightList is a linked list of in-flight messages with the same timeout, ordered by deadline. A
+// new message therefore nearly always belongs at the end.
 type flightList struct {
 	timeout     int64
-	consumers   int // that are subscribed
+	consumers   int // subscribed consumers that use the list
 	first, last *Message
 }
 

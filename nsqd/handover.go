@@ -11,21 +11,24 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 )
 
-// An nsqd that leaves for good, or does without copies from now on, leaves none behind that nobody minds.
+// This file ensures that an nsqd leaves no unattended copies behind when it is decommissioned or
+// stops replicating.
 
-// inheritTimeout is how long an nsqd that hands over waits for the registry's word on those that are gone. An
-// owner that is there has its connection again by then, or another keeper.
+// inheritTimeout is how long a hand-over waits for the registry to authorize the failover of absent
+// primaries. By then, a running primary has reconnected or chosen another replica.
 const inheritTimeout = 15 * time.Second
 
-// orphans returns those whose copies here may be all that there is once this nsqd is gone: also an owner that was
-// stopped in good order may lose its disk before it is back. One that is there says something every second: nobody closes
-// the connection of a host that has lost its power.
+// orphans returns the primaries whose only surviving copy may be the one on this nsqd. That
+// includes a primary that stopped gracefully, because it can lose its disk before it returns. It
+// also includes a connected primary that has been silent since the given time: a live primary sends
+// a command every second, but the connection of a powered-off host stays open.
 func (s *Server) orphans(since time.Time) []cluster.Kept {
 	return slices.DeleteFunc(s.keeper.List(), func(k cluster.Kept) bool { return k.Connected && k.Heard.After(since) })
 }
 
-// HandOver is a Drain for good: the keeper of copies has what is left in the end. That is also what others had
-// that are gone, and whose copies are here. So mindCopies takes that over first, however short they are gone.
+// HandOver drains an nsqd that is being decommissioned, and passes the remaining messages to its
+// replica. These include the copies that it stores for absent primaries: mindCopies first takes
+// them over, regardless of the failover delay.
 func (s *Server) HandOver() {
 	if s.handOver.Swap(true) {
 		return
@@ -40,7 +43,8 @@ func (s *Server) HandOver() {
 	})
 }
 
-// inherit returns when no copies of those that are gone are here any more.
+// inherit waits until this nsqd has taken over or deleted the copies of all absent primaries. After
+// inheritTimeout, it takes them over without the registry's authorization.
 func (s *Server) inherit() {
 	begun, end := time.Now(), time.After(inheritTimeout)
 	for (len(s.orphans(begun)) > 0 || s.keeper.Salvaging()) && !s.Draining() {
@@ -62,8 +66,9 @@ func (s *Server) inherit() {
 	}
 }
 
-// withdraw tells the registry that this nsqd, which ran with --copies=2 before, has no keeper any more. Else
-// that would have the copies for ever, or deliver one day what was finished long ago.
+// withdraw tells the registry that this nsqd, which previously ran with --copies=2, no longer has a
+// replica. Otherwise the former replica would keep its copy forever, or eventually deliver messages
+// that were finished long ago.
 func (s *Server) withdraw(id string) {
 	if lost, err := s.lostPower(); lost || err != nil {
 		s.log.Warn("messages may be missing here after a power failure, and the former replica still has them; to deliver them, run nsqctl nsqd takeover with this nsqd's address", "err", err)
@@ -91,7 +96,7 @@ func (s *Server) noteNoKeeper(id string) error {
 		return err
 	}
 	self := s.httpAddress()
-	if last.Taken || last.NSQD != self || last.Keeper == self { // of another address: they may be of the nsqd whose data path this was
+	if last.Taken || last.NSQD != self || last.Keeper == self { // a record with another address may belong to the data directory's previous nsqd
 		return nil
 	}
 	err := s.registry(http.MethodPost, "/copies/keep", url.Values{"id": {id}, "nsqd": {self}, "keeper": {self}}, new(cluster.Copy))

@@ -19,26 +19,25 @@ import (
 	"nsqraft/internal/durable"
 )
 
-// health is what is wrong with the server: which of its queues on disk have failed,
-// nsqd.dat, and the data path if it is lost. A queue is well again when a write to it has
-// succeeded, not when one to another has; or, if there was no room or no descriptor, when
-// there is, see watchHealth; or when the data path is there again, see watchDisk.
+// health tracks the server's current failures: of disk queues, of nsqd.dat and of the data
+// directory. A queue's failure is cleared by a successful write to the same queue. A lack of disk
+// space or file descriptors is also cleared by watchHealth, and a lost data directory by watchDisk.
 type health struct {
-	log  hclog.Logger  // nil: none
-	wake chan struct{} // something has failed: holds one token at most; may be nil
+	log  hclog.Logger  // may be nil
+	wake chan struct{} // signals a failure; has capacity 1; may be nil
 
 	// damaged, if not nil, is called when a disk queue has lost messages. It is set before any queue is opened.
 	damaged func()
 
 	mu    sync.Mutex
 	ill   map[string]error
-	count atomic.Int32 // of ill: the hot path asks no more than that
+	count atomic.Int32 // len(ill), so that the hot path needs no lock
 }
 
 func (h *health) failed(name string, err error) {
 	h.mu.Lock()
 	_, known := h.ill[name]
-	_, lost := h.ill[dataPathName] // which explains all that fails after it
+	_, lost := h.ill[dataPathName] // explains all later failures, so they are not logged
 	if h.ill == nil {
 		h.ill = make(map[string]error)
 	}
@@ -64,11 +63,12 @@ func (h *health) succeeded(name string) {
 	h.count.Store(int32(len(h.ill)))
 }
 
-// dataPathName is what the health calls the data path: it comes before all queues.
+// dataPathName is the data directory's key in health. It sorts before all queue names, so err
+// reports it first.
 const dataPathName = ""
 
-// lost returns an error while the data path is deleted or replaced. What is written to
-// open files succeeds then, and is gone when the process ends.
+// lost returns an error while the data directory is deleted or replaced. In that state, writes to
+// open files succeed, but their data is lost when the process exits.
 func (h *health) lost() error {
 	if h.count.Load() == 0 {
 		return nil
@@ -78,7 +78,7 @@ func (h *health) lost() error {
 	return h.ill[dataPathName]
 }
 
-// found ends lost, and what was ill because files were not there.
+// found clears the loss of the data directory and all failures caused by missing files.
 func (h *health) found() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -88,7 +88,7 @@ func (h *health) found() {
 	h.count.Store(int32(len(h.ill)))
 }
 
-// err returns what is wrong with the first by name, nil if all is well.
+// err returns the failure whose name sorts first, or nil if the server is healthy.
 func (h *health) err() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -98,8 +98,8 @@ func (h *health) err() error {
 	return h.ill[slices.Min(slices.Collect(maps.Keys(h.ill)))]
 }
 
-// scarce says whether err is the want of something that may come back: room on the
-// disk, or a descriptor.
+// scarce reports whether err is a shortage that may be temporary: of disk space or of file
+// descriptors.
 func scarce(err error) bool {
 	for _, want := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE} {
 		if errors.Is(err, want) {
@@ -109,12 +109,12 @@ func scarce(err error) bool {
 	return false
 }
 
-// wanting returns what is ill for the want of something.
+// wanting returns the names of the failures that were caused by such a shortage.
 func (h *health) wanting() (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, err := range h.ill {
-		if scarce(err) && name != metadataName { // which is tried again by itself
+		if scarce(err) && name != metadataName { // keepMetadata retries nsqd.dat itself
 			names = append(names, name)
 		}
 	}
@@ -122,16 +122,16 @@ func (h *health) wanting() (names []string) {
 }
 
 const (
-	// probeInterval is how often a full disk is tried.
+	// probeInterval is the interval between test writes to a full disk.
 	probeInterval = 2 * time.Second
 
-	// probeSize is how much has to fit for the disk to count as not full.
+	// probeSize is the number of bytes that must fit for the disk not to count as full.
 	probeSize = 256 << 10
 )
 
-// watchHealth looks, while something is ill for the want of room or a descriptor,
-// whether there is any again: a topic that nobody publishes to would keep the server
-// ill for ever.
+// watchHealth clears the failures caused by a shortage of disk space or file descriptors once a
+// test write succeeds. Without it, a failed topic that receives no further publish would keep the
+// server unhealthy forever.
 func (s *Server) watchHealth() {
 	for {
 		select {
@@ -166,13 +166,13 @@ func (s *Server) writable() bool {
 	return probe(s.opts.DataPath) == nil
 }
 
-// diskIsFull reports whether there was no room for more than a few messages at the last look.
+// diskIsFull reports whether the last measurement found less than probeSize bytes free.
 func (s *Server) diskIsFull() bool {
 	free := s.diskFree.Load()
 	return free != nil && *free < probeSize
 }
 
-// giveBack frees what the disk queues hold and do not need: also those that nobody writes to.
+// giveBack removes the consumed segments of all disk queues, including idle ones.
 func (s *Server) giveBack() {
 	for _, t := range s.sorted() {
 		if t.backlog.store != nil {
@@ -186,12 +186,13 @@ func (s *Server) giveBack() {
 	}
 }
 
-// watchInterval is how often the data path is looked at. What is acknowledged between
-// its loss and the next look is lost too.
+// watchInterval is the interval between checks of the data directory. Messages acknowledged between
+// its loss and the next check are lost too.
 const watchInterval = time.Second
 
-// watchDisk keeps up to date whether the data path is still there, and how much its file
-// system takes, and has the lookupds know whether this nsqd is well. It does so by itself, for a disk that hangs would hang whoever asks.
+// watchDisk periodically checks that the data directory still exists, measures its free space, and
+// reports changes of this nsqd's state to the nsqlookupds. It runs in its own goroutine, because a
+// hung disk blocks the caller of these checks.
 func (s *Server) watchDisk(folder *durable.Folder) {
 	told := ""
 	for {
@@ -203,7 +204,7 @@ func (s *Server) watchDisk(folder *durable.Folder) {
 		switch known := s.health.lost() != nil; {
 		case errors.Is(err, durable.ErrLost) && !known:
 			s.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
-			s.metadata.written.Store(false) // a folder that takes its place needs nsqd.dat too
+			s.metadata.written.Store(false) // a replacement directory needs nsqd.dat too
 		case err == nil && known:
 			s.health.found()
 			s.log.Info("the data directory is available again", "path", s.opts.DataPath)
@@ -222,7 +223,7 @@ func (s *Server) watchDisk(folder *durable.Folder) {
 	}
 }
 
-// probe says whether a file can be written to dir, "" for the working directory.
+// probe writes, syncs and removes a test file in dir, or in the working directory if dir is empty.
 func probe(dir string) error {
 	f, err := os.CreateTemp(filepath.Clean(dir), "nsqd.probe.*.tmp")
 	if err != nil {

@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	// maxHTTPConns bounds the connections of each HTTP listener at one time; more
-	// wait in accept.
+	// maxHTTPConns bounds the concurrent connections of each HTTP listener. Further connections
+	// wait to be accepted.
 	maxHTTPConns = 32768
-	// httpDrain bounds what requests in flight may take when the server closes.
+	// httpDrain is how long Close waits for HTTP requests in progress.
 	httpDrain = 2 * time.Second
 )
 
@@ -36,25 +36,24 @@ var (
 	errChannelNotFound = httpapi.NewError(http.StatusNotFound, "CHANNEL_NOT_FOUND")
 	errExiting         = httpapi.NewError(http.StatusServiceUnavailable, "EXITING")
 
-	// Stock has two spellings: the first where there is a topic only, the others
-	// where there is a channel too.
+	// Upstream nsqd has two spellings: the first on routes that take only a topic, and the others
+	// on routes that also take a channel.
 	errInvalidTopic      = httpapi.NewError(http.StatusBadRequest, "INVALID_TOPIC")
 	errInvalidArgTopic   = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_TOPIC")
 	errInvalidArgChannel = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_CHANNEL")
 )
 
-// httpServers are the HTTP side of a Server: its listeners and what serves them.
-// The zero value is closed.
+// httpServers holds a Server's HTTP listeners and servers. The zero value is closed.
 type httpServers struct {
 	// Set by openHTTP.
-	plain, secure net.Listener // nil: none
+	plain, secure net.Listener // nil if disabled
 	servers       []*http.Server
 
 	wg sync.WaitGroup // of the goroutines in Serve
 }
 
-// openHTTP listens for HTTP and HTTPS, where the options say so, and serves, so all
-// that handlers ask of the Server must stand before. On error nothing is left open.
+// openHTTP opens the configured HTTP and HTTPS listeners and starts serving. Everything that the
+// handlers use must already be initialized. After an error, nothing is left open.
 func (s *Server) openHTTP() (err error) {
 	h := &s.http
 	defer func() {
@@ -86,7 +85,8 @@ func (s *Server) openHTTP() (err error) {
 		s.serveHTTP("HTTP", h.plain.Addr(), httpapi.Listener(h.plain, maxHTTPConns), plain)
 	}
 	if h.secure != nil {
-		// Outermost, for net/http knows a TLS connection by its type.
+		// TLS must be the outermost layer, because net/http recognizes a TLS connection by its
+		// type.
 		s.serveHTTP("HTTPS", h.secure.Addr(), tls.NewListener(httpapi.Listener(h.secure, maxHTTPConns), config), handler)
 	}
 	return nil
@@ -104,8 +104,8 @@ func (s *Server) serveHTTP(proto string, addr net.Addr, ln net.Listener, handler
 	})
 }
 
-// closeHTTP ends what openHTTP began: requests in flight have httpDrain to be
-// answered. It may be called twice, and on a Server that was not opened.
+// closeHTTP stops the HTTP servers, and gives requests in progress httpDrain to finish. It may be
+// called twice, and on a Server that was not opened.
 func (s *Server) closeHTTP() {
 	h := &s.http
 	ctx, cancel := context.WithTimeout(context.Background(), httpDrain)
@@ -115,7 +115,7 @@ func (s *Server) closeHTTP() {
 			srv.Close()
 		}
 	}
-	// Those that nothing serves yet.
+	// Close the listeners that are not being served yet.
 	for _, ln := range []net.Listener{h.plain, h.secure} {
 		if ln != nil {
 			ln.Close()
@@ -124,7 +124,7 @@ func (s *Server) closeHTTP() {
 	h.wg.Wait()
 }
 
-// plainAddr and secureAddr return what is listened on, nil for nothing.
+// plainAddr and secureAddr return the listening address, or nil if the listener is disabled.
 func (h *httpServers) plainAddr() net.Addr  { return addrOf(h.plain) }
 func (h *httpServers) secureAddr() net.Addr { return addrOf(h.secure) }
 
@@ -135,27 +135,27 @@ func addrOf(ln net.Listener) net.Addr {
 	return ln.Addr()
 }
 
-// refusePlain answers every request as stock does on plain HTTP with
-// --tls-required: nsqadmin reads the port and comes back over HTTPS.
+// refusePlain returns a handler that rejects every request, as upstream nsqd does for plain HTTP
+// with --tls-required. nsqadmin reads the port from the response and retries over HTTPS.
 func refusePlain(httpsPort int) http.Handler {
 	body := fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, max(httpsPort, 0))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 		w.Header().Set("Content-Type", "application/json; charset=utf-8")
-		w.Header().Set("Connection", "close") // whatever body comes is not read
+		w.Header().Set("Connection", "close") // the request body is not read
 		w.WriteHeader(http.StatusForbidden)
 		io.WriteString(w, body)
 	})
 }
 
-// httpAPI answers the HTTP ports: stock nsqd's endpoints, probes, metrics.
+// httpAPI serves the HTTP ports: upstream nsqd's endpoints, health probes and metrics.
 type httpAPI struct {
 	// Read-only after newHTTPAPI.
 	srv     *Server
 	opts    *Options
 	log     hclog.Logger
 	metrics *metrics
-	admins  *net.IPNet // of --allow-config-from-cidr; nil: nobody
+	admins  *net.IPNet // --allow-config-from-cidr; nil denies all clients
 }
 
 func newHTTPAPI(s *Server) (*httpAPI, error) {
@@ -216,8 +216,7 @@ func (a *httpAPI) routes() http.Handler {
 	return rt
 }
 
-// ping answers stock's health check: whether the last write to each queue on disk
-// succeeded.
+// ping handles upstream's health check, which fails while Server.Health returns an error.
 func (a *httpAPI) ping(*http.Request) (any, error) {
 	if err := a.srv.Health(); err != nil {
 		return nil, httpapi.NewError(http.StatusInternalServerError, "NOK - "+err.Error())
@@ -225,11 +224,10 @@ func (a *httpAPI) ping(*http.Request) (any, error) {
 	return "OK", nil
 }
 
-// livez answers for as long as the process can answer at all: no disk is mended by
-// a restart.
+// livez always succeeds, because a restart would not fix a disk failure.
 func (a *httpAPI) livez(*http.Request) (any, error) { return "OK", nil }
 
-// readyz answers 200 if messages may be sent here, else 503 and why not.
+// readyz returns 200 if this nsqd is ready for publishers, and otherwise 503 with the reason.
 func (a *httpAPI) readyz(*http.Request) (any, error) {
 	reason := ""
 	switch {
@@ -252,7 +250,7 @@ func (a *httpAPI) readyz(*http.Request) (any, error) {
 	if own := a.srv.ownCopies(); own != nil && !own.Complete {
 		return "OK - replication is incomplete: " + cmp.Or(own.Problem, "no replica has all messages yet"), nil
 	}
-	if a.srv.tcp.Full() { // publishers over HTTP are welcome
+	if a.srv.tcp.Full() { // still ready, because HTTP publishers are not affected
 		return "OK - the --max-connections limit is reached; new TCP connections wait to be accepted", nil
 	}
 	return "OK", nil
@@ -315,8 +313,8 @@ func (a *httpAPI) emptyTopic(r *http.Request) (any, error) {
 	return nil, httpError(topic.Empty())
 }
 
-// pauseTopic, unlike its siblings, does not say that a name is not valid: as in
-// stock there just is no such topic.
+// pauseTopic returns the handler that pauses or unpauses a topic. As in upstream nsqd, it reports
+// an invalid name as a missing topic, unlike the other handlers.
 func (a *httpAPI) pauseTopic(paused bool) httpapi.Handler {
 	return func(r *http.Request) (any, error) {
 		params, err := httpapi.Query(r)
@@ -375,7 +373,7 @@ func (a *httpAPI) pauseChannel(paused bool) httpapi.Handler {
 	}
 }
 
-// topic returns the topic that params name, made if there is none.
+// topic returns the topic named in params, and creates it if necessary.
 func (a *httpAPI) topic(params url.Values) (*Topic, error) {
 	name, err := topicArg(params)
 	if err != nil {
@@ -385,8 +383,8 @@ func (a *httpAPI) topic(params url.Values) (*Topic, error) {
 	return topic, httpError(err)
 }
 
-// topicAndChannel returns the topic that r names, which must be there, and the
-// channel's name, which need not.
+// topicAndChannel returns the topic and the channel name in r. The topic must exist; the channel
+// need not.
 func (a *httpAPI) topicAndChannel(r *http.Request) (*Topic, string, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
@@ -409,7 +407,7 @@ func (a *httpAPI) topicAndChannel(r *http.Request) (*Topic, string, error) {
 	return topic, params.Get("channel"), nil
 }
 
-// channel returns the channel that r names, which must be there.
+// channel returns the existing channel named in r.
 func (a *httpAPI) channel(r *http.Request) (*Channel, error) {
 	topic, name, err := a.topicAndChannel(r)
 	if err != nil {
@@ -433,8 +431,8 @@ func topicArg(params url.Values) (string, error) {
 	return name, nil
 }
 
-// httpError returns what an HTTP client sees of an error of the core: errors without
-// a name of NSQ's are left to the router, which logs them and answers 500.
+// httpError maps an error of the Server to an HTTP error. An error without an NSQ error code is
+// returned unchanged; the router logs it and responds with 500.
 func httpError(err error) error {
 	switch {
 	case errors.Is(err, ErrClosing):

@@ -29,8 +29,8 @@ var (
 	errForbidden = &httpapi.Error{Status: http.StatusForbidden, Text: "FORBIDDEN", Header: http.Header{"X-Nsq-Reason": {outsideCIDR}}}
 )
 
-// getConfig answers GET /config/<key of the configuration file> with the option's
-// value in use, in stock's form: see httpapi.OptionValue.
+// getConfig handles GET /config/<key>, where key is that of the configuration file. It returns the
+// option's current value in upstream's format: see httpapi.OptionValue.
 func (a *httpAPI) getConfig(r *http.Request) (any, error) {
 	value, ok := a.option(chi.URLParam(r, "opt"))
 	if !ok {
@@ -39,8 +39,8 @@ func (a *httpAPI) getConfig(r *http.Request) (any, error) {
 	return value, nil
 }
 
-// putConfig answers PUT /config/<key> for what can change while nsqd runs, with the
-// new value. What is set is gone with the process.
+// putConfig handles PUT /config/<key> for the options that can change at run time, and returns the
+// new value. Changes are not persisted.
 func (a *httpAPI) putConfig(r *http.Request) (any, error) {
 	if !a.mayConfigure(r) {
 		return nil, errForbidden
@@ -67,7 +67,7 @@ func (a *httpAPI) putConfig(r *http.Request) (any, error) {
 		}
 		a.srv.links.SetAddresses(addresses)
 	case "drain":
-		// There is no way back: consumers have been told, and perhaps are gone.
+		// A drain cannot be cancelled: consumers have been notified and may have left.
 		drain := a.srv.Drain
 		switch string(body) {
 		case "", "true", "1":
@@ -119,8 +119,8 @@ func onUnixSocket(ctx context.Context) bool {
 	return ok && addr.Network() == "unix"
 }
 
-// option returns the value of the option with that key, ready to be sent. Options
-// that are not what the user said any more are asked where they live.
+// option returns the current value of the option with the given key, ready to be encoded. Values
+// that are derived or can change at run time come from their components, not from Options.
 func (a *httpAPI) option(key string) (value any, ok bool) {
 	switch key {
 	case "log_level":
@@ -139,7 +139,8 @@ func (a *httpAPI) option(key string) (value any, ok bool) {
 	return httpapi.Option(a.opts, key)
 }
 
-// broadcastPort returns the port that others are told, 0 if there is none.
+// broadcastPort returns the advertised port: told if it is set, otherwise the listening port, or 0
+// if there is none.
 func broadcastPort(told int, listening net.Addr) int {
 	if told != 0 {
 		return told

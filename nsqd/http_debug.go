@@ -10,9 +10,9 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// debugRoutes adds profiles and what acts on the Go runtime.
+// debugRoutes adds the routes for profiling and for controlling the Go runtime.
 func debugRoutes(rt *httpapi.Router) {
-	// As in stock the index has a slash at its end here, unlike nsqlookupd's.
+	// As in upstream NSQ, nsqd's index has a trailing slash, unlike nsqlookupd's.
 	rt.Handle("GET", "/debug/pprof/", http.HandlerFunc(pprof.Index))
 	rt.Handle("GET", "/debug/pprof/cmdline", http.HandlerFunc(httpapi.CommandLine))
 	rt.Handle("GET", "/debug/pprof/symbol", http.HandlerFunc(pprof.Symbol))
@@ -26,7 +26,8 @@ func debugRoutes(rt *httpapi.Router) {
 	rt.PlainText("POST", "/debug/freememory", freeMemory)
 }
 
-// setBlockRate and freeMemory do the same in stock, and then answer 500.
+// setBlockRate sets the block profile rate. Upstream's versions of this handler and of freeMemory
+// have the same effect, but then respond with 500.
 func setBlockRate(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {

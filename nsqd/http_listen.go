@@ -11,9 +11,9 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// listen listens on <host>:<port>, or on the path of a unix socket. The umask gives the socket its mode, and it is
-// removed when the listener is closed. One that a dead process has left behind is
-// replaced; any other file, and a socket that somebody answers on, is an error.
+// listen listens on <host>:<port> or on the path of a unix socket. The umask determines the
+// socket's mode, and closing the listener removes the socket. A stale socket left by a dead process
+// is replaced. Any other existing file, including a socket in use, is an error.
 func listen(address string) (net.Listener, error) {
 	network := "tcp"
 	if typed.Socket(address) {
@@ -29,7 +29,7 @@ func listen(address string) (net.Listener, error) {
 	return ln, err
 }
 
-// abandoned says whether path is a unix socket on which nobody listens.
+// abandoned reports whether path is a unix socket without a listener.
 func abandoned(path string) bool {
 	if info, err := os.Lstat(path); err != nil || info.Mode()&os.ModeSocket == 0 {
 		return false
@@ -41,8 +41,8 @@ func abandoned(path string) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// portOf returns the port of a TCP address, -1 if it has none: stock's word for a
-// unix socket in /info.
+// portOf returns the port of a TCP address, or -1 for any other address. Upstream's /info also
+// reports -1 for a unix socket.
 func portOf(addr net.Addr) int {
 	if tcp, ok := addr.(*net.TCPAddr); ok {
 		return tcp.Port

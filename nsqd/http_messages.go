@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// messagesShown is how many messages are shown if nobody says how many.
+	// messagesShown is the default limit of GET /messages.
 	messagesShown = 20
-	// bodyShown is how much of a body is shown, unless all of it is asked for: of one
-	// message only.
+	// bodyShown is the number of bytes to which a listing truncates each body. A request for a
+	// single ID returns the whole body.
 	bodyShown = 16 << 10
 )
 
 var errInvalidID = httpapi.NewError(http.StatusBadRequest, "INVALID_MESSAGE_ID")
 
-// messages answers GET /messages?topic=&channel=&limit=, or &id= for one of them: what nobody
-// has finished yet, without taking it from anybody. Without a channel it is what waits in the
-// topic. As /config, it is only for --allow-config-from-cidr: bodies may be anybody's secrets.
+// messages handles GET /messages?topic=&channel=&limit=, or &id= for a single message. It lists
+// unfinished messages without consuming them. Without a channel, it lists the messages queued in
+// the topic. Because bodies may contain secrets, it is restricted to --allow-config-from-cidr.
 func (a *httpAPI) messages(r *http.Request) (any, error) {
 	if !a.mayConfigure(r) {
 		return nil, errForbidden
@@ -65,8 +65,8 @@ func (a *httpAPI) messages(r *http.Request) (any, error) {
 	return answer, nil
 }
 
-// look returns what waits in the channel, or in the topic if no channel is named. It reads from
-// disk only if fetch is set.
+// look returns the messages and the depth of the channel, or of the topic if no channel is named.
+// It reads from disk only if fetch is set.
 func (a *httpAPI) look(r *http.Request, params url.Values, most int, fetch bool) (seen []WaitingMessage, depth int64, err error) {
 	if params.Has("channel") {
 		channel, err := a.channel(r)
@@ -100,7 +100,7 @@ func (t *Topic) depth() int64 {
 	return t.backlog.depth()
 }
 
-// messageIDs returns the ids that r names: at least one, and at most as many as are shown.
+// messageIDs returns the message IDs in r. There must be between 1 and mostLookedAt of them.
 func messageIDs(r *http.Request) ([]MessageID, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
@@ -119,7 +119,8 @@ func messageIDs(r *http.Request) ([]MessageID, error) {
 	return ids, nil
 }
 
-// changeMessages answers POST /messages/...?topic=&channel=&id=&id=... For whom see messages.
+// changeMessages returns the handler of POST /messages/...?topic=&channel=&id=&id=..., which is
+// restricted to --allow-config-from-cidr.
 func (a *httpAPI) changeMessages(change func(*Channel, []MessageID) int) httpapi.Handler {
 	return func(r *http.Request) (any, error) {
 		channel, ids, err := a.channelAndMessages(r)
@@ -142,7 +143,7 @@ func (a *httpAPI) channelAndMessages(r *http.Request) (*Channel, []MessageID, er
 	return channel, ids, err
 }
 
-// moveMessages answers POST /messages/move, with &to= the topic that gets them.
+// moveMessages handles POST /messages/move. The parameter "to" names the destination topic.
 func (a *httpAPI) moveMessages(r *http.Request) (any, error) {
 	channel, ids, err := a.channelAndMessages(r)
 	if err != nil {

@@ -25,11 +25,11 @@ var (
 	errNotWritten = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED")
 	errOneCopy    = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED: the message is queued and will be delivered, but it was not replicated (--copies-required)")
 
-	// errBodyBroken is stock's answer to a body that ends early, or stalls.
+	// errBodyBroken is upstream's response to a truncated or stalled request body.
 	errBodyBroken = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR")
 )
 
-// publish answers /pub. Like stock's it looks at the body first.
+// publish handles /pub. Like upstream nsqd, it checks the body before the parameters.
 func (a *httpAPI) publish(r *http.Request) (any, error) {
 	body, err := readBody(r, a.opts.MaxMsgSize, errMessageTooBig)
 	if err != nil {
@@ -47,8 +47,8 @@ func (a *httpAPI) publish(r *http.Request) (any, error) {
 	return a.put(params, &one)
 }
 
-// publishMany answers /mpub. A request needs memory for its body, once more while it
-// is taken apart, and 30 bytes for each message.
+// publishMany handles /mpub. A request needs memory for its body, for a second copy while it is
+// split, and for 30 bytes per message.
 func (a *httpAPI) publishMany(r *http.Request) (any, error) {
 	if r.ContentLength > a.opts.MaxBodySize {
 		return nil, errBodyTooBig
@@ -57,7 +57,7 @@ func (a *httpAPI) publishMany(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Before the body is read: a wrong request costs its sender no upload.
+	// Check this before reading the body, so that an invalid request wastes no upload.
 	if _, err := topicArg(params); err != nil {
 		return nil, err
 	}
@@ -73,17 +73,17 @@ func (a *httpAPI) publishMany(r *http.Request) (any, error) {
 	return a.put(params, many)
 }
 
-// readBinary returns the messages in the body of r, which is that of an MPUB. What
-// comes behind them is left alone, as in stock.
+// readBinary reads the messages from a request body in MPUB format. Trailing bytes are ignored, as
+// in upstream nsqd.
 func readBinary(r *http.Request, o *Options) (*shipment, error) {
 	many, err := readBatch(bufio.NewReaderSize(r.Body, readBuffer), o)
 	if e, ok := errors.AsType[*wire.Error](err); ok {
-		return nil, httpapi.NewError(http.StatusRequestEntityTooLarge, strings.TrimPrefix(e.Code, "E_")) // stock's status
+		return nil, httpapi.NewError(http.StatusRequestEntityTooLarge, strings.TrimPrefix(e.Code, "E_")) // upstream's status
 	}
 	return many, err
 }
 
-// readLines returns the lines in the body of r that are not empty.
+// readLines returns the non-empty lines of the request body as messages.
 func readLines(r *http.Request, o *Options) (*shipment, error) {
 	body, err := readBody(r, o.MaxBodySize, errBodyTooBig)
 	if err != nil {
@@ -92,8 +92,7 @@ func readLines(r *http.Request, o *Options) (*shipment, error) {
 	return splitLines(body, o.MaxMsgSize)
 }
 
-// put publishes the messages, which may be none, to the topic and with the delay that
-// params say.
+// put publishes the messages, of which there may be none, with the topic and delay given in params.
 func (a *httpAPI) put(params url.Values, s *shipment) (any, error) {
 	if _, err := topicArg(params); err != nil {
 		return nil, err
@@ -112,8 +111,8 @@ func (a *httpAPI) put(params url.Values, s *shipment) (any, error) {
 	return "OK", nil
 }
 
-// publishError returns what the publisher sees. What the disk does not take is 503, as
-// in stock, which calls it EXITING: the message may be sent again, here or elsewhere.
+// publishError maps a publish error to an HTTP error. A failed disk write is a 503, as in upstream
+// nsqd, which reports it as EXITING. The publisher can retry on this or another nsqd.
 func (a *httpAPI) publishError(err error) error {
 	if errors.Is(err, ErrClosing) || errors.Is(err, errEmptyBody) {
 		return httpError(err)
@@ -127,8 +126,8 @@ func (a *httpAPI) publishError(err error) error {
 	return errNotWritten
 }
 
-// binary says whether the body of an /mpub has lengths in it, rather than lines. As
-// in stock, a value that is no bool means yes.
+// binary reports whether the body of an /mpub is length-prefixed instead of split into lines. As in
+// upstream nsqd, a value that is not a boolean counts as true.
 func (a *httpAPI) binary(params url.Values) bool {
 	if !params.Has("binary") {
 		return false
@@ -141,8 +140,7 @@ func (a *httpAPI) binary(params url.Values) bool {
 	return value
 }
 
-// boolArg reads one of the four words that NSQ has for a bool; known is false if
-// the parameter is none of them.
+// boolArg parses a boolean parameter. known is false unless its value is true, 1, false or 0.
 func boolArg(params url.Values, name string) (value, known bool) {
 	switch params.Get(name) {
 	case "true", "1":
@@ -153,27 +151,28 @@ func boolArg(params url.Values, name string) (value, known bool) {
 	return false, false
 }
 
-// deferArg returns the delay in params, in milliseconds there; 0 if there is none.
+// deferArg returns the delay given by the defer parameter, which is in milliseconds, or 0 if the
+// parameter is absent.
 func deferArg(params url.Values, o *Options) (time.Duration, error) {
 	if !params.Has("defer") {
 		return 0, nil
 	}
 	ms, err := strconv.ParseInt(params.Get("defer"), 10, 64)
-	// In milliseconds, for a huge number of them would wrap into the range.
+	// Compare milliseconds, because converting a huge value could overflow into the valid range.
 	if err != nil || ms < 0 || ms > o.maxDefer().Milliseconds() {
 		return 0, errInvalidDefer
 	}
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// readBody returns the body of r, chunked or not, or tooBig as soon as it is known
-// to be longer than limit. Memory grows with what has arrived, whatever length was
-// announced, to limit and a byte; while it grows the smaller half is there besides.
+// readBody returns the body of r, which may be chunked. It returns tooBig as soon as the body is
+// known to exceed limit. The buffer grows with the data received, not with the declared length, up
+// to limit+1 bytes. While it grows, the previous buffer of half the size is also allocated.
 func readBody(r *http.Request, limit int64, tooBig error) ([]byte, error) {
 	if r.ContentLength > limit {
 		return nil, tooBig
 	}
-	// Of a chunked body, one byte more than may come tells that there is no end.
+	// For a chunked body, read one extra byte to detect that it exceeds the limit.
 	most := min(limit, math.MaxInt-1) + 1
 	if r.ContentLength >= 0 {
 		most = r.ContentLength
@@ -195,7 +194,7 @@ func readBody(r *http.Request, limit int64, tooBig error) ([]byte, error) {
 		if len(buf) == cap(buf) {
 			size := 2 * int64(cap(buf))
 			if size > most-bodyChunk {
-				size = most // rather than once more, for a little
+				size = most // avoids another copy for a small remainder
 			}
 			grown := make([]byte, len(buf), size)
 			copy(grown, buf)
@@ -204,8 +203,8 @@ func readBody(r *http.Request, limit int64, tooBig error) ([]byte, error) {
 	}
 }
 
-// clip returns a copy of buf if buf wastes more than an eighth of its memory: a
-// message may be kept for long.
+// clip returns buf, or a copy if more than an eighth of its capacity is unused, because a message
+// may be retained for a long time.
 func clip(buf []byte) []byte {
 	if waste := cap(buf) - len(buf); waste <= len(buf)/8+1 {
 		return buf
@@ -213,8 +212,7 @@ func clip(buf []byte) []byte {
 	return bytes.Clone(buf)
 }
 
-// splitLines returns the lines of body that are not empty. The last one needs no
-// newline.
+// splitLines returns the non-empty lines of body as messages. The last line needs no newline.
 func splitLines(body []byte, maxMsgSize int64) (*shipment, error) {
 	s := new(shipment)
 	for len(body) > 0 {

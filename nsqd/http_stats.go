@@ -12,7 +12,7 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// stats answers /stats, as JSON for format=json and as text for any other format.
+// stats handles /stats. It returns JSON for format=json, and text for any other format.
 func (a *httpAPI) stats(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
@@ -26,7 +26,7 @@ func (a *httpAPI) stats(r *http.Request) (any, error) {
 		Topic:   params.Get("topic"),
 		Channel: params.Get("channel"),
 		Clients: yes("include_clients"),
-		Unready: params.Get("include_unready") == "true", // who is not asked for it answers as stock's
+		Unready: params.Get("include_unready") == "true", // opt-in, so that the default response matches upstream's
 	})
 	if yes("include_mem") {
 		memory := readMemory()
@@ -38,8 +38,7 @@ func (a *httpAPI) stats(r *http.Request) (any, error) {
 	return s.text(a.srv.StartTime(), time.Now()), nil
 }
 
-// text returns s in the layout of stock's /stats, for people and for scripts that
-// cut it apart.
+// text returns s in the layout of upstream's /stats, which scripts also parse.
 func (s *Stats) text(started, now time.Time) []byte {
 	w := new(bytes.Buffer)
 	fmt.Fprintf(w, "nsqd v%s (built w/%s)\n", s.Version, runtime.Version())
@@ -105,7 +104,8 @@ func pausedMark(paused bool) string {
 	return "   "
 }
 
-// text tells producers, which have published something, from consumers.
+// text returns the client's line in /stats. A client that has published is shown as a producer, and
+// any other as a consumer.
 func (c *ClientStats) text(now time.Time) string {
 	connected := now.Sub(time.Unix(c.ConnectTime, 0)).Truncate(time.Second)
 	_, port, _ := net.SplitHostPort(c.RemoteAddress) // "" for a unix socket
@@ -124,7 +124,7 @@ func (c *ClientStats) text(now time.Time) string {
 		c.Version, id, total, strings.Join(topics, ","), connected)
 }
 
-// text returns the percentiles, in the order of the option.
+// text returns the percentiles in their configured order.
 func (l *LatencyStats) text() string {
 	values := make([]string, len(l.Percentiles))
 	for i, p := range l.Percentiles {

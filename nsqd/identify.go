@@ -16,8 +16,8 @@ import (
 // handshakeTimeout bounds a TLS handshake.
 const handshakeTimeout = 5 * time.Second
 
-// features is the body of an IDENTIFY. Times are in milliseconds; -1 switches off
-// what it is about, and 0 leaves it at the default.
+// features is the body of an IDENTIFY. Times are in milliseconds. A value of -1 disables a feature,
+// and 0 selects the default.
 type features struct {
 	ClientID            string `json:"client_id"`
 	Hostname            string `json:"hostname"`
@@ -36,7 +36,7 @@ type features struct {
 	TopologyRegion      string `json:"topology_region"`
 }
 
-// negotiated is the answer to an IDENTIFY with feature negotiation.
+// negotiated is the response to an IDENTIFY with feature negotiation.
 type negotiated struct {
 	MaxRdyCount         int64  `json:"max_rdy_count"`
 	Version             string `json:"version"`
@@ -55,11 +55,11 @@ type negotiated struct {
 	TopologyZone        string `json:"topology_zone"`
 }
 
-// defaultOutputBuffer is the output_buffer_size of a client that has no wish.
+// defaultOutputBuffer is the output_buffer_size of a client that requests none.
 const defaultOutputBuffer = 16 << 10
 
-// identify takes over what the client says of itself and wants, answers, and
-// upgrades the connection.
+// identify handles IDENTIFY. It applies the client's metadata and settings, responds, and upgrades
+// the connection to the negotiated TLS and compression.
 func (c *client) identify() ([]byte, error) {
 	if c.state() != stateInit {
 		return nil, invalid("cannot IDENTIFY in current state")
@@ -91,7 +91,7 @@ func (c *client) identify() ([]byte, error) {
 	return nil, c.upgrade(n)
 }
 
-// readCommandBody reads the body of a command behind its size.
+// readCommandBody reads the size-prefixed body of a command.
 func (c *client) readCommandBody(command string) ([]byte, error) {
 	size, err := readSize(c.in)
 	if err != nil {
@@ -115,7 +115,7 @@ func decodeFeatures(body []byte) (*features, error) {
 	return f, json.Unmarshal(body, f)
 }
 
-// validate says what is out of bounds, in stock's words.
+// validate returns an error with upstream's text if a value is out of range.
 func (f *features) validate(o *Options) error {
 	within := func(ms int, least, most time.Duration) bool {
 		return ms >= int(least.Milliseconds()) && ms <= int(most.Milliseconds())
@@ -138,7 +138,7 @@ func (f *features) validate(o *Options) error {
 	return nil
 }
 
-// adopt takes over what does not depend on the server.
+// adopt applies the client's metadata and the settings that need no negotiation.
 func (c *client) adopt(f *features) {
 	switch f.HeartbeatInterval {
 	case -1:
@@ -158,7 +158,7 @@ func (c *client) adopt(f *features) {
 	c.about.sampleRate = f.SampleRate
 }
 
-// negotiate returns what the server grants.
+// negotiate returns the settings that the server grants.
 func (c *client) negotiate(f *features) negotiated {
 	o := c.srv.opts
 	level := 6
@@ -173,7 +173,7 @@ func (c *client) negotiate(f *features) negotiated {
 		size = 1
 	}
 	switch {
-	case timeout == -1, f.OutputBufferSize == -1: // what is not buffered does not wait
+	case timeout == -1, f.OutputBufferSize == -1: // without a buffer, there is no buffer timeout
 		timeout = 0
 	case timeout == 0:
 		timeout = o.OutputBufferTimeout.Milliseconds()
@@ -197,8 +197,8 @@ func (c *client) negotiate(f *features) negotiated {
 	}
 }
 
-// upgrade puts the layers that were agreed on over the connection. Each begins with
-// an OK through it.
+// upgrade adds the negotiated TLS and compression layers to the connection. It sends an OK through
+// each new layer.
 func (c *client) upgrade(n negotiated) error {
 	if !n.TLSv1 && !n.Snappy && !n.Deflate {
 		return nil
@@ -246,7 +246,7 @@ func (c *client) upgradeTLS() error {
 	return nil
 }
 
-// snappyBlock bounds what one block of a snappy stream may unfold to.
+// snappyBlock is the maximum decompressed size of one snappy block, in bytes.
 const snappyBlock = 64 << 10
 
 func (c *client) upgradeSnappy() {
@@ -269,8 +269,8 @@ func (c *client) upgradeDeflate(level int) error {
 	return nil
 }
 
-// stack makes commands be read from in and frames be written to out, which work on
-// what has been the connection until now.
+// stack makes the client read commands from in and write frames to out. Both must wrap the previous
+// top layer of the connection.
 func (c *client) stack(in io.Reader, out io.Writer, flush func() error) {
 	c.in = bufio.NewReaderSize(in, readBuffer)
 	c.writing.Lock()
@@ -278,9 +278,9 @@ func (c *client) stack(in io.Reader, out io.Writer, flush func() error) {
 	c.out, c.flush = out, flush
 }
 
-// layered is the client's connection as the layers above it see it. Reading sends
-// heartbeats, see client.read. A write is over within a heartbeat interval: a client
-// that does not read for so long is given up.
+// layered is the client's connection as seen by the TLS and compression layers. Read sends
+// heartbeats: see client.read. Write times out after one heartbeat interval, which disconnects a
+// client that has stopped reading.
 type layered struct{ c *client }
 
 func (l layered) Read(p []byte) (int, error) { return l.c.read(p) }

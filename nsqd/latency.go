@@ -6,16 +6,16 @@ import (
 	"github.com/beorn7/perks/quantile"
 )
 
-// A latency estimates percentiles of times over a sliding window: of two halves, one
-// is filled and the other, complete, still counts. A nil latency keeps nothing. It
-// is guarded by the mutex of its channel.
+// A latency estimates latency percentiles over a sliding window. The window has two halves: the
+// current one, which receives samples, and the previous one. A nil latency records nothing. It is
+// guarded by its channel's mutex.
 type latency struct {
 	opts   *Options
-	begun  time.Time // of the newer half
+	begun  time.Time // start of the current half
 	halves [2]*quantile.Stream
 }
 
-// newLatency returns nil if no percentiles are to be kept.
+// newLatency returns a latency, or nil if no percentiles are configured.
 func newLatency(o *Options) *latency {
 	if len(o.E2EPercentiles) == 0 {
 		return nil
@@ -23,7 +23,7 @@ func newLatency(o *Options) *latency {
 	return &latency{opts: o, begun: time.Now(), halves: [2]*quantile.Stream{newStream(o), newStream(o)}}
 }
 
-// newStream returns an estimator for the percentiles of the option.
+// newStream returns an estimator for the configured percentiles.
 func newStream(o *Options) *quantile.Stream {
 	targets := make(map[float64]float64)
 	for _, p := range o.E2EPercentiles {
@@ -32,13 +32,13 @@ func newStream(o *Options) *quantile.Stream {
 	return quantile.NewTargeted(targets)
 }
 
-// add adds one time, in ns.
+// add adds one sample, in nanoseconds.
 func (l *latency) add(ns int64) {
 	l.turn()
 	l.halves[0].Insert(float64(ns))
 }
 
-// turn begins a new half when it is time.
+// turn starts a new half window if the current one has expired.
 func (l *latency) turn() {
 	half := l.opts.E2EWindow / 2
 	for range 2 {
@@ -48,10 +48,10 @@ func (l *latency) turn() {
 		l.halves[1], l.halves[0] = l.halves[0], newStream(l.opts)
 		l.begun = l.begun.Add(half)
 	}
-	l.begun = time.Now() // it has been silent for longer than the window
+	l.begun = time.Now() // idle for longer than the whole window
 }
 
-// mergeInto adds what l holds to the stream.
+// mergeInto adds the samples of l to s.
 func (l *latency) mergeInto(s *quantile.Stream) {
 	if l == nil {
 		return
@@ -62,7 +62,7 @@ func (l *latency) mergeInto(s *quantile.Stream) {
 	}
 }
 
-// latencyStats reads the percentiles of the option from what streams hold.
+// latencyStats returns the configured percentiles of the samples in s.
 func latencyStats(o *Options, s *quantile.Stream) LatencyStats {
 	if len(o.E2EPercentiles) == 0 {
 		return LatencyStats{}

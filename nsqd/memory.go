@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// readMemory asks the Go runtime. Unlike runtime.ReadMemStats, which stock uses, this
-// does not stop the world.
+// readMemory returns the Go runtime's memory statistics. Unlike runtime.ReadMemStats, which
+// upstream nsqd uses, it does not stop the world.
 func readMemory() MemoryStats {
 	sample := []runtimemetrics.Sample{
 		{Name: "/gc/heap/objects:objects"},
@@ -22,7 +22,7 @@ func readMemory() MemoryStats {
 	runtimemetrics.Read(sample)
 	value := func(i int) uint64 {
 		if sample[i].Value.Kind() != runtimemetrics.KindUint64 {
-			return 0 // a runtime that has it no more
+			return 0 // this runtime does not support the metric
 		}
 		return sample[i].Value.Uint64()
 	}
@@ -42,7 +42,7 @@ func readMemory() MemoryStats {
 	}
 }
 
-// pauseUsec returns the quantile q of pauses, which are sorted, by stock's rule.
+// pauseUsec returns the quantile q of the sorted pauses in microseconds, using upstream's formula.
 func pauseUsec(pauses []time.Duration, q float64) uint64 {
 	if len(pauses) == 0 {
 		return 0

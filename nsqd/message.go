@@ -10,46 +10,46 @@ import (
 	"time"
 )
 
-// A MessageID names a message on one nsqd: 16 lower-case hex digits, on the wire
-// and on disk too.
+// A MessageID identifies a message on one nsqd. It consists of 16 lower-case hex digits, both on
+// the wire and on disk.
 type MessageID [16]byte
 
 func (id MessageID) String() string { return string(id[:]) }
 
-// headerSize is what stands before the body of a message on the wire and on disk:
-// an int64 of nanoseconds, a uint16 of attempts, and the id, all big-endian.
+// headerSize is the size of a message header on the wire and on disk: a big-endian int64 timestamp
+// in nanoseconds, a big-endian uint16 attempt count, and the ID.
 const headerSize = 8 + 2 + len(MessageID{})
 
-// A Message belongs to one channel, or to a topic that has not given it to its
-// channels yet. The copies in several channels share their body.
+// A Message belongs to one channel, or to a topic that has not passed it to its channels yet. The
+// copies of a message in different channels share one body.
 type Message struct {
 	// Read-only once it is published, but see moveOut. Body may be a part of a larger
 	// buffer and must not be appended to.
 	ID        MessageID
-	Timestamp int64 // of the publish, in ns since 1970
+	Timestamp int64 // publish time, in Unix nanoseconds
 	Body      []byte
-	notBefore int64 // deferred until then, in ns since 1970; 0: not deferred
+	notBefore int64 // deferral deadline, in Unix nanoseconds; 0 if not deferred
 
 	// Guarded by the mutex of the channel that holds the message.
 	Attempts   uint16
 	over       bool      // finished or dropped
-	copied     bool      // there is a copy of it on disk, still to be read
+	copied     bool      // an unread copy exists on disk
 	ownsBody   bool      // Body shares its allocation with no other body
-	ticket     int64     // its place among those read from disk, see held; 0: it is not there, or a copy is
-	due        int64     // in flight, deferred: when it falls due, by the channel's clock
-	sent       int64     // in flight: when it was delivered, by the channel's clock
-	consumer   *consumer // in flight: who has it
-	prev, next *Message  // in flight: its neighbours in a flightList
+	ticket     int64     // identifies its disk record in held; 0 if it has none, or only an unread copy
+	due        int64     // if in flight or deferred: the deadline, by Server.clock
+	sent       int64     // if in flight: the delivery time, by Server.clock
+	consumer   *consumer // if in flight: the recipient
+	prev, next *Message  // if in flight: its neighbours in a flightList
 }
 
-// spare are messages that are finished: the next that are delivered are made of them.
+// spare is a pool of finished Messages for reuse.
 var spare = sync.Pool{New: func() any { return new(Message) }}
 
 // newMessage returns a zero Message. Messages are never allocated as an array, because one
 // long-lived element would retain the others and their bodies.
 func newMessage() *Message { return spare.Get().(*Message) }
 
-// recycle gives up the message, to which nobody may refer any more.
+// recycle returns the message to the pool. No reference to it may remain.
 func (m *Message) recycle() {
 	*m = Message{}
 	spare.Put(m)
@@ -63,24 +63,23 @@ func (m *Message) moveOut() {
 	}
 }
 
-// stored says whether the message is on disk, or a copy of it.
+// stored reports whether the message has a record or an unread copy on disk.
 func (m *Message) stored() bool { return m.ticket != 0 || m.copied }
 
-// appendHeader appends what stands before the body.
+// appendHeader appends the message header to b.
 func (m *Message) appendHeader(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(m.Timestamp))
 	b = binary.BigEndian.AppendUint16(b, m.Attempts)
 	return append(b, m.ID[:]...)
 }
 
-// appendFrame appends the message as a queue on disk holds it: behind its size as
-// an int32.
+// appendFrame appends the message in the disk queue format: an int32 size, the header and the body.
 func (m *Message) appendFrame(b []byte) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(headerSize+len(m.Body)))
 	return append(m.appendHeader(b), m.Body...)
 }
 
-// decode fills m from what a queue on disk held, which it keeps.
+// decode fills m from a disk queue record without its size prefix. m.Body aliases b.
 func (m *Message) decode(b []byte) error {
 	if len(b) < headerSize {
 		return fmt.Errorf("a message of %d bytes is shorter than the message header", len(b))
@@ -92,8 +91,8 @@ func (m *Message) decode(b []byte) error {
 	return nil
 }
 
-// plausible says whether b looks like a message on disk: behind damage, that is
-// where the next one is looked for.
+// plausible reports whether b starts with a valid message header. The disk queue uses it to find
+// the next message after a corrupt region.
 func plausible(b []byte) bool {
 	if len(b) < headerSize {
 		return false
@@ -106,22 +105,23 @@ func plausible(b []byte) bool {
 	return true
 }
 
-// ids gives out message ids. Like stock's they hold a time, the node and a count:
-// sorted by id, the messages of one nsqd are sorted by time.
+// ids generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node ID and a
+// counter, so the IDs of one nsqd sort by time.
 type ids struct {
 	node uint64
-	last atomic.Uint64 // time and count of the last id
+	last atomic.Uint64 // timestamp and counter of the last ID
 }
 
 const (
-	idEpoch     = 1288834974288 // ms since 1970, as in stock
+	idEpoch     = 1288834974288 // Unix milliseconds, as in upstream nsqd
 	nodeIDBits  = 10
 	maxNodeID   = 1 << nodeIDBits
 	idCountBits = 12
 )
 
-// take reserves n ids and returns the first; the others follow it, see id. A clock
-// that goes backwards, or more than 4 million ids a second, borrows from the future.
+// take reserves n consecutive sequence numbers and returns the first; id converts them to IDs. If
+// the clock goes backwards, or more than 4 million IDs per second are needed, their timestamps run
+// ahead of the clock.
 func (g *ids) take(now time.Time, n int) uint64 {
 	floor := uint64(now.UnixNano()>>20-idEpoch) << idCountBits
 	for {
@@ -133,7 +133,7 @@ func (g *ids) take(now time.Time, n int) uint64 {
 	}
 }
 
-// id returns the id that take has reserved as number.
+// id returns the message ID for a sequence number reserved by take.
 func (g *ids) id(number uint64) (id MessageID) {
 	const digits = "0123456789abcdef"
 	n := number>>idCountBits<<(idCountBits+nodeIDBits) | g.node<<idCountBits | number&(1<<idCountBits-1)
@@ -144,6 +144,6 @@ func (g *ids) id(number uint64) (id MessageID) {
 	return id
 }
 
-// errEmptyBody is Publish's answer to a message without a body, which a queue on
-// disk could not hold.
+// errEmptyBody is returned by Publish for a message without a body, which a disk queue could not
+// store.
 var errEmptyBody = errors.New("message has no body")

@@ -16,29 +16,29 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 )
 
-// metadata is what the server needs to keep nsqd.dat, in which topics and channels
-// outlive it.
+// metadata is the state needed to maintain nsqd.dat, which stores the topics and channels across
+// restarts.
 type metadata struct {
-	found   bool         // there was a file when the server was opened; read-only since
-	loaded  atomic.Bool  // the file's content is known, so that it may be replaced
-	version atomic.Int64 // counts changes, from the moment they can be seen
-	saved   atomic.Int64 // the version that the file has at least
-	written atomic.Bool  // there is a file of this server's
+	found   bool         // the file existed when the server was opened; read-only afterwards
+	loaded  atomic.Bool  // the file was loaded or is absent, so it may be overwritten
+	version atomic.Int64 // incremented for each change, as soon as the change is visible
+	saved   atomic.Int64 // the file includes all changes up to this version
+	written atomic.Bool  // this server has written the file
 	writing sync.Mutex   // held while the file is written
 
 	mu     sync.Mutex
-	events []event // to be told to the lookupds, once the file has them
+	events []event // sent to the nsqlookupds after the file is written
 
-	wake chan struct{} // there are events: holds one token at most
+	wake chan struct{} // signals pending work; has capacity 1
 }
 
-// An event is a topic or channel that has come or gone.
+// An event is the creation or deletion of a topic or channel.
 type event struct {
-	topic, channel string // channel "": the topic
+	topic, channel string // channel is "" for a topic
 	exists         bool
 }
 
-// savedTopic and savedChannel are the form of nsqd.dat, stock's.
+// savedTopic and savedChannel define upstream's format of nsqd.dat.
 type savedTopic struct {
 	Name     string         `json:"name"`
 	Paused   bool           `json:"paused"`
@@ -58,28 +58,28 @@ type savedMetadata struct {
 	Version string       `json:"version"`
 }
 
-// dataFormat is the form of all files in the data path that this version reads and
-// writes. Whoever gives one of them another form raises it, and has nsqd.dat name it
-// before the first such file is written. Format 1 is stock's files with *.deferred.dat
-// beside them; nsqd.dat does not name it.
+// dataFormat is the format version of all files in the data directory. A change to the format of
+// any file must increment it, and must record it in nsqd.dat before the first file in the new
+// format is written. Format 1 consists of upstream's files plus *.deferred.dat, and is not recorded
+// in nsqd.dat.
 const dataFormat = 1
 
-// formatOf returns the format that an nsqd.dat names, 0 if it names none. The rest of it
-// may have any form.
+// formatOf returns the format version recorded in the content of an nsqd.dat, or 0 if there is
+// none. It ignores all other fields.
 func formatOf(b []byte) int {
 	var named struct {
 		Format int `json:"format"`
 	}
-	json.Unmarshal(b, &named) // decodeMetadata says what is damaged
+	json.Unmarshal(b, &named) // decodeMetadata reports a corrupt file
 	return named.Format
 }
 
-// maxMetadata bounds what is read of nsqd.dat: names of a million channels.
+// maxMetadata is the maximum size of nsqd.dat in bytes, enough for a million channels.
 const maxMetadata = 256 << 20
 
 func (s *Server) metadataPath() string { return filepath.Join(s.opts.DataPath, "nsqd.dat") }
 
-// load makes the topics and channels that nsqd.dat names.
+// load creates the topics and channels listed in nsqd.dat.
 func (s *Server) load() error {
 	path := s.metadataPath()
 	if info, err := os.Stat(path); err == nil && info.Size() > maxMetadata {
@@ -110,8 +110,8 @@ func (s *Server) load() error {
 	return nil
 }
 
-// decodeMetadata decodes the content of an nsqd.dat. An empty one is an error, as in
-// stock: what it held is lost, and somebody should know before it is replaced.
+// decodeMetadata decodes the content of an nsqd.dat. An empty file is an error, as in upstream
+// nsqd: its content was lost, and the operator should know that before it is overwritten.
 func decodeMetadata(b []byte) (saved savedMetadata, err error) {
 	err = json.Unmarshal(b, &saved)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
@@ -145,15 +145,15 @@ func (s *Server) loadTopic(saved savedTopic) error {
 	return nil
 }
 
-// persist has what has changed in nsqd.dat when it returns without an error. What
-// cannot be written is logged, is the server's health, and tried again.
+// persist writes nsqd.dat if it is out of date. A failure is logged, makes the server unhealthy,
+// and is retried in the background.
 func (s *Server) persist() error {
 	if s.metadata.saved.Load() >= s.metadata.version.Load() && s.metadata.written.Load() {
 		return nil
 	}
 	err := s.save()
 	if err != nil {
-		if s.health.lost() == nil { // else that was said, and this comes every second
+		if s.health.lost() == nil { // a lost directory was already logged, and this repeats every second
 			s.log.Error("failed to persist metadata - " + err.Error())
 		}
 		s.health.failed(metadataName, err)
@@ -162,11 +162,11 @@ func (s *Server) persist() error {
 	return err
 }
 
-// metadataName is what the health calls the file.
+// metadataName is the key of nsqd.dat in health.
 const metadataName = "nsqd.dat"
 
-// save writes nsqd.dat: what is there and not ephemeral. Those who come while another
-// writes find it done, unless something has changed since that began.
+// save writes the durable topics and channels to nsqd.dat. A call that arrives during another write
+// does nothing if that write included all earlier changes.
 func (s *Server) save() error {
 	wanted := s.metadata.version.Load()
 	s.metadata.writing.Lock()
@@ -213,8 +213,8 @@ func (t *Topic) saved() savedTopic {
 	return saved
 }
 
-// changed has a topic or channel that has come or gone written to nsqd.dat and then
-// told to the lookupds, in this order. It does not wait for either.
+// changed schedules the creation or deletion of a topic or channel to be written to nsqd.dat and
+// then reported to the nsqlookupds, in this order. It does not block.
 func (s *Server) changed(topic, channel string, exists bool) {
 	s.metadata.mu.Lock()
 	s.metadata.events = append(s.metadata.events, event{topic, channel, exists})
@@ -222,7 +222,7 @@ func (s *Server) changed(topic, channel string, exists bool) {
 	s.wakeMetadata()
 }
 
-// saveSoon has nsqd.dat written in the background.
+// saveSoon schedules a write of nsqd.dat in the background.
 func (s *Server) saveSoon() {
 	s.metadata.version.Add(1)
 	s.wakeMetadata()
@@ -235,24 +235,24 @@ func (s *Server) wakeMetadata() {
 	}
 }
 
-// metadataRetry is how long after a failed write of nsqd.dat the next is tried.
+// metadataRetry is the delay before a failed write of nsqd.dat is retried.
 const metadataRetry = time.Second
 
-// keepMetadata writes and tells what has changed until the server closes. Changes
-// that come while the file is written go into the next one together.
+// keepMetadata writes changes to nsqd.dat and reports them to the nsqlookupds until the server
+// closes. Changes that arrive during a write are batched into the next one.
 func (s *Server) keepMetadata() {
 	for {
 		select {
 		case <-s.metadata.wake:
 		case <-s.stopping.Done():
-			return // Close writes the last one
+			return // Close does the final write
 		}
 		s.metadata.mu.Lock()
 		events := s.metadata.events
 		s.metadata.events = nil
 		s.metadata.mu.Unlock()
 		err := s.persist()
-		for _, e := range events { // also after an error: that a topic is here is true
+		for _, e := range events { // even after an error, because the topic or channel exists regardless
 			if !e.exists || !s.Draining() { // a draining nsqd must not be listed again
 				s.links.Notify(e.topic, e.channel, e.exists)
 			}
@@ -261,7 +261,7 @@ func (s *Server) keepMetadata() {
 			continue
 		}
 		select {
-		case <-time.After(metadataRetry): // persist has made sure of the next turn
+		case <-time.After(metadataRetry): // persist has already signalled the retry
 		case <-s.stopping.Done():
 			return
 		}

@@ -13,15 +13,15 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// maxMetricQueues bounds the cardinality of /metrics: that many topics and channels
-// together have series of their own, by name, and no ephemeral one ever has, for
-// their names come and go. nsqd_queues_left_out says how many have none. Whoever
-// needs those asks /stats. A topic has 5 series, a channel 10, and one for each
-// percentile of --e2e-processing-latency-percentile. Besides those there is a
-// constant number, and one histogram for each route, method and status.
+// maxMetricQueues bounds the cardinality of /metrics. Only this many topics and channels in total,
+// in name order, get their own series. Ephemeral ones never do, because their names are
+// short-lived. nsqd_queues_left_out counts the omitted ones, which /stats still reports.
+//
+// A topic has 5 series. A channel has 10, plus one for each --e2e-processing-latency-percentile. In
+// addition, there is a fixed number of series, and one histogram per route, method and status.
 const maxMetricQueues = 5000
 
-// metrics are what /metrics tells, in a registry of its own.
+// metrics holds the Prometheus registry behind /metrics. Each Server has its own.
 type metrics struct {
 	registry *prometheus.Registry
 	requests *prometheus.HistogramVec // route, method, code
@@ -48,13 +48,13 @@ func newMetrics(s *Server) *metrics {
 	return m
 }
 
-// handler answers /metrics. A scrape reads all queues; more than two at a time are
-// turned away with 503.
+// handler serves /metrics. A scrape reads all queues, so scrapes beyond two concurrent ones are
+// rejected with 503.
 func (m *metrics) handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 2})
 }
 
-// A scraper collects what is a state rather than an event, at each scrape.
+// A scraper collects the metrics that are read from the server's state at scrape time.
 type scraper struct{ srv *Server }
 
 func describe(name, help string, labels ...string) *prometheus.Desc {
@@ -135,7 +135,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	g.queues(s.srv.Stats(StatsFilter{}).Topics, maxMetricQueues)
 }
 
-// A gatherer is where metrics of one scrape go.
+// A gatherer receives the metrics of one scrape.
 type gatherer chan<- prometheus.Metric
 
 func (g gatherer) gauge(d *prometheus.Desc, value float64, labels ...string) {
@@ -146,8 +146,8 @@ func (g gatherer) counter(d *prometheus.Desc, value uint64, labels ...string) {
 	g <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(value), labels...)
 }
 
-// queues gives the sums of topics, and the series of the first most queues by name:
-// always the same ones while no topic or channel comes or goes.
+// queues emits the totals over all topics and channels, and individual series for at most most
+// queues, in name order. The selection is stable while no topic or channel is created or deleted.
 func (g gatherer) queues(topics []TopicStats, most int) {
 	var sum struct{ channels, consumers, depth, inFlight, deferred int64 }
 	shown, leftOut := 0, 0

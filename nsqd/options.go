@@ -12,13 +12,12 @@ import (
 	"nsqraft/internal/logline"
 )
 
-// Options configure a Server. Each field names its flag in its tag; the
-// configuration file's key is the flag with '-' turned into '_' unless the tag
-// says otherwise. Names, units and defaults are stock nsqd v1.3.0's, and those of
-// what it documents for later. DefaultOptions gives the defaults, Validate says in
-// one sentence what does not fit.
+// Options configure a Server. The tag of each field names its flag. The key in the configuration
+// file is the flag name with '-' replaced by '_', unless the tag gives another. Names, units and
+// defaults match upstream nsqd v1.3.0, or upstream's documentation for options added later.
+// DefaultOptions returns the defaults, and Validate checks the values.
 type Options struct {
-	// Who and where.
+	// Identity, addresses and peers.
 	NodeID              int64         `flag:"node-id" cfg:"id" usage:"unique node ID used in message IDs, in [0,1024) (default: from a hash of the OS hostname)"`
 	WorkerID            bool          `flag:"worker-id" usage:"accepted for compatibility; has no effect, use --node-id"`
 	TCPAddress          string        `flag:"tcp-address" usage:"<addr>:<port>, or the path of a unix socket, to listen on for TCP clients"`
@@ -47,7 +46,7 @@ type Options struct {
 	SyncEvery       int64         `flag:"sync-every" usage:"number of messages written per fsync; with 1, a publish is acknowledged only after its messages are synced to disk"`
 	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time between a write and its fsync"`
 
-	// Copies.
+	// Message replication.
 	Copies           int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 (experimental) to replicate messages to another nsqd, which delivers them if this host is lost"`
 	CopiesRequired   int           `flag:"copies-required" usage:"number of nsqds that must store a message for its publish to succeed: with 1, publishes succeed even without a replica; with 2, they fail"`
 	TakeoverAfter    time.Duration `flag:"takeover-after" usage:"failover delay: how long after this nsqd disconnects unexpectedly its replica starts delivering its messages; 0 disables automatic failover, which then requires nsqctl nsqd takeover"`
@@ -72,7 +71,7 @@ type Options struct {
 	MaxChannelConsumers    int           `flag:"max-channel-consumers" usage:"maximum number of consumers per channel on this nsqd; 0 means no limit"`
 	MaxConnections         int           `flag:"max-connections" usage:"maximum number of concurrent TCP clients; further connections wait to be accepted"`
 
-	// Accepted for compatibility: time-outs are timers here and nothing is scanned.
+	// Accepted for compatibility: timeouts use timers, so queues are not scanned.
 	QueueScanSelectionCount int `flag:"queue-scan-selection-count" usage:"accepted for compatibility; has no effect, because queues are not scanned"`
 	QueueScanWorkerPoolMax  int `flag:"queue-scan-worker-pool-max" usage:"accepted for compatibility; has no effect, because queues are not scanned"`
 
@@ -97,7 +96,7 @@ type Options struct {
 	E2EPercentiles         Percentiles   `flag:"e2e-processing-latency-percentile" cfg:"e2e_processing_latency_percentiles" usage:"comma-separated percentiles, in (0,1], of the end-to-end latency (from publish to finish) to track"`
 	E2EWindow              time.Duration `flag:"e2e-processing-latency-window-time" usage:"sliding window over which end-to-end latency percentiles are computed"`
 
-	// Log and end.
+	// Logging and shutdown.
 	LogLevel     logline.Level `flag:"log-level" usage:"log level: debug, info, warn, error or fatal"`
 	LogPrefix    string        `flag:"log-prefix" usage:"log message prefix"`
 	LogFormat    string        `flag:"log-format" usage:"log format: stock (plain text, as in upstream NSQ) or json"`
@@ -106,13 +105,13 @@ type Options struct {
 	DrainTimeout time.Duration `flag:"drain-timeout" usage:"maximum duration of a drain, after which nsqd exits and leaves the remaining messages on disk; 0 means no limit"`
 }
 
-// DefaultOptions returns what a flagless nsqd runs with.
+// DefaultOptions returns the options of an nsqd that is started without flags.
 func DefaultOptions() *Options {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "localhost"
 	}
-	// Stock's default id, so that a fleet keeps the ids it has.
+	// Use upstream's default ID, so that migrated nsqds keep their IDs.
 	sum := md5.New()
 	io.WriteString(sum, host)
 	return &Options{

@@ -13,18 +13,19 @@ import (
 	"nsqraft/nsqd/copies"
 )
 
-// A host that loses its power loses what was not synced. An nsqd with copies that is back before it
-// was taken over does not know what that is; its keeper has it, and would drop it for the copies of
-// what is left. So the owner has it deliver everything, as if it had been gone for longer.
+// A power failure loses unsynced writes. A primary that restarts before its failover cannot tell
+// which messages it lost. The replica has them, but would delete them after the primary's resend.
+// The primary therefore asks the replica to deliver everything, as in a normal failover.
 
-// bootIDFile names the boot of the system: it is another after each.
+// bootIDFile contains an ID that changes with each boot of the system.
 const bootIDFile = "/proc/sys/kernel/random/boot_id"
 
-// runningPath holds the id of the boot in which an nsqd with copies runs that has not ended in good order.
+// runningPath returns the path of the file that holds the boot ID while a primary runs. A graceful
+// shutdown removes the file.
 func (s *Server) runningPath() string { return filepath.Join(s.opts.DataPath, "copies.boot") }
 
-// lostPower reports whether the power was cut while this nsqd ran before, with copies. Where boots have no
-// ids, it was not.
+// lostPower reports whether the previous run with --copies=2 ended in a power failure that may have
+// lost writes. It reports false on systems without boot IDs.
 func (s *Server) lostPower() (lost bool, err error) {
 	boot, _ := os.ReadFile(bootIDFile)
 	before, err := os.ReadFile(s.runningPath())
@@ -34,8 +35,9 @@ func (s *Server) lostPower() (lost bool, err error) {
 	return len(boot) > 0 && len(before) > 0 && string(before) != string(boot) && s.opts.SyncEvery > 1, nil
 }
 
-// beginRunning finds out whether the power was cut while this nsqd ran before. If it was, the file stays as it
-// is until its keeper has been asked: another start must know too.
+// beginRunning detects a power failure during the previous run, or else records the current boot
+// ID. After a power failure, the file stays unchanged until the replica has been asked, so that
+// another restart detects the failure too.
 func (s *Server) beginRunning() error {
 	lost, err := s.lostPower()
 	if lost || err != nil {
@@ -46,7 +48,8 @@ func (s *Server) beginRunning() error {
 	return writeFile(s.runningPath(), boot)
 }
 
-// recovered notes that nothing more can be had from the keeper.
+// recovered records that recovery from a power failure is complete, so that no further messages are
+// expected from the replica.
 func (s *Server) recovered() {
 	if !s.powerCut.Load() {
 		return
@@ -59,8 +62,8 @@ func (s *Server) recovered() {
 	s.powerCut.Store(false)
 }
 
-// beginAnew has this nsqd go on as another owner, as its keeper does not answer: once that is back
-// it finds that the one before is gone, and delivers all that it had.
+// beginAnew gives this nsqd a new replication ID because its replica does not respond after a power
+// failure. When the replica returns, it finds the old ID gone and delivers all its messages.
 func (s *Server) beginAnew() {
 	if err := writeFile(s.ownerIDPath(), []byte(s.instance)); err != nil {
 		s.log.Error("failed to store a new replication ID after a power failure; messages lost in the failure will not be recovered from the replica", "err", err)
@@ -72,12 +75,12 @@ func (s *Server) beginAnew() {
 	s.recovered()
 }
 
-// endRunning notes that all is on disk.
+// endRunning records a graceful shutdown. All messages must be on disk.
 func (s *Server) endRunning() error {
 	if s.history != nil {
 		s.closeHistory()
 	}
-	if s.powerCut.Load() { // but what only the keeper has
+	if s.powerCut.Load() { // some messages may still exist only on the replica
 		return nil
 	}
 	err := os.Remove(s.runningPath())
@@ -87,7 +90,7 @@ func (s *Server) endRunning() error {
 	return err
 }
 
-// giveUp has the keeper deliver all that this nsqd had.
+// giveUp asks the replica to take over all messages of this nsqd.
 func (s *Server) giveUp(ctx context.Context, last *cluster.Copy) error {
 	addr, err := s.tcpAddressOf(last.Keeper)
 	if err == nil {
@@ -100,7 +103,8 @@ func (s *Server) giveUp(ctx context.Context, last *cluster.Copy) error {
 	return nil
 }
 
-// take is TAKE ID: an owner that may have lost messages has this nsqd deliver them all.
+// take handles TAKE ID, with which a primary that may have lost messages asks this replica to
+// deliver its whole copy.
 func (c *client) take(params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("TAKE insufficient number of parameters")
@@ -109,7 +113,7 @@ func (c *client) take(params [][]byte) ([]byte, error) {
 		return nil, err
 	}
 	id := string(params[1])
-	err := copies.ErrNotKept // they may be at an nsqd that had this address before
+	err := copies.ErrNotKept // the copy may be on an nsqd that previously had this address
 	if slices.ContainsFunc(c.srv.keeper.List(), func(k cluster.Kept) bool { return k.ID == id }) {
 		err = c.srv.decide(id, nil, true)
 	}

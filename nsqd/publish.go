@@ -10,12 +10,12 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// bodyChunk is the memory made at first for a body that is announced and has not come
-// yet, and about the most that messages of one request share: one that stays keeps no
-// more than that alive.
+// bodyChunk is the initial allocation, in bytes, for a body that was declared but has not arrived
+// yet. It is also the approximate maximum size of a buffer shared by the messages of one request,
+// and so bounds the memory that one long-lived message retains.
 const bodyChunk = 64 << 10
 
-// publish is PUB.
+// publish handles PUB.
 func (c *client) publish(params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("PUB insufficient number of parameters")
@@ -23,7 +23,7 @@ func (c *client) publish(params [][]byte) ([]byte, error) {
 	return c.publishOne("PUB", params[1], 0)
 }
 
-// publishDeferred is DPUB.
+// publishDeferred handles DPUB.
 func (c *client) publishDeferred(params [][]byte) ([]byte, error) {
 	if len(params) < 3 {
 		return nil, invalid("DPUB insufficient number of parameters")
@@ -77,7 +77,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 	return okText, nil
 }
 
-// put publishes to the topic, making it if need be.
+// put publishes to the named topic, and creates it if necessary.
 func (c *client) put(name string, s *shipment, delay time.Duration) error {
 	if c.topic == nil || c.topic.name != name {
 		t, err := c.srv.Topic(name)
@@ -87,7 +87,7 @@ func (c *client) put(name string, s *shipment, delay time.Duration) error {
 		c.topic = t
 	}
 	err := c.topic.publish(s, delay)
-	if errors.Is(err, ErrClosing) { // deleted since: it is made anew, unless all is closing
+	if errors.Is(err, ErrClosing) { // the topic was deleted: recreate it, unless the server is closing
 		if c.topic, err = c.srv.Topic(name); err != nil {
 			return err
 		}
@@ -99,14 +99,14 @@ func (c *client) put(name string, s *shipment, delay time.Duration) error {
 	return err
 }
 
-// publishMany is MPUB.
+// publishMany handles MPUB.
 func (c *client) publishMany(params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("MPUB insufficient number of parameters")
 	}
 	name := string(params[1])
 	if !wire.ValidTopic(name) {
-		// The code twice: clients may look for what stock says.
+		// The code is repeated, as in upstream's text, which clients may match.
 		return nil, refusal("E_BAD_TOPIC", "E_BAD_TOPIC MPUB topic name %q is not valid", name)
 	}
 	if err := c.authorize("MPUB", name, ""); err != nil {
@@ -135,10 +135,10 @@ func (c *client) publishMany(params [][]byte) ([]byte, error) {
 	return okText, nil
 }
 
-// readBatch reads the body of an MPUB behind its size: a count of messages, and each
-// behind a size of its own. Count and sizes say where it ends, as in stock, and not the
-// size of the whole: that is counted in three ways by clients in use. Every *wire.Error
-// is the client's fault.
+// readBatch reads the body of an MPUB after its total size: a message count, followed by
+// size-prefixed messages. As in upstream nsqd, the count and the message sizes determine where the
+// body ends. The total size is not used, because existing clients compute it in three different
+// ways. Every *wire.Error indicates a client error.
 func readBatch(r *bufio.Reader, o *Options) (*shipment, error) {
 	count, err := readSize(r)
 	if err != nil {
@@ -179,10 +179,10 @@ func readSize(r *bufio.Reader) (int32, error) {
 	return n, nil
 }
 
-// readBytes reads n bytes. Memory is made as they come.
+// readBytes reads n bytes, and allocates memory only as the data arrives.
 func readBytes(r *bufio.Reader, n int) ([]byte, error) { return readBehind(r, 0, n) }
 
-// readBehind is readBytes with so many bytes before them, which are zero.
+// readBehind is like readBytes, but precedes the data with header zero bytes.
 func readBehind(r *bufio.Reader, header, n int) ([]byte, error) {
 	n += header
 	body := make([]byte, min(n, bodyChunk))

@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// A ring is a queue of messages in memory. Its zero value is empty. It has places for no
-// more than about twice the parcels that it holds.
+// A ring is an in-memory FIFO queue of messages. Its buffer grows and shrinks with the number of
+// parcels that it holds. The zero value is empty.
 type ring struct {
 	buf     []parcel // its length is a power of two, or 0
-	head    int      // index of the first
+	head    int      // index of the first parcel
 	parcels int
 	count   int // of messages
 }
@@ -18,7 +18,7 @@ const minRing = 16
 
 func (r *ring) len() int { return r.count }
 
-// push appends the messages of a parcel, of one at least.
+// push appends a parcel, which must hold at least one message.
 func (r *ring) push(p parcel) {
 	r.count += p.count
 	if r.parcels > 0 && r.buf[(r.head+r.parcels-1)&(len(r.buf)-1)].join(&p) {
@@ -37,7 +37,7 @@ func (r *ring) pushAll(batch []parcel) {
 	}
 }
 
-// insert queues messages behind the first n.
+// insert queues messages after the first n.
 func (r *ring) insert(n int, messages []*Message) {
 	ahead := r.popSome(n)
 	if need := r.parcels + len(ahead) + len(messages); need > len(r.buf) {
@@ -77,7 +77,7 @@ func (r *ring) popLast(n int) (batch []parcel) {
 	return batch
 }
 
-// pop returns the first message, nil if there is none.
+// pop removes and returns the first message, or nil if the ring is empty.
 func (r *ring) pop() *Message {
 	if r.count == 0 {
 		return nil
@@ -95,7 +95,7 @@ func (r *ring) pop() *Message {
 	return m
 }
 
-// popSome removes and returns messages from the head: up to n, and one at least if there is any.
+// popSome removes and returns up to n messages from the head.
 func (r *ring) popSome(n int) (batch []parcel) {
 	for n > 0 && r.count > 0 {
 		p := r.buf[r.head]
@@ -134,7 +134,7 @@ func (r *ring) take() []parcel {
 	return batch
 }
 
-// all returns all messages, in order, which stay.
+// all returns all messages in order, without removing them.
 func (r *ring) all() []parcel {
 	batch := make([]parcel, r.parcels)
 	n := copy(batch, r.buf[r.head:min(len(r.buf), r.head+r.parcels)])
@@ -142,7 +142,7 @@ func (r *ring) all() []parcel {
 	return batch
 }
 
-// first returns up to n messages from the head, which stay.
+// first returns up to n messages from the head, without removing them.
 func (r *ring) first(n int) []*Message {
 	some, _ := split(r.all(), n)
 	messages := make([]*Message, 0, min(n, r.count))

@@ -28,17 +28,17 @@ import (
 )
 
 var (
-	// ErrClosing is returned for what would begin something new on a server, topic or
-	// channel that is being closed, drained or deleted.
+	// ErrClosing is returned for new operations on a server, topic or channel that is being closed,
+	// drained or deleted.
 	ErrClosing = errors.New("exiting")
 
-	// ErrTopicNotFound and ErrChannelNotFound are returned for names nothing is
-	// called by.
+	// ErrTopicNotFound and ErrChannelNotFound are returned if no topic or channel has the given
+	// name.
 	ErrTopicNotFound   = errors.New("topic not found")
 	ErrChannelNotFound = errors.New("channel not found")
 )
 
-// A Server is one nsqd: its topics, its listeners and its links to the lookupds.
+// A Server is one nsqd: its topics, its listeners and its connections to the nsqlookupds.
 type Server struct {
 	// Read-only after New.
 	opts      *Options
@@ -52,7 +52,7 @@ type Server struct {
 	reserve   *reserve // nil if no message is kept in memory only
 	failed    chan error
 	drained   chan struct{}
-	stopping  context.Context // ends when Close begins
+	stopping  context.Context // cancelled when Close begins
 	stop      context.CancelFunc
 
 	// Set by Open, read-only afterwards.
@@ -64,23 +64,23 @@ type Server struct {
 	http    httpServers
 	statsd  statsd
 
-	background sync.WaitGroup // everything that Close waits for besides
+	background sync.WaitGroup // the other goroutines that Close waits for
 	retrying   atomic.Bool    // see retryPumps
 	draining   atomic.Bool
-	handOver   atomic.Bool           // the keeper of copies is to have what is left
+	handOver   atomic.Bool           // the remaining messages go to the replica at shutdown
 	learning   atomic.Bool           // see learn
 	diskFree   atomic.Pointer[int64] // see watchDisk; nil: unknown
 	closed     sync.Once
 	closeErr   error
 
 	sender   *copies.Sender                                           // nil without --copies=2
-	powerCut atomic.Bool                                              // and the keeper was not asked yet: see beginRunning
-	opened   chan struct{}                                            // closed when all listen
-	untold   sync.Map                                                 // by id of an owner, Keeper.Names: see tellTaken
-	ownerID  string                                                   // under which copies are kept
-	keptBy   string                                                   // HTTP address of the last who had all; of the goroutine that runs sender
-	onlyHere bool                                                     // all other nsqds are on this host, and the log says so; also of that goroutine
-	dial     func(ctx context.Context, addr string) (net.Conn, error) // other nsqds
+	powerCut atomic.Bool                                              // a power failure was detected, and the replica was not asked yet: see beginRunning
+	opened   chan struct{}                                            // closed when all listeners are open
+	untold   sync.Map                                                 // Keeper.Names by primary ID: see tellTaken
+	ownerID  string                                                   // this nsqd's replication ID
+	keptBy   string                                                   // HTTP address of the last complete replica; owned by the goroutine that runs sender
+	onlyHere bool                                                     // it was logged that all candidate replicas are on this host; owned by the same goroutine
+	dial     func(ctx context.Context, addr string) (net.Conn, error) // connects to other nsqds
 	registry func(method, path string, query url.Values, answer any) error
 	keeper   *copies.Keeper
 	history  *lineage.History // nil without --copies=2
@@ -91,15 +91,14 @@ type Server struct {
 
 	mu     sync.RWMutex
 	topics map[string]*Topic
-	busy   map[string]struct{} // topics that are being made or deleted
-	free   *sync.Cond          // on mu: busy has changed
-	shut   bool                // no topic is made any more
+	busy   map[string]struct{} // topics that are being created or deleted
+	free   *sync.Cond          // uses mu; broadcast when busy changes
+	shut   bool                // no more topics may be created
 
 	copyEpoch uint64 // see Server.unfinished
 }
 
-// New returns a Server that holds no resources until Open. The options are those
-// that Validate has accepted.
+// New returns a Server that holds no resources until Open. opts must have passed Validate.
 func New(opts *Options, log hclog.Logger) *Server {
 	if log == nil {
 		log = hclog.NewNullLogger()
@@ -134,11 +133,11 @@ func New(opts *Options, log hclog.Logger) *Server {
 // experimentTopology is a value of --enable-experiment.
 const experimentTopology = "topology-aware-consumption"
 
-// clock returns ns since the server was made, by the monotonic clock.
+// clock returns the monotonic time since New, in nanoseconds.
 func (s *Server) clock() int64 { return int64(time.Since(s.started)) }
 
-// Open takes what the data path holds, listens, and begins to serve. After an error
-// nothing is left running.
+// Open loads the data directory, opens the listeners and starts serving. After an error, nothing is
+// left running.
 func (s *Server) Open() (err error) {
 	defer func() {
 		if err != nil {
@@ -160,7 +159,7 @@ func (s *Server) Open() (err error) {
 	return nil
 }
 
-// takeOver makes what the data path holds the server's, and keeps it there.
+// takeOver locks and loads the data directory, and starts the goroutines that maintain it.
 func (s *Server) takeOver() (err error) {
 	if s.opts.DataPath == "" {
 		if s.opts.DataPath, err = os.Getwd(); err != nil {
@@ -208,7 +207,7 @@ func (s *Server) listen() error {
 	return nil
 }
 
-// accept serves the TCP clients that ln has.
+// accept starts serving the TCP clients of ln.
 func (s *Server) accept(ln net.Listener) {
 	s.log.Info("TCP: listening on " + ln.Addr().String())
 	s.tcpAddr = ln.Addr()
@@ -220,20 +219,21 @@ func (s *Server) accept(ln net.Listener) {
 	})
 }
 
-// fail tells Failed's reader of an error after which the process must not go on.
+// fail reports a fatal error through Failed.
 func (s *Server) fail(err error) {
 	select {
 	case s.failed <- err:
-	default: // the first ones will do
+	default: // the earlier errors are sufficient
 	}
 }
 
-// Failed gives the errors after which the process must not go on, such as a
-// listener's.
+// Failed returns a channel of fatal errors, such as the failure of a listener. The process must
+// exit after receiving one.
 func (s *Server) Failed() <-chan error { return s.failed }
 
-// Close stops what Open started, in reverse; every message that is left is on disk
-// when it returns. It may be called more than once and returns the first error.
+// Close stops everything that Open started, in reverse order. All remaining messages are on disk
+// when it returns. It may be called more than once, and always returns the result of the first
+// call.
 func (s *Server) Close() error {
 	s.closed.Do(func() { s.closeErr = s.close() })
 	return s.closeErr
@@ -246,7 +246,7 @@ func (s *Server) close() error {
 	}
 	s.stop()
 	s.closeStatsd()
-	// First of all the lookupds hear of it: nobody new shall come.
+	// Unregister first, so that no new clients are directed here.
 	s.links.Close()
 	if s.tcp != nil {
 		s.log.Info("TCP: closing " + s.tcpAddr.String())
@@ -279,7 +279,7 @@ func (s *Server) close() error {
 	return errors.Join(errs...)
 }
 
-// closeTopics writes nsqd.dat and the messages.
+// closeTopics writes nsqd.dat and all messages to disk, and closes the topics.
 func (s *Server) closeTopics() error {
 	s.mu.Lock()
 	s.shut = true
@@ -289,11 +289,11 @@ func (s *Server) closeTopics() error {
 	topics := slices.Collect(maps.Values(s.topics))
 	s.mu.Unlock()
 	var errs []error
-	if s.metadata.loaded.Load() { // else it would be lost
+	if s.metadata.loaded.Load() { // otherwise this would overwrite a file that was not loaded
 		errs = append(errs, s.save())
 	}
 	s.log.Info("NSQ: closing topics")
-	// All is written before anything is synced: who kills nsqd now loses nothing.
+	// Write all messages before syncing any, so that a kill during the slow fsyncs loses nothing.
 	errs = append(errs, together(topics, func(t *Topic) error {
 		t.shut()
 		return t.flush()
@@ -302,11 +302,11 @@ func (s *Server) closeTopics() error {
 	return errors.Join(errs...)
 }
 
-// closers bounds how many topics are closed at the same time, and how many channels
-// of each: closing syncs files, and many at once cost little more than one.
+// closers bounds how many topics, and how many channels of each topic, are closed concurrently.
+// Closing syncs files, and concurrent fsyncs cost little more than one.
 const closers = 16
 
-// together calls f for each of list, a few at the same time.
+// together calls f for each element of list, up to closers at a time, and joins the errors.
 func together[T any](list []T, f func(T) error) error {
 	errs := make([]error, len(list))
 	slots := make(chan struct{}, closers)
@@ -322,19 +322,19 @@ func together[T any](list []T, f func(T) error) error {
 	return errors.Join(errs...)
 }
 
-// Reload reads the certificates anew. After an error the old ones are still used.
+// Reload reads the certificates again. After an error, the old ones remain in use.
 func (s *Server) Reload() error {
 	err := s.certs.reload()
 	s.certs.warn(s.log)
 	return err
 }
 
-// Health returns what is wrong since a queue on disk failed or the data path was lost,
-// nil if nothing is. It stays until a write to the same queue has succeeded, or the data
-// path is there again.
+// Health returns nil if the server is healthy, and otherwise an error that describes a failed disk
+// queue or a lost data directory. The error persists until a write to the same queue succeeds or
+// the directory returns.
 func (s *Server) Health() error { return s.health.err() }
 
-// healthText is the health as NSQ shows it.
+// healthText returns the health in the format of /stats.
 func (s *Server) healthText() string {
 	if err := s.Health(); err != nil {
 		return "NOK - " + err.Error()
@@ -345,18 +345,17 @@ func (s *Server) healthText() string {
 // StartTime returns when New was called.
 func (s *Server) StartTime() time.Time { return s.started }
 
-// TCPAddr returns where the server listens for TCP clients.
+// TCPAddr returns the address of the TCP listener.
 func (s *Server) TCPAddr() net.Addr { return s.tcpAddr }
 
-// HTTPAddr and HTTPSAddr return where the server listens for HTTP clients, nil if
-// it does not.
+// HTTPAddr and HTTPSAddr return the address of the listener, or nil if it is disabled.
 func (s *Server) HTTPAddr() net.Addr  { return s.http.plainAddr() }
 func (s *Server) HTTPSAddr() net.Addr { return s.http.secureAddr() }
 
-// tlsConfig returns nil if there is no certificate.
+// tlsConfig returns the TLS configuration for clients, or nil if there is no certificate.
 func (s *Server) tlsConfig() *tls.Config { return s.certs.server() }
 
-// identity returns what lookupds are told.
+// identity returns the IDENTIFY body for the nsqlookupds.
 func (s *Server) identity() wire.Identity {
 	host, err := os.Hostname()
 	if err != nil {
@@ -377,7 +376,7 @@ func (s *Server) identity() wire.Identity {
 	}
 }
 
-// state is what the lookupds are to know of this nsqd beside its registrations.
+// state returns the state reported to the nsqlookupds: draining, failing, or "" if healthy.
 func (s *Server) state() string {
 	switch {
 	case s.Draining():
@@ -388,8 +387,8 @@ func (s *Server) state() string {
 	return ""
 }
 
-// registrations returns all topics and channels, as lookupds are to know them: of one that
-// drains none.
+// registrations returns the topics and channels to register with the nsqlookupds. A draining nsqd
+// has none.
 func (s *Server) registrations() []lookup.Registration {
 	if s.Draining() {
 		return nil
@@ -404,14 +403,14 @@ func (s *Server) registrations() []lookup.Registration {
 	return all
 }
 
-// sorted returns the topics by name.
+// sorted returns the topics, sorted by name.
 func (s *Server) sorted() []*Topic {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return byName(s.topics)
 }
 
-// sorted returns the channels by name.
+// sorted returns the channels, sorted by name.
 func (t *Topic) sorted() []*Channel {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -426,16 +425,16 @@ func byName[T any](m map[string]T) []T {
 	return list
 }
 
-// FindTopic returns nil if there is none.
+// FindTopic returns the named topic, or nil if it does not exist.
 func (s *Server) FindTopic(name string) *Topic {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.topics[name]
 }
 
-// Topic returns the topic called name, a valid name, and makes it if there is none:
-// then it begins with the channels that the lookupds know of it, and messages wait
-// in it until they have answered or are late.
+// Topic returns the named topic, and creates it if necessary. name must be valid. A new topic
+// starts with the channels that the nsqlookupds list for it, and holds its messages until they
+// respond or time out.
 func (s *Server) Topic(name string) (*Topic, error) {
 	if t := s.FindTopic(name); t != nil {
 		return t, nil
@@ -488,8 +487,8 @@ func (s *Server) isBusy(name string) bool {
 	return busy
 }
 
-// DeleteTopic removes the topic, its channels and all their messages, and ends their
-// clients. ErrTopicNotFound if there is none.
+// DeleteTopic deletes the topic, its channels and all their messages, and disconnects their
+// consumers. It returns ErrTopicNotFound if the topic does not exist.
 func (s *Server) DeleteTopic(name string) error {
 	s.mu.Lock()
 	t, ok := s.topics[name]
@@ -504,7 +503,7 @@ func (s *Server) DeleteTopic(name string) error {
 	return s.discard(t)
 }
 
-// forsake removes the topic, unless a channel has come to it, or it is gone.
+// forsake deletes an ephemeral topic, unless it has a channel again or was already deleted.
 func (s *Server) forsake(t *Topic) error {
 	s.mu.Lock()
 	unused := !s.shut && s.topics[t.name] == t && t.closeUnused()
@@ -518,15 +517,15 @@ func (s *Server) forsake(t *Topic) error {
 	return s.discard(t)
 }
 
-// detach takes the topic off the server; its name stays in use until discard is done with
-// it. mu is held.
+// detach removes the topic from the server's map. Its name stays reserved until discard finishes.
+// mu is held.
 func (s *Server) detach(t *Topic) {
 	s.metadata.version.Add(1)
 	delete(s.topics, t.name)
 	s.busy[t.name] = struct{}{}
 }
 
-// discard deletes what a topic that was detached has.
+// discard deletes the channels and messages of a detached topic, and frees its name.
 func (s *Server) discard(t *Topic) error {
 	s.log.Info("TOPIC(" + t.name + "): deleting")
 	err := t.remove()
@@ -539,8 +538,8 @@ func (s *Server) discard(t *Topic) error {
 	return err
 }
 
-// memoryFor returns how many messages a topic or channel may have in memory only that
-// has the store, or nil.
+// memoryFor returns the limit on memory-only messages for a topic or channel with the given store,
+// which is nil for an ephemeral queue.
 func (s *Server) memoryFor(store *store) int64 {
 	switch {
 	case store == nil:
@@ -551,14 +550,13 @@ func (s *Server) memoryFor(store *store) int64 {
 	return s.opts.durability().inMemory(s.opts.MemQueueSize)
 }
 
-// openStore opens what the topic or channel called name keeps on disk; for letGo see the
-// function of this name.
+// openStore opens the store of the named topic or channel. For letGo, see the function openStore.
 func (s *Server) openStore(name string, letGo func()) (*store, error) {
 	return openStore(s.opts, name, letGo, &s.health, s.reserve, s.log)
 }
 
-// retryPumps lets the topics whose channels could not take their messages try again
-// in a while.
+// retryPumps restarts the pumps of all topics after readRetry. It is called when a topic has failed
+// to move messages to its channels.
 func (s *Server) retryPumps() {
 	if s.retrying.Swap(true) {
 		return

@@ -8,11 +8,11 @@ import (
 	"nsqraft/internal/cluster"
 )
 
-// Stats are what an nsqd knows of its topics and clients at one time. The JSON is
-// that of /stats in stock nsqd v1.3.0.
+// Stats is a snapshot of an nsqd's topics and clients. Its JSON encoding matches /stats in upstream
+// nsqd v1.3.0.
 type Stats struct {
 	Version   string        `json:"version"`
-	Health    string        `json:"health"` // "OK", or "NOK - " and what is wrong
+	Health    string        `json:"health"` // "OK", or "NOK - " followed by the error
 	StartTime int64         `json:"start_time"`
 	Topics    []TopicStats  `json:"topics"`
 	Memory    *MemoryStats  `json:"memory,omitempty"`
@@ -21,11 +21,11 @@ type Stats struct {
 	Copies *cluster.OwnCopies `json:"copies,omitempty"` // with --copies=2
 }
 
-// TopicStats are those of one topic, with its channels by name.
+// TopicStats holds the statistics of one topic and its channels, which are sorted by name.
 type TopicStats struct {
 	Name         string         `json:"topic_name"`
 	Channels     []ChannelStats `json:"channels"`
-	Depth        int64          `json:"depth"` // in memory and on disk, not given to channels yet
+	Depth        int64          `json:"depth"` // messages in memory and on disk that were not yet passed to the channels
 	BackendDepth int64          `json:"backend_depth"`
 	MessageCount uint64         `json:"message_count"`
 	MessageBytes uint64         `json:"message_bytes"`
@@ -33,7 +33,7 @@ type TopicStats struct {
 	E2ELatency   LatencyStats   `json:"e2e_processing_latency"`
 }
 
-// ChannelStats are those of one channel.
+// ChannelStats holds the statistics of one channel.
 type ChannelStats struct {
 	Name          string        `json:"channel_name"`
 	Depth         int64         `json:"depth"`
@@ -45,8 +45,8 @@ type ChannelStats struct {
 	TimeoutCount  uint64        `json:"timeout_count"`
 	FinishCount   uint64        `json:"-"`
 	ClientCount   int           `json:"client_count"`
-	UnreadyCount  int           `json:"unready_client_count,omitempty"` // clients at RDY 0; 0 unless it was asked for
-	Clients       []ClientStats `json:"clients"`                        // nil when they were not asked for
+	UnreadyCount  int           `json:"unready_client_count,omitempty"` // clients at RDY 0; set only with StatsFilter.Unready
+	Clients       []ClientStats `json:"clients"`                        // nil without StatsFilter.Clients
 	Paused        bool          `json:"paused"`
 	E2ELatency    LatencyStats  `json:"e2e_processing_latency"`
 
@@ -55,7 +55,7 @@ type ChannelStats struct {
 	GlobalCount      uint64 `json:"global_msg_count,omitempty"`
 }
 
-// ClientStats are those of one consumer or producer.
+// ClientStats holds the statistics of one consumer or producer.
 type ClientStats struct {
 	ClientID        string `json:"client_id"`
 	Hostname        string `json:"hostname"`
@@ -87,19 +87,19 @@ type ClientStats struct {
 	TLSNegotiatedProtocolIsMutual bool   `json:"tls_negotiated_protocol_is_mutual"`
 }
 
-// PubCount says how many messages a client has published to a topic.
+// PubCount is the number of messages that a client has published to a topic.
 type PubCount struct {
 	Topic string `json:"topic"`
 	Count uint64 `json:"count"`
 }
 
-// LatencyStats are percentiles of the time from publish to finish.
+// LatencyStats holds percentiles of the time from publish to finish.
 type LatencyStats struct {
 	Count       int                  `json:"count"`
-	Percentiles []map[string]float64 `json:"percentiles"` // of quantile and value (ns); nil if none are kept
+	Percentiles []map[string]float64 `json:"percentiles"` // keys "quantile" and "value" (ns); nil if none are configured
 }
 
-// MemoryStats are the Go runtime's: sizes in bytes, pauses in microseconds.
+// MemoryStats holds the Go runtime's statistics. Sizes are in bytes, and pauses in microseconds.
 type MemoryStats struct {
 	HeapObjects       uint64 `json:"heap_objects"`
 	HeapIdleBytes     uint64 `json:"heap_idle_bytes"`
@@ -119,11 +119,12 @@ type StatsFilter struct {
 	Unready        bool   // with ChannelStats.UnreadyCount
 }
 
-// Stats returns topics and channels by name. Memory is left out.
+// Stats returns the statistics that f selects, with topics and channels sorted by name. It leaves
+// Memory nil.
 func (s *Server) Stats(f StatsFilter) Stats {
 	stats := Stats{Version: Version, Health: s.healthText(), StartTime: s.started.Unix(), Copies: s.ownCopies()}
 	if f.Topic == "" {
-		stats.Topics = []TopicStats{} // and null if the one that was asked for is not there
+		stats.Topics = []TopicStats{} // stays null in JSON if a requested topic does not exist
 	}
 	for _, t := range s.sorted() {
 		if f.Topic != "" && f.Topic != t.name {
@@ -131,7 +132,7 @@ func (s *Server) Stats(f StatsFilter) Stats {
 		}
 		if f.Channel != "" && t.FindChannel(f.Channel) == nil {
 			if stats.Topics == nil {
-				stats.Topics = []TopicStats{} // as stock
+				stats.Topics = []TopicStats{} // as in upstream nsqd
 			}
 			continue
 		}
@@ -154,7 +155,7 @@ func (t *Topic) stats(f StatsFilter) TopicStats {
 	}
 	latency := latencyStats(t.server.opts, all)
 	if len(channels) == 0 {
-		latency = LatencyStats{} // there is nothing to have percentiles of
+		latency = LatencyStats{} // without channels, there are no samples
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -170,14 +171,14 @@ func (t *Topic) stats(f StatsFilter) TopicStats {
 	}
 }
 
-// stats adds the channel's latencies to those of its topic.
+// stats returns the channel's statistics, and merges its latency samples into topic.
 func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 	own := newStream(c.server.opts)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.latency.mergeInto(own)
 	c.latency.mergeInto(topic)
-	later := c.backlog.later(time.Now().UnixNano()) // nobody waits for these, though they are in the queue
+	later := c.backlog.later(time.Now().UnixNano()) // deferred messages on disk count as deferred, not as depth
 	stats := ChannelStats{
 		Name:             c.name,
 		Depth:            c.backlog.depth() - later,
@@ -211,14 +212,14 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 	return stats
 }
 
-// count fills in what the channel knows of a client.
+// count adds the consumer's message counts to stats.
 func (c *Channel) count(co *consumer, stats *ClientStats) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co.count(stats)
 }
 
-// count does that with the channel's mutex held.
+// count is Channel.count for a caller that holds the channel's mutex.
 func (co *consumer) count(stats *ClientStats) {
 	stats.ReadyCount, stats.InFlightCount = co.ready, co.inFlight
 	stats.MessageCount, stats.FinishCount, stats.RequeueCount = co.delivered, co.finished, co.requeued

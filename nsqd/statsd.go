@@ -14,11 +14,11 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// statsdDial bounds what looking up the daemon's name may take.
+// statsdDial is the timeout for resolving the statsd daemon's name.
 const statsdDial = time.Second
 
-// A statsd pushes statistics to a statsd daemon over UDP, with stock's keys, once
-// every interval. The zero value is closed.
+// A statsd pushes statistics to a statsd daemon over UDP once per interval, using upstream's keys.
+// The zero value is closed.
 type statsd struct {
 	// Set by openStatsd.
 	opts   *Options
@@ -35,8 +35,8 @@ type statsd struct {
 	lastCount uint32 // of garbage collections
 }
 
-// openStatsd begins to push, if there is somebody to push to. The HTTP port must be
-// known: it is part of the keys.
+// openStatsd starts pushing if --statsd-address is set. The HTTP listener must be open, because its
+// port is part of the keys.
 func (s *Server) openStatsd() {
 	if s.opts.StatsdAddress == "" {
 		return
@@ -49,8 +49,8 @@ func (s *Server) openStatsd() {
 	p.wg.Go(func() { p.run(ctx) })
 }
 
-// closeStatsd stops pushing; what is being pushed goes out at once. It may be called
-// twice, and on a Server that was not opened.
+// closeStatsd stops pushing. A push in progress sends its remaining packets immediately. It may be
+// called twice, and on a Server that was not opened.
 func (s *Server) closeStatsd() {
 	if s.statsd.cancel != nil {
 		s.statsd.cancel()
@@ -73,8 +73,8 @@ func (p *statsd) run(ctx context.Context) {
 	}
 }
 
-// push sends the statistics of now and of the interval that is over, spread over the
-// next but for its last second.
+// push sends the current gauges and the counters of the past interval. The packets are spread over
+// the next interval: see statsdSpread.
 func (p *statsd) push(ctx context.Context) {
 	dialer := net.Dialer{Timeout: statsdDial}
 	conn, err := dialer.DialContext(ctx, "udp", p.opts.StatsdAddress)
@@ -85,17 +85,18 @@ func (p *statsd) push(ctx context.Context) {
 	defer conn.Close()
 	p.log.Info("STATSD: pushing stats to " + p.opts.StatsdAddress)
 	spread(ctx, p.packets(), statsdSpread(p.opts.StatsdInterval), func(packet []byte) {
-		conn.Write(packet) // nobody may be listening: UDP promises nothing
+		conn.Write(packet) // UDP is best effort, so errors are ignored
 	})
 }
 
-// statsdSpread returns the time over which packets are spread: all but a second, as
-// in stock, or half of an interval too short for that.
+// statsdSpread returns the time over which the packets of one push are spread: the interval less
+// one second, as in upstream nsqd, but at least half the interval.
 func statsdSpread(interval time.Duration) time.Duration {
 	return max(interval-time.Second, interval/2)
 }
 
-// spread calls send for each packet, evenly over d, or at once when ctx has ended.
+// spread calls send for each packet, evenly spaced over d. Once ctx is done, it sends the rest
+// immediately.
 func spread(ctx context.Context, packets [][]byte, d time.Duration, send func([]byte)) {
 	for i, packet := range packets {
 		if i > 0 {
@@ -110,8 +111,7 @@ func spread(ctx context.Context, packets [][]byte, d time.Duration, send func([]
 	}
 }
 
-// packets returns what one push sends, and notes what the next one is the difference
-// to.
+// packets returns the packets of one push, and saves the counters as the baseline for the next.
 func (p *statsd) packets() [][]byte {
 	lines := statsdLines{prefix: p.prefix, size: p.opts.StatsdUDPPacketSize}
 	stats := p.stats()
@@ -125,8 +125,8 @@ func (p *statsd) packets() [][]byte {
 	return lines.packets
 }
 
-// statsdLines are lines in packets of at most size bytes, each line with its newline.
-// One that is longer has a packet for itself.
+// statsdLines packs newline-terminated lines into packets of at most size bytes. A longer line gets
+// a packet of its own.
 type statsdLines struct {
 	prefix  string
 	size    int
@@ -147,7 +147,8 @@ func (l *statsdLines) add(key, value, kind string) {
 	l.packets[last] = append(l.packets[last], line...)
 }
 
-// queues adds topics and channels; counters as what they have grown by since last.
+// queues adds the metrics of topics and their channels. Counters are sent as their increase since
+// last.
 func (l *statsdLines) queues(topics, last []TopicStats, excludeEphemeral bool) {
 	before := make(map[string]*TopicStats, len(last))
 	for i := range last {
@@ -217,8 +218,8 @@ func (l *statsdLines) memory(m *MemoryStats, lastCount uint32) {
 	l.count("mem.gc_runs", uint64(m.GCTotalRuns-lastCount))
 }
 
-// grown returns what a counter has grown by since it was last. One that has shrunk
-// is another's: of a topic or channel that was deleted and made anew.
+// grown returns the increase of a counter from last to now. A counter that has decreased was reset,
+// because its topic or channel was deleted and recreated.
 func grown(now, last uint64) uint64 {
 	if now < last {
 		return now
@@ -226,9 +227,9 @@ func grown(now, last uint64) uint64 {
 	return now - last
 }
 
-// statsdPrefix returns what all keys begin with: the option, with the broadcast
-// address and HTTP port, dots and colons turned into _, for each %s in it, and a dot
-// at its end. It is empty if the option is.
+// statsdPrefix returns the prefix of all keys. It is --statsd-prefix with a trailing dot, in which
+// each %s is replaced by the broadcast address and HTTP port, with dots and colons turned into
+// underscores. It is empty if the option is empty.
 func statsdPrefix(o *Options, http net.Addr) string {
 	if o.StatsdPrefix == "" {
 		return ""

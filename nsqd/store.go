@@ -11,19 +11,18 @@ import (
 	"nsqraft/nsqd/diskqueue"
 )
 
-// readBatch bounds what one read takes from a queue on disk.
+// readMessages and readSizeLimit bound the messages and bytes of one read from a disk queue.
 const (
 	readMessages  = 256
 	readSizeLimit = 256 << 10
 )
 
-// maxStoredBody is the least limit for the body of a message on disk: one that was
-// accepted under a larger --max-msg-size than today's is no damage.
+// maxStoredBody is the lowest limit on the body size of a stored message, in bytes. It keeps a
+// message that was accepted under a larger --max-msg-size from being treated as corrupt.
 const maxStoredBody = 64 << 20
 
-// A store keeps on disk the messages of one topic or channel for which there is no
-// room in memory: a queue of messages, in stock's format, and beside it until when
-// those of them are deferred that are.
+// A store holds the on-disk messages of one topic or channel. It consists of a disk queue in
+// upstream's format and a file with the deadlines of the deferred messages.
 type store struct {
 	name    string
 	queue   *diskqueue.Queue
@@ -32,8 +31,8 @@ type store struct {
 	reserve *reserve // may be nil
 }
 
-// openStore opens the store called name in the server's data path. Before the disk lets
-// go of messages that are done with, letGo is called, if it is not nil.
+// openStore opens the named store in the data directory. If letGo is not nil, it is called before
+// the disk queue permanently releases finished messages.
 func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log hclog.Logger) (*store, error) {
 	s := &store{name: name, health: h, reserve: r}
 	var err error
@@ -51,7 +50,7 @@ func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log
 		Plausible:       plausible,
 		Log:             log,
 		Failed: func(err error) {
-			// What is damaged was reported and is passed over; the queue is well.
+			// Corrupt data was logged and is skipped, so the queue remains healthy.
 			if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
 				h.failed(name, err)
 			} else if h.damaged != nil {
@@ -68,15 +67,15 @@ func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log
 
 var frames = sync.Pool{New: func() any { return new([]byte) }}
 
-// maxPooled bounds the buffers that are kept for the next batch.
+// maxPooled is the capacity in bytes of the largest buffer that is kept for reuse.
 const maxPooled = 1 << 20
 
-// put appends the messages, all or none. What goes wrong is the health of the
-// server until a put to the same store succeeds.
+// put appends all of the messages or none. A failure makes the server unhealthy until a put to the
+// same store succeeds.
 func (s *store) put(batch []parcel) (err error) {
 	defer func() {
 		if err != nil {
-			closed := errors.Is(err, diskqueue.ErrClosed) // deleted meanwhile: nobody is ill
+			closed := errors.Is(err, diskqueue.ErrClosed) // deleted concurrently, which is not a health problem
 			err = fmt.Errorf("write to the disk queue of %s: %w", s.name, err)
 			if !closed {
 				s.health.failed(s.name, err)
@@ -89,7 +88,7 @@ func (s *store) put(batch []parcel) (err error) {
 	if err := s.until.add(batch); err != nil {
 		return err
 	}
-	if len(batch) == 1 && batch[0].single == nil { // packed as the disk has it
+	if len(batch) == 1 && batch[0].single == nil { // already in the disk format
 		return s.queue.PutFrames(batch[0].frames, batch[0].count)
 	}
 	buf := frames.Get().(*[]byte)
@@ -106,8 +105,8 @@ func (s *store) put(batch []parcel) (err error) {
 	return s.queue.PutFrames(b, countOf(batch))
 }
 
-// accept is put for messages that are on no disk yet: while the data path is lost it takes
-// none, for they would be gone with the process.
+// accept is put for messages that are not on disk yet. It fails while the data directory is lost,
+// because the written messages would vanish when the process exits.
 func (s *store) accept(batch []parcel) error {
 	if err := s.health.lost(); err != nil {
 		return fmt.Errorf("write to the disk queue of %s: %w", s.name, err)
@@ -115,8 +114,8 @@ func (s *store) accept(batch []parcel) error {
 	return s.put(batch)
 }
 
-// forget drops the deadlines of messages that put has not taken, unless they are on
-// disk already.
+// forget drops the deadlines of messages that put failed to write, unless they already have a
+// record on disk.
 func (s *store) forget(batch []parcel) {
 	for _, p := range batch {
 		if m := p.single; m != nil && m.notBefore != 0 {
@@ -128,8 +127,8 @@ func (s *store) forget(batch []parcel) {
 	}
 }
 
-// next returns some of the messages from the head of the queue; none is no error. They
-// stay on disk until the queue is told to release them.
+// next reads a batch of messages from the head of the queue. An empty batch is not an error. The
+// messages stay on disk until they are released.
 func (s *store) next() ([]*Message, error) {
 	bodies, err := s.queue.Next(readMessages, readSizeLimit)
 	if err != nil {
@@ -145,10 +144,10 @@ func (s *store) next() ([]*Message, error) {
 	for i, b := range bodies {
 		m := newMessage()
 		if err := m.decode(b); err != nil {
-			return nil, err // the queue returns nothing that is shorter than a header
+			return nil, err // not expected: the queue enforces a minimum length
 		}
 		if anyDeferred {
-			m.notBefore = s.until.read(m.ID) // which stays, as the message does
+			m.notBefore = s.until.read(m.ID) // the deadline stays stored as long as the message does
 		}
 		batch[i] = m
 	}
@@ -163,7 +162,7 @@ func (s *store) empty() error {
 
 // remove drops all messages and the files.
 func (s *store) remove() error {
-	s.health.succeeded(s.name) // what is not there any more is not ill
+	s.health.succeeded(s.name) // a deleted store must not keep the server unhealthy
 	err := s.queue.Delete()
 	s.until.clear()
 	if closed := s.until.close(); err == nil {

@@ -15,8 +15,8 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 )
 
-// A Topic copies each message published to it into every one of its channels. What
-// is published while it has none, or is paused, waits in the topic.
+// A Topic copies each published message to all of its channels. While it has no channels or is
+// paused, it queues the messages itself.
 type Topic struct {
 	// Read-only.
 	name         string
@@ -27,26 +27,26 @@ type Topic struct {
 	messages, bytes atomic.Uint64 // published
 	packer          packer
 
-	// Publishes that have begun; none begins once closing is set.
+	// publishing counts the publishes in progress. None starts once closing is set.
 	publishing sync.WaitGroup
 
-	// copying is held for reading while messages are on their way into the topic or its
-	// channels, and have been told to the keeper of copies or not; see pictures.
+	// copying is read-locked from the time messages enter the replication stream until they are
+	// queued in the topic or its channels. pictures write-locks it to take a consistent snapshot.
 	copying sync.RWMutex
 
 	mu       sync.Mutex
 	backlog  backlog
 	channels map[string]*Channel
-	open     []*Channel          // where publishes go: all channels, nil while messages wait here; replaced, never changed
-	busy     map[string]struct{} // channels that are being made or deleted
-	free     *sync.Cond          // busy has changed
+	open     []*Channel          // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
+	busy     map[string]struct{} // channels that are being created or deleted
+	free     *sync.Cond          // broadcast when busy changes
 	paused   bool
-	starting int  // how many are about to make its channels, and not ready yet
+	starting int  // holds that keep messages in the topic until its channels are created
 	flushing bool // see flush
 	closing  bool
-	pumping  bool // pump runs
+	pumping  bool // runPump is running
 	pumped   *sync.Cond
-	room     chan struct{} // holds a token once the pump should look for room again
+	room     chan struct{} // signals the pump to check the channels' capacity again
 }
 
 func newTopic(s *Server, name string, paused, starting bool) (*Topic, error) {
@@ -77,15 +77,15 @@ func newTopic(s *Server, name string, paused, starting bool) (*Topic, error) {
 	return t, nil
 }
 
-// startingRoom is how many messages an ephemeral topic keeps while it waits for its
-// channels, whatever --mem-queue-size says: they may want them.
+// startingRoom is how many messages an ephemeral topic holds beyond --mem-queue-size while it waits
+// for its channels, which might otherwise miss them.
 const startingRoom = 10_000
 
-// Publish makes a message of each body and gives them to every channel, not to be
-// delivered before delay is over.
+// Publish creates a message from each body and queues it in every channel, to be delivered after
+// delay.
 //
-// ErrClosing means that nothing was published; so does an error of the disk, unless
-// the topic has several channels: some of them may have the messages then.
+// After ErrClosing, nothing was published. The same holds after a disk error, unless the topic has
+// several channels: some of them may then have the messages.
 func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
 	var s shipment
 	for i, b := range bodies {
@@ -97,7 +97,7 @@ func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
 	return t.publish(&s, delay)
 }
 
-// publish is Publish for what is packed already.
+// publish is Publish for messages that are already packed.
 func (t *Topic) publish(s *shipment, delay time.Duration) error {
 	if s.count == 0 {
 		return nil
@@ -123,7 +123,8 @@ func (t *Topic) publish(s *shipment, delay time.Duration) error {
 	return nil
 }
 
-// store has the messages here, and on their way to the keeper of copies, if there is any.
+// store queues the messages locally and sends them to the replica, if there is one. The caller
+// waits on the receipt for the replica's acknowledgement.
 func (t *Topic) store(s *shipment, delay time.Duration) (*copies.Receipt, error) {
 	t.copying.RLock()
 	defer t.copying.RUnlock()
@@ -143,15 +144,15 @@ func (t *Topic) store(s *shipment, delay time.Duration) (*copies.Receipt, error)
 	if delay > 0 {
 		batch = s.deferred(now.Add(delay).UnixNano())
 	}
-	kept := t.copyOut(channels, batch) // before anybody can finish them
+	kept := t.copyOut(channels, batch) // before a consumer can finish them
 	if channels == nil {
 		return kept, t.keep(batch, false)
 	}
 	return kept, t.fanOut(channels, batch, false)
 }
 
-// begin returns where to publish to, nil for the topic itself. Without an error the
-// caller ends with t.publishing.Done.
+// begin starts a publish and returns its destination channels, or nil for the topic itself. After
+// success, the caller must call t.publishing.Done.
 func (t *Topic) begin(s *shipment) ([]*Channel, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -163,7 +164,7 @@ func (t *Topic) begin(s *shipment) ([]*Channel, error) {
 	return t.open, nil
 }
 
-// fanOut gives the messages to each of the channels; for stored see Channel.put.
+// fanOut queues the messages in each of the channels. For stored, see Channel.put.
 func (t *Topic) fanOut(channels []*Channel, batch []parcel, stored bool) error {
 	if len(channels) == 1 {
 		return channels[0].put(batch, stored)
@@ -175,7 +176,7 @@ func (t *Topic) fanOut(channels []*Channel, batch []parcel, stored bool) error {
 	return errors.Join(errs...)
 }
 
-// keep takes messages for which there is no channel to give them to; for stored see Channel.put.
+// keep queues messages in the topic itself. For stored, see Channel.put.
 func (t *Topic) keep(batch []parcel, stored bool) error {
 	inMemory, err := t.backlog.put(batch, stored)
 	if err != nil {
@@ -184,11 +185,12 @@ func (t *Topic) keep(batch []parcel, stored bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.backlog.arrived(inMemory)
-	t.pump() // the first channel may have come in the meantime
+	t.pump() // the first channel may have been created in the meantime
 	return nil
 }
 
-// route decides where publishes go. mu is held.
+// route recomputes t.open after a change of the topic's channels or state, and starts the pump if
+// possible. mu is held.
 func (t *Topic) route() {
 	t.open = nil
 	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && len(t.channels) > 0 {
@@ -198,7 +200,7 @@ func (t *Topic) route() {
 	t.roomCame()
 }
 
-// roomCame has a pump that waits for room look again.
+// roomCame wakes a pump that is waiting for capacity in the channels.
 func (t *Topic) roomCame() {
 	select {
 	case t.room <- struct{}{}:
@@ -206,8 +208,8 @@ func (t *Topic) roomCame() {
 	}
 }
 
-// roomIn returns how many messages the channels can have without dropping any: any number if
-// one has a disk, else what the one with the most room takes.
+// roomIn returns how many messages can move to the channels without being dropped by all of them.
+// That is unlimited if any channel is durable, and otherwise the largest free capacity.
 func roomIn(channels []*Channel) (most int) {
 	for _, c := range channels {
 		if !c.ephemeral {
@@ -220,8 +222,7 @@ func roomIn(channels []*Channel) (most int) {
 	return most
 }
 
-// pump starts to give what waits in the topic to its channels, if there is anything
-// and there are any. mu is held.
+// pump starts runPump if the topic has queued messages and channels to receive them. mu is held.
 func (t *Topic) pump() {
 	if t.pumping || t.open == nil || t.backlog.depth() == 0 {
 		return
@@ -230,8 +231,9 @@ func (t *Topic) pump() {
 	t.server.background.Go(t.runPump)
 }
 
-// runPump ends when nothing waits any more, or nobody is there to have it. What waits is
-// safe here: channels that would drop it get what they have room for.
+// runPump moves the topic's queued messages to its channels, until the topic is empty or has no
+// destination. The messages are safe in the topic, so it waits for capacity instead of letting
+// ephemeral channels drop them.
 func (t *Topic) runPump() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -266,7 +268,7 @@ func (t *Topic) runPump() {
 				b.finished(batch)
 			}
 		}
-		if err != nil { // it goes on with the next publish, or with the server's next try
+		if err != nil { // the next publish or retryPumps restarts the pump
 			t.server.log.Error(err.Error(), "topic", t.name)
 			t.server.retryPumps()
 			return
@@ -274,7 +276,7 @@ func (t *Topic) runPump() {
 	}
 }
 
-// give gives each of the channels copies of messages that have waited in the topic.
+// give queues a copy of a batch from the topic's backlog in each of the channels.
 func (t *Topic) give(channels []*Channel, batch []parcel) error {
 	claim, err := t.admitQueued(channels, batch)
 	if err != nil {
@@ -294,9 +296,9 @@ func (t *Topic) give(channels []*Channel, batch []parcel) error {
 	return t.fanOut(channels, given, stored)
 }
 
-// handOver returns when the channels have on disk what the topic gave them, and nsqd.dat
-// has the channels. Only then does the topic's disk queue let go of it. What cannot be
-// synced is reported by the channel.
+// handOver writes nsqd.dat and syncs the channels' disk queues. The topic's disk queue calls it
+// before releasing messages that were moved to the channels. A channel reports its own sync
+// failure.
 func (t *Topic) handOver() {
 	if t.server.metadata.loaded.Load() {
 		t.server.persist()
@@ -308,13 +310,12 @@ func (t *Topic) handOver() {
 	}
 }
 
-// head takes some of what waits in memory, at most so many. mu is held.
+// head removes and returns a batch of at most most messages from the memory queue. mu is held.
 func (t *Topic) head(most int) []parcel {
 	return t.backlog.memory.popSome(min(most, t.server.reserve.pumpBatch(len(t.open))))
 }
 
-// Channel returns the channel called name, a valid name, and makes it if there is
-// none.
+// Channel returns the named channel, and creates it if necessary. name must be valid.
 func (t *Topic) Channel(name string) (*Channel, error) {
 	c, made, err := t.channel(name, false, byRequest)
 	if made {
@@ -380,15 +381,16 @@ func (t *Topic) isBusy(name string) bool {
 	return busy
 }
 
-// FindChannel returns nil if there is none.
+// FindChannel returns the named channel, or nil if it does not exist.
 func (t *Topic) FindChannel(name string) *Channel {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.channels[name]
 }
 
-// DeleteChannel removes the channel with its messages and ends its clients. An
-// ephemeral topic goes with its last channel. ErrChannelNotFound if there is none.
+// DeleteChannel deletes the channel with its messages and disconnects its consumers. An ephemeral
+// topic is deleted with its last channel. It returns ErrChannelNotFound if the channel does not
+// exist.
 func (t *Topic) DeleteChannel(name string) error {
 	t.mu.Lock()
 	for t.isBusy(name) {
@@ -409,7 +411,7 @@ func (t *Topic) DeleteChannel(name string) error {
 	return t.discard(c)
 }
 
-// forsake removes the channel, unless a consumer has come to it, or it is gone.
+// forsake deletes an ephemeral channel, unless it has a consumer again or was already deleted.
 func (t *Topic) forsake(c *Channel) {
 	t.mu.Lock()
 	unused := !t.closing && t.channels[c.name] == c && c.closeUnused()
@@ -425,8 +427,8 @@ func (t *Topic) forsake(c *Channel) {
 	}
 }
 
-// detach takes the channel out of the topic; its name stays in use until discard is done
-// with it. mu is held.
+// detach removes the channel from the topic's map. Its name stays reserved until discard finishes.
+// mu is held.
 func (t *Topic) detach(c *Channel) {
 	t.server.metadata.version.Add(1)
 	delete(t.channels, c.name)
@@ -434,7 +436,7 @@ func (t *Topic) detach(c *Channel) {
 	t.route()
 }
 
-// discard deletes the messages of a channel that was detached, and ends its clients.
+// discard deletes the messages of a detached channel, disconnects its consumers and frees its name.
 func (t *Topic) discard(c *Channel) error {
 	t.server.log.Info("CHANNEL(" + c.name + "): deleting")
 	err := c.remove()
@@ -449,8 +451,7 @@ func (t *Topic) discard(c *Channel) error {
 	return err
 }
 
-// closeUnused begins the end of the topic, unless it has channels. It says whether it
-// did.
+// closeUnused marks the topic as closing unless it has channels, and reports whether it did.
 func (t *Topic) closeUnused() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -461,7 +462,7 @@ func (t *Topic) closeUnused() bool {
 	return true
 }
 
-// SetPaused says whether channels get the topic's messages, and writes that to
+// SetPaused pauses or resumes the flow of messages to the channels, and saves the setting in
 // nsqd.dat.
 func (t *Topic) SetPaused(paused bool) error {
 	t.mu.Lock()
@@ -473,10 +474,10 @@ func (t *Topic) SetPaused(paused bool) error {
 	return t.server.persist()
 }
 
-// Empty drops what waits in the topic; its channels keep what they have.
+// Empty drops the messages queued in the topic itself. Its channels keep their messages.
 func (t *Topic) Empty() error { return t.backlog.empty(nil) }
 
-// start ends one wait for channels.
+// start releases one hold counted in t.starting. After the last, messages flow to the channels.
 func (t *Topic) start() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -486,7 +487,8 @@ func (t *Topic) start() {
 	t.route()
 }
 
-// addChannels makes those of the channels that there are not, before any of them gets what waits in the topic.
+// addChannels creates the named channels if necessary. It holds the topic's queued messages until
+// all of them exist.
 func (t *Topic) addChannels(names []string) error {
 	t.mu.Lock()
 	t.starting++
@@ -501,7 +503,8 @@ func (t *Topic) addChannels(names []string) error {
 	return nil
 }
 
-// shut ends publishes and the pump, and returns the channels that are left.
+// shut rejects new publishes, waits for those in progress and for the pump, and returns the
+// remaining channels.
 func (t *Topic) shut() []*Channel {
 	t.mu.Lock()
 	t.closing = true
@@ -535,8 +538,8 @@ func (t *Topic) remove() error {
 	return errors.Join(errs...)
 }
 
-// flush puts on disk what the topic and its channels have in memory only, and has all
-// go there that comes later. Nobody publishes any more.
+// flush writes the memory-only messages of the topic and its channels to disk, and makes all later
+// messages go to disk too. New publishes must already be rejected.
 func (t *Topic) flush() error {
 	t.mu.Lock()
 	t.flushing = true
@@ -568,7 +571,7 @@ func (t *Topic) flush() error {
 	return errors.Join(errs...)
 }
 
-// close ends the topic and its channels. All their messages are on disk then.
+// close closes the topic and its channels, and writes all their messages to disk.
 func (t *Topic) close() error {
 	err := together(t.shut(), func(c *Channel) error {
 		t.server.log.Info("CHANNEL(" + c.name + "): closing")

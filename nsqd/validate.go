@@ -16,12 +16,12 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// TLSRequired says which clients must use TLS: --tls-required.
+// TLSRequired is the value of --tls-required, which selects the clients that must use TLS.
 type TLSRequired int
 
 const (
 	tlsNotRequired     TLSRequired = iota
-	tlsRequiredTCPOnly             // tcp-https: plain HTTP is still answered
+	tlsRequiredTCPOnly             // tcp-https: plain HTTP is still served
 	tlsRequired
 )
 
@@ -55,19 +55,19 @@ func (r TLSRequired) String() string {
 	}
 }
 
-// IsBoolFlag lets the flag stand without a value, for true.
+// IsBoolFlag allows the flag to be given without a value, which means true.
 func (r TLSRequired) IsBoolFlag() bool { return true }
 
-// TLSVersion is a version as crypto/tls numbers it; 0 is the default.
+// TLSVersion is a version number as defined by crypto/tls; 0 selects the default.
 type TLSVersion uint16
 
 const tls12 = TLSVersion(tls.VersionTLS12)
 
-// tlsVersions are in order of their numbers, which are consecutive.
+// tlsVersions lists the version names in the order of their consecutive numbers.
 var tlsVersions = []string{"tls1.0", "tls1.1", "tls1.2", "tls1.3"}
 
-// UnmarshalText implements encoding.TextUnmarshaler. An empty text is the default,
-// as in stock.
+// UnmarshalText implements encoding.TextUnmarshaler. An empty text selects the default, as in
+// upstream nsqd.
 func (v *TLSVersion) UnmarshalText(text []byte) error {
 	if len(text) == 0 {
 		*v = 0
@@ -102,7 +102,7 @@ func (p Percentiles) Less(i, j int) bool { return p[i] > p[j] }
 // Swap implements sort.Interface.
 func (p Percentiles) Swap(i, j int) { p[i], p[j] = p[j], p[i] }
 
-// UnmarshalText implements encoding.TextUnmarshaler for numbers with commas.
+// UnmarshalText implements encoding.TextUnmarshaler for comma-separated numbers.
 func (p *Percentiles) UnmarshalText(text []byte) error {
 	var all Percentiles
 	for _, s := range strings.FieldsFunc(string(text), func(r rune) bool { return r == ',' }) {
@@ -126,9 +126,10 @@ func (p Percentiles) String() string {
 }
 
 const (
-	// maxName bounds names told to nsqlookupd, as our nsqlookupd does.
+	// maxName is the maximum length of a name sent to nsqlookupd, which enforces the same limit.
 	maxName = 255
-	// maxLookupds bounds connections and goroutines that PUT /config can ask for.
+	// maxLookupds bounds the nsqlookupds, and so the connections and goroutines, that PUT /config
+	// can request.
 	maxLookupds = 100
 )
 
@@ -160,7 +161,7 @@ func (o *Options) Check() (warnings []string, err error) {
 	return w, nil
 }
 
-// shortestTakeover is less than any restart takes.
+// shortestTakeover is the minimum of --takeover-after. Any restart of an nsqd takes longer.
 const shortestTakeover = 100 * time.Millisecond
 
 func (o *Options) validateListeners(w *typed.Warnings) (err error) {
@@ -316,7 +317,7 @@ func (o *Options) validateTLS(w *typed.Warnings) error {
 		return fmt.Errorf("--tls-min-version must be one of %s", strings.Join(tlsVersions, ", "))
 	}
 	if o.TLSRequired != tlsNotRequired && o.TLSCert == "" {
-		return errors.New("cannot require TLS client connections without TLS key and cert") // stock's
+		return errors.New("cannot require TLS client connections without TLS key and cert") // upstream's text
 	}
 	return nil
 }

@@ -2,5 +2,5 @@ package nsqd
 
 import "nsqraft/internal/version"
 
-// Version is what nsqd tells clients, nsqlookupd and nsqadmin.
+// Version is the version that nsqd reports to clients, nsqlookupd and nsqadmin.
 const Version = version.Version

@@ -7,28 +7,28 @@ import (
 	"time"
 )
 
-// Where a message of a channel is that nobody has finished.
+// The states of an unfinished message.
 const (
 	stateWaiting  = "waiting"
 	stateDeferred = "deferred"
 	stateInFlight = "in_flight"
 )
 
-// A WaitingMessage is one as it is looked at, which takes it from nobody.
+// A WaitingMessage is a read-only view of an unfinished message.
 type WaitingMessage struct {
 	ID       MessageID
-	Time     time.Time // of the publish
-	Attempts uint16    // deliveries until now
+	Time     time.Time // publish time
+	Attempts uint16    // deliveries so far
 	State    string
-	Due      time.Time // when a deferred one may be delivered, and one in flight times out; zero for others
+	Due      time.Time // the deferral deadline or in-flight timeout; zero for a queued message
 	Body     []byte    // must not be changed
 }
 
 const (
-	// mostLookedAt bounds the messages that are shown at a time.
+	// mostLookedAt is the maximum number of messages in one listing.
 	mostLookedAt = 500
-	// mostFetched bounds what is kept in memory for the sake of those who look: while
-	// so many messages are there, none is read from disk for them.
+	// mostFetched bounds the memory that listings use: while this many messages are in memory, a
+	// listing reads no more from disk.
 	mostFetched = 4 * mostLookedAt
 	// mostFetchedBytes is the same bound in bytes. It admits the default listing of 20 messages
 	// of the default maximum size.
@@ -45,10 +45,10 @@ func (b *backlog) mayFetch(most int, later []*Message) bool {
 	return diskSize(loaded)-volatileSize(loaded) < mostFetchedBytes
 }
 
-// Messages returns up to most of the channel's messages, at most 500: first those that wait,
-// as they will be delivered, then those that are deferred, the first one due first, then
-// those in flight. What is only on disk is read, as if for a consumer, and stays there.
-// Reading stops at 24 MiB, so fewer messages may be returned than are queued.
+// Messages returns up to most of the channel's messages, and never more than 500. Queued messages
+// come first, in delivery order, then deferred messages by deadline, then in-flight messages.
+// Messages on disk are read ahead, as for a consumer, and remain queued. Reading stops at 24 MiB,
+// so fewer messages may be returned than are queued.
 func (c *Channel) Messages(most int) ([]WaitingMessage, error) { return c.list(most, true) }
 
 // list is Messages; it reads from disk only if fetch is set.
@@ -89,8 +89,8 @@ func lookAt(m *Message, state string) WaitingMessage {
 	return WaitingMessage{ID: m.ID, Time: time.Unix(0, m.Timestamp), Attempts: m.Attempts, State: state, Body: m.Body}
 }
 
-// Messages returns up to most of the messages, at most 500, that wait in the topic because it
-// has no channel to give them to, or is paused. Reading from disk stops at 24 MiB.
+// Messages returns up to most of the messages that are queued in the topic because it is paused or
+// has no channel, and never more than 500. Reading from disk stops at 24 MiB.
 func (t *Topic) Messages(most int) ([]WaitingMessage, error) { return t.list(most, true) }
 
 // list is Messages; it reads from disk only if fetch is set.
@@ -117,7 +117,7 @@ func (t *Topic) list(most int, fetch bool) ([]WaitingMessage, error) {
 	return seen, nil
 }
 
-// wanted are messages that somebody names; nil: not found yet.
+// wanted maps requested IDs to their messages. The value is nil until the message is found.
 type wanted map[MessageID]*Message
 
 func want(ids []MessageID) wanted {
@@ -128,7 +128,7 @@ func want(ids []MessageID) wanted {
 	return w
 }
 
-// sift notes the messages that are wanted and returns the others.
+// sift stores the batch's requested messages in w and returns the others.
 func (w wanted) sift(batch []parcel) (rest []parcel) {
 	for _, p := range batch {
 		if !p.holds(w) {
@@ -146,7 +146,7 @@ func (w wanted) sift(batch []parcel) (rest []parcel) {
 	return rest
 }
 
-// found returns those that were found, in the order of ids, each once.
+// found returns the messages that were found, in the order of ids and without duplicates.
 func (w wanted) found(ids []MessageID) (found []*Message) {
 	for _, id := range ids {
 		if m := w[id]; m != nil {
@@ -157,8 +157,8 @@ func (w wanted) found(ids []MessageID) (found []*Message) {
 	return found
 }
 
-// withdraw takes those of the messages out of the channel that wait or are deferred. Of others
-// a consumer has a say, or they are still on disk only. mu is held.
+// withdraw removes the queued or deferred messages with the given IDs from memory and returns them.
+// It skips messages that are in flight or only on disk. mu is held.
 func (c *Channel) withdraw(ids []MessageID) []*Message {
 	w := want(ids)
 	later := c.deferred
@@ -171,8 +171,8 @@ func (c *Channel) withdraw(ids []MessageID) []*Message {
 	return w.found(ids)
 }
 
-// DeleteMessages drops those of the messages that wait or are deferred, as if they were
-// finished, and returns how many that were.
+// DeleteMessages drops the queued or deferred messages with the given IDs, as if they were
+// finished, and returns their number. It skips messages that are in flight or only on disk.
 func (c *Channel) DeleteMessages(ids []MessageID) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,8 +183,8 @@ func (c *Channel) DeleteMessages(ids []MessageID) int {
 	return len(found)
 }
 
-// HurryMessages has those of the messages that are deferred, or wait behind others, delivered
-// next, and returns how many that were.
+// HurryMessages moves the queued or deferred messages with the given IDs to the head of the queue,
+// and returns their number.
 func (c *Channel) HurryMessages(ids []MessageID) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -199,11 +199,12 @@ func (c *Channel) HurryMessages(ids []MessageID) int {
 	return len(found)
 }
 
-// errSameTopic: a message cannot be moved to where it is.
+// errSameTopic is returned for an attempt to move messages to their own topic.
 var errSameTopic = errors.New("the messages are already in this topic")
 
-// MoveMessages publishes those of the messages that wait or are deferred to another topic of
-// the server, and drops them here then. One that a consumer takes meanwhile is in both.
+// MoveMessages publishes the queued or deferred messages with the given IDs to another topic of the
+// server, deletes them from the channel, and returns their number. A message that a consumer takes
+// in the meantime ends up in both places.
 func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 	if to == c.topic {
 		return 0, errSameTopic

@@ -2,11 +2,10 @@ package nsqd
 
 import "time"
 
-// Zone-aware consumption, behind --enable-experiment=topology-aware-consumption: a
-// message goes to a consumer in the nsqd's own zone if one is ready for it, else to
-// one in its region, else to any.
+// With --enable-experiment=topology-aware-consumption, a message goes to a ready consumer in the
+// nsqd's zone, or else to one in its region, or else to any consumer.
 
-// distance of a consumer from the server.
+// distance is the topological distance of a consumer from the server.
 type distance int
 
 const (
@@ -15,7 +14,7 @@ const (
 	elsewhere
 )
 
-// distance returns sameZone for all if the experiment is off.
+// distance returns the consumer's distance. It is always sameZone if the experiment is disabled.
 func (s *Server) distance(co *consumer) distance {
 	switch {
 	case !s.zoneAware:
@@ -29,12 +28,12 @@ func (s *Server) distance(co *consumer) distance {
 	}
 }
 
-// sendPatience is how long the others wait for a nearer consumer that writes to its
-// client and takes nothing meanwhile.
+// sendPatience is how long distant consumers defer to a nearer consumer that is blocked writing to
+// its client.
 const sendPatience = 50 * time.Millisecond
 
-// mayTake says whether no nearer consumer is ready for messages. One that is not
-// wakes the others as soon as it takes no more. mu is held.
+// mayTake reports whether no nearer consumer is ready for messages. A nearer consumer wakes the
+// others when it reaches its RDY limit. mu is held.
 func (c *Channel) mayTake(co *consumer) bool {
 	nearer := 0
 	for _, n := range c.roomy[:co.distance] {

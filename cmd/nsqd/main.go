@@ -1,13 +1,12 @@
 // Command nsqd receives, queues and delivers messages.
 //
-// SIGINT and SIGTERM stop it: what is in memory goes to disk first. With
-// --sigterm-mode=drain, SIGTERM lets consumers finish before that, and a second
-// signal ends the waiting. SIGHUP reads certificates and log level anew and changes
-// nothing else.
+// SIGINT and SIGTERM stop it after it has written in-memory messages to disk. With
+// --sigterm-mode=drain, SIGTERM first lets consumers finish, and a second signal ends that wait.
+// SIGHUP reloads the certificates and the log level, and nothing else.
 //
-// Exit codes: 0 after SIGINT or SIGTERM, 1 when it cannot start, must not go on or
-// could not keep what it had, 2 for flags it does not know. What NSQ_CONFIG_EXIT_CODE says
-// takes the place of 2, and of 1 where the configuration is why it cannot start.
+// The exit code is 0 after SIGINT or SIGTERM; 1 if nsqd cannot start, has a fatal error or could
+// not save its messages; and 2 for invalid flags. If NSQ_CONFIG_EXIT_CODE is set, its value
+// replaces 2, and replaces 1 when the configuration is invalid.
 package main
 
 import (
@@ -19,7 +18,7 @@ import (
 	"nsqraft/nsqd"
 )
 
-// options are the server's and the program's own.
+// options adds the command's own flags to the server's options.
 type options struct {
 	nsqd.Options
 	CheckHealth string `flag:"check-health" cfg:"-" usage:"request this URL (such as http://127.0.0.1:4151/livez) and exit with 0 if the status is 200; intended for container health checks"`
@@ -43,8 +42,8 @@ func newServer(o daemon.Options, log hclog.Logger) daemon.Server {
 	return &server{nsqd.New(opts, log), opts.SigtermMode == "drain"}
 }
 
-// A server is an nsqd that drains on SIGTERM, if it is to. Operators may begin that over
-// HTTP too.
+// A server is an nsqd that drains on SIGTERM if drains is set. Operators can also start a drain
+// over HTTP.
 type server struct {
 	*nsqd.Server
 	drains bool
