@@ -146,8 +146,9 @@ func (g gatherer) counter(d *prometheus.Desc, value uint64, labels ...string) {
 	g <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(value), labels...)
 }
 
-// queues emits the totals over all topics and channels, and individual series for at most most
-// queues, in name order. The selection is stable while no topic or channel is created or deleted.
+// queues emits the totals over all topics and channels, and individual series for the first queues
+// in name order, up to the limit most. The selection is stable while no topic or channel is created
+// or deleted.
 func (g gatherer) queues(topics []TopicStats, most int) {
 	var sum struct{ channels, consumers, depth, inFlight, deferred int64 }
 	shown, leftOut := 0, 0

@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// frameHeader is what stands before a body in a queue on disk, and in a parcel.
+// frameHeader is the number of bytes before a body in a disk queue or a parcel.
 const frameHeader = 4 + headerSize
 
-// A parcel holds messages that wait, or are on their way there. Those that nobody has had
-// yet are packed, as a queue on disk holds them: that costs 30 bytes for each, and all
-// channels share them. What is packed never changes.
+// A parcel holds messages that are queued or about to be queued. Messages that were never delivered
+// are packed in the disk queue format, which costs 30 bytes each and lets all channels share them.
+// Packed bytes are immutable.
 type parcel struct {
-	count  int      // of messages
-	frames []byte   // packed
-	single *Message // else the only one, which belongs to one topic or channel
+	count  int      // number of messages
+	frames []byte   // the packed messages
+	single *Message // set instead of frames: one message, which belongs to one topic or channel
 }
 
-// singles makes a parcel of each message.
+// singles returns one parcel for each message.
 func singles(messages []*Message) []parcel {
 	batch := make([]parcel, len(messages))
 	for i, m := range messages {
@@ -37,7 +37,7 @@ func countOf(batch []parcel) (n int) {
 	return n
 }
 
-// split takes the parcels apart behind n messages.
+// split divides the batch after its first n messages.
 func split(batch []parcel, n int) (first, rest []parcel) {
 	for i, p := range batch {
 		if n < p.count {
@@ -53,7 +53,7 @@ func split(batch []parcel, n int) (first, rest []parcel) {
 	return batch, nil
 }
 
-// cut takes the parcel apart behind n messages, fewer than it holds.
+// cut divides the parcel after its first n messages. n must be less than p.count.
 func (p parcel) cut(n int) (head, tail parcel) {
 	at := 0
 	for range n {
@@ -62,17 +62,17 @@ func (p parcel) cut(n int) (head, tail parcel) {
 	return parcel{count: n, frames: p.frames[:at:at]}, parcel{count: p.count - n, frames: p.frames[at:]}
 }
 
-// frameSize returns the size of the first of the frames, its header included.
+// frameSize returns the size of the first frame, including its header.
 func frameSize(frames []byte) int { return 4 + int(binary.BigEndian.Uint32(frames)) }
 
-// unpack makes m the first of the messages in frames, and returns the others.
+// unpack decodes the first frame into m and returns the remaining frames.
 func (m *Message) unpack(frames []byte) (rest []byte) {
 	n := frameSize(frames)
-	m.decode(frames[4:n]) // packed here
+	m.decode(frames[4:n]) // cannot fail, because this process packed the frame
 	return frames[n:]
 }
 
-// appendTo appends the parcel as a queue on disk holds it.
+// appendTo appends the parcel to b in the disk queue format.
 func (p *parcel) appendTo(b []byte) []byte {
 	if p.single != nil {
 		return p.single.appendFrame(b)
@@ -83,7 +83,7 @@ func (p *parcel) appendTo(b []byte) []byte {
 // stored reports whether the parcel's messages have a record on disk.
 func (p *parcel) stored() bool { return p.single != nil && p.single.stored() }
 
-// size returns how long what appendTo appends is.
+// size returns the number of bytes that appendTo appends.
 func (p *parcel) size() int {
 	if p.single != nil {
 		return frameHeader + len(p.single.Body)
@@ -91,7 +91,7 @@ func (p *parcel) size() int {
 	return len(p.frames)
 }
 
-// unpacked returns the messages of the parcel; those that were packed are new.
+// unpacked returns the parcel's messages. It creates a new Message for each packed one.
 func (p parcel) unpacked() []*Message {
 	if p.single != nil {
 		return []*Message{p.single}
@@ -104,7 +104,7 @@ func (p parcel) unpacked() []*Message {
 	return messages
 }
 
-// holds reports whether any of the messages is wanted.
+// holds reports whether the parcel contains any of the IDs in w.
 func (p parcel) holds(w wanted) bool {
 	if p.single != nil {
 		_, ok := w[p.single.ID]
@@ -118,7 +118,8 @@ func (p parcel) holds(w wanted) bool {
 	return false
 }
 
-// copiesFor returns the parcels for one more channel, which shares what is packed.
+// copiesFor returns the batch for one more channel. Packed messages are shared, and the others are
+// copied.
 func copiesFor(batch []parcel) []parcel {
 	if !slices.ContainsFunc(batch, func(p parcel) bool { return p.single != nil }) {
 		return batch
@@ -133,16 +134,17 @@ func copiesFor(batch []parcel) []parcel {
 	return batch
 }
 
-// A shipment is what one publish brings: bodies that become messages, packed from the
-// start. Its zero value is empty.
+// A shipment is the batch of one publish. Its bodies are packed as they arrive. The zero value is
+// empty.
 type shipment struct {
 	parcels []parcel
 	count   int
-	size    int64 // of the bodies
+	size    int64 // total bytes of the bodies
 }
 
-// room returns where the next body goes, of n bytes. After it come others, of about the same
-// size, for which memory is made too, up to bodyChunk.
+// room appends a message and returns the n bytes into which the caller copies its body. others is
+// the number of similar messages expected to follow; space for them is allocated too, up to
+// bodyChunk.
 func (s *shipment) room(n, others int) []byte {
 	need := frameHeader + n
 	last := len(s.parcels) - 1
@@ -164,7 +166,7 @@ func (s *shipment) room(n, others int) []byte {
 	return p.frames[at+frameHeader:]
 }
 
-// read reads the next body, of n bytes, from r; for others see room.
+// read appends a message with a body of n bytes from r. For others, see room.
 func (s *shipment) read(r *bufio.Reader, n, others int) error {
 	if frameHeader+n <= bodyChunk {
 		_, err := io.ReadFull(r, s.room(n, others))
@@ -181,7 +183,7 @@ func (s *shipment) read(r *bufio.Reader, n, others int) error {
 	return nil
 }
 
-// stamp gives the messages their ids and the time of their publish.
+// stamp assigns the messages their IDs and their publish time.
 func (s *shipment) stamp(g *ids, now time.Time) {
 	number, timestamp := g.take(now, s.count), uint64(now.UnixNano())
 	for _, p := range s.parcels {
@@ -194,8 +196,7 @@ func (s *shipment) stamp(g *ids, now time.Time) {
 	}
 }
 
-// deferred returns the messages as parcels of their own, not to be delivered before until,
-// in ns since 1970.
+// deferred returns one parcel for each message, deferred until the given time in Unix nanoseconds.
 func (s *shipment) deferred(until int64) []parcel {
 	batch := make([]parcel, 0, s.count)
 	for _, p := range s.parcels {

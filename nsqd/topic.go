@@ -310,7 +310,7 @@ func (t *Topic) handOver() {
 	}
 }
 
-// head removes and returns a batch of at most most messages from the memory queue. mu is held.
+// head removes and returns the next batch from the memory queue, up to the limit most. mu is held.
 func (t *Topic) head(most int) []parcel {
 	return t.backlog.memory.popSome(min(most, t.server.reserve.pumpBatch(len(t.open))))
 }

@@ -10,7 +10,7 @@ import (
 	"nsqraft/internal/durable"
 )
 
-// A file is an open segment, or the meta file while it is written.
+// A file is an open segment, or the meta file while it is being written.
 type file interface {
 	io.ReaderAt
 	io.WriterAt
@@ -20,18 +20,18 @@ type file interface {
 	Truncate(size int64) error
 }
 
-// A disk is the folder of a queue; names are relative to it. Tests put their
-// faults here.
+// A disk is the directory of a queue, and file names are relative to it. Tests implement it to
+// inject faults.
 type disk interface {
 	Open(name string, flag int) (file, error)
 	Size(name string) (int64, error)
-	Remove(name string) error // of what is not there: nil
+	Remove(name string) error // returns nil if the file does not exist
 	Rename(from, to string) error
 	Link(from, to string) error
-	Same(a, b string) bool // whether both names are of one file
+	Same(a, b string) bool // reports whether both names refer to the same file
 	Read(name string, most int) ([]byte, error)
 	List() ([]string, error)
-	Sync() error // what was created, renamed and removed
+	Sync() error // makes creations, renames and removals durable
 }
 
 type osFile struct{ *os.File }

@@ -1,41 +1,52 @@
-// Package diskqueue is nsqd's queue on disk: a FIFO of byte slices in the files
-// of nsqio/go-diskqueue 1.1, which opens ours as we open its.
+// Package diskqueue implements nsqd's disk queue: a FIFO of byte slices. Its files are
+// compatible with nsqio/go-diskqueue 1.1 in both directions.
 //
-// It promises that what was put comes back, in the order in which it was put, at
-// least once; that after Sync, or after Put with SyncEvery 1, this holds for a
-// power cut too; that a Put that returned an error of the write has left nothing;
-// that a failed read moves nothing; and that damage costs what is damaged, which
-// is told and kept in a file called .bad. After a crash the messages of the last
-// SyncTimeout may come twice.
+// # Guarantees
 //
-// It leaves to its caller what a message is, a lock against a second process in
-// the folder, and when to stop putting into a disk that is full.
+//   - Every message is returned at least once, in the order in which it was put. After
+//     Sync, or after Put with SyncEvery 1, this also holds across a power failure.
+//   - A Put that fails with a write error leaves none of its messages in the queue.
+//   - A failed read does not move the read position.
+//   - Corruption loses only the corrupt part of a file. It is reported, and the file is
+//     preserved with the suffix .bad.
+//   - After a crash, messages read during the last SyncTimeout may be returned again.
 //
-// The files: <name>.diskqueue.%06d.dat, the segments, are frames of a big-endian
-// int32 length and as many bytes. A segment is full when the next frame would
-// make it longer than MaxBytesPerFile. <name>.diskqueue.meta.dat has three lines:
-// the depth; segment and offset of the reader; of the writer. Positions are
-// written after the messages they speak of, and segments removed after that, so
-// the meta file is never ahead of them; where it is behind, Open reads the
-// segments from there on.
+// The caller defines the message format, locks the directory against other processes, and
+// decides when to stop writing to a full disk.
 //
-// On a full disk positions cannot be written, and room comes from removing what
-// was read. So the meta file is emptied before that, and written after it; an
-// Open that finds it empty reads all there is.
+// # Files
+//
+// The segments, <name>.diskqueue.%06d.dat, consist of frames: a big-endian int32 length
+// followed by that many bytes. A segment is full when the next frame would make it longer
+// than MaxBytesPerFile. The meta file, <name>.diskqueue.meta.dat, has three lines: the depth,
+// the reader's segment and offset, and the writer's segment and offset.
+//
+// Messages are synced first, then the positions are written, and then consumed segments are
+// removed. The meta file is therefore never ahead of the segments. If it is behind, Open scans
+// the segments from the recorded write position.
+//
+// On a full disk, the positions can be written only after consumed segments are removed. The
+// meta file is then truncated before the removal and rewritten after it. If Open finds it
+// empty, the queue reads all remaining segments.
+//
+// # Source files
 //
 //	queue.go    Options, Queue and its state; Open, Close, Empty, Delete, Depth
 //	put.go      appending: Put, PutFrames
-//	next.go     reading: Next, Release; what happens at damage
-//	sync.go     rounds: group commit, positions, removal; the background
-//	recover.go  the meta file; what Open finds
-//	scan.go     frames in a segment; where they go on after damage
-//	disk.go     the calls of the operating system, for tests to make fail
+//	next.go     reading: Next, Release; handling of corrupt data
+//	sync.go     sync rounds: group commit, positions, segment removal; the timer
+//	recover.go  the meta file; recovery in Open
+//	scan.go     parsing frames, and finding the next one after corrupt data
+//	unread.go   snapshots of the unread messages
+//	disk.go     the file system interface, through which tests inject faults
 //
-// The locks, in the order in which they are taken: a round (there is one at a
-// time, see beginLocked), writing, reading, mu. Only mu is taken by all, and
-// never held over I/O.
+// # Concurrency
 //
-// There is one goroutine, and only for a while: that of a timer, which tick runs
-// on. The first change arms it, and SyncTimeout after the last one it closes the
-// files and is armed no more. Close and Delete wait for it.
+// The locks are acquired in this order: the sync round (only one runs at a time, see
+// beginLocked), writing, reading, mu. Only mu is shared by all operations, and it is never
+// held during I/O.
+//
+// The only goroutine is that of a timer, which runs tick. The first change arms the timer.
+// Once the queue has been idle for SyncTimeout, tick closes the files and does not rearm it.
+// Close and Delete wait for tick.
 package diskqueue

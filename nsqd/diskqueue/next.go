@@ -9,18 +9,18 @@ import (
 	"syscall"
 )
 
-// maxStrikes is how often reading at one place may fail before what is left of
-// its segment is given up: a bad sector must not end a queue, nor a cable that is
-// loose for a moment cost a segment.
+// maxStrikes is the number of I/O errors at one position after which the rest of the segment is
+// skipped. A bad sector must not block the queue forever, but a transient error must not lose a
+// segment.
 const maxStrikes = 3
 
-// Next takes messages from the head of the queue, at most maxMessages, and not
-// more than maxBytes of them, but at least one if there is one. If there is none
-// it returns nil and no error. It may return fewer than there are.
+// Next returns messages from the head of the queue: at most maxMessages and maxBytes, but at least
+// one unless the queue is empty. It may return fewer than are available. For an empty queue, it
+// returns nil and no error.
 //
-// The messages share one allocation that is the caller's. After an error the
-// queue is where it was, and Next may be called again. Damage is not an error:
-// it is passed over, reported, and the segment kept with .bad behind its name.
+// The messages share one allocation, which the caller owns. After an error, the read position is
+// unchanged and Next may be called again. Corrupt data is not an error: it is skipped and reported,
+// and the segment is preserved with the suffix .bad.
 func (q *Queue) Next(maxMessages, maxBytes int) ([][]byte, error) {
 	q.reading.Lock()
 	messages, damage, err := q.take(maxMessages, maxBytes)
@@ -52,7 +52,8 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 		q.mu.Unlock()
 
 		if s == nil {
-			// Level with the writer. Its file may be removed before more comes.
+			// The reader has caught up with the writer. Close an old segment, because it may be
+			// removed before the next read.
 			if q.in != nil && q.inNumber != tail.segment {
 				q.closeReader()
 			}
@@ -129,8 +130,8 @@ func (q *Queue) appendMissedLocked(damage []error) []error {
 	return damage
 }
 
-// locate has the window at offset of s. reason is not empty if the segment is
-// damaged there.
+// locate moves the window to offset in s. It returns a non-empty reason if the segment is corrupt
+// there.
 func (q *Queue) locate(s *segment, offset int64) (reason string, err error) {
 	if q.in == nil || q.inNumber != s.number {
 		q.closeReader()
@@ -159,9 +160,9 @@ func (q *Queue) locate(s *segment, offset int64) (reason string, err error) {
 	return "", nil
 }
 
-// gather puts the lengths of the messages from offset on into q.lengths: of the
-// first, which the window has, and those after it that it has too. It returns
-// where they end.
+// gather stores in q.lengths the lengths of the messages from offset on that are completely in the
+// window, within the given limits. The first message must be in the window. It returns the offset
+// after the last message.
 func (q *Queue) gather(offset int64, maxMessages, maxBytes int) (end int64) {
 	w := &q.window
 	q.lengths = q.lengths[:0]
@@ -192,8 +193,8 @@ func (q *Queue) closeReader() {
 	q.window = window{format: q.format, end: q.window.end, keep: q.window.keep}
 }
 
-// strike counts failures to read at one place. It returns the failure, or the
-// reason to give the place up.
+// strike counts consecutive I/O errors at one position. It returns err until there have been
+// maxStrikes of them, and then the reason for skipping the rest of the segment.
 func (q *Queue) strike(at position, err error) (string, error) {
 	if !errors.Is(err, syscall.EIO) {
 		return "", err
@@ -208,7 +209,8 @@ func (q *Queue) strike(at position, err error) (string, error) {
 	return err.Error(), nil
 }
 
-// shrink is told that a segment has become shorter. What it has left is read.
+// shrink records that a segment was truncated to end bytes, and returns the damage to report. The
+// remaining part is still read.
 func (q *Queue) shrink(s *segment, end int64) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -222,13 +224,14 @@ func (q *Queue) shrink(s *segment, end int64) error {
 	return d
 }
 
-// skip passes over the damage between from and to.
+// skip moves the read position past the corrupt range between from and to, and returns the damage
+// to report.
 func (q *Queue) skip(s *segment, from, to int64, reason string) error {
 	q.mu.Lock()
 	q.head.offset = to
 	q.skipped = true
 	if q.segments[len(q.segments)-1] == s {
-		// What is put from now on must not depend on what this segment holds.
+		// New messages must not be appended to a corrupt segment.
 		q.sealed = true
 	}
 	kept := s.kept
@@ -241,14 +244,14 @@ func (q *Queue) skip(s *segment, from, to int64, reason string) error {
 	return &Damage{File: q.file(s.number), From: from, To: to, Reason: reason}
 }
 
-// keep gives a damaged segment a second name, so that its removal leaves it for
-// whoever wants to see it. Where there are no links it is renamed at the end.
+// keep preserves a corrupt segment for inspection by linking it to a .bad name. If hard links are
+// not available, the segment is renamed later instead of being removed.
 func (q *Queue) keep(s *segment) {
 	name := q.file(s.number)
 	bad := name + ".bad"
 	err := q.dir.Link(name, bad)
 	if errors.Is(err, fs.ErrExist) && !q.dir.Same(name, bad) {
-		if err = q.dir.Remove(bad); err == nil { // of an earlier queue of this name
+		if err = q.dir.Remove(bad); err == nil { // left by an earlier queue with this name
 			err = q.dir.Link(name, bad)
 		}
 	} else if errors.Is(err, fs.ErrExist) {
@@ -261,8 +264,8 @@ func (q *Queue) keep(s *segment) {
 	}
 }
 
-// recount makes the depth right after damage in a segment of which nobody knew
-// how many messages it has, which makes it unknown how many the others have.
+// recount corrects the depth after corruption in a segment whose message count is unknown. Only the
+// total of such segments was known, so it counts all of them.
 func (q *Queue) recount(s *segment) error {
 	q.mu.Lock()
 	if s.left != unknown {
@@ -281,7 +284,7 @@ func (q *Queue) recount(s *segment) error {
 				p.from = q.head.offset
 			}
 			parts = append(parts, p)
-			s.left = 0 // what is put from now on counts
+			s.left = 0 // concurrent puts add to this
 		}
 	}
 	q.mu.Unlock()
@@ -308,7 +311,7 @@ func (q *Queue) recount(s *segment) error {
 	return nil
 }
 
-// count returns how many messages Next would find in a part of a segment.
+// count returns how many messages Next would find between two offsets of a segment.
 func (q *Queue) count(number, from, to int64) (int64, error) {
 	f, err := q.dir.Open(q.file(number), os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -333,9 +336,9 @@ func (q *Queue) count(number, from, to int64) (int64, error) {
 	return n, err
 }
 
-// Release lets go of the first n messages that Next returned and that are not
-// released: the next Open will not return them, and a segment is removed when it
-// holds nothing else. It needs Options.Hold. More than there are means all.
+// Release releases the oldest n messages that Next has returned and that are still held, or all of
+// them if there are fewer. The next Open does not return them again, and a segment is removed once
+// all its messages are released. It requires Options.Hold.
 func (q *Queue) Release(n int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -10,23 +10,23 @@ import (
 	"sync"
 )
 
-// maxRolled bounds the segments that are written and not synced, and with them
-// the open files: a Put that finds so many helps to sync them first.
+// maxRolled bounds the full segments that are not yet synced, and so the open files. At this limit,
+// Put syncs them before it writes.
 const maxRolled = 8
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// maxPooled bounds the memory that waits for the next Put.
+// maxPooled is the capacity in bytes of the largest buffer that is kept for the next Put.
 const maxPooled = 1 << 20
 
-// Put appends messages, in one write, and keeps none of the slices. After an
-// error none of them is in the queue; but if SyncEvery is 1 and it is the fsync
-// that failed, they are, and may be lost in a crash.
+// Put appends messages in one write, and does not retain the slices. After an error, none of them
+// is in the queue. The exception is a failed fsync with SyncEvery 1: the messages are then queued,
+// but may be lost in a crash.
 //
-// Where the disk is full, what was read and released is removed before Put gives
-// up, down to the last segment of a queue that has nothing else.
+// If the disk is full, Put removes released segments before it gives up, including the last segment
+// of a drained queue.
 //
-// Any number of goroutines may call it.
+// Put is safe for concurrent use.
 func (q *Queue) Put(messages ...[]byte) error {
 	if len(messages) == 0 {
 		return nil
@@ -48,8 +48,8 @@ func (q *Queue) Put(messages ...[]byte) error {
 	return err
 }
 
-// PutFrames is Put for n messages that are encoded already: each of them with its
-// length in front of it, as a big-endian int32.
+// PutFrames is like Put for n messages that are already encoded, each preceded by its length as a
+// big-endian int32.
 func (q *Queue) PutFrames(frames []byte, n int) error {
 	found := 0
 	for rest := frames; len(rest) > 0; found++ {
@@ -89,7 +89,7 @@ func (q *Queue) put(frames []byte, n int64) error {
 	}
 	q.mu.Unlock()
 	if behind != nil {
-		q.wait(behind) // its puts are told what became of it, not this one
+		q.wait(behind) // an error belongs to the puts in that batch, not to this one
 	}
 
 	batch, unsynced, err := q.append(frames, n)
@@ -104,8 +104,7 @@ func (q *Queue) put(frames []byte, n int64) error {
 	case every == 1:
 		err = q.wait(batch)
 	case every > 0 && unsynced >= 2*every:
-		// Messages that are only late on disk do not make this Put fail: the
-		// round reports.
+		// Wait for the sync, but do not fail this Put if it fails. The round reports the error.
 		q.wait(batch)
 	case every > 0 && unsynced >= every:
 		q.mu.Lock()
@@ -115,7 +114,7 @@ func (q *Queue) put(frames []byte, n int64) error {
 	return err
 }
 
-// A piece is the part of a Put that goes to one segment.
+// A piece is the part of a Put that is written to one segment.
 type piece struct {
 	segment    *segment
 	file       file
@@ -124,8 +123,8 @@ type piece struct {
 	created    bool
 }
 
-// append writes frames and then lets readers see them, all or none. It returns
-// the batch they are part of.
+// append writes frames and then makes them visible to readers, all or none. It returns the sync
+// batch that they belong to, and the number of messages in that batch.
 func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err error) {
 	if q.o.Admit != nil {
 		done, err := q.o.Admit(int64(len(frames)))
@@ -142,7 +141,7 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 		q.mu.Unlock()
 		return nil, 0, ErrClosed
 	}
-	var last piece // without a file: a new one is needed
+	var last piece // stays zero if a new segment is needed
 	if i := len(q.segments); i > 0 && !q.sealed {
 		s := q.segments[i-1]
 		last = piece{segment: s, file: q.out, start: s.size, end: s.size}
@@ -167,8 +166,9 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 		fits, messages := q.fit(frames, last.end)
 		if last.segment == nil || fits == 0 {
 			if len(pieces) > 0 && last.created {
-				// A segment that this Put filled on its own is synced here, under
-				// the lock, lest one Put of many small segments has them all open.
+				// Sync and close a segment that this Put has both created and filled, although the
+				// lock is held. Otherwise a Put that spans many small segments would keep them all
+				// open.
 				if err = last.file.Sync(); err != nil {
 					break
 				}
@@ -224,13 +224,12 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 	return b, unsynced, nil
 }
 
-// fit returns how many bytes of frames, and how many messages, belong into a
-// segment that has size bytes. As the library does, a segment is full when the
-// next frame would make it longer than allowed; a frame is never too long for an
-// empty one.
+// fit returns how many bytes and messages of frames fit in a segment that already has size bytes.
+// As in go-diskqueue, a segment is full when the next frame would make it too long, but an empty
+// segment accepts a frame of any size.
 func (q *Queue) fit(frames []byte, size int64) (bytes, messages int64) {
 	if size+int64(len(frames)) <= q.o.MaxBytesPerFile {
-		// The whole of it; the number matters only for the sum.
+		// Everything fits, so only count the messages.
 		for rest := frames; len(rest) > 0; messages++ {
 			rest = rest[prefix+int(binary.BigEndian.Uint32(rest)):]
 		}
@@ -247,8 +246,8 @@ func (q *Queue) fit(frames []byte, size int64) (bytes, messages int64) {
 	return bytes, messages
 }
 
-// reopen opens a segment to append to it. It returns nil if that must not be
-// done: the file is gone or short, or has more than is ours and keeps it.
+// reopen opens a segment for appending. It returns nil if the segment must not be extended, because
+// the file is missing, is too short, or has excess bytes that cannot be truncated.
 func (q *Queue) reopen(s *segment) (file, error) {
 	f, err := q.dir.Open(q.file(s.number), os.O_RDWR)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -268,11 +267,11 @@ func (q *Queue) reopen(s *segment) (file, error) {
 	return f, nil
 }
 
-// create makes the segment number, or one after it where there is a file already
-// that is not ours.
+// create creates the segment with the given number, or with the next unused number if such a file
+// already exists.
 //
-// Before the first of all it makes an empty meta file, so that an Open after a
-// crash knows that there is something to look for.
+// Before the first segment, it creates an empty meta file, so that Open looks for segments after a
+// crash.
 func (q *Queue) create(number int64) (*segment, file, error) {
 	if !q.begun {
 		f, err := q.dir.Open(q.meta(), os.O_RDWR|os.O_CREATE)
@@ -294,8 +293,8 @@ func (q *Queue) create(number int64) (*segment, file, error) {
 	}
 }
 
-// undo makes the files what they were before the pieces were written. A segment
-// that cannot be cut gets no more, and none of the rest of it is ever read.
+// undo restores the files to their state before the pieces were written. A segment that cannot be
+// truncated is sealed, and its excess bytes are never read.
 func (q *Queue) undo(pieces []piece) {
 	for _, p := range pieces {
 		if p.created {

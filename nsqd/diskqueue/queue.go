@@ -11,51 +11,51 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// ErrClosed is returned by what is called on a queue after Close or Delete.
+// ErrClosed is returned by operations on a queue after Close or Delete.
 var ErrClosed = errors.New("diskqueue: closed")
 
-// Options of a queue. The zero value holds the defaults.
+// Options configure a queue. The zero value selects the defaults.
 type Options struct {
-	// MaxBytesPerFile (--max-bytes-per-file, 104857600) is how long a segment
-	// may get; a message that is longer has one for itself.
+	// MaxBytesPerFile (--max-bytes-per-file, default 104857600) is the maximum size of a segment. A
+	// larger message gets a segment of its own.
 	MaxBytesPerFile int64
 
-	// MinMessage (0) and MaxMessage (1 MiB and 26 bytes) bound the length of a
-	// message. A length beyond them in a file is damage.
+	// MinMessage (default 0) and MaxMessage (default 1 MiB plus 26) bound the length of a message,
+	// in bytes. In a file, a length outside this range indicates corruption.
 	MinMessage, MaxMessage int
 
-	// SyncEvery (--sync-every, 2500) is after how many messages an fsync is
-	// begun in the background; a Put that is a second such number ahead waits
-	// for it. At 1, Put returns after the fsync that covers its messages.
-	// Negative: only Sync, SyncTimeout and Close do it.
+	// SyncEvery (--sync-every, default 2500) is the number of messages after which a background
+	// fsync starts. With twice that number unsynced, Put waits for the fsync. If SyncEvery is 1,
+	// Put returns only after its messages are synced. If it is negative, only Sync, SyncTimeout and
+	// Close cause an fsync.
 	SyncEvery int64
 
-	// SyncTimeout (--sync-timeout, 2s) is how long after a change messages and
-	// positions are on disk at the latest.
+	// SyncTimeout (--sync-timeout, default 2s) is the maximum time between a change and the sync of
+	// its messages and positions.
 	SyncTimeout time.Duration
 
 	// Hold keeps messages that Next returned on disk until Release.
 	Hold bool
 
-	// LetGo (nil: nothing) is called before positions are written behind which there are
-	// messages that were read, or released with Hold: whoever took them has to have them
-	// on disk when it returns. It must not call the queue.
+	// LetGo, if not nil, is called before a read position is saved that may be past consumed
+	// messages: those read or, with Hold, released. Their new holder must have made them durable
+	// when LetGo returns. It must not call the queue.
 	LetGo func()
 
 	// Admit, if not nil, is called before size bytes are appended. An error fails the Put like a
 	// failed write. Otherwise done is called after the write. Neither may call the queue.
 	Admit func(size int64) (done func(), err error)
 
-	// Plausible says whether a message may begin with these MinMessage bytes.
-	// With it, what comes after damage in a segment is found again; without it
-	// (nil), damage costs the rest of its segment.
+	// Plausible reports whether a message can start with the given MinMessage bytes. The queue uses
+	// it to find the next message after corrupt data. If it is nil, corruption loses the rest of
+	// the segment.
 	Plausible func(head []byte) bool
 
-	// Log (nil: none) is told what Failed is told.
+	// Log, if not nil, logs the errors that are passed to Failed.
 	Log hclog.Logger
 
-	// Failed (nil: none) is told of damage (*Damage) and of failures of which no
-	// caller is told: those of background work. It must not call the queue.
+	// Failed, if not nil, is called for corruption (*Damage) and for failures of background work,
+	// which no caller receives. It must not call the queue.
 	Failed func(error)
 }
 
@@ -80,10 +80,10 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Damage is a part of a file that no message could be read from.
+// Damage is an error that describes a part of a file from which no message could be read.
 type Damage struct {
-	File     string // its name, without the folder
-	From, To int64  // offsets in it, as far as they are known
+	File     string // file name, without the directory
+	From, To int64  // byte offsets, if known
 	Reason   string
 }
 
@@ -94,29 +94,28 @@ func (d *Damage) Error() string {
 	return fmt.Sprintf("diskqueue: %s is damaged from byte %d to %d: %s", d.File, d.From, d.To, d.Reason)
 }
 
-// unknown is the number of messages left in a segment of an earlier process that
-// was not counted.
+// unknown is the value of segment.left for a segment from an earlier process whose messages were
+// not counted.
 const unknown = -1
 
 // A segment is one data file.
 type segment struct {
 	number int64
-	size   int64 // what of the file is ours; only grows, unless the file shrank
+	size   int64 // bytes that belong to the queue; decreases only if the file was truncated
 	left   int64 // messages that Next has not returned, or unknown
-	kept   bool  // there is a .bad of it
+	kept   bool  // it was preserved as a .bad file
 	keep   bool  // to be renamed to .bad instead of removed
 
 	extents []*extent // of the snapshots that still have to read it
 }
 
-// A position is a place in the queue. One that is at the end of a segment, or in
-// one that is gone, means the beginning of the next.
+// A position is a location in the queue. A position at the end of a segment, or in a missing
+// segment, denotes the start of the next segment.
 type position struct{ segment, offset int64 }
 
-// A held is a run of messages that Next returned together and that are not
-// released.
+// A held is a run of unreleased messages that one call of Next returned.
 type held struct {
-	at      position // where the first of them begins
+	at      position // start of the first message
 	lengths []int32
 }
 
@@ -129,51 +128,50 @@ type Queue struct {
 	o      Options
 	format format
 
-	// writing is held by whoever appends, over write(2) and the opening of a
-	// segment, as appends to one file have to be in a row. Not over an fsync,
-	// but for one case that is told at write.
+	// writing serializes appends. It is held during write(2) and while a segment is opened. It is
+	// not held during an fsync, except in one case described in append.
 	writing sync.Mutex
-	begun   bool // there is a meta file, perhaps an empty one
+	begun   bool // a meta file exists, possibly an empty one
 
-	// reading is held by whoever reads, over pread(2).
+	// reading serializes reads. It is held during pread(2).
 	reading  sync.Mutex
 	in       file // nil: closed
 	inNumber int64
 	window   window
-	lengths  []int32  // of one Next, to be used again
-	strikes  int      // how often reading failed at
-	struck   position // this place
+	lengths  []int32  // buffer reused by each Next
+	strikes  int      // consecutive read errors at struck
+	struck   position // position of the last read error
 
-	// mu guards what follows. It is held over no I/O. Whoever has one of the
-	// locks above takes it after that.
+	// mu guards the following fields. It is acquired after the locks above, and never held during
+	// I/O.
 	mu       sync.Mutex
-	segments []*segment // in order; what is before the released position is to be removed
-	next     int64      // the number of the segment to come
-	head     position   // of Next
+	segments []*segment // in order; those before the released position await removal
+	next     int64      // number of the next segment to create
+	head     position   // read position of Next
 	held     []held
 	holding  int64 // messages in held
 	depth    int64
-	skipped  bool    // damage was reported that made the depth wrong, perhaps
-	missed   *Damage // that the next Next reports
-	sealed   bool    // the last segment gets no more
+	skipped  bool    // corruption was reported that may have made the depth wrong
+	missed   *Damage // to be reported by the next call of Next
+	sealed   bool    // the last segment accepts no more messages
 	out      file    // the last segment, if open; replaced only under writing
-	rolled   []file  // earlier ones, which the next round syncs and closes
-	created  bool    // a segment was, since the folder was synced
-	moved    bool    // the positions are others than in the meta file
-	full     bool    // a Put found the disk full: the next round gives back what it can
+	rolled   []file  // earlier segments, which the next round syncs and closes
+	created  bool    // a segment was created since the directory was synced
+	moved    bool    // the positions differ from those in the meta file
+	full     bool    // the disk is full, so the next round frees all the space that it can
 
-	batch    *batch // what was put since the last round began
-	running  *batch // what the round in progress covers; nil: none is
-	unsynced int64  // messages of batch
-	failed   error  // of the last round, until the next Put
+	batch    *batch // the puts since the last round began
+	running  *batch // the batch of the round in progress; nil if there is none
+	unsynced int64  // number of messages in batch
+	failed   error  // error of the last round; cleared by the next Put
 
-	hasMeta bool // the meta file's name is on disk; of the round in progress
+	hasMeta bool // the meta file's directory entry is synced; owned by the round in progress
 
 	timer    *time.Timer
-	armed    bool // the timer runs or tick does; background counts it
-	again    bool // tick is wanted again at once
+	armed    bool // the timer is pending or tick is running; counted in background
+	again    bool // tick must run again immediately
 	activity int64
-	seen     int64     // activity when tick last looked
+	seen     int64     // value of activity at the last check by tick
 	settled  time.Time // when tick last wrote the positions
 	closed   bool
 
@@ -182,13 +180,12 @@ type Queue struct {
 	closeErr   error
 }
 
-// Open opens the queue called name in the folder dir, or makes a new one. It
-// creates no file before the first Put.
+// Open opens or creates the queue called name in the directory dir. It creates no file before the
+// first Put.
 //
-// What a process that died had put and synced is there, and counts in Depth;
-// what it had taken may come again, as far back as SyncTimeout, as may what it
-// had taken and not released. Half a message at the end of a segment is cut off
-// and reported, and so is a segment that is missing, or shorter than it was.
+// After a crash, all synced messages are present and count in Depth. Messages that were read during
+// the last SyncTimeout, or read and not released, may be returned again. Open truncates and reports
+// an incomplete message at the end of a segment. It also reports missing and truncated segments.
 func Open(dir, name string, o Options) (*Queue, error) {
 	return open(osDisk(dir), name, o)
 }
@@ -217,9 +214,9 @@ func (q *Queue) file(number int64) string {
 
 func (q *Queue) meta() string { return q.name + ".diskqueue.meta.dat" }
 
-// Depth returns how many messages were put and not yet returned by Next. After
-// damage it may be too high until Next has passed the segment; it is 0 if and
-// only if there is nothing left to read.
+// Depth returns the number of messages that were put and not yet returned by Next. After
+// corruption, it may be too high until Next has passed the affected segment. It is 0 if and only if
+// nothing is left to read.
 func (q *Queue) Depth() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -230,8 +227,8 @@ func (q *Queue) Depth() int64 {
 	return max(q.depth, 1)
 }
 
-// Empty drops everything, what is held too, and removes the files. Messages that
-// Next returned before must not be released after it.
+// Empty drops all messages, including held ones, and removes the segments. Messages that Next
+// returned earlier must not be released afterwards.
 func (q *Queue) Empty() error {
 	q.mu.Lock()
 	if q.closed {
@@ -243,14 +240,15 @@ func (q *Queue) Empty() error {
 	return q.drop(false)
 }
 
-// Delete is Empty and Close, and leaves no file behind but what is called .bad.
+// Delete empties and closes the queue, and removes all its files except .bad files.
 func (q *Queue) Delete() error {
 	q.o.Log.Info(fmt.Sprintf("DISKQUEUE(%s): deleting", q.name))
 	q.stop()
 	return q.drop(true)
 }
 
-// drop removes every segment, and with meta the meta file, otherwise written anew.
+// drop removes every segment. If meta is true, it also removes the meta file; otherwise it rewrites
+// it.
 func (q *Queue) drop(meta bool) error {
 	q.mu.Lock()
 	round := q.beginLocked()
@@ -262,8 +260,8 @@ func (q *Queue) drop(meta bool) error {
 	segments, state := q.clear()
 	q.window = window{format: q.format}
 
-	// Positions first, so that a crash leaves either the whole queue or none of
-	// it. But the disk may be full, and this be what makes room.
+	// Write the positions first, so that a crash leaves either the whole queue or none of it. On a
+	// full disk that can fail, and is retried after the removal has freed space.
 	var errs []error
 	written := false
 	if !meta {
@@ -291,9 +289,8 @@ func (q *Queue) drop(meta bool) error {
 	return errors.Join(errs...)
 }
 
-// clear forgets all segments, closes what is open of them, and returns them, with
-// the positions behind them. It is called in a round, with all locks held, and
-// returns without mu.
+// clear drops all segments from the queue's state and closes their files. It returns the segments
+// and the positions after them. It is called in a round with all locks held, and releases mu.
 func (q *Queue) clear() ([]*segment, state) {
 	files, segments := q.openLocked(), q.segments
 	q.segments, q.held, q.holding, q.depth = nil, nil, 0, 0
@@ -309,8 +306,8 @@ func (q *Queue) clear() ([]*segment, state) {
 	return segments, s
 }
 
-// Close puts everything on disk and closes the files. What is held comes again
-// at the next Open. Close may be called twice.
+// Close syncs the messages and positions and closes the files. Held messages are returned again
+// after the next Open. Close may be called twice.
 func (q *Queue) Close() error {
 	q.closing.Do(func() {
 		q.o.Log.Debug(fmt.Sprintf("DISKQUEUE(%s): closing", q.name))
@@ -320,7 +317,7 @@ func (q *Queue) Close() error {
 	return q.closeErr
 }
 
-// stop lets nothing new begin and waits for the background.
+// stop rejects new operations and waits for the background goroutine.
 func (q *Queue) stop() {
 	q.mu.Lock()
 	q.closed = true
@@ -330,7 +327,7 @@ func (q *Queue) stop() {
 	}
 	q.mu.Unlock()
 	q.background.Wait()
-	// Who was let in before has come out.
+	// Wait for the reads and writes in progress.
 	q.writing.Lock()
 	q.reading.Lock()
 	q.lengths = nil
@@ -338,7 +335,7 @@ func (q *Queue) stop() {
 	q.writing.Unlock()
 }
 
-// openLocked takes the files out of the queue that are open for writing.
+// openLocked detaches and returns the files that are open for writing.
 func (q *Queue) openLocked() []file {
 	files := q.rolled
 	if q.out != nil {
@@ -355,10 +352,9 @@ func (q *Queue) indexLocked(number int64) int {
 	return i
 }
 
-// advanceLocked moves the head from the end of a segment to the beginning of the
-// next, if there is one. So a position that is written to the meta file is never
-// at the end of a segment that a next one follows, which the library would take
-// for damage.
+// advanceLocked moves the head from the end of a segment to the start of the next one, if it
+// exists. The meta file thus never holds a position at the end of a segment that has a successor,
+// which go-diskqueue would treat as corruption.
 func (q *Queue) advanceLocked() {
 	for {
 		i := q.indexLocked(q.head.segment)
@@ -374,7 +370,7 @@ func (q *Queue) advanceLocked() {
 			return
 		}
 		if s.left > 0 {
-			// Damage took them.
+			// These messages were lost to corruption.
 			q.depth -= s.left
 			s.left = 0
 			q.moved = true
@@ -397,9 +393,9 @@ func (q *Queue) advanceLocked() {
 	}
 }
 
-// settleDepthLocked makes the depth exact when Next has passed last, the last of
-// the segments that were not counted: only now it is known whether they had as
-// many messages as the meta file said.
+// settleDepthLocked makes the depth exact after Next has passed last, the final segment with an
+// unknown message count. Only then is it known whether those segments held as many messages as the
+// meta file recorded.
 func (q *Queue) settleDepthLocked(last *segment, rest []*segment) {
 	var depth int64
 	for _, s := range rest {
@@ -415,7 +411,7 @@ func (q *Queue) settleDepthLocked(last *segment, rest []*segment) {
 	}
 }
 
-// tailLocked returns where the next message goes, as far as is known now.
+// tailLocked returns the current write position.
 func (q *Queue) tailLocked() position {
 	if n := len(q.segments); n > 0 {
 		return position{q.segments[n-1].number, q.segments[n-1].size}
@@ -423,13 +419,14 @@ func (q *Queue) tailLocked() position {
 	return position{segment: q.next}
 }
 
-// drainedLocked says whether there are segments and nothing in them is needed.
+// drainedLocked reports whether the queue has segments, and all their messages are read and
+// released.
 func (q *Queue) drainedLocked() bool {
 	q.advanceLocked()
 	return len(q.segments) > 0 && len(q.held) == 0 && q.head == q.tailLocked()
 }
 
-// releasedLocked returns where the next Open begins to read.
+// releasedLocked returns the position at which the next Open would start reading.
 func (q *Queue) releasedLocked() position {
 	if len(q.held) > 0 {
 		return q.held[0].at
@@ -437,7 +434,7 @@ func (q *Queue) releasedLocked() position {
 	return q.head
 }
 
-// report tells of damage and of failures in the background.
+// report logs corruption or a background failure and passes it to Options.Failed.
 func (q *Queue) report(err error) {
 	if err == nil {
 		return

@@ -14,12 +14,12 @@ import (
 // maxMeta bounds the meta file: five numbers of at most 20 digits.
 const maxMeta = 256
 
-// maxProbe is how many segments are looked for by name; beyond, and where one is
-// missing, the folder is listed. Thousands of queues that each list a folder of
-// thousands of files would take long to open.
+// maxProbe is the maximum number of segments that Open looks up by name. With more segments, or if
+// one is missing, it lists the directory instead. Listing is avoided because it is slow when
+// thousands of queues each list thousands of files.
 const maxProbe = 1 << 10
 
-// A state is what the meta file says.
+// A state is the content of the meta file.
 type state struct {
 	depth    int64 // messages between the two positions
 	released position
@@ -30,7 +30,7 @@ func (q *Queue) stateLocked() state {
 	return state{depth: q.depth + q.holding, released: q.releasedLocked(), tail: q.tailLocked()}
 }
 
-// String is the content of the meta file.
+// String returns the state in the format of the meta file.
 func (s state) String() string {
 	return fmt.Sprintf("%d\n%d,%d\n%d,%d\n", s.depth, s.released.segment, s.released.offset, s.tail.segment, s.tail.offset)
 }
@@ -66,7 +66,7 @@ func (p position) before(o position) bool {
 	return p.segment < o.segment || p.segment == o.segment && p.offset < o.offset
 }
 
-// writeMeta replaces the meta file. Only one round or drop is at it at a time.
+// writeMeta atomically replaces the meta file. The caller runs a round, so calls do not overlap.
 func (q *Queue) writeMeta(s state) error {
 	err := q.replaceMeta([]byte(s.String()))
 	if err != nil {
@@ -95,7 +95,8 @@ func (q *Queue) replaceMeta(text []byte) error {
 		err = q.dir.Rename(name+".tmp", name)
 	}
 	if err == nil && !q.hasMeta {
-		// Without one, segments that were removed cannot be told from none.
+		// Without a durable meta file, a queue whose segments were removed would look like a new
+		// one.
 		if err = q.dir.Sync(); err == nil {
 			q.hasMeta = true
 		}
@@ -103,10 +104,10 @@ func (q *Queue) replaceMeta(text []byte) error {
 	return err
 }
 
-// forgetMeta makes the meta file what it was before the first round: empty, which
-// takes no room. The next Open then reads whatever there is. It is for a removal
-// of segments of which the positions speak that cannot be written anew: after a
-// crash, what was released comes again, but nothing is missed that is not lost.
+// forgetMeta truncates the meta file, which needs no disk space. The next Open then reads all
+// existing segments. It is called before removing segments to which the meta file refers, if that
+// file cannot be rewritten. After a crash, released messages may then be returned again, but the
+// removed segments are not reported as lost.
 func (q *Queue) forgetMeta() {
 	f, err := q.dir.Open(q.meta(), os.O_RDWR)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -121,11 +122,11 @@ func (q *Queue) forgetMeta() {
 	}
 }
 
-// recover finds out what the files hold. It believes the meta file only as far as
-// they bear it out: it may be older than they are, or missing.
+// recover rebuilds the queue's state from its files. It trusts the meta file only as far as the
+// segments confirm it, because that file may be outdated or missing.
 func (q *Queue) recover() error {
 	var meta state
-	sound := false // the meta file is there and can be read
+	sound := false // the meta file exists and is valid
 	text, err := q.dir.Read(q.meta(), maxMeta)
 	switch {
 	case err == nil:
@@ -172,11 +173,11 @@ func (q *Queue) recover() error {
 	case first.number != q.head.segment:
 		q.head = position{segment: first.number}
 	case q.head.offset > first.size:
-		// It was read further than it is long now: there is nothing left of it.
+		// The file was truncated below the read position, so nothing in it is left to read.
 		q.head.offset = first.size
 	}
 
-	// What the meta file knows of need not be read: there may be very much of it.
+	// Do not scan the part that the meta file covers, because it may be very large.
 	from := q.head
 	trusted := sound && complete && meta.depth >= 0 && meta.released == q.head
 	if trusted {
@@ -204,7 +205,7 @@ func (q *Queue) recover() error {
 		switch {
 		case len(missing) == 0 || s.number > meta.tail.segment:
 		case s.number == meta.tail.segment && s.size > meta.tail.offset:
-			// What is behind the position came after the depth was written.
+			// Messages after the recorded write position are not included in the recorded depth.
 			before, err := q.count(s.number, q.offsetIn(s), meta.tail.offset)
 			if err != nil {
 				return err
@@ -226,7 +227,7 @@ func (q *Queue) recover() error {
 	return nil
 }
 
-// offsetIn returns where in s there is something to read.
+// offsetIn returns the offset of the first unread byte in s.
 func (q *Queue) offsetIn(s *segment) int64 {
 	if s.number == q.head.segment {
 		return q.head.offset
@@ -234,13 +235,13 @@ func (q *Queue) offsetIn(s *segment) int64 {
 	return 0
 }
 
-// missing returns what meta knows of and the segments have not.
+// missing returns the data that meta refers to but the segments lack.
 func (q *Queue) missing(meta state) (all []*Damage) {
 	if meta.released == meta.tail {
 		return nil // there was nothing to read
 	}
 	from, to := meta.released.segment, meta.tail.segment
-	// Where a segment must at least end.
+	// least returns the minimum expected size of segment n.
 	least := func(n int64) int64 {
 		switch n {
 		case to:
@@ -277,7 +278,7 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 		}
 	}
 	if meta.tail.offset == 0 {
-		to-- // it need not have been begun
+		to-- // the last segment may not have been created yet
 	}
 	if next <= to {
 		gone(next, to)
@@ -287,9 +288,9 @@ func (q *Queue) missing(meta state) (all []*Damage) {
 
 const emptied = "the file is empty"
 
-// reportMissing reports what missing has found, and that lost messages went with
-// it; below 0 it is not known how many. If it is 0, an earlier Open has reported
-// it, or it is an empty segment that a failed Put has left.
+// reportMissing reports the results of missing together with lost, the number of lost messages,
+// which is negative if unknown. It reports nothing if lost is 0: either an earlier Open has
+// reported the loss, or a failed Put has left an empty segment.
 func (q *Queue) reportMissing(missing []*Damage, lost int64) {
 	if len(missing) == 0 || lost == 0 {
 		return
@@ -309,25 +310,25 @@ func (q *Queue) reportMissing(missing []*Damage, lost int64) {
 	}
 }
 
-// reportOnce sees to it that the positions are written soon, lest the next Open
-// finds the same again.
+// reportOnce schedules a write of the positions, so that the next Open does not report the same
+// damage again.
 func (q *Queue) reportOnce() {
 	q.mu.Lock()
 	q.changedLocked()
 	q.mu.Unlock()
 }
 
-// nextOf returns the number of the first segment of a queue that has none.
+// nextOf returns the number for the first segment of a queue that currently has none.
 func (q *Queue) nextOf(meta state) int64 {
 	n := max(meta.tail.segment, meta.released.segment)
 	if meta.tail.offset > 0 || n == meta.released.segment && meta.released.offset > 0 {
-		n++ // there was one of that number
+		n++ // that number was already used
 	}
 	return n
 }
 
-// find fills in q.segments. complete is false if one is missing that meta knows,
-// or shorter.
+// find fills in q.segments. complete is false if a segment that meta refers to is missing or
+// truncated.
 func (q *Queue) find(meta state, sound bool) (complete bool, err error) {
 	add := func(number int64) (found bool, err error) {
 		size, err := q.dir.Size(q.file(number))
@@ -351,7 +352,7 @@ func (q *Queue) find(meta state, sound bool) (complete bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		// The last may not have been begun yet.
+		// The last segment may not have been created yet.
 		complete = found || n == to && meta.tail.offset == 0
 		if found {
 			size := q.segments[len(q.segments)-1].size
@@ -362,13 +363,13 @@ func (q *Queue) find(meta state, sound bool) (complete bool, err error) {
 		}
 	}
 	if !complete && q.begun {
-		// Something is not as it was: look at everything.
+		// The files do not match the meta file, so list the whole directory.
 		q.segments = nil
 		numbers, err := q.list()
 		if err != nil {
 			return false, err
 		}
-		known := int64(0) // segments that are as the meta file has them
+		known := int64(0) // segments that match the meta file
 		for _, n := range numbers {
 			if n < from {
 				continue
@@ -386,8 +387,8 @@ func (q *Queue) find(meta state, sound bool) (complete bool, err error) {
 		}
 		return sound && to >= from && known == to-from+1, nil
 	}
-	// What was begun after the meta file was written, or without one. Two missing
-	// in a row are the end.
+	// Look for segments that are newer than the meta file, or for all segments if there is no meta
+	// file. Two consecutive missing numbers end the search.
 	n := to + 1
 	if !sound {
 		n = 0
@@ -404,7 +405,7 @@ func (q *Queue) find(meta state, sound bool) (complete bool, err error) {
 	return complete, nil
 }
 
-// list returns the numbers of all segments of the queue in the folder, in order.
+// list returns the sorted numbers of all the queue's segments in the directory.
 func (q *Queue) list() ([]int64, error) {
 	names, err := q.dir.List()
 	if err != nil {
@@ -428,8 +429,8 @@ func (q *Queue) list() ([]int64, error) {
 	return numbers, nil
 }
 
-// survey counts the messages of s from offset on and cuts off half a one at its
-// end. The last segment gets no more messages if it is damaged.
+// survey counts the messages of s from offset on, and truncates an incomplete message at its end.
+// It seals the last segment if that is corrupt.
 func (q *Queue) survey(s *segment, offset int64, last bool) (int64, error) {
 	if offset >= s.size {
 		return 0, nil
@@ -451,8 +452,8 @@ func (q *Queue) survey(s *segment, offset int64, last bool) (int64, error) {
 		}
 		if torn {
 			q.report(&Damage{File: q.file(s.number), From: sound, To: s.size, Reason: "removed an incomplete message from the end of the file"})
-			// Should this fail, the rest is not ours all the same, and cut off
-			// before anything is appended.
+			// If this fails, the excess bytes are still ignored, and reopen truncates them before
+			// the next append.
 			if err := f.Truncate(sound); err != nil {
 				q.report(fmt.Errorf("truncate %s: %w", q.file(s.number), err))
 			}
@@ -466,8 +467,8 @@ func (q *Queue) survey(s *segment, offset int64, last bool) (int64, error) {
 	return n, nil
 }
 
-// removeStale removes segments before the first, which a crash has left behind
-// after the positions were written that are behind them.
+// removeStale removes the consumed segments numbered below first. A crash leaves them behind if it
+// occurs between writing the positions and removing the segments.
 func (q *Queue) removeStale(first int64) {
 	for n := first - 1; n >= 0 && n >= first-maxProbe; n-- {
 		name := q.file(n)

@@ -7,24 +7,24 @@ import (
 	"io"
 )
 
-// prefix is the length, a big-endian int32, in front of each message.
+// prefix is the size of the big-endian int32 length that precedes each message.
 const prefix = 4
 
-// windowSize is how much of a segment is read at once: enough that the system
-// call costs nothing beside the copying, little enough for the processor's cache.
+// windowSize is the number of bytes read from a segment at once. It is large enough to make the
+// system call cheap compared with the copying, and small enough for the CPU cache.
 const windowSize = 256 << 10
 
-// format is what a sound frame looks like.
+// format describes a valid frame.
 type format struct {
 	min, max  int
 	plausible func([]byte) bool
 }
 
-// peek is how many bytes tell whether a frame may begin somewhere.
+// peek returns the number of bytes needed to decide whether a frame can start at an offset.
 func (f format) peek() int64 { return prefix + int64(f.min) }
 
-// length returns the length of the message that begins with head, which has peek
-// bytes. ok is false if no message begins so.
+// length returns the length of the message whose frame starts with head, which has peek bytes. ok
+// is false if head is not the start of a valid frame.
 func (f format) length(head []byte) (n int64, ok bool) {
 	n = int64(int32(binary.BigEndian.Uint32(head)))
 	if n < int64(f.min) || n > int64(f.max) {
@@ -33,31 +33,31 @@ func (f format) length(head []byte) (n int64, ok bool) {
 	return n, f.plausible == nil || f.plausible(head[prefix:])
 }
 
-// A window is a part of one segment in memory.
+// A window buffers a part of one segment in memory.
 type window struct {
 	format
 	file io.ReaderAt
-	end  int64  // of the segment: no frame goes beyond
-	at   int64  // where in the segment buf begins
-	buf  []byte // at most windowSize bytes, or one frame and the peek behind it
-	keep []byte // the memory of windowSize bytes behind buf, once there is one
-	head []byte // of a frame outside of buf
+	end  int64  // end of the segment; no frame extends beyond it
+	at   int64  // segment offset of buf
+	buf  []byte // at most windowSize bytes, or one frame plus the following peek bytes
+	keep []byte // reusable backing array of buf, up to windowSize bytes
+	head []byte // buffer for the header of a frame outside buf
 }
 
-// shortError says that a segment ends before its known end.
+// A shortError reports that a segment file is shorter than expected.
 type shortError struct{ end int64 }
 
 func (e *shortError) Error() string {
 	return fmt.Sprintf("segment ends unexpectedly at byte %d", e.end)
 }
 
-// has says whether n bytes from offset on, or what the segment has of them, are
-// in the window.
+// has reports whether the window contains the n bytes at offset, or all of them that precede the
+// end of the segment.
 func (w *window) has(offset, n int64) bool {
 	return offset >= w.at && min(offset+n, w.end) <= w.at+int64(len(w.buf))
 }
 
-// load moves the window to offset, unless it has n bytes from there already.
+// load moves the window to offset, unless it already contains the n bytes there.
 func (w *window) load(offset, n int64) error {
 	if w.has(offset, n) {
 		return nil
@@ -66,8 +66,7 @@ func (w *window) load(offset, n int64) error {
 	var buf []byte
 	if n <= windowSize {
 		if w.keep == nil {
-			// A queue that never holds much never needs much: the window
-			// doubles until it is whole.
+			// Start small and double up to windowSize, so that a small queue uses little memory.
 			w.keep = make([]byte, min(max(n, 4<<10), windowSize))
 		} else if int64(len(w.keep)) < n {
 			w.keep = make([]byte, min(max(n, 2*int64(len(w.keep))), windowSize))
@@ -91,13 +90,13 @@ func (w *window) load(offset, n int64) error {
 	return err
 }
 
-// bytes returns n bytes from offset on; they are in the window.
+// bytes returns the n bytes at offset, which must be in the window.
 func (w *window) bytes(offset, n int64) []byte {
 	return w.buf[offset-w.at:][:n]
 }
 
-// begins returns the length of the message whose frame begins at offset. ok is
-// false if none does. It leaves the window where it is.
+// begins returns the length of the message whose frame starts at offset. ok is false if no valid
+// frame starts there. It does not move the window.
 func (w *window) begins(offset int64) (n int64, ok bool) {
 	peek := w.peek()
 	if offset+peek > w.end {
@@ -119,7 +118,7 @@ func (w *window) begins(offset int64) (n int64, ok bool) {
 	return n, ok && offset+prefix+n <= w.end
 }
 
-// follows says whether a frame begins at offset, or the segment ends there.
+// follows reports whether a frame starts at offset or the segment ends there.
 func (w *window) follows(offset int64) bool {
 	if offset == w.end {
 		return true
@@ -128,12 +127,11 @@ func (w *window) follows(offset int64) bool {
 	return ok
 }
 
-// frame returns the length of the message whose frame begins at offset. ok is
-// false if the segment is damaged there; n is what was read for a length then.
-// If ok, the window has the frame after that.
+// frame returns the length of the message whose frame starts at offset, and loads the frame into
+// the window. If the segment is corrupt there, ok is false and n is the value of the length field.
 //
-// If what comes after a frame is no frame, one of the two lengths is wrong. It is
-// this one if a frame begins inside this one.
+// If the frame is not followed by a valid frame, one of the two lengths is corrupt. This frame is
+// considered the corrupt one if another valid frame starts inside it.
 func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 	peek := w.peek()
 	if err := w.load(offset, peek); err != nil {
@@ -157,8 +155,9 @@ func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 	return n, true, nil
 }
 
-// resume returns where, after damage at offset, the next frame begins that
-// another one follows, or the end of the segment.
+// resume returns the first offset after the corruption at offset where a valid frame starts that is
+// followed by another one or by the end of the segment. If there is none, it returns the end of the
+// segment.
 func (w *window) resume(offset int64) (int64, error) {
 	if w.plausible == nil {
 		return w.end, nil
@@ -174,8 +173,8 @@ func (w *window) resume(offset int64) (int64, error) {
 	return w.end, nil
 }
 
-// torn says whether what is between offset and the end of the segment may be
-// what a power cut leaves of a write: a part of a frame, or zeros.
+// torn reports whether the bytes from offset to the end of the segment look like a write that was
+// interrupted by a power failure: a partial frame, or zeros.
 func (w *window) torn(offset int64) (bool, error) {
 	rest := w.end - offset
 	if rest < prefix {
@@ -203,9 +202,9 @@ func (w *window) torn(offset int64) (bool, error) {
 	return true, nil
 }
 
-// count returns how many frames there are from offset on, as Next would return
-// them, and where the damage begins that goes on to the end of the segment:
-// its end if there is no such damage. damaged is true if there is damage at all.
+// count returns the number of frames that Next would return from offset on. sound is the start of
+// any corruption that extends to the end of the segment, and otherwise the end of the segment.
+// damaged reports whether there is any corruption.
 func (w *window) count(offset int64) (frames, sound int64, damaged bool, err error) {
 	sound = offset
 	for offset < w.end {

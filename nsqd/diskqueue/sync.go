@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A batch is what was put between two rounds. One fsync is for all of it.
+// A batch is the set of puts between two sync rounds. They share one fsync.
 type batch struct {
 	done chan struct{} // closed when err is final
 	err  error
@@ -16,12 +16,12 @@ type batch struct {
 
 func newBatch() *batch { return &batch{done: make(chan struct{})} }
 
-// Sync returns when everything that was put before is on disk. Concurrent calls
-// share an fsync: one is in progress, and the next covers all who came meanwhile.
+// Sync returns when all messages put before the call are durable. Concurrent calls share an fsync:
+// while one is in progress, all new callers wait for the next.
 //
-// It returns an error if the fsync failed that covers what was put last. Then
-// nothing more goes to that segment, as no later fsync of it can be believed.
-// With several publishers, only SyncEvery 1 lets each know of its own messages.
+// It returns an error if the fsync that covers the most recent Put failed. That segment then
+// receives no more messages, because a later fsync of it cannot be trusted. With concurrent
+// writers, only SyncEvery 1 gives each of them the result for its own messages.
 func (q *Queue) Sync() error {
 	q.mu.Lock()
 	b := q.batch
@@ -36,7 +36,7 @@ func (q *Queue) Sync() error {
 	return q.wait(b)
 }
 
-// wait returns what became of b: the first who comes does it for all.
+// wait returns the result of syncing b. The first caller runs the round for all of them.
 func (q *Queue) wait(b *batch) error {
 	q.mu.Lock()
 	for {
@@ -57,8 +57,8 @@ func (q *Queue) wait(b *batch) error {
 	}
 }
 
-// beginLocked waits until no round is in progress and begins one. While it lasts
-// its caller alone syncs, writes the meta file and closes what is open for writing.
+// beginLocked waits until no round is in progress, and then begins one. During the round, only the
+// caller may sync, write the meta file or close the files that are open for writing.
 func (q *Queue) beginLocked() *batch {
 	for q.running != nil {
 		running := q.running
@@ -80,15 +80,16 @@ func (q *Queue) endLocked(b *batch, err error) {
 	close(b.done)
 }
 
-// flush puts everything on disk, the positions too, and removes what is released.
+// flush syncs the messages, writes the positions and removes the released segments. With shut, it
+// also closes the files.
 func (q *Queue) flush(shut bool) error {
 	q.mu.Lock()
 	return q.round(q.beginLocked(), true, shut)
 }
 
-// round does the work of batch b. With positions it also writes the meta file
-// and removes the segments that are released, and with shut it closes the files
-// if nothing was put meanwhile. It is called with mu held, and returns without.
+// round syncs the messages of batch b. With positions, it also writes the meta file and removes the
+// released segments. With shut, it closes the files unless a Put has happened in the meantime. It
+// is called with mu held, and releases it.
 func (q *Queue) round(b *batch, positions, shut bool) error {
 	rolled, out, created := q.rolled, q.out, q.created
 	q.rolled, q.created = nil, false
@@ -100,7 +101,7 @@ func (q *Queue) round(b *batch, positions, shut bool) error {
 	}
 	q.mu.Unlock()
 
-	// Messages before the positions that say they are there.
+	// Sync the messages before writing the positions that refer to them.
 	var errs []error
 	for _, f := range rolled {
 		errs = append(errs, f.Sync())
@@ -143,8 +144,8 @@ func (q *Queue) round(b *batch, positions, shut bool) error {
 	return errors.Join(err, errMeta)
 }
 
-// settle writes the positions s, if they moved, and removes the segments before
-// them. If the disk is full it removes those of a drained queue too.
+// settle writes the positions s if they have moved, and removes the segments before them. If the
+// disk is full, it also removes the last segments of a drained queue.
 func (q *Queue) settle(s state, moved, full bool) error {
 	var err error
 	if moved {
@@ -154,7 +155,7 @@ func (q *Queue) settle(s state, moved, full bool) error {
 	removes := q.indexLocked(s.released.segment) > 0
 	q.mu.Unlock()
 	if removes {
-		// If the disk is full, this is what makes room for the meta file.
+		// On a full disk, the removal frees the space needed for the meta file.
 		if err != nil {
 			q.forgetMeta()
 		}
@@ -172,13 +173,14 @@ func (q *Queue) settle(s state, moved, full bool) error {
 	return err
 }
 
-// isFull says whether err is that of a disk without room for us.
+// isFull reports whether err means that the disk is full or the quota is exceeded.
 func isFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// GiveBack removes from a full disk what the queue does not need; otherwise a segment is
-// removed when the next has begun. It returns false if there is no such thing.
+// GiveBack frees space on a full disk by removing all consumed segments immediately. Normally, a
+// segment is removed only after the next one was started. It returns false if there is nothing to
+// remove.
 func (q *Queue) GiveBack() bool {
 	q.mu.Lock()
 	if !q.drainedLocked() && q.indexLocked(q.releasedLocked().segment) == 0 {
@@ -187,15 +189,14 @@ func (q *Queue) GiveBack() bool {
 	}
 	q.full = true
 	b := q.beginLocked()
-	// After Close the files may be another queue's. A Close that comes now waits
-	// for this round.
-	q.round(b, !q.closed, false) // which reports
+	// After Close, the file names may belong to another queue. A concurrent Close waits for this
+	// round.
+	q.round(b, !q.closed, false) // round reports its own errors
 	return true
 }
 
-// removeDrained removes all segments of a queue that has nothing to read and
-// nothing held. It returns false if the queue has, or has no segments. It is
-// called in a round.
+// removeDrained removes all segments if the queue has no unread or held messages. It returns false
+// if it has such messages or has no segments. It is called in a round.
 func (q *Queue) removeDrained() (bool, error) {
 	q.writing.Lock()
 	defer q.writing.Unlock()
@@ -219,8 +220,8 @@ func (q *Queue) removeDrained() (bool, error) {
 	return true, errors.Join(err, errRemove)
 }
 
-// abandon closes the last segment, of which an fsync has failed: the kernel may
-// have dropped what it could not write, and report success the next time.
+// abandon closes the last segment after a failed fsync. The kernel may have dropped the unwritten
+// pages, and would then report success for the next fsync.
 func (q *Queue) abandon(f file) {
 	q.writing.Lock()
 	defer q.writing.Unlock()
@@ -241,8 +242,8 @@ func (q *Queue) removeReleased(from position) error {
 	gone := slices.Clone(q.segments[:n])
 	q.mu.Unlock()
 	err := q.removeSegments(gone)
-	// One that could not be removed is forgotten all the same; the next Open
-	// sees it before its beginning and removes it.
+	// Also drop a segment that could not be removed. The next Open finds it before the read
+	// position and removes it.
 	q.mu.Lock()
 	q.segments = slices.Delete(q.segments, 0, n)
 	q.mu.Unlock()
@@ -267,7 +268,7 @@ func (q *Queue) removeSegments(gone []*segment) error {
 	return errors.Join(errs...)
 }
 
-// shut closes the files of a queue at rest. The next Put or Next opens them.
+// shut closes the files of an idle queue. The next Put or Next reopens them.
 func (q *Queue) shut() {
 	q.writing.Lock()
 	q.mu.Lock()
@@ -287,7 +288,7 @@ func (q *Queue) shut() {
 	q.reading.Unlock()
 }
 
-// changedLocked sees to it that what has changed is on disk after SyncTimeout.
+// changedLocked records a change and ensures that it is synced within SyncTimeout.
 func (q *Queue) changedLocked() {
 	q.activity++
 	q.moved = true
@@ -296,7 +297,7 @@ func (q *Queue) changedLocked() {
 	}
 }
 
-// armLocked has tick run after d, or earlier if it is due anyway.
+// armLocked schedules tick to run after d, unless it is already scheduled to run sooner.
 func (q *Queue) armLocked(d time.Duration) {
 	switch {
 	case q.closed:
@@ -312,15 +313,15 @@ func (q *Queue) armLocked(d time.Duration) {
 	}
 }
 
-// tick is what a queue does in the background, on a goroutine of its timer: it puts on
-// disk what has changed, and closes the files of a queue that rests. It runs again for as
-// long as there is something of either. When it comes for SyncEvery, before SyncTimeout is
-// over, only messages are synced, unless a segment has come or is to go: positions cost as
-// much once more.
+// tick is the timer's callback. It syncs changes and closes the files of an idle queue, and
+// reschedules itself while either remains to be done. When SyncEvery triggers it before SyncTimeout
+// has passed, it syncs only the messages, because writing the positions would double the cost. The
+// exception is when a segment was created or can be removed.
 func (q *Queue) tick() {
 	q.mu.Lock()
 	next, rests := q.o.SyncTimeout-time.Since(q.settled), false
-	// Stock's, after a crash, writes where it takes the last segment to end.
+	// Write the positions after a change of segments: following a crash, upstream nsqd appends at
+	// the recorded write position.
 	segments := q.created || q.full || q.indexLocked(q.releasedLocked().segment) > 0
 	positions := next <= 0 || segments
 	if positions {

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// unreadChunk is the approximate number of bytes that a Snapshot shows at a time.
+// unreadChunk is the approximate number of bytes that Snapshot.Read passes to show at a time.
 const unreadChunk = 64 << 10
 
 // A Snapshot holds the messages that Next had not returned when it was taken. They remain

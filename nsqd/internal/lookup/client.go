@@ -92,7 +92,7 @@ func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
 	return secured, nil
 }
 
-// Open begins to connect. It waits for nothing.
+// Open starts connecting to the nsqlookupds. It does not block.
 func (l *Client) Open() {
 	if self := l.config.Identity(); len(l.config.Addresses) > 0 && (self.HTTPPort == 0 || self.TCPPort == 0) {
 		l.log.Warn("upstream nsqlookupd rejects an nsqd that does not advertise both a TCP and an HTTP port; set --broadcast-tcp-port and --broadcast-http-port",
@@ -110,7 +110,8 @@ func (l *Client) Open() {
 	}
 }
 
-// watch says when no nsqlookupd lists this nsqd any more, and when one does again.
+// watch logs when this nsqd is no longer registered with any nsqlookupd, and when it is registered
+// again.
 func (l *Client) watch() {
 	was := true
 	for {
@@ -133,9 +134,9 @@ func (l *Client) watch() {
 // Unlisted describes the problem while Listed is false.
 const Unlisted = "this nsqd is not registered with any nsqlookupd, so consumers cannot discover it"
 
-// SetAddresses replaces the nsqlookupds to be registered with. Those that stay keep their
-// connection; from the others this nsqd vanishes at once. One that is given twice
-// counts once. It does nothing after Close.
+// SetAddresses replaces the list of nsqlookupds. Those that remain keep their connections. Removed
+// ones are disconnected, which unregisters this nsqd immediately. Duplicate addresses are ignored.
+// It does nothing after Close.
 func (l *Client) SetAddresses(addrs []string) {
 	l.mu.Lock()
 	l.given = addrs
@@ -189,7 +190,7 @@ func (l *Client) replace(addrs []string) (added, removed []string) {
 	return added, removed
 }
 
-// find returns the link to addr, nil if there is none.
+// find returns the link to addr, or nil if there is none.
 func find(all []*link, addr string) *link {
 	if i := slices.IndexFunc(all, func(k *link) bool { return k.addr == addr }); i >= 0 {
 		return all[i]
@@ -206,8 +207,7 @@ func (l *Client) Addresses() []string {
 	return addrs
 }
 
-// Listed reports whether some nsqlookupd lists this nsqd. One that is to be registered with
-// none needs no list.
+// Listed reports whether any nsqlookupd lists this nsqd. It is true if no nsqlookupd is configured.
 func (l *Client) Listed() bool {
 	all := l.list()
 	return len(all) == 0 || slices.ContainsFunc(all, (*link).listed)
@@ -226,33 +226,33 @@ func (l *Client) list() []*link {
 	return slices.Clone(l.all)
 }
 
-// Notify tells every nsqlookupd that the channel of topic, or topic itself if
-// channel is empty, exists now or does not any more. It never blocks. Each is told
-// in the order of the calls; one that is too far behind is told, instead, how what
-// is there differs from what it knows. The change must be visible to Config.Registrations before
-// the call.
+// Notify reports the creation or deletion of a channel, or of the topic if channel is empty, to
+// every nsqlookupd. It never blocks. Each nsqlookupd receives the changes in the order of the
+// calls; one that has fallen too far behind receives only the difference from the current
+// registrations. The change must be visible to Config.Registrations before the call.
 func (l *Client) Notify(topic, channel string, exists bool) {
 	for _, k := range l.list() {
 		k.notify(notice{Registration{topic, channel}, exists})
 	}
 }
 
-// StateChanged has every nsqlookupd receive the result of Config.State soon. It never blocks.
+// StateChanged schedules the result of Config.State to be sent to every nsqlookupd. It never
+// blocks.
 func (l *Client) StateChanged() {
 	for _, k := range l.list() {
 		k.stir()
 	}
 }
 
-// Reconnect ends all connections, by which every nsqlookupd forgets at once what this nsqd
-// has registered, and makes new ones for what there is now.
+// Reconnect closes all connections, which makes every nsqlookupd drop this nsqd's registrations
+// immediately. It then connects again and registers the current topics and channels.
 func (l *Client) Reconnect() {
 	for _, k := range l.list() {
 		k.hangUp()
 	}
 }
 
-// connected reports whether some nsqlookupd has a connection of this nsqd.
+// connected reports whether this nsqd has a live connection to any nsqlookupd.
 func (l *Client) connected() bool {
 	return slices.ContainsFunc(l.list(), func(k *link) bool {
 		k.mu.Lock()
@@ -261,8 +261,8 @@ func (l *Client) connected() bool {
 	})
 }
 
-// hurry is called when a connection of k has ended. If it was the last, every other link that
-// waits to connect again does so now: nobody lists this nsqd any more.
+// hurry is called when k's connection has closed. If that was the last one, this nsqd is no longer
+// listed anywhere, so all other links skip their backoff and reconnect now.
 func (l *Client) hurry(k *link) {
 	k.mu.Lock()
 	was := k.live
@@ -279,14 +279,14 @@ func (l *Client) hurry(k *link) {
 	l.hurried = time.Now()
 	for _, other := range l.all {
 		select {
-		case other.hurry <- struct{}{}: // k does not wait
+		case other.hurry <- struct{}{}: // k itself is not waiting yet
 		default:
 		}
 	}
 }
 
-// Close ends all connections at once, by which every nsqlookupd forgets this nsqd,
-// and waits for the goroutines. It may be called twice.
+// Close closes all connections, which unregisters this nsqd from every nsqlookupd, and waits for
+// the goroutines. It may be called twice.
 func (l *Client) Close() {
 	l.mu.Lock()
 	l.closed = true

@@ -13,12 +13,12 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// farewellTimeout bounds what an nsqd that ends waits for nsqlookupds.
+// farewellTimeout bounds how long an exiting nsqd waits for the nsqlookupds.
 const farewellTimeout = 500 * time.Millisecond
 
-// Farewell tells our nsqlookupds that nobody need miss this nsqd, which has ended its
-// registrations and has no message left: from one that ends without it, they remember
-// that it is gone. Stock's do not know the word.
+// Farewell sends BYE to the nsqraft nsqlookupds. It is called after Close if the nsqd has no
+// messages left. Without BYE, they remember the nsqd as absent. Upstream nsqlookupd does not
+// support this command.
 func (l *Client) Farewell() {
 	self := l.config.Identity()
 	bye := fmt.Sprintf("%sBYE %s %s", magicV1, net.JoinHostPort(self.BroadcastAddress, strconv.Itoa(self.HTTPPort)), self.Instance)
@@ -37,8 +37,8 @@ func (l *Client) Farewell() {
 	all.Wait()
 }
 
-// say sends a line and waits for its answer, whatever that is: who does not hear it will
-// only miss this nsqd for nothing.
+// say sends a line and waits for any response. Errors are ignored, because a lost BYE only causes
+// an unnecessary report of an absent nsqd.
 func (l *Client) say(ctx context.Context, addr, line string) {
 	conn, err := l.connect(ctx, addr)
 	if err != nil {
@@ -51,12 +51,12 @@ func (l *Client) say(ctx context.Context, addr, line string) {
 	}
 }
 
-// ours reports whether the nsqlookupd said last that it is one of ours.
+// ours reports whether the nsqlookupd's last IDENTIFY response had an nsqraft version.
 func (k *link) ours() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return Ours(k.peer.Version)
 }
 
-// Ours reports whether a daemon of that version is of this project, not stock's.
+// Ours reports whether version is that of an nsqraft daemon, as opposed to upstream NSQ.
 func Ours(version string) bool { return strings.Contains(version, "+raft") }

@@ -23,12 +23,12 @@ import (
 )
 
 const (
-	// dialTimeout is stock's, and bounds DNS too.
+	// dialTimeout is upstream's value, and includes DNS resolution.
 	dialTimeout = time.Second
-	// answerTimeout bounds the time from one answer to the next, or from a command
-	// if none is owed, and each write.
+	// answerTimeout bounds each write and the wait for each response. The wait starts at the
+	// previous response, or at the command if none was outstanding.
 	answerTimeout = 5 * time.Second
-	// pingInterval is stock's. An nsqlookupd hides those that do not ping.
+	// pingInterval is upstream's value. An nsqlookupd hides an nsqd that stops sending PING.
 	pingInterval = 15 * time.Second
 	// pendingInterval is how often a PING asks whether pending registrations are committed.
 	pendingInterval = 500 * time.Millisecond
@@ -41,32 +41,35 @@ const (
 	maxBackoff    = 500 * time.Millisecond
 	deniedBackoff = 5 * time.Second
 	steadyTime    = 10 * time.Second
-	// hurryInterval is how often at most the end of the last connection makes all links try
-	// at once.
+	// hurryInterval is the minimum interval between the immediate reconnects of all links that
+	// follow the loss of the last connection.
 	hurryInterval = time.Second
 
-	// repeatInterval is how often the same failure is logged above debug.
+	// repeatInterval is the minimum interval at which a repeated failure is logged above debug
+	// level.
 	repeatInterval = time.Minute
 
-	// maxOwed is how many answers a nsqlookupd may owe, and maxChunk how many commands
-	// are in one write, of at most some 34 KiB.
+	// maxOwed bounds the commands that await a response. maxChunk bounds the commands in one write,
+	// which is then at most about 34 KiB.
 	maxOwed  = 1024
 	maxChunk = 256
 
-	// maxNotices bounds what waits for an nsqlookupd that is slow to answer.
+	// maxNotices bounds the changes that are queued for a slow nsqlookupd.
 	maxNotices = 4096
 
-	// maxAnswer bounds an answer. The longest is that to IDENTIFY: two host names.
+	// maxAnswer is the maximum size of a response, in bytes. The longest is the IDENTIFY response,
+	// with two host names.
 	maxAnswer = 16 << 10
 
-	// listedFor is how long after its last word an nsqlookupd is taken to list this nsqd
-	// still: three pings, as ours waits for an nsqd whose connection has broken.
+	// listedFor is how long after its last response an nsqlookupd is assumed to still list this
+	// nsqd. It is three ping intervals, which matches nsqraft's grace period for a broken
+	// connection.
 	listedFor = 3 * pingInterval
 
 	magicV1 = "  V1"
 )
 
-// peerInfo is what an nsqlookupd answers to IDENTIFY, in the order of the line that stock logs.
+// peerInfo is an nsqlookupd's response to IDENTIFY. The field order matches upstream's log line.
 type peerInfo struct {
 	TCPPort          int    `json:"tcp_port"`
 	HTTPPort         int    `json:"http_port"`
@@ -74,13 +77,13 @@ type peerInfo struct {
 	BroadcastAddress string `json:"broadcast_address"`
 }
 
-// A notice says that a registration exists now, or does not any more.
+// A notice records that a registration was added or removed.
 type notice struct {
 	Registration
 	exists bool
 }
 
-// A link keeps this nsqd registered with one nsqlookupd, until its context ends.
+// A link keeps this nsqd registered with one nsqlookupd until its context is cancelled.
 type link struct {
 	// Read-only after newLink.
 	client     *Client
@@ -88,24 +91,24 @@ type link struct {
 	log        hclog.Logger
 	ctx        context.Context
 	cancel     context.CancelFunc
-	wake       chan struct{} // holds one element if there is something to take
-	hurry      chan struct{} // received from only while run waits to connect again
+	wake       chan struct{} // holds one element if there may be something to send
+	hurry      chan struct{} // unbuffered; run receives from it only during its backoff
 	identified chan struct{} // holds one element after IDENTIFY was answered
 	source     *source
 
 	// Owned by run.
 	complained time.Time // when a failure was last logged above debug
-	complaint  string    // its step
+	complaint  string    // the step of that failure
 
 	mu       sync.Mutex
 	notices  []notice
-	behind   bool                    // notices were dropped, and will be until they are taken
-	peer     peerInfo                // of the last connection that got so far
-	heard    time.Time               // the last answer since this nsqd has identified itself; zero: none yet
+	behind   bool                    // notices overflowed; new ones are dropped until the next take
+	peer     peerInfo                // from the last IDENTIFY response
+	heard    time.Time               // time of the last response, starting with IDENTIFY's; zero if there was none
 	fallback bool                    // HTTP requests go to the dialled host, not to the announced one
 	pending  bool                    // the last answer was not committed
-	live     bool                    // there is a connection, and it has been answered
-	end      context.CancelCauseFunc // of the connection; nil: there has been none
+	live     bool                    // the current connection has received a response
+	end      context.CancelCauseFunc // closes the connection; nil before the first one
 }
 
 func newLink(l *Client, addr string) *link {
@@ -114,7 +117,7 @@ func newLink(l *Client, addr string) *link {
 		identified: make(chan struct{}, 1), source: newSource()}
 }
 
-// notify never blocks.
+// notify queues a notice. It never blocks.
 func (k *link) notify(n notice) {
 	k.mu.Lock()
 	if len(k.notices) == maxNotices {
@@ -127,7 +130,7 @@ func (k *link) notify(n notice) {
 	k.stir()
 }
 
-// stir has the connection look whether there is something to tell.
+// stir wakes the connection's writer, so that it sends any changes.
 func (k *link) stir() { signal(k.wake) }
 
 // signal puts an element into c, unless c is full.
@@ -138,7 +141,7 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// hangUp ends the connection, if there is one; run makes the next at once.
+// hangUp closes the current connection, if any. run then reconnects immediately.
 func (k *link) hangUp() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -147,7 +150,8 @@ func (k *link) hangUp() {
 	}
 }
 
-// take returns the notices in order, or behind if there were too many.
+// take removes and returns the queued notices in order. behind reports that they overflowed and
+// were dropped.
 func (k *link) take() (notices []notice, behind bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -156,7 +160,7 @@ func (k *link) take() (notices []notice, behind bool) {
 	return notices, behind
 }
 
-// listed reports whether consumers that ask the nsqlookupd find this nsqd, as far as is known.
+// listed reports whether the nsqlookupd is assumed to list this nsqd in its lookups.
 func (k *link) listed() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -193,7 +197,7 @@ func (k *link) committed() bool {
 	return k.live && !k.pending
 }
 
-// run connects, and connects again.
+// run connects to the nsqlookupd, and reconnects with backoff until the link is removed.
 func (k *link) run() {
 	defer k.cancel()
 	backoff := minBackoff
@@ -220,7 +224,7 @@ func (k *link) run() {
 		if denied(err) {
 			backoff = deniedBackoff
 			k.mu.Lock()
-			k.heard = time.Time{} // and it has ended what was there of earlier connections
+			k.heard = time.Time{} // the nsqlookupd has also dropped the registrations of earlier connections
 			k.mu.Unlock()
 		}
 		k.complain(err)
@@ -235,10 +239,10 @@ func (k *link) run() {
 	}
 }
 
-// errAnew ends a connection that is to be replaced by another.
+// errAnew closes a connection that is to be replaced immediately.
 var errAnew = errors.New("reconnect requested")
 
-// A stepError is the end of a connection, and at which step it was.
+// A stepError is the error that closed a connection, with the step at which it occurred.
 type stepError struct {
 	step string
 	err  error
@@ -247,16 +251,16 @@ type stepError struct {
 func (e *stepError) Error() string { return e.step + " - " + e.err.Error() }
 func (e *stepError) Unwrap() error { return e.err }
 
-// denied reports whether err is that the nsqlookupd does not let this nsqd register: it knows no
-// such token or certificate, or does not trust that.
+// denied reports whether err means that the nsqlookupd denied access, because it does not know or
+// trust this nsqd's token or certificate.
 func denied(err error) bool {
 	step, _ := errors.AsType[*stepError](err)
 	alert, ok := errors.AsType[*net.OpError](err)
-	return step != nil && strings.HasPrefix(step.err.Error(), "E_UNAUTHORIZED") || ok && alert.Op == "remote error" // of TLS
+	return step != nil && strings.HasPrefix(step.err.Error(), "E_UNAUTHORIZED") || ok && alert.Op == "remote error" // a TLS alert
 }
 
-// complain logs err as stock does, but the same over and over again only once in a
-// while.
+// complain logs err in upstream's format. A failure that repeats within repeatInterval is logged at
+// debug level.
 func (k *link) complain(err error) {
 	step := ""
 	if e, ok := errors.AsType[*stepError](err); ok {
@@ -271,8 +275,8 @@ func (k *link) complain(err error) {
 	k.log.Log(level, fmt.Sprintf("LOOKUPD(%s): %v", k.addr, err))
 }
 
-// converse connects once and keeps the nsqlookupd up to date for as long as that
-// lasts. It returns why it ended.
+// converse opens one connection and keeps the nsqlookupd up to date until it closes. It returns the
+// reason why it closed.
 func (k *link) converse() error {
 	dialing, cancel := context.WithTimeout(k.ctx, dialTimeout)
 	conn, err := k.client.connect(dialing, k.addr)
@@ -293,44 +297,45 @@ func (k *link) converse() error {
 	var others sync.WaitGroup
 	others.Go(func() {
 		<-ctx.Done()
-		conn.Close() // under the two that use it
+		conn.Close() // interrupts read and write
 	})
-	// There is always somebody reading, who notices the end at once.
+	// A read is always pending, so a closed connection is noticed immediately.
 	others.Go(func() { end(c.read()) })
 	end(c.write(ctx))
 	others.Wait()
 	return context.Cause(ctx)
 }
 
-// A conversation is one connection. One goroutine sends commands, as many ahead of
-// their answers as there is room for, another reads those.
+// A conversation is one connection to an nsqlookupd. One goroutine pipelines up to maxOwed
+// commands, and another reads the responses.
 type conversation struct {
 	link *link
 	conn net.Conn
-	room chan struct{} // one element for each answer that is owed
+	room chan struct{} // one element for each outstanding response
 
 	// Owned by the goroutine in write.
 	out   []byte
-	state string                     // what the last PING said
-	known map[string]map[string]bool // what has been registered: topics, their channels
+	state string                     // the state sent with the last PING
+	known map[string]map[string]bool // the registered channels, by topic
 
 	mu   sync.Mutex
-	owed []command // whose answers are still to come, oldest first
+	owed []command // commands awaiting a response, oldest first
 }
 
-// A command is a line, and a body behind its size unless that is nil.
+// A command is a line, followed by a size-prefixed body unless body is nil.
 type command struct {
 	line string
 	body []byte
 }
 
-// write sends what there is to be told until ctx or the connection ends.
+// write sends IDENTIFY, the registrations, and then changes and heartbeats, until ctx is done or
+// the connection fails.
 func (c *conversation) write(ctx context.Context) error {
 	body, err := json.Marshal(c.link.client.config.Identity())
 	if err != nil {
 		return &stepError{"IDENTIFY", err}
 	}
-	// What has been noticed so far is part of what is there now.
+	// Discard the queued notices, because catchUp sends the current state.
 	c.link.take()
 	c.out = append(c.out, magicV1...)
 	if err := c.send(ctx, []command{{"IDENTIFY", body}}); err != nil {
@@ -339,8 +344,8 @@ func (c *conversation) write(ctx context.Context) error {
 	if err := c.catchUp(ctx); err != nil {
 		return err
 	}
-	// Our nsqlookupd takes the first PING for the end of the replay, and then what it
-	// has of earlier connections for settled.
+	// nsqraft's nsqlookupd treats the first PING as the end of the replay, and then settles the
+	// registrations left from earlier connections.
 	if err := c.ping(ctx); err != nil {
 		return err
 	}
@@ -379,14 +384,13 @@ func (c *conversation) write(ctx context.Context) error {
 	}
 }
 
-// ping says that this nsqd is there, and how it is: who has no use for that, as stock's, does
-// not read so far.
+// ping sends a heartbeat with this nsqd's state. Upstream nsqlookupd ignores the argument.
 func (c *conversation) ping(ctx context.Context) error {
 	c.state = c.link.client.config.State()
 	return c.send(ctx, []command{{line: strings.TrimSpace("PING " + c.state)}})
 }
 
-// follow sends what has changed.
+// follow sends one command for each notice.
 func (c *conversation) follow(ctx context.Context, notices []notice) error {
 	var commands []command
 	for _, n := range notices {
@@ -401,8 +405,8 @@ func (c *conversation) follow(ctx context.Context, notices []notice) error {
 	return c.send(ctx, commands)
 }
 
-// catchUp sends the difference between what is there and what is known: everything,
-// on a new connection.
+// catchUp sends the difference between the current registrations and those already sent. On a new
+// connection, that is all of them.
 func (c *conversation) catchUp(ctx context.Context) error {
 	registrations := c.link.client.config.Registrations()
 	want := make(map[string]map[string]bool)
@@ -443,7 +447,7 @@ func (c *conversation) catchUp(ctx context.Context) error {
 	return c.send(ctx, commands)
 }
 
-// learn notes what the nsqlookupd will know, and returns the command that tells it.
+// learn applies the notice to c.known, and returns the command that sends it to the nsqlookupd.
 func (c *conversation) learn(n notice) command {
 	name := n.Topic
 	if n.Channel != "" {
@@ -459,14 +463,14 @@ func (c *conversation) learn(n notice) command {
 		return command{line: "REGISTER " + name}
 	}
 	if n.Channel == "" {
-		delete(c.known, n.Topic) // with its channels, there as here
+		delete(c.known, n.Topic) // the nsqlookupd also drops the topic's channels
 	} else {
 		delete(c.known[n.Topic], n.Channel)
 	}
 	return command{line: "UNREGISTER " + name}
 }
 
-// send writes commands, a chunk at a time, as soon as there is room.
+// send writes commands in chunks, and blocks while maxOwed responses are outstanding.
 func (c *conversation) send(ctx context.Context, commands []command) error {
 	for chunk := range slices.Chunk(commands, maxChunk) {
 		for _, cmd := range chunk {
@@ -492,7 +496,7 @@ func (c *conversation) send(ctx context.Context, commands []command) error {
 	return nil
 }
 
-// owe notes that the answers to commands are to come.
+// owe records that commands await responses.
 func (c *conversation) owe(commands []command) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -502,7 +506,7 @@ func (c *conversation) owe(commands []command) {
 	c.owed = append(c.owed, commands...)
 }
 
-// oldest returns the command whose answer is the next.
+// oldest returns the command to which the next response belongs.
 func (c *conversation) oldest() (command, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -512,10 +516,10 @@ func (c *conversation) oldest() (command, bool) {
 	return c.owed[0], true
 }
 
-// answered notes that the oldest command has its answer.
+// answered records that the oldest command has received its response.
 func (c *conversation) answered() {
 	c.link.mu.Lock()
-	c.link.heard, c.link.live = time.Now(), true // IDENTIFY was the first
+	c.link.heard, c.link.live = time.Now(), true // the first response is always IDENTIFY's
 	c.link.mu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -529,7 +533,7 @@ func (c *conversation) answered() {
 	<-c.room
 }
 
-// read reads answers until one is not as it should be, or the connection ends.
+// read reads responses until one is invalid or the connection closes.
 func (c *conversation) read() error {
 	r := bufio.NewReader(c.conn)
 	for {
@@ -550,10 +554,10 @@ func (c *conversation) read() error {
 	}
 }
 
-// httpAsSize is how the beginning of an answer over HTTP looks where a size should be.
+// httpAsSize is the start of an HTTP response, read as a size prefix.
 const httpAsSize = 'H'<<24 | 'T'<<16 | 'T'<<8 | 'P'
 
-// why returns the cause of a failed read in the fewest words.
+// why converts a read error into a short explanation for the log.
 func why(err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("no response within %v", answerTimeout)
@@ -570,7 +574,7 @@ func why(err error) error {
 	return err
 }
 
-// check looks whether body is an answer to cmd.
+// check validates body as the response to cmd, and records its content in the link.
 func (c *conversation) check(cmd command, body []byte) error {
 	if cmd.body == nil {
 		if string(body) != "OK" && string(body) != wire.Pending {
@@ -602,7 +606,7 @@ func (c *conversation) check(cmd command, body []byte) error {
 	return nil
 }
 
-// shortened returns an answer for the log.
+// shortened returns a response, truncated for the log.
 func shortened(body []byte) string {
 	const most = 200
 	if len(body) > most {

@@ -23,8 +23,8 @@ import (
 // data path for the next start.
 
 const (
-	// followInterval is how often a member is asked who the members are, and firstLook how
-	// often until one has answered.
+	// followInterval is the interval at which the list of members is refreshed. firstLook is the
+	// shorter interval that is used until a member has responded.
 	followInterval = 15 * time.Second
 	firstLook      = time.Second
 )
@@ -183,14 +183,14 @@ func (m membership) updated(reports []report) membership {
 	return next
 }
 
-// withKnown returns the nsqlookupds that were given and, behind them, the members in known that
-// none of those is.
+// withKnown returns the configured addresses, followed by the addresses of the other members in
+// known.
 func (l *Client) withKnown(known map[string]string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	addrs, taken := slices.Clone(l.given), slices.Clone(l.given)
 	for _, k := range l.all {
-		if slices.Contains(l.given, k.addr) { // perhaps by another name than it has for itself
+		if slices.Contains(l.given, k.addr) { // it may be configured under another name than it advertises
 			taken = append(taken, k.announced())
 		}
 	}
@@ -202,7 +202,7 @@ func (l *Client) withKnown(known map[string]string) []string {
 	return addrs
 }
 
-// announced returns where the nsqlookupd says that nsqds reach it, "" if it has not said.
+// announced returns the TCP address that the nsqlookupd advertises, or "" if it is not known.
 func (k *link) announced() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -18,7 +18,7 @@ const (
 	maxDeletions  = 100_000
 )
 
-// A phase says how the next answer about a topic is interpreted.
+// A phase determines how the next answer about a topic is interpreted.
 type phase string
 
 const (

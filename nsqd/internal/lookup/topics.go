@@ -254,7 +254,7 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question) {
 	t.schedule(s)
 }
 
-// schedule has run examine s. mu is held.
+// schedule makes run examine s. mu is held.
 func (t *topics) schedule(s *Subscription) {
 	t.due[s] = true
 	signal(t.wake)
