@@ -22,12 +22,12 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 )
 
-// copied tells the keeper of this nsqd's messages what becomes of those in one topic or channel.
-// Its zero value tells nobody. It is guarded by the owner's mutex.
+// copied reports the events of one topic or channel to this nsqd's replica. The zero value reports
+// nothing. It is guarded by the mutex of that topic or channel.
 type copied struct {
-	sender *copies.Sender // nil: there are no copies
+	sender *copies.Sender // nil without replication
 	queue  string
-	epoch  uint64 // of the keeper that is told; 0: none yet
+	epoch  uint64 // identifies the replication link to report to; 0 if there is none yet
 }
 
 // created announces a channel, so that a failover gives it the messages queued in its topic.
@@ -43,7 +43,8 @@ func (c *copied) finished(id MessageID) {
 	}
 }
 
-// returned is for a message that waits again, or is deferred until then.
+// returned reports that a message was requeued, or deferred until the given time in Unix
+// nanoseconds.
 func (c *copied) returned(m *Message, until int64) {
 	if c.sender != nil {
 		c.sender.Returned(c.epoch, c.queue, copies.ID(m.ID), m.Attempts, until)
@@ -62,12 +63,12 @@ func (c *copied) deleted() {
 	}
 }
 
-// errNotCopied is Publish's answer with --copies-required=2 while nobody keeps copies. The
-// message is here all the same, and is delivered.
+// errNotCopied is returned by Publish with --copies-required=2 if the messages were not replicated.
+// They are still queued locally, and will be delivered.
 var errNotCopied = errors.New("the message is queued, but it was not replicated (--copies-required)")
 
-// copyOut sends messages to the keeper that come into the channels, or the topic itself if there
-// are none. Until the caller has stored them here, copying must be held for reading.
+// copyOut replicates messages that are about to be queued in the channels, or in the topic itself
+// if channels is nil. The caller must hold t.copying for reading until it has queued them locally.
 func (t *Topic) copyOut(channels []*Channel, batch []parcel) *copies.Receipt {
 	sender := t.backlog.told.sender
 	if sender == nil {
@@ -92,12 +93,12 @@ func (t *Topic) copyOut(channels []*Channel, batch []parcel) *copies.Receipt {
 	}
 	var last *copies.Receipt
 	for _, b := range batches(queues, batch) {
-		last = sender.Put(epoch, b) // the keeper answers in order
+		last = sender.Put(epoch, b) // the replica acknowledges in order
 	}
 	return last
 }
 
-// batches returns the messages as the keeper gets them. Each deferred one goes by itself.
+// batches converts parcels to replication batches. Each deferred message gets a batch of its own.
 func batches(queues []string, batch []parcel) []copies.Batch {
 	var all []copies.Batch
 	packed := copies.Batch{Queues: queues}
@@ -118,24 +119,25 @@ func batches(queues []string, batch []parcel) []copies.Batch {
 	return all
 }
 
-// A picture is what a topic or channel had to deliver at one moment.
+// A picture is a snapshot of the unfinished messages of a topic or channel.
 type picture struct {
 	queue  string
 	memory []parcel
 	unread *diskqueue.Snapshot // on disk
 	until  *deadlines
-	aside  map[MessageID]struct{} // not to be delivered, see Server.learn
+	aside  map[MessageID]struct{} // messages that must not be delivered: see Server.learn
 }
 
-// picture returns what is unfinished, and has the keeper told of all that happens from now on.
-// others are messages that do not wait. mu is held.
+// picture takes a snapshot of the unfinished messages, and reports all later events to the link
+// with the given epoch. others returns the unfinished messages that are not queued: those in flight
+// or deferred. mu is held.
 func (b *backlog) picture(epoch uint64, others func() []*Message) picture {
 	b.lockDisk()
 	defer b.unlockDisk()
 	b.told.epoch = epoch
 	memory := slices.Concat(b.memory.all(), singles(others()))
 	for i, p := range memory {
-		if p.single != nil { // it may be delivered meanwhile, which counts its attempts
+		if p.single != nil { // copy it, because a concurrent delivery increments its attempts
 			m := *p.single
 			memory[i].single = &m
 		}
@@ -143,9 +145,9 @@ func (b *backlog) picture(epoch uint64, others func() []*Message) picture {
 	return picture{b.told.queue, memory, b.store.queue.Snapshot(), b.store.until, maps.Clone(b.aside)}
 }
 
-// pictures are those of the topic and its channels.
+// pictures returns snapshots of the topic and its durable channels.
 func (t *Topic) pictures(epoch uint64) []picture {
-	t.copying.Lock() // nothing is on its way into them
+	t.copying.Lock() // waits for publishes in progress
 	defer t.copying.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -164,7 +166,7 @@ func (t *Topic) pictures(epoch uint64) []picture {
 	return all
 }
 
-// sent at a time, of what is in memory.
+// picturePart is the number of in-memory parcels that are sent at a time.
 const picturePart = 256
 
 // send passes the messages to put. damaged reports that some could not be read from disk.
@@ -197,10 +199,10 @@ func (p *picture) send(put func(copies.Batch) error) (damaged bool, err error) {
 	})
 }
 
-// unfinished sends all that this nsqd has to deliver, see copies.SenderOptions.
+// unfinished passes all unfinished messages to put. It implements copies.SenderOptions.All.
 func (s *Server) unfinished(epoch uint64, put func(copies.Batch) error) error {
 	s.mu.Lock()
-	s.copyEpoch = epoch // of topics that come from now on
+	s.copyEpoch = epoch // for topics that are created from now on
 	s.mu.Unlock()
 	// All snapshots come first: the replica hears of a queue's finishes only after its snapshot.
 	var pictures []picture
@@ -230,7 +232,7 @@ func (s *Server) unfinished(epoch uint64, put func(copies.Batch) error) error {
 	return nil
 }
 
-// queueNames returns what there are copies of.
+// queueNames returns the names of the replicated queues: all durable topics and channels.
 func (s *Server) queueNames() (names []string) {
 	for _, t := range s.sorted() {
 		if t.ephemeral {
@@ -246,7 +248,7 @@ func (s *Server) queueNames() (names []string) {
 	return names
 }
 
-// newSender returns nil if there are to be no copies.
+// newSender returns the replication Sender, or nil if replication is disabled.
 func (s *Server) newSender() (*copies.Sender, error) {
 	if s.opts.Copies < 2 {
 		return nil, nil
@@ -278,7 +280,7 @@ func (s *Server) peerOptions(id string) copies.SenderOptions {
 	return o
 }
 
-// httpAddress is what others call this nsqd.
+// httpAddress returns the advertised HTTP address, by which other daemons identify this nsqd.
 func (s *Server) httpAddress() string {
 	self := s.identity()
 	return net.JoinHostPort(self.BroadcastAddress, strconv.Itoa(self.HTTPPort))
@@ -286,9 +288,10 @@ func (s *Server) httpAddress() string {
 
 func (s *Server) ownerIDPath() string { return filepath.Join(s.opts.DataPath, "copies.id") }
 
-// ownerID returns what the file at path holds. If there is none, or it is blank, it writes fresh there:
-// then this nsqd is another one to its keeper, which delivers what the one before had. So an id that is wrong is an
-// error: the right one may still be found.
+// ownerID returns the replication ID stored at path. If the file is missing or blank, it stores and
+// returns fresh. The replica then treats this nsqd as a new primary, and delivers the previous
+// one's messages. An invalid ID is therefore an error, because the operator may still be able to
+// restore the right one.
 func ownerID(path, fresh string) (string, error) {
 	b, err := os.ReadFile(path)
 	id := strings.TrimSpace(string(b))
@@ -305,8 +308,9 @@ func ownerID(path, fresh string) (string, error) {
 	return id, nil
 }
 
-// askRegistry asks the nsqlookupds one after the other until one answers that knows the path. Its error is a
-// *lookup.StatusError if the last one refused.
+// askRegistry sends the request to each nsqlookupd in turn, until one supports the path and
+// responds without a server error. The error is a *lookup.StatusError if the last one rejected the
+// request.
 func (s *Server) askRegistry(method, path string, query url.Values, v any) error {
 	err := errors.New("no nsqlookupd is reachable")
 	for err = range s.links.Ask(method, path, query, v) {
@@ -321,7 +325,7 @@ func (s *Server) askRegistry(method, path string, query url.Values, v any) error
 	return err
 }
 
-// noteKeeper has the registry know who has copies of everything.
+// noteKeeper records in the registry which replica has a complete copy.
 func (s *Server) noteKeeper(keeper copies.Address) error {
 	s.keptBy = keeper.HTTP
 	return s.registry(http.MethodPost, "/copies/keep", url.Values{"id": {s.ownerID}, "nsqd": {s.httpAddress()}, "keeper": {keeper.HTTP}}, new(cluster.Copy))

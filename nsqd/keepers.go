@@ -20,30 +20,33 @@ import (
 )
 
 const (
-	// mostAsked is how many nsqds are asked what they have. The least laden of some that each owner
-	// picks for itself is hardly more laden than that of all.
+	// mostAsked is the number of candidates that are asked for their load. Each primary picks its
+	// own sample, whose least loaded nsqd is nearly as good as the least loaded of all.
 	mostAsked  = 8
 	askTimeout = time.Second
-	// settling is how long owners spread their choice over, so that each sees those before it.
+	// settling bounds the random delay before a selection, which lets each primary see the choices
+	// of earlier ones.
 	settling = 500 * time.Millisecond
 
-	// ownerLoad is what an owner weighs beside a message that is there: it will send more.
+	// ownerLoad is the load, in messages, that is added for each primary served, to account for its
+	// future traffic.
 	ownerLoad = 100_000
-	// worthMoving is how much less laden than the keeper before another has to be.
+	// worthMoving is how much lower another candidate's load must be for it to replace the previous
+	// replica.
 	worthMoving = 3 * ownerLoad
 )
 
-// A candidate may keep copies of this nsqd's messages.
+// A candidate is an nsqd that could be this nsqd's replica.
 type candidate struct {
 	copies.Address
-	before bool // it has kept them last
+	before bool // it is the previous replica
 	near   int  // 0: in another zone; 1: on another host; 2: on this one
 	rank   uint64
 	load   int
 }
 
-// keepers returns other nsqds of this project that take messages, the best first: those on other
-// hosts, and there in other zones, and of the best ones the least laden.
+// keepers returns the healthy nsqraft nsqds that could be the replica, the best first. It prefers
+// another zone, then another host, and among the best placed candidates the least loaded.
 func (s *Server) keepers(ctx context.Context) ([]copies.Address, error) {
 	var nodes cluster.Nodes
 	if err := s.registry(http.MethodGet, "/nodes", nil, &nodes); err != nil {
@@ -69,8 +72,9 @@ func (s *Server) keepers(ctx context.Context) ([]copies.Address, error) {
 	return addrs, nil
 }
 
-// candidates returns the nsqds by how near they are. Of those that are equally near the keeper
-// before comes first; the others are in an order of this nsqd's own.
+// candidates returns the eligible nsqds, the most distant first. At equal distance, the previous
+// replica comes first, followed by the others in a pseudo-random order that is specific to this
+// nsqd.
 func (s *Server) candidates(nodes []cluster.ListedNSQD) []candidate {
 	self, own := s.identity(), s.httpAddress()
 	var all []candidate
@@ -101,7 +105,7 @@ func addressOf(p cluster.ListedNSQD) copies.Address {
 	}
 }
 
-// weigh asks the candidates what they have, and puts the least laden first.
+// weigh queries the candidates' loads and sorts them, the least loaded first.
 func (s *Server) weigh(ctx context.Context, all []candidate) {
 	if !all[0].before {
 		select {
@@ -128,8 +132,8 @@ func (s *Server) weigh(ctx context.Context, all []candidate) {
 	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(a.load, b.load) })
 }
 
-// load is LOAD: an owner that looks for a keeper asks what is here, its own messages and those of
-// others.
+// load handles LOAD, with which a primary that is selecting a replica asks for this nsqd's load.
+// The load includes its own messages and those it stores for other nsqds.
 func (c *client) load() ([]byte, error) {
 	if err := c.authorize("LOAD", "", ""); err != nil {
 		return nil, err

@@ -24,13 +24,13 @@ import (
 
 var errNoCopies = httpapi.NewError(http.StatusBadRequest, "NO_COPIES: this nsqd was started without --copies=2")
 
-// maxRecords bounds a KEEP beside its largest message.
+// maxRecords bounds the size of a KEEP body in bytes, excluding its largest message.
 const maxRecords = 16 << 20
 
-// maxRecordsHeld is how much room for records a connection keeps.
+// maxRecordsHeld is the size in bytes of the largest record buffer that a connection retains.
 const maxRecordsHeld = 1 << 20
 
-// openKeeper opens the copies that other nsqds have here.
+// openKeeper opens the replica store, which holds the copies of other nsqds' messages.
 func (s *Server) openKeeper() (*copies.Keeper, error) {
 	k, err := copies.OpenKeeper(filepath.Join(s.opts.DataPath, "copies"), s.diskOptions())
 	if err == nil {
@@ -73,12 +73,12 @@ func (s *Server) probeReplicaStore() {
 	}
 }
 
-// keep is KEEP ID: another nsqd sends records of what it has to deliver.
+// keep handles KEEP ID, with which a primary sends replication records.
 func (c *client) keep(params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("KEEP insufficient number of parameters")
 	}
-	id := string(params[1]) // before what comes takes its place
+	id := string(params[1]) // copied before the next read overwrites params
 	size, err := readSize(c.in)
 	if err != nil || size < 0 || int64(size) > maxRecords+maxStoredBody {
 		return nil, refusal("E_BAD_BODY", "KEEP invalid body size %d", size)
@@ -97,7 +97,7 @@ func (c *client) keep(params [][]byte) ([]byte, error) {
 		return nil, refusal("E_KEEP_FAILED", "KEEP failed: this nsqd is unhealthy: %v", err)
 	}
 	if c.keeping == nil {
-		select { // the address is not known before
+		select { // this nsqd's address is known only once its listeners are open
 		case <-c.srv.opened:
 		case <-c.srv.stopping.Done():
 			return nil, refusal("E_KEEP_FAILED", "KEEP failed %v", ErrClosing)
@@ -120,7 +120,7 @@ func (c *client) keep(params [][]byte) ([]byte, error) {
 	return okText, nil
 }
 
-// readRecords is readBytes into the room of those before. The next call overwrites them.
+// readRecords reads n bytes into a reused buffer. The result is valid until the next call.
 func (c *client) readRecords(n int) (records []byte, err error) {
 	if n <= cap(c.records) {
 		_, err = io.ReadFull(c.in, c.records[:n])
@@ -133,7 +133,8 @@ func (c *client) readRecords(n int) (records []byte, err error) {
 	return records, err
 }
 
-// taken is TAKEN ID: an owner that is back asks what was delivered here in its place.
+// taken handles TAKEN ID, with which a returning primary asks which of its messages this nsqd took
+// over.
 func (c *client) taken(params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("TAKEN insufficient number of parameters")
@@ -143,16 +144,16 @@ func (c *client) taken(params [][]byte) ([]byte, error) {
 	}
 	taken, err := c.srv.keeper.Taken(string(params[1]))
 	if own := c.srv.ownCopies(); err == nil && len(taken) > 0 && own != nil && !own.Complete {
-		err = errors.New("the messages taken over in the failover are not replicated yet") // but those that the owner would set aside
+		err = errors.New("the messages taken over in the failover are not replicated yet") // the only other copy is the one that the primary would discard
 	}
 	if err != nil {
 		return nil, refusal("E_KEEP_FAILED", "TAKEN failed %v", err)
 	}
-	return append([]byte{}, taken...), nil // nil would be no answer
+	return append([]byte{}, taken...), nil // nil would send no response
 }
 
-// beginFor makes the channels among the queues that another nsqd had, those of a topic together: what waits in the topic
-// here is for all of them.
+// beginFor creates the channels among another nsqd's queues before a failover. The channels of a
+// topic are created together, so that each of them receives the messages queued in that topic.
 func (s *Server) beginFor(queues []string) error {
 	channels := make(map[string][]string)
 	for _, queue := range queues {
@@ -172,9 +173,9 @@ func (s *Server) beginFor(queues []string) error {
 	return nil
 }
 
-// deliverFor puts messages that another nsqd had to deliver into the topic or channel called
-// queue here. There are copies of them then, if there are of anything here. They are synced
-// when it returns, because the caller deletes its own copy next.
+// deliverFor queues another nsqd's messages in the local topic or channel called queue. If this
+// nsqd is a primary itself, they are replicated in turn. They are synced when it returns, because
+// the caller deletes its own copy next.
 func (s *Server) deliverFor(queue string, messages []copies.Message) error {
 	if err := s.health.lost(); err != nil {
 		return err
@@ -235,7 +236,8 @@ func (s *Server) storeFor(queue string, messages []copies.Message) (*copies.Rece
 	return t.copyOut([]*Channel{c}, singles(own)), c.put(singles(own), true)
 }
 
-// openCopies has another nsqd keep copies of what is here, with --copies=2, and minds those of others.
+// openCopies starts replicating this nsqd's messages if --copies=2 is set, and starts supervising
+// the copies that it stores for other nsqds.
 func (s *Server) openCopies() {
 	close(s.opened)
 	if s.sender != nil {
@@ -249,15 +251,16 @@ func (s *Server) openCopies() {
 	s.background.Go(s.mindCopies)
 }
 
-// mindInterval is how often owners are looked after that are gone.
+// mindInterval is the interval between checks for lost primaries.
 const mindInterval = time.Second
 
-// outdatedRounds is in which of these rounds also those are looked after that are expected back.
+// outdatedRounds is the number of these checks between two checks of the primaries that are
+// expected to return.
 const outdatedRounds = 60
 
-// mindCopies delivers what others had to whose copies are here, once they have been gone for long
-// enough and the registry says that it is for this nsqd to do so. It drops those of owners that
-// have found another keeper.
+// mindCopies supervises the copies stored on this nsqd. It takes over a primary's messages once the
+// failover delay has expired and the registry authorizes it. It deletes the copies of primaries
+// that have chosen another replica.
 func (s *Server) mindCopies() {
 	for _, id := range s.keeper.Given() {
 		s.untold.Store(id, []string(nil))
@@ -291,9 +294,10 @@ func (s *Server) mindCopies() {
 	}
 }
 
-// dropOutdated drops copies that will never be due, as their owner has found another keeper, and delivers those of
-// one that ended in good order and will not be back, as another data path is at its address. It asks about owners
-// that are connected too: an error is best known before they are gone.
+// dropOutdated handles a copy for which no failover is due. It deletes the copy if its primary has
+// chosen another replica. It takes over the copy if the primary stopped gracefully but will not
+// return, because another data directory now has its address. It also queries the registry about
+// connected primaries, so that a problem is reported before they are lost.
 func (s *Server) dropOutdated(k cluster.Kept) error {
 	last, err := s.saidOf(k)
 	if err != nil || k.Connected {
@@ -311,7 +315,7 @@ func (s *Server) dropOutdated(k cluster.Kept) error {
 	return nil
 }
 
-// saidOf returns what the registry says of copies that are here.
+// saidOf returns the registry's record of a copy that is stored on this nsqd.
 func (s *Server) saidOf(k cluster.Kept) (last cluster.Copy, err error) {
 	err = s.registry(http.MethodGet, "/copies", url.Values{"id": {k.ID}, "consistent": {"true"}}, &last)
 	if err == nil && last.Keeper == s.httpAddress() {
@@ -320,7 +324,8 @@ func (s *Server) saidOf(k cluster.Kept) (last cluster.Copy, err error) {
 	return last, err
 }
 
-// keptAt returns what the nsqd with that HTTP address has of an owner; a zero Kept if no such nsqd is registered, or it has nothing.
+// keptAt returns the status of the copy of primary id on the nsqd with the given HTTP address. It
+// returns a zero Kept if that nsqd is not registered or has no such copy.
 func (s *Server) keptAt(address, id string) (kept cluster.Kept, err error) {
 	var nodes cluster.Nodes
 	if err := s.registry(http.MethodGet, "/nodes", nil, &nodes); err != nil {
@@ -358,8 +363,9 @@ func (s *Server) forget(k cluster.Kept) error {
 	return err
 }
 
-// decide has the registry decide that this nsqd delivers what is kept of an owner. before are addresses by which the
-// registry may still know it. asked: by the owner, which is there and waits for it.
+// decide asks the registry to authorize this nsqd to take over the messages of primary id. before
+// lists earlier addresses under which the registry may still know this nsqd. asked means that the
+// primary is running and has requested the failover.
 func (s *Server) decide(id string, before []string, asked bool) (err error) {
 	for _, name := range slices.Concat([]string{s.httpAddress()}, before) {
 		err = s.registry(http.MethodPost, "/copies/take", url.Values{"id": {id}, "keeper": {name}, "asked": {strconv.FormatBool(asked)}}, new(cluster.Copy))
@@ -370,7 +376,8 @@ func (s *Server) decide(id string, before []string, asked bool) (err error) {
 	return err
 }
 
-// tellTaken tells the registry of takeovers by hand that it could not hear of then: an owner that is back asks it.
+// tellTaken retries recording manual failovers that could not be recorded in the registry at the
+// time. A returning primary relies on that record.
 func (s *Server) tellTaken() {
 	s.untold.Range(func(id, before any) bool {
 		err := s.decide(id.(string), before.([]string), false)
@@ -403,13 +410,14 @@ func (s *Server) takeOverFrom(k cluster.Kept) error {
 	return err
 }
 
-// refusedWith reports whether err is a refusal of an nsqlookupd with this word.
+// refusedWith reports whether err is an nsqlookupd's rejection with the given error code.
 func refusedWith(err error, word string) bool {
 	refused, ok := errors.AsType[*lookup.StatusError](err)
 	return ok && strings.Contains(refused.Text, word)
 }
 
-// explain notes why an owner's messages are not delivered here, or would not be, and logs that if it is new. nil: they are.
+// explain records err as the reason why a failover of the copy is or would be blocked, and logs it
+// if it has changed. A nil err clears the reason.
 func (s *Server) explain(k cluster.Kept, err error) {
 	problem := ""
 	switch {
@@ -425,7 +433,7 @@ func (s *Server) explain(k cluster.Kept, err error) {
 	}
 }
 
-// deliverAll delivers here what is kept of an owner.
+// deliverAll takes over all stored messages of primary id, and returns their number.
 func (s *Server) deliverAll(id string) (messages int, err error) {
 	var owner string
 	for _, k := range s.keeper.List() {
@@ -444,7 +452,7 @@ func (a *httpAPI) copies(*http.Request) (any, error) {
 	return cluster.Copies{Own: a.srv.ownCopies(), Kept: a.srv.keeper.List()}, nil
 }
 
-// ownCopies returns nil with --copies=1.
+// ownCopies returns the replication status of this nsqd's messages, or nil with --copies=1.
 func (s *Server) ownCopies() *cluster.OwnCopies {
 	if s.sender == nil {
 		return nil
@@ -453,7 +461,8 @@ func (s *Server) ownCopies() *cluster.OwnCopies {
 	return &cluster.OwnCopies{Keeper: keeper.HTTP, Complete: complete, Problem: s.sender.Problem()}
 }
 
-// takenCopies tells an owner that is back what was delivered here in its place.
+// takenCopies handles GET /copies/taken, which returns the IDs of a primary's messages that this
+// nsqd took over.
 func (a *httpAPI) takenCopies(w http.ResponseWriter, r *http.Request) {
 	taken, err := a.srv.keeper.Taken(r.URL.Query().Get("id"))
 	if err != nil {
@@ -463,9 +472,9 @@ func (a *httpAPI) takenCopies(w http.ResponseWriter, r *http.Request) {
 	w.Write(taken)
 }
 
-// takeUnasked delivers here what is kept of an owner, whatever the registry says.
+// takeUnasked takes over the messages of primary id, even if the registry does not authorize it.
 func (s *Server) takeUnasked(id string) (messages int, err error) {
-	// An owner that comes back after all asks the registry.
+	// Still try to record the failover, because a returning primary asks the registry.
 	names := s.keeper.Names(id)
 	untold := s.decide(id, names, false)
 	if untold != nil {
@@ -478,7 +487,7 @@ func (s *Server) takeUnasked(id string) (messages int, err error) {
 	return messages, err
 }
 
-// takeCopies has this nsqd deliver what another had to, which is gone for good.
+// takeCopies handles POST /copies/take, the manual failover of a permanently lost primary.
 func (a *httpAPI) takeCopies(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {

@@ -20,18 +20,18 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 )
 
-// An nsqd that was gone for long may find that its keeper has delivered what it had: then it
-// must not do so again. Until it knows, its consumers get nothing.
+// After a long absence, a primary may find that its replica has taken over its messages. It must
+// not deliver them again, so it delivers nothing until it knows.
 
 const (
-	// learnTimeout bounds that: twice is better than never.
+	// learnTimeout bounds that wait, because duplicates are better than no delivery.
 	learnTimeout = 15 * time.Second
-	// learnRetry is how long after a question without an answer the next is asked.
+	// learnRetry is the delay before a failed query is retried.
 	learnRetry = 200 * time.Millisecond
 )
 
-// learn returns when this nsqd knows what was taken from it, or has waited for long enough, and
-// lets consumers have the rest.
+// learn finds out which messages the replica took over, or gives up after learnTimeout. It then
+// enables delivery of the other messages.
 func (s *Server) learn() {
 	defer func() {
 		s.learning.Store(false)
@@ -67,7 +67,7 @@ func (s *Server) learn() {
 }
 
 func (s *Server) learnFrom(ctx context.Context) error {
-	if !s.links.Committed() { // until then the keeper may still take over, after the answer
+	if !s.links.Committed() { // until then, the replica could still take over after the query
 		return errors.New("no nsqlookupd has committed this nsqd's registration yet")
 	}
 	var last cluster.Copy
@@ -90,7 +90,7 @@ func (s *Server) learnFrom(ctx context.Context) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := writeFile(s.takenPath(), slices.Concat(before, b)); err != nil { // its keeper forgets it
+	if err := writeFile(s.takenPath(), slices.Concat(before, b)); err != nil { // the replica deletes its list at the next resend
 		return err
 	}
 	if err := s.recall(); err != nil {
@@ -100,8 +100,8 @@ func (s *Server) learnFrom(ctx context.Context) error {
 	return nil
 }
 
-// takenBy returns what the keeper has taken from here. If that is not there, or knows nothing of it, it may have
-// another address since: then all others are asked.
+// takenBy returns the IDs of the messages that the replica took over. If the replica is unreachable
+// or reports none, its address may have changed, so all other nsqds are asked.
 func (s *Server) takenBy(ctx context.Context, keeper string) ([]byte, error) {
 	addr, err := s.tcpAddressOf(keeper)
 	if err == nil {
@@ -129,11 +129,12 @@ func (s *Server) takenBy(ctx context.Context, keeper string) ([]byte, error) {
 	return nil, nil
 }
 
-// takenPath is where an nsqd that has copies notes what was taken from it: as long as any of that is
-// on disk here, a restart must not deliver it.
+// takenPath returns the path of the file in which a primary stores the IDs that its replica took
+// over. While any of these messages is on the local disk, a restart must not deliver it.
 func (s *Server) takenPath() string { return filepath.Join(s.opts.DataPath, "copies.taken") }
 
-// recall has nobody delivered what takenPath names, and removes that if nothing waits here.
+// recall loads the IDs in takenPath, so that those messages are not delivered again. It removes the
+// file if no message is queued.
 func (s *Server) recall() error {
 	b, err := os.ReadFile(s.takenPath())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -152,7 +153,7 @@ func (s *Server) recall() error {
 	return err
 }
 
-// tcpAddressOf returns where the nsqd listens for TCP clients whose HTTP address this is.
+// tcpAddressOf returns the TCP address of the registered nsqd with the given HTTP address.
 func (s *Server) tcpAddressOf(address string) (string, error) {
 	var nodes cluster.Nodes
 	if err := s.registry(http.MethodGet, "/nodes", nil, &nodes); err != nil {
@@ -166,7 +167,7 @@ func (s *Server) tcpAddressOf(address string) (string, error) {
 	return "", fmt.Errorf("nsqd at %s is not registered", address)
 }
 
-// readTaken reads what copies.Keeper.Taken returns: ids by queue.
+// readTaken parses the result of copies.Keeper.Taken into IDs by queue.
 func readTaken(r *bufio.Reader) (map[string][]MessageID, error) {
 	taken := make(map[string][]MessageID)
 	for {
@@ -192,8 +193,9 @@ func readTaken(r *bufio.Reader) (map[string][]MessageID, error) {
 	}
 }
 
-// setAside has nobody delivered the messages here. All are on disk, as nobody has read any. To look at the
-// first that stays ends those before it, which would count as waiting; an error of the disk is told elsewhere.
+// setAside suppresses the delivery of the given messages. They are all still on disk, because none
+// has been read yet. Listing the first remaining message discards the suppressed ones before it,
+// which would otherwise count in the depth. Disk errors are reported elsewhere.
 func (s *Server) setAside(taken map[string][]MessageID) {
 	for queue, ids := range taken {
 		name, channel, inChannel := strings.Cut(queue, ":")
@@ -201,7 +203,7 @@ func (s *Server) setAside(taken map[string][]MessageID) {
 		if t == nil {
 			continue
 		}
-		if !inChannel { // by now its channels may have them
+		if !inChannel { // the messages may already have moved to the topic's channels
 			t.mu.Lock()
 			t.backlog.setAside(ids)
 			t.mu.Unlock()
@@ -218,7 +220,7 @@ func (s *Server) setAside(taken map[string][]MessageID) {
 	}
 }
 
-// setAside has the messages end when they are read. mu is held.
+// setAside marks messages to be discarded when they are read from disk. mu is held.
 func (b *backlog) setAside(ids []MessageID) {
 	if b.aside == nil {
 		b.aside = make(map[MessageID]struct{}, len(ids))

@@ -19,26 +19,27 @@ import (
 
 const (
 	dialTimeout = 2 * time.Second
-	// heartbeat has the keeper take an owner for gone that sends nothing for twice as long: nobody
-	// closes the connections of a host that has lost its power. For commands see idleInterval.
+	// heartbeat is the interval requested in IDENTIFY. The replica disconnects a primary that is
+	// silent for twice as long, because the connections of a powered-off host stay open. For the
+	// interval between commands, see idleInterval.
 	heartbeat = 5 * time.Second
 
 	frameResponse = 0
 	frameError    = 1
 	maxAnswer     = 16 << 10
 	maxReport     = 64 << 10
-	// maxTaken bounds what a keeper says was taken: ids of 16 million messages.
+	// maxTaken bounds the size of a TAKEN response: the IDs of 16 million messages.
 	maxTaken = 256 << 20
 )
 
-// A connection speaks protocol V2 to a keeper.
+// A connection is a protocol V2 connection to a replica.
 type connection struct {
 	net.Conn
 	in *bufio.Reader
 }
 
-// dial connects to an nsqd; with TLS if it has any and this one too, and shows the secret if it
-// asks for one.
+// dial connects to an nsqd. It uses TLS if both sides are configured for it, and sends the secret
+// if that nsqd requires authentication.
 func (s *Sender) dial(ctx context.Context, addr string) (*connection, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -110,12 +111,13 @@ func (c *connection) introduce(ctx context.Context, addr string, config *tls.Con
 	return err
 }
 
-// Taken asks the nsqd at addr what it has given away of this owner's messages, see Keeper.Taken.
+// Taken asks the nsqd at addr which of this primary's messages it took over: see Keeper.Taken.
 func (s *Sender) Taken(ctx context.Context, addr string) ([]byte, error) {
 	return s.ask(ctx, addr, "TAKEN "+s.o.ID+"\n", maxTaken)
 }
 
-// Take has the nsqd at addr deliver what it keeps of this owner. It returns when it does.
+// Take asks the nsqd at addr to take over this primary's messages. It returns when the failover is
+// complete.
 func (s *Sender) Take(ctx context.Context, addr string) error {
 	_, err := s.ask(ctx, addr, "TAKE "+s.o.ID+"\n", maxAnswer)
 	return err
@@ -136,7 +138,7 @@ func (s *Sender) Lineage(ctx context.Context, addr string) (report lineage.Repor
 
 var errNoLineage = errors.New("E_INVALID invalid command LINEAGE")
 
-// Load asks the nsqd at addr how laden it is: the more, the less it should keep.
+// Load returns the load of the nsqd at addr. A higher load makes it less suitable as a replica.
 func (s *Sender) Load(ctx context.Context, addr string) (int, error) {
 	answer, err := s.ask(ctx, addr, "LOAD\n", maxAnswer)
 	if err != nil {
@@ -145,7 +147,8 @@ func (s *Sender) Load(ctx context.Context, addr string) (int, error) {
 	return strconv.Atoi(string(answer))
 }
 
-// ask returns the answer to a line, which has up to most bytes.
+// ask sends a command line on a new connection and returns the response, whose size is limited to
+// most bytes.
 func (s *Sender) ask(ctx context.Context, addr, line string, most int) ([]byte, error) {
 	conn, err := s.dial(ctx, addr)
 	if err != nil {
@@ -159,7 +162,7 @@ func (s *Sender) ask(ctx context.Context, addr, line string, most int) ([]byte, 
 	return conn.read(most)
 }
 
-// command writes a command with a body, in one piece.
+// command writes a command and its body in a single write.
 func (c *connection) command(line string, body []byte) error {
 	b := make([]byte, 0, len(line)+1+4+len(body))
 	b = append(append(b, line...), '\n')
@@ -168,10 +171,10 @@ func (c *connection) command(line string, body []byte) error {
 	return err
 }
 
-// answer returns the next one; an error frame is an error.
+// answer returns the next response. An error frame is returned as an error.
 func (c *connection) answer() ([]byte, error) { return c.read(maxAnswer) }
 
-// read is answer for one of up to most bytes.
+// read is like answer, but limits the response to most bytes.
 func (c *connection) read(most int) ([]byte, error) {
 	var head [8]byte
 	if _, err := io.ReadFull(c.in, head[:]); err != nil {

@@ -1,27 +1,29 @@
-// Package copies keeps what one nsqd has to deliver on a second one.
+// Package copies replicates one nsqd's unfinished messages to a second nsqd. Its identifiers
+// use these terms:
 //
-//	owner   the nsqd that took a message from its publisher
-//	keeper  another nsqd, which has a copy of it until it is finished
-//	queue   a topic, or a channel as "topic:channel", as in the names of files
+//	owner   the primary: the nsqd that accepted a message from its publisher
+//	keeper  the replica: another nsqd, which stores a copy until the message is finished
+//	queue   a topic, or a channel written as "topic:channel", as in file names
 //
-// The owner has a Sender. It looks for a keeper, sends it all that is unfinished, and then
-// what comes and what is finished, as records in the order in which that happens. A publisher
-// is answered when the keeper has answered the command with its messages, see Sender.Put.
+// The primary has a Sender. It selects a replica and sends it all unfinished messages (the
+// resend), and then streams new and finished messages as ordered records. A publish is
+// acknowledged after the replica has acknowledged the command that carries it: see Sender.Put.
 //
-// A Keeper has a folder for each owner, and in it a queue on disk for each of the owner's. It
-// knows by their ids which messages are unfinished, and makes room of the others. Take gives
-// what is unfinished away, once somebody has decided that the owner will not come back.
+// A Keeper has a directory for each primary, with a disk queue for each of that primary's
+// queues. It tracks the IDs of the unfinished messages, and reclaims the disk space of the
+// others. Take performs a failover: it passes the unfinished messages to the caller, once the
+// primary is considered lost.
 //
-//	record.go  what an owner tells its keeper, as bytes
-//	sender.go  the owner's side; dial.go the connection
-//	keeper.go  the keeper's side; shelf.go one owner's copies, queue.go one of its queues, and
-//	           unfinished.go what a closed one leaves beside its messages; ids.go a set of ids
+//	record.go  the encoding of replication records
+//	sender.go  the primary's side; dial.go the connection
+//	keeper.go  the replica's side; shelf.go one primary's copies, queue.go one of its queues,
+//	           unfinished.go the state saved for a closed queue; ids.go a set of IDs
 //	replace.go the end of a resend; salvage.go delivery of the messages that a primary has lost
 //
-// What a Keeper has on disk is format 2: format 1 with the files named in replace.go and
+// A Keeper's files are in format 2: format 1 plus the files named in replace.go and
 // salvage.go, which earlier versions ignore. testdata has both; every later version opens them.
 //
-// If a connection ends, the owner begins anew with all that is unfinished, at the same keeper
-// if it can. The keeper has the old copies until the new ones are complete and synced.
-// Package lineage decides whether the old copies can then be deleted unread.
+// If the connection closes, the primary starts a new resend, to the same replica if possible.
+// The replica retains the old copy until the new one is complete and synced. Package lineage
+// decides whether the old copy can then be deleted unread.
 package copies

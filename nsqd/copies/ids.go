@@ -7,10 +7,11 @@ import (
 	"slices"
 )
 
-// An idSet is a set of ids. An owner counts them up in hexadecimal digits, so those of messages that
-// came together differ in the last two: 64 of them are a group, and are added in one go.
+// An idSet is a compact set of message IDs. IDs are consecutive hexadecimal numbers, so those of
+// one batch differ only in their last two digits. They are stored as bitmaps of 64 IDs, called
+// groups.
 type idSet struct {
-	groups map[ID]uint64 // by what groupOf returns, with a bit for each id
+	groups map[ID]uint64 // by the group name from groupOf, with one bit for each ID
 	size   int
 }
 
@@ -18,9 +19,10 @@ func newIDSet() *idSet { return &idSet{groups: make(map[ID]uint64)} }
 
 const digits = "0123456789abcdef"
 
-// groupOf returns the name of the group that id is in, and its bit there. The names of groups of 64 end
-// with 0. An id that does not end with digits is in a group of its own, called as it is; one that ends
-// with 0 is the second in that of the id which ends with 1.
+// groupOf returns the name of id's group and its bit in that group. The name of a regular group
+// ends with a zero byte. An ID that does not end with two hex digits forms its own group, named by
+// the ID itself. If such an ID ends with a zero byte, it instead uses the second bit in the group
+// of the ID that ends with 1.
 func groupOf(id ID) (group ID, bit uint64) {
 	high, low := valueOf(id[len(id)-2]), valueOf(id[len(id)-1])
 	if high > 0xf || low > 0xf {
@@ -34,7 +36,7 @@ func groupOf(id ID) (group ID, bit uint64) {
 	return id, 1 << (high&3<<4 | low)
 }
 
-// valueOf returns that of a digit; more than 15: it is none.
+// valueOf returns the value of a hex digit, or more than 15 for any other byte.
 func valueOf(digit byte) byte {
 	if digit >= 'a' {
 		return digit - 'a' + 10
@@ -68,7 +70,7 @@ func (s *idSet) add(ids ...ID) {
 	}
 }
 
-// remove returns whether the set had id.
+// remove removes id and reports whether the set contained it.
 func (s *idSet) remove(id ID) bool {
 	group, bit := groupOf(id)
 	before := s.groups[group]

@@ -18,13 +18,13 @@ import (
 	"nsqraft/nsqd/diskqueue"
 )
 
-// Due reports whether an owner has been gone for so long that its messages are to be delivered
-// here, if nobody objects.
+// Due reports whether a failover is due, subject to the registry's authorization: the primary has
+// handed over, or has been disconnected unexpectedly for longer than its failover delay.
 func Due(k cluster.Kept, now time.Time) bool {
 	return !k.Connected && (k.HandedOver || !k.Left && k.TakeoverAfter > 0 && now.Sub(k.Heard) > k.TakeoverAfter)
 }
 
-// aboutFile holds an about, for a keeper that is started again.
+// aboutFile is the name of the file that stores an about across restarts of the replica.
 const aboutFile = "owner.json"
 
 type about struct {
@@ -33,18 +33,19 @@ type about struct {
 }
 
 var (
-	// ErrConnected: what a living owner has is not taken from it.
+	// ErrConnected is returned for an attempt to take over or delete the copy of a connected
+	// primary.
 	ErrConnected = errors.New("the primary is still connected and delivers its own messages")
-	// ErrNotKept: there are no copies of such an owner.
+	// ErrNotKept is returned if no copy of the primary is stored.
 	ErrNotKept = errors.New("this nsqd stores no copy for that primary")
 
 	errTaking = errors.New("a failover or deletion of the primary's copy is in progress")
 )
 
-// A Keeper has the copies of all owners that have chosen this nsqd.
+// A Keeper stores the copies of all primaries that use this nsqd as their replica.
 type Keeper struct {
-	// Begin, if it is not nil, is called by Take with the names of all queues before anything is given. It is set before
-	// the Keeper is used.
+	// Begin, if not nil, is called by Take with the names of all queues before any message is
+	// passed on. It must be set before the Keeper is used.
 	Begin func(queues []string) error
 
 	dir     string
@@ -55,10 +56,10 @@ type Keeper struct {
 	closed  bool
 }
 
-// OpenKeeper returns the keeper of the copies in the folder dir, which need not be there yet.
+// OpenKeeper opens the replica store in the directory dir, which need not exist yet.
 func OpenKeeper(dir string, o diskqueue.Options) (*Keeper, error) {
 	o.MinMessage, o.Hold = frameHeader-4, true
-	if o.MaxMessage > 0 { // else it has a default
+	if o.MaxMessage > 0 { // otherwise the default applies
 		o.MaxMessage += deferredSize
 	}
 	k := &Keeper{dir: dir, options: o, shelves: make(map[string]*shelf)}
@@ -71,7 +72,7 @@ func OpenKeeper(dir string, o diskqueue.Options) (*Keeper, error) {
 			s := k.newShelf(e.Name())
 			if b, err := os.ReadFile(filepath.Join(s.dir, aboutFile)); err == nil {
 				var was about
-				json.Unmarshal(b, &was) // a damaged one says nothing
+				json.Unmarshal(b, &was) // a corrupt file is treated as empty
 				s.about, s.names = was.Kept, was.Names
 			}
 			s.about.ID, s.about.Connected, s.about.Complete, s.about.Heard = e.Name(), false, false, time.Now()
@@ -93,7 +94,7 @@ func (k *Keeper) newShelf(id string) *shelf {
 	return s
 }
 
-// ValidOwner reports whether id can be that of an owner, and the name of a folder.
+// ValidOwner reports whether id is a valid replication ID, which is also safe as a directory name.
 func ValidOwner(id string) bool {
 	return len(id) > 0 && len(id) <= 64 && !strings.ContainsFunc(id, func(r rune) bool { return (r < 'A' || r > 'Z') && (r < '0' || r > '9') })
 }
@@ -103,8 +104,9 @@ func validQueue(name string) bool {
 	return wire.ValidTopic(topic) && (!isChannel || wire.ValidChannel(channel))
 }
 
-// Connect has the owner called id send copies until the returned function end is called. allowed, if
-// it is not nil, is asked once for each topic or channel whether that may come.
+// Connect starts a replication session with primary id. keep applies the records of one command,
+// and end closes the session. If allowed is not nil, it is called once for each topic or channel to
+// authorize its replication.
 func (k *Keeper) Connect(id string, allowed func(topic string) error) (keep func(records []byte) error, end func(), err error) {
 	if !ValidOwner(id) {
 		return nil, nil, fmt.Errorf("%q is not a valid replication ID", id)
@@ -134,7 +136,8 @@ func (k *Keeper) Connect(id string, allowed func(topic string) error) (keep func
 	}, nil
 }
 
-// Named notes the HTTP address by which the owner called id knows this nsqd. It has just connected, and has sent nothing.
+// Named records the HTTP address under which primary id knows this nsqd. It is called after
+// Connect, before any record is applied.
 func (k *Keeper) Named(id, name string) {
 	if s := k.shelf(id); s != nil {
 		s.mu.Lock()
@@ -145,8 +148,9 @@ func (k *Keeper) Named(id, name string) {
 	}
 }
 
-// Names returns by which HTTP addresses the registry may know this nsqd as the keeper of the owner called id: those
-// that were Named. None: the copies are of a version that did not note them.
+// Names returns the HTTP addresses under which the registry may know this nsqd as the replica of
+// primary id: those passed to Named. It returns none for a copy from a version that did not record
+// them.
 func (k *Keeper) Names(id string) []string {
 	s := k.shelf(id)
 	if s == nil {
@@ -157,14 +161,14 @@ func (k *Keeper) Names(id string) []string {
 	return s.names
 }
 
-// shelf returns that of the owner called id; nil: nothing of it is kept.
+// shelf returns the shelf of primary id, or nil if no copy of it is stored.
 func (k *Keeper) shelf(id string) *shelf {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.shelves[id]
 }
 
-// Known notes that the registry knows this nsqd by that name, and so by no earlier one.
+// Known records that the registry knows this nsqd under name, and drops its earlier names.
 func (k *Keeper) Known(id, name string) {
 	if slices.Equal(k.Names(id), []string{name}) {
 		return
@@ -178,10 +182,10 @@ func (k *Keeper) Known(id, name string) {
 	s.mu.Lock()
 	s.names = []string{name}
 	s.mu.Unlock()
-	s.note(func(*cluster.Kept) {}) // if the disk refuses, the next start knows the earlier ones too
+	s.note(func(*cluster.Kept) {}) // if this fails, the earlier names reappear after a restart
 }
 
-// Forget is ForgetListed for what List returns now.
+// Forget calls ForgetListed with the current entry of primary id in List.
 func (k *Keeper) Forget(id string) error {
 	for _, listed := range k.List() {
 		if listed.ID == id {
@@ -191,8 +195,9 @@ func (k *Keeper) Forget(id string) error {
 	return ErrNotKept
 }
 
-// ForgetListed drops the copies of an owner, of which another keeper has newer ones. ErrConnected: the owner is there, or
-// was since List has returned listed; what it has sent then may be the newest.
+// ForgetListed deletes the copy of a primary because another replica has a newer one. It returns
+// ErrConnected if the primary is connected, or has connected since List returned listed, because
+// this copy may then be the newest.
 func (k *Keeper) ForgetListed(listed cluster.Kept) error {
 	_, err := k.with(listed.ID, func(s *shelf) (int, error) {
 		s.mu.Lock()
@@ -206,12 +211,12 @@ func (k *Keeper) ForgetListed(listed cluster.Kept) error {
 	return err
 }
 
-// takenSuffix is behind the id of an owner in the name of the file that says which of its
-// messages were given away.
+// takenSuffix follows a primary's ID in the name of the file that lists the messages taken over.
 const takenSuffix = ".taken"
 
-// Taken returns which messages of the owner called id Take has given away: for each queue a line
-// with its name and the number of ids, and these. nil: none, or the owner was there again.
+// Taken returns the IDs of the messages of primary id that Take has passed on. For each queue, a
+// line with its name and the number of IDs is followed by the IDs. It returns nil if there are
+// none, or if the primary has since started a resend.
 func (k *Keeper) Taken(id string) ([]byte, error) {
 	if !ValidOwner(id) {
 		return nil, ErrNotKept
@@ -226,9 +231,9 @@ func (k *Keeper) Taken(id string) ([]byte, error) {
 	return b, err
 }
 
-// Given returns the ids of the owners of which Taken knows something.
+// Given returns the IDs of the primaries for which Taken has a result.
 func (k *Keeper) Given() (ids []string) {
-	entries, _ := os.ReadDir(k.dir) // OpenKeeper has said what is wrong with it
+	entries, _ := os.ReadDir(k.dir) // OpenKeeper has reported an unreadable directory
 	for _, e := range entries {
 		if id, ok := strings.CutSuffix(e.Name(), takenSuffix); ok {
 			ids = append(ids, id)
@@ -237,7 +242,7 @@ func (k *Keeper) Given() (ids []string) {
 	return ids
 }
 
-// List returns what is kept, by owner.
+// List returns the status of each stored copy, sorted by primary.
 func (k *Keeper) List() []cluster.Kept {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -251,7 +256,8 @@ func (k *Keeper) List() []cluster.Kept {
 	return list
 }
 
-// Explain notes why nobody delivers what the owner called id had, and reports whether that is new.
+// Explain records why the failover of primary id is blocked, and reports whether the reason has
+// changed.
 func (k *Keeper) Explain(id, problem string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -266,13 +272,13 @@ func (k *Keeper) Explain(id, problem string) bool {
 	return !known
 }
 
-// Take gives away what is unfinished of the owner called id, and forgets it. After an error
-// the rest is still kept; what was given may be among it.
+// Take passes the unfinished messages of primary id to give, and then deletes the copy. After an
+// error, the remaining messages stay stored, and may include some that were already passed on.
 func (k *Keeper) Take(id string, give func(queue string, messages []Message) error) (taken int, err error) {
 	return k.with(id, func(s *shelf) (int, error) { return s.take(k.Begin, give) })
 }
 
-// with has end make an end of the copies of an owner that is not connected.
+// with calls end to take over or delete the copy of a disconnected primary.
 func (k *Keeper) with(id string, end func(*shelf) (int, error)) (taken int, err error) {
 	k.mu.Lock()
 	s := k.shelves[id]
@@ -282,7 +288,7 @@ func (k *Keeper) with(id string, end func(*shelf) (int, error)) (taken int, err 
 	}
 	s.mu.Lock()
 	busy := s.about.Connected || s.ending
-	s.ending = s.ending || !busy // so that it does not come back meanwhile
+	s.ending = s.ending || !busy // prevents the primary from reconnecting in the meantime
 	s.mu.Unlock()
 	if busy {
 		return 0, ErrConnected
@@ -299,7 +305,7 @@ func (k *Keeper) with(id string, end func(*shelf) (int, error)) (taken int, err 
 	return taken, err
 }
 
-// Close puts all on disk. No owner is connected any more.
+// Close writes all state to disk. No primary may be connected.
 func (k *Keeper) Close() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -8,29 +8,29 @@ import (
 )
 
 const (
-	// readMessages and readBytes bound what is read at a time.
+	// readMessages and readBytes bound one read from a disk queue.
 	readMessages = 1024
 	readBytes    = 1 << 20
-	// slack is how many bytes of finished messages a queue may hold, or as many messages as are
-	// unfinished.
+	// slack is the number of bytes of finished messages that a queue may always retain. Beyond
+	// that, it may retain as many finished messages as it has unfinished ones.
 	slack = 16 << 20
 )
 
-// A queue has the copies of one of the owner's queues. On disk there are finished ones among
-// them, for which there is no room of their own to be given back.
+// A queue stores the copy of one of the primary's queues. Its disk queue also contains finished
+// messages, because their space cannot be freed individually.
 type queue struct {
 	name       string
 	disk       *diskqueue.Queue
-	path       string       // of its files, without what is behind its name
+	path       string       // common prefix of its file paths
 	bytes      int64        // on disk
-	unfinished *idSet       // nil: all, see readUnfinished
-	returned   map[ID]state // those that were delivered
-	early      *idSet       // finished during the resend, which may still bring them
+	unfinished *idSet       // nil if all messages count as unfinished: see readUnfinished
+	returned   map[ID]state // messages that were requeued, deferred or timed out
+	early      *idSet       // finished during the resend, which may still contain them
 }
 
-// A state is what a frame does not say, or not any more.
+// A state is the delivery state of a message that is missing from its frame or supersedes it.
 type state struct {
-	attempts uint16 // 0: as in the frame
+	attempts uint16 // 0 keeps the value in the frame
 	until    int64
 }
 
@@ -64,8 +64,8 @@ func (q *queue) put(frames []byte, ids []ID, until int64) error {
 	return nil
 }
 
-// finish ends messages. While the owner sends all that it has, one may be finished before it
-// comes.
+// finish marks messages as finished. During a resend, indicated by syncing, a message can be
+// finished before it arrives.
 func (q *queue) finish(ids []ID, syncing bool) error {
 	for _, id := range ids {
 		if q.unfinished.remove(id) {
@@ -78,15 +78,15 @@ func (q *queue) finish(ids []ID, syncing bool) error {
 	return q.tidy(2 * len(ids))
 }
 
-// cluttered reports whether the finished messages on disk take room that is worth a look.
+// cluttered reports whether finished messages occupy enough disk space to justify compaction.
 func (q *queue) cluttered() bool {
 	all := q.disk.Depth()
 	finished := all - int64(q.unfinished.size)
 	return finished > int64(q.unfinished.size) && q.bytes/max(1, all)*finished > slack
 }
 
-// tidy makes room on disk if there are many finished messages: it looks at the oldest, about
-// as many as most, and puts the unfinished among them to the end.
+// tidy compacts a cluttered queue. It reads the oldest messages, stopping once it has read more
+// than most, and moves the unfinished ones to the tail.
 func (q *queue) tidy(most int) error {
 	for seen := 0; seen <= most && q.cluttered(); {
 		if q.unfinished.size == 0 {
@@ -108,7 +108,8 @@ func (q *queue) tidy(most int) error {
 	return nil
 }
 
-// remaining returns those of the messages that are unfinished, as frames; they leave the disk.
+// remaining returns the unfinished ones among messages as frames, and subtracts all messages from
+// q.bytes.
 func (q *queue) remaining(messages [][]byte) (frames []byte, count int) {
 	for _, m := range messages {
 		q.bytes -= int64(4 + len(m))
@@ -127,7 +128,7 @@ func (q *queue) empty() error {
 	return q.disk.Empty()
 }
 
-// take gives away what is unfinished, and lets go of it.
+// take passes the unfinished messages to give, and then releases them.
 func (q *queue) take(give func([]Message) error) (taken int, err error) {
 	for {
 		frames, err := q.disk.Next(readMessages, readBytes)
@@ -137,7 +138,7 @@ func (q *queue) take(give func([]Message) error) (taken int, err error) {
 		var messages []Message
 		for _, f := range frames {
 			m := decode(f)
-			if q.unfinished != nil && !q.unfinished.remove(m.ID) { // there may be two of it
+			if q.unfinished != nil && !q.unfinished.remove(m.ID) { // finished, or a duplicate record
 				continue
 			}
 			if now, ok := q.returned[m.ID]; ok {
@@ -160,23 +161,23 @@ func (q *queue) take(give func([]Message) error) (taken int, err error) {
 	}
 }
 
-// A Message is one that its owner has left.
+// A Message is an unfinished message of a primary.
 type Message struct {
 	ID        ID
-	Timestamp int64 // of the publish, in ns since 1970
+	Timestamp int64 // publish time, in Unix nanoseconds
 	Attempts  uint16
-	Until     int64 // not to be delivered before, in ns since 1970; 0: at once
+	Until     int64 // deferral deadline, in Unix nanoseconds; 0 if not deferred
 	Body      []byte
 }
 
-// A deferred message has on disk the sign of its time set, and until when it is deferred behind
+// On disk, a deferred message has the sign bit of its timestamp set, and its deadline appended to
 // its body.
 const (
-	deferredSign = 1 << 7 // of the first byte behind the size
+	deferredSign = 1 << 7 // in the first byte after the size
 	deferredSize = 8
 )
 
-// appendDeferred appends the messages in frames as those that are deferred.
+// appendDeferred appends the messages in frames to b, encoded as deferred until the given time.
 func appendDeferred(b, frames []byte, until int64) []byte {
 	for r := (reader{rest: frames}); len(r.rest) > 0; {
 		message := r.take(int(r.number(4)))
@@ -188,7 +189,7 @@ func appendDeferred(b, frames []byte, until int64) []byte {
 	return b
 }
 
-// decode takes a frame apart, without its size.
+// decode decodes a frame without its size prefix.
 func decode(frame []byte) (m Message) {
 	if end := len(frame) - deferredSize; frame[0]&deferredSign != 0 && end >= frameHeader-4 {
 		m.Until = int64(binary.BigEndian.Uint64(frame[end:]))
@@ -200,5 +201,5 @@ func decode(frame []byte) (m Message) {
 	return m
 }
 
-// idOf returns the id of a message without its size.
+// idOf returns the ID in a frame without its size prefix.
 func idOf(message []byte) ID { return ID(message[idOffset-4:]) }

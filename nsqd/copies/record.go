@@ -7,33 +7,33 @@ import (
 	"time"
 )
 
-// An ID is that of a message.
+// An ID is a message ID.
 type ID [16]byte
 
-// idOffset is where an id stands in a frame: behind the size, the time and the attempts.
+// idOffset is the offset of the ID in a frame, after the size, the timestamp and the attempts.
 const idOffset = 4 + 8 + 2
 
-// frameHeader is what stands before the body in a frame.
+// frameHeader is the number of bytes before the body in a frame.
 const frameHeader = idOffset + len(ID{})
 
-// A Batch are messages that came into some queues together.
+// A Batch holds messages that were added to one or more queues together.
 type Batch struct {
 	Queues []string
-	Frames [][]byte // as queues on disk hold them, each part with some in whole
-	Count  int      // of messages
-	Until  int64    // not to be delivered before, in ns since 1970; 0: at once
+	Frames [][]byte // in the disk queue format; each element holds whole frames
+	Count  int      // number of messages
+	Until  int64    // deferral deadline, in Unix nanoseconds; 0 if not deferred
 }
 
-// The kinds of records. The numbers are on the wire: none gets another meaning.
+// The record types. Their numbers are part of the protocol and must never be reused.
 const (
-	recordPut      = 1 // messages came into queues
+	recordPut      = 1 // messages were added to queues
 	recordFinished = 2 // messages of a queue are finished
-	recordReturned = 3 // a message came back to a queue, with its attempts
-	recordEmptied  = 4 // a queue has nothing any more
-	recordDeleted  = 5 // a queue is gone
-	recordBegin    = 6 // all that is unfinished follows
-	recordEnd      = 7 // that was all of it
-	recordLeft     = 8 // the owner ends in good order
+	recordReturned = 3 // a message was requeued; carries its attempts
+	recordEmptied  = 4 // a queue was emptied
+	recordDeleted  = 5 // a queue was deleted
+	recordBegin    = 6 // start of a resend
+	recordEnd      = 7 // end of a resend
+	recordLeft     = 8 // the primary is shutting down gracefully
 )
 
 // The kinds of extensions. Earlier replicas reject unknown records, so an extension is encoded
@@ -48,7 +48,7 @@ func appendExtension(b []byte, kind byte, body []byte) []byte {
 	return appendNamed(b, recordDeleted, "", append([]byte{kind}, body...)...)
 }
 
-// beginRecord appends what stands before a record of n bytes.
+// beginRecord appends the header of a record whose content has n bytes.
 func beginRecord(b []byte, kind byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, kind), uint32(n))
 }
@@ -81,8 +81,8 @@ func appendNamed(b []byte, kind byte, queue string, rest ...byte) []byte {
 	return append(appendName(b, queue), rest...)
 }
 
-// appendBegin also names the queues that there are: the keeper drops what it has of others. Older
-// keepers do not look at that.
+// appendBegin appends a recordBegin. It lists the existing queues, so that the replica can drop its
+// copies of other queues. Older replicas ignore the list.
 func appendBegin(b []byte, owner string, takeoverAfter time.Duration, queues []string) []byte {
 	rest := binary.BigEndian.AppendUint64(nil, uint64(takeoverAfter))
 	for _, q := range queues {
@@ -96,10 +96,11 @@ func appendReturned(b []byte, queue string, id ID, attempts uint16, until int64)
 	return appendNamed(b, recordReturned, queue, binary.BigEndian.AppendUint64(rest, uint64(until))...)
 }
 
-// errRecord is the end of a command that holds no whole records.
+// errRecord is returned for a command that does not consist of complete records.
 var errRecord = errors.New("a replication record is truncated or corrupt")
 
-// A reader takes records apart. After the first that is too short all are empty, and bad.
+// A reader decodes records. After a read past the end, bad is set and all further reads return
+// nothing.
 type reader struct {
 	rest []byte
 	bad  bool
@@ -124,13 +125,14 @@ func (r *reader) number(bytes int) (n uint64) {
 
 func (r *reader) name() string { return string(r.take(int(r.number(1)))) }
 
-// next returns the kind of the next record, and a reader of what is in it.
+// next returns the type of the next record and a reader for its content.
 func (r *reader) next() (kind byte, in reader) {
 	kind = byte(r.number(1))
 	return kind, reader{rest: r.take(int(r.number(4)))}
 }
 
-// put reads a Batch of one part, and the ids of its messages.
+// put decodes a recordPut into a Batch with one element in Frames, and returns the IDs of its
+// messages.
 func (r *reader) put() (put Batch, ids []ID) {
 	for range r.number(2) {
 		if r.bad {
@@ -157,7 +159,7 @@ func (r *reader) put() (put Batch, ids []ID) {
 	return put, ids
 }
 
-// ids reads ids to the end.
+// ids decodes the remaining bytes as IDs.
 func (r *reader) ids() (ids []ID) {
 	for !r.bad && len(r.rest) > 0 {
 		if b := r.take(len(ID{})); b != nil {

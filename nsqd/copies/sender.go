@@ -19,54 +19,54 @@ import (
 )
 
 const (
-	// commandSize is about how many bytes of records are in one command at the most, beside a
-	// last large message.
+	// commandSize is the approximate maximum of record bytes in one command. The last record may
+	// exceed it.
 	commandSize = 256 << 10
-	// maxInFlight is how many commands a keeper may owe an answer.
+	// maxInFlight bounds the commands that await the replica's acknowledgement.
 	maxInFlight = 8
-	// maxBehind is how many bytes of records may wait for a keeper. One that is slower than that
-	// is given up.
+	// maxBehind bounds the record bytes that are pending for a replica. A replica that falls
+	// further behind is disconnected.
 	maxBehind = 64 << 20
-	// syncAhead is how many of them there may be for more to be sent of what there was before.
+	// syncAhead is the number of pending bytes at which the resend pauses.
 	syncAhead = 4 << 20
 
-	// patience bounds the time that a keeper has for an answer, and so what a publisher waits
-	// for it.
+	// patience is the timeout for the replica's acknowledgement, and so bounds a publisher's wait.
 	patience = 3 * time.Second
-	// linger is how long a record may wait for others to go with it, if nobody waits for it.
+	// linger is how long a record that no caller waits for is held back, to be batched with others.
 	linger = 5 * time.Millisecond
-	// idleInterval is how often a keeper is asked whether it is there while nothing happens.
+	// idleInterval is the interval between the empty commands that check an idle replica.
 	idleInterval = time.Second
-	// lookAgain is how long after no nsqd was found, or one has failed, the next is looked for.
+	// lookAgain is the delay before the next search, after no replica was found or one has failed.
 	lookAgain = time.Second
-	// sayAgain is how often Complete is called for the same keeper: who asks may have lost its disk.
+	// sayAgain is the interval at which Complete is repeated for the same replica, because the
+	// registry may have lost its data.
 	sayAgain = 10 * time.Second
 	// positionInterval is the least time between two positions. Each costs both sides a file write.
 	positionInterval = 20 * time.Millisecond
 )
 
-// SenderOptions are those of a Sender.
+// SenderOptions configure a Sender.
 type SenderOptions struct {
-	// ID is that of this owner, and stays the same as long as its data path. Name is what people
-	// call it: its broadcast address and HTTP port.
+	// ID is this primary's replication ID, which is tied to its data directory. Name returns the
+	// name that operators see: its broadcast address and HTTP port.
 	ID   string
 	Name func() string
-	// Keepers returns other nsqds, the best first.
+	// Keepers returns the candidate replicas, the best first.
 	Keepers func(context.Context) ([]Address, error)
-	// Complete is called when a keeper has everything: again and again until it returns nil, and then
-	// now and again, as others may forget.
+	// Complete is called when a replica has all messages. It is retried until it returns nil, and
+	// then repeated periodically in case the registry has lost the record.
 	Complete func(keeper Address) error
-	// TakeoverAfter is how long this nsqd may be gone before the keeper delivers what it has; 0:
-	// for ever.
+	// TakeoverAfter is the failover delay; 0 disables automatic failover.
 	TakeoverAfter time.Duration
-	// Dial connects to where an nsqd listens for TCP clients.
+	// Dial connects to the TCP address of an nsqd.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// TLS returns what to dial with; nil: no TLS. Secret is shown to an nsqd that asks for one.
+	// TLS returns the configuration for dialling; if it is nil, TLS is not used. Secret is sent to
+	// an nsqd that requires authentication.
 	TLS    func() *tls.Config
 	Secret string
-	// All calls put for everything that is unfinished. From when it has done so for a queue, or
-	// in between, the Sender has to be told with that epoch what happens to it. It ends with an
-	// error of put.
+	// All calls put for all unfinished messages, and stops at the first error from put. From the
+	// time it takes a queue's snapshot, that queue's events must be reported to the Sender with the
+	// given epoch.
 	All func(epoch uint64, put func(Batch) error) error
 	// Queues returns the names of all queues.
 	Queues func() []string
@@ -76,20 +76,20 @@ type SenderOptions struct {
 	Log     hclog.Logger
 }
 
-// An Address is where an nsqd listens.
+// An Address holds the advertised addresses of an nsqd.
 type Address struct{ TCP, HTTP string }
 
-// A Sender has a keeper know what this nsqd has to deliver. Its methods may be called from any
-// goroutine, and but for Run and Damaged none of them waits.
+// A Sender replicates this nsqd's unfinished messages to a replica. It is safe for concurrent use.
+// The methods that report events do not block.
 type Sender struct {
 	o    SenderOptions
-	head []byte // of each command, without the size of the records
+	head []byte // the header of each command, with a placeholder for the body size
 
-	mu      sync.Mutex // a leaf
-	link    *link      // nil: no keeper
-	last    uint64     // epoch
-	problem string     // why there are no copies of everything, "" if that is not known or there are
-	known   string     // HTTP address of the keeper that the registry knows
+	mu      sync.Mutex // no other lock is acquired while it is held
+	link    *link      // nil without a replica
+	last    uint64     // the most recent epoch
+	problem string     // why replication is incomplete; "" if it is complete or the reason is unknown
+	known   string     // HTTP address of the replica recorded in the registry
 
 	replaced lineage.Spans // by the last complete resend
 }
@@ -99,7 +99,7 @@ func NewSender(o SenderOptions) *Sender {
 	return &Sender{o: o, head: headOf(o.ID)}
 }
 
-// Rename has what is sent belong to another owner than before. It is called before Run.
+// Rename changes this primary's replication ID. It must be called before Run.
 func (s *Sender) Rename(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,11 +133,12 @@ func (s *Sender) Damaged() {
 
 func headOf(id string) []byte { return []byte("KEEP " + id + "\n\x00\x00\x00\x00") }
 
-// A Receipt is for messages that were sent to a keeper. nil stands for those that were not.
+// A Receipt tracks messages that were sent to a replica. A nil Receipt means that they were not
+// sent.
 type Receipt struct{ command *command }
 
-// Wait returns whether the keeper has the messages, and is the one that will deliver them if this
-// nsqd is gone. That takes no longer than patience.
+// Wait reports whether the replica has acknowledged the messages and is registered to deliver them
+// in a failover. It blocks for no longer than patience.
 func (r *Receipt) Wait() bool {
 	if r == nil {
 		return false
@@ -148,42 +149,42 @@ func (r *Receipt) Wait() bool {
 
 // A command is one KEEP.
 type command struct {
-	text   []byte        // all of it: Sender.head, and records
-	size   int           // of the text, which is another's once it was written
-	done   chan struct{} // closed when it is answered, or given up
-	kept   bool          // it was answered; set before done is closed, as is counts
-	counts bool          // and the registry knows the keeper
+	text   []byte        // the whole command: Sender.head and the records
+	size   int           // length of text, whose buffer is reused after the write
+	done   chan struct{} // closed when the command is acknowledged or abandoned
+	kept   bool          // it was acknowledged; set before done is closed, as is counts
+	counts bool          // it was acknowledged by the replica recorded in the registry
 	sent   time.Time
 
-	finished int // where the last record begins if that is recordFinished, else -1
+	finished int // offset of the last record if that is a recordFinished, else -1
 	queue    string
 }
 
-// A link is the time with one keeper.
+// A link is one connection to a replica.
 type link struct {
 	epoch   uint64
 	addr    Address
 	history lineage.Spans // before the first position of this link
 
 	// Guarded by Sender.mu.
-	open     *command   // not full yet; nil: none
+	open     *command   // the command being filled; may be nil
 	full     []*command // to be sent
-	sent     []*command // and not answered, the oldest first
-	bytes    int        // in all of them
-	spare    []byte     // room for the next one; nil: none
-	complete bool       // the keeper has all
-	lingers  bool       // open is sent soon
-	again    bool       // a queue was emptied while its messages were on their way: all is sent anew
+	sent     []*command // awaiting acknowledgement, the oldest first
+	bytes    int        // total size of open, full and sent
+	spare    []byte     // buffer for the next command; may be nil
+	complete bool       // the replica has all messages
+	lingers  bool       // a timer will send open
+	again    bool       // a queue was emptied or deleted during the resend, which must restart
 	damaged  bool       // see Sender.Damaged
-	ended    error      // why it is over
+	ended    error      // the reason why the link closed
 
-	wake chan struct{} // holds a token when there may be something to send
-	room chan struct{} // holds one when something was answered
-	over chan struct{} // closed with ended
+	wake chan struct{} // signals that there may be something to send
+	room chan struct{} // signals that a command was acknowledged
+	over chan struct{} // closed when ended is set
 }
 
-// Run looks for a keeper and sends it what happens, until ctx ends. known is the HTTP address of
-// the last that had everything, "" if none ever had.
+// Run selects replicas and replicates to them until ctx is done. known is the HTTP address of the
+// last replica that had a complete copy, or "" if there was none.
 func (s *Sender) Run(ctx context.Context, known string) {
 	s.mu.Lock()
 	s.known = known
@@ -217,10 +218,10 @@ func (s *Sender) Run(ctx context.Context, known string) {
 	}
 }
 
-// maxExplained bounds the nsqds of which is said why they keep no copies.
+// maxExplained bounds the number of failed candidates that Problem lists.
 const maxExplained = 3
 
-// explain notes why there are no copies of everything, and logs that if it is new.
+// explain records why replication is incomplete, and logs the reason if it has changed.
 func (s *Sender) explain(problem string) {
 	s.mu.Lock()
 	known := s.problem == problem
@@ -231,15 +232,15 @@ func (s *Sender) explain(problem string) {
 	}
 }
 
-// Problem returns why there are no copies of everything; "" if there are, or will be soon.
+// Problem returns why replication is incomplete, or "" if it is complete or is expected to be soon.
 func (s *Sender) Problem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.problem
 }
 
-// Keeper returns the address of the keeper, a zero one if there is none, and whether it has all that is
-// unfinished.
+// Keeper returns the replica's address, which is zero if there is none, and whether it has all
+// unfinished messages.
 func (s *Sender) Keeper() (addr Address, complete bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -249,7 +250,8 @@ func (s *Sender) Keeper() (addr Address, complete bool) {
 	return s.link.addr, s.link.complete
 }
 
-// serve has one keeper for as long as that goes well. The error is why it never had one.
+// serve replicates to one replica until the link fails. It returns an error only if replication
+// never became complete.
 func (s *Sender) serve(ctx context.Context, addr Address) error {
 	conn, err := s.dial(ctx, addr.TCP)
 	if err != nil {
@@ -283,14 +285,14 @@ func (s *Sender) serve(ctx context.Context, addr Address) error {
 	if !l.complete {
 		return l.ended
 	}
-	if errors.Is(l.ended, context.Canceled) { // this nsqd ends
+	if errors.Is(l.ended, context.Canceled) { // this nsqd is shutting down
 		return nil
 	}
 	s.explain("replication to " + addr.TCP + " was interrupted: " + l.ended.Error())
 	return nil
 }
 
-// end gives up what the keeper has not answered.
+// end closes the link and abandons all unacknowledged commands.
 func (s *Sender) end(l *link, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -310,10 +312,11 @@ func (s *Sender) end(l *link, err error) {
 	close(l.over)
 }
 
-// tell appends a record to the command that is sent next. nil: there is no keeper of that epoch.
+// tell calls add to append a record to the next command, wakes the writer, and returns the command.
+// It returns nil if the link with that epoch has closed.
 func (s *Sender) tell(epoch uint64, add func(*command)) *command { return s.append(epoch, true, add) }
 
-// mention is tell for what nobody waits for.
+// mention is like tell for a record that no caller waits for, and may delay it by linger.
 func (s *Sender) mention(epoch uint64, add func(*command)) { s.append(epoch, false, add) }
 
 func (s *Sender) append(epoch uint64, waited bool, add func(*command)) *command {
@@ -342,7 +345,7 @@ func (s *Sender) append(epoch uint64, waited bool, add func(*command)) *command 
 	return c
 }
 
-// command returns one without records. mu is held.
+// command returns a new command without records. mu is held.
 func (s *Sender) command(l *link) *command {
 	c := &command{text: append(l.spare[:0], s.head...), done: make(chan struct{}), finished: -1}
 	l.spare = nil
@@ -356,7 +359,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// Epoch returns that of the keeper; 0: there is none.
+// Epoch returns the epoch of the current link, or 0 if there is no replica.
 func (s *Sender) Epoch() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -366,7 +369,7 @@ func (s *Sender) Epoch() uint64 {
 	return s.link.epoch
 }
 
-// Put tells the keeper of messages, before anybody can have finished them.
+// Put replicates a batch of messages. It must be called before a consumer can finish them.
 func (s *Sender) Put(epoch uint64, b Batch) *Receipt {
 	c := s.tell(epoch, func(c *command) { c.text, c.finished = appendPut(c.text, b), -1 })
 	if c == nil {
@@ -375,7 +378,7 @@ func (s *Sender) Put(epoch uint64, b Batch) *Receipt {
 	return &Receipt{c}
 }
 
-// Finished tells it that a message of the queue is finished.
+// Finished reports that a message of the queue was finished.
 func (s *Sender) Finished(epoch uint64, queue string, id ID) {
 	s.mention(epoch, func(c *command) {
 		if c.finished < 0 || c.queue != queue {
@@ -388,7 +391,8 @@ func (s *Sender) Finished(epoch uint64, queue string, id ID) {
 	})
 }
 
-// Returned tells it that a message waits in the queue again, or is deferred until then.
+// Returned reports that a message was requeued, or deferred until the given time in Unix
+// nanoseconds.
 func (s *Sender) Returned(epoch uint64, queue string, id ID, attempts uint16, until int64) {
 	s.mention(epoch, func(c *command) {
 		c.text, c.finished = appendReturned(c.text, queue, id, attempts, until), -1
@@ -402,10 +406,10 @@ func (s *Sender) Created(epoch uint64, queue string) {
 	})
 }
 
-// Emptied tells it that the queue has nothing any more.
+// Emptied reports that the queue was emptied.
 func (s *Sender) Emptied(epoch uint64, queue string) { s.dropped(epoch, recordEmptied, queue) }
 
-// Deleted tells it that the queue is gone.
+// Deleted reports that the queue was deleted.
 func (s *Sender) Deleted(epoch uint64, queue string) { s.dropped(epoch, recordDeleted, queue) }
 
 func (s *Sender) dropped(epoch uint64, kind byte, queue string) {
@@ -415,7 +419,8 @@ func (s *Sender) dropped(epoch uint64, kind byte, queue string) {
 	})
 }
 
-// synchronize sends all that is unfinished.
+// synchronize performs the resend: it sends all unfinished messages, and then announces the
+// replica.
 func (s *Sender) synchronize(l *link) {
 	put := func(b Batch) error {
 		for {
@@ -481,13 +486,13 @@ func (s *Sender) appendHistory(b []byte, history lineage.Spans) []byte {
 	return appendExtension(b, extensionHistory, history.Append(nil))
 }
 
-// announce has others know where the copies are, for as long as they are there.
+// announce reports the replica through Complete, repeatedly until the link closes.
 func (s *Sender) announce(l *link) {
 	for complete := false; ; {
 		err := s.o.Complete(l.addr)
 		pause := sayAgain
 		switch {
-		case complete: // whoever does not hear it now knows it from before
+		case complete: // a failed repetition is harmless, because the registry already has the record
 		case err != nil:
 			s.explain("all messages are replicated to " + l.addr.TCP + ", but failover is not possible until the registry records that replica: " + err.Error())
 			pause = lookAgain
@@ -506,8 +511,9 @@ func (s *Sender) announce(l *link) {
 	}
 }
 
-// Leave tells the keeper that this nsqd ends: with handOver it shall deliver what is left at
-// once, else wait for its return. It waits for the answer, no longer than patience.
+// Leave tells the replica that this nsqd is shutting down, and reports whether it acknowledged
+// that. With handOver, the replica delivers the remaining messages immediately; otherwise it waits
+// for this nsqd to return. Leave blocks for no longer than patience.
 func (s *Sender) Leave(handOver bool) (told bool) {
 	word := byte(0)
 	if handOver {
@@ -519,11 +525,11 @@ func (s *Sender) Leave(handOver bool) (told bool) {
 
 var (
 	errOver = errors.New("the connection to the replica was closed")
-	// errAgain: what was emptied may be among what was sent after it.
+	// errAgain restarts a resend, whose snapshots may contain messages that were dropped since.
 	errAgain = errors.New("a topic or channel was emptied or deleted during the resend")
 )
 
-// write sends commands.
+// write sends commands until the link fails or ctx is done.
 func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 	idle := time.NewTicker(idleInterval)
 	defer idle.Stop()
@@ -559,7 +565,7 @@ func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 	}
 }
 
-// written gives the room of the command to another.
+// written releases the command's buffer for reuse.
 func (s *Sender) written(l *link, c *command) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -569,8 +575,8 @@ func (s *Sender) written(l *link, c *command) {
 	c.text = nil
 }
 
-// next returns the command to be sent now, nil for none; with asked an empty one if nothing is on
-// its way.
+// next returns the next command to send, or nil if there is none. With asked, it returns an empty
+// command if the link is idle.
 func (s *Sender) next(l *link, asked bool) (*command, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -600,7 +606,7 @@ func (s *Sender) next(l *link, asked bool) (*command, error) {
 	return c, nil
 }
 
-// read takes the answers.
+// read reads the replica's acknowledgements until the link fails.
 func (s *Sender) read(l *link, conn *connection) error {
 	for {
 		if _, err := conn.answer(); err != nil {

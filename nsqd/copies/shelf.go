@@ -21,21 +21,21 @@ import (
 	"nsqraft/nsqd/internal/lineage"
 )
 
-// A shelf has the copies of one owner: those that are complete, and while the owner sends all
-// anew also those. Each has a folder, whose name is a number.
+// A shelf stores the copies of one primary: the last complete copy and, during a resend, the new
+// one. Each copy has a numbered directory.
 type shelf struct {
 	// Read-only.
 	dir     string
-	taken   string // the file that says what was given away
+	taken   string // path of the file that lists the messages taken over
 	options diskqueue.Options
 
-	// turn is held by whoever changes what is kept, over I/O: the owner's connection, or who
-	// takes it.
+	// turn is held, also during I/O, by the goroutine that changes the copies: the primary's
+	// connection or a failover.
 	turn    sync.Mutex
 	queues  map[string]*queue
-	folder  int                      // of queues; 0: none since the keeper has started
-	syncing bool                     // the owner has not sent all yet
-	allowed func(topic string) error // of the owner's connection
+	folder  int                      // directory number of queues; 0 if no resend has begun since the replica started
+	syncing bool                     // a resend is in progress
+	allowed func(topic string) error // authorizes the primary's connection
 
 	// The state of the current copy, also guarded by turn.
 	listed     map[string]bool // see dropUnlisted
@@ -45,13 +45,13 @@ type shelf struct {
 
 	failed atomic.Pointer[error] // see fail
 
-	mu     sync.Mutex // a leaf
+	mu     sync.Mutex // no other lock is acquired while it is held
 	about  cluster.Kept
-	names  []string // see Keeper.Names; replaced, never changed
-	ending bool     // somebody takes or drops what there is
+	names  []string // see Keeper.Names; replaced, never modified
+	ending bool     // the copies are being taken over or deleted
 }
 
-// apply carries out the records of one command; for allowed see Keeper.Connect.
+// apply applies the records of one command. For allowed, see Keeper.Connect.
 func (s *shelf) apply(records []byte, allowed func(topic string) error) error {
 	s.turn.Lock()
 	defer s.turn.Unlock()
@@ -159,7 +159,7 @@ func (s *shelf) extension(in *reader) (err error) {
 	return err
 }
 
-// queue returns the copies of a queue, and makes room for them if there is none.
+// queue returns the current copy of the named queue, and creates it if necessary.
 func (s *shelf) queue(name string) (*queue, error) {
 	if q := s.queues[name]; q != nil {
 		return q, nil
@@ -182,7 +182,7 @@ func (s *shelf) queue(name string) (*queue, error) {
 
 func (s *shelf) path(folder int) string { return filepath.Join(s.dir, strconv.Itoa(folder)) }
 
-// folders returns the numbers of all folders, in order.
+// folders returns the sorted numbers of all copy directories.
 func (s *shelf) folders() (all []int, err error) {
 	entries, err := os.ReadDir(s.dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -197,7 +197,7 @@ func (s *shelf) folders() (all []int, err error) {
 	return all, err
 }
 
-// dropOlder drops what was sent of a queue before the owner began to send all anew.
+// dropOlder deletes a queue from the copies that precede the current resend.
 func (s *shelf) dropOlder(queue string) error {
 	if !s.syncing {
 		return nil
@@ -240,7 +240,7 @@ func dropQueues(dir string, gone func(queue string) bool) error {
 	return err
 }
 
-// queueOf returns the queue that a file is of; "": none.
+// queueOf returns the name of the queue to which a file belongs, or "" if there is none.
 func queueOf(file string) string {
 	if name, ok := strings.CutSuffix(file, unfinishedSuffix); ok {
 		return name
@@ -248,8 +248,8 @@ func queueOf(file string) string {
 	return file[:max(0, strings.LastIndex(file, ".diskqueue."))]
 }
 
-// begin makes a new folder for what the owner sends now. What it had sent before stays until
-// that is complete, except for queues that are gone.
+// begin starts a resend in a new directory. The older copies are retained until it is complete,
+// except for queues that were deleted.
 func (s *shelf) begin(in *reader) error {
 	name, takeoverAfter := in.name(), time.Duration(in.number(8))
 	there := make(map[string]bool)
@@ -276,7 +276,7 @@ func (s *shelf) begin(in *reader) error {
 	s.queues, s.folder, s.syncing = make(map[string]*queue), next, true
 	s.listed, s.span, s.history, s.hasHistory = there, lineage.Span{}, nil, false
 	s.failed.Store(nil)
-	// It knows what was taken from it, or would not send.
+	// The primary starts a resend only after it has asked which messages were taken over.
 	if err := os.Remove(s.taken); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -292,7 +292,7 @@ func (s *shelf) isEnding() bool {
 	return s.ending
 }
 
-// note changes what is known of the owner, on disk too. turn is held.
+// note applies change to the primary's status and saves it to disk. turn is held.
 func (s *shelf) note(change func(*cluster.Kept)) error {
 	s.mu.Lock()
 	change(&s.about)
@@ -304,7 +304,7 @@ func (s *shelf) note(change func(*cluster.Kept)) error {
 	return durable.WriteFile(filepath.Join(s.dir, aboutFile), b)
 }
 
-// close puts all on disk.
+// close writes the current copy to disk and closes its queues.
 func (s *shelf) close() error {
 	var errs []error
 	for _, q := range s.queues {
@@ -314,7 +314,7 @@ func (s *shelf) close() error {
 	return errors.Join(errs...)
 }
 
-// count tells others what there is. turn is held.
+// count updates the status that Keeper.List returns. turn is held.
 func (s *shelf) count() {
 	messages := 0
 	for _, q := range s.queues {
@@ -328,12 +328,12 @@ func (s *shelf) count() {
 	}
 }
 
-// take gives away all that is unfinished, and forgets it.
+// take passes all unfinished messages to give, and then deletes the copies.
 func (s *shelf) take(begin func(queues []string) error, give func(queue string, messages []Message) error) (taken int, err error) {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	defer func() {
-		if err != nil { // what was read and not given comes again from disk
+		if err != nil { // messages that were read but not passed on are read from disk again
 			err = errors.Join(err, s.close())
 		}
 	}()
@@ -371,7 +371,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 				if err := give(name, messages); err != nil {
 					return err
 				}
-				return s.noteTaken(name, messages) // else an owner that is back delivers them too
+				return s.noteTaken(name, messages) // otherwise a returning primary would deliver them too
 			})
 			if taken += some; err != nil {
 				return taken, fmt.Errorf("take over the messages queued in %s: %w", name, err)
@@ -386,7 +386,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 	return taken, os.RemoveAll(s.dir)
 }
 
-// queueNames returns the names of the queues in the folders, in order.
+// queueNames returns the sorted names of the queues in the directories.
 func queueNames(dirs ...string) ([]string, error) {
 	var names []string
 	for _, dir := range dirs {
@@ -404,7 +404,7 @@ func queueNames(dirs ...string) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-// noteTaken adds to the file that Keeper.Taken returns.
+// noteTaken appends the messages' IDs to the file that Keeper.Taken returns.
 func (s *shelf) noteTaken(queue string, messages []Message) error {
 	b := fmt.Appendf(nil, "%s %d\n", queue, len(messages))
 	for _, m := range messages {
@@ -418,14 +418,15 @@ func (s *shelf) noteTaken(queue string, messages []Message) error {
 	return errors.Join(err, f.Close())
 }
 
-// forget drops everything.
+// forget deletes all copies of the primary.
 func (s *shelf) forget() error {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	return errors.Join(s.close(), os.RemoveAll(s.dir))
 }
 
-// reopen opens what was kept before this keeper was started, or before the owner began anew.
+// reopen opens the queues of a closed copy: one from before this replica's restart or before the
+// current resend.
 func reopen(dir string, o diskqueue.Options) (map[string]*queue, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {

@@ -6,15 +6,15 @@ import (
 	"os"
 )
 
-// The file beside a closed queue says which of its messages are unfinished: a checksum, and for
-// each the id, the attempts and until when it is deferred, as state has them. The file is empty while
-// the queue is open, and so records a channel that has no messages.
+// A file next to each closed queue lists its unfinished messages. It holds a checksum, and for each
+// message the ID and the attempts and deadline from its state. The file is empty while the queue is
+// open, which also records a channel that has no messages.
 const (
 	unfinishedSuffix = ".unfinished"
 	unfinishedSize   = len(ID{}) + 2 + 8
 )
 
-// writeUnfinished writes that file.
+// writeUnfinished writes the file that lists the unfinished messages.
 func (q *queue) writeUnfinished() error {
 	b := make([]byte, 4, 4+q.unfinished.size*unfinishedSize)
 	for id := range q.unfinished.all() {
@@ -26,7 +26,8 @@ func (q *queue) writeUnfinished() error {
 	return os.WriteFile(q.path+unfinishedSuffix, b, 0o600)
 }
 
-// readUnfinished reads it. Without one, or if a crash has damaged it, all messages are unfinished.
+// readUnfinished loads the list of unfinished messages. If the file is missing or corrupt, all
+// messages count as unfinished.
 func (q *queue) readUnfinished() {
 	q.unfinished = nil
 	b, err := os.ReadFile(q.path + unfinishedSuffix)
@@ -43,10 +44,10 @@ func (q *queue) readUnfinished() {
 	}
 }
 
-// close puts all on disk.
+// close writes the list of unfinished messages and closes the disk queue.
 func (q *queue) close() error {
 	if q.unfinished != nil && q.writeUnfinished() != nil {
-		os.Truncate(q.path+unfinishedSuffix, 0) // the disk is full: then some come again
+		os.Truncate(q.path+unfinishedSuffix, 0) // the disk is full; some messages will be delivered again
 	}
 	return q.disk.Close()
 }
