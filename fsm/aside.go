@@ -90,7 +90,7 @@ func (a aside) records() []*fsmpb.SnapshotAside {
 func (a *aside) restore(records []*fsmpb.SnapshotAside) error {
 	for i, rec := range records {
 		if len(rec.GetChannels()) == 0 || !ascending(rec.Channels) || i > 0 && rec.GetTopic() <= records[i-1].GetTopic() {
-			return errors.New("what is set aside is not in order")
+			return errors.New("set-aside registrations are empty or not sorted")
 		}
 		a.set(rec.GetTopic(), rec.GetChannels())
 	}

@@ -94,7 +94,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 	needsWriter := false
 	switch k := m.GetKind().(type) {
 	case nil:
-		return fmt.Errorf("%w: it has no kind", ErrMalformed)
+		return fmt.Errorf("%w: the mutation has no kind", ErrMalformed)
 	case *fsmpb.Mutation_OpenSession:
 		if k.OpenSession.GetProducer() == nil {
 			return fmt.Errorf("%w: a session without a producer", ErrMalformed)
@@ -110,14 +110,14 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		needsWriter = true
 	case *fsmpb.Mutation_SetState:
 		if len(k.SetState.GetState()) > MaxState {
-			return fmt.Errorf("%w: a state of %d bytes", ErrMalformed, len(k.SetState.State))
+			return fmt.Errorf("%w: nsqd state of %d bytes is too long", ErrMalformed, len(k.SetState.State))
 		}
 		needsWriter = true
 	case *fsmpb.Mutation_OrphanNode:
 		needsWriter = k.OrphanNode.GetTerm() == 0
 	case *fsmpb.Mutation_Record:
 		if len(k.Record.GetEntry()) == 0 {
-			return fmt.Errorf("%w: an entry of the journal without a text", ErrMalformed)
+			return fmt.Errorf("%w: audit log entry has no text", ErrMalformed)
 		}
 		if err := checkNote(k.Record.GetId(), k.Record.GetEntry(), MaxEntry); err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)

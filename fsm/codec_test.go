@@ -61,11 +61,11 @@ func TestDecode(t *testing.T) {
 		{"notes as long as may be", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{
 			Record(long(MaxNoteID), []byte(long(MaxEntry))), Acknowledge(long(MaxNoteID), []byte(long(MaxNotice))), Acknowledge("p", nil),
 		}}, nil, ""},
-		{"entry without an id", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("", []byte("{}"))}}, ErrMalformed, "an id of 0 bytes"},
-		{"entry without a text", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("e", nil)}}, ErrMalformed, "without a text"},
-		{"long id", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record(long(MaxNoteID+1), []byte("{}"))}}, ErrMalformed, "an id of 513 bytes"},
+		{"entry without an id", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("", []byte("{}"))}}, ErrMalformed, "ID has an invalid length (0 bytes)"},
+		{"entry without a text", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("e", nil)}}, ErrMalformed, "has no text"},
+		{"long id", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record(long(MaxNoteID+1), []byte("{}"))}}, ErrMalformed, "ID has an invalid length (513 bytes)"},
 		{"long entry", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("e", []byte(long(MaxEntry+1)))}}, ErrMalformed, "4097 bytes, more than 4096"},
-		{"notice on nothing", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Acknowledge("", []byte("{}"))}}, ErrMalformed, "an id of 0 bytes"},
+		{"notice on nothing", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Acknowledge("", []byte("{}"))}}, ErrMalformed, "ID has an invalid length (0 bytes)"},
 		{"long notice", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Acknowledge("p", []byte(long(MaxNotice+1)))}}, ErrMalformed, "1025 bytes, more than 1024"},
 	} {
 		_, err := Decode(marshal(t, tt.batch))

@@ -51,7 +51,7 @@ func (v *View) Copies() iter.Seq[Copy] {
 func checkCopy(c *fsmpb.Copy) error {
 	for _, s := range []string{c.GetOwner(), c.GetNsqd(), c.GetKeeper()} {
 		if s == "" || len(s) > MaxCopy {
-			return fmt.Errorf("copies with a name of %d bytes", len(s))
+			return fmt.Errorf("replica assignment has an ID or address of invalid length (%d bytes)", len(s))
 		}
 	}
 	return nil
@@ -72,7 +72,7 @@ func (b *restorer) addCopies(records []*fsmpb.SnapshotCopy) error {
 			return err
 		}
 		if c.Owner <= last || c.Index == 0 || c.Index > b.index {
-			return fmt.Errorf("copies of %q of index %d cannot be here", c.Owner, c.Index)
+			return fmt.Errorf("replica assignment of %q at index %d is out of order or has an invalid index", c.Owner, c.Index)
 		}
 		last = c.Owner
 		b.copies.Load(last, c)

@@ -121,7 +121,7 @@ func (n *Note) size() int { return len(n.ID) + len(n.Text) }
 func checkNote(id string, text []byte, longest int) error {
 	switch {
 	case id == "" || len(id) > MaxNoteID:
-		return fmt.Errorf("a note with an id of %d bytes", len(id))
+		return fmt.Errorf("note ID has an invalid length (%d bytes)", len(id))
 	case len(text) > longest:
 		return fmt.Errorf("note %q has %d bytes, more than %d", id, len(text), longest)
 	}
@@ -139,16 +139,16 @@ func noteRecords(notes []Note) []*fsmpb.SnapshotNote {
 // addNotes fills the journal and the notices.
 func (b *restorer) addNotes(rec *fsmpb.SnapshotTrailer) (err error) {
 	if b.journal, err = b.notesOf(rec.GetJournal(), entryNote, mostEntries, MaxEntry); err != nil {
-		return fmt.Errorf("journal: %w", err)
+		return fmt.Errorf("audit log: %w", err)
 	}
 	for _, n := range b.journal {
 		b.journalBytes += n.size()
 	}
 	if b.journalBytes > mostEntryBytes {
-		return fmt.Errorf("journal: %d bytes, more than %d", b.journalBytes, mostEntryBytes)
+		return fmt.Errorf("audit log: %d bytes, more than %d", b.journalBytes, mostEntryBytes)
 	}
 	if b.notices, err = b.notesOf(rec.GetNotices(), noticeNote, mostNotices, MaxNotice); err != nil {
-		return fmt.Errorf("notices: %w", err)
+		return fmt.Errorf("silences: %w", err)
 	}
 	b.noticesChanged = b.index
 	return nil
@@ -156,7 +156,7 @@ func (b *restorer) addNotes(rec *fsmpb.SnapshotTrailer) (err error) {
 
 func (b *restorer) notesOf(records []*fsmpb.SnapshotNote, kind byte, most, longest int) ([]Note, error) {
 	if len(records) > most || len(records) > 0 && b.version < 3 {
-		return nil, fmt.Errorf("%d notes in a snapshot of version %d", len(records), b.version)
+		return nil, fmt.Errorf("too many notes (%d) for a snapshot of version %d", len(records), b.version)
 	}
 	var notes []Note
 	known := make(map[string]bool, len(records))
@@ -167,7 +167,7 @@ func (b *restorer) notesOf(records []*fsmpb.SnapshotNote, kind byte, most, longe
 			return nil, err
 		}
 		if known[n.ID] || len(n.Text) == 0 || n.Index < last || n.Index > b.index {
-			return nil, fmt.Errorf("note %q of index %d cannot be here", n.ID, n.Index)
+			return nil, fmt.Errorf("note %q at index %d is duplicated, empty, out of order or newer than the snapshot", n.ID, n.Index)
 		}
 		known[n.ID], last = true, n.Index
 		notes = append(notes, n)

@@ -74,7 +74,7 @@ func (b *restorer) addPaused(records []*fsmpb.SnapshotPaused) error {
 			_, known = t.channels.Get(name)
 		}
 		if key := pairKey(topic, name); !known || key <= last {
-			return errors.New("what is paused is not known, or not in order")
+			return errors.New("a paused topic or channel is unknown or out of order")
 		} else {
 			last = key
 		}

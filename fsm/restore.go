@@ -116,7 +116,7 @@ func (b *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
 		}
 		return b.finish(k.Trailer, count)
 	}
-	return fmt.Errorf("a record that cannot be here: %T", rec.GetKind())
+	return fmt.Errorf("unexpected record type %T", rec.GetKind())
 }
 
 // enter begins, or goes on with, the records of a kind.
@@ -136,7 +136,7 @@ func (b *restorer) enter(kind int) error {
 func (b *restorer) addLife(rec *fsmpb.SnapshotNode) error {
 	id := rec.GetId()
 	if id == "" {
-		return fmt.Errorf("a node without an id")
+		return fmt.Errorf("node record has no ID")
 	}
 	if last := b.lastLife; last != nil && (last.node > id || last.node == id && last.epoch >= rec.GetEpoch()) {
 		return fmt.Errorf("epoch %d of node %q comes after epoch %d of %q", rec.GetEpoch(), id, last.epoch, last.node)
@@ -154,14 +154,14 @@ func (b *restorer) addLife(rec *fsmpb.SnapshotNode) error {
 	for i, code := range rec.GetResults() {
 		l.results[i] = Result(code)
 		if l.results[i] < ResultOK || l.results[i] > ResultStale {
-			return fmt.Errorf("node %q has the result code %d", id, code)
+			return fmt.Errorf("node %q has invalid result code %d", id, code)
 		}
 	}
 	if l.applied > b.index {
-		return fmt.Errorf("node %q wrote at index %d, after %d", id, l.applied, b.index)
+		return fmt.Errorf("node %q wrote at index %d, after snapshot index %d", id, l.applied, b.index)
 	}
 	if l.orphanedAt > b.index || l.orphanedAt > 0 && !l.orphaned {
-		return fmt.Errorf("node %q was orphaned at index %d of %d (orphaned: %v)", id, l.orphanedAt, b.index, l.orphaned)
+		return fmt.Errorf("node %q has invalid orphaning index %d in a snapshot at index %d (orphaned: %v)", id, l.orphanedAt, b.index, l.orphaned)
 	}
 	n, known := b.nodes.Get(id)
 	if !known {
@@ -178,7 +178,7 @@ func (b *restorer) addLife(rec *fsmpb.SnapshotNode) error {
 func (b *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 	l := b.life(rec.GetNode(), rec.GetEpoch())
 	if l == nil {
-		return fmt.Errorf("a session of epoch %d of node %q, which is not there", rec.GetEpoch(), rec.GetNode())
+		return fmt.Errorf("a session refers to unknown epoch %d of node %q", rec.GetEpoch(), rec.GetNode())
 	}
 	id := &SessionID{l.node, l.epoch, rec.GetSession()}
 	if n := len(b.sessions); n > 0 && b.sessions[n-1].id.compare(*id) >= 0 {
@@ -224,13 +224,13 @@ func (b *restorer) finishSessions() error {
 		for i := range sessions[1:] {
 			// They came sorted by node, then epoch.
 			if a, c := sessions[i].id, sessions[i+1].id; b.version == 1 && sameLife(a, c) {
-				return fmt.Errorf("sessions %v and %v of one life have one producer", a, c)
+				return fmt.Errorf("sessions %v and %v have the same node, epoch and producer", a, c)
 			}
 		}
 		slices.SortFunc(sessions, func(a, b restoredSession) int { return cmp.Compare(a.place, b.place) })
 		for i, s := range sessions {
 			if s.place != uint32(i) {
-				return fmt.Errorf("session %v has place %d, not %d, of its producer's", s.id, s.place, i)
+				return fmt.Errorf("session %v has position %d among its producer's sessions, expected %d", s.id, s.place, i)
 			}
 			p.sessions = append(p.sessions, s.id)
 			p.info = s.info
@@ -241,7 +241,7 @@ func (b *restorer) finishSessions() error {
 	b.nodes.Scan(func(_ string, n *node) bool {
 		for _, l := range n.lives {
 			if l != n.newest() && (!l.orphaned || l.sessions.Len() == 0) {
-				err = fmt.Errorf("epoch %d of node %q is over but still there", l.epoch, l.node)
+				err = fmt.Errorf("epoch %d of node %q is superseded, but is not orphaned or has no sessions", l.epoch, l.node)
 			}
 		}
 		return err == nil
@@ -251,10 +251,10 @@ func (b *restorer) finishSessions() error {
 
 func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	if b.topics.Len() > 0 && rec.GetName() <= b.lastName {
-		return fmt.Errorf("it comes after %q", b.lastName)
+		return fmt.Errorf("out of order after topic %q", b.lastName)
 	}
 	if !ascending(rec.GetChannels()) || len(rec.Channels) > 0 && rec.Channels[0] == "" {
-		return fmt.Errorf("its channels are not in order")
+		return fmt.Errorf("channels are not in order")
 	}
 	b.lastName = rec.GetName()
 	t := newTopic(rec.GetName(), b.index)
@@ -264,10 +264,10 @@ func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	for i, tomb := range rec.GetTombstones() {
 		producer := tomb.GetProducer()
 		if _, listed := t.listings.Get(producer); !listed {
-			return fmt.Errorf("a tombstone of %q, which has not registered it", producer)
+			return fmt.Errorf("tombstone for producer %q, which has not registered the topic", producer)
 		}
 		if i > 0 && producer <= rec.Tombstones[i-1].GetProducer() {
-			return fmt.Errorf("its tombstones are not in order")
+			return fmt.Errorf("tombstones are not in order")
 		}
 		p, _ := b.producers.Get(producer)
 		p.tombstones++
@@ -291,10 +291,10 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 	for i, held := range rec.GetHoldings() {
 		place := held.GetSession()
 		if i > 0 && place <= rec.Holdings[i-1].GetSession() {
-			return fmt.Errorf("its registrations are not in order")
+			return fmt.Errorf("registrations are not in order")
 		}
 		if int64(place) >= int64(len(b.sessions)) {
-			return fmt.Errorf("a registration by session %d of %d", place, len(b.sessions))
+			return fmt.Errorf("a registration refers to session %d, but there are only %d sessions", place, len(b.sessions))
 		}
 		s := b.sessions[place]
 		h := holding{session: s.id, inactive: s.inactive}
@@ -303,7 +303,7 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 		}
 		for j, at := range held.GetChannels() {
 			if int64(at) >= int64(len(holders)) || j > 0 && at <= held.Channels[j-1] {
-				return fmt.Errorf("session %v has registered channel %d of %d out of order", s.id, at, len(holders))
+				return fmt.Errorf("session %v refers to channel %d of %d, which is out of range or out of order", s.id, at, len(holders))
 			}
 			h.channels[j] = rec.Channels[at]
 			holders[at]++
@@ -334,7 +334,7 @@ func (b *restorer) addDeletion(rec *fsmpb.SnapshotDeletion) error {
 	b.lastPair = pair
 	if t, known := b.topics.Get(rec.GetTopic()); known {
 		if _, known := t.channels.Get(rec.GetChannel()); known {
-			return fmt.Errorf("channel %q of topic %q is there and deleted", rec.GetChannel(), rec.GetTopic())
+			return fmt.Errorf("channel %q of topic %q is recorded as both existing and deleted", rec.GetChannel(), rec.GetTopic())
 		}
 	}
 	if len(rec.GetNodes()) == 0 || !ascending(rec.GetNodes()) {
@@ -350,7 +350,7 @@ func (b *restorer) addDeletion(rec *fsmpb.SnapshotDeletion) error {
 // finish compares what was read with what was written.
 func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if rec.GetRecords() != count {
-		return fmt.Errorf("%d records, of %d that were written", count, rec.GetRecords())
+		return fmt.Errorf("read %d records, but the trailer reports %d", count, rec.GetRecords())
 	}
 	if err := b.addNotes(rec); err != nil {
 		return err
@@ -365,7 +365,7 @@ func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 		return err
 	}
 	if hash := mix(b.facts); rec.GetHash() != hash {
-		return fmt.Errorf("the registry's hash is %016x, of what was written %016x", hash, rec.GetHash())
+		return fmt.Errorf("the restored registry has hash %016x, but the trailer reports %016x", hash, rec.GetHash())
 	}
 	b.strays = straysOf(rec.GetStrays())
 	return nil
@@ -375,7 +375,7 @@ func (b *restorer) addStates(records []*fsmpb.SnapshotState) error {
 	for i, rec := range records {
 		p, known := b.producers.Get(rec.GetProducer())
 		if !known || rec.GetState() == "" || len(rec.State) > MaxState || i > 0 && rec.Producer <= records[i-1].GetProducer() {
-			return fmt.Errorf("the state %q of %q cannot be", rec.GetState(), rec.GetProducer())
+			return fmt.Errorf("invalid state record %q for producer %q", rec.GetState(), rec.GetProducer())
 		}
 		b.facts -= p.fact()
 		p.state = rec.State

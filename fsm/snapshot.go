@@ -147,7 +147,7 @@ func (sw *snapshotWriter) writeFrame(rec *fsmpb.SnapshotRecord) error {
 	options := proto.MarshalOptions{Deterministic: true}
 	size := options.Size(rec)
 	if size > maxRecord {
-		return fmt.Errorf("%d bytes are more than the %d that can be read back", size, maxRecord)
+		return fmt.Errorf("record size of %d bytes exceeds the limit of %d", size, maxRecord)
 	}
 	buf, err := options.MarshalAppend(binary.AppendUvarint(sw.buf[:0], uint64(size)), rec)
 	if err != nil {
@@ -256,7 +256,7 @@ func newSnapshotReader(r io.Reader) (*snapshotReader, *fsmpb.SnapshotHeader, err
 		return nil, nil, sr.failed(truncated(err))
 	}
 	if string(magic) != snapshotMagic {
-		return nil, nil, sr.failed(fmt.Errorf("%w: it begins with %q, not with %q", ErrCorruptSnapshot, magic, snapshotMagic))
+		return nil, nil, sr.failed(fmt.Errorf("%w: magic bytes are %q, expected %q", ErrCorruptSnapshot, magic, snapshotMagic))
 	}
 	sr.offset = int64(len(magic))
 
@@ -268,9 +268,9 @@ func newSnapshotReader(r io.Reader) (*snapshotReader, *fsmpb.SnapshotHeader, err
 	h := rec.GetHeader()
 	switch {
 	case h == nil || h.Version == 0:
-		err = fmt.Errorf("%w: it has no header", ErrCorruptSnapshot)
+		err = fmt.Errorf("%w: missing header", ErrCorruptSnapshot)
 	case h.Version > snapshotVersion:
-		err = fmt.Errorf("%w: %d; this one reads %d", ErrSnapshotVersion, h.Version, snapshotVersion)
+		err = fmt.Errorf("%w: format version %d; this program supports up to version %d", ErrSnapshotVersion, h.Version, snapshotVersion)
 	}
 	if err != nil {
 		return nil, nil, start.failed(err)
@@ -286,7 +286,7 @@ func (p position) failed(err error) error {
 // truncated tells a stream that has ended from one that failed.
 func truncated(err error) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		return fmt.Errorf("%w: it ends too early", ErrCorruptSnapshot)
+		return fmt.Errorf("%w: unexpected end of data", ErrCorruptSnapshot)
 	}
 	return err
 }
@@ -304,12 +304,12 @@ func (sr *snapshotReader) next() (*fsmpb.SnapshotRecord, error) {
 			break
 		}
 		if len(buf) == binary.MaxVarintLen64 {
-			return nil, fmt.Errorf("%w: its length has no end", ErrCorruptSnapshot)
+			return nil, fmt.Errorf("%w: record length is not a valid varint", ErrCorruptSnapshot)
 		}
 	}
 	size, head := binary.Uvarint(buf)
 	if head <= 0 || size > maxRecord {
-		return nil, fmt.Errorf("%w: a length of %d, more than %d", ErrCorruptSnapshot, size, maxRecord)
+		return nil, fmt.Errorf("%w: record length %d exceeds the limit of %d", ErrCorruptSnapshot, size, maxRecord)
 	}
 
 	for missing := int(size) + crc32.Size; missing > 0; {
@@ -326,7 +326,7 @@ func (sr *snapshotReader) next() (*fsmpb.SnapshotRecord, error) {
 
 	body, sum := buf[:len(buf)-crc32.Size], binary.LittleEndian.Uint32(buf[len(buf)-crc32.Size:])
 	if crc32.Checksum(body, castagnoli) != sum {
-		return nil, fmt.Errorf("%w: its checksum does not match", ErrCorruptSnapshot)
+		return nil, fmt.Errorf("%w: checksum does not match", ErrCorruptSnapshot)
 	}
 	rec := new(fsmpb.SnapshotRecord)
 	if err := proto.Unmarshal(body[head:], rec); err != nil {
@@ -343,7 +343,7 @@ func (sr *snapshotReader) end() error {
 	case io.EOF:
 		return nil
 	case nil:
-		return fmt.Errorf("%w: bytes after the trailer", ErrCorruptSnapshot)
+		return fmt.Errorf("%w: unexpected bytes after the trailer", ErrCorruptSnapshot)
 	default:
 		return err
 	}
