@@ -28,6 +28,13 @@ import (
 
 const app = "nsq_stat"
 
+var help = command.Help{
+	Description: `nsq_stat periodically prints the message rates, depth and counters of a topic or
+channel, summed over all nsqds.`,
+	Example: `# Print a row for channel billing of topic orders every two seconds.
+nsq_stat --topic=orders --channel=billing --lookupd-http-address=127.0.0.1:4161`,
+}
+
 func main() { command.Main(run, syscall.SIGHUP) }
 
 type options struct {
@@ -46,6 +53,7 @@ type options struct {
 func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writer) int {
 	log := log.New(stderr, "", log.LstdFlags)
 	flags := command.NewFlags(app, stderr)
+	flags.Help = help
 	o := options{config: consume.NewConfig(app)}
 	o.register(flags)
 	if code, done := flags.Parse(args, stdout); done {
@@ -65,15 +73,15 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 }
 
 func (o *options) register(f *command.Flags) {
-	f.StringVar(&o.topic, "topic", "", "topic to look at (default: all)")
-	f.StringVar(&o.channel, "channel", "", "channel to look at (default: the topic with all its channels)")
-	f.DurationVar(&o.interval, "interval", 2*time.Second, "time between two rows")
-	f.IntVar(&o.count, "count", 0, "end after so many rows (default: never)")
+	f.StringVar(&o.topic, "topic", "", "topic to report on (default: all topics)")
+	f.StringVar(&o.channel, "channel", "", "channel to report on (default: the topic and all its channels)")
+	f.DurationVar(&o.interval, "interval", 2*time.Second, "interval between rows")
+	f.IntVar(&o.count, "count", 0, "exit after this many rows (default: no limit)")
 	f.Var(&o.nsqds, "nsqd-http-address", "`host:port` (HTTP) of an nsqd (may be given several times)")
-	f.Var(&o.lookupds, "lookupd-http-address", "`host:port` (HTTP) of an nsqlookupd that lists the nsqds (may be given several times)")
-	f.DurationVar(&o.connectTimeout, "http-client-connect-timeout", 2*time.Second, "longest time to connect to a daemon")
-	f.DurationVar(&o.requestTimeout, "http-client-request-timeout", 5*time.Second, "longest time of a request, its answer included")
-	f.Var(&consume.ClientOption{Config: o.config}, "consumer-opt", "`option,value` as of the utilities that consume: tls_root_ca_file, tls_cert, tls_key and auth_secret are for daemons that want them (may be given several times)")
+	f.Var(&o.lookupds, "lookupd-http-address", "`host:port` (HTTP) of an nsqlookupd used to discover the nsqds (may be given several times)")
+	f.DurationVar(&o.connectTimeout, "http-client-connect-timeout", 2*time.Second, "timeout for connecting to a daemon")
+	f.DurationVar(&o.requestTimeout, "http-client-request-timeout", 5*time.Second, "timeout for an HTTP request, including the response")
+	f.Var(&consume.ClientOption{Config: o.config}, "consumer-opt", "go-nsq `option,value` for secured daemons: tls_root_ca_file, tls_cert, tls_key or auth_secret (may be given several times)")
 	f.BoolVar(&o.json, "json", false, "print a JSON object for each row")
 }
 

@@ -190,7 +190,7 @@ func TestSomeAreDown(t *testing.T) {
 	c.Stdout.Await(t, `"depth":3,.*"nodes":2,"failed_nodes":0`)
 	c.Stderr.Await(t, "WARNING: nsqlookupd: 1 of 2 failed: ")
 	lookupd.Close()
-	c.Stderr.Await(t, "WARNING: failed to get topic producers, those of the last time are asked: ")
+	c.Stderr.Await(t, "WARNING: failed to get topic producers; using the previous list: ")
 	y.Close()
 	c.Stdout.Await(t, `"depth":2,.*"nodes":1,"failed_nodes":1`)
 	x.Close()

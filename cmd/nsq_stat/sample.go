@@ -111,7 +111,7 @@ func (s *sampler) sample(ctx context.Context) (*sample, error) {
 			if all.failed == len(nsqds) {
 				return nil, fmt.Errorf("failed to get nsqd stats: %w", errs[i])
 			}
-			s.log.Printf("WARNING: the numbers are without one nsqd: %v", errs[i])
+			s.log.Printf("WARNING: the totals omit an nsqd that did not return stats: %v", errs[i])
 			continue
 		}
 		c, ok := s.opts.countOn(answers[i])
@@ -149,7 +149,7 @@ func (s *sampler) addresses(ctx context.Context) ([]string, error) {
 		if s.nsqds == nil || ctx.Err() != nil {
 			return nil, fmt.Errorf("failed to get topic producers: %w", err)
 		}
-		s.log.Printf("WARNING: failed to get topic producers, those of the last time are asked: %v", err)
+		s.log.Printf("WARNING: failed to get topic producers; using the previous list: %v", err)
 		return s.nsqds, nil
 	}
 	s.nsqds = make([]string, len(producers))

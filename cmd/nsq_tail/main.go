@@ -20,6 +20,14 @@ import (
 
 const app = "nsq_tail"
 
+var help = command.Help{
+	Description: `nsq_tail prints the messages of one or more topics to standard output. By default it
+creates an ephemeral channel. With --channel it consumes messages from that channel,
+so the channel's other consumers do not receive them.`,
+	Example: `# Print ten messages of topic orders and exit.
+nsq_tail --topic=orders -n 10 --lookupd-http-address=127.0.0.1:4161`,
+}
+
 func main() { command.Main(run) }
 
 type options struct {
@@ -34,6 +42,7 @@ type options struct {
 func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writer) int {
 	log := log.New(stderr, "", log.LstdFlags)
 	flags := command.NewFlags(app, stderr)
+	flags.Help = help
 	o := options{source: consume.NewOptions(app, log)}
 	o.register(flags)
 	if code, done := flags.Parse(args, stdout); done {
@@ -52,8 +61,8 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 func (o *options) register(f *command.Flags) {
 	o.source.Register(f.FlagSet)
 	f.Var(&o.topics, "topic", "topic to print (may be given several times)")
-	f.StringVar(&o.channel, "channel", "", "channel to consume (default: an ephemeral one of its own)")
-	f.IntVar(&o.total, "n", 0, "end when so many messages of a topic are printed; 0: never")
+	f.StringVar(&o.channel, "channel", "", "channel to consume (default: a new ephemeral channel)")
+	f.IntVar(&o.total, "n", 0, "exit after printing this many messages from one topic; 0 means no limit")
 	f.BoolVar(&o.printTopic, "print-topic", false, "print the topic before each message")
 	f.BoolVar(&o.json, "json", false, "print a JSON object for each message: topic, id, timestamp (ns), attempts, nsqd, body (body_base64 if it is not UTF-8)")
 }

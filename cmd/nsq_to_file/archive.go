@@ -38,7 +38,7 @@ func (a *archive) run(ctx context.Context, hup <-chan os.Signal) error {
 	defer cancel()
 	for _, topic := range a.opts.topics {
 		if !a.opts.wanted(topic) {
-			a.log.Warn("skipping a topic that does not match", "topic", topic, "pattern", a.opts.topicPattern)
+			a.log.Warn("skipping a topic that does not match --topic-pattern", "topic", topic, "pattern", a.opts.topicPattern)
 			continue
 		}
 		if err := a.add(ctx, topic); err != nil {
@@ -74,7 +74,7 @@ func (a *archive) watch(ctx context.Context, topics chan<- []string) {
 		case <-ctx.Done():
 		}
 	}
-	failed := func(err error) { a.log.Error("cannot ask for topics", "err", err) }
+	failed := func(err error) { a.log.Error("cannot get the list of topics from nsqlookupd", "err", err) }
 	a.opts.source.Client().WatchTopics(ctx, a.opts.source.Lookupds, a.opts.topicRefresh, changed, failed)
 }
 
@@ -87,7 +87,7 @@ func (a *archive) addAll(ctx context.Context, topics []string) {
 		}
 		a.recorders[topic] = nil
 		if err := a.add(ctx, topic); err != nil {
-			a.log.Error("cannot record a topic", "topic", topic, "err", err)
+			a.log.Error("cannot start archiving a topic", "topic", topic, "err", err)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (a *archive) add(ctx context.Context, topic string) error {
 	a.recording.Go(func() {
 		if err := r.run(c, ctx.Done(), stopped); err != nil {
 			a.mu.Lock()
-			a.failed = fmt.Errorf("the files of topic %s could not be written at the end, its messages stay with nsqd: %w", topic, err)
+			a.failed = fmt.Errorf("cannot write the files of topic %s at shutdown; the unwritten messages remain in nsqd: %w", topic, err)
 			a.mu.Unlock()
 		}
 	})

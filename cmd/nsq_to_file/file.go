@@ -25,7 +25,7 @@ var (
 	// errTaken is returned for a file that another process has.
 	errTaken = &fs.PathError{Op: "open", Err: fs.ErrExist}
 
-	errRemoved = errors.New("the file was removed while it was written")
+	errRemoved = errors.New("the file was removed while it was being written")
 )
 
 // A file is one that is being written. What is appended is in memory until sync.

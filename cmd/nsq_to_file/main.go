@@ -17,6 +17,15 @@ import (
 
 const app = "nsq_to_file"
 
+var help = command.Help{
+	Description: `nsq_to_file archives the messages of one or more topics in files, one message per line.
+It finishes a message only after syncing it to disk. After a crash or a write error,
+a message may be written twice.`,
+	Example: `# Archive topic orders in hourly gzip files.
+nsq_to_file --topic=orders --output-dir=/var/lib/archive --gzip \
+  --lookupd-http-address=127.0.0.1:4161`,
+}
+
 func main() { command.Main(run) }
 
 func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writer) int {
@@ -27,6 +36,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	clients := &clientLog{}
 	o := options{source: consume.NewOptions(app, log.New(clients, "", 0))}
 	flags := command.NewFlags(app, stderr)
+	flags.Help = help
 	flags.OnlyFlags = true
 	flags.Verbatim = []string{"log-prefix"}
 	o.register(flags)

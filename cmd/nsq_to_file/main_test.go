@@ -55,12 +55,12 @@ func TestCommandLine(t *testing.T) {
 		{append(ok, "--topic-pattern=("), 1, "--topic-pattern"},
 		{append(ok, "--topic-pattern=^b"), 1, "matches none"},
 		{append(ok, "--gzip", "--filename-format=<TOPIC>.log"), 1, "<REV>"},
-		{append(ok, "--output-dir="+notADir), 1, "--output-dir cannot be written to"},
-		{append(ok, "--output-dir="+notADir+"/below"), 1, "--output-dir cannot be made"},
-		{append(ok, "--work-dir="+notADir), 1, "--work-dir cannot be written to"},
-		{append(ok, "--work-dir="+dir, "--filename-format=../a<REV>"), 1, "leads out of --output-dir"},
+		{append(ok, "--output-dir="+notADir), 1, "cannot write to --output-dir"},
+		{append(ok, "--output-dir="+notADir+"/below"), 1, "cannot create --output-dir"},
+		{append(ok, "--work-dir="+notADir), 1, "cannot write to --work-dir"},
+		{append(ok, "--work-dir="+dir, "--filename-format=../a<REV>"), 1, "points outside --output-dir"},
 		{append(ok, "--topic=..", "--topic=z", "--filename-format=<TOPIC>/a"), 1, `topic ".."`},
-		{ok, 1, "none of the nsqds can be connected to"},
+		{ok, 1, "cannot connect to any nsqd"},
 	}
 	for _, tt := range tests {
 		var stdout, stderr bytes.Buffer
@@ -92,7 +92,7 @@ func TestFoldersAreTried(t *testing.T) {
 	}
 	o := defaultOptions(t)
 	o.outputDir = dir
-	if err := o.prepareFolders(); err == nil || !strings.Contains(err.Error(), "--output-dir cannot be written to") {
+	if err := o.prepareFolders(); err == nil || !strings.Contains(err.Error(), "cannot write to --output-dir") {
 		t.Errorf("a folder without write permission: %v", err)
 	}
 }
@@ -168,7 +168,7 @@ func TestFindsTopics(t *testing.T) {
 	awaitFiles(t, dir, map[string]string{"logs.1/x": "a,", "logs.2/x": "b,"})
 	p.wantEnd(0)
 	wantFiles(t, dir, map[string]string{"logs.1/x": "a,", "logs.2/x": "b,"})
-	if log := p.stderr.String(); strings.Count(log, "cannot record a topic") != 1 {
+	if log := p.stderr.String(); strings.Count(log, "cannot start archiving a topic") != 1 {
 		t.Errorf("the log says something else than once that a topic cannot be recorded:\n%s", log)
 	}
 }

@@ -24,7 +24,7 @@ func (r *recorder) move(name string, rev int) {
 	})
 	if err != nil {
 		r.unmoved = true
-		r.log.Error("cannot move a finished file, it stays until that works", "file", from, "err", err)
+		r.log.Error("cannot move a finished file to --output-dir; will retry", "file", from, "err", err)
 		return
 	}
 	r.log.Info("moved a finished file", "file", from, "to", to)
@@ -95,7 +95,7 @@ func (r *recorder) takeLeft(path, name string, at []int) {
 		os.Remove(path) // at the latest after the next start
 		return
 	}
-	r.log.Warn("found a file that was left over", "file", path)
+	r.log.Warn("found a leftover file in --work-dir", "file", path)
 	r.move(template(name, at))
 }
 

@@ -30,12 +30,12 @@ type naming struct {
 func newNaming(o *options, topic string) (naming, error) {
 	host, err := os.Hostname()
 	if err != nil {
-		return naming{}, fmt.Errorf("name of this host: %w", err)
+		return naming{}, fmt.Errorf("get the hostname: %w", err)
 	}
 	format := strings.ReplaceAll(o.filenameFormat, tokenHost, o.host(host))
 	if o.exclusive() || o.rotateSize > 0 {
 		if !strings.Contains(format, tokenRev) {
-			return naming{}, errors.New("--filename-format must contain <REV> with --gzip, --rotate-size, --rotate-interval or --work-dir: there may be several files for one time")
+			return naming{}, errors.New("--filename-format must contain <REV> with --gzip, --rotate-size, --rotate-interval or --work-dir, because several files can have the same <DATETIME>")
 		}
 	} else {
 		format = strings.ReplaceAll(format, tokenRev, "") // all goes to one file
@@ -48,14 +48,14 @@ func newNaming(o *options, topic string) (naming, error) {
 	format = filepath.Clean(strings.TrimLeft(format, "/"))
 	sample := withRev(naming{format, o.datetimeFormat}.at(time.Now()), 0)
 	if o.moves() && !filepath.IsLocal(strings.TrimLeft(sample, "/")) {
-		return naming{}, fmt.Errorf("--filename-format %q leads out of --output-dir, which is not supported with --work-dir", o.filenameFormat)
+		return naming{}, fmt.Errorf("--filename-format %q points outside --output-dir, which is not supported with --work-dir", o.filenameFormat)
 	}
 	if _, file := filepath.Split(sample); file == "" || file == "." || file == ".." {
 		return naming{}, fmt.Errorf("--filename-format %q does not name a file", o.filenameFormat)
 	}
 	for part := range strings.SplitSeq(sample, "/") {
 		if name := strings.ReplaceAll(part, tokenTopic, topic); name != part && (name == "." || name == "..") {
-			return naming{}, fmt.Errorf("cannot name a file for topic %q: the name leads to another directory", topic)
+			return naming{}, fmt.Errorf("cannot name a file for topic %q: the topic name would refer to another directory", topic)
 		}
 	}
 	return naming{strings.ReplaceAll(format, tokenTopic, topic), o.datetimeFormat}, nil

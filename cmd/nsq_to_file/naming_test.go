@@ -56,7 +56,7 @@ func TestNaming(t *testing.T) {
 		{func(o *options) { o.filenameFormat = "<TOPIC>.log"; o.rotateInterval = 1 }, "a", "", "<REV>"},
 		{func(o *options) { o.filenameFormat = "<TOPIC>.log"; o.workDir = "elsewhere" }, "a", "", "<REV>"},
 		{func(o *options) { o.filenameFormat = "../<TOPIC>.log" }, "a", "../a.log", ""},
-		{func(o *options) { o.filenameFormat = "../<TOPIC><REV>.log"; o.workDir = "elsewhere" }, "a", "", "leads out of --output-dir"},
+		{func(o *options) { o.filenameFormat = "../<TOPIC><REV>.log"; o.workDir = "elsewhere" }, "a", "", "points outside --output-dir"},
 		{func(o *options) { o.filenameFormat = "<TOPIC>/a.log" }, "..", "", "another directory"},
 		{func(o *options) { o.filenameFormat = "x/<TOPIC>/a.log" }, "..", "", "another directory"},
 		{func(o *options) { o.filenameFormat = "x/<TOPIC>/a.log" }, ".", "", "another directory"},

@@ -48,26 +48,26 @@ func (o *options) register(f *command.Flags) {
 	o.source.Config.MaxAttempts = 0
 	o.source.Lenient = true
 	o.source.Register(f.FlagSet)
-	f.Var(&o.topics, "topic", "topic to record (may be given several times)")
-	f.StringVar(&o.topicPattern, "topic-pattern", "", "regular expression of the topics to record, which an nsqlookupd has to know; with --topic: of those that are recorded")
-	f.DurationVar(&o.topicRefresh, "topic-refresh", time.Minute, "how often an nsqlookupd that does not tell by itself is asked for its topics")
+	f.Var(&o.topics, "topic", "topic to archive (may be given several times)")
+	f.StringVar(&o.topicPattern, "topic-pattern", "", "regular expression that selects the topics to archive from those registered with nsqlookupd, or from those given with --topic")
+	f.DurationVar(&o.topicRefresh, "topic-refresh", time.Minute, "interval for polling the topic list of an nsqlookupd that does not support blocking queries")
 	f.StringVar(&o.channel, "channel", app, "channel to consume")
-	f.DurationVar(&o.source.ConnectTimeout, "http-client-connect-timeout", 2*time.Second, "longest time to connect to an nsqlookupd")
-	f.DurationVar(&o.source.RequestTimeout, "http-client-request-timeout", 5*time.Second, "longest time of a question to an nsqlookupd, its answer included")
-	f.StringVar(&o.logLevel, "log-level", "info", "least severe `level` of what is logged: debug, info, warn, error or fatal")
-	f.StringVar(&o.logPrefix, "log-prefix", "["+app+"] ", "text before each line of the log")
+	f.DurationVar(&o.source.ConnectTimeout, "http-client-connect-timeout", 2*time.Second, "timeout for connecting to an nsqlookupd")
+	f.DurationVar(&o.source.RequestTimeout, "http-client-request-timeout", 5*time.Second, "timeout for a request to an nsqlookupd, including the response")
+	f.StringVar(&o.logLevel, "log-level", "info", "minimum log `level`: debug, info, warn, error or fatal")
+	f.StringVar(&o.logPrefix, "log-prefix", "["+app+"] ", "prefix of each log line")
 
-	f.StringVar(&o.outputDir, "output-dir", "/tmp", "`folder` of the files, made if it is missing")
-	f.StringVar(&o.workDir, "work-dir", "", "`folder` in which files are written before they are moved to --output-dir, of the same file system")
-	f.StringVar(&o.filenameFormat, "filename-format", "<TOPIC>.<HOST><REV>.<DATETIME>.log", "name of a file in --output-dir: <TOPIC>, <HOST>, <PID>, <DATETIME> and <REV> are replaced; <REV> counts the files that would have one name, and is left out if there is one")
-	f.StringVar(&o.datetimeFormat, "datetime-format", "%Y-%m-%d_%H", "<DATETIME> in --filename-format, as for strftime; another one begins another file")
-	f.StringVar(&o.hostIdentifier, "host-identifier", "", "<HOST> in --filename-format, in which <SHORT_HOST> and <HOSTNAME> are replaced (default <SHORT_HOST>)")
-	f.BoolVar(&o.gzip, "gzip", false, "compress the files")
-	f.IntVar(&o.gzipLevel, "gzip-level", 6, "how much to compress: 1 (fastest) to 9 (smallest)")
-	f.BoolVar(&o.skipEmptyFiles, "skip-empty-files", false, "make no files without messages")
-	f.Int64Var(&o.rotateSize, "rotate-size", 0, "begin another file after so many `bytes`, before compression; 0: never")
-	f.DurationVar(&o.rotateInterval, "rotate-interval", 0, "begin another file after this time; 0: never")
-	f.DurationVar(&o.syncInterval, "sync-interval", 30*time.Second, "longest time until a message is on disk and finished")
+	f.StringVar(&o.outputDir, "output-dir", "/tmp", "`directory` for the output files; created if it does not exist")
+	f.StringVar(&o.workDir, "work-dir", "", "`directory` in which files are written before they are moved to --output-dir; must be on the same file system")
+	f.StringVar(&o.filenameFormat, "filename-format", "<TOPIC>.<HOST><REV>.<DATETIME>.log", "file name in --output-dir; <TOPIC>, <HOST>, <PID>, <DATETIME> and <REV> are replaced. <REV> is a sequence number that keeps names unique; it is empty without --gzip, --rotate-size, --rotate-interval or --work-dir")
+	f.StringVar(&o.datetimeFormat, "datetime-format", "%Y-%m-%d_%H", "strftime format of <DATETIME> in --filename-format; a new file starts when the value changes")
+	f.StringVar(&o.hostIdentifier, "host-identifier", "", "value of <HOST> in --filename-format; may contain <SHORT_HOST> and <HOSTNAME> (default <SHORT_HOST>)")
+	f.BoolVar(&o.gzip, "gzip", false, "compress the files with gzip")
+	f.IntVar(&o.gzipLevel, "gzip-level", 6, "gzip compression level: 1 (fastest) to 9 (smallest)")
+	f.BoolVar(&o.skipEmptyFiles, "skip-empty-files", false, "do not create empty files")
+	f.Int64Var(&o.rotateSize, "rotate-size", 0, "start a new file after this many uncompressed `bytes`; 0 disables rotation by size")
+	f.DurationVar(&o.rotateInterval, "rotate-interval", 0, "start a new file after this interval; 0 disables rotation by age")
+	f.DurationVar(&o.syncInterval, "sync-interval", 30*time.Second, "maximum time before a message is synced to disk and finished")
 }
 
 // validate says in one sentence what is wrong with the flags, and makes the pattern.
@@ -136,7 +136,7 @@ func (o *options) validateTopics(w *typed.Warnings) (err error) {
 		return fmt.Errorf("--topic-pattern: %w", err)
 	}
 	if len(o.topics) > 0 && !slices.ContainsFunc(o.topics, o.wanted) {
-		return errors.New("--topic-pattern matches none of the topics that --topic names")
+		return errors.New("--topic-pattern matches none of the topics given with --topic")
 	}
 	return nil
 }
@@ -154,14 +154,14 @@ func (o *options) prepareFolders() error {
 	}
 	o.outputDir = filepath.Clean(o.outputDir)
 	if err := makeDir(o.outputDir); err != nil {
-		return fmt.Errorf("--output-dir cannot be made: %w", err)
+		return fmt.Errorf("cannot create --output-dir: %w", err)
 	}
 	if o.workDir == "" {
 		o.workDir = o.outputDir
 	}
 	o.workDir = filepath.Clean(o.workDir)
 	if err := makeDir(o.workDir); err != nil {
-		return fmt.Errorf("--work-dir cannot be made: %w", err)
+		return fmt.Errorf("cannot create --work-dir: %w", err)
 	}
 	if sameDir(o.workDir, o.outputDir) {
 		o.workDir = o.outputDir
@@ -193,7 +193,7 @@ func (o *options) tryFolders() error {
 	for i, dir := range dirs {
 		f, err := os.CreateTemp(dir, ".nsq_to_file-")
 		if err != nil {
-			return fmt.Errorf("%s cannot be written to: %w", []string{"--output-dir", "--work-dir"}[i], err)
+			return fmt.Errorf("cannot write to %s: %w", []string{"--output-dir", "--work-dir"}[i], err)
 		}
 		name = f.Name()
 		defer os.Remove(name)
@@ -204,7 +204,7 @@ func (o *options) tryFolders() error {
 	}
 	to := filepath.Join(o.outputDir, filepath.Base(name))
 	if err := os.Link(name, to); err != nil {
-		return fmt.Errorf("files cannot be moved from --work-dir to --output-dir, which have to be of one file system: %w", err)
+		return fmt.Errorf("cannot move files from --work-dir to --output-dir; both must be on the same file system: %w", err)
 	}
 	return os.Remove(to)
 }

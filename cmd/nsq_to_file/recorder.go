@@ -108,7 +108,7 @@ func (r *recorder) run(c consumer, stopping, stopped <-chan struct{}) error {
 		case <-r.ticker.C:
 			r.tick()
 		case <-r.reopen:
-			r.log.Info("told to reopen files")
+			r.log.Info("received SIGHUP; reopening files")
 			r.closeFile()
 		case <-r.retry:
 			r.retry = nil
@@ -209,7 +209,7 @@ func (r *recorder) fail(err error) {
 	r.failed = err
 	r.pause = min(max(2*r.pause, firstPause), maxPause)
 	r.retry = time.After(r.pause)
-	r.log.Error("cannot write, messages are requeued", "err", err, "messages", len(r.pending), "again_in", r.pause)
+	r.log.Error("cannot write the file; requeuing messages", "err", err, "messages", len(r.pending), "again_in", r.pause)
 	r.consumer.ChangeMaxInFlight(0)
 	for _, m := range r.pending {
 		m.RequeueWithoutBackoff(0)
@@ -245,11 +245,11 @@ func (r *recorder) due() bool {
 	age := time.Since(r.opened)
 	switch {
 	case r.names.at(time.Now()) != r.name:
-		r.log.Info("rotating, the time has another name", "file", r.file.Name())
+		r.log.Info("rotating the file because <DATETIME> changed", "file", r.file.Name())
 	case o.rotateInterval > 0 && age > o.rotateInterval:
-		r.log.Info("rotating, the file is old", "file", r.file.Name(), "age", age)
+		r.log.Info("rotating the file because it reached --rotate-interval", "file", r.file.Name(), "age", age)
 	case o.rotateSize > 0 && r.file.size > o.rotateSize:
-		r.log.Info("rotating, the file is big", "file", r.file.Name(), "bytes", r.file.size)
+		r.log.Info("rotating the file because it reached --rotate-size", "file", r.file.Name(), "bytes", r.file.size)
 	default:
 		return false
 	}
@@ -298,7 +298,7 @@ func (r *recorder) open() error {
 			f.compress(r.opts.gzipLevel)
 		}
 		r.file, r.opened = f, time.Now()
-		r.log.Info("opened", "file", f.Name())
+		r.log.Info("opened a file", "file", f.Name())
 		return nil
 	}
 }

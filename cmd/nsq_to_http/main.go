@@ -33,6 +33,15 @@ const (
 	defaultContentType = "application/octet-stream"
 )
 
+var help = command.Help{
+	Description: `nsq_to_http sends each message of a topic to an HTTP server, in the body of a POST or
+in the URL of a GET. It requeues a message when the request fails, and drops it after
+five attempts. To retry without a limit, set --consumer-opt=max_attempts,0.`,
+	Example: `# POST each message of topic orders to a local service.
+nsq_to_http --topic=orders --post=http://127.0.0.1:8080/orders \
+  --lookupd-http-address=127.0.0.1:4161`,
+}
+
 func main() { command.Main(run) }
 
 type options struct {
@@ -54,6 +63,7 @@ type options struct {
 func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writer) int {
 	log := log.New(stderr, "", log.LstdFlags)
 	flags := command.NewFlags(app, stderr)
+	flags.Help = help
 	o := options{source: consume.NewOptions(app, log)}
 	o.register(flags)
 	if code, done := flags.Parse(args, stdout); done {
@@ -81,14 +91,14 @@ func (o *options) register(f *command.Flags) {
 	o.forward.Register(f.FlagSet)
 	f.StringVar(&o.topic, "topic", "", "topic to consume")
 	f.StringVar(&o.channel, "channel", app, "channel to consume")
-	f.IntVar(&o.publishers, "n", 100, "most requests at one time")
-	f.Float64Var(&o.sample, "sample", 1, "share of the messages to send, 0 to 1; the others are finished without being sent")
-	f.Var(&o.get, "get", "`URL` to GET, in which %s stands for the message (may be given several times)")
+	f.IntVar(&o.publishers, "n", 100, "maximum number of concurrent requests")
+	f.Float64Var(&o.sample, "sample", 1, "fraction of messages to send, from 0 to 1; the others are finished without being sent")
+	f.Var(&o.get, "get", "`URL` to GET, with %s as the placeholder for the message (may be given several times)")
 	f.Var(&o.post, "post", "`URL` to POST messages to (may be given several times)")
 	f.Var(&o.headerFlags, "header", "`name: value` of a header to send (may be given several times)")
 	f.StringVar(&o.contentType, "content-type", defaultContentType, "Content-Type of POST requests")
-	f.DurationVar(&o.connectTimeout, "http-client-connect-timeout", 2*time.Second, "longest time to connect to an HTTP server; 0: no limit")
-	f.DurationVar(&o.requestTimeout, "http-client-request-timeout", 20*time.Second, "longest time of an HTTP request, its answer included; 0: no limit")
+	f.DurationVar(&o.connectTimeout, "http-client-connect-timeout", 2*time.Second, "timeout for connecting to an HTTP server; 0 means no limit")
+	f.DurationVar(&o.requestTimeout, "http-client-request-timeout", 20*time.Second, "timeout for an HTTP request, including the response; 0 means no limit")
 }
 
 // validate also makes the header.
@@ -124,7 +134,7 @@ func (o *options) validate(w *typed.Warnings) error {
 	}
 	for _, addr := range o.get {
 		if strings.Count(addr, "%s") != 1 {
-			return fmt.Errorf("--get %q must have %%s once, in place of the message", addr)
+			return fmt.Errorf("--get %q must contain %%s exactly once, as the placeholder for the message", addr)
 		}
 	}
 	var err error

@@ -40,8 +40,8 @@ func TestWrongFlags(t *testing.T) {
 		{from + "--post=http://a -n=0", 1, "-n must be at least 1"},
 		{from + "--post=a.example/x", 1, `--post: "a.example/x" is not an http or https URL`},
 		{from + "--post=http://a:port", 1, "--post: "},
-		{from + "--get=http://a/", 1, "must have %s once"},
-		{from + "--get=http://a/%s/%s", 1, "must have %s once"},
+		{from + "--get=http://a/", 1, "must contain %s exactly once"},
+		{from + "--get=http://a/%s/%s", 1, "must contain %s exactly once"},
 		{from + "--get=http://a/%s --content-type=text/plain", 1, "--content-type is only used with --post"},
 		{from + "--post=http://a --content-type=", 1, "--content-type requires a value"},
 		{from + "--post=http://a --header=novalue", 1, "--header number 1 is not of the form name: value"},
@@ -171,7 +171,7 @@ func TestMovedWithoutTheMessage(t *testing.T) {
 	c := start(t, n, "--get="+old.URL+"/?m=%s")
 	n.Publish("t", "secret-words")
 	n.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
-	c.Stderr.Await(t, `GET \S+: 302 Found: it has moved to \S+, an address without the message`)
+	c.Stderr.Await(t, `GET \S+: 302 Found: redirected to a URL on \S+ that does not contain the message`)
 	if len(s.asked()) > 0 || strings.Contains(c.Stderr.String(), "secret") {
 		t.Errorf("requests %v, log:\n%s", s.asked(), c.Stderr.String())
 	}
@@ -196,7 +196,7 @@ func TestRefused(t *testing.T) {
 		if asked := len(s.asked()); asked < 3 {
 			t.Errorf("%s: %d requests, want more", tt.flag, asked)
 		}
-		c.Stderr.Await(t, fmt.Sprintf(`(GET|POST) \S+: answered %d `, tt.status))
+		c.Stderr.Await(t, fmt.Sprintf(`(GET|POST) \S+: server returned %d `, tt.status))
 	}
 }
 

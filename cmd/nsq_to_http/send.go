@@ -81,7 +81,7 @@ func (s *sender) send(address string, message []byte) error {
 	if resp.StatusCode == http.StatusOK || method == http.MethodPost && resp.StatusCode/100 == 2 {
 		return nil
 	}
-	return fmt.Errorf("%s %s: answered %s", method, mask.Text(address), resp.Status)
+	return fmt.Errorf("%s %s: server returned %s", method, mask.Text(address), resp.Status)
 }
 
 // maxRedirects is net/http's.
@@ -92,12 +92,12 @@ const maxRedirects = 10
 // statuses, and some page would answer it with 200.
 func follow(next *http.Request, before []*http.Request, message []byte) error {
 	if len(before) >= maxRedirects {
-		return fmt.Errorf("moved on %d times", maxRedirects)
+		return fmt.Errorf("stopped after %d redirects", maxRedirects)
 	}
 	first := before[0]
 	if first.Method == http.MethodGet {
 		if !hasMessage(next.URL, string(message)) {
-			return fmt.Errorf("%s: it has moved to %s, an address without the message", next.Response.Status, next.URL.Host)
+			return fmt.Errorf("%s: redirected to a URL on %s that does not contain the message", next.Response.Status, next.URL.Host)
 		}
 		return nil
 	}

@@ -31,9 +31,9 @@ func (f filter) compile() *filter {
 
 // Why a message is not passed.
 var (
-	errNotWanted    = errors.New("the required field is missing or has another value") // it is dropped
-	errNoObject     = errors.New("not a JSON object")                                  // it is dropped, and that is logged
-	errFieldMissing = errors.New("the field whose value is required is missing")       // it comes again
+	errNotWanted    = errors.New("the required field is missing or has a different value")    // it is dropped
+	errNoObject     = errors.New("not a JSON object")                                         // it is dropped, and that is logged
+	errFieldMissing = errors.New("the message lacks the field named by --require-json-field") // it comes again
 )
 
 // apply returns what is left of a message.

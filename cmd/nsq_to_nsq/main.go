@@ -25,6 +25,15 @@ import (
 
 const app = "nsq_to_nsq"
 
+var help = command.Help{
+	Description: `nsq_to_nsq republishes the messages of one or more topics to other nsqds or to another
+topic, and can filter JSON messages. It requeues a message when publishing fails, and
+drops it after five attempts. To retry without a limit, set --consumer-opt=max_attempts,0.`,
+	Example: `# Copy topic orders to the nsqd on host backup.
+nsq_to_nsq --topic=orders --destination-nsqd-tcp-address=backup:4150 \
+  --lookupd-http-address=127.0.0.1:4161`,
+}
+
 func main() { command.Main(run) }
 
 type options struct {
@@ -41,6 +50,7 @@ type options struct {
 func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writer) int {
 	log := log.New(stderr, "", log.LstdFlags)
 	flags := command.NewFlags(app, stderr)
+	flags.Help = help
 	flags.Verbatim = []string{"require-json-field", "require-json-value", "whitelist-json-field"}
 	o := options{source: consume.NewOptions(app, log), producer: consume.NewConfig(app)}
 	o.register(flags)
@@ -63,11 +73,11 @@ func (o *options) register(f *command.Flags) {
 	f.Var(&o.topics, "topic", "topic to consume (may be given several times)")
 	f.StringVar(&o.channel, "channel", app, "channel to consume")
 	f.Var(&o.destinations, "destination-nsqd-tcp-address", "`host:port` (TCP) of an nsqd to publish to (may be given several times)")
-	f.StringVar(&o.topic, "destination-topic", "", "topic to publish to (default: the one a message is from)")
-	f.Var(&consume.ClientOption{Config: o.producer}, "producer-opt", "`option,value` of the go-nsq producer, such as snappy,true (may be given several times)")
-	f.StringVar(&o.filter.field, "require-json-field", "", "pass only messages that are JSON objects with this field")
-	f.StringVar(&o.filter.value, "require-json-value", "", "pass only messages whose required field has this value, a string or a number")
-	f.Var(&o.filter.keep, "whitelist-json-field", "pass on this field of messages, which are JSON objects, and no others (may be given several times)")
+	f.StringVar(&o.topic, "destination-topic", "", "topic to publish to (default: the message's source topic)")
+	f.Var(&consume.ClientOption{Config: o.producer}, "producer-opt", "`option,value` to set on the go-nsq producer, such as snappy,true (may be given several times)")
+	f.StringVar(&o.filter.field, "require-json-field", "", "forward only messages that are JSON objects with this field")
+	f.StringVar(&o.filter.value, "require-json-value", "", "forward only messages in which --require-json-field has this string or number value")
+	f.Var(&o.filter.keep, "whitelist-json-field", "JSON field to keep in forwarded messages; all other fields are removed (may be given several times)")
 }
 
 func (o *options) validate(w *typed.Warnings) (err error) {

@@ -114,7 +114,7 @@ func TestDropsAndRepeats(t *testing.T) {
 	from.Publish("t", "no JSON", `{"f":2}`, `{"f":1,"g":2}`)
 	from.AwaitChannel("t", "c", finished(3))
 	to.AwaitChannel("t", "sink", func(c nsqdtest.Channel) bool { return c.Depth == 1 })
-	c.Stderr.Await(t, `ERROR: message \w{16} is dropped: not a JSON object`)
+	c.Stderr.Await(t, `ERROR: dropping message \w{16}: not a JSON object`)
 	from.Publish("t", `{"g":1}`)
 	from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
 }

@@ -99,7 +99,7 @@ func (h *handler) HandleMessage(m *nsq.Message) error {
 	case errors.Is(err, errNotWanted):
 		return nil
 	case errors.Is(err, errNoObject):
-		h.log.Printf("ERROR: message %s is dropped: %v", m.ID, err)
+		h.log.Printf("ERROR: dropping message %s: %v", m.ID, err)
 		return nil
 	case err != nil:
 		return err

@@ -27,6 +27,13 @@ import (
 
 const app = "to_nsq"
 
+var help = command.Help{
+	Description: `to_nsq reads records from standard input and publishes each one as a message.
+By default a record is a line. Empty records are skipped.`,
+	Example: `# Publish each line of a file to topic orders.
+to_nsq --topic=orders --nsqd-tcp-address=127.0.0.1:4150 < orders.txt`,
+}
+
 func main() { command.Main(run) }
 
 type options struct {
@@ -41,6 +48,7 @@ type options struct {
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	log := log.New(stderr, "", log.LstdFlags)
 	flags := command.NewFlags(app, stderr)
+	flags.Help = help
 	flags.Verbatim = []string{"delimiter"}
 	o := options{producer: consume.NewConfig(app)}
 	o.register(flags)
@@ -59,11 +67,11 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 
 func (o *options) register(f *command.Flags) {
 	f.StringVar(&o.topic, "topic", "", "topic to publish to")
-	f.StringVar(&o.delimiter, "delimiter", "\n", "the `byte` between two records")
-	f.Int64Var(&o.rate, "rate", 0, "most messages a second; 0: any number")
-	f.Var(&o.nsqds, "nsqd-tcp-address", "`host:port` (TCP) of an nsqd to publish to; with several, each gets every message (may be given several times)")
-	f.Var(&o.lookupds, "lookupd-http-address", "`host:port` (HTTP) of an nsqlookupd that lists nsqds, of which one gets each message (may be given several times)")
-	f.Var(&consume.ClientOption{Config: o.producer}, "producer-opt", "`option,value` of the go-nsq producer, such as snappy,true (may be given several times)")
+	f.StringVar(&o.delimiter, "delimiter", "\n", "`byte` that separates input records")
+	f.Int64Var(&o.rate, "rate", 0, "maximum messages per second; 0 means no limit")
+	f.Var(&o.nsqds, "nsqd-tcp-address", "`host:port` (TCP) of an nsqd to publish to; every listed nsqd receives every message (may be given several times)")
+	f.Var(&o.lookupds, "lookupd-http-address", "`host:port` (HTTP) of an nsqlookupd used to discover nsqds; each message goes to one of them (may be given several times)")
+	f.Var(&consume.ClientOption{Config: o.producer}, "producer-opt", "`option,value` to set on the go-nsq producer, such as snappy,true (may be given several times)")
 }
 
 func (o *options) validate(w *typed.Warnings) error {

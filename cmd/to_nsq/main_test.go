@@ -95,7 +95,7 @@ func TestFailures(t *testing.T) {
 	}{
 		{"nobody listens", dead, strings.NewReader("a"), "ERROR: record 1: publish to " + dead + ": dial tcp"},
 		{"too big for nsqd", n.TCP, strings.NewReader("\na\n" + strings.Repeat("x", 1<<20+1)), "ERROR: record 3: publish to " + n.TCP + ": E_BAD_MESSAGE PUB message too big 1048577 > 1048576"},
-		{"no delimiter ever", n.TCP, io.MultiReader(strings.NewReader("a\n"), endless{}), `ERROR: record 2 of the input is longer than 128 MiB: is the delimiter "\\n" right\?`},
+		{"no delimiter ever", n.TCP, io.MultiReader(strings.NewReader("a\n"), endless{}), `ERROR: record 2 of the input is longer than 128 MiB; check that the delimiter "\\n" is correct`},
 		{"input fails", n.TCP, io.MultiReader(strings.NewReader("a\n"), broken{}), "ERROR: read record 2: input/output error"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -197,7 +197,7 @@ func TestFindsNone(t *testing.T) {
 	for _, tt := range []struct{ name, lookupd, input, want string }{
 		{"no nsqlookupd", nsqtest.FreeAddress(t), "a", "ERROR: record 1: find an nsqd: "},
 		{"refused", lookupd.HTTP, strings.Repeat("x", 2<<20), "ERROR: record 1: publish to " + n.TCP + ": E_BAD_MESSAGE"},
-		{"hung", hung, "a", "(?s)ERROR: nsqd 127.0.0.1:.*: no answer after 2s\n.*ERROR: record 1: none of the 1 nsqds that are listed is alive and takes the message\n"},
+		{"hung", hung, "a", "(?s)ERROR: nsqd 127.0.0.1:.*: no response after 2s\n.*ERROR: record 1: none of the 1 registered nsqds is reachable and accepts the message\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := commandtest.StartWith(t, run, strings.NewReader(tt.input), nil, "--topic=t", "--lookupd-http-address="+tt.lookupd)

@@ -157,7 +157,7 @@ func (t *toAny) choose(ctx context.Context, tried []string) (*nsq.Producer, erro
 		t.log.Printf("publishing to nsqd %s", addr)
 		return p, nil
 	}
-	return nil, fmt.Errorf("none of the %d nsqds that are listed is alive and takes the message", len(addrs))
+	return nil, fmt.Errorf("none of the %d registered nsqds is reachable and accepts the message", len(addrs))
 }
 
 // ping connects p to its nsqd. One that says nothing is left to go-nsq's read_timeout.
@@ -169,7 +169,7 @@ func ping(p *nsq.Producer) error {
 		return err
 	case <-time.After(pingPatience):
 		go p.Stop()
-		return fmt.Errorf("no answer after %v", pingPatience)
+		return fmt.Errorf("no response after %v", pingPatience)
 	}
 }
 

@@ -44,7 +44,7 @@ func (o *options) publishAll(ctx context.Context, stdin io.Reader, log *log.Logg
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopPatience, p.stop) })()
 
 	if o.rate > 0 {
-		log.Printf("publishing at most %d messages a second", o.rate)
+		log.Printf("publishing at most %d messages per second", o.rate)
 	}
 	pace := pace{rate: o.rate}
 	records, failed := o.read(ctx, stdin)
@@ -109,7 +109,7 @@ func (o *options) readError(n int, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, bufio.ErrTooLong):
-		return fmt.Errorf("record %d of the input is longer than %d MiB: is the delimiter %q right?", n, maxRecord>>20, o.delimiter)
+		return fmt.Errorf("record %d of the input is longer than %d MiB; check that the delimiter %q is correct", n, maxRecord>>20, o.delimiter)
 	default:
 		return fmt.Errorf("read record %d: %w", n, err)
 	}

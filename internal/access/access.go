@@ -81,7 +81,7 @@ func Load[R any](file string) (*Users[R], error) {
 	if err != nil {
 		hint := ""
 		if strings.Contains(err.Error(), "table name") {
-			hint = `; a name with other signs than letters, digits, - and _ needs quotes: [users."a@b"]`
+			hint = `; a name with characters other than letters, digits, - and _ needs quotes: [users."a@b"]`
 		}
 		return nil, fmt.Errorf("read --auth-file %s: %w%s", file, err, hint)
 	}
@@ -111,15 +111,15 @@ func (u *Users[R]) add(name string, entry *User[R]) error {
 		return errors.New("has no role")
 	}
 	if entry.Password == "" && entry.Token == "" && entry.Certificate == "" {
-		return errors.New("has neither password nor token_sha256 nor certificate")
+		return errors.New("has no credentials; set password, token_sha256 or certificate")
 	}
 	if entry.Password != "" {
 		cost, err := bcrypt.Cost([]byte(entry.Password))
 		if err != nil {
-			return fmt.Errorf("has a password that is no bcrypt hash: %w", err)
+			return fmt.Errorf("has a password that is not a bcrypt hash: %w", err)
 		}
 		if cost > maxBcryptCost {
-			return fmt.Errorf("has a password with bcrypt cost %d, of which at most %d is allowed", cost, maxBcryptCost)
+			return fmt.Errorf("has a password with bcrypt cost %d; the maximum is %d", cost, maxBcryptCost)
 		}
 	}
 	if entry.Token != "" {
@@ -129,13 +129,13 @@ func (u *Users[R]) add(name string, entry *User[R]) error {
 		}
 		key := [sha256.Size]byte(sum)
 		if other, ok := u.tokens[key]; ok {
-			return fmt.Errorf("has the token of %s", other)
+			return fmt.Errorf("has the same token as user %s", other)
 		}
 		u.tokens[key] = name
 	}
 	if entry.Certificate != "" {
 		if other, ok := u.certificates[entry.Certificate]; ok {
-			return fmt.Errorf("has the certificate of %s", other)
+			return fmt.Errorf("has the same certificate name as user %s", other)
 		}
 		u.certificates[entry.Certificate] = name
 	}

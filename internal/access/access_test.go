@@ -64,13 +64,13 @@ func TestWhoIsWho(t *testing.T) {
 func TestRefusedFiles(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{"[users.a]\npassword = \"" + hash + "\"", "user a has no role"},
-		{"[users.a]\nrole = \"reader\"", "user a has neither password nor token_sha256 nor certificate"},
+		{"[users.a]\nrole = \"reader\"", "user a has no credentials; set password, token_sha256 or certificate"},
 		{"[users.a]\nrole = \"god\"\ncertificate = \"a\"", "there is no role god"},
-		{"[users.a]\nrole = \"reader\"\npassword = \"secret\"", "user a has a password that is no bcrypt hash"},
-		{"[users.a]\nrole = \"reader\"\npassword = \"" + strings.Replace(hash, "$04$", "$15$", 1) + "\"", "bcrypt cost 15, of which at most 14 is allowed"},
+		{"[users.a]\nrole = \"reader\"\npassword = \"secret\"", "user a has a password that is not a bcrypt hash"},
+		{"[users.a]\nrole = \"reader\"\npassword = \"" + strings.Replace(hash, "$04$", "$15$", 1) + "\"", "bcrypt cost 15; the maximum is 14"},
 		{"[users.a]\nrole = \"reader\"\ntoken_sha256 = \"secret\"", "user a has a token_sha256 that is not 64 hexadecimal digits"},
-		{"[users.a]\nrole = \"reader\"\ntoken_sha256 = \"" + token + "\"\n[users.b]\nrole = \"reader\"\ntoken_sha256 = \"" + token + "\"", "user b has the token of a"},
-		{"[users.a]\nrole = \"reader\"\ncertificate = \"x\"\n[users.b]\nrole = \"reader\"\ncertificate = \"x\"", "user b has the certificate of a"},
+		{"[users.a]\nrole = \"reader\"\ntoken_sha256 = \"" + token + "\"\n[users.b]\nrole = \"reader\"\ntoken_sha256 = \"" + token + "\"", "user b has the same token as user a"},
+		{"[users.a]\nrole = \"reader\"\ncertificate = \"x\"\n[users.b]\nrole = \"reader\"\ncertificate = \"x\"", "user b has the same certificate name as user a"},
 		{"[users.a]\nrole = \"reader\"\ncertificate = \"x\"\nadmin = true", "unknown key users.a.admin"},
 		{"[users.a.b]\nrole = \"reader\"\ncertificate = \"x\"", `a name with a dot needs quotes: [users."a.b"]`},
 		{"[users.a@b]\nrole = \"reader\"", `needs quotes: [users."a@b"]`},

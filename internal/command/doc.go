@@ -13,6 +13,7 @@
 //
 //	main.go   Run, Main
 //	flags.go  Flags, Parse, List, Strings
+//	help.go   Help: the description and example that --help prints
 //	input.go  Input, Open: what is read until a signal
 //
 // Goroutines: none but those of os/signal, and Open's, which ends with its open.

@@ -17,6 +17,7 @@ import (
 // Flags are the flags of one utility, --version among them.
 type Flags struct {
 	*flag.FlagSet
+	Help      Help     // printed by --help before the flags
 	OnlyFlags bool     // what follows the flags is an error, with exit code 1
 	Verbatim  []string // flags to whose values the spaces around them belong
 	version   bool
@@ -26,6 +27,10 @@ type Flags struct {
 func NewFlags(name string, stderr io.Writer) *Flags {
 	f := &Flags{FlagSet: flag.NewFlagSet(name, flag.ContinueOnError)}
 	f.SetOutput(stderr)
+	f.Usage = func() {
+		f.Help.Print(f.Output(), name)
+		f.PrintDefaults()
+	}
 	f.BoolVar(&f.version, "version", false, "print the version and exit")
 	return f
 }
@@ -51,7 +56,7 @@ func (f *Flags) Parse(args []string, stdout io.Writer) (code int, done bool) {
 		return 1, true
 	}
 	if f.NArg() > 0 {
-		fmt.Fprintf(f.Output(), "%s: these arguments are no flags and are ignored: %q\n", f.Name(), rest)
+		fmt.Fprintf(f.Output(), "%s: ignoring arguments that are not flags: %q\n", f.Name(), rest)
 	}
 	return 0, false
 }
@@ -152,7 +157,7 @@ type List []string
 func (l *List) Set(v string) error {
 	more := typed.List(v)
 	if len(more) == 0 {
-		return errors.New("it is empty")
+		return errors.New("the value is empty")
 	}
 	*l = append(*l, more...)
 	return nil

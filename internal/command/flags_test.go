@@ -21,7 +21,7 @@ func TestParse(t *testing.T) {
 		{args: []string{"-version", "--word=a"}, done: true, out: "tool v" + version.Version + "\n"},
 		{args: []string{"-help"}, done: true, errout: "-word"},
 		{args: []string{"--wrd=a"}, code: 2, done: true, errout: "not defined: -wrd; did you mean --word? (tool --help"},
-		{args: []string{"--word=a", "more", "--word=b"}, errout: `ignored: ["more" "--word=b"]`},
+		{args: []string{"--word=a", "more", "--word=b"}, errout: `ignoring arguments that are not flags: ["more" "--word=b"]`},
 	}
 	for _, tt := range tests {
 		var stdout, stderr bytes.Buffer

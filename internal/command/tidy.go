@@ -29,7 +29,7 @@ func (t tidy) Set(text string) error {
 	}
 	err := t.Value.Set(text)
 	if err != nil && err.Error() == "parse error" {
-		return fmt.Errorf("it is no %T", get.Get())
+		return fmt.Errorf("not a valid %T", get.Get())
 	}
 	return err
 }
@@ -41,7 +41,7 @@ func (t tidy) IsBoolFlag() bool {
 
 func setDuration(v interface{ Set(string) error }, text string) error {
 	if _, err := strconv.ParseFloat(text, 64); err == nil && v.Set(text) != nil {
-		return fmt.Errorf("%q has no unit, as 60s has", text) // seconds or milliseconds?
+		return fmt.Errorf("%q has no unit; use a duration such as 60s", text) // seconds or milliseconds?
 	}
 	if v.Set(text) != nil {
 		return fmt.Errorf("%q is not a duration such as 60s", text)

@@ -20,7 +20,7 @@ func TestValuesAreTidied(t *testing.T) {
 	if *name != "x" || *delimiter != " " || *n != 2 || *wait != 5*time.Second {
 		t.Errorf("name %q, delimiter %q, n %d, wait %v", *name, *delimiter, *n, *wait)
 	}
-	for arg, want := range map[string]string{"--wait=30": `"30" has no unit`, "--wait=soon": "not a duration", "--n=two": "it is no int"} {
+	for arg, want := range map[string]string{"--wait=30": `"30" has no unit`, "--wait=soon": "not a duration", "--n=two": "not a valid int"} {
 		out.Reset()
 		if code, _ := f.Parse([]string{arg}, io.Discard); code != 2 || !strings.Contains(out.String(), want) {
 			t.Errorf("%s: code %d, %q, want %q in it", arg, code, out.String(), want)

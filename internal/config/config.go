@@ -19,17 +19,17 @@ import (
 var (
 	// ErrUsage is in the chain of the error for wrong flags, of which Load has
 	// already told the user, with the usage: exit with 2.
-	ErrUsage = errors.New("wrong usage")
+	ErrUsage = errors.New("invalid usage")
 
 	// ErrVersion says that --version was given: print it and exit with 0. Nothing
 	// but the flags has been read.
-	ErrVersion = errors.New("version asked for")
+	ErrVersion = errors.New("version requested")
 )
 
 // common are the options about options that every program has, beside --version.
 type common struct {
-	Config string `flag:"config" cfg:"-" usage:"path of a TOML file with options"`
-	Strict bool   `flag:"strict-config" cfg:"-" usage:"refuse a file with unknown keys, instead of a warning"`
+	Config string `flag:"config" cfg:"-" usage:"path to a TOML configuration file"`
+	Strict bool   `flag:"strict-config" cfg:"-" usage:"treat configuration file warnings (such as unknown keys) and ignored flags as errors"`
 }
 
 // Remarks are sentences for the user.
@@ -145,7 +145,7 @@ func overlay(options []*option, env func(string) (string, bool)) (notes []string
 			continue
 		}
 		if o.shared && o.source == FromFile {
-			notes = append(notes, fmt.Sprintf("the variable %s is not used: the configuration file has %s", name, o.key))
+			notes = append(notes, fmt.Sprintf("ignoring environment variable %s because the configuration file sets %s", name, o.key))
 			continue
 		}
 		if err := o.setText(o.field, text); err != nil {
@@ -153,7 +153,7 @@ func overlay(options []*option, env func(string) (string, bool)) (notes []string
 		}
 		sortList(o.field)
 		o.source = FromEnvironment
-		notes = append(notes, fmt.Sprintf("--%s is %s, from the variable %s", o.flag, mask.Option(o.flag, o.String()), name))
+		notes = append(notes, fmt.Sprintf("--%s is %s, from environment variable %s", o.flag, mask.Option(o.flag, o.String()), name))
 	}
 	return notes, nil
 }
@@ -171,30 +171,4 @@ func (o *option) variable(env func(string) (string, bool)) (name, text string) {
 		}
 	}
 	return o.env, ""
-}
-
-func printUsage(fs *flag.FlagSet) {
-	fmt.Fprintf(fs.Output(), "Usage of %s:\n", fs.Name())
-	fs.VisitAll(func(f *flag.Flag) {
-		name, usage := flag.UnquoteUsage(f)
-		quote := "%s"
-		if o, ok := f.Value.(*option); ok {
-			if name == "value" {
-				name = o.valueName()
-			}
-			if o.quoted() {
-				quote = "%q"
-			}
-		}
-		if name != "" {
-			name = " " + name
-		}
-		fmt.Fprintf(fs.Output(), "  --%s%s\n        %s", f.Name, name, strings.ReplaceAll(usage, "\n", "\n        "))
-		switch f.DefValue {
-		case "", "0", "0s", "false":
-		default:
-			fmt.Fprintf(fs.Output(), " (default "+quote+")", f.DefValue)
-		}
-		fmt.Fprintln(fs.Output())
-	})
 }

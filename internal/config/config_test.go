@@ -224,21 +224,21 @@ func TestLoadErrors(t *testing.T) {
 		run  run
 		want string
 	}{
-		{"integer", run{file: `tcp_address = 5`}, `key tcp_address in PATH: want a string, have 5`},
+		{"integer", run{file: `tcp_address = 5`}, `key tcp_address in PATH: expected a string, found 5`},
 		{"string for integer", run{file: `id = "x"`}, `key id in PATH: "x" is not an integer`},
-		{"number for integer", run{file: `id = 1.5`}, `key id in PATH: want an integer, have 1.5`},
+		{"number for integer", run{file: `id = 1.5`}, `key id in PATH: expected an integer, found 1.5`},
 		{"out of range", run{file: `port = 65536`}, `key port in PATH: 65536 is out of range`},
 		{"negative", run{file: `port = -1`}, `key port in PATH: "-1" is not a positive integer`},
-		{"integer for bool", run{args: []string{"--strict-config"}, file: `verbose = 0`}, `key verbose in PATH: want true or false, have 0`},
-		{"number for duration", run{file: `tombstone_lifetime = 1.5`}, `key tombstone_lifetime in PATH: want a duration such as "60s", have 1.5`},
+		{"integer for bool", run{args: []string{"--strict-config"}, file: `verbose = 0`}, `key verbose in PATH: expected true or false, found 0`},
+		{"number for duration", run{file: `tombstone_lifetime = 1.5`}, `key tombstone_lifetime in PATH: expected a duration such as "60s", found 1.5`},
 		{"bad duration", run{file: `tombstone_lifetime = "5 s"`}, `key tombstone_lifetime in PATH: "5 s" is not a duration such as 60s`},
 		{"endless duration", run{file: `tombstone_lifetime = 9223372036854775807`}, `key tombstone_lifetime in PATH: "9223372036854775807" is not a duration such as 60s`},
-		{"empty list that has to be filled", run{file: `auth_http_address = " , "`}, `key auth_http_address in PATH: it is empty`},
-		{"bool for list", run{file: `join = true`}, `key join in PATH: want a list of strings, have true`},
+		{"empty list that has to be filled", run{file: `auth_http_address = " , "`}, `key auth_http_address in PATH: the value is empty`},
+		{"bool for list", run{file: `join = true`}, `key join in PATH: expected a list of strings, found true`},
 		{"list of integers", run{file: `join = ["a", 5]`}, `key join in PATH: 5 in the list is not a string`},
-		{"list for string", run{file: `tcp_address = ["a"]`}, `key tcp_address in PATH: want a string, have a list`},
-		{"table", run{file: "[tcp_address]\na = 1"}, `key tcp_address in PATH: want a string, have a table`},
-		{"date", run{file: `tcp_address = 2020-01-01`}, `key tcp_address in PATH: want a string, have a date or time`},
+		{"list for string", run{file: `tcp_address = ["a"]`}, `key tcp_address in PATH: expected a string, found a list`},
+		{"table", run{file: "[tcp_address]\na = 1"}, `key tcp_address in PATH: expected a string, found a table`},
+		{"date", run{file: `tcp_address = 2020-01-01`}, `key tcp_address in PATH: expected a string, found a date or time`},
 		{"text", run{file: `colour = "green"`}, `key colour in PATH: no such colour`},
 		{"syntax", run{file: `tcp_address = `}, `failed to load config file PATH - toml: line 1`},
 		{"missing file", run{args: []string{"--config=/nonexistent/x.cfg"}}, `failed to load config file /nonexistent/x.cfg - open /nonexistent/x.cfg: no such file or directory`},
@@ -284,13 +284,18 @@ func TestUnknownKeys(t *testing.T) {
 	}
 }
 
-const usage = `Usage of nsqlookupd:
+var usage = helpOf["nsqlookupd"].Description + `
+
+Example:
+  ` + strings.ReplaceAll(helpOf["nsqlookupd"].Example, "\n", "\n  ") + `
+
+Usage of nsqlookupd:
   --auth-http-address string (may be given several times)
         who lets nobody in
   --colour tint
         a tint (default red)
   --config string
-        path of a TOML file with options
+        path to a TOML configuration file
   --dry-run
         change nothing
   --http-address string
@@ -306,7 +311,7 @@ const usage = `Usage of nsqlookupd:
   --rate float
         a rate
   --strict-config
-        refuse a file with unknown keys, instead of a warning
+        treat configuration file warnings (such as unknown keys) and ignored flags as errors
   --tcp-address string
         <addr>:<port> to listen on (default "0.0.0.0:4160")
   --tombstone-lifetime duration
@@ -443,7 +448,7 @@ func TestNotes(t *testing.T) {
 	env := func(name string) (string, bool) { v, ok := variables[name]; return v, ok }
 	got := defaults()
 	remarks, err := Load("nsqlookupd", &got, []string{"--config=" + file, "--port=4"}, env, io.Discard)
-	want := []string{"--join is a,b, from the variable NSQLOOKUPD_JOIN", "the variable NSQLOOKUPD_HTTP_ADDRESS is not used: the configuration file has http_address"}
+	want := []string{"--join is a,b, from environment variable NSQLOOKUPD_JOIN", "ignoring environment variable NSQLOOKUPD_HTTP_ADDRESS because the configuration file sets http_address"}
 	if err != nil || !slices.Equal(remarks.Notes, want) {
 		t.Errorf("got %q, %v; want %q", remarks.Notes, err, want)
 	}
@@ -464,14 +469,14 @@ func TestSecretsAreNotSaid(t *testing.T) {
 		env  string
 		want string // in what is said; "": it is right, and nothing has to be said
 	}{
-		{nil, secret, "--lookupd-token is ***, from the variable X_LOOKUPD_TOKEN"},
+		{nil, secret, "--lookupd-token is ***, from environment variable X_LOOKUPD_TOKEN"},
 		{[]string{"--lookupd-token=" + secret}, "", ""},
 		{[]string{"--lookupd-token=", secret}, "", `ignored: ["***"]`},
 		{[]string{"--lookupd-token=", secret, "--tls-required"}, "", `"***" is not a flag`},
 		{[]string{file("lookupd_token = '" + secret + "'")}, "", ""},
-		{[]string{file("lookupd_token = " + secret)}, "", "want a string, have ***"},
-		{[]string{file("lookupd_token = x" + secret)}, "", `(last key "lookupd_token"): a secret is given once, as text in quotes`},
-		{[]string{file("lookupd_token = 0" + secret)}, "", `(last key "lookupd_token"): a secret is given once, as text in quotes`},
+		{[]string{file("lookupd_token = " + secret)}, "", "expected a string, found ***"},
+		{[]string{file("lookupd_token = x" + secret)}, "", `(last key "lookupd_token"): a secret must be a quoted string, and its key must appear only once`},
+		{[]string{file("lookupd_token = 0" + secret)}, "", `(last key "lookupd_token"): a secret must be a quoted string, and its key must appear only once`},
 	} {
 		var opts struct {
 			Token string `flag:"lookupd-token"`

@@ -31,6 +31,7 @@
 // because compose files and manifests pass on such variables.
 //
 //	config.go    Load and the flags it adds
+//	help.go      the output of --help
 //	option.go    one option: its names, its value
 //	rules.go     exceptions for individual options
 //	file.go      the TOML file

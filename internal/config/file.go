@@ -63,7 +63,7 @@ func readFile(name string) (keys map[string]any, err error) {
 		_, err = toml.Decode(string(text), &keys)
 	}
 	if wrong, ok := errors.AsType[toml.ParseError](err); ok && mask.Secret(wrong.LastKey) {
-		wrong.Message = "a secret is given once, as text in quotes" // the message may repeat it
+		wrong.Message = "a secret must be a quoted string, and its key must appear only once" // the message may repeat it
 		err = wrong
 	}
 	if err != nil {
@@ -134,7 +134,7 @@ func (o *option) setTOML(value any) error {
 			return nil
 		}
 	}
-	return errors.New("want " + wanted(v.Type()) + ", have " + mask.Option(o.flag, found(value)))
+	return errors.New("expected " + wanted(v.Type()) + ", found " + mask.Option(o.flag, found(value)))
 }
 
 // wanted says what a TOML file should hold for an option of type t.

@@ -146,7 +146,7 @@ func (o *option) elements(text string) []string {
 // checkFilled enforces the rule filled on the option's complete value v, if there is one.
 func (o *option) checkFilled(v reflect.Value) error {
 	if o.filled && v.IsValid() && v.Len() == 0 {
-		return errors.New("it is empty, which would disable access control; set a value or remove the option")
+		return errors.New("the value is empty, which would disable access control; set a value or remove the option")
 	}
 	return nil
 }

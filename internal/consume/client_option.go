@@ -34,7 +34,7 @@ func (o *ClientOption) set(text string) error {
 	name, value, hasValue := strings.Cut(text, ",")
 	name, value = strings.ReplaceAll(typed.Trim(name), "-", "_"), typed.Trim(value)
 	if i := strings.IndexAny(name, " =:"); i >= 0 {
-		return fmt.Errorf("a comma stands between option and value, not %q", name[i])
+		return fmt.Errorf("separate the option and its value with a comma, not %q", name[i])
 	}
 	switch name {
 	case "tls_cert":

@@ -14,10 +14,10 @@ import (
 // What is wrong is said without the value, which may be auth_secret's.
 func TestSecretsAreNotRepeated(t *testing.T) {
 	for args, want := range map[string]string{
-		"--producer-opt=auth_secret 4711":  "invalid value for flag -producer-opt: a comma stands between option and value, not ' ' (to_nsq --help lists all flags)\n",
-		"--producer-opt=auth_secret=4711":  "invalid value for flag -producer-opt: a comma stands between option and value, not '=' (to_nsq --help lists all flags)\n",
+		"--producer-opt=auth_secret 4711":  "invalid value for flag -producer-opt: separate the option and its value with a comma, not ' ' (to_nsq --help lists all flags)\n",
+		"--producer-opt=auth_secret=4711":  "invalid value for flag -producer-opt: separate the option and its value with a comma, not '=' (to_nsq --help lists all flags)\n",
 		"--producer-opt=auth-secrt,4711":   "invalid value for flag -producer-opt: invalid option auth_secrt (to_nsq --help lists all flags)\n",
-		"--producer-opt|auth_secret,|4711": `to_nsq: these arguments are no flags and are ignored: ["***"]` + "\n",
+		"--producer-opt|auth_secret,|4711": `to_nsq: ignoring arguments that are not flags: ["***"]` + "\n",
 	} {
 		var said bytes.Buffer
 		f := command.NewFlags("to_nsq", &said)

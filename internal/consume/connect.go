@@ -67,7 +67,7 @@ func (c *Consumer) keep(ctx context.Context, addr string) {
 			since = time.Now()
 		}
 		if !connected {
-			c.opts.log.Printf("ERROR: topic %s: connect to nsqd %s: %v; again in %v", c.topic, addr, err, pause)
+			c.opts.log.Printf("ERROR: topic %s: connect to nsqd %s: %v; retrying in %v", c.topic, addr, err, pause)
 		} else if !wait(ctx, lost) {
 			return
 		}

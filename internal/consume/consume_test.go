@@ -304,7 +304,7 @@ func TestStartErrors(t *testing.T) {
 	}{
 		{"to pic", "ch", n.TCP, "invalid topic name"},
 		{"topic", "", n.TCP, "invalid channel name"},
-		{"topic", "ch", dead, "none of the nsqds can be connected to; " + dead},
+		{"topic", "ch", dead, "cannot connect to any nsqd; " + dead},
 	}
 	for _, tt := range tests {
 		c, err := options(t, io.Discard, "--nsqd-tcp-address="+tt.addr).Start(tt.topic, tt.channel, make(inbox), 1)

@@ -29,7 +29,7 @@ const (
 // ErrNoMore is returned by a handler that takes neither this message nor any other.
 // The message goes back to its channel, at once and without backoff, and the consumer
 // asks for none until it is stopped.
-var ErrNoMore = errors.New("no more messages are taken")
+var ErrNoMore = errors.New("the handler accepts no more messages")
 
 // A Consumer consumes one channel of one topic from all its nsqds.
 type Consumer struct {

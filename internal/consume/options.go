@@ -59,9 +59,9 @@ func NewConfig(app string) *nsq.Config {
 // Register adds the flags to fs.
 func (o *Options) Register(fs *flag.FlagSet) {
 	fs.Var(&o.NSQDs, "nsqd-tcp-address", "`host:port` (TCP) of an nsqd to consume from (may be given several times)")
-	fs.Var(&o.Lookupds, "lookupd-http-address", "`host:port` (HTTP) of an nsqlookupd that lists the nsqds to consume from (may be given several times)")
-	fs.Var(&ClientOption{Config: o.Config, Lenient: o.Lenient}, "consumer-opt", "`option,value` of the go-nsq consumer, such as max_attempts,10 (may be given several times)")
-	fs.IntVar(&o.Config.MaxInFlight, "max-in-flight", o.Config.MaxInFlight, "most messages of a topic that are in flight at one time")
+	fs.Var(&o.Lookupds, "lookupd-http-address", "`host:port` (HTTP) of an nsqlookupd used to discover the nsqds to consume from (may be given several times)")
+	fs.Var(&ClientOption{Config: o.Config, Lenient: o.Lenient}, "consumer-opt", "`option,value` to set on the go-nsq consumer, such as max_attempts,10 (may be given several times)")
+	fs.IntVar(&o.Config.MaxInFlight, "max-in-flight", o.Config.MaxInFlight, "maximum number of in-flight messages per topic")
 }
 
 // Validate says in one sentence what is wrong with the options. It is to be called
@@ -127,4 +127,4 @@ func LookupdToken(config *nsq.Config) string {
 	return config.AuthSecret
 }
 
-var errNoNSQD = errors.New("none of the nsqds can be connected to")
+var errNoNSQD = errors.New("cannot connect to any nsqd")

@@ -37,11 +37,11 @@ type Flags struct {
 
 // Register adds the flags to flags.
 func (f *Flags) Register(flags *pflag.FlagSet) {
-	flags.StringVar(&f.authority, "tls-root-ca-file", "", "`file` with the authorities that signed the daemons' certificates (default: the system's, or $NSQ_TLS_ROOT_CA_FILE)")
-	flags.StringVar(&f.cert, "tls-cert", "", "`file` with the certificate to show to daemons that want one (default: $NSQ_TLS_CERT)")
-	flags.StringVar(&f.key, "tls-key", "", "`file` with its key (default: $NSQ_TLS_KEY)")
-	flags.StringVar(&f.token, "lookupd-token", "", "`token` to show to nsqlookupds with an --auth-file (default: $NSQ_LOOKUPD_TOKEN, where others on this machine do not see it)")
-	flags.BoolVar(&f.insecure, "tls-insecure-skip-verify", false, "believe any certificate")
+	flags.StringVar(&f.authority, "tls-root-ca-file", "", "`file` with the CA certificates used to verify the daemons (default: $NSQ_TLS_ROOT_CA_FILE, else the system's CAs)")
+	flags.StringVar(&f.cert, "tls-cert", "", "`file` with the client certificate to present to daemons that require one (default: $NSQ_TLS_CERT)")
+	flags.StringVar(&f.key, "tls-key", "", "`file` with the private key for --tls-cert (default: $NSQ_TLS_KEY)")
+	flags.StringVar(&f.token, "lookupd-token", "", "bearer `token` for nsqlookupds that use --auth-file; other local users can see flags, so prefer the variable (default: $NSQ_LOOKUPD_TOKEN)")
+	flags.BoolVar(&f.insecure, "tls-insecure-skip-verify", false, "do not verify the daemons' certificates (insecure)")
 }
 
 // Read reads the files. What no flag says env does, as os.LookupEnv. An error names the flag.
@@ -56,7 +56,7 @@ func (f *Flags) Read(env func(string) (string, bool)) (Credentials, error) {
 		return shown, nil
 	}
 	if (cert == "") != (key == "") {
-		return Credentials{}, errors.New("--tls-cert and --tls-key go together")
+		return Credentials{}, errors.New("--tls-cert and --tls-key must be set together")
 	}
 	config := &tls.Config{InsecureSkipVerify: f.insecure}
 	if cert != "" {

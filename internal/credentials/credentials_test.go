@@ -39,7 +39,7 @@ func TestRead(t *testing.T) {
 		"any":            {Flags{insecure: true, cert: a.File("client.pem"), key: a.File("client.key")}, nil, ""},
 		"no authority":   {Flags{cert: a.File("client.pem"), key: a.File("client.key")}, nil, "certificate"},
 		"no certificate": {Flags{authority: a.File("ca.pem")}, nil, "certificate"},
-		"half a pair":    {Flags{cert: a.File("client.pem")}, nil, "--tls-cert and --tls-key go together"},
+		"half a pair":    {Flags{cert: a.File("client.pem")}, nil, "--tls-cert and --tls-key must be set together"},
 		"a damaged file": {Flags{authority: damaged}, nil, "--tls-root-ca-file"},
 		"no such file":   {Flags{authority: "nowhere.pem"}, nil, "--tls-root-ca-file"},
 	}

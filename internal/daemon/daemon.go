@@ -56,7 +56,7 @@ func CheckHealth(url string, stderr io.Writer) int {
 	}
 	resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		fmt.Fprintf(stderr, "%s answers %s\n", url, resp.Status)
+		fmt.Fprintf(stderr, "%s returned %s\n", url, resp.Status)
 		return 1
 	}
 	return 0

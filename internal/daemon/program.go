@@ -18,7 +18,7 @@ import (
 )
 
 // ErrRestart is what a Server cannot go on with if it is to be closed and made anew.
-var ErrRestart = errors.New("it has to begin anew")
+var ErrRestart = errors.New("the server must restart")
 
 // A Server is what a Program runs.
 type Server interface {

@@ -4,4 +4,4 @@ package diskspace
 import "errors"
 
 // ErrUnknown is returned on systems where the free space cannot be told.
-var ErrUnknown = errors.New("free disk space cannot be told on this system")
+var ErrUnknown = errors.New("cannot determine free disk space on this system")

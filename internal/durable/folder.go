@@ -24,7 +24,7 @@ func NoteFolder(dir string, names ...string) (*Folder, error) {
 		path := filepath.Join(f.path, name)
 		info, err := os.Stat(path)
 		if err != nil {
-			return nil, fmt.Errorf("note the data folder: %w", err)
+			return nil, fmt.Errorf("stat the data directory: %w", err)
 		}
 		f.files[path] = info
 	}
@@ -43,7 +43,7 @@ func (f *Folder) Check() error {
 		case errors.Is(err, fs.ErrNotExist), err == nil && !os.SameFile(info, was):
 			return fmt.Errorf("the data path %s %w", f.path, ErrLost)
 		case err != nil:
-			return fmt.Errorf("look at the data folder: %w", err)
+			return fmt.Errorf("check the data directory: %w", err)
 		}
 	}
 	return nil

@@ -36,8 +36,8 @@ type Options struct {
 
 // Register adds the flags to fs.
 func (o *Options) Register(fs *flag.FlagSet) {
-	fs.StringVar(&o.Mode, "mode", hostPool, "how to choose a destination: round-robin, hostpool (round-robin without those that failed) or epsilon-greedy (prefers the fast ones)")
-	fs.IntVar(&o.StatusEvery, "status-every", 250, "requests (to each destination, and to all) between two lines about their times; 0: no lines")
+	fs.StringVar(&o.Mode, "mode", hostPool, "how to choose a destination: round-robin, hostpool (round-robin that skips failed destinations) or epsilon-greedy (prefers faster destinations)")
+	fs.IntVar(&o.StatusEvery, "status-every", 250, "number of requests between latency log lines, per destination and in total; 0 disables them")
 }
 
 // Fit corrects out-of-range options and reports whether the mode is a known one. With an

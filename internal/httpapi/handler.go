@@ -92,7 +92,7 @@ func (rt *Router) respond(w http.ResponseWriter, r *http.Request, h Handler, v1 
 		io.WriteString(w, v) // an error means that the client has gone
 	case Stream:
 		if err := v(w); err != nil {
-			rt.log.Warn("an answer was cut off", "path", r.URL.Path, "remote", r.RemoteAddr, "err", err)
+			rt.log.Warn("streaming the response failed; closing the connection", "path", r.URL.Path, "remote", r.RemoteAddr, "err", err)
 			panic(http.ErrAbortHandler)
 		}
 	default:

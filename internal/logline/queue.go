@@ -61,7 +61,7 @@ func (q *Queue) Write(line []byte) (int, error) {
 // reportLost queues the line about those that were lost. q.mu is held.
 func (q *Queue) reportLost() {
 	if q.lost > 0 {
-		q.waiting = fmt.Appendf(q.waiting, "%d log lines were lost: they could not be written as fast as they came\n", q.lost)
+		q.waiting = fmt.Appendf(q.waiting, "%d log lines were lost because the log output was too slow\n", q.lost)
 		q.lost = 0
 	}
 }
@@ -99,6 +99,6 @@ func (q *Queue) Close() error {
 	case <-q.ended:
 		return nil
 	case <-time.After(closeTimeout):
-		return fmt.Errorf("write the last log lines: not within %v", closeTimeout)
+		return fmt.Errorf("flush the log: timed out after %v", closeTimeout)
 	}
 }

@@ -20,7 +20,7 @@ func Address(text string) error {
 		return fmt.Errorf("%q must be host:port", text)
 	}
 	if _, err := net.LookupPort("tcp", port); err != nil {
-		return fmt.Errorf("%q must be host:port, and %q is no port", text, port)
+		return fmt.Errorf("%q must be host:port, and %q is not a valid port", text, port)
 	}
 	if host == "" {
 		return nil
@@ -76,7 +76,7 @@ func Reachable(text string) error {
 	}
 	host, port, _ := net.SplitHostPort(text)
 	if host == "" || port == "0" {
-		return fmt.Errorf("%q must be a host and a port that others can dial", text)
+		return fmt.Errorf("%q must include a host and a nonzero port that other hosts can connect to", text)
 	}
 	return reachable(host)
 }
@@ -148,7 +148,7 @@ func Host(text string) (string, error) {
 // oneHost says why host can be no name and no IP address.
 func oneHost(host string) error {
 	if host == "" {
-		return errors.New("it is empty")
+		return errors.New("the host is empty")
 	}
 	if i := strings.IndexFunc(host, func(r rune) bool { return r <= ' ' || r == 0x7f || strings.ContainsRune(`,;/\?#@"'=`, r) }); i >= 0 {
 		return fmt.Errorf("a host name cannot contain %q", host[i])
@@ -163,7 +163,7 @@ func oneHost(host string) error {
 }
 
 // errUnspecified is that of addresses to listen on only.
-var errUnspecified = errors.New("0.0.0.0 and :: stand for all addresses of a host, others cannot dial them")
+var errUnspecified = errors.New("0.0.0.0 and :: are wildcard addresses; other hosts cannot connect to them")
 
 func reachable(host string) error {
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {

@@ -24,7 +24,7 @@ func KeyPair(certificate, key string) (tls.Certificate, error) {
 	}
 	pair, err := tls.X509KeyPair(certificates, private)
 	if err != nil && bytes.Contains(private, []byte("ENCRYPTED")) {
-		return pair, fmt.Errorf("the private key in %s has a passphrase, and nobody to ask for it: openssl pkey -in %s -out FILE writes it without", key, key)
+		return pair, fmt.Errorf("the private key in %s has a passphrase, which is not supported; write an unencrypted copy with: openssl pkey -in %s -out FILE", key, key)
 	}
 	if err != nil {
 		return pair, fmt.Errorf("certificate %s with key %s: %w", certificate, key, err)
@@ -91,7 +91,7 @@ func Bundle(name string) (*Trust, error) {
 		if block.Type == RevocationBlock {
 			list, err := x509.ParseRevocationList(block.Bytes)
 			if err != nil {
-				return nil, fmt.Errorf("%s: block %d is no list of revoked certificates: %w", name, found, err)
+				return nil, fmt.Errorf("%s: PEM block %d is not a valid certificate revocation list: %w", name, found, err)
 			}
 			lists = append(lists, list)
 			continue
@@ -116,7 +116,7 @@ func Bundle(name string) (*Trust, error) {
 	}
 	for _, list := range lists {
 		if !slices.ContainsFunc(authorities, func(a *x509.Certificate) bool { return list.CheckSignatureFrom(a) == nil }) {
-			return nil, fmt.Errorf("%s: no authority in it has signed its list of revoked certificates", name)
+			return nil, fmt.Errorf("%s: the certificate revocation list is not signed by any CA in this file", name)
 		}
 		for _, entry := range list.RevokedCertificateEntries {
 			trust.revoked[revocation(list.RawIssuer, entry.SerialNumber)] = true

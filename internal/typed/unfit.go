@@ -11,7 +11,7 @@ import (
 // it is read without an error. file is where it came from, serves that the daemon is a server with it.
 func WarnOfUnfit(warn func(message string, attributes ...any), file string, pair tls.Certificate, serves bool) {
 	if why := unfit(pair.Leaf, serves, time.Now()); why != "" {
-		warn("who verifies the certificate refuses the connection", "file", file, "why", why)
+		warn("peers that verify this certificate will reject the connection", "file", file, "why", why)
 	}
 }
 
@@ -21,11 +21,11 @@ func unfit(c *x509.Certificate, serves bool, now time.Time) string {
 	case c == nil:
 		return ""
 	case now.After(c.NotAfter):
-		return fmt.Sprintf("it has expired on %s", c.NotAfter.UTC().Format(time.DateTime+" MST"))
+		return fmt.Sprintf("the certificate expired on %s", c.NotAfter.UTC().Format(time.DateTime+" MST"))
 	case now.Before(c.NotBefore):
-		return fmt.Sprintf("it is not good before %s; is the clock right?", c.NotBefore.UTC().Format(time.DateTime+" MST"))
+		return fmt.Sprintf("the certificate is not valid before %s; check the system clock", c.NotBefore.UTC().Format(time.DateTime+" MST"))
 	case serves && len(c.DNSNames)+len(c.IPAddresses) == 0:
-		return "it is for no host: it has no names (subjectAltName), and the common name does not count"
+		return "the certificate has no host names or IP addresses (subjectAltName); the common name is ignored"
 	}
 	return ""
 }

@@ -9,7 +9,7 @@ import (
 
 func TestUnfitCertificates(t *testing.T) {
 	begin, end := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-	const nameless = "it is for no host: it has no names (subjectAltName), and the common name does not count"
+	const nameless = "the certificate has no host names or IP addresses (subjectAltName); the common name is ignored"
 	for _, tt := range []struct {
 		name   string
 		names  []string
@@ -20,8 +20,8 @@ func TestUnfitCertificates(t *testing.T) {
 	}{
 		{"good", []string{"a"}, nil, true, begin, ""},
 		{"good for an address", nil, []net.IP{{10, 0, 0, 1}}, true, end, ""},
-		{"expired", []string{"a"}, nil, true, end.Add(time.Second), "it has expired on 2027-01-01 00:00:00 UTC"},
-		{"not yet", []string{"a"}, nil, false, begin.Add(-time.Second), "it is not good before 2026-01-01 00:00:00 UTC; is the clock right?"},
+		{"expired", []string{"a"}, nil, true, end.Add(time.Second), "the certificate expired on 2027-01-01 00:00:00 UTC"},
+		{"not yet", []string{"a"}, nil, false, begin.Add(-time.Second), "the certificate is not valid before 2026-01-01 00:00:00 UTC; check the system clock"},
 		{"nameless server", nil, nil, true, begin, nameless},
 		{"nameless client", nil, nil, false, begin, ""},
 	} {

@@ -166,7 +166,7 @@ func (s *Server) sayFull() {
 	}
 	s.mu.Unlock()
 	if !again {
-		s.opts.Logger.Warn("all connections that --max-connections allows are taken: more wait until one ends", "connections", s.opts.MaxConns)
+		s.opts.Logger.Warn("reached the --max-connections limit; new connections wait until one closes", "connections", s.opts.MaxConns)
 	}
 }
 
