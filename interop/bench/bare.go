@@ -23,7 +23,7 @@ type bareAnswer struct {
 func serveBare(addr string, in io.Reader) error {
 	var a bareAnswer
 	if err := json.NewDecoder(in).Decode(&a); err != nil {
-		return fmt.Errorf("read the answer to serve: %w", err)
+		return fmt.Errorf("read the response to serve: %w", err)
 	}
 	length := []string{strconv.Itoa(len(a.Body))}
 	return http.ListenAndServe(addr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -63,7 +63,7 @@ func (b *bench) startBare(addr, target string) (string, error) {
 	if err := p.Start(); err != nil {
 		return "", err
 	}
-	return bare, eventually("the bare handler answers", func() error {
+	return bare, eventually("the bare handler responds", func() error {
 		if err := p.Alive(); err != nil {
 			return err
 		}

@@ -96,7 +96,7 @@ func (b *bench) startStock(n int, flags ...string) (cluster, error) {
 		c = append(c, s)
 	}
 	for _, s := range c {
-		err := eventually(s.id+" answers", func() error {
+		err := eventually(s.id+" responds", func() error {
 			if err := s.Alive(); err != nil {
 				return err
 			}

@@ -30,7 +30,7 @@ func measureCopies(b *bench) error {
 }
 
 // replicasNote is where the promises differ.
-const replicasNote = "nsqd: 2 copies, an MPUB is acknowledged as a whole; JetStream: 3 replicas, each message is acknowledged when 2 have it; neither syncs first as it comes"
+const replicasNote = "nsqd: 2 copies, an MPUB is acknowledged as a whole; JetStream: 3 replicas, each message is acknowledged when 2 replicas have it; by default, neither syncs before acknowledging"
 
 // startCopied starts an nsqd with the topic t and one channel, and with copies another that has
 // all of its messages.
@@ -51,7 +51,7 @@ func (b *bench) startCopied(registry cluster, copies bool, flags ...string) (*da
 		return nil, err
 	}
 	d.keeper = keeper
-	return d, eventually("the keeper has everything", func() error {
+	return d, eventually("the replica is in sync", func() error {
 		a, err := get(d.http, "/copies")
 		if err := wantOK(a, err); err != nil {
 			return err
@@ -89,14 +89,14 @@ func copiedFlow(b *bench, start func(side) (*daemon, error)) error {
 		start func(side) (*daemon, error)
 		load  func(*daemon) (int, time.Duration, error)
 	}{
-		{"MPUB 200 × 200 B, 1 producers", .5, start, mpub(1)},
-		{"MPUB 200 × 200 B, 8 producers", .5, start, mpub(8)},
+		{"MPUB 200 × 200 B, 1 publisher", .5, start, mpub(1)},
+		{"MPUB 200 × 200 B, 8 publishers", .5, start, mpub(8)},
 		{"SUB, RDY 2500, 4 consumers", 0, full, func(d *daemon) (int, time.Duration, error) { return finish(d.tcp, 4, waiting) }},
-		{"MPUB to FIN, 1 producers, 1 consumers", 0, start, func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 1, 1, b.window) }},
+		{"MPUB to FIN, 1 publisher and consumer", 0, start, func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 1, 1, b.window) }},
 	} {
 		err := b.costly(duel{
 			group: "copies", sides: [2]side{{name: copied}, {name: alone}}, what: r.what, goal: r.goal,
-			note: "--copies=1 has them in memory, --copies=2 on two disks; both nsqds and the clients share this machine",
+			note: "--copies=1 stores messages in memory, --copies=2 on two disks; both nsqds and the clients share this machine",
 		}, r.start, r.load)
 		if err != nil {
 			return err
@@ -160,9 +160,9 @@ func copiedLatency(b *bench, start func(side) (*daemon, error)) error {
 		two, one := took[0].quantile(q.of), took[1].quantile(q.of)
 		most := 2*one + sync.quantile(q.of)
 		b.report.add(row{
-			Group: "copies", What: "PUB 200 B to OK, one producer, " + q.name, Ours: short(two), Peer: alone + " " + short(one),
+			Group: "copies", What: "Single PUB latency, 200 B, 1 publisher, " + q.name, Ours: short(two), Peer: alone + " " + short(one),
 			Ratio: fmt.Sprintf("%.2f", float64(two)/float64(one)), Goal: "≤ " + short(most), Verdict: verdict(two <= most),
-			Note: "the goal: one round trip, as long as a PUB without copies, and one sync more",
+			Note: "goal: twice the latency of an unreplicated PUB, plus one disk sync",
 		})
 	}
 	return nil

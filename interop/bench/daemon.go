@@ -25,7 +25,7 @@ type side struct {
 
 // sides are ours and stock's.
 func (b *bench) sides() [2]side {
-	return [2]side{{"our-nsqd", b.nsqdBinary}, {"stock-nsqd", b.stockNSQD}}
+	return [2]side{{"nsqraft-nsqd", b.nsqdBinary}, {"upstream-nsqd", b.stockNSQD}}
 }
 
 // buildNSQDs makes the nsqds, unless they were given, and stock's two benchmarks.
@@ -33,18 +33,18 @@ func (b *bench) buildNSQDs() error {
 	if b.nsqdBinary == "" {
 		b.nsqdBinary = filepath.Join(b.temp, "nsqd")
 		if err := host.Build("..", b.nsqdBinary, "./cmd/nsqd"); err != nil {
-			return fmt.Errorf("build our nsqd: %w", err)
+			return fmt.Errorf("build nsqraft's nsqd: %w", err)
 		}
 	}
 	if b.stockNSQD == "" {
 		b.stockNSQD = filepath.Join(b.temp, "stock-nsqd")
 		if err := host.Build(".", b.stockNSQD, "github.com/nsqio/nsq/apps/nsqd"); err != nil {
-			return fmt.Errorf("build stock nsqd: %w", err)
+			return fmt.Errorf("build upstream nsqd: %w", err)
 		}
 	}
 	for _, name := range []string{"bench_writer", "bench_reader"} {
 		if err := host.Build(".", filepath.Join(b.temp, name), "github.com/nsqio/nsq/bench/"+name); err != nil {
-			return fmt.Errorf("build stock's %s: %w", name, err)
+			return fmt.Errorf("build upstream %s: %w", name, err)
 		}
 	}
 	return nil
@@ -68,7 +68,7 @@ func (b *bench) startNSQD(s side, data string, flags ...string) (*daemon, error)
 	if err := d.Start(); err != nil {
 		return nil, err
 	}
-	return d, eventually(s.name+" answers", func() error {
+	return d, eventually(s.name+" responds", func() error {
 		if err := d.Alive(); err != nil {
 			return err
 		}

@@ -103,7 +103,7 @@ func (b *bench) costly(d duel, start func(side) (*daemon, error), load func(*dae
 	if err := b.duel(d); err != nil {
 		return err
 	}
-	d.what, d.goal, d.smaller, d.show, d.note = "CPU of a million: "+d.what, d.cpu, true, seconds, ""
+	d.what, d.goal, d.smaller, d.show, d.note = "CPU per million messages: "+d.what, d.cpu, true, seconds, ""
 	b.report.add(d.row(cpu))
 	return nil
 }

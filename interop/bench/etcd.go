@@ -43,7 +43,7 @@ func (b *bench) startEtcd() (cluster, error) {
 		}
 	}
 	for _, m := range c {
-		err := eventually(m.id+" answers", func() error {
+		err := eventually(m.id+" responds", func() error {
 			if err := m.Alive(); err != nil {
 				return err
 			}

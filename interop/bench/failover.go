@@ -33,8 +33,8 @@ func measureKills(b *bench) error {
 	}
 	p50, p99 := o.took.quantile(.5), o.took.quantile(.99)
 	b.report.add(row{
-		Group: "kill", What: fmt.Sprintf("kill -9 of the leader to the next registration through a survivor, %d times", len(o.took)),
-		Ours: o.took.String(), Goal: "p50 ≤ 30 ms, p99 ≤ 250 ms, no command and no lookup on a survivor fails",
+		Group: "kill", What: fmt.Sprintf("Leader killed (kill -9): time until the next committed registration, %d runs", len(o.took)),
+		Ours: o.took.String(), Goal: "p50 ≤ 30 ms, p99 ≤ 250 ms, no command or lookup fails on a surviving member",
 		Verdict: verdict(p50 <= 30*time.Millisecond && p99 <= 250*time.Millisecond && o.clean()), Note: o.note(),
 	})
 	return nil
@@ -73,8 +73,8 @@ func measureStops(b *bench) error {
 	}
 	worst := o.took.quantile(1)
 	b.report.add(row{
-		Group: "stop", What: fmt.Sprintf("SIGTERM of the leader: longest stall of a registration through a survivor, %d times", len(o.took)),
-		Ours: o.took.String(), Goal: "≤ 100 ms, nothing fails",
+		Group: "stop", What: fmt.Sprintf("Leader stopped (SIGTERM): longest registration stall on a surviving member, %d runs", len(o.took)),
+		Ours: o.took.String(), Goal: "≤ 100 ms, no command or lookup fails",
 		Verdict: verdict(worst <= 100*time.Millisecond && o.clean()), Note: o.note(),
 	})
 	return nil
@@ -104,7 +104,7 @@ func measurePauses(b *bench) error {
 	}
 	p99 := o.took.quantile(.99)
 	b.report.add(row{
-		Group: "pause", What: fmt.Sprintf("SIGSTOP of the leader to the next registration through a survivor, %d times", len(o.took)),
+		Group: "pause", What: fmt.Sprintf("Leader frozen (SIGSTOP): time until the next committed registration, %d runs", len(o.took)),
 		Ours: o.took.String(), Goal: "p99 ≤ 700 ms", Verdict: verdict(p99 <= 700*time.Millisecond), Note: o.note(),
 	})
 	return nil
@@ -122,7 +122,7 @@ func (o *outages) next(p *prober, begun time.Time) error {
 func (o *outages) clean() bool { return o.failed == 0 && o.lookups.failed == 0 }
 
 func (o *outages) note() string {
-	return fmt.Sprintf("%d commands failed, %d of %d lookups", o.failed, o.lookups.failed, o.asked)
+	return fmt.Sprintf("%d commands and %d of %d lookups failed", o.failed, o.lookups.failed, o.asked)
 }
 
 // A failure has the leader of a cluster fail, measures what a client of a survivor
@@ -158,7 +158,7 @@ func (b *bench) failIn(c cluster, times int, failure failure) (*outages, error) 
 		stop()
 		p.close()
 		if err != nil {
-			return nil, fmt.Errorf("failure %d, of %s: %w", turn+1, leader.id, err)
+			return nil, fmt.Errorf("run %d, leader %s: %w", turn+1, leader.id, err)
 		}
 	}
 	return o, nil

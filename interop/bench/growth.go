@@ -42,7 +42,7 @@ func measureConnections(b *bench) error {
 	}
 	elapsed := time.Since(begun)
 	share := func(k int) float64 { return 100 * after[k].since(before[k]).cpu.Seconds() / elapsed.Seconds() }
-	b.report.add(row{Group: "connections", What: "unit costs of an idle cluster: follower, leader",
+	b.report.add(row{Group: "connections", What: "Idle cluster: follower, leader",
 		Ours: fmt.Sprintf("%.1f %%, %.1f %% of a core; %s, %s of memory", share(0), share(1), mebibytes(after[0].resident), mebibytes(after[1].resident))})
 
 	conns, err := dialAll([]string{holder.tcp}, idleConnections)
@@ -53,7 +53,7 @@ func measureConnections(b *bench) error {
 	if before, err = usages(nodes); err != nil {
 		return err
 	}
-	b.report.add(row{Group: "connections", What: "unit costs of an idle connection: memory of its node, of the leader",
+	b.report.add(row{Group: "connections", What: "Memory per idle connection: connected member, leader",
 		Ours: fmt.Sprintf("%.1f KiB, %.1f KiB", perConnection(before[0].since(after[0])), perConnection(before[1].since(after[1])))})
 
 	// The first PING of each ends its replay, which is an entry of the log.
@@ -76,7 +76,7 @@ func measureConnections(b *bench) error {
 	if after, err = usages(nodes); err != nil {
 		return err
 	}
-	b.report.add(row{Group: "connections", What: "unit costs of a PING: CPU of its node, of the leader",
+	b.report.add(row{Group: "connections", What: "CPU per PING: connected member, leader",
 		Ours: fmt.Sprintf("%s, %s", short(after[0].since(before[0]).cpu/pings), short(after[1].since(before[1]).cpu/pings))})
 	return nil
 }
@@ -177,11 +177,11 @@ func measureDay(b *bench) error {
 		return fmt.Sprintf("%s CPU, %.0f bytes written", short(used.cpu/time.Duration(entries-firstEntry)), float64(used.written)/(entries-firstEntry))
 	}
 	b.report.add(row{
-		Group: "growth", What: "unit costs of a mutation that has a log entry of its own: follower, leader",
+		Group: "growth", What: "Cost per unbatched mutation: follower, leader",
 		Ours: ofEntry(0) + "; " + ofEntry(1),
 	}, row{
-		Group: "growth", What: fmt.Sprintf("%d mutations, nearly one to a log entry, in %s, beside 20,000 registrations", b.day, short(took)),
-		Ours: fmt.Sprintf("%.0f entries; %.0f snapshots of %s; log at most %s, snapshots %s",
+		Group: "growth", What: fmt.Sprintf("%d mutations in %s, about one per log entry, with 20,000 existing registrations", b.day, short(took)),
+		Ours: fmt.Sprintf("%.0f entries; %.0f snapshots taking %s each; peak log size %s, peak snapshot size %s",
 			entries-firstEntry, count, duration, mebibytes(log), mebibytes(snapshots)),
 	})
 	return nil

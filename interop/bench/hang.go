@@ -19,7 +19,7 @@ func measureHangs(b *bench) error {
 		b.killAll()
 		b.unmount()
 	}()
-	about := "disk of the leader hung to the next registration through a survivor"
+	about := "Leader's disk hangs: time until the next committed registration"
 	const goal = "p99 ≤ 1.6 s"
 	var volumes []string
 	for range 3 {
@@ -53,7 +53,7 @@ func measureHangs(b *bench) error {
 	}
 	p99 := o.took.quantile(.99)
 	b.report.add(row{
-		Group: "hang", What: fmt.Sprintf("%s, %d times", about, len(o.took)),
+		Group: "hang", What: fmt.Sprintf("%s, %d runs", about, len(o.took)),
 		Ours: o.took.String(), Goal: goal, Verdict: verdict(p99 <= 1600*time.Millisecond), Note: o.note(),
 	})
 	return nil

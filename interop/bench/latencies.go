@@ -26,13 +26,13 @@ func (b *bench) latencies() error {
 		name, identity string
 		rate           float64
 	}{
-		{fmt.Sprintf("%.0f PUB/s (half of stock's most)", half), `{}`, half},
-		{fmt.Sprintf("%.0f PUB/s, not buffered", half), `{"output_buffer_size":-1}`, half},
+		{fmt.Sprintf("%.0f PUB/s (half of upstream's maximum)", half), `{}`, half},
+		{fmt.Sprintf("%.0f PUB/s, output buffering disabled", half), `{"output_buffer_size":-1}`, half},
 		{"100 PUB/s", `{}`, 100},
 	} {
 		var p99 [2]rates
 		err := b.duel(duel{
-			what: "PUB to delivery, p50, " + load.name, goal: notWorse, smaller: true, show: milliseconds,
+			what: "Publish-to-delivery latency, p50, " + load.name, goal: notWorse, smaller: true, show: milliseconds,
 			measure: func(s side) (float64, error) {
 				d, err := b.startWithTopic(s, 1, inMemory)
 				if err != nil {
@@ -53,7 +53,7 @@ func (b *bench) latencies() error {
 		}
 		ratio := p99[0].over(p99[1])
 		b.report.add(row{
-			Group: "nsqd", What: "PUB to delivery, p99, " + load.name, Ours: milliseconds(p99[0]), Peer: "stock " + milliseconds(p99[1]),
+			Group: "nsqd", What: "Publish-to-delivery latency, p99, " + load.name, Ours: milliseconds(p99[0]), Peer: "upstream " + milliseconds(p99[1]),
 			Ratio: ratio.ratioText(), Goal: fmt.Sprintf("≤ %g", notWorse), Verdict: verdict(ratio.median() <= notWorse),
 		})
 	}
@@ -103,7 +103,7 @@ func latency(addr, identity string, rate float64, during time.Duration) (samples
 	consumer.conn.Close()
 	consuming.Wait()
 	if len(took) == 0 && err == nil {
-		err = errors.New("nothing was delivered")
+		err = errors.New("no message was delivered")
 	}
 	return took, err
 }

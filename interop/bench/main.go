@@ -41,30 +41,43 @@ type options struct {
 	bare       string
 }
 
+const helpIntro = `bench compares the performance of nsqraft with upstream NSQ on this machine.
+It prints a table of results and also writes it to bench.md and bench.json.
+
+Example:
+  make bench BENCH=-rows=lookup,register
+
+Usage of bench:
+`
+
 func parseFlags() *options {
 	o := new(options)
-	flag.StringVar(&o.rows, "rows", "", "groups to measure, with commas between; empty: all")
-	flag.BoolVar(&o.list, "list", false, "list the groups")
-	flag.StringVar(&o.out, "out", "../artefacts", "folder for bench.md and bench.json")
-	flag.StringVar(&o.dir, "dir", "", "folder for data and logs, on the disk to be measured; empty: a temporary one")
-	flag.StringVar(&o.binary, "nsqlookupd", "", "our nsqlookupd; empty: built from the parent directory")
-	flag.StringVar(&o.stock, "stock", "", "stock nsqlookupd; empty: built from go.mod")
-	flag.StringVar(&o.nsqdBinary, "nsqd", "", "our nsqd; empty: built from the parent directory")
-	flag.StringVar(&o.stockNSQD, "stock-nsqd", "", "stock nsqd; empty: built from go.mod")
-	flag.StringVar(&o.etcd, "etcd", "etcd", "etcd, which registrations are compared with if it is there")
-	flag.BoolVar(&o.keep, "keep", false, "leave logs and data where they are, as after a failure")
-	flag.IntVar(&o.turns, "turns", 5, "turns of ours and the peer for each ratio")
-	flag.DurationVar(&o.window, "window", time.Second, "length of one turn of read load")
-	flag.IntVar(&o.clients, "clients", 16, "kept-alive connections of read load")
-	flag.IntVar(&o.nsqds, "nsqds", 200, "simulated nsqds that register")
-	flag.IntVar(&o.channels, "channels", 100, "channels that each of them registers")
-	flag.IntVar(&o.storm, "storm", 2000, "simulated nsqds that reconnect at once")
-	flag.IntVar(&o.kills, "kills", 30, "kills of the leader")
-	flag.IntVar(&o.stops, "stops", 10, "graceful stops, pauses, and hangs of the disk, of the leader")
-	flag.IntVar(&o.million, "million", 1_000_000, "registrations of the large registry")
-	flag.IntVar(&o.day, "day", 40_000, "mutations of the simulated day")
-	flag.StringVar(&o.profiles, "profiles", "", "folder for CPU and allocation profiles of our nodes in the groups lookup, register and million; empty: none are taken")
-	flag.StringVar(&o.bare, "bare", "", "serve the answer on standard input at this address, and nothing else (for the bench itself)")
+	flag.StringVar(&o.rows, "rows", "", "comma-separated benchmark groups to run (default: all)")
+	flag.BoolVar(&o.list, "list", false, "list the benchmark groups and exit")
+	flag.StringVar(&o.out, "out", "../artefacts", "directory for bench.md and bench.json")
+	flag.StringVar(&o.dir, "dir", "", "directory for data and logs, on the disk to measure (default: a temporary directory)")
+	flag.StringVar(&o.binary, "nsqlookupd", "", "path to nsqraft's nsqlookupd (default: built from the parent directory)")
+	flag.StringVar(&o.stock, "stock", "", "path to upstream nsqlookupd (default: built from the version in go.mod)")
+	flag.StringVar(&o.nsqdBinary, "nsqd", "", "path to nsqraft's nsqd (default: built from the parent directory)")
+	flag.StringVar(&o.stockNSQD, "stock-nsqd", "", "path to upstream nsqd (default: built from the version in go.mod)")
+	flag.StringVar(&o.etcd, "etcd", "etcd", "etcd binary for the registration comparison, which is skipped if etcd is not found")
+	flag.BoolVar(&o.keep, "keep", false, "keep logs and data after a successful run too")
+	flag.IntVar(&o.turns, "turns", 5, "number of alternating runs of nsqraft and the baseline for each ratio")
+	flag.DurationVar(&o.window, "window", time.Second, "duration of one run of a load")
+	flag.IntVar(&o.clients, "clients", 16, "number of keep-alive connections for the read load")
+	flag.IntVar(&o.nsqds, "nsqds", 200, "number of simulated nsqds that register")
+	flag.IntVar(&o.channels, "channels", 100, "number of channels that each simulated nsqd registers")
+	flag.IntVar(&o.storm, "storm", 2000, "number of simulated nsqds that reconnect at once")
+	flag.IntVar(&o.kills, "kills", 30, "number of times to kill the leader")
+	flag.IntVar(&o.stops, "stops", 10, "number of times to stop the leader, to freeze it and to hang its disk")
+	flag.IntVar(&o.million, "million", 1_000_000, "number of registrations in the large registry")
+	flag.IntVar(&o.day, "day", 40_000, "number of mutations in the log growth benchmark")
+	flag.StringVar(&o.profiles, "profiles", "", "directory for CPU and allocation profiles of the members in the groups lookup, register and million (default: no profiling)")
+	flag.StringVar(&o.bare, "bare", "", "internal: serve the HTTP response read from standard input at this address")
+	flag.Usage = func() {
+		fmt.Fprint(flag.CommandLine.Output(), helpIntro)
+		flag.PrintDefaults()
+	}
 	flag.Parse()
 	return o
 }
@@ -76,21 +89,21 @@ type group struct {
 }
 
 var groups = []group{
-	{"lookup", "/lookup and /nodes of small registries, beside stock and a bare handler", measureReads},
-	{"register", "registrations by many nsqds on three nodes, beside three stock ones and etcd", measureRegistrations},
+	{"lookup", "/lookup and /nodes on small registries, compared with upstream and a bare handler", measureReads},
+	{"register", "registration throughput of three members, compared with three upstream nsqlookupds and etcd", measureRegistrations},
 	{"latency", "one REGISTER at a time on an idle cluster", measureLatency},
 	{"storm", "all nsqds reconnect at once", measureStorm},
-	{"kill", "kill -9 of the leader", measureKills},
-	{"stop", "graceful stop of the leader", measureStops},
-	{"pause", "SIGSTOP of the leader", measurePauses},
+	{"kill", "leader killed (kill -9)", measureKills},
+	{"stop", "leader stopped (SIGTERM)", measureStops},
+	{"pause", "leader frozen (SIGSTOP)", measurePauses},
 	{"hang", "the leader's disk hangs", measureHangs},
 	{"million", "a million registrations: lookup, memory, restart, unit costs", measureMillion},
-	{"connections", "an idle cluster, an idle connection, a PING: unit costs", measureConnections},
-	{"nsqd", "nsqd: throughput, latency, memory and CPU beside stock", measureNSQD},
-	{"singles", "nsqd: messages published one by one, and what one costs", measureSingles},
-	{"nats", "messages beside NATS JetStream, through the client library of each", measureNATS},
-	{"copies", "nsqd --copies=2 beside --copies=1, and beside JetStream with three replicas", measureCopies},
-	{"growth", "log and snapshots under a day's mutations; work beside one, ten and a hundred times as much that waits", measureGrowth},
+	{"connections", "cost of an idle cluster, an idle connection and a PING", measureConnections},
+	{"nsqd", "nsqd: throughput, latency, memory and CPU, compared with upstream", measureNSQD},
+	{"singles", "nsqd: throughput and CPU cost of single publishes", measureSingles},
+	{"nats", "nsqd compared with NATS JetStream, using each project's Go client", measureNATS},
+	{"copies", "message replication: --copies=2 compared with --copies=1 and with three JetStream replicas", measureCopies},
+	{"growth", "growth of the log and snapshots; costs at 1, 10 and 100 times the workload size", measureGrowth},
 }
 
 // bench is one run.
@@ -140,7 +153,7 @@ func run(o *options) (failed bool, err error) {
 	defer func() {
 		b.killAll()
 		if failed || b.keep {
-			fmt.Fprintln(os.Stderr, "logs and data are left in", b.temp)
+			fmt.Fprintln(os.Stderr, "logs and data were kept in", b.temp)
 			return
 		}
 		os.RemoveAll(b.temp)
@@ -192,7 +205,7 @@ func choose(names string) ([]group, error) {
 		}
 	}
 	if len(chosen) != len(wanted) {
-		return nil, fmt.Errorf("-rows=%s: there is no such group; -list lists them", names)
+		return nil, fmt.Errorf("-rows=%s: unknown or repeated group; list the groups with -list", names)
 	}
 	return chosen, nil
 }
@@ -202,13 +215,13 @@ func (b *bench) build() error {
 	if b.binary == "" {
 		b.binary = filepath.Join(b.temp, "nsqlookupd")
 		if err := host.Build("..", b.binary, "./cmd/nsqlookupd"); err != nil {
-			return fmt.Errorf("build our nsqlookupd: %w", err)
+			return fmt.Errorf("build nsqraft's nsqlookupd: %w", err)
 		}
 	}
 	if b.stock == "" {
 		b.stock = filepath.Join(b.temp, "stock-nsqlookupd")
 		if err := host.Build(".", b.stock, "github.com/nsqio/nsq/apps/nsqlookupd"); err != nil {
-			return fmt.Errorf("build stock nsqlookupd: %w", err)
+			return fmt.Errorf("build upstream nsqlookupd: %w", err)
 		}
 	}
 	return nil

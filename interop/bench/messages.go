@@ -55,7 +55,7 @@ func (b *bench) publishing() error {
 	for _, q := range queues {
 		for _, producers := range []int{1, 8} {
 			err := b.duel(duel{
-				what: fmt.Sprintf("MPUB 200 × 200 B, %s, %d producers, 1 channel", q.name, producers), goal: q.goal,
+				what: fmt.Sprintf("MPUB (bench_writer) 200 × 200 B, %s, %d publishers, 1 channel", q.name, producers), goal: q.goal,
 				measure: func(s side) (float64, error) {
 					d, err := b.startWithTopic(s, 1, q.flag)
 					if err != nil {
@@ -86,16 +86,16 @@ func measureSingles(b *bench) error {
 		command             string
 		producers, channels int
 	}{
-		{"PUB 200 B, memory", inMemory, "PUB t", 1, 1},
-		{"PUB 200 B, memory", inMemory, "PUB t", 16, 1},
-		{"PUB 200 B, memory", inMemory, "PUB t", 256, 1},
-		{"PUB 200 B, disk", onDisk, "PUB t", 1, 1},
-		{"PUB 200 B, disk", onDisk, "PUB t", 16, 1},
-		{"PUB 200 B, memory", inMemory, "PUB t", 16, 100},
-		{"DPUB 200 B for an hour, memory", inMemory, "DPUB t 3600000", 16, 1},
+		{"Single PUB 200 B, memory", inMemory, "PUB t", 1, 1},
+		{"Single PUB 200 B, memory", inMemory, "PUB t", 16, 1},
+		{"Single PUB 200 B, memory", inMemory, "PUB t", 256, 1},
+		{"Single PUB 200 B, disk", onDisk, "PUB t", 1, 1},
+		{"Single PUB 200 B, disk", onDisk, "PUB t", 16, 1},
+		{"Single PUB 200 B, memory", inMemory, "PUB t", 16, 100},
+		{"Single DPUB 200 B, deferred by one hour, memory", inMemory, "DPUB t 3600000", 16, 1},
 	} {
 		err := b.costly(duel{
-			group: "singles", what: fmt.Sprintf("%s, %d producers, %d channels", load.what, load.producers, load.channels), goal: 1.5, cpu: halfCPU,
+			group: "singles", what: fmt.Sprintf("%s, %d publishers, %d channels", load.what, load.producers, load.channels), goal: 1.5, cpu: halfCPU,
 		}, func(s side) (*daemon, error) { return b.startWithTopic(s, load.channels, load.flag) }, func(d *daemon) (int, time.Duration, error) {
 			return publish(d.tcp, load.producers, withBody(load.command, body), b.window/2)
 		})
@@ -111,17 +111,17 @@ func (b *bench) consuming() error {
 	during := b.window * 3 / 10
 	for _, q := range queues {
 		// More than can be read in the time; stock's take long to fill from the disk.
-		messages := map[string]int{"our-nsqd": 800_000, "stock-nsqd": 400_000}
+		messages := map[string]int{"nsqraft-nsqd": 800_000, "upstream-nsqd": 400_000}
 		if q.flag == onDisk {
-			messages = map[string]int{"our-nsqd": 500_000, "stock-nsqd": 120_000}
+			messages = map[string]int{"nsqraft-nsqd": 500_000, "upstream-nsqd": 120_000}
 		}
 		for _, load := range []struct{ consumers, channels int }{{1, 1}, {8, 1}, {8, 3}} {
 			if q.flag == onDisk && load.consumers == 1 {
 				continue // bench_reader is the limit
 			}
 			err := b.duel(duel{
-				what: fmt.Sprintf("SUB, RDY 2500, %s, %d consumers on each of %d channels", q.name, load.consumers, load.channels), goal: q.goal,
-				note: "stock's bench_reader, which has a limit of its own",
+				what: fmt.Sprintf("SUB with RDY 2500 (bench_reader), %s, %d consumers on each of %d channels", q.name, load.consumers, load.channels), goal: q.goal,
+				note: "the client, upstream's bench_reader, can be the bottleneck",
 				measure: func(s side) (float64, error) {
 					d, err := b.startWithTopic(s, load.channels, q.flag)
 					if err != nil {
@@ -161,7 +161,7 @@ func (b *bench) passing() error {
 	for _, q := range queues {
 		for _, load := range []struct{ clients, channels int }{{1, 1}, {8, 1}, {8, 3}} {
 			err := b.costly(duel{
-				what: fmt.Sprintf("MPUB to FIN, %s, %d producers, %d consumers on each of %d channels", q.name, load.clients, load.clients, load.channels), goal: q.goal, cpu: halfCPU,
+				what: fmt.Sprintf("MPUB to FIN, %s, %d publishers, %d consumers on each of %d channels", q.name, load.clients, load.clients, load.channels), goal: q.goal, cpu: halfCPU,
 			}, func(s side) (*daemon, error) { return b.startWithTopic(s, load.channels, q.flag) }, func(d *daemon) (int, time.Duration, error) {
 				return pass(d.tcp, load.clients, load.channels, b.window)
 			})
@@ -220,7 +220,7 @@ func pass(addr string, clients, channels int, during time.Duration) (finished in
 	n := int(got.Load())
 	took = time.Since(begun)
 	if n == 0 {
-		errs = append(errs, errors.New("nothing was delivered"))
+		errs = append(errs, errors.New("no message was delivered"))
 	}
 	return n, took, errors.Join(errs...)
 }
@@ -233,13 +233,13 @@ func (b *bench) syncing() error {
 		command   []byte
 		messages  int
 	}{
-		{"PUB 200 B", 1, withBody("PUB t", make([]byte, messageSize)), 1},
-		{"PUB 200 B", 8, withBody("PUB t", make([]byte, messageSize)), 1},
+		{"Single PUB 200 B", 1, withBody("PUB t", make([]byte, messageSize)), 1},
+		{"Single PUB 200 B", 8, withBody("PUB t", make([]byte, messageSize)), 1},
 		{"MPUB 200 × 200 B", 8, mpubOf("t", batchSize, messageSize), batchSize},
 	} {
 		err := b.duel(duel{
-			what: fmt.Sprintf("%s, --sync-every=1, disk, %d producers, no channel", load.what, load.producers), goal: 4,
-			note: "ours answers after the sync, stock may answer before it",
+			what: fmt.Sprintf("%s, --sync-every=1, disk, %d publishers, no channel", load.what, load.producers), goal: 4,
+			note: "nsqraft acknowledges after the sync; upstream may acknowledge before it",
 			measure: func(s side) (float64, error) {
 				d, err := b.startWithTopic(s, 0, onDisk, "--sync-every=1")
 				if err != nil {
@@ -271,7 +271,7 @@ func (b *bench) stockBench(name string, connections int, args ...string) (float6
 	}
 	match := opsPerSecond.FindSubmatch(out)
 	if match == nil {
-		return 0, fmt.Errorf("%s said %q", name, out)
+		return 0, fmt.Errorf("%s printed no rate: %q", name, out)
 	}
 	return strconv.ParseFloat(string(match[1]), 64)
 }

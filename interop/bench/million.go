@@ -74,14 +74,14 @@ func measureMillion(b *bench) error {
 	what := fmt.Sprintf("%d registrations", registrations)
 	b.report.add(row{
 		Group: "million", What: what + " loaded through one follower, pipelined", Ours: rates{perSecond(registrations, loaded)}.String(),
-		Peer:  "one stock lookupd, memory only, " + rates{perSecond(registrations, stockLoaded)}.String(),
+		Peer:  "one upstream nsqlookupd, in memory, " + rates{perSecond(registrations, stockLoaded)}.String(),
 		Ratio: fmt.Sprintf("%.2f", float64(stockLoaded)/float64(loaded)),
-		Note:  fmt.Sprintf("%d nsqds began again", retries),
+		Note:  fmt.Sprintf("%d nsqd retries", retries),
 	})
-	for k, role := range []string{"the follower with the nsqds", "the leader", "the other follower", "stock"} {
+	for k, role := range []string{"the follower connected to the nsqds", "the leader", "the other follower", "upstream"} {
 		used := after[k].since(before[k])
 		b.report.add(row{
-			Group: "million", What: "unit costs of a registration, pipelined: " + role,
+			Group: "million", What: "Cost per pipelined registration: " + role,
 			Ours: fmt.Sprintf("%s CPU, %d bytes read, %d written", short(used.cpu/time.Duration(registrations)), used.read/int64(registrations), used.written/int64(registrations)),
 		})
 	}
@@ -124,9 +124,9 @@ func (b *bench) memory(nodes cluster, before []usage, registrations int) error {
 		live = append(live, heap/int64(registrations))
 	}
 	b.report.add(row{
-		Group: "million", What: "bytes of memory per registration, resident: follower with the nsqds, leader, other follower",
+		Group: "million", What: "Resident memory per registration, in bytes: follower connected to the nsqds, leader, other follower",
 		Ours: fmt.Sprintf("%d, %d, %d (live heap %d, %d, %d)", resident[0], resident[1], resident[2], live[0], live[1], live[2]),
-		Peer: fmt.Sprintf("stock %d (live heap %d)", resident[3], live[3]),
+		Peer: fmt.Sprintf("upstream %d (live heap %d)", resident[3], live[3]),
 		Goal: "≤ 300", Verdict: verdict(max(resident[0], resident[1], resident[2]) <= 300),
 	})
 	return nil
@@ -171,7 +171,7 @@ func (b *bench) restart(c cluster, one *node, registrations int) error {
 			}
 		}
 		for _, n := range nodes {
-			err := eventually(n.id+" answers as before", func() error {
+			err := eventually(n.id+" returns the same lookup result as before", func() error {
 				if err := n.Alive(); err != nil {
 					return err
 				}
@@ -180,7 +180,7 @@ func (b *bench) restart(c cluster, one *node, registrations int) error {
 					return err
 				}
 				if !bytes.Equal(a.body, want.body) {
-					return fmt.Errorf("%s answers %s", n.id, a.body)
+					return fmt.Errorf("%s returned %s", n.id, a.body)
 				}
 				return nil
 			})
@@ -193,7 +193,7 @@ func (b *bench) restart(c cluster, one *node, registrations int) error {
 	for _, down := range []struct {
 		what  string
 		nodes cluster
-	}{{"a follower, the others being up", cluster{one}}, {"all three at once", c}} {
+	}{{"one follower", cluster{one}}, {"all three members", c}} {
 		var took samples
 		for range restarts {
 			d, err := bring(down.nodes)
@@ -206,7 +206,7 @@ func (b *bench) restart(c cluster, one *node, registrations int) error {
 			}
 		}
 		b.report.add(row{
-			Group: "million", What: fmt.Sprintf("restart with %d registrations after kill -9: %s, to the first right /lookup", registrations, down.what),
+			Group: "million", What: fmt.Sprintf("Restart with %d registrations after kill -9, %s: time to the first correct lookup", registrations, down.what),
 			Ours: fmt.Sprintf("median %s, max %s", short(took.quantile(.5)), short(took.quantile(1))),
 			Goal: "≤ 2 s", Verdict: verdict(took.quantile(.5) <= 2*time.Second), Note: disk,
 		})

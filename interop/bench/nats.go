@@ -21,7 +21,7 @@ import (
 )
 
 // natsNote is where the promises differ.
-const natsNote = "JetStream acknowledges each message, nsqd an MPUB as a whole; neither syncs first as it comes"
+const natsNote = "JetStream acknowledges each message and nsqd each batch; by default, neither syncs before acknowledging"
 
 // A connection publishes to a topic or stream "t", or takes messages from it, through the
 // client library of its project.
@@ -58,22 +58,22 @@ func (b *bench) besideJetStream(group string, storages []storage, replicas int, 
 	if err := host.Build(".", server, "github.com/nats-io/nats-server/v2"); err != nil {
 		return fmt.Errorf("build nats-server: %w", err)
 	}
-	sides := [2]side{{"our-nsqd", b.nsqdBinary}, {"JetStream-server", server}}
+	sides := [2]side{{"nsqraft-nsqd", b.nsqdBinary}, {"JetStream-server", server}}
 	for _, where := range storages {
 		for _, load := range []struct {
 			what             string
 			batch, producers int
 			consumers        int
 		}{
-			{"publish 200 × 200 B at a time", batchSize, 1, 0},
-			{"publish 200 × 200 B at a time", batchSize, 8, 0},
-			{"publish 200 B, one by one", 1, 1, 0},
-			{"publish 200 B, one by one", 1, 16, 0},
-			{"publish 200 × 200 B at a time, and finish all", batchSize, 1, 1},
+			{"Batches of 200 × 200 B", batchSize, 1, 0},
+			{"Batches of 200 × 200 B", batchSize, 8, 0},
+			{"Single publishes of 200 B", 1, 1, 0},
+			{"Single publishes of 200 B", 1, 16, 0},
+			{"Batches of 200 × 200 B, finished by one consumer", batchSize, 1, 1},
 		} {
 			err := b.duel(duel{
 				group: group, sides: sides, turns: 2, note: note,
-				what: fmt.Sprintf("%s, %s, %d producers", load.what, where.name, load.producers), goal: 1,
+				what: fmt.Sprintf("%s, %s, %d publishers", load.what, where.name, load.producers), goal: 1,
 				measure: func(s side) (float64, error) {
 					if s == sides[0] {
 						d, err := start(where.flag)

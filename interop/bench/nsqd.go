@@ -79,7 +79,7 @@ func (d *nsqd) answer() (string, error) {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > 64<<10 {
-		return "", fmt.Errorf("an answer of %d bytes", n)
+		return "", fmt.Errorf("response of %d bytes is too large", n)
 	}
 	text := make([]byte, n)
 	_, err := io.ReadFull(d.r, text)

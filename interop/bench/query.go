@@ -103,7 +103,7 @@ func skipAnswer(r *bufio.Reader) error {
 		return err
 	}
 	if !bytes.HasPrefix(line, []byte("HTTP/1.1 200 ")) {
-		return fmt.Errorf("answered with %q", line)
+		return fmt.Errorf("unexpected status line %q", line)
 	}
 	length, chunked := 0, false
 	for {

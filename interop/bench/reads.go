@@ -53,11 +53,11 @@ func measureReads(b *bench) error {
 	const what = "`/nodes`, 200 nsqds × 100 topics, 4 clients"
 	overBare, overStock := measured[0].over(measured[1]), measured[0].over(measured[2])
 	b.report.add(row{
-		Group: "lookup", What: what, Ours: measured[0].String(), Peer: "stock " + measured[2].String(),
+		Group: "lookup", What: what, Ours: measured[0].String(), Peer: "upstream " + measured[2].String(),
 		Ratio: overStock.ratioText(), Goal: "≥ 100", Verdict: verdict(overStock.median() >= 100),
 	}, row{
 		Group: "lookup", What: what, Ours: measured[0].String(), Peer: "bare handler " + measured[1].String(),
-		Ratio: overBare.ratioText(), Note: "what a Go server can do at most with an answer of this size",
+		Ratio: overBare.ratioText(), Note: "the upper bound for a Go server with a response of this size",
 	})
 	return nil
 }
@@ -102,7 +102,7 @@ func (b *bench) lookups(ours, stock *node, registry, group, target string) error
 		Group: group, What: what, Ours: measured[0].String(), Peer: "bare handler " + measured[1].String(),
 		Ratio: overBare.ratioText(), Goal: "≥ 0.9", Verdict: verdict(overBare.median() >= 0.9),
 	}, row{
-		Group: group, What: what, Ours: measured[0].String(), Peer: "stock " + measured[2].String(),
+		Group: group, What: what, Ours: measured[0].String(), Peer: "upstream " + measured[2].String(),
 		Ratio: overStock.ratioText(),
 	})
 	return nil

@@ -90,10 +90,10 @@ func nonEmpty(texts ...string) []string {
 
 func (r *report) markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Bench of %s\n\n", r.Begun.Format("2006-01-02 15:04 UTC"))
-	fmt.Fprintf(&b, "%s. %s. Load average along the way: %s.\n\n", r.Machine, r.Sync, strings.Join(r.Load, " "))
-	b.WriteString("A ratio is ours divided by the peer's, the median of several turns, with its range.\n\n")
-	b.WriteString("| what | ours | peer | ratio | goal | | |\n|---|---|---|---|---|---|---|\n")
+	fmt.Fprintf(&b, "# Benchmark results, %s\n\n", r.Begun.Format("2006-01-02 15:04 UTC"))
+	fmt.Fprintf(&b, "%s. %s. Load average during the run: %s.\n\n", r.Machine, r.Sync, strings.Join(r.Load, " "))
+	b.WriteString("A ratio is nsqraft's result divided by the comparison. It is the median of several runs, followed by the range.\n\n")
+	b.WriteString("| Case | nsqraft | Comparison | Ratio | Goal | Result | Note |\n|---|---|---|---|---|---|---|\n")
 	for _, row := range r.Rows {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n",
 			row.What, row.Ours, row.Peer, row.Ratio, row.Goal, row.Verdict, strings.ReplaceAll(row.Note, "\n", " "))

@@ -46,9 +46,9 @@ func (b *bench) tenfold(t tenfold) error {
 		}
 	}
 	b.report.add(row{
-		Group: "growth", What: fmt.Sprintf("%s: %d, %d, %d", t.what, t.numbers[0], t.numbers[1], t.numbers[2]),
-		Ours: strings.Join(took[0], ", "), Peer: "stock " + strings.Join(took[1], ", "),
-		Goal: fmt.Sprintf("at most × %d for ten times as many", maxGrowth), Verdict: verdict(growth[0] <= maxGrowth),
+		Group: "growth", What: fmt.Sprintf("%s; N = %d, %d, %d", t.what, t.numbers[0], t.numbers[1], t.numbers[2]),
+		Ours: strings.Join(took[0], ", "), Peer: "upstream " + strings.Join(took[1], ", "),
+		Goal: fmt.Sprintf("at most %d × the cost for 10 × the size", maxGrowth), Verdict: verdict(growth[0] <= maxGrowth),
 	})
 	return nil
 }
@@ -61,13 +61,13 @@ func measureGrowth(b *bench) error {
 	errs := []error{measureDay(b)}
 	b.killAll()
 	for _, t := range []tenfold{
-		{what: "memory of messages of 200 B that wait", numbers: [3]int{10_000, 100_000, 1_000_000}, show: size, measure: func(s side, n int) (float64, error) { return b.waiting(s, n, 1) }},
-		{what: "CPU of registrations in one member and one stock nsqlookupd", numbers: [3]int{10_000, 100_000, 1_000_000}, measure: b.registering},
-		{what: "CPU of 4,000 deferred messages that fall due, beside idle consumers", numbers: [3]int{30, 300, 3000}, measure: b.fallingDue},
-		{what: "200 consumers that come and go, beside idle ones", numbers: [3]int{30, 300, 3000}, measure: b.comingAndGoing},
-		{what: "the first message after a restart with --sync-every=1, beside deferred ones", numbers: [3]int{10_000, 100_000, 1_000_000}, measure: b.behindDeferred},
-		{what: "100 new topics and a message in each with --sync-every=1, beside other topics", numbers: [3]int{100, 1000, 10_000}, measure: b.newTopics},
-		{what: "SIGTERM to the end, with topics that hold a message in memory", numbers: [3]int{50, 500, 5000}, measure: b.stopping},
+		{what: "Memory for N queued messages of 200 B", numbers: [3]int{10_000, 100_000, 1_000_000}, show: size, measure: func(s side, n int) (float64, error) { return b.waiting(s, n, 1) }},
+		{what: "Member (or upstream nsqlookupd) CPU for N registrations", numbers: [3]int{10_000, 100_000, 1_000_000}, measure: b.registering},
+		{what: "CPU for 4,000 deferred messages with N idle consumers", numbers: [3]int{30, 300, 3000}, measure: b.fallingDue},
+		{what: "200 consumers connect and disconnect with N idle consumers", numbers: [3]int{30, 300, 3000}, measure: b.comingAndGoing},
+		{what: "Time to the first message after a restart with N deferred messages, --sync-every=1", numbers: [3]int{10_000, 100_000, 1_000_000}, measure: b.behindDeferred},
+		{what: "Creating 100 topics of one message each with N existing topics, --sync-every=1", numbers: [3]int{100, 1000, 10_000}, measure: b.newTopics},
+		{what: "Shutdown time with N non-empty topics", numbers: [3]int{50, 500, 5000}, measure: b.stopping},
 	} {
 		errs = append(errs, b.tenfold(t))
 		b.killAll()
@@ -124,9 +124,9 @@ func (b *bench) joining() error {
 		times, bytes = append(times, short(took)), append(bytes, mebibytes(read))
 	}
 	b.report.add(row{
-		Group: "growth", What: "a fourth node joins, 10000, 100000, 1000000 registrations: until it is ready, and what it reads",
+		Group: "growth", What: "A member joins with N registrations: time until ready, and bytes read; N = 10000, 100000, 1000000",
 		Ours: strings.Join(times, ", ") + "; " + strings.Join(bytes, ", "),
-		Goal: fmt.Sprintf("at most × %d for ten times as many", maxGrowth), Verdict: verdict(growth <= maxGrowth),
+		Goal: fmt.Sprintf("at most %d × the cost for 10 × the size", maxGrowth), Verdict: verdict(growth <= maxGrowth),
 	})
 	return nil
 }
@@ -149,7 +149,7 @@ func (b *bench) join(registrations int) (took time.Duration, read int64, err err
 	if err := b.startNode(n, "--join="+c[0].raft); err != nil {
 		return 0, 0, err
 	}
-	err = eventually("the new node is ready", func() error { return wantOK(get(n.http, "/readyz")) })
+	err = eventually("the new member is ready", func() error { return wantOK(get(n.http, "/readyz")) })
 	took = time.Since(begun)
 	if err != nil {
 		return 0, 0, err
@@ -202,9 +202,9 @@ func (b *bench) fallingDue(s side, consumers int) (float64, error) {
 	if err := deferAll(d.tcp, messages, func(i int) int { return 200 + i/4 }); err != nil { // 4 a millisecond
 		return 0, err
 	}
-	err = eventually("all have come", func() error {
+	err = eventually("all messages are delivered", func() error {
 		if n := got.Load(); n < messages {
-			return fmt.Errorf("%d have", n)
+			return fmt.Errorf("%d delivered so far", n)
 		}
 		return nil
 	})

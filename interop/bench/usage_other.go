@@ -9,7 +9,7 @@ import (
 )
 
 func usageOf(p *host.Process) (usage, error) {
-	return usage{}, errors.New("what a process uses is known on Linux only")
+	return usage{}, errors.New("measuring process resource usage requires Linux")
 }
 
 func loadAverage() string { return "unknown" }

@@ -70,7 +70,7 @@ func (c *v2Client) next() (kind uint32, err error) {
 	size := int(binary.BigEndian.Uint32(head))
 	kind = binary.BigEndian.Uint32(head[4:])
 	if size < 4 || size > 8<<20 {
-		return 0, fmt.Errorf("a frame of %d bytes", size)
+		return 0, fmt.Errorf("invalid frame size of %d bytes", size)
 	}
 	c.r.Discard(8)
 	if size -= 4; cap(c.body) < size {
@@ -126,7 +126,7 @@ func (c *v2Client) consume(seen func(body []byte) bool) error {
 			out = append(out, "NOP\n"...)
 		case frameMessage:
 			if len(c.body) < 26 {
-				return fmt.Errorf("a message of %d bytes", len(c.body))
+				return fmt.Errorf("message of %d bytes is too short", len(c.body))
 			}
 			out = append(out, "FIN "...)
 			out = append(out, c.body[10:26]...)

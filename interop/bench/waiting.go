@@ -14,7 +14,7 @@ func (b *bench) queued() error {
 	const messages = 1_000_000
 	for _, channels := range []int{1, 5} {
 		err := b.duel(duel{
-			what: fmt.Sprintf("memory (RSS) per queued message of 200 B, 1,000,000 of them in %d channels", channels), goal: notWorse, smaller: true, turns: 1,
+			what: fmt.Sprintf("Memory (RSS) per message of 200 B with a million queued, %d channels", channels), goal: notWorse, smaller: true, turns: 1,
 			show: func(r rates) string { return fmt.Sprintf("%.0f B", r.median()) },
 			measure: func(s side) (float64, error) {
 				bytes, err := b.waiting(s, messages, channels)
@@ -53,7 +53,7 @@ func (b *bench) waiting(s side, messages, channels int) (float64, error) {
 func (b *bench) collecting() error {
 	const messages = 1_000_000
 	return b.duel(duel{
-		what: "longest pause of the collector, 1,000,000 messages waiting, others published", goal: notWorse, smaller: true, turns: 1, show: milliseconds,
+		what: "Longest garbage collection pause with a million queued, while publishing", goal: notWorse, smaller: true, turns: 1, show: milliseconds,
 		measure: func(s side) (float64, error) {
 			d, err := b.startWithTopic(s, 1, inMemory)
 			if err != nil {
@@ -86,7 +86,7 @@ func (b *bench) idling() error {
 	const topics, channels = 1000, 3
 	var cpu [2]rates
 	err := b.duel(duel{
-		what: fmt.Sprintf("memory (RSS) of %d topics × %d channels, idle", topics, channels), goal: notWorse, smaller: true, turns: 1,
+		what: fmt.Sprintf("%d idle topics × %d channels: memory (RSS)", topics, channels), goal: notWorse, smaller: true, turns: 1,
 		show: func(r rates) string { return mebibytes(int64(r.median())) },
 		measure: func(s side) (float64, error) {
 			data := b.path(s.name + "-idle")
@@ -123,8 +123,8 @@ func (b *bench) idling() error {
 	percent := func(r rates) string { return fmt.Sprintf("%.1f %%", r.median()) }
 	ratio := cpu[0].over(cpu[1])
 	b.report.add(row{
-		Group: "nsqd", What: fmt.Sprintf("CPU of %d topics × %d channels, idle, of one core", topics, channels),
-		Ours: percent(cpu[0]), Peer: "stock " + percent(cpu[1]), Ratio: ratio.ratioText(), Goal: fmt.Sprintf("≤ %g", notWorse), Verdict: verdict(ratio.median() <= notWorse),
+		Group: "nsqd", What: fmt.Sprintf("%d idle topics × %d channels: CPU, as a share of one core", topics, channels),
+		Ours: percent(cpu[0]), Peer: "upstream " + percent(cpu[1]), Ratio: ratio.ratioText(), Goal: fmt.Sprintf("≤ %g", notWorse), Verdict: verdict(ratio.median() <= notWorse),
 	})
 	return nil
 }

@@ -52,29 +52,29 @@ func measureRegistrations(b *bench) error {
 		*registering
 		with string
 		goal float64
-	}{{one, "one node", 2}, {all, "all three", 0.8}} {
+	}{{one, "one member each", 2}, {all, "all three members", 0.8}} {
 		ratios := measured[k].over(measured[2])
 		b.report.add(row{
 			Group: "register",
-			What:  fmt.Sprintf("%d nsqds register %d channels each on three nodes, each nsqd with %s", b.nsqds, b.channels, side.with),
-			Ours:  measured[k].String(), Peer: "three stock lookupds, memory only, each nsqd with all three, " + measured[2].String(),
+			What:  fmt.Sprintf("%d nsqds register %d channels each, through %s", b.nsqds, b.channels, side.with),
+			Ours:  measured[k].String(), Peer: "three upstream nsqlookupds, in memory, each nsqd registering with all three, " + measured[2].String(),
 			Ratio: ratios.ratioText(), Goal: fmt.Sprintf("≥ %v", side.goal), Verdict: verdict(ratios.median() >= side.goal),
-			Note: fmt.Sprintf("%.1f commands to a log entry; CPU of all nodes for one channel of one nsqd: %s, peer %s; commands not answered within 1 s and tried again: %d, peer %d",
+			Note: fmt.Sprintf("%.1f commands per log entry; total CPU per channel and nsqd: %s, upstream %s; commands retried after the 1 s timeout: %d, upstream %d",
 				float64(side.turn*b.nsqds*b.channels*len(side.sets[0]))/side.entries, short(side.each()), short(peer.each()), side.failed.Load(), peer.failed.Load()),
 		})
 	}
 	if etcd == nil {
-		b.report.add(row{Group: "register", What: "the same beside etcd", Goal: "≥ 4", Verdict: "not measured", Note: "etcd is not installed"})
+		b.report.add(row{Group: "register", What: "The same, compared with etcd", Goal: "≥ 4", Verdict: "not measured", Note: "etcd is not installed"})
 		return nil
 	}
-	for k, with := range []string{"as many clients put as many keys, each over a connection of its own", "the same clients share one connection to each member"} {
+	for k, with := range []string{"a connection per client", "a connection per member"} {
 		ratios := measured[0].over(measured[3+k])
 		b.report.add(row{
 			Group: "register",
-			What:  fmt.Sprintf("%d nsqds register %d channels each, each nsqd with one node, beside etcd: %s", b.nsqds, b.channels, with),
+			What:  fmt.Sprintf("%d nsqds register %d channels each, through one member each, compared with the same number of etcd puts over %s", b.nsqds, b.channels, with),
 			Ours:  measured[0].String(), Peer: "three etcd members, " + measured[3+k].String(),
 			Ratio: ratios.ratioText(), Goal: "≥ 4", Verdict: verdict(ratios.median() >= 4),
-			Note: fmt.Sprintf("CPU of all nodes for one channel of one nsqd: %s, of all members for one key: %s", short(one.each()), short(puts[k].each())),
+			Note: fmt.Sprintf("total CPU per channel and nsqd: %s; total etcd CPU per key: %s", short(one.each()), short(puts[k].each())),
 		})
 	}
 	return nil
@@ -188,8 +188,8 @@ func measureLatency(b *bench) error {
 	for k, through := range []string{"the leader", "a follower"} {
 		p50, p99 := took[k].quantile(.5), took[k].quantile(.99)
 		b.report.add(row{
-			Group: "latency", What: fmt.Sprintf("one REGISTER at a time through %s, %d", through, latencyCommands),
-			Ours: took[k].String(), Peer: "stock " + took[2].String(),
+			Group: "latency", What: fmt.Sprintf("One REGISTER on an idle cluster, through %s, %d commands", through, latencyCommands),
+			Ours: took[k].String(), Peer: "upstream " + took[2].String(),
 			Ratio: fmt.Sprintf("%.1f at p50", float64(p50)/float64(took[2].quantile(.5))),
 			Goal:  "p50 ≤ 3 ms, p99 ≤ 10 ms", Verdict: verdict(p50 <= 3*time.Millisecond && p99 <= 10*time.Millisecond),
 		})
@@ -228,11 +228,11 @@ func measureStorm(b *bench) error {
 		return fmt.Sprintf("%d late, slowest %s; all listed after %s", late[side], short(slowest[side].quantile(1)), short(until[side].quantile(.5)))
 	}
 	b.report.add(row{
-		Group: "storm", What: fmt.Sprintf("%d nsqds × %d topics reconnect at once, 3 times; commands over 1 s", b.storm, stormTopics),
-		Ours: text(0), Peer: "three stock lookupds, each a third: " + text(1),
-		Ratio: fmt.Sprintf("%.1f in time until listed", float64(until[0].quantile(.5))/float64(until[1].quantile(.5))),
-		Goal:  "none late", Verdict: verdict(late[0] == 0),
-		Note: "each late command would make a stock nsqd disconnect and come back after up to 30 s; here it tries again at once",
+		Group: "storm", What: fmt.Sprintf("%d nsqds × %d topics reconnect at once, 3 runs; a command is late after 1 s", b.storm, stormTopics),
+		Ours: text(0), Peer: "three upstream nsqlookupds, each with a third of the nsqds: " + text(1),
+		Ratio: fmt.Sprintf("%.1f (time until all are listed)", float64(until[0].quantile(.5))/float64(until[1].quantile(.5))),
+		Goal:  "no late command", Verdict: verdict(late[0] == 0),
+		Note: "after a late command, an upstream nsqd disconnects and reconnects up to 30 s later; the simulated nsqds retry immediately",
 	})
 	return nil
 }
@@ -278,7 +278,7 @@ func (b *bench) reconnect(c cluster, apart bool) (storm, error) {
 			}
 			late.Add(1)
 			if time.Since(begun) > readyTimeout {
-				return fmt.Errorf("nsqd %d did not come back within %v: %w", i, readyTimeout, err)
+				return fmt.Errorf("nsqd %d did not reconnect within %v: %w", i, readyTimeout, err)
 			}
 		}
 	})
