@@ -1,24 +1,24 @@
-# Three nsqlookupds with one registry, two nsqds and nsqadmin, on one host: to try, and
-# to copy from. On three hosts it is one nsqlookupd each, with --raft-advertise and
-# --initial-cluster naming what the other hosts can reach, and an nsqd wherever there
-# are producers.
+# A cluster of three nsqlookupds, two nsqds and nsqadmin on one host, for evaluation and as
+# a template. To use three hosts, run one nsqlookupd on each, and set --raft-advertise and
+# --initial-cluster to addresses that the other hosts can reach. Run an nsqd on each host
+# that has publishers.
 #
 #   cd deploy/compose && docker compose up -d
 #   curl -d hello 'http://127.0.0.1:4151/pub?topic=greetings'
 #   curl 'http://127.0.0.1:4161/lookup?topic=greetings'
 #   nsqctl status
 #
-# The first time it builds the image, which takes minutes; deploy/docker/build.sh does so
-# with the Go of this machine, in less. nsqadmin is at http://127.0.0.1:4171, and everybody
-# who reaches it may do everything.
+# The first run builds the image, which takes minutes. deploy/docker/build.sh is faster,
+# because it uses the local Go toolchain. nsqadmin is at http://127.0.0.1:4171. It has no
+# authentication: every client that can reach it has full access.
 #
-# Each daemon announces its service's name, and listens at the port that is published.
-# Consumers in this network ask any nsqlookupd, as nsqlookupd1:4161, and are sent to
-# nsqd1:4150 or nsqd2:4250. So are those on this host, where the names have to be known:
+# Each daemon advertises its service name and listens on its published port. Consumers in
+# the Compose network query any nsqlookupd, such as nsqlookupd1:4161, which returns
+# nsqd1:4150 or nsqd2:4250. Consumers on this host get the same names and must resolve them:
 #
 #   echo 127.0.0.1 nsqlookupd1 nsqlookupd2 nsqlookupd3 nsqd1 nsqd2 | sudo tee -a /etc/hosts
 #
-# nsqctl finds the daemons without that.
+# nsqctl does not need this entry.
 x-any: &any
   image: ${NSQRAFT_IMAGE}
   pull_policy: never
@@ -33,12 +33,12 @@ x-nsqlookupd: &nsqlookupd
 
 x-nsqd: &nsqd
   <<: *any
-  # More than --drain-timeout: what is left after it still has to go to disk.
+  # Longer than --drain-timeout, because nsqd then writes the remaining messages to disk.
   stop_grace_period: 60s
 
-# Health is that the process runs: /livez. A node that has lost its quorum still
-# answers lookups, and an nsqd whose disk is full still delivers; a restart would take
-# that away and mend nothing.
+# The health checks use /livez, which only tests that the process is running. A member
+# without a quorum still serves lookups, and an nsqd with a full disk still delivers
+# messages. A restart would interrupt that service without fixing the problem.
 x-check: &check
   interval: 5s
   timeout: 4s
@@ -48,7 +48,7 @@ x-check: &check
 services:
   nsqlookupd1:
     <<: *nsqlookupd
-    build: # for all of them
+    build: # builds the image for all services
       context: ../..
       dockerfile: deploy/docker/Dockerfile
       args: { GO_IMAGE: "${GO_IMAGE}" }
@@ -106,7 +106,7 @@ services:
       - --lookupd-tcp-address=nsqlookupd1:${N1_TCP_PORT}
       - --lookupd-tcp-address=nsqlookupd2:${N2_TCP_PORT}
       - --lookupd-tcp-address=nsqlookupd3:${N3_TCP_PORT}
-      # A message is on disk before its publisher is answered; slower than without.
+      # Sync each message to disk before acknowledging it. This reduces throughput.
       - --sync-every=1
       - --sigterm-mode=drain
       - --drain-timeout=30s
@@ -125,7 +125,7 @@ services:
       - --lookupd-tcp-address=nsqlookupd1:${N1_TCP_PORT}
       - --lookupd-tcp-address=nsqlookupd2:${N2_TCP_PORT}
       - --lookupd-tcp-address=nsqlookupd3:${N3_TCP_PORT}
-      # A message is on disk before its publisher is answered; slower than without.
+      # Sync each message to disk before acknowledging it. This reduces throughput.
       - --sync-every=1
       - --sigterm-mode=drain
       - --drain-timeout=30s

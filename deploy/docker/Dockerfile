@@ -1,5 +1,5 @@
-# The image of a checkout, for who has Docker and no Go: compose.yaml has it built.
-# build.sh makes the same with the Go of this machine.
+# Builds the image from a checkout without a local Go toolchain. compose.yaml uses this file.
+# build.sh builds an equivalent image with the local toolchain.
 ARG GO_IMAGE=golang:1.26
 FROM ${GO_IMAGE} AS build
 WORKDIR /src
@@ -9,7 +9,7 @@ RUN deploy/docker/root.sh /programs /image && mkdir -p /folders/data /folders/tm
 
 FROM scratch
 COPY --from=build /image /
-# Folders that the programs write to. A named volume takes the owner of the folder that it is
+# Writable directories. A named volume inherits the owner of the directory that it is
 # first mounted on.
 COPY --from=build --chown=65532:65532 /folders /
 ENV PATH=/usr/local/bin:/bin ZONEINFO=/etc/zoneinfo.zip

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the image and hands it to Docker: deploy/docker/build.sh [name:tag], nsqraft:latest if
-# none is given. The target is Linux on this machine's architecture, or GOARCH if that is set.
+# build.sh [NAME:TAG] builds the image and loads it into Docker. The default name is
+# nsqraft:latest. The target is Linux on this machine's architecture, or GOARCH if that is set.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)

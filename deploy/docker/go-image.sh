@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# go-image.sh NAME: an image of this machine's Go, to build in where none can be pulled:
-# GO_IMAGE=NAME docker compose up. It has the modules that are needed, and what this machine
-# has compiled of them.
+# go-image.sh NAME creates a build image from the local Go toolchain, for hosts that cannot
+# pull one. Use it with: GO_IMAGE=NAME docker compose up. The image includes the required
+# modules and their entries in the local build cache.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$(mktemp -d)
@@ -11,14 +11,14 @@ goroot=$(go env GOROOT) cache=$(go env GOCACHE)
 
 GOPROXY="file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)" GOMODCACHE=$root/go/pkg/mod GOFLAGS=-modcacherw go mod download
 
-# A package in Go's cache is HASH-d, and a file ...-a that names it.
+# Go's build cache stores a package as a file HASH-d and an index file *-a that refers to it.
 compiled=$(CGO_ENABLED=0 go list -trimpath -export -deps -f '{{.Export}}' ./cmd/... | sed -n 's|.*/\(.*\)-d$|\1|p')
 {
     sed 's|^\(..\).*|\1/&-d|' <<<"$compiled"
     cd "$cache" && grep -rlF -f <(echo "$compiled") --include='*-a' .
 } | tar -C "$cache" -c -T - | tar -C "$root/cache" -x
 
-# What root.sh calls, with the libraries of it.
+# The tools that root.sh runs, with their shared libraries.
 for tool in sh basename cp ln mkdir; do
     command -v $tool
     ldd "$(command -v $tool)" | grep -o '/[^ ]*'

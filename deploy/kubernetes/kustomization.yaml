@@ -1,9 +1,9 @@
-# Three nsqlookupds with one registry, nsqds and nsqadmin: docs/kubernetes.md.
+# A cluster of three nsqlookupds, with nsqds and nsqadmin. See docs/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: nsq
 images:
-  - name: nsqraft # where your nodes get it from, and which version
+  - name: nsqraft # set newName and newTag to an image that your nodes can pull
     newName: nsqraft
     newTag: latest
 replicas:
@@ -14,4 +14,4 @@ resources:
   - nsqd.yaml
   - nsqadmin.yaml
   - network.yaml
-# components: [copies] # each message on two nsqds
+# components: [copies] # message replication: stores each message on two nsqds

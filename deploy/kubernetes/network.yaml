@@ -1,4 +1,4 @@
-# The port between members trusts whoever reaches it; the others are for everybody.
+# The Raft port (4162) is unauthenticated, so only members may reach it. The other ports are open.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

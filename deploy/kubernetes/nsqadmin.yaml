@@ -1,4 +1,4 @@
-# Whoever reaches it may do everything: docs/nsqadmin.md has users and roles.
+# Every client that can reach nsqadmin has full access. See docs/nsqadmin.md for users and roles.
 apiVersion: v1
 kind: Service
 metadata:

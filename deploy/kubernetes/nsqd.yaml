@@ -1,5 +1,5 @@
-# The names of the nsqds, to which consumers are sent: nsqd-0.nsqd.nsq.svc and so on. One whose
-# disk is full takes no messages, and still delivers.
+# Provides the DNS names that consumers connect to, such as nsqd-0.nsqd.nsq.svc. It includes
+# unready pods, because an nsqd with a full disk rejects publishes but still delivers messages.
 apiVersion: v1
 kind: Service
 metadata:
@@ -12,7 +12,7 @@ spec:
     - {name: tcp, port: 4150}
     - {name: http, port: 4151}
 ---
-# For publishers: publish:4150 and http://publish:4151 are any nsqd that takes messages.
+# For publishers: publish:4150 and http://publish:4151 route to any nsqd that accepts messages.
 apiVersion: v1
 kind: Service
 metadata:
@@ -38,7 +38,7 @@ metadata:
   name: nsqd
 spec:
   serviceName: nsqd
-  podManagementPolicy: Parallel # they need nothing of each other
+  podManagementPolicy: Parallel # the nsqds do not depend on each other
   selector:
     matchLabels: {app: nsqd}
   template:
@@ -59,7 +59,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: nsqd}
-      terminationGracePeriodSeconds: 90 # preStop, --drain-timeout, and time to write
+      terminationGracePeriodSeconds: 90 # covers preStop, --drain-timeout and the final write to disk
       containers:
         - name: nsqd
           image: nsqraft
@@ -71,8 +71,8 @@ spec:
             - --lookupd-tcp-address=nsqlookupd-0.nsqlookupd:4160
             - --lookupd-tcp-address=nsqlookupd-1.nsqlookupd:4160
             - --lookupd-tcp-address=nsqlookupd-2.nsqlookupd:4160
-            - --sync-every=1 # on disk before the publisher is answered
-            - --sigterm-mode=drain # consumers finish what they have; what is left stays on disk
+            - --sync-every=1 # sync each message to disk before acknowledging it
+            - --sigterm-mode=drain # let consumers finish messages; the rest stay on disk
             - --drain-timeout=60s
           env:
             - name: POD_NAME
@@ -84,7 +84,7 @@ spec:
           ports:
             - {name: tcp, containerPort: 4150}
             - {name: http, containerPort: 4151}
-          startupProbe: # five minutes to read its files
+          startupProbe: # allows five minutes to load the data directory
             httpGet: {path: /livez, port: http}
             periodSeconds: 1
             failureThreshold: 300
@@ -92,12 +92,12 @@ spec:
             httpGet: {path: /livez, port: http}
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # it takes messages, also while no nsqlookupd is there
+          readinessProbe: # ready while nsqd accepts messages, even if no nsqlookupd is reachable
             httpGet: {path: /ping, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
-            preStop: # it takes messages until nobody is sent here any more, and drains then
+            preStop: # keep accepting messages until the Service stops routing here, then drain
               sleep: {seconds: 5}
           resources:
             requests: {cpu: 250m, memory: 256Mi}

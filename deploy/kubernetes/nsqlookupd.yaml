@@ -1,5 +1,5 @@
-# The names of the members: nsqlookupd-0.nsqlookupd and so on. They have to be there before a
-# member is ready, since members become ready together, and stay when there is no majority.
+# Provides the DNS names of the members, such as nsqlookupd-0.nsqlookupd. It includes unready
+# pods, because members must reach each other to become ready and to regain a quorum.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,7 +13,7 @@ spec:
     - {name: http, port: 4161}
     - {name: raft, port: 4162}
 ---
-# For whoever takes one address only: http://lookup:4161 is any member that is ready.
+# For clients that accept only one address: http://lookup:4161 routes to any ready member.
 apiVersion: v1
 kind: Service
 metadata:
@@ -39,7 +39,7 @@ metadata:
 spec:
   serviceName: nsqlookupd
   replicas: 3
-  podManagementPolicy: Parallel # the first is not ready before the others are there
+  podManagementPolicy: Parallel # the first member cannot become ready without the others
   selector:
     matchLabels: {app: nsqlookupd}
   template:
@@ -54,7 +54,7 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      topologySpreadConstraints: # a node that is lost takes one member with it
+      topologySpreadConstraints: # spread the members, so that losing a node loses only one
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
@@ -66,7 +66,7 @@ spec:
           image: nsqraft
           imagePullPolicy: IfNotPresent
           command: [/nsqlookupd]
-          args: # --node-id is the pod's name, if none is given
+          args: # --node-id defaults to the pod's name
             - --broadcast-address=$(POD_NAME).nsqlookupd
             - --data-path=/data
             - --initial-cluster=nsqlookupd-0=nsqlookupd-0.nsqlookupd:4162,nsqlookupd-1=nsqlookupd-1.nsqlookupd:4162,nsqlookupd-2=nsqlookupd-2.nsqlookupd:4162
@@ -78,20 +78,20 @@ spec:
             - {name: tcp, containerPort: 4160}
             - {name: http, containerPort: 4161}
             - {name: raft, containerPort: 4162}
-          startupProbe: # five minutes to read its log
+          startupProbe: # allows five minutes to load the Raft log
             httpGet: {path: /livez, port: http}
             periodSeconds: 1
             failureThreshold: 300
-          livenessProbe: # not /readyz: without a majority it still answers lookups, and a restart mends nothing
+          livenessProbe: # not /readyz: a member without a quorum still serves lookups, and a restart does not help
             httpGet: {path: /livez, port: http}
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # it votes and has caught up, so that the next one may restart
+          readinessProbe: # the member is a voter and has caught up, so the next member can restart
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
-            preStop: # until nobody is sent here any more
+            preStop: # keep serving until the Service stops routing here
               sleep: {seconds: 5}
           resources:
             requests: {cpu: 100m, memory: 128Mi}

@@ -1,4 +1,4 @@
-# The .deb and the .rpm; package.sh says what the variables are.
+# Defines the .deb and .rpm packages. package.sh sets the variables.
 name: nsqraft
 arch: ${ARCH}
 version: ${VERSION}
@@ -7,9 +7,9 @@ section: net
 priority: optional
 maintainer: The developers of nsqraft
 description: |
-  NSQ whose lookup service survives losing a machine.
-  nsqlookupd, nsqd, nsqadmin, nsqctl, nsqdrill and the utilities, with stock NSQ's
-  flags, ports, protocols and files.
+  NSQ with a replicated, fault-tolerant lookup service.
+  Includes nsqlookupd, nsqd, nsqadmin, nsqctl, nsqdrill and the utilities. Flags,
+  ports, protocols and file formats are compatible with upstream NSQ.
 license: MIT
 contents:
   - src: ${ROOT}/usr
@@ -32,4 +32,4 @@ scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh
 rpm:
-  buildhost: localhost # else the name of the machine that makes it
+  buildhost: localhost # the default, the build host's name, is not reproducible

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# package.sh FOLDER [GOOS/GOARCH...]: what a release consists of, with SHA256SUMS: an archive for
-# each target and, for linux, a .deb, an .rpm and an image for "docker load". The same
-# source makes the same bytes. It takes GNU tar.
+# package.sh DIR [GOOS/GOARCH...] builds the release files and SHA256SUMS in DIR: an archive for
+# each target and, for Linux, a .deb, an .rpm and an image for "docker load". The output is
+# reproducible. The script requires GNU tar.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 out=$(mkdir -p "$1" && cd "$1" && pwd)
@@ -11,7 +11,7 @@ shift
 VERSION=$(sed -n 's/^const Version = "\(.*\)"$/\1/p' internal/version/version.go)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || echo 0)}
 export VERSION SOURCE_DATE_EPOCH
-rm -f "$out"/nsqraft-"$VERSION"-* "$out/SHA256SUMS" # of another commit, or of a run that was cut short
+rm -f "$out"/nsqraft-"$VERSION"-* "$out/SHA256SUMS" # left by another commit or an interrupted run
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -27,7 +27,7 @@ for target; do
     mkdir "$ROOT"
     cp -a "$work/$target/$name" "$ROOT/usr"
     sed -i "s|/usr/local/bin/|/usr/bin/|" "$ROOT"/usr/lib/systemd/system/*.service
-    find "$ROOT" -exec touch --date="@$SOURCE_DATE_EPOCH" {} + # nfpm keeps the times of a tree
+    find "$ROOT" -exec touch --date="@$SOURCE_DATE_EPOCH" {} + # nfpm preserves modification times
     for kind in deb rpm; do
         GOOS='' GOARCH='' go tool -modfile=tools/go.mod nfpm package --config deploy/package/nfpm.yaml --packager $kind --target "$out/$name.$kind" >&2
     done

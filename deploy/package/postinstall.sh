@@ -1,6 +1,6 @@
 #!/bin/sh
-# After the .deb or the .rpm was installed. Nothing is started: each host says in
-# /etc/default first who it is.
+# Runs after the .deb or .rpm is installed. It starts no daemon, because the operator must
+# first configure the host in /etc/default.
 set -e
 if ! getent passwd nsq >/dev/null; then
     useradd --system --user-group --home-dir /nonexistent --no-create-home --shell /usr/sbin/nologin nsq

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Before the .deb ("remove") or the .rpm (0) is removed, and not when another version takes its
-# place: programs that are gone run no longer. Data and configuration stay.
+# Stops and disables the daemons before the .deb ("remove") or the .rpm (0) is removed.
+# It does nothing during an upgrade. Data and configuration are kept.
 set -e
 case $1 in
 remove | 0)

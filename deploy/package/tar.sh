@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# tar.sh FOLDER PATH...: a tar archive of those paths in the folder, on stdout. Of equal files
-# it is equal: they belong to root, and are as old as SOURCE_DATE_EPOCH.
+# tar.sh DIR PATH... writes a reproducible tar archive of the paths in DIR to stdout. All files
+# have the owner OWNER (default: root) and the modification time SOURCE_DATE_EPOCH.
 set -euo pipefail
 folder=$1
 shift

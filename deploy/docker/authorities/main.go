@@ -1,5 +1,5 @@
-// Authorities prints the certificate authorities that Mozilla trusts, as the images have them: the
-// same wherever those are built.
+// Authorities prints Mozilla's root CA certificates in PEM format. The container images use
+// this bundle, so that their trust store does not depend on the build host.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 
 func main() {
 	if err := write(os.Stdout); err != nil {
-		log.Fatalf("print the authorities: %v", err)
+		log.Fatalf("print CA certificates: %v", err)
 	}
 }
 

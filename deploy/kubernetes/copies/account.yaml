@@ -1,4 +1,4 @@
-# Lets an nsqd that ends see whether there are to be fewer.
+# Lets a terminating nsqd pod read its StatefulSet, to distinguish a scale-down from a restart.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,5 +1,6 @@
-# Has each message on two nsqds, for volumes that go with their node, and for fewer nsqds without
-# waiting for their volumes. docs/copies.md says what it costs.
+# Enables message replication, which stores each message on two nsqds. Use it if volumes are lost
+# with their node, or to scale down without leaving messages on unused volumes.
+# docs/copies.md describes the costs.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -8,7 +9,7 @@ patches:
   - target: {kind: StatefulSet, name: nsqd}
     patch: |-
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --copies=2}
-      - op: replace # one that is scaled in hands over what it has; one that restarts comes back to its volume
+      - op: replace # on scale-down, hand the messages to another nsqd; on restart, keep them on the volume
         path: /spec/template/spec/containers/0/lifecycle/preStop
         value:
           exec:
