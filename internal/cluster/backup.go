@@ -60,8 +60,8 @@ const (
 
 // Errors of ReadBackup and of the reader that it returns.
 var (
-	ErrNoBackup      = errors.New("this is no backup of nsqlookupd")
-	ErrBackupDamaged = errors.New("the backup is cut off or damaged: its checksum does not match")
+	ErrNoBackup      = errors.New("the file is not an nsqlookupd backup")
+	ErrBackupDamaged = errors.New("the backup is truncated or corrupt: its checksum does not match")
 	ErrBackupLater   = errors.New("the backup was written by a later version of nsqlookupd")
 )
 
@@ -95,7 +95,7 @@ func ReadBackup(r io.Reader) (about *Backup, state io.Reader, err error) {
 	}
 	version, digits, _ := strings.Cut(rest, " ")
 	if n, notANumber := strconv.Atoi(version); notANumber == nil && n > backupVersion {
-		return nil, nil, fmt.Errorf("%w: its format is %d, this one reads %d", ErrBackupLater, n, backupVersion)
+		return nil, nil, fmt.Errorf("%w: its format version is %d, but this program supports version %d", ErrBackupLater, n, backupVersion)
 	}
 	want, notHex := hex.DecodeString(digits)
 	if err != nil || notHex != nil || version != strconv.Itoa(backupVersion) || len(want) != sha256.Size {

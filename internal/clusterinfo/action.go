@@ -50,7 +50,7 @@ func (t Targets) each(lookupd, nsqd func(address string) error) []Result {
 // that who asks may not do it. Nsqds have no roles: they would do it for everybody.
 func (t Targets) onNSQDs(asked []Result, do func(address string) error) []Result {
 	if i := slices.IndexFunc(asked, denied); i >= 0 {
-		err := fmt.Errorf("was not asked, because nsqlookupd %s denies it", asked[i].Address)
+		err := fmt.Errorf("skipped because nsqlookupd %s denied the action", asked[i].Address)
 		do = func(string) error { return err }
 	}
 	return onEach("nsqd", t.NSQDs, do)
@@ -136,7 +136,7 @@ func (c *Client) CreateTopic(ctx context.Context, t Targets, topic string) []Res
 // CreateChannel creates topic and channel.
 func (c *Client) CreateChannel(ctx context.Context, t Targets, topic, channel string) []Result {
 	if channel == "" {
-		err := errors.New("a channel needs a name")
+		err := errors.New("a channel name is required")
 		return t.each(func(string) error { return err }, func(string) error { return err })
 	}
 	create := func(address string) error { return c.change(ctx, address, object{topic, channel}, "create") }
@@ -163,7 +163,7 @@ func (c *Client) DeleteTopic(ctx context.Context, t Targets, topic string) []Res
 func (c *Client) DeleteChannel(ctx context.Context, t Targets, topic, channel string) []Result {
 	remove := func(address string) error {
 		if channel == "" { // that would be the topic
-			return errors.New("a channel has a name")
+			return errors.New("a channel name is required")
 		}
 		return c.delete(ctx, address, object{topic, channel})
 	}

@@ -94,8 +94,8 @@ func TestWhatAnNSQLookupdDeniesIsDoneNowhere(t *testing.T) {
 				results := act(newClient(), Targets{[]string{lookupd}, []string{serve(t, nsqd)}})
 				equal(t, "nsqd", nsqd.requests(), "")
 				equal(t, "failures", failures(results), []string{
-					"nsqlookupd: answers " + status + " FORBIDDEN: x is viewer",
-					"nsqd: was not asked, because nsqlookupd " + lookupd + " denies it",
+					"nsqlookupd: returned " + status + " FORBIDDEN: x is viewer",
+					"nsqd: skipped because nsqlookupd " + lookupd + " denied the action",
 				})
 			})
 		}

@@ -55,7 +55,7 @@ func (q *question) take(resp *http.Response, t *turn) error {
 }
 
 // errTooLong ends the reading of an answer beyond its limit.
-var errTooLong = errors.New("the answer is too long")
+var errTooLong = errors.New("the response is too large")
 
 // A bounded reader gives errTooLong beyond its limits.
 type bounded struct {

@@ -93,7 +93,7 @@ type StatusError struct {
 	header http.Header
 }
 
-func (e *StatusError) Error() string { return fmt.Sprintf("answers %d %s", e.Status, e.Text) }
+func (e *StatusError) Error() string { return fmt.Sprintf("returned %d %s", e.Status, e.Text) }
 
 // Is says whether target is ErrUnknownOutcome and the answer that: 504 is of a daemon, or of
 // a proxy before it, that has waited in vain for what it passed on.
@@ -111,7 +111,7 @@ type PartialError struct {
 }
 
 func (e *PartialError) Error() string {
-	return fmt.Sprintf("%d of %d failed: %v", len(e.Errors), e.Asked, e.Errors[0])
+	return fmt.Sprintf("%d of %d requests failed: %v", len(e.Errors), e.Asked, e.Errors[0])
 }
 
 // Unwrap returns all errors.
@@ -123,7 +123,7 @@ type TotalError struct {
 }
 
 func (e *TotalError) Error() string {
-	return fmt.Sprintf("all %d failed: %v", len(e.Errors), e.Errors[0])
+	return fmt.Sprintf("all %d requests failed: %v", len(e.Errors), e.Errors[0])
 }
 
 // Unwrap returns all errors.
@@ -142,16 +142,16 @@ type WaitingError struct{ Why string }
 
 func (e *WaitingError) Error() string {
 	if e.Why == "" {
-		return "it belongs to no cluster yet"
+		return "it has not joined a cluster yet"
 	}
-	return "it belongs to no cluster yet: " + e.Why
+	return "it has not joined a cluster yet: " + e.Why
 }
 
 // Tries reports whether it knows the cluster that it is to join, and Why says what is in its way.
 func (e *WaitingError) Tries() bool { return e.Why != "" && !strings.HasPrefix(e.Why, "waiting ") }
 
 // ErrRemoved is why an nsqlookupd answers nothing that was removed from its cluster.
-var ErrRemoved = errors.New("it does not belong to its cluster any more")
+var ErrRemoved = errors.New("it was removed from its cluster")
 
 // ErrNotClustered is returned for an nsqlookupd that has no /cluster: stock's, or one
 // older than ours.
@@ -160,7 +160,7 @@ var ErrNotClustered = errors.New("this nsqlookupd is not part of a replicated cl
 // ErrUnknownOutcome is in the chain of the error of an action whose request was sent and
 // not answered, or answered 504: it may have been done, and may still be. Any other
 // error of an action means that it was not done.
-var ErrUnknownOutcome = errors.New("unknown outcome, it may still happen")
+var ErrUnknownOutcome = errors.New("unknown outcome (the action may still take effect)")
 
 // A said is what one daemon answered.
 type said[T any] struct {
@@ -257,9 +257,9 @@ func (c *Client) do(ctx context.Context, address string, q *question) error {
 	if err != nil && ctx.Err() == nil {
 		switch context.Cause(asked) {
 		case context.DeadlineExceeded:
-			err = fmt.Errorf("no answer within %v: %w", q.timeout, context.DeadlineExceeded)
+			err = fmt.Errorf("no response within %v: %w", q.timeout, context.DeadlineExceeded)
 		case errSilent:
-			err = fmt.Errorf("no answer within %v, to /ping neither: %w", c.patience, context.DeadlineExceeded)
+			err = fmt.Errorf("no response within %v, not even to /ping: %w", c.patience, context.DeadlineExceeded)
 		}
 	}
 	return q.outcome(err)
@@ -438,7 +438,7 @@ func parseAddress(address string) (*url.URL, error) {
 	case err != nil || base.Hostname() == "":
 		return nil, fmt.Errorf("address %q is neither host:port nor a URL", given)
 	case base.Scheme != "http" && base.Scheme != "https":
-		return nil, fmt.Errorf("address %q: only http and https are spoken", given)
+		return nil, fmt.Errorf("address %q: the scheme must be http or https", given)
 	}
 	base.Path, base.RawPath = strings.TrimRight(base.Path, "/"), ""
 	return base, nil

@@ -273,7 +273,7 @@ func TestEndlessAnswersEnd(t *testing.T) {
 	c = NewClient(Options{RequestTimeout: 50 * time.Millisecond})
 	for name, address := range map[string]string{"drip": serve(t, drip), "hanging": hanging(t)} {
 		_, err := c.Topics(t.Context(), []string{address})
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no answer within 50ms") {
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no response within 50ms") {
 			t.Errorf("%s: got %v, want how long it was waited for", name, err)
 		}
 	}

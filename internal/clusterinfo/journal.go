@@ -27,7 +27,7 @@ const (
 
 // ErrNoJournal is returned if no nsqlookupd keeps journal and notices: they are stock's, or
 // of a version before ours.
-var ErrNoJournal = errors.New("no nsqlookupd keeps a journal")
+var ErrNoJournal = errors.New("no nsqlookupd supports the audit log or silences")
 
 // A JournalEntry is one of the journal, a Notice says that somebody knows of a problem.
 type (

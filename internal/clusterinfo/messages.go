@@ -17,9 +17,9 @@ type Message = wire.Message
 var (
 	// ErrNoMessages is returned by an nsqd that does not show messages: stock's, or one of a
 	// version before ours.
-	ErrNoMessages = errors.New("this nsqd does not show the messages that wait on it")
+	ErrNoMessages = errors.New("this nsqd does not support listing queued messages")
 	// ErrNotAllowed is returned by an nsqd that shows them to others.
-	ErrNotAllowed = errors.New("this nsqd shows its messages only to hosts of its --allow-config-from-cidr")
+	ErrNotAllowed = errors.New("this nsqd allows access to queued messages only from addresses in its --allow-config-from-cidr")
 )
 
 // messagesLimit bounds an answer: 500 messages with 16 KiB of body each, as base64.

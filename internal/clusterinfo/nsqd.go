@@ -236,7 +236,7 @@ func decodeEach[T any](dec *json.Decoder, add func(*T)) error {
 		return err
 	}
 	if open != json.Delim('[') {
-		return fmt.Errorf("%v where an array should be", open)
+		return fmt.Errorf("expected an array, got %v", open)
 	}
 	for dec.More() {
 		var v *T
@@ -256,15 +256,15 @@ func delim(dec *json.Decoder, want json.Delim) error {
 		return invalid(err)
 	}
 	if got == nil {
-		return invalid(fmt.Errorf("null where %v should be", want))
+		return invalid(fmt.Errorf("expected %v, got null", want))
 	}
 	if got != want {
-		return invalid(fmt.Errorf("%v where %v should be", got, want))
+		return invalid(fmt.Errorf("expected %v, got %v", want, got))
 	}
 	return nil
 }
 
-var errInvalid = errors.New("invalid answer")
+var errInvalid = errors.New("invalid response")
 
 func invalid(err error) error {
 	if errors.Is(err, errInvalid) {

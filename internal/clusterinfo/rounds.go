@@ -256,7 +256,7 @@ func (p *Poller) askChannels(ctx context.Context, l *lookupdPoll) (channels map[
 	until := now.Add(min(p.opts.Interval, p.opts.Timeout) / 2)
 	answers, err := p.client.channelsOfAll(ctx, l.address, due[:min(len(due), channelsAtOnce)], until)
 	if err != nil {
-		p.log.Debug("read the channels of inactive topics", "err", err)
+		p.log.Debug("failed to read the channels of inactive topics", "err", err)
 	}
 	for topic, names := range answers {
 		known[topic] = channelsAnswer{names: names, read: true, at: now}

@@ -184,7 +184,7 @@ func TestStockIsPolled(t *testing.T) {
 		if n := len(failed); n < 5 || n > 35 {
 			t.Errorf("%d failures in 3 minutes, want pauses that grow to 10 s", n)
 		}
-		if err := <-failed; !strings.Contains(err.Error(), "all 2 failed") {
+		if err := <-failed; !strings.Contains(err.Error(), "all 2 requests failed") {
 			t.Errorf("got %v", err)
 		}
 		fake.lookupd("l2:1", "a,c")
