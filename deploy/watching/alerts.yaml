@@ -1,9 +1,11 @@
-# Prometheus alerts for nsqlookupd and nsqd. docs/watch.md says how to use them.
+# Prometheus alerts for nsqlookupd and nsqd. See docs/watch.md for the setup.
 #
-# They say what `nsqctl status` and nsqadmin say, with the same limits and the same advice:
-# the label severity is down (something does not work, or messages are out of reach), degraded
-# (it works, with less behind it) or note, and the label problem is nsqctl's name of it.
-# The jobs are called nsqlookupd and nsqd, or begin with that: one pair for each cluster.
+# The alerts report the same problems as `nsqctl status` and nsqadmin, with the same thresholds.
+# The label "severity" is down (a function is unavailable, or messages are unreachable),
+# degraded (the system works partially or with reduced redundancy) or note.
+# The label "problem" is the problem's kind in nsqctl's JSON output.
+# Job names must start with nsqlookupd and nsqd. Use one pair of jobs per cluster.
+# Silences set in nsqctl or nsqadmin do not affect these alerts; use Alertmanager.
 groups:
   - name: nsqlookupd
     rules:
@@ -12,8 +14,8 @@ groups:
         for: 1m
         labels: {severity: down, problem: no-lookupd}
         annotations:
-          summary: No nsqlookupd answers.
-          description: Start one.
+          summary: No nsqlookupd responds.
+          description: Start an nsqlookupd.
 
       - alert: NSQMajorityLost
         expr: |
@@ -22,10 +24,10 @@ groups:
         for: 1m
         labels: {severity: down, problem: no-leader}
         annotations:
-          summary: The majority of the nsqlookupds is lost.
+          summary: The nsqlookupd cluster has lost its quorum.
           description: >-
             Start {{ range query (printf "up{job=%q} == 0" $labels.job) }}{{ .Labels.instance }} {{ end }}again. If their disks are lost,
-            `nsqctl cluster recover` lets a survivor go on alone, which the others join with an empty --data-path.
+            run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path.
 
       - alert: NSQNoLeader
         expr: |
@@ -36,7 +38,7 @@ groups:
         annotations:
           summary: The nsqlookupds have no leader.
           description: >-
-            One is elected within seconds once they reach each other at their --raft-advertise. If it takes longer, their logs say why.
+            A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs.
 
       - alert: NSQLookupdDown
         expr: |
@@ -45,11 +47,11 @@ groups:
         for: 1m
         labels: {severity: degraded, problem: member-down}
         annotations:
-          summary: "1 member of the cluster does not answer: {{ $labels.instance }}."
+          summary: "1 member of the cluster does not respond: {{ $labels.instance }}."
           description: >-
-            Start {{ $labels.instance }} again. For one that is gone for good, start another with its --node-id, an empty --data-path and --join; if that waits, remove the old one with `nsqctl cluster remove`.
+            Start {{ $labels.instance }} again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`.
 
-      - alert: NSQNoneMayFail # though all answer, or Prometheus does not know of all
+      - alert: NSQNoneMayFail # no scrape fails, but a member is unhealthy or is not a scrape target
         expr: |
           max by (job) (nsqlookupd_raft_failure_tolerance) == 0
             and max by (job) (nsqlookupd_raft_voters) >= 3
@@ -57,8 +59,8 @@ groups:
         for: 1m
         labels: {severity: degraded, problem: no-tolerance}
         annotations:
-          summary: The cluster works, but none of its members may fail now.
-          description: "Some have not caught up, or are not well: see which. Most often that is over by itself."
+          summary: The cluster is available, but cannot tolerate a member failure.
+          description: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention."
 
       - alert: NSQElections
         expr: |
@@ -66,32 +68,32 @@ groups:
             > max by (job) (nsqlookupd_raft_voters)
         labels: {severity: degraded, problem: elections}
         annotations:
-          summary: The nsqlookupds elect a new leader again and again. {{ $value }} elections in 10m.
-          description: "Look for a slow disk, a link that loses packets, or a host without CPU time: the members' logs name the reason."
+          summary: The nsqlookupd cluster has frequent leader elections. {{ $value }} elections in 10m.
+          description: "Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections."
 
       - alert: NSQLookupdSlowDisk
         expr: histogram_quantile(0.99, rate(nsqlookupd_raft_fsync_duration_seconds_bucket[5m])) >= 0.5
         labels: {severity: degraded, problem: slow-disk}
         annotations:
           summary: The disk of member {{ $labels.instance }} is slow. An fsync takes {{ $value | humanizeDuration }} (p99).
-          description: Give its --data-path a disk of its own, or see what else uses it.
+          description: Move its --data-path to a dedicated disk, or check which other processes use the disk.
 
       - alert: NSQLookupdDataPathLost
         expr: nsqlookupd_data_path_lost == 1
         labels: {severity: degraded, problem: data-path-lost}
         annotations:
-          summary: The --data-path of nsqlookupd {{ $labels.instance }} was deleted or replaced while it runs. All that it holds is gone when it ends.
+          summary: The --data-path of nsqlookupd {{ $labels.instance }} was deleted or replaced while it was running. All of its data will be lost when it exits.
           description: >-
-            Start it again with an empty --data-path while other members run, which bring it up to date; if it has none, only what nsqds register comes back.
+            Restart it with an empty --data-path while the other members are running; they bring it up to date. If there are no other members, only the registrations of running nsqds are restored.
 
-      - alert: NSQLookupdDiskNearlyFull # ten times what it keeps is enough for it
+      - alert: NSQLookupdDiskNearlyFull # less than ten times its data size is free, and less than 1 GiB
         expr: |
           nsqlookupd_disk_free_bytes
             < clamp_max(10 * clamp_min(nsqlookupd_data_path_bytes, 10485760), 1073741824)
         labels: {severity: degraded, problem: little-disk}
         annotations: &little
-          summary: The disk of {{ $labels.job }} {{ $labels.instance }} is nearly full. {{ $value | humanize1024 }}B are left.
-          description: Make room on the disk of its --data-path.
+          summary: The disk of {{ $labels.job }} {{ $labels.instance }} is nearly full. {{ $value | humanize1024 }}B are free.
+          description: Free up space on the disk that holds its --data-path.
 
   - name: nsqd
     rules:
@@ -102,48 +104,48 @@ groups:
         for: 1m
         labels: {severity: down, problem: nsqd-gone}
         annotations:
-          summary: nsqd {{ $labels.instance }} is gone, with messages on it. {{ $value }} messages, by its last answer, cannot be delivered until it runs again on its --data-path. If it was killed, what it had in memory only is lost.
-          description: Start it; or, if it will not come back, say in nsqadmin, or with `nsqctl known`, that this is known.
+          summary: nsqd {{ $labels.instance }} is down and holds undelivered messages. {{ $value }} messages (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost.
+          description: Start it again to deliver its messages. If it is permanently lost, remove its scrape target from Prometheus, or silence this alert in Alertmanager.
 
-      - alert: NSQDSilent # and nothing waited on it, as far as is known
+      - alert: NSQDSilent # it held no messages when it was last scraped
         expr: |
           up{job=~"nsqd.*"} == 0
             unless on (job, instance) sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|in_flight|deferred)_messages"}[1d])) > 0
         for: 1m
         labels: {severity: degraded, problem: nsqd-silent}
         annotations:
-          summary: nsqd {{ $labels.instance }} does not answer.
-          description: Look at its process and its log.
+          summary: nsqd {{ $labels.instance }} does not respond.
+          description: Check its process and its log.
 
       - alert: NSQDIll
         expr: nsqd_healthy == 0
         labels: {severity: down, problem: nsqd-ill}
         annotations:
-          summary: nsqd {{ $labels.instance }} says that it is ill.
-          description: Most often it cannot write to its --data-path. Look at its disk and its log.
+          summary: nsqd {{ $labels.instance }} is unhealthy.
+          description: The usual cause is a failed write to its --data-path. Check its disk and its log.
 
       - alert: NSQDNotListed
         expr: nsqd_listed == 0
         for: 1m
         labels: {severity: degraded, problem: unregistered}
         annotations:
-          summary: nsqd {{ $labels.instance }} runs, but no nsqlookupd lists it. Consumers do not find it.
-          description: See its log, and whether its --lookupd-tcp-address names members of the cluster.
+          summary: nsqd {{ $labels.instance }} is running, but is not registered with any nsqlookupd. Consumers cannot discover it.
+          description: Check its log, and check that its --lookupd-tcp-address lists members of the cluster.
 
       - alert: NSQDConnectionsFull
         expr: nsqd_connections_full == 1
         labels: {severity: degraded, problem: nsqd-full}
         annotations:
-          summary: nsqd {{ $labels.instance }} takes no more connections.
-          description: Raise its --max-connections, or look who opens so many.
+          summary: nsqd {{ $labels.instance }} has reached its connection limit.
+          description: Raise its --max-connections, or find the clients that open so many connections.
 
-      - alert: NSQDNoCopies # after a start, or the loss of the other, they take a moment
+      - alert: NSQDNoCopies # replication needs time to catch up after a start or the loss of the replica
         expr: nsqd_copies_complete == 0
         for: 5m
         labels: {severity: degraded, problem: no-copies}
         annotations:
-          summary: nsqd {{ $labels.instance }} has messages of which there are no copies. It has --copies=2, and no other nsqd has all of them.
-          description: Start an nsqd on another host; if there is one, look at the log of this one.
+          summary: nsqd {{ $labels.instance }} has messages that are not replicated. It runs with --copies=2, but no replica has all of its messages.
+          description: Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary.
 
       - alert: NSQDDiskNearlyFull
         expr: nsqd_disk_free_bytes < 1073741824 >= 107374182.4
@@ -155,14 +157,14 @@ groups:
         labels: {severity: down, problem: little-disk}
         annotations: *little
 
-      - alert: NSQDDiskFills # within 12 hours, if it goes on as in the last 30 minutes
+      - alert: NSQDDiskFills # full within 12 hours at the rate of the last 30 minutes
         expr: |
           24 * (nsqd_disk_free_bytes offset 30m - nsqd_disk_free_bytes) > nsqd_disk_free_bytes >= 1073741824
             and nsqd_depth_messages > nsqd_depth_messages offset 30m
         labels: {severity: degraded, problem: disk-fills}
         annotations:
-          summary: The queues of nsqd {{ $labels.instance }} fill its disk.
-          description: Let consumers catch up, or give it more room.
+          summary: The queues of nsqd {{ $labels.instance }} are filling its disk.
+          description: Let consumers reduce the backlog, or add disk space.
 
   - name: nsq-channels
     rules:
@@ -173,8 +175,8 @@ groups:
         for: 2m
         labels: {severity: degraded, problem: no-channel}
         annotations:
-          summary: Topic {{ $labels.topic }} has messages and no channel. {{ $value }} messages wait.
-          description: Subscribe a consumer, which creates its channel. A channel that is created without one keeps them until it has one.
+          summary: Topic {{ $labels.topic }} has messages and no channel. {{ $value }} messages are queued.
+          description: Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.
 
       - alert: NSQChannelWithoutConsumer
         expr: |
@@ -184,8 +186,8 @@ groups:
         for: 2m
         labels: {severity: degraded, problem: no-consumer}
         annotations:
-          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has messages and no consumer. {{ $value }} messages waiting.
-          description: "Start a consumer, or delete the channel if nobody needs it: it takes a copy of every message."
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has messages and no consumer. {{ $value }} messages queued.
+          description: "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic."
 
       - alert: NSQConsumersElsewhere
         expr: |
@@ -196,28 +198,28 @@ groups:
         for: 2m
         labels: {severity: degraded, problem: consumers-elsewhere}
         annotations:
-          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has no consumer on nsqd {{ $labels.instance }}. {{ $value }} messages wait.
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has no consumer on nsqd {{ $labels.instance }}. {{ $value }} messages are queued.
           description: >-
-            Its consumers have had the time to find it. Have them ask the nsqlookupds that list it, if they are given nsqds or other nsqlookupds, and see whether they reach it at its --broadcast-address.
+            The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address.
 
-      - alert: NSQConsumersFail # ten a minute or more come back, and less is finished
+      - alert: NSQConsumersFail # at least 10 requeues per minute, and more requeues than finishes
         expr: |
           sum by (job, topic, channel) (60 * rate(nsqd_channel_requeues_total[5m])) >= 10
             > sum by (job, topic, channel) (60 * rate(nsqd_channel_finished_total[5m]))
         labels: {severity: degraded, problem: consumers-fail}
         annotations:
-          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} fail.
-          description: They give back what they get, and it comes again. Their log says why; more consumers do not help.
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are failing.
+          description: The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.
 
-      - alert: NSQTimeouts # ten a minute or more, and of all that is finished a tenth
+      - alert: NSQTimeouts # at least 10 timeouts per minute, and more than 10% of the finish rate
         expr: |
           sum by (job, topic, channel) (60 * rate(nsqd_channel_timeouts_total[5m])) >= 10
             > sum by (job, topic, channel) (60 * rate(nsqd_channel_finished_total[5m])) / 10
         labels: {severity: degraded, problem: time-outs}
         annotations:
-          summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} time out.
+          summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} are timing out.
           description: >-
-            The consumers hang, or take longer than their message time-out: look at their log, have them touch long messages, or raise msg_timeout.
+            The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.
 
       - alert: NSQConsumersTakeNothing
         expr: |
@@ -227,10 +229,10 @@ groups:
         for: 1m
         labels: {severity: degraded, problem: not-ready}
         annotations:
-          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} take nothing.
-          description: Most often they pause after failures, or wait for something themselves. Look at their log.
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are not ready to receive messages.
+          description: The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.
 
-      - alert: NSQChannelGrows # in 5 minutes by more than 100 messages and a tenth, and again
+      - alert: NSQChannelGrows # growth per 5 minutes stays above 100 messages and 10% of the depth
         expr: |
           sum by (job, topic, channel) (delta(nsqd_channel_depth_messages[5m])) > 100
             > sum by (job, topic, channel) (nsqd_channel_depth_messages) / 10
@@ -239,36 +241,36 @@ groups:
         for: 5m
         labels: {severity: degraded, problem: grows}
         annotations:
-          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} grows.
-          description: "Its consumers finish less than is published: add some, or raise their max in flight."
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has a growing backlog.
+          description: "Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting."
 
       - alert: NSQTopicPaused
         expr: max by (job, topic) (nsqd_topic_paused) == 1
         for: 1h
         labels: {severity: degraded, problem: topic-paused}
         annotations:
-          summary: Topic {{ $labels.topic }} is paused. It has been for over an hour.
-          description: If that is not meant to last, unpause it on its page in nsqadmin, or with `nsqctl topic unpause`.
+          summary: Topic {{ $labels.topic }} is paused. It has been paused for over an hour.
+          description: If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.
 
       - alert: NSQChannelPaused
         expr: max by (job, topic, channel) (nsqd_channel_paused) == 1
         for: 1h
         labels: {severity: degraded, problem: paused}
         annotations:
-          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} is paused. Its consumers have got nothing for over an hour.
-          description: If that is not meant to last, unpause it on its page in nsqadmin, or with `nsqctl channel unpause`.
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} is paused. Its consumers have received no messages for over an hour.
+          description: If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.
 
   - name: nsq-certificates
     rules:
-      - alert: NSQCertificateExpiresSoon # in 30 days
+      - alert: NSQCertificateExpiresSoon # within 30 days
         expr: |
           {__name__=~"nsq(d|lookupd|admin)_certificate_expiry_timestamp_seconds"} - time() < 30 * 86400 >= 7 * 86400
         labels: {severity: note, problem: certificate}
         annotations: &expires
           summary: A certificate of {{ $labels.job }} {{ $labels.instance }} expires soon.
-          description: Put a new one in its place, as from `nsqctl tls issue`, and reload with SIGHUP.
+          description: Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.
 
-      - alert: NSQCertificateExpires # in 7 days
+      - alert: NSQCertificateExpires # within 7 days
         expr: |
           {__name__=~"nsq(d|lookupd|admin)_certificate_expiry_timestamp_seconds"} - time() < 7 * 86400 > 0
         labels: {severity: degraded, problem: certificate}
@@ -280,4 +282,4 @@ groups:
         labels: {severity: down, problem: certificate}
         annotations:
           summary: A certificate of {{ $labels.job }} {{ $labels.instance }} has expired.
-          description: Put a new one in its place, as from `nsqctl tls issue`, and reload with SIGHUP.
+          description: Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.

@@ -12,15 +12,24 @@ import (
 )
 
 // The alerts for Prometheus are no second judge: each says what this one says in one of its
-// situations, and advises the same.
+// situations, and advises the same. The exception is how to silence a problem: a silence set in
+// nsqctl or nsqadmin does not affect an alert's expression.
 func TestAlertsSayTheSame(t *testing.T) {
 	text, err := os.ReadFile("testdata/situations.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	said := string(text)
+	const (
+		silenceAlert   = "remove its scrape target from Prometheus, or silence this alert in Alertmanager."
+		silenceProblem = "silence this problem in nsqadmin or with `nsqctl known`."
+	)
 	for name, a := range alerts(t) {
-		told := fmt.Sprintf(`(?m)^%s %s: %s( .*)?\n  -> %s$`, a.Labels["severity"], a.Labels["problem"], pattern(a.Annotations["summary"]), pattern(a.Annotations["description"]))
+		if strings.Contains(a.Annotations["description"], "nsqctl known") {
+			t.Errorf("%s advises nsqctl known, which cannot resolve an alert", name)
+		}
+		advice := strings.Replace(a.Annotations["description"], silenceAlert, silenceProblem, 1)
+		told := fmt.Sprintf(`(?m)^%s %s: %s( .*)?\n  -> %s$`, a.Labels["severity"], a.Labels["problem"], pattern(a.Annotations["summary"]), pattern(advice))
 		if !regexp.MustCompile(told).MatchString(said) {
 			t.Errorf("%s: in no situation it is said\n%s", name, told)
 		}

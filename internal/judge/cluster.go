@@ -28,11 +28,11 @@ func Answering(c *clusterinfo.Cluster) (n int) {
 func Tolerance(n int) string {
 	switch {
 	case n < 0:
-		return "the majority is lost"
+		return "the quorum is lost"
 	case n == 0:
-		return "none may fail"
+		return "no further failure can be tolerated"
 	}
-	return fmt.Sprintf("%d more may fail", n)
+	return phrase.Count(n, "more failure") + " can be tolerated"
 }
 
 // Slow says whether an fsync that takes so long is felt by who registers.
@@ -42,15 +42,15 @@ func Slow(fsync time.Duration) bool { return fsync >= slowFsync }
 func MemberState(m *clusterinfo.Member) State {
 	switch {
 	case m.Role == "unreachable":
-		return State{Degraded, false, "down", "it does not answer the others"}
+		return State{Degraded, false, "down", "it does not respond to the other members"}
 	case m.Role == "nonvoter":
-		return State{Degraded, false, "catching up", "it votes once it has what the others have"}
+		return State{Degraded, false, "catching up", "it becomes a voter when it has caught up with the leader"}
 	case m.Behind, m.Lag >= behindEntries:
-		return State{Degraded, false, "behind", fmt.Sprintf("its copy lacks %d entries of the log", m.Lag)}
+		return State{Degraded, false, "behind", fmt.Sprintf("it is %d log entries behind the leader", m.Lag)}
 	case !m.Ready:
 		return State{Degraded, false, "not ready", "it has not caught up since it was started"}
 	case !m.Healthy:
-		return State{Degraded, false, "no leader", "it answers, and follows no leader"}
+		return State{Degraded, false, "no leader", "it responds, but follows no leader"}
 	}
 	return diskState(m)
 }
@@ -89,8 +89,8 @@ func (l *look) members() {
 		return
 	case c.Role == "alone":
 		p := Problem{Kind: "not-replicated", Severity: Note,
-			What: "One nsqlookupd runs without a cluster.", Why: "What it knows ends with it.",
-			Do: "Three with --data-path and --initial-cluster survive the loss of one."}
+			What: "One nsqlookupd runs without a cluster.", Why: "Its registry is lost when it exits.",
+			Do: "To tolerate one failure, run three nsqlookupds with --data-path and --initial-cluster."}
 		if n := Standalone(l.view); n > 1 {
 			p.What = fmt.Sprintf("%d nsqlookupds run without a cluster.", n)
 			p.Why = "Each has its own registry, which is lost when it exits."
@@ -119,15 +119,15 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 	for _, id := range apart {
 		if led {
 			l.add(Problem{Kind: "member-down", Severity: Degraded, Lookupd: id,
-				What: fmt.Sprintf("Member %s runs, but the others do not reach it.", id), Why: "Everything goes on, and " + Tolerance(c.FailureTolerance) + ".",
-				Do: "They have to reach each other at their --raft-advertise: look for a firewall, or a link that is down."})
+				What: fmt.Sprintf("Member %s is running, but the other members cannot reach it.", id), Why: "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
+				Do: "Members must be able to reach each other at their --raft-advertise addresses. Check for a firewall or a failed network link."})
 		}
 	}
 	switch {
 	case !led && answer >= need:
 		l.add(Problem{Kind: "no-leader", Severity: Down,
-			What: "The nsqlookupds have no leader.", Why: fmt.Sprintf("%d of %d answer. %s", answer, c.Voters, l.waits()),
-			Do: "One is elected within seconds once they reach each other at their --raft-advertise. If it takes longer, their logs say why."})
+			What: "The nsqlookupds have no leader.", Why: fmt.Sprintf("%d of %d voters respond. %s", answer, c.Voters, l.waits()),
+			Do: "A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs."})
 		if len(missing) > 0 {
 			l.add(Problem{Kind: "member-down", Severity: Degraded, What: notAnswering(missing),
 				Why: "With more members running, an election depends less on a slow one.",
@@ -135,8 +135,8 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 		}
 	case !led:
 		l.add(Problem{Kind: "no-leader", Severity: Down,
-			What: "The majority of the nsqlookupds is lost.", Why: fmt.Sprintf("%d of %d answer, %d are needed. %s", answer, c.Voters, need, l.waits()),
-			Do: "Start " + phrase.List(missing) + " again. If " + phrase.Verb(len(missing), "its disk is", "their disks are") + " lost, `nsqctl cluster recover` lets a survivor go on alone, which the others join with an empty --data-path."})
+			What: "The nsqlookupd cluster has lost its quorum.", Why: fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, l.waits()),
+			Do: "Start " + phrase.List(missing) + " again. If " + phrase.Verb(len(missing), "its disk is", "their disks are") + " lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path."})
 	case len(missing) > 0:
 		var unheard time.Duration // the leader has not heard the first of them for so long
 		for _, m := range c.Members {
@@ -146,26 +146,26 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 		}
 		l.add(Problem{Kind: "member-down", Severity: Degraded, Since: l.ago(unheard),
 			What: notAnswering(missing),
-			Why:  "Everything goes on, and " + Tolerance(c.FailureTolerance) + ".",
+			Why:  "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
 			Do:   restartOrReplace(missing)})
 	case c.Voters == 1:
-		l.add(Problem{Kind: "one-voter", Severity: Note, What: "The cluster has one voter.", Why: "It may not fail.",
-			Do: "Two more nsqlookupds with --join make it survive the loss of one."})
+		l.add(Problem{Kind: "one-voter", Severity: Note, What: "The cluster has one voter.", Why: "It has no fault tolerance.",
+			Do: "To tolerate one failure, start two more nsqlookupds with --join."})
 	case c.Voters == 2 && c.Whole():
-		l.add(Problem{Kind: "two-voters", Severity: Degraded, What: "The cluster has two voters.", Why: "It works only while both run.",
-			Do: "Add a third with --join."})
+		l.add(Problem{Kind: "two-voters", Severity: Degraded, What: "The cluster has two voters.", Why: "It loses its quorum if either of them fails.",
+			Do: "Start a third nsqlookupd with --join."})
 	case c.FailureTolerance == 0 && apart == nil:
-		l.add(Problem{Kind: "no-tolerance", Severity: Degraded, What: "The cluster works, but none of its members may fail now.",
-			Do: "Some have not caught up, or are not well: see which. Most often that is over by itself."})
+		l.add(Problem{Kind: "no-tolerance", Severity: Degraded, What: "The cluster is available, but cannot tolerate a member failure.",
+			Do: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention."})
 	}
 }
 
 func notAnswering(missing []string) string {
-	return fmt.Sprintf("%s of the cluster %s not answer: %s.", phrase.Count(len(missing), "member"), phrase.Verb(len(missing), "does", "do"), phrase.List(missing))
+	return fmt.Sprintf("%s of the cluster %s not respond: %s.", phrase.Count(len(missing), "member"), phrase.Verb(len(missing), "does", "do"), phrase.List(missing))
 }
 
 func restartOrReplace(missing []string) string {
-	return "Start " + phrase.List(missing) + " again. For one that is gone for good, start another with its --node-id, an empty --data-path and --join; if that waits, remove the old one with `nsqctl cluster remove`."
+	return "Start " + phrase.List(missing) + " again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
 }
 
 // ago returns when that was; zero if d is not positive: that is not known.
@@ -195,10 +195,10 @@ func (l *look) waits() string {
 	old := ""
 	for _, u := range l.view.Lookupds {
 		if age := time.Duration(u.StaleMS) * time.Millisecond; u.State == clusterinfo.Up && age >= time.Second {
-			old = ", " + phrase.Span(age.Round(time.Second)) + " old"
+			old = ", which is " + phrase.Span(age.Round(time.Second)) + " old"
 		}
 	}
-	return "Lookups are answered from what is known" + old + "; registrations and changes wait."
+	return "Lookups are served from the stored registry" + old + "; registrations and changes require a quorum."
 }
 
 // missing returns the members that do not answer the others: those that are down, and apart
@@ -229,7 +229,7 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 	case st.Severity != Fine:
 		l.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
 			What: fmt.Sprintf("Member %s is not up to date.", m.ID), Why: sentence(st.Why),
-			Do: "It catches up by itself once it reaches the leader. If it does not, its log says why."})
+			Do: "The member catches up automatically once it can reach the leader. If it does not, check its log."})
 	}
 	disk := diskState(m)
 	if c.Leader == "" && (disk.Severity != Fine || m.SlowWriteMS > 0) {
@@ -240,13 +240,13 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 		l.add(Problem{Kind: "slow-disk", Severity: disk.Severity, Lookupd: m.ID,
 			What: fmt.Sprintf("The disk of member %s is slow.", m.ID),
 			Why:  sentence(disk.Why) + "Commits and elections wait for the disks of a quorum.",
-			Do:   "Give its --data-path a disk of its own, or see what else uses it."})
+			Do:   "Move its --data-path to a dedicated disk, or check which other processes use the disk."})
 	}
 	if skew := time.Duration(m.ClockSkewMS) * time.Millisecond; skew.Abs() > muchSkew {
 		l.add(Problem{Kind: "clock", Severity: Note, Lookupd: m.ID,
 			What: fmt.Sprintf("The clock of member %s is wrong.", m.ID),
-			Why:  fmt.Sprintf("It is %s off. The cluster does not depend on clocks; who compares logs does.", phrase.Span(skew.Abs())),
-			Do:   "Let NTP set the clocks."})
+			Why:  fmt.Sprintf("It is off by %s. This does not affect the cluster, but makes logs of different hosts hard to compare.", phrase.Span(skew.Abs())),
+			Do:   "Synchronize the clocks with NTP."})
 	}
 	little := int64(littleDisk)
 	if m.DataBytes > 0 {
@@ -262,13 +262,13 @@ func (l *look) disk(p Problem, of string, free, little int64) {
 	}
 	p.Kind, p.Severity = "little-disk", Degraded
 	p.What = fmt.Sprintf("The disk of %s is nearly full.", of)
-	p.Why = phrase.Size(free) + " are left. With a full disk it refuses what it cannot keep."
-	p.Do = "Make room on the disk of its --data-path."
+	p.Why = phrase.Size(free) + " are free. When the disk is full, writes are rejected."
+	p.Do = "Free up space on the disk that holds its --data-path."
 	if free < little/10 {
 		p.Severity = Down
 	}
 	if free < diskBlock {
-		p.What, p.Why = fmt.Sprintf("The disk of %s is full.", of), "It refuses what it cannot keep."
+		p.What, p.Why = fmt.Sprintf("The disk of %s is full.", of), "Writes that need disk space are rejected."
 	}
 	l.add(p)
 }
@@ -283,12 +283,12 @@ func (l *look) certificate(p Problem, of string, expires int64) {
 	}
 	p.Kind, p.Severity = "certificate", Note
 	p.What = fmt.Sprintf("A certificate of %s expires soon.", of)
-	p.Why = fmt.Sprintf("It is good until %s. Who checks it does not connect any more then.", at.Format("2006-01-02 15:04 MST"))
-	p.Do = "Put a new one in its place, as from `nsqctl tls issue`, and reload with SIGHUP."
+	p.Why = fmt.Sprintf("It is valid until %s. After that, clients that verify it cannot connect.", at.Format("2006-01-02 15:04 MST"))
+	p.Do = "Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it."
 	switch {
 	case left <= 0:
 		p.Severity, p.What = Down, fmt.Sprintf("A certificate of %s has expired.", of)
-		p.Why = fmt.Sprintf("It was good until %s. Who checks it does not connect.", at.Format("2006-01-02 15:04 MST"))
+		p.Why = fmt.Sprintf("It was valid until %s. Clients that verify it cannot connect.", at.Format("2006-01-02 15:04 MST"))
 	case left < certificateLate:
 		p.Severity = Degraded
 	}
@@ -316,9 +316,9 @@ func (l *look) elections(c *clusterinfo.Cluster) {
 	}
 	if n := len(reigns); n >= manyElections && n > len(c.Members) {
 		l.add(Problem{Kind: "elections", Severity: Degraded,
-			What: "The nsqlookupds elect a new leader again and again.",
+			What: "The nsqlookupd cluster has frequent leader elections.",
 			Why:  fmt.Sprintf("%s in %s. Nothing is committed during an election.", phrase.Count(n, "election"), phrase.Span(electionSpan)),
-			Do:   "Look for a slow disk, a link that loses packets, or a host without CPU time: the members' logs name the reason."})
+			Do:   "Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections."})
 	}
 }
 
@@ -335,7 +335,7 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 		}
 		switch m.Registry {
 		case "differs":
-			return fmt.Sprintf("REGISTRIES DIFFER: that of %s at index %d.", m.ID, m.AppliedIndex), true, false
+			return fmt.Sprintf("REGISTRIES DIFFER: member %s diverges at index %d.", m.ID, m.AppliedIndex), true, false
 		case "same":
 			if MemberState(m).Word != "behind" {
 				compared++
@@ -378,7 +378,7 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 
 func (l *look) registries(c *clusterinfo.Cluster) {
 	if _, differ, _ := Registry(c); differ {
-		l.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.", Why: "This must not happen: they are at one entry of the log, and not the same.",
-			Do: "Take `nsqctl debug bundle` for a report, stop the member whose registry is alone, and let it join anew with an empty --data-path."})
+		l.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.", Why: "This is unexpected: members that have applied the same log entries must have identical registries.",
+			Do: "Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path."})
 	}
 }

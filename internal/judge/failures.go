@@ -35,7 +35,7 @@ func failures(c *clusterinfo.Channel, past *trail, now marks) (kind, how string)
 		case now.inFlight > 0 && quiet.timedOut > 0:
 			d, kind = quiet, "time-out"
 		case held(past, now):
-			return "held", fmt.Sprintf("for %s they have held %s, and gave back all before", phrase.Span(quiet.over.Round(time.Second)), phrase.Count(now.inFlight, "message"))
+			return "held", fmt.Sprintf("for %s they have held %s in flight; before that, they requeued messages instead of finishing them", phrase.Span(quiet.over.Round(time.Second)), phrase.Count(now.inFlight, "message"))
 		}
 	}
 	return kind, d.told(kind)
@@ -102,9 +102,9 @@ func (d *change) told(kind string) string {
 	if kind == "time-out" {
 		n, what = d.timedOut, "timed out"
 	}
-	in := "until now"
+	in := "since nsqd started"
 	if !d.from.at.IsZero() {
 		in = "in the last " + phrase.Span(d.over.Round(time.Second))
 	}
-	return fmt.Sprintf("%s %s, and %d finished, %s", phrase.Count(n, "message"), what, d.finished, in)
+	return fmt.Sprintf("%s %s and %d finished %s", phrase.Count(n, "message"), what, d.finished, in)
 }

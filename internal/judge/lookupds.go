@@ -21,19 +21,19 @@ import (
 func LookupdState(u *clusterinfo.Lookupd, at time.Time) State {
 	switch {
 	case u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.Role != "alone" && u.Cluster.Leader == "":
-		return State{Degraded, false, "waiting", "it knows no leader; it answers lookups from its copy"}
+		return State{Degraded, false, "waiting", "it has no leader and serves lookups from its local registry"}
 	case u.State == clusterinfo.Up && u.Cluster != nil && !u.Cluster.Ready:
-		return State{Degraded, false, "catching up", "it answers 503 until it has what was committed"}
+		return State{Degraded, false, "catching up", "it returns 503 until it has applied all committed changes"}
 	case u.State == clusterinfo.Up:
-		return State{Fine, false, "up", "answers in " + phrase.Span(u.RoundTrip)}
+		return State{Fine, false, "up", "responds in " + phrase.Span(u.RoundTrip)}
 	case u.State == clusterinfo.Unknown:
-		return State{Fine, true, "unknown", "not asked yet"}
+		return State{Fine, true, "unknown", "not polled yet"}
 	case u.AnsweredAt.IsZero():
-		return State{Down, false, "down", "never answered"}
+		return State{Down, false, "down", "has never responded"}
 	case u.State == clusterinfo.Suspect:
-		return State{Degraded, false, "suspect", "last answer " + phrase.Span(at.Sub(u.AnsweredAt)) + " ago"}
+		return State{Degraded, false, "suspect", "last response " + phrase.Span(at.Sub(u.AnsweredAt)) + " ago"}
 	}
-	return State{Down, false, "down", "last answer " + phrase.Span(at.Sub(u.AnsweredAt)) + " ago"}
+	return State{Down, false, "down", "last response " + phrase.Span(at.Sub(u.AnsweredAt)) + " ago"}
 }
 
 // Replicated says whether the nsqlookupds are a cluster.
@@ -66,11 +66,11 @@ func (l *look) lookupds() {
 			silent = append(silent, u)
 		case u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.RecoveredBy != "":
 			p := Problem{Kind: "left-behind", Severity: Degraded, Lookupd: u.Address,
-				What: fmt.Sprintf("nsqlookupd %s has the old data of a cluster that was recovered without it.", u.Address),
-				Why:  "It answers lookups from them, and takes no registrations. The cluster goes on at " + u.Cluster.RecoveredBy + ".",
+				What: fmt.Sprintf("nsqlookupd %s has outdated data from a cluster that was recovered without it.", u.Address),
+				Why:  "It serves lookups from that data and rejects registrations. The recovered cluster is at " + u.Cluster.RecoveredBy + ".",
 				Do:   joinRecovered}
 			if u.Cluster.Leader != "" {
-				p.Why = "There are two clusters now, and what is registered with one the other does not know. The recovered one is at " + u.Cluster.RecoveredBy + "."
+				p.Why = "There are now two clusters, and they do not share registrations. The recovered cluster is at " + u.Cluster.RecoveredBy + "."
 				p.Do = joinOneOfTwo
 			}
 			l.add(p)
@@ -81,20 +81,20 @@ func (l *look) lookupds() {
 			l.add(Problem{Kind: "member-moving", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The cluster has not accepted the new Raft address of nsqlookupd %s.", u.Address),
 				Why:  capital(strings.TrimSuffix(u.Cluster.Moving, ".")) + ".",
-				Do:   "Start the other members, and check that they can reach its --raft-advertise."})
+				Do:   "Start the other members, and check that they can reach its --raft-advertise address."})
 		}
 		if u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.DataPathLost {
 			l.add(Problem{Kind: "data-path-lost", Severity: Degraded, Lookupd: u.Address,
-				What: fmt.Sprintf("The --data-path of nsqlookupd %s was deleted or replaced while it runs.", u.Address),
-				Why:  "All that it holds is gone when it ends.",
-				Do:   "Start it again with an empty --data-path while other members run, which bring it up to date; if it has none, only what nsqds register comes back."})
+				What: fmt.Sprintf("The --data-path of nsqlookupd %s was deleted or replaced while it was running.", u.Address),
+				Why:  "All of its data will be lost when it exits.",
+				Do:   "Restart it with an empty --data-path while the other members are running; they bring it up to date. If there are no other members, only the registrations of running nsqds are restored."})
 		}
 	}
 	l.leftBehind()
 	if len(silent) > 0 && len(silent) == len(l.view.Lookupds) {
-		why, do := unreached(silent[0].Err, "Start one.")
-		l.add(Problem{Kind: "no-lookupd", Severity: Down, What: "No nsqlookupd answers.",
-			Why: sentence(why) + "Consumers keep the nsqds that they know, and new ones find none.", Do: do})
+		why, do := unreached(silent[0].Err, "Start an nsqlookupd.")
+		l.add(Problem{Kind: "no-lookupd", Severity: Down, What: "No nsqlookupd responds.",
+			Why: sentence(why) + "Running consumers keep using the nsqds that they have discovered, but new consumers cannot discover any.", Do: do})
 		return
 	}
 	for _, u := range silent {
@@ -107,16 +107,16 @@ func (l *look) lookupds() {
 		}
 		l.add(Problem{Kind: "several-clusters", Severity: Degraded,
 			What: fmt.Sprintf("The nsqlookupds belong to %d clusters: %s.", len(clusters), strings.Join(parts, "; ")),
-			Why:  "What is registered with one cluster the other does not know.",
-			Do:   "Name the members of one cluster only, to nsqds, consumers and here."})
+			Why:  "Separate clusters do not share registrations.",
+			Do:   "Configure nsqds, consumers, nsqctl and nsqadmin with the members of one cluster only."})
 	}
 }
 
 // What to do with a member of a cluster that was recovered without it. The second is for when the old
 // cluster may have a leader: it may have had one all the while, if the survivor was only cut off.
 const (
-	joinRecovered = "Start it with an empty --data-path, and with --join in place of --initial-cluster."
-	joinOneOfTwo  = joinRecovered + " Only if the old cluster was never without a leader, start the recovered one so instead."
+	joinRecovered = "Restart it with an empty --data-path, and with --join instead of --initial-cluster."
+	joinOneOfTwo  = joinRecovered + " Exception: if the old cluster never lost its leader, keep the old cluster and restart the recovered member in this way."
 )
 
 // leftBehind looks at the members that a recovered cluster hears of and that do not answer here,
@@ -144,8 +144,8 @@ func (l *look) leftBehind() {
 			}
 			told[id], told[u.Cluster.NodeID] = true, true // that may say the same of this one: one of the two is to go
 			l.add(Problem{Kind: "left-behind", Severity: Degraded, Lookupd: id,
-				What: fmt.Sprintf("nsqlookupd %s runs with the old data of this cluster, which was recovered without it.", id),
-				Why:  "If it is not alone there are two clusters now, and what is registered with one the other does not know. The recovered one is at " + at + ".",
+				What: fmt.Sprintf("nsqlookupd %s is running with outdated data: this cluster was recovered without it.", id),
+				Why:  "If other old members are also running, there are now two clusters that do not share registrations. The recovered cluster is at " + at + ".",
 				Do:   joinOneOfTwo})
 		}
 	}
@@ -153,16 +153,16 @@ func (l *look) leftBehind() {
 
 func (l *look) silentLookupd(u *clusterinfo.Lookupd) {
 	m := memberAt(l.cluster, u.Address)
-	why, do := unreached(u.Err, "Start it, or name it no longer.")
-	p := Problem{Kind: "lookupd-silent", Severity: Degraded, Lookupd: u.Address, What: fmt.Sprintf("nsqlookupd %s does not answer.", u.Address), Why: sentence(why), Do: do}
+	why, do := unreached(u.Err, "Start it, or remove its address from the configuration.")
+	p := Problem{Kind: "lookupd-silent", Severity: Degraded, Lookupd: u.Address, What: fmt.Sprintf("nsqlookupd %s does not respond.", u.Address), Why: sentence(why), Do: do}
 	switch {
 	case errors.Is(u.Err, clusterinfo.ErrRemoved):
-		p.Kind, p.What = "removed", fmt.Sprintf("nsqlookupd %s was removed from its cluster, and runs on.", u.Address)
-		p.Why, p.Do = "It turns nsqds and lookups away.", "Stop it, and take it out of --lookupd-tcp-address and --lookupd-http-address everywhere; or start it with an empty --data-path and --join."
+		p.Kind, p.What = "removed", fmt.Sprintf("nsqlookupd %s was removed from its cluster, but is still running.", u.Address)
+		p.Why, p.Do = "It rejects nsqd connections and lookups.", "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path and --join."
 	case m != nil && m.Healthy:
 		p.Kind, p.Severity = "not-reached-here", Note
-		p.What = fmt.Sprintf("nsqlookupd %s is well, but does not answer from here.", u.Address)
-		p.Why, p.Do = sentence(why)+"nsqds and consumers need this address too.", "If they reach it, all is well. If not, open it, or set its --broadcast-address to one that they can reach."
+		p.What = fmt.Sprintf("nsqlookupd %s is healthy, but is unreachable from this host.", u.Address)
+		p.Why, p.Do = sentence(why)+"nsqds and consumers also use this address.", "If nsqds and consumers can reach it, no action is needed. Otherwise, allow access to this address, or set its --broadcast-address to an address that they can reach."
 	case m != nil && l.cluster.Voters > 1:
 		return // told as a member
 	case m == nil && l.cluster != nil && slices.ContainsFunc(l.cluster.Members, func(m *clusterinfo.Member) bool { return m.Role == "unreachable" && m.HTTPAddress == "" }):
@@ -192,19 +192,19 @@ func unreached(err error, otherwise string) (why, do string) {
 	case err == nil:
 		return "", otherwise
 	case errors.As(err, &certificate):
-		do = "It may well run. Give it a certificate that is valid now, and for this name."
+		do = "The daemon may be running normally. Give it a certificate that is currently valid and includes this host name."
 		if errors.As(err, new(x509.UnknownAuthorityError)) {
-			do = "It may well run. Name the authority that signed its certificate: to nsqctl with --tls-root-ca-file, to nsqadmin with --http-client-tls-root-ca-file."
+			do = "The daemon may be running normally. Specify the CA that signed its certificate: use --tls-root-ca-file for nsqctl, and --http-client-tls-root-ca-file for nsqadmin."
 		}
-		return "its certificate is not trusted here (" + certificate.Err.Error() + ")", do
+		return "its certificate failed verification (" + certificate.Err.Error() + ")", do
 	case errors.As(err, &waiting) && waiting.Tries():
-		return waiting.Error(), "It tries again by itself, until nothing is in its way."
+		return waiting.Error(), "It retries automatically, and joins the cluster once the cause is fixed."
 	case errors.As(err, &waiting):
-		return waiting.Error(), "It begins once all members that it names have been started; one with --join=wait is taken in by `nsqctl cluster add`."
+		return waiting.Error(), "The cluster forms once all members in its --initial-cluster have started. If it runs with --join=wait, add it with `nsqctl cluster add`."
 	case errors.As(err, &dns):
-		return "the name " + dns.Name + " is not known here", "Correct the name where it is given, or have it known here."
+		return "the host name " + dns.Name + " cannot be resolved", "Correct the host name in the configuration, or make it resolvable from this host."
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "nobody listens there", otherwise
+		return "the connection was refused", otherwise
 	}
 	return reason(err), otherwise
 }

@@ -62,9 +62,9 @@ func (l *look) losses() {
 		}
 		if gone, ok := lost[n.Address]; ok && !l.takenSince(n.Address, gone.before) {
 			l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
-				What: fmt.Sprintf("nsqd %s came back without all of its messages.", n.Address),
-				Why:  phrase.Count(gone.messages, "message") + " " + phrase.Verb(gone.messages, "is", "are") + " missing. What it has in memory alone is lost when it is killed.",
-				Do:   "Look whether it has the --data-path that it had. With --mem-queue-size=0 an nsqd has all of its messages on disk. Then say in nsqadmin, or with `nsqctl known`, that this is known, or it is told for a day."})
+				What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
+				Why:  phrase.Count(gone.messages, "message") + " " + phrase.Verb(gone.messages, "is", "are") + " missing. Messages that are only in memory are lost when nsqd is killed.",
+				Do:   "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl known`."})
 		}
 	}
 	l.judge.accounts, l.judge.lost = accounts, lost

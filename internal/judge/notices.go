@@ -79,9 +79,9 @@ func (g *Group) brief() string {
 	switch {
 	case len(g.Members) > 0:
 	case g.Kind == "nsqd-gone":
-		return "nsqd " + g.NSQD + " is gone"
+		return "nsqd " + g.NSQD + " is down"
 	case g.Kind == "nsqd-silent":
-		return "nsqd " + g.NSQD + " does not answer"
+		return "nsqd " + g.NSQD + " does not respond"
 	}
 	return strings.TrimSuffix(g.What, ".")
 }
@@ -102,5 +102,5 @@ func Calm(known []Known) (text string, well bool) {
 	for _, g := range Grouped(wrong) {
 		which = append(which, g.brief())
 	}
-	return fmt.Sprintf("Nothing new is wrong, and %s %s known: %s", phrase.Count(len(wrong), "problem"), phrase.Verb(len(wrong), "is", "are"), strings.Join(which, "; ")), false
+	return fmt.Sprintf("Nothing new is wrong, and %s %s silenced: %s", phrase.Count(len(wrong), "problem"), phrase.Verb(len(wrong), "is", "are"), strings.Join(which, "; ")), false
 }

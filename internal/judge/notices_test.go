@@ -42,18 +42,18 @@ func TestNotices(t *testing.T) {
 
 func TestCalm(t *testing.T) {
 	gone := func(nsqd string) Known {
-		return Known{Problem: Problem{Kind: "nsqd-gone", Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is gone, with messages on it."}}
+		return Known{Problem: Problem{Kind: "nsqd-gone", Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is down and holds undelivered messages."}}
 	}
-	hint := Known{Problem: Problem{Kind: "versions", Severity: Note, What: "nsqds of different versions run."}}
+	hint := Known{Problem: Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions."}}
 	tests := []struct {
 		known []Known
 		want  string
 	}{
 		{nil, "All is well"},
 		{[]Known{hint}, "All is well"},
-		{[]Known{gone("a"), hint}, "Nothing new is wrong, and 1 problem is known: nsqd a is gone"},
-		{[]Known{gone("a"), gone("b")}, "Nothing new is wrong, and 2 problems are known: nsqd a is gone; nsqd b is gone"},
-		{[]Known{gone("a"), gone("b"), gone("c"), gone("d")}, "Nothing new is wrong, and 4 problems are known: 4 nsqds are gone, with messages on them"},
+		{[]Known{gone("a"), hint}, "Nothing new is wrong, and 1 problem is silenced: nsqd a is down"},
+		{[]Known{gone("a"), gone("b")}, "Nothing new is wrong, and 2 problems are silenced: nsqd a is down; nsqd b is down"},
+		{[]Known{gone("a"), gone("b"), gone("c"), gone("d")}, "Nothing new is wrong, and 4 problems are silenced: 4 nsqds are down and may hold undelivered messages"},
 	}
 	for _, tt := range tests {
 		if got, well := Calm(tt.known); got != tt.want || well != (tt.want == "All is well") {

@@ -19,10 +19,10 @@ import (
 // NSQDState says how an nsqd does.
 func NSQDState(n *clusterinfo.Node, at time.Time) State {
 	why, elsewhere := notAsked(n)
-	last := func() string { return "last answer " + phrase.Span(at.Sub(n.StatsAt)) + " ago" }
+	last := func() string { return "last response " + phrase.Span(at.Sub(n.StatsAt)) + " ago" }
 	switch {
 	case !n.GoneSince.IsZero() && n.Stale():
-		return State{Fine, true, "gone", "no nsqlookupd lists it any more, for " + phrase.Span(at.Sub(n.GoneSince))}
+		return State{Fine, true, "gone", "not registered with any nsqlookupd for " + phrase.Span(at.Sub(n.GoneSince))}
 	case n.Stale() && clusterinfo.Answered(n.Err):
 		st := State{Down, false, "wrong answer", reason(n.Err)}
 		if n.State == clusterinfo.Suspect {
@@ -30,25 +30,25 @@ func NSQDState(n *clusterinfo.Node, at time.Time) State {
 		}
 		return st
 	case n.State == clusterinfo.Down && n.StatsAt.IsZero() && len(n.Lookupds) == 0:
-		return State{Down, false, "unreachable", "never answered"}
+		return State{Down, false, "unreachable", "has never responded"}
 	case n.State == clusterinfo.Down && elsewhere:
 		return State{Degraded, false, "unreachable", why}
 	case n.State == clusterinfo.Down && n.StatsAt.IsZero():
-		return State{Down, false, "unreachable", "has not answered since it was first asked"}
+		return State{Down, false, "unreachable", "has not responded since it was first polled"}
 	case n.State == clusterinfo.Suspect && n.StatsAt.IsZero():
-		return State{Degraded, false, "suspect", "has not answered yet"}
+		return State{Degraded, false, "suspect", "has not responded yet"}
 	case n.State == clusterinfo.Down:
 		return State{Down, false, "down", last()}
 	case n.State == clusterinfo.Suspect:
 		return State{Degraded, false, "suspect", last()}
 	case n.State == clusterinfo.Draining:
-		return State{Note, false, "draining", "it takes nothing new and empties itself"}
+		return State{Note, false, "draining", "it rejects publishes and delivers its remaining messages"}
 	case n.State == clusterinfo.Unknown:
-		return State{Fine, true, "unknown", "not asked yet"}
+		return State{Fine, true, "unknown", "not polled yet"}
 	case ill(n):
 		return State{Down, false, "unhealthy", n.Stats.Health}
 	}
-	return State{Fine, false, "up", "answers in " + phrase.Span(n.RoundTrip)}
+	return State{Fine, false, "up", "responds in " + phrase.Span(n.RoundTrip)}
 }
 
 // notAsked says why n could not even be asked, if the reason need not be its own: its name is
@@ -99,24 +99,24 @@ func (l *look) nsqds() {
 	lost := slices.ContainsFunc(l.view.Nodes, func(n *clusterinfo.Node) bool { return n.Stale() && NSQDState(n, l.view.At).Severity == Down })
 	switch {
 	case expected && up == 0 && lost:
-		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd answers.", Why: "Messages can be neither published nor consumed.", Do: "Bring the nsqds back: see what is said of each."})
+		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.", Why: "Messages can be neither published nor consumed.", Do: "Restore the nsqds. See the problem reported for each of them."})
 	case !expected && up == 0 && slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }):
 		l.add(Problem{Kind: "no-nsqd-yet", Severity: Note, What: "No nsqd is registered.", Do: "Start nsqd with --lookupd-tcp-address."})
 	}
 	if l.cluster != nil {
 		for _, n := range l.cluster.Namesakes {
 			l.add(Problem{Kind: "namesakes", Severity: Degraded, NSQD: n.Address,
-				What: fmt.Sprintf("Several nsqds announce the address %s: %s.", n.Address, phrase.List(n.NSQDs)),
+				What: fmt.Sprintf("Several nsqds advertise the address %s: %s.", n.Address, phrase.List(n.NSQDs)),
 				Why:  "Consumers find only one of them.",
-				Do:   "Give each a --broadcast-address, or ports, of its own."})
+				Do:   "Give each nsqd a unique --broadcast-address or unique ports."})
 		}
 	}
 	if len(versions) > 1 {
 		var names []string
 		for _, version := range slices.Sorted(maps.Keys(versions)) {
-			names = append(names, fmt.Sprintf("%s on %d", version, versions[version]))
+			names = append(names, fmt.Sprintf("%s on %s", version, phrase.Count(versions[version], "nsqd")))
 		}
-		l.add(Problem{Kind: "versions", Severity: Note, What: "nsqds of different versions run.", Why: phrase.List(names) + ".", Do: "Fine during an upgrade; finish it."})
+		l.add(Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions.", Why: phrase.List(names) + ".", Do: "This is expected during an upgrade. Upgrade the remaining nsqds."})
 	}
 }
 
@@ -151,33 +151,33 @@ func (l *look) nsqd(n *clusterinfo.Node) {
 		l.add(Problem{Kind: kind, Severity: Degraded, NSQD: n.Address, What: "nsqd " + n.Address + " " + what, Why: why, Do: do})
 	}
 	if ill(n) {
-		l.add(Problem{Kind: "nsqd-ill", Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s says that it is ill.", n.Address),
-			Why: sentence(strings.TrimSuffix(strings.TrimPrefix(n.Stats.Health, "NOK - "), ".")), Do: "Most often it cannot write to its --data-path. Look at its disk and its log."})
+		l.add(Problem{Kind: "nsqd-ill", Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s is unhealthy.", n.Address),
+			Why: sentence(strings.TrimSuffix(strings.TrimPrefix(n.Stats.Health, "NOK - "), ".")), Do: "The usual cause is a failed write to its --data-path. Check its disk and its log."})
 	}
 	missing := len(l.view.Lookupds) - len(n.Lookupds)
 	switch {
 	case n.State == clusterinfo.Draining:
 		left, _ := leftOn(n)
 		l.add(Problem{Kind: "draining", Severity: Note, NSQD: n.Address, Size: left,
-			What: fmt.Sprintf("nsqd %s drains.", n.Address), Why: phrase.Count(left, "message") + " left.", Do: "Nothing: it takes nothing new, and ends when its consumers are done."})
+			What: fmt.Sprintf("nsqd %s is draining.", n.Address), Why: phrase.Count(left, "message") + " left.", Do: "No action is needed. It rejects publishes, and exits when consumers have finished its messages."})
 	case len(n.Lookupds) == 0 && len(l.view.Lookupds) > 0:
-		add("unregistered", "runs, but no nsqlookupd lists it.", "Consumers do not find it.", "See its log, and whether its --lookupd-tcp-address names members of the cluster.")
+		add("unregistered", "is running, but is not registered with any nsqlookupd.", "Consumers cannot discover it.", "Check its log, and check that its --lookupd-tcp-address lists members of the cluster.")
 	case clusterinfo.Orphaned(l.cluster, n):
-		add("orphaned", "is registered through no living nsqlookupd.", "In a moment none will list it, and consumers that start then do not find it.",
-			"Give it another --lookupd-tcp-address, or bring back the nsqlookupd that it knows.")
+		add("orphaned", "is not connected to any running nsqlookupd.", "Its registrations will expire soon, and new consumers will not discover it.",
+			"Give it another --lookupd-tcp-address, or restart the nsqlookupd that it is configured to use.")
 	case missing > 0 && !Replicated(l.view):
-		add("partly-registered", "is not registered with all nsqlookupds.", "Consumers that ask the others do not find it.",
-			"Give it all of them as --lookupd-tcp-address.")
+		add("partly-registered", "is not registered with all nsqlookupds.", "Consumers that query only the other nsqlookupds cannot discover it.",
+			"Give it a --lookupd-tcp-address for every nsqlookupd.")
 	}
 	if n.Full {
-		add("nsqd-full", "takes no more connections.", "As many are open as its --max-connections allows, and more clients wait.", "Raise its --max-connections, or look who opens so many.")
+		add("nsqd-full", "has reached its connection limit.", "All connections allowed by --max-connections are in use, so new clients must wait.", "Raise its --max-connections, or find the clients that open so many connections.")
 	}
 	if n.Deaf {
-		add("nsqd-deaf", "sends consumers to where nobody listens.", "They are told "+n.TCPAddress()+".", "Set its --broadcast-address, and --broadcast-tcp-port if the port is another, to where consumers reach it.")
+		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.", "Consumers are directed to "+n.TCPAddress()+".", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	}
 	young := n.Stats != nil && l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) < keeperTime
 	if n.Alone && !young && (l.cluster == nil || l.cluster.Leader != "") { // without a leader no nsqd can take over, and that is told
-		add("no-copies", "has messages of which there are no copies.", "It has --copies=2, and no other nsqd has all of them.", "Start an nsqd on another host; if there is one, look at the log of this one.")
+		add("no-copies", "has messages that are not replicated.", "It runs with --copies=2, but no replica has all of its messages.", "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary.")
 	}
 	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, littleDisk)
 	l.certificate(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.CertificateExpires)
@@ -203,9 +203,9 @@ func (l *look) leftCopies() {
 			copies += " of " + phrase.Count(messages[owner], "message")
 		}
 		l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner],
-			What: fmt.Sprintf("Nobody delivers what the nsqd had that was at %s before.", owner),
-			Why:  fmt.Sprintf("%s are on nsqd %s. Whether the one that is there now has them too is not known.", copies, phrase.List(slices.Compact(keepers[owner]))),
-			Do:   "Have them delivered: `nsqctl nsqd takeover` with that address. If the new one runs on the --data-path of the one before, they come twice: then say in nsqadmin, or with `nsqctl known`, that this is known."})
+			What: fmt.Sprintf("The messages of the previous nsqd at %s are not being delivered.", owner),
+			Why:  fmt.Sprintf("%s are stored on nsqd %s. It is unknown whether the new nsqd at that address also has these messages.", copies, phrase.List(slices.Compact(keepers[owner]))),
+			Do:   "To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`."})
 	}
 }
 
@@ -323,9 +323,9 @@ func (l *look) gone(n *clusterinfo.Node) {
 		return
 	case succeeded:
 		p.Severity = Note
-		p.What = fmt.Sprintf("nsqd %s is gone, and nsqd %s delivers what it had.", n.Address, heir)
-		p.Why = "It had copies of all."
-		p.Do = "Nothing. Should it come back, it delivers only what the other never had."
+		p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over its messages.", n.Address, heir)
+		p.Why = "The replica delivers the messages that were replicated to it."
+		p.Do = "No action is needed. If the primary returns, it delivers only the messages that the replica never received."
 	case known && left == 0:
 		return
 	case known && l.drained(n, left):
@@ -333,29 +333,29 @@ func (l *look) gone(n *clusterinfo.Node) {
 			return
 		}
 		p.Severity = Note
-		p.What = fmt.Sprintf("nsqd %s has ended while it drained.", n.Address)
-		p.Why = "When it answered last its consumers were about to be done: " + phrase.Count(left, "message") + " left."
-		p.Do = "Nothing, if the last lines of its log say that it has drained. If they do not, start it again."
+		p.What = fmt.Sprintf("nsqd %s exited while it was draining.", n.Address)
+		p.Why = "At its last response, the drain was almost complete: " + phrase.Count(left, "message") + " left."
+		p.Do = "If the end of its log shows that the drain completed, no action is needed. Otherwise, start it again."
 	case keeper != "" && !l.there(keeper):
 		p.Severity = Down
-		p.What = fmt.Sprintf("nsqd %s is gone, and so is nsqd %s, which has copies of its messages.", n.Address, keeper)
-		p.Why = "No other nsqd has all of them."
-		p.Do = "Start the first again; if its disk is lost, the second, which delivers them then. If neither will come back, say in nsqadmin, or with `nsqctl known`, that this is known."
+		p.What = fmt.Sprintf("nsqd %s is down, and so is its replica, nsqd %s.", n.Address, keeper)
+		p.Why = "No other nsqd has all of its messages."
+		p.Do = "Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
 	case keeper != "":
 		p.Severity = Down
-		p.What = fmt.Sprintf("nsqd %s is gone, and nobody delivers its messages yet.", n.Address)
-		p.Why = fmt.Sprintf("nsqd %s has copies, and takes over after the --takeover-after of the other, but not if that was stopped in good order.", keeper)
-		p.Do = "Start it; or, if it will not come back, have its messages delivered: `nsqctl nsqd takeover` with its address."
+		p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
+		p.Why = fmt.Sprintf("Its replica, nsqd %s, takes over after the primary's --takeover-after delay, unless the primary was stopped gracefully.", keeper)
+		p.Do = "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages."
 	case known:
 		p.Severity = Down
-		p.What = fmt.Sprintf("nsqd %s is gone, with messages on it.", n.Address)
-		p.Why = phrase.Count(left, "message") + ", by its last answer, cannot be delivered until it runs again on its --data-path. If it was killed, what it had in memory only is lost."
-		p.Do = "Start it; or, if it will not come back, say in nsqadmin, or with `nsqctl known`, that this is known."
+		p.What = fmt.Sprintf("nsqd %s is down and holds undelivered messages.", n.Address)
+		p.Why = phrase.Count(left, "message") + " (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost."
+		p.Do = "Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
 	default:
 		p.Severity = Degraded
-		p.What = fmt.Sprintf("nsqd %s went without a word.", n.Address)
-		p.Why = "How many messages are on it is not known."
-		p.Do = "Start it again; or, if it will not come back, say in nsqadmin, or with `nsqctl known`, that this is known."
+		p.What = fmt.Sprintf("nsqd %s disconnected unexpectedly.", n.Address)
+		p.Why = "The number of messages on it is unknown."
+		p.Do = "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
 	}
 	l.add(p)
 }
@@ -383,33 +383,33 @@ func (l *look) silent(n *clusterinfo.Node) {
 		p.Since = n.StatsAt
 	}
 	why, do := unreached(n.Err, "")
-	p.What, p.Do = fmt.Sprintf("nsqd %s does not answer.", n.Address), do
+	p.What, p.Do = fmt.Sprintf("nsqd %s does not respond.", n.Address), do
 	switch {
 	case st.Word == "wrong answer":
-		p.Kind, p.What = "nsqd-wrong-answer", fmt.Sprintf("nsqd %s answers, but not as an nsqd does.", n.Address)
-		p.Why, p.Do = sentence(st.Why), "Look at its log, and whether it is an nsqd that listens at this address. If not, its --broadcast-address or --broadcast-http-port is wrong."
+		p.Kind, p.What = "nsqd-wrong-answer", fmt.Sprintf("nsqd %s returns an unexpected response.", n.Address)
+		p.Why, p.Do = sentence(st.Why), "Check its log, and check that the process at this address is an nsqd. If it is not, correct the nsqd's --broadcast-address or --broadcast-http-port."
 		l.add(p)
 		return
 	case !known && len(n.Lookupds) > 0 && errors.As(n.Err, new(*net.DNSError)):
-		p.Kind, p.What = "nsqd-not-reached-here", fmt.Sprintf("nsqd %s is registered, but was never reached from here.", n.Address)
-		p.Do = "If consumers reach it, all is well: ask from where they run. If not, its --broadcast-address has to be a name that they know, or an address."
+		p.Kind, p.What = "nsqd-not-reached-here", fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
+		p.Do = "If consumers can reach it, nothing is wrong: run this check from their network. Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve."
 	case do != "": // there is a reason, which need not be the nsqd's
 		p.Severity = Degraded
 	case !known && len(n.Lookupds) > 0:
-		p.What = fmt.Sprintf("nsqd %s is registered, but does not answer.", n.Address)
+		p.What = fmt.Sprintf("nsqd %s is registered, but does not respond.", n.Address)
 		why, p.Do = l.unheard(n, why)
 	case !known:
-		p.Do = "Look whether it runs, and whether that is its HTTP address."
+		p.Do = "Check that it is running, and that this is its HTTP address."
 	default:
-		p.Do = "Look at its process and its log."
+		p.Do = "Check its process and its log."
 	}
 	switch {
 	case !known:
-		p.Why = sentence(why) + "How many messages are on it is not known."
+		p.Why = sentence(why) + "The number of messages on it is unknown."
 	case left > 0:
-		p.Why = sentence(why) + phrase.Count(left, "message") + " on it, by its last answer, cannot be delivered until it is back."
+		p.Why = sentence(why) + phrase.Count(left, "message") + " on it (as last reported) cannot be delivered until it recovers."
 	default:
-		p.Why = sentence(why) + "Nothing waited on it when it answered last."
+		p.Why = sentence(why) + "It held no messages at its last response."
 	}
 	l.add(p)
 }
@@ -420,12 +420,12 @@ func (l *look) unheard(n *clusterinfo.Node, why string) (reason, do string) {
 	refused := errors.Is(n.Err, syscall.ECONNREFUSED)
 	switch {
 	case l.cluster != nil && slices.Contains(l.cluster.Orphans, n.Address):
-		return cmp.Or(why, "nothing came in time") + ", and no living nsqlookupd is connected to it", "Most likely it has died, or its host: start it again."
+		return cmp.Or(why, "the request timed out") + ", and it is not connected to any running nsqlookupd", "The nsqd or its host has probably crashed. Start it again."
 	case refused:
-		return why, "Start it, if it has ended. If it runs, its --broadcast-address is wrong, or the port that goes with it."
+		return why, "If it has exited, start it. If it is running, correct its --broadcast-address or --broadcast-http-port."
 	}
-	return cmp.Or(why, "nothing came in time") + "; it hangs, or cannot be reached from here",
-		"Look whether it hangs, and whether its host can be reached. If both are well, its --broadcast-address is wrong, or the port that goes with it."
+	return cmp.Or(why, "the request timed out") + "; it is hung or unreachable from this host",
+		"Check whether the process is hung or its host is unreachable. If neither is the case, correct its --broadcast-address or --broadcast-http-port."
 }
 
 // A drain is how one goes, by the last answers of an nsqd.
@@ -486,8 +486,8 @@ func (l *look) filling(n *clusterinfo.Node, disks map[string]disk) {
 	perSecond := float64(first.free-n.DiskFreeBytes) / over.Seconds()
 	if full := time.Duration(float64(n.DiskFreeBytes) / perSecond * float64(time.Second)); full < diskSoon {
 		l.add(Problem{Kind: "disk-fills", Severity: Degraded, NSQD: n.Address,
-			What: fmt.Sprintf("The queues of nsqd %s fill its disk.", n.Address),
-			Why:  fmt.Sprintf("It is full in about %s (%s free), and refuses messages then.", phrase.Span(full.Round(time.Minute)), phrase.Size(n.DiskFreeBytes)),
-			Do:   "Let consumers catch up, or give it more room."})
+			What: fmt.Sprintf("The queues of nsqd %s are filling its disk.", n.Address),
+			Why:  fmt.Sprintf("The disk will be full in about %s (%s free), and nsqd will then reject messages.", phrase.Span(full.Round(time.Minute)), phrase.Size(n.DiskFreeBytes)),
+			Do:   "Let consumers reduce the backlog, or add disk space."})
 	}
 }

@@ -86,8 +86,8 @@ func (l *look) registryPauses(t *clusterinfo.Topic) {
 	}
 	add := func(channel, kind, name, args string) {
 		l.add(Problem{Kind: "paused-in-registry", Severity: Note, Topic: t.Name, Channel: channel,
-			What: fmt.Sprintf("%s %s is paused in the registry, but on no nsqd.", capital(kind), name),
-			Why:  "The next nsqd that creates it starts it paused.",
+			What: fmt.Sprintf("%s %s is paused in the registry, but not on any nsqd.", capital(kind), name),
+			Why:  "It will start paused on the next nsqd that creates it.",
 			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, args)})
 	}
 	if t.PausedInRegistry && !t.Paused {
@@ -102,6 +102,6 @@ func (l *look) registryPauses(t *clusterinfo.Topic) {
 
 // What to do about a pause.
 const (
-	unpauseTopic   = "If that is not meant to last, unpause it on its page in nsqadmin, or with `nsqctl topic unpause`."
-	unpauseChannel = "If that is not meant to last, unpause it on its page in nsqadmin, or with `nsqctl channel unpause`."
+	unpauseTopic   = "If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`."
+	unpauseChannel = "If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`."
 )

@@ -351,9 +351,9 @@ func (w *world) nsqd(name string, what []string) error {
 	case "gone":
 		n.State, n.GoneSince, n.Lookupds, n.Err = clusterinfo.Down, w.now, nil, syscall.ECONNREFUSED
 	case "silent":
-		n.State, n.Err = clusterinfo.Down, errors.New("no answer within 2s")
+		n.State, n.Err = clusterinfo.Down, errors.New("no response within 2s")
 	case "slow":
-		n.State, n.Err = clusterinfo.Suspect, errors.New("no answer within 2s")
+		n.State, n.Err = clusterinfo.Suspect, errors.New("no response within 2s")
 	case "certificate":
 		n.State, n.Err = clusterinfo.Down, errCertificate
 	case "certificate-of-another":
@@ -365,7 +365,7 @@ func (w *world) nsqd(name string, what []string) error {
 	case "never-and-gone":
 		n.State, n.Err, n.GoneSince, n.Lookupds = clusterinfo.Down, syscall.ECONNREFUSED, w.now, nil
 	case "never-in-time":
-		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Down, errors.New("no answer within 2s"), time.Time{}, nil
+		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Down, errors.New("no response within 2s"), time.Time{}, nil
 	case "unknown-name":
 		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Down, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}, time.Time{}, nil
 	case "up":

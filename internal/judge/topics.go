@@ -65,27 +65,27 @@ func (l *look) topic(t *clusterinfo.Topic, kept map[place]*trail) Topic {
 	switch {
 	case t.Paused && l.view.At.Sub(paused) > longPause:
 		p.Kind, p.Since, p.Older, p.What = "topic-paused", paused, older, fmt.Sprintf("Topic %s is paused.", t.Name)
-		p.Why, p.Do = "It has been for over an hour. Its messages wait and reach no channel.", unpauseTopic
+		p.Why, p.Do = "It has been paused for over an hour. Its messages stay in the topic and are not copied to its channels.", unpauseTopic
 		l.add(p)
 	case t.Paused && t.PausedOn == len(t.Nodes) && past.piles(t.Depth, out.Growth, l.view.At):
 		p.Kind, p.Severity, p.Since, p.What = "topic-paused", Note, out.PausedAt, fmt.Sprintf("Topic %s is paused.", t.Name)
-		p.Why, p.Do = phrase.Count(t.Depth, "message")+" waiting"+more(out.Growth)+past.forSoLong(l.view.At)+". They reach no channel.", unpauseTopic
+		p.Why, p.Do = phrase.Count(t.Depth, "message")+" queued"+more(out.Growth)+past.forSoLong(l.view.At)+". Messages are not copied to its channels.", unpauseTopic
 		l.add(p)
 	case t.Paused && t.PausedOn < len(t.Nodes):
 		p.Kind, p.What = "topic-partly-paused", fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
-		p.Why, p.Do = "What is published there waits.", "Pause or unpause it on all."
+		p.Why, p.Do = "Messages published to those nsqds stay in the topic.", "Pause or unpause it on all nsqds."
 		l.add(p)
 	case len(t.Channels) == 0 && t.Depth > 0 && !t.Paused:
 		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
-		p.Why, p.Do = waits(t.Depth)+" Nobody gets them until there is a channel.", "Subscribe a consumer, which creates its channel. A channel that is created without one keeps them until it has one."
+		p.Why, p.Do = waits(t.Depth)+" Messages are not delivered until the topic has a channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes."
 		if full != nil {
 			p.Why += noRoom(full)
-			p.Do = "Make room on that disk first, which a channel needs to get them. Then subscribe a consumer, which creates its channel."
+			p.Do = "First free up space on that disk, because copying the messages to a channel requires it. Then start a consumer; subscribing creates its channel."
 		}
 		l.add(p)
 	case full != nil && !t.Paused:
-		p.Kind, p.What = "no-room", fmt.Sprintf("Topic %s has no room to give its messages to its channels.", t.Name)
-		p.Why, p.Do = waits(stuck)+noRoom(full), "Make room on that disk: they go on by themselves then."
+		p.Kind, p.What = "no-room", fmt.Sprintf("Topic %s lacks the disk space to copy its messages to its channels.", t.Name)
+		p.Why, p.Do = waits(stuck)+noRoom(full), "Free up space on that disk. Delivery then resumes automatically."
 		out.State = State{Degraded, false, "no room", "the disk is full, and its messages do not reach its channels"}
 		l.add(p)
 	case t.Depth > 0:
@@ -140,7 +140,7 @@ func (l *look) whole(st State, t *clusterinfo.Topic) State {
 	if nsqds == nil {
 		return st
 	}
-	return State{Note, false, "partly known", "what is on nsqd " + phrase.List(nsqds) + " is not known"}
+	return State{Note, false, "partly known", "no statistics are available from nsqd " + phrase.List(nsqds)}
 }
 
 // noRoom is why messages of a topic cannot go on to a channel.
@@ -149,8 +149,8 @@ func noRoom(nsqds []string) string { return " The disk of nsqd " + phrase.List(n
 // findIt is what to do where consumers are, but not on every nsqd that has messages for them.
 // notFound is the same when they have had the time.
 const (
-	findIt   = "Consumers find an nsqd within a minute or two. If they do not, they ask other nsqlookupds, or cannot reach it at its --broadcast-address."
-	notFound = "Its consumers have had the time to find it. Have them ask the nsqlookupds that list it, if they are given nsqds or other nsqlookupds, and see whether they reach it at its --broadcast-address."
+	findIt   = "Consumers normally discover an nsqd within two minutes. If they do not, they query nsqlookupds that do not list it, or cannot reach it at its --broadcast-address."
+	notFound = "The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address."
 )
 
 // without returns the addresses of the nsqds where messages wait and lacks says that nobody is
@@ -175,7 +175,7 @@ func (l *look) lasting(p *Problem, span time.Duration) Severity {
 
 // waits says how many messages wait.
 func waits(n int64) string {
-	return phrase.Count(n, "message") + " " + phrase.Verb(n, "waits", "wait") + "."
+	return phrase.Count(n, "message") + " " + phrase.Verb(n, "is", "are") + " queued."
 }
 
 // more says by how much a queue grows, behind how many wait; nothing if it does not.
@@ -183,7 +183,7 @@ func more(growth float64) string {
 	if growth <= 0 {
 		return ""
 	}
-	return fmt.Sprintf(", %.0f more each second", max(1, growth))
+	return fmt.Sprintf(", growing by %.0f per second", max(1, growth))
 }
 
 // HasBacklog says whether more waits in the topic, or in one of its channels, than what
@@ -198,19 +198,19 @@ func topicState(t *clusterinfo.Topic) State {
 	case t.Paused && t.PausedOn < len(t.Nodes):
 		return State{Degraded, false, "paused", fmt.Sprintf("on %d of %d nsqds", t.PausedOn, len(t.Nodes))}
 	case t.Paused:
-		return State{Note, false, "paused", "messages wait in the topic and reach no channel"}
+		return State{Note, false, "paused", "messages stay in the topic and are not copied to its channels"}
 	case t.Inactive():
-		return State{Fine, true, "inactive", "no nsqd has it; the next publish or consumer brings it to life"}
+		return State{Fine, true, "inactive", "not on any nsqd; the next publish or subscription activates it"}
 	case t.StaleNodes == len(t.Nodes):
-		return State{Down, false, "no answer", "none of its nsqds answers; the numbers are the last known"}
+		return State{Down, false, "no answer", "none of its nsqds responds; the last known values are shown"}
 	case len(t.Channels) == 0 && t.Depth > 0:
-		return State{Degraded, false, "no channel", "messages wait in the topic until there is a channel"}
+		return State{Degraded, false, "no channel", "messages stay in the topic until it has a channel"}
 	case len(t.Channels) == 0:
-		return State{Fine, true, "no channel", "messages will wait in the topic until there is a channel"}
+		return State{Fine, true, "no channel", "messages will stay in the topic until it has a channel"}
 	case t.StaleNodes > 0:
-		return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not answer", t.StaleNodes, len(t.Nodes))}
+		return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not respond", t.StaleNodes, len(t.Nodes))}
 	}
-	return State{Fine, false, "ok", "messages flow"}
+	return State{Fine, false, "ok", "no problems detected"}
 }
 
 // channel judges one by what waits, who is there to have it, and what became of the messages
@@ -230,7 +230,7 @@ func (l *look) channel(c *clusterinfo.Channel, kept map[place]*trail) Channel {
 		out.State = State{p.Severity, false, word, why}
 		return out
 	}
-	waiting := phrase.Count(c.Depth, "message") + " waiting"
+	waiting := phrase.Count(c.Depth, "message") + " queued"
 	_, within := without(c.Nodes, func(on *clusterinfo.ChannelOnNode) (*clusterinfo.Node, int64, bool) { // reach
 		return on.Node, on.Stats.Depth, true
 	})
@@ -253,49 +253,49 @@ func (l *look) channel(c *clusterinfo.Channel, kept map[place]*trail) Channel {
 	paused, older := past.pausedSince()
 	switch {
 	case c.Paused && c.PausedOn < len(c.Nodes):
-		return tell("partly-paused", "paused", "Channel "+name+" is not paused everywhere.", fmt.Sprintf("its consumers get nothing from %d of %d nsqds", c.PausedOn, len(c.Nodes)), "Pause or unpause it on all.")
+		return tell("partly-paused", "paused", "Channel "+name+" is paused on only some nsqds.", fmt.Sprintf("its consumers receive no messages from %d of %d nsqds", c.PausedOn, len(c.Nodes)), "Pause or unpause it on all nsqds.")
 	case c.Paused && l.view.At.Sub(paused) > longPause:
 		p.Since, p.Older = paused, older
-		return tell("paused", "paused", "Channel "+name+" is paused.", "its consumers have got nothing for over an hour", unpauseChannel)
+		return tell("paused", "paused", "Channel "+name+" is paused.", "its consumers have received no messages for over an hour", unpauseChannel)
 	case c.Paused && past.piles(c.Depth, out.Growth, l.view.At):
 		p.Severity, p.Since = Note, out.PausedAt
 		return tell("paused", "paused", "Channel "+name+" is paused.", waiting+more(out.Growth)+past.forSoLong(l.view.At), unpauseChannel)
 	case c.Paused:
-		out.State = State{Note, false, "paused", "its consumers get nothing"}
+		out.State = State{Note, false, "paused", "its consumers receive no messages"}
 	case len(c.Nodes) == 0:
-		out.State = State{Fine, true, "inactive", "no nsqd has it"}
+		out.State = State{Fine, true, "inactive", "not on any nsqd"}
 	case c.StaleNodes == len(c.Nodes):
-		out.State = State{Down, false, "no answer", "none of its nsqds answers; the numbers are the last known"}
+		out.State = State{Down, false, "no answer", "none of its nsqds responds; the last known values are shown"}
 	case c.Clients == 0 && within > 0 && hung(past) > 0:
 		return tell("no-consumer", "no consumer", "Channel "+name+" has messages and no consumer.",
-			fmt.Sprintf("%s, and %s timed out at the last consumers, which finished none after that", waiting, phrase.Count(hung(past), "message")),
-			"Most likely they hang: nsqd gives up a consumer that does not answer, though it runs. Look at their log, and start them again.")
+			fmt.Sprintf("%s; the last consumers let %s time out and finished none afterwards", waiting, phrase.Count(hung(past), "message")),
+			"The consumers are probably hung: nsqd disconnects an unresponsive consumer even if its process is running. Check their logs and restart them.")
 	case c.Clients == 0 && within > 0:
 		return tell("no-consumer", "no consumer", "Channel "+name+" has messages and no consumer.", waiting,
-			"Start a consumer, or delete the channel if nobody needs it: it takes a copy of every message.")
+			"Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
 	case c.Clients == 0 && c.Depth > 0:
 		out.State = partly(c)
 	case failing == "requeue":
-		return tell("consumers-fail", "consumers fail", "The consumers of channel "+name+" fail.", how,
-			"They give back what they get, and it comes again. Their log says why; more consumers do not help.")
+		return tell("consumers-fail", "consumers fail", "The consumers of channel "+name+" are failing.", how,
+			"The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.")
 	case failing == "held":
-		return tell("stuck", "stuck", "The consumers of channel "+name+" finish nothing.", how,
-			"They hang, or each message takes them so long: look at their log.")
+		return tell("stuck", "stuck", "The consumers of channel "+name+" are not finishing any messages.", how,
+			"The consumers are hung, or take this long to process each message. Check their logs.")
 	case failing == "time-out":
-		return tell("time-outs", "time-outs", "Messages of channel "+name+" time out.", how,
-			"The consumers hang, or take longer than their message time-out: look at their log, have them touch long messages, or raise msg_timeout.")
+		return tell("time-outs", "time-outs", "Messages of channel "+name+" are timing out.", how,
+			"The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.")
 	case unserved != nil && there == within: // the others have nothing to take
 		return elsewhere()
 	case within > there && (idle(past, now) || unready(c, past, now)):
-		return tell("not-ready", "not ready", "The consumers of channel "+name+" take nothing.", fmt.Sprintf("%s, and %s at RDY 0", waiting, phrase.Count(c.Clients, "consumer")),
-			"Most often they pause after failures, or wait for something themselves. Look at their log.")
+		return tell("not-ready", "not ready", "The consumers of channel "+name+" are not ready to receive messages.", fmt.Sprintf("%s, and %s at RDY 0", waiting, phrase.Count(c.Clients, "consumer")),
+			"The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.")
 	case within > there && stuck(past, now):
 		p.Severity = Note // what hangs times out, and is told as that: these say in time that they go on
-		return tell("stuck", "stuck", "The consumers of channel "+name+" finish nothing.", fmt.Sprintf("for %s they have held %s, with %s", phrase.Span(stuckFor), phrase.Count(c.InFlight, "message"), waiting),
-			"Fine if each message takes them so long. If not, look whether they hang.")
+		return tell("stuck", "stuck", "The consumers of channel "+name+" are not finishing any messages.", fmt.Sprintf("for %s they have held %s in flight, with %s", phrase.Span(stuckFor), phrase.Count(c.InFlight, "message"), waiting),
+			"This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.")
 	case out.Growth > 0:
-		return tell("grows", "growing", "Channel "+name+" grows.", waiting+more(out.Growth),
-			"Its consumers finish less than is published: add some, or raise their max in flight.")
+		return tell("grows", "growing", "Channel "+name+" has a growing backlog.", waiting+more(out.Growth),
+			"Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.")
 	case unserved != nil:
 		return elsewhere()
 	case c.StaleNodes > 0:
@@ -303,16 +303,16 @@ func (l *look) channel(c *clusterinfo.Channel, kept map[place]*trail) Channel {
 	case c.Depth > backlogDepth:
 		out.State = State{Note, false, "backlog", waiting}
 	case c.Clients == 0:
-		out.State = State{Fine, true, "idle", "no consumer, nothing waiting"}
+		out.State = State{Fine, true, "idle", "no consumers and no queued messages"}
 	default:
-		out.State = State{Fine, false, "ok", "messages flow"}
+		out.State = State{Fine, false, "ok", "no problems detected"}
 	}
 	return out
 }
 
 // partly is the state of a channel of which some nsqds do not answer.
 func partly(c *clusterinfo.Channel) State {
-	return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not answer", c.StaleNodes, len(c.Nodes))}
+	return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not respond", c.StaleNodes, len(c.Nodes))}
 }
 
 // idle says whether messages wait for consumers that take none.
