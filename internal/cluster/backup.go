@@ -15,29 +15,30 @@ import (
 	"time"
 )
 
-// A Backup says what a backup of the registry holds. Its file begins with text, so that
-// "head -2" tells it, and "tail -n +2 FILE | sha256sum" checks it:
+// A Backup is the header of a registry backup. The file begins with two lines of text, so that "head
+// -2" shows them and "tail -n +2 FILE | sha256sum" verifies the file:
 //
-//	nsqlookupd-backup 1 SHA256   of all that follows this line
+//	nsqlookupd-backup 1 SHA256   checksum of everything after this line
 //	{"cluster_id":...}           a Backup
-//	...                          the registry, in the form of its snapshots
+//	...                          the registry, in snapshot format
 type Backup struct {
 	ClusterID  string    `json:"cluster_id"`
 	NodeID     string    `json:"node_id"` // of the member that wrote it
 	Time       time.Time `json:"time"`
-	Index      uint64    `json:"index"`      // of the last entry of the log that it has
-	Consistent bool      `json:"consistent"` // it has all that was acknowledged before Time; false: there was no leader
+	Index      uint64    `json:"index"`      // index of the last log entry included
+	Consistent bool      `json:"consistent"` // includes every write acknowledged before Time; false if there was no leader
 	Topics     int       `json:"topics"`
 	Channels   int       `json:"channels"`
 }
 
-// A Restored says what POST /cluster/restore has brought back, or would bring back.
+// A Restored is the response of POST /cluster/restore: the records that were restored, or would be in
+// a dry run.
 type Restored struct {
 	Backup   Backup   `json:"backup"`
 	Topics   []string `json:"topics"`   // sorted
 	Channels []string `json:"channels"` // topic/channel, sorted
-	Paused   []string `json:"paused"`   // of those that are there: topics, and topic/channel; sorted
-	Journal  int      `json:"journal"`  // entries
+	Paused   []string `json:"paused"`   // paused topics and topic/channel names among the existing ones, sorted
+	Journal  int      `json:"journal"`  // audit log entries
 	Notices  int      `json:"notices"`
 
 	Skipped Skipped `json:"skipped,omitzero"`
@@ -54,7 +55,7 @@ type Skipped struct {
 const (
 	backupMagic   = "nsqlookupd-backup "
 	backupVersion = 1
-	// aboutLimit bounds the line that says what is in the file.
+	// aboutLimit is the maximum length of the JSON header line, in bytes.
 	aboutLimit = 64 << 10
 )
 
@@ -65,7 +66,8 @@ var (
 	ErrBackupLater   = errors.New("the backup was written by a later version of nsqlookupd")
 )
 
-// WriteBackup writes a backup. It calls state twice, which must write the same each time.
+// WriteBackup writes a backup to w. It calls state twice, first to compute the checksum. state must
+// write the same bytes both times.
 func WriteBackup(w io.Writer, about *Backup, state func(io.Writer) error) error {
 	line, err := json.Marshal(about)
 	if err != nil {
@@ -83,9 +85,9 @@ func WriteBackup(w io.Writer, about *Backup, state func(io.Writer) error) error 
 	return state(w)
 }
 
-// ReadBackup reads what the backup in r holds. The registry is in state, which ends with
-// ErrBackupDamaged instead of io.EOF unless all of the file is as it was written: until
-// then nothing of it may be relied on.
+// ReadBackup reads the header of the backup in r and returns a reader for the registry data. If the
+// checksum does not match, state returns ErrBackupDamaged instead of io.EOF. The caller must not trust
+// the header or the data until state has returned io.EOF.
 func ReadBackup(r io.Reader) (about *Backup, state io.Reader, err error) {
 	in := bufio.NewReader(r)
 	first, err := readLine(in, len(backupMagic)+2*sha256.Size+20)
@@ -111,7 +113,7 @@ func ReadBackup(r io.Reader) (about *Backup, state io.Reader, err error) {
 	return about, &summedReader{in, sum, want}, nil
 }
 
-// readLine returns the next line, without its end. It has most bytes at most.
+// readLine returns the next line without its newline. It fails if the line is longer than most bytes.
 func readLine(in *bufio.Reader, most int) (string, error) {
 	var line []byte
 	for len(line) <= most {
@@ -127,7 +129,8 @@ func readLine(in *bufio.Reader, most int) (string, error) {
 	return string(line), errors.New("the line is too long")
 }
 
-// A summedReader ends well only if all it has read has the sum that it wants.
+// A summedReader returns ErrBackupDamaged at the end of its input unless the data has the checksum
+// want.
 type summedReader struct {
 	from io.Reader
 	sum  hash.Hash

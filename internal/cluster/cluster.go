@@ -1,44 +1,44 @@
-// Package cluster is what a member of the cluster answers to GET /cluster, /nodes, /lookup and
-// /journal, and who reads that in nsqctl, nsqadmin and nsqdrill: also from stock's and from older
-// members, which leave out what they do not know.
+// Package cluster defines the JSON responses of nsqlookupd's GET /cluster, /nodes, /lookup and
+// /journal. nsqctl, nsqadmin and nsqdrill decode responses with the same types. Upstream NSQ and older
+// members omit the fields that they do not support.
 package cluster
 
 import "slices"
 
-// A Status is the cluster as the member that was asked sees it, with what each member
-// said of itself just then.
+// A Status is the cluster as seen by the queried member, including each member's current report about
+// itself.
 type Status struct {
 	ClusterID        string    `json:"cluster_id"`
 	NodeID           string    `json:"node_id"`
 	Instance         string    `json:"instance"`
-	Role             string    `json:"role"`   // leader, follower, candidate or nonvoter; "alone" without a cluster; "removed" from it
-	Leader           string    `json:"leader"` // node id; empty: none known
+	Role             string    `json:"role"`   // leader, follower, candidate or nonvoter; "alone" if standalone; "removed" if removed from the cluster
+	Leader           string    `json:"leader"` // node ID; empty if no leader is known
 	Term             uint64    `json:"term"`
 	Ready            bool      `json:"ready"`
 	CommitIndex      uint64    `json:"commit_index"`
 	AppliedIndex     uint64    `json:"applied_index"`
 	LastLogIndex     uint64    `json:"last_log_index"`
-	LastLogTerm      uint64    `json:"last_log_term"` // 0: a version that does not tell it
+	LastLogTerm      uint64    `json:"last_log_term"` // 0 if the member's version does not report it
 	RegistryHash     string    `json:"registry_hash"`
 	Voters           int       `json:"voters"`
-	FailureTolerance int       `json:"failure_tolerance"` // voters that may fail now without losing the quorum; -1: it is lost
+	FailureTolerance int       `json:"failure_tolerance"` // number of voters that can fail without losing the quorum; -1 if it is lost
 	Members          []*Member `json:"members"`           // sorted by id
 
-	Waits        string      `json:"waits,omitempty"`          // why the member asked belongs to no cluster yet
-	Moving       string      `json:"moving,omitempty"`         // why the cluster has not yet accepted the new Raft address of the member asked
-	Open         bool        `json:"open,omitempty"`           // whoever reaches the member asked may change the cluster
-	MembersOpen  bool        `json:"members_open,omitempty"`   // whoever reaches the port between members may join, and change the cluster as a member
-	RecoveredBy  string      `json:"recovered_by,omitempty"`   // where a member answers that has gone on alone, as a new cluster, without the one asked
-	LeftBehind   []string    `json:"left_behind,omitempty"`    // ids of members that still run in the cluster that the one asked has left to go on alone, or have left it so themselves; sorted
-	DataPathLost bool        `json:"data_path_lost,omitempty"` // that of the member asked was deleted or replaced: what it holds is gone when it ends
+	Waits        string      `json:"waits,omitempty"`          // why the queried member has not joined a cluster yet
+	Moving       string      `json:"moving,omitempty"`         // why the cluster has not yet accepted the queried member's new Raft address
+	Open         bool        `json:"open,omitempty"`           // any client of the queried member may change the cluster
+	MembersOpen  bool        `json:"members_open,omitempty"`   // any host that reaches the Raft port may join, and then change the cluster
+	RecoveredBy  string      `json:"recovered_by,omitempty"`   // address of a member that forced a new cluster without the queried member
+	LeftBehind   []string    `json:"left_behind,omitempty"`    // sorted IDs of running members of the cluster that the queried member was recovered from, including members that were themselves recovered
+	DataPathLost bool        `json:"data_path_lost,omitempty"` // the queried member's data path was deleted or replaced; its data is lost when it exits
 	Namesakes    []Namesakes `json:"namesakes,omitempty"`
-	Orphans      []string    `json:"orphans,omitempty"`  // HTTP addresses of nsqds that no living member is connected to, listed until --session-grace ends; sorted
-	Absent       []Absence   `json:"absent,omitempty"`   // nsqds that went without a word in the last 30 days, and are not back
-	Lost         []Loss      `json:"lost,omitempty"`     // nsqds that came back without all of their messages in the last day, as nsqadmin saw
-	Taken        []Copy      `json:"taken,omitempty"`    // nsqds whose messages another delivers since the last day, as they were gone
-	Returned     []Copy      `json:"returned,omitempty"` // as Taken, of nsqds that have been back since: those messages are not lost
-	Kept         []Copy      `json:"kept,omitempty"`     // of Absent those whose messages another has, which may be gone too, and does not deliver yet
-	Strays       []string    `json:"strays,omitempty"`   // of nsqds that were orphans until it ended, in the last 30 days, and have not come back: they may run on, and nobody finds them; sorted
+	Orphans      []string    `json:"orphans,omitempty"`  // sorted HTTP addresses of nsqds not connected to any running member; they stay listed until --session-grace expires
+	Absent       []Absence   `json:"absent,omitempty"`   // nsqds that disconnected unexpectedly in the last 30 days and have not returned
+	Lost         []Loss      `json:"lost,omitempty"`     // nsqds that lost messages in a restart during the last day, as observed by nsqadmin
+	Taken        []Copy      `json:"taken,omitempty"`    // nsqds whose messages failed over to a replica during the last day
+	Returned     []Copy      `json:"returned,omitempty"` // like Taken, for nsqds that have since returned; their messages are not lost
+	Kept         []Copy      `json:"kept,omitempty"`     // Absent nsqds that have a replica but have not failed over yet; the replica may also be down
+	Strays       []string    `json:"strays,omitempty"`   // sorted addresses of Orphans that expired in the last 30 days and have not returned; they may be running but undiscoverable
 
 	// Paused lists the registry's paused topics ("topic") and channels ("topic/channel").
 	// It is set only in answers to GET /cluster?paused=true.
@@ -47,67 +47,65 @@ type Status struct {
 	ServesUncommitted bool `json:"serves_uncommitted,omitempty"`
 }
 
-// Whole reports whether there is a leader, and every member that is to vote does so and
-// is well. A member that joins, or comes back without its disk, is to vote too. Only a
-// whole cluster can lose as many members as it was made for, and only then may the next
-// member be replaced.
+// Whole reports whether there is a leader and every member is a healthy voter. A member that is
+// joining, or that returned without its data, makes it false. Only a whole cluster has its full fault
+// tolerance, so the next member may be replaced only then.
 func (s *Status) Whole() bool {
 	return s.Leader != "" && len(s.Members) > 0 && !slices.ContainsFunc(s.Members, func(m *Member) bool {
 		return !m.Voter || !m.Healthy || m.Role == "nonvoter"
 	})
 }
 
-// Namesakes are connected nsqds that announce one address, so that consumers find only
-// one of them.
+// Namesakes are connected nsqds that advertise the same address. Consumers discover only one of them.
 type Namesakes struct {
-	Address string   `json:"address"` // the HTTP address that they announce
+	Address string   `json:"address"` // the advertised HTTP address
 	NSQDs   []string `json:"nsqds"`   // host name and remote address of each
 }
 
-// A Member is one member. If it gave no answer, only what the configuration says is
-// known, and Healthy is false. One that has come back without its disk is a nonvoter and
-// not healthy, but Voter is true: its vote is kept for it until it has caught up.
+// A Member is the status of one cluster member. If it did not respond, only the fields from the Raft
+// configuration are set, and Healthy is false. A member that returned without its data has the role
+// nonvoter and is unhealthy, but Voter is true: its vote is reserved until it has caught up.
 type Member struct {
 	ID            string `json:"id"`
 	Instance      string `json:"instance"`
-	Address       string `json:"address"` // of the port between members
+	Address       string `json:"address"` // Raft address
 	HTTPAddress   string `json:"http_address"`
 	Role          string `json:"role"` // leader, follower, candidate, nonvoter, unreachable
 	Voter         bool   `json:"voter"`
-	Healthy       bool   `json:"healthy"` // answers, is ready, and follows the leader that the member asked knows
-	Ready         bool   `json:"ready"`   // as its /readyz
+	Healthy       bool   `json:"healthy"` // responds, is ready, and follows the same leader as the queried member
+	Ready         bool   `json:"ready"`   // result of its /readyz
 	Term          uint64 `json:"term"`
 	AppliedIndex  uint64 `json:"applied_index"`
 	LastLogIndex  uint64 `json:"last_log_index"`
 	LastLogTerm   uint64 `json:"last_log_term"`
-	Lag           uint64 `json:"lag"`             // entries its copy lacks of what is committed
-	LastContactMS int64  `json:"last_contact_ms"` // since the leader heard it, or it the leader; -1: unknown
+	Lag           uint64 `json:"lag"`             // committed entries that it has not applied
+	LastContactMS int64  `json:"last_contact_ms"` // time since the last contact between it and the leader; -1: unknown
 	RegistryHash  string `json:"registry_hash"`
-	Registry      string `json:"registry"` // against that of the member asked, at the same index: same, differs; empty: cannot be compared
+	Registry      string `json:"registry"` // compared with the queried member's registry at the same index: same or differs; empty if not comparable
 	Version       string `json:"version"`
 
 	UptimeSeconds int64   `json:"uptime_seconds"`
 	SnapshotIndex uint64  `json:"snapshot_index"`
 	DataBytes     int64   `json:"data_bytes"`      // log and snapshots on disk
 	DiskFreeBytes int64   `json:"disk_free_bytes"` // of the data path's file system
-	FsyncP99MS    float64 `json:"fsync_p99_ms"`    // appends to the log in the last three minutes; 0: none, or in memory
-	CommitP99MS   float64 `json:"commit_p99_ms"`   // from proposing a batch to its result, the same; on the leader
-	RoundTripMS   float64 `json:"round_trip_ms"`   // of the question just answered; 0: the member asked
-	ClockSkewMS   int64   `json:"clock_skew_ms"`   // its clock minus that of the member asked, give or take half the round trip
-	LeaderSinceMS int64   `json:"leader_since_ms"` // unix milliseconds; 0: does not lead
+	FsyncP99MS    float64 `json:"fsync_p99_ms"`    // of log appends in the last three minutes; 0 if there were none, or the log is in memory
+	CommitP99MS   float64 `json:"commit_p99_ms"`   // from proposing a batch to its result, over the same period; leader only
+	RoundTripMS   float64 `json:"round_trip_ms"`   // of the status request to this member; 0 for the queried member
+	ClockSkewMS   int64   `json:"clock_skew_ms"`   // its clock minus the queried member's, accurate to half the round trip
+	LeaderSinceMS int64   `json:"leader_since_ms"` // Unix milliseconds; 0 if it is not the leader
 	Registrations int64   `json:"registrations"`
 	Topics        int64   `json:"topics"`
 	Producers     int64   `json:"producers"`
 	TCPAddress    string  `json:"tcp_address"` // where nsqds register; empty: not known
 
-	CertificateExpires int64 `json:"certificate_expires,omitempty"` // unix seconds, of the first of its certificates to expire; 0: it has none
+	CertificateExpires int64 `json:"certificate_expires,omitempty"` // earliest expiry of its certificates, in Unix seconds; 0 if it has none
 
 	// SlowWriteMS is the duration of a write to the member's disk while that disk is slow enough
 	// to extend the Raft timeouts, and otherwise 0. Unlike FsyncP99MS, it is also measured without
 	// a leader.
 	SlowWriteMS float64 `json:"slow_write_ms,omitempty"`
 
-	// Behind is set by callers that ask more than once. The member still has not applied
-	// what another had applied at the first question.
+	// Behind is set by clients that request the status repeatedly. It is true if the member has still
+	// not applied the entries that another member had applied at the first request.
 	Behind bool `json:"behind,omitempty"`
 }

@@ -2,52 +2,52 @@ package cluster
 
 import "time"
 
-// A Copy is what the registry knows of the copies of one nsqd's messages: an entry of the
-// journal that nsqlookupds write for nsqds. The last one for an owner counts.
+// A Copy is the registry's record of the replica of one primary nsqd. nsqlookupds write it to the
+// audit log on behalf of nsqds. The latest entry for a primary is the valid one.
 type Copy struct {
-	ID     string    `json:"id"`              // of the owner, and of its data path
-	NSQD   string    `json:"nsqd"`            // the owner's HTTP address
-	Keeper string    `json:"keeper"`          // the HTTP address of the nsqd that has the copies
-	Since  time.Time `json:"since"`           // when the keeper had all, or in a journal, if Taken, that
-	Taken  bool      `json:"taken,omitempty"` // the keeper delivers them, as the owner is gone
-	Owner  string    `json:"owner,omitempty"` // what GET /copies says of it: one of those below; "" by older nsqlookupds
+	ID     string    `json:"id"`              // identifies the primary and its data path
+	NSQD   string    `json:"nsqd"`            // the primary's HTTP address
+	Keeper string    `json:"keeper"`          // the replica's HTTP address
+	Since  time.Time `json:"since"`           // when the replica became complete; in a journal entry with Taken, the time of the failover
+	Taken  bool      `json:"taken,omitempty"` // the replica has taken over because the primary is down
+	Owner  string    `json:"owner,omitempty"` // in GET /copies, one of the Owner constants; empty from older nsqlookupds
 }
 
-// What the registry knows of an owner of copies.
+// States of a primary in the registry.
 const (
 	OwnerThere    = "there"
 	OwnerGone     = "gone"
-	OwnerReplaced = "replaced" // it is gone, and at its address is one with another data path
+	OwnerReplaced = "replaced" // an nsqd with a different data path now uses its address
 )
 
-// CopyPrefix begins the ids of their entries.
+// CopyPrefix is the ID prefix of audit log entries that hold a Copy.
 const CopyPrefix = "nsqd-copies/"
 
-// Copies is what an nsqd answers to GET /copies.
+// Copies is the response of an nsqd to GET /copies.
 type Copies struct {
-	Own  *OwnCopies `json:"own"`  // of its messages; null with --copies=1
-	Kept []Kept     `json:"kept"` // that it has of others, by owner
+	Own  *OwnCopies `json:"own"`  // replication of its own messages; null with --copies=1
+	Kept []Kept     `json:"kept"` // messages that it stores as a replica, by primary
 }
 
-// OwnCopies says who has copies of an nsqd's messages.
+// OwnCopies is the replication state of an nsqd's own messages.
 type OwnCopies struct {
-	Keeper   string `json:"keeper"`            // HTTP address; empty: nobody has any
-	Complete bool   `json:"complete"`          // there is one of each message
-	Problem  string `json:"problem,omitempty"` // why there is not
+	Keeper   string `json:"keeper"`            // the replica's HTTP address; empty if there is no replica
+	Complete bool   `json:"complete"`          // every message is replicated
+	Problem  string `json:"problem,omitempty"` // why replication is incomplete
 }
 
-// Kept says what an nsqd has of another.
+// Kept describes the messages that a replica stores for one primary.
 type Kept struct {
 	ID        string    `json:"id"`
-	Owner     string    `json:"owner"`          // its HTTP address
-	Connected bool      `json:"connected"`      // it sends what comes
-	Complete  bool      `json:"complete"`       // it has sent all that it had; false too when that is not known
-	Began     time.Time `json:"began,omitzero"` // since when it has been doing so; zero if Complete, or if that is not known
-	Messages  int       `json:"messages"`       // unfinished, counted in each channel; 0 if it has not been heard since this nsqd was started
-	Heard     time.Time `json:"heard"`          // or since when this nsqd waits for it
+	Owner     string    `json:"owner"`          // the primary's HTTP address
+	Connected bool      `json:"connected"`      // the primary is connected and replicates new messages
+	Complete  bool      `json:"complete"`       // the primary has sent its whole backlog; false if unknown
+	Began     time.Time `json:"began,omitzero"` // when the primary began to send its backlog; zero if Complete or unknown
+	Messages  int       `json:"messages"`       // unfinished messages, counted per channel; 0 if the primary has not been in contact since the replica started
+	Heard     time.Time `json:"heard"`          // last contact with the primary, or when the replica began to wait for it
 
-	TakeoverAfter time.Duration `json:"takeover_after"`    // ns; 0: for ever
-	Left          bool          `json:"left"`              // it has ended in good order, and comes back
-	HandedOver    bool          `json:"handed_over"`       // it has ended, and wants its messages delivered
-	Problem       string        `json:"problem,omitempty"` // why this nsqd does not, or would not, deliver them by itself
+	TakeoverAfter time.Duration `json:"takeover_after"`    // failover delay in nanoseconds; 0: no automatic failover
+	Left          bool          `json:"left"`              // the primary stopped gracefully and is expected to return
+	HandedOver    bool          `json:"handed_over"`       // the primary exited and asked the replica to deliver its messages
+	Problem       string        `json:"problem,omitempty"` // why the replica does not, or would not, fail over automatically
 }

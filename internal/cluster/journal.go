@@ -5,58 +5,60 @@ import (
 	"time"
 )
 
-// A Journal is what GET /journal says, the newest entry last.
+// A Journal is the response of GET /journal: the audit log, oldest entry first.
 type Journal struct {
 	Index   uint64         `json:"index"`
 	Entries []JournalEntry `json:"entries"`
 }
 
-// A JournalEntry is what somebody did or saw.
+// A JournalEntry is one entry of the audit log.
 type JournalEntry struct {
-	Index uint64          `json:"index"` // at which its nsqlookupd recorded it
+	Index uint64          `json:"index"` // index at which the nsqlookupd recorded the entry
 	ID    string          `json:"id"`
-	Text  json.RawMessage `json:"entry"` // a JSON object, as its author wrote it
+	Text  json.RawMessage `json:"entry"` // a JSON object, as written by the client
 }
 
-// An Absence is an entry of the journal that nsqlookupds write themselves: an nsqd of ours
-// went without a word, and may have left messages; or is missed no more, since it came back
-// and ended in good order. The last one on an address counts, until the nsqd registers again.
+// An Absence is an audit log entry that nsqlookupds write when an nsqraft nsqd disconnects
+// unexpectedly and may have left messages. An entry with Over set ends the absence: the nsqd returned
+// and then stopped gracefully. The latest entry for an address is valid until the nsqd registers
+// again.
 type Absence struct {
 	NSQD  string    `json:"nsqd"` // its HTTP address
 	Since time.Time `json:"since"`
 	Over  bool      `json:"over,omitempty"`
 
-	// Messages is how many were on it, as an nsqadmin had seen; 0: nobody had.
+	// Messages is the nsqd's message count as last observed by an nsqadmin, or 0 if there was no
+	// observation.
 	Messages int64 `json:"messages,omitempty"`
 }
 
-// AbsencePrefix begins the ids of their entries.
+// AbsencePrefix is the ID prefix of audit log entries that hold an Absence.
 const AbsencePrefix = "nsqd-absence/"
 
-// A Loss is an entry that nsqadmins write, with an Event: an nsqd that was started again did not
-// have all of its messages any more.
+// A Loss is an audit log entry that nsqadmin writes, with an Event, when messages are missing after an
+// nsqd restarted.
 type Loss struct {
 	NSQD     string    `json:"nsqd"`     // its HTTP address
-	Since    time.Time `json:"since"`    // its start
-	Messages int64     `json:"messages"` // how many are missing
+	Since    time.Time `json:"since"`    // time of the restart
+	Messages int64     `json:"messages"` // number of missing messages
 }
 
-// LossPrefix begins the ids of their entries.
+// LossPrefix is the ID prefix of audit log entries that hold a Loss.
 const LossPrefix = "nsqd-loss/"
 
-// Renewed stands in the id of an entry that nsqlookupds have written anew, as it matters still and would have
-// fallen out: behind the id that it had. The index at which it was recorded first follows, and that of the
-// entry that it renews.
+// Renewed marks the ID of an entry that nsqlookupds rewrote because it was still relevant and about to
+// be evicted from the audit log. Such an ID consists of the original ID, Renewed, the index at which
+// the entry was first recorded, and the index of the entry that it renews.
 const Renewed = "/renewed/"
 
-// Notices are what GET /notices says, the newest last.
+// Notices is the response of GET /notices: the silences, oldest first.
 type Notices struct {
 	Index   uint64   `json:"index"`
 	Notices []Notice `json:"notices"`
 }
 
-// A Notice says that somebody knows of a problem.
+// A Notice is a stored silence for one problem.
 type Notice struct {
 	Problem string          `json:"id"`
-	Text    json.RawMessage `json:"notice"` // a JSON object, as its author wrote it
+	Text    json.RawMessage `json:"notice"` // a JSON object, as written by the client
 }

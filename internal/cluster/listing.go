@@ -1,6 +1,6 @@
 package cluster
 
-// An NSQD is one as /lookup lists it, fields in stock's order.
+// An NSQD is an entry of a /lookup response. The fields are in the order of upstream NSQ.
 type NSQD struct {
 	RemoteAddress    string `json:"remote_address"`
 	Hostname         string `json:"hostname"`
@@ -12,41 +12,41 @@ type NSQD struct {
 	TopologyRegion   string `json:"topology_region"`
 }
 
-// A ListedNSQD is one as /nodes lists it. Stock nsqadmin dies of it if the two lists differ in
-// length; who reads an answer may not count on that they do not.
+// A ListedNSQD is an entry of a /nodes response. Upstream nsqadmin crashes if Tombstones and Topics
+// differ in length, so writers must keep them equal. Readers must not assume that they are.
 type ListedNSQD struct {
 	NSQD
-	Tombstones []bool   `json:"tombstones"` // of Topics
+	Tombstones []bool   `json:"tombstones"` // parallel to Topics
 	Topics     []string `json:"topics"`
-	State      string   `json:"state,omitempty"` // what it says of itself: Draining, Failing; empty: it takes messages
+	State      string   `json:"state,omitempty"` // self-reported: Draining or Failing; empty if it accepts messages
 }
 
 // The states of an nsqd.
 const (
-	Draining = "draining" // it ends when its consumers are done, and takes no messages any more
-	Failing  = "failing"  // it refuses messages, as its disk does
+	Draining = "draining" // it rejects publishes and exits when consumers have finished its messages
+	Failing  = "failing"  // it rejects publishes because disk writes fail
 )
 
-// Lookup is what GET /lookup says. It can be read as Nodes too.
+// Lookup is the response of GET /lookup. It can also be decoded as Nodes.
 type Lookup struct {
 	Channels  []string `json:"channels"`
 	Producers []NSQD   `json:"producers"`
 }
 
-// Nodes is what GET /nodes says.
+// Nodes is the response of GET /nodes.
 type Nodes struct {
 	Producers []ListedNSQD `json:"producers"`
 }
 
-// Topics is what GET /topics says, Channels what GET /channels does.
+// Topics is the response of GET /topics, and Channels is the response of GET /channels.
 type (
 	Topics struct {
 		Topics []string `json:"topics"`
 	}
-	// An nsqd that gets the topic begins with what is paused.
+	// An nsqd that creates the topic applies these pauses from the start.
 	Channels struct {
 		Channels       []string `json:"channels"`
 		Paused         bool     `json:"paused,omitempty"`          // the topic itself
-		PausedChannels []string `json:"paused_channels,omitempty"` // some of Channels
+		PausedChannels []string `json:"paused_channels,omitempty"` // a subset of Channels
 	}
 )

@@ -11,10 +11,10 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// Quorum is how many of so many voters it takes to elect a leader and to commit.
+// Quorum returns the number of voters required to elect a leader and to commit.
 func Quorum(voters int) int { return voters/2 + 1 }
 
-// Answering is how many voters answer, whether they have a leader or not.
+// Answering returns the number of reachable voters, whether or not they have a leader.
 func Answering(c *clusterinfo.Cluster) (n int) {
 	for _, m := range c.Members {
 		if m.Voter && m.Role != "unreachable" {
@@ -24,7 +24,8 @@ func Answering(c *clusterinfo.Cluster) (n int) {
 	return n
 }
 
-// Tolerance says how many members may fail.
+// Tolerance describes a failure tolerance of n members as a clause. A negative n means that the quorum
+// is lost.
 func Tolerance(n int) string {
 	switch {
 	case n < 0:
@@ -35,10 +36,10 @@ func Tolerance(n int) string {
 	return phrase.Count(n, "more failure") + " can be tolerated"
 }
 
-// Slow says whether an fsync that takes so long is felt by who registers.
+// Slow reports whether this fsync latency is high enough to delay registrations noticeably.
 func Slow(fsync time.Duration) bool { return fsync >= slowFsync }
 
-// MemberState says how a member does.
+// MemberState returns the health of a cluster member.
 func MemberState(m *clusterinfo.Member) State {
 	switch {
 	case m.Role == "unreachable":
@@ -55,7 +56,7 @@ func MemberState(m *clusterinfo.Member) State {
 	return diskState(m)
 }
 
-// diskState is the state of a member by the speed of its disk alone.
+// diskState returns the health of a member, considering only its disk latency.
 func diskState(m *clusterinfo.Member) State {
 	switch latency, why := diskLatency(m); {
 	case latency >= fatalFsync:
@@ -75,7 +76,7 @@ func diskLatency(m *clusterinfo.Member) (time.Duration, string) {
 	return latency, "an fsync takes " + phrase.Span(latency) + " (p99)"
 }
 
-// members looks at the cluster as its members see it.
+// members checks the cluster as reported by its members.
 func (l *look) members() {
 	c := l.cluster
 	if c == nil {
@@ -85,7 +86,7 @@ func (l *look) members() {
 		l.certificate(Problem{Lookupd: m.ID}, "member "+m.ID, m.CertificateExpires)
 	}
 	switch {
-	case c.Role == "removed", c.Voters == 0, c.RecoveredBy != "" && c.Leader == "": // said of the nsqlookupd that was asked
+	case c.Role == "removed", c.Voters == 0, c.RecoveredBy != "" && c.Leader == "": // reported as a problem of the queried nsqlookupd
 		return
 	case c.Role == "alone":
 		p := Problem{Kind: "not-replicated", Severity: Note,
@@ -108,10 +109,10 @@ func (l *look) members() {
 	l.elections(c)
 }
 
-// leader says whether the cluster can commit, and what it can lose.
+// leader checks whether the cluster can commit, and how many failures it can tolerate.
 func (l *look) leader(c *clusterinfo.Cluster) {
 	if c.RecoveredBy != "" {
-		return // who is missing has gone on alone, and must not be replaced
+		return // the missing member has forced a new cluster and must not be replaced
 	}
 	missing, apart := l.missing(c)
 	need, answer := Quorum(c.Voters), Answering(c)+len(apart)
@@ -138,7 +139,7 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 			What: "The nsqlookupd cluster has lost its quorum.", Why: fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, l.waits()),
 			Do: "Start " + phrase.List(missing) + " again. If " + phrase.Verb(len(missing), "its disk is", "their disks are") + " lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path."})
 	case len(missing) > 0:
-		var unheard time.Duration // the leader has not heard the first of them for so long
+		var unheard time.Duration // longest time since the leader's last contact with a missing member
 		for _, m := range c.Members {
 			if slices.Contains(missing, m.ID) {
 				unheard = max(unheard, time.Duration(m.LastContactMS)*time.Millisecond)
@@ -168,7 +169,7 @@ func restartOrReplace(missing []string) string {
 	return "Start " + phrase.List(missing) + " again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
 }
 
-// ago returns when that was; zero if d is not positive: that is not known.
+// ago returns the time d before the View. It returns the zero time (unknown) if d is not positive.
 func (l *look) ago(d time.Duration) time.Time {
 	if d <= 0 {
 		return time.Time{}
@@ -176,7 +177,7 @@ func (l *look) ago(d time.Duration) time.Time {
 	return l.view.At.Add(-d)
 }
 
-// capital is text as the beginning of a sentence.
+// capital converts the first letter of text to upper case.
 func capital(text string) string {
 	if text == "" {
 		return ""
@@ -187,7 +188,7 @@ func capital(text string) string {
 // Uncommitted describes the service of members that have no quorum and serve uncommitted registrations.
 const Uncommitted = "Discovery continues: each member serves its stored registry and the nsqds connected to it. Administrative changes and failovers require a quorum."
 
-// waits says what goes on without a leader, and what does not.
+// waits describes which operations continue without a leader and which are blocked.
 func (l *look) waits() string {
 	if l.cluster.ServesUncommitted {
 		return Uncommitted
@@ -201,8 +202,8 @@ func (l *look) waits() string {
 	return "Lookups are served from the stored registry" + old + "; registrations and changes require a quorum."
 }
 
-// missing returns the members that do not answer the others: those that are down, and apart
-// from them those that run, since they answer from here.
+// missing returns the IDs of the members that the other members cannot reach. Members in apart respond
+// to this host, so they are running but partitioned. The rest are in down.
 func (l *look) missing(c *clusterinfo.Cluster) (down, apart []string) {
 	for _, m := range c.Members {
 		runs := slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool {
@@ -219,12 +220,12 @@ func (l *look) missing(c *clusterinfo.Cluster) (down, apart []string) {
 	return down, apart
 }
 
-// member looks at one that answers.
+// member checks the replication state, disk and clock of one member.
 func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 	st := MemberState(m)
 	switch {
 	case st.Word == "down", c.Leader == "" && (st.Word == "no leader" || st.Word == "not ready"):
-		// Told already, of all of them: without a leader none is ready.
+		// Already reported for the cluster as a whole. Without a leader, no member is ready.
 	case st.Word == "slow disk": // reported below, whatever else is wrong
 	case st.Severity != Fine:
 		l.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
@@ -233,7 +234,7 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 	}
 	disk := diskState(m)
 	if c.Leader == "" && (disk.Severity != Fine || m.SlowWriteMS > 0) {
-		disk.Severity = Degraded // it may be the cause
+		disk.Severity = Degraded // the disk may be the reason that there is no leader
 		_, disk.Why = diskLatency(m)
 	}
 	if disk.Severity != Fine {
@@ -255,7 +256,8 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 	l.disk(Problem{Lookupd: m.ID}, "member "+m.ID, cmp.Or(m.DiskFreeBytes, -1), little)
 }
 
-// disk says how much room is left, if it is little; p has whose it is. Below 0 that is not known.
+// disk reports a problem if fewer than little bytes are free. p identifies the daemon, and of names it
+// in the text. A negative free means unknown.
 func (l *look) disk(p Problem, of string, free, little int64) {
 	if free < 0 || free >= little {
 		return
@@ -273,8 +275,9 @@ func (l *look) disk(p Problem, of string, free, little int64) {
 	l.add(p)
 }
 
-// certificate says when the first certificate of somebody expires, if that is soon; p has whose
-// it is.
+// certificate reports a problem if a daemon's earliest certificate expiry is near or past. p
+// identifies the daemon, and of names it in the text. expires is in Unix seconds; 0 means no
+// certificate.
 func (l *look) certificate(p Problem, of string, expires int64) {
 	at := time.Unix(expires, 0).UTC()
 	left := at.Sub(l.view.At)
@@ -295,12 +298,12 @@ func (l *look) certificate(p Problem, of string, expires int64) {
 	l.add(p)
 }
 
-// elections says when leaders change too often.
+// elections reports a problem if leader elections are too frequent.
 func (l *look) elections(c *clusterinfo.Cluster) {
 	j := l.judge
 	if c.Leader != "" {
 		if j.term != 0 && c.Term > j.term {
-			// Terms without a leader count too: somebody stood for election.
+			// Terms without a leader also count, because each had an election.
 			for range min(c.Term-j.term, manyElections) {
 				j.reigns = append(j.reigns, l.view.At)
 			}
@@ -322,9 +325,10 @@ func (l *look) elections(c *clusterinfo.Cluster) {
 	}
 }
 
-// Registry compares the copies of the registry: those at the same index must be the same.
-// Which index is compared is the newest that more than one has applied. The text is empty if
-// nothing can be said; whole says whether all members' copies are known to be identical.
+// Registry compares the members' registries, which must be identical at the same log index. It
+// describes the result for the newest index that more than one member has applied. text is empty if no
+// member reports a hash. differ is true if two registries diverge, and whole is true if all members'
+// registries are known to be identical.
 func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 	hashes := make(map[uint64]string)
 	var indexes []uint64

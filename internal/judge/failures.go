@@ -8,16 +8,18 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// A failing is when most of what consumers got came back.
+// A failing records the last time that most deliveries of a channel were requeued or timed out.
 type failing struct {
-	from marks     // since when that is counted; its time is zero: since the nsqds were started
-	at   time.Time // when it was seen last; zero: it was not
+	from marks     // start of the measurement; a zero time means since the nsqds started
+	at   time.Time // when the failure was last observed; zero if never
 }
 
-// failures says whether most of what consumers get comes back, by their own doing ("requeue") or
-// because they were too slow ("time-out"), or whether they did so and hold now what they have
-// ("held"), and how much. What comes back with a delay is away meanwhile: until something is finished
-// the last word holds.
+// failures reports whether the consumers of c fail to finish most messages. kind is "requeue" if they
+// requeue them, "time-out" if the messages time out, "held" if they requeued earlier and now keep
+// messages in flight, and empty otherwise. how describes the counts.
+//
+// A message that is requeued with a delay causes no activity until the delay ends. A detected failure
+// therefore remains reported until a message is finished.
 func failures(c *clusterinfo.Channel, past *trail, now marks) (kind, how string) {
 	if c.Clients == 0 || c.Depth+c.InFlight+c.Deferred == 0 {
 		past.failing = failing{}
@@ -31,7 +33,7 @@ func failures(c *clusterinfo.Channel, past *trail, now marks) (kind, how string)
 		kind = d.comesBack()
 	}
 	if quiet := past.requeued.until(now, now.at.Sub(past.requeued.at)); kind == "requeue" && quiet.over >= time.Minute {
-		switch { // they hang since
+		switch { // no requeue for a minute: the consumers may be hung
 		case now.inFlight > 0 && quiet.timedOut > 0:
 			d, kind = quiet, "time-out"
 		case held(past, now):
@@ -41,20 +43,23 @@ func failures(c *clusterinfo.Channel, past *trail, now marks) (kind, how string)
 	return kind, d.told(kind)
 }
 
-// lasts says whether nothing was finished since it was seen, and what came back may still be on its way.
+// lasts reports whether the failure still applies: no message was finished since it was observed, and
+// the requeued messages may still be deferred.
 func (f *failing) lasts(past *trail, now marks) bool {
 	return !f.at.IsZero() && !past.fruitful.at.After(f.at) && now.at.Sub(f.at) <= longestDelay
 }
 
-// hung returns how many messages timed out while there were consumers, since they finished or requeued
-// one. What they had when they ended times out as well, after that, and says nothing of them.
+// hung returns the number of messages that timed out while consumers were connected, since the last
+// finish or requeue. Timeouts after the last consumer disconnected are excluded: the in-flight
+// messages of a healthy consumer also time out when it exits.
 func hung(past *trail) int64 {
 	return past.served.timedOut - max(past.fruitful.timedOut, past.requeued.timedOut)
 }
 
-// lately returns what became of the messages of a channel in the last minute; if nothing is finished for
-// long, since something was; and without a past since the nsqds were started. What is too little to speak
-// of is 0.
+// lately returns the channel's activity in the last minute. If no message has been finished for
+// noneFinished and fruitless is true, it returns the activity since the last finish instead. Without
+// history, it returns the activity since the nsqds started, provided that nothing was finished. Except
+// in the fruitless case, requeue and timeout counts below the manyFailures rate are set to 0.
 func lately(c *clusterinfo.Channel, past *trail, now marks) change {
 	since := past.fruitful.until(now, now.at.Sub(past.fruitful.at))
 	if since.over >= noneFinished && fruitless(c, past, now, since) {
@@ -78,14 +83,15 @@ func lately(c *clusterinfo.Channel, past *trail, now marks) change {
 	return d
 }
 
-// fruitless says whether it matters that nothing is finished, however little comes back: others wait
-// meanwhile, or what consumers have, or are to have again, came back before. However long the message
-// time-out is, that lasts until something is finished.
+// fruitless reports whether a lack of finishes is a problem even at a low failure rate. That is so if
+// other messages are queued, or if the in-flight or deferred messages have already failed before. The
+// condition holds until a message is finished, however long the message timeout is.
 func fruitless(c *clusterinfo.Channel, past *trail, now marks, since change) bool {
 	return past.lowest(now.at.Add(-idleFor), now.at) > 0 || now.inFlight > 0 && since.timedOut > now.inFlight || c.Deferred > 0 && since.requeued > c.Deferred
 }
 
-// comesBack says how most messages come back; "" if they do not.
+// comesBack returns "requeue" if requeues outnumber finishes and are at least as many as timeouts,
+// "time-out" if timeouts exceed a tenth of the finishes, and "" otherwise.
 func (d *change) comesBack() string {
 	switch {
 	case d.requeued > d.finished && d.requeued >= d.timedOut:
@@ -96,7 +102,7 @@ func (d *change) comesBack() string {
 	return ""
 }
 
-// told is how many came back, as kind says.
+// told describes the number of requeues or timeouts, depending on kind, and the number of finishes.
 func (d *change) told(kind string) string {
 	n, what := d.requeued, "requeued"
 	if kind == "time-out" {

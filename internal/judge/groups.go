@@ -6,8 +6,8 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// several says what is the matter with many of a kind, behind their number. Kinds that are not
-// here are told one by one.
+// several maps a problem kind to the summary of a group, which follows the number of problems. Other
+// kinds are never grouped.
 var several = map[string]string{
 	"no-channel":            "topics have messages and no channel",
 	"no-room":               "topics lack the disk space to copy their messages to their channels",
@@ -28,12 +28,12 @@ var several = map[string]string{
 	"little-disk":           "disks are nearly full",
 }
 
-// groupFrom is from how many problems of a kind on they are told as one.
+// groupFrom is the minimum number of problems in a group.
 const groupFrom = 4
 
-// Grouped returns the problems with those of a kind and severity, and of one advice, as one, if there
-// are many: of it Kind, Severity, What, Do, Since and Size are set, and Members are the problems
-// themselves.
+// Grouped combines problems with the same kind, severity and advice into one Group if there are at
+// least groupFrom of them. Such a group has no subject, and its Members are the original problems.
+// Every other problem becomes a Group of its own.
 func Grouped(problems []Problem) []Group {
 	type kind struct {
 		name     string
@@ -50,7 +50,7 @@ func Grouped(problems []Problem) []Group {
 		k := kind{p.Kind, p.Severity, p.Do}
 		list := of[k]
 		switch {
-		case list == nil: // told
+		case list == nil: // already added as a group
 		case len(list) < groupFrom || several[p.Kind] == "":
 			groups = append(groups, Group{Problem: p})
 		default:
@@ -61,10 +61,10 @@ func Grouped(problems []Problem) []Group {
 	return groups
 }
 
-// A Group is one problem, or many of a kind.
+// A Group is a single problem, or a summary of several similar problems.
 type Group struct {
 	Problem
-	Members []Problem // nil: one
+	Members []Problem // nil for a single problem
 }
 
 func together(list []Problem) Group {
@@ -83,7 +83,7 @@ func together(list []Problem) Group {
 	return g
 }
 
-// name is the subject without its kind.
+// name returns the name of the subject, without a prefix such as "topic".
 func (p *Problem) name() string {
 	switch {
 	case p.Channel != "":

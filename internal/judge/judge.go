@@ -1,17 +1,19 @@
-// Package judge says whether an NSQ is all right, and if it is not: what is the matter, since
-// when, why it matters, and what to do. nsqadmin, nsqctl and their JSON show what it says, and
-// judge nothing themselves.
+// Package judge implements the health checks of an NSQ deployment. For each problem it reports what is
+// wrong, since when, why it matters and how to fix it. nsqadmin and nsqctl display these results, also
+// as JSON, and have no health rules of their own.
 //
-// A Judge is given Views in their order in time, and remembers of them what it takes to say
-// "for an hour" and "in the last minute". From a single View it says what that is enough for.
+// A Judge receives Views in chronological order. It keeps the history needed for statements such as
+// "for an hour" and "in the last minute". Given a single View, it reports only the problems that can
+// be detected without history.
 //
 // Files:
 //
-//	limits.go    from where on something is worth a word, with the reasons
-//	cluster.go   the members of the lookup cluster; lookupds.go: whether they answer from here
-//	nsqds.go     nsqds; losses.go: what they had before a restart
-//	topics.go    topics and channels; trail.go: how they went until now;
-//	             failures.go: consumers that fail; pauses.go: what is paused
+//	limits.go    thresholds and their rationale
+//	cluster.go   members of the lookup cluster; lookupds.go: their reachability from this host
+//	nsqds.go     nsqds; losses.go: messages lost across a restart
+//	topics.go    topics and channels; trail.go: their recent history;
+//	             failures.go: failing consumers; pauses.go: paused queues
+//	groups.go    grouping of similar problems; notices.go: silences
 package judge
 
 import (
@@ -24,43 +26,43 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A Severity says how much a problem matters.
+// A Severity is the impact of a problem.
 type Severity string
 
 const (
 	Fine     Severity = "ok"
-	Note     Severity = "note"     // worth to know; nobody has to do anything
-	Degraded Severity = "degraded" // it works, with less behind it or in part
-	Down     Severity = "down"     // something does not work, or messages are out of reach
+	Note     Severity = "note"     // informational; no action is required
+	Degraded Severity = "degraded" // the system works partially or with reduced redundancy
+	Down     Severity = "down"     // a function is unavailable, or messages are unreachable
 )
 
-// Rank orders severities, the worst is the greatest.
+// Rank orders severities: a worse severity has a higher rank. An unknown severity has rank -1.
 func (s Severity) Rank() int { return slices.Index([]Severity{Fine, Note, Degraded, Down}, s) }
 
-// A Problem is something that is not as it should be.
+// A Problem is one finding of the health checks.
 type Problem struct {
-	Kind     string // a short name that stays, such as "no-consumer"
+	Kind     string // stable identifier, such as "no-consumer"
 	Severity Severity
 
-	// What it is about: all empty is the cluster of nsqlookupds.
+	// The subject of the problem. If all are empty, the subject is the nsqlookupd cluster.
 	Topic, Channel string
 	NSQD           string // HTTP address
-	Lookupd        string // id of a member, or HTTP address
+	Lookupd        string // member ID or HTTP address
 
-	What  string    // is the matter: a sentence that stays the same while the problem lasts
-	Why   string    // one says so, with the numbers of now, and what follows from it; may be empty
-	Do    string    // what helps
-	Since time.Time // when it began, or was first seen
-	Older bool      // it was there at the first look: it may have begun before Since
-	Size  int64     // how many messages it is about: of two alike the greater comes first
+	What  string    // summary: one sentence that does not change while the problem lasts
+	Why   string    // current evidence and consequences; may be empty
+	Do    string    // suggested fix
+	Since time.Time // when the problem began, or was first seen
+	Older bool      // the problem existed in the first View, so it may have begun before Since
+	Size  int64     // number of affected messages; among equally ranked problems, larger ones sort first
 }
 
-// ID names the problem for as long as it lasts.
+// ID returns a key that is stable while the problem lasts. Silences are stored under this key.
 func (p *Problem) ID() string {
 	return strings.Join([]string{p.Kind, p.Topic, p.Channel, p.NSQD, p.Lookupd}, "|")
 }
 
-// Subject says in words what the problem is about.
+// Subject returns the problem's subject as text, such as "topic orders" or "cluster".
 func (p *Problem) Subject() string {
 	switch {
 	case p.Channel != "":
@@ -77,8 +79,8 @@ func (p *Problem) Subject() string {
 	return "cluster"
 }
 
-// A State is how something does, in a word, with why. Its Severity is Fine for what does
-// nothing, too: then Idle is set.
+// A State is the health of a daemon, topic or channel: a short label (Word) and its explanation (Why).
+// An idle subject has Severity Fine and Idle set.
 type State struct {
 	Severity Severity
 	Idle     bool
@@ -86,17 +88,17 @@ type State struct {
 	Why      string
 }
 
-// A Verdict is what a Judge thinks of a View.
+// A Verdict is the result of the health checks for one View.
 type Verdict struct {
 	At       time.Time
-	Problems []Problem // the worst first
+	Problems []Problem // most severe first
 	Topics   []Topic   // parallel to View.Topics
-	// NSQDs are those of View.Nodes that there are, or should be: all but those that have gone
-	// with nothing left, or are back at another address.
+	// NSQDs are the entries of View.Nodes that are running or expected to run. It omits nsqds that
+	// left without remaining messages, and nsqds that returned at another address.
 	NSQDs []*clusterinfo.Node
 }
 
-// Severity is that of the worst problem.
+// Severity returns the severity of the worst problem, or Fine if there is none.
 func (v *Verdict) Severity() Severity {
 	if len(v.Problems) == 0 {
 		return Fine
@@ -104,44 +106,45 @@ func (v *Verdict) Severity() Severity {
 	return v.Problems[0].Severity
 }
 
-// A Judge makes Verdicts. Its zero value is ready. It is safe for concurrent use.
+// A Judge produces Verdicts. The zero value is ready to use. It is safe for concurrent use.
 type Judge struct {
 	mu      sync.Mutex
-	view    *clusterinfo.View // of which verdict is
+	view    *clusterinfo.View // the View that verdict was computed from
 	verdict *Verdict
-	began   map[string]beginning // of each problem, by ID
+	began   map[string]beginning // start of each problem, by problem ID
 	trails  map[place]*trail
 	disks   map[string]disk
 	drains  map[string]drain
-	// What the nsqds had by their last answers, and what was missing later.
+	// By nsqd address: the last reported message counts, and losses detected after a restart.
 	accounts map[string]account
 	lost     map[string]loss
-	term     uint64              // of the last leader seen
-	reigns   []time.Time         // when later ones began, see elections
+	term     uint64              // Raft term of the last leader seen
+	reigns   []time.Time         // start times of recent terms, see elections
 	handed   []time.Time         // see HandedOn
 	pauses   map[place]time.Time // see PausedBy
 	notices  map[string]Notice   // see Noticed
 }
 
-// HandedOn tells when somebody had a leader of the cluster hand its leadership on, as the
-// journal has it: the elections that follow are no trouble. Later calls replace earlier ones.
+// HandedOn sets the times of manual leadership transfers, taken from the audit log. The resulting
+// elections do not count as a problem. Each call replaces the previous list.
 func (j *Judge) HandedOn(at []time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.handed = at
 }
 
-// Noticed tells which problems are known, by their IDs. They are problems all the same; but an nsqd that is
-// known to be gone, and of which nobody here knows what it had, casts no doubt on topics any more. Later calls
-// replace earlier ones.
+// Noticed sets the current silences, by problem ID. Look still reports silenced problems. However, a
+// silenced "nsqd-gone" problem of an nsqd without recorded stats no longer marks topics as "partly
+// known". Each call replaces the previous map.
 func (j *Judge) Noticed(notices map[string]Notice) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.notices = notices
 }
 
-// Remember tells since when the problem with that ID is there, as others know, if the judge has not seen it
-// yet. It holds until the next look.
+// Remember sets the start time of the problem with the given ID from an external source. It has no
+// effect if the Judge has already seen the problem. The next Look discards the time unless it finds
+// the problem.
 func (j *Judge) Remember(problem string, since time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -154,7 +157,8 @@ func (j *Judge) Remember(problem string, since time.Time) {
 	j.began[problem] = beginning{since, false}
 }
 
-// Look returns the verdict on v. Only the first call for a View costs anything.
+// Look returns the verdict for v. If v is the previous View or an older one, it returns the cached
+// verdict.
 func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -175,8 +179,8 @@ func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 	return l.verdict
 }
 
-// place orders problems of one severity: a daemon that is lost explains what is wrong with
-// topics.
+// place orders problems of equal severity: cluster and nsqlookupds first, then nsqds, then topics. A
+// failed daemon often explains the problems of topics.
 func (p *Problem) place() int {
 	switch {
 	case p.Topic != "":
@@ -187,24 +191,25 @@ func (p *Problem) place() int {
 	return 0
 }
 
-// A look is a verdict in the making.
+// A look holds the state of one evaluation of a View.
 type look struct {
 	judge   *Judge
 	view    *clusterinfo.View
-	cluster *clusterinfo.Cluster // nil: not replicated, or nobody says
+	cluster *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
 	verdict *Verdict
-	untold  []string // see unknown
+	untold  []string // result of unknown
 }
 
 func (l *look) add(p Problem) { l.verdict.Problems = append(l.verdict.Problems, p) }
 
-// A beginning is when a problem began, as its Since and Older.
+// A beginning holds the Since and Older values of a problem.
 type beginning struct {
 	at    time.Time
 	older bool
 }
 
-// date says of each problem since when it is there.
+// date sets Since and Older of each problem. It keeps the values of the previous evaluation, so that
+// they are stable while the problem lasts.
 func (l *look) date() {
 	began := make(map[string]beginning, len(l.verdict.Problems))
 	for i := range l.verdict.Problems {

@@ -2,91 +2,97 @@ package judge
 
 import "time"
 
-// From where on something is worth a word.
+// Thresholds of the health checks.
 const (
-	// behindEntries is the lag from which a member counts as behind: more than what is on
-	// its way in a busy cluster.
+	// behindEntries is the lag, in log entries, at which a member counts as behind. It exceeds the
+	// number of entries in transit in a busy cluster.
 	behindEntries = 1000
-	// slowFsync (p99) is felt by whoever registers; fatalFsync is half of what a follower
-	// waits for its leader, so that elections follow from it.
+	// slowFsync is the p99 latency that noticeably delays registrations. fatalFsync is half of the
+	// time that a follower waits for its leader, so it causes elections.
 	slowFsync  = 100 * time.Millisecond
 	fatalFsync = 500 * time.Millisecond
-	// keeperTime is what an nsqd with --copies=2 may take after its start until another has copies.
+	// keeperTime is the time that an nsqd with --copies=2 may need after startup to replicate its
+	// messages.
 	keeperTime = 5 * time.Second
-	// outdatedTime is in what time copies are dropped, or delivered, that need nobody's word for that.
+	// outdatedTime is the time within which a replica deletes or delivers outdated copies if that
+	// needs no operator decision.
 	outdatedTime = 2 * time.Minute
-	// muchSkew is the difference between two clocks that misleads who compares the logs of
-	// two hosts. Nothing in the cluster depends on clocks.
+	// muchSkew is the clock difference that makes the logs of two hosts misleading to compare. The
+	// cluster itself does not depend on clocks.
 	muchSkew = time.Second
-	// DateSkew is muchSkew where only the Date of an answer is known, which has whole seconds.
+	// DateSkew replaces muchSkew when the skew is measured from the HTTP Date header, which has a
+	// resolution of one second.
 	DateSkew = 2 * time.Second
-	// littleDisk is worth a warning to have left; with a tenth of it writes are about to fail.
+	// littleDisk is the free space, in bytes, below which a warning is reported. Below a tenth of it,
+	// writes are about to fail.
 	littleDisk = 1 << 30
-	// diskBlock is the least that a file grows by: with less a disk is full. An nsqlookupd whose disk is full
-	// says that a byte is left, as 0 is not known.
+	// diskBlock is the smallest amount by which a file grows, so a disk with less free space is full.
+	// An nsqlookupd with a full disk reports one free byte, because 0 means unknown.
 	diskBlock = 4 << 10
-	// handOverRoom is what has to be left for a topic to give what it has on disk to its channels:
-	// they write it before the topic lets go of it, as much at a time as nsqd reads, or a message.
+	// handOverRoom is the free space that a topic needs to copy its on-disk messages to its channels.
+	// The channels write one read batch, or one message, before the topic releases it.
 	handOverRoom = 1 << 20
-	// memberDisk times what a member keeps is enough for it, even on a disk of less than
-	// littleDisk: its log and snapshots are written anew again and again, and grow with
-	// the registry alone. leastData is what it keeps at least.
+	// A member has enough free space if it has memberDisk times its data size, even if that is below
+	// littleDisk. Its log and snapshots are rewritten regularly and grow only with the registry.
+	// leastData is the minimum data size assumed.
 	memberDisk = 10
 	leastData  = 10 << 20
-	// diskSoon is the time in which somebody can still be woken and add a disk. It is
-	// told only if the disk has filled for diskTrend at least: less says nothing about
-	// tomorrow.
+	// diskSoon is how far ahead a full disk is predicted: enough time to page an operator and add a
+	// disk. The prediction requires at least diskTrend of growth, because a shorter trend is
+	// unreliable.
 	diskSoon  = 12 * time.Hour
 	diskTrend = 30 * time.Minute
-	// certificateSoon is when to ask for a new certificate, which may take weeks where others
-	// give it; certificateLate when it is to be there.
+	// certificateSoon is the remaining validity at which to request a new certificate, which can take
+	// weeks with an external CA. At certificateLate, the new certificate should be installed.
 	certificateSoon = 30 * 24 * time.Hour
 	certificateLate = 7 * 24 * time.Hour
-	// manyElections within electionSpan are no accident, if they are more than there are
-	// members: a healthy cluster has none for weeks, an upgrade at most one for each.
+	// manyElections within electionSpan are a problem if they also outnumber the members. A healthy
+	// cluster has no election for weeks, and an upgrade causes at most one per member.
 	manyElections = 5
 	electionSpan  = 10 * time.Minute
-	// handoverTime is by how much the time of an election may differ from that at which somebody
-	// had leadership handed on: it was seen at the next look, and by another clock.
+	// handoverTime is the tolerance for matching an election to a manual leadership transfer. The
+	// election is observed only at the next poll, and with a different clock.
 	handoverTime = 10 * time.Second
 
-	// sameBeginning is by how much the time at which a problem began may differ from one look to the
-	// next, where a daemon tells how long ago that was.
+	// sameBeginning is the tolerated change of a problem's start time between evaluations. The time
+	// jitters when it is derived from an age that a daemon reports.
 	sameBeginning = 5 * time.Second
-	// longPause is longer than what a deployment takes: somebody may have forgotten it.
+	// longPause is longer than a deployment takes, so such a pause may have been forgotten.
 	longPause = time.Hour
-	// manyPaused messages behind a pause are worth a note, and after shortPause any: who pauses
-	// something to look at it is done by then.
+	// A paused queue gets a note once it holds manyPaused messages. After shortPause, any message is
+	// enough, because a pause for a quick inspection would have ended by then.
 	manyPaused = 100
 	shortPause = 2 * time.Minute
-	// manyFailures, requeues or time-outs in a minute, are more than the odd message that
-	// cannot be dealt with.
+	// manyFailures is the number of requeues or timeouts per minute that occasional bad messages do
+	// not explain.
 	manyFailures = 10
-	// noneFinished is how long nothing is finished, of what comes back and of what waits, until
-	// that is worth a word, however few come back: twice the message time-out of most.
+	// noneFinished is how long a channel with failed or queued messages may finish nothing before it
+	// is reported, however low its failure rate is. It is twice the usual message timeout.
 	noneFinished = 2 * time.Minute
-	// longestDelay is how long what was requeued may be away: nsqd's --max-req-timeout.
+	// longestDelay is the longest requeue delay: the default of nsqd's --max-req-timeout.
 	longestDelay = time.Hour
-	// lossNews is how long it is told that messages were lost.
+	// lossNews is how long a message loss is reported.
 	lossNews = 24 * time.Hour
-	// drainNews is how long it is told that an nsqd has most likely drained: long enough for
-	// whoever drained it, and not until the next ones have.
+	// drainNews is how long an nsqd that probably completed its drain is reported: long enough for the
+	// operator to see it, and short enough that such notes do not accumulate.
 	drainNews = time.Hour
-	// idleFor is how long consumers take nothing, though messages wait, before it is
-	// worth a word: longer than one takes to subscribe and say RDY.
+	// idleFor is how long consumers may receive nothing from a non-empty channel before they are
+	// reported. It exceeds the time needed to subscribe and send RDY.
 	idleFor = 15 * time.Second
-	// stuckFor is how long consumers finish nothing of what they have: longer than the
-	// message time-out of most.
+	// stuckFor is how long consumers may hold messages without finishing any. It exceeds the usual
+	// message timeout.
 	stuckFor = 5 * time.Minute
-	// foundWithin is how long consumers may take to find an nsqd that has something for them:
-	// most ask the nsqlookupds every minute.
+	// foundWithin is how long consumers may take to discover an nsqd that has messages for them. Most
+	// clients poll the nsqlookupds once a minute.
 	foundWithin = 2 * time.Minute
-	// growthSpan is over what a queue has to have grown, and leastGrowth the least past that it
-	// takes to say so.
+	// growthSpan is the window over which queue growth is measured. leastGrowth is the minimum history
+	// required.
 	growthSpan  = 5 * time.Minute
 	leastGrowth = time.Minute
-	// fallingFor is how long a queue that grew has to fall until it grows no more: a few looks.
+	// fallingFor is how long a growing queue must shrink before it no longer counts as growing. It
+	// covers a few polls.
 	fallingFor = 15 * time.Second
-	// backlogDepth is what no consumer has in a moment.
+	// backlogDepth is the depth above which a queue counts as a backlog, because consumers cannot
+	// clear it in a moment.
 	backlogDepth = 1000
 )

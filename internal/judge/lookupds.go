@@ -17,7 +17,7 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// LookupdState says how an nsqlookupd answers from here.
+// LookupdState returns the health of an nsqlookupd as seen from this host at the given time.
 func LookupdState(u *clusterinfo.Lookupd, at time.Time) State {
 	switch {
 	case u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.Role != "alone" && u.Cluster.Leader == "":
@@ -36,7 +36,7 @@ func LookupdState(u *clusterinfo.Lookupd, at time.Time) State {
 	return State{Down, false, "down", "last response " + phrase.Span(at.Sub(u.AnsweredAt)) + " ago"}
 }
 
-// Replicated says whether the nsqlookupds are a cluster.
+// Replicated reports whether any nsqlookupd in v is a member of a Raft cluster.
 func Replicated(v *clusterinfo.View) bool {
 	return slices.ContainsFunc(v.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.Cluster != nil && u.Cluster.Role != "alone" })
 }
@@ -56,10 +56,10 @@ func Standalone(v *clusterinfo.View) int {
 	return len(ids)
 }
 
-// lookupds looks at what nsqlookupds answer from here.
+// lookupds checks the reachability of each nsqlookupd and the problems that it reports about itself.
 func (l *look) lookupds() {
 	var silent []*clusterinfo.Lookupd
-	clusters := make(map[string][]string) // id to addresses
+	clusters := make(map[string][]string) // addresses by cluster ID
 	for _, u := range l.view.Lookupds {
 		switch {
 		case u.State == clusterinfo.Suspect, u.State == clusterinfo.Down:
@@ -100,7 +100,7 @@ func (l *look) lookupds() {
 	for _, u := range silent {
 		l.silentLookupd(u)
 	}
-	if len(clusters) > 1 && Replicated(l.view) { // those without a cluster are several as in stock
+	if len(clusters) > 1 && Replicated(l.view) { // several standalone nsqlookupds are normal, as in upstream NSQ
 		var parts []string
 		for _, id := range slices.Sorted(maps.Keys(clusters)) {
 			parts = append(parts, phrase.List(clusters[id]))
@@ -112,15 +112,16 @@ func (l *look) lookupds() {
 	}
 }
 
-// What to do with a member of a cluster that was recovered without it. The second is for when the old
-// cluster may have a leader: it may have had one all the while, if the survivor was only cut off.
+// Advice for a member of a cluster that was recovered without it. joinOneOfTwo applies when the old
+// cluster may have a leader. It may never have lost its leader if the recovered member was only
+// partitioned.
 const (
 	joinRecovered = "Restart it with an empty --data-path, and with --join instead of --initial-cluster."
 	joinOneOfTwo  = joinRecovered + " Exception: if the old cluster never lost its leader, keep the old cluster and restart the recovered member in this way."
 )
 
-// leftBehind looks at the members that a recovered cluster hears of and that do not answer here,
-// where they would tell it themselves.
+// leftBehind reports the old members that a recovered cluster has detected. It skips members that
+// respond to this host, because lookupds reports those from their own status.
 func (l *look) leftBehind() {
 	told := make(map[string]bool)
 	for _, u := range l.view.Lookupds {
@@ -142,7 +143,7 @@ func (l *look) leftBehind() {
 			if told[id] {
 				continue
 			}
-			told[id], told[u.Cluster.NodeID] = true, true // that may say the same of this one: one of the two is to go
+			told[id], told[u.Cluster.NodeID] = true, true // id may report the same about u; only one of the two must be reset
 			l.add(Problem{Kind: "left-behind", Severity: Degraded, Lookupd: id,
 				What: fmt.Sprintf("nsqlookupd %s is running with outdated data: this cluster was recovered without it.", id),
 				Why:  "If other old members are also running, there are now two clusters that do not share registrations. The recovered cluster is at " + at + ".",
@@ -164,14 +165,14 @@ func (l *look) silentLookupd(u *clusterinfo.Lookupd) {
 		p.What = fmt.Sprintf("nsqlookupd %s is healthy, but is unreachable from this host.", u.Address)
 		p.Why, p.Do = sentence(why)+"nsqds and consumers also use this address.", "If nsqds and consumers can reach it, no action is needed. Otherwise, allow access to this address, or set its --broadcast-address to an address that they can reach."
 	case m != nil && l.cluster.Voters > 1:
-		return // told as a member
+		return // reported by the cluster checks
 	case m == nil && l.cluster != nil && slices.ContainsFunc(l.cluster.Members, func(m *clusterinfo.Member) bool { return m.Role == "unreachable" && m.HTTPAddress == "" }):
-		return // most likely that member: of one that does not answer the others nobody knows the address
+		return // probably that member: the HTTP address of an unreachable member is unknown
 	}
 	l.add(p)
 }
 
-// memberAt returns the member with that HTTP address, nil if there is none.
+// memberAt returns the member with the given HTTP address, or nil.
 func memberAt(c *clusterinfo.Cluster, address string) *clusterinfo.Member {
 	if c == nil {
 		return nil
@@ -182,8 +183,8 @@ func memberAt(c *clusterinfo.Cluster, address string) *clusterinfo.Member {
 	return nil
 }
 
-// unreached says why a daemon does not answer, and what to do if err names a reason; else
-// that is otherwise. nil: nothing came in time.
+// unreached explains why a request to a daemon failed with err. do is advice specific to err, or
+// otherwise if there is none. A nil err means that no response arrived in time; why is then empty.
 func unreached(err error, otherwise string) (why, do string) {
 	var dns *net.DNSError
 	var certificate *tls.CertificateVerificationError
@@ -209,7 +210,8 @@ func unreached(err error, otherwise string) (why, do string) {
 	return reason(err), otherwise
 }
 
-// sentence is a reason as a sentence with others behind it; "" stays so.
+// sentence capitalizes why and appends ". ", so that another sentence can follow. It returns "" for
+// "".
 func sentence(why string) string {
 	if why == "" {
 		return ""
@@ -217,7 +219,8 @@ func sentence(why string) string {
 	return capital(why) + ". "
 }
 
-// reason is err without the address and URL before it, at most a line.
+// reason returns the text of err without the daemon's address, as one line truncated to 200
+// characters.
 func reason(err error) string {
 	var daemon *clusterinfo.DaemonError
 	if errors.As(err, &daemon) {

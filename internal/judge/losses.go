@@ -11,21 +11,21 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// An account is what an nsqd had by one of its answers.
+// An account holds the counters of an nsqd from one stats response.
 type account struct {
-	start, finished int64 // as of its Stats; finished: messages
-	left            int64 // messages that outlive it: those of ephemeral topics and channels do not
-	calm            bool  // none was finished since the answer before
+	start, finished int64 // start time in Unix seconds; number of finished messages
+	left            int64 // messages that should survive a restart, which excludes ephemeral queues
+	calm            bool  // no message was finished since the previous response
 }
 
-// A loss is what an nsqd had no more when it came back.
+// A loss records messages that were missing after an nsqd restarted.
 type loss struct {
-	at       time.Time // of its start
-	before   time.Time // of its start before; at, where others have seen it
+	at       time.Time // time of the restart
+	before   time.Time // time of the previous start; equals at for a loss taken from the registry
 	messages int64
 }
 
-// toldLosses returns those that the registry knows of, by the nsqd's address: others have seen them.
+// toldLosses returns the losses that other observers recorded in the registry, by nsqd address.
 func (l *look) toldLosses() map[string]loss {
 	told := make(map[string]loss)
 	if l.cluster != nil {
@@ -36,8 +36,9 @@ func (l *look) toldLosses() map[string]loss {
 	return told
 }
 
-// losses looks whether nsqds that were started anew still have what they had. It says so only of
-// those that finished nothing at the end: of others nobody knows what became of the rest.
+// losses reports nsqds that have fewer messages after a restart. It detects a loss only if the nsqd
+// finished no message between its last two responses before the restart. Otherwise consumers may have
+// finished the missing messages.
 func (l *look) losses() {
 	accounts, lost, told := make(map[string]account), make(map[string]loss), l.toldLosses()
 	for _, n := range l.view.Nodes {
@@ -70,15 +71,15 @@ func (l *look) losses() {
 	l.judge.accounts, l.judge.lost = accounts, lost
 }
 
-// takenSince reports whether another nsqd has taken over the messages of the one at address since then:
-// what it came back without is delivered, not lost.
+// takenSince reports whether a replica took over the messages of the nsqd at address at or after
+// since. In that case, the missing messages are being delivered and are not lost.
 func (l *look) takenSince(address string, since time.Time) bool {
 	return l.cluster != nil && slices.ContainsFunc(slices.Concat(l.cluster.Taken, l.cluster.Returned), func(c cluster.Copy) bool {
 		return c.NSQD == address && !c.Since.Before(since)
 	})
 }
 
-// lasting returns how many messages are on n that it is to have after a restart.
+// lasting returns the number of messages on n that should survive a restart.
 func lasting(n *clusterinfo.Node) (messages int64) {
 	if n.Stats.Left() == 0 {
 		return 0

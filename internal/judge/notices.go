@@ -11,23 +11,24 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// A Notice says that somebody knows of a problem: it is to be, or is being dealt with. The
-// cluster of nsqlookupds keeps it as JSON, by the problem's ID.
+// A Notice is a silence: an operator has acknowledged a problem as expected or as being handled. The
+// nsqlookupd cluster stores it as JSON under the problem's ID.
 type Notice struct {
-	Severity Severity  `json:"severity"`       // that the problem had; if it gets worse, the notice does not cover it
-	Until    time.Time `json:"until,omitzero"` // zero: for good
+	Severity Severity  `json:"severity"`       // severity when silenced; a worse severity is not covered
+	Until    time.Time `json:"until,omitzero"` // zero: never expires
 	By       string    `json:"by,omitempty"`
 	Why      string    `json:"why,omitempty"`
-	Since    time.Time `json:"since,omitzero"` // when the problem had begun; zero: not kept
+	Since    time.Time `json:"since,omitzero"` // start of the silenced problem; zero if not recorded
 }
 
-// covers reports whether who left the notice knew of p. An nsqd that has gone, or lost messages, once more is news.
+// covers reports whether the silence applies to p at the given time. It does not apply if the same
+// nsqd has disappeared again or lost messages again.
 func (n *Notice) covers(p *Problem, at time.Time) bool {
 	again := (p.Kind == "nsqd-gone" || p.Kind == "messages-lost") && !n.Since.IsZero() && p.Since.Sub(n.Since) > sameDeparture
 	return !again && p.Severity.Rank() <= n.Severity.Rank() && (n.Until.IsZero() || at.Before(n.Until))
 }
 
-// Cover has the notice be of problems as they are now.
+// Cover raises the silence's Since and Severity so that it covers the problems in their current state.
 func (n *Notice) Cover(problems []Problem) {
 	for _, p := range problems {
 		if p.Since.After(n.Since) {
@@ -39,10 +40,11 @@ func (n *Notice) Cover(problems []Problem) {
 	}
 }
 
-// sameDeparture is by how much those who saw an nsqd go, or come back, may differ about the time.
+// sameDeparture is the tolerated difference between the times at which two observers saw an nsqd
+// disappear or return.
 const sameDeparture = 10 * time.Second
 
-// Notices returns those that are kept, by the ID of the problem. What is none is left out.
+// Notices decodes stored silences and returns them by problem ID. It skips invalid entries.
 func Notices(kept []clusterinfo.Notice) map[string]Notice {
 	notices := make(map[string]Notice, len(kept))
 	for _, k := range kept {
@@ -54,13 +56,13 @@ func Notices(kept []clusterinfo.Notice) map[string]Notice {
 	return notices
 }
 
-// A Known problem has a notice.
+// A Known is a silenced problem with its silence.
 type Known struct {
 	Problem
 	Notice Notice
 }
 
-// Aside splits the problems of v into those that want somebody, and those that are known.
+// Aside splits the problems of v into open problems and silenced problems.
 func (v *Verdict) Aside(notices map[string]Notice) (open []Problem, known []Known) {
 	open = slices.DeleteFunc(slices.Clone(v.Problems), func(p Problem) bool {
 		n, ok := notices[p.ID()]
@@ -73,8 +75,8 @@ func (v *Verdict) Aside(notices map[string]Notice) (open []Problem, known []Know
 	return open, known
 }
 
-// brief is what is the matter, without what only those know who saw it begin: so nsqctl and nsqadmin
-// say the same.
+// brief returns the summary without details that require having observed the problem begin, so that
+// nsqctl and nsqadmin show the same text.
 func (g *Group) brief() string {
 	switch {
 	case len(g.Members) > 0:
@@ -86,8 +88,9 @@ func (g *Group) brief() string {
 	return strings.TrimSuffix(g.What, ".")
 }
 
-// Calm says how all is while no problem wants somebody: that all is well, or if it is not, what is
-// known to be wrong. The text is a sentence without its full stop.
+// Calm returns the overall status line for the case that no open problem needs attention. well is true
+// if no silenced problem is worse than a Note; otherwise the text lists the silenced problems. The
+// text has no final period.
 func Calm(known []Known) (text string, well bool) {
 	var wrong []Problem
 	for _, k := range known {

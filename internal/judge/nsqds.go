@@ -16,7 +16,7 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// NSQDState says how an nsqd does.
+// NSQDState returns the health of an nsqd at the given time.
 func NSQDState(n *clusterinfo.Node, at time.Time) State {
 	why, elsewhere := notAsked(n)
 	last := func() string { return "last response " + phrase.Span(at.Sub(n.StatsAt)) + " ago" }
@@ -51,10 +51,9 @@ func NSQDState(n *clusterinfo.Node, at time.Time) State {
 	return State{Fine, false, "up", "responds in " + phrase.Span(n.RoundTrip)}
 }
 
-// notAsked says why n could not even be asked, if the reason need not be its own: its name is
-// not known here, or its certificate not trusted. A nsqlookupd has a connection of it, and
-// consumers may well reach it where who asks does not, as from outside the network of its
-// containers.
+// notAsked reports whether the request to n failed for a reason that may be local to this host, such
+// as an unresolvable name or an untrusted certificate, and returns that reason. The nsqd is connected
+// to an nsqlookupd, so consumers may still reach it, for example from inside a container network.
 func notAsked(n *clusterinfo.Node) (why string, ok bool) {
 	why, do := unreached(n.Err, "")
 	return why, do != ""
@@ -64,8 +63,8 @@ func ill(n *clusterinfo.Node) bool {
 	return n.Stats != nil && n.Stats.Health != "" && n.Stats.Health != "OK"
 }
 
-// leftOn returns how many messages were on n by its last answer; known is false if it has never
-// answered.
+// leftOn returns the number of messages on n at its last response. known is false if n has never
+// responded.
 func leftOn(n *clusterinfo.Node) (messages int64, known bool) {
 	if n.Stats == nil {
 		return 0, false
@@ -73,7 +72,7 @@ func leftOn(n *clusterinfo.Node) (messages int64, known bool) {
 	return n.Stats.Left(), true
 }
 
-// nsqds looks at all of them.
+// nsqds runs the checks of all nsqds and fills Verdict.NSQDs.
 func (l *look) nsqds() {
 	up := 0
 	versions := make(map[string]int)
@@ -120,8 +119,8 @@ func (l *look) nsqds() {
 	}
 }
 
-// departed says whether nobody misses n: it has gone with nothing left, or is back at another
-// address.
+// departed reports whether n is no longer expected: it left without remaining messages, or returned at
+// another address.
 func (l *look) departed(n *clusterinfo.Node) bool {
 	if n.GoneSince.IsZero() {
 		return false
@@ -176,16 +175,17 @@ func (l *look) nsqd(n *clusterinfo.Node) {
 		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.", "Consumers are directed to "+n.TCPAddress()+".", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	}
 	young := n.Stats != nil && l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) < keeperTime
-	if n.Alone && !young && (l.cluster == nil || l.cluster.Leader != "") { // without a leader no nsqd can take over, and that is told
+	if n.Alone && !young && (l.cluster == nil || l.cluster.Leader != "") { // without a leader no failover is possible, which is reported separately
 		add("no-copies", "has messages that are not replicated.", "It runs with --copies=2, but no replica has all of its messages.", "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary.")
 	}
 	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, littleDisk)
 	l.certificate(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.CertificateExpires)
 }
 
-// leftCopies says where nsqds were whose messages nobody delivers, as others are there now.
+// leftCopies reports replicated messages that are not being delivered because a different nsqd now
+// uses their primary's address.
 func (l *look) leftCopies() {
-	keepers, messages := make(map[string][]string), make(map[string]int64) // by the address where one was
+	keepers, messages := make(map[string][]string), make(map[string]int64) // by the primary's address
 	for _, n := range l.view.Nodes {
 		if n.Stale() || n.Stats == nil || n.Copies == nil {
 			continue
@@ -209,8 +209,9 @@ func (l *look) leftCopies() {
 	}
 }
 
-// unclaimed says whether the keeper waits for somebody's word on what it has of k.Owner. It needs none while nobody is
-// there, nor if who is there has copies itself.
+// unclaimed reports whether the replica (keeper) needs an operator's decision about the messages that
+// it stores for k.Owner. It needs none while no nsqd responds at that address, or if the nsqd there
+// replicates its own messages.
 func (l *look) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	if k.Connected {
 		return false
@@ -219,7 +220,7 @@ func (l *look) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	if n == nil || n.Stale() || n.Stats == nil || n.Copies != nil && n.Copies.Own != nil {
 		return false
 	}
-	if k.Messages == 0 && k.Heard.Sub(time.Unix(keeper.Stats.StartTime, 0)) > keeperTime { // else it has not counted them since its start
+	if k.Messages == 0 && k.Heard.Sub(time.Unix(keeper.Stats.StartTime, 0)) > keeperTime { // otherwise the replica has not counted the messages since it started
 		return false
 	}
 	patience := outdatedTime
@@ -229,17 +230,17 @@ func (l *look) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	return l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > patience
 }
 
-// moved says whether from, which is listed no more, was listed as to later: that has the same
-// host and ports, and announced another address when it was started. It may answer at both.
+// moved reports whether the unlisted nsqd from was later registered as to: the same host and ports,
+// restarted with another broadcast address. The process may respond at both addresses.
 func moved(from, to *clusterinfo.Node) bool {
 	later := to.GoneSince.IsZero() || to.GoneSince.After(from.GoneSince)
 	if !later || to.Hostname != from.Hostname || to.TCPPort != from.TCPPort || to.HTTPPort != from.HTTPPort {
 		return false
 	}
 	if from.Stats != nil && to.Stats != nil && to.Stats.StartTime != from.Stats.StartTime && to.Stats.StartTime < from.StatsAt.Unix() {
-		return false // it ran beside it
+		return false // both ran at the same time
 	}
-	// Clones of a host have its name, but not where it connects from.
+	// Cloned hosts share the host name, but connect from different addresses.
 	return slices.ContainsFunc(from.RemoteAddresses, func(a string) bool {
 		return slices.ContainsFunc(to.RemoteAddresses, func(b string) bool { return remoteHost(a) == remoteHost(b) })
 	})
@@ -251,10 +252,10 @@ func remoteHost(address string) string {
 	return host
 }
 
-// heir returns the nsqd that delivers what n had, if the registry has decided so, or is to: it may be gone. If one
-// has taken over after the other, that is the last.
+// heir returns the address of the nsqd that the registry assigned to deliver the messages of n. That
+// nsqd may itself be down. If there was a chain of failovers, heir returns the last nsqd in it.
 func (l *look) heir(n *clusterinfo.Node) (address string, ok bool) {
-	if l.cluster == nil || l.keeper(n) != "" { // then that was of one before, at the same address, or did not get far
+	if l.cluster == nil || l.keeper(n) != "" { // any recorded failover concerned an earlier nsqd at this address, or did not complete
 		return "", false
 	}
 	address, ok = keeperOf(n.Address, l.cluster.Taken)
@@ -266,14 +267,16 @@ func (l *look) heir(n *clusterinfo.Node) (address string, ok bool) {
 	return address, ok
 }
 
-// delivered says whether another nsqd delivers what n had.
+// delivered reports whether a registered nsqd has taken over the messages of n.
 func (l *look) delivered(n *clusterinfo.Node) bool {
 	heir, ok := l.heir(n)
 	return ok && l.there(heir)
 }
 
-// keeper returns the nsqd that has copies of what n had, which is gone; "": none, or it delivers them. It knows that
-// better than the registry, which does not hear of a takeover by hand while another is at the address of n.
+// keeper returns the address of the replica that stores the messages of the departed nsqd n. It
+// returns "" if there is none, or if the replica already delivers them. The replica's own report takes
+// precedence over the registry, which does not learn of a manual failover while another nsqd uses the
+// address of n.
 func (l *look) keeper(n *clusterinfo.Node) string {
 	if l.cluster == nil {
 		return ""
@@ -297,19 +300,20 @@ func keeperOf(nsqd string, all []cluster.Copy) (address string, ok bool) {
 	return all[i].Keeper, true
 }
 
-// there says whether an nsqd is listed under that address.
+// there reports whether an nsqd is currently registered at address.
 func (l *look) there(address string) bool {
 	n := l.view.Node(address)
 	return n != nil && n.GoneSince.IsZero()
 }
 
-// keeps says whether what n has of others, which are gone, is to be had from n alone.
+// keeps reports whether n is the replica of a departed nsqd, and so the only source of that nsqd's
+// messages.
 func (l *look) keeps(n *clusterinfo.Node) bool {
 	return l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.Keeper == n.Address })
 }
 
-// gone says what is lost with an nsqd that is listed no more and does not answer. One that
-// had nothing left may go.
+// gone reports the consequences of an nsqd that is neither registered nor responding. An nsqd without
+// remaining messages is not a problem.
 func (l *look) gone(n *clusterinfo.Node) {
 	left, known := leftOn(n)
 	if !known {
@@ -319,7 +323,7 @@ func (l *look) gone(n *clusterinfo.Node) {
 	heir, succeeded := l.heir(n)
 	keeper := l.keeper(n)
 	switch {
-	case succeeded && (!l.there(heir) || l.keeps(n)): // that is told of the heir, or of those whose messages n has
+	case succeeded && (!l.there(heir) || l.keeps(n)): // reported for the heir, or for the primaries that n is the replica of
 		return
 	case succeeded:
 		p.Severity = Note
@@ -360,7 +364,7 @@ func (l *look) gone(n *clusterinfo.Node) {
 	l.add(p)
 }
 
-// remembered returns how many messages the registry knows to be on n, which is gone.
+// remembered returns the message count that the registry recorded for the departed nsqd n.
 func (l *look) remembered(n *clusterinfo.Node) (messages int64, known bool) {
 	if l.cluster == nil {
 		return 0, false
@@ -373,7 +377,7 @@ func (l *look) remembered(n *clusterinfo.Node) (messages int64, known bool) {
 	return 0, false
 }
 
-// silent says what is wrong with an nsqd that is listed, or was given, and does not answer.
+// silent reports an nsqd that is registered or explicitly configured, but does not respond.
 func (l *look) silent(n *clusterinfo.Node) {
 	st := NSQDState(n, l.view.At)
 	p := Problem{Kind: "nsqd-silent", Severity: st.Severity, NSQD: n.Address}
@@ -393,7 +397,7 @@ func (l *look) silent(n *clusterinfo.Node) {
 	case !known && len(n.Lookupds) > 0 && errors.As(n.Err, new(*net.DNSError)):
 		p.Kind, p.What = "nsqd-not-reached-here", fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
 		p.Do = "If consumers can reach it, nothing is wrong: run this check from their network. Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve."
-	case do != "": // there is a reason, which need not be the nsqd's
+	case do != "": // the cause may be local to this host
 		p.Severity = Degraded
 	case !known && len(n.Lookupds) > 0:
 		p.What = fmt.Sprintf("nsqd %s is registered, but does not respond.", n.Address)
@@ -414,8 +418,9 @@ func (l *look) silent(n *clusterinfo.Node) {
 	l.add(p)
 }
 
-// unheard says what may be the matter with an nsqd that is listed and has not answered since it was
-// first asked, for the reason why. That may be a moment ago: so nothing is said of its past.
+// unheard returns the likely cause and the advice for a registered nsqd that has not responded since
+// it was first polled. why is the request's error text. Polling may have just begun, so the text makes
+// no claim about the nsqd's past.
 func (l *look) unheard(n *clusterinfo.Node, why string) (reason, do string) {
 	refused := errors.Is(n.Err, syscall.ECONNREFUSED)
 	switch {
@@ -428,13 +433,14 @@ func (l *look) unheard(n *clusterinfo.Node, why string) (reason, do string) {
 		"Check whether the process is hung or its host is unreachable. If neither is the case, correct its --broadcast-address or --broadcast-http-port."
 }
 
-// A drain is how one goes, by the last answers of an nsqd.
+// A drain is the progress of a draining nsqd, from its last two responses.
 type drain struct {
-	at             time.Time // of the last one
-	finished, pace int64     // messages: all until then, and those since the answer before it
+	at             time.Time // time of the last response
+	finished, pace int64     // finished messages: in total, and since the previous response
 }
 
-// drains notes how the drains go. Of an nsqd that does not answer any more the last is kept.
+// drains records the progress of each draining nsqd. It keeps the last record of an nsqd that has
+// stopped responding.
 func (l *look) drains() {
 	drains := make(map[string]drain)
 	for _, n := range l.view.Nodes {
@@ -452,23 +458,24 @@ func (l *look) drains() {
 	l.judge.drains = drains
 }
 
-// drained says whether n, which is gone with so many messages left by its last answer, has most
-// likely ended because it had drained. That is when the last one is finished, and not when
-// somebody asks.
+// drained reports whether the departed nsqd n probably exited because its drain completed. left is its
+// last reported message count. nsqd exits as soon as the last message is finished, so a poll rarely
+// observes a count of zero.
 func (l *look) drained(n *clusterinfo.Node, left int64) bool {
 	d, ok := l.judge.drains[n.Address]
 	return ok && left-n.InFlight <= d.pace
 }
 
-// A disk is how the disk of an nsqd was when it was looked at first.
+// A disk is the baseline for measuring the disk usage trend of an nsqd.
 type disk struct {
 	at     time.Time
 	free   int64
-	queued int64 // messages on it
+	queued int64 // messages on the nsqd
 }
 
-// filling says when the disk of n will be full, if it is its queues that fill it: what other
-// programs write in a while says nothing about tomorrow.
+// filling reports a problem if the disk of n will be full within diskSoon. It requires that the queues
+// have grown, because writes of other programs are no basis for a prediction. It stores the baseline
+// in disks.
 func (l *look) filling(n *clusterinfo.Node, disks map[string]disk) {
 	if n.DiskFreeBytes <= 0 || n.Stale() {
 		return

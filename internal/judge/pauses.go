@@ -9,8 +9,8 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// PausedBy tells what somebody did, as the journal has it, in any order: of it the judge knows since when
-// topics and channels are paused that were so before its first look. Later calls replace earlier ones.
+// PausedBy sets the audit log events, in any order. The Judge uses them to date pauses that began
+// before its first View. Each call replaces the previous events.
 func (j *Judge) PausedBy(events []cluster.Event) {
 	last := make(map[place]cluster.Event)
 	for _, e := range events {
@@ -32,7 +32,7 @@ func (j *Judge) PausedBy(events []cluster.Event) {
 	j.pauses = pauses
 }
 
-// pause notes in t, the trail of p, whether it is paused at that time, and since when.
+// pause records in t, the trail of p, whether p is paused at the given time, and since when.
 func (j *Judge) pause(t *trail, p place, paused bool, at time.Time) {
 	t.told = time.Time{}
 	switch {
@@ -47,8 +47,8 @@ func (j *Judge) pause(t *trail, p place, paused bool, at time.Time) {
 	}
 }
 
-// pausedAt returns when a topic or channel was paused, give or take a look; zero if it is not, or
-// was before the first look and the journal does not have it.
+// pausedAt returns when the topic or channel was paused, accurate to one poll. It returns the zero
+// time if it is not paused, or if the pause predates the first View and is not in the audit log.
 func (t *trail) pausedAt() time.Time {
 	if t.seen {
 		return t.paused
@@ -56,7 +56,8 @@ func (t *trail) pausedAt() time.Time {
 	return t.told
 }
 
-// pausedSince returns since when at least it is paused; older says that it may have been before.
+// pausedSince returns the earliest time at which the queue is known to have been paused. older is true
+// if the pause may have begun earlier.
 func (t *trail) pausedSince() (at time.Time, older bool) {
 	if at := t.pausedAt(); !at.IsZero() {
 		return at, false
@@ -64,13 +65,15 @@ func (t *trail) pausedSince() (at time.Time, older bool) {
 	return t.paused, true
 }
 
-// piles says whether so many messages wait behind a pause, or for so long, that somebody should know.
+// piles reports whether a paused queue deserves a note: it is growing, holds at least manyPaused
+// messages, or has messages and has been paused for shortPause.
 func (t *trail) piles(depth int64, growth float64, at time.Time) bool {
 	since, _ := t.pausedSince()
 	return growth > 0 || depth >= manyPaused || depth > 0 && at.Sub(since) >= shortPause
 }
 
-// forSoLong says when a topic or channel was paused, behind what waits; nothing if nobody knows.
+// forSoLong returns a clause with the age of the pause, to follow the message count. It returns "" if
+// the age is unknown or below one second.
 func (t *trail) forSoLong(at time.Time) string {
 	since := t.pausedAt()
 	if since.IsZero() || at.Sub(since) < time.Second {
@@ -100,7 +103,7 @@ func (l *look) registryPauses(t *clusterinfo.Topic) {
 	}
 }
 
-// What to do about a pause.
+// Advice for paused topics and channels.
 const (
 	unpauseTopic   = "If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`."
 	unpauseChannel = "If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`."

@@ -10,22 +10,22 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// A Topic is what is thought of a topic: its own state, or that of its worst channel.
+// A Topic is the health of a topic. Its State is that of the topic or of its worst channel.
 type Topic struct {
 	State
 	Channels   []Channel // parallel to those of the clusterinfo.Topic
-	Growth     float64   // messages/s by which it grows, its channels included; 0: not by enough to speak of
+	Growth     float64   // growth in messages/s, including its channels; 0 if insignificant
 	NoConsumer bool      // some channel has messages and no consumer
-	Backlog    bool      // some queue has more than a moment's messages
-	SomePaused bool      // it, or one of its channels
-	PausedAt   time.Time // give or take a look; zero: it is not, or was before the first look
+	Backlog    bool      // the topic or a channel has a backlog, see HasBacklog
+	SomePaused bool      // the topic or one of its channels is paused
+	PausedAt   time.Time // accurate to one poll; zero if not paused, or if the time is unknown
 }
 
-// A Channel is what is thought of a channel.
+// A Channel is the health of a channel.
 type Channel struct {
 	State
-	Growth   float64   // messages/s by which its queue grows; 0: not by enough to speak of
-	PausedAt time.Time // as that of a Topic
+	Growth   float64   // growth in messages/s; 0 if insignificant
+	PausedAt time.Time // see Topic.PausedAt
 }
 
 func (l *look) topics() {
@@ -103,8 +103,8 @@ func (l *look) topic(t *clusterinfo.Topic, kept map[place]*trail) Topic {
 	return out
 }
 
-// unknown returns the addresses of nsqds that are missed, and of which nobody here knows what they have: unless
-// another delivers that.
+// unknown returns the addresses of missing nsqds whose topics and messages are unknown. It omits nsqds
+// that have moved, are silenced, or whose messages have failed over.
 func (l *look) unknown() (nsqds []string) {
 	for _, n := range l.view.Nodes {
 		if n.State != clusterinfo.Unknown && unheardOf(n) && len(n.Topics) == 0 && len(n.Lookupds) == 0 && !l.moved(n) && !l.known(n) && !l.delivered(n) {
@@ -114,7 +114,7 @@ func (l *look) unknown() (nsqds []string) {
 	return nsqds
 }
 
-// known says whether somebody knows that n is gone.
+// known reports whether the "nsqd-gone" problem of n is silenced.
 func (l *look) known(n *clusterinfo.Node) bool {
 	return slices.ContainsFunc(l.verdict.Problems, func(p Problem) bool {
 		notice, ok := l.judge.notices[p.ID()]
@@ -122,11 +122,11 @@ func (l *look) known(n *clusterinfo.Node) bool {
 	})
 }
 
-// unheardOf says whether n has never answered who asks.
+// unheardOf reports whether n has never responded to this process.
 func unheardOf(n *clusterinfo.Node) bool { return n.Stale() && n.Stats == nil }
 
-// whole returns the state of t, or of one of its channels, as it is with the nsqds of which nobody here
-// knows what they have: nothing is all right while messages of it may wait there.
+// whole adjusts st, the state of t or of one of its channels, for nsqds without recorded stats. A
+// healthy state becomes "partly known", because such an nsqd may hold messages of the topic.
 func (l *look) whole(st State, t *clusterinfo.Topic) State {
 	if st.Severity != Fine {
 		return st
@@ -143,18 +143,19 @@ func (l *look) whole(st State, t *clusterinfo.Topic) State {
 	return State{Note, false, "partly known", "no statistics are available from nsqd " + phrase.List(nsqds)}
 }
 
-// noRoom is why messages of a topic cannot go on to a channel.
+// noRoom returns the sentence that names the full disks that keep a topic's messages from its
+// channels.
 func noRoom(nsqds []string) string { return " The disk of nsqd " + phrase.List(nsqds) + " is full." }
 
-// findIt is what to do where consumers are, but not on every nsqd that has messages for them.
-// notFound is the same when they have had the time.
+// Advice for consumers that are not connected to every nsqd that has messages for them. findIt applies
+// at first, and notFound after foundWithin.
 const (
 	findIt   = "Consumers normally discover an nsqd within two minutes. If they do not, they query nsqlookupds that do not list it, or cannot reach it at its --broadcast-address."
 	notFound = "The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address."
 )
 
-// without returns the addresses of the nsqds where messages wait and lacks says that nobody is
-// there to have them, and how many wait there; nil: there are none.
+// without returns the addresses of the responding nsqds that have queued messages and for which lacks
+// returns true, and the sum of those messages. nsqds is nil if there are none.
 func without[T any](on []T, lacks func(T) (n *clusterinfo.Node, depth int64, yes bool)) (nsqds []string, waiting int64) {
 	for _, o := range on {
 		if n, depth, yes := lacks(o); yes && depth > 0 && !n.Stale() {
@@ -165,7 +166,7 @@ func without[T any](on []T, lacks func(T) (n *clusterinfo.Node, depth int64, yes
 	return nsqds, waiting
 }
 
-// lasting returns how much p matters, which is worth a Note until it has been there for span.
+// lasting returns Degraded if p has existed for at least span, and Note before that.
 func (l *look) lasting(p *Problem, span time.Duration) Severity {
 	if first, ok := l.judge.began[p.ID()]; ok && l.view.At.Sub(first.at) >= span {
 		return Degraded
@@ -173,12 +174,13 @@ func (l *look) lasting(p *Problem, span time.Duration) Severity {
 	return Note
 }
 
-// waits says how many messages wait.
+// waits returns a sentence with the number of queued messages.
 func waits(n int64) string {
 	return phrase.Count(n, "message") + " " + phrase.Verb(n, "is", "are") + " queued."
 }
 
-// more says by how much a queue grows, behind how many wait; nothing if it does not.
+// more returns a clause with the growth rate, to follow the message count. It returns "" if the queue
+// is not growing.
 func more(growth float64) string {
 	if growth <= 0 {
 		return ""
@@ -186,8 +188,7 @@ func more(growth float64) string {
 	return fmt.Sprintf(", growing by %.0f per second", max(1, growth))
 }
 
-// HasBacklog says whether more waits in the topic, or in one of its channels, than what
-// consumers have in a moment.
+// HasBacklog reports whether the depth of the topic or of any of its channels exceeds backlogDepth.
 func HasBacklog(t *clusterinfo.Topic) bool {
 	deep := func(c *clusterinfo.Channel) bool { return c.Depth > backlogDepth }
 	return t.Depth > backlogDepth || slices.ContainsFunc(t.Channels, deep)
@@ -213,8 +214,8 @@ func topicState(t *clusterinfo.Topic) State {
 	return State{Fine, false, "ok", "no problems detected"}
 }
 
-// channel judges one by what waits, who is there to have it, and what became of the messages
-// in the last minutes.
+// channel evaluates a channel from its depth, its consumers and its recent activity, and reports at
+// most one problem. It stores the channel's trail in kept.
 func (l *look) channel(c *clusterinfo.Channel, kept map[place]*trail) Channel {
 	now := marksOf(c, l.view.At)
 	past := l.trail(place{c.Topic, c.Name}, now, c.Paused, kept)
@@ -231,7 +232,7 @@ func (l *look) channel(c *clusterinfo.Channel, kept map[place]*trail) Channel {
 		return out
 	}
 	waiting := phrase.Count(c.Depth, "message") + " queued"
-	_, within := without(c.Nodes, func(on *clusterinfo.ChannelOnNode) (*clusterinfo.Node, int64, bool) { // reach
+	_, within := without(c.Nodes, func(on *clusterinfo.ChannelOnNode) (*clusterinfo.Node, int64, bool) { // messages on responding nsqds
 		return on.Node, on.Stats.Depth, true
 	})
 	var unserved []string // nsqds
@@ -284,13 +285,13 @@ func (l *look) channel(c *clusterinfo.Channel, kept map[place]*trail) Channel {
 	case failing == "time-out":
 		return tell("time-outs", "time-outs", "Messages of channel "+name+" are timing out.", how,
 			"The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.")
-	case unserved != nil && there == within: // the others have nothing to take
+	case unserved != nil && there == within: // the nsqds with consumers have no queued messages
 		return elsewhere()
 	case within > there && (idle(past, now) || unready(c, past, now)):
 		return tell("not-ready", "not ready", "The consumers of channel "+name+" are not ready to receive messages.", fmt.Sprintf("%s, and %s at RDY 0", waiting, phrase.Count(c.Clients, "consumer")),
 			"The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.")
 	case within > there && stuck(past, now):
-		p.Severity = Note // what hangs times out, and is told as that: these say in time that they go on
+		p.Severity = Note // hung consumers cause timeouts, which are reported above; these keep touching their messages
 		return tell("stuck", "stuck", "The consumers of channel "+name+" are not finishing any messages.", fmt.Sprintf("for %s they have held %s in flight, with %s", phrase.Span(stuckFor), phrase.Count(c.InFlight, "message"), waiting),
 			"This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.")
 	case out.Growth > 0:
@@ -310,27 +311,29 @@ func (l *look) channel(c *clusterinfo.Channel, kept map[place]*trail) Channel {
 	return out
 }
 
-// partly is the state of a channel of which some nsqds do not answer.
+// partly returns the state of a channel when some of its nsqds do not respond.
 func partly(c *clusterinfo.Channel) State {
 	return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not respond", c.StaleNodes, len(c.Nodes))}
 }
 
-// idle says whether messages wait for consumers that take none.
+// idle reports whether messages have been queued for idleFor without any being delivered.
 func idle(past *trail, now marks) bool {
 	d := past.change(now, idleFor)
 	return d.over >= idleFor && now.depth > 0 && now.inFlight == 0 && d.from.depth > 0 && d.from.inFlight == 0 && d.finished+d.requeued+d.timedOut == 0
 }
 
-// unready is idle by a single look: all consumers are at RDY 0. It goes by what our nsqds say, and
-// holds for a moment only, as while one subscribes; so with a past idle knows better.
+// unready replaces idle when there is no history: it reports whether messages are queued and all
+// consumers are at RDY 0. Only nsqraft's nsqd reports that count. The condition can be transient, as
+// during a subscription, so idle is preferred once there is history.
 func unready(c *clusterinfo.Channel, past *trail, now marks) bool {
 	return past.change(now, idleFor).over == 0 && now.depth > 0 && now.inFlight == 0 && c.Clients > 0 && c.Unready == c.Clients
 }
 
-// stuck says whether consumers hold messages and finish none, while others wait.
+// stuck reports whether consumers hold messages without finishing any, while more messages are queued.
 func stuck(past *trail, now marks) bool { return now.depth > 0 && held(past, now) }
 
-// held says whether consumers have what they had long ago, and nothing became of it.
+// held reports whether messages have been in flight for stuckFor without any finish, requeue or
+// timeout.
 func held(past *trail, now marks) bool {
 	d := past.change(now, stuckFor)
 	return d.over >= stuckFor && now.inFlight > 0 && d.from.inFlight > 0 && d.finished+d.requeued+d.timedOut == 0

@@ -7,44 +7,44 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A place is a topic, or a channel of one.
+// A place identifies a topic, or a channel if channel is not empty.
 type place struct{ topic, channel string }
 
-// marks are what a topic or channel had counted at some time.
+// marks is a sample of the counters of a topic or channel.
 type marks struct {
 	at                                            time.Time
 	depth, inFlight, finished, requeued, timedOut int64
-	low                                           int64 // least depth from then until the next marks
+	low                                           int64 // minimum depth from this sample until the next
 }
 
-// same says whether nothing has happened between the two.
+// same reports whether two samples have the same counters.
 func (m marks) same(o marks) bool {
 	o.at, o.low = m.at, m.low
 	return m == o
 }
 
-// A trail is how a topic or channel went in the last growthSpan. One on which nothing
-// happens has one entry.
+// A trail is the history of a topic or channel over the last growthSpan. An idle queue has a single
+// sample.
 type trail struct {
-	past     []marks // oldest first; each is true until the next
-	fruitful marks   // when something was finished last, or it was looked at first
-	requeued marks   // when something was requeued last, or it was looked at first
-	served   marks   // when there were consumers last
+	past     []marks // oldest first; each sample is valid until the next
+	fruitful marks   // sample at the last finish, or the first sample
+	requeued marks   // sample at the last requeue, or the first sample
+	served   marks   // last sample with connected consumers
 	failing  failing // see failures
 	tide     tide
-	paused   time.Time // when it was seen to be so first; zero: it is not
-	seen     bool      // it was paused then, and not just found so
-	told     time.Time // when it was paused, if only the journal has it
+	paused   time.Time // when the pause was first observed; zero if not paused
+	seen     bool      // the transition to paused was observed, so paused is the actual time
+	told     time.Time // time of the pause from the audit log, if the transition was not observed
 }
 
 const (
-	// markEvery is the least time between two entries of a trail.
+	// markEvery is the minimum interval between two samples of a trail.
 	markEvery = 20 * time.Second
-	// leastPast is how much of a past it takes to speak of a rate.
+	// leastPast is the minimum history needed to compute a rate.
 	leastPast = 10 * time.Second
 )
 
-// trail notes the newest marks of p in the trails that are kept, and returns its trail.
+// trail adds the sample m to the trail of p, stores the trail in kept and returns it.
 func (l *look) trail(p place, m marks, paused bool, kept map[place]*trail) *trail {
 	t := l.judge.trails[p]
 	if t == nil {
@@ -73,15 +73,15 @@ func (l *look) trail(p place, m marks, paused bool, kept map[place]*trail) *trai
 	return t
 }
 
-// A change is what happened between two times.
+// A change is the difference between two samples.
 type change struct {
-	over                         time.Duration // 0: there is no past, and all else is 0
+	over                         time.Duration // 0 if there is not enough history; all other fields are then zero
 	from                         marks
 	finished, requeued, timedOut int64
 }
 
-// change returns what happened in the last span until now, or since the trail begins.
-// Counters that fell, as when an nsqd was started anew, count as 0.
+// change returns the activity during the span before now, or since the start of the trail if that is
+// shorter. A counter that decreased, as after an nsqd restart, yields 0.
 func (t *trail) change(now marks, span time.Duration) change {
 	from := t.past[0]
 	for _, m := range t.past {
@@ -96,7 +96,7 @@ func (t *trail) change(now marks, span time.Duration) change {
 	return from.until(now, over)
 }
 
-// until returns what happened between m and now, which took so long.
+// until returns the activity between m and now, with over as its duration.
 func (m marks) until(now marks, over time.Duration) change {
 	return change{
 		over: over, from: m, finished: max(0, now.finished-m.finished),
@@ -104,7 +104,7 @@ func (m marks) until(now marks, over time.Duration) change {
 	}
 }
 
-// lowest returns the least depth between two times.
+// lowest returns the minimum depth between two times.
 func (t *trail) lowest(from, to time.Time) int64 {
 	low := int64(math.MaxInt64)
 	for i, m := range t.past {
@@ -115,9 +115,9 @@ func (t *trail) lowest(from, to time.Time) int64 {
 	return low
 }
 
-// growth returns by how many messages a second the queue grows: 0 if it does not by enough to
-// be worth a word. What comes at once and is worked off raises its depth, but not the least that
-// it falls to: that has to rise from each third of the time to the next.
+// growth returns the growth of the queue in messages per second, or 0 if it is insignificant. A burst
+// that consumers work off raises the peak depth but not the minimum. The minimum depth must therefore
+// rise from each third of the window to the next.
 func (t *trail) growth(now marks) float64 {
 	over := min(now.at.Sub(t.past[0].at), growthSpan)
 	if over < leastGrowth || t.tide.out() {
@@ -128,7 +128,7 @@ func (t *trail) growth(now marks) float64 {
 	for i := range low {
 		low[i] = t.lowest(now.at.Add(-time.Duration(3-i)*third), now.at.Add(-time.Duration(2-i)*third))
 	}
-	// By how much a queue of that depth has to grow in growthSpan.
+	// The threshold per growthSpan is 100 messages or a tenth of the depth, scaled to one third.
 	much := max(100, float64(now.depth)/10) * float64(third) / float64(growthSpan)
 	if float64(low[1]-low[0]) <= much || float64(low[2]-low[1]) <= much {
 		return 0
@@ -136,12 +136,13 @@ func (t *trail) growth(now marks) float64 {
 	return float64(low[2]-low[0]) / (2 * third.Seconds())
 }
 
-// A tide is how long a queue falls. What is in flight counts, as it may come back.
+// A tide tracks how long a queue has been shrinking. In-flight messages are included, because they may
+// be requeued.
 type tide struct {
-	high    marks         // when it rose last, or was looked at first
-	last    marks         // of all
-	longest time.Duration // that it fell, before high
-	at      time.Time     // when that ended
+	high    marks         // sample at the last increase, or the first sample
+	last    marks         // most recent sample
+	longest time.Duration // longest period of shrinking before high
+	at      time.Time     // end of that period
 }
 
 func (t *tide) look(m marks) {
@@ -156,8 +157,8 @@ func (t *tide) look(m marks) {
 	t.last = m
 }
 
-// out says whether the queue has been falling for so long that it grows no more, though it did: for longer
-// than between two of the loads that come at once.
+// out reports whether a queue that was growing has been shrinking long enough to count as recovered.
+// The period must be longer than the gaps between earlier bursts.
 func (t *tide) out() bool {
 	fell := t.last.at.Sub(t.high.at)
 	return t.last.depth < t.high.depth && fell >= fallingFor && fell > 2*t.longest

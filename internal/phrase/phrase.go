@@ -1,4 +1,4 @@
-// Package phrase writes numbers, times and lists as they stand in a sentence.
+// Package phrase formats numbers, durations and lists for use in sentences.
 package phrase
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// Count writes a number with its noun: "1 nsqd", "2,500 nsqds".
+// Count formats a number with its noun: "1 nsqd", "2,500 nsqds".
 func Count[T int | int64](n T, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -19,7 +19,7 @@ func Count[T int | int64](n T, noun string) string {
 	return humanize.Comma(int64(n)) + " " + noun + "s"
 }
 
-// Verb is that of n things: "answers" for one, "answer" for more.
+// Verb returns the verb form that agrees with n: one if n is 1, and more otherwise.
 func Verb[T int | int64](n T, one, more string) string {
 	if n == 1 {
 		return one
@@ -27,11 +27,11 @@ func Verb[T int | int64](n T, one, more string) string {
 	return more
 }
 
-// Size writes bytes: 1.9 MiB.
+// Size formats a number of bytes: "1.9 MiB".
 func Size(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
 
-// Span writes a duration with its two greatest units: 41 s, 2m5s, 3h20m, 3d2h. Below a
-// minute: 1.5 s, 250 ms, 80 µs.
+// Span formats a duration with its two largest units: 2m5s, 3h20m, 3d2h. Durations below a minute have
+// one unit: 41 s, 1.5 s, 250 ms, 80 µs.
 func Span(d time.Duration) string {
 	switch {
 	case d < 0:
@@ -77,7 +77,7 @@ func List(names []string) string {
 	return strings.Join(names, "")
 }
 
-// Word writes s as one word of a shell.
+// Word quotes s, if necessary, so that a shell reads it as a single word.
 func Word(s string) string {
 	if s != "" && !strings.ContainsFunc(s, func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_=./:,@%+", r)
