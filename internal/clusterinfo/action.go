@@ -17,37 +17,38 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// memberTimeout bounds a change of members: a new one is brought up to date before it
-// counts.
+// memberTimeout is the timeout for membership changes. It is long because a new member must catch up
+// first.
 const memberTimeout = 30 * time.Second
 
-// A Result is what an action did on one daemon.
+// A Result is the outcome of an action on one daemon.
 type Result struct {
 	Address string
 	Kind    string // "nsqlookupd" or "nsqd"
-	Err     error  // nil: done. That a thing to delete was not there is done too.
+	Err     error  // nil on success, which includes deleting something that does not exist
 	Took    time.Duration
 }
 
-// Unknown says whether the action may have been done there, and may still be, though it
-// was not answered: see ErrUnknownOutcome.
+// Unknown reports whether the action may have taken effect, or may still do so, despite the error. See
+// ErrUnknownOutcome.
 func (r *Result) Unknown() bool { return errors.Is(r.Err, ErrUnknownOutcome) }
 
-// Targets are the daemons of an action.
+// Targets are the daemons that an action is sent to.
 type Targets struct {
-	Lookupds []string // one that is replicated passes a change on to the others; to ask each is harmless
+	Lookupds []string // a cluster member replicates the change; sending it to every member is harmless
 	NSQDs    []string // HTTP addresses
 }
 
-// each does something on all targets, on the nsqlookupds first; those of a kind at the
-// same time. Whatever fails, the others are asked, unless an nsqlookupd denies it.
+// each runs an action on all nsqlookupds concurrently, and then on all nsqds concurrently. A failure
+// does not stop the other requests, except that the nsqds are skipped if an nsqlookupd denies the
+// action.
 func (t Targets) each(lookupd, nsqd func(address string) error) []Result {
 	results := onEach("nsqlookupd", t.Lookupds, lookupd)
 	return append(results, t.onNSQDs(results, nsqd)...)
 }
 
-// onNSQDs does something on the nsqds, unless one of the nsqlookupds that were asked before says
-// that who asks may not do it. Nsqds have no roles: they would do it for everybody.
+// onNSQDs runs do on the nsqds, unless an nsqlookupd's result in asked denies the action. nsqds have
+// no roles and would accept the action from any client.
 func (t Targets) onNSQDs(asked []Result, do func(address string) error) []Result {
 	if i := slices.IndexFunc(asked, denied); i >= 0 {
 		err := fmt.Errorf("skipped because nsqlookupd %s denied the action", asked[i].Address)
@@ -56,7 +57,7 @@ func (t Targets) onNSQDs(asked []Result, do func(address string) error) []Result
 	return onEach("nsqd", t.NSQDs, do)
 }
 
-// denied reports whether r is that who asks may not do it.
+// denied reports whether r is an authentication or authorization failure (401 or 403).
 func denied(r Result) bool {
 	e, answered := errors.AsType[*StatusError](r.Err)
 	return answered && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden)
@@ -76,14 +77,14 @@ func onEach(kind string, addresses []string, do func(address string) error) []Re
 	return results
 }
 
-// An object is what an action is about.
+// An object is the topic or channel that an action applies to.
 type object struct {
 	topic   string
 	channel string // "": the topic itself
 }
 
-// check says what is wrong with the names. Nothing else may be sent to a daemon: to
-// stock's nsqlookupd, * is all topics.
+// check validates the names. Invalid names must never be sent to a daemon: upstream nsqlookupd treats
+// * as all topics.
 func (o object) check() error {
 	if !wire.ValidTopic(o.topic) {
 		return fmt.Errorf("%q is not a valid topic name", o.topic)
@@ -102,7 +103,7 @@ func (o object) path(verb string) string {
 	return "/topic/" + verb
 }
 
-// change asks a daemon to do verb to o.
+// change applies verb to o on the daemon at address.
 func (c *Client) change(ctx context.Context, address string, o object, verb string) error {
 	if err := o.check(); err != nil {
 		return err
@@ -114,7 +115,7 @@ func (c *Client) change(ctx context.Context, address string, o object, verb stri
 	return c.do(ctx, address, &question{method: http.MethodPost, path: o.path(verb), query: query, again: true})
 }
 
-// delete is change, and content if there is nothing to delete.
+// delete deletes o on the daemon at address. It succeeds if o does not exist.
 func (c *Client) delete(ctx context.Context, address string, o object) error {
 	err := c.change(ctx, address, o, "delete")
 	if e, ok := errors.AsType[*StatusError](err); ok && (e.is(http.StatusNotFound, "TOPIC_NOT_FOUND") || e.is(http.StatusNotFound, "CHANNEL_NOT_FOUND")) {
@@ -123,11 +124,11 @@ func (c *Client) delete(ctx context.Context, address string, o object) error {
 	return err
 }
 
-// CreateTopic creates topic on all nsqlookupds, and on all NSQDs of the targets.
+// CreateTopic creates topic on all nsqlookupds and nsqds in t.
 //
-// Each action returns one Result a daemon, in the order of the targets, nsqlookupds
-// first. A name that NSQ does not allow is an error on each, and sent to none. If an nsqlookupd
-// answers 401 or 403, no nsqd is asked, and each has an error.
+// Each action returns one Result per daemon, in the order of the targets, nsqlookupds first. An
+// invalid name is not sent and yields an error for every daemon. If an nsqlookupd returns 401 or 403,
+// the action is not sent to any nsqd, and each nsqd's Result has an error.
 func (c *Client) CreateTopic(ctx context.Context, t Targets, topic string) []Result {
 	create := func(address string) error { return c.change(ctx, address, object{topic: topic}, "create") }
 	return t.each(create, create)
@@ -141,7 +142,7 @@ func (c *Client) CreateChannel(ctx context.Context, t Targets, topic, channel st
 	}
 	create := func(address string) error { return c.change(ctx, address, object{topic, channel}, "create") }
 	return t.each(create, func(address string) error {
-		// nsqd, unlike nsqlookupd, does not make the topic of a channel.
+		// Unlike nsqlookupd, nsqd does not create a channel's topic implicitly.
 		if err := (object{topic, channel}).check(); err != nil {
 			return err
 		}
@@ -152,8 +153,8 @@ func (c *Client) CreateChannel(ctx context.Context, t Targets, topic, channel st
 	})
 }
 
-// DeleteTopic deletes topic and its channels, on the nsqlookupds first: an nsqd that
-// is not reached does not get it back from there.
+// DeleteTopic deletes topic and its channels. The nsqlookupds come first, so that an nsqd that was not
+// reached cannot restore the topic from the registry.
 func (c *Client) DeleteTopic(ctx context.Context, t Targets, topic string) []Result {
 	remove := func(address string) error { return c.delete(ctx, address, object{topic: topic}) }
 	return t.each(remove, remove)
@@ -162,7 +163,7 @@ func (c *Client) DeleteTopic(ctx context.Context, t Targets, topic string) []Res
 // DeleteChannel deletes one channel.
 func (c *Client) DeleteChannel(ctx context.Context, t Targets, topic, channel string) []Result {
 	remove := func(address string) error {
-		if channel == "" { // that would be the topic
+		if channel == "" { // an empty name would delete the topic
 			return errors.New("a channel name is required")
 		}
 		return c.delete(ctx, address, object{topic, channel})
@@ -170,9 +171,9 @@ func (c *Client) DeleteChannel(ctx context.Context, t Targets, topic, channel st
 	return t.each(remove, remove)
 }
 
-// Pause stops, with paused false lets go on, the flow of a topic into its channels
-// or, with a channel, of that to its consumers. The nsqlookupds note it for nsqds that get the
-// topic later, and have a Result only if they refuse to, or if nothing else was done: without NSQDs.
+// Pause pauses a topic, or one of its channels if channel is not empty. With paused false, it unpauses
+// it. The nsqlookupds record the pause for nsqds that create the topic later. They have a Result only
+// if they fail to record it, or if t has no nsqds.
 func (c *Client) Pause(ctx context.Context, t Targets, topic, channel string, paused bool) []Result {
 	verb := "unpause"
 	if paused {
@@ -189,9 +190,9 @@ func (c *Client) Pause(ctx context.Context, t Targets, topic, channel string, pa
 	return append(unnoted(noted), results...)
 }
 
-// unnoted returns the first refusal if nobody has noted it, or if it kept the nsqds from being
-// asked. Stock's nsqlookupd has no such path; and from one that is not reached no nsqd learns of a
-// topic either.
+// unnoted returns the nsqlookupd failure to report for a pause: the first denial, or else the first
+// refusal if no nsqlookupd recorded the pause. A 404 is not a failure, because upstream nsqlookupd has
+// no such endpoint. Neither is an unreachable nsqlookupd, because no nsqd learns of topics from it.
 func unnoted(noted []Result) (refused []Result) {
 	if i := slices.IndexFunc(noted, denied); i >= 0 {
 		return noted[i : i+1]
@@ -208,9 +209,9 @@ func unnoted(noted []Result) (refused []Result) {
 	return refused
 }
 
-// Empty drops the messages of a topic that no channel has yet or, with a channel, those of it.
-// It concerns NSQDs only. The nsqlookupds are asked whether it is allowed, and have a Result only if
-// they deny it.
+// Empty discards the messages of a channel or, if channel is empty, the topic's messages that have not
+// been copied to a channel. It changes only nsqds. The nsqlookupds are asked for authorization, and
+// have a Result only if they deny the action.
 func (c *Client) Empty(ctx context.Context, t Targets, topic, channel string) []Result {
 	o := object{topic, channel}
 	var asked []Result
@@ -221,8 +222,8 @@ func (c *Client) Empty(ctx context.Context, t Targets, topic, channel string) []
 	return append(asked, t.onNSQDs(asked, func(address string) error { return c.change(ctx, address, o, "empty") })...)
 }
 
-// mayChange asks an nsqlookupd for a change of topics that names none. Who may not change topics
-// is told so, and everybody else that the name is missing.
+// mayChange checks whether the client may change topics, by sending /topic/create without a name. An
+// unauthorized client gets 401 or 403; an authorized one gets an error about the missing name.
 func (c *Client) mayChange(ctx context.Context, lookupd string) error {
 	return c.do(ctx, lookupd, &question{method: http.MethodPost, path: "/topic/create", again: true})
 }
@@ -244,8 +245,8 @@ func (c *Client) Tombstone(ctx context.Context, lookupds []string, node, topic s
 	}, func(address string) error { return c.delete(ctx, address, o) })
 }
 
-// Publish publishes one message on one nsqd. deferred is sent in whole milliseconds.
-// ErrUnknownOutcome: it may be published nevertheless.
+// Publish publishes one message to one nsqd. deferred is truncated to milliseconds. If the error wraps
+// ErrUnknownOutcome, the message may have been published.
 func (c *Client) Publish(ctx context.Context, nsqd, topic string, body []byte, deferred time.Duration) error {
 	if err := (object{topic: topic}).check(); err != nil {
 		return err
@@ -257,17 +258,17 @@ func (c *Client) Publish(ctx context.Context, nsqd, topic string, body []byte, d
 	return of(nsqd, c.do(ctx, nsqd, &question{method: http.MethodPost, path: "/pub", query: query, body: body}))
 }
 
-// Drain begins the drain of one of our nsqds (PUT /config/drain). A *StatusError if it is stock's.
+// Drain starts draining an nsqd (PUT /config/drain). An upstream nsqd causes a *StatusError.
 func (c *Client) Drain(ctx context.Context, nsqd string) error {
 	return of(nsqd, c.do(ctx, nsqd, &question{method: http.MethodPut, path: "/config/drain", body: []byte("true"), again: true}))
 }
 
-// HandOver is Drain, and has the nsqd with the copies deliver what is left.
+// HandOver is like Drain, but makes the nsqd's replica deliver the remaining messages.
 func (c *Client) HandOver(ctx context.Context, nsqd string) error {
 	return of(nsqd, c.do(ctx, nsqd, &question{method: http.MethodPut, path: "/config/drain", body: []byte("hand-over"), again: true}))
 }
 
-// Copies returns what one of our nsqds says of copies: of its messages, and those that it has.
+// Copies returns the replication state of an nsqraft nsqd, both as a primary and as a replica.
 func (c *Client) Copies(ctx context.Context, nsqd string) (*cluster.Copies, error) {
 	copies := new(cluster.Copies)
 	err := c.do(ctx, nsqd, &question{path: "/copies", read: func(body io.Reader, _ http.Header) error { return json.NewDecoder(body).Decode(copies) }})
@@ -277,8 +278,8 @@ func (c *Client) Copies(ctx context.Context, nsqd string) (*cluster.Copies, erro
 	return copies, nil
 }
 
-// TakeCopies has an nsqd deliver what it has of the owner with that id, and returns how many
-// messages that are.
+// TakeCopies triggers a failover: the replica nsqd starts delivering the messages of the primary with
+// the given ID. It returns the number of those messages.
 func (c *Client) TakeCopies(ctx context.Context, nsqd, id string) (int, error) {
 	var taken struct {
 		Messages int `json:"messages"`
@@ -289,7 +290,8 @@ func (c *Client) TakeCopies(ctx context.Context, nsqd, id string) (int, error) {
 	return taken.Messages, of(nsqd, err)
 }
 
-// TransferLeadership asks the cluster of lookupd to let node lead, "" for the most advanced.
+// TransferLeadership makes node the leader of lookupd's cluster. An empty node selects the most
+// up-to-date member.
 func (c *Client) TransferLeadership(ctx context.Context, lookupd, node string) error {
 	query := make(url.Values)
 	if node != "" {
@@ -298,13 +300,13 @@ func (c *Client) TransferLeadership(ctx context.Context, lookupd, node string) e
 	return c.member(ctx, lookupd, "/cluster/transfer", query)
 }
 
-// RemoveMember takes a member out of the cluster of lookupd.
+// RemoveMember removes a member from lookupd's cluster.
 func (c *Client) RemoveMember(ctx context.Context, lookupd, node string) error {
 	return c.member(ctx, lookupd, "/cluster/remove", url.Values{"node": {node}})
 }
 
-// AddMember takes the node whose internal port is at address, which waits for it, into
-// the cluster of lookupd: POST /cluster/add?address=.
+// AddMember adds the node with the given Raft address to lookupd's cluster (POST /cluster/add). The
+// node must be waiting to join.
 func (c *Client) AddMember(ctx context.Context, lookupd, address string) error {
 	return c.member(ctx, lookupd, "/cluster/add", url.Values{"address": {address}})
 }
@@ -314,19 +316,19 @@ func (c *Client) SnapshotMember(ctx context.Context, lookupd string) error {
 	return c.member(ctx, lookupd, "/cluster/snapshot", nil)
 }
 
-// RecoverMember has that nsqlookupd go on alone, whose cluster has lost its majority for good:
-// POST /cluster/recover. It begins anew then, and does not answer for a moment.
+// RecoverMember forces a new single-member cluster from lookupd after a permanent quorum loss (POST
+// /cluster/recover). The member then restarts and is briefly unavailable.
 func (c *Client) RecoverMember(ctx context.Context, lookupd string) error {
 	return c.member(ctx, lookupd, "/cluster/recover", nil)
 }
 
-// member asks for something that only a replicated nsqlookupd knows.
+// member sends a POST to an endpoint that only a cluster member has.
 func (c *Client) member(ctx context.Context, lookupd, path string, query url.Values) error {
 	err := c.do(ctx, lookupd, &question{method: http.MethodPost, path: path, query: query, timeout: memberTimeout})
 	return of(lookupd, clustered(err))
 }
 
-// of returns err as that of the daemon at address.
+// of wraps err in a *DaemonError for address. It returns nil if err is nil.
 func of(address string, err error) error {
 	if err == nil {
 		return nil

@@ -13,23 +13,23 @@ import (
 	"time"
 )
 
-// What an answer may be long at most; a longer one is its daemon's error. An nsqd of
-// 100,000 topics with five channels each says some 150 MB in /stats.
+// Response size limits, in bytes. A larger response is an error of that daemon. /stats of an nsqd with
+// 100,000 topics of five channels each is about 150 MB.
 const (
 	statsLimit  = 256 << 20
-	listLimit   = 128 << 20 // of names: /topics, /nodes
-	answerLimit = 4 << 20   // of anything else
-	errorLimit  = 4 << 10   // read of an answer that is not 200
-	textLimit   = 200       // kept of its message
+	listLimit   = 128 << 20 // lists of names: /topics, /nodes
+	answerLimit = 4 << 20   // all other responses
+	errorLimit  = 4 << 10   // bytes read from a non-200 response
+	textLimit   = 200       // bytes kept of its error message
 	headerLimit = 64 << 10
-	longAnswer  = 256 << 10 // one beyond waits for its turn where Client.turns is set
+	longAnswer  = 256 << 10 // a larger response waits for a turn if Client.turns is set
 
-	// objectLimit bounds the JSON objects of an answer, for {} is short as text and
-	// long as a struct.
+	// objectLimit limits the number of JSON objects in a response, because {} is two bytes of text but
+	// decodes to a large struct.
 	objectLimit = 4 << 20
 )
 
-// take reads the answer.
+// take passes the response body to q.read, enforcing the size limits.
 func (q *question) take(resp *http.Response, t *turn) error {
 	limit := q.limit
 	if limit == 0 {
@@ -46,7 +46,7 @@ func (q *question) take(resp *http.Response, t *turn) error {
 		}
 	}
 	if err == nil {
-		_, err = io.Copy(io.Discard, body) // to its end, for the connection to be used again
+		_, err = io.Copy(io.Discard, body) // read to the end, so that the connection can be reused
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", q.path, err)
@@ -54,15 +54,15 @@ func (q *question) take(resp *http.Response, t *turn) error {
 	return nil
 }
 
-// errTooLong ends the reading of an answer beyond its limit.
+// errTooLong is returned when a response exceeds its limit.
 var errTooLong = errors.New("the response is too large")
 
-// A bounded reader gives errTooLong beyond its limits.
+// A bounded reader returns errTooLong once its byte or object limit is exceeded.
 type bounded struct {
 	from    io.Reader
-	left    int64         // bytes; negative: there were more
-	objects int           // that may still begin
-	waited  time.Duration // for the network
+	left    int64         // remaining bytes; negative once the limit is exceeded
+	objects int           // remaining JSON objects, counted by opening braces
+	waited  time.Duration // time spent waiting for the network
 }
 
 func (b *bounded) Read(p []byte) (int, error) {
@@ -83,7 +83,8 @@ func (b *bounded) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// getJSON decodes the answer to GET path into v.
+// getJSON sends GET path and decodes the response into v. limit is the maximum size in bytes; 0 means
+// answerLimit.
 func (c *Client) getJSON(ctx context.Context, address, path string, query url.Values, limit int64, v any) (http.Header, error) {
 	var header http.Header
 	err := c.do(ctx, address, &question{path: path, query: query, limit: limit, read: func(body io.Reader, h http.Header) error {
@@ -93,7 +94,7 @@ func (c *Client) getJSON(ctx context.Context, address, path string, query url.Va
 	return header, err
 }
 
-// decodeJSON decodes what a daemon answered into v. Those before 1.0 wrap it.
+// decodeJSON decodes a response body into v. It removes the envelope that NSQ versions before 1.0 add.
 func decodeJSON(body io.Reader, header http.Header, v any) error {
 	text, err := io.ReadAll(body)
 	if err != nil {
@@ -118,14 +119,15 @@ func decodeText(text []byte, header http.Header, v any) error {
 	return nil
 }
 
-// Answered says whether err is of a daemon, or something else at its address, that did
-// answer, but with a refusal or with what no daemon of NSQ says.
+// Answered reports whether err means that a response arrived, but was an error status, invalid or too
+// large. The response may come from a process that is not an NSQ daemon.
 func Answered(err error) bool {
 	_, refused := errors.AsType[*StatusError](err)
 	return refused || errors.Is(err, errInvalid) || errors.Is(err, errTooLong)
 }
 
-// message returns what the body of a refusal says: NSQ's message, or its text.
+// message extracts the message from an error response: NSQ's JSON message if present, otherwise the
+// body. The result is one line, truncated to textLimit.
 func message(body []byte) string {
 	var answer struct {
 		Message string `json:"message"`
@@ -142,18 +144,18 @@ func message(body []byte) string {
 	return text
 }
 
-// A turn is the right to read a long answer, which keeps a processor busy. Time spent
-// waiting for a turn does not count as delay of the daemon.
+// A turn is the permission to read a large response, which is CPU-intensive. Time spent waiting for a
+// turn does not count towards the request timeout.
 type turn struct {
-	ctx      context.Context // of the question
-	turns    chan struct{}   // nil: there is no need to wait
+	ctx      context.Context // context of the request
+	turns    chan struct{}   // nil: no waiting is required
 	deadline time.Time
-	timer    *time.Timer // ends ctx at deadline
+	timer    *time.Timer // cancels ctx at deadline
 	taken    bool
 }
 
-// await returns the beginning of body, to be read before the rest, after it has waited
-// for its turn if there is more than longAnswer.
+// await reads up to longAnswer bytes of body, and waits for a turn if the body is at least that long.
+// The caller must consume first before the rest of body.
 func (t *turn) await(body io.Reader) (first []byte, err error) {
 	if t.turns == nil {
 		return nil, nil

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	backupTimeout = 10 * time.Minute // also of a large registry, over a slow link
+	backupTimeout = 10 * time.Minute // enough for a large registry over a slow link
 	backupLimit   = 4 << 30
 )
 
-// Backup writes a backup of the registry, as lookupd has it, to w: GET /cluster/backup.
+// Backup writes a backup of lookupd's registry to w (GET /cluster/backup).
 func (c *Client) Backup(ctx context.Context, lookupd string, w io.Writer) error {
 	q := &question{path: "/cluster/backup", limit: backupLimit, timeout: backupTimeout, read: func(body io.Reader, _ http.Header) error {
 		_, err := io.Copy(w, body)
@@ -25,9 +25,9 @@ func (c *Client) Backup(ctx context.Context, lookupd string, w io.Writer) error 
 	return of(lookupd, clustered(c.do(ctx, lookupd, q)))
 }
 
-// Restore has the cluster of lookupd bring back what a backup has and its registry lacks, and
-// returns what that was: POST /cluster/restore. With dry it only tells; a backup of another
-// cluster is refused unless foreign. The same again does no harm.
+// Restore adds the records of backup that are missing from the registry of lookupd's cluster, and
+// returns them (POST /cluster/restore). If dry is true, nothing is changed. A backup of another
+// cluster is rejected unless foreign is true. Restore is idempotent.
 func (c *Client) Restore(ctx context.Context, lookupd string, backup []byte, dry, foreign bool) (*cluster.Restored, error) {
 	query := make(url.Values)
 	if dry {
@@ -47,7 +47,8 @@ func (c *Client) Restore(ctx context.Context, lookupd string, backup []byte, dry
 	return restored, nil
 }
 
-// clustered tells an nsqlookupd that knows nothing of clusters from one that refuses.
+// clustered converts the 404 of an nsqlookupd without cluster endpoints to ErrNotClustered. It returns
+// other errors unchanged.
 func clustered(err error) error {
 	if e, ok := errors.AsType[*StatusError](err); ok && e.is(http.StatusNotFound, "NOT_FOUND") {
 		return ErrNotClustered

@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// A listed is an nsqd as all nsqlookupds together list it.
+// A listed is an nsqd merged from all nsqlookupds' listings, with the nsqlookupds that list it.
 type listed struct {
 	producer *Producer
 	lookupds []string
 }
 
-// A membership is which nsqds nsqlookupds list.
+// A membership is the set of nsqds that the nsqlookupds list.
 type membership struct {
-	heard []said[[]*Producer] // what it was made of
+	heard []said[[]*Producer] // the responses that it was built from
 	nodes map[string]*listed  // by HTTP address
 }
 
-// made says whether m was made of heard: of the very same lists.
+// made reports whether m was built from heard. It compares the slices by identity, not by content.
 func (m *membership) made(heard []said[[]*Producer]) bool {
 	return slices.EqualFunc(m.heard, heard, func(a, b said[[]*Producer]) bool {
 		return a.address == b.address && len(a.value) == len(b.value) && (len(a.value) == 0 || &a.value[0] == &b.value[0])
@@ -44,8 +44,8 @@ func newMembership(heard []said[[]*Producer]) membership {
 	return m
 }
 
-// reconcile begins to ask the nsqds that are listed, and ends to ask those that have
-// been gone for long. Only Run calls it.
+// reconcile starts polling newly listed nsqds, and stops polling nsqds that have been gone long
+// enough. Only Run calls it.
 func (p *Poller) reconcile(now time.Time) {
 	p.mu.Lock()
 	var heard []said[[]*Producer]
@@ -66,7 +66,7 @@ func (p *Poller) reconcile(now time.Time) {
 		}
 	}
 	p.mu.Unlock()
-	// While none answers, what the last ones said holds.
+	// While no nsqlookupd responds, the last membership remains valid.
 	if len(heard) > 0 && !p.members.made(heard) {
 		p.members = newMembership(heard) // without mu: a registry may be large
 	}
@@ -105,8 +105,8 @@ func (p *Poller) reconcile(now time.Time) {
 	}
 }
 
-// nodeLocked returns the nsqd with that address, which is asked from now on if it was
-// not; nil if there are too many.
+// nodeLocked returns the nsqd with the given address, and starts polling it if it is new. It returns
+// nil if maxNodes is reached.
 func (p *Poller) nodeLocked(address string) *nodePoll {
 	n := p.nodes[address]
 	if n == nil && len(p.nodes) < maxNodes {
@@ -117,7 +117,7 @@ func (p *Poller) nodeLocked(address string) *nodePoll {
 	return n
 }
 
-// A snapshot is what a View is made of: all but its topics.
+// A snapshot holds the inputs of a View, from which NewView derives the topics.
 type snapshot struct {
 	at         time.Time
 	generation uint64
@@ -187,7 +187,7 @@ func (n *nodePoll) node() *Node {
 		node.Producer = *n.self
 		node.Topics = n.topics
 	default:
-		// It was given, and has not said yet who it is.
+		// The nsqd was configured explicitly and has not responded to /info yet.
 		if base, err := parseAddress(n.address); err == nil {
 			node.BroadcastAddress = base.Hostname()
 			node.HTTPPort = portOf(base)
@@ -199,7 +199,7 @@ func (n *nodePoll) node() *Node {
 	return node
 }
 
-// sums are those over all topics and channels of an nsqd.
+// sums holds the totals over all topics and channels of an nsqd.
 type sums struct {
 	depth, inFlight, clients, messages, finished int64
 }
@@ -223,8 +223,8 @@ func (c *ChannelStats) finished() int64 {
 	return max(0, c.MessageCount-c.Depth-c.InFlightCount-c.DeferredCount)
 }
 
-// NewView returns what the daemons said until at, with the topics that follow from it. Nodes
-// are sorted by address; what is given must not be changed afterwards.
+// NewView builds a View for the time at, and aggregates its topics. nodes must be sorted by address.
+// The caller must not modify the arguments afterwards.
 func NewView(at time.Time, lookupds []*Lookupd, nodes []*Node) *View {
 	on := make([][]*TopicStats, len(nodes)) // the topics of each node
 	all := 0
@@ -247,25 +247,25 @@ func NewView(at time.Time, lookupds []*Lookupd, nodes []*Node) *View {
 	return &View{At: at, Lookupds: lookupds, Nodes: nodes, Topics: b.topics}
 }
 
-// A builder sums up topics. It takes its many small lists from a few large ones, because
-// the work of the garbage collector grows with their number.
+// A builder aggregates topics. It allocates its many small values from a few large slices, because
+// garbage collection cost grows with the number of allocations.
 type builder struct {
 	index  map[string]*entry
 	topics []*Topic
 
 	onNode    slab[TopicOnNode]
 	channelOn slab[ChannelOnNode]
-	order     []*entry // of count, for addNode to look no name up again
-	next      int      // of order
+	order     []*entry // entries in the order of count, so that addNode needs no second map lookup
+	next      int      // next index in order
 }
 
-// An entry is a topic and how many nodes have it.
+// An entry is a topic and the number of nsqds that have it.
 type entry struct {
 	topic *Topic
 	nodes int
 }
 
-// entry returns that of the topic called name, made if there is none.
+// entry returns the entry of the named topic, creating it if necessary.
 func (b *builder) entry(name string) *entry {
 	e := b.index[name]
 	if e == nil {
@@ -276,8 +276,8 @@ func (b *builder) entry(name string) *entry {
 	return e
 }
 
-// topicsOn returns the topics of n: those of its stats, or if it has never answered
-// those it is listed with.
+// topicsOn returns the topics in n's stats or, if n has never responded, the topics that it is
+// registered with.
 func topicsOn(n *Node) []*TopicStats {
 	if n.Stats != nil {
 		return n.Stats.Topics
@@ -289,7 +289,7 @@ func topicsOn(n *Node) []*TopicStats {
 	return topics
 }
 
-// count makes the topics of one node and counts it as theirs.
+// count creates the entries for one nsqd's topics and increments their nsqd counts.
 func (b *builder) count(topics []*TopicStats) {
 	for _, stats := range topics {
 		e := b.entry(stats.Name)
@@ -298,7 +298,7 @@ func (b *builder) count(topics []*TopicStats) {
 	}
 }
 
-// addNode adds what n says of topics; nodes come in the order of count.
+// addNode adds the topic stats of n. It must be called for the nsqds in the same order as count.
 func (b *builder) addNode(n *Node, topics []*TopicStats) {
 	tombstoned := make(map[string]bool)
 	for _, t := range n.Topics {
@@ -339,7 +339,7 @@ func (t *Topic) add(n *Node, s *TopicStats) {
 
 // addChannels adds the channels, sorted by name, that t has on n.
 func (b *builder) addChannels(t *Topic, n *Node, channels []*ChannelStats) {
-	at := 0 // in t.Channels, where the next one is if all nodes have the same
+	at := 0 // expected index in t.Channels, if all nsqds have the same channels
 	for _, s := range channels {
 		if at >= len(t.Channels) || t.Channels[at].Name != s.Name {
 			at = t.channel(s.Name)
@@ -362,7 +362,7 @@ func (b *builder) addChannels(t *Topic, n *Node, channels []*ChannelStats) {
 	}
 }
 
-// channel returns where in t.Channels the channel called name is, made if there is none.
+// channel returns the index of the named channel in t.Channels, inserting it if necessary.
 func (t *Topic) channel(name string) int {
 	i, ok := slices.BinarySearchFunc(t.Channels, name, func(c *Channel, name string) int { return strings.Compare(c.Name, name) })
 	if !ok {
@@ -396,7 +396,7 @@ func (c *Channel) add(n *Node, s *ChannelStats) {
 	c.E2ELatency = greatest(c.E2ELatency, s.E2ELatency)
 }
 
-// addLookupd adds what is registered.
+// addLookupd adds the topics and channels that are registered with l.
 func (b *builder) addLookupd(l *Lookupd) {
 	for _, name := range l.Topics {
 		b.entry(name).topic.Registered = true
@@ -436,8 +436,8 @@ func (b *builder) addPauses(lookupds []*Lookupd) {
 	}
 }
 
-// greatest returns the greatest value of a and b for each percentile; a may be changed.
-// Percentiles of a sum cannot be had from those of its parts: this is a bound.
+// greatest returns the maximum of a and b for each percentile. It may modify a. Percentiles cannot be
+// merged exactly, so the result is an upper bound.
 func greatest(a, b *LatencyStats) *LatencyStats {
 	if b == nil {
 		return a
@@ -461,7 +461,7 @@ func greatest(a, b *LatencyStats) *LatencyStats {
 	return a
 }
 
-// A slab makes many of a kind at a time.
+// A slab allocates values of one type in batches.
 type slab[T any] struct{ free []T }
 
 func (s *slab[T]) new() *T {

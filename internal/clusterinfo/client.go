@@ -20,42 +20,41 @@ import (
 	"time"
 )
 
-// Options are those of a Client.
+// Options configures a Client.
 type Options struct {
 	ConnectTimeout time.Duration // default 2 s
-	RequestTimeout time.Duration // of one request, answer included; default 5 s
-	TLS            *tls.Config   // for https addresses and daemons that demand TLS; nil: Go's defaults
+	RequestTimeout time.Duration // per request, including reading the response; default 5 s
+	TLS            *tls.Config   // for https addresses and daemons that require TLS; nil: Go's defaults
 	UserAgent      string
-	Authorization  string   // header of every request; "": none
-	LookupdToken   string   // shown to nsqlookupds, and to nobody else; "": none
-	Hosts          []string // where daemons may be whose names are not known here: see outside.go
+	Authorization  string   // Authorization header of every request; "": none
+	LookupdToken   string   // bearer token, sent only to nsqlookupds; "": none
+	Hosts          []string // fallback hosts for daemons whose names do not resolve: see outside.go
 }
 
-// A Client asks nsqlookupds and nsqds over HTTP. It is safe for concurrent use.
+// A Client sends HTTP requests to nsqlookupds and nsqds. It is safe for concurrent use.
 //
-// An address is host:port, or a URL whose scheme and path are kept. A daemon that
-// demands TLS and says at which port (nsqd with --tls-required) is asked there, and one
-// whose name is not known here on one of Options.Hosts, if it is found there.
+// An address is host:port, or a URL whose scheme and path are preserved. If a daemon requires TLS and
+// reports its HTTPS port (nsqd with --tls-required), the Client switches to that port. If a daemon's
+// host name does not resolve, the Client looks for the daemon on Options.Hosts.
 //
-// A function that asks several daemons asks them at the same time. If some fail, it
-// returns what the others said together with a *PartialError; if all fail, nothing
-// and a *DaemonError or *TotalError.
+// Methods that query several daemons do so concurrently. If some fail, they return the other daemons'
+// results with a *PartialError. If all fail, they return no result and a *DaemonError or *TotalError.
 type Client struct {
 	http        *http.Client
-	connections *connections // of http
+	connections *connections // transport of http
 	opts        Options
-	turns       chan struct{} // holds a token for each long answer that is being read; nil: any number
+	turns       chan struct{} // semaphore that limits concurrent reads of large responses; nil: no limit
 
-	patience time.Duration // a daemon that is silent for longer, to /ping too, is not waited for; 0: each question has its time
+	patience time.Duration // abort a request if the daemon responds neither to it nor to /ping for this long; 0: only the request timeout applies
 
-	*found // shared by the Clients that are made of one
+	*found // shared with Clients derived from this one
 }
 
-// found is what was learned of daemons while they were asked.
+// found caches what requests have revealed about daemons.
 type found struct {
 	mu        sync.Mutex
-	elsewhere map[string]*url.URL // by address: where those are asked that demanded TLS, or whose names are not known here
-	tokens    map[string]bool     // addresses of nsqlookupds
+	elsewhere map[string]*url.URL // by address: the URL to use for a daemon that requires TLS, or whose name does not resolve
+	tokens    map[string]bool     // addresses known to be nsqlookupds
 	secrecy   map[string]secrecy  // by host:port of nsqlookupds: see secure.go
 }
 
@@ -76,38 +75,38 @@ func NewClient(opts Options) *Client {
 	}
 }
 
-// A DaemonError is what went wrong with one daemon.
+// A DaemonError is an error from one daemon.
 type DaemonError struct {
-	Address string // as it was given
+	Address string // as passed by the caller
 	Err     error
 }
 
 func (e *DaemonError) Error() string { return fmt.Sprintf("%s: %v", e.Address, e.Err) }
 func (e *DaemonError) Unwrap() error { return e.Err }
 
-// A StatusError is an answer that is not 200.
+// A StatusError is a response with a status other than 200.
 type StatusError struct {
 	Status int
-	Text   string // the message of the body, such as TOPIC_NOT_FOUND; cut short if long
+	Text   string // the message in the body, such as TOPIC_NOT_FOUND; truncated if long
 
 	header http.Header
 }
 
 func (e *StatusError) Error() string { return fmt.Sprintf("returned %d %s", e.Status, e.Text) }
 
-// Is says whether target is ErrUnknownOutcome and the answer that: 504 is of a daemon, or of
-// a proxy before it, that has waited in vain for what it passed on.
+// Is makes a 504 response match ErrUnknownOutcome. A daemon or a proxy returns 504 when a forwarded
+// request timed out, so the request may still take effect.
 func (e *StatusError) Is(target error) bool {
 	return target == ErrUnknownOutcome && e.Status == http.StatusGatewayTimeout
 }
 
-// is says whether err is an answer of that status and text.
+// is reports whether e has the given status and text.
 func (e *StatusError) is(status int, text string) bool { return e.Status == status && e.Text == text }
 
-// A PartialError says which of the daemons asked gave no answer.
+// A PartialError reports that some, but not all, of the queried daemons failed.
 type PartialError struct {
 	Errors []*DaemonError // at least one, sorted by address
-	Asked  int            // daemons asked, more than there are Errors
+	Asked  int            // number of daemons queried; greater than len(Errors)
 }
 
 func (e *PartialError) Error() string {
@@ -117,9 +116,9 @@ func (e *PartialError) Error() string {
 // Unwrap returns all errors.
 func (e *PartialError) Unwrap() []error { return plain(e.Errors) }
 
-// A TotalError says that none of several daemons gave an answer.
+// A TotalError reports that all of several queried daemons failed.
 type TotalError struct {
-	Errors []*DaemonError // two at least, sorted by address
+	Errors []*DaemonError // at least two, sorted by address
 }
 
 func (e *TotalError) Error() string {
@@ -137,7 +136,8 @@ func plain(errs []*DaemonError) []error {
 	return all
 }
 
-// A WaitingError is why an nsqlookupd answers nothing that belongs to no cluster yet.
+// A WaitingError reports that an nsqlookupd serves no requests because it has not joined a cluster
+// yet.
 type WaitingError struct{ Why string }
 
 func (e *WaitingError) Error() string {
@@ -147,29 +147,29 @@ func (e *WaitingError) Error() string {
 	return "it has not joined a cluster yet: " + e.Why
 }
 
-// Tries reports whether it knows the cluster that it is to join, and Why says what is in its way.
+// Tries reports whether the nsqlookupd is trying to join a known cluster, in which case Why is the
+// obstacle. It relies on nsqlookupd beginning every other reason with "waiting ".
 func (e *WaitingError) Tries() bool { return e.Why != "" && !strings.HasPrefix(e.Why, "waiting ") }
 
-// ErrRemoved is why an nsqlookupd answers nothing that was removed from its cluster.
+// ErrRemoved reports that an nsqlookupd serves no requests because it was removed from its cluster.
 var ErrRemoved = errors.New("it was removed from its cluster")
 
-// ErrNotClustered is returned for an nsqlookupd that has no /cluster: stock's, or one
-// older than ours.
+// ErrNotClustered is returned for an nsqlookupd without the /cluster endpoint, such as upstream NSQ's.
 var ErrNotClustered = errors.New("this nsqlookupd is not part of a replicated cluster")
 
-// ErrUnknownOutcome is in the chain of the error of an action whose request was sent and
-// not answered, or answered 504: it may have been done, and may still be. Any other
-// error of an action means that it was not done.
+// ErrUnknownOutcome is wrapped by the error of an action whose request was sent but received no
+// response, or a 504. The action may have taken effect, or may still do so. Any other error means that
+// the action did not take effect.
 var ErrUnknownOutcome = errors.New("unknown outcome (the action may still take effect)")
 
-// A said is what one daemon answered.
+// A said is one daemon's response, with its address.
 type said[T any] struct {
 	address string
 	value   T
 }
 
-// askAll asks every address, each once, and returns the answers in the order of the
-// addresses, with the error that the Client promises.
+// askAll calls ask concurrently, once for each distinct address. It returns the successful responses
+// in address list order, and an error as documented on Client.
 func askAll[T any](addresses []string, ask func(address string) (T, error)) ([]said[T], error) {
 	addresses = once(addresses)
 	values := make([]T, len(addresses))
@@ -192,8 +192,8 @@ func askAll[T any](addresses []string, ask func(address string) (T, error)) ([]s
 	return answers, failure(failed, len(addresses))
 }
 
-// failure returns the error that the Client promises when failed of the daemons asked
-// gave no answer; nil if there are none.
+// failure returns the error documented on Client for the failed daemons out of a total of asked. It
+// returns nil if failed is empty, and sorts failed in place.
 func failure(failed []*DaemonError, asked int) error {
 	slices.SortFunc(failed, func(a, b *DaemonError) int { return strings.Compare(a.Address, b.Address) })
 	switch {
@@ -207,7 +207,7 @@ func failure(failed []*DaemonError, asked int) error {
 	return &TotalError{failed}
 }
 
-// once returns names without repetitions, in their order.
+// once returns names without duplicates, in their original order.
 func once(names []string) []string {
 	var all []string
 	seen := make(map[string]bool, len(names))
@@ -220,22 +220,23 @@ func once(names []string) []string {
 	return all
 }
 
-// A question is one request to a daemon.
+// A question is one HTTP request to a daemon.
 type question struct {
 	method  string // "": GET
 	path    string
 	query   url.Values
 	body    []byte
-	again   bool          // may be sent twice, though it is no GET
-	limit   int64         // of the answer; 0: answerLimit
-	timeout time.Duration // answer included; 0: the Client's
+	again   bool          // idempotent: may be retried although it is not a GET
+	limit   int64         // maximum response size in bytes; 0: answerLimit
+	timeout time.Duration // including reading the response; 0: Options.RequestTimeout
 	read    func(io.Reader, http.Header) error
-	token   bool           // it is for an nsqlookupd, which gets the LookupdToken
-	sent    atomic.Bool    // the request, or one before it that is sent again, may have reached the daemon
-	cost    *time.Duration // the time that read took is added here, without that of the network; may be nil
+	token   bool           // the target is an nsqlookupd, so LookupdToken is sent
+	sent    atomic.Bool    // the request, or an earlier attempt of it, may have reached the daemon
+	cost    *time.Duration // if not nil, accumulates the time spent in read, excluding network waits
 }
 
-// do asks and lets q.read have the body of a 200. A nil q.read drops it.
+// do sends q to the daemon at address and passes the body of a 200 response to q.read. If q.read is
+// nil, the body is discarded.
 func (c *Client) do(ctx context.Context, address string, q *question) error {
 	if q.timeout == 0 {
 		q.timeout = c.opts.RequestTimeout
@@ -265,8 +266,8 @@ func (c *Client) do(ctx context.Context, address string, q *question) error {
 	return q.outcome(err)
 }
 
-// isLookupd reports whether address is that of an nsqlookupd: it is asked for what only those
-// know, or was. An nsqd, which anybody may register, must not get the token.
+// isLookupd reports whether address is an nsqlookupd: path, or the path of an earlier request, exists
+// only on nsqlookupd. The token must never be sent to an nsqd, because anyone may register one.
 func (c *Client) isLookupd(address, path string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -279,8 +280,8 @@ func (c *Client) isLookupd(address, path string) bool {
 
 var errSilent = errors.New("silent")
 
-// alive reports whether the daemon answers anything within what is left of the patience: one
-// that has much to tell, over a thin link, does.
+// alive reports whether the daemon responds to /ping within the remaining patience. A daemon that is
+// sending a large response over a slow link still does.
 func (c *Client) alive(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.patience-c.patience/4)
 	defer cancel()
@@ -296,8 +297,7 @@ func (c *Client) alive(ctx context.Context, address string) bool {
 	return true
 }
 
-// outcome returns err with ErrUnknownOutcome before it if q changes something and may
-// have done so.
+// outcome wraps err with ErrUnknownOutcome if q is a mutation that may have taken effect.
 func (q *question) outcome(err error) error {
 	if err == nil || q.method == "" || !q.sent.Load() {
 		return err
@@ -331,7 +331,7 @@ func (c *Client) ask(ctx context.Context, address string, q *question, t *turn) 
 		}
 	}
 	if err != nil {
-		if known { // it may be at its address now, or not demand TLS any more
+		if known { // the original address may work now, or TLS may no longer be required
 			c.setElsewhere(address, nil)
 		}
 		return err
@@ -381,8 +381,8 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *question) (*http.Re
 		req.Header.Set("Authorization", "Bearer "+c.opts.LookupdToken)
 	}
 	if q.again {
-		// An empty value is not sent. It lets net/http try again on a connection of
-		// its own when one it kept turns out to be closed.
+		// A nil value is not sent. The key lets net/http retry on a new connection if an idle
+		// connection turns out to be closed.
 		req.Header["Idempotency-Key"] = nil
 	}
 	if c.opts.UserAgent != "" {
@@ -390,13 +390,13 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *question) (*http.Re
 	}
 	resp, err := c.http.Do(req)
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
-		err = wrapped.Err // whose address is said already
+		err = wrapped.Err // omit the URL; callers add the address
 	}
 	return resp, err
 }
 
-// base returns the URL to which the paths of the daemon at address are added; known
-// says that it is one that was found earlier, and not address itself.
+// base returns the base URL of the daemon at address. known is true if the URL is a cached
+// alternative, not derived from address.
 func (c *Client) base(address string) (base *url.URL, known bool, err error) {
 	c.mu.Lock()
 	base = c.elsewhere[address]
@@ -413,11 +413,11 @@ func (c *Client) base(address string) (base *url.URL, known bool, err error) {
 	return base, false, nil
 }
 
-// maxElsewhere bounds what a Client keeps of daemons that are asked elsewhere than at
-// their address; the others are found again each time.
+// maxElsewhere limits the cache of alternative URLs. Beyond it, a daemon's URL is rediscovered on each
+// request.
 const maxElsewhere = 10_000
 
-// setElsewhere keeps where the daemon at address is asked, nil for address itself.
+// setElsewhere caches base as the URL of the daemon at address. A nil base removes the entry.
 func (c *Client) setElsewhere(address string, base *url.URL) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -445,7 +445,7 @@ func parseAddress(address string) (*url.URL, error) {
 }
 
 func portOf(base *url.URL) int {
-	port, _ := strconv.Atoi(base.Port()) // which url.Parse has checked
+	port, _ := strconv.Atoi(base.Port()) // url.Parse has validated the port
 	switch {
 	case port != 0:
 		return port
@@ -455,8 +455,8 @@ func portOf(base *url.URL) int {
 	return 80
 }
 
-// demandsTLS returns where a daemon that answered 403 at base wants to be asked, nil
-// and the refusal if that is not why it did.
+// demandsTLS interprets a 403 response from base. If the daemon requires TLS, it returns the HTTPS URL
+// to use. Otherwise it returns nil and a *StatusError.
 func demandsTLS(base *url.URL, resp *http.Response) (*url.URL, error) {
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, errorLimit))
 	var answer struct {

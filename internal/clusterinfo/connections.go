@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// connections are those of a Client. While it is used, new ones can begin to have another TLS
-// configuration.
+// connections is a Client's HTTP transport. Its TLS configuration can be replaced while it is in use.
 type connections struct {
 	opts    Options
 	current atomic.Pointer[http.Transport]
@@ -25,7 +24,8 @@ func (t *connections) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.current.Load().RoundTrip(r)
 }
 
-// secure has new connections use config. What is on its way ends over the old ones.
+// secure makes new connections use config. Requests in progress complete on their existing
+// connections.
 func (t *connections) secure(config *tls.Config) {
 	before := t.current.Swap(&http.Transport{
 		DialContext:            (&net.Dialer{Timeout: t.opts.ConnectTimeout}).DialContext,
@@ -34,12 +34,12 @@ func (t *connections) secure(config *tls.Config) {
 		MaxResponseHeaderBytes: headerLimit,
 		MaxIdleConnsPerHost:    channelRequests,
 		IdleConnTimeout:        90 * time.Second,
-		DisableCompression:     true, // lengths are bounded as they come
+		DisableCompression:     true, // size limits apply to the bytes as received
 	})
 	if before != nil {
 		before.CloseIdleConnections()
 	}
 }
 
-// SetTLS replaces what Options.TLS had of certificates and authorities.
+// SetTLS replaces Options.TLS, including its certificates and CAs, for new connections.
 func (c *Client) SetTLS(config *tls.Config) { c.connections.secure(config) }

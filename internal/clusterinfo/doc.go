@@ -1,30 +1,30 @@
-// Package clusterinfo is the merged view of a set of nsqlookupds and nsqds, as
-// nsqadmin, nsqctl and the utilities see it over HTTP, and the actions on them.
-// It works with stock NSQ and with ours; what only ours has is nil or empty for
-// stock.
+// Package clusterinfo is the HTTP client for nsqlookupds and nsqds that nsqadmin, nsqctl and the
+// utilities use. It merges the daemons' responses into one view and performs administrative actions.
+// It works with nsqraft and with upstream NSQ; for upstream daemons, fields that only nsqraft provides
+// are nil or empty.
 //
-// A Client asks and acts once. A Poller asks every daemon again and again, each in a
-// goroutine of its own so that none waits for another, and keeps the newest View.
+// A Client sends individual queries and actions. A Poller polls every daemon in a separate goroutine,
+// so that a slow daemon does not delay the others, and keeps the latest View.
 //
-// Answers are not trusted. They are bounded in length and time, and one that cannot be
-// parsed is an error of that daemon. Names that NSQ does not allow are left out. A topic
-// that the list of tombstones does not mention has none.
+// Responses are untrusted. Their size and duration are limited, and a response that cannot be parsed
+// is an error of that daemon. Invalid topic and channel names are dropped. A topic without an entry in
+// the tombstone list is treated as not tombstoned.
 //
-//	client.go   Client: one HTTP request to one daemon, or to each of several; errors
-//	outside.go  daemons whose names are not known here, as those of containers
-//	secure.go   which nsqlookupds are asked over TLS though their addresses do not say so
-//	answer.go   how an answer is read, and within which bounds
-//	lookupd.go  what is asked of nsqlookupds
-//	nsqd.go     what is asked of nsqds
-//	action.go   create, pause, empty, delete, tombstone: Results daemon by daemon
-//	journal.go  the journal and the notices that our nsqlookupds keep
-//	backup.go   backups of the registry
-//	watch.go    WatchTopics, WatchProducers: changes as they happen, by blocking query where offered
-//	view.go     View, Node, Topic, Channel: what a Poller has put together
-//	poller.go   Poller: who is asked when
-//	rounds.go   what a Poller asks an nsqlookupd and an nsqd in one round
-//	build.go    which nsqds are asked, and the View of all that is known
+//	client.go   Client: one HTTP request to one or several daemons; error types
+//	outside.go  reaching daemons whose host names do not resolve, such as containers
+//	secure.go   using TLS for members whose addresses have no scheme
+//	answer.go   reading responses, and their limits
+//	lookupd.go  nsqlookupd queries
+//	nsqd.go     nsqd queries
+//	action.go   create, pause, empty, delete, tombstone, with one Result per daemon
+//	journal.go  the audit log and silences stored by nsqraft's nsqlookupd
+//	backup.go   registry backup and restore
+//	watch.go    WatchTopics, WatchProducers: change notification, by blocking query if supported
+//	view.go     View, Node, Topic, Channel: the Poller's merged results
+//	poller.go   Poller: scheduling
+//	rounds.go   the requests of one polling round
+//	build.go    the set of polled nsqds, and building a View
 //
-// Goroutines: a Client starts one for each daemon of a call and waits for them. Those
-// of a Poller are started and waited for by Poller.Run, those of a watch by its function.
+// Goroutines: a Client call starts one per daemon and waits for them. Poller.Run starts and waits for
+// the Poller's goroutines, and each Watch function does so for its own.
 package clusterinfo

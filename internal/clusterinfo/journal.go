@@ -15,45 +15,46 @@ import (
 )
 
 const (
-	// journalLimit bounds an answer to /journal and /notices: 2 MiB, and as JSON some
-	// characters are six bytes long.
+	// journalLimit is the maximum response size of /journal and /notices. They hold up to 2 MiB, and
+	// JSON escaping expands some characters to six bytes.
 	journalLimit = 16 << 20
-	// mostEntries is how many entries an nsqlookupd keeps. Older ones are forgotten here too.
+	// mostEntries is the number of entries that an nsqlookupd retains. WatchJournal drops older
+	// entries too.
 	mostEntries = 2000
 
-	youngTimeout = 5 * time.Second // of members that do not say what they can keep
+	youngTimeout = 5 * time.Second // how long to retry while a member has not reported which features it supports
 	youngRetry   = 200 * time.Millisecond
 )
 
-// ErrNoJournal is returned if no nsqlookupd keeps journal and notices: they are stock's, or
-// of a version before ours.
+// ErrNoJournal is returned if no nsqlookupd supports the audit log and silences: all are upstream NSQ
+// or an older nsqraft.
 var ErrNoJournal = errors.New("no nsqlookupd supports the audit log or silences")
 
-// A JournalEntry is one of the journal, a Notice says that somebody knows of a problem.
+// A JournalEntry is an audit log entry, and a Notice is a silence.
 type (
 	JournalEntry = cluster.JournalEntry
 	Notice       = cluster.Notice
 )
 
-// Record adds an entry, a JSON object of 4 KiB at most, to the journal of the cluster that
-// lookupds belong to. It may be sent again: an id is recorded once. It is not recorded if
-// the error is ErrNoJournal.
+// Record appends entry, a JSON object of at most 4 KiB, to the audit log of the cluster that lookupds
+// belong to. Retries are safe, because each id is recorded only once. If the error is ErrNoJournal,
+// the entry was not recorded.
 func (c *Client) Record(ctx context.Context, lookupds []string, id string, entry []byte) error {
 	return c.note(ctx, lookupds, &question{path: "/journal", query: url.Values{"id": {id}}, body: entry})
 }
 
-// Acknowledge puts a notice, a JSON object of 1 KiB at most, on a problem, in the place of
-// an earlier one.
+// Acknowledge silences a problem, replacing any earlier silence. notice is a JSON object of at most 1
+// KiB.
 func (c *Client) Acknowledge(ctx context.Context, lookupds []string, problem string, notice []byte) error {
 	return c.note(ctx, lookupds, &question{path: "/notices", query: url.Values{"id": {problem}}, body: notice})
 }
 
-// WithdrawNotice takes a notice back. That there was none is no error.
+// WithdrawNotice removes the silence of a problem. It succeeds if there is none.
 func (c *Client) WithdrawNotice(ctx context.Context, lookupds []string, problem string) error {
 	return c.note(ctx, lookupds, &question{path: "/notices/withdraw", query: url.Values{"id": {problem}}})
 }
 
-// Notices returns those of all acknowledged problems, the latest last.
+// Notices returns all silences, oldest first.
 func (c *Client) Notices(ctx context.Context, lookupds []string) (notices []Notice, err error) {
 	err = firstOf(lookupds, func(address string) error {
 		var answer cluster.Notices
@@ -64,7 +65,7 @@ func (c *Client) Notices(ctx context.Context, lookupds []string) (notices []Noti
 	return notices, err
 }
 
-// Journal returns the entries that one of lookupds keeps, the latest last.
+// Journal returns the audit log from the first of lookupds that responds, oldest entry first.
 func (c *Client) Journal(ctx context.Context, lookupds []string) (entries []JournalEntry, err error) {
 	err = firstOf(lookupds, func(address string) error {
 		var answer cluster.Journal
@@ -75,8 +76,8 @@ func (c *Client) Journal(ctx context.Context, lookupds []string) (entries []Jour
 	return entries, err
 }
 
-// note asks for a change of what a cluster keeps as a whole. Members that have just been
-// started are about to say what they can keep, and are given the time.
+// note sends a change of the audit log or silences. It retries OLDER_MEMBER errors for youngTimeout,
+// because a member that has just started has not yet reported which features it supports.
 func (c *Client) note(ctx context.Context, lookupds []string, q *question) error {
 	for begun := time.Now(); ; {
 		var young bool
@@ -98,7 +99,8 @@ func (c *Client) note(ctx context.Context, lookupds []string, q *question) error
 	}
 }
 
-// firstOf asks lookupds one after the other until one answers.
+// firstOf calls ask for each of lookupds in order until one call succeeds. It returns ErrNoJournal if
+// none of them has the endpoint.
 func firstOf(lookupds []string, ask func(address string) error) error {
 	var failed []*DaemonError
 	for _, address := range once(lookupds) {
@@ -116,7 +118,7 @@ func firstOf(lookupds []string, ask func(address string) error) error {
 	return failure(failed, len(failed))
 }
 
-// journalError returns ErrNoJournal for the answer of who does not know the route.
+// journalError converts a 404 response to ErrNoJournal. It returns other errors unchanged.
 func journalError(err error) error {
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusNotFound {
 		return ErrNoJournal
@@ -124,11 +126,11 @@ func journalError(err error) error {
 	return err
 }
 
-// WatchJournal calls changed with the entries of all lookupds, each once, at first and
-// whenever there are more. Else it is as WatchTopics; failed is also called while no
-// nsqlookupd keeps a journal.
+// WatchJournal calls changed with the distinct audit log entries of all lookupds, initially and
+// whenever there are new ones. It otherwise behaves like WatchTopics. failed is also called while no
+// nsqlookupd supports the audit log.
 func (c *Client) WatchJournal(ctx context.Context, lookupds []string, interval time.Duration, changed func([]JournalEntry), failed func(error)) {
-	journals := make(map[string]*[]JournalEntry, len(lookupds)) // as far as each has told
+	journals := make(map[string]*[]JournalEntry, len(lookupds)) // entries received so far, by address
 	for _, address := range lookupds {
 		journals[address] = new([]JournalEntry)
 	}
@@ -136,7 +138,7 @@ func (c *Client) WatchJournal(ctx context.Context, lookupds []string, interval t
 	w.ask = func(ctx context.Context, address string, wait wait) ([]JournalEntry, http.Header, error) {
 		known := journals[address]
 		if wait.index == 0 {
-			*known = nil // it may have been started anew
+			*known = nil // the nsqlookupd may have restarted
 		}
 		more, header, err := c.entriesOf(ctx, address, *known, wait)
 		if err != nil {
@@ -168,7 +170,7 @@ func (c *Client) entriesOf(ctx context.Context, address string, known []JournalE
 	return answer.Entries, header, nil
 }
 
-// mergeEntries returns the entries of all answers, each once.
+// mergeEntries returns the entries of all responses, deduplicated by ID.
 func mergeEntries(answers []said[[]JournalEntry]) []JournalEntry {
 	var merged []JournalEntry
 	seen := make(map[string]bool)

@@ -44,7 +44,7 @@ func joinPort(host string, port int) string {
 	return net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(port))
 }
 
-// Topics returns the names of all topics that any of lookupds knows, sorted.
+// Topics returns the sorted names of all topics registered with any of lookupds.
 func (c *Client) Topics(ctx context.Context, lookupds []string) ([]string, error) {
 	answers, err := askAll(lookupds, func(address string) ([]string, error) {
 		names, _, err := c.topicsOf(ctx, address, wait{})
@@ -53,7 +53,7 @@ func (c *Client) Topics(ctx context.Context, lookupds []string) ([]string, error
 	return union(answers), err
 }
 
-// Channels returns the names of all channels of topic that any of lookupds knows, sorted.
+// Channels returns the sorted names of all channels of topic registered with any of lookupds.
 func (c *Client) Channels(ctx context.Context, lookupds []string, topic string) ([]string, error) {
 	answers, err := askAll(lookupds, func(address string) ([]string, error) {
 		return c.channelsOf(ctx, address, topic)
@@ -61,7 +61,7 @@ func (c *Client) Channels(ctx context.Context, lookupds []string, topic string) 
 	return union(answers), err
 }
 
-// union returns all names that any answer has, sorted.
+// union returns the sorted, distinct names in all responses.
 func union(answers []said[[]string]) []string {
 	var all []string
 	for _, a := range answers {
@@ -80,8 +80,8 @@ func (c *Client) Producers(ctx context.Context, lookupds []string) ([]*Producer,
 	return mergeProducers(answers), err
 }
 
-// TopicProducers returns the nsqds that produce topic, sorted as by Producers. A topic
-// that no nsqlookupd knows, and one without producers, are no error: none are returned.
+// TopicProducers returns the nsqds that have topic, sorted as by Producers. For an unknown topic or a
+// topic without producers, it returns an empty list and no error.
 func (c *Client) TopicProducers(ctx context.Context, lookupds []string, topic string) ([]*Producer, error) {
 	answers, err := askAll(lookupds, func(address string) ([]*Producer, error) {
 		producers, _, err := c.producersOf(ctx, address, topic, wait{})
@@ -90,17 +90,17 @@ func (c *Client) TopicProducers(ctx context.Context, lookupds []string, topic st
 	return mergeProducers(answers), err
 }
 
-// A wait makes a question a blocking query: it is answered once there is something
-// newer than index, or after wait. The zero value asks for an answer at once.
+// A wait turns a request into a blocking query, which returns when the data is newer than index or
+// when wait has elapsed. The zero value requests an immediate response.
 type wait struct {
 	index uint64
 	wait  time.Duration
 }
 
-// slack is what an answer may take when the wait of a blocking query is over.
+// slack is the extra time allowed for the response after a blocking query's wait has elapsed.
 const slack = 5 * time.Second
 
-// apply makes q wait.
+// apply adds the blocking query parameters and timeout to q.
 func (w wait) apply(q *question) {
 	if w.wait == 0 {
 		return
@@ -113,13 +113,13 @@ func (w wait) apply(q *question) {
 	q.timeout = w.wait + slack
 }
 
-// indexOf returns the index of an answer, 0 if there is none: stock's.
+// indexOf returns the X-Nsq-Index of a response, or 0 if the header is missing, as with upstream NSQ.
 func indexOf(h http.Header) uint64 {
 	index, _ := strconv.ParseUint(h.Get("X-Nsq-Index"), 10, 64)
 	return index
 }
 
-// topicsOf returns the names of topics that one lookupd knows.
+// topicsOf returns the names of the topics registered with one nsqlookupd.
 func (c *Client) topicsOf(ctx context.Context, address string, w wait) ([]string, http.Header, error) {
 	var answer cluster.Topics
 	var header http.Header
@@ -134,7 +134,7 @@ func (c *Client) topicsOf(ctx context.Context, address string, w wait) ([]string
 	return slices.DeleteFunc(answer.Topics, invalidName), header, nil
 }
 
-func invalidName(name string) bool { return !wire.ValidTopic(name) } // the rule for channels too
+func invalidName(name string) bool { return !wire.ValidTopic(name) } // channel names follow the same rule
 
 func (c *Client) channelsOf(ctx context.Context, address, topic string) ([]string, error) {
 	var answer cluster.Channels
@@ -142,7 +142,7 @@ func (c *Client) channelsOf(ctx context.Context, address, topic string) ([]strin
 	return slices.DeleteFunc(answer.Channels, invalidName), err
 }
 
-// producerOf returns l as lookupd listed it, nil if nobody can reach such an nsqd.
+// producerOf converts lookupd's entry l to a Producer. It returns nil if l has no usable address.
 func producerOf(lookupd string, l *cluster.ListedNSQD) *Producer {
 	valid := func(port int) bool { return 0 <= port && port <= 65535 }
 	if l.BroadcastAddress == "" || !valid(l.TCPPort) || !valid(l.HTTPPort) || l.TCPPort+l.HTTPPort == 0 {
@@ -187,8 +187,8 @@ func (c *Client) nodesOf(ctx context.Context, address string) ([]*Producer, http
 	return producersOf(address, answer.Producers), header, nil
 }
 
-// producersOf returns the nsqds that produce topic, none if the lookupd at address
-// does not know it.
+// producersOf returns the nsqds that the nsqlookupd at address lists for topic. An unknown topic
+// yields an empty list.
 func (c *Client) producersOf(ctx context.Context, address, topic string, w wait) ([]*Producer, http.Header, error) {
 	var answer cluster.Nodes
 	var header http.Header
@@ -208,9 +208,9 @@ func (c *Client) producersOf(ctx context.Context, address, topic string, w wait)
 	return producersOf(address, answer.Producers), header, nil
 }
 
-// mergeProducers returns the producers of all answers, each once. Where they differ
-// the first answer counts, but a topic is there if any lists it, and tombstoned if it
-// is for any.
+// mergeProducers returns the distinct producers in all responses. If entries differ, the first
+// response wins, with two exceptions: a topic is included if any response lists it, and tombstoned if
+// any response says so.
 func mergeProducers(answers []said[[]*Producer]) []*Producer {
 	var merged []*Producer
 	known := make(map[string]*Producer)
@@ -223,7 +223,7 @@ func mergeProducers(answers []said[[]*Producer]) []*Producer {
 			first := known[key]
 			if first == nil {
 				first = new(Producer)
-				*first = *p // the answers stay as they are
+				*first = *p // copy, so that the responses are not modified
 				known[key] = first
 				merged = append(merged, first)
 				continue
@@ -260,31 +260,31 @@ func mergeTopics(a, b []ProducerTopic) []ProducerTopic {
 	return merged
 }
 
-// Version returns what one daemon says of its version, as "1.3.0".
+// Version returns the version that a daemon reports, such as "1.3.0".
 func (c *Client) Version(ctx context.Context, address string) (string, error) {
 	var i wire.Info
 	_, err := c.getJSON(ctx, address, "/info", nil, 0, &i)
 	return i.Version, err
 }
 
-// A Cluster is what one of our nsqlookupds says of its cluster.
+// A Cluster is the cluster status reported by an nsqraft nsqlookupd.
 type Cluster = cluster.Status
 
-// A Member is one of a Cluster, Namesakes are nsqds in it.
+// Member and Namesakes are parts of a Cluster.
 type (
 	Member    = cluster.Member
 	Namesakes = cluster.Namesakes
 )
 
-// Orphaned reports whether n answers, and is listed only because c remembers it: it is
-// registered through no living member. A nil Cluster knows of none.
+// Orphaned reports whether n responds but is not connected to any running member, and so is listed
+// only because c still remembers it. It returns false if c is nil.
 func Orphaned(c *Cluster, n *Node) bool {
 	return c != nil && n.State == Up && slices.Contains(c.Orphans, n.Address)
 }
 
-// Cluster asks one nsqlookupd. ErrNotClustered if it is stock's, or answers something
-// that is not about a cluster: without its own id, or without a list of members, which
-// is empty only for a node that waits to be taken in.
+// Cluster returns the cluster status from one nsqlookupd. The error wraps ErrNotClustered for upstream
+// NSQ, and for a response without a node ID or a member list. The list is empty only for a node that
+// is waiting to join.
 func (c *Client) Cluster(ctx context.Context, lookupd string) (*Cluster, error) {
 	return c.clusterOf(ctx, lookupd, nil, 0)
 }
@@ -308,8 +308,8 @@ func (c *Client) clusterOf(ctx context.Context, lookupd string, query url.Values
 	return answer, nil
 }
 
-// Dependents returns the HTTP addresses of the nsqds that are registered through the
-// member node of lookupd's cluster alone. ErrNotClustered if it cannot say.
+// Dependents returns the HTTP addresses of the nsqds that are registered only through the member node
+// of lookupd's cluster. The error wraps ErrNotClustered if lookupd does not support the request.
 func (c *Client) Dependents(ctx context.Context, lookupd, node string) ([]string, error) {
 	var answer struct {
 		Producers []string `json:"producers"`

@@ -11,22 +11,22 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// A Message is one that nobody has finished yet, as an nsqd shows it.
+// A Message is an unfinished message, as listed by an nsqd.
 type Message = wire.Message
 
 var (
-	// ErrNoMessages is returned by an nsqd that does not show messages: stock's, or one of a
-	// version before ours.
+	// ErrNoMessages is returned for an nsqd that cannot list messages: upstream NSQ or an older
+	// nsqraft.
 	ErrNoMessages = errors.New("this nsqd does not support listing queued messages")
-	// ErrNotAllowed is returned by an nsqd that shows them to others.
+	// ErrNotAllowed is returned if the nsqd denies this client access to its messages.
 	ErrNotAllowed = errors.New("this nsqd allows access to queued messages only from addresses in its --allow-config-from-cidr")
 )
 
-// messagesLimit bounds an answer: 500 messages with 16 KiB of body each, as base64.
+// messagesLimit is the maximum response size: 500 messages with base64-encoded bodies of 16 KiB.
 const messagesLimit = 12 << 20
 
-// Messages returns up to limit messages of a channel, or of a topic that has none, that
-// wait on one nsqd. It takes them from nobody.
+// Messages returns up to limit unfinished messages of a channel on one nsqd, or of a topic without
+// channels. It does not consume them.
 func (c *Client) Messages(ctx context.Context, nsqd, topic, channel string, limit int) ([]Message, error) {
 	o := object{topic, channel}
 	if err := o.check(); err != nil {
@@ -41,8 +41,8 @@ func (c *Client) Messages(ctx context.Context, nsqd, topic, channel string, limi
 	return answer.Messages, nil
 }
 
-// ChangeMessages has an nsqd do verb (delete, hurry or move, to another topic) to those of
-// the messages that wait in a channel, and returns how many those were.
+// ChangeMessages applies verb (delete, hurry or move) to the messages with the given IDs in a channel
+// on one nsqd. to is the destination topic of a move. It returns the number of messages affected.
 func (c *Client) ChangeMessages(ctx context.Context, nsqd, topic, channel, verb string, ids []string, to string) (done int, err error) {
 	o := object{topic, channel}
 	if err := o.check(); err != nil {

@@ -17,9 +17,9 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// NodeStats are what an nsqd says in /stats?format=json. Field names are stock's. It is no
-// nsqd's own type: it has to hold what any nsqd since 0.3 says, and nsqadmin answers with parts
-// of it, in which stock's has keys that nsqd's leave out.
+// NodeStats is an nsqd's response to /stats?format=json, with upstream NSQ's field names. It is
+// separate from nsqd's own type for two reasons: it must decode the response of any nsqd since 0.3,
+// and nsqadmin returns parts of it with keys that upstream nsqadmin includes and nsqd omits.
 type NodeStats struct {
 	Version   string         `json:"version"`
 	Health    string         `json:"health"`
@@ -29,8 +29,8 @@ type NodeStats struct {
 	Producers []*ClientStats `json:"producers,omitempty"`
 }
 
-// Left returns how many messages are on the nsqd that would be missed without it. A message
-// counts once for each channel that has not finished it; ephemeral ones do not count.
+// Left returns the number of messages that become unavailable without this nsqd. A message counts once
+// for each channel that has not finished it. Ephemeral topics and channels are excluded.
 func (s *NodeStats) Left() (messages int64) {
 	for _, t := range s.Topics {
 		if wire.Ephemeral(t.Name) {
@@ -46,7 +46,7 @@ func (s *NodeStats) Left() (messages int64) {
 	return messages
 }
 
-// TopicStats are those of one topic on one nsqd.
+// TopicStats holds the stats of one topic on one nsqd.
 type TopicStats struct {
 	Name         string          `json:"topic_name"`
 	Channels     []*ChannelStats `json:"channels"`
@@ -58,7 +58,7 @@ type TopicStats struct {
 	E2ELatency   *LatencyStats   `json:"e2e_processing_latency"`
 }
 
-// ChannelStats are those of one channel on one nsqd.
+// ChannelStats holds the stats of one channel on one nsqd.
 type ChannelStats struct {
 	Name          string         `json:"channel_name"`
 	Depth         int64          `json:"depth"`
@@ -69,8 +69,8 @@ type ChannelStats struct {
 	RequeueCount  int64          `json:"requeue_count"`
 	TimeoutCount  int64          `json:"timeout_count"`
 	ClientCount   int64          `json:"client_count"`
-	UnreadyCount  int64          `json:"unready_client_count"` // of ours alone
-	Clients       []*ClientStats `json:"clients"`              // nil unless asked for
+	UnreadyCount  int64          `json:"unready_client_count"` // nsqraft only
+	Clients       []*ClientStats `json:"clients"`              // nil unless requested
 	Paused        bool           `json:"paused"`
 	E2ELatency    *LatencyStats  `json:"e2e_processing_latency"`
 
@@ -79,7 +79,7 @@ type ChannelStats struct {
 	GlobalCount      int64 `json:"global_msg_count,omitempty"`
 }
 
-// ClientStats are those of one consumer or producer.
+// ClientStats holds the stats of one consumer or producer.
 type ClientStats struct {
 	ClientID        string `json:"client_id"`
 	Hostname        string `json:"hostname"`
@@ -111,7 +111,7 @@ type ClientStats struct {
 	TLSNegotiatedProtocolIsMutual bool   `json:"tls_negotiated_protocol_is_mutual"`
 }
 
-// A PubCount is how much a producer published to one topic.
+// A PubCount is the number of messages that a producer published to one topic.
 type PubCount struct {
 	Topic string `json:"topic"`
 	Count int64  `json:"count"`
@@ -123,7 +123,8 @@ type LatencyStats struct {
 	Percentiles []map[string]float64 `json:"percentiles"`
 }
 
-// MemoryStats are the Go runtime's of an nsqd: sizes in bytes, pauses in microseconds.
+// MemoryStats holds the Go runtime statistics of an nsqd. Sizes are in bytes, and pauses in
+// microseconds.
 type MemoryStats struct {
 	HeapObjects       uint64 `json:"heap_objects"`
 	HeapIdleBytes     uint64 `json:"heap_idle_bytes"`
@@ -136,15 +137,15 @@ type MemoryStats struct {
 	GCTotalRuns       uint32 `json:"gc_total_runs"`
 }
 
-// A StatsFilter chooses what Stats asks for.
+// A StatsFilter selects the data that Stats requests.
 type StatsFilter struct {
 	Topic, Channel string // "" for all
-	Clients        bool   // with the clients of channels
+	Clients        bool   // include the clients of each channel
 	Memory         bool
-	Unready        bool // with the number of clients at RDY 0, of ours
+	Unready        bool // include the number of clients at RDY 0; nsqraft only
 }
 
-// Stats asks one nsqd.
+// Stats returns the stats of one nsqd.
 func (c *Client) Stats(ctx context.Context, nsqd string, f StatsFilter) (*NodeStats, error) {
 	stats, err := c.statsOf(ctx, nsqd, f, nil)
 	if err != nil {
@@ -175,7 +176,7 @@ func (c *Client) statsOf(ctx context.Context, nsqd string, f StatsFilter, cost *
 	if err != nil {
 		return nil, err
 	}
-	if !f.Clients { // those before 1.0 give them nevertheless
+	if !f.Clients { // versions before 1.0 always include clients
 		for _, t := range stats.Topics {
 			for _, ch := range t.Channels {
 				ch.Clients = nil
@@ -185,10 +186,10 @@ func (c *Client) statsOf(ctx context.Context, nsqd string, f StatsFilter, cost *
 	return stats, nil
 }
 
-// decodeStats decodes /stats topic by topic, so that no more than one of them is held
-// as text.
+// decodeStats decodes /stats one topic at a time, so that only one topic's JSON text is held in
+// memory.
 //
-// Those before 1.0 wrap it; wrapped says that such a wrapping is open.
+// Versions before 1.0 wrap the response in an envelope. wrapped is true when decoding inside it.
 func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 	if err := delim(dec, '{'); err != nil {
 		return err
@@ -229,7 +230,8 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 	return delim(dec, '}')
 }
 
-// decodeEach calls add with the elements of an array but for null, or of null.
+// decodeEach decodes a JSON array and calls add for each non-null element. It treats null as an empty
+// array.
 func decodeEach[T any](dec *json.Decoder, add func(*T)) error {
 	open, err := dec.Token()
 	if err != nil || open == nil {
@@ -276,7 +278,7 @@ func invalid(err error) error {
 	return fmt.Errorf("%w: %w", errInvalid, err)
 }
 
-// addTopic adds what an nsqd says of a topic, but for what NSQ does not allow.
+// addTopic adds t to s. It drops topics and channels with invalid names.
 func (s *NodeStats) addTopic(t *TopicStats) {
 	if invalidName(t.Name) {
 		return
@@ -284,24 +286,24 @@ func (s *NodeStats) addTopic(t *TopicStats) {
 	t.Channels = slices.DeleteFunc(t.Channels, func(ch *ChannelStats) bool { return ch == nil || invalidName(ch.Name) })
 	t.Channels = byName(t.Channels, func(ch *ChannelStats) string { return ch.Name })
 	t.E2ELatency = kept(t.E2ELatency)
-	// A hundred nsqds say the same names, again and again.
+	// Intern the names, because many nsqds report the same ones in every poll.
 	t.Name = unique.Make(t.Name).Value()
 	for _, ch := range t.Channels {
 		ch.Name = unique.Make(ch.Name).Value()
 		ch.E2ELatency = kept(ch.E2ELatency)
 		ch.Clients = slices.DeleteFunc(ch.Clients, func(cl *ClientStats) bool { return cl == nil })
-		ch.ClientCount = max(ch.ClientCount, int64(len(ch.Clients))) // older ones do not count them
+		ch.ClientCount = max(ch.ClientCount, int64(len(ch.Clients))) // older versions do not report client_count
 	}
 	s.Topics = append(s.Topics, t)
 }
 
-// byName sorts list by name and leaves the first of each.
+// byName sorts list by name and keeps only the first element with each name.
 func byName[T any](list []*T, name func(*T) string) []*T {
 	slices.SortStableFunc(list, func(a, b *T) int { return strings.Compare(name(a), name(b)) })
 	return slices.CompactFunc(list, func(a, b *T) bool { return name(a) == name(b) })
 }
 
-// kept returns l, nil if it has no percentiles.
+// kept returns l, or nil if l has no percentiles.
 func kept(l *LatencyStats) *LatencyStats {
 	if l == nil || len(l.Percentiles) == 0 {
 		return nil
@@ -309,7 +311,7 @@ func kept(l *LatencyStats) *LatencyStats {
 	return l
 }
 
-// producerTopics returns the topics as those of a Producer.
+// producerTopics returns the topic names in the form of Producer.Topics.
 func (s *NodeStats) producerTopics() []ProducerTopic {
 	topics := make([]ProducerTopic, len(s.Topics))
 	for i, t := range s.Topics {
@@ -318,7 +320,7 @@ func (s *NodeStats) producerTopics() []ProducerTopic {
 	return topics
 }
 
-// infoOf returns the nsqd at address as it describes itself, without topics.
+// infoOf returns the nsqd at address as described by its /info, without topics.
 func (c *Client) infoOf(ctx context.Context, address string) (*Producer, error) {
 	var i wire.Info
 	if _, err := c.getJSON(ctx, address, "/info", nil, 0, &i); err != nil {

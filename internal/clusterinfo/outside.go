@@ -8,16 +8,16 @@ import (
 	"strconv"
 )
 
-// Who stands outside of the network of the daemons, as on a host whose containers publish
-// their ports, does not know the names that they have for each other. There they may be
-// reached on Options.Hosts, at the ports that they announce. Something else may listen at
-// such a port: only a daemon that says that the address is its own is taken for it.
+// A client outside the daemons' network, such as the host of containers with published ports, cannot
+// resolve the names that the daemons advertise. It may reach them on Options.Hosts at their advertised
+// ports. Another process may listen on such a port, so a daemon is accepted only if it reports the
+// expected address as its own.
 
-// outside returns where on Options.Hosts the daemon at address is, base being the URL of
-// that; nil if it is not found.
+// outside looks for the daemon at address on Options.Hosts and returns its URL there, or nil. base is
+// the URL of address.
 func (c *Client) outside(ctx context.Context, address string, base *url.URL) *url.URL {
 	if slices.Contains(c.opts.Hosts, base.Hostname()) {
-		return nil // it was given, and is a name that nobody knows
+		return nil // the unresolvable name is itself one of Options.Hosts
 	}
 	announces := c.nsqdAnnounces
 	if c.isLookupd(address, "") {
@@ -45,8 +45,8 @@ func (c *Client) memberAnnounces(ctx context.Context, at, address string) bool {
 	})
 }
 
-// Asked returns where the daemon at address is asked: that address, unless it was found
-// elsewhere.
+// Asked returns the address that requests to the daemon use: the cached alternative URL if there is
+// one, and address otherwise.
 func (c *Client) Asked(address string) string {
 	if base, known, _ := c.base(address); known {
 		return base.String()
@@ -54,8 +54,8 @@ func (c *Client) Asked(address string) string {
 	return address
 }
 
-// Dialled returns where consumers that run here reach p: its TCP address, or that port of
-// the host on which p was found because its name is not known here.
+// Dialled returns the TCP address at which a consumer on this host can reach p. That is p's advertised
+// address or, if its name does not resolve, the same port on the host where p was found.
 func (c *Client) Dialled(ctx context.Context, p *Producer) string {
 	if len(c.opts.Hosts) == 0 {
 		return p.TCPAddress()

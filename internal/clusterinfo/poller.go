@@ -15,98 +15,98 @@ import (
 )
 
 const (
-	// downAfter is how long a daemon may give no answer before it is down.
+	// downAfter is how long a daemon may fail to respond before its state is Down.
 	downAfter = 15 * time.Second
 
-	// goneFor is how long an nsqd stays that is neither listed nor answers.
+	// goneFor is how long an nsqd that is neither listed nor responding stays in the View.
 	goneFor = 5 * time.Minute
-	// missedFor is that for one that went with messages on it.
+	// missedFor replaces goneFor for an nsqd that still held messages.
 	missedFor = 30 * 24 * time.Hour
 
-	// maxNodes bounds the nsqds asked, whatever nsqlookupds say.
+	// maxNodes limits the number of polled nsqds, however many the nsqlookupds list.
 	maxNodes = 10_000
 
-	// mostPaused bounds, but for jitter, how long a daemon is left alone because of what
-	// it costs: on a busy machine everything seems to cost much.
+	// mostPaused limits the cost-based delay between polls, before jitter is added. The limit is
+	// needed because measured costs are inflated on a busy machine.
 	mostPaused = time.Minute
 
-	// The shares of time that reading answers may take: of one daemon, of all that
-	// answer together, and of putting together Views. What a daemon cost that failed
-	// slows nobody else. With 10,000 topics on each of 100
-	// nsqds they keep a Poller at a third of a core.
-	daemonShare = 10 // a daemon is left alone for that many times what its last answer cost
-	totalShare  = 4  // and for that many times what those of all did
-	buildShare  = 9  // no View for that many times what the last one took
+	// These factors limit the CPU time spent on decoding one daemon's responses, on decoding those of
+	// all responding daemons, and on building Views. The cost of a failed poll does not delay other
+	// daemons. With 10,000 topics on each of 100 nsqds, they keep a Poller at a third of a core.
+	daemonShare = 10 // the delay between polls is at least this multiple of the daemon's last cost
+	totalShare  = 4  // and at least this multiple of all daemons' total cost
+	buildShare  = 9  // the delay between Views is at least this multiple of the last build time
 
-	// lateAfter times Interval, or as many seconds if that is more, is how old the numbers of an nsqd that answers may become
-	// before they are shown with their age.
+	// lateAfter is the number of intervals, each at least one second, after which a responding nsqd's
+	// stats are shown with their age.
 	lateAfter = 5
 )
 
-// PollerOptions are those of a Poller.
+// PollerOptions configures a Poller.
 type PollerOptions struct {
-	Lookupds []string      // either these
-	NSQDs    []string      // or these
-	Interval time.Duration // between two questions to one daemon; default 1 s. A daemon whose answer costs much is asked less often.
-	Timeout  time.Duration // after it a daemon that answers nothing is left alone, default 2 s; one that answers /ping has the Client's RequestTimeout
+	Lookupds []string      // nsqlookupd addresses; set either Lookupds or NSQDs
+	NSQDs    []string      // nsqd addresses
+	Interval time.Duration // time between polls of one daemon; default 1 s. A daemon with expensive responses is polled less often.
+	Timeout  time.Duration // timeout for a completely unresponsive daemon, default 2 s; one that responds to /ping gets the Client's RequestTimeout
 }
 
-// A Poller asks all nsqlookupds, and the nsqds that they list, every Interval and
-// publishes a new View after each round in which something was answered. One that
-// hangs delays nobody else: its last numbers stay, with their time.
+// A Poller polls all nsqlookupds, and the nsqds that they list, every Interval. It publishes a new
+// View as results arrive. A hung daemon does not delay the others; the View keeps its last values with
+// their timestamp.
 //
-// An nsqd that no running nsqlookupd lists any more stays for as long as it answers, and
-// five minutes longer, or as long as they miss it (see Cluster.Absent and Cluster.Strays). While
-// all nsqlookupds are down, the last known nsqds are still asked.
+// An nsqd that no running nsqlookupd lists stays in the View while it responds and for five more
+// minutes, or 30 days if it held messages. It also stays while the cluster reports it as missing (see
+// Cluster.Absent and Cluster.Strays). While all nsqlookupds are down, the last known nsqds are still
+// polled.
 type Poller struct {
 	// Read-only after NewPoller.
 	client *Client
 	opts   PollerOptions
 	log    hclog.Logger
-	dirty  chan struct{} // holds a token when there is something for a View
-	hurry  chan struct{} // holds one when somebody waits for it
+	dirty  chan struct{} // signals that a new View is needed
+	hurry  chan struct{} // signals that a caller is waiting for the next View
 
 	published atomic.Pointer[published]
 
-	wg sync.WaitGroup // of the goroutines of daemons
+	wg sync.WaitGroup // tracks the per-daemon goroutines
 
 	mu         sync.Mutex
-	running    context.Context // of Run; nil before and after
-	lookupds   []*lookupdPoll  // in the order they were given
+	running    context.Context // context of Run; nil before and after Run
+	lookupds   []*lookupdPoll  // in the configured order
 	nodes      map[string]*nodePoll
 	generation uint64               // counts the calls of Refresh
-	refreshing int                  // calls of it that wait
-	total      time.Duration        // what the last answers of all daemons cost, of those whose last question was answered
-	changed    map[string]time.Time // topics, and when Refresh was told that their channels change
+	refreshing int                  // number of Refresh calls that are waiting
+	total      time.Duration        // total cost of the last poll of each daemon, if that poll succeeded
+	changed    map[string]time.Time // by topic: when Refresh was told that its channels changed
 
 	members membership // owned by Run
 }
 
-// A published View, and the channel that is closed when there is a newer one.
+// A published holds a View and a channel that is closed when a newer View replaces it.
 type published struct {
 	view       *View
-	generation uint64 // all daemons that are up were asked after that call of Refresh
+	generation uint64 // every reachable daemon was polled after the Refresh call with this generation
 	superseded chan struct{}
 }
 
-// A subject is a daemon that is asked again and again.
+// A subject is the polling state of one daemon.
 type subject struct {
 	// Read-only.
 	address string
-	wake    chan struct{} // a token ends the pause
+	wake    chan struct{} // a signal triggers the next poll immediately
 	stop    context.CancelFunc
 
 	// Guarded by Poller.mu.
 	state      State
 	err        error
-	since      time.Time // first asked
+	since      time.Time // when polling began
 	answeredAt time.Time
 	roundTrip  time.Duration
-	cost       time.Duration // of the last round, its part of Poller.total; 0 if it failed
-	generation uint64        // Poller's when the newest round that ended began
+	cost       time.Duration // cost of the last round, included in Poller.total; 0 if the round failed
+	generation uint64        // Poller.generation at the start of the last completed round
 }
 
-// NewPoller returns a Poller that asks nothing before Run.
+// NewPoller returns a Poller. It sends no requests until Run is called.
 func NewPoller(c *Client, o PollerOptions, log hclog.Logger) *Poller {
 	if o.Interval == 0 {
 		o.Interval = time.Second
@@ -137,13 +137,13 @@ func newSubject(address string) subject {
 	return subject{address: address, wake: make(chan struct{}, 1), state: Unknown}
 }
 
-// Run asks until ctx ends. It is called once.
+// Run polls until ctx is done. It must be called only once.
 func (p *Poller) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer p.wg.Wait()
 	defer func() {
 		p.mu.Lock()
-		p.running = nil // SetLookupds starts none any more
+		p.running = nil // keeps SetLookupds from starting goroutines
 		p.mu.Unlock()
 		cancel()
 	}()
@@ -173,7 +173,7 @@ func (p *Poller) Run(ctx context.Context) {
 	}
 }
 
-// update brings the nsqds asked in line with what nsqlookupds say, and publishes a View.
+// update adjusts the set of polled nsqds to the nsqlookupds' responses, and publishes a View.
 func (p *Poller) update(now time.Time) {
 	p.reconcile(now)
 	s := p.snapshot(now)
@@ -181,17 +181,17 @@ func (p *Poller) update(now time.Time) {
 	close(p.published.Swap(next).superseded)
 }
 
-// View returns the newest View; before the first answer an empty one.
+// View returns the latest View. Before the first response, the View is empty.
 func (p *Poller) View() *View { return p.published.Load().view }
 
-// Changed returns a channel that is closed when there is a newer View than the one
-// that View would return now. Who wants to miss none calls it before View.
+// Changed returns a channel that is closed when the current View is replaced. To avoid missing an
+// update, call Changed before View.
 func (p *Poller) Changed() <-chan struct{} { return p.published.Load().superseded }
 
-// Refresh asks everything now and returns when the View shows answers to questions
-// asked after the call by all daemons that are up, or when ctx ends (with its error).
-// Channels that are only registered, which are asked for seldom otherwise, are those of
-// now for the topics given.
+// Refresh polls all daemons immediately. It returns when the View contains, for every reachable
+// daemon, the response to a request sent after the call, or with ctx's error when ctx is done. For the
+// given topics, it also rereads the channels that exist only in the registry, which are otherwise
+// polled rarely.
 func (p *Poller) Refresh(ctx context.Context, topics ...string) error {
 	p.mu.Lock()
 	for _, topic := range topics {
@@ -209,7 +209,7 @@ func (p *Poller) Refresh(ctx context.Context, topics ...string) error {
 		p.refreshing--
 		p.mu.Unlock()
 	}()
-	signal(p.dirty) // perhaps nobody is up
+	signal(p.dirty) // needed if no daemon is reachable
 	for {
 		newest := p.published.Load()
 		if newest.generation >= generation {
@@ -223,8 +223,8 @@ func (p *Poller) Refresh(ctx context.Context, topics ...string) error {
 	}
 }
 
-// refreshedLocked returns the greatest generation that all daemons which are up, or
-// were never asked, have answered.
+// refreshedLocked returns the highest generation that all reachable or not yet polled daemons have
+// completed.
 func (p *Poller) refreshedLocked() uint64 {
 	least := p.generation
 	for s := range p.subjectsLocked() {
@@ -235,7 +235,7 @@ func (p *Poller) refreshedLocked() uint64 {
 	return least
 }
 
-// unknownLocked says whether there is a daemon of which nothing is known yet.
+// unknownLocked reports whether any daemon has not completed its first poll.
 func (p *Poller) unknownLocked() bool {
 	for s := range p.subjectsLocked() {
 		if s.state == Unknown {
@@ -260,7 +260,7 @@ func (p *Poller) subjectsLocked() iter.Seq[*subject] {
 	}
 }
 
-// SetLookupds replaces the nsqlookupds asked.
+// SetLookupds replaces the set of polled nsqlookupds.
 func (p *Poller) SetLookupds(addresses []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -286,7 +286,7 @@ func (p *Poller) SetLookupds(addresses []string) {
 	signal(p.dirty)
 }
 
-// dropLocked ends the asking of s.
+// dropLocked stops polling s.
 func (p *Poller) dropLocked(s *subject) {
 	if s.stop != nil {
 		s.stop()
@@ -295,11 +295,11 @@ func (p *Poller) dropLocked(s *subject) {
 	s.cost = 0
 }
 
-// A round asks one daemon once. It returns what follows from the answers, to be done
-// with Poller.mu held; of what it cost only the time that was spent here.
+// A round polls one daemon once. apply stores the results and must be called with Poller.mu held. cost
+// is the local processing time, excluding network waits.
 type round func(ctx context.Context) (apply func(), cost time.Duration, err error)
 
-// start asks s again and again, in a goroutine of its own, until it is dropped.
+// start polls s in a new goroutine until s is dropped.
 func (p *Poller) start(s *subject, ask round) {
 	ctx, cancel := context.WithCancel(p.running)
 	s.stop = cancel
@@ -325,8 +325,8 @@ func (p *Poller) start(s *subject, ask round) {
 	})
 }
 
-// finish takes in a round that began in generation, and returns how long the daemon
-// is left alone; ok is false if it is not asked any more.
+// finish records the result of a round that began in generation, and returns the delay until the next
+// round. ok is false if the daemon is no longer polled.
 func (p *Poller) finish(ctx context.Context, s *subject, generation uint64, apply func(), cost time.Duration, err error) (pause time.Duration, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -356,12 +356,12 @@ func (p *Poller) finish(ctx context.Context, s *subject, generation uint64, appl
 		signal(p.hurry)
 	}
 	if err != nil {
-		return p.pause(cost, 0), true // it shall be known again soon
+		return p.pause(cost, 0), true // ignore the total cost, to detect recovery quickly
 	}
 	return p.pause(cost, p.total), true
 }
 
-// failing returns the state of a daemon whose last question failed.
+// failing returns the state of a daemon whose last poll failed.
 func (s *subject) failing(now time.Time) State {
 	last := s.answeredAt
 	if last.IsZero() {
@@ -373,18 +373,18 @@ func (s *subject) failing(now time.Time) State {
 	return Suspect
 }
 
-// pause returns how long a daemon is left alone that cost that much, where all of them
-// together cost total.
+// pause returns the delay until the next poll, given the daemon's cost and the total cost of all
+// daemons.
 func (p *Poller) pause(cost, total time.Duration) time.Duration {
 	pause := min(max(daemonShare*cost, totalShare*total), mostPaused)
 	if pause <= p.opts.Interval {
 		return p.opts.Interval
 	}
-	// Costly answers shall not all come at one time.
+	// Jitter keeps expensive responses from arriving at the same time.
 	return max(p.opts.Interval, pause/2+rand.N(pause))
 }
 
-// signal puts a token into ch, if there is none.
+// signal sends to ch without blocking.
 func signal(ch chan<- struct{}) {
 	select {
 	case ch <- struct{}{}:

@@ -20,43 +20,44 @@ import (
 )
 
 const (
-	// recheck is how often a daemon is asked what changes only with its process.
+	// recheck is the polling interval for data that changes only when a daemon restarts.
 	recheck = time.Minute
 
-	// channelsEvery is how old the channels of a topic that nobody produces may
-	// become, and channelsAtOnce how many topics are asked about in one round.
+	// channelsEvery is the polling interval for the channels of a topic that no nsqd has.
+	// channelsAtOnce is the maximum number of such topics per round.
 	channelsEvery  = 10 * time.Second
 	channelsAtOnce = 200
 
-	// gaugesEvery is how often /metrics is asked for: it costs an nsqd more than /stats.
+	// gaugesEvery is the polling interval for /metrics, which is more expensive for an nsqd than
+	// /stats.
 	gaugesEvery = 10 * time.Second
 )
 
 func refusesConnections(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
 
-// forPolling returns a Client that is c but for its patience, and that long answers are
-// read one after the other: so what one costs can be told.
+// forPolling returns a Client like c with the given patience. It reads large responses one at a time,
+// so that the cost of each can be measured.
 func (c *Client) forPolling(patience time.Duration) *Client {
 	return &Client{http: c.http, opts: c.opts, turns: make(chan struct{}, 1), patience: patience, found: c.found}
 }
 
-// A lookupdPoll is an nsqlookupd that a Poller asks.
+// A lookupdPoll is the polling state of an nsqlookupd.
 type lookupdPoll struct {
 	subject
 
-	// Owned by the goroutine that asks.
+	// Owned by the polling goroutine.
 	nodes     sameAnswer[[]*Producer]
 	topics    sameAnswer[[]string]
-	inactive  []string // of topics, those without a producer in nodes
+	inactive  []string // the topics that have no producer in nodes
 	channels  map[string]channelsAnswer
-	versionAt time.Time // zero: to be asked
-	stockAt   time.Time // when /cluster was not there; zero: it is, or was not asked for
+	versionAt time.Time // zero: due now
+	stockAt   time.Time // when /cluster was last found missing; zero if it exists or was not requested
 
 	// Guarded by Poller.mu.
 	answer lookupdAnswer
 }
 
-// A lookupdAnswer is what an nsqlookupd said in one round. Nothing in it changes.
+// A lookupdAnswer holds an nsqlookupd's responses from one round. It is immutable.
 type lookupdAnswer struct {
 	version   string
 	staleMS   int64
@@ -71,28 +72,28 @@ type lookupdAnswer struct {
 
 type channelsAnswer struct {
 	names []string
-	read  bool      // names is an answer, though perhaps an old one
-	at    time.Time // zero: to be asked first
+	read  bool      // names holds a response, possibly an old one
+	at    time.Time // zero: due before all others
 }
 
 func newLookupdPoll(address string) *lookupdPoll {
 	return &lookupdPoll{subject: newSubject(address), answer: lookupdAnswer{staleMS: -1}}
 }
 
-// startLookupd begins to ask l. With p.mu held.
+// startLookupd starts polling l. p.mu must be held.
 func (p *Poller) startLookupd(l *lookupdPoll) {
 	p.start(&l.subject, func(ctx context.Context) (func(), time.Duration, error) {
 		var cost time.Duration
 		answer, roundTrip, err := p.askLookupd(ctx, l, &cost)
 		if err != nil {
-			l.versionAt, l.stockAt = time.Time{}, time.Time{} // it may come back as another
+			l.versionAt, l.stockAt = time.Time{}, time.Time{} // it may return as a different version
 		}
 		return func() { l.answer, l.roundTrip = answer, roundTrip }, cost, err
 	})
 }
 
-// A sameAnswer remembers an answer, for one that is the same as the last not to be
-// decoded again: a registry of a million rows rarely changes.
+// A sameAnswer caches a decoded response, so that an identical response is not decoded again. A
+// registry can have a million rows and rarely changes.
 type sameAnswer[T any] struct {
 	seed  maphash.Seed
 	sum   uint64
@@ -101,7 +102,8 @@ type sameAnswer[T any] struct {
 	valid bool
 }
 
-// read returns what decode makes of body; changed is false if that is the last value.
+// read decodes body into s.value, unless body is identical to the previous response. In that case
+// changed is false.
 func (s *sameAnswer[T]) read(body io.Reader, decode func(text []byte) (T, error)) (changed bool, err error) {
 	text, err := io.ReadAll(body)
 	if err != nil {
@@ -122,7 +124,7 @@ func (s *sameAnswer[T]) read(body io.Reader, decode func(text []byte) (T, error)
 	return true, nil
 }
 
-// askLookupd asks an nsqlookupd all that a View needs.
+// askLookupd sends an nsqlookupd all requests that a View needs.
 func (p *Poller) askLookupd(ctx context.Context, l *lookupdPoll, cost *time.Duration) (a lookupdAnswer, roundTrip time.Duration, err error) {
 	start := time.Now()
 	newTopics, _, err := askSame(ctx, p.client, l.address, "/topics", &l.topics, cost, func(text []byte, h http.Header) ([]string, error) {
@@ -175,7 +177,7 @@ func (p *Poller) askLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dura
 	return a, roundTrip, nil
 }
 
-// askSame asks for path, and changes last if the answer is another than the last.
+// askSame requests path and updates last if the response differs from the previous one.
 func askSame[T any](ctx context.Context, c *Client, address, path string, last *sameAnswer[T], cost *time.Duration, decode func([]byte, http.Header) (T, error)) (changed bool, header http.Header, err error) {
 	err = c.do(ctx, address, &question{path: path, limit: listLimit, cost: cost, read: func(body io.Reader, h http.Header) (err error) {
 		header = h
@@ -185,7 +187,7 @@ func askSame[T any](ctx context.Context, c *Client, address, path string, last *
 	return changed, header, err
 }
 
-// inactiveTopics returns those of topics that none of producers has.
+// inactiveTopics returns the topics that no producer has.
 func inactiveTopics(topics []string, producers []*Producer) []string {
 	produced := make(map[string]bool, len(topics))
 	for _, p := range producers {
@@ -212,7 +214,7 @@ func (p *Poller) askCluster(ctx context.Context, l *lookupdPoll) (*Cluster, erro
 		return nil, nil
 	}
 	if err != nil {
-		return nil, errors.Unwrap(err) // whose address is said already
+		return nil, errors.Unwrap(err) // omit the address; callers add it
 	}
 	return cluster, nil
 }
@@ -272,8 +274,8 @@ func (p *Poller) askChannels(ctx context.Context, l *lookupdPoll) (channels map[
 	return channels, unread
 }
 
-// changedTopics returns the topics that Refresh was told of, and forgets those that
-// everybody has asked about since.
+// changedTopics returns the topics passed to Refresh, with the time of the call. It first removes
+// entries older than channelsEvery, which are due for a regular poll anyway.
 func (p *Poller) changedTopics(now time.Time) map[string]time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -281,40 +283,40 @@ func (p *Poller) changedTopics(now time.Time) map[string]time.Time {
 	return maps.Clone(p.changed)
 }
 
-// A nodePoll is an nsqd that a Poller asks.
+// A nodePoll is the polling state of an nsqd.
 type nodePoll struct {
 	subject
-	static bool // it was given, not found
+	static bool // configured explicitly, not discovered
 
-	// Owned by the goroutine that asks.
-	stockAt  time.Time // when it said that it is not ours; zero: it is, or was not asked
-	infoAt   time.Time // zero: to be asked; of a static one
+	// Owned by the polling goroutine.
+	stockAt  time.Time // when it was last identified as upstream nsqd; zero if it is nsqraft or not yet known
+	infoAt   time.Time // time of the last /info request; zero: due now; static nsqds only
 	gaugesAt time.Time
 
 	// Guarded by Poller.mu.
-	self      *Producer       // as it describes itself; of a static one
-	topics    []ProducerTopic // of a static one
+	self      *Producer       // from its /info; static nsqds only
+	topics    []ProducerTopic // static nsqds only
 	stats     *NodeStats
 	sums      sums
 	gauges    gauges
 	goneSince time.Time
-	listed    *listed // nil: by no nsqlookupd, ever
+	listed    *listed // nil if no nsqlookupd has ever listed it
 }
 
-// A nodeAnswer is what an nsqd said in one round.
+// A nodeAnswer holds an nsqd's responses from one round.
 type nodeAnswer struct {
-	self      *Producer // nil: was not asked
+	self      *Producer // nil if not requested in this round
 	topics    []ProducerTopic
 	stats     *NodeStats
 	sums      sums
 	roundTrip time.Duration
 	draining  bool
-	gauges    *gauges // nil: was not asked
+	gauges    *gauges // nil if not requested in this round
 }
 
-// startNode begins to ask n. With p.mu held.
+// startNode starts polling n. p.mu must be held.
 func (p *Poller) startNode(n *nodePoll) {
-	consumers := "" // where they are sent
+	consumers := "" // the TCP address advertised to consumers
 	if n.listed != nil && n.listed.producer.TCPPort > 0 {
 		consumers = n.listed.producer.TCPAddress()
 	}
@@ -328,7 +330,7 @@ func (p *Poller) startNode(n *nodePoll) {
 	})
 }
 
-// apply takes in an answer. With Poller.mu held.
+// apply stores the results of a round. Poller.mu must be held.
 func (n *nodePoll) apply(a nodeAnswer) {
 	n.stats, n.sums, n.topics, n.roundTrip = a.stats, a.sums, a.topics, a.roundTrip
 	if a.self != nil {
@@ -342,7 +344,7 @@ func (n *nodePoll) apply(a nodeAnswer) {
 	}
 }
 
-// askNode asks an nsqd all that a View needs.
+// askNode sends an nsqd all requests that a View needs.
 func (p *Poller) askNode(ctx context.Context, n *nodePoll, consumers string, cost *time.Duration) (a nodeAnswer, err error) {
 	start := time.Now()
 	if a.stats, err = p.client.statsOf(ctx, n.address, StatsFilter{Memory: true, Unready: true}, cost); err != nil {
@@ -382,8 +384,8 @@ func (p *Poller) askNode(ctx context.Context, n *nodePoll, consumers string, cos
 	return a, nil
 }
 
-// draining asks an nsqd whether it lets consumers finish and takes nothing new. One
-// that does not know what that is is not ours.
+// draining reports whether an nsqd is draining. ours is false if it does not support draining, which
+// identifies upstream nsqd.
 func (c *Client) draining(ctx context.Context, nsqd string) (yes, ours bool, err error) {
 	err = c.do(ctx, nsqd, &question{path: "/config/drain", read: func(body io.Reader, _ http.Header) error {
 		text, err := io.ReadAll(body)
@@ -396,24 +398,24 @@ func (c *Client) draining(ctx context.Context, nsqd string) (yes, ours bool, err
 	return yes, err == nil, err
 }
 
-// metricsLimit bounds /metrics: 5,000 topics and channels with nine series each.
+// metricsLimit is the maximum size of /metrics: 5,000 topics and channels with nine series each.
 const metricsLimit = 32 << 20
 
-// gauges are what is read of the /metrics, and of the /copies, of one of our nsqds.
+// gauges holds the values read from /metrics and /copies of an nsqraft nsqd.
 type gauges struct {
 	diskFree int64 // bytes, of the file system of the data path; -1: unknown
-	expiry   int64 // of its certificate, in Unix seconds; 0: it has none
-	full     int64 // 1: more clients than are connected have to wait
-	copied   int64 // 0: no other nsqd has copies of all its messages, as it should; -1: it need not, or that is unknown
+	expiry   int64 // certificate expiry in Unix seconds; 0 if it has no certificate
+	full     int64 // 1: the connection limit is reached
+	copied   int64 // 0: replication is enabled but incomplete; -1: disabled or unknown
 
-	deaf   bool            // nobody listens where its consumers are sent
-	copies *cluster.Copies // nil: it is of a version without, or that is unknown
+	deaf   bool            // its advertised TCP address refuses connections
+	copies *cluster.Copies // nil if unknown, or if its version has no message replication
 }
 
 var unknownGauges = gauges{diskFree: -1, copied: -1}
 
-// nobodyAt reports whether it is certain that nobody listens at address: whoever is elsewhere may
-// not know a name, or have no way there, and the nsqd is well.
+// nobodyAt reports whether address refuses connections. Other errors do not count: this host may be
+// unable to resolve or route to a healthy nsqd.
 func nobodyAt(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

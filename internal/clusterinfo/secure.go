@@ -7,21 +7,21 @@ import (
 	"strings"
 )
 
-// An nsqlookupd may speak TLS and plain HTTP on one port, and tells of the other members by
-// host:port alone. In plain they would neither see the certificate of who asks nor keep a
-// token from being read on the way. So those found through one are asked over TLS if that one
-// was, or if there is a certificate or an authority for it.
+// An nsqlookupd may serve TLS and plain HTTP on one port, and reports the other members only as
+// host:port. Plain HTTP would not present the client certificate and would expose the token.
+// Discovered members are therefore queried over TLS if the member that reported them was, or if a
+// client certificate or CA is configured.
 
-// A secrecy is what holds for an nsqlookupd whose address does not ask for TLS itself.
+// A secrecy is the TLS policy for an nsqlookupd whose address does not specify https.
 type secrecy int
 
 const (
-	preferred secrecy = iota + 1 // it was found in plain: asked over TLS, unless it speaks none
-	demanded                     // it was found through one that is only asked over TLS: so is it
-	guarded                      // it wanted TLS itself: without it, it does not get the token
+	preferred secrecy = iota + 1 // discovered over plain HTTP: use TLS, and fall back if it is not supported
+	demanded                     // discovered through a TLS-only member: always use TLS
+	guarded                      // it required TLS itself: never send it the token over plain HTTP
 )
 
-// secured notes what follows for members from how the nsqlookupd at address was asked.
+// secured sets the TLS policy of members according to how the nsqlookupd at address was queried.
 func (c *Client) secured(address string, members []*Member) {
 	base, _, err := c.base(address)
 	if err != nil {
@@ -32,22 +32,22 @@ func (c *Client) secured(address string, members []*Member) {
 	for _, m := range members {
 		member, err := parseAddress(m.HTTPAddress)
 		switch {
-		case err != nil: // nobody knows it
+		case err != nil: // the member's address is unknown
 		case base.Scheme == "https" && c.secrecy[base.Host] != preferred, member.Scheme == "https":
 			c.secrecy[member.Host] = demanded
-		case c.hasTLS() && c.secrecy[member.Host] == 0 && !c.tokens[m.HTTPAddress]: // else it was given like that
+		case c.hasTLS() && c.secrecy[member.Host] == 0 && !c.tokens[m.HTTPAddress]: // otherwise the user configured it without TLS
 			c.secrecy[member.Host] = preferred
 		}
 	}
 }
 
-// hasTLS reports whether there is anything to show, or somebody to trust, over TLS.
+// hasTLS reports whether a client certificate or a CA is configured.
 func (c *Client) hasTLS() bool {
 	t := c.opts.TLS
 	return t != nil && (len(t.Certificates) > 0 || t.GetClientCertificate != nil || t.RootCAs != nil)
 }
 
-// guard notes that the nsqlookupd at address has been asked over TLS.
+// guard records that the nsqlookupd at address required TLS.
 func (c *Client) guard(address string) {
 	base, err := parseAddress(address)
 	if err != nil {
@@ -60,15 +60,15 @@ func (c *Client) guard(address string) {
 	}
 }
 
-// secrecyOf returns what holds for the daemon at base; 0: nothing.
+// secrecyOf returns the TLS policy for the daemon at base, or 0 if there is none.
 func (c *Client) secrecyOf(base *url.URL) secrecy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.secrecy[base.Host]
 }
 
-// speaksPlain reports whether err is that the daemon at address, for which TLS was only
-// preferred, speaks none. It is asked in plain from then on.
+// speaksPlain reports whether err shows that the daemon at address does not support TLS, and TLS was
+// only preferred for it. If so, later requests use plain HTTP.
 func (c *Client) speaksPlain(address string, err error) bool {
 	if !errors.Is(err, http.ErrSchemeMismatch) || strings.HasPrefix(address, "https:") {
 		return false

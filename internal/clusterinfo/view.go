@@ -8,11 +8,11 @@ import (
 	"nsqraft/internal/cluster"
 )
 
-// A View is what a Poller knows at one time. It is never changed once it is published,
-// nor is anything it points to: whoever has one may keep it.
+// A View is a snapshot of everything that a Poller knows. A published View and the data that it points
+// to are immutable, so callers may keep it.
 type View struct {
 	At       time.Time
-	Lookupds []*Lookupd // in the order they were given
+	Lookupds []*Lookupd // in the configured order
 	Nodes    []*Node    // nsqds, sorted by address
 	Topics   []*Topic   // sorted by name
 }
@@ -40,9 +40,9 @@ func (v *View) Node(address string) *Node {
 	return nil
 }
 
-// Cluster returns the newest answer about the Raft cluster of a reachable lookupd, the
-// leader's if there is one; nil if none of them has /cluster. from says who gave it.
-// If there are several clusters, it is of one of them.
+// Cluster returns the most authoritative cluster status among the reachable nsqlookupds, preferring
+// the leader's, and the nsqlookupd that reported it. It returns nil if none has /cluster. If there are
+// several clusters, it returns the status of one of them.
 func (v *View) Cluster() (c *Cluster, from *Lookupd) {
 	for _, l := range v.Lookupds {
 		if l.Cluster == nil || l.State != Up {
@@ -58,9 +58,9 @@ func (v *View) Cluster() (c *Cluster, from *Lookupd) {
 	return from.Cluster, from
 }
 
-// betterWitness says whether a knows its cluster better than b: as its leader, of a
-// later term if both say so, else by a later answer. One that was left behind when its cluster was
-// recovered knows only the old one.
+// betterWitness reports whether a's cluster status is more authoritative than b's. It prefers, in
+// order: a member that was not left behind by a recovery (such a member knows only the old cluster),
+// the leader, the higher term, and the later response.
 func betterWitness(a, b *Lookupd) bool {
 	left := func(l *Lookupd) bool { return l.Cluster.RecoveredBy != "" }
 	if left(a) != left(b) {
@@ -76,31 +76,31 @@ func betterWitness(a, b *Lookupd) bool {
 	return a.AnsweredAt.After(b.AnsweredAt)
 }
 
-// A State is how well a daemon answers.
+// A State is the reachability of a daemon.
 type State string
 
 const (
-	Up       State = "up"       // its last answer came in time
-	Suspect  State = "suspect"  // the last questions were not answered; what is shown is older
-	Down     State = "down"     // nothing for 15 s, or it refuses connections
-	Draining State = "draining" // an nsqd that takes nothing new
-	Unknown  State = "unknown"  // has not been asked yet
+	Up       State = "up"       // the last request succeeded
+	Suspect  State = "suspect"  // recent requests failed; the data shown is older
+	Down     State = "down"     // no response for 15 s, or the connection was refused
+	Draining State = "draining" // a draining nsqd, which rejects publishes
+	Unknown  State = "unknown"  // not polled yet
 )
 
 // A Lookupd is one nsqlookupd.
 type Lookupd struct {
-	Address    string // as given
+	Address    string // as configured
 	State      State
-	Err        error     // of the last question; nil when it was answered
+	Err        error     // error of the last poll; nil if it succeeded
 	AnsweredAt time.Time // zero: never
 	RoundTrip  time.Duration
 	Version    string
-	StaleMS    int64    // X-Nsq-Stale-Ms of its last answer; -1: stock's, or unknown
-	Index      uint64   // X-Nsq-Index; 0: stock's
+	StaleMS    int64    // X-Nsq-Stale-Ms of its last response; -1: upstream NSQ, or unknown
+	Index      uint64   // X-Nsq-Index; 0: upstream NSQ
 	Cluster    *Cluster // nil: not replicated
 	Producers  []*Producer
-	Topics     []string            // it knows, sorted
-	Channels   map[string][]string // of the topics that it knows and that none of its Producers has, to their registered channels
+	Topics     []string            // registered topics, sorted
+	Channels   map[string][]string // registered channels, by topic, of the topics that none of Producers has
 
 	ChannelsUnread []string // keys of Channels whose channels were not read yet
 	Paused         []string // in its registry: "topic" or "topic/channel"
@@ -108,48 +108,48 @@ type Lookupd struct {
 
 // A Node is one nsqd.
 type Node struct {
-	Producer                                            // Topics with tombstones; from the nsqlookupds, or from itself
-	Address                                      string // HTTP address: its key everywhere
+	Producer                                            // includes Topics with tombstones; reported by the nsqlookupds or by the nsqd itself
+	Address                                      string // HTTP address, which identifies the nsqd everywhere
 	State                                        State
-	Err                                          error      // of the last question
-	StatsAt                                      time.Time  // when Stats were answered; zero: never
-	Stats                                        *NodeStats // last known, without clients; nil: never answered
-	Late                                         bool       // it answers, but what it said last is older than five intervals: its answers cost too much to ask more often
+	Err                                          error      // error of the last poll
+	StatsAt                                      time.Time  // when Stats was received; zero: never
+	Stats                                        *NodeStats // last known stats, without clients; nil if it has never responded
+	Late                                         bool       // it responds, but its stats are older than five intervals because they are too expensive to poll more often
 	RoundTrip                                    time.Duration
-	Lookupds                                     []string  // addresses of the nsqlookupds that list it; while none answers, that did
-	GoneSince                                    time.Time // not zero: no nsqlookupd lists it any more, since then
+	Lookupds                                     []string  // addresses of the nsqlookupds that list it; the last known ones while none responds
+	GoneSince                                    time.Time // since when no nsqlookupd lists it; zero if one does
 	Depth, InFlight, Clients, Messages, Finished int64     // sums over Stats
 
-	// From /metrics and /copies of ours every few seconds; -1 or zero if unknown.
+	// Read from /metrics and /copies of nsqraft's nsqd every few seconds; -1 or zero if unknown.
 	DiskFreeBytes      int64           // -1: unknown
 	CertificateExpires int64           // unix seconds
-	Full               bool            // as many clients are connected as it allows; more wait
-	Deaf               bool            // nobody listens where it has consumers sent
-	Alone              bool            // it was started with --copies=2, and no other nsqd has copies of all its messages
-	Copies             *cluster.Copies // nil: unknown, or it is of a version without
+	Full               bool            // it has reached its connection limit, so new clients wait
+	Deaf               bool            // its advertised TCP address refuses connections
+	Alone              bool            // it runs with --copies=2, but no replica has all of its messages
+	Copies             *cluster.Copies // nil if unknown, or if its version has no message replication
 }
 
-// Stale says whether the node does not answer: its numbers are the last known.
+// Stale reports whether the nsqd is not responding, so that its numbers are the last known values.
 func (n *Node) Stale() bool { return n.State != Up && n.State != Draining }
 
-// A Topic is a topic over all nsqds. Numbers are sums over the nodes' last answers.
+// A Topic aggregates a topic over all nsqds. Its numbers are sums over each nsqd's last response.
 type Topic struct {
 	Name                                             string
 	Depth, MemoryDepth, BackendDepth                 int64
 	MessageCount, MessageBytes                       int64
-	Paused                                           bool           // on some node
-	PausedOn                                         int            // nodes
-	PausedInRegistry                                 bool           // an nsqd that gets the topic starts it paused
+	Paused                                           bool           // on at least one nsqd
+	PausedOn                                         int            // number of nsqds on which it is paused
+	PausedInRegistry                                 bool           // an nsqd that creates the topic starts it paused
 	Nodes                                            []*TopicOnNode // sorted by address
-	Channels                                         []*Channel     // sorted by name, those without a node included
+	Channels                                         []*Channel     // sorted by name; includes channels that exist only in the registry
 	Clients                                          int64          // consumers of all channels
 	InFlight, Deferred, Requeued, TimedOut, Finished int64          // of all channels
-	StaleNodes                                       int            // of Nodes whose numbers are old
-	Registered                                       bool           // an nsqlookupd knows it
-	E2ELatency                                       *LatencyStats  // the greatest of the nodes for each percentile; nil: none kept
+	StaleNodes                                       int            // number of Nodes that are not responding
+	Registered                                       bool           // an nsqlookupd lists the topic
+	E2ELatency                                       *LatencyStats  // maximum over the nsqds for each percentile; nil if not tracked
 }
 
-// Inactive says whether no nsqd has the topic.
+// Inactive reports whether no nsqd has the topic.
 func (t *Topic) Inactive() bool { return len(t.Nodes) == 0 }
 
 // Channel returns the channel called name, nil if it is unknown.
@@ -161,25 +161,25 @@ func (t *Topic) Channel(name string) *Channel {
 	return t.Channels[i]
 }
 
-// A TopicOnNode is a topic on one nsqd. Of a node that has never answered, the topics
-// that nsqlookupds list are known, and their Stats are zero but for the name.
+// A TopicOnNode is a topic on one nsqd. If the nsqd has never responded, its topics come from the
+// nsqlookupds, and only the name is set in Stats.
 type TopicOnNode struct {
 	Node       *Node
 	Stats      *TopicStats // never nil
 	Tombstoned bool
 }
 
-// A Channel is a channel over all nsqds.
+// A Channel aggregates a channel over all nsqds.
 type Channel struct {
 	Name, Topic                                          string
 	Depth, MemoryDepth, BackendDepth, InFlight, Deferred int64
 	MessageCount, Requeued, TimedOut, Clients            int64
-	Unready                                              int64 // of Clients, those at RDY 0; stock's nsqds do not tell
-	Finished                                             int64 // messages that were finished or dropped: on each node MessageCount less what is queued, in flight or deferred, not below 0, as where nsqd was started with a backlog
+	Unready                                              int64 // number of Clients at RDY 0; upstream nsqd does not report it
+	Finished                                             int64 // finished or dropped messages: per nsqd, MessageCount minus the queued, in-flight and deferred messages, clamped at 0 because nsqd may have started with a backlog
 	ZoneLocal, RegionLocal, Global                       int64
 	Paused                                               bool
 	PausedOn                                             int
-	PausedInRegistry                                     bool // an nsqd that gets the channel starts it paused
+	PausedInRegistry                                     bool // an nsqd that creates the channel starts it paused
 	Nodes                                                []*ChannelOnNode
 	StaleNodes                                           int
 	E2ELatency                                           *LatencyStats

@@ -10,37 +10,37 @@ import (
 )
 
 const (
-	// blockFor is how long an nsqlookupd is asked to wait for a change.
+	// blockFor is the wait time of a blocking query.
 	blockFor = 30 * time.Second
 
-	// The pause between two blocking queries is the first of these. It grows to the
-	// second while answers come at once that say nothing new: that is an nsqlookupd
-	// on which too many wait already.
+	// The delay between two blocking queries starts at leastPause. It grows to mostPause while queries
+	// return immediately without a change, which means that the nsqlookupd has too many blocked
+	// queries.
 	leastPause = 20 * time.Millisecond
 	mostPause  = time.Second
 
-	// settle is how long the first answer of one waits for those of the others.
+	// settle is how long the first notification waits for the remaining nsqlookupds to respond.
 	settle = time.Second
 
-	// firstRetry is the first pause after a failure.
+	// firstRetry is the initial backoff after a failure.
 	firstRetry = 100 * time.Millisecond
 
 	defaultInterval = time.Minute
 )
 
-// WatchTopics calls changed with the sorted names of all topics at first and whenever
-// they are others, until ctx ends. Where an nsqlookupd offers blocking queries
-// (X-Nsq-Index) a change is seen at once, else by asking every interval (0: a minute).
+// WatchTopics calls changed with the sorted names of all topics, initially and after each change,
+// until ctx is done. Changes are seen immediately if an nsqlookupd supports blocking queries
+// (X-Nsq-Index). Otherwise it is polled every interval; 0 means one minute.
 //
-// While one nsqlookupd fails the others are believed, and what it said is not; while
-// all fail, changed is not called and failed (may be nil) is, with pauses that grow to
-// the interval. Neither is called while the other runs.
+// While an nsqlookupd fails, its earlier response is ignored and the others are used. While all fail,
+// changed is not called; failed, if not nil, is called with a backoff that grows to interval. The two
+// callbacks never run concurrently.
 func (c *Client) WatchTopics(ctx context.Context, lookupds []string, interval time.Duration, changed func(topics []string), failed func(error)) {
 	w := &watch[[]string]{ask: c.topicsOf, merge: union, same: slices.Equal[[]string], changed: changed, failed: failed}
 	w.run(ctx, lookupds, interval)
 }
 
-// WatchProducers is WatchTopics for the nsqds that produce topic.
+// WatchProducers is like WatchTopics, but watches the nsqds that have topic.
 func (c *Client) WatchProducers(ctx context.Context, lookupds []string, topic string, interval time.Duration, changed func([]*Producer), failed func(error)) {
 	w := &watch[[]*Producer]{merge: mergeProducers, same: sameProducers, changed: changed, failed: failed}
 	w.ask = func(ctx context.Context, address string, wait wait) ([]*Producer, http.Header, error) {
@@ -49,8 +49,8 @@ func (c *Client) WatchProducers(ctx context.Context, lookupds []string, topic st
 	w.run(ctx, lookupds, interval)
 }
 
-// sameProducers says whether a and b are the same nsqds: through which connections
-// nsqlookupds know them is no difference.
+// sameProducers reports whether a and b list the same nsqds. It ignores the connections through which
+// they are registered.
 func sameProducers(a, b []*Producer) bool {
 	return slices.EqualFunc(a, b, func(a, b *Producer) bool {
 		return a.HTTPAddress() == b.HTTPAddress() && a.TCPPort == b.TCPPort && a.Hostname == b.Hostname && a.Version == b.Version &&
@@ -58,7 +58,7 @@ func sameProducers(a, b []*Producer) bool {
 	})
 }
 
-// A watch tells when the answers of nsqlookupds change.
+// A watch calls changed when the merged responses of several nsqlookupds change.
 type watch[T any] struct {
 	// Read-only.
 	ask     func(ctx context.Context, address string, w wait) (T, http.Header, error)
@@ -71,16 +71,16 @@ type watch[T any] struct {
 	sources []*source[T]
 }
 
-// A source is what one nsqlookupd said last. Guarded by watch.mu.
+// A source holds the last response of one nsqlookupd. It is guarded by watch.mu.
 type source[T any] struct {
 	address string
-	asked   bool // it has answered or failed
+	asked   bool // the first request has completed
 	value   T
 	err     error
 }
 
-// run asks each of lookupds in a goroutine of its own, and calls changed and failed
-// from its own, until ctx ends.
+// run queries each of lookupds in a separate goroutine until ctx is done. It calls changed and failed
+// from the calling goroutine.
 func (w *watch[T]) run(ctx context.Context, lookupds []string, interval time.Duration) {
 	if interval <= 0 {
 		interval = defaultInterval
@@ -98,12 +98,12 @@ func (w *watch[T]) run(ctx context.Context, lookupds []string, interval time.Dur
 	w.tell(ctx, interval, news)
 }
 
-// tell calls changed and failed.
+// tell waits for signals on news and calls changed or failed, until ctx is done.
 func (w *watch[T]) tell(ctx context.Context, interval time.Duration, news <-chan struct{}) {
 	settled := time.After(settle)
 	var told *T
-	var retry time.Duration // between two calls of failed
-	var next time.Time      // not before this
+	var retry time.Duration // delay between calls of failed
+	var next time.Time      // earliest time for the next call of failed
 	for over := false; ; {
 		select {
 		case <-ctx.Done():
@@ -115,7 +115,7 @@ func (w *watch[T]) tell(ctx context.Context, interval time.Duration, news <-chan
 		answers, err, all := w.said()
 		switch {
 		case !all && !over:
-			// The first answer of some is still to come.
+			// Some nsqlookupds have not responded yet.
 		case len(answers) > 0:
 			retry, next = 0, time.Time{}
 			if merged := w.merge(answers); told == nil || !w.same(*told, merged) {
@@ -130,8 +130,8 @@ func (w *watch[T]) tell(ctx context.Context, interval time.Duration, news <-chan
 	}
 }
 
-// said returns the answers of those that do not fail, the error of those that do, and
-// whether all have answered or failed.
+// said returns the responses of the working nsqlookupds and the combined error of the failing ones.
+// all is true once every nsqlookupd has responded or failed.
 func (w *watch[T]) said() (answers []said[T], err error, all bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -150,9 +150,9 @@ func (w *watch[T]) said() (answers []said[T], err error, all bool) {
 	return answers, failure(failures, len(w.sources)), all
 }
 
-// follow asks one nsqlookupd again and again.
+// follow queries one nsqlookupd repeatedly, and signals news after each result.
 func (w *watch[T]) follow(ctx context.Context, s *source[T], interval time.Duration, news chan<- struct{}) {
-	var index uint64 // of its last answer; 0: there is none, or it is stock's
+	var index uint64 // index of the last response; 0 before the first one, and for upstream NSQ
 	var retry, quick time.Duration
 	for ctx.Err() == nil {
 		var q wait
@@ -168,7 +168,7 @@ func (w *watch[T]) follow(ctx context.Context, s *source[T], interval time.Durat
 		signal(news)
 		switch {
 		case err != nil:
-			// Who was restarted may have an index that is lower.
+			// A restarted nsqlookupd may have a lower index.
 			index = 0
 			retry = min(max(2*retry, firstRetry), interval)
 			pause(ctx, retry)
@@ -188,7 +188,8 @@ func (w *watch[T]) follow(ctx context.Context, s *source[T], interval time.Durat
 	}
 }
 
-// note takes in an answer, and says whether it is another than the last.
+// note stores a result in s. It reports whether the result differs from the previous one; an error
+// always counts as different.
 func (w *watch[T]) note(s *source[T], value T, err error) (fresh bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -197,7 +198,7 @@ func (w *watch[T]) note(s *source[T], value T, err error) (fresh bool) {
 	return fresh
 }
 
-// pause returns after d, or when ctx ends.
+// pause sleeps for d, or until ctx is done.
 func pause(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
