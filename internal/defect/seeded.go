@@ -26,11 +26,11 @@ func choose() Defect {
 	}
 	for _, d := range All {
 		if d.Name == name {
-			fmt.Fprintf(os.Stderr, "this process has a defect on purpose, %s: %s\n", d.Name, d.Explain)
+			fmt.Fprintf(os.Stderr, "this process runs with the seeded defect %s: %s\n", d.Name, d.Explain)
 			return name
 		}
 	}
-	fmt.Fprintf(os.Stderr, "%s=%s: there is no such defect\n", variable, name)
+	fmt.Fprintf(os.Stderr, "%s=%s: unknown seeded defect\n", variable, name)
 	os.Exit(2)
 	return ""
 }
