@@ -1,10 +1,11 @@
 #!/bin/sh
-# Puts the picture and the figures of a drill into docs/nsqdrill.md: those of a report of
-# nsqdrill run --against=both, in the folder that is named. It takes Chromium.
+# Copies the screenshot and the results of a report into docs/nsqdrill.md. The argument is
+# the report directory of nsqdrill run --against=both. Requires Chromium.
 #
 #	make drill-figures REPORT=artefacts/drill/standard
 set -eu
-report=$(cd "${1:?folder of a report}" && pwd)
+report=$(cd "${1:?usage: drill-figures.sh REPORT_DIRECTORY}" && pwd)
+test -d "$report/stock" || { echo "$report is not a report of nsqdrill run --against=both" >&2; exit 1; }
 docs=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -13,9 +14,9 @@ browser=$(command -v chromium || command -v chromium-browser || command -v googl
 picture=$docs/pictures/drill-report.png
 "$browser" --headless --no-sandbox --disable-gpu --hide-scrollbars --user-data-dir="$work/profile" \
 	--window-size=1180,1400 --screenshot="$picture" "file://$report/report.html" 2>/dev/null
-test "$(wc -c <"$picture")" -lt 400000 || echo "$picture has more than 400 KB" >&2
+test "$(wc -c <"$picture")" -lt 400000 || echo "$picture is larger than 400 KB" >&2
 
-# What stands between the two marks of a document is replaced by standard input.
+# Replaces the text between the two markers of a page with the file $work/with.
 between() {
 	awk -v from="<!-- figures of a drill -->" -v to="<!-- end of figures -->" -v with="$work/with" '
 		$0 == to { inside = 0 }
@@ -24,12 +25,15 @@ between() {
 	cat "$work/new" >"$1"
 }
 
-sentence=$(sed -n 3p "$report/report.md")
+# report.md is read by position, so that its wording can change: the paragraphs below the
+# title are the verdicts, the first section is the comparison, and the last line is the command.
 command=$(tail -n 1 "$report/report.md" | sed 's/^ *//')
 {
-	printf 'Made with `%s`:\n\n> %s\n\n' "$command" "$sentence"
-	sed -n '/^Stock NSQ, under/s/^/> /p' "$report/report.md"
-	echo
-	sed -n '/^## Beside stock NSQ/,/^## Drills/p' "$report/report.md" | sed '1,2d;$d' | sed '$d'
+	printf 'Results of `%s`:\n\n' "$command"
+	awk '
+		/^## / { if (++section == 2) exit; next }
+		NF == 0 { blank = printed; next }
+		NR == 1 { next }
+		{ printf "%s%s%s\n", (blank ? "\n" : ""), (section ? "" : "> "), $0; blank = 0; printed = 1 }' "$report/report.md"
 } >"$work/with"
 between "$docs/nsqdrill.md"
