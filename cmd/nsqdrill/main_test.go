@@ -30,22 +30,22 @@ func TestWrongUsage(t *testing.T) {
 		args string
 		want string
 	}{
-		{"run leader-kil", `there is no drill "leader-kil"`},
-		{"run --profile=smok", `there is no profile "smok"`},
-		{"run --against=nobody", "it is ours, stock or both"},
+		{"run leader-kil", `unknown drill "leader-kil"`},
+		{"run --profile=smok", `unknown profile "smok"`},
+		{"run --against=nobody", "must be ours, stock or both"},
 		{"run --against=stock", "--stock-bin-dir"},
-		{"run --env=moon", "it is auto, processes or netns"},
-		{"run --lookupd-http-address=127.0.0.1:1 --against=stock", "needs a cluster of its own"},
-		{"run --lookupd-http-address=127.0.0.1:1 --exec-begin=kill", "a kind of fault, = and a command"},
-		{"explain moon-landing", `there is no drill "moon-landing"`},
+		{"run --env=moon", "must be auto, processes or netns"},
+		{"run --lookupd-http-address=127.0.0.1:1 --against=stock", "requires a cluster that nsqdrill starts"},
+		{"run --lookupd-http-address=127.0.0.1:1 --exec-begin=kill", "must have the form KIND=COMMAND"},
+		{"explain moon-landing", `unknown drill "moon-landing"`},
 		{"check /nowhere", "/nowhere"},
 		{"break-everything", "break-everything"},
 		{"run --nope", "nope"},
-		{"run --times=0", "once at least"},
-		{"run --profile=long --duration=-5s", "more than nothing"},
-		{"run --sessions=-1", "not negative"},
-		{"run --time-scale=0.5", "it is 1 to 10"},
-		{"run --time-scale=NaN", "it is 1 to 10"},
+		{"run --times=0", "must be at least 1"},
+		{"run --profile=long --duration=-5s", "must be positive"},
+		{"run --sessions=-1", "must not be negative"},
+		{"run --time-scale=0.5", "must be between 1 and 10"},
+		{"run --time-scale=NaN", "must be between 1 and 10"},
 	}
 	for _, tt := range tests {
 		args := strings.Fields(tt.args)
@@ -76,7 +76,7 @@ func TestRunAndCheck(t *testing.T) {
 	dir := t.TempDir()
 	code, stdout, stderr := call(ctx, "run", "leader-kill", "--env=processes", "--no-disks", "--seed=3",
 		"--nsqds=1", "--sessions=10", "--messages=10", binDir(t), "--out="+dir)
-	for _, want := range []string{"leader-kill: kill -9 the leader", "leads instead of"} {
+	for _, want := range []string{"leader-kill: kill -9 the leader", "as leader after"} {
 		if !strings.Contains(stderr, want) {
 			t.Errorf("the progress lacks %q:\n%s", want, stderr)
 		}
@@ -125,14 +125,14 @@ func TestInterrupted(t *testing.T) {
 	if code != exitInterrupted || !strings.Contains(seen.text.String(), "undone") {
 		t.Errorf("exit code %d, want %d\n%s", code, exitInterrupted, seen.text.String())
 	}
-	if !strings.Contains(out.String(), "it was interrupted after") {
+	if !strings.Contains(out.String(), "nsqdrill was interrupted after") {
 		t.Errorf("the verdict does not say that the run was interrupted:\n%s", out.String())
 	}
 	text, err := os.ReadFile(filepath.Join(dir, "report.html"))
-	if err != nil || !strings.Contains(string(text), "it was interrupted after") {
+	if err != nil || !strings.Contains(string(text), "nsqdrill was interrupted after") {
 		t.Errorf("the report does not say that the run was interrupted: %v", err)
 	}
-	if code, stdout, stderr := call(t.Context(), "check", dir); code != exitInterrupted || !strings.Contains(stdout, "it was interrupted after") {
+	if code, stdout, stderr := call(t.Context(), "check", dir); code != exitInterrupted || !strings.Contains(stdout, "nsqdrill was interrupted after") {
 		t.Errorf("checked once more the exit code is %d, want %d:\n%s\n%s", code, exitInterrupted, stdout, stderr)
 	}
 }

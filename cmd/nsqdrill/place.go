@@ -58,23 +58,23 @@ type place struct {
 
 func (pl *place) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&pl.env, "env", "auto", "where the cluster runs: processes (no rights needed), netns (each member in a network namespace of its own), or auto: netns where that is allowed")
-	f.StringVar(&pl.binDir, "bin-dir", "", "folder of the programs; default: that of nsqdrill, then PATH")
-	f.StringVar(&pl.olderBinDir, "older-bin-dir", "", "folder of an older nsqlookupd, from which the drill rolling-upgrade begins")
-	f.StringVar(&pl.stockBinDir, "stock-bin-dir", "", "folder of stock's programs, for --against=stock and both")
-	f.BoolVar(&pl.noDisks, "no-disks", false, "give the members no file systems of their own, even where that is allowed")
-	f.IntVar(&pl.nsqds, "nsqds", 2, "real nsqds in the cluster; in drills of copies three at least")
-	f.BoolVar(&pl.consent, "yes-break-it", false, "consent to break a cluster that somebody uses, which is one of --compose-project or --lookupd-http-address; without it such a cluster is only watched")
-	f.StringVar(&pl.compose, "compose", "", "compose file of a Docker project to be drilled instead: it is brought up, and taken down with its volumes in the end")
-	f.StringVar(&pl.composeProject, "compose-project", "", "name of a Docker compose project that runs already, and goes on afterwards; --compose is not needed then; needs --yes-break-it")
-	f.Var((*command.List)(&pl.lookupds), "lookupd-http-address", "of a running cluster to be drilled instead (repeatable); all of its voters must be named; nothing is broken but by --exec-begin and --exec-end, and with --yes-break-it")
-	f.Var((*command.List)(&pl.nsqdHTTP), "nsqd-http-address", "of an nsqd of that cluster (repeatable)")
-	f.StringArrayVar(&pl.begin, "exec-begin", nil, "kind=command that breaks something in it, such as 'kill=ssh {node} systemctl kill -s KILL nsqlookupd' (repeatable)")
-	f.StringArrayVar(&pl.end, "exec-end", nil, "kind=command that undoes it (repeatable)")
+	f.StringVar(&pl.env, "env", "auto", "how to run the temporary cluster: processes (on loopback; needs no privileges), netns (one network namespace per process) or auto (netns if permitted, otherwise processes)")
+	f.StringVar(&pl.binDir, "bin-dir", "", "directory that contains nsqlookupd, nsqd and nsqctl (default: the directory of nsqdrill, then PATH)")
+	f.StringVar(&pl.olderBinDir, "older-bin-dir", "", "directory that contains the older nsqlookupd from which the drill rolling-upgrade upgrades")
+	f.StringVar(&pl.stockBinDir, "stock-bin-dir", "", "directory that contains upstream NSQ's nsqlookupd and nsqd; required by --against=stock and --against=both")
+	f.BoolVar(&pl.noDisks, "no-disks", false, "do not mount a separate file system for each process, even if permitted")
+	f.IntVar(&pl.nsqds, "nsqds", 2, "number of real nsqds to start; message replication drills start at least 3")
+	f.BoolVar(&pl.consent, "yes-break-it", false, "allow faults in the running cluster named by --compose-project or --lookupd-http-address; without this flag, nsqdrill only observes that cluster")
+	f.StringVar(&pl.compose, "compose", "", "Docker Compose file of the cluster to test; nsqdrill starts the project and afterwards removes it with its volumes")
+	f.StringVar(&pl.composeProject, "compose-project", "", "name of a running Docker Compose project to test and leave running; --compose is not needed, and faults require --yes-break-it")
+	f.Var((*command.List)(&pl.lookupds), "lookupd-http-address", "HTTP address of a member of a running cluster to test (repeat for every voter); faults require --exec-begin, --exec-end and --yes-break-it")
+	f.Var((*command.List)(&pl.nsqdHTTP), "nsqd-http-address", "HTTP address of an nsqd in the running cluster (repeatable)")
+	f.StringArrayVar(&pl.begin, "exec-begin", nil, "KIND=COMMAND: shell command that injects a fault of this kind into the running cluster, such as 'kill=ssh {node} systemctl kill -s KILL nsqlookupd' (repeatable)")
+	f.StringArrayVar(&pl.end, "exec-end", nil, "KIND=COMMAND: shell command that undoes a fault of this kind (repeatable)")
 	pl.shows.Register(f)
-	f.DurationVar(&pl.grace, "session-grace", usualGrace, "--session-grace of the members; of members that are not started by nsqdrill what they have")
-	f.DurationVar(&pl.inactive, "inactive-producer-timeout", usualInactive, "--inactive-producer-timeout of the members")
-	f.DurationVar(&pl.tombstone, "tombstone-lifetime", usualTombstone, "--tombstone-lifetime of the members")
+	f.DurationVar(&pl.grace, "session-grace", usualGrace, "the members' --session-grace; if nsqdrill does not start the members, give the value that they use")
+	f.DurationVar(&pl.inactive, "inactive-producer-timeout", usualInactive, "the members' --inactive-producer-timeout")
+	f.DurationVar(&pl.tombstone, "tombstone-lifetime", usualTombstone, "the members' --tombstone-lifetime")
 }
 
 // running says whether it is a cluster that is known by its addresses alone.
@@ -139,25 +139,25 @@ func (pl *place) open(ctx context.Context, dir string, stock bool, seed uint64) 
 		if why == "" {
 			return env.OpenNetns(opts)
 		}
-		pl.say("the cluster runs as processes on loopback: " + why)
+		pl.say("running the cluster as processes on loopback, because " + why)
 		return env.OpenProcesses(opts)
 	}
-	return nil, fmt.Errorf("--env=%s: it is auto, processes or netns", pl.env)
+	return nil, fmt.Errorf("--env=%s: must be auto, processes or netns", pl.env)
 }
 
 // stockable says why there can be no cluster of stock's.
 func (pl *place) stockable() error {
 	switch {
 	case pl.running():
-		return errors.New("--against=stock needs a cluster of its own: leave out --lookupd-http-address")
+		return errors.New("--against=stock requires a cluster that nsqdrill starts; remove --lookupd-http-address")
 	case pl.compose != "" || pl.composeProject != "":
-		return errors.New("--against=stock needs a cluster of its own: leave out --compose")
+		return errors.New("--against=stock requires a cluster that nsqdrill starts as local processes; remove --compose and --compose-project")
 	case pl.stockBinDir == "":
-		return errors.New("stock's programs are not known: name their folder with --stock-bin-dir")
+		return errors.New("testing upstream NSQ requires --stock-bin-dir, the directory that contains its nsqlookupd and nsqd")
 	}
 	for _, name := range []string{"nsqlookupd", "nsqd"} {
 		if _, err := os.Stat(filepath.Join(pl.stockBinDir, name)); err != nil {
-			return fmt.Errorf("stock's programs: %w", err)
+			return fmt.Errorf("find upstream NSQ in --stock-bin-dir: %w", err)
 		}
 	}
 	return nil
@@ -184,7 +184,7 @@ func commands(flag string, words []string) (map[env.Kind]string, error) {
 	for _, w := range words {
 		kind, command, ok := strings.Cut(w, "=")
 		if !ok || command == "" {
-			return nil, fmt.Errorf("%s=%s: it is a kind of fault, = and a command", flag, w)
+			return nil, fmt.Errorf("%s=%s: must have the form KIND=COMMAND, where KIND is a fault kind such as kill", flag, w)
 		}
 		out[env.Kind(kind)] = command
 	}

@@ -46,13 +46,19 @@ func (p *program) interrupted(err error) {
 		fmt.Fprintln(p.stderr, "nsqdrill: interrupted:", err)
 		return
 	}
-	fmt.Fprintln(p.stderr, "interrupted; what was broken is undone")
+	fmt.Fprintln(p.stderr, "interrupted; all injected faults were undone")
 }
 
 func newRootCommand(p *program) *cobra.Command {
 	root := &cobra.Command{
-		Use:           "nsqdrill",
-		Short:         "break an NSQ cluster on purpose, and see what its clients could rely on",
+		Use:   "nsqdrill",
+		Short: "Test an NSQ cluster with fault injection",
+		Long: `nsqdrill tests an NSQ cluster with fault injection. It runs a workload, injects faults
+such as crashes, network partitions and disk failures, and checks the responses that
+clients received against a set of invariants. A drill is one fault scenario.`,
+		Example: `  nsqdrill run
+  nsqdrill run leader-kill --times=20
+  nsqdrill list`,
 		Version:       version.Version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -72,8 +78,13 @@ func (p *program) listCommand() *cobra.Command {
 	where := place{say: p.say}
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "the drills, and which of them cannot be made here",
-		Args:  cobra.NoArgs,
+		Short: "List the drills and show which are unavailable",
+		Long: `List all drills and fault kinds. For each one that is unavailable in the selected
+environment, print the reason. To find out, the command starts a temporary cluster or
+connects to the one that the flags name. It injects no faults.`,
+		Example: `  nsqdrill list
+  nsqdrill list --env=processes`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			missing, err := where.missing(cmd.Context())
 			if err != nil {
@@ -93,7 +104,7 @@ func (p *program) doctor(missing func(env.Kind) string) {
 	for _, d := range drill.Catalogue {
 		why := d.Explain
 		if w := d.Missing(missing); w != "" {
-			why = "not here: " + w
+			why = "unavailable: " + w
 		}
 		fmt.Fprintf(table, "%s\t%s\n", d.Name, why)
 	}
@@ -111,36 +122,39 @@ func (p *program) doctor(missing func(env.Kind) string) {
 		}
 		cannot[why] = append(cannot[why], string(k))
 	}
-	fmt.Fprintf(p.stdout, "\nFaults that can be made here: %s.\n", strings.Join(can, ", "))
+	fmt.Fprintf(p.stdout, "\nAvailable faults: %s.\n", strings.Join(can, ", "))
 	for _, why := range reasons {
-		fmt.Fprintf(p.stdout, "Not %s: %s.\n", strings.Join(cannot[why], ", "), why)
+		fmt.Fprintf(p.stdout, "Unavailable (%s): %s.\n", strings.Join(cannot[why], ", "), why)
 	}
 }
 
 func (p *program) explainCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "explain DRILL",
-		Short: "what a drill does, and what it may cost",
-		Args:  cobra.ExactArgs(1),
+		Short: "Describe a drill and its time bounds",
+		Long: `Print the faults that a drill injects, the expected result, and the drill's bounds on
+write outages and leader changes.`,
+		Example: "  nsqdrill explain leader-kill",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d := drill.Named(args[0])
 			if d == nil {
-				return fmt.Errorf("there is no drill %q: nsqdrill list has them all", args[0])
+				return fmt.Errorf("unknown drill %q; to list the drills, run: nsqdrill list", args[0])
 			}
 			fmt.Fprintf(p.stdout, "%s: %s.\n", d.Name, d.Explain)
 			bound, ok := history.BoundOf(d.Name)
 			if !ok {
-				fmt.Fprintln(p.stdout, "Nothing is promised of how long it takes; nothing acknowledged may be lost.")
+				fmt.Fprintln(p.stdout, "This drill has no time bounds. No acknowledged write may be lost.")
 				return nil
 			}
 			if bound.WriteGap > 0 {
-				fmt.Fprintf(p.stdout, "Longest time without an acknowledged write: %s.\n", bound.WriteGap)
+				fmt.Fprintf(p.stdout, "Maximum time without an acknowledged write: %s.\n", bound.WriteGap)
 			}
 			if bound.Recovery > 0 {
-				fmt.Fprintf(p.stdout, "Writes are back after its end within %s.\n", bound.Recovery)
+				fmt.Fprintf(p.stdout, "Writes must resume within %s after the fault ends.\n", bound.Recovery)
 			}
 			if bound.LeaderChanges >= 0 {
-				fmt.Fprintf(p.stdout, "Changes of the leader: at most %d.\n", bound.LeaderChanges)
+				fmt.Fprintf(p.stdout, "Maximum leader changes: %d.\n", bound.LeaderChanges)
 			}
 			return nil
 		},
@@ -150,10 +164,13 @@ func (p *program) explainCommand() *cobra.Command {
 func (p *program) checkCommand() *cobra.Command {
 	var out string
 	cmd := &cobra.Command{
-		Use:   "check FOLDER",
-		Short: "make the claims about a recorded run once more",
-		Long:  "check reads history.jsonl.gz in FOLDER, checks it, and writes the report anew. No cluster is needed.",
-		Args:  cobra.ExactArgs(1),
+		Use:   "check DIRECTORY",
+		Short: "Check a recorded run again",
+		Long: `Read the history of an earlier run from DIRECTORY/history.jsonl.gz, check it against the
+invariants, and write the report again. No cluster is needed.`,
+		Example: `  nsqdrill check report
+  nsqdrill check report --out=rechecked`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			run, err := history.ReadDir(args[0])
 			if err != nil {
@@ -168,7 +185,7 @@ func (p *program) checkCommand() *cobra.Command {
 			return p.conclude(judged(run, args[0], history.Limits{Dir: out}, nil), out)
 		},
 	}
-	cmd.Flags().StringVar(&out, "out", "", "folder of the report; default: FOLDER")
+	cmd.Flags().StringVar(&out, "out", "", "directory to write the report to (default: DIRECTORY)")
 	return cmd
 }
 

@@ -35,10 +35,20 @@ func (p *program) runCommand() *cobra.Command {
 	t := &task{place: place{say: p.say}}
 	cmd := &cobra.Command{
 		Use:   "run [DRILL...]",
-		Short: "break a cluster, and judge what was seen",
-		Long: `run starts a cluster of its own, puts load on it, makes the named drills or those of
-a profile one after the other, checks everything that the clients were told, and
-writes a report. It breaks only what it has started or was told to.`,
+		Short: "Run drills against a cluster and write a report",
+		Long: `Start a temporary cluster and a workload, and run the named drills in order. Without
+drill names, run the drills of --profile. Then check every response that the clients
+received, and write a report.
+
+Faults affect only the cluster that nsqdrill started. To inject faults into a running
+cluster instead, name it with --compose-project or --lookupd-http-address and add
+--yes-break-it.
+
+Exit codes: 0 all invariants hold, 1 an invariant was violated, 2 a time bound was
+missed, 3 inconclusive, 4 no drill was run, 130 interrupted.`,
+		Example: `  nsqdrill run
+  nsqdrill run leader-kill --times=20
+  nsqdrill run --profile=standard --against=both --stock-bin-dir=bin/stock --out=report`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t.opts.Drills = args
 			return p.drill(cmd.Context(), cmd, t)
@@ -46,16 +56,16 @@ writes a report. It breaks only what it has started or was told to.`,
 	}
 	t.place.flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&t.opts.Profile, "profile", "smoke", "drills to make if none is named: smoke (a minute), standard (ten minutes), copies (those of nsqds with --copies=2, two minutes), long (by chance, for --duration)")
-	f.IntVar(&t.opts.Times, "times", 1, "how often each drill is made")
-	f.DurationVar(&t.opts.Duration, "duration", time.Hour, "of the profile long")
-	f.Uint64Var(&t.opts.Seed, "seed", 0, "of every choice; 0: by chance, and told in the report")
-	f.StringVar(&t.out, "out", "", "folder of the report; default: nsqdrill-<date>-<seed>")
-	f.StringVar(&t.against, "against", "ours", "ours, stock, or both: stock with the same seed beside it")
-	f.IntVar(&t.opts.Load.Sessions, "sessions", 0, "simulated nsqds; 0: the usual 60")
-	f.IntVar(&t.opts.Load.Messages, "messages", 0, "a second, for each nsqd; 0: the usual 100")
-	f.IntVar(&t.opts.Crowd, "crowd", 0, "topics that a member has to get in thin-link, far-node and slow-disk; 0: the usual 30,000")
-	f.Float64Var(&t.opts.Load.TimeScale, "time-scale", 0, "divides the 15 s after which nsqds look after their connections; 0: 1")
+	f.StringVar(&t.opts.Profile, "profile", "smoke", "set of drills to run if none is named: smoke (one minute), standard (ten minutes), copies (message replication, two minutes) or long (random drills for --duration)")
+	f.IntVar(&t.opts.Times, "times", 1, "number of times to run each drill")
+	f.DurationVar(&t.opts.Duration, "duration", time.Hour, "how long --profile=long runs")
+	f.Uint64Var(&t.opts.Seed, "seed", 0, "seed for the random choices of drills and clients (default: a random seed, shown in the report)")
+	f.StringVar(&t.out, "out", "", "directory to write the report to (default: nsqdrill-<date>-<seed>)")
+	f.StringVar(&t.against, "against", "ours", "implementation to test: ours (nsqraft), stock (upstream NSQ) or both (compare them, using the same seed)")
+	f.IntVar(&t.opts.Load.Sessions, "sessions", 0, "number of simulated nsqds (default: 60)")
+	f.IntVar(&t.opts.Load.Messages, "messages", 0, "messages per second to publish to each real nsqd (default: 100)")
+	f.IntVar(&t.opts.Crowd, "crowd", 0, "number of topics that the rejoining member must fetch in the drills thin-link, far-node and slow-disk (default: 30,000)")
+	f.Float64Var(&t.opts.Load.TimeScale, "time-scale", 0, "factor from 1 to 10 by which to shorten the 15 s PING interval of simulated nsqds (default: 1)")
 	return cmd
 }
 
@@ -71,7 +81,7 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *task) error 
 	}
 	t.place.assume(cmd)
 	if t.against != "ours" && t.against != "stock" && t.against != "both" {
-		return fmt.Errorf("--against=%s: it is ours, stock or both", t.against)
+		return fmt.Errorf("--against=%s: must be ours, stock or both", t.against)
 	}
 	if t.against == "both" {
 		if err := t.place.stockable(); err != nil { // before minutes are spent on ours
@@ -95,14 +105,14 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *task) error 
 // baseline makes the same drills against stock, with its own report in a folder of the
 // other's.
 func (p *program) baseline(ctx context.Context, cmd *cobra.Command, t *task, like []history.Fault) (*report.Report, error) {
-	fmt.Fprintln(p.stderr, "the same against stock")
+	fmt.Fprintln(p.stderr, "running the same drills against upstream NSQ")
 	dir := filepath.Join(t.out, "stock")
 	r, err := p.one(ctx, cmd, t, dir, true, like)
 	if err == nil {
 		err = r.Write(dir)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("stock: %w", err)
+		return nil, fmt.Errorf("run against upstream NSQ: %w", err)
 	}
 	return r, nil
 }
@@ -146,7 +156,7 @@ func (p *program) one(ctx context.Context, cmd *cobra.Command, t *task, dir stri
 		p.interrupted(err)
 		limits.Time, limits.Total = hurried, hurriedTotal
 	}
-	fmt.Fprintln(p.stderr, "checking what was seen")
+	fmt.Fprintln(p.stderr, "checking the recorded history")
 	return judged(run, dir, limits, err), nil
 }
 
@@ -163,7 +173,7 @@ func judged(run *history.Run, dir string, limits history.Limits, err error) *rep
 	r := &report.Report{Run: run, Dir: dir, Claims: history.Check(run, limits), Broken: run.Header.Ended}
 	switch {
 	case run.Header.Interrupted:
-		r.Broken = fmt.Sprintf("it was interrupted after %s", run.Header.Length.Round(100*time.Millisecond))
+		r.Broken = fmt.Sprintf("nsqdrill was interrupted after %s", run.Header.Length.Round(100*time.Millisecond))
 	case err != nil:
 		r.Broken = err.Error()
 	}
@@ -189,23 +199,23 @@ func (p *program) header(cmd *cobra.Command, t *task, dir string, versions map[s
 func (t *task) check() error {
 	for _, name := range t.opts.Drills {
 		if drill.Named(name) == nil {
-			return fmt.Errorf("there is no drill %q: nsqdrill list has them all", name)
+			return fmt.Errorf("unknown drill %q; to list the drills, run: nsqdrill list", name)
 		}
 	}
 	load := t.opts.Load
 	switch {
 	case t.place.olderBinDir != "" && !slices.Equal(t.opts.Drills, []string{"rolling-upgrade"}):
-		return errors.New("--older-bin-dir is for the drill rolling-upgrade, and that alone: nsqdrill run rolling-upgrade")
+		return errors.New("--older-bin-dir requires rolling-upgrade to be the only drill; run: nsqdrill run rolling-upgrade --older-bin-dir=DIRECTORY")
 	case t.opts.Times < 1:
-		return fmt.Errorf("--times=%d: a drill is made once at least", t.opts.Times)
+		return fmt.Errorf("--times=%d: must be at least 1", t.opts.Times)
 	case t.opts.Duration <= 0:
-		return fmt.Errorf("--duration=%s: it is more than nothing", t.opts.Duration)
+		return fmt.Errorf("--duration=%s: must be positive", t.opts.Duration)
 	case load.Sessions < 0 || load.Messages < 0:
-		return fmt.Errorf("--sessions=%d, --messages=%d: they are not negative", load.Sessions, load.Messages)
+		return fmt.Errorf("--sessions=%d, --messages=%d: the values must not be negative", load.Sessions, load.Messages)
 	case t.opts.Crowd < 0:
-		return fmt.Errorf("--crowd=%d: it is not negative", t.opts.Crowd)
+		return fmt.Errorf("--crowd=%d: must not be negative", t.opts.Crowd)
 	case load.TimeScale != 0 && !(load.TimeScale >= 1 && load.TimeScale <= maxTimeScale):
-		return fmt.Errorf("--time-scale=%v: it is 1 to %d", load.TimeScale, maxTimeScale)
+		return fmt.Errorf("--time-scale=%v: must be between 1 and %d", load.TimeScale, maxTimeScale)
 	}
 	return nil
 }

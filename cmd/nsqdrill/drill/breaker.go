@@ -23,7 +23,7 @@ const (
 )
 
 // errNoLeader is returned when a script wants to hit the leader and there is none.
-var errNoLeader = errors.New("there is no leader to be hit")
+var errNoLeader = errors.New("the drill requires a leader, and the cluster has none")
 
 // A breaker does what a drill's script wants, and records it. When something fails, or
 // the run ends, it notes why and does nothing more: scripts need not look.
@@ -158,7 +158,7 @@ func (b *breaker) held(f env.Fault) (all []history.Held, why string) {
 		if slices.Contains(nsqds, target) {
 			held, err := b.load.Held(b.ctx, target)
 			if err != nil {
-				why = fmt.Sprintf("what %s held is not known: %v", target, err)
+				why = fmt.Sprintf("could not count the messages in the memory of %s: %v", target, err)
 			}
 			all = append(all, held...)
 		}
@@ -302,13 +302,13 @@ func (b *breaker) healedWithin(limit time.Duration) {
 		if ok {
 			x.record.Healed = now
 		} else {
-			x.record.Note = fmt.Sprintf(history.NotWell+"%s after its end", limit)
+			x.record.Note = fmt.Sprintf(history.NotWell+"%s after the fault ended", limit)
 		}
 		b.rec.Fault(x.record)
 	}
 	b.done = nil
 	if !ok {
-		b.err = fmt.Errorf("the cluster is not well %s after the last fault", limit)
+		b.err = fmt.Errorf("the cluster is still unhealthy %s after the last fault ended", limit)
 	}
 }
 
@@ -316,7 +316,7 @@ func (b *breaker) healedWithin(limit time.Duration) {
 // a drill costs is not taken for the cost of the next. A cluster of ours does not forget.
 func (b *breaker) settle() {
 	if b.health.stock && !b.stopped() && !await(b.ctx, healWithin, b.load.Complete) {
-		b.screen.say("  not all nsqds are listed %s after the end of %s", healWithin, b.drill)
+		b.screen.say("  some nsqds are still missing from lookups %s after %s ended", healWithin, b.drill)
 	}
 }
 

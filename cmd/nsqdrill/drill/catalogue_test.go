@@ -58,7 +58,7 @@ func TestDocsHaveEveryDrill(t *testing.T) {
 		if b.LeaderChanges >= 0 {
 			leaders = strconv.Itoa(b.LeaderChanges)
 		}
-		row := fmt.Sprintf("| `%s` | %s | %s | %s |\n", d.Name, d.Explain, promise(b.WriteGap, "")+promise(b.Recovery, " after it"), leaders)
+		row := fmt.Sprintf("| `%s` | %s | %s | %s |\n", d.Name, d.Explain, promise(b.WriteGap, "")+promise(b.Recovery, " after the fault"), leaders)
 		if !strings.Contains(string(text), row) {
 			t.Errorf("docs/nsqdrill.md lacks this row:\n%s", row)
 		}
@@ -158,7 +158,7 @@ func TestPlanRefuses(t *testing.T) {
 // A storm that has not enough files is not begun.
 func TestStormNeedsFiles(t *testing.T) {
 	storm, can := Named("reconnect-storm"), func(env.Kind) string { return "" }
-	for files, want := range map[uint64]string{0: "", 20_000: "", 4096: "take about 17000 open files and nsqdrill may have 4096"} {
+	for files, want := range map[uint64]string{0: "", 20_000: "", 4096: "need about 17000 open files, but the limit is 4096"} {
 		if why := storm.missing(can, files); !strings.Contains(why, want) || want == "" && why != "" {
 			t.Errorf("with %d files: %q, want %q", files, why, want)
 		}

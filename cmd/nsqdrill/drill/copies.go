@@ -76,12 +76,12 @@ func rollingNSQDs(b *breaker) {
 
 // takenOver waits until others deliver what nsqd had, which is gone, and have copies of it.
 func (b *breaker) takenOver(nsqd string) {
-	b.await("others deliver what "+nsqd+" had", func(ctx context.Context) bool { return b.health.copied(ctx, nsqd) })
+	b.await("the message failover of "+nsqd, func(ctx context.Context) bool { return b.health.copied(ctx, nsqd) })
 }
 
 // keeper returns the name of the nsqd that has the copies of another, waiting for one if need be.
 func (b *breaker) keeper(owner string) (name string) {
-	b.await("there are copies of what "+owner+" has", func(ctx context.Context) bool {
+	b.await(owner+" to have a replica", func(ctx context.Context) bool {
 		name = b.health.keeperOf(ctx, owner)
 		return name != ""
 	})
@@ -93,6 +93,6 @@ func (b *breaker) await(what string, ok func(context.Context) bool) {
 		if await(ctx, healWithin, ok) || ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return fmt.Errorf("not within %s: %s", healWithin, what)
+		return fmt.Errorf("timed out after %s waiting for %s", healWithin, what)
 	})
 }

@@ -60,7 +60,7 @@ type Options struct {
 }
 
 // ErrLeft says that something of the run could not be removed, or not be healed.
-var ErrLeft = errors.New("something is left")
+var ErrLeft = errors.New("cleanup failed")
 
 // Run puts load on e, makes the drills one after the other, and returns what was seen.
 // e is healed when it returns, also if ctx ends before; what was recorded until then
@@ -91,7 +91,7 @@ func ready(ctx context.Context, e env.Env) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil:
-		return fmt.Errorf("the cluster does not start: %w", err)
+		return fmt.Errorf("start the cluster: %w", err)
 	}
 	return nil
 }
@@ -131,14 +131,14 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	}
 	if o.GoesOn {
 		if err := h.preflight(ctx); err != nil {
-			return nil, fmt.Errorf("the cluster is not fit to be drilled, and nothing was done to it: %w", err)
+			return nil, fmt.Errorf("the preflight check failed, and the cluster was not changed: %w", err)
 		}
 	}
 	if !await(ctx, readyWithin, h.well) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, fmt.Errorf("the cluster is not well %s after its start, before anything was broken", readyWithin)
+		return nil, fmt.Errorf("the cluster did not become healthy within %s; no fault was injected", readyWithin)
 	}
 	rec, err := history.NewRecorder(o.Dir)
 	if err != nil {
@@ -187,14 +187,14 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 // announce says what is not made, and what others have left, before it begins.
 func announce(ctx context.Context, o Options, p *plan, h *health, scr *screen) {
 	for _, name := range Skipped(p.skipped) {
-		scr.say("not made: %s: %s", name, p.skipped[name])
+		scr.say("skipping %s: %s", name, p.skipped[name])
 	}
 	if o.Watch {
-		scr.say("nothing is broken, registered or published: the cluster is watched for %s", watchFor)
+		scr.say("observing the cluster for %s without injecting faults, registering or publishing", watchFor)
 	}
 	if o.GoesOn {
 		if left := h.leftTopics(ctx); len(left) > 0 {
-			scr.say("%d topics are there that a drill has left which was killed, as %s; they stay", len(left), left[0])
+			scr.say("found %d topics left by a killed nsqdrill run, such as %s; they will not be deleted", len(left), left[0])
 		}
 	}
 }
@@ -203,9 +203,9 @@ func announce(ctx context.Context, o Options, p *plan, h *health, scr *screen) {
 func remove(ctx context.Context, load load, scr *screen) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeWithin)
 	defer cancel()
-	scr.say("deleting the topics of the load")
+	scr.say("deleting the workload's topics")
 	if err := load.Remove(ctx); err != nil {
-		return fmt.Errorf("%w, topics of the load: %w", ErrLeft, err)
+		return fmt.Errorf("%w: delete the workload's topics: %w", ErrLeft, err)
 	}
 	return nil
 }
@@ -213,19 +213,19 @@ func remove(ctx context.Context, load load, scr *screen) error {
 // missing says why d cannot be made in e, or is not.
 func missing(e env.Env, d *Drill, o Options) string {
 	if o.Stock && !d.Stock {
-		return "stock nsqlookupds do not talk to each other"
+		return "upstream nsqlookupds do not form a cluster"
 	}
 	if why := d.Missing(e.Missing); why != "" {
 		return why
 	}
 	if d.NSQD && len(e.NSQDs()) == 0 {
-		return "there is no nsqd to be hit"
+		return "the drill requires an nsqd, and the cluster has none"
 	}
 	if d.Copies && !o.Copies {
-		return "the nsqds have no copies, as those of a cluster that nsqdrill starts for it"
+		return "message replication drills require a cluster that nsqdrill starts as local processes"
 	}
 	if o.Watch {
-		return "nothing is broken in a cluster that goes on without consent to it"
+		return "injecting faults into a running cluster requires --yes-break-it"
 	}
 	return ""
 }
@@ -254,7 +254,7 @@ func underLoad(ctx context.Context, load load, scr *screen, f func(context.Conte
 	if err == ctx.Err() {
 		err = nil // that is why f has ended
 	}
-	return errors.Join(fmt.Errorf("the workload: %w", loadErr), err)
+	return errors.Join(fmt.Errorf("run the workload: %w", loadErr), err)
 }
 
 // breakThings makes the drills of p, and calls after at the end of each. One that fails is
@@ -273,9 +273,9 @@ func breakThings(ctx context.Context, p *plan, rng *rand.Rand, b *breaker, after
 			undone := b.clean(ctx)
 			switch {
 			case undone != nil && ctx.Err() != nil:
-				return fmt.Errorf("%s: %w; %w, undoing it: %w", d.Name, err, ErrLeft, undone)
+				return fmt.Errorf("%s: %w; %w: undo the faults: %w", d.Name, err, ErrLeft, undone)
 			case undone != nil:
-				return fmt.Errorf("%s: %w; and undoing it: %w", d.Name, err, undone)
+				return fmt.Errorf("%s: %w; recovering from the failed drill also failed: %w", d.Name, err, undone)
 			case ctx.Err() != nil:
 				return ctx.Err()
 			}

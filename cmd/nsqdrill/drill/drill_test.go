@@ -298,7 +298,7 @@ func TestFaultFails(t *testing.T) {
 		if f.Verified || f.End == 0 || f.Healed == 0 || !strings.Contains(f.Note, "no hands") {
 			t.Errorf("the fault that failed is %+v", f)
 		}
-		if !strings.Contains(out.String(), "leader-pause could not be made: pause n1: no hands") {
+		if !strings.Contains(out.String(), "leader-pause could not be completed: pause n1: no hands") {
 			t.Errorf("it is not said:\n%s", &out)
 		}
 	})
@@ -311,7 +311,7 @@ func TestDrillNotMade(t *testing.T) {
 		m := newMadeUp()
 		m.leaves = time.Now().Add(warmUp / 2)
 		run := m.must(t, Options{Drills: []string{"leader-kill"}})
-		if len(run.Faults) > 0 || len(run.Header.Failed) != 1 || !strings.Contains(run.Header.Failed[0], "leader-kill: there is no leader") {
+		if len(run.Faults) > 0 || len(run.Header.Failed) != 1 || !strings.Contains(run.Header.Failed[0], "leader-kill: the drill requires a leader") {
 			t.Fatalf("faults %v, failed %q", told(run), run.Header.Failed)
 		}
 		r := &report.Report{Run: run, Claims: history.Check(run, history.Limits{})}
@@ -401,7 +401,7 @@ func TestNeverWell(t *testing.T) {
 		m := newMadeUp()
 		m.illAfter = env.Pause
 		run, err := m.drill(t.Context(), t, Options{Drills: []string{"leader-pause", "leader-kill"}})
-		if err == nil || !strings.Contains(err.Error(), "not well") {
+		if err == nil || !strings.Contains(err.Error(), "still unhealthy") {
 			t.Errorf("the run ends with %v", err)
 		}
 		if run == nil || len(run.Faults) != 1 || run.Faults[0].Healed != 0 || run.Header.Ended == "" || run.Header.Interrupted {
@@ -449,8 +449,8 @@ func TestScreen(t *testing.T) {
 		}
 		plain, few := screen(false)
 		live, many := screen(true)
-		for _, want := range []string{"leader-kill: kill -9 the leader", "  kill n1", "  n2 leads instead of n1 after 30", "  end of kill n1",
-			"n2 leads; 12 lookups/s, 100.0 % answered; 0 registrations/s, p99 1.5ms; 0 messages/s; 60 sessions\n"} {
+		for _, want := range []string{"leader-kill: kill -9 the leader", "  kill n1", "  n2 replaced n1 as leader after 30", "  end of kill n1",
+			"n2 is the leader; 12 lookups/s, 100.0 % answered; 0 registrations/s, p99 1.5ms; 0 messages/s; 60 sessions\n"} {
 			if !strings.Contains(plain, want) {
 				t.Errorf("%q is not in\n%s", want, plain)
 			}

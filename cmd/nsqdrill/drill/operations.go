@@ -72,7 +72,7 @@ func replaceAll(b *breaker) {
 		b.rec.Fault(x.record)
 		b.healed()
 		if n := len(b.nodes()); !b.stopped() && x.record.Voters < n {
-			b.err = fmt.Errorf("nsqctl cluster wait let the next member be replaced while %d of %d had a vote", x.record.Voters, n)
+			b.err = fmt.Errorf("nsqctl cluster wait succeeded although only %d of %d members were voters", x.record.Voters, n)
 		}
 	}
 }

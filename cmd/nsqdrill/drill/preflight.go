@@ -36,7 +36,7 @@ func (h *health) preflight(ctx context.Context) error {
 			of = c.ClusterID
 		}
 		if c.ClusterID != of {
-			errs = append(errs, fmt.Errorf("%s is of another cluster, %s and not %s", n.Name, c.ClusterID, of))
+			errs = append(errs, fmt.Errorf("%s belongs to another cluster: its cluster ID is %s, not %s", n.Name, c.ClusterID, of))
 		}
 		errs = append(errs, h.fit(n.Name, c))
 	}
@@ -50,17 +50,17 @@ func (h *health) preflight(ctx context.Context) error {
 func (h *health) fit(name string, c *clusterinfo.Cluster) error {
 	switch nodes := len(h.env.Nodes()); {
 	case !c.Ready || c.Leader == "":
-		return fmt.Errorf("%s is not ready: its role is %s, its leader %q", name, c.Role, c.Leader)
+		return fmt.Errorf("%s is not ready: its role is %s, and its leader is %q", name, c.Role, c.Leader)
 	case c.Voters < fewestVoters:
-		return fmt.Errorf("%s knows %d voters; with less than %d there is none to spare", name, c.Voters, fewestVoters)
+		return fmt.Errorf("%s reports %d voters; at least %d are required to tolerate a failure", name, c.Voters, fewestVoters)
 	case c.Voters != nodes:
-		return fmt.Errorf("%s knows %d voters, and %d members were given: name all of them", name, c.Voters, nodes)
+		return fmt.Errorf("%s reports %d voters, but %d members were given; pass --lookupd-http-address for every voter", name, c.Voters, nodes)
 	case c.FailureTolerance < (c.Voters-1)/2:
-		return fmt.Errorf("%s says that the cluster stands the loss of %d more members and not of %d: one is unwell", name, c.FailureTolerance, (c.Voters-1)/2)
+		return fmt.Errorf("%s reports that the cluster tolerates %d member failures instead of %d: a member is unhealthy", name, c.FailureTolerance, (c.Voters-1)/2)
 	}
 	for _, m := range c.Members {
 		if m.Lag > farthestBehind || time.Duration(m.LastContactMS)*time.Millisecond > longestSilence {
-			return fmt.Errorf("%s is behind: it lacks %d entries and has heard of the leader %d ms ago", m.ID, m.Lag, m.LastContactMS)
+			return fmt.Errorf("%s is lagging: it is %d log entries behind, and its last contact with the leader was %d ms ago", m.ID, m.Lag, m.LastContactMS)
 		}
 	}
 	return nil
@@ -70,11 +70,11 @@ func (h *health) fit(name string, c *clusterinfo.Cluster) error {
 func (h *health) alone(ctx context.Context, addrs []string) error {
 	producers, err := h.nodes.Producers(ctx, addrs)
 	if err != nil {
-		return fmt.Errorf("who is registered: %w", err)
+		return fmt.Errorf("list the registered nsqds: %w", err)
 	}
 	for _, p := range producers {
 		if strings.HasPrefix(p.BroadcastAddress, workload.Prefix) {
-			return fmt.Errorf("another drill is at work: its nsqd %s is registered", p.BroadcastAddress)
+			return fmt.Errorf("another nsqdrill is testing this cluster: its simulated nsqd %s is registered", p.BroadcastAddress)
 		}
 	}
 	return nil

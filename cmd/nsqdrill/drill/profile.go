@@ -36,7 +36,7 @@ func newPlan(o Options, rng *rand.Rand, missing func(*Drill) string) (*plan, err
 		return why != ""
 	})
 	if len(drills) == 0 && !o.Watch {
-		return nil, fmt.Errorf("none of the drills can be made here: %s", p.why())
+		return nil, fmt.Errorf("none of the drills can run in this environment: %s", p.why())
 	}
 	if len(o.Drills) == 0 && o.Profile == "long" {
 		until := time.Now().Add(o.Duration)
@@ -77,13 +77,13 @@ func chosen(o Options) ([]*Drill, error) {
 	case o.Profile == "standard" || o.Profile == "long" || o.Profile == "copies":
 		return slices.DeleteFunc(slices.Clone(Catalogue), func(d *Drill) bool { return d.Copies != (o.Profile == "copies") }), nil
 	default:
-		return nil, fmt.Errorf("there is no profile %q: it is one of %s", o.Profile, strings.Join(Profiles, ", "))
+		return nil, fmt.Errorf("unknown profile %q; --profile must be one of %s", o.Profile, strings.Join(Profiles, ", "))
 	}
 	var drills []*Drill
 	for _, name := range wanted {
 		d := Named(name)
 		if d == nil {
-			return nil, fmt.Errorf("there is no drill %q: nsqdrill list has them all", name)
+			return nil, fmt.Errorf("unknown drill %q; to list the drills, run: nsqdrill list", name)
 		}
 		drills = append(drills, d)
 	}

@@ -65,9 +65,9 @@ func (s *screen) progress(leader string) {
 	switch {
 	case s.health.stock: // has no leader
 	case leader == "":
-		text += "nobody leads; "
+		text += "no leader; "
 	default:
-		text += leader + " leads; "
+		text += leader + " is the leader; "
 	}
 	text += fmt.Sprintf("%.0f lookups/s%s; %.0f registrations/s, p99 %s; %.0f messages/s; %d sessions",
 		p.LookupsPerSecond, answered(p), p.RegistersPerSecond, p.RegisterP99.Round(100*time.Microsecond), p.MessagesPerSecond, p.Sessions)
@@ -119,7 +119,7 @@ func (s *screen) begins(f history.Fault) {
 }
 
 func (s *screen) succeeds(f history.Fault, after time.Duration) {
-	s.say("  %s leads instead of %s after %s", f.NewLeader, f.OldLeader, after.Round(time.Millisecond))
+	s.say("  %s replaced %s as leader after %s", f.NewLeader, f.OldLeader, after.Round(time.Millisecond))
 }
 
 func (s *screen) ends(f history.Fault) {
@@ -127,4 +127,4 @@ func (s *screen) ends(f history.Fault) {
 	s.say("  end of %s %s", f.Kind, f.Target)
 }
 
-func (s *screen) failed(d *Drill, err error) { s.say("  %s could not be made: %v", d.Name, err) }
+func (s *screen) failed(d *Drill, err error) { s.say("  %s could not be completed: %v", d.Name, err) }

@@ -60,7 +60,7 @@ func (b *breakages) faults() []Fault {
 func (b *breakages) end(ctx context.Context, f Fault) error {
 	l, ok := b.take(f)
 	if !ok {
-		return fmt.Errorf("end %s: it does not last", f)
+		return fmt.Errorf("end %s: the fault is not active", f)
 	}
 	if l.undo == nil {
 		return nil
@@ -94,34 +94,34 @@ func (f Fault) check(nodes, nsqds []string) error {
 	for i, t := range f.Targets {
 		switch {
 		case !slices.Contains(nodes, t) && !slices.Contains(nsqds, t):
-			return fmt.Errorf("%s: there is no %s", f, t)
+			return fmt.Errorf("%s: unknown target %s", f, t)
 		case slices.Contains(f.Targets[:i], t):
 			return fmt.Errorf("%s: %s is named twice", f, t)
 		case f.betweenNodes() && !slices.Contains(nodes, t):
-			return fmt.Errorf("%s: %s is no nsqlookupd", f, t)
+			return fmt.Errorf("%s: %s is not an nsqlookupd", f, t)
 		case (f.Kind == Drain || f.Kind == CutOff) && !slices.Contains(nsqds, t):
-			return fmt.Errorf("%s: %s is no nsqd", f, t)
+			return fmt.Errorf("%s: %s is not an nsqd", f, t)
 		}
 	}
 	switch {
 	case !slices.Contains(Kinds(), f.Kind):
-		return fmt.Errorf("there is no fault %q", f.Kind)
+		return fmt.Errorf("unknown fault kind %q", f.Kind)
 	case len(f.Targets) == 0:
 		return fmt.Errorf("%s needs a target", f.Kind)
 	case f.Kind == Cut && len(f.Targets) != 2:
-		return fmt.Errorf("%s: it takes two members, who sends and who does not get it", f)
+		return fmt.Errorf("%s: requires two targets, the sender and the receiver", f)
 	case f.Kind == Rebuild && len(f.Targets) < len(nodes):
-		return fmt.Errorf("%s: it is of all members", f)
+		return fmt.Errorf("%s: the targets must include all members", f)
 	case (f.Kind == Split || f.Kind == Recover) && len(f.Targets) >= len(nodes):
-		return fmt.Errorf("%s: nobody is on the other side", f)
+		return fmt.Errorf("%s: at least one member must not be a target", f)
 	case (f.Kind == Drain || f.Kind == Delay || f.Kind == SlowFsync || f.ofClock()) && f.Amount == 0:
-		return fmt.Errorf("%s: it needs an amount", f)
+		return fmt.Errorf("%s: requires a duration", f)
 	case f.Kind == Thin && f.Rate <= 0:
-		return fmt.Errorf("%s: it needs a rate", f)
+		return fmt.Errorf("%s: requires a positive bit rate", f)
 	case f.Amount < 0 && !f.ofClock() || f.Jitter < 0:
-		return fmt.Errorf("%s: a time cannot be negative", f)
+		return fmt.Errorf("%s: the duration and jitter must not be negative", f)
 	case (f.Kind == Loss || f.Kind == Reorder) && (f.Percent < 1 || f.Percent > 100):
-		return fmt.Errorf("%s: percent is 1 to 100, not %d", f, f.Percent)
+		return fmt.Errorf("%s: the percentage must be between 1 and 100, not %d", f, f.Percent)
 	}
 	return nil
 }

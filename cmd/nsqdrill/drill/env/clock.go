@@ -17,7 +17,7 @@ func clockOf(ctx context.Context, n Node) (time.Duration, error) {
 	}
 	date, err := http.ParseTime(a.header.Get("Date"))
 	if err != nil {
-		return 0, fmt.Errorf("date of %s: %w", n.Name, err)
+		return 0, fmt.Errorf("parse the Date header from %s: %w", n.Name, err)
 	}
 	return time.Until(date), nil
 }

@@ -28,7 +28,7 @@ import (
 func clockMissing() string {
 	scope, err := os.ReadFile("/proc/sys/kernel/yama/ptrace_scope")
 	if err == nil && strings.TrimSpace(string(scope)) != "0" && os.Geteuid() != 0 {
-		return "the memory of other processes may not be written here: kernel.yama.ptrace_scope is not 0"
+		return "changing the clock of a process requires root or kernel.yama.ptrace_scope=0"
 	}
 	return ""
 }
@@ -53,18 +53,18 @@ func skew(d time.Duration) []byte {
 // moveClock moves the wall clock of p by whole seconds.
 func moveClock(ctx context.Context, p *localcluster.Process, d time.Duration) (undo, bool, error) {
 	if d.Abs() < time.Second {
-		return nil, false, fmt.Errorf("a clock is moved by whole seconds, not by %v", d)
+		return nil, false, fmt.Errorf("the clock offset must be at least one second, not %v", d)
 	}
 	pid := p.PID()
 	if pid == 0 {
-		return nil, false, errors.New("it does not run")
+		return nil, false, errors.New("the process is not running")
 	}
 	function, err := clockFunction(pid)
 	if err != nil {
-		return nil, false, fmt.Errorf("vDSO of %s: %w", p.Name, err)
+		return nil, false, fmt.Errorf("patch the vDSO of %s: %w", p.Name, err)
 	}
 	if err := patch(p, function, skew(d)); err != nil {
-		return nil, false, fmt.Errorf("vDSO of %s: %w", p.Name, err)
+		return nil, false, fmt.Errorf("patch the vDSO of %s: %w", p.Name, err)
 	}
 	off, err := clockOf(ctx, nodeOf(p))
 	return setRight(p, function), err == nil && (off-d).Abs() < 5*time.Second, nil
@@ -94,7 +94,7 @@ func setRight(p *localcluster.Process, function span) undo {
 // first instruction on. At the end that clock is set, and p goes on.
 func (e *Processes) startLate(ctx context.Context, p *localcluster.Process, d time.Duration) (undo, bool, error) {
 	if d.Abs() < time.Second {
-		return nil, false, fmt.Errorf("a clock is off by whole seconds, not by %v", d)
+		return nil, false, fmt.Errorf("the clock offset must be at least one second, not %v", d)
 	}
 	if undo, _, err := e.stop(ctx, p); err != nil {
 		return undo, false, err
@@ -109,7 +109,7 @@ func (e *Processes) startLate(ctx context.Context, p *localcluster.Process, d ti
 		})
 	})
 	if err != nil {
-		return start(p), false, fmt.Errorf("start %s with another clock: %w", p.Name, err)
+		return start(p), false, fmt.Errorf("start %s with a clock offset: %w", p.Name, err)
 	}
 	return setRight(p, function), isOff(ctx, nodeOf(p), d), nil
 }
@@ -127,7 +127,7 @@ func beforeItRuns(cmd *exec.Cmd, begin func(*exec.Cmd) error, do func(pid int) e
 	var status unix.WaitStatus
 	_, err := unix.Wait4(pid, &status, 0, nil)
 	if err == nil && !status.Stopped() {
-		err = errors.New("it has ended at once")
+		err = errors.New("the process exited immediately")
 	}
 	if err == nil {
 		err = errors.Join(do(pid), unix.PtraceDetach(pid))
@@ -168,7 +168,7 @@ func clockFunction(pid int) (span, error) {
 		function, err := symbolIn(image, "__vdso_clock_gettime")
 		return span{from + function.from, from + function.to}, err
 	}
-	return span{}, errors.New("there is none")
+	return span{}, errors.New("the process has no vDSO mapping")
 }
 
 func symbolIn(image []byte, name string) (span, error) {
@@ -188,7 +188,7 @@ func symbolIn(image []byte, name string) (span, error) {
 			return span{int64(s.Value), int64(s.Value + s.Size)}, nil
 		}
 	}
-	return span{}, fmt.Errorf("there is no %s", name)
+	return span{}, fmt.Errorf("symbol %s not found", name)
 }
 
 // patch writes code in a function's place while the process is stopped and no thread of it is
@@ -207,14 +207,14 @@ func patch(p *localcluster.Process, function span, code []byte) error {
 			return err
 		}
 		if paused {
-			return errors.New("it is paused while it asks for the time")
+			return errors.New("the process is paused inside clock_gettime")
 		}
 		if err := p.Resume(); err != nil {
 			return err
 		}
 		time.Sleep(time.Millisecond)
 	}
-	return errors.New("it asks for the time all the time")
+	return errors.New("a thread was inside clock_gettime on every attempt")
 }
 
 // replace writes code into a process.

@@ -12,7 +12,7 @@ import (
 
 // clockMissing says why the clock of a process cannot be moved.
 func clockMissing() string {
-	return "the clock of one process can be moved only on Linux on amd64, and that of the whole machine is not touched"
+	return "changing the clock of one process requires Linux on amd64; nsqdrill never changes the host's clock"
 }
 
 func moveClock(context.Context, *localcluster.Process, time.Duration) (undo, bool, error) {

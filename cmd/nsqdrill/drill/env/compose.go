@@ -63,7 +63,7 @@ type Compose struct {
 func OpenCompose(ctx context.Context, o ComposeOptions) (*Compose, error) {
 	e := &Compose{opts: o, own: o.Project == "", services: make(map[string]string)}
 	if _, err := e.docker(ctx, dockerWithin, "version", "--format", "{{.Server.Version}}"); err != nil {
-		return nil, fmt.Errorf("there is no Docker Engine: %w", err)
+		return nil, fmt.Errorf("connect to Docker Engine: %w", err)
 	}
 	var err error
 	if e.guard, err = newGuardian(o.Dir); err != nil {
@@ -173,7 +173,7 @@ func (e *Compose) containers(ctx context.Context, service string) ([]container, 
 	}
 	var all []container
 	if err := json.Unmarshal([]byte(text), &all); err != nil {
-		return nil, fmt.Errorf("what docker inspect says: %w", err)
+		return nil, fmt.Errorf("parse the output of docker inspect: %w", err)
 	}
 	slices.SortFunc(all, func(a, b container) int { return cmp.Compare(a.service(), b.service()) })
 	return all, nil
@@ -227,7 +227,7 @@ func (e *Compose) take(c container) error {
 		}
 	}
 	if e.services[n.Name] != "" {
-		return fmt.Errorf("%s is in service %s too; a service must have one container", n.Name, e.services[n.Name])
+		return fmt.Errorf("the name %s is already used by service %s; each service must have exactly one container", n.Name, e.services[n.Name])
 	}
 	e.services[n.Name] = c.service()
 	*list = append(*list, n)
@@ -262,7 +262,7 @@ func listens(command []string, flag, otherwise string) string {
 func (c container) published(port string) (string, error) {
 	all := c.NetworkSettings.Ports[port+"/tcp"]
 	if len(all) == 0 {
-		return "", fmt.Errorf("port %s is not published, so that nobody outside reaches it", port)
+		return "", fmt.Errorf("port %s is not published, so nsqdrill cannot connect to it", port)
 	}
 	host := all[0].HostIp
 	if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() {
@@ -284,10 +284,10 @@ func (e *Compose) Missing(k Kind) string {
 	case Kill, Stop, Pause:
 		return ""
 	case Unreach:
-		return "Docker can take a container off its networks, but not from clients alone"
+		return "Docker cannot disconnect a container from clients only"
 	case Wipe:
 		if !e.own {
-			return "a volume of a project that was not brought up for the drill is not emptied"
+			return "nsqdrill wipes volumes only in a Compose project that it started"
 		}
 		return ""
 	}
@@ -296,11 +296,11 @@ func (e *Compose) Missing(k Kind) string {
 	}
 	switch k {
 	case Drain:
-		return "a container is stopped or killed, and not told to drain"
+		return "nsqdrill can stop or kill a container, but not drain it"
 	case Replace, Remove, Recover, Rebuild, Upgrade:
-		return "nsqctl does not know the members of a compose project by the addresses that they have for each other"
+		return "nsqctl cannot reach the members of a Compose project at their internal addresses"
 	}
-	return "it is not done to the disk or the clock of a container"
+	return "disk and clock faults are not supported in containers"
 }
 
 // Begin breaks something. See Env.
@@ -386,7 +386,7 @@ func (e *Compose) change(ctx context.Context, k Kind, target string, c container
 	case Wipe:
 		return e.wipe(ctx, target, c)
 	}
-	return nil, false, fmt.Errorf("there is no fault %q", k)
+	return nil, false, fmt.Errorf("unknown fault kind %q", k)
 }
 
 // dockerAnd runs a command and sees that it did what it should.

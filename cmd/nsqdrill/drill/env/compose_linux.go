@@ -34,18 +34,18 @@ func (n *containerNetwork) missing(k Kind) string {
 	switch k {
 	case Isolate, Cut, Deaf, Mute, Split:
 		if os.Geteuid() != 0 {
-			return "a firewall in a container's network needs root on the machine on which it runs"
+			return "partitioning containers requires root on the Docker host"
 		}
 		for _, name := range []string{"nsenter", "nft"} {
 			if _, err := exec.LookPath(name); err != nil && n.guard != nil {
-				return "a firewall in a container that outlives the drill has to be removed also if nsqdrill is killed, and there is no " + name + " for that"
+				return name + " is not installed; it is required to remove firewall rules from a running project if nsqdrill is killed"
 			}
 		}
 		return ""
 	case CutOff:
-		return "it is for nsqds that nsqdrill starts in network namespaces"
+		return "partitioning an nsqd requires a cluster that nsqdrill starts with --env=netns"
 	}
-	return "packets between containers are cut, and not delayed, lost or reordered"
+	return "containers support partitions, but not delays, bandwidth limits, packet loss or reordering"
 }
 
 func (n *containerNetwork) set(all map[path]effect) error {
@@ -90,7 +90,7 @@ func (n *containerNetwork) cut(to string, from []string) error {
 	}
 	if wall == nil {
 		if wall, err = n.raise(pid); err != nil {
-			return fmt.Errorf("firewall of %s: %w", to, err)
+			return fmt.Errorf("create the firewall of %s: %w", to, err)
 		}
 		n.walls[to] = wall
 	}

@@ -14,11 +14,11 @@ func newContainerNetwork(func(string) (int, net.IP, error), *guardian) network {
 	return containerNetwork{}
 }
 
-func (containerNetwork) missing(Kind) string { return "the network of containers is cut only on Linux" }
+func (containerNetwork) missing(Kind) string { return "partitioning containers requires Linux" }
 
 func (containerNetwork) set(all map[path]effect) error {
 	if len(all) > 0 {
-		return errors.New("the network of containers is cut only on Linux")
+		return errors.New("partitioning containers requires Linux")
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (e *Processes) copied(ctx context.Context, p *localcluster.Process) (undo, 
 // restored kills p and puts the copy that was made last in the place of its data.
 func (e *Processes) restored(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	if _, err := os.Stat(copyOf(p)); err != nil {
-		return nil, false, fmt.Errorf("there is no copy of its data: %w", err)
+		return nil, false, fmt.Errorf("find the copy of the data directory: %w", err)
 	}
 	undo, verified, err := e.wipe(ctx, p)
 	if err != nil {

@@ -23,7 +23,7 @@ func cramp(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bo
 	}
 	size := newestSnapshot(p.Data)
 	if size < leastSnapshot {
-		return nil, false, fmt.Errorf("a snapshot of %d bytes is too small for its disk to be full over it", size)
+		return nil, false, fmt.Errorf("the snapshot has only %d bytes, too few to test running out of disk space", size)
 	}
 	free := func(context.Context) error { return disk.free() }
 	if err := disk.fillBut(size / 2); err != nil {

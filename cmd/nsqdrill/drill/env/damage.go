@@ -30,7 +30,7 @@ func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind,
 	}
 	files, err := dirlist.Match(filepath.Join(p.Data, "log"), entryFiles)
 	if err == nil && len(files) == 0 {
-		err = errors.New("there is none")
+		err = errors.New("no log file found")
 	}
 	if err != nil {
 		return undo, false, fmt.Errorf("find the log in %s: %w", p.Data, err)
@@ -76,7 +76,7 @@ func flipBit(file string, rng *rand.Rand) error {
 	}
 	used := inUse(data)
 	if used == 0 {
-		return errors.New("it is empty")
+		return errors.New("the file is empty")
 	}
 	i := used - 1
 	for back := rng.IntN(min(10*sector, used)); back > 0 || data[i] == 0; back-- { // a zero may be between entries
@@ -94,7 +94,7 @@ func tear(file string, rng *rand.Rand) error {
 	}
 	size := inUse(data)
 	if size < 4*sector {
-		return fmt.Errorf("only %d bytes of it are in use", size)
+		return fmt.Errorf("the file has only %d bytes of entries, too few to simulate a torn write", size)
 	}
 	if rng.IntN(2) == 0 {
 		left := int64(size - 1 - rng.IntN(2*sector))
@@ -125,7 +125,7 @@ func overwrite(file string, offset int64, b []byte) error {
 		return err
 	}
 	if !bytes.Equal(read, b) {
-		return errors.New("what was written is not there")
+		return errors.New("the data read back differs from the data written")
 	}
 	return nil
 }
@@ -133,7 +133,7 @@ func overwrite(file string, offset int64, b []byte) error {
 func sizeIs(file string, size int64) error {
 	info, err := os.Stat(file)
 	if err == nil && info.Size() != size {
-		err = fmt.Errorf("it has %d bytes, not %d", info.Size(), size)
+		err = fmt.Errorf("the truncated file has %d bytes, not %d", info.Size(), size)
 	}
 	return err
 }

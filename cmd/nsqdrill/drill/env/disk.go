@@ -36,7 +36,7 @@ func hangDisk(ctx context.Context, p *localcluster.Process, disk *volume) (undo,
 
 func meddleWithLog(ctx context.Context, p *localcluster.Process, m meddling) (undo, bool, error) {
 	if p.Role != localcluster.Lookupd {
-		return nil, false, fmt.Errorf("%s has no file system of its own, which needs root", p.Name)
+		return nil, false, fmt.Errorf("this fault requires a separate file system for %s, which requires root", p.Name)
 	}
 	return meddle(ctx, p.PID(), m)
 }

@@ -97,7 +97,7 @@ func (w *firewall) dropped() (map[string]uint64, error) {
 		return nil, fmt.Errorf("nftables: %w", err)
 	}
 	if len(rules) != len(w.rules) {
-		return nil, errors.New("nftables: somebody else has changed the rules")
+		return nil, errors.New("nftables: another process changed nsqdrill's rules")
 	}
 	all := make(map[string]uint64)
 	for i, r := range rules {

@@ -53,7 +53,7 @@ func newGuardian(dir string) (*guardian, error) {
 	g.cmd.Stdin, g.input = r, w
 	if err := g.cmd.Start(); err != nil {
 		w.Close()
-		return nil, fmt.Errorf("guardian: %w", err)
+		return nil, fmt.Errorf("start the cleanup watchdog: %w", err)
 	}
 	return g, nil
 }
@@ -90,7 +90,7 @@ func (g *guardian) write() error {
 		return nil
 	}
 	var b strings.Builder
-	b.WriteString("# What nsqdrill has broken and not undone yet: run it with sh if nsqdrill was killed.\nstatus=0\n")
+	b.WriteString("# Undoes the faults that nsqdrill injected and has not undone. If nsqdrill was killed, run this file with sh.\nstatus=0\n")
 	for _, l := range slices.Backward(g.lines) {
 		fmt.Fprintf(&b, "(\n%s\n) || status=$?\n", l)
 	}

@@ -52,7 +52,7 @@ type Hooks struct {
 // OpenHooks asks the nodes for their names. It changes nothing.
 func OpenHooks(ctx context.Context, o HooksOptions) (*Hooks, error) {
 	if len(o.Lookupds) == 0 {
-		return nil, errors.New("a running cluster is given by the HTTP addresses of its nsqlookupds")
+		return nil, errors.New("testing a running cluster requires the HTTP addresses of its nsqlookupds")
 	}
 	e := &Hooks{opts: o}
 	if err := e.find(ctx); err != nil {
@@ -68,11 +68,11 @@ func (e *Hooks) find(ctx context.Context) error {
 	o := e.opts
 	for kind, command := range o.Begin {
 		if o.End[kind] == "" {
-			return fmt.Errorf("there is a command that begins %s and none that ends it", kind)
+			return fmt.Errorf("fault %s has an --exec-begin command but no --exec-end command", kind)
 		}
 		for _, c := range []string{command, o.End[kind]} {
 			if err := checkCommand(c); err != nil {
-				return fmt.Errorf("command of %s: %w", kind, err)
+				return fmt.Errorf("command for fault %s: %w", kind, err)
 			}
 		}
 	}
@@ -85,7 +85,7 @@ func (e *Hooks) find(ctx context.Context) error {
 			name = fmt.Sprintf("n%d", i+1)
 		}
 		if !harmless.MatchString(name) {
-			return fmt.Errorf("%s calls itself %q, which is put into no command: it has to begin with a letter or a digit and to consist of those, ., - and _", addr, name)
+			return fmt.Errorf("%s reports the node ID %q, which is unsafe in a shell command: an ID must start with a letter or digit and contain only letters, digits, '.', '-' and '_'", addr, name)
 		}
 		if err := e.add(&e.nodes, name, addr, o.Shown); err != nil {
 			return err
@@ -102,7 +102,7 @@ func (e *Hooks) find(ctx context.Context) error {
 // add puts a node into a list, if nothing else is called so.
 func (e *Hooks) add(list *[]Node, name, addr string, shown credentials.Credentials) error {
 	if slices.Contains(namesOf(slices.Concat(e.nodes, e.nsqds)), name) {
-		return fmt.Errorf("two members are called %s; one of them is at %s", name, addr)
+		return fmt.Errorf("two nodes have the name %s; the second is at %s", name, addr)
 	}
 	_, at, isURL := strings.Cut(addr, "://")
 	if !isURL {
@@ -114,7 +114,7 @@ func (e *Hooks) add(list *[]Node, name, addr string, shown credentials.Credentia
 	}
 	number, err := strconv.Atoi(port)
 	if err != nil || number < 2 {
-		return fmt.Errorf("HTTP address of %s: port %q", name, port)
+		return fmt.Errorf("HTTP address of %s: invalid port %q", name, port)
 	}
 	tcp := net.JoinHostPort(host, strconv.Itoa(number-1)) // as stock has them
 	*list = append(*list, Node{Name: name, TCP: tcp, HTTP: addr, Shown: shown})
@@ -131,7 +131,7 @@ func nameOf(ctx context.Context, n Node) (string, error) {
 	}
 	status, err := askJSON(ctx, n, "/cluster", &answer)
 	if err != nil {
-		return "", fmt.Errorf("ask %s for its name: %w", n.HTTP, err)
+		return "", fmt.Errorf("get the node ID of %s: %w", n.HTTP, err)
 	}
 	if status != http.StatusOK {
 		return "", nil
@@ -157,7 +157,7 @@ func (e *Hooks) NSQDs() []Node { return slices.Clone(e.nsqds) }
 // Missing says that there is no command for a kind.
 func (e *Hooks) Missing(k Kind) string {
 	if e.opts.Begin[k] == "" {
-		return fmt.Sprintf("no command was given that begins %s", k)
+		return fmt.Sprintf("no --exec-begin command was given for fault %s", k)
 	}
 	return ""
 }
@@ -239,7 +239,7 @@ func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + 
 // checkCommand refuses what quoting cannot make safe: a placeholder within quotes.
 func checkCommand(command string) error {
 	if strings.TrimSpace(command) == "" {
-		return errors.New("it is empty")
+		return errors.New("the command is empty")
 	}
 	var open rune // the quote that is open
 	escaped := false
@@ -256,7 +256,7 @@ func checkCommand(command string) error {
 		case open != 0 && c == '{':
 			for _, p := range placeholders {
 				if strings.HasPrefix(command[i:], p) {
-					return fmt.Errorf("%s stands in quotes, and is quoted anyway", p)
+					return fmt.Errorf("%s must not be inside quotes, because nsqdrill quotes its value", p)
 				}
 			}
 		}

@@ -33,7 +33,7 @@ func TestHooks(t *testing.T) {
 	end(t, e, f)
 	begin(t, e, f) // ended by Close
 
-	if why := e.Missing(Kill); !strings.Contains(why, "no command") {
+	if why := e.Missing(Kill); !strings.Contains(why, "no --exec-begin command") {
 		t.Errorf("missing is %q", why)
 	}
 	if _, err := e.Begin(t.Context(), Fault{Kind: Kill, Targets: []string{"n1"}}); err == nil {
@@ -82,11 +82,11 @@ func TestHarmlessNames(t *testing.T) {
 
 func TestHooksRefuse(t *testing.T) {
 	for want, o := range map[string]HooksOptions{
-		"given by the HTTP": {},
-		"none that ends it": {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: "x"}},
-		"stands in quotes":  {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: `ssh h "kill {node}"`}, End: map[Kind]string{Kill: "x"}},
-		"not closed":        {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: "x"}, End: map[Kind]string{Kill: "'x"}},
-		"for its name":      {Lookupds: []string{"127.0.0.1:1"}},
+		"requires the HTTP":         {},
+		"no --exec-end command":     {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: "x"}},
+		"must not be inside quotes": {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: `ssh h "kill {node}"`}, End: map[Kind]string{Kill: "x"}},
+		"not closed":                {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: "x"}, End: map[Kind]string{Kill: "'x"}},
+		"get the node ID":           {Lookupds: []string{"127.0.0.1:1"}},
 	} {
 		if _, err := OpenHooks(t.Context(), o); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", o, err, want)

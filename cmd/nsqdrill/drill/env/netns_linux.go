@@ -58,7 +58,7 @@ func OpenNetns(o ProcessesOptions) (*Processes, error) {
 	}
 	n, err := newNamespaces(append(e.nodes[:len(e.nodes):len(e.nodes)], e.nsqds...), linked)
 	if err != nil {
-		return nil, fmt.Errorf("network namespaces: %w", err)
+		return nil, fmt.Errorf("set up network namespaces: %w", err)
 	}
 	e.net = n
 	cfg.Hosts = n.asHosts()
@@ -73,7 +73,7 @@ func NetnsMissing() string {
 		err = n.close()
 	}
 	if err != nil {
-		return "network namespaces need CAP_NET_ADMIN, CAP_SYS_ADMIN, /dev/net/tun, and that nsqdrill can start itself once more: " + err.Error()
+		return "network namespaces require CAP_NET_ADMIN, CAP_SYS_ADMIN, /dev/net/tun and permission to re-execute nsqdrill: " + err.Error()
 	}
 	return ""
 }
@@ -91,22 +91,22 @@ func newNamespaces(names, linked []string) (_ *namespaces, err error) {
 		return nil, err
 	}
 	if err := n.makeBridge(subnet); err != nil {
-		return nil, fmt.Errorf("bridge: %w", err)
+		return nil, fmt.Errorf("create the bridge: %w", err)
 	}
 	for i, name := range names {
 		h := &host{ns: netns.None(), client: net.IPv4(198, 18, subnet, byte(10+i)), internal: net.IPv4(198, 19, subnet, byte(10+i))}
 		n.hosts[name] = h
 		if err := n.connect(name, h); err != nil {
-			return nil, fmt.Errorf("namespace of %s: %w", name, err)
+			return nil, fmt.Errorf("create the namespace of %s: %w", name, err)
 		}
 	}
 	for _, name := range linked {
 		if err := n.link(name); err != nil {
-			return nil, fmt.Errorf("internal link of %s: %w", name, err)
+			return nil, fmt.Errorf("create the Raft link of %s: %w", name, err)
 		}
 	}
 	if err := n.sw.start(); err != nil {
-		return nil, fmt.Errorf("switch: %w", err)
+		return nil, fmt.Errorf("start the packet switch: %w", err)
 	}
 	return n, nil
 }
@@ -133,7 +133,7 @@ func freeSubnet() (byte, error) {
 			return byte(b), nil
 		}
 	}
-	return 0, errors.New("all of 198.18.0.0/16 is in use")
+	return 0, errors.New("no free subnet in 198.18.0.0/16")
 }
 
 // makeBridge makes the bridge, and this machine's link to it.
@@ -246,7 +246,7 @@ func (n *namespaces) asHosts() map[string]localcluster.Host {
 
 func (n *namespaces) missing(k Kind) string {
 	if len(n.nodes) == 0 && k != Unreach {
-		return "stock nsqlookupds have no links between them"
+		return "upstream nsqlookupds do not connect to each other"
 	}
 	return ""
 }
@@ -296,7 +296,7 @@ func (n *namespaces) cutOff(all map[path]effect) error {
 func (n *namespaces) setLink(name string, down bool) error {
 	link, err := n.hub.LinkByName(name)
 	if err != nil {
-		return fmt.Errorf("link of %s: %w", name, err)
+		return fmt.Errorf("find the client link of %s: %w", name, err)
 	}
 	if down {
 		return n.hub.LinkSetDown(link)
@@ -400,7 +400,7 @@ func onThread(do func() error) error {
 	}
 	if unknown != nil || !now.Equal(own) {
 		if err := netns.Set(own); err != nil {
-			panic(fmt.Sprintf("a thread cannot leave a network namespace: %v", err))
+			panic(fmt.Sprintf("return the thread to its original network namespace: %v", err))
 		}
 	}
 	runtime.UnlockOSThread()

@@ -9,4 +9,4 @@ import "errors"
 func OpenNetns(ProcessesOptions) (*Processes, error) { return nil, errors.New(NetnsMissing()) }
 
 // NetnsMissing says why OpenNetns cannot work here.
-func NetnsMissing() string { return "network namespaces are a thing of Linux" }
+func NetnsMissing() string { return "network namespaces require Linux" }

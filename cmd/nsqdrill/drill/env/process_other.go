@@ -3,4 +3,4 @@
 package env
 
 // pauseMissing says why processes cannot be paused.
-const pauseMissing = "this system cannot stop a process and let it go on"
+const pauseMissing = "this operating system cannot suspend and resume a process"

@@ -79,7 +79,7 @@ func newProcesses(name string, o ProcessesOptions) (*Processes, localcluster.Con
 // open starts everything; if it fails nothing is left.
 func (e *Processes) open() error {
 	if e.opts.Dir == "" {
-		return errors.New("a cluster needs a folder for its data")
+		return errors.New("a cluster requires a data directory")
 	}
 	if err := os.MkdirAll(e.opts.Dir, 0o755); err != nil {
 		return err
@@ -101,7 +101,7 @@ func (e *Processes) openDisks() {
 		return // Missing does not ask
 	}
 	if e.opts.NoDisks {
-		e.noDisks = "the processes were not to have file systems of their own"
+		e.noDisks = "per-process file systems are disabled by --no-disks"
 		return
 	}
 	guard, err := newGuardian(e.opts.Dir)
@@ -113,7 +113,7 @@ func (e *Processes) openDisks() {
 	for _, name := range with {
 		v, err := newVolume(e.opts.Dir, name, guard)
 		if err != nil {
-			e.noDisks = "a file system for each process needs root, mkfs.ext4 and mount: " + err.Error()
+			e.noDisks = "per-process file systems require root, mkfs.ext4 and mount: " + err.Error()
 			e.closeDisks()
 			return
 		}
@@ -194,9 +194,9 @@ func (e *Processes) Missing(k Kind) string {
 	}
 	if e.opts.Stock {
 		if k == Drain {
-			return "a stock nsqd does not wait for its consumers"
+			return "upstream nsqd does not support draining"
 		}
-		return "stock nsqlookupds keep nothing on disk"
+		return "upstream nsqlookupd stores no data on disk"
 	}
 	switch k {
 	case Drain, TornLog, FlipBit, Copy, Restore:
@@ -205,20 +205,20 @@ func (e *Processes) Missing(k Kind) string {
 		return e.ctlMissing()
 	case Upgrade:
 		if e.opts.OlderBinDir == "" {
-			return "no older version was named with --older-bin-dir"
+			return "an upgrade requires --older-bin-dir, the directory of an older nsqlookupd"
 		}
 		return ""
 	case PowerCut, Cramped:
 		return e.noDisks
 	case DiskFull, DiskHang:
 		if e.noDisks != "" && e.noStrace != "" {
-			return e.noDisks + "; without one, " + e.noStrace
+			return e.noDisks + "; the fallback is also unavailable: " + e.noStrace
 		}
 		return ""
 	case SlowFsync:
 		return e.noStrace
 	}
-	return fmt.Sprintf("there is no fault %q", k)
+	return fmt.Sprintf("unknown fault kind %q", k)
 }
 
 // Begin breaks something. See Env.
@@ -305,7 +305,7 @@ func (e *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
 		case LateClock:
 			return e.startLate(ctx, p, f.Amount)
 		}
-		return nil, false, fmt.Errorf("there is no fault %q", f.Kind)
+		return nil, false, fmt.Errorf("unknown fault kind %q", f.Kind)
 	})
 }
 

@@ -17,12 +17,12 @@ func (n proxies) missing(k Kind) string {
 	case Unreach:
 		return ""
 	case CutOff:
-		return "a TCP proxy does not see which nsqd calls; network namespaces have that"
+		return "partitioning an nsqd requires network namespaces (--env=netns)"
 	case Loss, Reorder:
-		return "a TCP proxy sees no packets; network namespaces have them"
+		return "packet loss and reordering require network namespaces (--env=netns)"
 	}
 	if n.stock {
-		return "stock nsqlookupds have no links between them"
+		return "upstream nsqlookupds do not connect to each other"
 	}
 	return ""
 }
@@ -31,7 +31,7 @@ func (n proxies) set(all map[path]effect) error {
 	shapes := make(map[localcluster.Link]localcluster.Shape)
 	for p, e := range all {
 		if e.Loss > 0 || e.Reorder > 0 {
-			return fmt.Errorf("from %s to %s: a TCP proxy sees no packets", p.From, p.To)
+			return fmt.Errorf("link from %s to %s: a TCP proxy cannot drop or reorder packets", p.From, p.To)
 		}
 		shapes[linkOf(p)] = localcluster.Shape{Cut: e.Cut, Delay: e.Delay, Jitter: e.Jitter, Rate: e.Rate}
 	}

@@ -27,7 +27,7 @@ func Started(ctx context.Context, e Env) error {
 			return nil
 		}
 		if x, ok := firstEnded(e); ok {
-			return fmt.Errorf("%s has ended (%s), and said last:\n%s", x.Name, x.How, strings.TrimSpace(x.LogEnd))
+			return fmt.Errorf("%s exited (%s); its log ends with:\n%s", x.Name, x.How, strings.TrimSpace(x.LogEnd))
 		}
 		select {
 		case <-ctx.Done():
@@ -64,7 +64,7 @@ func ready(ctx context.Context, e Env) error {
 			Role string `json:"role"`
 		}
 		if _, err := askJSON(ctx, n, "/cluster", &self); err != nil || self.Role == "nonvoter" {
-			return errors.Join(err, fmt.Errorf("%s has no vote yet", n.Name))
+			return errors.Join(err, fmt.Errorf("%s is not a voter yet", n.Name))
 		}
 	}
 	for _, n := range e.NSQDs() {
@@ -79,7 +79,7 @@ func unready(n Node, status int, err error) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
 	}
-	return fmt.Errorf("%s answers with status %d", n.Name, status)
+	return fmt.Errorf("%s returned status %d", n.Name, status)
 }
 
 // An answer is what a daemon has said.

@@ -264,7 +264,7 @@ func openTap(name string) (*os.File, error) {
 	}
 	if err != nil {
 		unix.Close(fd)
-		return nil, fmt.Errorf("make interface %s: %w", name, err)
+		return nil, fmt.Errorf("create interface %s: %w", name, err)
 	}
 	return os.NewFile(uintptr(fd), device), nil
 }

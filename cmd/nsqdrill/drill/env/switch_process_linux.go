@@ -194,7 +194,7 @@ func (s *switchProcess) ask(o switchOrder) (counts, error) {
 	case s.failed != nil:
 		return counts{}, s.failed // what it answers now may be of an earlier order
 	case s.control == nil:
-		return counts{}, errors.New("the switch is not there")
+		return counts{}, errors.New("the packet switch is not running")
 	}
 	s.control.SetDeadline(time.Now().Add(switchAnswers))
 	var a switchAnswer
@@ -203,7 +203,7 @@ func (s *switchProcess) ask(o switchOrder) (counts, error) {
 		err = s.dec.Decode(&a)
 	}
 	if err != nil {
-		s.failed = fmt.Errorf("the switch does not answer: %w", err)
+		s.failed = fmt.Errorf("the packet switch does not respond: %w", err)
 		return counts{}, s.failed
 	}
 	return a.Counts, nil
@@ -229,7 +229,7 @@ func (s *switchProcess) close() error {
 	late := time.AfterFunc(switchAnswers, func() { s.cmd.Process.Kill() })
 	defer late.Stop()
 	if err := s.cmd.Wait(); err != nil {
-		return fmt.Errorf("switch: %w", err)
+		return fmt.Errorf("stop the packet switch: %w", err)
 	}
 	return nil
 }

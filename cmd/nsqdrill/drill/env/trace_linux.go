@@ -17,11 +17,11 @@ import (
 // straceMissing says why system calls of processes cannot be meddled with.
 func straceMissing() string {
 	if _, err := exec.LookPath("strace"); err != nil {
-		return "it needs strace, which is not installed"
+		return "strace is required but not installed"
 	}
 	scope, err := os.ReadFile("/proc/sys/kernel/yama/ptrace_scope")
 	if err == nil && strings.TrimSpace(string(scope)) != "0" && os.Geteuid() != 0 {
-		return "strace may not trace other processes here: kernel.yama.ptrace_scope is not 0"
+		return "attaching strace to a process requires root or kernel.yama.ptrace_scope=0"
 	}
 	return ""
 }
@@ -50,7 +50,7 @@ const maxSaid = 4 << 10 // bytes of what strace says that are kept
 // of the process when it ends.
 func meddle(ctx context.Context, pid int, m meddling) (undo, bool, error) {
 	if pid == 0 {
-		return nil, false, errors.New("it does not run")
+		return nil, false, errors.New("the process is not running")
 	}
 	calls := strings.Join(m.calls, ",")
 	cmd := exec.Command("strace", "-f", "-p", strconv.Itoa(pid), "-e", "trace="+calls, "-e", "inject="+calls+":"+m.how)
@@ -82,7 +82,7 @@ func meddle(ctx context.Context, pid int, m meddling) (undo, bool, error) {
 		return end, true, nil
 	case said := <-over:
 		cmd.Wait()
-		return nil, false, fmt.Errorf("strace has ended: %s", strings.TrimSpace(said))
+		return nil, false, fmt.Errorf("strace exited: %s", strings.TrimSpace(said))
 	case <-time.After(2 * seenWithin): // there was no such call
 	case <-ctx.Done():
 	}

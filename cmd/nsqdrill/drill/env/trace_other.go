@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func straceMissing() string { return "only on Linux, with strace" }
+func straceMissing() string { return "system call faults require Linux and strace" }
 
 // A meddling is what is done to some system calls of a process: nothing, on this system.
 type meddling struct{}

@@ -43,7 +43,7 @@ func newVolume(dir, name string, guard *guardian) (*volume, error) {
 	v := &volume{dir: filepath.Join(dir, name), image: filepath.Join(dir, name+".disk"), guard: guard}
 	v.undo = fmt.Sprintf("umount --lazy %s; rm -f %s %s", quote(v.dir), quote(v.image), quote(v.image+copySuffix))
 	if entries, err := os.ReadDir(v.dir); err == nil && len(entries) > 0 {
-		return nil, fmt.Errorf("%s holds data already", v.dir)
+		return nil, fmt.Errorf("directory %s is not empty", v.dir)
 	}
 	if err := os.MkdirAll(v.dir, 0o755); err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (v *volume) close() error {
 	err := v.detach()
 	if err != nil && unix.Unmount(v.dir, unix.MNT_DETACH) == nil {
 		v.attached = false
-		err = fmt.Errorf("%w: it goes when what uses it ends", err)
+		err = fmt.Errorf("%w: the file system was detached and is released when the last process that uses it exits", err)
 	}
 	return errors.Join(thawed, err, os.Remove(v.image), v.guard.forget(v.undo))
 }
@@ -177,7 +177,7 @@ func (v *volume) proof() error {
 // whichever way: a shell that stands on the volume waits for that.
 func (v *volume) freeze() error {
 	if v.freezer != nil {
-		return fmt.Errorf("%s is frozen already", v.dir)
+		return fmt.Errorf("%s is already frozen", v.dir)
 	}
 	cmd := exec.Command("sh", "-c", "trap '' INT TERM; fsfreeze -f . && echo frozen && cat >/dev/null; fsfreeze -u .")
 	cmd.Dir = v.dir
@@ -244,7 +244,7 @@ func (v *volume) cutPower() error {
 	}
 	defer dir.Close()
 	if err := unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, noLogFlush); err != nil {
-		return fmt.Errorf("cut the power of %s: %w", v.dir, err)
+		return fmt.Errorf("simulate a power failure on %s: %w", v.dir, err)
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import "errors"
 // A volume is a file system of one process's own. There is none on this system.
 type volume struct{}
 
-var errNoVolume = errors.New("only on Linux")
+var errNoVolume = errors.New("supported only on Linux")
 
 func newVolume(string, string, *guardian) (*volume, error) { return nil, errNoVolume }
 func (v *volume) attach() error                            { return errNoVolume }

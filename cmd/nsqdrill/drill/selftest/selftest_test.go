@@ -140,11 +140,11 @@ func TestDefectsAreFound(t *testing.T) {
 	t.Run("all", func(t *testing.T) {
 		t.Run("none", func(t *testing.T) {
 			t.Parallel()
-			note(row{"none", "all of these", "all claims hold", hold(t, normal, false)})
+			note(row{"none", "all of these", "all invariants hold", hold(t, normal, false)})
 		})
 		t.Run("none with copies", func(t *testing.T) {
 			t.Parallel()
-			note(row{"none", "those of copies", "all claims hold", hold(t, normal, true)})
+			note(row{"none", "message replication", "all invariants hold", hold(t, normal, true)})
 		})
 		for _, p := range proofs {
 			t.Run(string(p.defect), func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestDefectsAreFound(t *testing.T) {
 // find fails t unless the defect of p is found by the claim of p.
 func find(t *testing.T, normal, defective string, p proof) time.Duration {
 	d := drill(t, normal, defective, p.defect, p.drill)
-	if p.disks && d.code == 4 && strings.Contains(d.stderr, "can be made here") {
+	if p.disks && d.code == 4 && strings.Contains(d.stderr, "none of the drills can run") {
 		t.Skip(d.stderr)
 	}
 	if d.code != 1 {

@@ -71,7 +71,7 @@ func (a *api) do(ctx context.Context, method, path, body string) (*response, err
 	r := &response{status: resp.StatusCode, header: resp.Header}
 	r.body, err = io.ReadAll(io.LimitReader(resp.Body, maxBody+1))
 	if err == nil && len(r.body) > maxBody {
-		err = fmt.Errorf("an answer of more than %d bytes", maxBody)
+		err = fmt.Errorf("the response exceeds %d bytes", maxBody)
 	}
 	return r, err
 }

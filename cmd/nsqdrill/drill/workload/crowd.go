@@ -70,7 +70,7 @@ func (w *Workload) crowded(ctx context.Context, topics int) (*session, error) {
 			break
 		}
 	}
-	return nil, fmt.Errorf("an nsqd could not register %d topics: %w", topics, errors.Join(ctx.Err(), last))
+	return nil, fmt.Errorf("a simulated nsqd could not register %d topics: %w", topics, errors.Join(ctx.Err(), last))
 }
 
 // crowd registers so many topics of chance names.

@@ -52,7 +52,7 @@ func (w *Workload) StartProducer(ctx context.Context, topic string, reconnect bo
 func (w *Workload) AwaitProducers(ctx context.Context, member, topic string, want func([]string) bool) error {
 	i := slices.IndexFunc(w.nodes, func(n *daemon) bool { return n.Name == member })
 	if i < 0 {
-		return fmt.Errorf("there is no member %s", member)
+		return fmt.Errorf("unknown member %s", member)
 	}
 	var last error
 	for {

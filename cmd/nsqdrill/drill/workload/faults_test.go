@@ -398,7 +398,7 @@ func TestRunOnce(t *testing.T) {
 		opts Options
 		want string
 	}{
-		{new(calmCluster), Options{}, "needs a member"},
+		{new(calmCluster), Options{}, "requires at least one nsqlookupd"},
 		{at("a", "a:1"), Options{}, "TCP address of n1"},
 		{at("a:1", "ftp://a"), Options{}, "HTTP address of n1"},
 		{at("a:1", "a:1"), Options{Grace: 30 * time.Second}, "31s"},

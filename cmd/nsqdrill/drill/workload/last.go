@@ -74,7 +74,7 @@ func (w *Workload) Remove(ctx context.Context) error {
 		d.api.close()
 	}
 	if left > 0 {
-		return fmt.Errorf("%d topics of %d could not be removed, as: %w", left, len(topics), first)
+		return fmt.Errorf("%d of %d topics could not be deleted; first error: %w", left, len(topics), first)
 	}
 	return nil
 }
@@ -134,7 +134,7 @@ func (w *Workload) lookUpAll(ctx context.Context) error {
 	var errs []error
 	for i, n := range w.nodes {
 		if missed[i] > 0 {
-			errs = append(errs, fmt.Errorf("%s has not answered %d of the last lookups of %d topics", n.Name, missed[i], len(topics)))
+			errs = append(errs, fmt.Errorf("%s did not answer %d of the final lookups (%d topics)", n.Name, missed[i], len(topics)))
 		}
 	}
 	return errors.Join(errs...)

@@ -213,9 +213,9 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 		case <-registered:
 			in++
 		case <-ctx.Done():
-			return leave, fmt.Errorf("%d of %d nsqds are registered: %w", in, n, ctx.Err())
+			return leave, fmt.Errorf("only %d of %d simulated nsqds registered: %w", in, n, ctx.Err())
 		case <-run.Done():
-			return leave, fmt.Errorf("%d of %d nsqds are registered: %w", in, n, ErrNotRunning)
+			return leave, fmt.Errorf("only %d of %d simulated nsqds registered: %w", in, n, ErrNotRunning)
 		}
 	}
 	return leave, nil

@@ -49,7 +49,7 @@ func messageBody(name string) []byte {
 func messageName(body []byte) (name, wrong string) {
 	name, _, _ = strings.Cut(string(body[:min(len(body), 100)]), " ")
 	if string(messageBody(name)) != string(body) {
-		wrong = fmt.Sprintf("the body differs: %d bytes, that begin with %.40q", len(body), body)
+		wrong = fmt.Sprintf("the body differs from the published one: it has %d bytes and starts with %.40q", len(body), body)
 	}
 	return name, wrong
 }

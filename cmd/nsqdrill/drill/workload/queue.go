@@ -95,7 +95,7 @@ func (q *queueConn) negotiate(identify *nsq.Command, addr string, secure *tls.Co
 	q.r.Reset(q.conn)
 	kind, body, err := q.next()
 	if err == nil && (kind != nsq.FrameTypeResponse || string(body) != "OK") {
-		err = fmt.Errorf("answered with %.100s", body)
+		err = fmt.Errorf("unexpected response from nsqd: %.100s", body)
 	}
 	return err
 }
@@ -127,7 +127,7 @@ func (q *queueConn) do(c *nsq.Command) error {
 	case err != nil:
 		return err
 	case kind != nsq.FrameTypeResponse || string(body) != "OK":
-		return fmt.Errorf("answered with %.100s", body)
+		return fmt.Errorf("unexpected response from nsqd: %.100s", body)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (q *queueConn) nextMessage() (*nsq.Message, error) {
 		return nil, err
 	}
 	if kind != nsq.FrameTypeMessage {
-		return nil, errors.New("a frame that is not a message")
+		return nil, errors.New("received a frame that is not a message")
 	}
 	return nsq.DecodeMessage(body)
 }

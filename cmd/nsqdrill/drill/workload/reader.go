@@ -101,16 +101,16 @@ func readAnswer(r *response) (*history.Answer, error) {
 			Message string `json:"message"`
 		}
 		if err := json.Unmarshal(r.body, &refusal); err != nil || refusal.Message != "TOPIC_NOT_FOUND" {
-			return nil, fmt.Errorf("404 that is not about the topic: %.100s", r.body)
+			return nil, fmt.Errorf("status 404 without TOPIC_NOT_FOUND: %.100s", r.body)
 		}
 		return a, nil
 	}
 	var body cluster.Lookup
 	if err := json.Unmarshal(r.body, &body); err != nil {
-		return nil, fmt.Errorf("read the answer: %w", err)
+		return nil, fmt.Errorf("parse the lookup response: %w", err)
 	}
 	if body.Channels == nil || body.Producers == nil {
-		return nil, errors.New("an answer without channels or producers")
+		return nil, errors.New("the lookup response lacks the channels or producers field")
 	}
 	a.Channels = body.Channels
 	for _, p := range body.Producers {

@@ -302,7 +302,7 @@ func (s *session) listen(ctx context.Context, until time.Time) error {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil
 	case err == nil:
-		return errors.New("an answer that nobody has asked for")
+		return errors.New("received a response without a request")
 	}
 	return err
 }

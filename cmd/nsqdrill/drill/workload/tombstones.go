@@ -34,7 +34,7 @@ func (w *Workload) tombstone(ctx context.Context, client int, n *daemon, topic, 
 // until their tombstones have ended. They live and stay registered all the while.
 func (w *Workload) Tombstones(ctx context.Context) error {
 	if w.opts.Tombstone <= 0 {
-		return errors.New("it is not known for how long a tombstone hides")
+		return errors.New("the members' tombstone lifetime is unknown; set --tombstone-lifetime")
 	}
 	number := w.hidden.Add(1)
 	errs := make([]error, len(w.nodes))
@@ -54,12 +54,12 @@ func (w *Workload) hide(ctx context.Context, name string, home, through *daemon)
 	client := w.rec.Client()
 	s := w.connect(ctx, client, home, w.names.tag+name, stockTimeout)
 	if s == nil {
-		return fmt.Errorf("an nsqd could not connect to %s", home.Name)
+		return fmt.Errorf("a simulated nsqd could not connect to %s", home.Name)
 	}
 	defer s.close()
 	topic := w.names.use(w.names.tag + name)
 	if !s.register(topic, "") || !s.confirm(ctx, registration{topic: topic}) {
-		return fmt.Errorf("an nsqd could not register at %s", home.Name)
+		return fmt.Errorf("a simulated nsqd could not register with %s", home.Name)
 	}
 	w.tombstone(ctx, client, through, topic, s.producer)
 	for end := time.Now().Add(w.opts.Tombstone + lookOn); time.Now().Before(end); {
@@ -68,7 +68,7 @@ func (w *Workload) hide(ctx context.Context, name string, home, through *daemon)
 			w.lookup(ctx, client, n, topic, false)
 		}
 		if !s.stay(ctx, time.Now().Add(lookInterval)) {
-			return errors.Join(ctx.Err(), fmt.Errorf("an nsqd that was tombstoned has lost %s", home.Name))
+			return errors.Join(ctx.Err(), fmt.Errorf("a tombstoned simulated nsqd lost its connection to %s", home.Name))
 		}
 	}
 	return nil

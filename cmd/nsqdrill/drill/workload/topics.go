@@ -69,7 +69,7 @@ func (w *Workload) Look(ctx context.Context, topics []string, d time.Duration) e
 func (w *Workload) nsqd(name string) (*daemon, error) {
 	i := slices.IndexFunc(w.nsqds, func(n *daemon) bool { return n.Name == name })
 	if i < 0 {
-		return nil, fmt.Errorf("there is no nsqd %s", name)
+		return nil, fmt.Errorf("unknown nsqd %s", name)
 	}
 	return w.nsqds[i], nil
 }

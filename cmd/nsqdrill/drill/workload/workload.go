@@ -55,7 +55,7 @@ func (o Options) withDefaults() Options {
 const pingInterval = 15 * time.Second
 
 // ErrNotRunning is returned by what needs a Workload that runs.
-var ErrNotRunning = errors.New("the workload does not run")
+var ErrNotRunning = errors.New("the workload is not running")
 
 // recorder is what is used of a history.Recorder.
 type recorder interface {
@@ -149,7 +149,7 @@ func (w *Workload) Run(ctx context.Context) error {
 	w.mu.Lock()
 	if w.state != fresh {
 		w.mu.Unlock()
-		return errors.New("a workload runs once")
+		return errors.New("a workload can run only once")
 	}
 	if err := w.validate(); err != nil {
 		w.mu.Unlock()
@@ -176,10 +176,10 @@ func (w *Workload) Run(ctx context.Context) error {
 
 func (w *Workload) validate() error {
 	if len(w.nodes) == 0 {
-		return errors.New("a workload needs a member")
+		return errors.New("a workload requires at least one nsqlookupd")
 	}
 	if least := 2*w.tick() + stockTimeout; w.opts.Grace > 0 && w.opts.Grace < least {
-		return fmt.Errorf("a session grace of %v is less than the %v in which a stock nsqd comes back at a time scale of %v",
+		return fmt.Errorf("--session-grace=%v is shorter than the %v that an upstream nsqd needs to reconnect at --time-scale=%v",
 			w.opts.Grace, least, w.opts.TimeScale)
 	}
 	daemons := slices.Concat(w.nodes, w.nsqds)
