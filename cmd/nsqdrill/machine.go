@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// machine says on what the drill was made, dir being where the nodes have their data.
+// machine describes the host for the report. dir must be on the file system that holds the
+// nodes' data.
 func machine(dir string) map[string]string {
 	m := map[string]string{
 		"os":    runtime.GOOS + "/" + runtime.GOARCH,
@@ -28,8 +29,8 @@ func machine(dir string) map[string]string {
 	return m
 }
 
-// memory is how many bytes searches may take: a third of what is free, 0 if that is not
-// known, which leaves it to the checkers.
+// memory returns the memory limit in bytes for linearizability searches: a third of the
+// available memory. It returns 0 if that is unknown, so that the checkers use their default.
 func memory() int64 {
 	text, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
@@ -37,14 +38,14 @@ func memory() int64 {
 	}
 	_, free, _ := strings.Cut(string(text), "MemAvailable:")
 	var kib int64
-	fmt.Sscan(free, &kib) // 0 if it is not there
+	fmt.Sscan(free, &kib) // stays 0 if the field is missing
 	return kib << 10 / 3
 }
 
-// fsyncs is how often fsyncCost measures.
+// fsyncs is the number of samples that fsyncCost takes.
 const fsyncs = 20
 
-// fsyncCost is what a write of 4 KiB and its fsync take in dir, in the mean.
+// fsyncCost returns the mean time to write and fsync 4 KiB in dir.
 func fsyncCost(dir string) (time.Duration, error) {
 	f, err := os.Create(filepath.Join(dir, "fsync.tmp"))
 	if err != nil {

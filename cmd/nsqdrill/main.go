@@ -1,24 +1,24 @@
-// Command nsqdrill breaks an NSQ cluster on purpose, while clients use it, and says
-// what they could rely on.
+// Command nsqdrill injects faults into an NSQ cluster under load, and checks the responses
+// that clients received against a set of invariants.
 //
-//	nsqdrill run                     a minute, on a cluster of its own
+//	nsqdrill run                     one minute of drills on a temporary cluster
 //	nsqdrill run leader-kill --times=20
-//	nsqdrill run --profile=standard --against=both --out=report
-//	nsqdrill list                    the drills, and which cannot be made here
-//	nsqdrill explain leader-kill     what a drill does, and what it may cost
-//	nsqdrill check report            the claims about a recorded run once more
+//	nsqdrill run --profile=standard --against=both --stock-bin-dir=bin/stock --out=report
+//	nsqdrill list                    list the drills, and show which are unavailable
+//	nsqdrill explain leader-kill     describe a drill and its bounds
+//	nsqdrill check report            check a recorded run again
 //
-// Progress goes to stderr, the verdict to stdout. Exit codes:
+// Progress goes to stderr, and the verdict to stdout. The exit codes are:
 //
-//	0    all claims hold
-//	1    violated: something was lost or wrong, a node that was up answered nobody for
-//	     more than 1 s, or the cluster did not get well again
-//	2    safe, but slower than promised
-//	3    inconclusive: a drill that was not made, a fault without effect, too little seen,
-//	     a checker out of time, a run that ended badly
-//	4    nothing was drilled: wrong usage, or the cluster did not get ready
-//	130  interrupted by SIGINT or SIGTERM: what was broken is undone, and the report is of
-//	     what was seen until then; a second signal ends nsqdrill at once
+//	0    all invariants hold
+//	1    violated: data was lost or wrong, a running member failed all lookups for more
+//	     than 1 s, or the cluster did not recover
+//	2    safe, but a time bound was missed
+//	3    inconclusive: a drill was not completed, a fault had no effect, there was too
+//	     little evidence, a checker timed out, or the run itself failed
+//	4    no drill was run: invalid usage, or the cluster did not become ready
+//	130  interrupted by SIGINT or SIGTERM: faults are undone, and the report covers the
+//	     run so far; a second signal makes nsqdrill exit immediately
 package main
 
 import (

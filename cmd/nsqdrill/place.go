@@ -19,17 +19,18 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// How long nodes keep what has gone silent. They are shorter than the defaults, but for
-// the grace: a stock nsqd takes up to 31 s to be back.
+// Expiry settings for the members that nsqdrill starts. They are shorter than the defaults,
+// except for the session grace, because an upstream nsqd takes up to 31 s to reconnect.
 const (
 	usualGrace     = 45 * time.Second
 	usualInactive  = 60 * time.Second
 	usualTombstone = 45 * time.Second
-	// stockInactive is the default of nsqlookupds, which those have that others started.
+	// stockInactive is nsqlookupd's default --inactive-producer-timeout. It is assumed for
+	// members that nsqdrill does not configure.
 	stockInactive = 5 * time.Minute
 )
 
-// A place is the cluster that is broken.
+// A place holds the flags that select and configure the cluster under test.
 type place struct {
 	env         string // auto, processes, netns
 	binDir      string
@@ -37,23 +38,23 @@ type place struct {
 	olderBinDir string
 	noDisks     bool
 	nsqds       int
-	copies      bool // the nsqds have copies of their messages at each other, if we start them
+	copies      bool // start the nsqds with message replication
 
-	// A Docker compose project, instead of processes of our own.
+	// A Docker Compose project, instead of local processes.
 	compose        string
 	composeProject string
 
-	// A running cluster, instead of one of our own.
+	// A running cluster, instead of a temporary one.
 	lookupds []string
 	nsqdHTTP []string
 	begin    []string // kind=command
 	end      []string
-	consent  bool // to break what goes on afterwards
+	consent  bool // --yes-break-it
 	shows    credentials.Flags
 
 	grace, inactive, tombstone time.Duration
 
-	say func(string) // to the user, beside errors
+	say func(string) // prints a notice to the user
 }
 
 func (pl *place) flags(cmd *cobra.Command) {
@@ -77,20 +78,20 @@ func (pl *place) flags(cmd *cobra.Command) {
 	f.DurationVar(&pl.tombstone, "tombstone-lifetime", usualTombstone, "the members' --tombstone-lifetime")
 }
 
-// running says whether it is a cluster that is known by its addresses alone.
+// running reports whether the cluster was given by --lookupd-http-address.
 func (pl *place) running() bool { return len(pl.lookupds) > 0 }
 
-// goesOn says whether somebody else runs the cluster, before and after.
+// goesOn reports whether the cluster runs before and after nsqdrill, managed by someone else.
 func (pl *place) goesOn() bool { return pl.running() || pl.composeProject != "" }
 
-// own says whether the cluster consists of processes that are started for the drill.
+// own reports whether nsqdrill starts the cluster as local processes.
 func (pl *place) own() bool { return !pl.running() && pl.compose == "" && pl.composeProject == "" }
 
-// fewestCopying is how many nsqds with copies there are at least: when one is lost, the others have
-// copies at each other.
+// fewestCopying is the minimum number of nsqds in a replication drill. After one is lost, the
+// other two can still replicate to each other.
 const fewestCopying = 3
 
-// open starts the cluster, with its data and logs in dir, or connects to the one that runs.
+// open starts the cluster, with its data and logs in dir, or connects to the running one.
 func (pl *place) open(ctx context.Context, dir string, stock bool, seed uint64) (env.Env, error) {
 	if stock {
 		if err := pl.stockable(); err != nil {
@@ -145,7 +146,7 @@ func (pl *place) open(ctx context.Context, dir string, stock bool, seed uint64) 
 	return nil, fmt.Errorf("--env=%s: must be auto, processes or netns", pl.env)
 }
 
-// stockable says why there can be no cluster of stock's.
+// stockable returns an error if the flags do not allow starting an upstream NSQ cluster.
 func (pl *place) stockable() error {
 	switch {
 	case pl.running():
@@ -191,16 +192,16 @@ func commands(flag string, words []string) (map[env.Kind]string, error) {
 	return out, nil
 }
 
-// assume has the timeouts that were not given be those which nodes have that are not
-// started by us.
+// assume uses nsqlookupd's default for --inactive-producer-timeout if the flag was not given
+// and nsqdrill does not configure the members.
 func (pl *place) assume(cmd *cobra.Command) {
 	if (pl.goesOn() || pl.compose != "") && !cmd.Flags().Changed("inactive-producer-timeout") {
 		pl.inactive = stockInactive
 	}
 }
 
-// missing returns a function that says why a kind of fault cannot be made here. A
-// cluster is started for that and ended again.
+// missing returns a function that gives the reason why a fault kind is unavailable, or "". It
+// opens and closes the cluster to find out.
 func (pl *place) missing(ctx context.Context) (func(env.Kind) string, error) {
 	dir, err := os.MkdirTemp("", "nsqdrill-")
 	if err != nil {
@@ -218,7 +219,7 @@ func (pl *place) missing(ctx context.Context) (func(env.Kind) string, error) {
 	return func(k env.Kind) string { return missing[k] }, e.Close()
 }
 
-// versions asks all daemons of e for theirs.
+// versions returns the version of each daemon of e that responds, by name.
 func versions(ctx context.Context, e env.Env) map[string]string {
 	shown := e.Nodes()[0].Shown
 	client := clusterinfo.NewClient(clusterinfo.Options{RequestTimeout: 2 * time.Second, TLS: shown.TLS, LookupdToken: shown.LookupdToken})

@@ -20,10 +20,10 @@ import (
 	"nsqraft/internal/version"
 )
 
-// A program is one run of nsqdrill.
+// A program holds the state of one nsqdrill invocation.
 type program struct {
 	stdout, stderr io.Writer
-	code           int // of a run that came to a verdict
+	code           int // exit code of the verdict
 }
 
 func (p *program) say(text string) { fmt.Fprintln(p.stderr, "nsqdrill:", text) }
@@ -31,7 +31,7 @@ func (p *program) say(text string) { fmt.Fprintln(p.stderr, "nsqdrill:", text) }
 func (p *program) failed(ctx context.Context, err error) int {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		if !errors.Is(err, drill.ErrLeft) {
-			err = nil // it says only that nsqdrill was interrupted
+			err = nil // the error only reports the interrupt
 		}
 		p.interrupted(err)
 		return exitInterrupted
@@ -40,7 +40,8 @@ func (p *program) failed(ctx context.Context, err error) int {
 	return exitSetUp
 }
 
-// interrupted says that it was noticed. err is what is left.
+// interrupted tells the user that the run was interrupted. err is the cleanup failure, or nil
+// if all faults were undone.
 func (p *program) interrupted(err error) {
 	if err != nil {
 		fmt.Fprintln(p.stderr, "nsqdrill: interrupted:", err)
@@ -98,7 +99,7 @@ connects to the one that the flags name. It injects no faults.`,
 	return cmd
 }
 
-// doctor says which drills can be made, which cannot and why, and the same of faults.
+// doctor prints the drills and fault kinds, with the reason for each unavailable one.
 func (p *program) doctor(missing func(env.Kind) string) {
 	table := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	for _, d := range drill.Catalogue {
@@ -108,7 +109,7 @@ func (p *program) doctor(missing func(env.Kind) string) {
 		}
 		fmt.Fprintf(table, "%s\t%s\n", d.Name, why)
 	}
-	table.Flush() // an error is one of stdout
+	table.Flush() // fails only if stdout does
 	var can, reasons []string
 	cannot := make(map[string][]string)
 	for _, k := range env.Kinds() {
@@ -189,7 +190,7 @@ invariants, and write the report again. No cluster is needed.`,
 	return cmd
 }
 
-// conclude writes the report and says the verdict.
+// conclude writes the report to dir, prints the verdict and sets the exit code.
 func (p *program) conclude(r *report.Report, dir string) error {
 	if err := r.Write(dir); err != nil {
 		return err

@@ -23,7 +23,7 @@ import (
 	"nsqraft/internal/version"
 )
 
-// A task is what nsqdrill run was told to do.
+// A task holds the arguments and flags of nsqdrill run.
 type task struct {
 	place   place
 	against string // ours, stock, both
@@ -84,7 +84,7 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *task) error 
 		return fmt.Errorf("--against=%s: must be ours, stock or both", t.against)
 	}
 	if t.against == "both" {
-		if err := t.place.stockable(); err != nil { // before minutes are spent on ours
+		if err := t.place.stockable(); err != nil { // fail before the nsqraft run takes minutes
 			return err
 		}
 	}
@@ -102,8 +102,8 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *task) error 
 	return p.conclude(r, t.out)
 }
 
-// baseline makes the same drills against stock, with its own report in a folder of the
-// other's.
+// baseline runs the same drills against upstream NSQ, and writes that report to the stock
+// subdirectory.
 func (p *program) baseline(ctx context.Context, cmd *cobra.Command, t *task, like []history.Fault) (*report.Report, error) {
 	fmt.Fprintln(p.stderr, "running the same drills against upstream NSQ")
 	dir := filepath.Join(t.out, "stock")
@@ -117,7 +117,8 @@ func (p *program) baseline(ctx context.Context, cmd *cobra.Command, t *task, lik
 	return r, nil
 }
 
-// one drills one cluster, with the report in dir. It hits whom the faults in like hit.
+// one runs the drills against one cluster, with its files in dir, and returns the report
+// without writing it. The faults reuse the targets in like, which may be nil.
 func (p *program) one(ctx context.Context, cmd *cobra.Command, t *task, dir string, stock bool, like []history.Fault) (*report.Report, error) {
 	_, err := os.Stat(dir)
 	fresh := errors.Is(err, fs.ErrNotExist)
@@ -127,7 +128,7 @@ func (p *program) one(ctx context.Context, cmd *cobra.Command, t *task, dir stri
 	t.place.copies = !stock && t.opts.NeedCopies()
 	e, err := t.place.open(ctx, filepath.Join(dir, "nodes"), stock, t.opts.Seed)
 	if err != nil {
-		if fresh && t.place.running() { // there are no logs of ours in it
+		if fresh && t.place.running() { // the directory contains no daemon logs
 			err = errors.Join(err, os.RemoveAll(dir))
 		}
 		return nil, err
@@ -151,7 +152,7 @@ func (p *program) one(ctx context.Context, cmd *cobra.Command, t *task, dir stri
 	limits := history.Limits{Dir: dir}
 	if run.Header.Interrupted {
 		if !errors.Is(err, drill.ErrLeft) {
-			err = nil // it says only that the run ended
+			err = nil // the error only reports the interrupt
 		}
 		p.interrupted(err)
 		limits.Time, limits.Total = hurried, hurriedTotal
@@ -161,13 +162,13 @@ func (p *program) one(ctx context.Context, cmd *cobra.Command, t *task, dir stri
 }
 
 const (
-	// What whoever has interrupted a run waits for its checks at most.
+	// Time limits for checking the history after an interrupt.
 	hurried      = 5 * time.Second
 	hurriedTotal = 20 * time.Second
 )
 
-// judged is the report of a run that has left its files in dir. err is what went wrong
-// besides what the run knows.
+// judged checks run, whose files are in dir, and returns its report. err is a failure of the
+// run that its header may not record.
 func judged(run *history.Run, dir string, limits history.Limits, err error) *report.Report {
 	limits.Memory = memory()
 	r := &report.Report{Run: run, Dir: dir, Claims: history.Check(run, limits), Broken: run.Header.Ended}
@@ -195,7 +196,7 @@ func (p *program) header(cmd *cobra.Command, t *task, dir string, versions map[s
 	}
 }
 
-// check refuses numbers that mean nothing.
+// check validates the drill names and flag values.
 func (t *task) check() error {
 	for _, name := range t.opts.Drills {
 		if drill.Named(name) == nil {
@@ -220,10 +221,10 @@ func (t *task) check() error {
 	return nil
 }
 
-// maxTimeScale leaves a tick that is longer than the 1 s deadline of a stock nsqd's calls.
+// maxTimeScale keeps the scaled PING interval longer than an upstream nsqd's 1 s timeout.
 const maxTimeScale = 10
 
-// again is the command that makes the same plan.
+// again returns a command line that repeats the same plan.
 func (t *task) again(cmd *cobra.Command) string {
 	words := append([]string{"nsqdrill", "run"}, t.opts.Drills...)
 	cmd.Flags().Visit(func(f *pflag.Flag) {
@@ -232,7 +233,7 @@ func (t *task) again(cmd *cobra.Command) string {
 			values = list.GetSlice()
 		}
 		for _, v := range values {
-			// The token is nothing for a report.
+			// The token is a secret and must not appear in the report.
 			if f.Name != "seed" && f.Name != "out" && f.Name != "lookupd-token" {
 				words = append(words, phrase.Word("--"+f.Name+"="+v))
 			}

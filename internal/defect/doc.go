@@ -1,18 +1,18 @@
-// Package defect is where bugs are put into the daemons on purpose, to prove that
-// nsqdrill sees them: a checker that cannot fail proves nothing.
+// Package defect seeds deliberate bugs into the daemons, to prove that nsqdrill's checkers
+// detect them.
 //
-// All is the list of them. Each has a hook in the code that it spoils, a line such as
+// All lists the defects. Each has a hook in the code that it breaks, such as
 //
 //	if defect.Seeded && defect.On(defect.DropMessages) {
 //
-// Without the build tag seeded_defects, Seeded is the constant false, and nothing of this is
-// compiled. A build with the tag has no defect either, until the environment variable
-// SEEDED_DEFECT names one; then it says so on stderr.
+// Without the build tag seeded_defects, Seeded is the constant false and the hooks are
+// compiled away. A build with the tag behaves normally unless the environment variable
+// SEEDED_DEFECT names a defect. It then prints the defect's description on stderr.
 //
-// The tests of cmd/nsqdrill/drill/selftest make such builds and drill them. They also check
-// that an ordinary build has no trace of any defect.
+// The tests in cmd/nsqdrill/drill/selftest run drills against such builds. They also check
+// that a normal build contains no defect code.
 //
-//	list.go      the defects, a sentence each
-//	normal.go    ordinary builds: there are none
+//	list.go      the defects and their descriptions
+//	normal.go    normal builds, without defects
 //	seeded.go    builds with the tag seeded_defects
 package defect

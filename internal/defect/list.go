@@ -1,6 +1,7 @@
 package defect
 
-// A Defect is the name of one. The names are constants, for hooks to be compiled away.
+// A Defect is the name of a seeded defect. The names are constants so that hooks can be
+// compiled away.
 type Defect string
 
 const (
@@ -12,7 +13,7 @@ const (
 	NoSync            Defect = "no-sync"
 	SameInstance      Defect = "same-instance"
 
-	// nsqlookupd: what it answers.
+	// nsqlookupd: responses.
 	AckFirst       Defect = "ack-first"
 	ReadUnverified Defect = "read-unverified"
 	ReadOwnCopy    Defect = "read-own-copy"
@@ -33,7 +34,7 @@ const (
 	NewCopiesOnly   Defect = "new-copies-only"
 )
 
-// All has a sentence on each.
+// All lists every defect with a one-sentence description.
 var All = []struct {
 	Name    Defect
 	Explain string

@@ -2,11 +2,11 @@
 
 package defect
 
-// Seeded says whether this build has defects to be chosen from.
+// Seeded reports whether this build contains the seeded defects.
 const Seeded = false
 
-// On is never called: the constant is asked first.
+// On returns false. Hooks check Seeded first, so it is never called.
 func On(Defect) bool { return false }
 
-// OneIn is never called: the constant is asked first.
+// OneIn returns false. Hooks check Seeded first, so it is never called.
 func OneIn(uint64, Defect) bool { return false }

@@ -9,16 +9,16 @@ import (
 	"sync/atomic"
 )
 
-// Seeded says whether this build has defects to be chosen from.
+// Seeded reports whether this build contains the seeded defects.
 const Seeded = true
 
-// variable names the environment variable that chooses one.
+// variable is the environment variable that selects a defect.
 const variable = "SEEDED_DEFECT"
 
 var chosen = choose()
 
-// choose ends the process if it is to have a defect that there is not: it would pass
-// for one that nobody has seen.
+// choose returns the defect selected by the environment, or "". It exits on an unknown name,
+// because the run would otherwise look like a defect that the checkers missed.
 func choose() Defect {
 	name := Defect(os.Getenv(variable))
 	if name == "" {
@@ -35,16 +35,16 @@ func choose() Defect {
 	return ""
 }
 
-// On says whether this process has d.
+// On reports whether defect d is enabled in this process.
 func On(d Defect) bool { return chosen == d }
 
-// calls is how often OneIn was asked, from a number by chance on: processes that are
-// asked the same do not answer alike.
+// calls counts the calls of OneIn. It starts at a random value, so that processes that receive
+// the same requests misbehave on different ones.
 var calls = func() *atomic.Uint64 {
 	c := new(atomic.Uint64)
 	c.Store(rand.Uint64N(1000))
 	return c
 }()
 
-// OneIn is On for one in n calls.
+// OneIn returns true for one in n calls if defect d is enabled.
 func OneIn(n uint64, d Defect) bool { return On(d) && calls.Add(1)%n == 0 }

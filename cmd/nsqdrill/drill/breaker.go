@@ -14,19 +14,20 @@ import (
 )
 
 const (
-	// healWithin is how long a cluster may take to be well after the last fault of a
-	// drill has ended, and to have a leader that can be hit. Checkers have sharper
-	// bounds; this one only ends the waiting.
+	// healWithin is the timeout for the cluster to become healthy after a drill's last fault
+	// ends, and for a leader to appear. It only ends the wait; the checkers apply tighter
+	// bounds.
 	healWithin = 60 * time.Second
-	// electWithin is how long a new leader is looked for after one was hit.
+	// electWithin is how long to wait for a new leader after a fault targets the old one.
 	electWithin = 5 * time.Second
 )
 
-// errNoLeader is returned when a script wants to hit the leader and there is none.
+// errNoLeader is returned when a script targets the leader and the cluster has none.
 var errNoLeader = errors.New("the drill requires a leader, and the cluster has none")
 
-// A breaker does what a drill's script wants, and records it. When something fails, or
-// the run ends, it notes why and does nothing more: scripts need not look.
+// A breaker injects and records the faults of a drill script. After the first error, or once
+// the run is canceled, it stores the error and its methods do nothing, so scripts need not
+// check for errors.
 type breaker struct {
 	ctx    context.Context
 	env    env.Env
@@ -35,26 +36,26 @@ type breaker struct {
 	rng    *rand.Rand
 	screen *screen
 	load   load
-	crowd  int // topics of a large registry
+	crowd  int // number of topics in the slow catch-up drills
 
-	err   error // why the drill was not made to its end
+	err   error // first error of the current drill
 	drill string
-	like  *victims // of another run; nil: none
-	id    int      // of the last fault of the run
+	like  *victims // targets of an earlier run to reuse; may be nil
+	id    int      // ID of the most recent fault
 	open  []*broken
-	done  []*broken // ended, not yet healed
+	done  []*broken // ended, but the cluster has not recovered yet
 
-	failed []string // drills, as history.Header has them
+	failed []string // failed drills, in the format of history.Header.Failed
 }
 
-// A broken is a fault that was begun.
+// A broken is an injected fault and its history record.
 type broken struct {
 	fault  env.Fault
 	record history.Fault
-	pids   map[string]int // of targets when it was begun; 0: unknown
+	pids   map[string]int // PID of each target at injection; 0 if unknown
 }
 
-// stopped reports whether nothing more is to be done.
+// stopped reports whether the drill has failed or the run was canceled.
 func (b *breaker) stopped() bool {
 	if b.err == nil {
 		b.err = b.ctx.Err()
@@ -62,17 +63,18 @@ func (b *breaker) stopped() bool {
 	return b.err != nil
 }
 
-// do does something else than to break or to mend.
+// do runs a script step that is not a fault, and stores its error. It does nothing if the
+// breaker has stopped.
 func (b *breaker) do(f func(context.Context) error) {
 	if !b.stopped() {
 		b.err = f(b.ctx)
 	}
 }
 
-// nodes returns the names of all nodes.
+// nodes returns the names of all members.
 func (b *breaker) nodes() []string { return names(b.env.Nodes()) }
 
-// nsqd returns the name of one nsqd, by chance. A drill of nsqds is made where there is one.
+// nsqd returns the name of a random nsqd. The cluster must have at least one.
 func (b *breaker) nsqd() string {
 	all := names(b.env.NSQDs())
 	return all[b.rng.IntN(len(all))]
@@ -86,8 +88,8 @@ func names(nodes []env.Node) []string {
 	return out
 }
 
-// leader returns the name of the leader, waiting for one if need be. Of stock, which has
-// none, it is any node.
+// leader returns the leader's name, waiting up to healWithin for an election. Upstream NSQ has
+// no leader, so there it returns a random nsqlookupd.
 func (b *breaker) leader() string {
 	if b.health.stock {
 		all := b.nodes()
@@ -100,8 +102,8 @@ func (b *breaker) leader() string {
 	return name
 }
 
-// sides returns the leader and the other nodes, those in an order by chance. Of those there
-// are two at least: one that is called "" is not there, and cannot be hit.
+// sides returns the leader, and the other members in random order. others is padded to at
+// least two entries with "", which no fault accepts as a target.
 func (b *breaker) sides() (leader string, others []string) {
 	leader = b.leader()
 	others = slices.DeleteFunc(b.nodes(), func(name string) bool { return name == leader })
@@ -109,13 +111,14 @@ func (b *breaker) sides() (leader string, others []string) {
 	return leader, append(others, make([]string, max(0, 2-len(others)))...)
 }
 
-// follower returns the name of a node that does not lead, by chance.
+// follower returns the name of a random follower.
 func (b *breaker) follower() string {
 	_, others := b.sides()
 	return others[0]
 }
 
-// begin breaks something. A leader that is hit is noted, and who comes after it.
+// begin injects f into targets and records it. If the leader is a target, the record names it
+// as OldLeader.
 func (b *breaker) begin(f env.Fault, targets ...string) *broken {
 	if b.stopped() {
 		return new(broken)
@@ -147,8 +150,8 @@ func (b *breaker) begin(f env.Fault, targets ...string) *broken {
 	return x
 }
 
-// held returns what the nsqds among f's targets have in memory, if f takes that. One that
-// does not say is not held to it.
+// held returns the in-memory message counts of the nsqds among f's targets, if f destroys
+// their memory. If an nsqd does not respond, its counts are omitted and why gives the reason.
 func (b *breaker) held(f env.Fault) (all []history.Held, why string) {
 	if f.Kind != env.Kill && f.Kind != env.Wipe && f.Kind != env.PowerCut {
 		return nil, ""
@@ -166,7 +169,7 @@ func (b *breaker) held(f env.Fault) (all []history.Held, why string) {
 	return all, why
 }
 
-// pids returns those of targets, by name.
+// pids returns the PID of each target, by name.
 func (b *breaker) pids(targets []string) map[string]int {
 	all := make(map[string]int)
 	for _, n := range slices.Concat(b.env.Nodes(), b.env.NSQDs()) {
@@ -177,12 +180,12 @@ func (b *breaker) pids(targets []string) map[string]int {
 	return all
 }
 
-// mayEnd are the kinds over which a node may end, rather than go on with what it cannot
-// keep.
+// mayEnd lists the fault kinds under which a member may exit instead of continuing without
+// durable storage.
 var mayEnd = []env.Kind{env.DiskFull, env.DiskHang, env.SlowFsync}
 
-// ended names the targets of x that have ended over it by themselves, once it has ended
-// and they may run again.
+// ended returns the comma-separated targets of x that exited on their own because of the
+// fault. Call it after the fault has ended; it detects restarts by their new PID.
 func (b *breaker) ended(x *broken) string {
 	var all []string
 	now := b.pids(x.fault.Targets)
@@ -211,7 +214,8 @@ func detail(f env.Fault) string {
 	return strings.Join(parts, " ")
 }
 
-// succeeded looks for the leader after one that was hit, for at most limit, and notes it.
+// succeeded waits up to limit for a new leader and records it in x. It does nothing unless x
+// targeted the leader.
 func (b *breaker) succeeded(x *broken, limit time.Duration) {
 	if x.record.OldLeader == "" || b.stopped() {
 		return
@@ -237,7 +241,7 @@ func (b *breaker) loadBegins(kind, target, detail string) *broken {
 	return x
 }
 
-// hold lets d pass.
+// hold sleeps for d, or until the run is canceled.
 func (b *breaker) hold(d time.Duration) {
 	if b.stopped() {
 		return
@@ -248,8 +252,8 @@ func (b *breaker) hold(d time.Duration) {
 	}
 }
 
-// steady lets time pass until one node has led for d without a break, but no more than a
-// minute.
+// steady waits until one member has been the leader for d without interruption. It gives up
+// after a minute.
 func (b *breaker) steady(d time.Duration) {
 	begun, since, term := time.Now(), time.Now(), uint64(0)
 	for time.Since(since) < d && time.Since(begun) < time.Minute && !b.stopped() {
@@ -278,7 +282,7 @@ func (b *breaker) end(x *broken) {
 	b.screen.ends(x.record)
 }
 
-// endAll ends faults one right after the other, and waits until all is well.
+// endAll ends the faults in order without pausing, and waits until the cluster is healthy.
 func (b *breaker) endAll(all ...*broken) {
 	for _, x := range all {
 		b.end(x)
@@ -286,7 +290,7 @@ func (b *breaker) endAll(all ...*broken) {
 	b.healed()
 }
 
-// healed waits until all is well, and notes that of the faults that have ended.
+// healed waits until the cluster is healthy, and records that time in the ended faults.
 func (b *breaker) healed() { b.healedWithin(healWithin) }
 
 func (b *breaker) healedWithin(limit time.Duration) {
@@ -312,15 +316,16 @@ func (b *breaker) healedWithin(limit time.Duration) {
 	}
 }
 
-// settle waits until stock's nodes list again what they have forgotten, so that what
-// a drill costs is not taken for the cost of the next. A cluster of ours does not forget.
+// settle waits until the upstream nsqlookupds list all nsqds again, so that the effect of one
+// drill is not attributed to the next. It does nothing for nsqraft, which keeps its
+// registrations.
 func (b *breaker) settle() {
 	if b.health.stock && !b.stopped() && !await(b.ctx, healWithin, b.load.Complete) {
 		b.screen.say("  some nsqds are still missing from lookups %s after %s ended", healWithin, b.drill)
 	}
 }
 
-// one makes one fault that lasts for d, and waits until it is healed.
+// one injects f into targets for d, and then waits until the cluster is healthy.
 func (b *breaker) one(f env.Fault, d time.Duration, targets ...string) {
 	x := b.begin(f, targets...)
 	begun := time.Now()
@@ -329,7 +334,7 @@ func (b *breaker) one(f env.Fault, d time.Duration, targets ...string) {
 	b.endAll(x)
 }
 
-// undo ends what a script that failed has left broken.
+// undo ends the faults that a failed script left active.
 func (b *breaker) undo(ctx context.Context) error {
 	now := b.rec.Now()
 	err := b.env.Heal(ctx)

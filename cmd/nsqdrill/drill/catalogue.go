@@ -9,27 +9,27 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/env"
 )
 
-// A Drill is a script of faults with a name.
+// A Drill is a named fault scenario.
 type Drill struct {
 	Name    string
-	Explain string     // a sentence: what is done, and what is expected
-	Needs   []env.Kind // that the environment must be able to make
-	Stock   bool       // it can be made against stock, which has no leader
-	NSQD    bool       // it hits an nsqd, of which there must be one
-	Copies  bool       // its nsqds have copies of their messages at each other
-	Clients int        // that come at once
+	Explain string     // one sentence: the fault and the expected result
+	Needs   []env.Kind // fault kinds that the environment must support
+	Stock   bool       // can run against upstream NSQ, which has no leader
+	NSQD    bool       // requires at least one real nsqd
+	Copies  bool       // requires message replication
+	Clients int        // number of concurrent extra clients
 	script  func(b *breaker)
 }
 
-// how long faults last. A stock nsqd looks after its connections every 15 s, but what
-// can go wrong in a failover has gone wrong in the first seconds.
+// Fault durations. An upstream nsqd checks its connections only every 15 s, but failover
+// problems appear in the first seconds.
 const (
-	down  = 2 * time.Second // of all nodes: longer than a write takes to be given up
+	down  = 2 * time.Second // outage of all members; longer than a write's timeout
 	brief = 3 * time.Second
 	long  = 8 * time.Second
 )
 
-// Catalogue is every drill, in the order in which the profiles standard and copies make them.
+// Catalogue lists all drills, in the order in which the standard and copies profiles run them.
 var Catalogue = []*Drill{
 	{Name: "leader-kill", Needs: kinds(env.Kill), Stock: true,
 		Explain: "kill -9 the leader; a new leader is elected immediately, and no lookup on the other members fails",
@@ -225,22 +225,24 @@ var Catalogue = []*Drill{
 		script:  reconnect},
 }
 
-// ingredients are the faults of a soup.
+// ingredients are the fault kinds from which the soup drill chooses.
 var ingredients = kinds(env.Kill, env.Stop, env.Pause, env.Isolate, env.Deaf, env.Mute)
 
 func kinds(all ...env.Kind) []env.Kind { return all }
 
-// stormClients are the nsqds of a storm.
+// stormClients is the number of simulated nsqds in reconnect-storm.
 const stormClients = 5000
 
 const (
-	// A client takes a file for its connection, and two in the proxy before a node.
+	// A client uses one file descriptor for its connection and two in the member's proxy.
 	filesOfClient = 3
-	// filesBesides is what the rest of the load, proxies and logs take.
+	// filesBesides is the number of file descriptors reserved for the rest of the workload,
+	// the proxies and the logs.
 	filesBesides = 2000
 )
 
-// Missing says why d cannot be made here, "" if it can; kind says so of a kind of fault.
+// Missing returns the reason why d cannot run, or "" if it can. kind returns the reason why a
+// fault kind is unavailable, like env.Env.Missing.
 func (d *Drill) Missing(kind func(env.Kind) string) string { return d.missing(kind, maxFiles()) }
 
 func (d *Drill) missing(kind func(env.Kind) string, files uint64) string {
@@ -255,7 +257,7 @@ func (d *Drill) missing(kind func(env.Kind) string, files uint64) string {
 	return ""
 }
 
-// Named returns the drill of that name, nil if there is none.
+// Named returns the drill with the given name, or nil if there is none.
 func Named(name string) *Drill {
 	for _, d := range Catalogue {
 		if d.Name == name {
@@ -265,7 +267,7 @@ func Named(name string) *Drill {
 	return nil
 }
 
-// onLeader makes f with the leader as its target, for d.
+// onLeader returns a script that injects f into the leader for d.
 func onLeader(f env.Fault, d time.Duration) func(*breaker) {
 	return func(b *breaker) { b.one(f, d, b.leader()) }
 }
@@ -290,7 +292,7 @@ func bridge(b *breaker) {
 	b.endAll(there, back)
 }
 
-// eachOf begins a fault of each of names, one after the other.
+// eachOf injects a fault of kind k into each named node in turn, pausing after each.
 func (b *breaker) eachOf(names []string, k env.Kind, pause time.Duration) (all []*broken) {
 	for _, name := range names {
 		all = append(all, b.begin(env.Fault{Kind: k}, name))
@@ -325,7 +327,8 @@ func coldStart(b *breaker) {
 	b.endByChance(b.eachOf(b.nodes(), env.Kill, 0), brief)
 }
 
-// endByChance ends faults one after the other, in an order by chance.
+// endByChance ends the faults in random order, pausing after each, and waits until the cluster
+// is healthy.
 func (b *breaker) endByChance(all []*broken, pause time.Duration) {
 	b.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	for _, x := range all {
@@ -335,7 +338,8 @@ func (b *breaker) endByChance(all []*broken, pause time.Duration) {
 	b.healed()
 }
 
-// rolling does something to one node after the other, each when all is well again.
+// rolling returns a script that injects and ends a fault of kind k on one member at a time,
+// waiting for the cluster to recover in between.
 func rolling(k env.Kind) func(*breaker) {
 	return func(b *breaker) {
 		for _, name := range b.nodes() {
@@ -352,9 +356,9 @@ func lostMajority(b *breaker) {
 	b.one(env.Fault{Kind: env.Recover}, brief, leader, others[0])
 }
 
-// wipedMajority leaves two nodes of three that do not know what was acknowledged last:
-// one was cut off, one is empty. The third, which leads, comes back when the two have
-// had their time to elect one of themselves, which they must not.
+// wipedMajority leaves two of three members without the latest acknowledged writes: one was
+// partitioned, and the other was wiped. They must not elect a leader. The old leader restarts
+// only after they have had enough time to do so.
 func wipedMajority(b *breaker) {
 	leader, others := b.sides()
 	behind := b.begin(env.Fault{Kind: env.Isolate}, others[0])
@@ -368,13 +372,15 @@ func wipedMajority(b *breaker) {
 }
 
 const (
-	// stormWithin only ends the waiting for all to be registered, where they cannot be.
+	// stormWithin is the timeout for all nsqds of a storm to register. It only ends the wait
+	// and is not a bound.
 	stormWithin = time.Minute
-	// stormTopics are those of each nsqd of a storm.
+	// stormTopics is the number of topics that each nsqd of a storm registers.
 	stormTopics = 4
 )
 
-// reconnect makes a storm of nsqds, which stay for a moment and leave at once.
+// reconnect connects stormClients simulated nsqds, keeps them briefly, and disconnects them
+// all at once.
 func reconnect(b *breaker) {
 	b.do(func(ctx context.Context) error {
 		x := b.loadBegins("storm", strings.Join(b.nodes(), ","), fmt.Sprintf("%d nsqds with %d topics each", stormClients, stormTopics))
@@ -393,9 +399,9 @@ func reconnect(b *breaker) {
 	b.healed()
 }
 
-// soup makes two faults at once, of two nodes, and ends them one after the other.
+// soup injects overlapping random faults into two members, and ends them one at a time.
 func soup(b *breaker) {
-	nodes := append(b.nodes(), "") // whom nothing can hit
+	nodes := append(b.nodes(), "") // padding; "" is never a valid target
 	b.rng.Shuffle(len(nodes)-1, func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	var both []*broken
 	for _, node := range nodes[:2] {
@@ -408,7 +414,7 @@ func soup(b *breaker) {
 	b.endAll(both[1])
 }
 
-// someTime holds for down to brief, as chance has it.
+// someTime sleeps for a random duration between down and brief.
 func (b *breaker) someTime() {
 	b.hold(down + time.Duration(b.rng.Int64N(int64(brief-down))))
 }

@@ -8,14 +8,15 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/env"
 )
 
-// TakeoverAfter is for how long an nsqd of a drill of copies may be gone before its keeper delivers
-// what it had.
+// TakeoverAfter is the failover delay (--takeover-after) of the nsqds in the message
+// replication drills.
 const TakeoverAfter = 500 * time.Millisecond
 
-// mindInterval is how often a keeper looks whether that is over.
+// mindInterval is how often a replica checks whether the failover delay has passed.
 const mindInterval = time.Second
 
-// onOwner has messages wait at the nsqds, and hits one.
+// onOwner returns a script that slows the consumers to build a backlog, and then calls hit
+// with a random nsqd as the primary.
 func onOwner(hit func(b *breaker, owner string)) func(*breaker) {
 	return func(b *breaker) {
 		defer b.load.Slow()()
@@ -24,14 +25,15 @@ func onOwner(hit func(b *breaker, owner string)) func(*breaker) {
 	}
 }
 
-// hostLost starts the nsqd anew before its keeper has taken over, or after that.
+// hostLost wipes the primary and restarts it at a random time before or after the failover.
 func hostLost(b *breaker, owner string) {
 	x := b.begin(env.Fault{Kind: env.Wipe}, owner)
 	b.hold(time.Duration(b.rng.Int64N(int64(brief))))
 	b.endAll(x)
 }
 
-// keeperLost loses an nsqd whose copies were all made when their keeper had been lost.
+// keeperLost wipes the primary's replica, waits until a new replica is in sync, and then wipes
+// the primary.
 func keeperLost(b *breaker, owner string) {
 	keeper := b.keeper(owner)
 	first := b.begin(env.Fault{Kind: env.Wipe}, keeper)
@@ -74,12 +76,13 @@ func rollingNSQDs(b *breaker) {
 	}
 }
 
-// takenOver waits until others deliver what nsqd had, which is gone, and have copies of it.
+// takenOver waits until the failover of the lost nsqd is complete and its messages are
+// replicated again.
 func (b *breaker) takenOver(nsqd string) {
 	b.await("the message failover of "+nsqd, func(ctx context.Context) bool { return b.health.copied(ctx, nsqd) })
 }
 
-// keeper returns the name of the nsqd that has the copies of another, waiting for one if need be.
+// keeper returns the name of owner's replica, waiting up to healWithin for it to have one.
 func (b *breaker) keeper(owner string) (name string) {
 	b.await(owner+" to have a replica", func(ctx context.Context) bool {
 		name = b.health.keeperOf(ctx, owner)

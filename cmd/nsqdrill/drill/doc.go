@@ -1,30 +1,30 @@
-// Package drill breaks a cluster on purpose, while clients use it, and records what
-// they saw.
+// Package drill injects faults into a cluster under load, and records the clients' calls.
 //
-// A Drill is a script of faults, such as "kill the leader, wait, start it again". Run puts
-// load on a cluster and makes one drill after the other. After each it waits until all is
-// well again. It returns the history of it all. Package history says what in it is wrong,
-// and package report shows it.
+// A Drill is a fault scenario, such as "kill the leader, wait, restart it". Run starts a
+// workload and runs the drills in order, waiting for the cluster to recover after each.
+// It returns the history, which package history checks and package report presents.
 //
-//	drill.go      Options, Run: load, drills, quiet, last reads
-//	catalogue.go  the drills, with a sentence each
-//	profile.go    which drills, how often: smoke, standard, long; random by seed
-//	breaker.go    what a drill's script does: begin, hold, end, wait until healed
-//	copies.go     drills of nsqds that have copies of their messages at each other
-//	probes.go     drills that measure discovery and delivery beside upstream NSQ
-//	stock.go      faults that cannot affect upstream NSQ
-//	ended.go      which processes ended that nobody ended
-//	likewise.go   the same victims in another cluster
-//	preflight.go  whether somebody's cluster may be drilled
-//	health.go     who leads, and whether all is well
-//	files_*.go    how many files may be open, which storms need many of
-//	screen.go     live progress
+//	drill.go       Options, Run: workload, drills, quiet period, final reads
+//	catalogue.go   the drills and their descriptions
+//	profile.go     selecting and repeating drills: profiles, seeded random order
+//	breaker.go     the operations of a script: begin, hold, end, wait for recovery
+//	operations.go  drills of operator procedures, slow catch-up and clocks
+//	copies.go      message replication drills
+//	probes.go      drills that measure discovery and delivery beside upstream NSQ
+//	stock.go       faults that cannot affect upstream NSQ
+//	ended.go       recording unexpected process exits
+//	likewise.go    reusing the fault targets of another run
+//	preflight.go   safety checks for a cluster that is in use
+//	health.go      finding the leader and checking cluster health
+//	files_*.go     the open file limit, which reconnect-storm depends on
+//	screen.go      progress output
 //
-//	env/       what is broken and how: processes, namespaces, containers, hooks
+//	env/       fault injection into processes, namespaces, containers and running clusters
 //	workload/  the clients
-//	history/   what was recorded, and its checkers
+//	history/   the recorded history and its checkers
 //	report/    verdict, HTML, JSON, JUnit
-//	selftest/  proof that the checkers find what is wrong
+//	selftest/  tests that the checkers detect seeded defects
 //
-// Goroutines: Run starts one for the workload and one for the screen and waits for both.
+// Goroutines: Run starts one for the workload and one for progress output, and waits for
+// both.
 package drill

@@ -19,58 +19,59 @@ import (
 )
 
 const (
-	// readyWithin is how long a cluster may take to be well before the first drill.
+	// readyWithin is the timeout for the cluster to become healthy before the first drill.
 	readyWithin = 60 * time.Second
-	// warmUp is how long there is load before something is broken, so that there is
-	// something to compare with.
+	// warmUp is how long the workload runs before the first fault, to provide a baseline.
 	warmUp = 2 * time.Second
-	// between is how long all is left well between two drills.
+	// between is the fault-free pause between two drills.
 	between = time.Second
-	// watchFor is how long a cluster is watched in which nothing is broken.
+	// watchFor is the duration of an observe-only run (Options.Watch).
 	watchFor = 20 * time.Second
-	// quiet is how long all is left well before the load ends: what was promised for
-	// after a fault must have come true by then.
+	// quiet is the fault-free period before the workload ends. All recovery guarantees must be
+	// met within it.
 	quiet = 6 * time.Second
-	// lastReadsWithin bounds the reads at the end, and the rest of the messages.
+	// lastReadsWithin is the timeout for the final lookups and for delivering the remaining
+	// messages.
 	lastReadsWithin = 30 * time.Second
-	// cleanWithin bounds what is undone after an interrupt.
+	// cleanWithin is the timeout for undoing faults after an interrupt.
 	cleanWithin = 30 * time.Second
-	// removeWithin bounds the removal of topics, of which an hour makes some thousands.
+	// removeWithin is the timeout for deleting the workload's topics. A one-hour run creates
+	// several thousand.
 	removeWithin = 2 * time.Minute
 )
 
-// Options are those of one run.
+// Options configure a run.
 type Options struct {
-	Drills   []string      // names; nil: those of Profile
-	Profile  string        // one of Profiles; default smoke
-	Times    int           // each drill; default 1
-	Duration time.Duration // of the profile long, which picks drills by chance; default 1 h
-	Seed     uint64        // of every choice
+	Drills   []string      // drill names; if empty, Profile selects the drills
+	Profile  string        // one of Profiles; required if Drills is empty
+	Times    int           // repetitions of each drill; default 1
+	Duration time.Duration // length of the long profile, which picks random drills
+	Seed     uint64        // seed for all random choices
 	Load     workload.Options
-	Crowd    int             // topics of the registry that a slow node has to get; 0: 30,000
-	Dir      string          // where the history goes; it must be there
-	Stock    bool            // the cluster is stock's
-	Copies   bool            // its nsqds run with --copies=2, --copies-required=2 and TakeoverAfter; there are three at least
-	Like     []history.Fault // of a run against another cluster: the same drills hit the same here
-	GoesOn   bool            // somebody uses the cluster: it must be fit for a drill, and the topics of the load are deleted
-	Watch    bool            // only look things up: nothing is broken, and nothing registered or published
-	Screen   io.Writer       // live progress; nil: none
-	Terminal bool            // Screen is a terminal: lines are written over
-	Header   history.Header  // what the caller knows: command, versions, machine
+	Crowd    int             // topics to fetch in the slow catch-up drills; default 30,000
+	Dir      string          // existing directory for the history
+	Stock    bool            // the cluster runs upstream NSQ
+	Copies   bool            // at least three nsqds run with --copies=2, --copies-required=2 and TakeoverAfter
+	Like     []history.Fault // faults of another run, whose targets this run reuses
+	GoesOn   bool            // the cluster is in use: run the preflight check, and delete the workload's topics afterwards
+	Watch    bool            // observe only: no faults, registrations or publishes
+	Screen   io.Writer       // destination of progress output; may be nil
+	Terminal bool            // Screen is a terminal, so status lines are overwritten
+	Header   history.Header  // fields set by the caller: command, versions, machine
 }
 
-// ErrLeft says that something of the run could not be removed, or not be healed.
+// ErrLeft reports that the run could not undo a fault or remove something that it created.
 var ErrLeft = errors.New("cleanup failed")
 
-// Run puts load on e, makes the drills one after the other, and returns what was seen.
-// e is healed when it returns, also if ctx ends before; what was recorded until then
-// is returned with the error, and its header says that it ended before its time.
+// Run starts the workload on e, runs the drills in order, and returns the recorded history. It
+// undoes all faults before returning, even if ctx is canceled. If the run ends early, Run
+// returns the partial history with the error, and the header records the reason.
 func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 	o.Load.Seed, o.Load.Stock = o.Seed, o.Stock
 	if o.Watch {
 		o.Load.Sessions, o.Load.Unique, o.Load.Mutators, o.Load.Messages = -1, -1, -1, -1
 	}
-	if !o.GoesOn { // else preflight looks
+	if !o.GoesOn { // for a cluster in use, preflight checks readiness
 		if err := ready(ctx, e); err != nil {
 			return nil, err
 		}
@@ -82,7 +83,7 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 	return run(ctx, e, o, client, func(r *history.Recorder) load { return workload.New(e, r, o.Load) })
 }
 
-// ready waits until all processes of e answer, so that who does not can be told.
+// ready waits until all processes of e respond. Its error names the process that does not.
 func ready(ctx context.Context, e env.Env) error {
 	within, cancel := context.WithTimeout(ctx, readyWithin)
 	defer cancel()
@@ -96,7 +97,7 @@ func ready(ctx context.Context, e env.Env) error {
 	return nil
 }
 
-// A load is the clients: what is used of a workload.Workload.
+// A load is the subset of workload.Workload that drills use.
 type load interface {
 	Run(context.Context) error
 	Storm(ctx context.Context, sessions, topics int) (leave func(), err error)
@@ -160,7 +161,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 			return err
 		}
 		head.Quiet = rec.Now()
-		// While what is registered still is.
+		// The final reads must run while the sessions are still registered.
 		last, cancel := context.WithTimeout(ctx, lastReadsWithin)
 		defer cancel()
 		return load.LastReads(last)
@@ -174,7 +175,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	watch(e, rec, &head)
 	head.Interrupted = ctx.Err() != nil
 	if len(o.Drills) > 0 {
-		o.Profile = "" // drills by name
+		o.Profile = "" // the drills were selected by name
 	}
 	head.Seed, head.Profile, head.Env, head.Skipped = o.Seed, o.Profile, e.Name(), p.skipped
 	head.Failed, head.Copies = b.failed, o.Copies
@@ -184,7 +185,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	return run, errors.Join(runErr, err)
 }
 
-// announce says what is not made, and what others have left, before it begins.
+// announce prints the skipped drills and any topics left by earlier runs.
 func announce(ctx context.Context, o Options, p *plan, h *health, scr *screen) {
 	for _, name := range Skipped(p.skipped) {
 		scr.say("skipping %s: %s", name, p.skipped[name])
@@ -199,7 +200,7 @@ func announce(ctx context.Context, o Options, p *plan, h *health, scr *screen) {
 	}
 }
 
-// remove deletes the topics of a load that has ended, after ctx has ended too.
+// remove deletes the topics of a stopped workload, even if ctx is canceled.
 func remove(ctx context.Context, load load, scr *screen) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeWithin)
 	defer cancel()
@@ -210,7 +211,7 @@ func remove(ctx context.Context, load load, scr *screen) error {
 	return nil
 }
 
-// missing says why d cannot be made in e, or is not.
+// missing returns the reason why d is skipped in e with options o, or "" if it can run.
 func missing(e env.Env, d *Drill, o Options) string {
 	if o.Stock && !d.Stock {
 		return "upstream nsqlookupds do not form a cluster"
@@ -230,15 +231,15 @@ func missing(e env.Env, d *Drill, o Options) string {
 	return ""
 }
 
-// underLoad runs f while the workload and the screen run, and returns once all three
-// have ended. A workload that fails ends f.
+// underLoad runs f concurrently with the workload and the progress display, and returns when
+// all three have stopped. A workload error cancels f's context.
 func underLoad(ctx context.Context, load load, scr *screen, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	loadCtx, endLoad := context.WithCancel(ctx)
 	defer endLoad()
 	var wg sync.WaitGroup
-	var loadErr error // the workload's until it has been waited for
+	var loadErr error // read only after wg.Wait
 	wg.Go(func() {
 		if loadErr = load.Run(loadCtx); loadErr != nil {
 			cancel()
@@ -252,16 +253,16 @@ func underLoad(ctx context.Context, load load, scr *screen, f func(context.Conte
 		return err
 	}
 	if err == ctx.Err() {
-		err = nil // that is why f has ended
+		err = nil // f was canceled because the workload failed
 	}
 	return errors.Join(fmt.Errorf("run the workload: %w", loadErr), err)
 }
 
-// breakThings makes the drills of p, and calls after at the end of each. One that fails is
-// noted, undone, and is not the end of the others; a cluster that does not recover is.
+// breakThings runs the drills of p and calls after when each one ends. A failed drill is
+// recorded and undone, and the run continues. The run stops if the cluster does not recover.
 //
-// The choices of each drill are its own: what a drill meets does not change those of the
-// next, so that the same seed makes the same drills hit the same.
+// Each drill has its own random source, so events in one drill do not change the choices of
+// the next, and the same seed selects the same targets.
 func breakThings(ctx context.Context, p *plan, rng *rand.Rand, b *breaker, after func()) error {
 	b.hold(warmUp)
 	for d := p.next(); d != nil && !b.stopped(); d = p.next() {
@@ -290,8 +291,8 @@ func breakThings(ctx context.Context, p *plan, rng *rand.Rand, b *breaker, after
 	return ctx.Err()
 }
 
-// clean undoes everything after a failure, which it forgets, and waits until all is well;
-// after ctx has ended too.
+// clean clears the error of a failed drill, undoes all faults and waits until the cluster is
+// healthy. If ctx is canceled, it still undoes the faults but does not wait.
 func (b *breaker) clean(ctx context.Context) error {
 	b.err = nil
 	if ctx.Err() != nil {

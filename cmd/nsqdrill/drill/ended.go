@@ -8,18 +8,19 @@ import (
 )
 
 const (
-	// maxExits is how many ends of processes a record has; one is too many already.
+	// maxExits is the maximum number of unexpected exits to record. One is already a
+	// violation.
 	maxExits = 100
-	// maxLogEnd bounds what each has of the process's log.
+	// maxLogEnd is the maximum number of log bytes recorded with each exit.
 	maxLogEnd = 4 << 10
 )
 
-// A watcher is an environment that knows which of its processes have ended without being
-// asked to, since it was asked last.
+// A watcher is an environment that reports the processes that exited unexpectedly since the
+// previous call of Ended.
 type watcher interface{ Ended() []env.Exit }
 
-// watch notes in h which processes of e have ended by themselves since it was called last,
-// if e knows.
+// watch appends the unexpected process exits since the previous call to h. It does nothing if
+// e is not a watcher.
 func watch(e env.Env, rec *history.Recorder, h *history.Header) {
 	w, ok := e.(watcher)
 	if !ok {

@@ -2,5 +2,5 @@
 
 package drill
 
-// maxFiles returns 0: how many files a process may have open is not known here.
+// maxFiles returns 0, because the open file limit is unknown on this platform.
 func maxFiles() uint64 { return 0 }

@@ -4,8 +4,8 @@ package drill
 
 import "golang.org/x/sys/unix"
 
-// maxFiles returns how many files this process may have open, 0 if that is not known.
-// It raises the limit as far as may be.
+// maxFiles raises the open file limit to the hard limit and returns it. It returns 0 if the
+// limit is unknown.
 func maxFiles() uint64 {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {

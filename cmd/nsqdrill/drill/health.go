@@ -12,22 +12,22 @@ import (
 )
 
 const (
-	// askWithin bounds one question about health. A node that takes longer is not well.
+	// askWithin is the timeout of a health request. A slower member counts as unhealthy.
 	askWithin = 700 * time.Millisecond
-	// askEvery is the pause between two rounds of questions.
+	// askEvery is the polling interval of await.
 	askEvery = 20 * time.Millisecond
 )
 
-// A health knows how the nodes of an environment are, by asking them.
+// A health queries the health of an environment's nodes.
 type health struct {
 	env   env.Env
 	nodes asker
 	stock bool
 
-	copies bool // the nsqds have copies of their messages at each other
+	copies bool // the nsqds replicate their messages
 }
 
-// An asker puts questions to nodes: what is used of a clusterinfo.Client.
+// An asker is the subset of clusterinfo.Client that health uses.
 type asker interface {
 	Cluster(ctx context.Context, lookupd string) (*clusterinfo.Cluster, error)
 	Topics(ctx context.Context, lookupds []string) ([]string, error)
@@ -35,7 +35,8 @@ type asker interface {
 	Copies(ctx context.Context, nsqd string) (*cluster.Copies, error)
 }
 
-// ask returns what each node says of the cluster, by name; nil of one that says nothing.
+// ask returns each member's /cluster response, by name. The entry of a member that does not
+// respond is nil.
 func (h *health) ask(ctx context.Context) map[string]*clusterinfo.Cluster {
 	nodes := h.env.Nodes()
 	answers := make([]*clusterinfo.Cluster, len(nodes))
@@ -55,14 +56,14 @@ func (h *health) ask(ctx context.Context) map[string]*clusterinfo.Cluster {
 	return byName
 }
 
-// leader returns the name of the node that says of itself that it leads, in the highest
-// term; "" if none does.
+// leader returns the name of the member that claims leadership in the highest term, or "" if
+// none does.
 func (h *health) leader(ctx context.Context) string {
 	name, _ := h.leads(ctx)
 	return name
 }
 
-// leads is leader, and since when: in which term.
+// leads is like leader, and also returns the term.
 func (h *health) leads(ctx context.Context) (name string, term uint64) {
 	for node, c := range h.ask(ctx) {
 		if c != nil && c.Role == "leader" && c.Term > term {
@@ -72,8 +73,8 @@ func (h *health) leads(ctx context.Context) (name string, term uint64) {
 	return name, term
 }
 
-// voters returns how many members have a vote and answer, as the node knows that leads; 0
-// if none does. One that lags for a moment has its vote all the same.
+// voters returns the number of reachable voters according to the leader, or 0 if there is no
+// leader. A lagging voter still counts.
 func (h *health) voters(ctx context.Context) int {
 	n, term := 0, uint64(0)
 	for _, c := range h.ask(ctx) {
@@ -90,7 +91,8 @@ func (h *health) voters(ctx context.Context) int {
 	return n
 }
 
-// await asks until ok, or ctx ends or limit is over, and returns whether it was.
+// await polls ok until it returns true, ctx is done or limit has passed. It reports whether ok
+// returned true.
 func await(ctx context.Context, limit time.Duration, ok func(context.Context) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -106,7 +108,8 @@ func await(ctx context.Context, limit time.Duration, ok func(context.Context) bo
 	}
 }
 
-// awaitLeader returns the name of a leader other than not; "" if there is none within limit.
+// awaitLeader waits for a leader whose name differs from not, and returns its name. It returns
+// "" after limit.
 func (h *health) awaitLeader(ctx context.Context, limit time.Duration, not string) (name string) {
 	await(ctx, limit, func(ctx context.Context) bool {
 		name = h.leader(ctx)
@@ -118,8 +121,9 @@ func (h *health) awaitLeader(ctx context.Context, limit time.Duration, not strin
 	return name
 }
 
-// well says whether every node answers, all follow one leader, and the cluster is whole.
-// Of stock, whether every node answers; of nsqds with copies, whether those are complete too.
+// well reports whether the cluster is healthy: all members respond, follow the same leader and
+// are voters. With message replication, all replicas must also be in sync. Upstream
+// nsqlookupds only have to respond.
 func (h *health) well(ctx context.Context) bool {
 	if h.stock {
 		return h.answering(ctx)
@@ -137,8 +141,8 @@ func (h *health) well(ctx context.Context) bool {
 	return !h.copies || h.copied(ctx, "")
 }
 
-// copied reports whether all nsqds but one that is gone have a copy of each message, and nobody is
-// yet to deliver what another had, or that one.
+// copied reports whether every nsqd except gone has a replica in sync, and no failover is
+// outstanding, either for gone or for a disconnected primary. gone may be "".
 func (h *health) copied(ctx context.Context, gone string) bool {
 	address := ""
 	all := slices.DeleteFunc(h.env.NSQDs(), func(n env.Node) bool {
@@ -153,7 +157,8 @@ func (h *health) copied(ctx context.Context, gone string) bool {
 			return false
 		}
 		if slices.ContainsFunc(c.Kept, func(k cluster.Kept) bool {
-			// What an owner that was only stopped has left is dropped in a while, if it has another keeper.
+			// Ignore a primary that left gracefully: its copies are dropped later if it has
+			// another replica.
 			return !k.Left && (!k.Connected || k.Owner == address)
 		}) {
 			return false
@@ -162,7 +167,7 @@ func (h *health) copied(ctx context.Context, gone string) bool {
 	return true
 }
 
-// keeperOf returns the name of the nsqd that has the copies of another; "" if none has.
+// keeperOf returns the name of owner's replica, or "" if it has none.
 func (h *health) keeperOf(ctx context.Context, owner string) string {
 	all := h.env.NSQDs()
 	of := slices.IndexFunc(all, func(n env.Node) bool { return n.Name == owner })

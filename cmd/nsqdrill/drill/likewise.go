@@ -5,10 +5,10 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// victims are whom the drills of one run hit, for those of another to hit the same: a
-// cluster without a leader has none that could be found by asking.
+// victims holds the fault targets of one run, so that a second run can use the same ones.
+// Upstream NSQ has no leader, so its run cannot choose targets by role.
 type victims struct {
-	left map[string][]history.Fault // by drill, in their order
+	left map[string][]history.Fault // faults not yet replayed, in order, by drill
 }
 
 func victimsOf(faults []history.Fault) *victims {
@@ -19,8 +19,8 @@ func victimsOf(faults []history.Fault) *victims {
 	return v
 }
 
-// instead returns whom f of a drill is to hit: whom the drill's next fault hit in the
-// other run, if that was of the same kind, or else whom it would have hit. v may be nil.
+// instead returns the targets for f. They are the targets of the drill's next fault in the
+// other run if that fault has the same kind, and f.Targets otherwise. v may be nil.
 func (v *victims) instead(drill string, f env.Fault) []string {
 	if v == nil || len(v.left[drill]) == 0 {
 		return f.Targets

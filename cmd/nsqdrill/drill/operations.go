@@ -9,8 +9,8 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/env"
 )
 
-// lateClock has tombstones set through all nodes, two of which were started before their
-// clocks were set.
+// lateClock starts two followers with wrong clocks, corrects the clocks, and then creates
+// tombstones through every member.
 func lateClock(b *breaker) {
 	_, others := b.sides()
 	for i, off := range []time.Duration{-time.Hour, time.Hour} {
@@ -19,8 +19,8 @@ func lateClock(b *breaker) {
 	b.do(b.load.Tombstones)
 }
 
-// deletedTopics has an nsqd part with its topics while a node that it was connected to is
-// down: one at once, one later, and the others when it ends.
+// deletedTopics removes an nsqd's topics while one of its members is down. It deletes one
+// topic immediately and one later; the rest are unregistered when the nsqd stops.
 func deletedTopics(b *breaker) {
 	node, nsqd := b.follower(), b.nsqd()
 	var topics []string
@@ -43,10 +43,11 @@ func deletedTopics(b *breaker) {
 	look(down)
 }
 
-// stopTimeout is what Docker gives a container to end.
+// stopTimeout is Docker's default timeout for stopping a container.
 const stopTimeout = 10 * time.Second
 
-// drainCutShort has messages wait for slow consumers when their nsqd is to end.
+// drainCutShort builds a backlog with slow consumers and then drains the nsqd, killing it
+// after stopTimeout.
 func drainCutShort(b *breaker) {
 	nsqd := b.nsqd()
 	hurry := b.load.Slow()
@@ -57,8 +58,8 @@ func drainCutShort(b *breaker) {
 	b.endAll(x)
 }
 
-// replaceAll replaces one node after the other, the leader last. It does not go on when a
-// majority would be lost over it.
+// replaceAll replaces the members one at a time, the leader last. It fails instead of
+// continuing if the next replacement could lose the quorum.
 func replaceAll(b *breaker) {
 	leader, others := b.sides()
 	for _, name := range append(others, leader) {
@@ -77,21 +78,22 @@ func replaceAll(b *breaker) {
 	}
 }
 
-// noticed is how long one leader has to lead for a removed node to have noticed, and to be
-// looked at for some seconds after that.
+// noticed is how long the leader must be stable for a removed member to detect its removal and
+// then be observed for several seconds.
 const noticed = 10 * time.Second
 
-// removeNode leaves a follower out of the cluster until it has noticed.
+// removeNode removes a follower, and lets it rejoin after it has had time to detect the
+// removal.
 func removeNode(b *breaker) {
 	x := b.begin(env.Fault{Kind: env.Remove}, b.follower())
 	b.steady(noticed)
 	b.endAll(x)
 }
 
-// usualCrowd is how many topics make a snapshot of more than 2 MB.
+// usualCrowd is a number of topics that produces a snapshot larger than 2 MB.
 const usualCrowd = 30_000
 
-// crowded makes the registry large until leave is called.
+// crowded registers the given number of extra topics, which remain until leave is called.
 func (b *breaker) crowded(topics int) (leave func()) {
 	leave = func() {}
 	b.do(func(ctx context.Context) (err error) {
@@ -101,14 +103,15 @@ func (b *breaker) crowded(topics int) (leave func()) {
 	return leave
 }
 
-// backBehind has a follower lose its disk and get a large registry while something is slow.
+// backBehind returns a script that wipes a follower and makes it fetch a large registry under
+// the fault slow.
 func backBehind(slow env.Fault) func(*breaker) {
 	return func(b *breaker) {
 		node := b.follower()
 		defer b.crowded(b.crowd)()
 		empty := b.begin(env.Fault{Kind: env.Wipe}, node)
 		var x *broken
-		if slow.Kind == env.SlowFsync { // which needs a process
+		if slow.Kind == env.SlowFsync { // strace needs a running process
 			b.end(empty)
 			x = b.begin(slow, node)
 		} else {
@@ -120,7 +123,8 @@ func backBehind(slow env.Fault) func(*breaker) {
 	}
 }
 
-// snapshotRoom has a large registry written to a disk that has no room for it.
+// snapshotRoom requests a snapshot of a large registry when the leader's disk has too little
+// space for it.
 func snapshotRoom(b *breaker) {
 	leader := b.leader()
 	defer b.crowded(usualCrowd)()
@@ -132,8 +136,8 @@ func snapshotRoom(b *breaker) {
 	b.endAll(x)
 }
 
-// oldCopies puts the registry back in time. The node with the newest copy has applied what
-// the others then replace.
+// oldCopies restores each member from a data copy of a different age. The member with the
+// newest copy starts last, so it has applied entries that the others have since replaced.
 func oldCopies(b *breaker) {
 	leader, others := b.sides()
 	order := append(others, leader)
@@ -148,19 +152,19 @@ func oldCopies(b *breaker) {
 	}
 	b.hold(brief)
 	b.end(back[last])
-	for range order { // one may end only when another is back
+	for range order { // a member may exit only after another has restarted
 		b.hold(brief)
 		b.emptied(order)
 	}
 }
 
-// emptied does what nodes say that have ended by themselves, and waits until all is well:
-// few start empty. But if most have ended, they go on with what they have, and those that
-// still ran start empty.
+// emptied follows the recovery advice that exiting members log, and waits until the cluster is
+// healthy. If a minority of nodes has exited, it wipes and restarts them. If a majority has
+// exited, it restarts them with their data and wipes the members that kept running.
 func (b *breaker) emptied(nodes []string) {
 	var ended, run []string
 	var pids map[string]int
-	await(b.ctx, healWithin, func(ctx context.Context) bool { // on a busy machine it takes them a while to notice
+	await(b.ctx, healWithin, func(ctx context.Context) bool { // on a busy machine, members take a while to detect divergence
 		pids = b.pids(nodes)
 		return slices.ContainsFunc(nodes, func(name string) bool { return pids[name] == 0 }) || b.health.well(ctx)
 	})

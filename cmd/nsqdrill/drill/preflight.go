@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// fewestVoters is what a cluster that somebody uses must have before one is taken away.
+	// fewestVoters is the minimum number of voters in a cluster that is in use.
 	fewestVoters = 3
-	// farthestBehind is how many entries a member of it may lack.
+	// farthestBehind is the maximum lag of a member, in log entries.
 	farthestBehind = 1000
-	// longestSilence is how long ago a member may have heard of the leader.
+	// longestSilence is the maximum time since a member's last contact with the leader.
 	longestSilence = time.Second
 )
 
-// preflight says why a cluster that somebody uses is not fit to be broken, nil if it is.
+// preflight returns an error if it is not safe to inject faults into a cluster that is in use.
 func (h *health) preflight(ctx context.Context) error {
 	var addrs []string
 	var errs []error
@@ -46,7 +46,8 @@ func (h *health) preflight(ctx context.Context) error {
 	return h.alone(ctx, addrs)
 }
 
-// fit says what one node knows that is against it.
+// fit returns an error if c, the named member's view of the cluster, fails a preflight
+// condition.
 func (h *health) fit(name string, c *clusterinfo.Cluster) error {
 	switch nodes := len(h.env.Nodes()); {
 	case !c.Ready || c.Leader == "":
@@ -66,7 +67,7 @@ func (h *health) fit(name string, c *clusterinfo.Cluster) error {
 	return nil
 }
 
-// alone says so if another drill works on the same cluster.
+// alone returns an error if another nsqdrill is testing the same cluster.
 func (h *health) alone(ctx context.Context, addrs []string) error {
 	producers, err := h.nodes.Producers(ctx, addrs)
 	if err != nil {
@@ -80,7 +81,7 @@ func (h *health) alone(ctx context.Context, addrs []string) error {
 	return nil
 }
 
-// leftTopics returns those that a drill has left which was killed.
+// leftTopics returns the topics left by killed nsqdrill runs.
 func (h *health) leftTopics(ctx context.Context) (left []string) {
 	var addrs []string
 	for _, n := range h.env.Nodes() {

@@ -16,8 +16,8 @@ const (
 	serveStaleAfter = 10 * time.Second
 	// reconnectWithin is nsqd's longest pause between two attempts to connect to a member.
 	reconnectWithin = 5 * time.Second
-	// probeTimeouts is after how many times its bound a probe gives up. After a member's
-	// restart this covers the 30 s that an upstream nsqd needs to reconnect.
+	// probeTimeouts is a probe's timeout as a multiple of its bound. After a member's restart,
+	// this covers the 30 s that an upstream nsqd needs to reconnect.
 	probeTimeouts = 3
 )
 

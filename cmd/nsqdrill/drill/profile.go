@@ -8,20 +8,21 @@ import (
 	"time"
 )
 
-// Profiles are the names of those there are.
+// Profiles lists the valid profile names.
 var Profiles = []string{"smoke", "standard", "copies", "long"}
 
-// smoke is what is made on every change: at most a minute with everything around it.
+// smoke lists the drills that run on every change. They take at most a minute, including
+// setup.
 var smoke = []string{"leader-kill", "leader-pause", "leader-isolated", "rolling-restart", "wiped-node", "replace-all", "lost-majority", "rebuilt", "deleted-topics", "nsqd-crash", "kill-all"}
 
-// A plan is the drills of one run, one after the other. next returns nil at the end.
+// A plan is the sequence of drills in a run. next returns nil after the last one.
 type plan struct {
 	next    func() *Drill
-	skipped map[string]string // drills that are not made, and why
+	skipped map[string]string // reason for each skipped drill, by name
 }
 
-// newPlan returns the plan for o: the drills that are named, each times times, or those
-// of a profile. missing says why a drill cannot be made here, "" if it can.
+// newPlan returns the plan for o: the named drills or those of the profile, repeated o.Times
+// times. missing returns the reason to skip a drill, or "" to run it.
 func newPlan(o Options, rng *rand.Rand, missing func(*Drill) string) (*plan, error) {
 	drills, err := chosen(o)
 	if err != nil {
@@ -60,14 +61,14 @@ func newPlan(o Options, rng *rand.Rand, missing func(*Drill) string) (*plan, err
 	return p, nil
 }
 
-// NeedCopies reports whether o asks for drills of nsqds that have copies of their messages. Then all
-// nsqds of the cluster have: see Options.Copies.
+// NeedCopies reports whether o selects a message replication drill. If so, all nsqds must run
+// with replication; see Options.Copies.
 func (o Options) NeedCopies() bool {
 	drills, _ := chosen(o) // Run returns the error
 	return slices.ContainsFunc(drills, func(d *Drill) bool { return d.Copies })
 }
 
-// chosen returns the drills that o asks for.
+// chosen returns the drills that o selects.
 func chosen(o Options) ([]*Drill, error) {
 	wanted := o.Drills
 	switch {

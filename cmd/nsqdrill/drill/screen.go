@@ -11,19 +11,19 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/workload"
 )
 
-// screenEvery is the pause between two lines of progress.
+// screenEvery is the interval between status lines on a terminal.
 const (
 	screenEvery = time.Second
-	plainEvery  = 5 * time.Second // where lines are not written over
+	plainEvery  = 5 * time.Second // the interval when the output is not a terminal
 )
 
-// A screen shows what is being broken, who leads, and what clients see of it.
+// A screen prints progress: the active fault, the leader and the workload's rates.
 type screen struct {
 	mu       sync.Mutex
-	out      io.Writer // nil: nothing is shown
+	out      io.Writer // nil disables output
 	terminal bool
-	status   bool   // the last line is one of progress
-	broken   string // what is; "": nothing
+	status   bool   // the last line is a status line to overwrite
+	broken   string // description of the active fault, or ""
 	rec      *history.Recorder
 	load     load
 	health   *health
@@ -63,7 +63,7 @@ func (s *screen) progress(leader string) {
 		text += "; "
 	}
 	switch {
-	case s.health.stock: // has no leader
+	case s.health.stock: // upstream NSQ has no leader
 	case leader == "":
 		text += "no leader; "
 	default:
@@ -74,8 +74,8 @@ func (s *screen) progress(leader string) {
 	s.write(text, s.terminal)
 }
 
-// answered is how many of the lookups of the last seconds were, those included that
-// were made of a node that is down.
+// answered formats the percentage of recent lookups that succeeded, including lookups sent to
+// stopped members. It returns "" if there were none.
 func answered(p workload.Progress) string {
 	failed := float64(p.LookupsFailed) / workload.ProgressSpan.Seconds()
 	if p.LookupsPerSecond+failed == 0 {
@@ -84,14 +84,14 @@ func answered(p workload.Progress) string {
 	return fmt.Sprintf(", %.1f %% answered", 100*p.LookupsPerSecond/(p.LookupsPerSecond+failed))
 }
 
-// is notes what is broken.
+// is sets the description of the active fault.
 func (s *screen) is(broken string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.broken = broken
 }
 
-// write writes a line; over says that the next one may be written over it.
+// write prints a timestamped line. If over is true, the next line overwrites it.
 func (s *screen) write(text string, over bool) {
 	if s.out == nil {
 		return
@@ -106,7 +106,7 @@ func (s *screen) write(text string, over bool) {
 		line += "\n"
 	}
 	s.status = over
-	io.WriteString(s.out, line) // progress is not worth an error
+	io.WriteString(s.out, line) // a failed progress write must not fail the run
 }
 
 func (s *screen) say(format string, args ...any) { s.write(fmt.Sprintf(format, args...), false) }

@@ -9,23 +9,23 @@ import (
 	"sync"
 )
 
-// undo ends what one fault has broken. It may be called again if it failed, and when
-// what it would undo has gone.
+// undo reverts one fault. It may be called again after a failure, and when the fault is no
+// longer in effect.
 type undo func(context.Context) error
 
-// A breakage is a fault that lasts.
+// A breakage is an active fault.
 type breakage struct {
 	fault Fault
-	undo  undo // nil for a fault of the network, whose end is that it is in the list no more
+	undo  undo // nil for a network fault, which ends when it is removed from the list
 }
 
-// breakages are in the order in which they were begun.
+// breakages holds the active faults in the order of injection.
 type breakages struct{ list []breakage }
 
 func (b *breakages) add(f Fault, u undo) { b.list = append(b.list, breakage{f, u}) }
 
-// begun is what Begin returns of f: what each made of it, of which nothing is forgotten
-// that has to be undone yet.
+// begun converts the results of injecting f into the results of Env.Begin. It adds f to the
+// list if the injection succeeded or left something to undo.
 func (b *breakages) begun(f Fault, u undo, verified bool, err error) (bool, error) {
 	if err == nil || u != nil {
 		b.add(f, u)
@@ -36,7 +36,7 @@ func (b *breakages) begun(f Fault, u undo, verified bool, err error) (bool, erro
 	return verified, nil
 }
 
-// take removes the newest that is of f's kind and targets.
+// take removes and returns the newest active fault with f's kind and targets.
 func (b *breakages) take(f Fault) (breakage, bool) {
 	for i := len(b.list) - 1; i >= 0; i-- {
 		if l := b.list[i]; l.fault.Kind == f.Kind && slices.Equal(l.fault.Targets, f.Targets) {
@@ -47,7 +47,7 @@ func (b *breakages) take(f Fault) (breakage, bool) {
 	return breakage{}, false
 }
 
-// faults returns those that last.
+// faults returns the active faults.
 func (b *breakages) faults() []Fault {
 	var all []Fault
 	for _, l := range b.list {
@@ -56,7 +56,7 @@ func (b *breakages) faults() []Fault {
 	return all
 }
 
-// end undoes f. What cannot be undone stays in the list, for Heal.
+// end undoes f. If that fails, f stays in the list so that Heal can retry.
 func (b *breakages) end(ctx context.Context, f Fault) error {
 	l, ok := b.take(f)
 	if !ok {
@@ -72,10 +72,10 @@ func (b *breakages) end(ctx context.Context, f Fault) error {
 	return nil
 }
 
-// endAll undoes everything, the newest first.
+// endAll undoes all active faults, newest first.
 func (b *breakages) endAll(ctx context.Context) error { return b.endKinds(ctx, Kinds()...) }
 
-// endKinds undoes what is of these kinds, the newest first.
+// endKinds undoes the active faults of the given kinds, newest first.
 func (b *breakages) endKinds(ctx context.Context, kinds ...Kind) error {
 	var errs []error
 	for _, f := range slices.Backward(b.faults()) {
@@ -86,10 +86,11 @@ func (b *breakages) endKinds(ctx context.Context, kinds ...Kind) error {
 	return errors.Join(errs...)
 }
 
-// String is as "kill n1,n2".
+// String returns the kind and targets, such as "kill n1,n2".
 func (f Fault) String() string { return string(f.Kind) + " " + strings.Join(f.Targets, ",") }
 
-// check refuses what no environment can make sense of. nodes replicate, nsqds do not.
+// check returns an error if f is invalid in every environment. nodes and nsqds are the names
+// of the members and of the nsqds.
 func (f Fault) check(nodes, nsqds []string) error {
 	for i, t := range f.Targets {
 		switch {
@@ -126,10 +127,11 @@ func (f Fault) check(nodes, nsqds []string) error {
 	return nil
 }
 
-// ofClock says whether f is about a wall clock, whose Amount may be negative.
+// ofClock reports whether f is a clock fault, whose Amount may be negative.
 func (f Fault) ofClock() bool { return f.Kind == ClockJump || f.Kind == LateClock }
 
-// betweenNodes says whether f is about links between nodes, or data that only nodes have.
+// betweenNodes reports whether f can target only members, because it affects their Raft links
+// or data.
 func (f Fault) betweenNodes() bool {
 	switch f.Kind {
 	case Isolate, Cut, Deaf, Mute, Split, Delay, Thin, Loss, Reorder, TornLog, FlipBit, Replace, Remove, Cramped, Copy, Restore, Recover, Rebuild, Upgrade:
@@ -138,9 +140,9 @@ func (f Fault) betweenNodes() bool {
 	return false
 }
 
-// each does something to all targets at once. If it fails for one, the others are
-// undone, and what could not be is returned beside the error, to be kept: nil is nothing.
-// verified says that it was for all.
+// each calls do for all targets concurrently. It returns an undo for all of them, and whether
+// every effect was verified. If any call fails, each undoes the others. The undo returned with
+// an error is nil unless that cleanup failed too; the caller must then keep it.
 func each(ctx context.Context, targets []string, do func(target string) (undo, bool, error)) (undo, bool, error) {
 	undos, seen, errs := make([]undo, len(targets)), make([]bool, len(targets)), make([]error, len(targets))
 	var wg sync.WaitGroup

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// clockOf returns by how much the clock of a node is ahead of ours, to the second.
+// clockOf returns how far n's clock is ahead of the local clock, with a resolution of one
+// second.
 func clockOf(ctx context.Context, n Node) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
@@ -22,7 +23,8 @@ func clockOf(ctx context.Context, n Node) (time.Duration, error) {
 	return time.Until(date), nil
 }
 
-// isOff says whether the clock of a node, which may be about to start, is ahead of ours by d.
+// isOff reports whether n's clock is ahead of the local clock by about d. It waits up to
+// answersWithin for n to start.
 func isOff(ctx context.Context, n Node, d time.Duration) bool {
 	for begun := time.Now(); time.Since(begun) < answersWithin && ctx.Err() == nil; time.Sleep(readyPause) {
 		if off, err := clockOf(ctx, n); err == nil {
@@ -32,5 +34,5 @@ func isOff(ctx context.Context, n Node, d time.Duration) bool {
 	return false
 }
 
-// answersWithin bounds how long a process that was started may take until it answers.
+// answersWithin is the timeout for a new process to respond.
 const answersWithin = 10 * time.Second

@@ -20,11 +20,11 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// Programs of Go ask for the time through the vDSO, a small library that the kernel maps
-// into each process. A page of it that is written to becomes the process's own, so what
-// one process is told of the time can be changed without anything else noticing.
+// Go programs read the time through the vDSO, a small library that the kernel maps into each
+// process. Its pages are copy-on-write, so patching it changes the time of one process without
+// affecting any other.
 
-// clockMissing says why the clock of a process cannot be moved.
+// clockMissing returns the reason why a process's clock cannot be changed, or "".
 func clockMissing() string {
 	scope, err := os.ReadFile("/proc/sys/kernel/yama/ptrace_scope")
 	if err == nil && strings.TrimSpace(string(scope)) != "0" && os.Geteuid() != 0 {
@@ -33,8 +33,8 @@ func clockMissing() string {
 	return ""
 }
 
-// skew returns a function for clock_gettime's place that asks the kernel and adds d to
-// the wall clock, and to no other. That of another d differs in a constant alone.
+// skew returns machine code that replaces clock_gettime. It makes the system call and adds d
+// to CLOCK_REALTIME only. The code for different values of d differs in one constant.
 func skew(d time.Duration) []byte {
 	code := []byte{
 		0xb8, 0xe4, 0x00, 0x00, 0x00, // mov  $228, %eax    clock_gettime
@@ -70,16 +70,17 @@ func moveClock(ctx context.Context, p *localcluster.Process, d time.Duration) (u
 	return setRight(p, function), err == nil && (off-d).Abs() < 5*time.Second, nil
 }
 
-// setRight returns what gives a process the right time again. The kernel's function is not put
-// back: a thread that was interrupted in ours would return into the midst of that.
+// setRight returns an undo that resets p's clock offset to zero. It does not restore the
+// original function, because a thread interrupted in the replacement would resume in the
+// middle of the original.
 func setRight(p *localcluster.Process, function span) undo {
 	pid := p.PID()
 	return func(context.Context) error {
 		if p.PID() != pid {
-			return nil // what runs now has a clock like everybody's
+			return nil // the process was restarted and has a normal clock
 		}
 		paused := p.State() == localcluster.Paused
-		if err := p.Pause(); err != nil { // or it might read half of the constant
+		if err := p.Pause(); err != nil { // a running process could read a half-written constant
 			return err
 		}
 		err := replace(pid, function.from, skew(0))
@@ -90,8 +91,8 @@ func setRight(p *localcluster.Process, function span) undo {
 	}
 }
 
-// startLate stops p and starts it with a wall clock that is off by whole seconds from its
-// first instruction on. At the end that clock is set, and p goes on.
+// startLate restarts p with its wall clock offset by d, in whole seconds, from its first
+// instruction. The undo corrects the clock without restarting p.
 func (e *Processes) startLate(ctx context.Context, p *localcluster.Process, d time.Duration) (undo, bool, error) {
 	if d.Abs() < time.Second {
 		return nil, false, fmt.Errorf("the clock offset must be at least one second, not %v", d)
@@ -114,10 +115,10 @@ func (e *Processes) startLate(ctx context.Context, p *localcluster.Process, d ti
 	return setRight(p, function), isOff(ctx, nodeOf(p), d), nil
 }
 
-// beforeItRuns starts a command and calls do when its program is there and has not run an
-// instruction yet: a process that asks to be traced stops then.
+// beforeItRuns starts cmd with begin, and calls do after exec but before the first instruction
+// runs. A traced process stops at that point.
 func beforeItRuns(cmd *exec.Cmd, begin func(*exec.Cmd) error, do func(pid int) error) error {
-	runtime.LockOSThread() // which alone may let it go
+	runtime.LockOSThread() // only the tracing thread can detach
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr.Ptrace = true
 	if err := begin(cmd); err != nil {
@@ -134,7 +135,7 @@ func beforeItRuns(cmd *exec.Cmd, begin func(*exec.Cmd) error, do func(pid int) e
 	}
 	if err != nil {
 		cmd.Process.Kill()
-		cmd.Wait() // it was killed
+		cmd.Wait() // the error only reports the kill
 	}
 	return err
 }
@@ -142,7 +143,7 @@ func beforeItRuns(cmd *exec.Cmd, begin func(*exec.Cmd) error, do func(pid int) e
 // A span is a range of a process's addresses.
 type span struct{ from, to int64 }
 
-// clockFunction returns where clock_gettime is in a process's vDSO.
+// clockFunction returns the address range of clock_gettime in a process's vDSO.
 func clockFunction(pid int) (span, error) {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
@@ -191,8 +192,8 @@ func symbolIn(image []byte, name string) (span, error) {
 	return span{}, fmt.Errorf("symbol %s not found", name)
 }
 
-// patch writes code in a function's place while the process is stopped and no thread of it is
-// just there.
+// patch overwrites function with code while p is stopped and none of its threads is executing
+// the function.
 func patch(p *localcluster.Process, function span, code []byte) error {
 	paused := p.State() == localcluster.Paused
 	for range 100 {
@@ -217,7 +218,7 @@ func patch(p *localcluster.Process, function span, code []byte) error {
 	return errors.New("a thread was inside clock_gettime on every attempt")
 }
 
-// replace writes code into a process.
+// replace writes code into the memory of process pid at the given address.
 func replace(pid int, at int64, code []byte) error {
 	mem, err := os.OpenFile(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR, 0)
 	if err != nil {
@@ -227,30 +228,30 @@ func replace(pid int, at int64, code []byte) error {
 	return errors.Join(err, mem.Close())
 }
 
-// handlesSignal says whether a thread of Go is in a handler of signals: only there it blocks
-// the one by which goroutines are interrupted.
+// handlesSignal reports whether a thread of a Go program is in a signal handler. Only there
+// does the runtime block SIGURG, its preemption signal. thread is a directory in /proc.
 func handlesSignal(thread string) bool {
-	status, _ := os.ReadFile(filepath.Join(thread, "status")) // of one that has ended there is none
+	status, _ := os.ReadFile(filepath.Join(thread, "status")) // missing if the thread has exited
 	_, mask, _ := strings.Cut(string(status), "\nSigBlk:\t")
 	blocked, _ := strconv.ParseUint(strings.SplitN(mask, "\n", 2)[0], 16, 64)
 	return blocked&(1<<(unix.SIGURG-1)) != 0
 }
 
-// executes says whether a thread of a stopped process may be in a function.
+// executes reports whether any thread of a stopped process may be executing function.
 func executes(pid int, function span) bool {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid)) // the pattern is well formed
 	for _, thread := range threads {
-		if handlesSignal(thread) { // and may return into it
+		if handlesSignal(thread) { // the handler may return into the function
 			return true
 		}
 		text, err := os.ReadFile(filepath.Join(thread, "syscall"))
 		fields := strings.Fields(string(text))
 		if err != nil || len(fields) == 0 {
-			continue // it has ended
+			continue // the thread has exited
 		}
 		var pc int64
 		if _, err := fmt.Sscanf(fields[len(fields)-1], "0x%x", &pc); err != nil || function.from <= pc && pc < function.to {
-			return true // also if it does not stand still yet
+			return true // also if the thread has not stopped yet
 		}
 	}
 	return false

@@ -10,7 +10,7 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// clockMissing says why the clock of a process cannot be moved.
+// clockMissing returns the reason why a process's clock cannot be changed.
 func clockMissing() string {
 	return "changing the clock of one process requires Linux on amd64; nsqdrill never changes the host's clock"
 }

@@ -19,47 +19,48 @@ import (
 	"nsqraft/internal/credentials"
 )
 
-// ComposeOptions say which Docker compose project is broken.
+// ComposeOptions select the Docker Compose project to test.
 type ComposeOptions struct {
 	File string // the compose file
-	// Project is that of a cluster that runs already, and goes on. "": one of its own is
-	// brought up, and taken down with its volumes in the end. The file's variables are
-	// taken from the environment.
+	// Project names a running project, which is left running. If it is empty, a new project is
+	// started, and Close removes it with its volumes. Variables in File come from the
+	// environment.
 	Project string
-	// Shown is what its nsqlookupds are shown. Those with --tls-required are asked by TLS.
+	// Shown holds the credentials for the nsqlookupds. Those with --tls-required are contacted
+	// over TLS.
 	Shown credentials.Credentials
-	// Dir is where it is kept what is to be undone should this process be killed. It must
-	// be there.
+	// Dir is an existing directory for the script that undoes faults if this process is
+	// killed.
 	Dir string
 }
 
 const (
-	dockerWithin = 30 * time.Second // one command, besides waiting for a container to stop
+	dockerWithin = 30 * time.Second // timeout of one command, excluding the wait for a container to stop
 	upWithin     = 5 * time.Minute
-	// stopContainer is how long one may take to stop.
+	// stopContainer is the timeout for a container to stop.
 	stopContainer = time.Minute
 	labelProject  = "com.docker.compose.project"
 	labelService  = "com.docker.compose.service"
 )
 
-// Compose is the nsqlookupds and nsqds of a Docker compose project. Of every service one
-// container is taken; what runs in it is told by its command.
+// Compose is an Env for the nsqlookupds and nsqds of a Docker Compose project. Each service
+// must have one container, whose command identifies the program.
 type Compose struct {
 	opts      ComposeOptions
-	own       bool // the project was brought up by it
+	own       bool // OpenCompose started the project
 	compose   []string
-	services  map[string]string // by the name of a node
+	services  map[string]string // service name by node name
 	nodes     []Node
 	nsqds     []Node
 	net       network // between containers
 	guard     *guardian
-	down      string // the guardian's line that takes a project of its own down
+	down      string // guardian command that removes an own project
 	breakages breakages
 	closed    bool
 }
 
-// OpenCompose finds the containers of the project, or brings it up. It does not wait
-// until it is ready.
+// OpenCompose finds the containers of a running project, or starts a new project. It does not
+// wait for readiness.
 func OpenCompose(ctx context.Context, o ComposeOptions) (*Compose, error) {
 	e := &Compose{opts: o, own: o.Project == "", services: make(map[string]string)}
 	if _, err := e.docker(ctx, dockerWithin, "version", "--format", "{{.Server.Version}}"); err != nil {
@@ -83,7 +84,7 @@ func OpenCompose(ctx context.Context, o ComposeOptions) (*Compose, error) {
 	return e, nil
 }
 
-// up brings up a project of its own.
+// up starts a new project, after registering its removal with the guardian.
 func (e *Compose) up(ctx context.Context) (err error) {
 	if e.compose, err = e.composeTool(ctx); err != nil {
 		return err
@@ -104,7 +105,7 @@ func (e *Compose) up(ctx context.Context) (err error) {
 	return err
 }
 
-// downWords take a project down with its volumes.
+// downWords are the Compose arguments that remove a project with its volumes.
 var downWords = []string{"down", "--volumes", "--timeout", "5"}
 
 // composeTool returns the compose command that is installed.
@@ -126,7 +127,7 @@ func (e *Compose) tool(ctx context.Context, args ...string) (string, error) {
 	return e.program(ctx, upWithin, words...)
 }
 
-// toolWords is the compose command for this project.
+// toolWords returns the Compose command line that runs args on this project.
 func (e *Compose) toolWords(args ...string) ([]string, error) {
 	file, err := filepath.Abs(e.opts.File)
 	if err != nil {
@@ -135,7 +136,7 @@ func (e *Compose) toolWords(args ...string) ([]string, error) {
 	return slices.Concat(e.compose, []string{"--project-name", e.opts.Project, "--project-directory", filepath.Dir(file), "--file", file}, args), nil
 }
 
-// A container is what Docker says of one.
+// A container holds the used fields of docker inspect's output.
 type container struct {
 	ID    string `json:"Id"`
 	State struct {
@@ -157,7 +158,8 @@ type container struct {
 	}
 }
 
-// containers returns those of the project, of one service if it is not "", by name.
+// containers returns the project's containers, sorted by service name. A non-empty service
+// selects only that service.
 func (e *Compose) containers(ctx context.Context, service string) ([]container, error) {
 	args := []string{"ps", "--all", "--quiet", "--no-trunc", "--filter", "label=" + labelProject + "=" + e.opts.Project}
 	if service != "" {
@@ -181,7 +183,7 @@ func (e *Compose) containers(ctx context.Context, service string) ([]container, 
 
 func (c container) service() string { return c.Config.Labels[labelService] }
 
-// find fills in what there is.
+// find discovers the project's nsqlookupds and nsqds.
 func (e *Compose) find(ctx context.Context) error {
 	all, err := e.containers(ctx, "")
 	if err != nil {
@@ -198,7 +200,7 @@ func (e *Compose) find(ctx context.Context) error {
 	return nil
 }
 
-// take makes a node of a container with an nsqlookupd or an nsqd in it.
+// take adds c as a node if it runs an nsqlookupd or nsqd, and ignores it otherwise.
 func (e *Compose) take(c container) error {
 	command := slices.Concat(c.Config.Entrypoint, c.Config.Cmd)
 	if len(command) == 0 {
@@ -234,7 +236,7 @@ func (e *Compose) take(c container) error {
 	return nil
 }
 
-// flagOf returns the value of a flag that is given as --name=value; "": it is not.
+// flagOf returns the value of the last --name=value argument, or "" if there is none.
 func flagOf(command []string, name string) (value string) {
 	for _, arg := range command {
 		if v, ok := strings.CutPrefix(strings.TrimLeft(arg, "-"), name+"="); ok {
@@ -244,7 +246,7 @@ func flagOf(command []string, name string) (value string) {
 	return value
 }
 
-// requiresTLS says whether an nsqlookupd that is started so answers nobody without TLS.
+// requiresTLS reports whether an nsqlookupd command line enables --tls-required.
 func requiresTLS(command []string) bool {
 	return slices.ContainsFunc(command, func(arg string) bool {
 		name, value, _ := strings.Cut(strings.TrimLeft(arg, "-"), "=")
@@ -252,13 +254,13 @@ func requiresTLS(command []string) bool {
 	})
 }
 
-// listens returns the port of an address that is given by that flag, or else otherwise.
+// listens returns the port of an address flag in command, or otherwise if the flag is not set.
 func listens(command []string, flag, otherwise string) string {
 	_, port, _ := net.SplitHostPort(flagOf(command, flag))
 	return cmp.Or(port, otherwise)
 }
 
-// published returns where a TCP port of a container is reached from this machine.
+// published returns the host address at which a TCP port of c is published.
 func (c container) published(port string) (string, error) {
 	all := c.NetworkSettings.Ports[port+"/tcp"]
 	if len(all) == 0 {
@@ -271,14 +273,14 @@ func (c container) published(port string) (string, error) {
 	return net.JoinHostPort(host, all[0].HostPort), nil
 }
 
-// Name is compose.
+// Name returns "compose".
 func (e *Compose) Name() string { return "compose" }
 
 func (e *Compose) Nodes() []Node { return slices.Clone(e.nodes) }
 
 func (e *Compose) NSQDs() []Node { return slices.Clone(e.nsqds) }
 
-// Missing says why a kind cannot be made with containers.
+// Missing implements Env.
 func (e *Compose) Missing(k Kind) string {
 	switch k {
 	case Kill, Stop, Pause:
@@ -303,7 +305,7 @@ func (e *Compose) Missing(k Kind) string {
 	return "disk and clock faults are not supported in containers"
 }
 
-// Begin breaks something. See Env.
+// Begin implements Env.
 func (e *Compose) Begin(ctx context.Context, f Fault) (verified bool, err error) {
 	if err := f.check(namesOf(e.nodes), namesOf(e.nsqds)); err != nil {
 		return false, err
@@ -325,13 +327,13 @@ func (e *Compose) Begin(ctx context.Context, f Fault) (verified bool, err error)
 	return e.breakages.begun(f, u, verified, err)
 }
 
-// setNetwork makes the network between containers as the faults have it that last.
+// setNetwork applies the active network faults to the containers.
 func (e *Compose) setNetwork() error {
 	return e.net.set(effects(e.breakages.faults(), namesOf(e.nodes)))
 }
 
-// begin does something to one container. In a project that goes on the guardian undoes it
-// if we are killed.
+// begin injects a fault into one container. In a project that stays running, it first
+// registers the undo with the guardian, in case this process is killed.
 func (e *Compose) begin(ctx context.Context, k Kind, target string) (undo, bool, error) {
 	c, err := e.container(ctx, target)
 	if err != nil {
@@ -356,8 +358,8 @@ func (e *Compose) begin(ctx context.Context, k Kind, target string) (undo, bool,
 	}, verified, err
 }
 
-// undoLine is what undoes a kind of fault in a container, for sh, whether it was made or
-// not.
+// undoLine returns a shell command that undoes a fault of kind k in c. The command is harmless
+// if the fault was not injected.
 func undoLine(k Kind, c container) string {
 	if k == Pause {
 		return fmt.Sprintf("[ \"$(docker inspect --format '{{.State.Paused}}' %s)\" = false ] || docker unpause %s", c.ID, c.ID)
@@ -365,7 +367,7 @@ func undoLine(k Kind, c container) string {
 	return "docker start " + c.ID
 }
 
-// change does it.
+// change injects a fault of kind k into c, the container of target.
 func (e *Compose) change(ctx context.Context, k Kind, target string, c container) (undo, bool, error) {
 	start := func(ctx context.Context) error { return e.start(ctx, target) }
 	switch k {
@@ -389,7 +391,7 @@ func (e *Compose) change(ctx context.Context, k Kind, target string, c container
 	return nil, false, fmt.Errorf("unknown fault kind %q", k)
 }
 
-// dockerAnd runs a command and sees that it did what it should.
+// dockerAnd runs a docker command, and fails unless target's container then satisfies holds.
 func (e *Compose) dockerAnd(ctx context.Context, target string, holds func(container) bool, args ...string) error {
 	if _, err := e.docker(ctx, dockerWithin+stopContainer, args...); err != nil {
 		return err
@@ -401,18 +403,18 @@ func (e *Compose) dockerAnd(ctx context.Context, target string, holds func(conta
 	return err
 }
 
-// start starts a container that does not run.
+// start starts target's container unless it is running.
 func (e *Compose) start(ctx context.Context, target string) error {
 	c, err := e.container(ctx, target)
 	if err != nil || c.State.Running {
 		return err
 	}
 	_, err = e.docker(ctx, dockerWithin, "start", c.ID)
-	// It has a network of its own again, in which nothing is cut.
+	// The container has a new network namespace without the firewall rules.
 	return errors.Join(err, e.setNetwork())
 }
 
-// wipe removes a container and its volumes. At the end there are new ones.
+// wipe removes a container and its volumes. The undo creates new ones.
 func (e *Compose) wipe(ctx context.Context, target string, c container) (undo, bool, error) {
 	again := func(ctx context.Context) error {
 		_, err := e.tool(ctx, "up", "-d", "--no-deps", e.services[target])
@@ -437,7 +439,7 @@ func (e *Compose) node(name string) Node {
 	return all[slices.Index(namesOf(all), name)]
 }
 
-// container returns the one in which a node runs, or would.
+// container returns the container of the named node, whether or not it is running.
 func (e *Compose) container(ctx context.Context, name string) (container, error) {
 	all, err := e.containers(ctx, e.services[name])
 	if err != nil {
@@ -449,8 +451,7 @@ func (e *Compose) container(ctx context.Context, name string) (container, error)
 	return all[0], nil
 }
 
-// addressOf returns the process id of what runs in a node's container, and its address
-// there.
+// addressOf returns the PID and the internal IP address of the named node's container.
 func (e *Compose) addressOf(name string) (pid int, ip net.IP, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), dockerWithin)
 	defer cancel()
@@ -464,7 +465,7 @@ func (e *Compose) addressOf(name string) (pid int, ip net.IP, err error) {
 	return c.State.Pid, ip, nil
 }
 
-// End undoes f. See Env.
+// End implements Env.
 func (e *Compose) End(ctx context.Context, f Fault) error {
 	err := e.breakages.end(ctx, f)
 	if err == nil && ofNetwork(f.Kind) {
@@ -473,7 +474,7 @@ func (e *Compose) End(ctx context.Context, f Fault) error {
 	return err
 }
 
-// Heal undoes all that was begun, and starts what does not run.
+// Heal undoes all faults and starts all stopped containers.
 func (e *Compose) Heal(ctx context.Context) error {
 	errs := []error{e.breakages.endAll(ctx), e.setNetwork()}
 	for name := range e.services {
@@ -482,8 +483,8 @@ func (e *Compose) Heal(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Close takes a project down that it has brought up, with its volumes, and heals one that
-// it has not. It may be called twice.
+// Close removes a project that OpenCompose started, with its volumes. For any other project it
+// calls Heal. It may be called twice.
 func (e *Compose) Close() error {
 	if e.closed {
 		return nil
@@ -495,8 +496,8 @@ func (e *Compose) Close() error {
 	case !e.own:
 		err = e.Heal(ctx)
 	case len(e.compose) > 0:
-		// It does not wait for what is paused.
-		e.breakages.endKinds(ctx, Pause) // down says what it could not end
+		// Unpause first: compose down cannot stop a paused container.
+		e.breakages.endKinds(ctx, Pause) // compose down reports any failure
 		if _, err = e.tool(ctx, downWords...); err == nil {
 			err = e.guard.forget(e.down)
 		}
@@ -510,8 +511,8 @@ func (e *Compose) docker(ctx context.Context, limit time.Duration, args ...strin
 	return e.program(ctx, limit, append([]string{"docker"}, args...)...)
 }
 
-// program runs a command and returns what it says. Should we be killed meanwhile, the
-// guardian waits for it.
+// program runs a command with the given timeout and returns its standard output. If this
+// process is killed meanwhile, the guardian waits for the command to exit.
 func (e *Compose) program(ctx context.Context, limit time.Duration, words ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -10,20 +10,20 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// containerNetwork cuts between containers that run on this machine, with a firewall in
-// the network namespace of each.
+// containerNetwork partitions local containers with a firewall in the network namespace of
+// each.
 type containerNetwork struct {
 	whereIs func(node string) (pid int, ip net.IP, err error)
-	guard   *guardian                 // nil: the containers do not outlive us
-	walls   map[string]*containerWall // by who gets nothing
-	past    map[path]uint64           // what walls have stopped that are gone
+	guard   *guardian                 // nil if the containers are removed when this process exits
+	walls   map[string]*containerWall // by receiving node
+	past    map[path]uint64           // packets dropped by firewalls that no longer exist
 }
 
 type containerWall struct {
 	*firewall
 	pid  int
 	ns   netns.NsHandle
-	undo string // the guardian's line
+	undo string // guardian command that removes the firewall
 }
 
 func newContainerNetwork(whereIs func(string) (int, net.IP, error), guard *guardian) network {
@@ -67,8 +67,8 @@ func (n *containerNetwork) set(all map[path]effect) error {
 	return errors.Join(errs...)
 }
 
-// cut lets nothing from those arrive at a node. A container that does not run has no
-// network, and no need of a firewall.
+// cut drops all packets that node to receives from the nodes in from. A stopped container has
+// no network and needs no firewall.
 func (n *containerNetwork) cut(to string, from []string) error {
 	pid, _, err := n.whereIs(to)
 	if err != nil {
@@ -100,7 +100,7 @@ func (n *containerNetwork) cut(to string, from []string) error {
 		if err != nil {
 			return err
 		}
-		if ip != nil { // it has none while it does not run
+		if ip != nil { // a stopped container has no address
 			addrs[name] = ip
 		}
 	}
@@ -127,7 +127,7 @@ func (n *containerNetwork) raise(pid int) (*containerWall, error) {
 	return w, nil
 }
 
-// forget tells the guardian that a wall has gone.
+// forget tells the guardian that w no longer needs to be removed.
 func (n *containerNetwork) forget(w *containerWall) error {
 	if n.guard == nil {
 		return nil

@@ -7,7 +7,8 @@ import (
 	"net"
 )
 
-// containerNetwork cuts nothing on this system, where containers run in another one.
+// containerNetwork supports no faults on this platform, where containers run in a virtual
+// machine.
 type containerNetwork struct{}
 
 func newContainerNetwork(func(string) (int, net.IP, error), *guardian) network {

@@ -9,12 +9,12 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// copyOf is where a process's data is copied to, beside its folder.
+// copyOf returns the path of the copy of p's data directory, next to the original.
 func copyOf(p *localcluster.Process) string {
 	return filepath.Join(filepath.Dir(p.Data), p.Name+".copy")
 }
 
-// copied stops p and copies its data. At the end it goes on with what it has.
+// copied stops p and copies its data directory. The undo restarts p with its data unchanged.
 func (e *Processes) copied(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	undo, verified, err := e.stop(ctx, p)
 	if err != nil {
@@ -29,7 +29,7 @@ func (e *Processes) copied(ctx context.Context, p *localcluster.Process) (undo, 
 	return undo, verified, nil
 }
 
-// restored kills p and puts the copy that was made last in the place of its data.
+// restored kills p and replaces its data with the most recent copy.
 func (e *Processes) restored(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	if _, err := os.Stat(copyOf(p)); err != nil {
 		return nil, false, fmt.Errorf("find the copy of the data directory: %w", err)

@@ -12,11 +12,11 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// leastSnapshot is how large a snapshot has to be for half of it to be room enough for
-// the log, which goes on.
+// leastSnapshot is the minimum snapshot size in bytes. Half of it must be enough free space
+// for the log to keep growing.
 const leastSnapshot = 2 << 20
 
-// cramp leaves room on a node's disk for half a snapshot, and asks for one.
+// cramp leaves free space for half a snapshot on p's disk, and then requests a snapshot.
 func cramp(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bool, error) {
 	if err := send(ctx, http.MethodPost, nodeOf(p), "/cluster/snapshot"); err != nil {
 		return nil, false, err
@@ -29,12 +29,12 @@ func cramp(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bo
 	if err := disk.fillBut(size / 2); err != nil {
 		return free, false, err
 	}
-	// That it is refused, or fails, is right.
+	// The fault is verified if the snapshot is rejected or fails.
 	err := send(ctx, http.MethodPost, nodeOf(p), "/cluster/snapshot")
 	return free, err != nil, ctx.Err()
 }
 
-// newestSnapshot returns the bytes of the last snapshot in a node's data folder.
+// newestSnapshot returns the size in bytes of the newest snapshot in a data directory.
 func newestSnapshot(data string) int64 {
 	all, _ := dirlist.Match(filepath.Join(data, "snapshots"), "*-*-*") // a missing directory has none
 	size, newest := int64(0), int64(0)
@@ -47,8 +47,7 @@ func newestSnapshot(data string) int64 {
 	return size
 }
 
-// Unfinished returns the bytes that a node's disk holds of snapshots that were begun and
-// not finished.
+// Unfinished returns the total size in bytes of a member's incomplete snapshots.
 func (e *Processes) Unfinished(node string) (size int64) {
 	all, _ := dirlist.Match(filepath.Join(e.cluster.Process(node).Data, "snapshots"), "*.tmp") // a missing directory has none
 	for _, dir := range all {
@@ -57,7 +56,8 @@ func (e *Processes) Unfinished(node string) (size int64) {
 	return size
 }
 
-// bytesIn returns the size of all files in dir; what goes meanwhile has none.
+// bytesIn returns the total size of the files in dir. Files deleted during the walk are
+// ignored.
 func bytesIn(dir string) (size int64) {
 	filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || err == nil && entry.IsDir() {

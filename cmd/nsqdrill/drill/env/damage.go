@@ -14,15 +14,15 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// entryFiles are those of a node's raft log in its log directory, in the order of their names. Each
-// has zeros behind its last entry.
+// entryFiles matches the Raft log segments in a member's log directory. They sort by name, and
+// each is zero-filled after its last entry.
 const entryFiles = "*.entries"
 
-// sector is where each write to a log begins.
+// sector is the alignment of log writes, in bytes.
 const sector = 512
 
-// damage kills p, damages its raft log, and starts it again. At the end, if it has not
-// survived, it starts with an empty folder.
+// damage kills p, corrupts its Raft log, and restarts it. at seeds the position of the damage.
+// If p has exited by the end of the fault, the undo starts it with an empty data directory.
 func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind, at uint64) (undo, bool, error) {
 	undo, verified, err := e.kill(ctx, p)
 	if err != nil {
@@ -68,7 +68,7 @@ func survives(ctx context.Context, p *localcluster.Process) bool {
 	return settled(ctx, p)
 }
 
-// flipBit flips one bit of the last entries of a log.
+// flipBit flips one bit in the last entries of a log file.
 func flipBit(file string, rng *rand.Rand) error {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -79,14 +79,14 @@ func flipBit(file string, rng *rand.Rand) error {
 		return errors.New("the file is empty")
 	}
 	i := used - 1
-	for back := rng.IntN(min(10*sector, used)); back > 0 || data[i] == 0; back-- { // a zero may be between entries
+	for back := rng.IntN(min(10*sector, used)); back > 0 || data[i] == 0; back-- { // skip zeros, which may be padding between entries
 		i = (i + used - 1) % used
 	}
 	return overwrite(file, int64(i), []byte{data[i] ^ 1<<rng.IntN(8)})
 }
 
-// tear leaves the end of a log as a disk may that lost its power: cut off within the
-// last writes, or with something else in the last sector.
+// tear simulates a torn write after a power failure. It either truncates the file within the
+// last writes or overwrites the last used sector with random bytes.
 func tear(file string, rng *rand.Rand) error {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -107,7 +107,7 @@ func tear(file string, rng *rand.Rand) error {
 	return overwrite(file, int64((size-1)/sector*sector), garbage)
 }
 
-// overwrite writes b at an offset and sees that it is there.
+// overwrite writes b at offset, syncs the file and verifies the write by reading it back.
 func overwrite(file string, offset int64, b []byte) error {
 	f, err := os.OpenFile(file, os.O_RDWR, 0)
 	if err != nil {
@@ -138,5 +138,5 @@ func sizeIs(file string, size int64) error {
 	return err
 }
 
-// inUse returns how many bytes of a file come before the zeros at its end.
+// inUse returns the length of data without its trailing zeros.
 func inUse(data []byte) int { return len(bytes.TrimRight(data, "\x00")) }

@@ -8,8 +8,8 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// fillDisk leaves no room on a disk. A node without one of its own finds no room for its
-// log.
+// fillDisk fills p's disk. If p has no volume, it makes p's log writes fail with ENOSPC
+// instead.
 func fillDisk(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bool, error) {
 	if disk == nil {
 		return meddleWithLog(ctx, p, logFull)
@@ -21,8 +21,7 @@ func fillDisk(ctx context.Context, p *localcluster.Process, disk *volume) (undo,
 	return free, disk.full(), nil
 }
 
-// hangDisk lets every write to a disk wait. Of a node without one of its own the writes
-// to its log wait.
+// hangDisk blocks all writes to p's disk. If p has no volume, it blocks only p's log writes.
 func hangDisk(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bool, error) {
 	if disk == nil {
 		return meddleWithLog(ctx, p, logHung)
@@ -41,9 +40,9 @@ func meddleWithLog(ctx context.Context, p *localcluster.Process, m meddling) (un
 	return meddle(ctx, p.PID(), m)
 }
 
-// cutPower lets a disk forget what was not synced, and ends p. Ended first, p would leave
-// the system time to sync what it has written. But p stands still meanwhile: ext4 reports a
-// sync that is under way as done although it is not, and p must not act on that.
+// cutPower discards the unsynced data on disk and then kills p. Killing p first would give the
+// kernel time to sync its writes. p is paused meanwhile, because ext4 reports an interrupted
+// sync as successful, and p must not act on that result.
 func (e *Processes) cutPower(p *localcluster.Process, disk *volume) (undo, bool, error) {
 	if err := p.Pause(); err != nil && !errors.Is(err, localcluster.ErrDown) {
 		return nil, false, err

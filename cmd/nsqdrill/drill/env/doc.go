@@ -1,48 +1,49 @@
-// Package env is what a drill breaks, and how: a cluster in which every fault of the
-// catalogue is begun, seen to be in effect, and ended.
+// Package env provides the clusters that drills run against. An Env injects a fault,
+// verifies that it is in effect, and undoes it.
 //
-// There are four kinds of Env:
+// There are four environments:
 //
-//   - Processes starts a cluster of real processes on this machine's loopback, with proxies
-//     between them. It needs no rights.
-//   - Netns does the same with each process in a network namespace of its own. There packets
-//     are lost, where proxies only hold bytes back. It needs CAP_NET_ADMIN and CAP_SYS_ADMIN.
-//   - Compose drives the containers of a Docker compose project.
-//   - Hooks drives a cluster that runs already, through commands that its operator gives. It
-//     breaks nothing without them.
+//   - Processes starts real processes on loopback, with TCP proxies between them. It needs
+//     no privileges.
+//   - Netns is Processes with one network namespace per process. It can drop packets,
+//     whereas proxies can only hold bytes back. It needs CAP_NET_ADMIN and CAP_SYS_ADMIN.
+//   - Compose controls the containers of a Docker Compose project.
+//   - Hooks controls a running cluster through shell commands that the operator provides.
+//     Without commands it injects no faults.
 //
-// An Env never guesses. It says why it cannot make a kind of fault, and whether the effect
-// of one that it has made was seen. It touches only the processes that it has started, the
-// containers of the project, the folder that it was given, and what hooks touch.
+// An Env reports why a fault kind is unavailable, and whether the effect of an injected
+// fault was observed. It affects only the processes that it started, the project's
+// containers, the directory that it was given, and whatever the hook commands affect.
 //
-// What an Env makes in the system ends with it, even if it is killed. Containers, and what
-// hooks break, outlive it; then a guardian undoes what is broken there.
+// The system resources of an Env are released when this process exits, even if it is
+// killed. Containers and faults injected by hooks outlive the process, so a watchdog
+// shell, the guardian, undoes those faults.
 //
 //	env.go         Kind, Fault, Node, Env
-//	ready.go       Started: whether a cluster is well; requests
-//	breakage.go    what is broken now, and how each part of it is undone
-//	paths.go       what the network faults that last make of the network, together
-//	processes.go   Processes: from options to a cluster, Missing, Begin, End, Heal, Close
+//	ready.go       Started, which waits for readiness; HTTP helpers
+//	breakage.go    the active faults and their undo functions
+//	paths.go       the combined effect of the active network faults
+//	processes.go   Processes: startup, Missing, Begin, End, Heal, Close
 //	process.go     kill, stop, drain, pause, wipe
-//	operator.go    replace, remove: what nsqctl is for
+//	operator.go    operator procedures: replace, remove, recover, rebuild, upgrade
 //	copies.go      copy, restore
-//	network.go     faults of the network: set and seen
-//	proxies.go     the network of proxies
+//	network.go     the network interface, and verification of network faults
+//	proxies.go     the network of TCP proxies
 //	damage.go      torn_log, flip_bit
 //	clock_*.go     clock_jump, late_clock
 //	disk.go        disk_full, disk_hang, power_cut
 //	cramped.go     cramped
-//	volume_*.go    a file system of a process's own
-//	trace_*.go     slow_fsync, and the log of a node that is full or hangs where there are no volumes
+//	volume_*.go    per-process file systems
+//	trace_*.go     strace injection: slow_fsync, and disk_full and disk_hang without volumes
 //	netns_*.go     Netns: the namespaces and links
-//	switch_linux.go         the network between nodes there: a switch that delays, loses and reorders
-//	switch_process_linux.go that switch as a process of its own, and what it is told
-//	firewall_linux.go       cuts between containers, and between an nsqd's namespace and others
+//	switch_linux.go         the packet switch between members: delay, loss, reordering
+//	switch_process_linux.go the process that runs the switch, and its control protocol
+//	firewall_linux.go       partitions between containers, and around an nsqd's namespace
 //	hooks.go       Hooks
 //	compose*.go    Compose
-//	guardian_*.go  what is to be undone should this process be killed
+//	guardian_*.go  cleanup after this process is killed
 //
-// Goroutines: those of internal/localcluster; one that reads what strace says while it
-// meddles. All have ended when Close returns, and so has the process that is the switch of
-// Netns, which is this program once more.
+// Goroutines: those of internal/localcluster, and one that reads strace's output during a
+// system call fault. All have exited when Close returns, as has the switch process of
+// Netns, which is a re-execution of this program.
 package env

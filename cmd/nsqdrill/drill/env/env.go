@@ -8,74 +8,75 @@ import (
 	"nsqraft/internal/credentials"
 )
 
-// A Kind is a way to break something. Its string is its name everywhere.
+// A Kind is a type of fault. Its string is the name used in flags, histories and reports.
 type Kind string
 
 const (
-	Kill      Kind = "kill"       // SIGKILL, until started again
-	Stop      Kind = "stop"       // SIGTERM, until started again
-	Drain     Kind = "drain"      // an nsqd is told to let consumers finish, and killed if it has not ended after Amount; until started again
+	Kill      Kind = "kill"       // SIGKILL; restarted at the end
+	Stop      Kind = "stop"       // SIGTERM; restarted at the end
+	Drain     Kind = "drain"      // drain an nsqd, and kill it if it still runs after Amount; restarted at the end
 	Pause     Kind = "pause"      // SIGSTOP
-	Isolate   Kind = "isolate"    // a node from all other nodes, both directions
-	Cut       Kind = "cut"        // Targets[0] from Targets[1], one direction: what the first sends does not arrive
-	Deaf      Kind = "deaf"       // a node gets nothing of the others
-	Mute      Kind = "mute"       // nothing a node sends arrives
-	Split     Kind = "split"      // Targets against the rest
-	Delay     Kind = "delay"      // all between Targets and the others comes later by Amount, with Jitter
-	Thin      Kind = "thin"       // of what Targets and the others send each other no more passes than Rate
-	Loss      Kind = "loss"       // a share of what a node sends to the others is dropped, Percent of packets
-	Reorder   Kind = "reorder"    // as Loss, but it is overtaken: it comes later by Amount; 0: 15 ms
-	CutOff    Kind = "cut_off"    // an nsqd from all nodes and other nsqds, both directions; clients reach it
-	Unreach   Kind = "unreach"    // clients cannot reach the node: its client ports hang
-	DiskFull  Kind = "disk_full"  // the node's data folder has no room
-	Cramped   Kind = "cramped"    // the disk of a node has room for half a snapshot, and one is asked for
+	Isolate   Kind = "isolate"    // partition a member from all other members, in both directions
+	Cut       Kind = "cut"        // block traffic from Targets[0] to Targets[1], in that direction only
+	Deaf      Kind = "deaf"       // block traffic from the other members to the target
+	Mute      Kind = "mute"       // block traffic from the target to the other members
+	Split     Kind = "split"      // partition Targets, as a group, from the other members
+	Delay     Kind = "delay"      // delay traffic between Targets and the other members by Amount, with Jitter
+	Thin      Kind = "thin"       // limit traffic between Targets and the other members to Rate
+	Loss      Kind = "loss"       // drop Percent of the packets that the target sends to other members
+	Reorder   Kind = "reorder"    // like Loss, but delay the packets by Amount (default 15 ms) so that others overtake them
+	CutOff    Kind = "cut_off"    // partition an nsqd from all members and nsqds, in both directions, but not from clients
+	Unreach   Kind = "unreach"    // connections to the node's client ports hang
+	DiskFull  Kind = "disk_full"  // the node's data directory has no free space
+	Cramped   Kind = "cramped"    // leave space for half a snapshot, and request a snapshot
 	SlowFsync Kind = "slow_fsync" // each fsync takes Amount longer
 	DiskHang  Kind = "disk_hang"  // no write or fsync returns
-	TornLog   Kind = "torn_log"   // stopped, the end of its log file is cut or overwritten, started
-	FlipBit   Kind = "flip_bit"   // stopped, a bit of its log file is flipped, started
-	Wipe      Kind = "wipe"       // killed, its data folder emptied; started again at the end
-	Replace   Kind = "replace"    // as Wipe; at the end nsqctl cluster wait says when all is well
-	Remove    Kind = "remove"     // nsqctl takes it out of the cluster while it runs; at the end it is wiped and joins anew
-	Copy      Kind = "copy"       // stopped while its data is copied; started again at the end
-	Restore   Kind = "restore"    // killed, and its data replaced by that copy; until started again
-	Recover   Kind = "recover"    // a majority as Wipe, and nsqctl has the rest go on alone; at the end Targets join it
-	Rebuild   Kind = "rebuild"    // all nodes: as Wipe, after nsqctl has backed the registry up; at the end a new cluster gets it back
-	Upgrade   Kind = "upgrade"    // stopped while it is of an older version; started as today's at the end
-	ClockJump Kind = "clock_jump" // its wall clock is moved by Amount
-	LateClock Kind = "late_clock" // started anew while its wall clock is off by Amount; the clock is set at the end
-	PowerCut  Kind = "power_cut"  // killed, and what was not synced is gone
+	TornLog   Kind = "torn_log"   // kill, truncate or overwrite the end of the log, and restart
+	FlipBit   Kind = "flip_bit"   // kill, flip a bit in the log, and restart
+	Wipe      Kind = "wipe"       // kill and empty the data directory; restarted at the end
+	Replace   Kind = "replace"    // like Wipe; the end also runs nsqctl cluster wait
+	Remove    Kind = "remove"     // remove a running member with nsqctl; at the end it is wiped and rejoins
+	Copy      Kind = "copy"       // stop and copy the data directory; restarted at the end
+	Restore   Kind = "restore"    // kill and replace the data with the last Copy; restarted at the end
+	Recover   Kind = "recover"    // Wipe a majority and force a new cluster with nsqctl; Targets join it at the end
+	Rebuild   Kind = "rebuild"    // back up the registry and Wipe all members; the end restores it into a new cluster
+	Upgrade   Kind = "upgrade"    // stop an older version; the end starts the current version
+	ClockJump Kind = "clock_jump" // move the wall clock by Amount
+	LateClock Kind = "late_clock" // restart with the wall clock offset by Amount; the end corrects the clock
+	PowerCut  Kind = "power_cut"  // kill, and discard unsynced data
 )
 
-// Kinds returns all, in the order of the catalogue.
+// Kinds returns all fault kinds, in declaration order.
 func Kinds() []Kind {
 	return []Kind{Kill, Stop, Drain, Pause, Isolate, Cut, Deaf, Mute, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach,
 		DiskFull, Cramped, SlowFsync, DiskHang, TornLog, FlipBit, Wipe, Replace, Remove, Copy, Restore, Recover, Rebuild, Upgrade, ClockJump, LateClock, PowerCut}
 }
 
-// A Fault is one thing to break. Links between nodes are those on which nsqlookupds
-// replicate: nsqds are no part of them but for CutOff, and clients reach a node that is cut off.
+// A Fault describes one fault to inject. Network faults affect the Raft links between members,
+// so clients still reach a partitioned member. Only CutOff affects the links of nsqds.
 type Fault struct {
 	Kind    Kind
-	Targets []string // names of nodes, or of nsqds
+	Targets []string // names of members or nsqds
 	Amount  time.Duration
 	Jitter  time.Duration
 	Percent int
-	Rate    int // bits a second, in each direction between two nodes
+	Rate    int // bits per second, in each direction between two members
 }
 
-// A Node is one nsqlookupd or nsqd as clients reach it.
+// A Node is an nsqlookupd or nsqd, with the addresses at which clients reach it.
 type Node struct {
 	Name      string
 	TCP, HTTP string // where clients connect; through a proxy where the environment has one
-	Log       string // file; "" if it cannot be read
-	PID       int    // 0: unknown, or down
+	Log       string // path of the log file; "" if it is not readable
+	PID       int    // 0 if unknown or not running
 
-	// Shown is what it is shown by clients. They speak TLS with an nsqlookupd whose HTTP
-	// address is an https URL, and with an nsqd that offers it if Shown has certificates.
+	// Shown holds the credentials that clients present to the node. Clients use TLS with an
+	// nsqlookupd whose HTTP address is an https URL, and with an nsqd that offers TLS if Shown
+	// has a TLS configuration.
 	Shown credentials.Credentials
 }
 
-// URL is where the node answers HTTP.
+// URL returns the base URL of the node's HTTP API, without a trailing slash.
 func (n Node) URL() string {
 	if strings.Contains(n.HTTP, "://") {
 		return strings.TrimSuffix(n.HTTP, "/")
@@ -83,29 +84,31 @@ func (n Node) URL() string {
 	return "http://" + n.HTTP
 }
 
-// Secure says whether its HTTP port is asked by way of TLS.
+// Secure reports whether the node's HTTP address is an https URL.
 func (n Node) Secure() bool { return strings.HasPrefix(n.HTTP, "https://") }
 
-// An Env is a cluster that may be broken. Only what it has started or was told to
-// touch is touched. Its methods are for one goroutine at a time, but for Nodes and NSQDs.
+// An Env is a cluster into which faults can be injected. It affects only the resources that it
+// started or was given. Only Nodes and NSQDs are safe for concurrent use.
 type Env interface {
-	// Name is how the report calls it: processes, netns, compose, hooks.
+	// Name returns the environment's name in reports: processes, netns, compose or hooks.
 	Name() string
-	// Nodes and NSQDs return what there is, always the same but for the PID.
+	// Nodes and NSQDs return the members and the nsqds. Only the PIDs change between calls.
 	Nodes() []Node
 	NSQDs() []Node
-	// Missing says why a kind cannot be made here; "" if it can.
+	// Missing returns the reason why faults of kind k are unavailable, or "" if they are
+	// available.
 	Missing(k Kind) string
-	// Begin breaks something and returns once it is in effect. verified says that
-	// the effect itself was seen, not only that a command went well.
+	// Begin injects f and returns when it is in effect. verified reports that the effect was
+	// observed, and not only that a command succeeded.
 	Begin(ctx context.Context, f Fault) (verified bool, err error)
-	// End undoes it and returns without waiting for the cluster to recover, Replace aside. A node that
-	// has ended over it is started again, as a supervisor does, and one that has not
-	// survived what was done to its data with none, as an operator does.
+	// End undoes f. Except for Replace, it does not wait for the cluster to recover. Like a
+	// supervisor, it restarts a node that exited because of the fault. Like an operator, it
+	// first empties the data directory of a node that could not run with corrupted data.
 	End(ctx context.Context, f Fault) error
-	// Heal undoes whatever is broken, however it came about.
+	// Heal undoes all faults, whatever caused them.
 	Heal(ctx context.Context) error
-	// Close ends what the environment has started, removes what it has made, and
-	// says what it could not remove. It may be called twice, and after an interrupt.
+	// Close stops the processes and removes the resources that the environment created. The
+	// error lists what could not be removed. Close may be called twice, and after an
+	// interrupt.
 	Close() error
 }

@@ -12,19 +12,19 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// A firewall drops what one node gets from some others. It counts what it drops.
+// A firewall drops and counts the packets that one node receives from selected nodes.
 type firewall struct {
 	conn  *nftables.Conn
 	table *nftables.Table
 	chain *nftables.Chain
-	rules []string          // from whom they drop, in their order
-	from  map[string]net.IP // and where those are
-	past  map[string]uint64 // what rules have dropped that are gone
+	rules []string          // source node of each rule, in rule order
+	from  map[string]net.IP // address of each source node
+	past  map[string]uint64 // packets dropped by deleted rules, by source node
 }
 
 const tableName = "nsqdrill"
 
-// newFirewall makes one in a namespace, which drops nothing.
+// newFirewall creates a firewall without rules in ns.
 func newFirewall(ns netns.NsHandle) (*firewall, error) {
 	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)))
 	if err != nil {
@@ -32,7 +32,8 @@ func newFirewall(ns netns.NsHandle) (*firewall, error) {
 	}
 	w := &firewall{conn: conn, past: make(map[string]uint64)}
 	w.table = &nftables.Table{Family: nftables.TableFamilyIPv4, Name: tableName}
-	// One that was left by a drill that was killed goes: what is added for that may be it.
+	// Delete any table left by a killed run. Adding the table first makes the deletion succeed
+	// if there is none.
 	conn.AddTable(w.table)
 	conn.DelTable(w.table)
 	conn.AddTable(w.table)
@@ -44,7 +45,7 @@ func newFirewall(ns netns.NsHandle) (*firewall, error) {
 	return w, nil
 }
 
-// remove takes it away.
+// remove deletes the firewall's table.
 func (w *firewall) remove() error {
 	w.conn.DelTable(w.table)
 	if err := w.conn.Flush(); err != nil {
@@ -53,7 +54,7 @@ func (w *firewall) remove() error {
 	return nil
 }
 
-// set drops everything that comes from those, and from nobody else.
+// set replaces the rules so that exactly the packets from the given nodes are dropped.
 func (w *firewall) set(from map[string]net.IP) error {
 	if maps.EqualFunc(from, w.from, net.IP.Equal) {
 		return nil
@@ -74,13 +75,13 @@ func (w *firewall) set(from map[string]net.IP) error {
 		w.past[name] += n
 	}
 	for _, name := range want {
-		w.past[name] += 0 // known from here on
+		w.past[name] += 0 // create the entry
 	}
 	w.rules, w.from = want, maps.Clone(from)
 	return nil
 }
 
-// drop is: what comes from that address is counted and dropped.
+// drop returns a rule that counts and drops packets from the given address.
 func drop(from net.IP) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: 12, Len: 4}, // source address
@@ -90,7 +91,7 @@ func drop(from net.IP) []expr.Any {
 	}
 }
 
-// dropped returns how many packets each rule has.
+// dropped returns the packet count of each current rule, by source node.
 func (w *firewall) dropped() (map[string]uint64, error) {
 	rules, err := w.conn.GetRules(w.table, w.chain)
 	if err != nil {
@@ -110,8 +111,8 @@ func (w *firewall) dropped() (map[string]uint64, error) {
 	return all, nil
 }
 
-// stopped returns how many packets of one node were dropped so far.
+// stopped returns the total number of dropped packets from the named node.
 func (w *firewall) stopped(from string) uint64 {
-	now, _ := w.dropped() // nil if it is not known
+	now, _ := w.dropped() // nil on error
 	return w.past[from] + now[from]
 }

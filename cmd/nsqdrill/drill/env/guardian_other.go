@@ -4,7 +4,7 @@ package env
 
 import "os/exec"
 
-// A guardian is nothing here: what is broken when this process is killed stays so.
+// A guardian does nothing on this platform: faults remain if this process is killed.
 type guardian struct{}
 
 func newGuardian(string) (*guardian, error) { return &guardian{}, nil }

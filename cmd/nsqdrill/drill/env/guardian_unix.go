@@ -15,27 +15,27 @@ import (
 	"syscall"
 )
 
-// What a guardian keeps in its folder: what is still to be undone, for sh, and what it
-// said when a guardian did so.
+// Files in the guardian's directory: the shell script that undoes the active faults, and the
+// script's output.
 const (
 	healScript = "heal.sh"
 	healLog    = "heal.log"
 )
 
-// A guardian is a shell that undoes what is broken in things that outlive this process,
-// should it end, in whichever way, without having done so itself. If the machine ends
-// too, the script is there to be run by hand.
+// A guardian is a watchdog shell. If this process exits for any reason without cleaning up,
+// the guardian undoes the faults in resources that outlive the process. If the host fails too,
+// an operator can run the script by hand.
 type guardian struct {
 	script string // path
 	cmd    *exec.Cmd
-	input  *os.File // whose end the guardian waits for
+	input  *os.File // the guardian acts when this pipe closes
 
 	mu    sync.Mutex
-	lines []string // to be run, the last first
+	lines []string // undo commands, run in reverse order
 }
 
-// newGuardian starts one whose script is in dir, which must be there. So far nothing is
-// to be undone.
+// newGuardian starts a guardian with no undo commands. Its script is kept in dir, which must
+// exist.
 func newGuardian(dir string) (*guardian, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -44,7 +44,7 @@ func newGuardian(dir string) (*guardian, error) {
 	g := &guardian{script: filepath.Join(dir, healScript)}
 	const watch = `trap '' INT TERM HUP; read -r word; [ "$word" = closed ] || [ ! -e "$1" ] || { sh "$1" >"$2" 2>&1 && rm -f "$1"; }`
 	g.cmd = exec.Command("sh", "-c", watch, "sh", g.script, filepath.Join(dir, healLog))
-	g.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a terminal's Ctrl-C is not for it
+	g.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // do not receive the terminal's Ctrl-C
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -58,8 +58,8 @@ func newGuardian(dir string) (*guardian, error) {
 	return g, nil
 }
 
-// expect has line run should this process end before it is forgotten. It is called before
-// what the line undoes is done.
+// expect registers a shell command to run if this process exits before calling forget. Call it
+// before making the change that the command undoes.
 func (g *guardian) expect(line string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -67,7 +67,7 @@ func (g *guardian) expect(line string) error {
 	return g.write()
 }
 
-// forget drops the newest line that is so: what it undoes is undone.
+// forget unregisters the newest command equal to line. Call it after undoing the change.
 func (g *guardian) forget(line string) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -80,8 +80,8 @@ func (g *guardian) forget(line string) error {
 	return nil
 }
 
-// write replaces the script as a whole. One line that fails does not keep the others from
-// being run.
+// write replaces the script atomically. A failing command does not prevent the others from
+// running.
 func (g *guardian) write() error {
 	if len(g.lines) == 0 {
 		if err := os.Remove(g.script); !errors.Is(err, os.ErrNotExist) {
@@ -102,8 +102,8 @@ func (g *guardian) write() error {
 	return os.Rename(next, g.script)
 }
 
-// close ends it. What it still expects is left in the script, for whoever is told that it
-// could not be undone. It may be called twice.
+// close stops the guardian without running the script. Commands that are still registered stay
+// in the script for the operator. It may be called twice.
 func (g *guardian) close() error {
 	if g.input == nil {
 		return nil
@@ -114,5 +114,6 @@ func (g *guardian) close() error {
 	return g.cmd.Wait()
 }
 
-// held has cmd keep the guardian from doing anything before cmd has ended too.
+// held makes the guardian also wait for cmd to exit before it acts. Call it before starting
+// cmd.
 func (g *guardian) held(cmd *exec.Cmd) { cmd.ExtraFiles = []*os.File{g.input} }

@@ -17,30 +17,32 @@ import (
 	"nsqraft/internal/credentials"
 )
 
-// HooksOptions say where a running cluster is and how it is broken.
+// HooksOptions give the addresses of a running cluster and the commands that inject faults
+// into it.
 type HooksOptions struct {
-	// Lookupds and NSQDs are HTTP addresses. A node is called as it calls itself in
-	// /cluster; others n1, n2, ... and nsqd1, nsqd2, ..., in this order.
+	// Lookupds and NSQDs are HTTP addresses. A member is named by the node ID that it reports
+	// in /cluster. Other nodes are named n1, n2, ... and nsqd1, nsqd2, ... in list order.
 	Lookupds, NSQDs []string
-	// Shown is what all of them are shown, the token for nsqlookupds only those.
+	// Shown holds the credentials for all nodes. The token is sent only to nsqlookupds.
 	Shown credentials.Credentials
-	// Begin and End are commands for sh, by kind. In them {node} is the node's name,
-	// {http} its HTTP address, {tcp} its TCP address, and {other}, of Cut, the name of who
-	// gets nothing. They are replaced by words that are quoted for the shell, and must
-	// not stand in quotes themselves. What has no command in both is not done.
+	// Begin and End are the shell commands that inject and undo each kind of fault. A kind
+	// needs both. In a command, {node} is the node's name, {http} its HTTP address and {tcp}
+	// its TCP address. For Cut, {other} is the name of the node that stops receiving. The
+	// values are shell-quoted, so placeholders must not be inside quotes.
 	Begin, End map[Kind]string
-	// Dir is where it is kept what is to be undone should this process be killed. It must
-	// be there.
+	// Dir is an existing directory for the script that undoes faults if this process is
+	// killed.
 	Dir string
 }
 
-// commandWithin bounds a command.
+// commandWithin is the timeout of one fault command.
 const commandWithin = time.Minute
 
-// placeholders are what stands for something in a command.
+// placeholders lists the placeholders that a command may contain.
 var placeholders = []string{"{node}", "{http}", "{tcp}", "{other}"}
 
-// Hooks is a cluster that somebody else runs. Without commands it is only watched.
+// Hooks is an Env for a running cluster that nsqdrill does not manage. Without commands it can
+// only be observed.
 type Hooks struct {
 	opts      HooksOptions
 	nodes     []Node
@@ -49,7 +51,8 @@ type Hooks struct {
 	breakages breakages
 }
 
-// OpenHooks asks the nodes for their names. It changes nothing.
+// OpenHooks validates the commands and queries the members' names. It does not change the
+// cluster.
 func OpenHooks(ctx context.Context, o HooksOptions) (*Hooks, error) {
 	if len(o.Lookupds) == 0 {
 		return nil, errors.New("testing a running cluster requires the HTTP addresses of its nsqlookupds")
@@ -63,7 +66,7 @@ func OpenHooks(ctx context.Context, o HooksOptions) (*Hooks, error) {
 	return e, err
 }
 
-// find checks the commands and asks the nodes for their names.
+// find validates the commands and builds the node lists.
 func (e *Hooks) find(ctx context.Context) error {
 	o := e.opts
 	for kind, command := range o.Begin {
@@ -99,7 +102,7 @@ func (e *Hooks) find(ctx context.Context) error {
 	return nil
 }
 
-// add puts a node into a list, if nothing else is called so.
+// add appends a node to list. It fails if the name is already used or addr is invalid.
 func (e *Hooks) add(list *[]Node, name, addr string, shown credentials.Credentials) error {
 	if slices.Contains(namesOf(slices.Concat(e.nodes, e.nsqds)), name) {
 		return fmt.Errorf("two nodes have the name %s; the second is at %s", name, addr)
@@ -116,15 +119,15 @@ func (e *Hooks) add(list *[]Node, name, addr string, shown credentials.Credentia
 	if err != nil || number < 2 {
 		return fmt.Errorf("HTTP address of %s: invalid port %q", name, port)
 	}
-	tcp := net.JoinHostPort(host, strconv.Itoa(number-1)) // as stock has them
+	tcp := net.JoinHostPort(host, strconv.Itoa(number-1)) // the default ports differ by one
 	*list = append(*list, Node{Name: name, TCP: tcp, HTTP: addr, Shown: shown})
 	return nil
 }
 
-// harmless are names that no command takes for an option.
+// harmless matches names that a command cannot mistake for an option.
 var harmless = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// nameOf returns how an nsqlookupd calls itself, "" if it is stock.
+// nameOf returns an nsqlookupd's node ID, or "" for upstream NSQ.
 func nameOf(ctx context.Context, n Node) (string, error) {
 	var answer struct {
 		Node string `json:"node_id"`
@@ -147,14 +150,14 @@ func namesOf(nodes []Node) []string {
 	return names
 }
 
-// Name is hooks.
+// Name returns "hooks".
 func (e *Hooks) Name() string { return "hooks" }
 
 func (e *Hooks) Nodes() []Node { return slices.Clone(e.nodes) }
 
 func (e *Hooks) NSQDs() []Node { return slices.Clone(e.nsqds) }
 
-// Missing says that there is no command for a kind.
+// Missing implements Env. A kind is unavailable if it has no command.
 func (e *Hooks) Missing(k Kind) string {
 	if e.opts.Begin[k] == "" {
 		return fmt.Sprintf("no --exec-begin command was given for fault %s", k)
@@ -162,7 +165,7 @@ func (e *Hooks) Missing(k Kind) string {
 	return ""
 }
 
-// Begin runs the command of f for each target, all at once. See Env.
+// Begin implements Env. It runs the command for all targets concurrently.
 func (e *Hooks) Begin(ctx context.Context, f Fault) (verified bool, err error) {
 	if err := f.check(namesOf(e.nodes), namesOf(e.nsqds)); err != nil {
 		return false, err
@@ -187,7 +190,7 @@ func (e *Hooks) Begin(ctx context.Context, f Fault) (verified bool, err error) {
 			return e.guard.forget(line)
 		}
 		if err := e.run(ctx, e.opts.Begin[f.Kind], n, other); err != nil {
-			// It may have done something before it failed.
+			// The command may have had a partial effect.
 			return end, false, err
 		}
 		return end, e.seen(ctx, f.Kind, n), nil
@@ -195,7 +198,8 @@ func (e *Hooks) Begin(ctx context.Context, f Fault) (verified bool, err error) {
 	return e.breakages.begun(f, u, verified, err)
 }
 
-// seen says whether the effect of a kind shows to clients. Of most it does not.
+// seen reports whether a client can observe the effect of a fault of kind k on n. It returns
+// false for most kinds, which have no client-visible check.
 func (e *Hooks) seen(ctx context.Context, k Kind, n Node) bool {
 	switch k {
 	case Kill, Stop, Wipe, PowerCut:
@@ -219,7 +223,7 @@ func (e *Hooks) run(ctx context.Context, command string, n Node, other string) e
 	defer cancel()
 	filled := fill(command, n, other)
 	cmd := exec.CommandContext(ctx, "sh", "-c", filled)
-	cmd.WaitDelay = time.Second // for what it has left running with our pipe
+	cmd.WaitDelay = time.Second // background processes may keep the output pipe open
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		out = bytes.TrimSpace(out)
@@ -228,15 +232,16 @@ func (e *Hooks) run(ctx context.Context, command string, n Node, other string) e
 	return nil
 }
 
-// fill replaces what stands for something by quoted words.
+// fill replaces the placeholders in command with shell-quoted values.
 func fill(command string, n Node, other string) string {
 	return strings.NewReplacer("{node}", quote(n.Name), "{http}", quote(n.HTTP), "{tcp}", quote(n.TCP), "{other}", quote(other)).Replace(command)
 }
 
-// quote makes one word of the shell that means s.
+// quote returns s as a single-quoted shell word.
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
-// checkCommand refuses what quoting cannot make safe: a placeholder within quotes.
+// checkCommand rejects an empty command, an unclosed quote, and a placeholder inside quotes,
+// which quoting cannot make safe.
 func checkCommand(command string) error {
 	if strings.TrimSpace(command) == "" {
 		return errors.New("the command is empty")
@@ -267,13 +272,13 @@ func checkCommand(command string) error {
 	return nil
 }
 
-// End runs the command that ends f for each target. See Env.
+// End implements Env. It runs the undo command for each target.
 func (e *Hooks) End(ctx context.Context, f Fault) error { return e.breakages.end(ctx, f) }
 
-// Heal ends all that was begun. What others have broken is theirs to mend.
+// Heal undoes all injected faults. It does not repair failures with other causes.
 func (e *Hooks) Heal(ctx context.Context) error { return e.breakages.endAll(ctx) }
 
-// Close heals. The cluster goes on.
+// Close undoes all faults and leaves the cluster running.
 func (e *Hooks) Close() error {
 	return errors.Join(e.Heal(context.Background()), e.guard.close())
 }

@@ -15,7 +15,7 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// linkPrefix begins the name of the only interface that this machine itself gets.
+// linkPrefix is the name prefix of the only interface created in the host's namespace.
 const linkPrefix = "nsqdrill"
 
 // Interfaces within the namespaces.
@@ -25,31 +25,31 @@ const (
 	bridge       = "br0"
 )
 
-// namespaces are the network of a cluster in which each process has a network namespace
-// of its own. Clients, which are on this machine, and nsqds reach it through a bridge.
-// nsqlookupds reach each other through a switch, which is another process.
+// namespaces is the network of a cluster with one network namespace per process. Clients on
+// the host and nsqds connect through a bridge. Members reach each other through a packet
+// switch in a separate process.
 //
-// The namespaces have no names and the bridge is in one of them: all of it goes when the
-// processes and this one have ended, in whichever way.
+// The namespaces are anonymous and the bridge is inside one of them, so the kernel removes
+// everything when this process and the daemons exit, for any reason.
 type namespaces struct {
 	bridged netns.NsHandle
-	hub     *netlink.Handle // where the bridge is
-	uplink  netlink.Link    // this machine's end
+	hub     *netlink.Handle // handle in the bridge's namespace
+	uplink  netlink.Link    // the host's end of the link to the bridge
 	hosts   map[string]*host
-	nodes   []string // with links between them
+	nodes   []string // members connected to the switch
 	sw      *switchProcess
-	down    map[string]bool      // whose link to clients was taken away
-	walls   map[string]*firewall // by who gets nothing from some
+	down    map[string]bool      // nodes whose client link is down
+	walls   map[string]*firewall // by receiving node
 }
 
-// A host is one namespace.
+// A host is the namespace and addresses of one process.
 type host struct {
 	ns               netns.NsHandle
 	client, internal net.IP
 }
 
-// OpenNetns starts a cluster in which each process has a network namespace of its own,
-// which takes CAP_NET_ADMIN and CAP_SYS_ADMIN. It does not wait until it is ready.
+// OpenNetns starts a cluster with one network namespace per process. It requires CAP_NET_ADMIN
+// and CAP_SYS_ADMIN, and does not wait for readiness.
 func OpenNetns(o ProcessesOptions) (*Processes, error) {
 	e, cfg := newProcesses("netns", o)
 	linked := e.nodes
@@ -66,7 +66,7 @@ func OpenNetns(o ProcessesOptions) (*Processes, error) {
 	return e, e.open()
 }
 
-// NetnsMissing says why OpenNetns cannot work here; "" if it can.
+// NetnsMissing returns the reason why OpenNetns cannot work on this machine, or "" if it can.
 func NetnsMissing() string {
 	n, err := newNamespaces([]string{"n1"}, []string{"n1"})
 	if err == nil {
@@ -78,7 +78,8 @@ func NetnsMissing() string {
 	return ""
 }
 
-// newNamespaces makes one for each of names, of which linked have links to each other.
+// newNamespaces creates a namespace for each name, and connects those in linked to the packet
+// switch.
 func newNamespaces(names, linked []string) (_ *namespaces, err error) {
 	n := &namespaces{bridged: netns.None(), hosts: make(map[string]*host), nodes: linked, sw: new(switchProcess), down: make(map[string]bool), walls: make(map[string]*firewall)}
 	defer func() {
@@ -111,8 +112,8 @@ func newNamespaces(names, linked []string) (_ *namespaces, err error) {
 	return n, nil
 }
 
-// freeSubnet returns the third byte of a network in 198.18.0.0/16, which is for tests
-// of networks, that this machine does not use.
+// freeSubnet returns the third byte of an unused /24 in 198.18.0.0/16, a range reserved for
+// network tests.
 func freeSubnet() (byte, error) {
 	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
 	if err != nil {
@@ -136,7 +137,7 @@ func freeSubnet() (byte, error) {
 	return 0, errors.New("no free subnet in 198.18.0.0/16")
 }
 
-// makeBridge makes the bridge, and this machine's link to it.
+// makeBridge creates the bridge and the host's link to it.
 func (n *namespaces) makeBridge(subnet byte) (err error) {
 	if n.bridged, err = newNamespace(); err != nil {
 		return err
@@ -166,7 +167,7 @@ func (n *namespaces) makeBridge(subnet byte) (err error) {
 	return errors.Join(raise(own, name, net.IPv4(198, 18, subnet, 1)), n.join(far))
 }
 
-// join raises an interface of the bridge's namespace and puts it on the bridge.
+// join attaches an interface in the bridge's namespace to the bridge and brings it up.
 func (n *namespaces) join(name string) error {
 	br, err := n.hub.LinkByName(bridge)
 	if err != nil {
@@ -179,7 +180,7 @@ func (n *namespaces) join(name string) error {
 	return errors.Join(n.hub.LinkSetMaster(link, br), n.hub.LinkSetUp(link))
 }
 
-// connect makes the namespace of a process and its link to the bridge.
+// connect creates the namespace of a process and its link to the bridge.
 func (n *namespaces) connect(name string, h *host) (err error) {
 	if h.ns, err = newNamespace(); err != nil {
 		return err
@@ -198,8 +199,8 @@ func (n *namespaces) connect(name string, h *host) (err error) {
 	return errors.Join(raise(there, "lo", nil), raise(there, clientLink, h.client))
 }
 
-// link gives a node its link to the switch. It knows the others' hardware addresses, so
-// that what is cut in one direction is not cut in the other for want of them.
+// link connects a member to the switch. It adds permanent neighbor entries for the other
+// members, so that a one-way partition does not block the other direction through failed ARP.
 func (n *namespaces) link(name string) error {
 	h := n.hosts[name]
 	var tap *os.File
@@ -251,7 +252,8 @@ func (n *namespaces) missing(k Kind) string {
 	return ""
 }
 
-// set takes links to clients down, has firewalls cut nsqds off, and leaves the rest to the switch.
+// set implements network. It takes client links down and partitions nsqds with firewalls. The
+// switch applies all other effects.
 func (n *namespaces) set(all map[path]effect) error {
 	var errs []error
 	for name := range n.hosts {
@@ -266,7 +268,8 @@ func (n *namespaces) set(all map[path]effect) error {
 	return errors.Join(append(errs, n.cutOff(all), n.sw.set(all))...)
 }
 
-// cutOff has nsqds that are cut off get nothing from other processes, nor those from them.
+// cutOff updates the firewalls to drop all traffic between a partitioned nsqd and the other
+// daemons.
 func (n *namespaces) cutOff(all map[path]effect) error {
 	var errs []error
 	for name, h := range n.hosts {
@@ -292,7 +295,8 @@ func (n *namespaces) cutOff(all map[path]effect) error {
 	return errors.Join(errs...)
 }
 
-// setLink takes the bridge's end of a link down or brings it up: packets vanish.
+// setLink sets the bridge's end of a client link down or up. While it is down, packets are
+// silently dropped.
 func (n *namespaces) setLink(name string, down bool) error {
 	link, err := n.hub.LinkByName(name)
 	if err != nil {
@@ -344,7 +348,7 @@ func named(name string) netlink.LinkAttrs {
 	return attrs
 }
 
-// raise gives an interface an address, if there is one, and brings it up.
+// raise assigns ip to an interface, unless ip is nil, and brings the interface up.
 func raise(h *netlink.Handle, name string, ip net.IP) error {
 	link, err := h.LinkByName(name)
 	if err != nil {
@@ -358,12 +362,12 @@ func raise(h *netlink.Handle, name string, ip net.IP) error {
 	return h.LinkSetUp(link)
 }
 
-// hardware returns the address of the interface that has an IP address.
+// hardware returns the MAC address of the interface with the given IP address.
 func hardware(ip net.IP) net.HardwareAddr {
 	return append(net.HardwareAddr{0x02, 0x00}, ip.To4()...)
 }
 
-// newNamespace returns a new one. The caller stays in its own.
+// newNamespace creates a network namespace. The calling thread stays in its original one.
 func newNamespace() (ns netns.NsHandle, err error) {
 	ns = netns.None()
 	err = onThread(func() (err error) {
@@ -373,7 +377,7 @@ func newNamespace() (ns netns.NsHandle, err error) {
 	return ns, err
 }
 
-// in does something with the thread in a namespace.
+// in calls do on a thread that is temporarily in ns.
 func in(ns netns.NsHandle, do func() error) error {
 	return onThread(func() error {
 		if err := netns.Set(ns); err != nil {
@@ -383,8 +387,9 @@ func in(ns netns.NsHandle, do func() error) error {
 	})
 }
 
-// onThread lets do change the namespace of the thread, and brings it back. The thread
-// lives on: the end of the one that started a child would end the child.
+// onThread calls do on a locked thread and then restores the thread's network namespace. The
+// thread must not be discarded instead, because its exit would kill the children that it
+// started.
 func onThread(do func() error) error {
 	runtime.LockOSThread()
 	own, err := netns.Get()

@@ -4,9 +4,8 @@ package env
 
 import "errors"
 
-// OpenNetns starts a cluster in which each process has a network namespace of its own.
-// This system has none.
+// OpenNetns returns an error, because this platform has no network namespaces.
 func OpenNetns(ProcessesOptions) (*Processes, error) { return nil, errors.New(NetnsMissing()) }
 
-// NetnsMissing says why OpenNetns cannot work here.
+// NetnsMissing returns the reason why OpenNetns cannot work on this platform.
 func NetnsMissing() string { return "network namespaces require Linux" }

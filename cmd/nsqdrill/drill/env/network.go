@@ -8,31 +8,33 @@ import (
 	"time"
 )
 
-// A network is what lies between nodes, and between them and clients.
+// A network carries the traffic between members, and between members and clients.
 type network interface {
-	// missing is Env.Missing, of the kinds of ofNetwork.
+	// missing is Env.Missing for the kinds that ofNetwork accepts.
 	missing(k Kind) string
-	// set makes the network as all says, and nothing else than that.
+	// set replaces all current effects with the given ones.
 	set(all map[path]effect) error
-	// counts returns what was seen of a path since it was made. A path from or to clients
-	// has none.
+	// counts returns the cumulative counters of a path. Paths to or from clients have no
+	// counters.
 	counts(p path) counts
 	close() error
 }
 
-// counts are of packets, or of what they carry.
+// counts are the traffic counters of a path, in packets or in units of payload.
 type counts struct{ Passed, Stopped, Late, Lost, Overtaken uint64 }
 
 const (
-	seenWithin = 1500 * time.Millisecond // nodes say something all the time
-	// leaderlessWithin is in what time a member that hears nobody gives up its leader.
+	seenWithin = 1500 * time.Millisecond // timeout for observing an effect; members send constantly
+	// leaderlessWithin is the time within which a partitioned member reports that it has no
+	// leader.
 	leaderlessWithin = 3 * time.Second
-	quietFor         = 20 * time.Millisecond  // nothing passes on what is cut
-	unreached        = 250 * time.Millisecond // a node on this machine answers sooner
+	quietFor         = 20 * time.Millisecond  // a cut path must carry nothing for this long
+	unreached        = 250 * time.Millisecond // a local node responds within this time
 )
 
-// seen returns true once the effect of f was: on some path of it something was stopped,
-// or came late, and nothing passes on any that is cut.
+// seen waits up to seenWithin for the effect of f to appear in the counters of its paths, and
+// reports whether it did. For a partition, traffic must have been blocked, and none may have
+// passed for quietFor.
 func seen(ctx context.Context, n network, f Fault, nodes []string) bool {
 	var paths []path
 	for _, p := range pathsOf(f, nodes) {
@@ -83,22 +85,20 @@ func seen(ctx context.Context, n network, f Fault, nodes []string) bool {
 	return false
 }
 
-// silent says whether a node answers nothing, and does not refuse
-// either.
+// silent reports whether a request to n times out, as opposed to succeeding or being refused.
 func silent(ctx context.Context, n Node) bool {
 	err := ping(ctx, n)
 	var timeout net.Error
 	return err != nil && errors.As(err, &timeout) && timeout.Timeout()
 }
 
-// fallsSilent asks until a node is silent, and says whether it was:
-// on a busy machine it may answer once more after it was told to stop.
+// fallsSilent reports whether n becomes silent within seenWithin. On a busy machine, a node
+// may still respond just after it was told to stop.
 func fallsSilent(ctx context.Context, n Node) bool {
 	return becomes(ctx, seenWithin, func() bool { return silent(ctx, n) })
 }
 
-// losesLeader asks until a member knows of no leader, and says whether
-// it came to that.
+// losesLeader reports whether a member reports no leader within leaderlessWithin.
 func losesLeader(ctx context.Context, n Node) bool {
 	return becomes(ctx, leaderlessWithin, func() bool {
 		var c struct {
@@ -109,7 +109,7 @@ func losesLeader(ctx context.Context, n Node) bool {
 	})
 }
 
-// becomes asks until it is so, for d at most, and says whether it was.
+// becomes polls so for at most d, and reports whether it returned true.
 func becomes(ctx context.Context, d time.Duration, so func() bool) bool {
 	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < d; time.Sleep(2 * time.Millisecond) {
 		if so() {
@@ -119,7 +119,7 @@ func becomes(ctx context.Context, d time.Duration, so func() bool) bool {
 	return false
 }
 
-// gone says whether nobody listens at addr.
+// gone reports whether connecting to addr fails.
 func gone(ctx context.Context, addr string) bool {
 	d := net.Dialer{Timeout: unreached}
 	conn, err := d.DialContext(ctx, "tcp", addr)
@@ -129,7 +129,7 @@ func gone(ctx context.Context, addr string) bool {
 	return err != nil
 }
 
-// ping asks a node whether it lives.
+// ping requests /ping from n. Any HTTP response is a success.
 func ping(ctx context.Context, n Node) error {
 	_, err := statusOf(ctx, n, "/ping", unreached)
 	return err

@@ -15,8 +15,10 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// ctl runs an nsqctl cluster command, as an operator does, who names all nodes but except.
-// eventually is that, tried again: on a busy machine there may be no leader yet, or still be one.
+// ctl runs "nsqctl cluster" with args against all members other than except.
+//
+// eventually is the retrying variant: on a busy machine, a leader may not have been elected
+// yet, or may not have stepped down yet.
 func (e *Processes) ctl(ctx context.Context, except string, args ...string) error {
 	program, err := localcluster.Find("nsqctl", e.opts.BinDir)
 	if err != nil {
@@ -31,12 +33,12 @@ func (e *Processes) ctl(ctx context.Context, except string, args ...string) erro
 	out, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
 	if err != nil {
 		out = bytes.TrimSpace(out)
-		return fmt.Errorf("nsqctl cluster %s: %w: %s", args[1], errors.Join(ctx.Err(), err), out[max(0, len(out)-500):]) // why is said last
+		return fmt.Errorf("nsqctl cluster %s: %w: %s", args[1], errors.Join(ctx.Err(), err), out[max(0, len(out)-500):]) // the cause is printed last
 	}
 	return nil
 }
 
-// ctlMissing says why there is no nsqctl.
+// ctlMissing returns the reason why nsqctl cannot be found, or "".
 func (e *Processes) ctlMissing() string {
 	if _, err := localcluster.Find("nsqctl", e.opts.BinDir); err != nil {
 		return err.Error()
@@ -44,8 +46,8 @@ func (e *Processes) ctlMissing() string {
 	return ""
 }
 
-// replace kills p and empties its data folder. At the end it starts as a new node, and all
-// is well as far as nsqctl can tell.
+// replace kills p and empties its data directory. The undo starts it as a new member and runs
+// nsqctl cluster wait.
 func (e *Processes) replace(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	back, verified, err := e.wipe(ctx, p)
 	if back == nil {
@@ -59,7 +61,7 @@ func (e *Processes) replace(ctx context.Context, p *localcluster.Process) (undo,
 	}, verified, err
 }
 
-// operatorTries is how often an operator tries.
+// operatorTries is the maximum number of attempts of an nsqctl command.
 const operatorTries = 10
 
 func (e *Processes) eventually(ctx context.Context, except string, args ...string) error {
@@ -71,7 +73,7 @@ func (e *Processes) eventually(ctx context.Context, except string, args ...strin
 	return err
 }
 
-// remove takes p out of the cluster. At the end it comes back as a new node.
+// remove removes p from the cluster. The undo wipes p and restarts it as a new member.
 func (e *Processes) remove(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	err := e.eventually(ctx, p.Name, "remove", p.Name, "--yes")
 	if err != nil {
@@ -86,12 +88,13 @@ func (e *Processes) remove(ctx context.Context, p *localcluster.Process) (undo, 
 	}, true, nil
 }
 
-// wiped is wipe for several nodes.
+// wiped calls wipe for all targets concurrently.
 func (e *Processes) wiped(ctx context.Context, targets []string) (undo, bool, error) {
 	return each(ctx, targets, func(target string) (undo, bool, error) { return e.wipe(ctx, e.cluster.Process(target)) })
 }
 
-// recover wipes a majority, and has the rest go on without it.
+// recover wipes targets, which must be a majority, and forces a new cluster on the remaining
+// members.
 func (e *Processes) recover(ctx context.Context, targets []string) (undo, bool, error) {
 	back, verified, err := e.wiped(ctx, targets)
 	if err == nil {
@@ -100,8 +103,8 @@ func (e *Processes) recover(ctx context.Context, targets []string) (undo, bool, 
 	return back, verified, err
 }
 
-// rebuild loses everything but a backup. At the end the nodes form a new cluster, which gets
-// that.
+// rebuild backs up the registry and wipes all members. The undo starts them as a new cluster
+// and restores the backup.
 func (e *Processes) rebuild(ctx context.Context, targets []string) (undo, bool, error) {
 	file := filepath.Join(e.opts.Dir, "registry.backup")
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -125,7 +128,7 @@ func (e *Processes) rebuild(ctx context.Context, targets []string) (undo, bool, 
 	}, verified, nil
 }
 
-// upgrade stops p, and has it start as today's version.
+// upgrade stops p. The undo starts it with the current nsqlookupd binary.
 func (e *Processes) upgrade(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	program, err := localcluster.Find("nsqlookupd", e.opts.BinDir)
 	if err != nil {

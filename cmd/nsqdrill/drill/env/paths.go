@@ -6,31 +6,32 @@ import (
 	"time"
 )
 
-// overtakenAfter is how much later a packet comes that is to be overtaken: nodes that
-// have something to say send a packet every few milliseconds.
+// overtakenAfter is the default delay of a reordered packet. It is long enough because busy
+// members send a packet every few milliseconds.
 const overtakenAfter = 15 * time.Millisecond
 
-// clients is how a path calls all who are no nodes.
+// clients is the path endpoint that represents everything except the members.
 const clients = "clients"
 
-// daemons is how the path from an nsqd that is cut off calls all others. It has both directions.
+// daemons is the path endpoint that represents all peers of a partitioned nsqd. Such a path
+// covers both directions.
 const daemons = "daemons"
 
-// A path is one direction between two nodes, or between one and clients.
+// A path is one direction of traffic between two members, or between a node and clients.
 type path struct{ From, To string }
 
-// An effect is what becomes of what is sent over a path.
+// An effect describes how traffic on a path is impaired.
 type effect struct {
 	Cut           bool
 	Delay, Jitter time.Duration
-	Rate          int // bits a second; 0: any number
-	// Of packets, in percent.
+	Rate          int // bits per second; 0 means unlimited
+	// Percentages of packets.
 	Loss, Reorder int
-	Behind        time.Duration // of what is overtaken
+	Behind        time.Duration // delay of a reordered packet
 }
 
-// effects returns what the faults make of the network together. What is not in it is
-// well. nodes are all that replicate.
+// effects returns the combined effect of faults on each path. Paths that are not in the result
+// are unimpaired. nodes are the names of all members.
 func effects(faults []Fault, nodes []string) map[path]effect {
 	all := make(map[path]effect)
 	for _, f := range faults {
@@ -41,7 +42,7 @@ func effects(faults []Fault, nodes []string) map[path]effect {
 	return all
 }
 
-// and returns e with what f adds to it.
+// and returns e combined with the effect of f.
 func (e effect) and(f Fault) effect {
 	switch f.Kind {
 	case Delay:
@@ -60,7 +61,7 @@ func (e effect) and(f Fault) effect {
 	return e
 }
 
-// pathsOf returns the paths that a fault concerns, none if it is no fault of the network.
+// pathsOf returns the paths that f affects, or nil if f is not a network fault.
 func pathsOf(f Fault, nodes []string) []path {
 	hit := func(node string) bool { return slices.Contains(f.Targets, node) }
 	var paths []path
@@ -96,7 +97,7 @@ func pathsOf(f Fault, nodes []string) []path {
 	return paths
 }
 
-// ofNetwork says whether a kind is a fault of the network.
+// ofNetwork reports whether k is a network fault.
 func ofNetwork(k Kind) bool {
 	switch k {
 	case Isolate, Cut, Deaf, Mute, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach:

@@ -14,10 +14,10 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// stopWithin bounds how long a process may take to end when it is asked to.
+// stopWithin is the timeout for a process to exit after SIGTERM.
 const stopWithin = 30 * time.Second
 
-// start starts p unless it runs, as somebody else may have started it.
+// start returns an undo that starts p, unless something else has already started it.
 func start(p *localcluster.Process) undo {
 	return func(context.Context) error {
 		if p.State() != localcluster.Down {
@@ -27,8 +27,8 @@ func start(p *localcluster.Process) undo {
 	}
 }
 
-// supervised adds to the end of a fault that p is started if it has ended over it, as one
-// does that cannot write any more.
+// supervised returns a wrapper for the results of injecting a fault. The wrapped undo also
+// restarts p if p exited because of the fault, as a member does when it cannot write.
 func supervised(p *localcluster.Process) func(undo, bool, error) (undo, bool, error) {
 	return func(u undo, verified bool, err error) (undo, bool, error) {
 		if u == nil {
@@ -47,12 +47,12 @@ func supervised(p *localcluster.Process) func(undo, bool, error) (undo, bool, er
 }
 
 const (
-	settledFor   = 300 * time.Millisecond // a node that will end over what it met has ended by then
+	settledFor   = 300 * time.Millisecond // a node that exits because of a fault does so within this time
 	settleWithin = 3 * time.Second
 )
 
-// settled returns true once p has been ready for some time, and false if it ends. It does
-// not wait for long.
+// settled returns true once p has been ready for settledFor, and false if p exits. After
+// settleWithin, it reports whether p is still running.
 func settled(ctx context.Context, p *localcluster.Process) bool {
 	begun := time.Now()
 	for ready := begun; time.Since(begun) < settleWithin && ctx.Err() == nil; time.Sleep(readyPause) {
@@ -69,7 +69,7 @@ func settled(ctx context.Context, p *localcluster.Process) bool {
 	return p.State() != localcluster.Down
 }
 
-// kill ends p, which may have ended already.
+// kill sends SIGKILL to p. It is not an error if p has already exited.
 func (e *Processes) kill(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	pid := p.PID()
 	if err := p.Kill(); err != nil && !errors.Is(err, localcluster.ErrDown) {
@@ -88,8 +88,8 @@ func (e *Processes) stop(ctx context.Context, p *localcluster.Process) (undo, bo
 	return start(p), !alive(pid) && gone(ctx, p.HTTP), nil
 }
 
-// drain has an nsqd let its consumers finish, as SIGTERM does with --sigterm-mode=drain, and
-// kills it if it has not ended after d, as Docker and Kubernetes do.
+// drain drains an nsqd, as SIGTERM does with --sigterm-mode=drain. Like Docker and Kubernetes,
+// it kills the nsqd if it is still running after d.
 func drain(ctx context.Context, p *localcluster.Process, d time.Duration) (undo, bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -113,7 +113,7 @@ func pauseProcess(ctx context.Context, p *localcluster.Process) (undo, bool, err
 	return resume, stopped(p.PID()) || silent(ctx, nodeOf(p)), nil
 }
 
-// wipe kills p and empties its data folder, if it has one.
+// wipe kills p and empties its data directory, if it has one.
 func (e *Processes) wipe(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	undo, verified, err := e.kill(ctx, p)
 	if err == nil {
@@ -122,7 +122,7 @@ func (e *Processes) wipe(ctx context.Context, p *localcluster.Process) (undo, bo
 	return undo, verified, err
 }
 
-// empty removes all that is in dir, and leaves dir. "" has nothing in it.
+// empty removes the contents of dir. It does nothing if dir is "".
 func empty(dir string) error {
 	if dir == "" {
 		return nil
@@ -139,7 +139,7 @@ func empty(dir string) error {
 	return nil
 }
 
-// alive says whether there is a process with that id.
+// alive reports whether a process with the given PID exists.
 func alive(pid int) bool {
 	if pid == 0 {
 		return false
@@ -148,14 +148,15 @@ func alive(pid int) bool {
 	return err == nil && !errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone)
 }
 
-// stopped says whether the system shows that a process is stopped by a signal; false
-// also if it does not show it.
+// stopped reports whether /proc shows the process as stopped by a signal. It returns false if
+// /proc is unavailable.
 func stopped(pid int) bool {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return false
 	}
-	// The name before it is in parentheses and may hold any character.
+	// The state follows the command name, which is in parentheses and may contain any
+	// character.
 	_, state, _ := strings.Cut(string(text[strings.LastIndexByte(string(text), ')')+1:]), " ")
 	return strings.HasPrefix(state, "T")
 }

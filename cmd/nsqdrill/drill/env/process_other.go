@@ -2,5 +2,5 @@
 
 package env
 
-// pauseMissing says why processes cannot be paused.
+// pauseMissing is the reason why processes cannot be paused.
 const pauseMissing = "this operating system cannot suspend and resume a process"

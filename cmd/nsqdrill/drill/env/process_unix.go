@@ -2,5 +2,5 @@
 
 package env
 
-// pauseMissing says why processes cannot be paused.
+// pauseMissing is empty because Unix can pause processes.
 const pauseMissing = ""

@@ -13,37 +13,39 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// ProcessesOptions say what Processes consists of.
+// ProcessesOptions configure a local cluster.
 type ProcessesOptions struct {
-	Dir      string // of data and logs; made if it is not there
-	Lookupds int    // 0: 3
+	Dir      string // directory for data and logs; created if missing
+	Lookupds int    // number of members; default 3
 	NSQDs    int
-	// BinDir is where the programs are; "": beside this one's executable, or in PATH.
+	// BinDir is the directory of the programs. If it is empty, they are searched for next to
+	// this executable and in PATH.
 	BinDir string
-	// OlderBinDir is where an older nsqlookupd is, which the nodes run until Upgrade; "": none.
+	// OlderBinDir is the directory of an older nsqlookupd, which the members run until an
+	// Upgrade fault. It may be empty.
 	OlderBinDir string
-	// Stock: the nsqlookupds are stock's, each alone.
+	// Stock means that the nsqlookupds are upstream NSQ and do not form a cluster.
 	Stock bool
-	// Programs are other binaries and further flags, by the name of a process, as n1, or
-	// of a program; the former comes first.
+	// Programs overrides binaries and adds flags. A key is a process name, such as n1, or a
+	// program name. The process name takes precedence.
 	Programs map[string]localcluster.Program
-	// Seed is of what is chosen at random, which is where data is damaged.
+	// Seed determines where data is corrupted.
 	Seed uint64
-	// NoDisks: processes have no file systems of their own, even if this machine lets
-	// them. Their disks then cannot be filled, hang or lose their power.
+	// NoDisks disables per-process file systems, even if the machine permits them. Disks can
+	// then not be filled, frozen or powered off.
 	NoDisks bool
 }
 
-// Processes is a cluster of processes on this machine.
+// Processes is an Env that runs a cluster as local processes.
 type Processes struct {
 	name      string
 	opts      ProcessesOptions
 	cluster   *localcluster.Cluster
 	net       network
 	disks     map[string]*volume
-	guard     *guardian // of disks; nil: there are none
-	noDisks   string    // why there are none
-	noStrace  string    // why no strace can be used
+	guard     *guardian // unmounts the disks after a crash; nil without disks
+	noDisks   string    // why per-process file systems are unavailable
+	noStrace  string    // why strace is unavailable
 	nodes     []string
 	nsqds     []string
 	breakages breakages
@@ -59,8 +61,8 @@ func OpenProcesses(o ProcessesOptions) (*Processes, error) {
 	return e, e.open()
 }
 
-// newProcesses returns an environment without a cluster and a network, and what the
-// cluster shall be.
+// newProcesses returns an environment and its cluster configuration. The caller must set the
+// cluster and the network.
 func newProcesses(name string, o ProcessesOptions) (*Processes, localcluster.Config) {
 	o.Lookupds = cmp.Or(o.Lookupds, 3)
 	e := &Processes{name: name, opts: o, disks: make(map[string]*volume), rng: rand.New(rand.NewPCG(o.Seed, 0))}
@@ -76,7 +78,7 @@ func newProcesses(name string, o ProcessesOptions) (*Processes, localcluster.Con
 	}
 }
 
-// open starts everything; if it fails nothing is left.
+// open starts the cluster. On failure, it releases everything that it created.
 func (e *Processes) open() error {
 	if e.opts.Dir == "" {
 		return errors.New("a cluster requires a data directory")
@@ -93,12 +95,12 @@ func (e *Processes) open() error {
 	return nil
 }
 
-// openDisks gives each process that keeps data a file system of its own, or says why
-// not.
+// openDisks mounts a separate file system for each process. If it cannot, it stores the reason
+// in e.noDisks.
 func (e *Processes) openDisks() {
 	with := slices.Concat(e.nodes, e.nsqds)
 	if e.opts.Stock {
-		return // Missing does not ask
+		return // Missing does not use noDisks for upstream NSQ
 	}
 	if e.opts.NoDisks {
 		e.noDisks = "per-process file systems are disabled by --no-disks"
@@ -136,7 +138,7 @@ func (e *Processes) closeDisks() error {
 	return errors.Join(errs...)
 }
 
-// Name is processes or netns.
+// Name returns "processes" or "netns".
 func (e *Processes) Name() string { return e.name }
 
 // Nodes returns the nsqlookupds.
@@ -157,16 +159,15 @@ func nodeOf(p *localcluster.Process) Node {
 	return Node{Name: p.Name, TCP: p.TCP, HTTP: p.HTTP, Log: p.Log, PID: p.PID()}
 }
 
-// An Exit is the end of a process that was not asked to.
+// An Exit describes an unexpected process exit.
 type Exit struct {
 	At     time.Time
-	Name   string // of a node or nsqd
-	How    string // as "exit status 1"
-	LogEnd string // the last lines it wrote
+	Name   string // name of the member or nsqd
+	How    string // such as "exit status 1"
+	LogEnd string // last lines of its log
 }
 
-// Ended returns which processes have ended without being asked to since it was called
-// last. Of many it returns the first 64.
+// Ended returns the unexpected process exits since the previous call, up to the first 64.
 func (e *Processes) Ended() []Exit {
 	var all []Exit
 	for {
@@ -179,7 +180,7 @@ func (e *Processes) Ended() []Exit {
 	}
 }
 
-// Missing says why a kind cannot be made here; "" if it can.
+// Missing implements Env.
 func (e *Processes) Missing(k Kind) string {
 	if ofNetwork(k) {
 		return e.net.missing(k)
@@ -221,7 +222,7 @@ func (e *Processes) Missing(k Kind) string {
 	return fmt.Sprintf("unknown fault kind %q", k)
 }
 
-// Begin breaks something. See Env.
+// Begin implements Env.
 func (e *Processes) Begin(ctx context.Context, f Fault) (verified bool, err error) {
 	if err := f.check(e.nodes, e.nsqds); err != nil {
 		return false, err
@@ -259,9 +260,9 @@ func (e *Processes) beginNetwork(ctx context.Context, f Fault) (verified bool, e
 	return verified, nil
 }
 
-// begin is Begin for what is not of the network.
+// begin injects a process, disk or clock fault into each target concurrently.
 func (e *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
-	var at []uint64 // where data is damaged, chosen in the order of the targets
+	var at []uint64 // corruption seeds, drawn in target order to be reproducible
 	for range f.Targets {
 		at = append(at, e.rng.Uint64())
 	}
@@ -309,7 +310,7 @@ func (e *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
 	})
 }
 
-// End undoes f. See Env.
+// End implements Env.
 func (e *Processes) End(ctx context.Context, f Fault) error {
 	err := e.breakages.end(ctx, f)
 	if err == nil && ofNetwork(f.Kind) {
@@ -318,7 +319,7 @@ func (e *Processes) End(ctx context.Context, f Fault) error {
 	return err
 }
 
-// Heal undoes whatever is broken: what was begun, and processes that do not run.
+// Heal undoes all injected faults, and resumes or starts every process that is not running.
 func (e *Processes) Heal(ctx context.Context) error {
 	errs := []error{e.breakages.endAll(ctx), e.net.set(nil)}
 	for _, p := range e.cluster.Processes() {
@@ -332,10 +333,11 @@ func (e *Processes) Heal(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Close ends all processes, as kill -9 does, and removes what was mounted and made in the system. Data and
-// logs stay, but for data on file systems of the processes' own. It may be called twice.
+// Close kills all processes and removes the mounts and network devices. Logs remain, as does
+// data that is not on a per-process file system. It may be called twice.
 func (e *Processes) Close() error {
-	// A process that waits for its disk cannot be killed, and strace is waited for.
+	// Undo disk faults first: a process blocked on its disk cannot be killed, and strace must
+	// be waited for.
 	undone := e.breakages.endKinds(context.Background(), DiskHang, SlowFsync, DiskFull)
 	e.cluster.Kill()
 	return errors.Join(undone, e.closeDisks(), e.net.close())

@@ -6,7 +6,7 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// proxies are the network of a cluster on loopback.
+// proxies implements network with TCP proxies, for a cluster on loopback.
 type proxies struct {
 	cluster *localcluster.Cluster
 	stock   bool

@@ -17,9 +17,8 @@ const (
 	askWithin  = 2 * time.Second
 )
 
-// Started returns nil once every nsqlookupd of e says that it is ready and has its vote, and
-// every nsqd that it lives. If a process has ended by itself, or when ctx ends, it says what
-// is wrong.
+// Started waits until every nsqlookupd of e is ready and a voter, and every nsqd answers
+// /ping. If a process exits or ctx is done first, the error names the process and the problem.
 func Started(ctx context.Context, e Env) error {
 	for {
 		err := ready(ctx, e)
@@ -37,7 +36,7 @@ func Started(ctx context.Context, e Env) error {
 	}
 }
 
-// firstEnded returns a process of e that has ended by itself, if e knows of any.
+// firstEnded returns the first unexpected process exit, if e tracks exits and there is one.
 func firstEnded(e Env) (x Exit, ok bool) {
 	p, knows := e.(interface{ Ended() []Exit })
 	if !knows {
@@ -53,13 +52,14 @@ func firstEnded(e Env) (x Exit, ok bool) {
 func ready(ctx context.Context, e Env) error {
 	for _, n := range e.Nodes() {
 		status, err := statusOf(ctx, n, "/readyz", askWithin)
-		if err == nil && status == http.StatusNotFound { // stock
+		if err == nil && status == http.StatusNotFound { // upstream NSQ has no /readyz
 			status, err = statusOf(ctx, n, "/ping", askWithin)
 		}
 		if err != nil || status != http.StatusOK {
 			return unready(n, status, err)
 		}
-		// One that has lost its disk is ready before it votes: another must not go by then.
+		// A member that lost its disk is ready before it is a voter. No other member may be
+		// taken down until it is one.
 		var self struct {
 			Role string `json:"role"`
 		}
@@ -82,14 +82,14 @@ func unready(n Node, status int, err error) error {
 	return fmt.Errorf("%s returned status %d", n.Name, status)
 }
 
-// An answer is what a daemon has said.
+// An answer is a daemon's HTTP response.
 type answer struct {
 	status int
 	header http.Header
 	body   []byte // the first MiB
 }
 
-// ask makes a request over a connection of its own, which has to come about within dial.
+// ask sends a request over a new connection. dial is the connect timeout.
 func ask(ctx context.Context, dial time.Duration, method string, n Node, target string) (answer, error) {
 	req, err := http.NewRequestWithContext(ctx, method, n.URL()+target, nil)
 	if err != nil {
@@ -106,7 +106,7 @@ func ask(ctx context.Context, dial time.Duration, method string, n Node, target 
 	return answer{resp.StatusCode, resp.Header, body}, err
 }
 
-// statusOf returns the status of the answer to a GET, which has to come within d.
+// statusOf sends a GET request with timeout d and returns the response status.
 func statusOf(ctx context.Context, n Node, target string, d time.Duration) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
@@ -114,7 +114,7 @@ func statusOf(ctx context.Context, n Node, target string, d time.Duration) (int,
 	return a.status, err
 }
 
-// send makes a request that wants a 200.
+// send sends a request and returns an error unless the status is 200.
 func send(ctx context.Context, method string, n Node, target string) error {
 	a, err := ask(ctx, askWithin, method, n, target)
 	if err == nil && a.status != http.StatusOK {
@@ -123,8 +123,8 @@ func send(ctx context.Context, method string, n Node, target string) error {
 	return err
 }
 
-// askJSON decodes the answer to a GET if its status is 200. That it is not answered for want of
-// credentials is an error.
+// askJSON sends a GET request and decodes the response if its status is 200. Of the other
+// statuses, only 401 and 403 are errors.
 func askJSON(ctx context.Context, n Node, target string, into any) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()

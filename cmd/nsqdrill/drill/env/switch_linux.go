@@ -15,11 +15,11 @@ import (
 
 const (
 	maxFrame   = 64 << 10
-	maxDelayed = 8 << 10 // frames; more are lost, as in a full queue of a real switch
+	maxDelayed = 8 << 10 // queued frames; more are dropped, as in a real switch
 )
 
-// A packetSwitch takes the frames that nodes send from their interfaces and gives them
-// to those they are for, unless it loses them, or later.
+// A packetSwitch forwards Ethernet frames between members. It drops or delays them according
+// to the effect of each path.
 type packetSwitch struct {
 	ports []*port
 	wake  chan struct{}
@@ -37,20 +37,20 @@ type port struct {
 	tap  *os.File
 }
 
-// A route is what was sent over a path.
+// A route holds the counters and scheduling state of one path.
 type route struct {
 	counts
-	sent, delivered uint64    // numbers of frames: the last, and the highest that arrived
-	due             time.Time // of the last that was not to be overtaken
-	free            time.Time // when the last has left, over a thin link
+	sent, delivered uint64    // sequence numbers: last sent, highest delivered
+	due             time.Time // delivery time of the last in-order frame
+	free            time.Time // when a rate-limited link becomes idle
 }
 
-// longestQueue is how long a frame may wait to be sent over a thin link. One that would
-// wait for longer is lost, which tells TCP to send less.
+// longestQueue is the maximum queueing delay on a rate-limited link. Frames that would wait
+// longer are dropped, which makes TCP slow down.
 const longestQueue = 500 * time.Millisecond
 
-// leave returns how long a frame of so many bytes waits, and takes to be sent; ok is false
-// if it is lost.
+// leave reserves the link for a frame and returns its queueing and transmission time at rate
+// bits per second. ok is false if the queue is full and the frame is dropped.
 func (r *route) leave(now time.Time, bytes, rate int) (d time.Duration, ok bool) {
 	if rate == 0 {
 		return 0, true
@@ -65,7 +65,7 @@ func (r *route) leave(now time.Time, bytes, rate int) (d time.Duration, ok bool)
 	return r.free.Sub(now), true
 }
 
-// A frame is under way.
+// A frame is an Ethernet frame in transit.
 type frame struct {
 	to     *port
 	route  *route
@@ -75,7 +75,7 @@ type frame struct {
 	late   bool
 }
 
-// frames are a heap by due.
+// frames is a min-heap ordered by due time.
 type frames []frame
 
 func (f frames) Len() int           { return len(f) }
@@ -89,7 +89,7 @@ func (f *frames) Pop() any {
 	return last
 }
 
-// start begins to switch, for as long as the process lives.
+// start starts the forwarding goroutines, which run until the process exits.
 func (s *packetSwitch) start() {
 	for _, p := range s.ports {
 		go s.read(p)
@@ -97,7 +97,7 @@ func (s *packetSwitch) start() {
 	go s.deliver()
 }
 
-// set says what becomes of what is sent from here on.
+// set replaces the effects for all later frames.
 func (s *packetSwitch) set(effects map[path]effect) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +110,7 @@ func (s *packetSwitch) counts(p path) counts {
 	return s.of(p).counts
 }
 
-// of returns the route of a path, for who holds the lock.
+// of returns the route of p, creating it if needed. s.mu must be held.
 func (s *packetSwitch) of(p path) *route {
 	r := s.routes[p]
 	if r == nil {
@@ -120,16 +120,16 @@ func (s *packetSwitch) of(p path) *route {
 	return r
 }
 
-// read takes what one node sends.
+// read forwards the frames that one member sends.
 func (s *packetSwitch) read(from *port) {
 	buf := make([]byte, maxFrame)
 	for {
 		n, err := from.tap.Read(buf)
 		if err != nil {
-			return // the namespace has gone
+			return // the namespace was removed
 		}
 		if n < 14 || binary.BigEndian.Uint16(buf[12:]) != unix.ETH_P_IP {
-			continue // nodes speak IPv4 and know each other's hardware addresses
+			continue // members use only IPv4 and need no ARP
 		}
 		for _, to := range s.ports {
 			if string(to.mac) == string(buf[:6]) {
@@ -139,7 +139,7 @@ func (s *packetSwitch) read(from *port) {
 	}
 }
 
-// send decides what becomes of one frame.
+// send drops, delays or delivers one frame.
 func (s *packetSwitch) send(from, to *port, b []byte) {
 	now := time.Now()
 	s.mu.Lock()
@@ -161,7 +161,7 @@ func (s *packetSwitch) send(from, to *port, b []byte) {
 		if hit(e.Reorder) {
 			f.due = f.due.Add(e.Behind)
 		} else if f.due.Before(r.due) {
-			f.due = r.due // jitter lets nothing overtake
+			f.due = r.due // jitter must not reorder frames
 		} else {
 			r.due = f.due
 		}
@@ -177,7 +177,7 @@ func (s *packetSwitch) send(from, to *port, b []byte) {
 	}
 }
 
-// late returns how long the next frame is under way.
+// late returns the delay for one frame, including random jitter.
 func (e effect) late() time.Duration {
 	d := e.Delay
 	if e.Jitter > 0 {
@@ -186,7 +186,7 @@ func (e effect) late() time.Duration {
 	return max(0, d)
 }
 
-// hold keeps a frame until it is due, for who holds the lock.
+// hold queues f until it is due, or drops it if the queue is full. s.mu must be held.
 func (s *packetSwitch) hold(f frame) {
 	if len(s.delayed) >= maxDelayed {
 		f.route.Lost++
@@ -199,7 +199,7 @@ func (s *packetSwitch) hold(f frame) {
 	}
 }
 
-// deliver gives out what was held when it is due.
+// deliver delivers queued frames when they are due.
 func (s *packetSwitch) deliver() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -217,7 +217,7 @@ func (s *packetSwitch) deliver() {
 	}
 }
 
-// next returns a frame that is due, or in how long there may be one.
+// next removes and returns a due frame. If there is none, it returns how long to wait.
 func (s *packetSwitch) next() (f frame, in time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -230,7 +230,7 @@ func (s *packetSwitch) next() (f frame, in time.Duration) {
 	return heap.Pop(&s.delayed).(frame), 0
 }
 
-// arrive writes a frame to the node that it is for. What cannot be written is lost.
+// arrive writes a frame to its destination. A failed write counts as a lost frame.
 func (s *packetSwitch) arrive(f frame, b []byte) {
 	_, err := f.to.tap.Write(b)
 	s.mu.Lock()
@@ -250,7 +250,7 @@ func (s *packetSwitch) arrive(f frame, b []byte) {
 	r.delivered = max(r.delivered, f.number)
 }
 
-// openTap makes an interface in the thread's namespace, whose other end is the file.
+// openTap creates a TAP interface in the calling thread's namespace and returns its file.
 func openTap(name string) (*os.File, error) {
 	const device = "/dev/net/tun"
 	fd, err := unix.Open(device, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)

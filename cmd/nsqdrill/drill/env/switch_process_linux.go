@@ -18,32 +18,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A switchProcess runs a packetSwitch in a process of its own. In this one every frame
-// would wait behind whatever else it does, such as being thousands of clients, and nodes
-// would lose each other for no fault of theirs. A real network does not wait for a
-// processor either, so the process goes before others where that is allowed.
+// A switchProcess runs a packetSwitch in a separate process. In the main process, frames would
+// wait behind other work, such as thousands of simulated clients, and members would lose
+// contact without any injected fault. A real network does not wait for a CPU either, so the
+// process gets a higher priority where permitted.
 //
-// It is this program once more. It ends when this process does, in whichever way.
+// The process is a re-execution of this program. It exits when this process exits, for any
+// reason.
 type switchProcess struct {
 	ports []switchPort
-	taps  []*os.File // of the ports, until start
+	taps  []*os.File // one per port; closed by start
 	cmd   *exec.Cmd
 
 	mu      sync.Mutex
 	control net.Conn // nil before start, and after close
 	enc     *gob.Encoder
 	dec     *gob.Decoder
-	failed  error // what it could not do; it is asked nothing any more
+	failed  error // first error; returned for all later requests
 }
 
-// A switchPort says where a node is connected.
+// A switchPort identifies the member on a port.
 type switchPort struct {
 	Name string
 	MAC  net.HardwareAddr
 }
 
-// A switchOrder is what the switch is told: to do so with what is sent from here on, or
-// which path to count. It answers each with a switchAnswer.
+// A switchOrder is a request to the switch process. If Set is true, the switch replaces its
+// effects. It always replies with a switchAnswer that holds the counters of the path Of.
 type switchOrder struct {
 	Set     bool
 	Effects map[path]effect
@@ -53,11 +54,11 @@ type switchOrder struct {
 type switchAnswer struct{ Counts counts }
 
 const (
-	switchName     = "nsqdrill-switch"       // by which the program knows that it is to be the switch, and ps shows it
-	switchPorts    = "NSQDRILL_SWITCH_PORTS" // its ports as JSON, in its environment
-	switchControl  = 3                       // its file of orders; those of the ports follow
-	switchAnswers  = 5 * time.Second         // in which it answers an order, and ends
-	switchPriority = -10                     // as nice has it
+	switchName     = "nsqdrill-switch"       // argv[0] that selects switch mode; also shown by ps
+	switchPorts    = "NSQDRILL_SWITCH_PORTS" // environment variable with the ports as JSON
+	switchControl  = 3                       // descriptor of the control socket; the ports follow
+	switchAnswers  = 5 * time.Second         // timeout for a reply, and for exiting
+	switchPriority = -10                     // nice value
 )
 
 func init() {
@@ -71,7 +72,8 @@ func init() {
 	os.Exit(0)
 }
 
-// beSwitch is what the process does that a switchProcess starts, until its orders end.
+// beSwitch is the main function of the switch process. described is the JSON list of ports. It
+// returns when the control socket closes.
 func beSwitch(described string) error {
 	var ports []switchPort
 	if err := json.Unmarshal([]byte(described), &ports); err != nil {
@@ -80,7 +82,7 @@ func beSwitch(described string) error {
 	s := &packetSwitch{wake: make(chan struct{}, 1), routes: make(map[path]*route)}
 	for i, p := range ports {
 		fd := switchControl + 1 + i
-		if err := unix.SetNonblock(fd, true); err != nil { // so that a read waits for no thread
+		if err := unix.SetNonblock(fd, true); err != nil { // use the poller, so that a read does not block a thread
 			return err
 		}
 		s.ports = append(s.ports, &port{p.Name, p.MAC, os.NewFile(uintptr(fd), p.Name)})
@@ -91,7 +93,7 @@ func beSwitch(described string) error {
 	for {
 		var o switchOrder
 		if err := dec.Decode(&o); err == io.EOF {
-			return nil // who gave them has ended
+			return nil // the parent closed the socket or exited
 		} else if err != nil {
 			return err
 		}
@@ -104,12 +106,12 @@ func beSwitch(described string) error {
 	}
 }
 
-// connect gives a node a port, before start. The file is the switch's from now on.
+// connect adds a port and takes ownership of tap. It must be called before start.
 func (s *switchProcess) connect(name string, mac net.HardwareAddr, tap *os.File) {
 	s.ports, s.taps = append(s.ports, switchPort{name, mac}), append(s.taps, tap)
 }
 
-// start begins to switch, if there are ports.
+// start starts the switch process. It does nothing if there are no ports.
 func (s *switchProcess) start() error {
 	if len(s.ports) == 0 {
 		return nil
@@ -128,21 +130,21 @@ func (s *switchProcess) start() error {
 	s.cmd.Env = []string{switchPorts + "=" + string(ports)}
 	s.cmd.ExtraFiles = slices.Concat([]*os.File{theirs}, s.taps)
 	s.cmd.Stderr = os.Stderr
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a terminal's Ctrl-C is not for it
+	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // do not receive the terminal's Ctrl-C
 	if err := s.cmd.Start(); err != nil {
 		own.Close()
 		return err
 	}
 	s.control, s.enc, s.dec = own, gob.NewEncoder(own), gob.NewDecoder(own)
 	s.closeTaps()
-	if _, err := s.ask(switchOrder{}); err != nil { // by then it switches
+	if _, err := s.ask(switchOrder{}); err != nil { // wait until it is forwarding
 		return err
 	}
 	hurry(s.cmd.Process.Pid)
 	return nil
 }
 
-// controlPair returns the two ends of a connection within this machine.
+// controlPair returns the two ends of a Unix socket pair.
 func controlPair() (own net.Conn, theirs *os.File, err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -158,8 +160,8 @@ func controlPair() (own net.Conn, theirs *os.File, err error) {
 	return own, theirs, nil
 }
 
-// hurry lets all threads of a process go before others; without the right to it it is
-// one of them.
+// hurry raises the scheduling priority of all threads of a process. Without the privilege, it
+// has no effect.
 func hurry(pid int) {
 	tasks, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 	if err != nil {
@@ -172,7 +174,7 @@ func hurry(pid int) {
 	}
 }
 
-// set says what becomes of what is sent from here on.
+// set replaces the effects for all later frames.
 func (s *switchProcess) set(effects map[path]effect) error {
 	if s.cmd == nil {
 		return nil // there are no links
@@ -181,7 +183,7 @@ func (s *switchProcess) set(effects map[path]effect) error {
 	return err
 }
 
-// counts returns what was seen of a path, nothing if the switch does not answer.
+// counts returns the counters of p, or zeros if the switch does not respond.
 func (s *switchProcess) counts(p path) counts {
 	c, _ := s.ask(switchOrder{Of: p})
 	return c
@@ -192,7 +194,7 @@ func (s *switchProcess) ask(o switchOrder) (counts, error) {
 	defer s.mu.Unlock()
 	switch {
 	case s.failed != nil:
-		return counts{}, s.failed // what it answers now may be of an earlier order
+		return counts{}, s.failed // a reply could belong to an earlier request
 	case s.control == nil:
 		return counts{}, errors.New("the packet switch is not running")
 	}
@@ -216,7 +218,7 @@ func (s *switchProcess) closeTaps() {
 	s.taps = nil
 }
 
-// close ends it and waits for it. It may be called before start, and twice.
+// close stops the switch process and waits for it. It may be called before start, and twice.
 func (s *switchProcess) close() error {
 	s.closeTaps()
 	s.mu.Lock()

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// straceMissing says why system calls of processes cannot be meddled with.
+// straceMissing returns the reason why strace cannot inject system call faults, or "".
 func straceMissing() string {
 	if _, err := exec.LookPath("strace"); err != nil {
 		return "strace is required but not installed"
@@ -26,28 +26,28 @@ func straceMissing() string {
 	return ""
 }
 
-// A meddling is what is done to some system calls of a process.
+// A meddling is a fault that strace injects into some system calls of a process.
 type meddling struct {
 	calls []string
-	how   string   // as strace calls it
-	shows []string // any of these in what strace says shows that it was done
+	how   string   // strace's inject action
+	shows []string // strace output that confirms the injection; any one suffices
 }
 
-// slowSync: each fsync takes d longer.
+// slowSync returns a meddling that delays each fsync by d.
 func slowSync(d time.Duration) meddling {
 	return meddling{[]string{"fsync", "fdatasync"}, fmt.Sprintf("delay_enter=%d", d.Microseconds()), []string{"(DELAYED)"}}
 }
 
-// A node writes its log with pwrite64 and nothing else with it.
+// These affect only the Raft log, because a member uses pwrite64 for nothing else.
 var (
 	logFull = meddling{[]string{"pwrite64", "ftruncate", "fallocate"}, "error=ENOSPC", []string{"(INJECTED)"}}
 	logHung = meddling{[]string{"pwrite64", "fsync", "fdatasync"}, "delay_enter=86400000000", []string{"pwrite64(", "sync("}}
 )
 
-const maxSaid = 4 << 10 // bytes of what strace says that are kept
+const maxSaid = 4 << 10 // bytes of strace output to keep
 
-// meddle does something to the system calls of a process, through strace, which lets go
-// of the process when it ends.
+// meddle attaches strace to a process to inject m. The undo stops strace, which detaches from
+// the process.
 func meddle(ctx context.Context, pid int, m meddling) (undo, bool, error) {
 	if pid == 0 {
 		return nil, false, errors.New("the process is not running")
@@ -65,15 +65,15 @@ func meddle(ctx context.Context, pid int, m meddling) (undo, bool, error) {
 	shown, over := make(chan struct{}), make(chan string, 1)
 	go func() { over <- m.listen(out, shown) }()
 	end := func(context.Context) error {
-		cmd.Process.Signal(syscall.SIGTERM) // an error says that it has ended with the process
+		cmd.Process.Signal(syscall.SIGTERM) // fails if strace exited with the traced process
 		var said string
 		select {
 		case said = <-over:
-		case <-time.After(seenWithin): // now and then it waits for a thread that has ended
-			cmd.Process.Kill() // which lets go of the process too
+		case <-time.After(seenWithin): // strace occasionally waits for a thread that has exited
+			cmd.Process.Kill() // this also detaches from the process
 			said = <-over
 		}
-		over <- said // for who ends it again
+		over <- said // for a repeated call
 		cmd.Wait()
 		return nil
 	}
@@ -83,14 +83,14 @@ func meddle(ctx context.Context, pid int, m meddling) (undo, bool, error) {
 	case said := <-over:
 		cmd.Wait()
 		return nil, false, fmt.Errorf("strace exited: %s", strings.TrimSpace(said))
-	case <-time.After(2 * seenWithin): // there was no such call
+	case <-time.After(2 * seenWithin): // the process made no such system call
 	case <-ctx.Done():
 	}
 	return end, false, nil
 }
 
-// listen reads what strace says until it ends, closes shown when it says that something
-// was done, and returns the end of it.
+// listen reads strace's output until EOF and returns its last maxSaid bytes. It closes shown
+// when the output confirms the injection.
 func (m meddling) listen(out io.Reader, shown chan<- struct{}) (said string) {
 	buf := make([]byte, maxSaid)
 	for {

@@ -10,7 +10,7 @@ import (
 
 func straceMissing() string { return "system call faults require Linux and strace" }
 
-// A meddling is what is done to some system calls of a process: nothing, on this system.
+// A meddling is a system call fault. This platform supports none.
 type meddling struct{}
 
 var logFull, logHung meddling

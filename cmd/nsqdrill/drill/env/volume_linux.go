@@ -16,25 +16,25 @@ import (
 
 const (
 	volumeSize  = 128 << 20
-	detachFor   = 3 * time.Second // a process that was killed may still hold it
+	detachFor   = 3 * time.Second // a killed process may still hold the mount
 	ballastFile = "ballast"
-	proofFile   = "proof" // is written to see whether it can be
+	proofFile   = "proof" // scratch file for write tests
 	copySuffix  = ".copy"
 )
 
-// A volume is an ext4 file system of one process's own, mounted on its data folder. Its
-// methods are for one goroutine at a time.
+// A volume is an ext4 file system mounted on the data directory of one process. It is not safe
+// for concurrent use.
 type volume struct {
 	dir, image string
 	attached   bool
 	guard      *guardian
-	undo       string    // the guardian's line
-	freezer    *exec.Cmd // nil: it is not frozen
+	undo       string    // guardian command that removes the volume
+	freezer    *exec.Cmd // nil unless frozen
 	thawing    func() error
 }
 
-// newVolume makes and mounts the file system of the process of that name. The guardian
-// takes it away if this process ends without having closed it.
+// newVolume creates and mounts the file system of the named process. The guardian removes it
+// if this process exits without calling close.
 func newVolume(dir, name string, guard *guardian) (*volume, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -70,8 +70,8 @@ func newVolume(dir, name string, guard *guardian) (*volume, error) {
 	return v, nil
 }
 
-// attach mounts it, unless it is. The journal is written when somebody asks for it, and
-// not before: what is synced is what a process had synced.
+// attach mounts the volume unless it is mounted. The long commit interval makes ext4 write its
+// journal only on request, so only data that a process synced is durable.
 func (v *volume) attach() error {
 	if v.attached {
 		return nil
@@ -100,8 +100,8 @@ func (v *volume) detach() error {
 	return nil
 }
 
-// close takes it away with all that is on it. What is in use it takes out of sight, and
-// says so.
+// close unmounts the volume and deletes its image. If the volume is busy, close unmounts it
+// lazily and returns an error.
 func (v *volume) close() error {
 	thawed := v.thaw()
 	err := v.detach()
@@ -112,14 +112,14 @@ func (v *volume) close() error {
 	return errors.Join(thawed, err, os.Remove(v.image), v.guard.forget(v.undo))
 }
 
-// fill leaves no room on it.
+// fill consumes all free space on the volume.
 func (v *volume) fill() error {
 	f, err := os.OpenFile(filepath.Join(v.dir, ballastFile), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	// What is allocated need not be written; the rest goes block by block.
+	// Allocate instead of writing, halving the size after each ENOSPC.
 	at := int64(0)
 	for size := int64(volumeSize); size >= 1<<10; {
 		switch err := unix.Fallocate(int(f.Fd()), 0, at, size); {
@@ -134,7 +134,7 @@ func (v *volume) fill() error {
 	return nil
 }
 
-// fillBut leaves so many bytes of room on it.
+// fillBut fills the volume until only room bytes are free.
 func (v *volume) fillBut(room int64) error {
 	if err := v.fill(); err != nil {
 		return err
@@ -155,13 +155,13 @@ func (v *volume) free() error {
 	return err
 }
 
-// full says whether a write finds no room.
+// full reports whether a write fails with ENOSPC.
 func (v *volume) full() bool { return errors.Is(v.proof(), syscall.ENOSPC) }
 
-// writable says whether something can be written.
+// writable reports whether a write succeeds.
 func (v *volume) writable() bool { return v.proof() == nil }
 
-// proof writes a file of some blocks and syncs it.
+// proof writes, syncs and removes a 16 KiB file.
 func (v *volume) proof() error {
 	name := filepath.Join(v.dir, proofFile)
 	f, err := os.Create(name)
@@ -173,8 +173,8 @@ func (v *volume) proof() error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// freeze makes every write wait until thaw, or until this process has ended in
-// whichever way: a shell that stands on the volume waits for that.
+// freeze blocks all writes until thaw is called. A helper shell holds the freeze and also
+// releases it if this process exits for any reason.
 func (v *volume) freeze() error {
 	if v.freezer != nil {
 		return fmt.Errorf("%s is already frozen", v.dir)
@@ -209,7 +209,7 @@ func (v *volume) freeze() error {
 	return nil
 }
 
-// thaw lets writes go on. It may be called when nothing is frozen.
+// thaw unblocks writes. It does nothing if the volume is not frozen.
 func (v *volume) thaw() error {
 	if v.freezer == nil {
 		return nil
@@ -219,7 +219,7 @@ func (v *volume) thaw() error {
 	return err
 }
 
-// frozen asks the system.
+// frozen reports whether the kernel considers the file system frozen.
 func (v *volume) frozen() bool {
 	const fiFreeze, fiThaw = 0xc0045877, 0xc0045878
 	dir, err := os.Open(v.dir)
@@ -228,14 +228,14 @@ func (v *volume) frozen() bool {
 	}
 	defer dir.Close()
 	err = unix.IoctlSetInt(int(dir.Fd()), fiFreeze, 0)
-	if err == nil { // it was not
+	if err == nil { // it was not frozen, so undo the probe
 		unix.IoctlSetInt(int(dir.Fd()), fiThaw, 0)
 	}
 	return errors.Is(err, unix.EBUSY)
 }
 
-// cutPower makes it forget all that was not synced, and refuse the rest until it has
-// been detached.
+// cutPower shuts the file system down. Unsynced data is discarded, and all I/O fails until the
+// volume is detached.
 func (v *volume) cutPower() error {
 	const ext4Shutdown, noLogFlush = 0x8004587d, 2
 	dir, err := os.Open(v.dir)
@@ -249,9 +249,9 @@ func (v *volume) cutPower() error {
 	return nil
 }
 
-// givePower mounts it again after cutPower and detach, from a copy of its disk: the one without
-// power stays as it is for as long as any copy of the mounts has it, as that of a service that
-// was started meanwhile, and would be mounted once more.
+// givePower remounts the volume after cutPower and detach. It mounts a copy of the image,
+// because the shut-down file system stays alive while any mount namespace refers to it, such
+// as that of a service started in the meantime. Mounting the same image would reuse it.
 func (v *volume) givePower() error {
 	if v.attached {
 		return nil

@@ -4,7 +4,7 @@ package env
 
 import "errors"
 
-// A volume is a file system of one process's own. There is none on this system.
+// A volume is a per-process file system. This platform does not support them.
 type volume struct{}
 
 var errNoVolume = errors.New("supported only on Linux")

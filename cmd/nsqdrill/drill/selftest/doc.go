@@ -1,7 +1,7 @@
-// Package selftest proves that nsqdrill's checkers can fail. It has only tests. They build
-// the daemons with the defects of package defect, drill one after the other, and require
-// the verdict that each defect deserves. Ordinary builds must pass the same drills, and have
-// no trace of any defect.
+// Package selftest verifies that nsqdrill's checkers detect real violations. It contains
+// only tests. They build the daemons with the seeded defects of package defect, run a drill
+// against each defect, and require the expected violation. Normal builds must pass the same
+// drills and contain no defect code.
 //
-// The drills take minutes, and are made by make drill-selftest only.
+// The drills take minutes, so only make drill-selftest runs them.
 package selftest

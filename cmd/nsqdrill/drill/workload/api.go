@@ -17,11 +17,12 @@ import (
 
 const (
 	requestTimeout = 2 * time.Second
-	// maxBody bounds an answer: some thousands of producers, or the statistics of an nsqd.
+	// maxBody is the maximum response size in bytes. It fits thousands of producers, or an
+	// nsqd's statistics.
 	maxBody = 4 << 20
 )
 
-// An api is the HTTP port of a daemon.
+// An api is an HTTP client for one daemon.
 type api struct {
 	node   env.Node
 	client *http.Client
@@ -36,21 +37,21 @@ func newAPI(n env.Node) *api {
 			IdleConnTimeout:     10 * time.Second,
 			DisableCompression:  true,
 		},
-		// A daemon answers itself; nobody else is asked on its word.
+		// Do not follow redirects: the response must come from this daemon.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
 
 func (a *api) close() { a.client.CloseIdleConnections() }
 
-// A response is an answer, whole.
+// A response is a fully read HTTP response.
 type response struct {
 	status int
 	header http.Header
 	body   []byte
 }
 
-// do makes a request such as "/lookup?topic=a" within requestTimeout.
+// do sends a request for a path such as "/lookup?topic=a", with requestTimeout as the timeout.
 func (a *api) do(ctx context.Context, method, path, body string) (*response, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -76,9 +77,9 @@ func (a *api) do(ctx context.Context, method, path, body string) (*response, err
 	return r, err
 }
 
-// settle notes in op what its client can know after do: 200 is done, and so is 404, which
-// says that there was nothing to do; 503 and other 4xx are refusals, and so is a
-// connection that did not come about. All else may have happened, or may still.
+// settle sets op's status and outcome from the results of api.do. Statuses 200 and 404
+// (nothing to do) are Done. Status 503, other 4xx statuses and a failed connection attempt are
+// Refused. Everything else is Unknown: the operation may have taken effect, or may still.
 func settle(op *history.Op, r *response, err error) {
 	if r != nil {
 		op.Status = r.status

@@ -22,25 +22,26 @@ import (
 )
 
 const (
-	// findInterval is how often nsqlookupds are asked for nsqds; one after the other.
+	// findInterval is how often consumers look up nsqds. Each lookup goes to the next
+	// nsqlookupd.
 	findInterval = time.Second
 	maxInFlight  = 50
-	// stopTimeout is how long go-nsq's consumer may take to say goodbye.
+	// stopTimeout is how long the go-nsq consumer may take to stop gracefully.
 	stopTimeout = 500 * time.Millisecond
-	// slowness is what a slow consumer takes for each message: ownInFlight of them are done before
-	// any times out.
+	// slowness is a slow consumer's processing time per message. It is short enough to finish
+	// ownInFlight messages before any of them times out.
 	slowness    = 200 * time.Millisecond
 	ownInFlight = 10
 )
 
-// Slow has the consumers of one of the two channels take their time, so that messages wait
-// at every nsqd, until they are told to hurry again.
+// Slow slows the consumers of one of the two channels, so that a backlog builds on every nsqd.
+// Calling hurry restores their speed.
 func (w *Workload) Slow() (hurry func()) {
 	w.slow.Store(true)
 	return func() { w.slow.Store(false) }
 }
 
-// consumeAll keeps a consumer at each nsqd that any nsqlookupd has named.
+// consumeAll runs a consumer for each nsqd that any nsqlookupd has listed.
 func (w *Workload) consumeAll() {
 	var consumers sync.WaitGroup
 	defer consumers.Wait()
@@ -60,7 +61,7 @@ func (w *Workload) consumeAll() {
 	every(w.run, findInterval, find)
 }
 
-// find returns the TCP addresses of the nsqds that a node names.
+// find returns the TCP addresses of the nsqds that member n lists for the message topic.
 func (w *Workload) find(n *daemon) []string {
 	r, err := n.api.do(w.run, http.MethodGet, "/lookup?topic="+url.QueryEscape(w.names.messages()), "")
 	if err != nil || r.status != http.StatusOK {
@@ -73,14 +74,14 @@ func (w *Workload) find(n *daemon) []string {
 	return w.reach.at(answer.Producers)
 }
 
-// A reach is where clients of this machine find nsqds that call themselves otherwise to
-// nsqlookupds, as those in containers do.
+// A reach maps the addresses that nsqds advertise to addresses reachable from this machine.
+// They differ for nsqds in containers.
 type reach struct {
 	mu sync.Mutex
-	to map[string]string // TCP addresses, by those that nsqds announce
+	to map[string]string // reachable TCP address by advertised address
 }
 
-// at returns where to connect to for addrs that nsqlookupds have named.
+// at translates advertised addresses to reachable ones. Unknown addresses are unchanged.
 func (r *reach) at(addrs []string) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -91,8 +92,8 @@ func (r *reach) at(addrs []string) []string {
 	return out
 }
 
-// learn asks an nsqd how it calls itself. What does not answer so is taken at the word of
-// nsqlookupds.
+// learn reads n's advertised address from /info and adds its mapping. If the response has no
+// address, consumers use the address from nsqlookupd unchanged.
 func (r *reach) learn(ctx context.Context, n *daemon) error {
 	answer, err := n.api.do(ctx, http.MethodGet, "/info", "")
 	if err != nil {
@@ -111,7 +112,7 @@ func (r *reach) learn(ctx context.Context, n *daemon) error {
 	return nil
 }
 
-// consumeFrom consumes from one nsqd, over one connection after the other.
+// consumeFrom consumes from one nsqd until Run ends, reconnecting after each failure.
 func (w *Workload) consumeFrom(addr string) {
 	client := w.rec.Client()
 	for w.run.Err() == nil {
@@ -123,7 +124,7 @@ func (w *Workload) consumeFrom(addr string) {
 	}
 }
 
-// consumeOver finishes what comes until the connection fails.
+// consumeOver subscribes and finishes each message until the connection fails.
 func (w *Workload) consumeOver(q *queueConn, client int) {
 	if q.do(nsq.Subscribe(w.names.messages(), ownChannel)) != nil || q.send(nsq.Ready(ownInFlight)) != nil {
 		return
@@ -131,7 +132,7 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 	for {
 		m, err := q.nextMessage()
 		if _, refused := err.(protocolError); refused {
-			continue // a FIN that came too late, say; nsqd closes when it wants to
+			continue // such as a late FIN; nsqd closes the connection after a fatal error
 		}
 		if err != nil {
 			return
@@ -151,7 +152,7 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 	}
 }
 
-// received records that a message has come.
+// received records the delivery of m and returns the recorded operation.
 func (w *Workload) received(client int, channel string, m *nsq.Message) history.Op {
 	name, wrong := messageName(m.Body)
 	op := history.Op{Kind: history.Receive, Client: client, Node: w.publishedTo(name), Call: w.rec.Now(), Outcome: history.Done,
@@ -161,7 +162,7 @@ func (w *Workload) received(client int, channel string, m *nsq.Message) history.
 	return op
 }
 
-// publishedTo returns the name of the nsqd that a message of that name was published to.
+// publishedTo returns the nsqd to which the named message was published, or "".
 func (w *Workload) publishedTo(name string) string {
 	for _, n := range w.nsqds {
 		for k := range publishers {
@@ -174,8 +175,8 @@ func (w *Workload) publishedTo(name string) string {
 	return ""
 }
 
-// consumeWithGoNSQ consumes from all nsqds as an application does, and finds them in its
-// way. go-nsq does not tell whether a FIN was written, so no Finish is recorded.
+// consumeWithGoNSQ consumes from all nsqds like an application, using go-nsq and its
+// discovery. go-nsq does not report whether a FIN was written, so no Finish is recorded.
 func (w *Workload) consumeWithGoNSQ() {
 	config := nsq.NewConfig()
 	config.UserAgent, config.MaxInFlight = "nsqdrill", maxInFlight
@@ -186,7 +187,7 @@ func (w *Workload) consumeWithGoNSQ() {
 	config.TlsV1 = config.TlsConfig != nil
 	c, err := nsq.NewConsumer(w.names.messages(), gonsqChannel, config)
 	if err != nil {
-		panic(err) // names and config are our own
+		panic(err) // the names and configuration are fixed and valid
 	}
 	c.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelMax)
 	found := finds{reach: &w.reach}
@@ -199,17 +200,17 @@ func (w *Workload) consumeWithGoNSQ() {
 	}))
 	for _, n := range w.nodes {
 		if err := c.ConnectToNSQLookupd(n.HTTP); err != nil {
-			panic(fmt.Sprintf("the HTTP address of %s: %v", n.Name, err)) // others have used it by now
+			panic(fmt.Sprintf("the HTTP address of %s: %v", n.Name, err)) // the address has already been used successfully
 		}
 	}
 	<-w.run.Done()
 	stopGoNSQ(c, &found)
 }
 
-// stopGoNSQ ends a consumer soon, which Stop alone does not while an nsqd hangs.
+// stopGoNSQ stops a consumer promptly. Stop alone blocks while an nsqd hangs.
 func stopGoNSQ(c *nsq.Consumer, found *finds) {
-	// A connection that comes about from here on must not bring a message: once stopped,
-	// go-nsq panics of it.
+	// A connection established after this point must not deliver a message, because go-nsq
+	// panics on a message after Stop.
 	c.ChangeMaxInFlight(0)
 	c.Stop()
 	select {
@@ -218,10 +219,10 @@ func stopGoNSQ(c *nsq.Consumer, found *finds) {
 		found.disconnect(c)
 		<-c.StopChan
 	}
-	found.disconnect(c) // what had not come about before
+	found.disconnect(c) // connections established in the meantime
 }
 
-// finds are the addresses of nsqds that a consumer of go-nsq was told of.
+// finds records the nsqd addresses that a go-nsq consumer has discovered.
 type finds struct {
 	reach *reach
 	mu    sync.Mutex
@@ -246,12 +247,12 @@ func (f *finds) disconnect(c *nsq.Consumer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for addr := range f.addrs {
-		c.DisconnectFromNSQD(addr) // an error says that it is not connected
+		c.DisconnectFromNSQD(addr) // fails only if it is not connected
 	}
 }
 
-// untilEnd returns an HTTP client whose connections are closed when Run ends, for those
-// who put questions without a context.
+// untilEnd returns an HTTP client whose connections close when Run ends, for callers that send
+// requests without a context.
 func (w *Workload) untilEnd() *http.Client {
 	dialer := net.Dialer{Timeout: time.Second}
 	return &http.Client{Timeout: requestTimeout, Transport: authorized{w.shown(), &http.Transport{
@@ -267,10 +268,11 @@ func (w *Workload) untilEnd() *http.Client {
 	}}}
 }
 
-// shown is what clients show to nsqlookupds; its certificates also to nsqds.
+// shown returns the clients' credentials for nsqlookupds. Its TLS configuration is also used
+// for nsqds.
 func (w *Workload) shown() credentials.Credentials { return w.nodes[0].Shown }
 
-// An authorized transport shows the token with each question.
+// An authorized transport adds the token to each request.
 type authorized struct {
 	shown credentials.Credentials
 	http.RoundTripper
@@ -282,7 +284,7 @@ func (a authorized) RoundTrip(req *http.Request) (*http.Response, error) {
 	return a.RoundTripper.RoundTrip(req)
 }
 
-// A closedAtEnd is a connection that its context closes.
+// A closedAtEnd is a connection that is closed when its context is done.
 type closedAtEnd struct {
 	net.Conn
 	release func() bool

@@ -12,26 +12,26 @@ import (
 )
 
 const (
-	// crowdHas is how many topics each nsqd of a crowd has, so few that little is to be done
-	// again when it loses its connection on the way. crowdTries is how often it may, and
-	// crowdComing how many come at a time.
+	// crowdHas is the number of topics per nsqd in Crowd. It is small so that little work is
+	// repeated after a lost connection. crowdTries is the number of attempts per nsqd, and
+	// crowdComing is how many nsqds register concurrently.
 	crowdHas    = 500
 	crowdTries  = 10
 	crowdComing = 6
-	// crowdLeaving is the pause between two that leave: each takes topics with it for some
-	// milliseconds of every node's time, in which others register too.
+	// crowdLeaving is the pause between two disconnects. Removing an nsqd's topics occupies
+	// every member for several milliseconds, and other clients must still be able to register.
 	crowdLeaving = 10 * time.Millisecond
 	// crowdAhead is how many REGISTERs are sent before their answers are read.
 	crowdAhead = 100
-	// crowdLetters are those of the topics' names, random so that no snapshot gets smaller
-	// by compressing them.
+	// crowdLetters is the alphabet of the topic names. The names are random so that snapshots
+	// do not compress.
 	crowdLetters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-	crowdName    = 54 // letters before #ephemeral, which makes the longest name
+	crowdName    = 54 // letters before #ephemeral, which gives the maximum name length
 )
 
-// Crowd has nsqds register so many topics, which go with them when leave is called. They
-// only take room, and nothing of them but the connections of their nsqds is recorded.
-// leave is never nil.
+// Crowd enlarges the registry by registering the given number of ephemeral topics from
+// simulated nsqds. Calling leave disconnects the nsqds, which removes the topics. Only the
+// connections are recorded in the history. leave is never nil.
 func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err error) {
 	all := make([]*session, (topics+crowdHas-1)/crowdHas)
 	errs := make([]error, len(all))
@@ -55,7 +55,8 @@ func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err err
 	}, errors.Join(errs...)
 }
 
-// crowded returns the session of a new nsqd that has registered so many topics.
+// crowded connects a new simulated nsqd, registers the given number of topics, and returns its
+// session.
 func (w *Workload) crowded(ctx context.Context, topics int) (*session, error) {
 	var last error
 	for range crowdTries {
@@ -73,7 +74,7 @@ func (w *Workload) crowded(ctx context.Context, topics int) (*session, error) {
 	return nil, fmt.Errorf("a simulated nsqd could not register %d topics: %w", topics, errors.Join(ctx.Err(), last))
 }
 
-// crowd registers so many topics of chance names.
+// crowd registers the given number of topics with random names.
 func (s *session) crowd(ctx context.Context, topics int) error {
 	for ; topics > 0; topics -= crowdAhead {
 		var lines []byte

@@ -1,41 +1,42 @@
-// Package workload is the clients of a cluster under drill. What they do is recorded
-// in a history, for checkers to judge: each call with its begin, its return and what
-// the client could know of its outcome. Nothing is judged here, and nothing is broken.
+// Package workload runs the clients of a cluster during drills. It records each call in a
+// history, with its start time, its return time and the outcome known to the client. It
+// neither checks the history nor injects faults.
 //
-// Names are chosen so that a short history of each topic says much. All names of one
-// Workload begin with the same few characters, which no other has. Topics come in
-// generations: clients use those of the present one and then never again, except for clients
-// that stay. A producer that comes once is never used again.
+// Names are chosen so that each topic has a short but informative history. All names of a
+// Workload share a unique prefix. Topics are grouped in generations: clients use the
+// topics of the current generation and never use them again, except for clients that stay
+// connected. A unique producer is a simulated nsqd whose address is used for only one
+// session.
 //
-//	workload.go  Options, Workload: who runs, until when
-//	names.go     the topics, and which of them are looked up
-//	session.go   an nsqd's connection to an nsqlookupd
-//	nsqd.go      nsqds that stay, as stock's and as this module's; storms of them
-//	unique.go    producers that come once
-//	residents.go whether all nsqds that stay are listed
-//	mutator.go   those who change the same few topics, by TCP and HTTP
-//	crowd.go     topics that make the registry large
-//	tombstones.go nsqds that live and are hidden
-//	topics.go    topics of real nsqds, made and deleted
-//	discovery.go new topics and nsqds, and waiting until a member lists them
-//	poison.go    a backlog behind a message that is always requeued
-//	api.go       requests by HTTP, and what their failures mean
-//	reader.go    lookups
-//	sampler.go   what nodes say of themselves
-//	queue.go     a connection to an nsqd
-//	publisher.go messages that are published
-//	consumer.go  messages that are consumed
-//	last.go      what is done in the end
-//	progress.go  figures for who watches
+//	workload.go   Options, Workload: starting and stopping the clients
+//	names.go      topic names, and the choice of topics to look up
+//	session.go    an nsqd's connection to an nsqlookupd
+//	nsqd.go       long-lived simulated nsqds, upstream and nsqraft; reconnect storms
+//	unique.go     unique producers
+//	residents.go  checking that all long-lived nsqds are listed
+//	mutator.go    clients that concurrently change a few topics, over TCP and HTTP
+//	crowd.go      topics that enlarge the registry
+//	tombstones.go tombstoning live nsqds
+//	topics.go     creating and deleting topics on real nsqds
+//	discovery.go  new topics and nsqds, and waiting until a member lists them
+//	poison.go     a backlog behind a message that is always requeued
+//	api.go        HTTP requests, and the classification of their outcomes
+//	reader.go     lookups
+//	sampler.go    sampling each member's status
+//	queue.go      a connection to an nsqd
+//	publisher.go  publishing messages
+//	consumer.go   consuming messages
+//	last.go       final reads and cleanup
+//	progress.go   statistics for the progress output
 //
-// A caller starts Run in a goroutine, calls Storm if it wants one, calls LastReads while all
-// sessions stand, and then ends Run's context. The seed decides the choices of clients, each
-// client's separately, but not names.
+// A caller starts Run in a goroutine, optionally calls Storm, calls LastReads while the
+// sessions are still open, and then cancels Run's context. The seed determines each
+// client's choices independently, but not the names.
 //
-// Simulated nsqds send one command at a time. Some are otherwise like this module's nsqd,
-// which sends many ahead.
+// Simulated upstream nsqds send one command at a time. The others pipeline their commands,
+// like nsqraft's nsqd.
 //
-// Goroutines: Run starts all clients and waits for them. Those that make calls at a
-// given rate, whether or not earlier ones have returned, start one for each call,
-// within a bound. Storm adds to the clients of Run. None outlives Run.
+// Goroutines: Run starts all clients and waits for them. A client that calls at a fixed
+// rate, whether or not earlier calls have returned, starts one goroutine per call, up to a
+// limit. Storm adds clients to Run. No goroutine outlives Run.
 package workload

@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	lastReaders = 4 // for each node
+	lastReaders = 4 // concurrent readers per member
 	lastTries   = 3
-	// drainTimeout bounds the wait for the queues to be empty.
+	// drainTimeout is the timeout for the queues to become empty.
 	drainTimeout = 30 * time.Second
 )
 
-// LastReads makes, when nothing is broken any more, what the checkers need at the end.
-// Run must still work, for what is registered stays so only until Run ends. First it ends
-// the load: nothing more is changed, published or looked up. Then it makes a consistent
-// and a local lookup of each topic on each node, and waits until the nsqds have delivered
-// all messages, half a minute at most. The error says what could not be done; the rest
-// was done all the same.
+// LastReads records the final state that the checkers need. Call it after all faults have
+// ended and while Run is still running, because registrations last only until Run ends.
+//
+// It first stops the load, so that nothing more is changed, published or looked up. It then
+// makes a consistent and a default lookup of each topic on each member, and waits up to 30 s
+// for the nsqds to deliver all messages. It continues after a failure and returns all errors.
 func (w *Workload) LastReads(ctx context.Context) error {
 	w.mu.Lock()
 	state := w.state
@@ -45,9 +45,9 @@ func (w *Workload) LastReads(ctx context.Context) error {
 	return errors.Join(errs[:]...)
 }
 
-// Remove deletes, when Run has ended, all topics that the workload has made, at a node
-// that can and at each nsqd. It is for a cluster that is there after the drill. The error
-// says how much is left, and why the first of it.
+// Remove deletes all topics that the workload created from the registry and from each nsqd.
+// Call it after Run has ended, on a cluster that stays running. The error gives the number of
+// remaining topics and the first failure.
 func (w *Workload) Remove(ctx context.Context) error {
 	left := 0
 	var first error
@@ -64,7 +64,7 @@ func (w *Workload) Remove(ctx context.Context) error {
 		messages := w.names.messages()
 		topics = append(topics, messages)
 		for _, n := range w.nsqds {
-			note(remove(ctx, []*daemon{n}, messages)) // 404: it never had it
+			note(remove(ctx, []*daemon{n}, messages)) // 404 if the nsqd never had the topic
 		}
 	}
 	for _, topic := range topics {
@@ -79,7 +79,7 @@ func (w *Workload) Remove(ctx context.Context) error {
 	return nil
 }
 
-// remove deletes topic at one of daemons, the first that can.
+// remove deletes topic through the first of daemons that accepts the request.
 func remove(ctx context.Context, daemons []*daemon, topic string) error {
 	var errs []error
 	for _, d := range daemons {
@@ -95,7 +95,7 @@ func remove(ctx context.Context, daemons []*daemon, topic string) error {
 	return errors.Join(errs...)
 }
 
-// A question is one of the last lookups.
+// A question is one of the final lookups.
 type question struct {
 	topic      string
 	consistent bool
@@ -140,7 +140,8 @@ func (w *Workload) lookUpAll(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// lookUpLast tries again, for what is not answered says nothing.
+// lookUpLast makes a final lookup and reports whether it was answered. It retries, because an
+// unanswered lookup gives the checkers no evidence.
 func (w *Workload) lookUpLast(ctx context.Context, client int, n *daemon, q question) bool {
 	for range lastTries {
 		if ctx.Err() != nil {
@@ -154,7 +155,7 @@ func (w *Workload) lookUpLast(ctx context.Context, client int, n *daemon, q ques
 	return false
 }
 
-// drain returns when all nsqds have delivered all messages and have them finished.
+// drain waits until all messages on all nsqds are delivered and finished.
 func (w *Workload) drain(ctx context.Context) error {
 	if w.opts.Messages == 0 {
 		return nil
@@ -186,7 +187,8 @@ func (w *Workload) awaitEmpty(ctx context.Context, n *daemon) error {
 	}
 }
 
-// waiting returns how many messages an nsqd has, of each channel and of the topic itself.
+// waiting returns the number of queued, in-flight and deferred messages in n's message topic
+// and its channels.
 func (w *Workload) waiting(ctx context.Context, n *daemon) (int, error) {
 	topics, err := statsOf(ctx, n, w.names.messages())
 	left := 0
@@ -199,8 +201,8 @@ func (w *Workload) waiting(ctx context.Context, n *daemon) (int, error) {
 	return left, err
 }
 
-// Held returns what an nsqd says that it has in memory for each channel of the messages.
-// A message that is on its way from the topic to its channels is in neither.
+// Held returns the number of messages that an nsqd reports in memory for each channel of the
+// message topic. A message that is moving from the topic to its channels is not counted.
 func (w *Workload) Held(ctx context.Context, nsqd string) (all []history.Held, err error) {
 	at := w.rec.Now()
 	n, err := w.nsqd(nsqd)
@@ -217,7 +219,7 @@ func (w *Workload) Held(ctx context.Context, nsqd string) (all []history.Held, e
 	return all, err
 }
 
-// topicStats is what an nsqd says of a topic.
+// topicStats holds the used fields of a topic in nsqd's /stats.
 type topicStats struct {
 	Name     string `json:"topic_name"`
 	Depth    int    `json:"depth"`

@@ -11,15 +11,15 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// changeInterval is how often a mutator does something, on average.
+// changeInterval is the mean interval between a mutator's operations.
 const changeInterval = 100 * time.Millisecond
 
 // maxPending bounds the PENDING commands of a mutator's session. Each of them may commit at
 // any later time, which doubles the linearizability search.
 const maxPending = 4
 
-// A mutator changes the few topics of the present generation, together with the others,
-// by HTTP and as an nsqd. In each generation its nsqd is another one.
+// A mutator changes the few topics of the current generation concurrently with other mutators,
+// both over HTTP and as a simulated nsqd. It uses a new nsqd identity in each generation.
 type mutator struct {
 	w      *Workload
 	number int
@@ -27,11 +27,11 @@ type mutator struct {
 	rng    *rand.Rand
 
 	generation int
-	serial     int // of the nsqds it has been
+	serial     int // number of nsqd identities used so far
 	session    *session
 }
 
-// mutableChannels are those of topics that mutators change.
+// mutableChannels are the channel names that mutators use.
 var mutableChannels = []string{"c", "d"}
 
 func (w *Workload) mutate(number int) {
@@ -40,7 +40,7 @@ func (w *Workload) mutate(number int) {
 		m.enter()
 		m.act()
 	}
-	if m.session != nil { // what it has registered is there for the last reads
+	if m.session != nil { // keep its registrations for the final reads
 		w.goRun(func() {
 			m.session.stay(w.run, time.Time{})
 			m.session.close()
@@ -48,7 +48,8 @@ func (w *Workload) mutate(number int) {
 	}
 }
 
-// enter sees to it that the mutator is an nsqd of the present generation, if it can.
+// enter opens a session for the current generation unless the mutator has one. m.session is
+// nil if connecting fails.
 func (m *mutator) enter() {
 	now := m.w.names.generation(mutableGeneration)
 	if m.session != nil && (m.generation != now || m.session.ended) {
@@ -99,7 +100,8 @@ func (m *mutator) post(kind history.Kind, path, topic, channel string) {
 	m.w.post(m.w.run, m.node(), path, history.Op{Kind: kind, Client: m.client, Topic: topic, Channel: channel}, "")
 }
 
-// tombstone hides the mutator's own nsqd, and looks whether it is: by chance few would.
+// tombstone tombstones the mutator's own nsqd and immediately looks up the topic, because
+// random lookups would rarely observe the tombstone.
 func (m *mutator) tombstone(topic string) {
 	if !m.session.register(topic, "") {
 		return
@@ -110,8 +112,8 @@ func (m *mutator) tombstone(topic string) {
 	}
 }
 
-// post makes a change by HTTP at n, and records and returns it. If ctx ends meanwhile its
-// outcome is unknown.
+// post sends an HTTP write to n, and records and returns the operation. more is appended to
+// the query. If ctx is done first, the outcome is Unknown.
 func (w *Workload) post(ctx context.Context, n *daemon, path string, op history.Op, more string) history.Op {
 	path += "?topic=" + url.QueryEscape(op.Topic)
 	if op.Channel != "" {

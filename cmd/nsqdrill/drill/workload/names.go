@@ -9,38 +9,41 @@ import (
 )
 
 const (
-	// A generation of the topics of unique producers, and of those that mutators change:
-	// porcupine's time grows with the length of a topic's history beyond proportion.
+	// Generation lengths for the topics of unique producers and of mutators. Topics are
+	// replaced regularly because Porcupine's running time grows faster than linearly with the
+	// length of a topic's history.
 	uniqueGeneration  = 2 * time.Second
 	mutableGeneration = 5 * time.Second
 
-	uniqueTopics  = 4 // in a generation
+	uniqueTopics  = 4 // topics per generation
 	mutableTopics = 2
 
-	// recent is how many generations of unique producers' topics are looked up most.
+	// recent is the number of generations of unique producers' topics that receive most
+	// lookups.
 	recent = 3
-	// remembered is how many are looked up at all before the end.
+	// remembered is the number of generations that are looked up at all before the final
+	// reads.
 	remembered = 15
 )
 
-// Prefix begins the name of every topic and the address of every simulated nsqd.
+// Prefix is the prefix of every topic name and simulated nsqd address.
 const Prefix = "drill-"
 
-// names are the topics of a Workload.
+// names generates and tracks the topic names of a Workload.
 type names struct {
 	now func() time.Duration
-	tag string // what all begin with
+	tag string // prefix of all names
 
 	mu     sync.Mutex
 	used   map[string]bool
-	stable []string // those of nsqds that stay
+	stable []string // topics of the long-lived nsqds
 }
 
 func newNames(now func() time.Duration, tag string) *names {
 	return &names{now: now, tag: Prefix + tag + "-", used: make(map[string]bool)}
 }
 
-// use notes that topic is in the registry, or may be.
+// use records that topic may be in the registry, and returns it.
 func (n *names) use(topic string) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -48,7 +51,7 @@ func (n *names) use(topic string) string {
 	return topic
 }
 
-// all returns what was used, sorted.
+// all returns the sorted names of all used topics.
 func (n *names) all() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -60,7 +63,7 @@ func (n *names) all() []string {
 	return all
 }
 
-// unique returns a topic for a producer that comes now.
+// unique returns a topic of the current generation for a unique producer.
 func (n *names) unique(rng *rand.Rand) string {
 	return n.use(n.uniqueIn(n.generation(uniqueGeneration), rng))
 }
@@ -80,7 +83,7 @@ func (n *names) mutableIn(generation int, rng *rand.Rand) string {
 
 func (n *names) generation(length time.Duration) int { return int(n.now() / length) }
 
-// stay returns the i-th topic of nsqds that stay.
+// stay returns the i-th topic of the long-lived nsqds.
 func (n *names) stay(i int) string {
 	topic := fmt.Sprintf("%ss%d", n.tag, i)
 	n.mu.Lock()
@@ -92,16 +95,17 @@ func (n *names) stay(i int) string {
 	return topic
 }
 
-// messages returns the topic of all messages.
+// messages returns the topic to which messages are published.
 func (n *names) messages() string { return n.tag + "messages" }
 
-// producer returns the host name of a producer, as s12.
+// producer returns the host name of a simulated nsqd: the tag followed by kind and i, such as
+// s12.
 func (n *names) producer(kind string, i int) string {
 	return fmt.Sprintf("%s%s%d", n.tag, kind, i)
 }
 
-// lookup returns a topic to look up now: one whose producers come now for the most part,
-// or one that is changed, or one that should not change.
+// lookup returns a random topic to look up. Most are recent topics of unique producers; the
+// rest are mutators' topics and stable topics.
 func (n *names) lookup(rng *rand.Rand) string {
 	switch dice := rng.IntN(100); {
 	case dice < 50:

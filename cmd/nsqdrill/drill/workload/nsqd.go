@@ -9,19 +9,18 @@ import (
 )
 
 const (
-	// An nsqd of this module connects again after a pause that grows from the one to
-	// the other.
+	// nsqraft's nsqd reconnects with a backoff that grows from minBackoff to maxBackoff.
 	minBackoff = 50 * time.Millisecond
 	maxBackoff = 5 * time.Second
 
-	// perTopic is how many of the nsqds that stay have the same topic.
+	// perTopic is the number of long-lived nsqds that share a topic.
 	perTopic = 4
-	// eachHas is how many topics each of those has.
+	// eachHas is the number of topics per long-lived nsqd.
 	eachHas = 2
 )
 
-// A simulated nsqd is what an nsqd is to nsqlookupds: it stays, with the same
-// registrations.
+// A simulated is a long-lived nsqd with fixed registrations. It implements only the protocol
+// between nsqd and nsqlookupd.
 type simulated struct {
 	w     *Workload
 	host  string
@@ -29,17 +28,17 @@ type simulated struct {
 	names []registration
 	rng   *rand.Rand
 
-	// ready is called when all was registered at a node, the first time; tried when it
-	// was first tried to. Both may be nil.
+	// ready is called when all names are first registered with a member. tried is called after
+	// the first attempt, successful or not. Both may be nil.
 	ready, tried func()
-	// here ends when it has to leave, at the latest with Run.
+	// here is done when the nsqd must disconnect, at the latest when Run ends.
 	here context.Context
 }
 
 type registration struct{ topic, channel string }
 
-// startNSQDs starts those that stay. In turn they are as stock with all nodes, as ours
-// with all, as stock with one node, as ours with one.
+// startNSQDs starts the long-lived simulated nsqds. They cycle through four variants: upstream
+// or nsqraft behaviour, connected to all members or to one.
 func (w *Workload) startNSQDs() {
 	topics := max(1, w.opts.Sessions*eachHas/perTopic)
 	for i := range w.opts.Sessions {
@@ -56,7 +55,7 @@ func (w *Workload) startNSQDs() {
 	}
 }
 
-// homeOf returns the nodes that the simulated nsqd i talks to: all of them, or one.
+// homeOf returns the members to which simulated nsqd i connects: all of them, or one.
 func (w *Workload) homeOf(i int) []*daemon {
 	if i%4 < 2 {
 		return w.nodes
@@ -65,7 +64,7 @@ func (w *Workload) homeOf(i int) []*daemon {
 	return w.nodes[at : at+1]
 }
 
-// start has n be until it has to leave.
+// start runs n until n.here is done, with upstream behaviour if stock is true.
 func (n *simulated) start(stock bool) {
 	if stock {
 		n.asStock()
@@ -79,8 +78,9 @@ func (n *simulated) start(stock bool) {
 	all.Wait()
 }
 
-// asStock talks to all nodes in turn, one command at a time, and notices only at the
-// next PING that a connection has gone. At the PING after that it connects again.
+// asStock behaves like an upstream nsqd. It contacts the members in turn, one command at a
+// time. It detects a lost connection only at the next PING, and reconnects at the PING after
+// that.
 func (n *simulated) asStock() {
 	client := n.w.rec.Client()
 	sessions := make([]*session, len(n.nodes))
@@ -114,8 +114,8 @@ func (n *simulated) asStock() {
 	}
 }
 
-// asOurs talks to one node, sends what it has to say without waiting for answers, and
-// notices at once that the connection has gone.
+// asOurs behaves like nsqraft's nsqd toward one member. It pipelines its commands and detects
+// a lost connection immediately.
 func (n *simulated) asOurs(at *daemon, rng *rand.Rand) {
 	var commands []command
 	for _, r := range n.names {
@@ -143,7 +143,7 @@ func (n *simulated) asOurs(at *daemon, rng *rand.Rand) {
 	}
 }
 
-// replay registers all that n has, one after the other.
+// replay registers all of n's names on s, one at a time, and reports whether s is still open.
 func (n *simulated) replay(s *session) bool {
 	for _, r := range n.names {
 		if !s.register(r.topic, r.channel) {
@@ -161,7 +161,7 @@ func (n *simulated) reportReady(s *session) {
 	}
 }
 
-// once calls f, if it is not nil, and never again.
+// once calls *f, unless it is nil, and sets it to nil.
 func (n *simulated) once(f *func()) {
 	if call := *f; call != nil {
 		*f = nil
@@ -170,18 +170,17 @@ func (n *simulated) once(f *func()) {
 }
 
 const (
-	// stormTopics bounds the topics of a storm: its nsqds share them.
+	// stormTopics is the number of topics that the nsqds of a storm share.
 	stormTopics = 100
-	// stormWindow bounds the nsqds of a storm that are on their way in at one time. If
-	// more are they wait for each other in this process, and it is that which is
-	// measured.
+	// stormWindow is the maximum number of a storm's nsqds that connect concurrently. More
+	// would measure contention in this process.
 	stormWindow = 1024
 )
 
-// Storm makes n simulated nsqds connect, each to one node, with topics each, as fast as
-// stormWindow lets them, and returns when all are registered, or ctx or Run end. They
-// stay until leave is called, which returns when they have left, or until Run ends. leave
-// is never nil.
+// Storm connects n simulated nsqds, each to one member and with the given number of topics, at
+// most stormWindow at a time. It returns when all are registered, ctx is done or Run ends. The
+// nsqds stay connected until Run ends or leave is called; leave waits for them to disconnect.
+// leave is never nil.
 func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err error) {
 	w.mu.Lock()
 	run, runs := w.run, w.state == running
@@ -198,7 +197,7 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 	for i := 0; in < n; {
 		let := window
 		if i == n {
-			let = nil // all were
+			let = nil // all nsqds have been started
 		}
 		select {
 		case let <- struct{}{}:
@@ -221,7 +220,7 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 	return leave, nil
 }
 
-// arrival returns the nsqd i of a storm, which stays until ctx ends.
+// arrival returns nsqd i of a storm, which stays connected until ctx is done.
 func (w *Workload) arrival(ctx context.Context, storm, i, topics int) *simulated {
 	at := i % len(w.nodes)
 	s := &simulated{w: w, here: ctx, host: w.names.producer(fmt.Sprintf("w%d.", storm), i), nodes: w.nodes[at : at+1], rng: w.rng(kindStorm, storm<<20|i)}

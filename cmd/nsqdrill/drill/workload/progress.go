@@ -9,37 +9,37 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// ProgressSpan is what a Progress is about.
+// ProgressSpan is the time window that a Progress covers.
 const ProgressSpan = progressSpan * time.Second
 
 const (
-	progressSpan = 5 // seconds that the figures are about
+	progressSpan = 5 // seconds
 	maxLatencies = 1000
 )
 
-// Progress is what a person wants to see now. Rates are those of the last 5 s.
+// Progress holds the workload's current statistics for display. Rates cover the last 5 s.
 type Progress struct {
 	LookupsPerSecond, RegistersPerSecond float64
 	MessagesPerSecond                    float64 // received, in both channels
 
-	LookupsFailed int           // of both kinds and at nodes that are down too, in the last 5 s
-	RegisterP99   time.Duration // of the last 5 s; 0: none was acknowledged
-	Sessions      int           // of simulated nsqds that stand
+	LookupsFailed int           // in the last 5 s; includes both read modes and stopped members
+	RegisterP99   time.Duration // over the last 5 s; 0 if none was acknowledged
+	Sessions      int           // open sessions of simulated nsqds
 }
 
-// progress counts by the second.
+// progress counts operations in one-second buckets.
 type progress struct {
 	sessions atomic.Int64
 
 	mu      sync.Mutex
-	seconds [progressSpan + 1]second // a ring; the present one is not full yet
+	seconds [progressSpan + 1]second // ring buffer; the current bucket is incomplete
 }
 
 type second struct {
-	number                       int64 // since the beginning
+	number                       int64 // seconds since the start of the run
 	lookups, registers, messages int
 	failed                       int             // lookups
-	took                         []time.Duration // of registers, the first maxLatencies
+	took                         []time.Duration // latencies of the first maxLatencies registrations
 }
 
 func (p *progress) see(op *history.Op) {
@@ -66,7 +66,7 @@ func (p *progress) see(op *history.Op) {
 	}
 }
 
-// at returns the second of a time that is not long ago.
+// at returns the bucket for t, which must be recent. p.mu must be held.
 func (p *progress) at(t time.Duration) *second {
 	number := int64(t / time.Second)
 	s := &p.seconds[number%int64(len(p.seconds))]
@@ -76,7 +76,7 @@ func (p *progress) at(t time.Duration) *second {
 	return s
 }
 
-// Progress may be called at any time.
+// Progress returns the current statistics. It may be called at any time.
 func (w *Workload) Progress() Progress {
 	now := int64(w.rec.Now() / time.Second)
 	p := &w.progress

@@ -15,23 +15,23 @@ import (
 )
 
 const (
-	// Each nsqd has two publishers. They publish single messages and batches in turn, by
-	// TCP and by HTTP.
+	// Each nsqd has two publishers, one using TCP and one HTTP. Each alternates between single
+	// messages and batches.
 	publishers = 2
 	batch      = 5
-	// perRound is the messages of a single one and a batch.
+	// perRound is the number of messages in one single publish plus one batch.
 	perRound = 1 + batch
 
-	maxPadding = 400 // bytes of a message beyond its name
+	maxPadding = 400 // maximum bytes in a body after the name
 )
 
-// The channels of the topic of all messages, which is on each nsqd.
+// The channels of the message topic, which exists on each nsqd.
 const (
-	ownChannel   = "drill"  // whose consumers are of this package
-	gonsqChannel = "go-nsq" // whose consumer is go-nsq's
+	ownChannel   = "drill"  // consumed by this package's client
+	gonsqChannel = "go-nsq" // consumed by go-nsq
 )
 
-// messageBody is the body of the message of a name; no other has it.
+// messageBody returns the unique, deterministic body of the named message.
 func messageBody(name string) []byte {
 	h := fnv.New64a()
 	h.Write([]byte(name))
@@ -44,8 +44,8 @@ func messageBody(name string) []byte {
 	return body
 }
 
-// messageName returns the name of the message with a body, and says how the body differs
-// from what was published, "" if it does not.
+// messageName extracts the message name from body. wrong describes how body differs from the
+// published body, or is "" if they are equal.
 func messageName(body []byte) (name, wrong string) {
 	name, _, _ = strings.Cut(string(body[:min(len(body), 100)]), " ")
 	if string(messageBody(name)) != string(body) {
@@ -54,7 +54,7 @@ func messageName(body []byte) (name, wrong string) {
 	return name, wrong
 }
 
-// startMessages starts what publishes to the nsqds and consumes from them.
+// startMessages starts the publishers and consumers.
 func (w *Workload) startMessages() {
 	if w.opts.Messages == 0 || len(w.nsqds) == 0 {
 		return
@@ -77,8 +77,8 @@ func (w *Workload) startMessages() {
 	w.goRun(w.consumeWithGoNSQ)
 }
 
-// makeChannels makes both channels on an nsqd: what is published from then on has to
-// come to both. It is tried until it is done; false: the load has ended.
+// makeChannels creates both channels on n, so that every later message must be delivered on
+// both. It retries until it succeeds, and returns false if the load stops first.
 func (w *Workload) makeChannels(n *daemon) bool {
 	for w.reach.learn(w.run, n) != nil {
 		if !sleep(w.load, time.Second) {
@@ -96,7 +96,7 @@ func (w *Workload) makeChannels(n *daemon) bool {
 	return true
 }
 
-// makeChannel makes a channel and its topic, and says whether it is known to be there.
+// makeChannel creates a channel and its topic, and reports whether both are confirmed.
 func (w *Workload) makeChannel(n *daemon, op history.Op) bool {
 	r, err := n.api.do(w.run, http.MethodPost, "/topic/create?topic="+url.QueryEscape(op.Topic), "")
 	if err != nil || r.status != http.StatusOK {
@@ -106,22 +106,22 @@ func (w *Workload) makeChannel(n *daemon, op history.Op) bool {
 	return op.Outcome == history.Done && op.Status == http.StatusOK
 }
 
-// A publisher publishes to one nsqd, each message once.
+// A publisher publishes to one nsqd. It never retries a message.
 type publisher struct {
 	w       *Workload
 	nsqd    *daemon
-	clients [batch]int // of the messages of one batch: a client makes one call at a time
+	clients [batch]int // one client ID per message of a batch, because a client makes one call at a time
 	name    string
 	rng     *rand.Rand
 
 	count int
-	queue *queueConn // nil: there is none
+	queue *queueConn // nil while disconnected
 }
 
 // run publishes at the publisher's share of the rate, by TCP or HTTP.
 func (p *publisher) run(tcp bool) {
 	defer p.hangUp()
-	// Two calls make a round.
+	// A round consists of two calls: a single publish and a batch.
 	interval := time.Second * publishers * perRound / time.Duration(2*p.w.opts.Messages)
 	if !sleep(p.w.load, time.Duration(p.rng.Int64N(int64(interval)))) {
 		return
@@ -197,15 +197,15 @@ func (p *publisher) byHTTP(op *history.Op, bodies [][]byte) {
 	if len(bodies) > 1 {
 		path = "/mpub?topic="
 		for _, b := range bodies[1:] {
-			body += "\n" + string(b) // no body has a newline in it
+			body += "\n" + string(b) // bodies contain no newlines
 		}
 	}
 	r, err := p.nsqd.api.do(p.w.run, http.MethodPost, path+url.QueryEscape(op.Topic), body)
 	settle(op, r, err)
 	switch {
 	case op.Outcome == history.Done && op.Status != http.StatusOK:
-		op.Outcome = history.Refused // an nsqd knows no 404 here
+		op.Outcome = history.Refused // 404 is not a success for a publish
 	case strings.Contains(op.Error, "WRITE_FAILED"):
-		op.Outcome = history.Unknown // a channel may have it, or this nsqd and no second one
+		op.Outcome = history.Unknown // the message may be in a channel, or on the primary but not the replica
 	}
 }

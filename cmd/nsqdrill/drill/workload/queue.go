@@ -18,28 +18,29 @@ import (
 )
 
 const (
-	// queueTimeout bounds each write and each answer of an nsqd.
+	// queueTimeout is the timeout for each write to an nsqd and each read from it.
 	queueTimeout = 2 * time.Second
-	// heartbeat is nsqd's least. An nsqd that is silent for queueTimeout has gone.
+	// heartbeat is the shortest heartbeat interval that nsqd accepts. An nsqd that is silent
+	// for queueTimeout is considered lost.
 	heartbeat = time.Second
-	// messageTimeout is how long a message that got lost on its way waits for the next try.
+	// messageTimeout is the time after which nsqd redelivers an unfinished message.
 	messageTimeout = 5 * time.Second
 
 	maxFrame = 1 << 20
 )
 
-// A queueConn is a connection to an nsqd. It is on go-nsq's commands but not on its
-// connections: those do not tell whether a FIN was written, and cannot be ended while an
+// A queueConn is a TCP connection to an nsqd. It uses go-nsq's commands but not its
+// connections, which do not report whether a FIN was written and cannot be closed while an
 // nsqd hangs.
 type queueConn struct {
 	conn    net.Conn
 	r       *bufio.Reader
-	release func() bool // of what closes conn when the context ends
+	release func() bool // cancels the closing of conn by the context
 }
 
-// dialQueue connects and identifies. The connection is closed when ctx ends. With beat false
-// there are no heartbeats: who only publishes now and then does not read them in between.
-// Unless secure is nil it is by way of TLS where the nsqd offers that.
+// dialQueue connects to an nsqd and sends IDENTIFY. The connection closes when ctx is done.
+// beat enables heartbeats; publishers disable them because they do not read between publishes.
+// If secure is not nil, the connection uses TLS if the nsqd offers it.
 func dialQueue(ctx context.Context, addr string, beat bool, secure *tls.Config) (*queueConn, error) {
 	dialer := net.Dialer{Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
@@ -72,7 +73,8 @@ func dialQueue(ctx context.Context, addr string, beat bool, secure *tls.Config) 
 	return q, nil
 }
 
-// negotiate sends an IDENTIFY that asks for TLS, and goes on so if the nsqd at addr has it.
+// negotiate sends an IDENTIFY that requests TLS, and upgrades the connection if the nsqd at
+// addr supports it.
 func (q *queueConn) negotiate(identify *nsq.Command, addr string, secure *tls.Config) error {
 	if err := q.send(identify); err != nil {
 		return err
@@ -112,7 +114,7 @@ func (q *queueConn) send(c *nsq.Command) error {
 	return err
 }
 
-// A protocolError is an error of nsqd's, as E_BAD_TOPIC.
+// A protocolError is an error frame from nsqd, such as E_BAD_TOPIC.
 type protocolError string
 
 func (e protocolError) Error() string { return string(e) }
@@ -132,7 +134,7 @@ func (q *queueConn) do(c *nsq.Command) error {
 	return nil
 }
 
-// next returns the next frame that is not a heartbeat, which it answers.
+// next returns the next frame other than a heartbeat. It answers heartbeats with NOP.
 func (q *queueConn) next() (kind int32, body []byte, err error) {
 	for {
 		q.conn.SetReadDeadline(time.Now().Add(queueTimeout))

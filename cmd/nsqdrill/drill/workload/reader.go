@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// readInterval is how often each reader asks.
+	// readInterval is the interval between a reader's lookups.
 	readInterval = 40 * time.Millisecond
-	// maxLate is how many calls of a reader may be on their way: of a node that hangs,
-	// each takes requestTimeout.
+	// maxLate is the maximum number of outstanding lookups per reader. It allows for a hung
+	// member, where each lookup takes requestTimeout.
 	maxLate = int(requestTimeout/readInterval) + 5
 )
 
-// startReaders starts those of each node and each way to read, evenly spread in time.
+// startReaders starts the readers for each member and read mode, staggered evenly in time.
 func (w *Workload) startReaders() {
 	number, each := 0, w.opts.Readers
 	for _, n := range w.nodes {
@@ -45,9 +45,9 @@ func (w *Workload) startReaders() {
 	}
 }
 
-// read asks a node again and again, no later because it has not answered yet.
+// read sends lookups to n at a fixed rate, without waiting for earlier responses.
 func (w *Workload) read(n *daemon, consistent bool, topic func() string) {
-	idle := make(chan int, maxLate) // clients that have no call on its way
+	idle := make(chan int, maxLate) // client IDs without an outstanding call
 	for range maxLate {
 		idle <- w.rec.Client()
 	}
@@ -59,13 +59,13 @@ func (w *Workload) read(n *daemon, consistent bool, topic func() string) {
 				w.lookup(w.run, client, n, asked, consistent)
 				idle <- client
 			})
-		default: // as many as may be are late
+		default: // maxLate lookups are outstanding
 		}
 	})
 }
 
-// lookup records one lookup, unless ctx ends before its answer is there, and says
-// whether it was answered.
+// lookup makes and records one lookup, and reports whether it was answered. A lookup
+// interrupted by ctx is not recorded.
 func (w *Workload) lookup(ctx context.Context, client int, n *daemon, topic string, consistent bool) bool {
 	path := "/lookup?topic=" + url.QueryEscape(topic)
 	if consistent {
@@ -89,7 +89,7 @@ func (w *Workload) lookup(ctx context.Context, client int, n *daemon, topic stri
 	return op.Outcome == history.Done
 }
 
-// readAnswer reads what nsqlookupd says of a topic.
+// readAnswer parses a /lookup response.
 func readAnswer(r *response) (*history.Answer, error) {
 	a := &history.Answer{Known: r.status == http.StatusOK, StaleMS: -1, ContactMS: -1}
 	a.Uncommitted = r.header.Get("X-Nsq-Uncommitted") != ""
@@ -121,7 +121,8 @@ func readAnswer(r *response) (*history.Answer, error) {
 	return a, nil
 }
 
-// readFreshness reads the headers that stock does not have.
+// readFreshness parses nsqraft's index and staleness headers. It does nothing for an upstream
+// response, which has none.
 func readFreshness(a *history.Answer, h http.Header) (err error) {
 	index := h.Get("X-Nsq-Index")
 	if index == "" {

@@ -11,7 +11,8 @@ import (
 	"nsqraft/internal/cluster"
 )
 
-// residents returns the simulated nsqds that stay with each node, by its name.
+// residents returns the hosts of the long-lived simulated nsqds of each member, by member
+// name.
 func (w *Workload) residents() map[string][]string {
 	at := make(map[string][]string)
 	for i := range w.opts.Sessions {
@@ -22,9 +23,8 @@ func (w *Workload) residents() map[string][]string {
 	return at
 }
 
-// Complete says whether every node knows every nsqd that stays with it: those that are
-// simulated, and the real ones. A stock nsqlookupd that has started again does not, until
-// they have noticed.
+// Complete reports whether every member lists all real nsqds and its own long-lived simulated
+// nsqds. After an upstream nsqlookupd restarts, this is false until the nsqds reconnect.
 func (w *Workload) Complete(ctx context.Context) bool {
 	at := w.residents()
 	for _, n := range w.nodes {
@@ -41,8 +41,8 @@ func (w *Workload) Complete(ctx context.Context) bool {
 	return true
 }
 
-// producers returns the hosts of the nsqds that a node knows, and how many of them are
-// not the workload's.
+// producers returns the hosts of the nsqds that n lists, and the number of real nsqds among
+// them.
 func (w *Workload) producers(ctx context.Context, n *daemon) (known map[string]bool, real int, err error) {
 	r, err := n.api.do(ctx, http.MethodGet, "/nodes", "")
 	if err != nil {

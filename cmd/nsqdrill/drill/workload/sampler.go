@@ -15,8 +15,8 @@ const (
 	sampleTimeout  = time.Second
 )
 
-// sample asks a node of its own view until Run ends. A node is asked again when it has
-// answered the last question, so that samples are in the order of their answers.
+// sample records n's view of the cluster until Run ends. Requests do not overlap, so the
+// samples are in response order.
 func (w *Workload) sample(n *daemon) {
 	every(w.run, sampleInterval, func() {
 		s, ok := w.ask(n)
@@ -26,8 +26,8 @@ func (w *Workload) sample(n *daemon) {
 	})
 }
 
-// ask returns one sample, of the time its answer was there; ok is false if Run has
-// ended. A stock node says only that it is there.
+// ask takes one sample, timestamped when the response arrives. ok is false if Run has ended.
+// For upstream NSQ, a sample shows only whether the node responded.
 func (w *Workload) ask(n *daemon) (s history.Sample, ok bool) {
 	ctx, cancel := context.WithTimeout(w.run, sampleTimeout)
 	defer cancel()

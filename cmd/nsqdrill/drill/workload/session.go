@@ -19,28 +19,29 @@ import (
 )
 
 const (
-	// stockTimeout bounds, one by one, each dial, each write and each answer of a stock
-	// nsqd; ourTimeout the writes and answers of this module's.
+	// stockTimeout is an upstream nsqd's timeout for each dial, write and response. ourTimeout
+	// is nsqraft's timeout for each write and response.
 	stockTimeout = time.Second
 	ourTimeout   = 5 * time.Second
 
-	// maxAnswer bounds an answer. The longest is that to IDENTIFY.
+	// maxAnswer is the maximum response size in bytes. The longest response is that to
+	// IDENTIFY.
 	maxAnswer = 16 << 10
-	// answerSize is what most answers take at most, size included.
+	// answerSize is the read buffer size. It fits most responses, including the length prefix.
 	answerSize = 256
 
 	// confirmInterval is the pause before a client that needs a commit repeats a PENDING command.
 	confirmInterval = 250 * time.Millisecond
 
-	tcpPort  = 4150 // of all simulated nsqds: their hosts differ
+	tcpPort  = 4150 // shared by all simulated nsqds, which differ by host
 	httpPort = 4151
 )
 
-// producerName is how a lookup names the simulated nsqd of a host.
+// producerName returns the address under which lookups list the simulated nsqd on host.
 func producerName(host string) string { return net.JoinHostPort(host, strconv.Itoa(tcpPort)) }
 
-// A session is an nsqd's connection to an nsqlookupd, from IDENTIFY on. All calls are
-// for one goroutine at a time. It ends once; what is called later does nothing.
+// A session is a simulated nsqd's connection to an nsqlookupd, starting with IDENTIFY. It is
+// not safe for concurrent use. After it has ended, its methods do nothing.
 type session struct {
 	// Read-only after connect.
 	w        *Workload
@@ -49,21 +50,22 @@ type session struct {
 	client   int
 	producer string
 	conn     net.Conn
-	in       *bufio.Reader // of conn
+	in       *bufio.Reader // reads conn
 	timeout  time.Duration
-	release  func() bool // of what closes conn when Run ends
+	release  func() bool // cancels the closing of conn at the end of Run
 
-	// When Run's end made conn close, by the recorder's clock; 0: it has not.
+	// The recorder time at which the end of Run closed conn, or 0.
 	cut atomic.Int64
 
-	// Owned by who calls.
+	// Owned by the calling goroutine.
 	ended   bool
 	pending int           // REGISTERs and UNREGISTERs answered with PENDING since the last one with OK
-	heard   time.Duration // the last answer
-	ping    time.Time     // when the next is due
+	heard   time.Duration // time of the last response
+	ping    time.Time     // when the next PING is due
 }
 
-// connect opens a session of the simulated nsqd of a host; nil if that failed.
+// connect opens a session with n for the simulated nsqd on host, and records the attempt. It
+// returns nil on failure.
 func (w *Workload) connect(ctx context.Context, client int, n *daemon, host string, timeout time.Duration) *session {
 	s := &session{w: w, id: w.rec.Session(), node: n, client: client, producer: producerName(host), timeout: timeout}
 	op := s.op(history.Connect)
@@ -93,8 +95,7 @@ func (w *Workload) connect(ctx context.Context, client int, n *daemon, host stri
 	return s
 }
 
-// dialLookupd connects to an nsqlookupd as an nsqd does: one that asks by way of TLS registers
-// by way of TLS.
+// dialLookupd connects to the nsqlookupd's TCP port. It uses TLS if the HTTP address does.
 func (d *daemon) dialLookupd(ctx context.Context) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: stockTimeout}
 	if d.Secure() {
@@ -103,7 +104,7 @@ func (d *daemon) dialLookupd(ctx context.Context) (net.Conn, error) {
 	return dialer.DialContext(ctx, "tcp", d.TCP)
 }
 
-// errRefused is in the chain if the nsqlookupd has answered that it will not.
+// errRefused is wrapped by the error when nsqlookupd rejects IDENTIFY.
 var errRefused = errors.New("refused")
 
 func (s *session) dial(ctx context.Context, op *history.Op, host string) (err error) {
@@ -151,16 +152,16 @@ func (s *session) exchange(command []byte) ([]byte, error) {
 	return wire.ReadBody(s.in, maxAnswer)
 }
 
-// op begins one.
+// op returns a new operation of this session that starts now.
 func (s *session) op(kind history.Kind) history.Op {
 	return history.Op{Kind: kind, Client: s.client, Node: s.node.Name, Call: s.w.rec.Now(), Session: s.id, Producer: s.producer}
 }
 
-// A command is one of an nsqd's, PING included.
+// A command is a protocol command from an nsqd, including PING.
 type command struct {
 	kind           history.Kind
 	verb           string
-	topic, channel string // "": none
+	topic, channel string // "" if absent
 }
 
 func (c command) line() string {
@@ -179,8 +180,8 @@ func registers(topic, channel string) command {
 
 var ping = command{kind: history.Ping, verb: "PING"}
 
-// register has topic, and channel unless it is "", registered; false: the session has
-// ended. Its like is unregister.
+// register sends REGISTER for topic and, unless it is "", channel. It returns false if the
+// session has ended. unregister does the same with UNREGISTER.
 func (s *session) register(topic, channel string) bool {
 	return s.do(registers(topic, channel))
 }
@@ -208,8 +209,8 @@ func (s *session) beat() bool {
 
 func (s *session) do(c command) bool { return s.pipeline([]command{c}, []int{s.client}) }
 
-// pipeline sends commands without waiting for answers in between, takes those, and records
-// each as the call of the client in its place.
+// pipeline sends all commands before reading their responses. It records commands[i] as a call
+// of clients[i], and returns false if the session has ended.
 func (s *session) pipeline(commands []command, clients []int) bool {
 	if s.ended {
 		return false
@@ -233,8 +234,8 @@ func (s *session) pipeline(commands []command, clients []int) bool {
 	return err == nil
 }
 
-// take waits for the answer to c, unless err says that there will be none, and notes in
-// op what it is. It returns why the session is over.
+// take reads the response to c and stores the outcome in op. If err is not nil, the connection
+// has already failed and nothing is read. A returned error ends the session.
 func (s *session) take(op *history.Op, c command, err error) error {
 	var answer []byte
 	if err == nil {
@@ -263,8 +264,8 @@ func (s *session) take(op *history.Op, c command, err error) error {
 	return err
 }
 
-// stay keeps the session alive until then, for ever if that is zero, or until ctx ends;
-// false: it has ended. It notices at once if the nsqlookupd closes it.
+// stay sends PINGs until the given time, or indefinitely if it is zero, or until ctx is done.
+// It returns false if the session has ended, and detects a closed connection immediately.
 func (s *session) stay(ctx context.Context, until time.Time) bool {
 	for !s.ended && ctx.Err() == nil {
 		next := s.ping
@@ -286,7 +287,8 @@ func (s *session) stay(ctx context.Context, until time.Time) bool {
 	return !s.ended
 }
 
-// listen reads what should not come, until then or ctx ends.
+// listen blocks on a read until the given time or until ctx is done. It returns an error if
+// the connection closes or unexpected data arrives.
 func (s *session) listen(ctx context.Context, until time.Time) error {
 	s.conn.SetReadDeadline(until)
 	interrupted := make(chan struct{})
@@ -296,7 +298,7 @@ func (s *session) listen(ctx context.Context, until time.Time) error {
 	})
 	_, err := s.in.ReadByte()
 	if !stop() {
-		<-interrupted // or it would cut a later call short
+		<-interrupted // otherwise the deadline could interrupt a later call
 	}
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -307,20 +309,21 @@ func (s *session) listen(ctx context.Context, until time.Time) error {
 	return err
 }
 
-// lose ends a session that the client did not want to end; unless it is Run's end.
+// lose ends the session and records it as lost. If the end of Run closed the connection, it
+// records a normal disconnect instead.
 func (s *session) lose(err error) {
 	if s.cut.Load() > 0 {
 		s.close()
 		return
 	}
 	op := s.op(history.Lost)
-	// No call of the client's: it may have come about during one, or since the last.
+	// The loss is not a client call: it may have happened at any time since the last response.
 	op.Client, op.Call = 0, s.heard
 	op.Outcome, op.Error = history.Unknown, err.Error()
 	s.end(op, true)
 }
 
-// close ends the session as a client does that has no more use for it.
+// close disconnects the session deliberately and records it.
 func (s *session) close() {
 	if !s.ended {
 		op := s.op(history.Disconnect)
@@ -329,7 +332,8 @@ func (s *session) close() {
 	}
 }
 
-// vanish ends it without a word: the connection stays open until Run ends.
+// vanish abandons the session without closing it. The connection stays open and silent until
+// Run ends.
 func (s *session) vanish() {
 	if !s.ended {
 		op := s.op(history.Vanish)
@@ -343,7 +347,7 @@ func (s *session) end(op history.Op, hangUp bool) {
 	if hangUp {
 		s.release()
 		if cut := s.cut.Load(); cut > 0 {
-			op.Client, op.Call = 0, time.Duration(cut) // as for one that is lost
+			op.Client, op.Call = 0, time.Duration(cut) // as in lose
 		}
 		s.conn.Close()
 	}

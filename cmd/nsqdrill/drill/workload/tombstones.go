@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// lookInterval is how often somebody looks for the nsqds of Tombstones.
+	// lookInterval is the interval between lookups in Tombstones.
 	lookInterval = 500 * time.Millisecond
-	// lookOn is for how long beyond the end of their tombstones.
+	// lookOn is how long those lookups continue after the tombstones expire.
 	lookOn = 4 * time.Second
 )
 
@@ -24,14 +24,14 @@ const (
 func (w *Workload) tombstone(ctx context.Context, client int, n *daemon, topic, producer string) {
 	host, _, err := net.SplitHostPort(producer)
 	if err != nil {
-		panic(err) // we have made it
+		panic(err) // the workload generated the address
 	}
 	op := history.Op{Kind: history.Tombstone, Client: client, Topic: topic, Producer: producer}
 	w.post(ctx, n, "/topic/tombstone", op, "&node="+url.QueryEscape(net.JoinHostPort(host, strconv.Itoa(httpPort))))
 }
 
-// Tombstones has an nsqd tombstoned through each node, and looks for them on all nodes
-// until their tombstones have ended. They live and stay registered all the while.
+// Tombstones tombstones one simulated nsqd through each member, and looks the nsqds up on all
+// members until the tombstones have expired. The nsqds stay registered throughout.
 func (w *Workload) Tombstones(ctx context.Context) error {
 	if w.opts.Tombstone <= 0 {
 		return errors.New("the members' tombstone lifetime is unknown; set --tombstone-lifetime")
@@ -49,7 +49,8 @@ func (w *Workload) Tombstones(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// hide does that with one nsqd, which is at home with another node.
+// hide runs the Tombstones scenario for one nsqd, which registers with home and is tombstoned
+// through another member.
 func (w *Workload) hide(ctx context.Context, name string, home, through *daemon) error {
 	client := w.rec.Client()
 	s := w.connect(ctx, client, home, w.names.tag+name, stockTimeout)

@@ -10,11 +10,11 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// listedWithin bounds how long it may take until all nodes list a new topic.
+// listedWithin is the timeout for all members to list a new topic.
 const listedWithin = 5 * time.Second
 
-// MakeTopics makes n topics on a real nsqd and returns them when all nodes list it for
-// each. Nothing is published to them.
+// MakeTopics creates n topics on a real nsqd, and returns their names once all members list a
+// producer for each. Nothing is published to them.
 func (w *Workload) MakeTopics(ctx context.Context, nsqd string, n int) ([]string, error) {
 	d, err := w.nsqd(nsqd)
 	if err != nil {
@@ -50,7 +50,7 @@ func (w *Workload) DeleteTopic(ctx context.Context, nsqd, topic string) error {
 	return w.change(ctx, w.rec.Client(), d, history.DeleteTopic, topic)
 }
 
-// Look looks topics up on all nodes, again and again until d is over.
+// Look repeatedly looks up topics on all members for d, and records the lookups.
 func (w *Workload) Look(ctx context.Context, topics []string, d time.Duration) error {
 	client := w.rec.Client()
 	for end := time.Now().Add(d); time.Now().Before(end); {
@@ -74,7 +74,8 @@ func (w *Workload) nsqd(name string) (*daemon, error) {
 	return w.nsqds[i], nil
 }
 
-// change makes or deletes a topic on an nsqd, which must be known to have done it.
+// change creates or deletes a topic on an nsqd. It returns an error unless the nsqd confirms
+// the change.
 func (w *Workload) change(ctx context.Context, client int, d *daemon, kind history.Kind, topic string) error {
 	path := map[history.Kind]string{history.CreateTopic: "/topic/create", history.DeleteTopic: "/topic/delete"}[kind]
 	op := w.post(ctx, d, path, history.Op{Kind: kind, Client: client, Topic: topic}, "")

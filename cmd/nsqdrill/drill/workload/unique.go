@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	maxGuests   = 500 // unique producers at one time
-	maxLodgers  = 60  // those of them that stay; the one that has stayed longest makes room
+	maxGuests   = 500 // maximum concurrent unique producers
+	maxLodgers  = 60  // maximum unique producers that stay connected; the oldest is evicted
 	maxVanished = 10
-	longestStay = 4 * time.Second // of those that are to go
+	longestStay = 4 * time.Second // maximum lifetime of those that leave
 )
 
-// comeAndGo makes unique producers come, at a constant rate.
+// comeAndGo starts unique producers at a constant rate.
 func (w *Workload) comeAndGo() {
 	number := 0
 	every(w.load, time.Second/time.Duration(w.opts.Unique), func() {
@@ -24,7 +24,7 @@ func (w *Workload) comeAndGo() {
 		i := number
 		number++
 		w.loading.Add(1)
-		arrived := sync.OnceFunc(w.loading.Done) // the last reads are to show it
+		arrived := sync.OnceFunc(w.loading.Done) // the final reads must see its registration
 		if !w.goRun(func() {
 			defer w.guests.Add(-1)
 			defer arrived()
@@ -35,8 +35,8 @@ func (w *Workload) comeAndGo() {
 	})
 }
 
-// guest is a producer that comes once, registers one topic, calls arrived, and leaves in
-// one of several ways, or stays.
+// guest runs one unique producer. It connects, registers one topic and calls arrived. It then
+// randomly unregisters, disconnects, goes silent or stays connected.
 func (w *Workload) guest(i int, arrived func()) {
 	rng := w.rng(kindUnique, i)
 	n := w.nodes[rng.IntN(len(w.nodes))]
@@ -54,7 +54,7 @@ func (w *Workload) guest(i int, arrived func()) {
 		return
 	}
 	if rng.IntN(2) == 0 {
-		w.lookup(w.run, client, n, topic, false) // what was acknowledged here is seen here
+		w.lookup(w.run, client, n, topic, false) // check read-your-writes on the same member
 	}
 	arrived()
 	going := time.Now().Add(time.Duration(rng.Int64N(int64(longestStay))))
@@ -75,13 +75,13 @@ func (w *Workload) guest(i int, arrived func()) {
 		w.lodge(s)
 		return
 	}
-	// Whoever is there when the load ends is there for the last reads.
+	// A producer that is connected when the load stops stays for the final reads.
 	if w.load.Err() != nil {
 		s.stay(w.run, time.Time{})
 	}
 }
 
-// lodge keeps s until others need its place, or Run ends.
+// lodge keeps s alive until a newer producer evicts it or Run ends.
 func (w *Workload) lodge(s *session) {
 	ctx, leave := context.WithCancel(w.run)
 	defer leave()
@@ -89,7 +89,7 @@ func (w *Workload) lodge(s *session) {
 	s.stay(ctx, time.Time{})
 }
 
-// lodgers are the producers that stay, in the order they came.
+// lodgers holds the unique producers that stay connected, oldest first.
 type lodgers struct {
 	mu    sync.Mutex
 	leave []context.CancelFunc

@@ -16,22 +16,23 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// Options say how much is done. Zero values mean the defaults, negative numbers none.
+// Options configure the workload. For counts and rates, zero selects the default and a
+// negative value disables the client type.
 type Options struct {
 	Seed      uint64
-	TimeScale float64 // 15 s ticks of nsqds and the like are divided by it; default 1. The 1 s deadline is not.
+	TimeScale float64 // divides intervals such as the 15 s PING, but not the 1 s timeout; default 1
 	Sessions  int     // simulated nsqds; default 60
-	Unique    int     // producers a second that come, register once and go; default 20
-	Readers   int     // for each node and each of the two ways to read, each asks every 40 ms; default 2
-	Mutators  int     // that create, delete and tombstone over HTTP; default 2
-	Messages  int     // a second that are published to and consumed from each nsqd; default 100
-	Stock     bool    // the nodes do not know consistent reads
+	Unique    int     // producers per second that connect, register once and leave; default 20
+	Readers   int     // per member and read mode, each with a lookup every 40 ms; default 2
+	Mutators  int     // clients that create, delete and tombstone over HTTP; default 2
+	Messages  int     // messages per second published to and consumed from each nsqd; default 100
+	Stock     bool    // upstream NSQ, which has no consistent reads
 
-	// Grace is the nodes' --session-grace; 0: unknown. A stock nsqd notices at one tick
-	// that its connection has gone and is back at the next: with less than two of them
-	// and its deadline, sessions would end that the workload takes for live.
+	// Grace is the members' --session-grace, or 0 if unknown. An upstream nsqd detects a lost
+	// connection at one PING and reconnects at the next. Grace must therefore cover two PING
+	// intervals plus the timeout, or sessions that the workload considers live would expire.
 	Grace time.Duration
-	// Tombstone is the nodes' --tombstone-lifetime; 0: unknown.
+	// Tombstone is the members' --tombstone-lifetime, or 0 if unknown.
 	Tombstone time.Duration
 }
 
@@ -51,13 +52,13 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// pingInterval is stock's; a TimeScale divides it.
+// pingInterval is upstream nsqd's PING interval, before division by TimeScale.
 const pingInterval = 15 * time.Second
 
-// ErrNotRunning is returned by what needs a Workload that runs.
+// ErrNotRunning is returned by methods that require Run to be running.
 var ErrNotRunning = errors.New("the workload is not running")
 
-// recorder is what is used of a history.Recorder.
+// recorder is the subset of history.Recorder that the workload uses.
 type recorder interface {
 	Now() time.Duration
 	Client() int
@@ -66,29 +67,29 @@ type recorder interface {
 	Sample(history.Sample)
 }
 
-// A Workload is the clients of a cluster. New returns one that does nothing yet.
+// A Workload runs the clients of a cluster. Create one with New and start it with Run.
 type Workload struct {
 	// Read-only after New.
 	opts  Options
 	rec   recorder
 	nodes []*daemon
-	nsqds []*daemon // real ones, as opposed to those that are simulated
+	nsqds []*daemon // the real nsqds, not the simulated ones
 	names *names
 
 	// Read-only once Run has begun.
-	run      context.Context // ends when all clients have to
-	load     context.Context // ends when nothing more is to be begun but the last reads
+	run      context.Context // done when all clients must stop
+	load     context.Context // done when only the final reads may still start
 	stopLoad context.CancelFunc
 
-	started  chan struct{}  // closed when all clients are
-	loading  sync.WaitGroup // those that end with load
+	started  chan struct{}  // closed when all clients have started
+	loading  sync.WaitGroup // clients that stop with load
 	progress progress
-	guests   atomic.Int64 // unique producers there are
-	lodgers  lodgers      // those of them that stay
+	guests   atomic.Int64 // current number of unique producers
+	lodgers  lodgers      // unique producers that stay connected
 	reach    reach
 	vanished atomic.Int64
 	storms   atomic.Int64
-	slow     atomic.Bool  // consumers are
+	slow     atomic.Bool  // set by Slow
 	hidden   atomic.Int64 // calls of Tombstones
 	made     atomic.Int64 // numbers the topics and nsqds that drills ask for
 
@@ -126,7 +127,7 @@ func newWorkload(e env.Env, r recorder, opts Options) *Workload {
 	return w
 }
 
-// rng returns the random numbers of one client; no two may have the same kind and
+// rng returns the random source of one client. Each client must have a unique pair of kind and
 // number.
 func (w *Workload) rng(kind, number int) *rand.Rand {
 	return rand.New(rand.NewPCG(w.opts.Seed, uint64(kind)<<32|uint64(number)))
@@ -143,8 +144,8 @@ const (
 	kindProbe
 )
 
-// Run works until ctx ends and returns when all clients have. What they do they
-// record. It is for once.
+// Run runs the clients, which record their calls, until ctx is done. It returns when all have
+// stopped. It may be called only once.
 func (w *Workload) Run(ctx context.Context) error {
 	w.mu.Lock()
 	if w.state != fresh {
@@ -209,7 +210,8 @@ func (w *Workload) startClients() {
 	w.startMessages()
 }
 
-// goRun has f run as a client; false if Run has ended or not begun.
+// goRun starts f as a client goroutine that Run waits for. It returns false, without calling
+// f, if Run is not running.
 func (w *Workload) goRun(f func()) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -220,7 +222,7 @@ func (w *Workload) goRun(f func()) bool {
 	return true
 }
 
-// goLoad is goRun for a client that ends with load.
+// goLoad is like goRun for a client that stops with w.load. LastReads waits for it.
 func (w *Workload) goLoad(f func()) {
 	w.loading.Add(1)
 	if !w.goRun(func() { defer w.loading.Done(); f() }) {
@@ -228,7 +230,7 @@ func (w *Workload) goLoad(f func()) {
 	}
 }
 
-// record takes a call that has just returned.
+// record records a call that has just returned.
 func (w *Workload) record(op history.Op) {
 	if op.Return == 0 {
 		op.Return = w.rec.Now()
@@ -254,8 +256,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// every calls f at the given rate until ctx ends. Should f take longer than that, calls
-// are left out.
+// every calls f at interval d until ctx is done. It skips calls while f overruns the interval.
 func every(ctx context.Context, d time.Duration, f func()) {
 	t := time.NewTicker(d)
 	defer t.Stop()
@@ -263,7 +264,7 @@ func every(ctx context.Context, d time.Duration, f func()) {
 		select {
 		case <-t.C:
 			if ctx.Err() != nil {
-				return // select has chosen by lot
+				return // select chooses randomly when both are ready
 			}
 			f()
 		case <-ctx.Done():
