@@ -105,7 +105,7 @@ func (f *finding) claim() Claim {
 		c.Status = Inconclusive
 	case f.seen == 0:
 		c.Status = Inconclusive
-		f.doubt = "there was nothing to look at"
+		f.doubt = "the history contains nothing to check"
 	default:
 		c.Status = Holds
 	}
@@ -116,59 +116,59 @@ func (f *finding) claim() Claim {
 		c.Evidence += "inconclusive: " + f.doubt
 	}
 	if f.violations > most {
-		c.Evidence += fmt.Sprintf("; %d violations, of which %d are told", f.violations, most)
+		c.Evidence += fmt.Sprintf("; %d violations, of which the first %d are listed", f.violations, most)
 	}
 	return c
 }
 
 // checkRecord asks whether the record itself can be relied on.
 func checkRecord(e *evidence) []*finding {
-	whole := newFinding("record/complete", true, "Everything that happened was recorded.")
+	whole := newFinding("record/complete", true, "The recorded history is complete.")
 	whole.seen = len(e.run.Ops)
 	whole.saw("%d ops, %d samples, %d faults", len(e.run.Ops), len(e.run.Samples), len(e.run.Faults))
 	if n := e.run.Header.Dropped; n > 0 {
-		whole.doubtful("%d ops were more than is kept", n)
+		whole.doubtful("%d operations exceeded the recording limit and were dropped", n)
 	}
 	busy := make(map[int]*Op)
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
 		if op.Return < op.Call {
-			whole.violate("broken record: client %d: %s returned before it was called", op.Client, op)
+			whole.violate("invalid history: client %d: %s returned before it was called", op.Client, op)
 		}
 		if last := busy[op.Client]; last != nil && op.Client != 0 && op.Call < last.Return {
-			whole.violate("broken record: client %d made two calls at a time: %s and %s", op.Client, last, op)
+			whole.violate("invalid history: client %d made two calls at a time: %s and %s", op.Client, last, op)
 		}
 		busy[op.Client] = op
 	}
 
-	effective := newFinding("faults/effective", true, "Every fault had an effect that was seen.")
+	effective := newFinding("faults/effective", true, "Every injected fault had an observable effect.")
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
 		effective.seen++
 		if !f.Verified {
-			effective.doubtful("fault %d, %s of %s, was not seen to have an effect", f.ID, f.Kind, f.Target)
+			effective.doubtful("fault %d, %s of %s, had no observable effect", f.ID, f.Kind, f.Target)
 		}
 	}
-	made := newFinding("faults/made", true, "Every drill was made to its end.")
+	made := newFinding("faults/made", true, "Every drill ran to completion.")
 	made.seen = len(e.run.Faults)
 	for _, why := range e.run.Header.Failed {
-		made.doubtful("it was not of %s", why)
+		made.doubtful("a drill did not complete: %s", why)
 	}
-	made.saw("%s", numbered(len(e.run.Header.Failed), "drill")+" could not be made")
-	healed := newFinding("faults/healed", true, "After every fault all is well again.")
+	made.saw("%s", numbered(len(e.run.Header.Failed), "drill")+" did not complete")
+	healed := newFinding("faults/healed", true, "The cluster recovers after every fault.")
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
 		healed.seen++
 		switch {
 		case f.Healed > 0:
 		case f.End == 0:
-			healed.doubtful("fault %d, %s of %s, was never ended: %s", f.ID, f.Kind, f.Target, f.Note)
+			healed.doubtful("fault %d, %s of %s, was never undone: %s", f.ID, f.Kind, f.Target, f.Note)
 		case e.run.Header.Interrupted:
-			healed.doubtful("fault %d, %s of %s, was undone at an interrupt, and nobody waited until all was well", f.ID, f.Kind, f.Target)
+			healed.doubtful("fault %d, %s of %s, was undone when the run was interrupted, so recovery was not checked", f.ID, f.Kind, f.Target)
 		case e.run.Header.Ended != "" && !strings.HasPrefix(f.Note, NotWell):
-			healed.doubtful("fault %d, %s of %s, was undone when the run ended, and nobody waited until all was well", f.ID, f.Kind, f.Target)
+			healed.doubtful("fault %d, %s of %s, was undone when the run ended early, so recovery was not checked", f.ID, f.Kind, f.Target)
 		default:
-			healed.violate("ill: fault %d, %s of %s, ended at %s, and not all was well again: %s", f.ID, f.Kind, f.Target, seconds(f.End), f.Note)
+			healed.violate("no recovery: fault %d, %s of %s, ended at %s, but the cluster did not become healthy again: %s", f.ID, f.Kind, f.Target, seconds(f.End), f.Note)
 		}
 	}
 	for _, f := range []*finding{effective, healed} {
@@ -176,7 +176,7 @@ func checkRecord(e *evidence) []*finding {
 	}
 	for _, f := range []*finding{made, effective, healed} {
 		if len(e.run.Faults) == 0 && f.doubt == "" {
-			f.untested = "nothing was broken"
+			f.untested = "no fault was injected"
 		}
 	}
 	return []*finding{whole, made, effective, healed}

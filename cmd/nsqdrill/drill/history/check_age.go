@@ -18,10 +18,10 @@ const looksAgain = time.Second
 
 // checkAge checks that a node cannot have its answers held to no age, by never saying one.
 func checkAge(e *evidence) []*finding {
-	known := newFinding("reads/age-known", false, "While nothing is broken, no member says for more than 3 s that it does not know how old it is, that it hears no leader, or that it is older than 3 s.")
+	known := newFinding("reads/age-known", false, "While no fault is active, no member reports an unknown data age, a data age above 3 s or a loss of leader contact for more than 3 s.")
 	known.Bound = seconds(ageKnown)
 	if !e.ours {
-		known.untested = "stock's answers have no age"
+		known.untested = "upstream NSQ does not report the age of its responses"
 		return []*finding{known}
 	}
 	calm := e.calm()
@@ -36,13 +36,13 @@ func checkAge(e *evidence) []*finding {
 	for _, node := range e.run.Header.Nodes {
 		seen, most := ageless(node, byNode[node], calm, known)
 		longest = max(longest, most)
-		counts = append(counts, fmt.Sprintf("%d of %s", seen, node))
+		counts = append(counts, fmt.Sprintf("%d on %s", seen, node))
 		if known.seen += seen; seen == 0 {
-			known.doubtful("no lookup at %s came 3 s after the last fault or later", node)
+			known.doubtful("no lookup at %s was made 3 s or more after a fault had healed", node)
 		}
 	}
-	known.saw("default lookups 3 s after the last fault or later: %s", strings.Join(counts, ", "))
-	known.Observed = "at most " + seconds(longest) + " without one"
+	known.saw("default lookups made 3 s or more after a fault had healed: %s", strings.Join(counts, ", "))
+	known.Observed = "at most " + seconds(longest) + " with an unknown or excessive data age"
 	return []*finding{known}
 }
 
@@ -93,7 +93,7 @@ func ageless(node string, lookups []*Op, calm intervals, f *finding) (seen int, 
 		row.to = l.Call
 		most = max(most, l.Call-row.from)
 		if l.Call-row.from > ageKnown && !told {
-			f.violate("no age: %s has not known since %s how old it is: at %s it says an age of %d ms, and that it heard a leader %d ms before", node, seconds(row.from), seconds(l.Call), l.Answer.StaleMS, l.Answer.ContactMS)
+			f.violate("unknown or excessive age: %s has not reported fresh data since %s: at %s it reported a data age of %d ms and its last leader contact %d ms earlier (-1 means unknown)", node, seconds(row.from), seconds(l.Call), l.Answer.StaleMS, l.Answer.ContactMS)
 			told = true
 		}
 	}

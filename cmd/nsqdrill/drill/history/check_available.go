@@ -32,14 +32,14 @@ func checkAvailable(e *evidence) []*finding {
 		}
 		failed++
 		if since, out := longest.on(op); out {
-			serves.violate("out: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(outage), op.Error, during(e.run, since, op.Return))
+			serves.violate("outage: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(outage), op.Error, during(e.run, since, op.Return))
 		}
-		answered.violate("failed: a lookup of %s at %s, begun at %s, returned at %s: %s%s", op.Topic, op.Node, seconds(op.Call), seconds(op.Return), op.Error, during(e.run, op.Call, op.Return))
+		answered.violate("failed: a lookup of %s at %s, started at %s, failed at %s: %s%s", op.Topic, op.Node, seconds(op.Call), seconds(op.Return), op.Error, during(e.run, op.Call, op.Return))
 	}
 	answered.saw("%d default lookups on members that were up", answered.seen)
 	answered.Observed = fmt.Sprintf("%d failures", failed)
 	if failed > 0 {
-		answered.Observed += fmt.Sprintf(", longest gap %s at %s", seconds(longest.gap), longest.node)
+		answered.Observed += fmt.Sprintf(", longest outage %s at %s", seconds(longest.gap), longest.node)
 	}
 	serves.saw("%d default lookups on members that were up", serves.seen)
 	serves.Observed = answered.Observed
@@ -105,7 +105,7 @@ func during(run *Run, a, b time.Duration) string {
 // lives. Stock's nodes each know their own sessions only, and forget them when they stop:
 // of them it is counted, for comparison.
 func (e *evidence) neverLoses() *finding {
-	kept := newFinding("available/never-loses-live-nsqd", true, "No lookup on a surviving, reachable member loses an nsqd that it has shown and whose session lasts.")
+	kept := newFinding("available/never-loses-live-nsqd", true, "Once a surviving, reachable member has listed an nsqd, it keeps listing that nsqd until the session ends.")
 	for _, t := range e.topics {
 		present := t.present
 		byNode := make(map[string][]*Op)
@@ -126,10 +126,10 @@ func (e *evidence) neverLoses() *finding {
 			}
 		}
 	}
-	kept.Observed = fmt.Sprintf("%d lookups lost one", kept.violations)
-	kept.saw("%d lookups of nsqds that were alive and had been shown", kept.seen)
+	kept.Observed = fmt.Sprintf("%d lookups omitted a live nsqd", kept.violations)
+	kept.saw("%d lookups checked for a live, previously listed nsqd", kept.seen)
 	if !e.ours {
-		kept.Observed = fmt.Sprintf("%d of %d lookups of nsqds that were alive and had been shown lacked them", kept.violations, kept.seen)
+		kept.Observed = fmt.Sprintf("%d of %d lookups omitted a live, previously listed nsqd", kept.violations, kept.seen)
 		e.promise(kept, true, "")
 	}
 	return kept
@@ -155,7 +155,7 @@ func (e *evidence) keeps(t *topic, producer string, p *presence, first bool, nod
 			kept.seen++
 		case shownBy < l.Call && e.reachable(node, l.Call, l.Return):
 			kept.seen++
-			kept.violate("lost alive: %s lacks %s of %s at %s and had it at %s%s", node, producer, t.name, seconds(l.Call), seconds(shownBy), during(e.run, l.Call, l.Return))
+			kept.violate("live nsqd omitted: %s omitted %s from topic %s at %s, but listed it at %s%s", node, producer, t.name, seconds(l.Call), seconds(shownBy), during(e.run, l.Call, l.Return))
 		}
 	}
 }

@@ -33,41 +33,41 @@ func checkBounds(e *evidence) []*finding {
 // drill makes the claims of one drill, of which times are the episodes by place.
 func (e *evidence) drill(name string, times []int, episodes []*episode, figures []Figure) []*finding {
 	b, promised := BoundOf(name)
-	gap := newFinding("drill/"+name+"/writes", false, "Writes on surviving members go on.")
-	recovery := newFinding("drill/"+name+"/recovery", false, "Writes are back after the end.")
-	changes := newFinding("drill/"+name+"/leaders", false, "Leadership changes no more often than it has to.")
-	lookups := newFinding("drill/"+name+"/lookups", false, "Lookups on surviving members do not notice.")
+	gap := newFinding("drill/"+name+"/writes", false, "Writes continue on surviving members.")
+	recovery := newFinding("drill/"+name+"/recovery", false, "Writes resume after the fault ends.")
+	changes := newFinding("drill/"+name+"/leaders", false, "The leader changes no more often than the drill allows.")
+	lookups := newFinding("drill/"+name+"/lookups", false, "Lookups on surviving members do not fail.")
 	var gaps, leaders, recoveries spread
 	mostChanges, failed, made := 0, 0, 0
 	for _, i := range times {
 		what, fig := episodes[i], &figures[i]
 		if !what.verified {
 			for _, claim := range []*finding{gap, recovery, changes, lookups} {
-				claim.doubtful("%s was not seen to have an effect", what)
+				claim.doubtful("%s had no observable effect", what)
 			}
 			continue
 		}
 		gap.seen++
 		gaps.add(fig.WriteGap)
 		if fig.Writes < fewestWrites {
-			gap.doubtful("%s: %d writes were tried on surviving members", what, fig.Writes)
+			gap.doubtful("%s: only %d writes were attempted on surviving members", what, fig.Writes)
 		}
 		if b.WriteGap > 0 && fig.WriteGap > b.WriteGap {
-			gap.violate("slow: %s: no write for %s", what, seconds(fig.WriteGap))
+			gap.violate("slow: %s: no write was acknowledged for %s", what, seconds(fig.WriteGap))
 		}
 		recovery.seen++
 		if fig.Writes < fewestWrites {
-			recovery.doubtful("%s: %d writes were tried on surviving members", what, fig.Writes)
+			recovery.doubtful("%s: only %d writes were attempted on surviving members", what, fig.Writes)
 		}
 		if fig.Recovery > 0 {
 			recoveries.add(fig.Recovery)
 		}
 		if b.Recovery > 0 && fig.Recovery > b.Recovery {
-			recovery.violate("slow: %s: no write until %s after its end", what, seconds(fig.Recovery))
+			recovery.violate("slow: %s: writes resumed only %s after the fault ended", what, seconds(fig.Recovery))
 		}
 		changes.seen++
 		if !e.sampled(what) {
-			changes.doubtful("%s: no member said meanwhile who leads", what)
+			changes.doubtful("%s: no member reported its leader during the fault", what)
 		}
 		mostChanges = max(mostChanges, fig.LeaderChanges)
 		if fig.NewLeader > 0 {
@@ -79,18 +79,18 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		made += fig.Lookups
 		failed += fig.LookupsFailed
 		if fig.LookupsFailed > 0 {
-			lookups.violate("failed: %s: %d of %d lookups, for up to %s", what, fig.LookupsFailed, fig.Lookups, seconds(fig.LookupGap))
+			lookups.violate("failed: %s: %d of %d lookups failed, for up to %s", what, fig.LookupsFailed, fig.Lookups, seconds(fig.LookupGap))
 		}
 	}
 	if len(recoveries.values) == 0 {
-		recovery.doubtful("writes never stopped for so long before the end that their coming back could be told")
+		recovery.doubtful("writes did not stop long enough during the fault to measure their recovery")
 	}
 	lookups.seen = made
 	gap.Observed, recovery.Observed = gaps.String(), recoveries.String()
 	changes.Observed = fmt.Sprintf("at most %d; time to a new leader: %s", mostChanges, &leaders)
 	lookups.Observed = fmt.Sprintf("%d of %d failed", failed, made)
 	for _, claim := range []*finding{gap, recovery, changes, lookups} {
-		claim.saw("made %s%s", numbered(len(times), "time"), e.froze())
+		claim.saw("ran %s%s", numbered(len(times), "time"), e.froze())
 	}
 	e.promise(gap, b.WriteGap > 0, bound(b.WriteGap))
 	e.promise(recovery, b.Recovery > 0, bound(b.Recovery))
@@ -106,23 +106,23 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 // registered makes the claim of a storm that all who come are let in: of them only so many
 // are on their way at a time, so that one is not late because of slow nodes, but all are.
 func (e *evidence) registered(name string, within time.Duration, times []int, episodes []*episode) *finding {
-	in := newFinding("drill/"+name+"/registered", false, "All nsqds that come are registered in time.")
+	in := newFinding("drill/"+name+"/registered", false, "All connecting nsqds are registered within the time bound.")
 	var took spread
 	for _, i := range times {
 		what := episodes[i]
 		if !what.verified {
-			in.doubtful("%s: not all were registered", what)
+			in.doubtful("%s: not all nsqds were registered", what)
 			continue
 		}
 		in.seen++
 		d := e.counted(what.faults[0].Begin, what.faults[0].End)
 		took.add(d)
 		if d > within {
-			in.violate("slow: %s: not all were registered for %s", what, seconds(d))
+			in.violate("slow: %s: registering all nsqds took %s", what, seconds(d))
 		}
 	}
 	in.Observed = took.String()
-	in.saw("made %s%s", numbered(len(times), "time"), e.froze())
+	in.saw("ran %s%s", numbered(len(times), "time"), e.froze())
 	e.promise(in, true, bound(within))
 	return in
 }
@@ -147,9 +147,9 @@ func bound(d time.Duration) string { return "≤ " + seconds(d) }
 func (e *evidence) promise(f *finding, promised bool, bound string) {
 	switch {
 	case !e.ours:
-		f.untested, f.violations, f.Violations = "nothing is promised of stock; the figures are for comparison", 0, nil
+		f.untested, f.violations, f.Violations = "upstream NSQ does not guarantee this; the measurements are for comparison", 0, nil
 	case !promised:
-		f.untested = "nothing is promised of this"
+		f.untested = "this drill has no bound for this measurement"
 	default:
 		f.Bound = bound
 	}

@@ -2,14 +2,14 @@ package history
 
 // checkCluster checks what the nodes said of themselves.
 func checkCluster(e *evidence) []*finding {
-	one := newFinding("cluster/one-leader-a-term", true, "No two members lead in the same term.")
+	one := newFinding("cluster/one-leader-a-term", true, "Each Raft term has at most one leader.")
 	hash := newFinding("cluster/equal-hash", true, "Members that are ready and have applied the same index hold the same registry.")
-	applied := newFinding("cluster/applied-is-committed", true, "No member applies what is not committed.")
-	forward := newFinding("cluster/terms-go-on", true, "No member's term goes back, restarts included.")
+	applied := newFinding("cluster/applied-is-committed", true, "No member applies an uncommitted log entry.")
+	forward := newFinding("cluster/terms-go-on", true, "A member's Raft term never decreases, even across restarts.")
 	all := []*finding{one, hash, applied, forward}
 	if !e.ours {
 		for _, f := range all {
-			f.untested = "stock's nsqlookupds are not a cluster"
+			f.untested = "upstream nsqlookupds do not form a cluster"
 		}
 		return all
 	}
@@ -37,10 +37,10 @@ func checkCluster(e *evidence) []*finding {
 			if other, ok := at[atIndex]; ok && other.Node != s.Node {
 				pairs++
 				if other.Hash != s.Hash {
-					hash.violate("diverged: %s and %s at index %d: %s and %s", other.Node, s.Node, s.Applied, other.Hash, s.Hash)
+					hash.violate("diverged: %s and %s have different registry hashes at index %d: %s and %s", other.Node, s.Node, s.Applied, other.Hash, s.Hash)
 				}
 			} else if ok && other.Hash != s.Hash {
-				hash.violate("diverged: %s from itself at index %d: %s at %s and %s at %s", s.Node, s.Applied, other.Hash, seconds(other.At), s.Hash, seconds(s.At))
+				hash.violate("diverged: %s reported two registry hashes for index %d: %s at %s and %s at %s", s.Node, s.Applied, other.Hash, seconds(other.At), s.Hash, seconds(s.At))
 			}
 			at[atIndex] = s
 		}
@@ -48,15 +48,15 @@ func checkCluster(e *evidence) []*finding {
 		// tells it so: only a ready one can be held to its own word.
 		switch {
 		case s.Applied > committed:
-			applied.violate("ahead: %s has applied %d at %s, and nobody ever committed more than %d", s.Node, s.Applied, seconds(s.At), committed)
+			applied.violate("uncommitted entry applied: %s had applied index %d at %s, but the highest commit index in the run is %d", s.Node, s.Applied, seconds(s.At), committed)
 		case s.Ready && s.Leader != "" && s.Applied > s.Committed:
-			applied.violate("ahead: %s has applied %d at %s of %d that are committed", s.Node, s.Applied, seconds(s.At), s.Committed)
+			applied.violate("uncommitted entry applied: %s had applied index %d at %s, but its commit index was %d", s.Node, s.Applied, seconds(s.At), s.Committed)
 		}
 		applied.seen++
 		if before, ok := term[s.Node]; ok {
 			forward.seen++
 			if s.Term < before.Term && !e.wiped(s.Node, before, s) {
-				forward.violate("back in term: %s at %s in term %d after %d at %s", s.Node, seconds(s.At), s.Term, before.Term, seconds(before.At))
+				forward.violate("term decreased: %s at %s reported term %d, after term %d at %s", s.Node, seconds(s.At), s.Term, before.Term, seconds(before.At))
 			}
 		}
 		term[s.Node] = s

@@ -19,9 +19,9 @@ const (
 
 // checkDeadline checks that stock nsqds on surviving nodes stay connected.
 func checkDeadline(e *evidence) []*finding {
-	inTime := newFinding("deadline/commands", false, "Every command of an nsqd on a surviving member is answered, or its connection closed, within 1 s.")
+	inTime := newFinding("deadline/commands", false, "A surviving member responds to every nsqd command, or closes the connection, within 1 s.")
 	inTime.Bound = seconds(deadline)
-	stays := newFinding("deadline/sessions", false, "No nsqd on a surviving member loses its session while that member and the leader hear each other; but for a command that waits while writes stop, or for a link or a disk that was made slow.")
+	stays := newFinding("deadline/sessions", false, "No nsqd loses its session on a surviving member that is in contact with the leader, unless its command was delayed by a write outage, a slow link or a slow disk.")
 	stays.Bound = "0 sessions"
 	var took spread
 	excused, sessions := 0, make(map[int64]bool)
@@ -46,13 +46,13 @@ func checkDeadline(e *evidence) []*finding {
 				excused++
 				continue
 			}
-			stays.violate("lost: session %d of %s at %s at %s: %s%s", op.Session, op.Producer, op.Node, seconds(op.Return), op.Error, during(e.run, op.Call-deadline, op.Return))
+			stays.violate("lost: session %d of %s at %s closed unexpectedly at %s: %s%s", op.Session, op.Producer, op.Node, seconds(op.Return), op.Error, during(e.run, op.Call-deadline, op.Return))
 		}
 	}
 	stays.seen = len(sessions)
 	inTime.saw("%d commands%s", inTime.seen, e.froze())
 	inTime.Observed = took.String()
-	stays.saw("%d sessions; %d more were lost that were on a member that was down or cut off from the leader, or without a quorum, or over a command that had waited while writes stopped or a link or disk was slow%s", len(sessions), excused, e.froze())
+	stays.saw("%d sessions; %d session losses were tolerated because the member was down, partitioned from the leader or without a quorum, or because a write outage, slow link or slow disk delayed a command%s", len(sessions), excused, e.froze())
 	stays.Observed = numbered(stays.violations, "session") + " lost"
 	return []*finding{inTime, stays}
 }

@@ -13,11 +13,11 @@ var mayEndOver = map[string]bool{
 
 // checkEnded checks that no process ends that nobody ended.
 func checkEnded(e *evidence) []*finding {
-	stays := newFinding("cluster/no-process-ends-by-itself", true, "No process ends by itself, unless its disk was broken.")
+	stays := newFinding("cluster/no-process-ends-by-itself", true, "No process exits unexpectedly, except during a fault of its disk.")
 	h := &e.run.Header
 	stays.seen = len(h.Nodes) + len(h.NSQDs)
 	if !h.Watched {
-		stays.untested = "the environment does not know which processes end by themselves"
+		stays.untested = "this environment cannot detect unexpected process exits"
 	}
 	allowed := 0
 	for i := range h.Exits {
@@ -26,10 +26,10 @@ func checkEnded(e *evidence) []*finding {
 			allowed++
 			continue
 		}
-		stays.violate("ended: %s at %s by itself, with %s%s; its log ends with: %s", x.Node, seconds(x.At), x.How, during(e.run, x.At, x.At), x.last())
+		stays.violate("unexpected exit: %s exited at %s with %s%s; its log ends with: %s", x.Node, seconds(x.At), x.How, during(e.run, x.At, x.At), x.last())
 	}
-	stays.saw("%d processes; %d times one ended over its disk, as it may", stays.seen, allowed)
-	stays.Observed = numbered(stays.violations, "end")
+	stays.saw("%d processes; %d exits during a disk fault were tolerated", stays.seen, allowed)
+	stays.Observed = numbered(stays.violations, "unexpected exit")
 	return []*finding{stays}
 }
 

@@ -49,12 +49,12 @@ type task struct {
 // against the whole specification, and producer by producer as something that is
 // there or not.
 func checkLinear(e *evidence) []*finding {
-	whole := newFinding("linear/topic", true, "Writes and consistent lookups of each topic have one order: linearizable against the whole specification.")
-	each := newFinding("linear/producer", true, "So have those of each producer in each topic.")
+	whole := newFinding("linear/topic", true, "Writes and consistent lookups of each topic are linearizable.")
+	each := newFinding("linear/producer", true, "Writes and consistent lookups are linearizable for each producer of each topic.")
 	both := []*finding{whole, each}
 	if !e.ours {
 		for _, f := range both {
-			f.untested = "stock has no consistent reads"
+			f.untested = "upstream NSQ has no consistent reads"
 		}
 		return both
 	}
@@ -62,21 +62,21 @@ func checkLinear(e *evidence) []*finding {
 	e.searchAll(tasks)
 	wide = append(wide, e.verdicts(tasks, whole, each)...)
 	if n := len(unsearched); n > 0 {
-		whole.Evidence += fmt.Sprintf("; %d topics were not searched at all, as: %s", n, unsearched[0].tooWide)
+		whole.Evidence += fmt.Sprintf("; %d topics were not checked for linearizability, for example: %s", n, unsearched[0].tooWide)
 	}
 	for _, h := range unsearched {
 		if h.onlyRegistrations() {
 			continue // checkRegistry knows when each producer had to be there
 		}
 		for _, f := range both {
-			f.doubtful("a topic was not searched, and no other claim is about all that was done to it: %s", h.tooWide)
+			f.doubtful("a topic was not checked for linearizability, and no other invariant covers all its operations: %s", h.tooWide)
 		}
 	}
 	if len(wide) > 0 {
-		whole.Evidence += fmt.Sprintf("; %d topics were left to the checks of single producers, as: %s", len(wide), wide[0])
+		whole.Evidence += fmt.Sprintf("; %d topics were checked only per producer, for example: %s", len(wide), wide[0])
 	}
 	if each.seen == 0 && each.violations == 0 && each.doubt == "" {
-		each.untested = "no producer came and went more than once in a topic"
+		each.untested = "no producer registered the same topic more than once"
 	}
 	return both
 }
@@ -97,9 +97,9 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 		case h.tooWide != "":
 			wide = append(wide, h.tooWide)
 		case len(h.calls) > maxCalls:
-			wide = append(wide, fmt.Sprintf("%s has %d calls, a search takes %d", t.name, len(h.calls), maxCalls))
+			wide = append(wide, fmt.Sprintf("%s has %d calls, and the checker's limit is %d", t.name, len(h.calls), maxCalls))
 		case h.onlyRegistrations() && atOnce(h.calls) > maxAtOnce:
-			wide = append(wide, fmt.Sprintf("%s has registrations only, %d at one time, a search takes %d", t.name, atOnce(h.calls), maxAtOnce))
+			wide = append(wide, fmt.Sprintf("%s has only registrations, with %d concurrent calls, and the checker's limit is %d", t.name, atOnce(h.calls), maxAtOnce))
 		default:
 			tasks = append(tasks, &task{what: "topic " + t.name, file: "topic-" + t.name, whole: true, sets: h.onlySets(), model: h.model.porcupine(), calls: h.calls})
 		}
@@ -203,13 +203,13 @@ func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string)
 		unknown[i] += unknowns(t.calls)
 		switch {
 		case t.sets && (t.result == tooLong || t.result == tooBig):
-			left = append(left, fmt.Sprintf("%s, a set of producers, has %d calls, too many for a search", t.what, len(t.calls)))
+			left = append(left, fmt.Sprintf("%s, in which each producer registers once, has %d calls, too many for the linearizability checker", t.what, len(t.calls)))
 		case t.skipped:
-			f.doubtful("%s: all the time for searches was used up before it", t.what)
+			f.doubtful("%s: skipped because the total time limit for linearizability checks was reached", t.what)
 		case t.result == tooLong:
-			f.doubtful("%s: %d calls, %d of unknown outcome, were too many for %v", t.what, len(t.calls), unknowns(t.calls), e.limits.Time)
+			f.doubtful("%s: checking %d calls, %d with unknown outcome, exceeded the time limit of %v", t.what, len(t.calls), unknowns(t.calls), e.limits.Time)
 		case t.result == tooBig:
-			f.doubtful("%s: %d calls, %d of unknown outcome, were too many for %d MB of memory", t.what, len(t.calls), unknowns(t.calls), e.limits.Memory>>20)
+			f.doubtful("%s: checking %d calls, %d with unknown outcome, exceeded the memory limit of %d MB", t.what, len(t.calls), unknowns(t.calls), e.limits.Memory>>20)
 		case t.result == notLinear:
 			f.seen++
 			e.shorten(t)
@@ -221,10 +221,10 @@ func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string)
 			f.seen++
 		}
 	}
-	whole.saw("%d topics, %d calls, %d of unknown outcome", whole.seen, calls[0], unknown[0])
-	each.saw("%d producers, %d calls, %d of unknown outcome", each.seen, calls[1], unknown[1])
+	whole.saw("%d topics, %d calls, %d with unknown outcome", whole.seen, calls[0], unknown[0])
+	each.saw("%d producers, %d calls, %d with unknown outcome", each.seen, calls[1], unknown[1])
 	if slowest != nil {
-		whole.Observed = fmt.Sprintf("longest search that found one: %s for %s", seconds(slowest.took), slowest.what)
+		whole.Observed = fmt.Sprintf("slowest successful check: %s for %s", seconds(slowest.took), slowest.what)
 		if e.limits.Dir != "" {
 			_, slowest.info = search(slowest.model, slowest.calls, e.limits.Time, e.limits.Memory)
 			e.draw(slowest, whole)
@@ -283,7 +283,7 @@ func (e *evidence) draw(t *task, f *finding) {
 		}
 	}
 	if err != nil {
-		f.Evidence += "; no picture: " + err.Error()
+		f.Evidence += "; cannot write the visualization: " + err.Error()
 		return
 	}
 	if f.Picture == "" {

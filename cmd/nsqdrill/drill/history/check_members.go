@@ -9,9 +9,9 @@ const learns = 5 * time.Second
 // checkMembers checks what operators rely on who replace nodes, remove them, and give them
 // small disks.
 func checkMembers(e *evidence) []*finding {
-	votes := newFinding("cluster/wait-means-all-vote", true, "When nsqctl cluster wait says that all is well, every member has its vote: the next one can be replaced.")
-	knows := newFinding("cluster/removed-knows", true, "A member that was taken out of the cluster answers no lookup and keeps no nsqd, 5 s later, or after a leader was there that stayed.")
-	room := newFinding("cluster/unfinished-goes", true, "A snapshot that finds no room on the disk gives back what it has taken.")
+	votes := newFinding("cluster/wait-means-all-vote", true, "When nsqctl cluster wait succeeds, every member is a voter, so the next member can be replaced.")
+	knows := newFinding("cluster/removed-knows", true, "A removed member stops serving lookups and nsqds within 5 s of its removal, or of the last leader change in that time.")
+	room := newFinding("cluster/unfinished-goes", true, "A snapshot that fails on a full disk releases the disk space that it used.")
 	replaced, removed := 0, 0
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
@@ -20,12 +20,12 @@ func checkMembers(e *evidence) []*finding {
 			votes.seen++
 			replaced++
 			if n := len(e.run.Header.Nodes); f.Voters < n {
-				votes.violate("too early: after %s was replaced at %s it said that all was well, and %d members of %d had a vote%s", f.Target, seconds(f.Begin), f.Voters, n, during(e.run, f.Begin, f.Begin))
+				votes.violate("too early: after %s was replaced at %s, nsqctl cluster wait succeeded while only %d of %d members were voters%s", f.Target, seconds(f.Begin), f.Voters, n, during(e.run, f.Begin, f.Begin))
 			}
 		case f.Kind == "cramped" && f.End > 0:
 			room.seen++
 			if f.Unfinished > 0 {
-				room.violate("kept: %s still has %d bytes at %s of a snapshot that it could not finish%s", f.Target, f.Unfinished, seconds(f.End), during(e.run, f.Begin, f.Begin))
+				room.violate("disk space not released: %s still had %d bytes of an incomplete snapshot at %s%s", f.Target, f.Unfinished, seconds(f.End), during(e.run, f.Begin, f.Begin))
 			}
 		case f.Kind == "remove" && f.Began > 0 && f.End > 0:
 			removed++
@@ -33,8 +33,8 @@ func checkMembers(e *evidence) []*finding {
 		}
 	}
 	votes.saw("%s replaced", numbered(replaced, "member"))
-	knows.saw("%s removed, %d calls of clients to them 5 s later", numbered(removed, "member"), knows.seen)
-	room.saw("%s without room", numbered(room.seen, "snapshot"))
+	knows.saw("%s removed, %d client calls to removed members after the 5 s limit", numbered(removed, "member"), knows.seen)
+	room.saw("%s without enough disk space", numbered(room.seen, "snapshot"))
 	if room.seen == 0 {
 		room.untested = "no disk was too small for a snapshot"
 	}
@@ -63,7 +63,7 @@ func (e *evidence) isOut(f *Fault, knows *finding) {
 		switch op.Kind {
 		case Lookup, Connect, Ping, Register:
 			if knows.seen++; op.accepted() {
-				knows.violate("no member: %s is out of the cluster since %s, and answers: %s%s", op.Node, seconds(f.Began), op, during(e.run, op.Call, op.Return))
+				knows.violate("still serving: %s has been out of the cluster since %s, but accepted this call: %s%s", op.Node, seconds(f.Began), op, during(e.run, op.Call, op.Return))
 			}
 		}
 	}

@@ -24,14 +24,14 @@ type messages struct {
 // checkMessages checks that every acknowledged message reaches every channel that was
 // there when it was published, and that nothing else does.
 func checkMessages(e *evidence) []*finding {
-	delivered := newFinding("messages/delivered", true, "Every acknowledged message is delivered at least once to each channel; what the loss of an nsqd takes with it is stated, and no more than it had in memory.")
-	known := newFinding("messages/nothing-from-nowhere", true, "What is delivered was published, and is what was published.")
-	twice := newFinding("messages/duplicates", false, "Messages delivered more than once are counted; at least once is what NSQ promises.")
+	delivered := newFinding("messages/delivered", true, "Every acknowledged message is delivered at least once to each channel. Without message replication, a killed nsqd may lose the messages in its memory, and no more.")
+	known := newFinding("messages/nothing-from-nowhere", true, "Every delivered message was published, and its body is unchanged.")
+	twice := newFinding("messages/duplicates", false, "Duplicate deliveries are counted but allowed, because NSQ delivers at least once.")
 	m := &messages{published: make(map[string]*Op), channels: make(map[channelAt]time.Duration), received: make(map[[2]string]int)}
 	acknowledged := m.read(e)
 	m.fromNowhere(e, known)
 	m.lost(e, delivered)
-	stays := newFinding("messages/finished-stay-finished", true, "A message that was finished 2 s before its nsqd was stopped gracefully does not come again after its restart.")
+	stays := newFinding("messages/finished-stay-finished", true, "A message that was finished at least 2 s before a graceful stop of its nsqd is not delivered again after the restart.")
 	m.returned(e, stays)
 	again, times := 0, 0
 	for _, n := range m.received {
@@ -108,13 +108,13 @@ func (m *messages) fromNowhere(e *evidence, f *finding) {
 		case op.Error != "":
 			f.violate("corrupt: %s: %s", op, op.Error)
 		case from == nil:
-			f.violate("from nowhere: %s, which nobody published", op)
+			f.violate("unexpected message: %s, which no client published", op)
 		case from.Topic != op.Topic:
-			f.violate("from nowhere: %s, which was published to %s", op, from.Topic)
+			f.violate("unexpected message: %s, which was published to %s", op, from.Topic)
 		case from.Outcome == Refused:
-			f.violate("from nowhere: %s, which was refused at %s", op, seconds(from.Return))
+			f.violate("unexpected message: %s, whose publish was refused at %s", op, seconds(from.Return))
 		case op.Return < from.Call:
-			f.violate("from nowhere: %s, before it was published at %s", op, seconds(from.Call))
+			f.violate("unexpected message: %s, before it was published at %s", op, seconds(from.Call))
 		}
 	}
 	f.saw("%d deliveries", f.seen)
@@ -150,7 +150,7 @@ func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
 		if !losesMemory[f.Kind] || max(f.Begin, f.Began) < op.Call || !f.hits(op.Node) {
 			continue
 		}
-		name := fmt.Sprintf("%s of fault %d", op.Node, f.ID)
+		name := fmt.Sprintf("%s in fault %d", op.Node, f.ID)
 		held, told := f.held(c)
 		switch {
 		case held != nil && op.Return < held.At-inTransit:
@@ -224,35 +224,35 @@ func (m *messages) lost(e *evidence, f *finding) {
 			if !e.run.Header.Copies && taken.excuses(e, op, c) { // else another nsqd had it too
 				continue
 			}
-			missing = append(missing, fmt.Sprintf("%s of %s, acknowledged by %s at %s, never reached channel %s", op.Message, op.Topic, op.Node, seconds(op.Return), c.channel))
+			missing = append(missing, fmt.Sprintf("message %s of topic %s, acknowledged by %s at %s, never reached channel %s", op.Message, op.Topic, op.Node, seconds(op.Return), c.channel))
 		}
 	}
 	if n := len(missing); n > 0 && e.run.Header.Quiet == 0 {
-		f.doubtful("%d deliveries were still to come when the run ended", n)
+		f.doubtful("%d deliveries were still outstanding when the run ended", n)
 		missing = nil
 	}
 	for _, m := range slices.Backward(missing) {
 		f.violate("lost: %s", m)
 	}
 	for name, n := range taken.open {
-		f.doubtful("%d deliveries are missing that may have gone with the memory of %s, which did not tell before what it held", n, name)
+		f.doubtful("%d missing deliveries may have been in the memory of %s, which did not report its in-memory backlog before the fault", n, name)
 	}
 	stated := taken.stated
-	f.saw("%d deliveries were due", f.seen)
+	f.saw("%d deliveries were expected", f.seen)
 	f.Observed = fmt.Sprintf("%d lost", f.violations)
 	if len(stated) > 0 {
 		var names []string
 		total := 0
 		for name, n := range stated {
-			names = append(names, fmt.Sprintf("%d by %s", n, name))
+			names = append(names, fmt.Sprintf("%d on %s", n, name))
 			total += n
 		}
 		slices.Sort(names)
 		f.Stated = total
-		f.Observed += fmt.Sprintf("; stated: %d deliveries lost with the memory of a killed nsqd (%s)", total, strings.Join(names, ", "))
+		f.Observed += fmt.Sprintf("; %d tolerated losses from the memory of a killed nsqd (%s)", total, strings.Join(names, ", "))
 	}
 	for key, n := range nobody {
-		f.doubtful("%d messages of %s at %s had no channel to go to", n, key.topic, key.node)
+		f.doubtful("%d messages of topic %s at %s had no known channel", n, key.topic, key.node)
 	}
 }
 
@@ -279,7 +279,7 @@ func (m *messages) returned(e *evidence, f *finding) {
 			}
 		case Receive:
 			if fin := finished[key]; fin != nil && e.restarted(op.Node, fin.Return+synced, op.Call) {
-				f.violate("back: %s came to %s again at %s, after a graceful restart of %s; it was finished at %s", op.Message, op.Channel, seconds(op.Call), op.Node, seconds(fin.Return))
+				f.violate("redelivered: message %s was delivered to channel %s again at %s, after a graceful restart of %s; it was finished at %s", op.Message, op.Channel, seconds(op.Call), op.Node, seconds(fin.Return))
 			}
 			delete(finished, key) // what comes again meanwhile was not finished
 			came[key] = op
@@ -293,7 +293,7 @@ func (m *messages) returned(e *evidence, f *finding) {
 		}
 	}
 	f.saw("%d messages were finished before a graceful restart of their nsqd", f.seen)
-	f.Observed = fmt.Sprintf("%d came again", f.violations)
+	f.Observed = fmt.Sprintf("%d redelivered", f.violations)
 	if f.seen == 0 && f.violations == 0 {
 		f.untested = "no nsqd was restarted gracefully after a message was finished"
 	}

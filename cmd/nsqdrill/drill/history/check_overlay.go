@@ -10,7 +10,7 @@ import (
 func checkOverlay(e *evidence) []*finding {
 	visible := newFinding("overlay/visible", true, "A REGISTER or UNREGISTER that was answered with PENDING is visible in that member's default lookups.")
 	kept := newFinding("overlay/keeps-connected", true, "A member keeps listing an nsqd that is connected to it, also while the quorum is lost and while it returns.")
-	genuine := newFinding("overlay/nothing-invented", true, "An answer with uncommitted state contains only topics, channels and nsqds that a client has registered.")
+	genuine := newFinding("overlay/nothing-invented", true, "A response with uncommitted state contains only topics, channels and nsqds that a client has registered.")
 	committed := newFinding("overlay/committed", true, "A PENDING change of a connected nsqd is committed within 2 s after its member has rejoined a quorum, and the overlay empties.")
 	unmarked := newFinding("overlay/consistent-unmarked", true, "A consistent lookup never contains uncommitted state.")
 	all := []*finding{visible, kept, genuine, committed, unmarked}
@@ -43,7 +43,7 @@ func checkOverlay(e *evidence) []*finding {
 	e.marks(unmarked, committed)
 	for _, f := range all {
 		if f.saw("%d lookups", f.seen); f.seen == 0 {
-			f.untested = "no lookup concerned an uncommitted change"
+			f.untested = "no lookup involved an uncommitted change"
 		}
 	}
 	return all
@@ -83,7 +83,7 @@ func (e *evidence) listedWhileConnected(t *topic, p *presence, visible, kept *fi
 		listed := l.Answer.shows(producer)
 		if shown < l.Call {
 			if kept.seen++; !listed {
-				kept.violate("omitted: %s lacks the connected %s of %s at %s and listed it at %s%s", l.Node, producer, t.name, seconds(l.Call), seconds(shown), during(e.run, l.Call, l.Return))
+				kept.violate("omitted: %s omitted the connected nsqd %s from topic %s at %s, but listed it at %s%s", l.Node, producer, t.name, seconds(l.Call), seconds(shown), during(e.run, l.Call, l.Return))
 			}
 		} else if p.register.Pending {
 			expectListing(visible, p.register, []*Op{l})
@@ -147,7 +147,7 @@ func (e *evidence) marks(unmarked, committed *finding) {
 		case l.Answer == nil:
 		case l.Consistent:
 			if unmarked.seen++; l.Answer.Uncommitted {
-				unmarked.violate("marked: consistent %s", l)
+				unmarked.violate("marked as uncommitted: consistent %s", l)
 			}
 		case l.Call > healed:
 			last[l.Node] = l.Call
@@ -156,7 +156,7 @@ func (e *evidence) marks(unmarked, committed *finding) {
 	}
 	for _, node := range e.run.Header.Nodes {
 		if !emptied[node] && last[node] > e.afterStalls(healed, promptly) {
-			committed.violate("never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
+			committed.violate("overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
 		}
 	}
 }

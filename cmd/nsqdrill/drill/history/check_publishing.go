@@ -13,7 +13,7 @@ const reconnected = 3 * time.Second
 // befalls the nsqlookupds, who publishes does not notice. A storm may take the processors
 // of the machine from everybody.
 func checkPublishing(e *evidence) []*finding {
-	goes := newFinding("messages/publishing-goes-on", false, "Publishing to a running nsqd never fails while that nsqd itself is not hit, nor one that may have its copies, storms aside.")
+	goes := newFinding("messages/publishing-goes-on", false, "Publishing to an nsqd never fails, except during a fault of that nsqd or of a possible replica, or during a reconnect storm.")
 	goes.Bound = "0 failures"
 	var storms []interval
 	for i := range e.run.Faults {
@@ -52,7 +52,7 @@ func checkPublishing(e *evidence) []*finding {
 	if published == 0 {
 		goes.untested = "nothing was published"
 	}
-	goes.saw("%d messages published to nsqds that were not hit", goes.seen)
+	goes.saw("%d messages published to nsqds without an active fault", goes.seen)
 	goes.Observed = numbered(goes.violations, "failure")
 	return []*finding{goes}
 }

@@ -23,15 +23,15 @@ const (
 
 // checkReads checks lookups in the default mode.
 func checkReads(e *evidence) []*finding {
-	honest := newFinding("reads/honest-age", true, "A default lookup is never older than X-Nsq-Stale-Ms says.")
-	fresh := newFinding("reads/bounded-age", false, "While its member hears the leader and nothing is done to it or to what the leader sends, a default lookup lacks nothing acknowledged 250 ms before.")
+	honest := newFinding("reads/honest-age", true, "A default lookup is never staler than its X-Nsq-Stale-Ms header reports.")
+	fresh := newFinding("reads/bounded-age", false, "A default lookup includes every registration acknowledged at least 250 ms earlier, provided that the member is in contact with the leader and no fault affects the member or the leader's packets.")
 	fresh.Bound = seconds(replication)
-	monotonic := newFinding("reads/monotonic", true, "No member's answers go back in time, restarts included.")
-	equal := newFinding("reads/equal-index", true, "Answers of the same index are the same.")
+	monotonic := newFinding("reads/monotonic", true, "The index in a member's responses never decreases, even across restarts.")
+	equal := newFinding("reads/equal-index", true, "Responses with the same index have the same content.")
 	all := []*finding{honest, fresh, monotonic, equal}
 	if !e.ours {
 		for _, f := range all {
-			f.untested = "stock's answers have neither age nor index"
+			f.untested = "upstream NSQ responses have no age or index"
 		}
 		return all
 	}
@@ -54,9 +54,9 @@ func checkReads(e *evidence) []*finding {
 	}
 	honest.saw("%d default lookups", reads)
 	fresh.saw("%d default lookups", reads)
-	fresh.Observed = "too old by: " + oldest.String()
+	fresh.Observed = "age of omitted registrations: " + oldest.String()
 	if len(oldest.values) == 0 {
-		fresh.Observed = "none is too old"
+		fresh.Observed = "no response was too stale"
 	}
 	e.monotonic(monotonic)
 	return all
@@ -78,7 +78,7 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 		if stale >= 0 && since > stale+tolerance {
 			honest.seen++
 			if !shown {
-				honest.violate("dishonest: %s says %v at %s and lacks %s of %s, acknowledged %s before", l.Node, stale, seconds(l.Call), producer, t.name, seconds(since))
+				honest.violate("staler than reported: %s reported an age of %v at %s, but omitted %s from topic %s, acknowledged %s earlier", l.Node, stale, seconds(l.Call), producer, t.name, seconds(since))
 			}
 		}
 		heard := time.Duration(l.Answer.ContactMS) * time.Millisecond
@@ -86,7 +86,7 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 			fresh.seen++
 			if !shown {
 				oldest.add(since)
-				fresh.violate("old: %s heard the leader %v before, and lacks %s of %s at %s, acknowledged %s before", l.Node, heard, producer, t.name, seconds(l.Call), seconds(since))
+				fresh.violate("too stale: %s had leader contact %v earlier, but omitted %s from topic %s at %s, acknowledged %s earlier", l.Node, heard, producer, t.name, seconds(l.Call), seconds(since))
 			}
 		}
 	}
@@ -101,7 +101,7 @@ func outlived(t *topic, l *Op, present map[string]presences, honest *finding) {
 	for _, producer := range l.Answer.Producers {
 		honest.seen++
 		if ps := present[producer]; !ps.allowed(oldest, l.Return) {
-			honest.violate("dishonest: it says %d ms, and %s", l.Answer.StaleMS, showsWrongly(t, l, producer, ps))
+			honest.violate("staler than reported: the reported age was %d ms, but %s", l.Answer.StaleMS, showsWrongly(t, l, producer, ps))
 		}
 	}
 }
@@ -127,11 +127,11 @@ func (e *evidence) sameIndex(t *topic, equal *finding) {
 			}
 			equal.seen++
 			if !l.Answer.same(other.Answer) {
-				equal.violate("diverged: %s and %s differ in %s at index %d", other, l, t.name, l.Answer.Index)
+				equal.violate("diverged: %s and %s differ for topic %s at index %d", other, l, t.name, l.Answer.Index)
 			}
 		}
 	}
-	equal.saw("%d pairs of answers", equal.seen)
+	equal.saw("%d pairs of responses", equal.seen)
 }
 
 func (a *Answer) same(b *Answer) bool {
@@ -162,10 +162,10 @@ func (e *evidence) monotonic(f *finding) {
 			}
 			f.seen++
 			if newest != nil && l.Answer.Index < newest.Answer.Index && e.nextTurn(newest.Call) > l.Return {
-				f.violate("back in time: %s answers as of index %d at %s after %d at %s", node, l.Answer.Index, seconds(l.Call), newest.Answer.Index, seconds(newest.Call))
+				f.violate("index decreased: %s responded with index %d at %s, after index %d at %s", node, l.Answer.Index, seconds(l.Call), newest.Answer.Index, seconds(newest.Call))
 			}
 		}
 		total += len(calls)
 	}
-	f.saw("%s", fmt.Sprintf("%d answers of %d members", total, len(byNode)))
+	f.saw("%s", fmt.Sprintf("%d responses from %d members", total, len(byNode)))
 }

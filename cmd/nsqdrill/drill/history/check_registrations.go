@@ -23,8 +23,8 @@ var mild = map[string]bool{"clock_jump": true, "delay": true, "reorder": true, "
 // checkRegistrations checks that an nsqd gets in: that it is not turned away for long, by
 // a node of which nothing takes the part in the cluster, under one leader.
 func checkRegistrations(e *evidence) []*finding {
-	in := newFinding("available/registrations", true, "An nsqd that connects or registers at a member that is up and not cut off gets in while there is a quorum, storms aside.")
-	in.Bound = seconds(getsIn) + " of failures in a row"
+	in := newFinding("available/registrations", true, "While there is a quorum, a member that is up and not partitioned accepts connections and registrations from nsqds, except during a reconnect storm.")
+	in.Bound = seconds(getsIn) + " of consecutive failures"
 	e.admits(in, e.closedDoors())
 	return []*finding{in}
 }
@@ -110,12 +110,12 @@ func (e *evidence) admits(f *finding, closed map[string]intervals) {
 			if lasted <= getsIn || row.tries < fewestTries {
 				continue
 			}
-			f.violate("turned away: %s lets %s in no more, %d tries from %s to %s, at last %s: %s%s", op.Node, cmp.Or(who, "nobody"), row.tries, seconds(row.first.Call), seconds(op.Return), op, op.Error, during(e.run, row.first.Call, op.Return))
+			f.violate("registrations rejected: %s rejected %s in %d consecutive attempts from %s to %s; the last was %s: %s%s", op.Node, cmp.Or(who, "every nsqd"), row.tries, seconds(row.first.Call), seconds(op.Return), op, op.Error, during(e.run, row.first.Call, op.Return))
 			delete(rows, key) // a row that goes on is told again
 		}
 	}
 	f.saw("%d connections and registrations, of which %d failed", f.seen, failed)
-	f.Observed = "at most " + seconds(longest) + " of failures in a row"
+	f.Observed = "at most " + seconds(longest) + " of consecutive failures"
 }
 
 // changedLeader reports whether another node, or another term, led at b than at a.

@@ -15,14 +15,14 @@ import (
 //	         refused, or though nobody ever registered it
 func checkRegistry(e *evidence) []*finding {
 	lost := newFinding("registry/no-lost-registration", true, "No acknowledged registration is lost.")
-	stale := newFinding("registry/no-stale-consistent-read", true, "A consistent lookup shows everything acknowledged before it began.")
-	phantom := newFinding("registry/no-phantom", true, "What has left is gone: after an acknowledged UNREGISTER at once, after a close in 2 s, after the loss of its member in the session grace and 2 s.")
-	hidden := newFinding("registry/tombstone", true, "A tombstoned producer is not shown, from the acknowledgement on, until a second before the end of its tombstone or until it registers again.")
-	back := newFinding("registry/tombstone-ends", true, "A tombstoned producer that lives is shown again a second after the end of its tombstone.")
+	stale := newFinding("registry/no-stale-consistent-read", true, "A consistent lookup includes every registration that was acknowledged before the lookup started.")
+	phantom := newFinding("registry/no-phantom", true, "An nsqd that has left is no longer listed: immediately after an acknowledged UNREGISTER, within 2 s after it disconnects, and within the session grace period plus 2 s after its member is lost.")
+	hidden := newFinding("registry/tombstone", true, "A tombstoned producer is hidden from the acknowledgement until 1 s before the tombstone expires, or until the producer registers again.")
+	back := newFinding("registry/tombstone-ends", true, "A live producer is listed again within 1 s after its tombstone expires.")
 	all := []*finding{lost, stale, phantom, hidden, back}
 	if !e.ours {
 		for _, f := range all {
-			f.untested = "stock has no consistent reads"
+			f.untested = "upstream NSQ has no consistent reads"
 		}
 		return all
 	}
@@ -53,19 +53,19 @@ func checkRegistry(e *evidence) []*finding {
 		hideTombstoned(e, t, present, hidden)
 	}
 	for _, f := range []*finding{lost, stale} {
-		f.saw("%d acknowledged registrations, %d consistent lookups, %d registrations that ended before one looked", registrations, reads, unread)
+		f.saw("%d acknowledged registrations, %d consistent lookups, %d registrations that ended before any lookup", registrations, reads, unread)
 	}
-	phantom.saw("%d producers in %d consistent lookups; %d times one looked after a producer had to be gone", shown, reads, phantom.seen)
+	phantom.saw("%d producers in %d consistent lookups; %d lookups after a producer's removal deadline", shown, reads, phantom.seen)
 	if phantom.seen == 0 {
-		phantom.doubtful("nobody looked for a producer after it had to be gone")
+		phantom.doubtful("no lookup was made after a producer's removal deadline")
 	}
-	hidden.saw("%d consistent lookups while a tombstone held", hidden.seen)
+	hidden.saw("%d consistent lookups while a tombstone was active", hidden.seen)
 	if hidden.seen == 0 {
-		hidden.untested = "no lookup was made while a tombstone held"
+		hidden.untested = "no lookup was made while a tombstone was active"
 	}
-	back.saw("%d consistent lookups after the end of a tombstone", back.seen)
+	back.saw("%d consistent lookups after a tombstone expired", back.seen)
 	if back.seen == 0 {
-		back.untested = "nobody looked for a tombstoned producer that outlived its tombstone"
+		back.untested = "no lookup was made for a live producer after its tombstone expired"
 	}
 	return all
 }
@@ -98,9 +98,9 @@ func (e *evidence) lookFor(t *topic, producer string, p *presence, lost, stale *
 		switch {
 		case l.Answer.shows(producer):
 		case ended:
-			lost.violate("lost: %s of %s, registered at %s by %s, is not there at %s in the end", producer, t.name, seconds(p.begin), p.register.Node, l.Node)
+			lost.violate("lost: %s of topic %s, registered at %s through %s, is missing from the final lookup at %s", producer, t.name, seconds(p.begin), p.register.Node, l.Node)
 		default:
-			stale.violate("stale: a consistent lookup of %s at %s, begun at %s, lacks %s, known since %s", t.name, l.Node, seconds(l.Call), producer, seconds(p.from))
+			stale.violate("stale: a consistent lookup of %s at %s, started at %s, omitted %s, registered since %s", t.name, l.Node, seconds(l.Call), producer, seconds(p.from))
 		}
 		stale.seen++
 	}
@@ -109,7 +109,7 @@ func (e *evidence) lookFor(t *topic, producer string, p *presence, lost, stale *
 	}
 	switch {
 	case p.until == never && !last && p.register.Outcome == Done:
-		lost.doubtful("nobody looked for %s of %s in the end", producer, t.name)
+		lost.doubtful("no final lookup checked %s of topic %s", producer, t.name)
 	case !read:
 		*unread++
 	}
@@ -128,7 +128,7 @@ func (e *evidence) phantoms(t *topic, l *Op, present map[string]presences, phant
 
 // showsWrongly says in which way l should not show producer.
 func showsWrongly(t *topic, l *Op, producer string, ps presences) string {
-	where := l.Node + " shows " + producer + " of " + t.name + " at " + seconds(l.Call) + ", "
+	where := l.Node + " listed " + producer + " for topic " + t.name + " at " + seconds(l.Call) + ", "
 	var gone *presence
 	for _, p := range ps {
 		if p.gone < l.Call {
@@ -137,13 +137,13 @@ func showsWrongly(t *topic, l *Op, producer string, ps presences) string {
 	}
 	switch {
 	case gone != nil:
-		return where + "which had to be gone at " + seconds(gone.gone)
+		return where + "after its removal deadline at " + seconds(gone.gone)
 	case len(ps) > 0:
 		return where + "before it was registered at " + seconds(ps[0].begin)
 	case t.refused[producer]:
-		return where + "which was refused"
+		return where + "although its registration was refused"
 	}
-	return where + "which nobody registered"
+	return where + "although it never registered"
 }
 
 // hideTombstoned has consistent lookups not show what is tombstoned. A producer that
@@ -169,7 +169,7 @@ func hideTombstoned(e *evidence, t *topic, present map[string]presences, hidden 
 			}
 			hidden.seen++
 			if l.Answer.shows(op.Producer) {
-				hidden.violate("tombstoned: %s shows %s of %s at %s, tombstoned at %s", l.Node, op.Producer, t.name, seconds(l.Call), seconds(op.Return))
+				hidden.violate("tombstone ignored: %s listed %s for topic %s at %s, although it was tombstoned at %s", l.Node, op.Producer, t.name, seconds(l.Call), seconds(op.Return))
 			}
 		}
 	}
@@ -187,7 +187,7 @@ func shownAgain(t *topic, producer string, p *presence, back *finding) {
 		}
 		back.seen++
 		if !l.Answer.shows(producer) {
-			back.violate("hidden for too long: %s lacks %s of %s at %s, whose tombstone had to end by %s", l.Node, producer, t.name, seconds(l.Call), seconds(p.from))
+			back.violate("hidden for too long: %s omitted %s from topic %s at %s, although its tombstone should have expired by %s", l.Node, producer, t.name, seconds(l.Call), seconds(p.from))
 		}
 	}
 }

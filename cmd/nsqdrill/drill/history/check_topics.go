@@ -9,7 +9,7 @@ import (
 // order, is named by no node: consumers that were sent there would make it anew. It is
 // about topics that were made on an nsqd and to which nothing was published.
 func checkRealTopics(e *evidence) []*finding {
-	gone := newFinding("registry/deleted-is-gone", true, "A topic that its nsqd has deleted, and one whose nsqd was stopped, names that nsqd nowhere 2 s later, and does not come back, whichever member is down.")
+	gone := newFinding("registry/deleted-is-gone", true, "Within 2 s after an nsqd deletes a topic or stops gracefully, no member lists that nsqd for the topic. The registration does not reappear, even if a member was down.")
 	lookups := make(map[string][]*Op)
 	made := make(map[string]string) // the nsqd of each topic
 	deleted := make(map[string]*Op)
@@ -26,15 +26,15 @@ func checkRealTopics(e *evidence) []*finding {
 	}
 	for topic, nsqd := range made {
 		if op := deleted[topic]; op != nil {
-			e.namesNobody(gone, topic, "deleted at "+seconds(op.Return), lookups[topic], interval{op.Return, never})
+			e.namesNobody(gone, topic, "although the topic was deleted at "+seconds(op.Return), lookups[topic], interval{op.Return, never})
 		}
 		for i := range e.run.Faults {
 			if f := &e.run.Faults[i]; f.Kind == "stop" && f.hits(nsqd) && f.Began > 0 && f.End > 0 {
-				e.namesNobody(gone, topic, "whose nsqd was stopped at "+seconds(f.Began), lookups[topic], interval{f.Began, f.End})
+				e.namesNobody(gone, topic, "although the nsqd was stopped at "+seconds(f.Began), lookups[topic], interval{f.Began, f.End})
 			}
 		}
 	}
-	gone.saw("%d topics made on nsqds, %d deleted there, %d lookups 2 s after that or after the end of their nsqd", len(made), len(deleted), gone.seen)
+	gone.saw("%d topics created on nsqds, %d deleted, %d lookups 2 s or more after the deletion or the nsqd's stop", len(made), len(deleted), gone.seen)
 	if gone.seen == 0 {
 		gone.untested = "no topic was deleted on an nsqd"
 	}
@@ -57,7 +57,7 @@ func (e *evidence) namesNobody(f *finding, topic, why string, lookups []*Op, spa
 		}
 		f.seen++
 		if len(l.Answer.Producers) > 0 {
-			f.violate("still there: %s names %v of %s at %s, %s%s", l.Node, l.Answer.Producers, topic, seconds(l.Call), why, during(e.run, l.Call, l.Return))
+			f.violate("still listed: %s listed %v for topic %s at %s, %s%s", l.Node, l.Answer.Producers, topic, seconds(l.Call), why, during(e.run, l.Call, l.Return))
 		}
 	}
 }

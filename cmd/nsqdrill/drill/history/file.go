@@ -87,9 +87,9 @@ func read(r io.Reader) (*Run, error) {
 		case err != nil:
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		case n == 1 && l.Schema == 0:
-			return nil, errors.New("not a history")
+			return nil, errors.New("not a history file: the first line has no schema version")
 		case len(run.Ops) > maxOps || len(run.Samples) > maxSamples:
-			return nil, fmt.Errorf("more than %d ops or %d samples", maxOps, maxSamples)
+			return nil, fmt.Errorf("the file exceeds the limit of %d operations or %d samples", maxOps, maxSamples)
 		case l.Op != nil:
 			names.share(l.Op)
 			l.Op.share(words)
@@ -106,7 +106,7 @@ func read(r io.Reader) (*Run, error) {
 		return nil, err
 	}
 	if !complete {
-		return nil, errors.New("it has no header at its end: the run did not get there")
+		return nil, errors.New("the file has no header at its end, because the run did not finish")
 	}
 	run.Sort()
 	return &run, nil

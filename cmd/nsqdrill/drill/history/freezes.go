@@ -99,5 +99,5 @@ func (e *evidence) froze() string {
 	for _, i := range e.frozen {
 		longest = max(longest, i.to-i.from)
 	}
-	return fmt.Sprintf("; not counted is that the machine stood still, %s of up to %s", numbered(len(e.frozen), "time"), seconds(longest))
+	return fmt.Sprintf("; machine pauses are excluded (%s, up to %s each)", numbered(len(e.frozen), "pause"), seconds(longest))
 }

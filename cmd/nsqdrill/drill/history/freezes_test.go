@@ -29,7 +29,7 @@ func TestWhatTheMachineStoodStillIsNotCounted(t *testing.T) {
 		want Status
 		says string
 	}{
-		{"a late command", late().busy(1_000, 3_000).busy(3_500, 6_000), "deadline/commands", Holds, "the machine stood still, 1 time of up to 0.510s"},
+		{"a late command", late().busy(1_000, 3_000).busy(3_500, 6_000), "deadline/commands", Holds, "machine pauses are excluded (1 pause, up to 0.510s"},
 		{"a late command while others are answered", late().busy(1_000, 6_000), "deadline/commands", Missed, ""},
 		{"a late command when no nsqd was asked", late(), "deadline/commands", Missed, ""},
 		{"a late command when no nsqd was asked before", late().busy(3_500, 6_000), "deadline/commands", Missed, ""},

@@ -87,10 +87,10 @@ func (e *evidence) linearHistory(t *topic) *linearHistory {
 		n, most int
 	}{
 		{"sessions", h.sessions, maxSessions}, {"producers", len(h.producers.all), maxSessions}, {"channels", len(channels.all), maxChannels},
-		{"tombstones", len(h.model.tombstoneOf), maxTombstones}, {"nodes", len(nodes.all), maxNodes},
+		{"tombstones", len(h.model.tombstoneOf), maxTombstones}, {"members", len(nodes.all), maxNodes},
 	} {
 		if bound.n > bound.most && h.tooWide == "" {
-			h.tooWide = fmt.Sprintf("%s has %d %s, the specification holds %d", t.name, bound.n, bound.what, bound.most)
+			h.tooWide = fmt.Sprintf("%s has %d %s, and the checker's limit is %d", t.name, bound.n, bound.what, bound.most)
 		}
 	}
 	return h
@@ -390,14 +390,14 @@ func stuck(calls []porcupine.Operation, info porcupine.LinearizationInfo) string
 	}
 	placed := make(map[*step]bool)
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d of %d calls in order, the last ones:", len(longest), len(calls))
+	fmt.Fprintf(&b, "only %d of %d calls can be ordered; the longest valid order ends with:", len(longest), len(calls))
 	for i, c := range longest {
 		placed[c.Input.(*step)] = true
 		if i >= len(longest)-6 {
 			fmt.Fprintf(&b, "\n    %v", c.Input)
 		}
 	}
-	b.WriteString("\n  and then none of:")
+	b.WriteString("\n  and none of these calls can come next:")
 	rest := slices.DeleteFunc(slices.Clone(calls), func(c porcupine.Operation) bool { return placed[c.Input.(*step)] })
 	slices.SortFunc(rest, func(a, b porcupine.Operation) int { return cmp.Compare(a.Return, b.Return) })
 	for _, c := range rest[:min(4, len(rest))] {

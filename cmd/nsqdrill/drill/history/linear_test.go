@@ -31,9 +31,9 @@ func TestSearchOutOfBounds(t *testing.T) {
 		limits Limits
 		want   string
 	}{
-		{"time", Limits{Time: 50 * time.Millisecond, Memory: 1 << 40}, "were too many for 50ms"},
-		{"memory", Limits{Time: time.Minute, Memory: 2 << 20}, "were too many for 2 MB of memory"},
-		{"all time", Limits{Total: time.Nanosecond}, "all the time for searches was used up"},
+		{"time", Limits{Time: 50 * time.Millisecond, Memory: 1 << 40}, "exceeded the time limit of 50ms"},
+		{"memory", Limits{Time: time.Minute, Memory: 2 << 20}, "exceeded the memory limit of 2 MB"},
+		{"all time", Limits{Total: time.Nanosecond}, "the total time limit for linearizability checks was reached"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			for _, c := range Check(hard(), tt.limits) {
@@ -84,7 +84,7 @@ func TestTopicTooWideForAny(t *testing.T) {
 			if each.Status != tt.want {
 				t.Errorf("linear/producer: %s, want %s: %s", each.Status, tt.want, each.Evidence)
 			}
-			want, telling := Holds, "1 topics were not searched at all, as: t has 257 sessions"
+			want, telling := Holds, "1 topics were not checked for linearizability, for example: t has 257 sessions"
 			if tt.want == Inconclusive {
 				want = Inconclusive
 			}
@@ -103,8 +103,8 @@ func TestSearchOfASet(t *testing.T) {
 		channel string
 		want    string
 	}{
-		{"a set", "", "1 topics were left to the checks of single producers"},
-		{"with a channel", "x", "were too many for"},
+		{"a set", "", "1 topics were checked only per producer"},
+		{"with a channel", "x", "exceeded the memory limit"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := quietRun()
@@ -137,7 +137,7 @@ func TestPictures(t *testing.T) {
 		if c.ID != "linear/topic" {
 			continue
 		}
-		if len(c.Violations) != 1 || !strings.Contains(c.Violations[0], "3 of 4 calls in order") {
+		if len(c.Violations) != 1 || !strings.Contains(c.Violations[0], "3 of 4 calls can be ordered") {
 			t.Errorf("violations %q, want one of 4 calls", c.Violations)
 		}
 		page, err := os.ReadFile(filepath.Join(dir, c.Picture))

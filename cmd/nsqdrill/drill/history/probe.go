@@ -15,7 +15,7 @@ type Probe struct {
 
 // checkProbes checks each probe against its bound.
 func checkProbes(e *evidence) []*finding {
-	discovery := newFinding("available/discovery", false, "A surviving member shows a new topic and a new, moved or killed nsqd within 2 s, with or without a quorum.")
+	discovery := newFinding("available/discovery", false, "A surviving member's lookups reflect a new topic and a new, moved or killed nsqd within 2 s, with or without a quorum.")
 	delivery := newFinding("messages/fair-delivery", false, "A message that is always requeued never stops the channel's other messages for more than 2 s.")
 	waits := map[*finding]*spread{discovery: {}, delivery: {}}
 	for i := range e.run.Faults {

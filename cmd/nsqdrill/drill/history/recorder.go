@@ -158,7 +158,7 @@ func (r *Recorder) Close(h Header) (*Run, error) {
 	r.mu.Lock()
 	if r.closed {
 		r.mu.Unlock()
-		return nil, errors.New("history: closed twice")
+		return nil, errors.New("history: the recorder is already closed")
 	}
 	r.closed = true
 	r.mu.Unlock()
