@@ -35,7 +35,7 @@ func comparisons(j *JSON) []comparison {
 		}
 		c := comparison{Drill: oneLine(d.Name), Targets: oneLine(hit[d.Name]), Ours: side(d), Stock: side(s)}
 		if hit[d.Name] != stockHit[d.Name] {
-			c.Targets += "; of stock " + oneLine(stockHit[d.Name])
+			c.Targets += "; upstream: " + oneLine(stockHit[d.Name])
 		}
 		all = append(all, c)
 	}
@@ -68,20 +68,20 @@ func targetsOf(j *JSON) map[string]string {
 // caveats are what the comparison cannot say. j must have a baseline.
 func caveats(j *JSON) []string {
 	all := []string{
-		"Both clusters had the same number of nsqlookupds and nsqds, the same load, and the same drills with the same victims: where a drill of ours hit the leader, that of stock, which has none, hit the nsqlookupd of the same name.",
-		"A write that is acknowledged is known to a majority of ours, but to one nsqlookupd of stock’s: that stock’s go on says only that some nsqlookupd was up.",
-		"An nsqlookupd of stock’s is expected to list only the nsqds that are connected to it; one of ours all of them.",
-		"After each drill stock is given up to a minute until its nsqds have come back, so that no drill is charged with what another cost. Ours is given none: what it lacks after it is well counts.",
-		"Stock’s answers have no index and no age, and it has no consistent lookups: what follows from them was not tested. What it never promised is counted here, and is no violation of it.",
-		"A wait counts as worse if it exceeds both its bound and stock’s wait. The time without a committed write is not rated, because stock commits nothing. Lookups at a restarted member are not counted until the cluster is healthy: without a quorum it answers 503 until --serve-stale-after, while stock answers at once from an empty registry.",
-		"Stock nsqlookupds have no links to each other and no data on disk. In their run a partition or a slow disk changes nothing, and the rest of the drill is the same.",
+		"Both clusters had the same number of nsqlookupds and nsqds, the same load, and the same drills and targets. Upstream NSQ has no leader, so a drill that targeted the nsqraft leader targeted the upstream nsqlookupd of the same name.",
+		"nsqraft acknowledges a write once a quorum has stored it. Upstream NSQ acknowledges it on a single nsqlookupd, so a successful upstream write shows only that one nsqlookupd was up.",
+		"An upstream nsqlookupd is expected to list only the nsqds connected to it. An nsqraft member is expected to list all nsqds.",
+		"After each drill, upstream NSQ gets up to a minute for its nsqds to reconnect, so that one drill does not affect the results of the next. nsqraft gets no such time: every omission after it becomes healthy is counted.",
+		"Upstream NSQ has no consistent lookups, and its responses have no index or age, so the invariants that depend on them were not tested. Behaviour that upstream does not guarantee is measured here, but is not a violation.",
+		"A waiting time counts as worse if it exceeds both its bound and upstream’s time. The time without a committed write is not rated, because upstream NSQ commits nothing. Lookups at a restarted member are not counted until the cluster is healthy: without a quorum the member responds with 503 until --serve-stale-after, while upstream responds immediately from an empty registry.",
+		"Upstream nsqlookupds have no connections to each other and no data on disk. In the upstream run, a partition or a slow disk has no effect, and the rest of the drill is the same.",
 	}
 	if n := len(j.Baseline.Run.Skipped); n > 0 {
 		names := make([]string, 0, n)
 		for _, p := range pairs(j.Baseline.Run.Skipped) {
 			names = append(names, p.Name)
 		}
-		all = append(all, fmt.Sprintf("Not made against stock, whose nsqlookupds do not talk to each other and keep nothing: %s.", strings.Join(names, ", ")))
+		all = append(all, fmt.Sprintf("These drills were skipped for upstream NSQ, whose nsqlookupds have no peers and no storage: %s.", strings.Join(names, ", ")))
 	}
 	return all
 }

@@ -136,7 +136,7 @@ func TestTimelineOfStock(t *testing.T) {
 	run := small()
 	run.Samples = nil
 	picture := drawn(run, window{0, 2 * time.Second})
-	for _, word := range []string{"no leader", ">leads<", "reign"} {
+	for _, word := range []string{"no leader", ">leader<", "reign"} {
 		if strings.Contains(picture, word) {
 			t.Errorf("it shows %q", word)
 		}

@@ -205,10 +205,10 @@ func (f *finder) samples(m mentions) []line {
 	for i := range f.run.Samples {
 		s := &f.run.Samples[i]
 		if len(lines) < 2*mostOfAKind && slices.Contains(m.nodes, s.Node) && near(s.At) {
-			l := line{time: s.At, At: at(sec(s.At)), Node: oneLine(s.Node), What: "said of itself", Outcome: "no answer", Class: "failing"}
+			l := line{time: s.At, At: at(sec(s.At)), Node: oneLine(s.Node), What: "status sample", Outcome: "no response", Class: "failing"}
 			if s.Answered {
 				l.Class = "fine"
-				l.Outcome = oneLine(fmt.Sprintf("%s in term %d, follows %s, applied %d of %d, hash %s", s.Role, s.Term, cmp.Or(s.Leader, "nobody"), s.Applied, s.Committed, cmp.Or(s.Hash, "unknown")))
+				l.Outcome = oneLine(fmt.Sprintf("%s in term %d, leader %s, applied index %d, commit index %d, hash %s", s.Role, s.Term, cmp.Or(s.Leader, "none"), s.Applied, s.Committed, cmp.Or(s.Hash, "unknown")))
 			}
 			lines = append(lines, l)
 		}
@@ -275,7 +275,7 @@ func outcomeText(op *history.Op) string {
 		return s
 	}
 	if !a.Known {
-		s += ": not known"
+		s += ": topic not found"
 	} else {
 		s += ": producers " + listed(a.Producers) + "; channels " + listed(a.Channels)
 	}

@@ -29,13 +29,13 @@ func (r *Report) beside(dir string) []file {
 		}
 	}
 	quoted := strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`).Replace
-	add(filepath.Join(quoted(dir), "porcupine-*.html"), "porcupine’s picture of the order of a topic’s calls")
+	add(filepath.Join(quoted(dir), "porcupine-*.html"), "linearizability visualization of a topic’s calls (Porcupine)")
 	if r.Dir != "" {
 		add(filepath.Join(quoted(r.Dir), logsDir, "*.log"), "log of a member or nsqd")
-		add(filepath.Join(quoted(r.Dir), "history.jsonl*"), "everything that was recorded")
+		add(filepath.Join(quoted(r.Dir), "history.jsonl*"), "the recorded history")
 	}
 	if b := r.Baseline; b != nil && b.Dir != "" {
-		add(filepath.Join(quoted(b.Dir), "report.html"), "the report of stock NSQ alone")
+		add(filepath.Join(quoted(b.Dir), "report.html"), "the separate report for upstream NSQ")
 	}
 	return all
 }

@@ -123,10 +123,10 @@ func TestPage(t *testing.T) {
 	page := written(t, r)["report.html"]
 	harmless(t, page)
 	for _, want := range []string{
-		"Safety violated", ruling(r), facts(r, r.document()), "The run itself ended badly", "Stock NSQ, same drills and seed",
-		"porcupine-topic-orders.html", "The calls around it, and what was logged: topic orders, producer 10.0.0.2:4150", "E_NO_LEADER", "candidate in term",
-		"What could not be decided", "Timeline of stock NSQ", "effect not seen", "leader-kill", "reads/honest-age",
-		"needs CAP_NET_ADMIN", "nsqdrill run --profile=standard --seed=7", "Since the last run", "1.2 ms", "n2 led term 2 for",
+		"Safety violated", ruling(r), facts(r, r.document()), "The run did not finish normally", "Upstream NSQ, same drills and seed",
+		"porcupine-topic-orders.html", "Related calls and log lines: topic orders, producer 10.0.0.2:4150", "E_NO_LEADER", "candidate in term",
+		"Inconclusive invariants", "Timeline of upstream NSQ", "no effect observed", "leader-kill", "reads/honest-age",
+		"needs CAP_NET_ADMIN", "nsqdrill run --profile=standard --seed=7", "Changes since the last run", "1.2 ms", "n2 was leader in term 2 for",
 	} {
 		if !strings.Contains(page, html.EscapeString(want)) && !strings.Contains(page, want) {
 			t.Errorf("it does not say %q", want)
@@ -143,7 +143,7 @@ func TestPage(t *testing.T) {
 func TestEmptyRun(t *testing.T) {
 	r := &Report{Run: &history.Run{}}
 	files := written(t, r)
-	if !strings.Contains(files["report.html"], "no claim was tested") {
+	if !strings.Contains(files["report.html"], "no invariant was tested") {
 		t.Error("report.html does not say that nothing was tested")
 	}
 	r.Print(io.Discard)
@@ -299,8 +299,8 @@ func TestPrint(t *testing.T) {
 	(&Report{Run: run, Claims: claimsOf(run), Baseline: stock(), Broken: "it ended"}).Print(&b)
 	for _, want := range []string{
 		"violated      linear/topic", "holds         drill/leader-kill/writes", "  power-cut: needs CAP_SYS_ADMIN\n",
-		"The run itself ended badly: it ended\n", "Stock NSQ, under the same drills and seed: 7 drills broke the cluster",
-		"\nSafety is violated: ", "The same again: nsqdrill run --profile=standard --seed=7\n",
+		"The run did not finish normally: it ended\n", "Upstream NSQ, with the same drills and seed: 7 drills injected faults",
+		"\nSafety is violated: ", "To repeat this run: nsqdrill run --profile=standard --seed=7\n",
 	} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("it does not say %q:\n%s", want, b.String())

@@ -26,15 +26,15 @@ func legend(led bool) []key {
 		return func(d *drawing) { d.rect(class, 0, y, keyWidth, height, "") }
 	}
 	if led {
-		add("leads", box("reign", 0, stripHeight))
-		add("stands for election", box("candidate", stripHeight/2, stripHeight/2))
-		add("nobody leads", box("void", 0, stripHeight))
+		add("leader", box("reign", 0, stripHeight))
+		add("candidate", box("candidate", stripHeight/2, stripHeight/2))
+		add("no leader", box("void", 0, stripHeight))
 	}
 	for _, s := range []struct {
 		state state
 		name  string
 	}{
-		{fine, "ok"}, {waiting, "no answer yet"}, {aged, "answer older than 1 s"}, {lacking, "a live nsqd is not in the answer"},
+		{fine, "ok"}, {waiting, "waiting for a response"}, {aged, "stale response (older than 1 s)"}, {lacking, "response omits a live nsqd"},
 		{failing, "failed"}, {offline, "member down"},
 	} {
 		add(s.name, func(d *drawing) {
@@ -44,7 +44,7 @@ func legend(led bool) []key {
 	for _, c := range [][2]string{{"lookup", "lookups, p99"}, {"write", "writes, p99"}, {"pub", "published"}, {"fin", "received"}} {
 		add(c[1], func(d *drawing) { d.path("curve "+c[0], fmt.Sprintf("M0 %dh%d", stripHeight/2, keyWidth)) })
 	}
-	add("broken", box("band", 0, stripHeight))
-	add("until all is well", box("healing", 0, stripHeight))
+	add("fault active", box("band", 0, stripHeight))
+	add("recovering", box("healing", 0, stripHeight))
 	return all
 }

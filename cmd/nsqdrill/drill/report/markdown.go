@@ -20,15 +20,15 @@ func (r *Report) markdown() ([]byte, error) {
 	say := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	say("# %s\n\n%s\n", verdictMark(j.Verdict.ExitCode).Word, md(j.Verdict.Sentence))
 	if r.Broken != "" {
-		say("The run itself ended badly: %s\n", md(r.Broken))
+		say("The run did not finish normally: %s\n", md(r.Broken))
 	}
 	if r.Baseline != nil {
-		say("Stock NSQ, under the same drills and seed: %s\n", md(r.stockFacts()))
+		say("Upstream NSQ, with the same drills and seed: %s\n", md(r.stockFacts()))
 		say("**%s**\n", md(r.versusSentence()))
 	}
 	b.WriteString(stockTable(j))
 	b.WriteString(drillTable(j))
-	say("## Claims\n\n| | claim | observed | bound | evidence |\n|---|---|---|---|---|")
+	say("## Invariants\n\n| | invariant | observed | bound | evidence |\n|---|---|---|---|---|")
 	for _, c := range r.Claims {
 		if strings.HasPrefix(c.ID, "drill/") && c.Status != history.Violated && c.Status != history.Missed && c.Status != history.Inconclusive {
 			continue // in the table of drills
@@ -45,7 +45,7 @@ func (r *Report) markdown() ([]byte, error) {
 		}
 	}
 	if len(j.Run.Skipped) > 0 {
-		say("\n## Not made\n")
+		say("\n## Skipped drills\n")
 		for _, p := range pairs(j.Run.Skipped) {
 			say("- %s: %s", md(p.Name), md(p.Value))
 		}
@@ -55,7 +55,7 @@ func (r *Report) markdown() ([]byte, error) {
 		say("- %s: %s", md(p.Name), md(p.Value))
 	}
 	if j.Run.Command != "" {
-		say("\nThe same again:\n\n    %s", oneLine(j.Run.Command))
+		say("\nTo repeat this run:\n\n    %s", oneLine(j.Run.Command))
 	}
 	return []byte(b.String()), nil
 }
@@ -67,7 +67,7 @@ func drillTable(j *JSON) string {
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("## Drills\n\n| drill | times | no write for | bound | writes back after | new leaders | lookups failed | lookups lacked a live nsqd |")
+	b.WriteString("## Drills\n\n| drill | runs | write outage | bound | write recovery time | leader changes | failed lookups | lookups omitting a live nsqd |")
 	line := "|---|--:|--:|--:|--:|--:|--:|--:|"
 	b.WriteString("\n" + line + "\n")
 	text := func(c cell) string { return md(strings.TrimSpace(c.Value + " " + c.More)) }
@@ -84,12 +84,12 @@ func stockTable(j *JSON) string {
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("## Beside stock NSQ\n\n| drill | hit | answers that lacked a live nsqd: ours | stock | for up to: ours | stock | no write for: ours | stock |\n|---|---|--:|--:|--:|--:|--:|--:|\n")
+	b.WriteString("## Comparison with upstream NSQ\n\n| drill | target | responses omitting a live nsqd: nsqraft | upstream | longest omission: nsqraft | upstream | write outage: nsqraft | upstream |\n|---|---|--:|--:|--:|--:|--:|--:|\n")
 	for _, c := range comparisons(j) {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s | %s |\n", md(c.Drill), md(c.Targets),
 			c.Ours.Lacking, c.Stock.Lacking, c.Ours.LackingFor, c.Stock.LackingFor, c.Ours.Writes, c.Stock.Writes)
 	}
-	b.WriteString("\n| drill | measure | nsqraft | stock | |\n|---|---|--:|--:|---|\n")
+	b.WriteString("\n| drill | measure | nsqraft | upstream | |\n|---|---|--:|--:|---|\n")
 	for _, x := range j.Versus {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", md(x.Drill), md(x.Measure), md(x.Ours), md(x.Stock), ifBad(x.Worse, "**worse**"))
 	}

@@ -120,7 +120,7 @@ func (r *Report) page() *page {
 
 func verdictMark(exit int) mark {
 	return [...]mark{
-		exitHolds:        {"ok", "All claims hold"},
+		exitHolds:        {"ok", "All invariants hold"},
 		exitViolated:     {"bad", "Safety violated"},
 		exitMissed:       {"warn", "Availability bound missed"},
 		exitInconclusive: {"info", "Inconclusive"},
@@ -153,7 +153,7 @@ func closeups(s *scene) []closeup {
 	var all []closeup
 	for _, name := range names[:min(len(names), mostCloseups)] {
 		ep := worst[name]
-		what := fmt.Sprintf("%s %s at %s: no write for %s", oneLine(ep.Kind), oneLine(ep.Target), at(ep.Begin), short(ep.WriteGap))
+		what := fmt.Sprintf("%s %s at %s: write outage of %s", oneLine(ep.Kind), oneLine(ep.Target), at(ep.Begin), short(ep.WriteGap))
 		if ep.LookupsFailed > 0 {
 			what += fmt.Sprintf(", %s failed", plural(ep.LookupsFailed, "lookup", "lookups"))
 		}
@@ -179,16 +179,16 @@ func cost(ep Episode) float64 { return ep.WriteGap + 1000*float64(ep.LookupsFail
 func cards(j *JSON) []card {
 	made, failed := lookups(j)
 	cards := []card{
-		{Label: "Broken", Value: count(len(j.Episodes)), Note: fmt.Sprintf("times, by %s", plural(len(j.Drills), "drill", "drills"))},
-		{Label: "Lookups failed", Value: count(failed), Note: fmt.Sprintf("of %s on members that were up", count(made)), Class: ifBad(failed > 0, "warn")},
+		{Label: "Fault episodes", Value: count(len(j.Episodes)), Note: fmt.Sprintf("in %s", plural(len(j.Drills), "drill", "drills"))},
+		{Label: "Failed lookups", Value: count(failed), Note: fmt.Sprintf("of %s on members that were up", count(made)), Class: ifBad(failed > 0, "warn")},
 	}
-	lacking := card{Label: "Lookups incomplete", Value: count(j.Missing.Lookups), Note: "lacked an nsqd that was alive"}
+	lacking := card{Label: "Incomplete lookups", Value: count(j.Missing.Lookups), Note: "omitted a live nsqd"}
 	if j.Missing.Lookups > 0 {
 		lacking.Class, lacking.Note = "warn", lacking.Note+", for up to "+short(j.Missing.Longest)
 	}
 	cards = append(cards, lacking)
 	if b := j.Baseline; b != nil {
-		stock := card{Label: "Incomplete with stock", Value: count(b.Missing.Lookups), Note: "under the same drills"}
+		stock := card{Label: "Incomplete in upstream NSQ", Value: count(b.Missing.Lookups), Note: "with the same drills"}
 		if b.Missing.Lookups > 0 {
 			stock.Note += ", for up to " + short(b.Missing.Longest)
 		}
@@ -205,9 +205,9 @@ func cards(j *JSON) []card {
 			none = ep
 		}
 	}
-	cards = append(cards, card{Label: "Longest without a write", Value: short(longest.WriteGap.Max), Note: cmp.Or(oneLine(longest.Name), "while a majority was up")})
+	cards = append(cards, card{Label: "Longest write outage", Value: short(longest.WriteGap.Max), Note: cmp.Or(oneLine(longest.Name), "while a quorum was up")})
 	if len(j.Leaders) > 0 {
-		cards = append(cards, card{Label: "Longest without a leader", Value: short(none.NoLeader), Note: cmp.Or(oneLine(none.Drill), "while a majority was up")})
+		cards = append(cards, card{Label: "Longest without a leader", Value: short(none.NoLeader), Note: cmp.Or(oneLine(none.Drill), "while a quorum was up")})
 	}
 	for _, x := range []struct {
 		kind      history.Kind
@@ -261,19 +261,19 @@ func pairs(m map[string]string) []pair {
 func conditionPairs(j *JSON) []pair {
 	c := j.Run
 	all := []pair{
-		{"Cluster", fmt.Sprintf("%s, %s, %s", map[string]string{"stock": "stock NSQ", "ours": "nsqraft"}[c.Against], plural(len(c.Nodes), "nsqlookupd", "nsqlookupds"), plural(len(c.NSQDs), "nsqd", "nsqds"))},
+		{"Cluster", fmt.Sprintf("%s, %s, %s", map[string]string{"stock": "upstream NSQ", "ours": "nsqraft"}[c.Against], plural(len(c.Nodes), "nsqlookupd", "nsqlookupds"), plural(len(c.NSQDs), "nsqd", "nsqds"))},
 		{"Environment", oneLine(c.Env)},
-		{"Profile", cmp.Or(oneLine(c.Profile), "drills by name")},
+		{"Profile", cmp.Or(oneLine(c.Profile), "none (drills selected by name)")},
 		{"Seed", fmt.Sprint(c.Seed)},
-		{"Began", c.Started.UTC().Format(time.RFC3339)},
-		{"Length", fmt.Sprintf("%s, the last reads from %s on", short(c.Length), short(c.Quiet))},
+		{"Started", c.Started.UTC().Format(time.RFC3339)},
+		{"Duration", fmt.Sprintf("%s; the final reads started after %s", short(c.Length), short(c.Quiet))},
 		{"Time scale", fmt.Sprint(c.TimeScale)},
-		{"Session grace", short(c.Grace)},
+		{"Session grace period", short(c.Grace)},
 		{"Inactive timeout", short(c.Inactive)},
 		{"Tombstone lifetime", short(c.Tombstone)},
 	}
 	if c.Dropped > 0 {
-		all = append(all, pair{"Not recorded", count(int(c.Dropped)) + " ops"})
+		all = append(all, pair{"Not recorded", count(int(c.Dropped)) + " operations"})
 	}
 	for _, p := range pairs(c.Versions) {
 		all = append(all, pair{"Version of " + p.Name, p.Value})

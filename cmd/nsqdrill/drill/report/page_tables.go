@@ -96,9 +96,9 @@ type claimRow struct {
 
 // groupNames are those of the first part of a claim's ID.
 var groupNames = map[string]string{
-	"record": "The drill itself", "faults": "The drill itself",
-	"registry": "Registrations", "linear": "One order of all calls", "reads": "Default lookups", "overlay": "Uncommitted state",
-	"available": "Availability", "deadline": "Deadlines of a stock nsqd", "cluster": "The cluster", "messages": "Messages",
+	"record": "Validity of the run", "faults": "Validity of the run",
+	"registry": "Registrations", "linear": "Linearizability", "reads": "Default lookups", "overlay": "Uncommitted state",
+	"available": "Availability", "deadline": "Upstream nsqd timeouts", "cluster": "Cluster", "messages": "Messages",
 }
 
 // groups returns all claims but those of a drill's figures, which are in its row.
@@ -127,7 +127,7 @@ func groups(j *JSON) []group {
 			m := statusMark(s.Status)
 			row.Stock, row.StockNote = &m, measured(s.Observed)
 			if n := len(s.Violations); n > 0 && s.Observed == "" {
-				row.StockNote = plural(n, "violation is told", "violations are told")
+				row.StockNote = plural(n, "violation listed", "violations listed")
 			}
 		}
 		all[i].Rows = append(all[i].Rows, row)
@@ -156,11 +156,11 @@ func episodeRows(all []Episode) (rows []episodeRow, leftOut int) {
 	}
 	for _, ep := range all {
 		row := episodeRow{
-			Fault: ep.Fault, Drill: oneLine(ep.Drill), What: oneLine(ep.Kind + " " + ep.Target), Begin: at(ep.Begin), Lasted: "to the end",
+			Fault: ep.Fault, Drill: oneLine(ep.Drill), What: oneLine(ep.Kind + " " + ep.Target), Begin: at(ep.Begin), Lasted: "until the run ended",
 			Detected: known(ep.Detected), NoLeader: known(ep.NoLeader), NewLeader: known(ep.NewLeader), WriteGap: short(ep.WriteGap),
 			Writes:   fmt.Sprintf("%s of %s", count(ep.WritesFailed), count(ep.Writes)),
 			Lookups:  fmt.Sprintf("%s of %s", count(ep.LookupsFailed), count(ep.Lookups)),
-			Recovery: known(ep.Recovery), Healed: "not well again",
+			Recovery: known(ep.Recovery), Healed: "did not recover",
 			Stale: ep.StaleLookups, Lacking: ep.LookupsLacking, Sessions: ep.SessionsLost, Verified: ep.Verified, Note: oneLine(ep.Note),
 		}
 		if n := len(ep.Faults); n > 1 {

@@ -38,21 +38,21 @@ func (r *Report) Print(w io.Writer) {
 			fmt.Fprintf(w, "  and %d more\n", v.More)
 		}
 		if v.Again != "" {
-			fmt.Fprintf(w, "  try: %s\n", v.Again)
+			fmt.Fprintf(w, "  to reproduce: %s\n", v.Again)
 		}
 	}
 	if skipped := pairs(j.Run.Skipped); len(skipped) > 0 {
-		fmt.Fprintln(w, "\nNot made:")
+		fmt.Fprintln(w, "\nSkipped drills:")
 		for _, p := range skipped {
 			fmt.Fprintf(w, "  %s: %s\n", p.Name, p.Value)
 		}
 	}
 	if r.Broken != "" {
-		fmt.Fprintf(w, "\nThe run itself ended badly: %s\n", plain(r.Broken))
+		fmt.Fprintf(w, "\nThe run did not finish normally: %s\n", plain(r.Broken))
 	}
 	if r.Baseline != nil {
-		fmt.Fprintf(w, "\nStock NSQ, under the same drills and seed: %s\n", r.stockFacts())
-		fmt.Fprintln(table, "\nDRILL\tMEASURE\tNSQRAFT\tSTOCK\t")
+		fmt.Fprintf(w, "\nUpstream NSQ, with the same drills and seed: %s\n", r.stockFacts())
+		fmt.Fprintln(table, "\nDRILL\tMEASURE\tNSQRAFT\tUPSTREAM\t")
 		for _, x := range j.Versus {
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", x.Drill, x.Measure, x.Ours, x.Stock, ifBad(x.Worse, "WORSE"))
 		}
@@ -61,6 +61,6 @@ func (r *Report) Print(w io.Writer) {
 	}
 	fmt.Fprintf(w, "\n%s\n", j.Verdict.Sentence)
 	if j.Run.Command != "" {
-		fmt.Fprintf(w, "The same again: %s\n", oneLine(j.Run.Command))
+		fmt.Fprintf(w, "To repeat this run: %s\n", oneLine(j.Run.Command))
 	}
 }

@@ -34,23 +34,23 @@ func ruling(r *Report) string {
 	switch r.ExitCode() {
 	case exitViolated:
 		n := len(byStatus[history.Violated])
-		return fmt.Sprintf("Safety is violated: of %d claims that were tested %s, as “%s”.",
+		return fmt.Sprintf("Safety is violated: of %d tested invariants, %s, including “%s”.",
 			tested, plural(n, "does not hold", "do not hold"), byStatus[history.Violated][0])
 	case exitMissed:
-		return fmt.Sprintf("No safety claim is violated, but %s.", missed(byStatus[history.Missed]))
+		return fmt.Sprintf("No safety invariant is violated, but %s.", missed(byStatus[history.Missed]))
 	case exitInconclusive:
 		if m := byStatus[history.Missed]; len(m) > 0 {
-			return undecided(r, byStatus[history.Inconclusive]) + " What is certain is that " + missed(m) + "."
+			return undecided(r, byStatus[history.Inconclusive]) + " In addition, " + missed(m) + "."
 		}
 		return undecided(r, byStatus[history.Inconclusive])
 	}
 	if r.Run.Header.Against == "stock" {
-		return fmt.Sprintf("What stock NSQ promises holds: %s.", plural(tested, "claim", "claims"))
+		return fmt.Sprintf("The guarantees of upstream NSQ hold (%s tested).", plural(tested, "invariant", "invariants"))
 	}
 	if tested == 1 {
-		return "The claim that was tested holds."
+		return "The only tested invariant holds."
 	}
-	return fmt.Sprintf("All %d claims that were tested hold.", tested)
+	return fmt.Sprintf("All %d tested invariants hold.", tested)
 }
 
 // rank puts safety claims before the others.
@@ -63,20 +63,20 @@ func rank(c history.Claim) int {
 
 // missed says which bounds were; there must be one.
 func missed(bounds []string) string {
-	return fmt.Sprintf("%s missed, as “%s”", plural(len(bounds), "availability bound was", "availability bounds were"), bounds[0])
+	return fmt.Sprintf("%s missed, including “%s”", plural(len(bounds), "availability bound was", "availability bounds were"), bounds[0])
 }
 
 // undecided says why the verdict is: claims are those that are inconclusive.
 func undecided(r *Report, claims []string) string {
 	switch {
 	case r.Run.Header.Interrupted:
-		return "Interrupted: nothing unsafe was seen until then."
+		return "Interrupted: no safety violation was found before the interruption."
 	case r.Broken != "":
-		return "Inconclusive: the run itself ended badly, and nothing unsafe was seen until then."
+		return "Inconclusive: the run did not finish normally. No safety violation was found up to that point."
 	case len(claims) == 0:
-		return "Inconclusive: no claim was tested."
+		return "Inconclusive: no invariant was tested."
 	}
-	return fmt.Sprintf("Inconclusive: nothing unsafe was seen, but %s could not be decided, as “%s”.", plural(len(claims), "claim", "claims"), claims[0])
+	return fmt.Sprintf("Inconclusive: no safety violation was found, but %s could not be verified, including “%s”.", plural(len(claims), "invariant", "invariants"), claims[0])
 }
 
 // headline is what a claim is about, in few words.
@@ -92,7 +92,7 @@ func headline(c history.Claim) string {
 // facts are what was done, and what clients saw of it.
 func facts(r *Report, j *JSON) string {
 	if len(j.Episodes) == 0 {
-		return "Nothing was broken."
+		return "No fault was injected."
 	}
 	var seen []string
 	if s := gaps(j); s != "" {
@@ -101,18 +101,18 @@ func facts(r *Report, j *JSON) string {
 	if made, failed := lookups(j); made > 0 {
 		seen = append(seen, fmt.Sprintf("%s of %s lookups failed on members that were up", count(failed), count(made)))
 		if m := j.Missing; m.Lookups > 0 {
-			seen = append(seen, fmt.Sprintf("%s an nsqd that was alive, for up to %s", plural(m.Lookups, "answer lacked", "answers lacked"), short(m.Longest)))
+			seen = append(seen, fmt.Sprintf("%s a live nsqd, for up to %s", plural(m.Lookups, "response omitted", "responses omitted"), short(m.Longest)))
 			if m.Empty > 0 {
-				seen[len(seen)-1] += fmt.Sprintf(", and %s no nsqd at all", plural(m.Empty, "of them named", "of them named"))
+				seen[len(seen)-1] += fmt.Sprintf(", and %s no nsqd at all", plural(m.Empty, "of them listed", "of them listed"))
 			}
 		} else {
-			seen = append(seen, "none lacked an nsqd that was alive")
+			seen = append(seen, "none omitted a live nsqd")
 		}
 	}
 	seen = append(seen, lost(r, "registry/no-lost-registration", acknowledged(j, history.Register), "acknowledged registrations")...)
 	seen = append(seen, lost(r, "messages/delivered", acknowledged(j, history.Publish), "acknowledged messages")...)
 	seen = append(seen, twice(r)...)
-	what := fmt.Sprintf("%s broke the cluster %s in %s", plural(len(j.Drills), "drill", "drills"), plural(len(j.Episodes), "time", "times"), short(j.Run.Length))
+	what := fmt.Sprintf("%s injected faults %s in %s", plural(len(j.Drills), "drill", "drills"), plural(len(j.Episodes), "time", "times"), short(j.Run.Length))
 	if len(j.Drills) == 1 {
 		what = fmt.Sprintf("%s, %s", oneLine(j.Drills[0].Name), plural(j.Drills[0].Times, "time", "times"))
 	}
@@ -123,7 +123,7 @@ func facts(r *Report, j *JSON) string {
 func (r *Report) stockFacts() string {
 	s := facts(r.Baseline, r.document().Baseline)
 	if r.Baseline.Broken != "" {
-		s += " That run ended badly: " + oneLine(r.Baseline.Broken) + "."
+		s += " That run did not finish normally: " + oneLine(r.Baseline.Broken) + "."
 	}
 	return s
 }
@@ -137,12 +137,12 @@ func gaps(j *JSON) string {
 		switch {
 		case !leavesMajority(d.Name):
 			if d.Recovery.Count > 0 && d.Recovery.Max > latest {
-				latest, back = d.Recovery.Max, fmt.Sprintf("after the loss of all or most members writes were back within %s", short(d.Recovery.Max))
+				latest, back = d.Recovery.Max, fmt.Sprintf("after quorum loss, writes resumed within %s", short(d.Recovery.Max))
 			}
 		case d.WriteGap.Max > most && d.Writes > 0:
-			most, longest = d.WriteGap.Max, fmt.Sprintf("the longest time without a write was %s (%s)", short(d.WriteGap.Max), oneLine(d.Name))
+			most, longest = d.WriteGap.Max, fmt.Sprintf("the longest write outage was %s (%s)", short(d.WriteGap.Max), oneLine(d.Name))
 			if len(j.Drills) == 1 && d.Times > 1 {
-				longest = fmt.Sprintf("no write for %s in the median, %s at worst", short(d.WriteGap.P50), short(d.WriteGap.Max))
+				longest = fmt.Sprintf("the median write outage was %s and the longest %s", short(d.WriteGap.P50), short(d.WriteGap.Max))
 			}
 		}
 	}
@@ -189,11 +189,11 @@ func lost(r *Report, id string, n int, things string) []string {
 		switch {
 		case c.ID != id || n == 0:
 		case c.Status == history.Holds && c.Stated > 0:
-			return []string{fmt.Sprintf("none of %s %s was lost but for what a killed nsqd had in memory (%s)", count(n), things, plural(c.Stated, "delivery", "deliveries"))}
+			return []string{fmt.Sprintf("none of %s %s was lost, except from the memory of a killed nsqd (%s)", count(n), things, plural(c.Stated, "delivery", "deliveries"))}
 		case c.Status == history.Holds:
 			return []string{fmt.Sprintf("none of %s %s was lost", count(n), things)}
 		case c.Status == history.Violated:
-			return []string{fmt.Sprintf("of %s %s some were lost", count(n), things)}
+			return []string{fmt.Sprintf("some of %s %s were lost", count(n), things)}
 		}
 	}
 	return nil

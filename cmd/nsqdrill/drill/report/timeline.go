@@ -95,7 +95,7 @@ func (t *timeline) draw() template.HTML {
 	}
 	t.messages()
 	t.axis(bottom)
-	return t.svg(pictureWidth, bottom+18, fmt.Sprintf("From %s to %s: what was broken, who led, and how lookups and writes went at each member. The tables say the same in numbers.",
+	return t.svg(pictureWidth, bottom+18, fmt.Sprintf("Timeline from %s to %s: faults, leaders, and the outcomes of lookups and writes on each member. The tables contain the same data.",
 		at(sec(t.from)), at(sec(t.to))))
 }
 
@@ -215,7 +215,7 @@ func (t *timeline) leaderless() {
 			continue
 		}
 		t.rect("void", t.x(w.from), t.y, max(t.x(w.to)-t.x(w.from), leastWidth), laneHeight,
-			fmt.Sprintf("no leader for %s from %s on", short(sec(w.to-w.from)), at(sec(w.from))))
+			fmt.Sprintf("no leader for %s, starting at %s", short(sec(w.to-w.from)), at(sec(w.from))))
 	}
 	t.y += laneHeight + blockGap
 }
@@ -225,7 +225,7 @@ func (t *timeline) node(name string) {
 	c := t.columns.nodes[name]
 	t.text("node", "start", 0, t.y+laneHeight-2, cut(oneLine(name), 10))
 	if t.led {
-		t.name("row", "leads", laneHeight)
+		t.name("row", "leader", laneHeight)
 		t.rect("bed", plotLeft, t.y, plotWidth, laneHeight, "")
 		for _, s := range t.stretches[name] {
 			t.stretch(oneLine(name), s)
@@ -244,7 +244,7 @@ func (t *timeline) stretch(name string, s stretch) {
 		return
 	}
 	x, width := t.x(s.from), max(t.x(s.to)-t.x(s.from), leastWidth)
-	from := fmt.Sprintf(" for %s from %s on", short(sec(s.to-s.from)), at(sec(s.from)))
+	from := fmt.Sprintf(" for %s, starting at %s", short(sec(s.to-s.from)), at(sec(s.from)))
 	title := func(format string, args ...any) string {
 		if t.terse {
 			return ""
@@ -253,13 +253,13 @@ func (t *timeline) stretch(name string, s stretch) {
 	}
 	switch s.state {
 	case "leader":
-		t.rect("reign", x, t.y, width, laneHeight, title("%s led term %d", name, s.term))
+		t.rect("reign", x, t.y, width, laneHeight, title("%s was leader in term %d", name, s.term))
 		if term := fmt.Sprintf("term %d", s.term); width > letter*float64(len(term))+6 {
 			t.text("term", "start", x+4, t.y+laneHeight-3, term)
 		}
 	case "":
 		// Hollow, as a strip is of a node that is down.
-		t.rect("down", x, t.y, width, laneHeight/6, title("%s did not answer", name))
+		t.rect("down", x, t.y, width, laneHeight/6, title("%s did not respond", name))
 		t.rect("down", x, t.y+laneHeight*5/6, width, laneHeight/6, "")
 	default:
 		t.rect("candidate", x, t.y+laneHeight/2, width, laneHeight/2, title("%s was %s", name, s.state))
@@ -281,7 +281,7 @@ func (t *timeline) strip(name string, all []state) {
 
 // latency draws how long lookups and writes took.
 func (t *timeline) latency(c *nodeColumns) {
-	t.text("row", "end", plotLeft-44, t.y+curveHeight/2+4, "took")
+	t.text("row", "end", plotLeft-44, t.y+curveHeight/2+4, "latency")
 	grid := ""
 	for _, mark := range []struct {
 		seconds float64

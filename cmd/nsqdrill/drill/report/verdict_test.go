@@ -85,21 +85,21 @@ func TestSentence(t *testing.T) {
 		want   string
 	}{
 		{"one drill, many times", Report{Run: leaderKill(3), Claims: []history.Claim{kept}},
-			"The claim that was tested holds. leader-kill, 3 times: no write for 0.70 s in the median, 0.80 s at worst; 0 of 3 lookups failed on members that were up; none lacked an nsqd that was alive; none of 3 acknowledged registrations was lost."},
+			"The only tested invariant holds. leader-kill, 3 times: the median write outage was 0.70 s and the longest 0.80 s; 0 of 3 lookups failed on members that were up; none omitted a live nsqd; none of 3 acknowledged registrations was lost."},
 		{"once", Report{Run: leaderKill(1), Claims: []history.Claim{lost}},
-			"Safety is violated: of 1 claims that were tested 1 does not hold, as “No acknowledged registration is lost”. leader-kill, 1 time: the longest time without a write was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none lacked an nsqd that was alive; of 1 acknowledged registrations some were lost."},
+			"Safety is violated: of 1 tested invariants, 1 does not hold, including “No acknowledged registration is lost”. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; some of 1 acknowledged registrations were lost."},
 		{"lost as stated", Report{Run: published, Claims: []history.Claim{stated}},
-			"The claim that was tested holds. leader-kill, 1 time: the longest time without a write was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none lacked an nsqd that was alive; none of 1 acknowledged messages was lost but for what a killed nsqd had in memory (1 delivery)."},
+			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; none of 1 acknowledged messages was lost, except from the memory of a killed nsqd (1 delivery)."},
 		{"with copies", Report{Run: copied, Claims: []history.Claim{again}},
-			"The claim that was tested holds. leader-kill, 1 time: the longest time without a write was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none lacked an nsqd that was alive; 2 duplicates, 0.5000 % of the deliveries."},
+			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; 2 duplicates, 0.5000 % of the deliveries."},
 		{"nothing broken", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Missed)}},
-			"No safety claim is violated, but 1 availability bound was missed, as “It is missed”. Nothing was broken."},
+			"No safety invariant is violated, but 1 availability bound was missed, including “It is missed”. No fault was injected."},
 		{"undecided", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Inconclusive), claim(history.Holds)}},
-			"Inconclusive: nothing unsafe was seen, but 1 claim could not be decided, as “It is inconclusive”. Nothing was broken."},
+			"Inconclusive: no safety violation was found, but 1 invariant could not be verified, including “It is inconclusive”. No fault was injected."},
 		{"undecided, and slow", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Inconclusive), {ID: "y", Title: "It is safe.", Safety: true, Status: history.Inconclusive}, claim(history.Missed)}},
-			"Inconclusive: nothing unsafe was seen, but 2 claims could not be decided, as “It is safe”. What is certain is that 1 availability bound was missed, as “It is missed”. Nothing was broken."},
+			"Inconclusive: no safety violation was found, but 2 invariants could not be verified, including “It is safe”. In addition, 1 availability bound was missed, including “It is missed”. No fault was injected."},
 		{"ended badly", Report{Run: &history.Run{}, Claims: []history.Claim{kept}, Broken: "no"},
-			"Inconclusive: the run itself ended badly, and nothing unsafe was seen until then. Nothing was broken."},
+			"Inconclusive: the run did not finish normally. No safety violation was found up to that point. No fault was injected."},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -99,9 +99,9 @@ func (r *Report) versusSentence() string {
 	incomplete := func(r *Report) bool { return r.Broken != "" || len(r.Run.Header.Failed) > 0 }
 	switch {
 	case len(worse) > 0:
-		return fmt.Sprintf("WORSE than stock NSQ in %d of %d availability and delivery results: %s.", len(worse), len(results), strings.Join(worse, "; "))
+		return fmt.Sprintf("WORSE than upstream NSQ in %d of %d availability and delivery results: %s.", len(worse), len(results), strings.Join(worse, "; "))
 	case len(results) == 0 || incomplete(r) || incomplete(r.Baseline):
-		return "The comparison with stock NSQ is incomplete: a drill or a run did not finish."
+		return "The comparison with upstream NSQ is incomplete: a drill or a run did not finish."
 	}
-	return fmt.Sprintf("None of %d availability and delivery results is worse than stock NSQ's. A wait within its bound counts as equal.", len(results))
+	return fmt.Sprintf("None of %d availability and delivery results is worse than upstream NSQ's. A waiting time within its bound counts as equal.", len(results))
 }

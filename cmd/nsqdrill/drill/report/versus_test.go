@@ -21,7 +21,7 @@ func TestVersusStock(t *testing.T) {
 	holds := func(probes ...history.Probe) *Report { return report(history.Holds, probes...) }
 	unfinished := holds()
 	unfinished.Run.Header.Failed = []string{"one-survivor: no nsqd"}
-	const equal, worse = "results is worse than stock", "WORSE than stock NSQ in 1 of"
+	const equal, worse = "results is worse than upstream", "WORSE than upstream NSQ in 1 of"
 	for _, tt := range []struct {
 		name        string
 		ours, stock *Report
