@@ -2,25 +2,25 @@ package history
 
 import "time"
 
-// A Bound is what a drill may cost those who use the surviving nodes. Of a duration
-// zero means that nothing is promised.
+// A Bound limits the effects of a drill on clients of the surviving members. A zero duration
+// means no limit.
 type Bound struct {
 	WriteGap      time.Duration
 	Recovery      time.Duration
-	LeaderChanges int           // -1: nothing is promised
-	Registered    time.Duration // of a storm, until all that come are
+	LeaderChanges int           // -1: no limit
+	Registered    time.Duration // for a reconnect storm: the time until all nsqds are registered
 }
 
-// BoundOf returns that of a drill; ok is false if nothing is promised of it.
+// BoundOf returns the bounds of a drill. ok is false if the drill has none.
 func BoundOf(drill string) (b Bound, ok bool) {
 	b, ok = bounds[drill]
 	return b, ok
 }
 
-// anyNumber is of leader changes of which nothing is promised.
+// anyNumber is the value of Bound.LeaderChanges that means no limit.
 const anyNumber = -1
 
-// bounds are for --raft-timing=lan and two processors or more.
+// bounds assume --raft-timing=lan and at least two processors.
 var bounds = map[string]Bound{
 	"leader-kill":          {WriteGap: time.Second, LeaderChanges: 1},
 	"leader-stop":          {WriteGap: 150 * time.Millisecond, LeaderChanges: 1},
@@ -47,7 +47,7 @@ var bounds = map[string]Bound{
 	"kill-all":             {Recovery: 2 * time.Second, LeaderChanges: anyNumber},
 	"cold-start":           {Recovery: 1500 * time.Millisecond, LeaderChanges: anyNumber},
 	"wiped-node":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
-	"wiped-majority":       {WriteGap: 6 * time.Second, LeaderChanges: anyNumber}, // until the third is back, after 3 s, and 2 s
+	"wiped-majority":       {WriteGap: 6 * time.Second, LeaderChanges: anyNumber}, // 3 s until the third member returns, plus 2 s
 	"replace-all":          {WriteGap: time.Second, LeaderChanges: 1},
 	"remove-node":          {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"old-copies":           {LeaderChanges: anyNumber},
@@ -67,7 +67,7 @@ var bounds = map[string]Bound{
 	"clock-back":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"deleted-topics":       {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"late-clock":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
-	"soup":                 {WriteGap: 8 * time.Second, LeaderChanges: anyNumber}, // both at once for 3 s, and 5 s
+	"soup":                 {WriteGap: 8 * time.Second, LeaderChanges: anyNumber}, // both faults overlap for 3 s, plus 5 s
 	"hung-lookupd":         {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"nsqd-crash":           {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"nsqd-stop":            {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},

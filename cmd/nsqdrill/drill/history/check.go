@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// Limits bound what checking may take. Zero values mean the defaults.
+// Limits bounds the time and memory of Check. Zero values mean the defaults.
 type Limits struct {
-	Time   time.Duration // of each porcupine check; default 60 s
-	Total  time.Duration // of all of them; default 10 min
-	Memory int64         // bytes that porcupine may take, about; default 1 GiB
-	Dir    string        // where porcupine's pictures go; "": none are made
+	Time   time.Duration // for each Porcupine search; default 60 s
+	Total  time.Duration // for all searches together; default 10 min
+	Memory int64         // approximate limit for Porcupine, in bytes; default 1 GiB
+	Dir    string        // directory for Porcupine's visualizations; "": none are written
 }
 
 func (l Limits) withDefaults() Limits {
@@ -23,7 +23,8 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// Check makes every claim about a run, in a fixed order. See the check_*.go files.
+// Check evaluates every invariant for run and returns the results in a fixed order. The
+// checkers are in the check_*.go files.
 func Check(run *Run, l Limits) []Claim {
 	e := newEvidence(run, l.withDefaults())
 	checkers := []func(*evidence) []*finding{
@@ -59,23 +60,25 @@ func Check(run *Run, l Limits) []Claim {
 	return claims
 }
 
-// most is how many violations of a claim are told in words.
+// most is the maximum number of violations that a Claim lists.
 const most = 20
 
-// A finding becomes a Claim.
+// A finding accumulates a checker's observations for one invariant. Its claim method turns them
+// into a Claim.
 type finding struct {
 	Claim
 	violations int
-	seen       int    // what could have shown a violation
-	doubt      string // why it is inconclusive in spite of what was seen; "": it is not
-	untested   string // why it could not be tested
+	seen       int    // number of observations that could have revealed a violation
+	doubt      string // reason for an inconclusive result despite the observations; "": none
+	untested   string // reason why the invariant could not be tested
 }
 
 func newFinding(id string, safety bool, title string) *finding {
 	return &finding{Claim: Claim{ID: id, Title: title, Safety: safety}}
 }
 
-// violate says what cannot be.
+// violate records a violation. The report package parses the text to find related calls: "at"
+// or "since" before a time, "fault N", "session N" and "consistent lookup".
 func (f *finding) violate(format string, args ...any) {
 	if f.violations++; f.violations <= most {
 		f.Violations = append(f.Violations, fmt.Sprintf(format, args...))
@@ -88,10 +91,11 @@ func (f *finding) doubtful(format string, args ...any) {
 	}
 }
 
-// saw says what was looked at.
+// saw sets the evidence, which describes the observations that were checked.
 func (f *finding) saw(format string, args ...any) { f.Evidence = fmt.Sprintf(format, args...) }
 
-// claim decides. A violation is one whatever else is in doubt.
+// claim determines the status and returns the Claim. A violation takes precedence over any
+// reason for an inconclusive result.
 func (f *finding) claim() Claim {
 	c := f.Claim
 	switch {
@@ -121,7 +125,8 @@ func (f *finding) claim() Claim {
 	return c
 }
 
-// checkRecord asks whether the record itself can be relied on.
+// checkRecord checks the validity of the run: the history is complete, every drill completed,
+// and every fault had an effect and healed.
 func checkRecord(e *evidence) []*finding {
 	whole := newFinding("record/complete", true, "The recorded history is complete.")
 	whole.seen = len(e.run.Ops)
@@ -214,7 +219,7 @@ func (op *Op) String() string {
 	return s
 }
 
-// seconds shows a time of a run, or how long something took.
+// seconds formats a time offset or a duration with millisecond precision.
 func seconds(d time.Duration) string {
 	if d == never {
 		return "never"
@@ -222,14 +227,14 @@ func seconds(d time.Duration) string {
 	return fmt.Sprintf("%.3fs", d.Seconds())
 }
 
-// A spread is what many measurements come to.
+// A spread collects durations and summarizes them as quantiles.
 type spread struct {
 	values []time.Duration
 }
 
 func (s *spread) add(d time.Duration) { s.values = append(s.values, d) }
 
-// quantile returns the smallest value that a share q of all do not exceed; 0 of none.
+// quantile returns the q-quantile of the values, or 0 if there are none.
 func (s *spread) quantile(q float64) time.Duration {
 	if len(s.values) == 0 {
 		return 0
@@ -238,8 +243,8 @@ func (s *spread) quantile(q float64) time.Duration {
 	return Quantile(s.values, q)
 }
 
-// Quantile returns the least of sorted, of which there is at least one, that a share q of
-// all do not exceed.
+// Quantile returns the smallest element of sorted that a fraction q of the elements do not
+// exceed. sorted must be in ascending order and not empty.
 func Quantile(sorted []time.Duration, q float64) time.Duration {
 	i := int(q*float64(len(sorted))+0.999999) - 1
 	return sorted[min(max(i, 0), len(sorted)-1)]

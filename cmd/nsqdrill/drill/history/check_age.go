@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// ageKnown is by when a node has to know how old its copy is while nothing is broken, and
-// how old that may be then.
+// ageKnown is the longest time for which a member may report an unknown data age while no fault
+// is active. It is also the highest data age that counts as fresh.
 const ageKnown = 3 * time.Second
 
-// looksAgain is within what time answers are of one row. If nobody looks for longer the
-// whole machine may have stood still.
+// looksAgain is the longest gap between two lookups of one streak. After a longer gap, the
+// whole machine may have been paused.
 const looksAgain = time.Second
 
-// checkAge checks that a node cannot have its answers held to no age, by never saying one.
+// checkAge checks that members report their data age. Otherwise a member could evade
+// reads/honest-age by always reporting an unknown age.
 func checkAge(e *evidence) []*finding {
 	known := newFinding("reads/age-known", false, "While no fault is active, no member reports an unknown data age, a data age above 3 s or a loss of leader contact for more than 3 s.")
 	known.Bound = seconds(ageKnown)
@@ -46,7 +47,7 @@ func checkAge(e *evidence) []*finding {
 	return []*finding{known}
 }
 
-// calm returns when nothing was broken, and no storm was on.
+// calm returns the intervals without an active fault or reconnect storm.
 func (e *evidence) calm() intervals {
 	var broken []interval
 	for i := range e.run.Faults {
@@ -66,13 +67,13 @@ func (e *evidence) calm() intervals {
 	return calm
 }
 
-// ageless looks for the rows of one node's answers that have no age, from the beginning of
-// a calm on. seen are those late enough in one to end a row that is too long; most is how
-// long the longest was.
+// ageless records a violation in f for each streak of node's responses without a fresh age that
+// lasts longer than ageKnown within one calm interval. seen counts the lookups that were late
+// enough in their interval to reveal such a streak. most is the length of the longest streak.
 func ageless(node string, lookups []*Op, calm intervals, f *finding) (seen int, most time.Duration) {
 	lookups = slices.SortedStableFunc(slices.Values(lookups), func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
-	var row interval // calls whose answers had no age; to is 0 if the last had one
-	told := false    // of this row
+	var row interval // the current streak; to is 0 if the last response had a fresh age
+	told := false    // the current streak has been reported
 	for _, l := range lookups {
 		now, ok := calm.first(l.Call, l.Call)
 		if !ok || l.Return > now.to {
@@ -100,7 +101,8 @@ func ageless(node string, lookups []*Op, calm intervals, f *finding) (seen int, 
 	return seen, most
 }
 
-// hasAge says whether the answer says how old it is, and that this is not much.
+// hasAge reports whether the response has a known leader, and a data age and last leader
+// contact of at most ageKnown.
 func (a *Answer) hasAge() bool {
 	young := func(ms int64) bool { return ms >= 0 && time.Duration(ms)*time.Millisecond <= ageKnown }
 	return a.KnownLeader && young(a.StaleMS) && young(a.ContactMS)

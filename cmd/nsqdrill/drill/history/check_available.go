@@ -10,8 +10,8 @@ func (e *evidence) reachable(node string, a, b time.Duration) bool {
 	return !e.down[node].overlap(a, b)
 }
 
-// checkAvailable checks that the nodes that nothing takes down answer default lookups,
-// whatever befalls the others, and show every nsqd that is alive.
+// checkAvailable checks that members that are up serve default lookups and list every live
+// nsqd, regardless of faults on other members.
 func checkAvailable(e *evidence) []*finding {
 	answered := newFinding("available/lookups", false, "Lookups on surviving, reachable members never fail.")
 	answered.Bound = "0 failures"
@@ -46,21 +46,21 @@ func checkAvailable(e *evidence) []*finding {
 	return []*finding{answered, serves, e.neverLoses()}
 }
 
-// outage is for how long a node's lookups may fail before that is no mere slowness. A busy
-// machine lets one time out, or some that are under way at once; those that are begun
-// later than that, with none answered in between, it does not explain.
+// outage is how long a member's lookups may fail before this counts as an outage rather than
+// slowness. A busy machine can make one lookup, or several concurrent ones, time out. It does
+// not explain failures of lookups that start this much later with no success in between.
 const outage = time.Second
 
-// failures finds the longest time in which a node's lookups failed.
+// failures tracks streaks of failed lookups on each member, and the longest streak.
 type failures struct {
-	since map[string]time.Duration // call of the first that failed since the last that did not
-	told  map[string]bool          // nodes whose failures have lasted for an outage, since then
+	since map[string]time.Duration // by member: start of the first failed lookup of the current streak
+	told  map[string]bool          // members whose current streak has been reported as an outage
 	gap   time.Duration
 	node  string
 }
 
-// on is when a lookup of the node failed. It returns since when all have, and whether
-// that is an outage, the first time that it is.
+// on records a failed lookup and returns the start of its member's streak. out is true once for
+// each streak, when the streak first exceeds outage.
 func (f *failures) on(op *Op) (since time.Duration, out bool) {
 	if f.since == nil {
 		f.since, f.told = make(map[string]time.Duration), make(map[string]bool)
@@ -78,7 +78,8 @@ func (f *failures) on(op *Op) (since time.Duration, out bool) {
 	return since, out
 }
 
-// over is when a lookup of the node was answered.
+// over records a successful lookup, which ends its member's streak unless the lookup started
+// before the streak.
 func (f *failures) over(op *Op) {
 	if since, ok := f.since[op.Node]; ok && op.Call >= since {
 		if gap := op.Return - since; gap > f.gap {
@@ -89,7 +90,7 @@ func (f *failures) over(op *Op) {
 	}
 }
 
-// during names the faults that lasted from a to b.
+// during returns a message suffix that names the faults active at any time from a to b.
 func during(run *Run, a, b time.Duration) string {
 	s := ""
 	for i := range run.Faults {
@@ -101,9 +102,9 @@ func during(run *Run, a, b time.Duration) string {
 	return s
 }
 
-// neverLoses checks that a node that has shown an nsqd shows it for as long as that
-// lives. Stock's nodes each know their own sessions only, and forget them when they stop:
-// of them it is counted, for comparison.
+// neverLoses checks that a member that has listed an nsqd keeps listing it while the nsqd is
+// live. An upstream nsqlookupd knows only its own sessions and forgets them when it stops, so
+// its omissions are only counted, for comparison.
 func (e *evidence) neverLoses() *finding {
 	kept := newFinding("available/never-loses-live-nsqd", true, "Once a surviving, reachable member has listed an nsqd, it keeps listing that nsqd until the session ends.")
 	for _, t := range e.topics {
@@ -135,10 +136,11 @@ func (e *evidence) neverLoses() *finding {
 	return kept
 }
 
-// keeps has every lookup of one node show p's producer once one has. If it was there
-// before p, first being false, an answer may show it that is of then.
+// keeps checks that once a lookup on node has listed p's producer, all later lookups during p
+// list it too. If p is not the producer's first presence, a stale response may list the
+// producer because of an earlier one, and such a response does not count.
 func (e *evidence) keeps(t *topic, producer string, p *presence, first bool, node string, lookups []*Op, kept *finding) {
-	shownBy := never // when the first that showed it was over
+	shownBy := never // return time of the first lookup that listed the producer
 	for _, l := range after(lookups, p.from) {
 		if l.Call >= p.until {
 			return

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// fewestWrites is how many writes on surviving nodes have to be tried during a fault
-// for its write gap to mean anything.
+// fewestWrites is the minimum number of write attempts on surviving members during a fault for
+// its write outage to be meaningful.
 const fewestWrites = 5
 
-// checkBounds checks what each episode cost against what its drill may cost.
+// checkBounds checks the measured effects of each episode against the bounds of its drill.
 func checkBounds(e *evidence) []*finding {
 	episodes := e.episodes()
 	figures := e.figures(episodes)
@@ -30,7 +30,8 @@ func checkBounds(e *evidence) []*finding {
 	return all
 }
 
-// drill makes the claims of one drill, of which times are the episodes by place.
+// drill checks the bounds of one drill. times contains the indexes of its episodes in episodes
+// and figures.
 func (e *evidence) drill(name string, times []int, episodes []*episode, figures []Figure) []*finding {
 	b, promised := BoundOf(name)
 	gap := newFinding("drill/"+name+"/writes", false, "Writes continue on surviving members.")
@@ -103,8 +104,9 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	return all
 }
 
-// registered makes the claim of a storm that all who come are let in: of them only so many
-// are on their way at a time, so that one is not late because of slow nodes, but all are.
+// registered checks that all nsqds of a reconnect storm register within the given time. Only a
+// limited number connect concurrently, so slow members show in the total time rather than in
+// the time of any single nsqd.
 func (e *evidence) registered(name string, within time.Duration, times []int, episodes []*episode) *finding {
 	in := newFinding("drill/"+name+"/registered", false, "All connecting nsqds are registered within the time bound.")
 	var took spread
@@ -127,12 +129,12 @@ func (e *evidence) registered(name string, within time.Duration, times []int, ep
 	return in
 }
 
-// sampled reports whether any node said during ep what it is.
+// sampled reports whether any member responded to a status sample during ep.
 func (e *evidence) sampled(ep *episode) bool {
 	return slices.ContainsFunc(e.run.Samples, func(s Sample) bool { return s.Answered && ep.begin <= s.At && s.At <= ep.over })
 }
 
-// numbered writes "1 time", "2 times".
+// numbered formats a count with its noun: "1 time", "2 times".
 func numbered(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
@@ -142,8 +144,9 @@ func numbered(n int, what string) string {
 
 func bound(d time.Duration) string { return "≤ " + seconds(d) }
 
-// promise says what is promised of a claim, or that nothing is: not tested then, but
-// with the figures.
+// promise sets the bound of f. If promised is false, or the run is against upstream NSQ, it
+// marks f as not tested instead and keeps the measurements. For upstream NSQ it also discards
+// the violations.
 func (e *evidence) promise(f *finding, promised bool, bound string) {
 	switch {
 	case !e.ours:

@@ -1,6 +1,6 @@
 package history
 
-// checkCluster checks what the nodes said of themselves.
+// checkCluster checks the members' status samples: leaders, terms, indexes and registry hashes.
 func checkCluster(e *evidence) []*finding {
 	one := newFinding("cluster/one-leader-a-term", true, "Each Raft term has at most one leader.")
 	hash := newFinding("cluster/equal-hash", true, "Members that are ready and have applied the same index hold the same registry.")
@@ -13,7 +13,7 @@ func checkCluster(e *evidence) []*finding {
 		}
 		return all
 	}
-	committed := uint64(0) // as far as anybody said in the whole run
+	committed := uint64(0) // the highest commit index that any member reported
 	for _, s := range e.run.Samples {
 		committed = max(committed, s.Committed)
 	}
@@ -33,7 +33,7 @@ func checkCluster(e *evidence) []*finding {
 			}
 			leader[inTerm] = s
 		}
-		if s.Hash != "" && s.Ready { // one that finds itself on another way ends before it is
+		if s.Hash != "" && s.Ready { // a member that detects its own divergence exits before it is ready
 			if other, ok := at[atIndex]; ok && other.Node != s.Node {
 				pairs++
 				if other.Hash != s.Hash {
@@ -44,8 +44,8 @@ func checkCluster(e *evidence) []*finding {
 			}
 			at[atIndex] = s
 		}
-		// After a restart a node replays what it knew to be committed before Raft
-		// tells it so: only a ready one can be held to its own word.
+		// After a restart, a member replays entries that it knew to be committed before Raft
+		// confirms them. So only a ready member is compared with its own commit index.
 		switch {
 		case s.Applied > committed:
 			applied.violate("uncommitted entry applied: %s had applied index %d at %s, but the highest commit index in the run is %d", s.Node, s.Applied, seconds(s.At), committed)
@@ -69,10 +69,10 @@ func checkCluster(e *evidence) []*finding {
 	return all
 }
 
-// beginsAnew are the kinds after which a node may have nothing of what it had.
+// beginsAnew contains the fault kinds after which a member may have lost all its state.
 var beginsAnew = map[string]bool{"wipe": true, "torn_log": true, "flip_bit": true, "replace": true, "remove": true, "restore": true, "recover": true, "rebuild": true}
 
-// wiped reports whether node lost its disk between two samples: it begins anew.
+// wiped reports whether node may have lost its state between samples a and b.
 func (e *evidence) wiped(node string, a, b Sample) bool {
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]

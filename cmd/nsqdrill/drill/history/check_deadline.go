@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// deadline is what a stock nsqd waits for an answer to a command, or for a connection,
-// before it gives the connection up. late is what the client's own scheduling may add.
+// deadline is how long an upstream nsqd waits for a connection or for the response to a command
+// before it gives up the connection. late is the allowance for scheduling delays in the client.
 const (
 	deadline = time.Second
 	late     = 50 * time.Millisecond
 
-	// closesAfter is for how long writes stop when nodes close connections: they let a
-	// command wait for 800 ms, some of which it has waited for others before, or does
-	// afterwards.
+	// closesAfter is the shortest write outage that can make a member close connections. A
+	// member lets a command wait for 800 ms, but part of that wait may be spent behind other
+	// commands, before or after the outage.
 	closesAfter = 600 * time.Millisecond
 )
 
-// checkDeadline checks that stock nsqds on surviving nodes stay connected.
+// checkDeadline checks that upstream nsqds stay connected to surviving members.
 func checkDeadline(e *evidence) []*finding {
 	inTime := newFinding("deadline/commands", false, "A surviving member responds to every nsqd command, or closes the connection, within 1 s.")
 	inTime.Bound = seconds(deadline)
@@ -33,7 +33,7 @@ func checkDeadline(e *evidence) []*finding {
 				continue
 			}
 			if op.accepted() {
-				sessions[op.Session] = true // others never came about
+				sessions[op.Session] = true // count only sessions that were established
 			}
 			inTime.seen++
 			d := e.waited(op)
@@ -57,8 +57,8 @@ func checkDeadline(e *evidence) []*finding {
 	return []*finding{inTime, stays}
 }
 
-// waited returns for how long the client of op waited for one thing: to be connected is
-// one, to be answered another, and a stock nsqd has a deadline for each.
+// waited returns the longer of op's waits for the connection and for the response, excluding
+// machine pauses. An upstream nsqd applies its deadline to each wait separately.
 func (e *evidence) waited(op *Op) time.Duration {
 	if op.Dialed == 0 {
 		return e.counted(op.Call, op.Return)
@@ -66,10 +66,10 @@ func (e *evidence) waited(op *Op) time.Duration {
 	return max(e.counted(op.Call, op.Dialed), e.counted(op.Dialed, op.Return))
 }
 
-// excuses reports whether s may be lost by the time b: its node was down or cut off, from
-// all or from who led, so that it can commit nothing; or there was no quorum. A client
-// that is as stock's looks once in 15 s: it may have been lost at any time since its last
-// answer.
+// excuses reports whether the loss of s by time b is tolerated. It is tolerated if the member
+// could not commit, because it was down, isolated, partitioned from the leader or without a
+// quorum, or if a fault delayed a command (see delays). Like an upstream nsqd, a client may
+// ping only every 15 s, so the loss may have happened at any time since the last response.
 func (e *evidence) excuses(s *session, b time.Duration) bool {
 	a := min(s.lastDone, max(0, b-2*deadline))
 	if e.out[s.node].overlap(a, b) || e.apart[s.node].overlap(a, b) || e.down[s.node].overlap(a, b) || e.noQuorum.overlap(a, b) {
@@ -78,22 +78,28 @@ func (e *evidence) excuses(s *session, b time.Duration) bool {
 	return s.waited >= closesAfter && e.delays(s.node, b-2*deadline, b)
 }
 
-// delays reports whether a command to node may have waited for so long, at some time from
-// a to b, that the node closed the connection, rather than be late. For how long writes may
-// stop is each drill's own claim. Where packets are lost one in three, as a
-// drill has it, TCP may bring an answer too late, and if they are the leader's, what
-// is forwarded to it, wherever it comes from. A node whose packets are 50 ms late takes six
-// trips until it can show what a command has changed, and may have to end the command
-// before first; one whose disk takes 200 ms for each write waits for two of those: either
-// may be too late for its own nsqds, and a leader with such a disk for all until it has
-// handed over. Packets in disorder and a clock that jumps are no excuse. And the machine
-// may have stood still.
+// delays reports whether, at some time from a to b, a fault could have delayed a command for so
+// long that node closed the connection rather than respond late. The length of write outages is
+// checked separately, by each drill's bound. These conditions count:
+//
+// A link loses one packet in three, as in the drill, so TCP may deliver a response too late. On
+// the leader's link, this affects the commands forwarded by every member.
+//
+// A member's packets are delayed by 50 ms. It needs six trips before a change is visible, and
+// may have to finish the previous command first.
+//
+// A member's disk takes 200 ms for each write, and a command waits for two writes. Like delayed
+// packets, this affects the member's own nsqds. On the leader it affects all nsqds until
+// leadership is transferred.
+//
+// The machine was paused, or writes had stopped (see stopped). Packet reordering and clock
+// jumps do not count.
 func (e *evidence) delays(node string, a, b time.Duration) bool {
 	return e.hampered[node].overlap(a, b) || e.loses.overlap(a, b) || e.slowed.overlap(a, b) || e.elections(a, b) > 0 || e.stopped(a, b)
 }
 
-// stopped reports whether writes had stopped, at some time from a to b, for so long that
-// nodes close connections, and while something was broken or just after.
+// stopped reports whether the time from a to b overlaps a write outage that lasted at least
+// closesAfter and occurred during a fault or its Aftermath.
 func (e *evidence) stopped(a, b time.Duration) bool {
 	broken := func(i interval) bool {
 		return slices.ContainsFunc(e.run.Faults, func(f Fault) bool {

@@ -5,13 +5,13 @@ import (
 	"strings"
 )
 
-// mayEndOver are the kinds over which a process may end by itself: it cannot keep what it
-// has promised, or finds that it has lost what it had.
+// mayEndOver contains the fault kinds during which a process may exit by itself, because it
+// cannot guarantee durability or detects that it has lost data.
 var mayEndOver = map[string]bool{
 	"disk_full": true, "disk_hang": true, "slow_fsync": true, "torn_log": true, "restore": true, "flip_bit": true, "power_cut": true,
 }
 
-// checkEnded checks that no process ends that nobody ended.
+// checkEnded checks that no process exits unexpectedly.
 func checkEnded(e *evidence) []*finding {
 	stays := newFinding("cluster/no-process-ends-by-itself", true, "No process exits unexpectedly, except during a fault of its disk.")
 	h := &e.run.Header
@@ -33,13 +33,13 @@ func checkEnded(e *evidence) []*finding {
 	return []*finding{stays}
 }
 
-// mayEnd reports whether x came about while its process had a broken disk.
+// mayEnd reports whether x occurred during a disk fault of the same process.
 func (e *evidence) mayEnd(x *Exit) bool {
 	return slices.ContainsFunc(e.run.Faults, func(f Fault) bool { return mayEndOver[f.Kind] && f.hits(x.Node) && f.lasts(x.At) })
 }
 
-// last returns what in the log's end says most: a panic from its first line on, or the
-// last line.
+// last returns the most informative part of LogEnd: a panic or fatal error from its first line
+// on, or else the last line.
 func (x *Exit) last() string {
 	text := strings.TrimSpace(x.LogEnd)
 	for _, begin := range []string{"panic:", "fatal error:"} {

@@ -14,28 +14,28 @@ import (
 )
 
 const (
-	// maxCalls is what one search of a whole topic takes. Its time grows with the
-	// length of a topic's history far beyond proportion.
+	// maxCalls is the maximum number of calls in the search of a whole topic. Search time grows
+	// much faster than linearly with the length of the history.
 	maxCalls = 20_000
 
-	// maxAtOnce is how many calls at one time a search takes of a topic that has only
-	// registrations; one of unknown outcome lasts until the end. Each doubles what there
-	// is to be searched, and of such a topic the searches of single producers leave open
-	// no more than whether a lookup showed all of them as of one moment.
+	// maxAtOnce is the maximum number of concurrent calls in the search of a topic that has
+	// only registrations. A call with unknown outcome counts as concurrent until the end, and
+	// each concurrent call doubles the search space. For such a topic, the per-producer
+	// searches check everything except that a lookup lists all producers as of the same moment.
 	maxAtOnce = 24
 
-	// maxPictures bounds how many of porcupine's pages are written, and
-	// maxPictureCalls the calls in one.
+	// maxPictures limits the number of Porcupine visualizations that are written, and
+	// maxPictureCalls limits the calls in each.
 	maxPictures     = 8
 	maxPictureCalls = 4_000
 )
 
-// A task is one search: of a topic, or of one producer in it.
+// A task is one linearizability search, for a topic or for one producer in it.
 type task struct {
 	what    string
-	file    string // of its picture, without ending
+	file    string // name of its visualization, without the extension
 	whole   bool
-	sets    bool // only producers that come once: what the search may miss checkRegistry finds
+	sets    bool // each producer registers once, so checkRegistry covers an unfinished search
 	model   porcupine.Model
 	calls   []porcupine.Operation
 	result  verdict
@@ -44,10 +44,9 @@ type task struct {
 	took    time.Duration
 }
 
-// checkLinear looks for one order of all writes and consistent lookups of a topic
-// that nobody who looked at the clock could tell from the real one: topic by topic
-// against the whole specification, and producer by producer as something that is
-// there or not.
+// checkLinear checks that the writes and consistent lookups of each topic are linearizable. It
+// checks each topic against the full model, and each producer against a model that tracks only
+// whether it is listed.
 func checkLinear(e *evidence) []*finding {
 	whole := newFinding("linear/topic", true, "Writes and consistent lookups of each topic are linearizable.")
 	each := newFinding("linear/producer", true, "Writes and consistent lookups are linearizable for each producer of each topic.")
@@ -66,7 +65,7 @@ func checkLinear(e *evidence) []*finding {
 	}
 	for _, h := range unsearched {
 		if h.onlyRegistrations() {
-			continue // checkRegistry knows when each producer had to be there
+			continue // checkRegistry covers this topic
 		}
 		for _, f := range both {
 			f.doubtful("a topic was not checked for linearizability, and no other invariant covers all its operations: %s", h.tooWide)
@@ -81,9 +80,9 @@ func checkLinear(e *evidence) []*finding {
 	return both
 }
 
-// linearTasks returns the searches to make, and why some topics are not searched as a
-// whole: wide are left to the searches of single producers, unsearched have too much in
-// them for those too.
+// linearTasks returns the searches to run, and the topics that are too large to be searched as
+// a whole. wide has a reason for each topic that is searched only per producer. unsearched are
+// the topics that are too large even for that.
 func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*linearHistory) {
 	for _, t := range e.topics {
 		if len(t.consistent) == 0 || len(t.ops) == 0 {
@@ -104,7 +103,7 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 			tasks = append(tasks, &task{what: "topic " + t.name, file: "topic-" + t.name, whole: true, sets: h.onlySets(), model: h.model.porcupine(), calls: h.calls})
 		}
 		if !single {
-			continue // those that come once are checkRegistry's
+			continue // checkRegistry covers producers that register once
 		}
 		for producer, name := range h.producers.all {
 			if h.comesAgain(producer) {
@@ -116,8 +115,8 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 	return tasks, wide, unsearched
 }
 
-// comesAgain says whether a producer registers more than once. One that does not is
-// checked as well by checkRegistry, at less cost.
+// comesAgain reports whether a producer registers more than once. checkRegistry checks the
+// other producers equally well, at lower cost.
 func (h *linearHistory) comesAgain(producer int) bool {
 	times := 0
 	for _, in := range h.steps {
@@ -128,7 +127,7 @@ func (h *linearHistory) comesAgain(producer int) bool {
 	return times > 1
 }
 
-// onlyRegistrations says whether nobody but producers and their sessions changes the topic.
+// onlyRegistrations reports whether only producers and their sessions change the topic.
 func (h *linearHistory) onlyRegistrations() bool {
 	return !slices.ContainsFunc(h.topic.ops, func(op *Op) bool {
 		switch op.Kind {
@@ -139,9 +138,8 @@ func (h *linearHistory) onlyRegistrations() bool {
 	})
 }
 
-// onlySets says whether the topic is no more than a set of producers, each of which
-// registers once. Of such a topic checkRegistry says as much, at less cost, and for any
-// number of them at a time.
+// onlySets reports whether the topic is just a set of producers that each register once.
+// checkRegistry checks such a topic equally well, at lower cost and with any concurrency.
 func (h *linearHistory) onlySets() bool {
 	if !h.onlyRegistrations() {
 		return false
@@ -154,7 +152,7 @@ func (h *linearHistory) onlySets() bool {
 	return true
 }
 
-// searchAll makes the searches, as many at once as there are processors.
+// searchAll runs the searches, with one worker for each processor.
 func (e *evidence) searchAll(tasks []*task) {
 	workers := max(1, min(runtime.GOMAXPROCS(0), len(tasks)))
 	memory := e.limits.Memory / int64(workers)
@@ -185,8 +183,8 @@ func (e *evidence) searchAll(tasks []*task) {
 	working.Wait()
 }
 
-// verdicts says what came of the searches, draws pictures, and returns which topics
-// are left to other checkers, and why.
+// verdicts records the results of the searches in whole and each, and writes visualizations. It
+// returns a reason for each topic that is left to other checkers.
 func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string) {
 	var slowest *task
 	var calls, unknown [2]int
@@ -233,7 +231,7 @@ func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string)
 	return left
 }
 
-// atOnce returns how many calls lasted at one time at most.
+// atOnce returns the maximum number of concurrent calls.
 func atOnce(calls []porcupine.Operation) int {
 	var begun, over []int64
 	for _, c := range calls {
@@ -260,7 +258,7 @@ func unknowns(calls []porcupine.Operation) (n int) {
 	return n
 }
 
-// shorten makes a search that failed one of as few calls as fail.
+// shorten reduces a non-linearizable task to the shortest prefix of its calls that still fails.
 func (e *evidence) shorten(t *task) {
 	limit := min(e.limits.Time, 10*time.Second)
 	few := shortest(t.model, t.calls, limit, e.limits.Memory)
@@ -269,7 +267,8 @@ func (e *evidence) shorten(t *task) {
 	}
 }
 
-// draw writes porcupine's page of a search.
+// draw writes Porcupine's HTML visualization of a search, unless no directory is set or the
+// search has too many calls.
 func (e *evidence) draw(t *task, f *finding) {
 	if e.limits.Dir == "" || len(t.calls) > maxPictureCalls {
 		return
@@ -291,7 +290,7 @@ func (e *evidence) draw(t *task, f *finding) {
 	}
 }
 
-// fileSafe keeps what is harmless in the name of a file.
+// fileSafe replaces the characters of name that are unsafe in a file name with '_'.
 func fileSafe(name string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '-' || r == '_' {

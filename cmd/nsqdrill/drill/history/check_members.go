@@ -2,12 +2,12 @@ package history
 
 import "time"
 
-// learns is in what time a node has to know that it was taken out of the cluster, which only
-// a leader that stays can tell it.
+// learns is the time within which a member must learn that it was removed from the cluster.
+// Only a stable leader can notify it.
 const learns = 5 * time.Second
 
-// checkMembers checks what operators rely on who replace nodes, remove them, and give them
-// small disks.
+// checkMembers checks the guarantees that operators rely on when they replace a member, remove
+// a member, or run a member on a small disk.
 func checkMembers(e *evidence) []*finding {
 	votes := newFinding("cluster/wait-means-all-vote", true, "When nsqctl cluster wait succeeds, every member is a voter, so the next member can be replaced.")
 	knows := newFinding("cluster/removed-knows", true, "A removed member stops serving lookups and nsqds within 5 s of its removal, or of the last leader change in that time.")
@@ -47,7 +47,8 @@ func checkMembers(e *evidence) []*finding {
 	return []*finding{votes, knows, room}
 }
 
-// isOut has the node that f has removed answer nobody.
+// isOut checks that the member removed by f accepts no calls once it has had time to learn of
+// its removal. A leader change restarts that time.
 func (e *evidence) isOut(f *Fault, knows *finding) {
 	by := e.afterStalls(f.Began, learns)
 	for _, c := range e.leaders {

@@ -7,22 +7,23 @@ import (
 	"time"
 )
 
-// A channel of a topic at one nsqd, which has lived as often as its disk was emptied.
+// A channelAt identifies a channel of a topic on one nsqd. life is the number of times that the
+// nsqd's disk had been wiped.
 type channelAt struct {
 	node, topic, channel string
 	life                 int
 }
 
-// messages is what was published and received.
+// messages indexes the published and received messages of a run.
 type messages struct {
 	published map[string]*Op // by message
 	order     []*Op
-	channels  map[channelAt]time.Duration // since when they are known to be there
-	received  map[[2]string]int           // channel and message: times
+	channels  map[channelAt]time.Duration // the time from which each channel is known to exist
+	received  map[[2]string]int           // number of deliveries, by channel and message
 }
 
-// checkMessages checks that every acknowledged message reaches every channel that was
-// there when it was published, and that nothing else does.
+// checkMessages checks that every acknowledged message reaches every channel that existed when
+// it was published, and that no other message is delivered.
 func checkMessages(e *evidence) []*finding {
 	delivered := newFinding("messages/delivered", true, "Every acknowledged message is delivered at least once to each channel. Without message replication, a killed nsqd may lose the messages in its memory, and no more.")
 	known := newFinding("messages/nothing-from-nowhere", true, "Every delivered message was published, and its body is unchanged.")
@@ -77,7 +78,7 @@ func (m *messages) read(e *evidence) (acknowledged int) {
 	return acknowledged
 }
 
-// life returns how often the disk of an nsqd had been emptied at t.
+// life returns how many times the disk of an nsqd had been wiped by time t.
 func (e *evidence) life(nsqd string, t time.Duration) (n int) {
 	for i := range e.run.Faults {
 		if f := &e.run.Faults[i]; f.Kind == "wipe" && f.hits(nsqd) && max(f.Begin, f.Began) <= t {
@@ -87,7 +88,7 @@ func (e *evidence) life(nsqd string, t time.Duration) (n int) {
 	return n
 }
 
-// knows notes that a channel was there, in that life of its nsqd, when op returned.
+// knows records that op's channel existed, in the given life of its nsqd, when op returned.
 func (m *messages) knows(op *Op, life int) {
 	c := channelAt{op.Node, op.Topic, op.Channel, life}
 	if since, ok := m.channels[c]; !ok || op.Return < since {
@@ -95,7 +96,8 @@ func (m *messages) knows(op *Op, life int) {
 	}
 }
 
-// fromNowhere looks at each delivery for what it cannot be.
+// fromNowhere checks that every delivery is intact and matches an earlier publish to the same
+// topic that was not refused.
 func (m *messages) fromNowhere(e *evidence, f *finding) {
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
@@ -120,29 +122,31 @@ func (m *messages) fromNowhere(e *evidence, f *finding) {
 	f.saw("%d deliveries", f.seen)
 }
 
-// losesMemory are the kinds after which an nsqd has lost what it held in memory.
+// losesMemory contains the fault kinds that make an nsqd lose the messages in its memory.
 var losesMemory = map[string]bool{"kill": true, "power_cut": true, "wipe": true}
 
-// inTransit is for how long an acknowledged message may be in neither of the queues of
-// which an nsqd tells, on its way from the topic's to those of the channels.
+// inTransit is how long an acknowledged message may be missing from an nsqd's statistics while
+// it moves from the topic's queue to the channels' queues.
 const inTransit = 250 * time.Millisecond
 
-// untold is how long before its nsqd was killed a message may have been acknowledged and
-// be lost, if the nsqd did not tell what it held: by then it has reached a consumer, or it
-// waits, and how many do is what nobody knows.
+// untold applies if an nsqd did not report its in-memory backlog before it was killed. Messages
+// acknowledged within this time before the kill may be lost. Older messages have reached a
+// consumer or are queued, and the number of queued messages is unknown.
 const untold = time.Second
 
-// losses are what faults may have taken with the memory of an nsqd.
+// losses attributes missing deliveries to faults that lost the memory of an nsqd.
 type losses struct {
-	left   map[*Held]int // of what it said it held
+	left   map[*Held]int // the part of each reported backlog that is not yet attributed
 	stated map[string]int
-	open   map[string]int // by faults before which the nsqd did not tell
+	open   map[string]int // undecidable losses, by fault before which the nsqd reported no backlog
 }
 
-// excuses finds a fault that may have taken a message from c: it was under way when its
-// nsqd was killed, or before. What was acknowledged shortly before an nsqd told what it
-// held, or after, may be lost beyond that. If it did not tell, what was acknowledged
-// shortly before the kill may be lost, and of all else nobody knows.
+// excuses reports whether a fault can explain that the message published by op never reached c,
+// and counts the loss. The publish must have started before the nsqd was killed.
+//
+// Losses are limited to the backlog that the nsqd reported, plus messages acknowledged shortly
+// before that report or after it. Without a report, messages acknowledged shortly before the
+// kill may be lost, and any other loss is counted as undecidable.
 func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
 	open := ""
 	for i := range e.run.Faults {
@@ -162,7 +166,7 @@ func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
 			}
 			l.left[held]--
 		case held == nil && told:
-			continue // it did not even have the channel
+			continue // the nsqd did not have the channel
 		case held == nil && op.Return < f.Begin-untold:
 			open = name
 			continue
@@ -176,8 +180,8 @@ func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
 	return open != ""
 }
 
-// held returns what f's target said it held for c, nil if nothing; told is false if it
-// said nothing of any channel.
+// held returns the in-memory backlog that f's target reported for c, or nil. told is false if
+// the nsqd reported nothing for any channel.
 func (f *Fault) held(c channelAt) (held *Held, told bool) {
 	for i := range f.Held {
 		h := &f.Held[i]
@@ -191,10 +195,10 @@ func (f *Fault) held(c channelAt) (held *Held, told bool) {
 	return nil, told
 }
 
-// lost looks for acknowledged messages that a channel never got. The latest come first:
-// they have the fewest faults that may have taken them.
+// lost finds acknowledged messages that a channel never received. It processes the newest
+// messages first, because the fewest faults can explain their loss.
 func (m *messages) lost(e *evidence, f *finding) {
-	channels := make(map[channelAt][]channelAt) // of a topic at a node
+	channels := make(map[channelAt][]channelAt) // by topic, nsqd and life
 	for c := range m.channels {
 		key := channelAt{node: c.node, topic: c.topic, life: c.life}
 		channels[key] = append(channels[key], c)
@@ -221,7 +225,7 @@ func (m *messages) lost(e *evidence, f *finding) {
 			if m.received[[2]string{c.topic + "/" + c.channel, op.Message}] > 0 {
 				continue
 			}
-			if !e.run.Header.Copies && taken.excuses(e, op, c) { // else another nsqd had it too
+			if !e.run.Header.Copies && taken.excuses(e, op, c) { // with replication, no loss is tolerated
 				continue
 			}
 			missing = append(missing, fmt.Sprintf("message %s of topic %s, acknowledged by %s at %s, never reached channel %s", op.Message, op.Topic, op.Node, seconds(op.Return), c.channel))
@@ -257,17 +261,17 @@ func (m *messages) lost(e *evidence, f *finding) {
 }
 
 const (
-	// synced is by when an nsqd has written a FIN that it got.
+	// synced is the time within which an nsqd has persisted a FIN.
 	synced = 2 * time.Second
-	// inTime is how soon after it came a message has to be finished for the FIN not to
-	// come after its timeout.
+	// inTime is how soon after delivery a message must be finished for the FIN to be certain to
+	// arrive before the message timeout.
 	inTime = time.Second
 )
 
-// returned looks for messages that were finished, with time to spare, and come again
-// after a graceful restart of their nsqd.
+// returned finds messages that were finished well before a graceful restart of their nsqd and
+// were delivered again after it.
 func (m *messages) returned(e *evidence, f *finding) {
-	came := make(map[[2]string]*Op) // the last time, by channel and message
+	came := make(map[[2]string]*Op) // the latest delivery, by channel and message
 	finished := make(map[[2]string]*Op)
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
@@ -281,11 +285,11 @@ func (m *messages) returned(e *evidence, f *finding) {
 			if fin := finished[key]; fin != nil && e.restarted(op.Node, fin.Return+synced, op.Call) {
 				f.violate("redelivered: message %s was delivered to channel %s again at %s, after a graceful restart of %s; it was finished at %s", op.Message, op.Channel, seconds(op.Call), op.Node, seconds(fin.Return))
 			}
-			delete(finished, key) // what comes again meanwhile was not finished
+			delete(finished, key) // a redelivery shows that the FIN had no effect
 			came[key] = op
 		}
 	}
-	// What could have come back.
+	// Count the messages that could have been redelivered.
 	for key, fin := range finished {
 		node := m.published[key[1]].at()
 		if since := fin.Return + synced; e.restarted(node, since, e.spoilt(node, since)) {
@@ -299,7 +303,7 @@ func (m *messages) returned(e *evidence, f *finding) {
 	}
 }
 
-// at is where a message was published, "" if it was not.
+// at returns the node that op was sent to, or "" if op is nil.
 func (op *Op) at() string {
 	if op == nil {
 		return ""
@@ -307,8 +311,8 @@ func (op *Op) at() string {
 	return op.Node
 }
 
-// restarted reports whether node was stopped and started between a and b, and nothing
-// else was done to it.
+// restarted reports whether node was gracefully stopped and restarted between a and b, with no
+// other fault affecting it.
 func (e *evidence) restarted(node string, a, b time.Duration) bool {
 	stopped := false
 	for i := range e.run.Faults {
@@ -324,8 +328,8 @@ func (e *evidence) restarted(node string, a, b time.Duration) bool {
 	return stopped
 }
 
-// spoilt returns until when nothing else was done to node after a than to stop and start
-// it; never if nothing was.
+// spoilt returns the time just before the first fault on node after a that is not a graceful
+// restart, or never if there is none.
 func (e *evidence) spoilt(node string, a time.Duration) time.Duration {
 	for i := range e.run.Faults {
 		if f := &e.run.Faults[i]; f.hits(node) && f.Kind != "stop" && f.lasted().to >= a-synced {

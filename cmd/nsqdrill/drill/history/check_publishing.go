@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// reconnected is by when after a fault of an nsqd its publishers have found out that their
-// connections were of before.
+// reconnected is the time after a fault of an nsqd within which its publishers have detected
+// their broken connections.
 const reconnected = 3 * time.Second
 
-// checkPublishing checks that publishing needs nothing but the nsqd itself: whatever
-// befalls the nsqlookupds, who publishes does not notice. A storm may take the processors
-// of the machine from everybody.
+// checkPublishing checks that publishing depends only on the nsqd: faults of nsqlookupds must
+// not affect publishers. Reconnect storms are exempt, because they can starve the whole machine
+// of CPU.
 func checkPublishing(e *evidence) []*finding {
 	goes := newFinding("messages/publishing-goes-on", false, "Publishing to an nsqd never fails, except during a fault of that nsqd or of a possible replica, or during a reconnect storm.")
 	goes.Bound = "0 failures"

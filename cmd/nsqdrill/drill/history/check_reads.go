@@ -8,15 +8,15 @@ import (
 )
 
 const (
-	// tolerance is how much less than the truth a node may say. None is needed for
-	// the clocks: an age is held against one clock, and X-Nsq-Stale-Ms is rounded up.
+	// tolerance is how much a member may understate its data age. Clock skew needs no
+	// allowance: ages are compared on one clock, and X-Nsq-Stale-Ms is rounded up.
 	tolerance = time.Millisecond
 
-	// contact is how recently a node has to have heard the leader for its copy to
-	// be no older than replication. One that was just hit may hear it already and
-	// have much to catch up; and of a leader whose packets are lost heartbeats come
-	// through while an entry waits for TCP to send it again, which takes 200 ms at
-	// least each time. Then X-Nsq-Stale-Ms alone counts.
+	// A member that has heard from the leader within contact must be no staler than
+	// replication. There are two exceptions, in which only X-Nsq-Stale-Ms counts. A member that
+	// has just had a fault may be in contact while it is still catching up. And when the
+	// leader's packets are lost, heartbeats can arrive while an entry waits for TCP
+	// retransmission, which takes at least 200 ms each time.
 	contact     = 500 * time.Millisecond
 	replication = 250 * time.Millisecond
 )
@@ -62,8 +62,9 @@ func checkReads(e *evidence) []*finding {
 	return all
 }
 
-// age has every default lookup in p's time show its producer, if it is as young as
-// its node says.
+// age checks that every default lookup during p lists the producer if the response claims to be
+// newer than the registration (honest), or if the member is in contact with the leader and has
+// had time to replicate it (fresh).
 func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *finding, oldest *spread) {
 	for _, l := range after(t.local, p.from) {
 		if l.Call >= p.until {
@@ -92,7 +93,8 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 	}
 }
 
-// outlived looks for what l should not show, as old as it may be.
+// outlived checks that every producer in l could have been present at some time within the data
+// age that l reports.
 func outlived(t *topic, l *Op, present map[string]presences, honest *finding) {
 	oldest := time.Duration(0)
 	if l.Answer.StaleMS >= 0 {
@@ -106,8 +108,8 @@ func outlived(t *topic, l *Op, present map[string]presences, honest *finding) {
 	}
 }
 
-// sameIndex has answers of the same index be the same. Tombstones end without a
-// change of the index: topics that had any are left out. So are answers with uncommitted
+// sameIndex checks that responses with the same index are equal. It skips topics with
+// tombstones, which expire without changing the index. It also skips responses with uncommitted
 // state, which their index does not describe.
 func (e *evidence) sameIndex(t *topic, equal *finding) {
 	if t.tombstoned {
@@ -138,12 +140,12 @@ func (a *Answer) same(b *Answer) bool {
 	return a.Known == b.Known && slices.Equal(a.Channels, b.Channels) && slices.Equal(a.Producers, b.Producers)
 }
 
-// monotonic checks that no answer is as of an earlier index than one of the same
-// node that was over before it was asked for.
+// monotonic checks that no response has a lower index than a response from the same member that
+// returned before the lookup started.
 func (e *evidence) monotonic(f *finding) {
 	byNode := make(map[string][]*Op)
 	for i := range e.run.Ops {
-		if op := &e.run.Ops[i]; op.Kind == Lookup && op.Answer != nil { // index 0 is as of nothing at all
+		if op := &e.run.Ops[i]; op.Kind == Lookup && op.Answer != nil { // index 0 is the empty registry
 			byNode[op.Node] = append(byNode[op.Node], op)
 		}
 	}

@@ -7,21 +7,21 @@ import (
 )
 
 const (
-	// getsIn is for how long those that come to a node may be turned away in a row.
+	// getsIn is the longest time for which a member may reject nsqds continuously.
 	getsIn = 5 * time.Second
-	// fewestTries is how often one nsqd has tried that says by itself that it does not
-	// get in: two tries may both have met an election.
+	// fewestTries is the minimum number of consecutive failures for a violation. Two attempts
+	// may both have coincided with an election.
 	fewestTries = 3
-	// triesAgain is within what time failures at a node are of one row.
+	// triesAgain is the longest gap between two failures of one streak on a member.
 	triesAgain = 2 * time.Second
 )
 
-// mild are the faults in spite of which a node has to let nsqds in: they slow it down at
-// most.
+// mild contains the fault kinds that at most slow a member down. It must still accept nsqds
+// during them.
 var mild = map[string]bool{"clock_jump": true, "delay": true, "reorder": true, "cramped": true}
 
-// checkRegistrations checks that an nsqd gets in: that it is not turned away for long, by
-// a node of which nothing takes the part in the cluster, under one leader.
+// checkRegistrations checks that a member does not reject nsqds for long while it can take part
+// in the cluster and the leader does not change.
 func checkRegistrations(e *evidence) []*finding {
 	in := newFinding("available/registrations", true, "While there is a quorum, a member that is up and not partitioned accepts connections and registrations from nsqds, except during a reconnect storm.")
 	in.Bound = seconds(getsIn) + " of consecutive failures"
@@ -29,7 +29,8 @@ func checkRegistrations(e *evidence) []*finding {
 	return []*finding{in}
 }
 
-// closedDoors returns, of each node, when it may turn nsqds away for however long.
+// closedDoors returns, for each member, the intervals in which it may reject nsqds without
+// limit.
 func (e *evidence) closedDoors() map[string]intervals {
 	all := make(map[string][]interval)
 	for i := range e.run.Faults {
@@ -37,7 +38,7 @@ func (e *evidence) closedDoors() map[string]intervals {
 		if mild[f.Kind] {
 			continue
 		}
-		if f.Kind == storm { // how long it takes for all to get in is what its drill finds out
+		if f.Kind == storm { // the storm's own drill checks how long registration takes
 			for _, node := range f.Targets() {
 				all[node] = append(all[node], interval{f.Begin, cmp.Or(f.End, never)})
 			}
@@ -49,7 +50,7 @@ func (e *evidence) closedDoors() map[string]intervals {
 	}
 	closed := make(map[string]intervals)
 	for _, node := range e.run.Header.Nodes {
-		if e.ours { // stock's nodes need nobody
+		if e.ours { // upstream nsqlookupds do not depend on each other
 			all[node] = slices.Concat(all[node], e.noQuorum, e.loses)
 		}
 		closed[node] = merge(all[node])
@@ -57,21 +58,23 @@ func (e *evidence) closedDoors() map[string]intervals {
 	return closed
 }
 
-// A refusal is a row of failures.
+// A refusal is a streak of failed connections or registrations.
 type refusal struct {
 	first, last *Op
 	tries       int
 }
 
-// goesOn reports whether a failure op is of the same row as those before it: under one
-// leader, and with nothing between that is an excuse. Of all who come to a node there is
-// always one that tries soon; if not, the whole machine may have stood still.
+// goesOn reports whether the failed op continues the streak: since its start, the leader has
+// not changed and no interval of closed has occurred. If all is set, the streak covers all
+// nsqds of a member, and a gap above triesAgain also ends it. Some nsqd always retries sooner,
+// unless the whole machine was paused.
 func (r *refusal) goesOn(e *evidence, op *Op, closed intervals, all bool) bool {
 	from := r.first.Call
 	return !closed.overlap(from, op.Return) && !e.changedLeader(from, op.Return) && (!all || op.Call-r.last.Return <= triesAgain)
 }
 
-// admits looks for rows of failures, of all who come to a node and of each nsqd.
+// admits checks the streaks of failures on each member, both across all nsqds and for each
+// nsqd.
 func (e *evidence) admits(f *finding, closed map[string]intervals) {
 	var tries []*Op
 	for i := range e.run.Ops {
@@ -80,7 +83,7 @@ func (e *evidence) admits(f *finding, closed map[string]intervals) {
 		}
 	}
 	slices.SortStableFunc(tries, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
-	rows := make(map[[2]string]*refusal) // by node and producer; "": all of them
+	rows := make(map[[2]string]*refusal) // by member and producer; "": all producers
 	failed, longest := 0, time.Duration(0)
 	for _, op := range tries {
 		if closed[op.Node].overlap(op.Call, op.Return) {
@@ -95,7 +98,7 @@ func (e *evidence) admits(f *finding, closed map[string]intervals) {
 			row := rows[key]
 			switch {
 			case op.Outcome == Done && op.Kind == Connect && who != "":
-				continue // it is connected, and has yet to register
+				continue // connected, but not yet registered
 			case op.Outcome == Done:
 				delete(rows, key)
 				continue
@@ -111,14 +114,14 @@ func (e *evidence) admits(f *finding, closed map[string]intervals) {
 				continue
 			}
 			f.violate("registrations rejected: %s rejected %s in %d consecutive attempts from %s to %s; the last was %s: %s%s", op.Node, cmp.Or(who, "every nsqd"), row.tries, seconds(row.first.Call), seconds(op.Return), op, op.Error, during(e.run, row.first.Call, op.Return))
-			delete(rows, key) // a row that goes on is told again
+			delete(rows, key) // a streak that continues is reported again
 		}
 	}
 	f.saw("%d connections and registrations, of which %d failed", f.seen, failed)
 	f.Observed = "at most " + seconds(longest) + " of consecutive failures"
 }
 
-// changedLeader reports whether another node, or another term, led at b than at a.
+// changedLeader reports whether a new leader or term was observed after a and no later than b.
 func (e *evidence) changedLeader(a, b time.Duration) bool {
 	return slices.ContainsFunc(e.leaders, func(c leaderChange) bool { return a < c.at && c.at <= b })
 }

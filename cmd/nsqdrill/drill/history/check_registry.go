@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// checkRegistry holds what consistent lookups have shown against when each producer
-// had to be there, and when it could be: Jepsen's set-full, for sets of which elements
-// may leave and come back.
+// checkRegistry compares consistent lookups with the times at which each producer had to be
+// listed and was allowed to be listed. This is Jepsen's set-full checker, extended to sets
+// whose elements can leave and return. It finds three anomalies:
 //
-//	lost     acknowledged, never left, and in the end not there
-//	stale    a consistent lookup lacks what was acknowledged, or seen, before it began
-//	phantom  there after its end was acknowledged or had to be seen, or though it was
-//	         refused, or though nobody ever registered it
+//	lost     acknowledged and never removed, but missing from the final reads
+//	stale    omitted by a consistent lookup that started after it was acknowledged or observed
+//	phantom  listed after its removal was acknowledged or due, or although its
+//	         registration was refused or never sent
 func checkRegistry(e *evidence) []*finding {
 	lost := newFinding("registry/no-lost-registration", true, "No acknowledged registration is lost.")
 	stale := newFinding("registry/no-stale-consistent-read", true, "A consistent lookup includes every registration that was acknowledged before the lookup started.")
@@ -70,7 +70,7 @@ func checkRegistry(e *evidence) []*finding {
 	return all
 }
 
-// after returns those of lookups, by Call, that began after t.
+// after returns the lookups that started after t. lookups must be sorted by Call.
 func after(lookups []*Op, t time.Duration) []*Op {
 	i, _ := slices.BinarySearchFunc(lookups, t, func(l *Op, t time.Duration) int {
 		if l.Call <= t {
@@ -81,7 +81,8 @@ func after(lookups []*Op, t time.Duration) []*Op {
 	return lookups[i:]
 }
 
-// lookFor has every consistent lookup in p's time show its producer.
+// lookFor checks that every consistent lookup during p lists the producer. It increments unread
+// if p ended before any lookup.
 func (e *evidence) lookFor(t *topic, producer string, p *presence, lost, stale *finding, unread *int) {
 	quiet := e.run.Header.Quiet
 	read, last := false, false
@@ -115,7 +116,7 @@ func (e *evidence) lookFor(t *topic, producer string, p *presence, lost, stale *
 	}
 }
 
-// phantoms looks for what l should not show.
+// phantoms checks that every producer listed by l could have been present during l.
 func (e *evidence) phantoms(t *topic, l *Op, present map[string]presences, phantom *finding) {
 	for _, producer := range l.Answer.Producers {
 		ps := present[producer]
@@ -126,7 +127,7 @@ func (e *evidence) phantoms(t *topic, l *Op, present map[string]presences, phant
 	}
 }
 
-// showsWrongly says in which way l should not show producer.
+// showsWrongly returns a message that explains why l must not list producer.
 func showsWrongly(t *topic, l *Op, producer string, ps presences) string {
 	where := l.Node + " listed " + producer + " for topic " + t.name + " at " + seconds(l.Call) + ", "
 	var gone *presence
@@ -146,8 +147,8 @@ func showsWrongly(t *topic, l *Op, producer string, ps presences) string {
 	return where + "although it never registered"
 }
 
-// hideTombstoned has consistent lookups not show what is tombstoned. A producer that
-// registers once more while it is may or may not be.
+// hideTombstoned checks that consistent lookups omit tombstoned producers. A producer that
+// registers again during its tombstone may be listed or omitted.
 func hideTombstoned(e *evidence, t *topic, present map[string]presences, hidden *finding) {
 	if !t.tombstoned || e.run.Header.Tombstone == 0 {
 		return
@@ -175,8 +176,8 @@ func hideTombstoned(e *evidence, t *topic, present map[string]presences, hidden 
 	}
 }
 
-// shownAgain has every consistent lookup in p's time show its producer, whose tombstone is
-// over.
+// shownAgain checks that every consistent lookup during p lists the producer, whose tombstone
+// has expired.
 func shownAgain(t *topic, producer string, p *presence, back *finding) {
 	for _, l := range after(t.consistent, p.from) {
 		if l.Call >= p.until {

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// checkRealTopics checks that what a real nsqd has deleted, or had when it ended in good
-// order, is named by no node: consumers that were sent there would make it anew. It is
-// about topics that were made on an nsqd and to which nothing was published.
+// checkRealTopics checks that no member lists a real nsqd for a topic after the nsqd has
+// deleted the topic or stopped gracefully. Consumers that were directed to the nsqd would
+// create the topic again. The check covers topics that were created on an nsqd and never
+// published to.
 func checkRealTopics(e *evidence) []*finding {
 	gone := newFinding("registry/deleted-is-gone", true, "Within 2 s after an nsqd deletes a topic or stops gracefully, no member lists that nsqd for the topic. The registration does not reappear, even if a member was down.")
 	lookups := make(map[string][]*Op)
@@ -42,8 +43,8 @@ func checkRealTopics(e *evidence) []*finding {
 	return []*finding{gone}
 }
 
-// namesNobody has no lookup of topic name an nsqd that is as of a time in span, but for the
-// first 2 s in which something could be committed.
+// namesNobody checks that lookups of topic list no nsqd if their data is from within span. It
+// exempts the first 2 s of span in which commits were possible.
 func (e *evidence) namesNobody(f *finding, topic, why string, lookups []*Op, span interval) {
 	from := e.afterStalls(span.from, promptly)
 	span.to = min(span.to, e.nextTurn(span.from))
@@ -53,7 +54,7 @@ func (e *evidence) namesNobody(f *finding, topic, why string, lookups []*Op, spa
 		}
 		age := time.Duration(l.Answer.StaleMS) * time.Millisecond
 		if !l.Consistent && (age < 0 || l.Call-age-tolerance < from) {
-			continue // it says that it may be of before
+			continue // the response reports that it may predate the change
 		}
 		f.seen++
 		if len(l.Answer.Producers) > 0 {

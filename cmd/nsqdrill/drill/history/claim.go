@@ -1,27 +1,27 @@
 package history
 
-// A Status is how a claim came out.
+// A Status is the result of checking an invariant.
 type Status string
 
 const (
 	Holds        Status = "holds"
 	Violated     Status = "violated"
-	Missed       Status = "missed"       // a bound: safe, but slower or less often than promised
+	Missed       Status = "missed"       // safe, but a performance or availability bound was exceeded
 	Inconclusive Status = "inconclusive" // too few observations, a fault without effect, a checker that ran out of time or memory
 	NotTested    Status = "not tested"
 )
 
-// A Claim is what a checker says.
+// A Claim is one invariant and the result of checking it.
 type Claim struct {
-	ID         string   `json:"id"`     // as "registry/no-lost-registration"
-	Title      string   `json:"title"`  // a sentence
-	Safety     bool     `json:"safety"` // no mere bound: if it does not hold it is Violated, not Missed
+	ID         string   `json:"id"`     // such as "registry/no-lost-registration"
+	Title      string   `json:"title"`  // the invariant in plain English
+	Safety     bool     `json:"safety"` // a failure is Violated rather than Missed
 	Bound      string   `json:"bound,omitempty"`
 	Observed   string   `json:"observed,omitempty"`
-	Stated     int      `json:"stated,omitempty"` // losses that the claim allows for and names in Observed
+	Stated     int      `json:"stated,omitempty"` // number of tolerated losses, which Observed describes
 	Status     Status   `json:"status"`
-	Evidence   string   `json:"evidence"`             // what was looked at, with counts
+	Evidence   string   `json:"evidence"`             // the observations that were checked, with counts
 	Violations []string `json:"violations,omitempty"` // a sentence each, at most 20
 	Took       float64  `json:"took_seconds"`
-	Picture    string   `json:"picture,omitempty"` // file name of porcupine's page
+	Picture    string   `json:"picture,omitempty"` // file name of Porcupine's visualization
 }

@@ -11,40 +11,40 @@ import (
 // never is a time after all others.
 const never = time.Duration(math.MaxInt64)
 
-// evidence is a run as the checkers need it. It is not modified once it is made, so
-// that several may read it at once.
+// evidence is a run indexed for the checkers. It is immutable after construction, so concurrent
+// reads are safe.
 type evidence struct {
 	run    *Run
 	limits Limits
-	ours   bool // not stock: there are consistent reads and an index
+	ours   bool // the run is against nsqraft, which has consistent reads and an index
 
-	topics   []*topic // of the registry, by name; not those that real nsqds publish to
+	topics   []*topic // sorted by name; excludes the topics of real nsqds
 	sessions map[int64]*session
-	nsqds    map[string][]*session      // of each producer
-	down     map[string]intervals       // of each node
-	hit      map[string]intervals       // of each node: every fault that has it as a target
-	deaths   map[string][]time.Duration // of each node: when its process ended, in order
-	out      map[string]intervals       // of each node: when it could take no part in the cluster
-	hampered map[string]intervals       // of each node: when packets from or to it were dropped or late, or its log was slow
-	hidden   map[string]intervals       // of each node: when it may not have seen a connection end
+	nsqds    map[string][]*session      // by producer
+	down     map[string]intervals       // by node: when it was stopped or unreachable for clients
+	hit      map[string]intervals       // by node: when it was the target of any fault
+	deaths   map[string][]time.Duration // by node: when its process ended, in order
+	out      map[string]intervals       // by node: when it could not take part in the cluster
+	hampered map[string]intervals       // by node: when its packets were dropped or delayed, or its disk was slow
+	hidden   map[string]intervals       // by node: when it may have missed the closing of a connection
 	leaders  []leaderChange
 	turns    []turn
-	loses    intervals            // when packets of a node that led were dropped
-	slowed   intervals            // when the disk of a node that led had just become slow
-	apart    map[string]intervals // of each node: when its link with who led was cut
+	loses    intervals            // when the leader's packets were dropped
+	slowed   intervals            // when the leader's disk had just become slow
+	apart    map[string]intervals // by node: when its link to the leader was cut
 	noQuorum intervals
-	frozen   intervals // when the machine stood still
-	// When the cluster stood still: see stalls; or there was no quorum.
+	frozen   intervals // machine pauses; see freezes
+	// standstill covers the write outages (see stalls) and the times without a quorum.
 	standstill intervals
 }
 
-// A topic is what was done to it and seen of it.
+// A topic holds the writes and lookups of one topic.
 type topic struct {
 	name       string
-	ops        []*Op // that change it, ends of sessions included; none refused
-	consistent []*Op // answered lookups
+	ops        []*Op // writes that were not refused, including session ends
+	consistent []*Op // successful consistent lookups
 	local      []*Op
-	present    map[string]presences // of each producer
+	present    map[string]presences // by producer
 	refused    map[string]bool      // producers of refused registrations
 	tombstoned bool
 }
@@ -55,20 +55,20 @@ type session struct {
 	node     string
 	producer string
 	topics   map[string]bool
-	first    time.Duration // call of the first
-	lastDone time.Duration // call of the last one that was answered
+	first    time.Duration // start of the first call
+	lastDone time.Duration // start of the last accepted call
 	end      *Op           // Disconnect, Vanish or Lost; nil: it stayed open
 	late     bool          // the last answer came after an upstream nsqd's deadline
-	waited   time.Duration // for how long a command had that was not answered; 0: there was none
+	waited   time.Duration // longest wait of an unanswered command; 0: there was none
 }
 
-// An interval is a time that something lasted, ends included.
+// An interval is a time span that includes both endpoints.
 type interval struct{ from, to time.Duration }
 
-// intervals are in order and apart.
+// intervals are sorted and disjoint.
 type intervals []interval
 
-// merge makes intervals of any.
+// merge returns the union of all as intervals. It sorts all in place.
 func merge(all []interval) intervals {
 	slices.SortFunc(all, func(a, b interval) int { return cmp.Compare(a.from, b.from) })
 	var merged intervals
@@ -90,7 +90,7 @@ func mergeEach(all map[string][]interval) map[string]intervals {
 	return merged
 }
 
-// first returns the first of s that has a moment in [from, to].
+// first returns the first interval of s that overlaps [from, to].
 func (s intervals) first(from, to time.Duration) (interval, bool) {
 	i, _ := slices.BinarySearchFunc(s, from, func(i interval, t time.Duration) int { return cmp.Compare(i.to, t) })
 	if i < len(s) && s[i].from <= to {
@@ -104,7 +104,7 @@ func (s intervals) overlap(from, to time.Duration) bool {
 	return ok
 }
 
-// lasted is when f was, until it was healed.
+// lasted returns the interval from the start of f until it healed.
 func (f *Fault) lasted() interval {
 	if f.Healed == 0 {
 		return interval{f.Begin, never}
@@ -121,7 +121,7 @@ func newEvidence(run *Run, l Limits) *evidence {
 	return e
 }
 
-// readRun sorts what is in run.
+// readRun indexes run, except for the presences of producers, which newEvidence adds.
 func readRun(run *Run) *evidence {
 	e := &evidence{
 		run: run, ours: run.Header.Against != "stock", frozen: freezes(run), turns: turnsOf(run),
@@ -136,27 +136,28 @@ func readRun(run *Run) *evidence {
 	return e
 }
 
-// cutsOff are the kinds that take a node's part in the cluster away without
-// stopping it: it hears nobody, is not heard, or can write nothing to its log.
+// cutsOff contains the fault kinds that exclude a running member from the cluster: it cannot
+// receive from its peers, send to them, or write its log.
 var cutsOff = map[string]bool{"isolate": true, "deaf": true, "mute": true, "split": true, "disk_hang": true, "disk_full": true}
 
-// hides are the kinds that keep from a node that a connection has ended.
+// hides contains the fault kinds that can keep a member from noticing a closed connection.
 var hides = map[string]bool{"unreach": true, "loss": true}
 
-// stopsPart says whether f keeps its targets, or those that ended over it, from taking
-// part in the cluster.
+// stopsPart reports whether f keeps its targets, or the targets that exited because of it, from
+// taking part in the cluster.
 func (f *Fault) stopsPart() bool {
 	return takesDown[f.Kind] && f.Kind != "unreach" || cutsOff[f.Kind] || f.Ended != ""
 }
 
-// storm is the kind of what is no fault: many clients that come at once. It is recorded
-// as one, and excuses nothing.
+// storm is the kind of a reconnect storm, in which many clients connect at once. It is recorded
+// as a fault, but does not count as a failure of any node.
 const storm = "storm"
 
-// poison is the kind of a consumer that always requeues one message. It excuses nothing either.
+// poison is the kind of a consumer that always requeues one message. Like storm, it does not
+// count as a failure of any node.
 const poison = "poison"
 
-// readFaults finds out who was hit when.
+// readFaults computes the intervals in which faults affected each node.
 func (e *evidence) readFaults() {
 	hidden := make(map[string][]interval)
 	down, hit, out, hampered := make(map[string][]interval), make(map[string][]interval), make(map[string][]interval), make(map[string][]interval)
@@ -181,7 +182,7 @@ func (e *evidence) readFaults() {
 				hampered[node] = append(hampered[node], f.lasted())
 			}
 		}
-		if f.Kind == "recover" { // who goes on alone begins anew for that
+		if f.Kind == "recover" { // the survivor restarts to force a new cluster
 			for _, node := range e.run.Header.Nodes {
 				if !f.hits(node) {
 					down[node] = append(down[node], interval{f.Begin, max(f.Begin, f.Began)})
@@ -198,8 +199,8 @@ func (e *evidence) readFaults() {
 	e.noQuorum = e.tooFew(out)
 }
 
-// cutOff returns the nodes that f takes from the cluster. Of a split it is the
-// smaller side.
+// cutOff returns the nodes that f excludes from the cluster. For a split, this is the smaller
+// side.
 func (e *evidence) cutOff(f *Fault) []string {
 	targets := f.Targets()
 	if !takesDown[f.Kind] && !cutsOff[f.Kind] {
@@ -218,7 +219,7 @@ func (e *evidence) cutOff(f *Fault) []string {
 	return rest
 }
 
-// tooFew returns when less than a majority of the nodes was left.
+// tooFew returns the intervals without a quorum, given when each member was out of the cluster.
 func (e *evidence) tooFew(out map[string][]interval) intervals {
 	type edge struct {
 		at   time.Duration
@@ -254,7 +255,7 @@ func (e *evidence) tooFew(out map[string][]interval) intervals {
 
 func byCall(a, b *Op) int { return cmp.Compare(a.Call, b.Call) }
 
-// readOps sorts the ops by topics and sessions.
+// readOps groups the operations by topic and by session.
 func (e *evidence) readOps() {
 	topics := make(map[string]*topic)
 	real := make(map[string]bool)
@@ -349,18 +350,18 @@ func (e *evidence) readSession(op *Op, of func(string) *topic) {
 	}
 }
 
-// shows says whether the answer lists producer.
+// shows reports whether the answer lists producer.
 func (a *Answer) shows(producer string) bool {
 	_, ok := slices.BinarySearch(a.Producers, producer)
 	return ok
 }
 
-// handsOver is in what time a leader whose disk becomes slow has handed over, and the
-// commands that waited for it are done.
+// handsOver is the time within which a leader with a slow disk transfers leadership and the
+// delayed commands complete.
 const handsOver = 2 * time.Second
 
-// leaderHampered returns when packets of a node that led were dropped, and when its disk had
-// just become slow.
+// leaderHampered returns the intervals in which the leader's packets were dropped, and those in
+// which its disk had just become slow.
 func (e *evidence) leaderHampered() (loses, slowed intervals) {
 	var dropped, slow []interval
 	for i := range e.run.Faults {
@@ -378,7 +379,7 @@ func (e *evidence) leaderHampered() (loses, slowed intervals) {
 	return merge(dropped), merge(slow)
 }
 
-// led reports whether node led at any time of span.
+// led reports whether node was the leader at any time in span.
 func (e *evidence) led(node string, span interval) bool {
 	for i, c := range e.leaders {
 		until := never
@@ -392,8 +393,8 @@ func (e *evidence) led(node string, span interval) bool {
 	return false
 }
 
-// cutFromLeader returns when each node could not hear who led over the link between them,
-// or not be heard.
+// cutFromLeader returns, for each member, the intervals in which its link to the leader was
+// cut.
 func (e *evidence) cutFromLeader() map[string]intervals {
 	apart := make(map[string][]interval)
 	for i := range e.run.Faults {
@@ -409,9 +410,9 @@ func (e *evidence) cutFromLeader() map[string]intervals {
 	return mergeEach(apart)
 }
 
-// A leaderChange is a term in which a node said that it leads.
+// A leaderChange is the first observation of a leader in a term.
 type leaderChange struct {
-	at   time.Duration // when that was first seen
+	at   time.Duration // time of the sample
 	node string
 	term uint64
 }

@@ -7,45 +7,46 @@ import (
 	"time"
 )
 
-// A Figure is what an episode cost those who use the surviving nodes: those that none of
-// its faults has hit, or all if all were. An episode is the faults of one drill that
-// overlap: a drill that isolates every node, or one that cuts a link again and again, is
-// several faults to the environment and one to its clients.
+// A Figure holds the measured effects of an episode on clients of the surviving members. These
+// are the members that none of its faults targeted, or all members if all were targeted.
+//
+// An episode is a group of overlapping faults of one drill. A drill that isolates every member,
+// or cuts a link repeatedly, injects several faults, but clients experience them as one.
 type Figure struct {
 	Fault         int           `json:"fault"`  // ID of the first
 	Faults        []int         `json:"faults"` // all IDs
 	Drill         string        `json:"drill"`
-	Writes        int           `json:"writes"`         // tried on surviving nodes
-	WriteGap      time.Duration `json:"write_gap"`      // longest time that somebody tried and no write was acknowledged, without what the machine stood still
-	NewLeader     time.Duration `json:"new_leader"`     // from the beginning until another node led; 0: none did
+	Writes        int           `json:"writes"`         // attempts on surviving members
+	WriteGap      time.Duration `json:"write_gap"`      // longest time with a write in progress and none acknowledged, excluding machine pauses
+	NewLeader     time.Duration `json:"new_leader"`     // from the start until another member became leader; 0: none did
 	LeaderChanges int           `json:"leader_changes"` // new terms with a leader
-	Freezes       int           `json:"freezes"`        // of those, how many came just after the machine had stood still
-	Recovery      time.Duration `json:"recovery"`       // from the end, or from when there could be a quorum, until the first acknowledged write; 0: writes had not stopped
-	Lookups       int           `json:"lookups"`        // default ones on surviving nodes
+	Freezes       int           `json:"freezes"`        // leader changes that closely followed a machine pause
+	Recovery      time.Duration `json:"recovery"`       // from the end, or the return of a quorum, to the first acknowledged write; 0: writes had not stopped
+	Lookups       int           `json:"lookups"`        // default lookups on surviving members
 	LookupsFailed int           `json:"lookups_failed"`
-	LookupGap     time.Duration `json:"lookup_gap"`    // longest time that a surviving node's default lookups failed
-	SessionsLost  int           `json:"sessions_lost"` // on surviving nodes while there was a quorum, as deadline/sessions counts them
+	LookupGap     time.Duration `json:"lookup_gap"`    // longest time for which a surviving member's default lookups failed
+	SessionsLost  int           `json:"sessions_lost"` // on surviving members, as counted by deadline/sessions
 }
 
-// Figures returns those of each episode, in the order of their beginnings.
+// Figures returns the measurements of each episode of run, sorted by start time.
 func Figures(run *Run) []Figure {
 	e := readRun(run)
 	return e.figures(e.episodes())
 }
 
-// An episode is faults of one drill that overlap.
+// An episode is a group of overlapping faults of one drill.
 type episode struct {
 	faults    []*Fault
 	begin     time.Duration
-	end       time.Duration // when there could be a quorum again, or the last fault was ended; 0: never
-	healed    time.Duration // never if it was not
-	over      time.Duration // of its aftermath, or when next is
-	next      time.Duration // when the next one began, whose cost is its own; never: there was none
+	end       time.Duration // when a quorum was possible again, or the last fault was undone; 0: never
+	healed    time.Duration // never if it did not heal
+	over      time.Duration // end of the Aftermath, or next if that is earlier
+	next      time.Duration // start of the next episode, which is measured separately; never: there is none
 	oldLeader string
-	verified  bool // of all faults
+	verified  bool // every fault had an observable effect
 }
 
-// episodes returns them by their beginnings.
+// episodes groups the faults into episodes, sorted by start time.
 func (e *evidence) episodes() []*episode {
 	var all []*episode
 	for i := range e.run.Faults {
@@ -81,8 +82,8 @@ func (e *evidence) episodes() []*episode {
 	return all
 }
 
-// over returns when there could be a quorum again, if there was none, or else when the
-// last fault was ended; 0: never.
+// over returns when a quorum was possible again if ep removed the quorum, and otherwise when
+// its last fault was undone. It returns 0 if a fault was never undone.
 func (e *evidence) over(ep *episode) time.Duration {
 	out := make(map[string][]interval)
 	last := time.Duration(0)
@@ -113,11 +114,11 @@ func (ep *episode) String() string {
 	return s
 }
 
-// Aftermath is for how long after an episode its cost is still counted: a session may
-// be found lost, or a leader seen, only then.
+// Aftermath is how long after an episode has healed its effects are still counted. A lost
+// session or a new leader may be observed only then.
 const Aftermath = time.Second
 
-// calls of a run, each list by Call.
+// calls holds the operations that figures measures. Each list is sorted by Call.
 type calls struct{ writes, lookups, lost []*Op }
 
 func (e *evidence) figures(episodes []*episode) []Figure {
@@ -145,7 +146,7 @@ func (e *evidence) figures(episodes []*episode) []Figure {
 	return figures
 }
 
-// within returns those of ops, by Call, that began from a to b.
+// within returns the operations that started from a to b. ops must be sorted by Call.
 func within(ops []*Op, a, b time.Duration) []*Op {
 	find := func(t time.Duration) int {
 		i, _ := slices.BinarySearchFunc(ops, t, func(op *Op, t time.Duration) int { return cmp.Compare(op.Call, t) })
@@ -200,7 +201,8 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 	return fig
 }
 
-// survivors are the nodes that no fault of ep hits, or all if all are hit.
+// survivors returns the members that no fault of ep targets, or all members if all are
+// targeted.
 func (e *evidence) survivors(ep *episode) map[string]bool {
 	left, all := make(map[string]bool), make(map[string]bool)
 	for _, node := range e.run.Header.Nodes {
@@ -215,11 +217,12 @@ func (e *evidence) survivors(ep *episode) map[string]bool {
 	return left
 }
 
-// LongestCall is more than any call of a client takes.
+// LongestCall is an upper bound on the duration of any client call.
 const LongestCall = 15 * time.Second
 
-// writeGap finds the longest time in which somebody tried to write on a surviving node
-// and nobody was told that it was done, and how long after the end that lasted.
+// writeGap sets the Writes, WriteGap and Recovery of fig. WriteGap is the longest time in which
+// a write was in progress on a surviving member and none was acknowledged. Recovery is how long
+// such an outage continued after ep ended.
 func (c *calls) writeGap(e *evidence, fig *Figure, ep *episode, survives map[string]bool) {
 	over := ep.over
 	later := over
@@ -249,7 +252,7 @@ func (c *calls) writeGap(e *evidence, fig *Figure, ep *episode, survives map[str
 		if since := tryingSince(tried, last, next); since < never && next >= ep.begin && max(last, since) <= over {
 			until := next
 			if until == never {
-				until = tried[len(tried)-1].Return // nobody has seen more
+				until = tried[len(tried)-1].Return // the history ends here
 			}
 			fig.WriteGap = max(fig.WriteGap, e.counted(max(since, ep.begin), min(until, ep.next)))
 			if ep.end > 0 && since < ep.end && until > ep.end && ep.end-since > time.Second {
@@ -260,8 +263,8 @@ func (c *calls) writeGap(e *evidence, fig *Figure, ep *episode, survives map[str
 	}
 }
 
-// tryingSince returns from when on, between two acknowledgements, a write was under
-// way; never if none was.
+// tryingSince returns the earliest time between the acknowledgements at from and to at which a
+// write was in progress, or never. tried must be sorted by Call.
 func tryingSince(tried []*Op, from, to time.Duration) time.Duration {
 	i, _ := slices.BinarySearchFunc(tried, from-LongestCall, func(op *Op, t time.Duration) int { return cmp.Compare(op.Call, t) })
 	since := never

@@ -12,13 +12,13 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// schema is the version of the file's form. Fields are only added within one.
+// schema is the version of the file format. Within a version, fields are only added.
 const schema = 1
 
-// maxLine bounds a line of a file that is read.
+// maxLine is the maximum line length, in bytes, that Read accepts.
 const maxLine = 16 << 20
 
-// A line is one of a file: the schema comes first, the header last.
+// A line is one JSON record of a history file. The schema comes first and the header last.
 type line struct {
 	Schema int     `json:"schema,omitempty"`
 	Op     *Op     `json:"op,omitempty"`
@@ -27,7 +27,7 @@ type line struct {
 	Header *Header `json:"header,omitempty"`
 }
 
-// A writer writes lines, compressed, for one goroutine.
+// A writer writes gzip-compressed lines. It is not safe for concurrent use.
 type writer struct {
 	file io.WriteCloser
 	zip  *gzip.Writer
@@ -47,11 +47,11 @@ func (w *writer) close() error {
 	return errors.Join(w.buf.Flush(), w.zip.Close(), w.file.Close())
 }
 
-// ReadDir reads the history in the folder of an earlier run.
+// ReadDir reads the history in the output directory of an earlier run.
 func ReadDir(dir string) (*Run, error) { return Read(filepath.Join(dir, fileName)) }
 
-// Read reads the file of an earlier run, for it to be checked again. One that ends
-// before its time, because the drill was killed, is an error.
+// Read reads the history file of an earlier run, so that it can be checked again. It returns an
+// error if the file is incomplete, for example because nsqdrill was killed.
 func Read(file string) (*Run, error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -82,7 +82,7 @@ func read(r io.Reader) (*Run, error) {
 		var l line
 		err := json.Unmarshal(lines.Bytes(), &l)
 		switch {
-		case n == 1 && l.Schema > schema: // whatever else is in that line
+		case n == 1 && l.Schema > schema: // even if the rest of the line failed to parse
 			return nil, fmt.Errorf("written by a later version of nsqdrill (schema %d, this one reads %d)", l.Schema, schema)
 		case err != nil:
 			return nil, fmt.Errorf("line %d: %w", n, err)
@@ -112,7 +112,7 @@ func read(r io.Reader) (*Run, error) {
 	return &run, nil
 }
 
-// share makes the op's words the same memory as equal ones before it.
+// share interns the strings of op in words, to save memory.
 func (op *Op) share(words map[string]string) {
 	one := func(s *string) {
 		same, ok := words[*s]

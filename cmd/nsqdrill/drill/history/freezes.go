@@ -7,26 +7,25 @@ import (
 )
 
 const (
-	// shortestFreeze is for how long nothing that anybody asked is answered when the
-	// machine stands still. Hundreds of calls a second are, as a rule.
+	// shortestFreeze is the shortest time without any completed call that counts as a machine
+	// pause. Normally, hundreds of calls complete each second.
 	shortestFreeze = 100 * time.Millisecond
-	// aliveWithin is the time before and after a freeze from which it is told how many
-	// calls nsqds, which have no part in a cluster of nsqlookupds, should have answered
-	// while it lasted. If those are less than fewestDue it may be by chance that there
-	// were none.
+	// aliveWithin is the window before and after a pause from which the rate of calls to nsqds
+	// is estimated. nsqds do not depend on the nsqlookupd cluster. If fewer than fewestDue of
+	// their calls were expected during the pause, the silence may be chance.
 	aliveWithin = time.Second
 	fewestDue   = 10
-	// electionBy is how long a freeze is that may cost a leader its lease, and
-	// electedWithin by when there is another then.
+	// electionBy is the shortest pause that can cost a leader its lease. electedWithin is the
+	// time within which a new leader is then elected.
 	electionBy    = 150 * time.Millisecond
 	electedWithin = 2 * time.Second
 )
 
-// freezes returns when the machine stood still, or nsqdrill did: no call of anybody came
-// to an end, those to real nsqds neither, to which many did just before and just after.
-// What takes longer because of that, and who loses the lead, is no matter of the cluster's.
+// freezes returns the intervals in which the machine or nsqdrill was paused. In such an
+// interval no call completed, not even to real nsqds, which completed many calls just before
+// and after. Delays and leader changes caused by a pause are not attributed to the cluster.
 func freezes(run *Run) intervals {
-	var all, nsqds []time.Duration // ends of calls
+	var all, nsqds []time.Duration // return times of calls
 	for i := range run.Ops {
 		op := &run.Ops[i]
 		all = append(all, op.Return)
@@ -55,7 +54,7 @@ func freezes(run *Run) intervals {
 	return found
 }
 
-// during returns those of s that have a moment in [from, to], cut to it.
+// during returns the intervals of s that overlap [from, to], clipped to that range.
 func (s intervals) during(from, to time.Duration) intervals {
 	var within intervals
 	for _, i := range s {
@@ -66,7 +65,7 @@ func (s intervals) during(from, to time.Duration) intervals {
 	return within
 }
 
-// sum returns how long all of s lasted.
+// sum returns the total length of s.
 func (s intervals) sum() (d time.Duration) {
 	for _, i := range s {
 		d += i.to - i.from
@@ -74,13 +73,13 @@ func (s intervals) sum() (d time.Duration) {
 	return d
 }
 
-// counted returns how long it was from a to b, without what the machine stood still.
+// counted returns the time from a to b, excluding machine pauses.
 func (e *evidence) counted(a, b time.Duration) time.Duration {
 	return b - a - e.frozen.during(a, b).sum()
 }
 
-// elections returns how many leaders may have lost the lead because the machine stood
-// still from a to b.
+// elections returns the number of machine pauses from a to b that were long enough to cause an
+// election.
 func (e *evidence) elections(a, b time.Duration) (n int) {
 	for _, i := range e.frozen {
 		if i.from <= b && a <= i.to && i.to-i.from >= electionBy {
@@ -90,7 +89,7 @@ func (e *evidence) elections(a, b time.Duration) (n int) {
 	return n
 }
 
-// froze says that the machine stood still, "" if it did not.
+// froze returns an evidence suffix that describes the machine pauses, or "" if there were none.
 func (e *evidence) froze() string {
 	if len(e.frozen) == 0 {
 		return ""

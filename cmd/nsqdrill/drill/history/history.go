@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A Kind is what a client did.
+// A Kind is the type of a client operation.
 type Kind string
 
 const (
@@ -13,41 +13,41 @@ const (
 	Ping          Kind = "ping"       //
 	Register      Kind = "register"   //
 	Unregister    Kind = "unregister" //
-	Disconnect    Kind = "disconnect" // the client closed the session; Unknown, unless the client saw that it took effect
-	Vanish        Kind = "vanish"     // the client fell silent without closing: the node has to find out; Unknown
-	Lost          Kind = "lost"       // the session ended without the client wanting it; Error says how
+	Disconnect    Kind = "disconnect" // the client closed the session; Unknown, unless the client observed the effect
+	Vanish        Kind = "vanish"     // the client stopped sending without closing, so the member must time it out; Unknown
+	Lost          Kind = "lost"       // the session ended unexpectedly; Error gives the cause
 	CreateTopic   Kind = "create_topic"
-	CreateChannel Kind = "create_channel" // of an nsqd too: what is published to it from then on must reach the channel
+	CreateChannel Kind = "create_channel" // also sent to nsqds: messages published afterwards must reach the channel
 	DeleteTopic   Kind = "delete_topic"
 	DeleteChannel Kind = "delete_channel"
 	Tombstone     Kind = "tombstone" // of Producer in Topic
 	Lookup        Kind = "lookup"
 	Publish       Kind = "publish"
-	Receive       Kind = "receive" // Error, if any, says how the body differs from what was published
+	Receive       Kind = "receive" // Error, if set, describes how the body differs from the published one
 	Finish        Kind = "finish"
 )
 
-// An Outcome is what the caller can know of a call.
+// An Outcome is the result of a call as far as the client can know it.
 type Outcome string
 
 const (
-	Done    Outcome = "ok"      // acknowledged; of a lookup: answered
-	Refused Outcome = "refused" // certainly not, now or later
-	Unknown Outcome = "unknown" // it may have happened, or may still
+	Done    Outcome = "ok"      // acknowledged; for a lookup: answered
+	Refused Outcome = "refused" // had no effect, and never will
+	Unknown Outcome = "unknown" // may have taken effect, or may take effect later
 )
 
-// An Op is one call of one client. Times are since the beginning of the run, by a
-// clock that does not jump.
+// An Op is one call of one client. Times are offsets from the start of the run, measured with a
+// monotonic clock.
 type Op struct {
 	Kind    Kind          `json:"k"`
 	Client  int           `json:"c"`           // a client makes one call at a time
-	Node    string        `json:"n"`           // which was asked, as "n1" or "nsqd1"
+	Node    string        `json:"n"`           // the daemon that was called, such as "n1" or "nsqd1"
 	Call    time.Duration `json:"t"`           //
-	Dialed  time.Duration `json:"d,omitempty"` // of Connect: when there was a connection; 0: there never was, or it is not known
-	Return  time.Duration `json:"r"`           // when the answer, or its failure, was there
+	Dialed  time.Duration `json:"d,omitempty"` // for Connect: when the connection was established; 0: never, or unknown
+	Return  time.Duration `json:"r"`           // when the response arrived or the call failed
 	Outcome Outcome       `json:"o"`           //
-	Error   string        `json:"e,omitempty"` // why it is not Done
-	Status  int           `json:"s,omitempty"` // of HTTP; a mutation that was answered with 404 is Done
+	Error   string        `json:"e,omitempty"` // the reason if Outcome is not Done
+	Status  int           `json:"s,omitempty"` // HTTP status; a mutation that received 404 counts as Done
 
 	// Pending reports that the member accepted an nsqd's command without committing it.
 	// The Outcome is Unknown: the command may commit at any later time, or never.
@@ -55,25 +55,25 @@ type Op struct {
 
 	Topic    string `json:"topic,omitempty"`
 	Channel  string `json:"ch,omitempty"`
-	Session  int64  `json:"ses,omitempty"` // number of the nsqd's connection, from 1, never used again
+	Session  int64  `json:"ses,omitempty"` // number of the nsqd's connection; starts at 1 and is never reused
 	Producer string `json:"p,omitempty"`   // broadcast address:tcp port
 
-	Consistent bool    `json:"lin,omitempty"` // of a Lookup: asked with ?consistent=true
-	Answer     *Answer `json:"a,omitempty"`   // of a Lookup that was answered, 404 included
-	Message    string  `json:"msg,omitempty"` // of Publish, Receive, Finish: producer-counter
+	Consistent bool    `json:"lin,omitempty"` // for Lookup: sent with ?consistent=true
+	Answer     *Answer `json:"a,omitempty"`   // for a Lookup that received a response, including 404
+	Message    string  `json:"msg,omitempty"` // for Publish, Receive and Finish: producer-counter
 }
 
 // accepted reports whether the call was answered with OK or PENDING.
 func (op *Op) accepted() bool { return op.Outcome == Done || op.Pending }
 
-// An Answer is what a lookup said.
+// An Answer is the response to a lookup.
 type Answer struct {
 	Known       bool     `json:"known,omitempty"` // not 404
 	Channels    []string `json:"ch,omitempty"`    // sorted
 	Producers   []string `json:"p,omitempty"`     // broadcast address:tcp port, sorted
-	Index       uint64   `json:"i,omitempty"`     // X-Nsq-Index; 0: stock
-	StaleMS     int64    `json:"stale"`           // X-Nsq-Stale-Ms; -1: unknown, or stock
-	ContactMS   int64    `json:"contact"`         // X-Nsq-Last-Contact; -1: never, or stock
+	Index       uint64   `json:"i,omitempty"`     // X-Nsq-Index; 0 for upstream NSQ
+	StaleMS     int64    `json:"stale"`           // X-Nsq-Stale-Ms; -1: unknown, or upstream NSQ
+	ContactMS   int64    `json:"contact"`         // X-Nsq-Last-Contact; -1: never, or upstream NSQ
 	KnownLeader bool     `json:"led,omitempty"`   // X-Nsq-Known-Leader
 
 	// Uncommitted reports that the answer carried X-Nsq-Uncommitted: the member merged its
@@ -81,7 +81,8 @@ type Answer struct {
 	Uncommitted bool `json:"uncommitted,omitempty"`
 }
 
-// A Sample is what a node said of itself in /cluster, or that it did not answer.
+// A Sample is the status that a member reported in /cluster. Answered is false if the member
+// did not respond.
 type Sample struct {
 	At        time.Duration `json:"t"`
 	Node      string        `json:"n"`
@@ -95,44 +96,46 @@ type Sample struct {
 	Ready     bool          `json:"ready,omitempty"`
 }
 
-// NotWell is how the Note of a Fault begins after which all was waited for to be well
-// again, and was not.
+// NotWell is the prefix of a Fault's Note if nsqdrill waited for the cluster to recover from
+// the fault and it did not. The prefix is stored in histories and must not change.
 const NotWell = "not well "
 
-// A Fault is what was broken, and when.
+// A Fault describes one injected fault and its timing.
 type Fault struct {
 	ID       int           `json:"id"`
 	Drill    string        `json:"drill"`  // the drill it is part of
-	Kind     string        `json:"kind"`   // as env.Kind
-	Target   string        `json:"target"` // node names, by comma
+	Kind     string        `json:"kind"`   // an env.Kind
+	Target   string        `json:"target"` // comma-separated node names
 	Detail   string        `json:"detail,omitempty"`
-	Begin    time.Duration `json:"t0"`       // just before it was begun
-	Began    time.Duration `json:"t0done"`   // when it was in effect
-	End      time.Duration `json:"t1"`       // just before it was ended; 0: never
-	Healed   time.Duration `json:"t1done"`   // when everything was well again; 0: never
-	Verified bool          `json:"verified"` // its effect was seen
+	Begin    time.Duration `json:"t0"`       // just before the injection started
+	Began    time.Duration `json:"t0done"`   // when the fault was in effect
+	End      time.Duration `json:"t1"`       // just before it was undone; 0: never
+	Healed   time.Duration `json:"t1done"`   // when the cluster was healthy again; 0: never
+	Verified bool          `json:"verified"` // its effect was observed
 	Note     string        `json:"note,omitempty"`
-	// Of a leader that was hit: its name before, and its follower's after.
+	// OldLeader and NewLeader name the leader before and after a fault that targeted the
+	// leader.
 	OldLeader string `json:"old_leader,omitempty"`
 	NewLeader string `json:"new_leader,omitempty"`
-	// Of what breaks a disk: its targets that ended over it, which they may, by comma.
+	// Ended lists, comma-separated, the targets that exited because of a disk fault. Such exits
+	// are allowed.
 	Ended string `json:"ended,omitempty"`
-	// Of a node that was replaced: how many voters there were when nsqctl said that all was
-	// well; 0: it did not.
+	// Voters is the number of voters when nsqctl reported a healthy cluster after a member was
+	// replaced. It is 0 if nsqctl never reported that.
 	Voters int `json:"voters,omitempty"`
-	// Of a node without room for a snapshot: the bytes that it kept of one just before the
-	// end.
+	// Unfinished is the size in bytes of the incomplete snapshot that a member without enough
+	// disk space still had just before the fault ended.
 	Unfinished int64 `json:"unfinished,omitempty"`
-	// Of what takes an nsqd's memory: what that had in it just before.
+	// Held is the in-memory backlog of an nsqd just before a fault that loses its memory.
 	Held []Held `json:"held,omitempty"`
 	// Probes are the measurements that the drill made during the fault.
 	Probes []Probe `json:"probes,omitempty"`
 }
 
-// Held is what an nsqd said it had in memory for a channel: of the channel and of its
-// topic, queued, in flight and deferred.
+// Held is the number of messages that an nsqd reported in memory for a channel. It includes the
+// queued, in-flight and deferred messages of the channel and of its topic.
 type Held struct {
-	At       time.Duration `json:"t"` // when it was asked
+	At       time.Duration `json:"t"` // when the nsqd was queried
 	Node     string        `json:"n"`
 	Topic    string        `json:"topic"`
 	Channel  string        `json:"ch"`
@@ -142,29 +145,29 @@ type Held struct {
 // Targets returns the names in Target.
 func (f *Fault) Targets() []string { return strings.Split(f.Target, ",") }
 
-// Down says whether node cannot be expected to answer at t because of f: it was
-// killed, stopped, paused, wiped or made unreachable to clients, from the beginning
-// of the fault until it was healed.
+// Down reports whether f excuses node from responding at t, because the node was killed,
+// stopped, paused, wiped or made unreachable for clients. This applies from the start of the
+// fault until it has healed.
 func (f *Fault) Down(node string, t time.Duration) bool {
 	return f.takesDown(node) && f.lasts(t)
 }
 
-// takesDown says whether f hits node so that it does not run, or is out of reach.
+// takesDown reports whether f stops node or makes it unreachable for clients.
 func (f *Fault) takesDown(node string) bool {
 	return f.hits(node) && (takesDown[f.Kind] || among(f.Ended, node))
 }
 
-// kills says whether node's process ended by f.
+// kills reports whether f ended the process of node.
 func (f *Fault) kills(node string) bool {
 	return f.hits(node) && (diesWith[f.Kind] || among(f.Ended, node))
 }
 
-// hits says whether node is a target of f.
+// hits reports whether node is a target of f.
 func (f *Fault) hits(node string) bool {
 	return among(f.Target, node)
 }
 
-// among says whether name is one of names, which commas are between.
+// among reports whether name is in the comma-separated list names.
 func among(names, name string) bool {
 	for one := range strings.SplitSeq(names, ",") {
 		if one == name {
@@ -174,18 +177,18 @@ func among(names, name string) bool {
 	return false
 }
 
-// lasts says whether f has begun at t and is not healed yet.
+// lasts reports whether f has started and not yet healed at t.
 func (f *Fault) lasts(t time.Duration) bool {
 	return f.Begin <= t && (f.Healed == 0 || t <= f.Healed)
 }
 
-// takesDown are the kinds of env that stop a node or hide it from its clients.
+// takesDown contains the fault kinds that stop a node or make it unreachable for clients.
 var takesDown = map[string]bool{
 	"kill": true, "stop": true, "pause": true, "unreach": true, "torn_log": true,
 	"flip_bit": true, "wipe": true, "power_cut": true, "late_clock": true, "drain": true, "replace": true, "remove": true, "copy": true, "restore": true, "recover": true, "rebuild": true, "upgrade": true,
 }
 
-// A Run is everything that was recorded.
+// A Run is the complete recorded history of one invocation of nsqdrill.
 type Run struct {
 	Header  Header
 	Ops     []Op     // by Call
@@ -193,15 +196,15 @@ type Run struct {
 	Faults  []Fault  // by Begin
 }
 
-// A Header says under what a Run was made.
+// A Header describes the configuration and environment of a Run, and how it ended.
 type Header struct {
 	Schema    int               `json:"schema"` // 1
 	ID        string            `json:"id"`
-	Started   time.Time         `json:"started"` // when the times of all else begin; set by a Recorder
+	Started   time.Time         `json:"started"` // the origin of all other times; set by the Recorder
 	Length    time.Duration     `json:"length"`
 	Seed      uint64            `json:"seed"`
-	Profile   string            `json:"profile"` // "": drills by name
-	Command   string            `json:"command"` // that makes the same plan again
+	Profile   string            `json:"profile"` // "": drills were selected by name
+	Command   string            `json:"command"` // the command that repeats the same plan
 	Against   string            `json:"against"` // ours or stock
 	Env       string            `json:"env"`
 	Nodes     []string          `json:"nodes"`
@@ -209,31 +212,31 @@ type Header struct {
 	Versions  map[string]string `json:"versions"`
 	Machine   map[string]string `json:"machine"` // kernel, cores, fsync cost, load
 	TimeScale float64           `json:"time_scale"`
-	Skipped   map[string]string `json:"skipped"`          // drills that were not made, and why
-	Failed    []string          `json:"failed,omitempty"` // drills that were not made to their end, as "leader-kill: why", in order
-	Quiet     time.Duration     `json:"quiet"`            // from here on nothing was broken, and the last reads were made; 0: the run did not get there
+	Skipped   map[string]string `json:"skipped"`          // the reason for each skipped drill
+	Failed    []string          `json:"failed,omitempty"` // drills that did not complete, in order, as "leader-kill: reason"
+	Quiet     time.Duration     `json:"quiet"`            // start of the final reads, after which no fault is active; 0: not reached
 	Grace     time.Duration     `json:"grace"`            // --session-grace
 	Inactive  time.Duration     `json:"inactive"`
 	Tombstone time.Duration     `json:"tombstone"`
-	Dropped   int64             `json:"dropped,omitempty"` // ops beyond what a Recorder keeps; set by it
+	Dropped   int64             `json:"dropped,omitempty"` // operations beyond the Recorder's limit; set by the Recorder
 
-	// Copies: each nsqd has its messages on another one too, and acknowledges none that is not there.
+	// Copies reports that message replication was required: an nsqd acknowledges a message only
+	// after a replica has stored it.
 	Copies bool `json:"copies,omitempty"`
 
-	// Of an environment that tells which processes end without being asked to: Watched, and
-	// those that have.
+	// Watched reports that the environment detects unexpected process exits. Exits lists them.
 	Watched bool   `json:"watched,omitempty"`
 	Exits   []Exit `json:"exits,omitempty"`
 
-	// Of a run that ended before its plan did, or badly: why. The last reads may be missing.
+	// Ended is the reason why the run ended early or failed. The final reads may be missing.
 	Ended       string `json:"ended,omitempty"`
-	Interrupted bool   `json:"interrupted,omitempty"` // whoever ran it wanted no more
+	Interrupted bool   `json:"interrupted,omitempty"` // the user interrupted the run
 }
 
-// An Exit is the end of a process that was not asked to.
+// An Exit is an unexpected exit of a process.
 type Exit struct {
 	At     time.Duration `json:"t"`
-	Node   string        `json:"n"`             // or nsqd
-	How    string        `json:"how"`           // as "exit status 1"
-	LogEnd string        `json:"log,omitempty"` // the last lines it wrote
+	Node   string        `json:"n"`             // name of the member or nsqd
+	How    string        `json:"how"`           // such as "exit status 1"
+	LogEnd string        `json:"log,omitempty"` // the last lines of its log
 }

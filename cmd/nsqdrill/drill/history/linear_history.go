@@ -12,21 +12,21 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// A linearHistory is what was done to one topic, as porcupine takes it.
+// A linearHistory is the history of one topic, converted for Porcupine.
 type linearHistory struct {
 	topic     *topic
 	model     topicModel
 	steps     []*step
-	calls     []porcupine.Operation // of each step
+	calls     []porcupine.Operation // one for each step
 	producers names
 	sessions  int
-	ending    []interval // when tombstones end, on one node after the other
-	tooWide   string     // why the whole specification cannot hold it; "": it can
+	ending    []interval // when tombstones expire, which happens on each member separately
+	tooWide   string     // the limit of the topic model that the history exceeds; "": none
 }
 
-// linearHistory returns the writes and consistent lookups of t. A write whose outcome
-// nobody knows may take effect until the end of all time. Sessions that ended without
-// an UNREGISTER, or may have, end at some time after they could.
+// linearHistory converts the writes and consistent lookups of t. A write with unknown outcome
+// may take effect at any later time. A session that ended, or may have ended, without an
+// UNREGISTER gets a step that takes effect at some time after its earliest possible end.
 func (e *evidence) linearHistory(t *topic) *linearHistory {
 	h := &linearHistory{topic: t, model: topicModel{ephemeral: ephemeral(t.name)}}
 	var channels, nodes names
@@ -96,7 +96,7 @@ func (e *evidence) linearHistory(t *topic) *linearHistory {
 	return h
 }
 
-// returned is until when op can have taken effect.
+// returned returns the latest time at which op can have taken effect.
 func returned(op *Op) time.Duration {
 	if op.Outcome == Unknown {
 		return never
@@ -109,8 +109,9 @@ func (h *linearHistory) add(in *step, call, ret time.Duration) {
 	h.calls = append(h.calls, porcupine.Operation{ClientId: in.op.Client, Input: in, Call: int64(call), Return: int64(ret)})
 }
 
-// endTombstone adds the end of a tombstone, give or take a second: each node counts from when
-// it has applied it, by a clock of its own, and until all have come to the end they may differ.
+// endTombstone adds a step for the expiry of a tombstone, with a tolerance of 1 s each way.
+// Each member measures the lifetime on its own clock from when it applied the tombstone, so
+// members may disagree until it has expired on all of them.
 func (h *linearHistory) endTombstone(e *evidence, in *step) {
 	life := e.run.Header.Tombstone
 	if life == 0 || in.op.Call+life-time.Second > e.run.Header.Length && e.run.Header.Length > 0 {
@@ -143,8 +144,8 @@ func (h *linearHistory) look(op *Op, channels *names) {
 	h.add(in, op.Call, op.Return)
 }
 
-// endSessions adds the ends of sessions. Of a producer that has one session in all,
-// lookups say more about when it can have been; that keeps the search short.
+// endSessions adds a step for the end of each session. If a producer has only one session,
+// lookups narrow down the time of the end, which keeps the search short.
 func (h *linearHistory) endSessions(e *evidence, sessions map[int64]int) {
 	alone := make([]int, len(h.producers.all))
 	for _, p := range h.model.producerOf {
@@ -161,8 +162,8 @@ func (h *linearHistory) endSessions(e *evidence, sessions map[int64]int) {
 		producer := h.model.producerOf[place]
 		over := e.end(s)
 		if alone[producer] > 1 {
-			// A node in trouble may have been taken for gone, and another session of
-			// its producers have taken their place.
+			// A member with a fault may have been declared lost, and other sessions of its
+			// producers may have replaced the sessions on it.
 			if i, ok := e.hit[s.node].first(0, s.lastSeen()); ok {
 				over.from = min(over.from, i.from)
 			}
@@ -185,9 +186,9 @@ func (h *linearHistory) endSessions(e *evidence, sessions map[int64]int) {
 	}
 }
 
-// tighten narrows when the one session of a producer can have ended: not before a
-// lookup that shows it was begun; and, if nothing else can have hidden it, not after
-// one that does not was over.
+// tighten narrows the interval in which the only session of a producer can have ended. The end
+// is not before the start of a lookup that lists the producer. Unless something else could have
+// hidden the producer, it is also not after the return of a lookup that omits it.
 func (h *linearHistory) tighten(s *session, place int, from, to time.Duration) (time.Duration, time.Duration) {
 	only := true
 	registered := never
@@ -214,12 +215,12 @@ func (h *linearHistory) tighten(s *session, place int, from, to time.Duration) (
 		}
 	}
 	if after > before {
-		return from, to // it cannot be, and the search will find that
+		return from, to // a contradiction, which the search will report
 	}
 	return after, before
 }
 
-// lastSeen is until when the session is known to have been there.
+// lastSeen returns when the client observed the end of the session, or never.
 func (s *session) lastSeen() time.Duration {
 	if s.end == nil {
 		return never
@@ -247,8 +248,8 @@ func (h *linearHistory) of(producer int) []porcupine.Operation {
 	return thin(calls, producer)
 }
 
-// thin leaves lookups out that say nothing more about producer than those just
-// before and after them: no write begins or returns between these, and all agree.
+// thin drops lookups that add no information about producer. A lookup is redundant if it agrees
+// with both neighbouring lookups and no write starts or returns during the three.
 func thin(calls []porcupine.Operation, producer int) []porcupine.Operation {
 	var edges []int64
 	var lookups []int
@@ -282,7 +283,7 @@ func thin(calls []porcupine.Operation, producer int) []porcupine.Operation {
 	return kept
 }
 
-// A verdict is what porcupine has to say.
+// A verdict is the result of a Porcupine search.
 type verdict int
 
 const (
@@ -292,11 +293,11 @@ const (
 	tooBig
 )
 
-// stateSize is about what porcupine keeps for each state it has been in.
+// stateSize is the approximate number of bytes that Porcupine keeps for each visited state.
 const stateSize = 600
 
-// search looks for an order of calls that the model allows. Beyond its bounds of time
-// and memory it says so.
+// search looks for an order of calls that the model allows. It returns tooLong if it exceeds
+// the time limit, and tooBig if it exceeds approximately memory bytes.
 func search(model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64) (verdict, porcupine.LinearizationInfo) {
 	var taken atomic.Int64
 	var full atomic.Bool
@@ -324,8 +325,8 @@ func search(model porcupine.Model, calls []porcupine.Operation, limit time.Durat
 	return notLinear, info
 }
 
-// shortest returns the shortest beginning of calls that is not linearizable, if that
-// can be found in time; what had not returned by its end may still take effect.
+// shortest returns the shortest non-linearizable prefix of calls that it can find within limit.
+// Calls that have not returned by the end of the prefix may still take effect.
 func shortest(model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64) []porcupine.Operation {
 	over := time.Now().Add(limit)
 	var ends []int64
@@ -335,7 +336,7 @@ func shortest(model porcupine.Model, calls []porcupine.Operation, limit time.Dur
 		}
 	}
 	slices.Sort(ends)
-	least, most := 0, len(ends)-1 // the answer is among them
+	least, most := 0, len(ends)-1 // range of the binary search
 	for least < most && time.Now().Before(over) {
 		middle := (least + most) / 2
 		v, _ := search(model, until(calls, ends[middle]), time.Until(over), memory)
@@ -354,8 +355,8 @@ func shortest(model porcupine.Model, calls []porcupine.Operation, limit time.Dur
 	return until(calls, ends[most])
 }
 
-// until returns calls as they were known at t. A lookup that had no answer yet says
-// nothing.
+// until returns the history as it was known at t. Writes in progress get an unknown outcome,
+// and lookups in progress are dropped.
 func until(calls []porcupine.Operation, t int64) []porcupine.Operation {
 	var known []porcupine.Operation
 	for _, c := range calls {
@@ -377,8 +378,8 @@ func until(calls []porcupine.Operation, t int64) []porcupine.Operation {
 	return known
 }
 
-// stuck shows the end of the longest order that porcupine found, and what could not
-// follow it.
+// stuck describes the end of the longest valid order that Porcupine found, and the calls that
+// could not follow it.
 func stuck(calls []porcupine.Operation, info porcupine.LinearizationInfo) string {
 	var longest []porcupine.Operation
 	for _, orders := range info.PartialLinearizationsOperations() {

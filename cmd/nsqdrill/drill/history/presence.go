@@ -7,57 +7,57 @@ import (
 )
 
 const (
-	// promptly is by when the end of a session has to be seen everywhere while
-	// nothing is broken.
+	// promptly is the time within which the end of a session must be visible on all members
+	// while no fault is active.
 	promptly = 2 * time.Second
 
-	// earlyGrace and lateGrace are by how much the end of the sessions of a node that
-	// is gone may come too early or too late.
+	// earlyGrace and lateGrace are how much earlier or later than the session grace period the
+	// sessions of a lost member may expire.
 	earlyGrace, lateGrace = time.Second, 2 * time.Second
 )
 
-// A presence is when a producer must be among those of a topic, and when it may be,
-// because of one registration. It must be shown to who asks after from and is answered
-// before until; it may be shown to who is answered after begin and asks before gone.
+// A presence describes when one registration requires, and when it allows, a producer to be
+// listed for a topic. A lookup must list the producer if it starts after from and returns
+// before until. A lookup may list it if it returns after begin and starts before gone.
 type presence struct {
 	register    *Op
 	session     *session
-	begin, from time.Duration // from is never if it may not have been registered
+	begin, from time.Duration // from is never if the registration may not have taken effect
 	until, gone time.Duration
-	again       bool // it is shown again, after a tombstone
+	again       bool // this presence starts when a tombstone expires
 
 	// held is until when the connection certainly stayed open and nothing removed the
 	// registration. Unlike until, it ignores the session grace and other sessions.
 	held time.Duration
 }
 
-// presences are those of one producer in one topic, by begin.
+// presences are the presences of one producer in one topic, sorted by begin.
 type presences []*presence
 
-// allowed reports whether the producer may have been there at a time from a to b.
+// allowed reports whether the producer may have been present at some time from a to b.
 func (ps presences) allowed(a, b time.Duration) bool {
 	return slices.ContainsFunc(ps, func(p *presence) bool { return p.begin <= b && a <= p.gone })
 }
 
-// lookedForGone counts the lookups, by Call, that could have shown the producer though it
-// had to be gone.
+// lookedForGone counts the lookups that were made while the producer had to be absent, and so
+// could have revealed a phantom. lookups must be sorted by Call.
 func (ps presences) lookedForGone(lookups []*Op) (n int) {
 	for i, p := range ps {
 		if i+1 < len(ps) && ps[i+1].begin <= p.gone {
-			continue // and what follows tells
+			continue // the next presence overlaps this one
 		}
 		for _, l := range after(lookups, p.gone) {
 			if !ps.allowed(l.Call, l.Return) {
 				n++
 			} else if l.Call > p.gone {
-				break // it has come again
+				break // the producer has registered again
 			}
 		}
 	}
 	return n
 }
 
-// presences returns those of each producer in t.
+// presences returns the presences of each producer in t.
 func (e *evidence) presences(t *topic) map[string]presences {
 	all := make(map[string]presences)
 	for _, op := range t.ops {
@@ -104,9 +104,9 @@ func (e *evidence) presences(t *topic) map[string]presences {
 	return all
 }
 
-// tombstoned ends what a tombstone may hide, and adds when that must be shown again. A
-// registration while it holds need not be shown either: it is of a producer that is there
-// already, as a rule.
+// tombstoned ends the requirement to list the presences that the tombstone op may hide, and
+// adds presences for the time after it expires. A registration during the tombstone need not be
+// listed either, because its producer is usually registered already.
 func (e *evidence) tombstoned(ps presences, op *Op) presences {
 	over := never
 	if op.Outcome == Done {
@@ -127,8 +127,8 @@ func (e *evidence) tombstoned(ps presences, op *Op) presences {
 	return append(ps, back...)
 }
 
-// firstSeen returns when a consistent lookup that shows producer was first over: from
-// then on all have to.
+// firstSeen returns the earliest return time of a consistent lookup that lists producer, or
+// never. All later lookups must list it too.
 func firstSeen(lookups []*Op, producer string) time.Duration {
 	first := never
 	for _, l := range lookups {
@@ -139,8 +139,8 @@ func firstSeen(lookups []*Op, producer string) time.Duration {
 	return first
 }
 
-// unregistered ends those of ps that op does. Those of other sessions may end by it
-// if their node was in trouble: it may then have been taken for gone.
+// unregistered ends the presences in ps that the UNREGISTER op removes. It may also end those
+// of other sessions whose member had a fault, because that member may have been declared lost.
 func (e *evidence) unregistered(ps presences, op *Op) {
 	for _, p := range ps {
 		switch {
@@ -153,7 +153,7 @@ func (e *evidence) unregistered(ps presences, op *Op) {
 	}
 }
 
-// endBy ends p by a call that came after the registration.
+// endBy ends p because of op, which must have started after the registration.
 func (p *presence) endBy(op *Op) {
 	p.until = min(p.until, op.Call)
 	if op.Outcome == Done {
@@ -161,26 +161,26 @@ func (p *presence) endBy(op *Op) {
 	}
 }
 
-// endedBy ends those of ps that a call of another client does.
+// endedBy ends the presences in ps that op, a call of another client, removes or may remove.
 func (ps presences) endedBy(op *Op) {
 	for _, p := range ps {
 		switch {
 		case p.register.Outcome == Done && p.register.Return < op.Call:
 			p.endBy(op)
 		case op.Outcome == Unknown || p.begin <= op.Return:
-			p.until = min(p.until, op.Call) // in one order or the other
+			p.until = min(p.until, op.Call) // concurrent: either order is valid
 		}
 	}
 }
 
-// replaced returns from when on later sessions of p's producer may have taken the place
-// of p's: its nsqd has connected again. Once such a session has registered what it has
-// to, those of nodes that were taken for gone are out of date; and of one process of a
-// node a producer has one session.
+// replaced returns the earliest time at which a later session of p's producer may have replaced
+// p's session, because the nsqd reconnected. Once the later session has registered, sessions on
+// members that were declared lost are obsolete. Also, a producer has only one session with each
+// process of a member.
 func (e *evidence) replaced(p *presence, ps presences) time.Duration {
 	until := never
 	for _, s := range e.nsqds[p.session.producer] {
-		if s.first >= until { // it cannot be earlier than another that was found
+		if s.first >= until { // it cannot improve on the time already found
 			continue
 		}
 		if s.first <= p.begin || s == p.session || !e.hit[p.session.node].overlap(p.begin, s.first) && s.node != p.session.node {
@@ -190,7 +190,7 @@ func (e *evidence) replaced(p *presence, ps presences) time.Duration {
 		if s.node != p.session.node || e.died(s.node, p.begin, s.first) {
 			for _, again := range ps {
 				if again.session == s && again.register.Outcome == Done {
-					from = max(from, again.register.Return) // as of then it is there on its own account
+					from = max(from, again.register.Return) // from then on, the new session keeps the producer listed
 					break
 				}
 			}
@@ -200,18 +200,19 @@ func (e *evidence) replaced(p *presence, ps presences) time.Duration {
 	return until
 }
 
-// died reports whether the process of node was another one at b than at a.
+// died reports whether the process of node ended between a and b.
 func (e *evidence) died(node string, a, b time.Duration) bool {
 	i, _ := slices.BinarySearch(e.deaths[node], a)
 	return i < len(e.deaths[node]) && e.deaths[node][i] <= b
 }
 
-// diesWith are the kinds after which nobody is left to notice that a connection ended.
+// diesWith contains the fault kinds that end a member's process, so that it cannot notice
+// closed connections.
 var diesWith = map[string]bool{"kill": true, "stop": true, "torn_log": true, "flip_bit": true, "wipe": true, "power_cut": true, "late_clock": true, "drain": true, "replace": true, "remove": true, "copy": true, "restore": true, "recover": true, "rebuild": true, "upgrade": true}
 
-// concerns reports whether s was with the process that f has ended, and not with the one
-// that came after. A node that is taken out of the cluster goes on until the end of f, and
-// is as it was if it could not be taken out.
+// concerns reports whether s belonged to the process that f ended, rather than to its
+// successor. A removed member keeps running until f ends, and is unaffected if the removal
+// failed.
 func (f *Fault) concerns(s *session) bool {
 	over := max(f.Begin, f.Began)
 	if f.Kind == "remove" {
@@ -223,7 +224,8 @@ func (f *Fault) concerns(s *session) bool {
 	return s.first <= over
 }
 
-// end returns from when on a session may be over, and by when it has to be.
+// end returns the interval from the earliest time at which s may have ended to the time by
+// which it must have ended.
 func (e *evidence) end(s *session) interval {
 	over := interval{never, never}
 	grace := e.run.Header.Grace
@@ -231,7 +233,7 @@ func (e *evidence) end(s *session) interval {
 		f := &e.run.Faults[i]
 		hits := f.hits(s.node) && (s.end == nil || f.Begin <= s.end.Return)
 		if hits && grace > 0 && f.lasted().to >= s.lastDone && f.lasted().to-f.Begin > grace-earlyGrace {
-			over.from = min(over.from, f.Begin+grace-earlyGrace) // its node may have been taken for gone
+			over.from = min(over.from, f.Begin+grace-earlyGrace) // its member may have been declared lost
 		}
 	}
 	if s.end == nil {
@@ -255,14 +257,15 @@ func (e *evidence) end(s *session) interval {
 	case Lost:
 		over.from = min(over.from, e.lostFrom(s))
 		if e.hidden[s.node].overlap(s.lastDone, s.end.Return) {
-			wait = max(wait, e.run.Header.Inactive) // it may not know that the client has gone
+			wait = max(wait, e.run.Header.Inactive) // the member may not know that the client has disconnected
 		}
 		over.to = e.goneAfter(s, s.end.Return, wait)
 	}
 	return over
 }
 
-// lostFrom returns from when on a session may have ended that its client has lost.
+// lostFrom returns the earliest time at which the registry may have ended a session that the
+// client lost.
 func (e *evidence) lostFrom(s *session) time.Duration {
 	from := s.lastDone
 	for i := range e.run.Faults {
@@ -271,13 +274,13 @@ func (e *evidence) lostFrom(s *session) time.Duration {
 			continue
 		}
 		if diesWith[f.Kind] && !f.concerns(s) {
-			continue // it was with the process that came after
+			continue // the session belonged to the restarted process
 		}
 		switch {
 		case diesWith[f.Kind] && e.run.Header.Grace > 0:
 			from = max(from, f.Begin+e.run.Header.Grace-earlyGrace)
 		case diesWith[f.Kind]:
-			from = never // stock has no such time: its nsqd is alive all along
+			from = never // upstream NSQ has no grace period, and the nsqd stays live
 		case f.Kind == "pause" && f.End > 0:
 			from = max(from, f.End)
 		}
@@ -285,13 +288,13 @@ func (e *evidence) lostFrom(s *session) time.Duration {
 	return from
 }
 
-// succession is how much longer than that all may take when who leads was lost.
+// succession is the extra time that deadlines allow after the loss of the leader.
 const succession = 3 * time.Second
 
-// goneAfter returns by when a session has to be gone that its client left at a time
-// and that its node may take wait to notice. What is broken puts it off if it is the
-// session's node, or who leads; while there is no quorum, or the cluster stands still,
-// no time passes. What is broken elsewhere is no excuse.
+// goneAfter returns the deadline for removing s, given that its client left at time left and
+// its member may need wait to notice. Faults of the session's member or of the leader extend
+// the deadline, and faults of other members do not. Time without a quorum or during a write
+// outage does not count.
 func (e *evidence) goneAfter(s *session, left, wait time.Duration) time.Duration {
 	by := e.afterStalls(left, wait+promptly)
 	died := false
@@ -303,16 +306,15 @@ func (e *evidence) goneAfter(s *session, left, wait time.Duration) time.Duration
 		}
 		switch {
 		case f.kills(s.node) && f.concerns(s):
-			// The grace is over once, however often the node dies; but if all nodes
-			// end it begins again.
+			// The grace period runs once, however often the member dies. It restarts only if
+			// the cluster goes down as a whole.
 			if again := e.noQuorum.overlap(span.from, span.to); again || !died {
 				by = max(by, e.afterGrace(f, again))
 			}
 			died = true
 		case f.hits(s.node) && hides[f.Kind] && !died:
-			// The client's kernel says once more that the connection has ended, and
-			// waits each time for twice as long as before: after the heal for at most
-			// as long again as it was not heard.
+			// The client's kernel retransmits the close with exponential backoff. After the
+			// fault heals, the next attempt can take as long again as the close went unheard.
 			again := promptly
 			if left < span.to && span.to < never {
 				again += span.to - left
@@ -323,27 +325,27 @@ func (e *evidence) goneAfter(s *session, left, wait time.Duration) time.Duration
 		case e.hitsLeader(f) && f.stopsPart():
 			by = max(by, e.afterStalls(max(f.Begin, f.Began), promptly+succession))
 		case e.hitsLeader(f):
-			by = max(by, e.afterStalls(span.to, promptly)) // it leads on, and is slow
+			by = max(by, e.afterStalls(span.to, promptly)) // it remains leader, but is slow
 		}
 	}
 	return by
 }
 
-// afterGrace returns by when the sessions of a node that died by f have to be gone; again:
-// the grace may have begun again when f was over.
+// afterGrace returns the deadline for removing the sessions of a member that f killed. If again
+// is set, the grace period may have restarted when f healed.
 func (e *evidence) afterGrace(f *Fault, again bool) time.Duration {
 	lost := f.Begin
 	switch {
 	case again:
 		lost = f.lasted().to
 	case f.Ended != "":
-		lost = max(f.Begin, f.End) // at some time in between
+		lost = max(f.Begin, f.End) // it exited at some time during the fault
 	}
 	return e.afterStalls(lost, e.run.Header.Grace+lateGrace)
 }
 
-// hitsLeader reports whether f hit a node that led when it began, or took the lead while
-// it lasted.
+// hitsLeader reports whether f targeted a member that was the leader when f started or became
+// the leader during f.
 func (e *evidence) hitsLeader(f *Fault) bool {
 	return f.OldLeader != "" || slices.ContainsFunc(f.Targets(), func(n string) bool { return e.led(n, f.lasted()) })
 }

@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// fileName is that of a run's history in its folder.
+	// fileName is the name of the history file in a run's output directory.
 	fileName = "history.jsonl.gz"
 
-	// maxOps and maxSamples are what a Recorder keeps: 2 GB or so. Ops beyond are
-	// counted in Header.Dropped, and such a run proves nothing.
+	// maxOps and maxSamples limit a Recorder to about 2 GB of memory. Further records are only
+	// counted in Header.Dropped, which makes the run inconclusive.
 	maxOps     = 6_000_000
 	maxSamples = 2_000_000
 
-	// queued is how many records may wait for the file. Beyond it clients wait.
+	// queued is the number of records that can wait to be written before clients block.
 	queued = 4096
 )
 
-// A Recorder takes what clients do, in memory and in a file, from many goroutines.
+// A Recorder records a history in memory and in a file. It is safe for concurrent use.
 type Recorder struct {
 	started time.Time
 	file    *writer
 	lines   chan line
-	written chan error // what became of the file, when it is complete
+	written chan error // receives the result once the file is complete
 
 	mu       sync.Mutex // not held across I/O
 	open     sync.WaitGroup
@@ -42,11 +42,10 @@ type Recorder struct {
 	faults   []Fault
 	dropped  int64
 	names    lists
-	most     int // ops
+	most     int // limit on the number of ops
 }
 
-// NewRecorder returns a Recorder whose clock begins now. dir is the folder in which
-// history.jsonl.gz is written.
+// NewRecorder returns a Recorder whose clock starts now. It writes history.jsonl.gz in dir.
 func NewRecorder(dir string) (*Recorder, error) {
 	f, err := os.Create(filepath.Join(dir, fileName))
 	if err != nil {
@@ -64,8 +63,8 @@ func NewRecorder(dir string) (*Recorder, error) {
 	return r, nil
 }
 
-// write writes what is recorded until Close closes lines. After an error it only
-// takes what comes, so that no client waits for ever.
+// write writes records until Close closes lines. After an error it discards them, so that no
+// client blocks forever.
 func (r *Recorder) write() {
 	err := r.file.put(line{Schema: schema})
 	for l := range r.lines {
@@ -76,7 +75,7 @@ func (r *Recorder) write() {
 	r.written <- errors.Join(err, r.file.close())
 }
 
-// Now is the time since the beginning.
+// Now returns the time since the Recorder was created.
 func (r *Recorder) Now() time.Duration { return time.Since(r.started) }
 
 // Client returns a number for a new client.
@@ -95,8 +94,8 @@ func (r *Recorder) Session() int64 {
 	return r.sessions
 }
 
-// Op records a call that has returned. It waits while the file is slow. What comes
-// after Close is not recorded. The caller does not modify the op's Answer afterwards.
+// Op records a call that has returned. It blocks while the write queue is full, and does
+// nothing after Close. The caller must not modify op.Answer afterwards.
 func (r *Recorder) Op(op Op) {
 	r.record(line{Op: &op}, func() bool {
 		if r.ops.n >= r.most {
@@ -109,7 +108,7 @@ func (r *Recorder) Op(op Op) {
 	})
 }
 
-// Sample records what a node said of itself.
+// Sample records a status sample of a member.
 func (r *Recorder) Sample(s Sample) {
 	r.record(line{Sample: &s}, func() bool {
 		if r.samples.n >= maxSamples {
@@ -121,7 +120,7 @@ func (r *Recorder) Sample(s Sample) {
 	})
 }
 
-// Fault records a fault. It is recorded again, with its ID, as it changes.
+// Fault records a fault. Recording the same ID again replaces the earlier record.
 func (r *Recorder) Fault(f Fault) {
 	r.record(line{Fault: &f}, func() bool {
 		r.faults = latest(r.faults, f)
@@ -129,7 +128,7 @@ func (r *Recorder) Fault(f Fault) {
 	})
 }
 
-// latest puts f in the place of the fault with its ID.
+// latest replaces the fault that has f's ID with f, or appends f if there is none.
 func latest(faults []Fault, f Fault) []Fault {
 	if i := slices.IndexFunc(faults, func(other Fault) bool { return other.ID == f.ID }); i >= 0 {
 		faults[i] = f
@@ -138,7 +137,8 @@ func latest(faults []Fault, f Fault) []Fault {
 	return append(faults, f)
 }
 
-// record keeps something if keep says so, and has it written.
+// record calls keep with r.mu held, and queues l for the file if keep returns true. It does
+// nothing after Close.
 func (r *Recorder) record(l line, keep func() bool) {
 	r.mu.Lock()
 	ok := !r.closed && keep()
@@ -152,8 +152,8 @@ func (r *Recorder) record(l line, keep func() bool) {
 	}
 }
 
-// Close writes h and the rest to the file and returns the whole. The Run is there
-// also if the file could not be written.
+// Close writes the queued records and h to the file, and returns the complete Run. It returns
+// the Run even if writing the file failed.
 func (r *Recorder) Close(h Header) (*Run, error) {
 	r.mu.Lock()
 	if r.closed {
@@ -164,7 +164,7 @@ func (r *Recorder) Close(h Header) (*Run, error) {
 	r.mu.Unlock()
 	r.open.Wait()
 
-	h.Schema, h.Dropped, h.Started = schema, r.dropped, r.started.UTC().Round(0) // as a file has it
+	h.Schema, h.Dropped, h.Started = schema, r.dropped, r.started.UTC().Round(0) // the same value as after reading the file
 	r.lines <- line{Header: &h}
 	close(r.lines)
 	err := <-r.written
@@ -176,15 +176,16 @@ func (r *Recorder) Close(h Header) (*Run, error) {
 	return run, err
 }
 
-// A pile grows without moving what is in it. To move some hundred MB, as append does now
-// and then, takes a second, in which everybody who records would wait.
+// A pile is an append-only list that grows without copying its elements. append occasionally
+// copies a whole slice, which takes a second for several hundred MB and would block all
+// clients.
 type pile[T any] struct {
 	full [][]T
-	last []T // on top
-	n    int // in all
+	last []T // the chunk being filled
+	n    int // total number of elements
 }
 
-// pileChunk is by how many a pile grows.
+// pileChunk is the number of elements in one chunk of a pile.
 const pileChunk = 4096
 
 func (p *pile[T]) add(v T) {
@@ -196,23 +197,24 @@ func (p *pile[T]) add(v T) {
 	p.n++
 }
 
-// all returns what is in it, in the order in which it came.
+// all returns the elements in insertion order.
 func (p *pile[T]) all() []T { return slices.Concat(append(p.full, p.last)...) }
 
-// Sort puts everything into its order. What a Recorder or Read returns is sorted.
+// Sort sorts the operations, samples and faults by time. Runs from a Recorder or from Read are
+// already sorted.
 func (run *Run) Sort() {
 	slices.SortStableFunc(run.Ops, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
 	slices.SortStableFunc(run.Samples, func(a, b Sample) int { return cmp.Compare(a.At, b.At) })
 	slices.SortStableFunc(run.Faults, func(a, b Fault) int { return cmp.Compare(a.Begin, b.Begin) })
 }
 
-// lists holds one copy of each list of names that answers have: most answers are
-// equal to earlier ones. It is bounded by being emptied.
+// lists interns the name lists of answers, most of which equal an earlier one. It is cleared
+// when it reaches maxLists entries.
 type lists map[string][]string
 
 const maxLists = 100_000
 
-// share makes the op's lists the same memory as equal ones before it.
+// share replaces op.Answer with a copy whose lists are interned.
 func (l lists) share(op *Op) {
 	if op.Answer == nil {
 		return

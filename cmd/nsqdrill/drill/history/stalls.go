@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// shortestStall is how long a write has to be under way, and none to be acknowledged,
-// for the cluster to have stood still.
+// shortestStall is how long a write must be in progress, with no write acknowledged, to count
+// as a write outage.
 const shortestStall = 250 * time.Millisecond
 
-// stalls returns when no node acknowledged a write though somebody tried: there was no
-// leader, or the machine had no time for it. What is promised for "soon" does not come
-// true then; that writes stop is a matter of other claims.
+// stalls returns the write outages: the intervals in which clients attempted writes and no
+// member acknowledged one, because there was no leader or the machine was overloaded. Deadlines
+// are extended by these intervals. Other invariants check the outages themselves.
 func stalls(run *Run) intervals {
 	var tried, done []*Op
 	for i := range run.Ops {
@@ -37,13 +37,13 @@ func stalls(run *Run) intervals {
 	for _, op := range done {
 		until(op.Return)
 	}
-	if len(tried) > 0 { // it may last beyond the load
+	if len(tried) > 0 { // an outage may last until the workload ends
 		until(slices.MaxFunc(tried, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) }).Return)
 	}
 	return merge(all)
 }
 
-// Writes says whether op asks a cluster to change something.
+// Writes reports whether op requests a change to the registry.
 func (op *Op) Writes() bool {
 	switch op.Kind {
 	case Register, Unregister, CreateTopic, CreateChannel, DeleteTopic, DeleteChannel, Tombstone:
@@ -52,9 +52,8 @@ func (op *Op) Writes() bool {
 	return false
 }
 
-// afterStalls returns when d has passed since from, without the time in which the cluster
-// stood still or there was no quorum. Writes that were
-// held up by one follow it all at once: each costs promptly more.
+// afterStalls returns the time at which d has elapsed since from, not counting write outages
+// and times without a quorum. It returns never if such an interval does not end.
 func (e *evidence) afterStalls(from, d time.Duration) time.Duration {
 	if from == never {
 		return never

@@ -7,8 +7,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Bounds of what one topic's specification can hold. A topic with more of anything
-// is checked producer by producer only.
+// Limits of the model of one topic. A topic that exceeds one of them is at most checked
+// producer by producer.
 const (
 	maxSessions   = 256
 	maxChannels   = 8
@@ -16,7 +16,7 @@ const (
 	maxNodes      = 16
 )
 
-// A set is of sessions or producers, by number.
+// A set is a bit set of session or producer numbers.
 type set [maxSessions / 64]uint64
 
 func (s *set) add(i int)      { s[i/64] |= 1 << (i % 64) }
@@ -28,17 +28,17 @@ func (s *set) empty() bool    { return *s == set{} }
 type topicState struct {
 	known      bool
 	channels   uint8
-	sessions   set                 // that hold the topic
+	sessions   set                 // sessions that have registered the topic
 	ended      set                 // sessions that have ended
-	holders    [maxChannels]set    // of each channel
-	tombstones uint16              // that hold
+	holders    [maxChannels]set    // for each channel, the sessions that have registered it
+	tombstones uint16              // active tombstones
 	deleted    uint8               // channels whose deletion may be remembered
-	told       [maxChannels]uint16 // which nodes have been told of it
+	told       [maxChannels]uint16 // for each channel, the members that have confirmed its deletion
 }
 
-// A step is one op as the specification takes it: names are numbers.
+// A step is one operation as input to the model, with names replaced by numbers.
 type step struct {
-	kind      Kind // Disconnect for every end of a session; tombstoneEnd
+	kind      Kind // Disconnect for every kind of session end; may be tombstoneEnd
 	op        *Op
 	session   int
 	channel   int // -1: none
@@ -49,13 +49,13 @@ type step struct {
 	channels  uint8
 	producers set  // of a Lookup
 	implied   bool // the registration of the topic that a PENDING one of a channel implies
-	foreign   bool // a Lookup that shows what nobody named: it is never right
+	foreign   bool // a Lookup that lists an unknown producer, which is never valid
 }
 
-// tombstoneEnd is when a tombstone has held for its time. No client does it.
+// tombstoneEnd is the kind of the synthetic step at which a tombstone expires.
 const tombstoneEnd Kind = "tombstone_end"
 
-// A topicModel is the specification of one topic, with the numbers of its names.
+// A topicModel is the sequential specification of one topic.
 type topicModel struct {
 	ephemeral   bool
 	ephemerals  uint8 // channels
@@ -76,7 +76,7 @@ func (m *topicModel) visible(s *topicState) set {
 	return shown
 }
 
-// step says whether an op may answer what it did, and what is after it.
+// step reports whether the result of in is valid in state s, and returns the next state.
 func (m *topicModel) step(s topicState, in *step) (bool, topicState) {
 	switch in.kind {
 	case Register:
@@ -136,7 +136,8 @@ func (s *topicState) create(channel int) {
 	s.told[channel] = 0
 }
 
-// release takes a session's hold of a channel away.
+// release removes a session's registration of a channel. An ephemeral channel disappears with
+// its last registration.
 func (m *topicModel) release(s *topicState, channel, session int) {
 	if !s.holders[channel].has(session) {
 		return
@@ -147,7 +148,7 @@ func (m *topicModel) release(s *topicState, channel, session int) {
 	}
 }
 
-// leave takes all away that a session holds. A producer's tombstones go with its
+// leave removes all registrations of a session. A producer's tombstones are removed with its
 // last session.
 func (m *topicModel) leave(s *topicState, session int) {
 	if !s.sessions.has(session) {
@@ -180,14 +181,15 @@ func (m *topicModel) dropTombstones(s *topicState, producer int) {
 	}
 }
 
-// clear forgets the topic, but not which channels were deleted one by one.
+// clear removes the topic, but keeps the record of individually deleted channels and of ended
+// sessions.
 func (s *topicState) clear() {
 	*s = topicState{deleted: s.deleted, told: s.told, ended: s.ended}
 }
 
-// deleteChannel: 404 is right whenever there is no such channel. 200 is right also
-// once for each node that has not been told of its deletion yet: a client that
-// repeats a call whose answer was lost learns that it was done.
+// deleteChannel applies a channel deletion. If the channel does not exist, 404 is always valid.
+// 200 is also valid once on each member that has not yet confirmed the deletion, so that a
+// client that retries after a lost response learns that the call succeeded.
 func (s topicState) deleteChannel(in *step) (bool, topicState) {
 	c, node := uint8(1)<<in.channel, uint16(1)<<in.node
 	unknown, notFound := in.op.Outcome == Unknown, in.op.Status == 404
@@ -206,13 +208,13 @@ func (s topicState) deleteChannel(in *step) (bool, topicState) {
 	return true, s
 }
 
-// names gives numbers to the names of one kind.
+// names assigns consecutive numbers to the names of one kind.
 type names struct {
 	all     []string
 	numbers map[string]int
 }
 
-// number returns the number of a name, which is a new one if need be.
+// number returns the number of name, and assigns a new one on first use.
 func (n *names) number(name string) int {
 	i, ok := n.numbers[name]
 	if !ok {
@@ -228,7 +230,7 @@ func (n *names) number(name string) int {
 
 func ephemeral(name string) bool { return strings.HasSuffix(name, "#ephemeral") }
 
-// porcupine returns the specification as porcupine takes it.
+// porcupine returns the specification as a Porcupine model.
 func (m *topicModel) porcupine() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return topicState{} },
@@ -246,8 +248,8 @@ func (in *step) String() string {
 	return in.op.String()
 }
 
-// heldModel is the specification of one producer in one topic: which of its sessions
-// hold the topic. It is far cheaper to search than that of the topic.
+// heldModel returns the specification of one producer in one topic: which of its sessions have
+// registered the topic. It is far cheaper to search than the model of the whole topic.
 func (m *topicModel) heldModel(producer int) porcupine.Model {
 	type state struct {
 		held       set

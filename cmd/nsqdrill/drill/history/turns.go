@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// turnsBack are the kinds after which the registry goes on from an earlier time: from old
-// copies, from what a minority knew, or from a backup.
+// turnsBack contains the fault kinds that roll the registry back: to old copies of the data
+// directories, to the state of a minority, or to a backup.
 var turnsBack = map[string]bool{"restore": true, "recover": true, "rebuild": true}
 
-// A turn is when old copies of the nodes' data were put back: the registry, its indexes
-// and its terms go on from an earlier time. What was acknowledged since may be lost, and
-// what has left since may be back until the grace of its session is over. Nodes have to
-// agree all the same.
+// A turn is a rollback, after which the registry, its indexes and its terms continue from an
+// earlier state. Writes acknowledged since that state may be lost. Producers that have left
+// since may reappear until their session grace period expires. Members must still agree with
+// each other.
 type turn struct {
-	from time.Duration // when the first node ended
-	over time.Duration // when the last had its copy
-	to   time.Duration // when all was well again
+	from time.Duration // when the first member stopped
+	over time.Duration // when the last member's data had been restored
+	to   time.Duration // when the cluster was healthy again
 }
 
-// turnsOf finds them, in order.
+// turnsOf returns the rollbacks of run in order. It merges overlapping ones.
 func turnsOf(run *Run) (all []turn) {
 	for i := range run.Faults { // by Begin
 		f := &run.Faults[i]
@@ -36,7 +36,7 @@ func turnsOf(run *Run) (all []turn) {
 	return all
 }
 
-// age returns how often the registry had been turned back at t; false while it was.
+// age returns the number of rollbacks completed by t. settled is false during a rollback.
 func age(turns []turn, t time.Duration) (n int, settled bool) {
 	for _, turn := range turns {
 		switch {
@@ -49,7 +49,8 @@ func age(turns []turn, t time.Duration) (n int, settled bool) {
 	return n, true
 }
 
-// A since is an index or a term, which come again when the registry was turned back.
+// A since is an index or term qualified by the number of preceding rollbacks, because the
+// numbers repeat after a rollback.
 type since struct {
 	turns  int
 	number uint64
@@ -60,7 +61,7 @@ func asOf(turns []turn, t time.Duration, number uint64) since {
 	return since{n, number}
 }
 
-// nextTurn returns when the registry was turned back after t, or never.
+// nextTurn returns the start of the first rollback that is not complete at t, or never.
 func (e *evidence) nextTurn(t time.Duration) time.Duration {
 	i := slices.IndexFunc(e.turns, func(turn turn) bool { return turn.over > t })
 	if i < 0 {
@@ -69,7 +70,9 @@ func (e *evidence) nextTurn(t time.Duration) time.Duration {
 	return e.turns[i].from
 }
 
-// turned has p end, and come back for a while, when old copies do not know it, or still do.
+// turned adjusts p for later rollbacks. The restored data may lack the registration, so it is
+// no longer required. The data may also still contain it, so it is allowed until the session
+// grace period expires.
 func (e *evidence) turned(p *presence) {
 	for _, turn := range e.turns {
 		if p.begin < turn.over {
@@ -79,8 +82,9 @@ func (e *evidence) turned(p *presence) {
 	}
 }
 
-// beforeTurn returns the ops and consistent lookups of t until the registry was turned back
-// after its first one: from then on it has a past that its clients do not know.
+// beforeTurn returns t with only the writes and consistent lookups before the first rollback
+// that follows its first write. After a rollback, the topic has a past that its clients do not
+// know.
 func (e *evidence) beforeTurn(t *topic) *topic {
 	if len(e.turns) == 0 || len(t.ops) == 0 {
 		return t
