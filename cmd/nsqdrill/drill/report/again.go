@@ -12,15 +12,15 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// againTimes is how often a drill is proposed to be made again: what was seen once may
-// not be seen every time.
+// againTimes is the number of repetitions in the command that reproduces a violation. A
+// violation may not occur in every repetition.
 const againTimes = 10
 
-// shellWords finds the words of a command, with their quotes.
+// shellWords matches the words of a shell command, including their single quotes.
 var shellWords = regexp.MustCompile(`(?:[^\s']|'[^']*')+`)
 
-// again returns the command that makes one drill of a run a few times, in the same place.
-// It is "" if the run does not know its own.
+// again returns a command that repeats one drill of run againTimes times in the same
+// environment. It returns "" if drill is empty or the run has no recorded command.
 func again(run *history.Run, drill string) string {
 	words := shellWords.FindAllString(oneLine(run.Header.Command), -1)
 	if len(words) < 2 || drill == "" {
@@ -36,8 +36,8 @@ func again(run *history.Run, drill string) string {
 	return strings.Join(command, " ")
 }
 
-// drillOf returns the drill during which, or after which, was what a claim's first
-// violation speaks of; "" if it cannot be told.
+// drillOf returns the drill during or after which the first violation of c occurred, or "" if
+// it cannot be determined.
 func drillOf(run *history.Run, c history.Claim) string {
 	if of, ok := strings.CutPrefix(c.ID, "drill/"); ok {
 		drill, _, _ := strings.Cut(of, "/")

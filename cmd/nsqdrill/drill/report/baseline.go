@@ -6,21 +6,22 @@ import (
 	"strings"
 )
 
-// A comparison sets what a drill cost clients of ours beside what it cost those of stock.
+// A comparison holds the effects of one drill on clients of nsqraft and of upstream NSQ.
 type comparison struct {
 	Drill       string
-	Targets     string // whom it hit: the same in both, or each
+	Targets     string // the targeted nodes; lists those of both runs if they differ
 	Ours, Stock compared
 }
 
-// compared is one side: what clients could see.
+// compared is one side of a comparison, formatted for display.
 type compared struct {
 	Lacking, LackingFor, Empty string
 	Lookups, Writes            string
-	Bad                        bool // answers lacked an nsqd that was alive
+	Bad                        bool // some responses omitted a live nsqd
 }
 
-// comparisons are of the drills that both runs made, by name. j must have a baseline.
+// comparisons returns a row for each drill that both runs made, sorted by name. j must have a
+// baseline.
 func comparisons(j *JSON) []comparison {
 	stock := make(map[string]Drill)
 	for _, d := range j.Baseline.Drills {
@@ -50,7 +51,7 @@ func side(d Drill) compared {
 	}
 }
 
-// targetsOf returns whom each drill hit, by its name.
+// targetsOf returns the targets of each drill, keyed by drill name.
 func targetsOf(j *JSON) map[string]string {
 	seen := make(map[string][]string)
 	for _, ep := range j.Episodes {
@@ -65,7 +66,7 @@ func targetsOf(j *JSON) map[string]string {
 	return out
 }
 
-// caveats are what the comparison cannot say. j must have a baseline.
+// caveats returns the limitations of the comparison. j must have a baseline.
 func caveats(j *JSON) []string {
 	all := []string{
 		"Both clusters had the same number of nsqlookupds and nsqds, the same load, and the same drills and targets. Upstream NSQ has no leader, so a drill that targeted the nsqraft leader targeted the upstream nsqlookupd of the same name.",

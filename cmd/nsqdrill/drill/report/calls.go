@@ -8,7 +8,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// classOf names what an op counts as.
+// classOf returns the class under which op is counted in the table of calls.
 func classOf(op *history.Op) string {
 	switch op.Kind {
 	case history.Lookup:
@@ -21,26 +21,26 @@ func classOf(op *history.Op) string {
 	case history.Connect, history.Ping, history.Register, history.Unregister, history.Publish, history.Receive, history.Finish:
 		return string(op.Kind)
 	}
-	return "" // what is no call: sessions that end
+	return "" // the end of a session is not a call
 }
 
-// staleFrom is the age from which a lookup's answer counts as stale.
+// staleFrom is the data age from which a lookup's response counts as stale.
 const staleFrom = time.Second
 
-// isStale says whether an answer says that it is old, or that it does not know. Stock's
-// says nothing.
+// isStale reports whether op's response has a data age of at least staleFrom, or an unknown
+// age. It is false for upstream NSQ, which reports no age.
 func isStale(op *history.Op) bool {
 	a := op.Answer
 	return a != nil && a.Index > 0 && (a.StaleMS < 0 || a.StaleMS >= staleFrom.Milliseconds())
 }
 
-// A window is a time, ends included.
+// A window is a time span that includes both endpoints.
 type window struct{ from, to time.Duration }
 
-// outages are the times in which nodes could not be expected to answer.
+// outages holds, for each node, the windows in which it was not expected to respond.
 type outages map[string][]window
 
-// newOutages reads them from the faults of a run.
+// newOutages derives the outages from the faults of run.
 func newOutages(run *history.Run) outages {
 	down := make(outages)
 	for i := range run.Faults {
@@ -62,7 +62,7 @@ func newOutages(run *history.Run) outages {
 	return down
 }
 
-// joined returns the windows in order, with those that touch as one.
+// joined sorts all in place and returns its windows with overlapping ones merged.
 func joined(all []window) []window {
 	slices.SortFunc(all, func(a, b window) int { return cmp.Compare(a.from, b.from) })
 	var out []window
@@ -76,7 +76,7 @@ func joined(all []window) []window {
 	return out
 }
 
-// during says whether node was down at some moment of a call.
+// during reports whether op's node was down at any time during the call.
 func (o outages) during(op *history.Op) bool { return o.overlap(op.Node, op.Call, op.Return) }
 
 func (o outages) overlap(node string, from, to time.Duration) bool {
@@ -85,7 +85,7 @@ func (o outages) overlap(node string, from, to time.Duration) bool {
 	return i < len(all) && all[i].from <= to
 }
 
-// spread is what durations come to. It sorts them.
+// spread summarizes durations as quantiles. It sorts all in place.
 func spread(all []time.Duration) Spread {
 	if len(all) == 0 {
 		return Spread{}

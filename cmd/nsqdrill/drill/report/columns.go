@@ -7,48 +7,50 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// A state is how calls went in a column of time, the worse the greater.
+// A state is the outcome of the calls in one column of the timeline. Higher values are worse.
 type state uint8
 
 const (
 	silent  state = iota // there was no call
-	waiting              // calls were under way, and none was answered
+	waiting              // calls were in progress, and none returned
 	fine                 //
-	aged                 // a lookup was answered with something old
-	lacking              // a lookup was answered, and lacked an nsqd that was alive
+	aged                 // a lookup returned stale data
+	lacking              // a lookup omitted a live nsqd
 	offline              // a call failed at a node that was down
 	failing              // a call failed at a node that was up
 )
 
-// finest is the least width of a column, and mostPoints the most of a curve.
+// finest is the minimum width of a column. mostColumn and mostPoints limit the number of
+// columns in a strip and of points in a curve.
 const (
 	finest     = 100 * time.Millisecond
 	mostColumn = 1200
 	mostPoints = 300
 )
 
-// columns are a part of a run by columns of equal width.
+// columns holds the calls in a window of a run, aggregated into columns of equal width.
 type columns struct {
 	window
 	nodes map[string]*nodeColumns
-	// Of all nsqds, by point: messages a second.
+	// Messages per second across all nsqds, for each point.
 	published, received []float64
 }
 
-// nodeColumns is what one node was asked.
+// nodeColumns holds the aggregated calls to one member.
 type nodeColumns struct {
 	lookups, writes []state   // by column
-	lookup, write   []float64 // p99 of what was answered, by point, in seconds; 0: nothing was
+	lookup, write   []float64 // p99 latency of successful calls in seconds, by point; 0: no calls
 }
 
-// divide returns how many columns of at least finest make up w, at most most.
+// divide splits w into n columns of the returned width. The width is at least finest, and n
+// does not exceed most.
 func divide(w window, most int) (n int, width time.Duration) {
 	length := max(w.to-w.from, finest)
 	width = max(finest, (length+time.Duration(most)-1)/time.Duration(most))
 	return int((length + width - 1) / width), width
 }
 
-// columns sorts the calls of a run in w into columns.
+// columns aggregates the calls in w.
 func (s *scene) columns(w window) *columns {
 	run := s.run
 	n, width := divide(w, mostColumn)
@@ -115,8 +117,9 @@ func (s *scene) stateOf(i int) state {
 	return failing
 }
 
-// mark enters a call. One that was answered counts when the answer was there, and if it
-// took long, is under way before; one that was not counts for as long as its client waited.
+// mark enters a call with state s into the columns. A successful call counts in the column in
+// which it returned. If it was slow, the earlier columns show it as waiting. A failed call
+// counts in every column in which its client waited.
 func (c *columns) mark(of []state, op *history.Op, s state, width time.Duration) {
 	before := s
 	switch {

@@ -1,40 +1,40 @@
-// Package report writes the result of a drill: a verdict that can be quoted, and all the
-// evidence for it.
+// Package report writes the result of a run: a verdict that can be quoted, and all the evidence
+// for it.
 //
-// report.html is one file that loads nothing. Styles and pictures are in it, it has no
-// script, and its Content-Security-Policy forbids both. A run of ten minutes takes at most
-// 2 MB: calls are drawn in columns of 100 ms or wider, and curves have a few hundred points.
-// What is left out is in report.json or in the history. report.md is the short form, and
-// junit.xml has a case for each claim.
+// report.html is self-contained. It embeds its styles and images and has no scripts, and its
+// Content-Security-Policy forbids scripts and external resources. The report of a ten-minute
+// run is at most 2 MB, because calls are drawn in columns of 100 ms or more and curves have a
+// few hundred points. The omitted detail is in report.json or in the history. report.md is a
+// summary, and junit.xml has a test case for each invariant.
 //
-// A history has names that anybody may have chosen for a topic. So text for people is
-// escaped, and has no control characters and no invisible ones.
+// A history can contain arbitrary names, for example of topics. Human-readable output is
+// therefore escaped, and contains no control or invisible characters.
 //
-//	report.go           Report, its verdict, Write
-//	sentence.go         the verdict in words that can be quoted
-//	json.go             report.json: what is in it
-//	document.go         report.json: made of a run
-//	figures.go          what each episode cost, and each drill over its repeats
-//	leaders.go          who led when, of the samples
-//	calls.go            calls by node and class; which were made of a node that was down
-//	missing.go          lookups that lacked an nsqd that was alive
-//	columns.go          calls by columns of time, for pictures
+//	report.go           Report, its exit code, Write
+//	sentence.go         the verdict as quotable text
+//	json.go             report.json: its types
+//	document.go         report.json: building it from a run
+//	figures.go          the effects of each episode, and totals for each drill
+//	leaders.go          leadership over time, from the samples
+//	calls.go            calls by node and class; node outages
+//	missing.go          lookups that omitted a live nsqd
+//	columns.go          calls aggregated over time, for the timeline
 //	drawing.go          SVG
-//	timeline.go         the picture of a run, or of a part of it
-//	excerpt.go          the calls that a violation speaks of
-//	page.go             report.html as its template takes it
-//	page_tables.go      claims, drills, episodes and calls as tables
-//	page_violations.go  what does not hold, with what was seen of it
-//	legend.go           what forms and shades mean
-//	again.go            the command that makes a drill again
-//	baseline.go         stock beside ours
+//	timeline.go         the timeline of a run, or of a part of it
+//	excerpt.go          the calls related to a violation
+//	page.go             the template data of report.html
+//	page_tables.go      tables of invariants, drills, episodes and calls
+//	page_violations.go  violations with their evidence
+//	legend.go           the legend of the timeline
+//	again.go            the command that repeats a drill
+//	baseline.go         the comparison table for upstream NSQ
 //	versus.go           whether any result is worse than upstream NSQ's
-//	logs.go             what nodes logged around a violation
+//	logs.go             log lines around a violation
 //	files.go            the files of a run
-//	words.go            numbers and names as people read them
+//	words.go            formatting of numbers and names
 //	markdown.go         report.md
 //	junit.go            junit.xml
 //	print.go            the verdict for a terminal
 //
-// It starts no goroutine.
+// The package starts no goroutines.
 package report

@@ -9,15 +9,15 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// sec is a duration in seconds, to the microsecond.
+// sec converts d to seconds, rounded to the microsecond.
 func sec(d time.Duration) float64 { return math.Round(d.Seconds()*1e6) / 1e6 }
 
-// dur is the duration of that many seconds.
+// dur converts seconds to a duration, rounded to the microsecond.
 func dur(seconds float64) time.Duration {
 	return time.Duration(math.Round(seconds*1e6)) * time.Microsecond
 }
 
-// document returns report.json.
+// document returns the content of report.json. It builds it on the first call.
 func (r *Report) document() *JSON {
 	if r.doc != nil {
 		return r.doc
@@ -66,9 +66,9 @@ func conditions(h *history.Header) Conditions {
 	}
 }
 
-// changes compares two runs: claims that came out differently, and drills whose longest
-// write gap is longer or shorter by more than a fifth and 50 ms, which is more than a
-// repeat differs by.
+// changes compares two runs. It lists the invariants whose status changed, and the drills whose
+// longest write outage changed by more than both 20% and 50 ms. Smaller differences are normal
+// between repetitions.
 func changes(before, after *JSON) []Change {
 	was := make(map[string]history.Status)
 	for _, c := range before.Claims {
@@ -95,7 +95,7 @@ func changes(before, after *JSON) []Change {
 	return all
 }
 
-// gravity orders statuses by how bad they are.
+// gravity ranks statuses by severity. Higher is worse.
 func gravity(s history.Status) int {
 	switch s {
 	case history.Violated:

@@ -8,18 +8,18 @@ import (
 	"strings"
 )
 
-// A drawing is an SVG under way. Colours come from the classes of the page's stylesheet.
-// Texts are escaped by it.
+// A drawing builds an SVG image and escapes all text in it. Colours come from the classes of
+// the page's stylesheet.
 type drawing struct{ b strings.Builder }
 
 func (d *drawing) printf(format string, args ...any) { fmt.Fprintf(&d.b, format, args...) }
 
-// coordinate writes a number with a tenth of a pixel.
+// coordinate formats v, rounded to a tenth of a pixel.
 func coordinate(v float64) string {
 	return strconv.FormatFloat(math.Round(v*10)/10, 'f', -1, 64)
 }
 
-// rect draws a rectangle. title, if any, is shown when the pointer is over it.
+// rect draws a rectangle. A non-empty title becomes its tooltip.
 func (d *drawing) rect(class string, x, y, width, height float64, title string) {
 	d.printf(`<rect class="%s" x="%s" y="%s" width="%s" height="%s"`, class, coordinate(x), coordinate(y), coordinate(width), coordinate(height))
 	if title == "" {
@@ -34,20 +34,20 @@ func (d *drawing) text(class, anchor string, x, y float64, s string) {
 	d.printf(`<text class="%s" text-anchor="%s" x="%s" y="%s">%s</text>`, class, anchor, coordinate(x), coordinate(y), template.HTMLEscapeString(s))
 }
 
-// path draws what is in shape, if anything.
+// path draws the SVG path shape, unless it is empty.
 func (d *drawing) path(class, shape string) {
 	if shape != "" {
 		d.printf(`<path class="%s" d="%s"/>`, class, shape)
 	}
 }
 
-// svg returns the picture. label is for who cannot see it.
+// svg returns the finished image. label is its description for screen readers.
 func (d *drawing) svg(width, height float64, label string) template.HTML {
 	return template.HTML(fmt.Sprintf(`<svg class="timeline" viewBox="0 0 %s %s" role="img" aria-label="%s">%s</svg>`,
 		coordinate(width), coordinate(height), template.HTMLEscapeString(label), d.b.String()))
 }
 
-// runs calls f with each stretch of equal values: all[from:to] are value.
+// runs calls f for each maximal run all[from:to] of equal values.
 func runs[T comparable](all []T, f func(from, to int, value T)) {
 	for from := 0; from < len(all); {
 		to := from + 1
@@ -59,14 +59,14 @@ func runs[T comparable](all []T, f func(from, to int, value T)) {
 	}
 }
 
-// leastWidth is that of what must be seen however short it was.
+// leastWidth is the minimum width, in pixels, that keeps a very short event visible.
 const leastWidth = 1.6
 
-// A part of a strip's height, from its top.
+// A part is a vertical section of a strip, in fractions of its height from the top.
 type part struct{ from, height float64 }
 
-// forms are how a state looks without its colour: the worse, the taller. A node that is
-// down is hollow, and what is lacking leaves a gap.
+// forms gives each state a shape that can be recognized without colour: worse states are
+// taller. A member that is down is hollow, and an omitted nsqd leaves a gap.
 var forms = map[state][]part{
 	waiting: {{0.75, 0.25}},
 	fine:    {{0.5, 0.5}},
@@ -76,7 +76,8 @@ var forms = map[state][]part{
 	failing: {{0, 1}},
 }
 
-// strips returns a shape for each state but silent: its form where it was.
+// strips returns an SVG path for each state except silent, which draws the state's form in
+// every column that has it.
 func strips(all []state, x, y, width, height float64) map[state]string {
 	shapes := make(map[state]*strings.Builder)
 	step := width / float64(len(all))
@@ -105,9 +106,9 @@ func strips(all []state, x, y, width, height float64) map[state]string {
 	return out
 }
 
-// curve returns a line through points, which are evenly spread over the width; scale
-// turns a value into a share of the height. A value of 0 leaves a gap; a single point
-// between two gaps is a dash.
+// curve returns an SVG path through points, which are spaced evenly over the width. scale
+// converts a value to a fraction of the height. A value of 0 leaves a gap, and a single point
+// between two gaps is drawn as a dash.
 func curve(points []float64, x, y, width, height float64, scale func(float64) float64) string {
 	var b strings.Builder
 	step := width / float64(len(points))
@@ -131,18 +132,18 @@ func curve(points []float64, x, y, width, height float64, scale func(float64) fl
 	return b.String()
 }
 
-// logarithmic places seconds between 0.1 ms and 10 s.
+// logarithmic maps the range from 0.1 ms to 10 s onto 0 to 1, logarithmically.
 func logarithmic(seconds float64) float64 {
 	return min(max((math.Log10(seconds)+4)/5, 0), 1)
 }
 
-// linear places values between 0 and top.
+// linear returns a scale that maps the range from 0 to top onto 0 to 1.
 func linear(top float64) func(float64) float64 {
 	return func(v float64) float64 { return min(max(v/top, 0), 1) }
 }
 
-// roundUp returns the least of 1, 2, 5 times a power of ten that is not less than v; 1
-// for 0.
+// roundUp rounds v up to 1, 2 or 5 times a power of ten. It returns 1 unless v is positive and
+// finite.
 func roundUp(v float64) float64 {
 	if v <= 0 || math.IsInf(v, 0) || math.IsNaN(v) {
 		return 1

@@ -12,13 +12,13 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// An excerpt is the part of a history that a violation speaks of.
+// An excerpt is the part of a history that relates to a violation.
 type excerpt struct {
-	About string // what it was chosen by
+	About string // the names by which the lines were selected
 	Lines []line
 }
 
-// A line is a call, what a node said of itself, or a line of its log.
+// A line is a call, a status sample, or a log line.
 type line struct {
 	time                          time.Duration
 	At, Took, Node, What, Outcome string
@@ -26,22 +26,24 @@ type line struct {
 }
 
 const (
-	// mostOfAKind is how many lines of writes, of lookups and of samples there are, and
-	// mostFar of lookups that are farther from all times that are named than far.
+	// mostOfAKind limits the lines of each kind: writes, lookups and samples. Lookups that are
+	// more than far from every time in the violation are shown only to reach a total of
+	// mostFar.
 	mostOfAKind = 12
 	mostFar     = 3
 	far         = 10 * time.Second
-	// mostNamed bounds the names that are shown of an answer.
+	// mostNamed limits the number of names that are shown in a list.
 	mostNamed = 8
 )
 
-// moments are times that a sentence of a checker names; lengths are told otherwise.
+// moments matches the points in time in a violation. Durations do not follow "at", "since" or
+// "[", so they do not match.
 var moments = regexp.MustCompile(`(?:\bat |\bsince |\[)(\d+\.\d{3})s`)
 
-// sessions are those that it names.
+// sessions matches the session numbers in a violation.
 var sessions = regexp.MustCompile(`\bsession (\d+)`)
 
-// A finder knows what a history has names for.
+// A finder selects excerpts. It indexes the topic, producer and message names of a history.
 type finder struct {
 	run       *history.Run
 	logs      *nodeLogs
@@ -65,12 +67,12 @@ func newFinder(run *history.Run, logs *nodeLogs) *finder {
 	return f
 }
 
-// mentions are what a sentence speaks of.
+// mentions holds the names and times that occur in a violation.
 type mentions struct {
 	topics, producers, messages, nodes []string
 	sessions                           []int64
 	times                              []time.Duration
-	consistent                         bool // it speaks of a consistent lookup
+	consistent                         bool // the violation concerns a consistent lookup
 }
 
 func (f *finder) read(sentence string) mentions {
@@ -112,10 +114,10 @@ func add(names []string, name string) []string {
 	return append(names, name)
 }
 
-// about returns the calls that sentence speaks of: of the topics, producers, messages
-// or sessions that it names, those next to the times that it names; of lookups those at the
-// nodes that it names. With them is what those nodes logged then. It is nil if sentence
-// names nothing.
+// about returns the calls that relate to the violation sentence: calls for the topics,
+// producers, messages or sessions that it names, nearest to the times that it names. Lookups
+// are limited to the named nodes. The excerpt includes those nodes' log lines from that time
+// and, if cluster is set, their status samples. It is nil if nothing matches.
 func (f *finder) about(sentence string, cluster bool) *excerpt {
 	m := f.read(sentence)
 	var writes, lookups []*history.Op
@@ -147,7 +149,7 @@ func (f *finder) about(sentence string, cluster bool) *excerpt {
 	return &excerpt{About: m.String(), Lines: lines}
 }
 
-// concerns says whether op is of what is named: the most special of it.
+// concerns reports whether op matches the most specific of the mentioned names.
 func (m *mentions) concerns(op *history.Op) bool {
 	switch {
 	case len(m.messages) > 0:
@@ -158,7 +160,7 @@ func (m *mentions) concerns(op *history.Op) bool {
 		return slices.Contains(m.sessions, op.Session)
 	case len(m.topics) == 0:
 		return false
-	case op.Topic == "" && op.Producer != "" && op.Kind != history.Ping: // its connection
+	case op.Topic == "" && op.Producer != "" && op.Kind != history.Ping: // a connection event of a producer
 		return slices.Contains(m.producers, op.Producer)
 	case !slices.Contains(m.topics, op.Topic):
 		return false
@@ -168,8 +170,8 @@ func (m *mentions) concerns(op *history.Op) bool {
 	return true
 }
 
-// distance is how far from a call the nearest of the times is that are named; without
-// any, how far the call is from the beginning.
+// distance returns the time between op and the nearest mentioned time. If no time is mentioned,
+// it returns the time since the start of the run.
 func (m *mentions) distance(op *history.Op) time.Duration {
 	best := op.Call
 	for i, t := range m.times {
@@ -180,13 +182,13 @@ func (m *mentions) distance(op *history.Op) time.Duration {
 	return best
 }
 
-// nearest returns those of ops that are nearest to a time that is named, in that order.
+// nearest returns up to mostOfAKind of ops, sorted by distance. It reorders ops.
 func (m *mentions) nearest(ops []*history.Op) []*history.Op {
 	slices.SortStableFunc(ops, func(a, b *history.Op) int { return cmp.Compare(m.distance(a), m.distance(b)) })
 	return ops[:min(len(ops), mostOfAKind)]
 }
 
-// near returns those of nearest that are not far from such a time, and few others.
+// near is like nearest, but omits distant ops except to reach a total of mostFar.
 func (m *mentions) near(ops []*history.Op) []*history.Op {
 	ops = m.nearest(ops)
 	n := 0
@@ -196,7 +198,7 @@ func (m *mentions) near(ops []*history.Op) []*history.Op {
 	return ops[:min(len(ops), max(n, mostFar))]
 }
 
-// samples returns what the nodes that are named said of themselves.
+// samples returns the status samples of the mentioned nodes near the mentioned times.
 func (f *finder) samples(m mentions) []line {
 	var lines []line
 	near := func(at time.Duration) bool {
@@ -285,7 +287,7 @@ func outcomeText(op *history.Op) string {
 	return s
 }
 
-// listed writes names with commas, not too many.
+// listed joins up to mostNamed names with commas, and counts the rest.
 func listed(names []string) string {
 	switch n := len(names); {
 	case n == 0:

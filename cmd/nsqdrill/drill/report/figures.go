@@ -9,7 +9,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// A costs finds out what episodes cost, beyond what package history says.
+// A costs computes the effects of episodes that package history does not measure.
 type costs struct {
 	run     *history.Run
 	none    []window // without a leader
@@ -17,7 +17,7 @@ type costs struct {
 	lacking []time.Duration
 }
 
-// episode adds to a Figure what it was the cost of.
+// episode builds an Episode from fig, its faults and further measurements.
 func (c *costs) episode(fig history.Figure) Episode {
 	ep := Episode{
 		Fault: fig.Fault, Faults: fig.Faults, Drill: fig.Drill, Verified: true,
@@ -64,9 +64,9 @@ func (c *costs) episode(fig history.Figure) Episode {
 	return ep
 }
 
-// lack counts the lookups that lacked an nsqd that was alive from the beginning of each
-// episode to that of the next: what a node has forgotten it may lack for long after it is
-// well otherwise.
+// lack attributes each lookup that omitted a live nsqd to the latest episode that started
+// before it. A member that has lost registrations may omit them long after it is otherwise
+// healthy.
 func (c *costs) lack(episodes []Episode) {
 	next := 0
 	for i, d := range c.lacking {
@@ -85,8 +85,8 @@ func (c *costs) lack(episodes []Episode) {
 	}
 }
 
-// detected returns how long it took until a surviving node said of another than old, or
-// of nobody, that it leads; 0: it never did.
+// detected returns the time from the start of lasted until a surviving member stopped reporting
+// old as its leader. It returns 0 if none did.
 func (c *costs) detected(old string, lasted window, survives func(string) bool) time.Duration {
 	if old == "" {
 		return 0
@@ -103,8 +103,7 @@ func (c *costs) detected(old string, lasted window, survives func(string) bool) 
 	return 0
 }
 
-// count counts, on surviving nodes, the writes that failed and the lookups that were
-// stale.
+// count counts the failed writes and stale lookups on surviving members.
 func (c *costs) count(ep *Episode, lasted window, survives func(string) bool) {
 	i, _ := slices.BinarySearchFunc(c.run.Ops, lasted.from, byCall)
 	for ; i < len(c.run.Ops) && c.run.Ops[i].Call <= lasted.to; i++ {
@@ -123,7 +122,7 @@ func (c *costs) count(ep *Episode, lasted window, survives func(string) bool) {
 
 func byCall(op history.Op, t time.Duration) int { return cmp.Compare(op.Call, t) }
 
-// drillsOf sums up the episodes of each drill.
+// drillsOf aggregates the episodes of each drill.
 func drillsOf(episodes []Episode) []Drill {
 	byName := make(map[string][]Episode)
 	for _, ep := range episodes {

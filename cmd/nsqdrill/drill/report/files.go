@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// A file is one that belongs to a run, as seen from its report.
+// A file is an output file of a run. Name and Link are relative to the report.
 type file struct{ Name, Link, What, Size string }
 
 // beside returns the files that belong to the run, for a report in dir.

@@ -9,10 +9,10 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// jsonName is the name of the report for programs.
+// jsonName is the file name of the machine-readable report.
 const jsonName = "report.json"
 
-// schema is the version of report.json. Fields are only added within one.
+// schema is the version of report.json. Within a version, fields are only added.
 const schema = 1
 
 // JSON is report.json. Times are seconds since the beginning of the run, and durations
@@ -23,70 +23,70 @@ type JSON struct {
 	Run      Conditions      `json:"run"`
 	Claims   []history.Claim `json:"claims"`
 	Drills   []Drill         `json:"drills"`   // by name
-	Episodes []Episode       `json:"episodes"` // by their beginnings
-	Faults   []Fault         `json:"faults"`   // by their beginnings
-	Leaders  []Reign         `json:"leaders"`  // by their beginnings
+	Episodes []Episode       `json:"episodes"` // by start time
+	Faults   []Fault         `json:"faults"`   // by start time
+	Leaders  []Reign         `json:"leaders"`  // by start time
 	Calls    []Calls         `json:"calls"`    // by node and class
 	Missing  Missing         `json:"missing"`
-	Baseline *JSON           `json:"baseline,omitempty"`     // the same drills against stock
+	Baseline *JSON           `json:"baseline,omitempty"`     // the same drills against upstream NSQ
 	Versus   []Result        `json:"versus_stock,omitempty"` // the comparison with Baseline
-	Changes  []Change        `json:"changes,omitempty"`      // since the last run in the same folder
+	Changes  []Change        `json:"changes,omitempty"`      // since the last run in the same directory
 }
 
-// A Verdict is what the run came to.
+// A Verdict is the overall result of a run.
 type Verdict struct {
 	ExitCode int    `json:"exit_code"` // 0, 1, 2, 3
 	Outcome  string `json:"outcome"`   // holds, violated, missed, inconclusive
 	Sentence string `json:"sentence"`
-	Broken   string `json:"broken,omitempty"` // why the run itself ended badly
+	Broken   string `json:"broken,omitempty"` // why the run did not finish normally
 }
 
-// Conditions are those under which the run was made.
+// Conditions describes the configuration and environment of the run.
 type Conditions struct {
 	ID        string            `json:"id"`
 	Started   time.Time         `json:"started"`
 	Length    float64           `json:"length"`
-	Quiet     float64           `json:"quiet"` // when the last reads began
+	Quiet     float64           `json:"quiet"` // when the final reads started
 	Seed      uint64            `json:"seed"`
 	Profile   string            `json:"profile"`
-	Command   string            `json:"command"` // makes the same plan again
+	Command   string            `json:"command"` // repeats the same plan
 	Against   string            `json:"against"` // ours, stock
 	Env       string            `json:"env"`
 	Nodes     []string          `json:"nodes"`
 	NSQDs     []string          `json:"nsqds"`
 	Versions  map[string]string `json:"versions"`
 	Machine   map[string]string `json:"machine"`
-	Skipped   map[string]string `json:"skipped"` // drills that were not made, and why
+	Skipped   map[string]string `json:"skipped"` // the reason for each skipped drill
 	TimeScale float64           `json:"time_scale"`
 	Grace     float64           `json:"session_grace"`
 	Inactive  float64           `json:"inactive_timeout"`
 	Tombstone float64           `json:"tombstone_lifetime"`
-	Dropped   int64             `json:"dropped"` // ops that were more than is recorded
+	Dropped   int64             `json:"dropped"` // operations beyond the recording limit
 }
 
-// A Drill is what all its episodes cost together.
+// A Drill aggregates the effects of all episodes of one drill.
 type Drill struct {
 	Name           string  `json:"name"`
 	Times          int     `json:"times"`
 	WriteGap       Spread  `json:"write_gap"`
-	NoLeader       Spread  `json:"no_leader"`      // of episodes in which there was none for a while
-	NewLeader      Spread  `json:"new_leader"`     // of episodes in which another came to lead
-	Recovery       Spread  `json:"recovery"`       // of episodes in which writes had stopped
-	Healing        Spread  `json:"healing"`        // from the end until all was well
-	LeaderChanges  int     `json:"leader_changes"` // most in one episode
+	NoLeader       Spread  `json:"no_leader"`      // over episodes with a period without a leader
+	NewLeader      Spread  `json:"new_leader"`     // over episodes in which another member became leader
+	Recovery       Spread  `json:"recovery"`       // over episodes in which writes had stopped
+	Healing        Spread  `json:"healing"`        // from the end of the fault until the cluster was healthy
+	LeaderChanges  int     `json:"leader_changes"` // maximum in one episode
 	Writes         int     `json:"writes"`
 	WritesFailed   int     `json:"writes_failed"`
 	Lookups        int     `json:"lookups"`
 	LookupsFailed  int     `json:"lookups_failed"`
 	LookupGap      float64 `json:"lookup_gap"`      // longest
-	LookupsLacking int     `json:"lookups_lacking"` // an nsqd that was alive
-	LookupsEmpty   int     `json:"lookups_empty"`   // of those: they named none at all
+	LookupsLacking int     `json:"lookups_lacking"` // lookups that omitted a live nsqd
+	LookupsEmpty   int     `json:"lookups_empty"`   // those among them that listed no nsqd
 	LackingFor     float64 `json:"lacking_for"`     // longest
 	StaleLookups   int     `json:"stale_lookups"`
 	SessionsLost   int     `json:"sessions_lost"`
 }
 
-// A Spread is what a number of durations come to. With none of them it is zero.
+// A Spread summarizes a set of durations, in seconds. It is zero for an empty set.
 type Spread struct {
 	Count int     `json:"count"`
 	P50   float64 `json:"p50"`
@@ -94,14 +94,15 @@ type Spread struct {
 	Max   float64 `json:"max"`
 }
 
-// An Episode is the faults of one drill that overlap, and what they cost those who use
-// the surviving nodes: those that none of its faults hit, or all if all were hit.
+// An Episode is a group of overlapping faults of one drill, with their effects on clients of
+// the surviving members. These are the members that none of the faults targeted, or all members
+// if all were targeted.
 type Episode struct {
 	Fault          int     `json:"fault"`  // ID of the first
 	Faults         []int   `json:"faults"` // all IDs
 	Drill          string  `json:"drill"`
-	Kind           string  `json:"kind"`   // of the first
-	Target         string  `json:"target"` // of all, by comma
+	Kind           string  `json:"kind"`   // of the first fault
+	Target         string  `json:"target"` // of all faults, comma-separated
 	Begin          float64 `json:"begin"`
 	End            float64 `json:"end"`    // 0: never
 	Healed         float64 `json:"healed"` // 0: never
@@ -109,25 +110,25 @@ type Episode struct {
 	Note           string  `json:"note,omitempty"`
 	OldLeader      string  `json:"old_leader,omitempty"`
 	NewLeaderName  string  `json:"new_leader_name,omitempty"`
-	Detected       float64 `json:"detected"`   // until a surviving node no longer followed the old leader; 0: never, or no leader was hit
-	NoLeader       float64 `json:"no_leader"`  // longest time that no node said that it leads
-	NewLeader      float64 `json:"new_leader"` // from the beginning until another led; 0: none did
+	Detected       float64 `json:"detected"`   // until a survivor stopped following the old leader; 0: never, or the leader was not a target
+	NoLeader       float64 `json:"no_leader"`  // longest time in which no member reported being leader
+	NewLeader      float64 `json:"new_leader"` // from the start until another member became leader; 0: none did
 	LeaderChanges  int     `json:"leader_changes"`
 	Writes         int     `json:"writes"`
 	WritesFailed   int     `json:"writes_failed"` // refused, or of unknown outcome
-	WriteGap       float64 `json:"write_gap"`     // longest time that somebody tried and no write was acknowledged
+	WriteGap       float64 `json:"write_gap"`     // longest time with a write in progress and none acknowledged
 	Recovery       float64 `json:"recovery"`      // from the end until the first acknowledged write; 0: writes had not stopped
 	Lookups        int     `json:"lookups"`
 	LookupsFailed  int     `json:"lookups_failed"`
 	LookupGap      float64 `json:"lookup_gap"`
-	LookupsLacking int     `json:"lookups_lacking"` // at nodes that were up: an nsqd that was alive; until the next episode begins
-	LookupsEmpty   int     `json:"lookups_empty"`   // of those: they named none at all
-	LackingFor     float64 `json:"lacking_for"`     // longest time in which all lookups of a topic at a node did
-	StaleLookups   int     `json:"stale_lookups"`   // that said that they were older than 1 s, or did not know how old
+	LookupsLacking int     `json:"lookups_lacking"` // omitted a live nsqd on a member that was up; counted until the next episode
+	LookupsEmpty   int     `json:"lookups_empty"`   // those among them that listed no nsqd
+	LackingFor     float64 `json:"lacking_for"`     // longest time for which all lookups of a topic on one member omitted one
+	StaleLookups   int     `json:"stale_lookups"`   // reported an age of 1 s or more, or an unknown age
 	SessionsLost   int     `json:"sessions_lost"`
 }
 
-// A Fault is one thing that was broken.
+// A Fault is one injected fault.
 type Fault struct {
 	ID       int     `json:"id"`
 	Drill    string  `json:"drill"`
@@ -142,15 +143,15 @@ type Fault struct {
 	Note     string  `json:"note,omitempty"`
 }
 
-// Missing is how often default lookups, at nodes that were up, lacked an nsqd that was
-// alive, had been registered for a second or more, and had not left.
+// Missing counts the default lookups, on members that were up, that omitted a live nsqd that
+// had been registered for at least a second and had not left.
 type Missing struct {
 	Lookups int     `json:"lookups"`
-	Empty   int     `json:"empty"`   // of those: they named none at all
-	Longest float64 `json:"longest"` // time in which all lookups of a topic at a node did
+	Empty   int     `json:"empty"`   // those among them that listed no nsqd
+	Longest float64 `json:"longest"` // longest time for which all lookups of a topic on one member omitted one
 }
 
-// A Reign is a time in which a node said that it leads.
+// A Reign is a period in which a member reported being the leader.
 type Reign struct {
 	Node string  `json:"node"`
 	Term uint64  `json:"term"`
@@ -158,20 +159,20 @@ type Reign struct {
 	To   float64 `json:"to"`
 }
 
-// Calls are all of one class that one node was asked.
+// Calls summarizes the calls of one class to one node.
 type Calls struct {
 	Node      string `json:"node"`
-	Class     string `json:"class"` // as lookup, register, publish
+	Class     string `json:"class"` // such as lookup, register or publish
 	Count     int    `json:"count"`
 	OK        int    `json:"ok"`
 	Refused   int    `json:"refused"`
 	Unknown   int    `json:"unknown"`
-	Reachable int    `json:"failed_though_up"` // not ok, though nothing had taken the node down
-	Took      Spread `json:"took"`             // of those that were ok
+	Reachable int    `json:"failed_though_up"` // failed although no fault had taken the node down
+	Took      Spread `json:"took"`             // latency of the successful calls
 }
 
-// A Change is a claim, or the longest write gap of a drill, that differs from the last
-// run's.
+// A Change is an invariant's status, or a drill's longest write outage, that differs from the
+// previous run.
 type Change struct {
 	Subject string `json:"subject"` // ID of the claim, or name of the drill
 	Before  string `json:"before"`
@@ -179,8 +180,9 @@ type Change struct {
 	Worse   bool   `json:"worse"`
 }
 
-// ReadPrevious returns what an earlier run has written into dir. It is nil if there is
-// nothing, or nothing that this version can read: it is for comparison only.
+// ReadPrevious reads the report.json of an earlier run in dir. The result is used only for
+// comparison, so it returns nil rather than an error if the file is missing or this version
+// cannot read it.
 func ReadPrevious(dir string) *JSON {
 	content, err := os.ReadFile(filepath.Join(dir, jsonName))
 	if err != nil {

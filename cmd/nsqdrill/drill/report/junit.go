@@ -9,8 +9,8 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// The form of junit.xml, as CI servers read it: a case for each claim. What is
-// inconclusive is an error, not a failure; what was not tested is skipped.
+// The types of junit.xml, in the format that CI systems read. Each invariant is a test case. An
+// inconclusive invariant is an error rather than a failure, and an untested one is skipped.
 type (
 	suites struct {
 		XMLName  xml.Name `xml:"testsuites"`

@@ -8,16 +8,15 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// A stretch is a time in which a node said the same of itself.
+// A stretch is a period in which a member reported the same role and, as leader, the same term.
 type stretch struct {
 	window
 	state string // leader, follower, candidate; "" if it did not answer
-	term  uint64 // of a leader
+	term  uint64 // set only for a leader
 }
 
-// stretchesOf returns, for each node, what it said of itself, in order and without
-// holes from its first sample on. What it said lasts until it says otherwise, or until
-// a fault takes it down.
+// stretchesOf returns each member's stretches, in order and without gaps from its first sample
+// on. A stretch lasts until a sample differs or a fault takes the member down.
 func stretchesOf(run *history.Run, down outages) map[string][]stretch {
 	all := make(map[string][]stretch)
 	for i := range run.Samples {
@@ -46,8 +45,8 @@ func stretchesOf(run *history.Run, down outages) map[string][]stretch {
 	return all
 }
 
-// firstIn returns when the last of windows began within w, else its end: a node is down
-// before a sample can show it.
+// firstIn returns the start of the last of windows that starts within w, or the end of w if
+// none does. A member goes down before a sample can show it.
 func firstIn(windows []window, w window) time.Duration {
 	for _, out := range slices.Backward(windows) {
 		if out.from >= w.from && out.from <= w.to {
@@ -57,7 +56,7 @@ func firstIn(windows []window, w window) time.Duration {
 	return w.to
 }
 
-// reignsOf returns when who led.
+// reignsOf returns the periods of leadership, sorted by start time.
 func reignsOf(stretches map[string][]stretch) []Reign {
 	reigns := []Reign{}
 	for node, list := range stretches {
@@ -71,8 +70,8 @@ func reignsOf(stretches map[string][]stretch) []Reign {
 	return reigns
 }
 
-// leaderless returns when no node said that it leads, between the first sample and the
-// end of the run. Of stock, which has no leader, it is nothing.
+// leaderless returns the periods, between the first sample and the end of the run, in which no
+// member reported being leader. It returns nil for upstream NSQ, which has no leader.
 func leaderless(run *history.Run, stretches map[string][]stretch) []window {
 	var led []window
 	for _, list := range stretches {
@@ -99,7 +98,7 @@ func leaderless(run *history.Run, stretches map[string][]stretch) []window {
 	return none
 }
 
-// longestWithin returns the length of the longest part of windows within w.
+// longestWithin returns the length of the longest overlap of one of windows with w.
 func longestWithin(windows []window, w window) time.Duration {
 	longest := time.Duration(0)
 	for _, x := range windows {

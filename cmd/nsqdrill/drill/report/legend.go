@@ -5,16 +5,16 @@ import (
 	"html/template"
 )
 
-// A key is a sign of the timeline and what it stands for.
+// A key is one legend entry: a symbol of the timeline and its meaning.
 type key struct {
 	Sign template.HTML
 	Name string
 }
 
-// keyWidth is that of a sign.
+// keyWidth is the width of a legend symbol, in pixels.
 const keyWidth = 16
 
-// legend explains the signs; led says whether there is a lane of leaders.
+// legend returns the entries of the timeline's legend. led selects those for the leader lanes.
 func legend(led bool) []key {
 	var all []key
 	add := func(name string, draw func(*drawing)) {

@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	// logsDir has the logs of a run's daemons, by their names, in the folder of the run.
+	// logsDir is the subdirectory of a run that contains a NAME.log for each daemon.
 	logsDir = "nodes"
-	// logStamp is how a line begins, after the name of the program.
+	// logStamp is the layout of the timestamp that follows the program name in a log line.
 	logStamp = "2006/01/02 15:04:05.000000"
-	// A line that names what is looked for counts this long before and after a moment,
-	// and one that is of no client's connection this long.
+	// A log line that contains a mentioned name is included if it is within logOfIt of a
+	// mentioned time. Any other line that is not about a client is included within logNearby.
 	logOfIt   = 5 * time.Second
 	logNearby = time.Second
 )
 
-// nodeLogs are what the daemons of a run have logged.
+// nodeLogs reads the daemon logs of a run.
 type nodeLogs struct {
 	dir     string
 	started time.Time // of the run
 	known   map[string][]logSecond
 }
 
-// A logSecond is where in a log the lines of one second are.
+// A logSecond is the byte range of the lines that a daemon logged in one second.
 type logSecond struct {
-	at       time.Duration // of the run, cut to the second before
+	at       time.Duration // offset of its first line from the start of the run, minus a second
 	from, to int64
 }
 
@@ -43,7 +43,7 @@ func newNodeLogs(dir string, started time.Time) *nodeLogs {
 
 func (l *nodeLogs) file(node string) string { return filepath.Join(l.dir, node+".log") }
 
-// stampOf returns the time of a line, of the run.
+// stampOf returns the timestamp of a log line as an offset from the start of the run.
 func (l *nodeLogs) stampOf(line []byte) (time.Duration, bool) {
 	_, rest, found := bytes.Cut(line, []byte("] "))
 	if !found || len(rest) < len(logStamp) {
@@ -53,8 +53,8 @@ func (l *nodeLogs) stampOf(line []byte) (time.Duration, bool) {
 	return t.Sub(l.started), err == nil
 }
 
-// seconds returns where the seconds of a node's log are. Of a node without a log that
-// can be read it is nothing.
+// seconds returns the index of a node's log, and builds it on first use. It returns nil if the
+// log cannot be read.
 func (l *nodeLogs) seconds(node string) []logSecond {
 	all, ok := l.known[node]
 	if ok {
@@ -71,7 +71,7 @@ func (l *nodeLogs) seconds(node string) []logSecond {
 	for {
 		line, err := r.ReadSlice('\n')
 		begins := err == nil || errors.Is(err, io.EOF)
-		// The stamp is compared before it is read: most lines are of the same second.
+		// Compare the timestamp before parsing it, because most lines share their second.
 		if _, rest, found := bytes.Cut(line, []byte("] ")); begins && found && len(rest) > len(logStamp) && string(rest[:19]) != last {
 			if t, ok := l.stampOf(line); ok {
 				last = string(rest[:19])
@@ -93,12 +93,12 @@ func (l *nodeLogs) seconds(node string) []logSecond {
 	return all
 }
 
-// ofClients are in lines about a connection or a registration of one client. There are
-// many.
+// ofClients are substrings of the numerous log lines about a single client's connection or
+// registration.
 var ofClients = [][]byte{[]byte("lient("), []byte("CLIENT("), []byte("PROTOCOL("), []byte("DB: ")}
 
-// about returns the lines of a node's log that are nearest to one of times: those that
-// name one of names, and of those that are of no client those very near.
+// about returns up to mostOfAKind lines of a node's log that are nearest to one of times. It
+// selects lines that contain one of names, and very close lines that are not about a client.
 func (l *nodeLogs) about(node string, times []time.Duration, names []string) []line {
 	f, err := os.Open(l.file(node))
 	if err != nil {
@@ -123,7 +123,7 @@ func (l *nodeLogs) about(node string, times []time.Duration, names []string) []l
 		}
 		content := make([]byte, s.to-s.from)
 		if _, err := f.ReadAt(content, s.from); err != nil {
-			break // it has become shorter
+			break // the log was truncated
 		}
 		for text := range bytes.Lines(content) {
 			t, ok := l.stampOf(text)

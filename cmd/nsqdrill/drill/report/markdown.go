@@ -8,7 +8,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// md escapes a text of a history for a table of Markdown.
+// md escapes text from a history for use in a Markdown table.
 func md(s string) string {
 	s = html.EscapeString(oneLine(s))
 	return strings.NewReplacer(`\`, `\\`, "|", `\|`, "`", "\\`", "*", `\*`, "_", `\_`, "[", `\[`, "]", `\]`, "~", `\~`).Replace(s)
@@ -31,7 +31,7 @@ func (r *Report) markdown() ([]byte, error) {
 	say("## Invariants\n\n| | invariant | observed | bound | evidence |\n|---|---|---|---|---|")
 	for _, c := range r.Claims {
 		if strings.HasPrefix(c.ID, "drill/") && c.Status != history.Violated && c.Status != history.Missed && c.Status != history.Inconclusive {
-			continue // in the table of drills
+			continue // shown in the table of drills
 		}
 		say("| %s | %s | %s | %s | %s |", md(statusMark(c.Status).Word), md(title(c)), md(measured(c.Observed)), md(measured(c.Bound)), md(counted(c.Evidence)))
 	}
@@ -60,7 +60,7 @@ func (r *Report) markdown() ([]byte, error) {
 	return []byte(b.String()), nil
 }
 
-// drillTable is the table of drills.
+// drillTable returns the Markdown table of drills, or "" if there are none.
 func drillTable(j *JSON) string {
 	rows := drillRows(j)
 	if len(rows) == 0 {
@@ -78,7 +78,7 @@ func drillTable(j *JSON) string {
 	return b.String() + "\n"
 }
 
-// stockTable sets the drills beside those of the baseline, if there is one.
+// stockTable returns the Markdown comparison with upstream NSQ, or "" without a baseline.
 func stockTable(j *JSON) string {
 	if j.Baseline == nil {
 		return ""

@@ -10,16 +10,16 @@ import (
 // settled is how long an nsqd has been registered before a lookup is expected to list it.
 const settled = time.Second
 
-// A spot is where an nsqd wants to be found.
+// A spot is one producer's registration of a topic on one member.
 type spot struct{ topic, producer, node string }
 
-// presence collects when simulated nsqds wanted to be found: from an acknowledged
-// registration until they took it back or left. An nsqd whose session is lost wants to be
-// found all the same if it is heard of again; if not, until it noticed. One that was
-// tombstoned is not expected again: registering does not end a tombstone.
+// presence collects the periods in which simulated nsqds should be listed: from an acknowledged
+// registration until the nsqd unregisters or leaves. An nsqd that loses its session should
+// still be listed if it reconnects later. Otherwise its period ends when it noticed the loss. A
+// tombstoned nsqd is not expected again, because registering does not remove a tombstone.
 type presence struct {
 	open      map[spot]time.Duration
-	lost      map[spot]time.Duration // of those that are open: when it was noticed
+	lost      map[spot]time.Duration // for open spots whose session was lost: when the client noticed
 	closed    map[spot][]window
 	bySession map[int64][]spot
 	byHost    map[[2]string][]spot     // producer, node
@@ -108,10 +108,10 @@ func (p *presence) close(s spot, until time.Duration) {
 	delete(p.lost, s)
 }
 
-// missing finds the default lookups, at nodes that were up, that lacked an nsqd that
-// wanted to be found, and did not say that they were old. lacking has an entry for each
-// op: for how long all lookups of its topic at its node had lacked one then, 0 if it did
-// not. Of stock a node is expected to list only those that have registered with it.
+// missing finds the default lookups, on members that were up, that omitted an nsqd that should
+// have been listed and were not marked as stale. lacking has an entry for each op: how long all
+// lookups of its topic on its member had omitted an nsqd by then, or 0 if the op omitted none.
+// An upstream nsqlookupd is expected to list only the nsqds registered with it.
 func missing(run *history.Run, down outages) (lacking []time.Duration, m Missing) {
 	type place struct{ topic, node string }
 	wanted := make(map[place]map[string][]window) // by producer
@@ -151,7 +151,7 @@ func missing(run *history.Run, down outages) (lacking []time.Duration, m Missing
 		if len(op.Answer.Producers) == 0 {
 			m.Empty++
 		}
-		// A node that has been down since lacks it anew.
+		// If the member has been down in the meantime, a new streak starts.
 		if begun, ok := since[at]; !ok || down.overlap(op.Node, begun, op.Call) {
 			since[at] = op.Call
 		}
@@ -161,7 +161,7 @@ func missing(run *history.Run, down outages) (lacking []time.Duration, m Missing
 	return lacking, m
 }
 
-// lacks says whether the answer to op leaves out one that it should list.
+// lacks reports whether the response to op omits a producer that it should list.
 func lacks(op *history.Op, wanted map[string][]window) bool {
 	for producer, windows := range wanted {
 		if _, listed := slices.BinarySearch(op.Answer.Producers, producer); listed {

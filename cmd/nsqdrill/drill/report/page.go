@@ -22,13 +22,13 @@ var pageStyle string
 var pageTemplate = template.Must(template.New("report").Parse(pageText))
 
 const (
-	// mostEpisodes is how many rows their table has, and mostCloseups how many drills
-	// are drawn of their own.
+	// mostEpisodes limits the rows of the episode table. mostCloseups limits the number of
+	// drills that get a detailed timeline.
 	mostEpisodes = 250
 	mostCloseups = 40
 )
 
-// A page is report.html.
+// A page is the template data of report.html.
 type page struct {
 	Style      template.CSS
 	Title      string
@@ -38,10 +38,10 @@ type page struct {
 	Ruling     string
 	Facts      string
 	Broken     string
-	Stock      string // the sentence of the baseline; "": there is none
+	Stock      string // the summary of the baseline; "": there is none
 	Cards      []card
-	Violations []violation // of what does not hold
-	Undecided  []violation // of what is inconclusive
+	Violations []violation // violated invariants and missed bounds
+	Undecided  []violation // inconclusive invariants
 	Timeline   template.HTML
 	Legend     []key
 	StockLine  template.HTML // timeline of the baseline
@@ -50,7 +50,7 @@ type page struct {
 	Comparison string       // whether any of Results is worse than the baseline's
 	Compared   []comparison // with the baseline
 	Caveats    []string
-	Five       [5]struct{} // figures that are compared
+	Five       [5]struct{} // lets the template repeat a header for the five compared measures
 	Drills     []drillRow
 	Groups     []group
 	Episodes   []episodeRow
@@ -65,7 +65,7 @@ type page struct {
 
 // A mark is a status as an icon, a colour and a word.
 type mark struct {
-	Class string // ok, bad, warn, info, off: of the colour and the icon
+	Class string // ok, bad, warn, info or off; selects the colour and the icon
 	Word  string
 }
 
@@ -73,7 +73,7 @@ type pair struct{ Name, Value string }
 
 type card struct{ Label, Value, Note, Class string }
 
-// A closeup is the episode of a drill that cost most.
+// A closeup is the detailed timeline of a drill's most disruptive episode.
 type closeup struct {
 	Drill, What string
 	Picture     template.HTML
@@ -101,7 +101,7 @@ func (r *Report) page() *page {
 	}
 	for i, v := range p.Violations {
 		if len(v.Told) == 0 && v.Word == statusMark(history.Inconclusive).Word {
-			p.Violations, p.Undecided = p.Violations[:i], p.Violations[i:] // they are the last
+			p.Violations, p.Undecided = p.Violations[:i], p.Violations[i:] // inconclusive ones are sorted last
 			break
 		}
 	}
@@ -141,7 +141,7 @@ func statusMark(s history.Status) mark {
 	return mark{"off", oneLine(string(s))}
 }
 
-// closeups draws the episode of each drill that cost most, by the names of the drills.
+// closeups draws the most disruptive episode of each drill, sorted by drill name.
 func closeups(s *scene) []closeup {
 	worst := make(map[string]Episode)
 	for _, ep := range s.episodes {
@@ -162,7 +162,8 @@ func closeups(s *scene) []closeup {
 	return all
 }
 
-// closeup draws an episode, from a second before it to two after it, at most a minute.
+// closeup draws an episode from 1 s before its start to 2 s after it healed, limited to one
+// minute.
 func (s *scene) closeup(ep Episode) template.HTML {
 	end := s.run.Header.Length
 	if ep.Healed > 0 {
@@ -172,10 +173,11 @@ func (s *scene) closeup(ep Episode) template.HTML {
 	return s.timeline(window{begin, min(end, begin+time.Minute)})
 }
 
-// cost orders episodes: one with lookups that failed costs more than any without.
+// cost ranks episodes by disruption. Any episode with failed lookups ranks above all those
+// without.
 func cost(ep Episode) float64 { return ep.WriteGap + 1000*float64(ep.LookupsFailed) }
 
-// cards are the figures that most people look for.
+// cards returns the headline measurements.
 func cards(j *JSON) []card {
 	made, failed := lookups(j)
 	cards := []card{
@@ -234,8 +236,8 @@ func cards(j *JSON) []card {
 	return cards
 }
 
-// leavesMajority says whether a drill is one in which writes are to go on: nothing is
-// promised of how long they stop in the others.
+// leavesMajority reports whether writes are expected to continue during a drill. The other
+// drills have no bound on their write outage.
 func leavesMajority(drill string) bool {
 	b, ok := history.BoundOf(drill)
 	return !ok || b.WriteGap > 0
@@ -248,7 +250,7 @@ func ifBad(is bool, class string) string {
 	return ""
 }
 
-// pairs returns a map by its names.
+// pairs returns the entries of m, sorted by name.
 func pairs(m map[string]string) []pair {
 	var all []pair
 	for _, name := range slices.Sorted(maps.Keys(m)) {
@@ -257,7 +259,7 @@ func pairs(m map[string]string) []pair {
 	return all
 }
 
-// conditionPairs are the conditions of the run, those that matter to who repeats it.
+// conditionPairs returns the conditions that are needed to repeat the run.
 func conditionPairs(j *JSON) []pair {
 	c := j.Run
 	all := []pair{

@@ -9,8 +9,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// A drillRow is a drill over its repeats: what was seen, what is promised of it, and how
-// the claim came out.
+// A drillRow summarizes all repetitions of a drill: measurements, bounds and statuses.
 type drillRow struct {
 	Name                                       string
 	Times                                      int
@@ -19,11 +18,11 @@ type drillRow struct {
 	StaleLookups, LookupsLacking, SessionsLost string
 }
 
-// A cell is a figure with its claim.
+// A cell is a measurement with the status and bound of its invariant.
 type cell struct {
 	mark
 	Value string
-	More  string // p99 and count, or the rest of it
+	More  string // secondary text, such as p99 and maximum
 	Bound string
 }
 
@@ -56,7 +55,8 @@ func drillRows(j *JSON) []drillRow {
 	return rows
 }
 
-// durations writes the median and the greatest.
+// durations returns a cell with the median and the maximum of s, and its p99 if that is lower
+// than the maximum.
 func durations(s Spread) cell {
 	switch s.Count {
 	case 0:
@@ -71,7 +71,7 @@ func durations(s Spread) cell {
 	return cell{Value: short(s.P50), More: more}
 }
 
-// Text writes a spread in a word or three.
+// Text formats the spread as a short phrase.
 func (s Spread) Text() string {
 	c := durations(s)
 	if c.More != "" {
@@ -80,7 +80,7 @@ func (s Spread) Text() string {
 	return c.Value
 }
 
-// A group is claims about one thing.
+// A group is a titled set of related invariants.
 type group struct {
 	Name string
 	Rows []claimRow
@@ -91,17 +91,18 @@ type claimRow struct {
 	ID, Title, Bound, Observed, Evidence, Picture string
 	Safety                                        bool
 	Stock                                         *mark  // of the baseline
-	StockNote                                     string // what was observed of it
+	StockNote                                     string // the baseline's observation
 }
 
-// groupNames are those of the first part of a claim's ID.
+// groupNames maps the first part of an invariant's ID to the title of its group.
 var groupNames = map[string]string{
 	"record": "Validity of the run", "faults": "Validity of the run",
 	"registry": "Registrations", "linear": "Linearizability", "reads": "Default lookups", "overlay": "Uncommitted state",
 	"available": "Availability", "deadline": "Upstream nsqd timeouts", "cluster": "Cluster", "messages": "Messages",
 }
 
-// groups returns all claims but those of a drill's figures, which are in its row.
+// groups returns all invariants by group, except the bounds of single drills, which appear in
+// the table of drills.
 func groups(j *JSON) []group {
 	stock := make(map[string]history.Claim)
 	if j.Baseline != nil {
@@ -135,7 +136,7 @@ func groups(j *JSON) []group {
 	return all
 }
 
-// An episodeRow is an episode in words.
+// An episodeRow is an episode formatted for display.
 type episodeRow struct {
 	Fault                                                  int
 	Drill, What, Begin, Lasted, Detected, NoLeader         string
@@ -145,7 +146,8 @@ type episodeRow struct {
 	Note                                                   string
 }
 
-// episodeRows returns rows in order, and how many are left out: those that cost least.
+// episodeRows returns up to mostEpisodes rows in time order. It omits the least disruptive
+// episodes, and returns their number.
 func episodeRows(all []Episode) (rows []episodeRow, leftOut int) {
 	if len(all) > mostEpisodes {
 		leftOut = len(all) - mostEpisodes
@@ -180,7 +182,7 @@ func episodeRows(all []Episode) (rows []episodeRow, leftOut int) {
 	return rows, leftOut
 }
 
-// A callRow is calls of one class at one node.
+// A callRow is a Calls formatted for display.
 type callRow struct {
 	Node, Class, Count, OK, Refused, Unknown, Failed, P50, P99, Max string
 }

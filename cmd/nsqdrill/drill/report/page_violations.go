@@ -12,31 +12,31 @@ import (
 )
 
 const (
-	// mostTold is how many violations of a claim are told, and mostExcerpts for how
-	// many of those of the whole report it is shown what was seen.
+	// mostTold limits the violations shown for each invariant. mostExcerpts limits the excerpts
+	// and timelines shown for violations in the whole report.
 	mostTold     = 5
 	mostExcerpts = 12
 )
 
-// A violation is a claim that does not hold, or is inconclusive, with what is known.
+// A violation is a failed or inconclusive invariant, with its evidence.
 type violation struct {
 	mark
 	ID, Title, Bound, Observed, Evidence, Picture string
 	Told                                          []told
-	More                                          int    // violations that are not told here
-	Again                                         string // command that may show it again; "": it is not known
+	More                                          int    // number of violations omitted from Told
+	Again                                         string // the command that may reproduce it; "": unknown
 }
 
-// What is told has the calls that it speaks of, or else a picture of the episode.
+// A told is one displayed violation, with its related calls or else a timeline of its episode.
 type told struct {
 	Text    string
 	Excerpt *excerpt
-	Open    bool // the excerpt is shown without being asked for
+	Open    bool // the excerpt is initially expanded
 	Picture template.HTML
 }
 
-// violations returns the claims that do not hold, the gravest first. With a scene they
-// have excerpts and pictures, mostExcerpts at most.
+// violations returns the failed and inconclusive invariants, most severe first. If s is not
+// nil, it adds up to mostExcerpts excerpts and timelines.
 func (r *Report) violations(s *scene) []violation {
 	claims := slices.DeleteFunc(slices.Clone(r.Claims), func(c history.Claim) bool { return gravity(c.Status) < gravity(history.Inconclusive) })
 	slices.SortStableFunc(claims, func(a, b history.Claim) int { return cmp.Compare(gravity(b.Status), gravity(a.Status)) })
@@ -62,7 +62,7 @@ func (r *Report) violations(s *scene) []violation {
 	return all
 }
 
-// A shower adds to violations what was seen.
+// A shower adds excerpts and timelines to violations.
 type shower struct {
 	*scene
 	dir    string // of the run
@@ -71,11 +71,11 @@ type shower struct {
 	drawn  map[int]bool // episodes, by their first fault
 }
 
-// faultNumber finds the fault that a sentence of a checker names.
+// faultNumber matches the fault ID in a violation.
 var faultNumber = regexp.MustCompile(`\bfault (\d+)`)
 
-// what adds the calls that text speaks of, or a picture of the episode that it names,
-// each episode once.
+// what adds to t the calls related to text or, if there are none, a timeline of the episode
+// that text names. It draws each episode only once.
 func (s *shower) what(t *told, text string, cluster bool) {
 	if s.shown >= mostExcerpts {
 		return
@@ -101,7 +101,7 @@ func (s *shower) what(t *told, text string, cluster bool) {
 	t.Picture = s.closeup(s.episodes[i])
 }
 
-// title returns what is claimed, with the drill that it is claimed of.
+// title returns the title of c, prefixed with the drill's name if c is a bound of one drill.
 func title(c history.Claim) string {
 	if of, ok := strings.CutPrefix(c.ID, "drill/"); ok {
 		drill, _, _ := strings.Cut(of, "/")

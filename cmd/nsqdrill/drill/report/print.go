@@ -10,8 +10,8 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// Print writes the verdict for a terminal: the claims, what was not made and why, and
-// the sentence, last, where it is seen.
+// Print writes the report for a terminal: the invariants, their violations and the skipped
+// drills. The verdict comes at the end, where it stays visible.
 func (r *Report) Print(w io.Writer) {
 	j := r.document()
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

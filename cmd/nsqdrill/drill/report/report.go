@@ -9,18 +9,18 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// A Report is a run with what was found, ready to be written. It is not modified after
-// the first call of a method, and is for one goroutine.
+// A Report is a run with its results, ready to be written. Its fields must not change after the
+// first method call. It is not safe for concurrent use.
 type Report struct {
 	Run      *history.Run
 	Claims   []history.Claim
-	Baseline *Report // the same drills against stock; nil: none
-	Previous *JSON   // the last run in the same folder; nil: none
-	Broken   string  // why the run itself ended badly; "": it did not
-	Dir      string  // of the run, with its history and the logs of its nodes
+	Baseline *Report // the same drills against upstream NSQ; nil: none
+	Previous *JSON   // the last run in the same directory; nil: none
+	Broken   string  // why the run did not finish normally; "": it did
+	Dir      string  // the run's directory, with its history and daemon logs
 
-	doc   *JSON  // once it is made
-	files []file // beside the report, once it is known where that goes
+	doc   *JSON  // cached by document
+	files []file // set by Write
 }
 
 // Exit codes of a verdict.
@@ -31,14 +31,15 @@ const (
 	exitInconclusive = 3
 )
 
-// ExitCode is that of the verdict: 0 all claims hold, 1 safety violated, 2 safe but
-// slower than promised, 3 inconclusive. A violation is one although another checker ran
-// out of time. A bound that was missed is only that if all else is known to be safe: a
-// run that ended badly, in which a safety claim could not be decided, or in which no
-// claim was tested is inconclusive.
+// ExitCode returns the verdict: 0 if all invariants hold, 1 if safety is violated, 2 if the
+// cluster was safe but missed a bound, and 3 if the run is inconclusive.
+//
+// A violation takes precedence over everything else, such as a checker that ran out of time. A
+// missed bound yields 2 only if safety is established. A run is inconclusive if it did not
+// finish normally, a safety invariant could not be verified, or no invariant was tested.
 func (r *Report) ExitCode() int {
 	count := make(map[history.Status]int)
-	undecided := false // of a safety claim
+	undecided := false // a safety invariant is inconclusive
 	for _, c := range r.Claims {
 		count[c.Status]++
 		undecided = undecided || c.Safety && c.Status == history.Inconclusive
@@ -56,8 +57,8 @@ func (r *Report) ExitCode() int {
 	return exitHolds
 }
 
-// Write writes report.html, report.json, report.md and junit.xml into dir, which must
-// be there. It writes as many of them as it can.
+// Write writes report.html, report.json, report.md and junit.xml into dir, which must exist. If
+// one file fails, it still writes the others.
 func (r *Report) Write(dir string) error {
 	r.files = r.beside(dir)
 	files := []struct {

@@ -9,8 +9,8 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// sentence is the verdict in words that can be quoted: what it is, and the figures that
-// matter most.
+// sentence returns the verdict as quotable text: the result and the most important
+// measurements.
 func sentence(r *Report, j *JSON) string {
 	parts := []string{ruling(r)}
 	if facts := facts(r, j); facts != "" {
@@ -19,11 +19,11 @@ func sentence(r *Report, j *JSON) string {
 	return strings.Join(parts, " ")
 }
 
-// ruling says what the verdict is, and names what it is for.
+// ruling states the verdict and names the first invariant that caused it.
 func ruling(r *Report) string {
 	byStatus := make(map[history.Status][]string)
 	tested := 0
-	bySafety := slices.Clone(r.Claims) // safety first: it decides
+	bySafety := slices.Clone(r.Claims) // safety invariants first, because they decide the verdict
 	slices.SortStableFunc(bySafety, func(a, b history.Claim) int { return cmp.Compare(rank(a), rank(b)) })
 	for _, c := range bySafety {
 		byStatus[c.Status] = append(byStatus[c.Status], headline(c))
@@ -61,12 +61,13 @@ func rank(c history.Claim) int {
 	return 1
 }
 
-// missed says which bounds were; there must be one.
+// missed describes the missed bounds. bounds must not be empty.
 func missed(bounds []string) string {
 	return fmt.Sprintf("%s missed, including “%s”", plural(len(bounds), "availability bound was", "availability bounds were"), bounds[0])
 }
 
-// undecided says why the verdict is: claims are those that are inconclusive.
+// undecided explains an inconclusive verdict. claims are the headlines of the inconclusive
+// invariants.
 func undecided(r *Report, claims []string) string {
 	switch {
 	case r.Run.Header.Interrupted:
@@ -79,7 +80,8 @@ func undecided(r *Report, claims []string) string {
 	return fmt.Sprintf("Inconclusive: no safety violation was found, but %s could not be verified, including “%s”.", plural(len(claims), "invariant", "invariants"), claims[0])
 }
 
-// headline is what a claim is about, in few words.
+// headline returns the title of c without its final period and without any details after a
+// colon.
 func headline(c history.Claim) string {
 	text := strings.TrimSuffix(oneLine(c.Title), ".")
 	if strings.HasPrefix(c.ID, "drill/") {
@@ -89,7 +91,7 @@ func headline(c history.Claim) string {
 	return before
 }
 
-// facts are what was done, and what clients saw of it.
+// facts summarizes the injected faults and their effects on clients.
 func facts(r *Report, j *JSON) string {
 	if len(j.Episodes) == 0 {
 		return "No fault was injected."
@@ -119,7 +121,7 @@ func facts(r *Report, j *JSON) string {
 	return what + ": " + strings.Join(seen, "; ") + "."
 }
 
-// stockFacts are what the baseline came to; there must be one.
+// stockFacts returns the facts of the baseline run. r must have a baseline.
 func (r *Report) stockFacts() string {
 	s := facts(r.Baseline, r.document().Baseline)
 	if r.Baseline.Broken != "" {
@@ -128,8 +130,8 @@ func (r *Report) stockFacts() string {
 	return s
 }
 
-// gaps says how long there was no write: of drills that leave a majority, and after the
-// end of those that do not.
+// gaps describes the longest write outage of the drills that leave a quorum, and the longest
+// recovery time of those that do not.
 func gaps(j *JSON) string {
 	longest, back := "", ""
 	most, latest := -1.0, -1.0
@@ -162,7 +164,7 @@ func lookups(j *JSON) (made, failed int) {
 	return made, failed
 }
 
-// acknowledged counts the calls of a kind that were.
+// acknowledged counts the successful calls of a kind.
 func acknowledged(j *JSON, kind history.Kind) (n int) {
 	for _, c := range j.Calls {
 		if c.Class == string(kind) {
@@ -172,8 +174,8 @@ func acknowledged(j *JSON, kind history.Kind) (n int) {
 	return n
 }
 
-// twice says how much was delivered again where nsqds have copies of their messages; nothing
-// elsewhere.
+// twice returns a phrase about duplicate deliveries if the run used message replication, and
+// nil otherwise.
 func twice(r *Report) []string {
 	i := slices.IndexFunc(r.Claims, func(c history.Claim) bool { return c.ID == "messages/duplicates" && c.Observed != "" })
 	if i < 0 || !r.Run.Header.Copies {
@@ -182,8 +184,8 @@ func twice(r *Report) []string {
 	return []string{measured(r.Claims[i].Observed) + " of the deliveries"}
 }
 
-// lost says whether any of n things was, as the claim id has it; nothing if it was not
-// tested.
+// lost returns a phrase that says whether any of n things was lost, according to invariant id.
+// It returns nil if n is 0 or the invariant is untested or inconclusive.
 func lost(r *Report, id string, n int, things string) []string {
 	for _, c := range r.Claims {
 		switch {

@@ -12,34 +12,34 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// Measures of the picture, in pixels at its full width.
+// Dimensions of the timeline, in pixels at its full width.
 const (
 	pictureWidth = 1180
 	plotLeft     = 132
 	plotRight    = 1170
 	plotWidth    = plotRight - plotLeft
 
-	mostRows    = 6 // of names of what was broken
+	mostRows    = 6 // rows of drill labels
 	labelHeight = 14
 	laneHeight  = 12
 	stripHeight = 12
 	curveHeight = 40
 	gap         = 4
 	blockGap    = 14
-	letter      = 6.3 // width of one, about
+	letter      = 6.3 // approximate width of a character
 
-	mostTitled = 150 // faults in one picture, for them to have names and titles
+	mostTitled = 150 // a timeline with more faults has no labels and tooltips
 )
 
-// A scene is what the pictures of a run have in common.
+// A scene holds the data that all timelines of a run share.
 type scene struct {
 	run       *history.Run
 	episodes  []Episode
 	down      outages
 	stretches map[string][]stretch
 	none      []window        // without a leader
-	lacking   []time.Duration // by op: more than 0 of a lookup that lacked an nsqd that was alive
-	led       bool            // some node ever said that it leads; stock's do not
+	lacking   []time.Duration // by op: positive for a lookup that omitted a live nsqd
+	led       bool            // some member was leader at some time; false for upstream NSQ
 }
 
 func newScene(run *history.Run, episodes []Episode) *scene {
@@ -53,17 +53,17 @@ func newScene(run *history.Run, episodes []Episode) *scene {
 	return s
 }
 
-// A timeline draws a run, or a part of it, from top to bottom: names of what was broken,
-// when nobody led, a block for each node, messages, and the time.
+// A timeline draws a run or a part of it. From top to bottom it has drill labels, the periods
+// without a leader, a block for each member, message rates, and the time axis.
 type timeline struct {
 	drawing
 	window
 	*scene
 	columns *columns
-	terse   bool    // there is so much to show that nothing has a name
-	labels  []label // of what was broken
-	top     float64 // below them
-	y       float64 // where the next thing goes
+	terse   bool    // there are too many faults for labels and tooltips
+	labels  []label // of the drills
+	top     float64 // y coordinate below the labels
+	y       float64 // y coordinate of the next element
 }
 
 // timeline draws the part of the run in w.
@@ -99,7 +99,7 @@ func (t *timeline) draw() template.HTML {
 		at(sec(t.from)), at(sec(t.to))))
 }
 
-// height is that of everything between the names and the axis.
+// height returns the height of the area between the labels and the axis.
 func (t *timeline) height() float64 {
 	h := 0.0
 	block := stripHeight + gap + stripHeight + gap + curveHeight + blockGap
@@ -114,13 +114,14 @@ func (t *timeline) height() float64 {
 	return h
 }
 
-// x is where a moment is.
+// x returns the x coordinate of a time, clamped to the plot.
 func (t *timeline) x(at time.Duration) float64 {
 	at = min(max(at, t.from), t.to)
 	return plotLeft + plotWidth*float64(at-t.from)/float64(max(t.to-t.from, 1))
 }
 
-// faults shades when something was broken, lighter until all was well, and names it.
+// faults shades the periods with an active fault, shades the recovery periods more lightly, and
+// draws the labels.
 func (t *timeline) faults(bottom float64) {
 	shade := func(class string, all []window) {
 		for _, w := range joined(all) {
@@ -148,7 +149,7 @@ func (t *timeline) faults(bottom float64) {
 	t.y = t.top + gap
 }
 
-// during says what was broken in w, or was not well yet.
+// during returns a tooltip that lists the faults that were active or not yet healed in w.
 func (t *timeline) during(w window) string {
 	if t.terse {
 		return ""
@@ -166,16 +167,16 @@ func (t *timeline) during(w window) string {
 	return strings.Join(all, "\n")
 }
 
-// A label is the name of what was broken.
+// A label is the name of a drill above the plot.
 type label struct {
 	name  string
-	at, x float64 // where it was, and where the name begins
+	at, x float64 // x coordinates of the episode's start and of the text
 	row   int     // from the top
 }
 
-// named places the names of the episodes in as few rows as there need be, repeats of a
-// drill that follow each other once, and returns how many rows that are. What has no room
-// in mostRows is named only by its title and in the tables.
+// named lays out the episode labels in as few rows as possible, and returns them with the
+// number of rows. Consecutive repetitions of a drill share one label. An episode that does not
+// fit in mostRows is named only in its tooltip and in the tables.
 func (t *timeline) named() (all []label, rows int) {
 	var free [mostRows]float64
 	last := ""
@@ -206,7 +207,7 @@ func (t *timeline) name(class, name string, height float64) {
 	t.text(class, "end", plotLeft-8, t.y+height-2, name)
 }
 
-// leaderless shows when nobody led.
+// leaderless draws the lane of periods without a leader.
 func (t *timeline) leaderless() {
 	t.name("row", "no leader", laneHeight)
 	t.rect("bed", plotLeft, t.y, plotWidth, laneHeight, "")
@@ -220,7 +221,8 @@ func (t *timeline) leaderless() {
 	t.y += laneHeight + blockGap
 }
 
-// node shows one node: when it led, how its lookups and writes went, how long they took.
+// node draws one member's block: its role, the outcomes of its lookups and writes, and their
+// latency.
 func (t *timeline) node(name string) {
 	c := t.columns.nodes[name]
 	t.text("node", "start", 0, t.y+laneHeight-2, cut(oneLine(name), 10))
@@ -238,7 +240,7 @@ func (t *timeline) node(name string) {
 	t.y += blockGap
 }
 
-// stretch shows what a node said of itself.
+// stretch draws one period of a member's role. It draws nothing for a follower.
 func (t *timeline) stretch(name string, s stretch) {
 	if s.to < t.from || s.from > t.to || s.state == "follower" || s.to == s.from {
 		return
@@ -258,7 +260,7 @@ func (t *timeline) stretch(name string, s stretch) {
 			t.text("term", "start", x+4, t.y+laneHeight-3, term)
 		}
 	case "":
-		// Hollow, as a strip is of a node that is down.
+		// Hollow, like the strip of a member that is down.
 		t.rect("down", x, t.y, width, laneHeight/6, title("%s did not respond", name))
 		t.rect("down", x, t.y+laneHeight*5/6, width, laneHeight/6, "")
 	default:
@@ -266,7 +268,7 @@ func (t *timeline) stretch(name string, s stretch) {
 	}
 }
 
-// classes of states in the stylesheet.
+// classes maps each state to its class in the stylesheet.
 var classes = map[state]string{waiting: "waiting", fine: "fine", aged: "aged", lacking: "lacking", offline: "offline", failing: "failing"}
 
 func (t *timeline) strip(name string, all []state) {
@@ -301,7 +303,7 @@ func (t *timeline) messaging() bool {
 	return slices.Max(t.columns.published) > 0 || slices.Max(t.columns.received) > 0
 }
 
-// messages draws how many a second went through all nsqds.
+// messages draws the messages per second across all nsqds.
 func (t *timeline) messages() {
 	if !t.messaging() {
 		return
@@ -316,7 +318,7 @@ func (t *timeline) messages() {
 	t.y += curveHeight + blockGap
 }
 
-// steps are what may be between two marks of the axis.
+// steps are the possible intervals between two ticks of the axis.
 var steps = []time.Duration{
 	100 * time.Millisecond, 200 * time.Millisecond, 500 * time.Millisecond, time.Second, 2 * time.Second, 5 * time.Second, 10 * time.Second,
 	30 * time.Second, time.Minute, 2 * time.Minute, 5 * time.Minute, 10 * time.Minute, 30 * time.Minute, time.Hour, 4 * time.Hour,
@@ -343,7 +345,7 @@ func (t *timeline) axis(y float64) {
 	t.path("axis", ticks)
 }
 
-// moment writes a time of the axis.
+// moment formats a tick label of the axis.
 func moment(at, step time.Duration) string {
 	switch {
 	case step < time.Second:
@@ -356,7 +358,7 @@ func moment(at, step time.Duration) string {
 	return fmt.Sprintf("%d:%02d h", int(at.Hours()), int(at.Minutes())%60)
 }
 
-// cut keeps at most n letters.
+// cut truncates s to at most n runes, including an ellipsis.
 func cut(s string, n int) string {
 	if runes := []rune(s); len(runes) > n {
 		return string(runes[:n-1]) + "…"

@@ -11,7 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// nothing stands for a number that there is not.
+// nothing is the placeholder for a missing number.
 const nothing = "–"
 
 // count writes 10206 as "10,206".
@@ -25,7 +25,7 @@ func plural(n int, one, many string) string {
 	return count(n) + " " + many
 }
 
-// short writes seconds as people say them: 0.64 s, 12 ms, 2m5s, 3h20m.
+// short formats seconds compactly: 0.64 s, 12 ms, 2m5s, 3h20m.
 func short(seconds float64) string {
 	d := dur(seconds)
 	switch {
@@ -53,7 +53,7 @@ func short(seconds float64) string {
 	}
 }
 
-// known writes seconds, and nothing for 0.
+// known is like short, but returns the placeholder nothing for 0.
 func known(seconds float64) string {
 	if seconds == 0 {
 		return nothing
@@ -61,14 +61,15 @@ func known(seconds float64) string {
 	return short(seconds)
 }
 
-// at writes a time of a run: 12.345 s.
+// at formats an offset from the start of a run: 12.345 s.
 func at(seconds float64) string { return strconv.FormatFloat(seconds, 'f', 3, 64) + " s" }
 
-// longestText is what is shown of one text of a history.
+// longestText is the maximum number of runes shown of one text from a history.
 const longestText = 600
 
-// plain makes a text of a history fit to be read: what cannot be seen, or moves what
-// comes after it, is shown as its number; line ends stay. It is at most longestText long.
+// plain makes text from a history safe to display. It replaces invisible and control
+// characters, except newlines, with escape sequences, and truncates the text after longestText
+// runes.
 func plain(s string) string {
 	var b strings.Builder
 	n := 0
@@ -87,20 +88,20 @@ func plain(s string) string {
 	return b.String()
 }
 
-// oneLine is plain without line ends.
+// oneLine is like plain, but collapses all white space, including newlines.
 func oneLine(s string) string { return plain(strings.Join(strings.Fields(s), " ")) }
 
 var (
-	// seconds are how package history writes durations, and many how it writes a number
-	// that has to be divided to be read.
+	// seconds matches a duration as package history formats it. many matches a number that
+	// needs thousands separators.
 	seconds = regexp.MustCompile(`\b\d+\.\d{3}s\b`)
 	many    = regexp.MustCompile(`(^|\s)(\d{5,})\b`)
-	// single is the spread of one duration, which has no quantiles.
+	// single matches the spread of one duration, whose quantiles are redundant.
 	single = regexp.MustCompile(`p50 \S+ p99 \S+ max (\S+) of 1\b`)
 )
 
-// measured writes the durations in what package history says of a claim as people say
-// them: "≤ 0.250s" is "≤ 0.25 s".
+// measured reformats the durations and numbers in text from package history for display: "≤
+// 0.250s" becomes "≤ 0.25 s".
 func measured(s string) string {
 	s = single.ReplaceAllString(oneLine(s), "$1")
 	return counted(seconds.ReplaceAllStringFunc(s, func(d string) string {
@@ -112,7 +113,8 @@ func measured(s string) string {
 	}))
 }
 
-// counted divides the numbers in what package history says of a claim: 10206 is "10,206".
+// counted adds thousands separators to the numbers in text from package history: 10206 becomes
+// "10,206".
 func counted(s string) string {
 	return many.ReplaceAllStringFunc(oneLine(s), func(n string) string {
 		digits := strings.TrimLeft(n, " ")
