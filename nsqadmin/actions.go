@@ -20,45 +20,48 @@ import (
 )
 
 const (
-	// refreshWait bounds what an action waits, after it was done, for the View to
-	// show it.
+	// refreshWait limits how long an action waits afterwards for the View to show its effect.
 	refreshWait = time.Second
-	// holdersWait bounds what an action waits, before it is done, for nsqds to say what they have.
+	// holdersWait limits how long an action waits beforehand for nsqds to report whether they
+	// have the topic or channel.
 	holdersWait = time.Second
 	// maxPublished bounds the messages of one publish action.
 	maxPublished = 1000
 )
 
-// An action is what somebody wants done; names are stock's of the notifications.
+// An action is an administrative request. Action names match those in upstream nsqadmin's
+// notifications.
 type action struct {
-	name           string // one of actions
+	name           string // a key of actions
 	topic, channel string
 	node           string   // an nsqd's HTTP address, or a member's id
-	nodes          []string // only these nsqds; nil: all that have it
+	nodes          []string // restricts the action to these nsqds; nil: all that have the topic or channel
 	body           []byte   // publish
-	count          int      // publish; 0 is 1
+	count          int      // publish; 0 means 1
 	deferred       time.Duration
-	messages       []string // that wait: nsqd and id, with a space between
-	to             string   // the topic to move them to
-	problems       []string // of which somebody knows, by id
+	messages       []string // queued messages, each as "nsqd id"
+	to             string   // destination topic of move_messages
+	problems       []string // IDs of the problems to silence or unsilence
 	notice         *judge.Notice
 }
 
-// An actionKind is what an action of one name needs and does.
+// An actionKind describes one type of action: its required role, its object and its
+// implementation.
 type actionKind struct {
 	role  role
 	about object
-	done  string // for the activity: what was done, to %s
+	done  string // audit log text in the past tense; %s is the object
 	act   func(s *Server, ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result
 }
 
-// An object is what an action is about. It must exist before it is done.
+// An object is the type of thing that an action applies to. It must exist, unless the action
+// creates it.
 type object int
 
 const (
 	aTopic object = iota
 	aChannel
-	makesTopic // needs a good name only
+	makesTopic // requires only a valid name
 	makesChannel
 	anNsqd
 	topicOnNsqd
@@ -105,9 +108,12 @@ var (
 	errNoNode = errors.New("no nsqd is available")
 )
 
-// do checks the names and the role, acts, records it, notifies, and returns what
-// happened daemon by daemon, after the View shows it (within a second). err is an
-// *httpapi.Error: 400 INVALID_..., 403 FORBIDDEN, 404 TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND, NODE_NOT_FOUND.
+// do validates a, checks the user's role, performs the action, records it in the audit log and
+// sends notifications. It then waits up to refreshWait for the View to show the effect, and
+// returns the result of each daemon.
+//
+// The error is an *httpapi.Error: 400 INVALID_..., 403 FORBIDDEN, or 404 TOPIC_NOT_FOUND,
+// CHANNEL_NOT_FOUND or NODE_NOT_FOUND.
 func (s *Server) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
 	kind, ok := actions[a.name]
 	if !ok {
@@ -117,8 +123,8 @@ func (s *Server) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
 	if role < kind.role {
 		return nil, errForbidden
 	}
-	// An action is finished even if the client that asked for it goes away. Each request
-	// to a daemon is bounded, and an action makes at most two in a row once it knows to whom.
+	// An action runs to completion even if its client disconnects. Each request to a daemon has
+	// a timeout, and an action makes at most two in sequence once its targets are known.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 2*holdersWait+3*s.opts.RequestTimeout)
 	defer cancel()
 	v, err := s.findFor(ctx, &a, kind.about)
@@ -135,7 +141,7 @@ func (s *Server) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
 	}}
 	done.log(s.log)
 	s.activity.add(done)
-	if a.name == "create_channel" { // stock tells of both
+	if a.name == "create_channel" { // upstream sends a notification for the topic too
 		s.notifier.notify(r, user, &action{name: "create_topic", topic: a.topic}, rows, now)
 	}
 	s.notifier.notify(r, user, &a, rows, now)
@@ -143,8 +149,8 @@ func (s *Server) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
 	return results, nil
 }
 
-// refresh waits, for a second at most, until the View shows what was just done to a
-// topic; "" if it was not about a topic.
+// refresh waits up to refreshWait for the View to show a change just made to topic. topic is ""
+// if the change did not concern a topic.
 func (s *Server) refresh(ctx context.Context, topic string) {
 	ctx, cancel := context.WithTimeout(ctx, refreshWait)
 	defer cancel()
@@ -152,11 +158,11 @@ func (s *Server) refresh(ctx context.Context, topic string) {
 	if topic != "" {
 		changed = append(changed, topic)
 	}
-	s.poller.Refresh(ctx, changed...) // an error is that the second is over
+	s.poller.Refresh(ctx, changed...) // an error only means that the wait timed out
 }
 
-// findFor returns the newest View, once it is known that what the action is about exists. If
-// the View lacks it, the daemons are asked, because it may have been created since.
+// findFor validates a, checks that its object exists, and returns the newest View. If the View
+// lacks the object, findFor polls the daemons, because it may have been created since.
 func (s *Server) findFor(ctx context.Context, a *action, about object) (*clusterinfo.View, error) {
 	if about == makesTopic || about == makesChannel {
 		if !wire.ValidTopic(a.topic) {
@@ -179,7 +185,7 @@ func (s *Server) findFor(ctx context.Context, a *action, about object) (*cluster
 	v = s.view()
 	err := missing(v, a, about)
 	if (err == errTopicNotFound || err == errChannelNotFound) && len(s.holders(ctx, a, v)) > 0 {
-		return v, nil // it takes longer than refresh waits to ask for everything
+		return v, nil // a full poll takes longer than refresh waits
 	}
 	return v, err
 }
@@ -196,7 +202,7 @@ func validPublish(a *action) error {
 	return nil
 }
 
-// missing returns what of the action v does not have.
+// missing returns an API error if v lacks the object of a or one of its nodes.
 func missing(v *clusterinfo.View, a *action, about object) error {
 	switch about {
 	case makesTopic:
@@ -237,7 +243,7 @@ func missing(v *clusterinfo.View, a *action, about object) error {
 	return nil
 }
 
-// sentence says what was done, for the activity.
+// sentence describes the action and its outcome for the audit log.
 func (a *action) sentence(kind actionKind, user string, results []clusterinfo.Result) string {
 	name := a.topic
 	switch kind.about {
@@ -284,15 +290,16 @@ func (a *action) sentence(kind actionKind, user string, results []clusterinfo.Re
 	return text
 }
 
-// targets returns the daemons that a topic's action goes to: all nsqlookupds, and the
-// nsqds that have the topic or channel, or those of them that the action names.
+// targets returns the daemons that receive an action on a topic or channel: all nsqlookupds,
+// and the nsqds that holders returns.
 func (s *Server) targets(ctx context.Context, a *action, v *clusterinfo.View) clusterinfo.Targets {
 	return clusterinfo.Targets{Lookupds: *s.lookupds.Load(), NSQDs: s.holders(ctx, a, v)}
 }
 
-// holders returns which nsqds have the topic or channel of a now, sorted, and only those that
-// a names. The View may be half a minute old where there is much to ask, so the nsqds are asked
-// for this alone. What those have that do not answer, the View and the nsqlookupds say.
+// holders returns the sorted addresses of the nsqds that currently have the topic or channel of
+// a, restricted to a.nodes if that is set. In a large cluster the View may be half a minute
+// old, so holders queries the nsqds for this topic alone. For an nsqd that does not respond, it
+// relies on the View and the nsqlookupds.
 func (s *Server) holders(ctx context.Context, a *action, v *clusterinfo.View) []string {
 	ctx, cancel := context.WithTimeout(ctx, holdersWait)
 	defer cancel()
@@ -305,7 +312,7 @@ func (s *Server) holders(ctx context.Context, a *action, v *clusterinfo.View) []
 			has[on.Node.Address] = true
 		}
 	}
-	producers, _ := s.client.TopicProducers(ctx, *s.lookupds.Load(), a.topic) // those that answer
+	producers, _ := s.client.TopicProducers(ctx, *s.lookupds.Load(), a.topic) // use whichever nsqlookupds respond
 	for _, p := range producers {
 		if p.HTTPPort != 0 && v.Node(p.HTTPAddress()) == nil {
 			has[p.HTTPAddress()] = true
@@ -337,7 +344,7 @@ func (s *Server) holders(ctx context.Context, a *action, v *clusterinfo.View) []
 	return found
 }
 
-// hasIt says whether the topic of a, and the channel if that is there already, are in stats.
+// hasIt reports whether stats contains the topic of a and, if a names one, its channel.
 func hasIt(stats *clusterinfo.NodeStats, a *action) bool {
 	return slices.ContainsFunc(stats.Topics, func(t *clusterinfo.TopicStats) bool {
 		return t.Name == a.topic && (a.channel == "" || slices.ContainsFunc(t.Channels, func(c *clusterinfo.ChannelStats) bool { return c.Name == a.channel }))
@@ -360,8 +367,9 @@ func (s *Server) createChannel(ctx context.Context, a *action, v *clusterinfo.Vi
 	return s.client.CreateChannel(ctx, t, a.topic, a.channel)
 }
 
-// creators returns where something new is made known: as in stock at the nsqlookupds,
-// where nsqds find it with the first message. Without nsqlookupds it is the nsqds.
+// creators returns the daemons on which a topic or channel is created. As in upstream nsqadmin,
+// these are the nsqlookupds, where nsqds discover it with the first message, plus any nsqds in
+// a.nodes. Without nsqlookupds, all nsqds are the default.
 func (s *Server) creators(a *action, v *clusterinfo.View) clusterinfo.Targets {
 	t := clusterinfo.Targets{Lookupds: *s.lookupds.Load(), NSQDs: a.nodes}
 	if len(t.Lookupds) == 0 && a.nodes == nil {
@@ -383,7 +391,7 @@ func (s *Server) deleteChannel(ctx context.Context, a *action, v *clusterinfo.Vi
 func (s *Server) pause(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	to := s.targets(ctx, a, v)
 	if a.nodes != nil {
-		to.Lookupds = nil // some of them are no word on those to come
+		to.Lookupds = nil // pausing selected nsqds must not affect future ones
 	}
 	return s.client.Pause(ctx, to, a.topic, a.channel, strings.HasPrefix(a.name, "pause"))
 }
@@ -392,7 +400,7 @@ func (s *Server) empty(ctx context.Context, a *action, v *clusterinfo.View) []cl
 	if a.channel == "" {
 		return s.client.Empty(ctx, s.targets(ctx, a, v), a.topic, "")
 	}
-	// Told before and after, because the nsqds may be asked for their numbers in between.
+	// Record the time before and after, because the nsqds may be polled in between.
 	s.history.emptied(a.topic, a.channel, time.Now())
 	results := s.client.Empty(ctx, s.targets(ctx, a, v), a.topic, a.channel)
 	s.history.emptied(a.topic, a.channel, time.Now())
@@ -421,8 +429,8 @@ func (s *Server) publish(ctx context.Context, a *action, v *clusterinfo.View) []
 	return []clusterinfo.Result{result}
 }
 
-// publishTo returns the nsqd for a message: the one that was asked for, else one that
-// is up and has the topic, else any that is up; "" if there is none.
+// publishTo selects the nsqd to publish to: the requested one, or else a random one that is up
+// and has the topic, or else any that is up. It returns "" if there is none.
 func publishTo(a *action, v *clusterinfo.View) string {
 	if n := v.Node(a.node); n != nil {
 		return n.Address
@@ -467,8 +475,8 @@ func (s *Server) removeMember(ctx context.Context, a *action, v *clusterinfo.Vie
 	return timed(from.Address, "nsqlookupd", func() error { return s.client.RemoveMember(ctx, from.Address, a.node) })
 }
 
-// snapshot asks the member itself: at the address we know it by, else at the one that
-// it tells others.
+// snapshot sends the request to the member itself. It prefers the member's configured address
+// to its advertised one.
 func (s *Server) snapshot(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	address := ""
 	for _, l := range v.Lookupds {
@@ -491,7 +499,7 @@ func (s *Server) snapshot(ctx context.Context, a *action, v *clusterinfo.View) [
 	})
 }
 
-// timed returns the Result of what is done at one daemon.
+// timed runs act and returns its error and duration as the Result of one daemon.
 func timed(address, kind string, act func() error) []clusterinfo.Result {
 	start := time.Now()
 	err := act()

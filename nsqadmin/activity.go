@@ -15,18 +15,18 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// An event is an entry of the activity: what a person did, or what was seen to happen.
+// An event is an entry of the audit log: an administrative action or an observed change.
 type event struct {
 	cluster.Event
 
-	key   string // its id in the journal: that of what all nsqadmins see is the same in each
-	place uint64 // in the order in which this process heard of events
-	kept  bool   // it is as the journal has it
+	key   string // its ID in the journal; all nsqadmins give the same observation the same key
+	place uint64 // position in the order in which this process learned of events
+	kept  bool   // this is the version stored in the journal
 
-	about any // what nsqlookupds read in the journal beside it, a cluster.Absence or Loss; nil: nothing
+	about any // extra journal data for nsqlookupds, a cluster.Absence or Loss; nil: none
 }
 
-// resultJSON is a clusterinfo.Result for people and programs.
+// resultJSON is the JSON form of a clusterinfo.Result.
 type resultJSON = cluster.EventResult
 
 func resultsJSON(results []clusterinfo.Result) []resultJSON {
@@ -50,7 +50,7 @@ func outcomeOf(r *clusterinfo.Result) string {
 	return "failed"
 }
 
-// tally counts results: those that were not done, and those of which that is not known.
+// tally counts the results that failed and those whose outcome is unknown.
 func tally(results []clusterinfo.Result) (failed, unknown int) {
 	for _, r := range results {
 		switch outcomeOf(&r) {
@@ -63,7 +63,8 @@ func tally(results []clusterinfo.Result) (failed, unknown int) {
 	return failed, unknown
 }
 
-// reason returns what went wrong with a daemon, for where its address stands already.
+// reason returns the text of err without the daemon's address, for messages that already
+// include the address.
 func reason(err error) string {
 	if e, ok := errors.AsType[*clusterinfo.DaemonError](err); ok {
 		err = e.Err
@@ -71,31 +72,30 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// maxEvents bounds what is kept, here as in the journal; the oldest fall out first.
+// maxEvents limits the number of events, here and in the journal. The oldest are dropped first.
 const maxEvents = 2000
 
-// An activity is what happened lately: what this process did and saw, and what is in the
-// journal that the nsqlookupds keep (see journal.go). Events are never changed once they
-// are in it.
+// An activity is the in-memory audit log. It merges the events of this process with the journal
+// that the nsqlookupds store (see journal.go). Events are immutable once added.
 type activity struct {
 	mu        sync.RWMutex
 	events    []*event          // by id
 	known     map[string]*event // by key
-	unwritten []*event          // that the journal may not have, oldest first
+	unwritten []*event          // events that may be missing from the journal, oldest first
 	begun     uint64            // the first id
 	next      uint64            // place of the next event
-	changed   chan struct{}     // closed with the next event
+	changed   chan struct{}     // closed when the next event is added
 }
 
-// newActivity returns an empty activity. Ids begin with the time in milliseconds. So the
-// ids of a process that starts later are greater, because there is never one event a
-// millisecond for long.
+// newActivity returns an empty activity. IDs start at the current Unix time in milliseconds. A
+// process that starts later therefore uses higher IDs, because the event rate never stays at
+// one per millisecond for long.
 func newActivity(now time.Time) *activity {
 	begun := uint64(now.UnixMilli())
 	return &activity{known: make(map[string]*event), begun: begun, next: begun, changed: make(chan struct{})}
 }
 
-// add takes e over, and sets its id. One whose key is known already is dropped.
+// add takes ownership of e and assigns its ID. It drops an event whose key is already known.
 func (a *activity) add(e *event) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -105,7 +105,7 @@ func (a *activity) add(e *event) {
 	if a.known[e.key] != nil {
 		return
 	}
-	// Not behind the clock, so that all nsqadmins have their events in one order.
+	// Keep IDs in step with the clock, so that all nsqadmins order events in the same way.
 	a.next = uint64(max(int64(a.next), e.At.UnixMilli()))
 	e.ID, e.place = a.next, a.next
 	a.next++
@@ -115,7 +115,8 @@ func (a *activity) add(e *event) {
 	a.signal()
 }
 
-// insert puts e in its place, if it is not older than all that are kept. The caller holds mu.
+// insert adds e in ID order. If the log is full, it drops the oldest event, which may be e. The
+// caller must hold mu.
 func (a *activity) insert(e *event) {
 	i := len(a.events)
 	for i > 0 && a.events[i-1].ID > e.ID {
@@ -133,13 +134,14 @@ func (a *activity) insert(e *event) {
 	a.known[e.key] = e
 }
 
-// signal wakes who waits for an event. The caller holds mu.
+// signal wakes the goroutines that wait for an event. The caller must hold mu.
 func (a *activity) signal() {
 	close(a.changed)
 	a.changed = make(chan struct{})
 }
 
-// newest returns the newest limit events, newest first, that keep says to keep (nil: all).
+// newest returns up to limit events for which keep returns true, newest first. A nil keep
+// selects all events.
 func (a *activity) newest(limit int, keep func(*event) bool) []*event {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
@@ -152,8 +154,8 @@ func (a *activity) newest(limit int, keep func(*event) bool) []*event {
 	return list
 }
 
-// after returns the events after that place, in the order of their places, and a channel
-// that is closed with the next one.
+// after returns the events that follow place, ordered by place, and a channel that is closed
+// when the next event is added.
 func (a *activity) after(place uint64) ([]*event, <-chan struct{}) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
@@ -170,15 +172,16 @@ func (a *activity) after(place uint64) ([]*event, <-chan struct{}) {
 	return list, a.changed
 }
 
-// last returns the place of the newest event, or one that is less than that of the first.
+// last returns the place of the newest event. If there is none, the result is lower than the
+// place of any future event.
 func (a *activity) last() uint64 {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	return a.next - 1
 }
 
-// placeOf returns the place of the event with that id. For an id of another process, it is
-// one after which is all that happened since.
+// placeOf returns the place of the event with the given ID. For an unknown ID, such as one from
+// another process, it returns a place that precedes all later events.
 func (a *activity) placeOf(id uint64) uint64 {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
@@ -190,23 +193,23 @@ func (a *activity) placeOf(id uint64) uint64 {
 	return min(id, a.next-1)
 }
 
-// A watchman compares each View with the one before and notes what happened.
+// A watchman compares each View with the previous one and records the changes as events.
 type watchman struct {
 	activity *activity
 
 	// Owned by the goroutine that calls observe.
-	nodes, lookupds map[string]clusterinfo.State // by address; of nodes that were seen up or down
+	nodes, lookupds map[string]clusterinfo.State // last definite state, by address
 	begun           bool
-	differing       int                  // Views in a row in which copies of the registry differed
-	remembered      map[string]time.Time // see remember: when a problem began that was, by ID
+	differing       int                  // consecutive Views in which the members' registries differed
+	remembered      map[string]time.Time // start time of each problem that remember has recorded, by ID
 }
 
 func newWatchman(a *activity) *watchman {
 	return &watchman{activity: a, nodes: make(map[string]clusterinfo.State), lookupds: make(map[string]clusterinfo.State), remembered: make(map[string]time.Time)}
 }
 
-// observe notes what v, seen at now, tells: daemons that went and came, and copies of
-// the registry that differ. That a daemon is up in the first View is no event.
+// observe records the changes in v, which was seen at now: daemons that appeared, failed or
+// recovered, and registries that differ. A daemon that is up in the first View causes no event.
 func (w *watchman) observe(v *clusterinfo.View, now time.Time) {
 	for _, l := range v.Lookupds {
 		w.daemon("nsqlookupd", w.lookupds, l.Address, l.State, l.Err, now)
@@ -226,15 +229,14 @@ func (w *watchman) observe(v *clusterinfo.View, now time.Time) {
 	w.begun = w.begun || len(listed) > 0
 }
 
-// daemon notes what changed between two states of a daemon. One that is slow once is
-// no event.
+// daemon records a change of a daemon's state. A single slow response causes no event.
 func (w *watchman) daemon(kind string, states map[string]clusterinfo.State, address string, state clusterinfo.State, err error, now time.Time) {
 	was, known := states[address]
 	if state == clusterinfo.Unknown || state == clusterinfo.Suspect {
 		return
 	}
 	if !known && w.last(kind, address).tells("down") {
-		was = clusterinfo.Down // since before this process began
+		was = clusterinfo.Down // since before this process started
 	}
 	states[address] = state
 	switch {
@@ -253,8 +255,8 @@ func (w *watchman) daemon(kind string, states map[string]clusterinfo.State, addr
 	}
 }
 
-// registry notes when copies of the registry begin to differ. Two Views in a row must
-// say so: a hash and its index are not read together everywhere.
+// registry records an event when the members' registries start to differ. It requires two
+// consecutive Views, because a hash and its index are not always read atomically.
 func (w *watchman) registry(v *clusterinfo.View, now time.Time) {
 	a, b, index := differing(v)
 	if a == "" {
@@ -266,8 +268,8 @@ func (w *watchman) registry(v *clusterinfo.View, now time.Time) {
 	}
 }
 
-// differing returns two members whose registries differ though they have applied the
-// same; empty if there are none.
+// differing returns two members that have different registry hashes at the same applied index.
+// a and b are empty if there are none.
 func differing(v *clusterinfo.View) (a, b string, index uint64) {
 	type copied struct{ id, hash string }
 	first := make(map[uint64]copied) // by applied index
@@ -297,7 +299,7 @@ func differing(v *clusterinfo.View) (a, b string, index uint64) {
 	return "", "", 0
 }
 
-// leads notes the beginning of a reign.
+// leads records a leader change.
 func (w *watchman) leads(r *reign, now time.Time) {
 	text := fmt.Sprintf("member %s is the leader in term %d", r.node, r.term)
 	if r.node == "" {
@@ -306,8 +308,9 @@ func (w *watchman) leads(r *reign, now time.Time) {
 	w.activity.add(&event{Event: cluster.Event{At: now, Kind: "leader", Node: r.node, Text: text}, key: fmt.Sprintf("leader %s %d", r.node, r.term)})
 }
 
-// note adds what happened to a daemon, in a word and in a sentence, unless another nsqadmin
-// has just told it. If both tell it at the same time, they give it the same key.
+// note records an event about a daemon, unless an nsqadmin has just recorded the same one. what
+// is a one-word type, and text is the message. If two nsqadmins record the event
+// simultaneously, they give it the same key.
 func (w *watchman) note(now time.Time, kind, node, what, text string) {
 	if last := w.last(kind, node); last.tells(what) && now.Sub(last.At).Abs() < time.Minute {
 		return
@@ -317,7 +320,7 @@ func (w *watchman) note(now time.Time, kind, node, what, text string) {
 	w.activity.add(&event{Event: cluster.Event{At: now, Kind: kind, Node: node, Text: text}, key: key + strconv.Itoa(len(again))})
 }
 
-// last returns the newest event that was noted about a daemon, nil if there is none.
+// last returns the newest event that note recorded about a daemon, or nil.
 func (w *watchman) last(kind, node string) *event {
 	for _, e := range w.activity.newest(1, func(e *event) bool { return strings.HasPrefix(e.key, kind+" "+node+" ") }) {
 		return e
@@ -325,7 +328,7 @@ func (w *watchman) last(kind, node string) *event {
 	return nil
 }
 
-// tells says whether e was noted with that word.
+// tells reports whether note recorded e with the type what. e may be nil.
 func (e *event) tells(what string) bool {
 	return e != nil && strings.HasPrefix(e.key, e.Kind+" "+e.Node+" "+what+" ")
 }

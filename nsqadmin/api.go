@@ -15,26 +15,25 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// maxBody bounds the JSON of a request. One that publishes has a message in it, of
-// which nsqd's default limit is 1 MiB.
+// maxBody limits the JSON body of a request, in bytes. A publish request contains a message,
+// for which nsqd's default limit is 1 MiB.
 const maxBody = 8 << 20
 
-// firstWait bounds what a request right after the start waits for the first answers
-// of the daemons.
+// firstWait is how long after startup requests may wait for the daemons' first responses.
 const firstWait = 2 * time.Second
 
-// stockRoutes adds stock nsqadmin's API. Fields, status codes and error texts are its,
-// with these differences:
+// stockRoutes adds upstream nsqadmin's API. Fields, status codes and error texts match
+// upstream, with these differences:
 //
-//   - What is unknown is 404 TOPIC_NOT_FOUND or CHANNEL_NOT_FOUND, and a topic without
-//     producers is one with no nsqds.
-//   - Answers come from the newest View. A daemon that does not answer takes nothing
-//     from totals: its last numbers stay, and "message" says so.
-//   - With all nsqlookupds away the last known nsqds are shown, with a message.
-//   - An action is 502 only if it failed everywhere, and 504 UNKNOWN_OUTCOME if it was
-//     done nowhere for certain, but may still happen where no answer came.
-//   - Of percentiles over several nsqds "value" is the greatest; stock's names stay,
-//     with what they say.
+//   - An unknown name yields 404 TOPIC_NOT_FOUND or CHANNEL_NOT_FOUND. A topic without
+//     producers is returned with no nsqds.
+//   - Responses come from the newest View. Totals keep the last statistics of a daemon that
+//     does not respond, and "message" reports this.
+//   - If no nsqlookupd responds, the last known nsqds are returned, with a message.
+//   - An action yields 502 only if it failed everywhere. It yields 504 UNKNOWN_OUTCOME if no
+//     daemon confirmed it, but it may still take effect on a daemon that did not respond.
+//   - In percentiles across several nsqds, "value" is the maximum. Upstream's other fields
+//     keep their names and meanings.
 func (s *Server) stockRoutes(rt *httpapi.Router) {
 	rt.V1("GET", s.base+"/api/topics", s.listTopics)
 	rt.V1("GET", s.base+"/api/topics/{topic}", s.showTopic)
@@ -51,7 +50,7 @@ func (s *Server) stockRoutes(rt *httpapi.Router) {
 	rt.V1Body("DELETE", s.base+"/api/nodes/{node}", s.deleteNode)
 }
 
-// A doneJSON is what actions answer.
+// A doneJSON is the response to an action.
 type doneJSON struct {
 	Message string       `json:"message"`
 	Results []resultJSON `json:"results,omitempty"`
@@ -59,8 +58,8 @@ type doneJSON struct {
 
 var errNoAnswer = errors.New("no daemon has responded yet")
 
-// current returns the newest View and a message about daemons that do not answer. The
-// error is 502 if nothing is known at all.
+// current returns the newest View and a warning about daemons that do not respond. It returns a
+// 502 error if no data is available at all.
 func (s *Server) current(r *http.Request) (*clusterinfo.View, string, error) {
 	v := s.firstView(r.Context())
 	warnings, answered := trouble(v)
@@ -73,8 +72,8 @@ func (s *Server) current(r *http.Request) (*clusterinfo.View, string, error) {
 	return v, warningOf(warnings), nil
 }
 
-// firstView returns the newest View; right after the start it waits until each daemon
-// has been asked once, for firstWait at most.
+// firstView returns the newest View. Until firstWait after startup, it first waits for every
+// daemon to be polled once.
 func (s *Server) firstView(ctx context.Context) *clusterinfo.View {
 	ctx, cancel := context.WithDeadline(ctx, s.opened.Add(firstWait))
 	defer cancel()
@@ -91,7 +90,7 @@ func (s *Server) firstView(ctx context.Context) *clusterinfo.View {
 	}
 }
 
-// asked says whether each daemon of the View has been asked once.
+// asked reports whether every daemon in v has been polled once.
 func asked(v *clusterinfo.View) bool {
 	for _, l := range v.Lookupds {
 		if l.AnsweredAt.IsZero() && l.Err == nil {
@@ -106,9 +105,9 @@ func asked(v *clusterinfo.View) bool {
 	return !v.At.IsZero()
 }
 
-// trouble returns a sentence for each daemon that does not answer. It also says whether
-// any daemon that the lists come from answers: an nsqlookupd, or an nsqd if nsqadmin was
-// given no nsqlookupds.
+// trouble returns a warning for each daemon that does not respond. answered reports whether any
+// source of the topic and node lists responds: an nsqlookupd, or an nsqd if no nsqlookupds are
+// configured.
 func trouble(v *clusterinfo.View) (warnings []string, answered bool) {
 	for _, l := range v.Lookupds {
 		if l.State == clusterinfo.Up {
@@ -127,7 +126,7 @@ func trouble(v *clusterinfo.View) (warnings []string, answered bool) {
 	return warnings, answered
 }
 
-// staleNode says how old the numbers of n are.
+// staleNode returns a warning with the error of n and the age of its statistics.
 func staleNode(n *clusterinfo.Node, now time.Time) string {
 	if n.StatsAt.IsZero() {
 		return "nsqd " + n.Address + ": " + reason(n.Err)
@@ -136,7 +135,7 @@ func staleNode(n *clusterinfo.Node, now time.Time) string {
 	return "nsqd " + n.Address + " (statistics are " + age.String() + " old): " + reason(n.Err)
 }
 
-// maxWarnings bounds the sentences of one message.
+// maxWarnings limits the number of warnings in one message.
 const maxWarnings = 10
 
 func joined(sentences []string) string {
@@ -146,7 +145,7 @@ func joined(sentences []string) string {
 	return strings.Join(sentences, "; ")
 }
 
-// warningOf returns stock's form of a message about what did not work, "" for nothing.
+// warningOf joins warnings in upstream's message format. It returns "" if there are none.
 func warningOf(sentences []string) string {
 	if len(sentences) == 0 {
 		return ""
@@ -158,7 +157,7 @@ func upstreamError(sentences []string) error {
 	return httpapi.NewError(http.StatusBadGateway, "UPSTREAM_ERROR: "+joined(sentences))
 }
 
-// answerTo turns what an action did into its answer.
+// answerTo converts the results of an action into an API response.
 func answerTo(results []clusterinfo.Result, err error) (any, error) {
 	if err != nil {
 		return nil, err
@@ -181,12 +180,12 @@ func answerTo(results []clusterinfo.Result, err error) (any, error) {
 	return doneJSON{warningOf(failed), resultsJSON(results)}, nil
 }
 
-// errInvalidBody is for JSON that has the wrong form. The error of package json would
-// show the names of our types.
+// errInvalidBody is the error for JSON with the wrong structure. The error from package json
+// would expose Go type names.
 var errInvalidBody = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
 
-// readJSON reads the body of r into v. If it is no JSON, the error is the text of package
-// json, as in stock.
+// readJSON decodes the body of r into v. For invalid JSON, the error has the text from package
+// json, as in upstream nsqadmin.
 func readJSON(r *http.Request, v any) error {
 	err := json.NewDecoder(io.LimitReader(r.Body, maxBody)).Decode(v)
 	if _, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
@@ -198,7 +197,8 @@ func readJSON(r *http.Request, v any) error {
 	return nil
 }
 
-// mayAct is asked before the body is looked at, as in stock; do asks again.
+// mayAct requires the operator role. As in upstream nsqadmin, handlers call it before they
+// parse the body. do then checks the role for the specific action.
 func (s *Server) mayAct(r *http.Request) error {
 	if _, role := s.who(r); role < operator {
 		return errForbidden
@@ -213,7 +213,7 @@ func (s *Server) postTopics(r *http.Request) (any, error) {
 	var body struct {
 		Topic   string   `json:"topic"`
 		Channel string   `json:"channel"`
-		Nodes   []string `json:"nodes"` // ours: create on these nsqds too
+		Nodes   []string `json:"nodes"` // nsqraft extension: also create on these nsqds
 	}
 	if err := readJSON(r, &body); err != nil {
 		return nil, err
@@ -225,15 +225,15 @@ func (s *Server) postTopics(r *http.Request) (any, error) {
 	return answerTo(s.do(r, a))
 }
 
-// postTopic pauses, unpauses or empties a topic or, with a channel, that. Ours is that
-// one can publish to a topic.
+// postTopic pauses, unpauses or empties a topic or channel. As an nsqraft extension, it also
+// publishes to a topic.
 func (s *Server) postTopic(r *http.Request) (any, error) {
 	if err := s.mayAct(r); err != nil {
 		return nil, err
 	}
 	var body struct {
 		Action string   `json:"action"`
-		Nodes  []string `json:"nodes"` // ours: only on these nsqds
+		Nodes  []string `json:"nodes"` // nsqraft extension: only on these nsqds
 		publishJSON
 	}
 	if err := readJSON(r, &body); err != nil {

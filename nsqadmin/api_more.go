@@ -18,7 +18,7 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// moreRoutes adds what stock's API does not have.
+// moreRoutes adds nsqraft's extensions to the upstream API.
 func (s *Server) moreRoutes(rt *httpapi.Router) {
 	rt.V1("GET", s.base+"/api/overview", s.overview)
 	rt.V1("GET", s.base+"/api/cluster", s.cluster)
@@ -40,7 +40,8 @@ var (
 	errInvalidSpan   = httpapi.NewError(http.StatusBadRequest, "INVALID_SPAN")
 )
 
-// whole returns a parameter that must be within [low, high]; absent is otherwise.
+// whole parses the integer parameter name. It returns otherwise if the parameter is absent, and
+// the error invalid if it is not an integer in [low, high].
 func whole(params url.Values, name string, low, high, otherwise int, invalid error) (int, error) {
 	if !params.Has(name) {
 		return otherwise, nil
@@ -52,7 +53,7 @@ func whole(params url.Values, name string, low, high, otherwise int, invalid err
 	return n, nil
 }
 
-// overview answers with the numbers of everything.
+// overview responds with cluster-wide totals and the health verdict.
 func (s *Server) overview(r *http.Request) (any, error) {
 	v, message, err := s.current(r)
 	if err != nil {
@@ -73,7 +74,7 @@ func (s *Server) overview(r *http.Request) (any, error) {
 		Nodes     map[clusterinfo.State]int `json:"nodes"` // by state
 		Lookupds  map[clusterinfo.State]int `json:"nsqlookupds"`
 		Cluster   *clusterinfo.Cluster      `json:"cluster"` // null: not replicated
-		Verdict   *verdictJSON              `json:"verdict"` // is it all right
+		Verdict   *verdictJSON              `json:"verdict"` // overall health
 		Message   string                    `json:"message"`
 	}{
 		At:        v.At,
@@ -112,7 +113,7 @@ func (s *Server) rate(k key, m metric) *float64 {
 	return &value
 }
 
-// A lookupdJSON is an nsqlookupd.
+// A lookupdJSON is the API representation of an nsqlookupd.
 type lookupdJSON struct {
 	Address    string            `json:"address"`
 	State      clusterinfo.State `json:"state"`
@@ -120,23 +121,22 @@ type lookupdJSON struct {
 	AnsweredAt time.Time         `json:"answered_at"`
 	RoundTrip  float64           `json:"round_trip_ms"`
 	Version    string            `json:"version"`
-	StaleMS    int64             `json:"stale_ms"` // -1: stock's, or unknown
-	Index      uint64            `json:"index"`    // 0: stock's
+	StaleMS    int64             `json:"stale_ms"` // -1: upstream nsqlookupd, or unknown
+	Index      uint64            `json:"index"`    // 0: upstream nsqlookupd
 	NodeID     string            `json:"node_id,omitempty"`
 	Producers  int               `json:"producers"`
 	Topics     int               `json:"topics"`
 }
 
-// A reignJSON is a time in which one member led, or none.
+// A reignJSON is a period with one leader, or without a leader.
 type reignJSON struct {
 	Node string     `json:"node"` // empty: no leader
 	Term uint64     `json:"term"`
 	From time.Time  `json:"from"`
-	To   *time.Time `json:"to"` // null: still
+	To   *time.Time `json:"to"` // null: ongoing
 }
 
-// cluster answers with what is known of the nsqlookupds, and who led within the last
-// hour.
+// cluster responds with the state of the nsqlookupds and the leaders of the last hour.
 func (s *Server) cluster(r *http.Request) (any, error) {
 	v, message, err := s.current(r)
 	if err != nil {
@@ -144,7 +144,7 @@ func (s *Server) cluster(r *http.Request) (any, error) {
 	}
 	answer := struct {
 		Cluster  *clusterinfo.Cluster `json:"cluster"` // null: not replicated
-		From     string               `json:"from"`    // the nsqlookupd that says so
+		From     string               `json:"from"`    // the nsqlookupd that reported Cluster
 		Lookupds []*lookupdJSON       `json:"nsqlookupds"`
 		Reigns   []reignJSON          `json:"reigns"` // oldest first
 		Differ   []string             `json:"differing_members"`
@@ -191,7 +191,8 @@ func newLookupd(l *clusterinfo.Lookupd) *lookupdJSON {
 	return row
 }
 
-// postCluster does transfer_leadership, remove_member or snapshot to the member node.
+// postCluster performs transfer_leadership, remove_member or snapshot on the member named by
+// "node".
 func (s *Server) postCluster(r *http.Request) (any, error) {
 	if err := s.mayAct(r); err != nil {
 		return nil, err
@@ -281,10 +282,10 @@ func (s *Server) showHistory(r *http.Request) (any, error) {
 	return answer, nil
 }
 
-// A topicDetail is a topic in a list, with the numbers people look for.
+// A topicDetail is a row of the detailed topic list.
 type topicDetail struct {
 	TopicName  string   `json:"topic_name"`
-	Depth      int64    `json:"depth"` // its own, as everywhere in the API
+	Depth      int64    `json:"depth"` // excludes the channels, as everywhere in the API
 	Backlog    int64    `json:"backlog"`
 	InFlight   int64    `json:"in_flight_count"`
 	Deferred   int64    `json:"deferred_count"`
@@ -302,8 +303,8 @@ type topicDetail struct {
 	Finished   *float64 `json:"finished_per_second"`
 }
 
-// topicSorts are what lists of topics can be sorted by: a value that a name stands
-// for, greatest first.
+// topicSorts maps each sort parameter of the topic list to the value to sort by. The default
+// order is descending.
 var topicSorts = map[string]func(s *Server, t *clusterinfo.Topic) float64{
 	"backlog":   func(_ *Server, t *clusterinfo.Topic) float64 { return float64(backlog(t)) },
 	"in_flight": func(_ *Server, t *clusterinfo.Topic) float64 { return float64(t.InFlight) },
@@ -334,10 +335,15 @@ const (
 	maxQuery     = 256 // bytes
 )
 
-// detailedTopics answers /api/topics?detail=1. Parameters: q (a part of the name, or
-// /a regular expression/), filter (see topicFilters), sort (name, or see topicSorts; a
-// minus turns it round), limit (100, at most 1000), cursor (of the answer before: of a
-// sort by something that moves, a topic may be seen twice or not at all).
+// detailedTopics serves /api/topics?detail=1. Its parameters are:
+//
+//	q       a substring of the name, or /a regular expression/
+//	filter  a key of topicFilters
+//	sort    name, or a key of topicSorts; a leading minus reverses the order
+//	limit   default 100, at most 1000
+//	cursor  from the previous response
+//
+// When paging in the order of a changing value, a topic may appear twice or not at all.
 func (s *Server) detailedTopics(v *clusterinfo.View, message string, params url.Values) (any, error) {
 	matches, err := nameMatcher(params.Get("q"))
 	if err != nil {
@@ -366,8 +372,8 @@ func (s *Server) detailedTopics(v *clusterinfo.View, message string, params url.
 	}
 	answer := struct {
 		Topics  []*topicDetail `json:"topics"`
-		Total   int            `json:"total"`            // that match
-		Cursor  string         `json:"cursor,omitempty"` // for those after them; none: there are no more
+		Total   int            `json:"total"`            // topics that match
+		Cursor  string         `json:"cursor,omitempty"` // for the next page; absent on the last page
 		Message string         `json:"message"`
 	}{Topics: []*topicDetail{}, Total: len(topics), Message: message}
 	from = min(from, len(topics))
@@ -381,7 +387,8 @@ func (s *Server) detailedTopics(v *clusterinfo.View, message string, params url.
 	return answer, nil
 }
 
-// nameMatcher returns what says whether a name is looked for.
+// nameMatcher returns a predicate for the q parameter: a case-insensitive substring, or a
+// regular expression if q starts with a slash.
 func nameMatcher(q string) (func(string) bool, error) {
 	if len(q) > maxQuery {
 		return nil, errInvalidQuery
@@ -397,8 +404,8 @@ func nameMatcher(q string) (func(string) bool, error) {
 	return func(name string) bool { return strings.Contains(strings.ToLower(name), q) }, nil
 }
 
-// sortTopics sorts topics, which are sorted by name, by what is asked for; those that
-// are alike stay sorted by name.
+// sortTopics sorts topics according to the sort parameter by. topics must be sorted by name,
+// and ties keep that order.
 func (s *Server) sortTopics(topics []*clusterinfo.Topic, by string) error {
 	by, turned := strings.CutPrefix(by, "-")
 	if by == "" || by == "name" {

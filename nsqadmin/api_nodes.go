@@ -13,7 +13,7 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A nodeJSON is an nsqd in stock's list of nodes.
+// A nodeJSON is an nsqd in the node list of the upstream API.
 type nodeJSON struct {
 	RemoteAddresses  []string                    `json:"remote_addresses"`
 	RemoteAddress    string                      `json:"remote_address"`
@@ -25,12 +25,12 @@ type nodeJSON struct {
 	Topics           []clusterinfo.ProducerTopic `json:"topics"`
 	OutOfDate        bool                        `json:"out_of_date"`
 
-	// Stock's of after v1.3.0.
+	// Added to upstream NSQ after v1.3.0.
 	TopologyZone   string `json:"topology_zone"`
 	TopologyRegion string `json:"topology_region"`
 
-	// Ours.
-	Address   string            `json:"address"` // by which it is known everywhere: of its HTTP port
+	// nsqraft extensions.
+	Address   string            `json:"address"` // the HTTP address, which identifies the nsqd everywhere
 	State     clusterinfo.State `json:"state"`
 	StatsAt   time.Time         `json:"stats_at"`
 	Depth     int64             `json:"depth"`
@@ -44,8 +44,7 @@ type nodeJSON struct {
 	Finished  *float64          `json:"finished_per_second"`
 }
 
-// listNodes answers with the nsqds that are listed, not with those that no nsqlookupd
-// lists any more.
+// listNodes responds with the nsqds, except those that no nsqlookupd lists any more.
 func (s *Server) listNodes(r *http.Request) (any, error) {
 	v, message, err := s.current(r)
 	if err != nil {
@@ -124,7 +123,7 @@ func (s *Server) showNode(r *http.Request) (any, error) {
 		TotalMessages int64        `json:"total_messages"`
 		TotalClients  int64        `json:"total_clients"`
 		Message       string       `json:"message"`
-		Info          *nodeJSON    `json:"info"` // ours
+		Info          *nodeJSON    `json:"info"` // nsqraft extension
 	}{Node: name, Topics: []*topicJSON{}, Message: withMissing(message, missing), Info: s.newNode(n)}
 	if stats != nil {
 		for _, t := range stats.Topics {
@@ -139,8 +138,8 @@ func (s *Server) showNode(r *http.Request) (any, error) {
 	return answer, nil
 }
 
-// nodeStats returns what is known of an nsqd: with its clients if it gives them in
-// time, else missing names it.
+// nodeStats returns the statistics of n, including its clients if it responds in time.
+// Otherwise it returns the last polled statistics, and n's address as missing.
 func (s *Server) nodeStats(ctx context.Context, n *clusterinfo.Node) (*clusterinfo.NodeStats, []string) {
 	lists, missing := s.clients(ctx, "", "", n.Address)
 	if stats := lists[n.Address]; stats != nil {

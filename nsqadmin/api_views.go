@@ -13,8 +13,8 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// A topicJSON is a topic over all nsqds, or on one of its Nodes; a channelJSON is the
-// same of a channel.
+// A topicJSON is a topic, either aggregated over all nsqds or on one of its Nodes. A
+// channelJSON is the same for a channel.
 type topicJSON struct {
 	Node         string         `json:"node"` // "*" for all
 	Hostname     string         `json:"hostname"`
@@ -28,10 +28,10 @@ type topicJSON struct {
 	Paused       bool           `json:"paused"`
 	E2ELatency   *latencyJSON   `json:"e2e_processing_latency"`
 
-	// Ours.
+	// nsqraft extensions.
 	MessageBytes int64      `json:"message_bytes"`
 	Tombstoned   bool       `json:"tombstoned,omitempty"`
-	StatsAt      *time.Time `json:"stats_at,omitempty"` // of one node's numbers, if they are not those of now
+	StatsAt      *time.Time `json:"stats_at,omitempty"` // when one nsqd's statistics were read, if they are stale
 }
 
 type channelJSON struct {
@@ -53,12 +53,12 @@ type channelJSON struct {
 	Paused        bool           `json:"paused"`
 	E2ELatency    *latencyJSON   `json:"e2e_processing_latency"`
 
-	// Stock's of after v1.3.0.
+	// Added to upstream NSQ after v1.3.0.
 	ZoneLocalCount   int64 `json:"zone_local_msg_count,omitempty"`
 	RegionLocalCount int64 `json:"region_local_msg_count,omitempty"`
 	GlobalCount      int64 `json:"global_msg_count,omitempty"`
 
-	// Ours.
+	// nsqraft extensions.
 	StatsAt *time.Time `json:"stats_at,omitempty"`
 }
 
@@ -68,9 +68,8 @@ type clientJSON struct {
 	Connected time.Duration `json:"connected"` // nanoseconds
 }
 
-// latencyJSON has stock's names. Each percentile has its quantile; min, average and
-// max of those of the nsqds, in nanoseconds; and value, which is that of one nsqd, the
-// greatest of several.
+// latencyJSON uses upstream's field names. Each percentile has its "quantile", and the "min",
+// "average" and "max" across nsqds in nanoseconds. "value" equals "max".
 type latencyJSON struct {
 	Count       int                  `json:"count"`
 	Percentiles []map[string]float64 `json:"percentiles"`
@@ -109,7 +108,7 @@ func (l *latencyJSON) add(of *clusterinfo.LatencyStats) {
 	}
 }
 
-// statsAt returns when the numbers of n were those of now, nil if they still are.
+// statsAt returns when the statistics of n were read if they are stale, and otherwise nil.
 func statsAt(n *clusterinfo.Node) *time.Time {
 	if !n.Stale() && !n.Late || n.StatsAt.IsZero() {
 		return nil
@@ -178,8 +177,8 @@ func (s *Server) showTopic(r *http.Request) (any, error) {
 	}{all, message}, nil
 }
 
-// having is current for a View with that topic and, if one is named, channel; the
-// error is 404 if there is none.
+// having is like current, but requires the View to contain topic and, unless it is empty,
+// channel. Otherwise the error is 404.
 func (s *Server) having(r *http.Request, topic, channel string) (*clusterinfo.View, string, error) {
 	v, message, err := s.current(r)
 	if err != nil {
@@ -189,15 +188,15 @@ func (s *Server) having(r *http.Request, topic, channel string) (*clusterinfo.Vi
 	if channel != "" {
 		about = aChannel
 	}
-	if missing(v, a, about) != nil && wire.ValidTopic(topic) && s.maySeek() { // younger than the View, perhaps
+	if missing(v, a, about) != nil && wire.ValidTopic(topic) && s.maySeek() { // it may be newer than the View
 		s.refresh(r.Context(), topic)
 		v = s.view()
 	}
 	return v, message, missing(v, a, about)
 }
 
-// maySeek says whether all daemons may be asked now for something that is not there. It
-// says yes at most once a second.
+// maySeek reports whether the daemons may be polled now to look for a missing topic or channel.
+// It returns true at most once per second.
 func (s *Server) maySeek() bool {
 	now, last := time.Now().UnixNano(), s.soughtAt.Load()
 	return now-last > int64(refreshWait) && s.soughtAt.CompareAndSwap(last, now)
@@ -327,7 +326,7 @@ func (s *Server) showChannel(r *http.Request) (any, error) {
 	}{all, withMissing(message, missing)}, nil
 }
 
-// clientsIn returns the clients of a channel in what an nsqd answered, which may be nil.
+// clientsIn returns the clients of a channel from an nsqd's statistics. stats may be nil.
 func clientsIn(stats *clusterinfo.NodeStats, topic, channel string) []*clusterinfo.ClientStats {
 	if stats == nil {
 		return nil
@@ -345,7 +344,7 @@ func clientsIn(stats *clusterinfo.NodeStats, topic, channel string) []*clusterin
 	return nil
 }
 
-// withMissing adds to a message whose clients are not shown.
+// withMissing extends message with a warning that the clients of nodes are not shown.
 func withMissing(message string, nodes []string) string {
 	if len(nodes) == 0 {
 		return message

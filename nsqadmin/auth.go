@@ -20,11 +20,11 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// A role is what somebody may do; each includes those before it.
+// A role is a permission level. Each role includes the permissions of the preceding ones.
 type role int
 
 const (
-	viewer   role = iota // looks
+	viewer   role = iota // read-only
 	operator             // publishes, creates, pauses
 	admin                // empties, deletes, tombstones, changes the cluster
 )
@@ -33,7 +33,7 @@ var roleNames = []string{"viewer", "operator", "admin"}
 
 func (r role) String() string { return roleNames[r] }
 
-// UnmarshalText takes the names of roles.
+// UnmarshalText parses the name of a role.
 func (r *role) UnmarshalText(text []byte) error {
 	i := slices.Index(roleNames, string(text))
 	if i < 0 {
@@ -44,20 +44,20 @@ func (r *role) UnmarshalText(text []byte) error {
 }
 
 const (
-	// A password that was right is accepted without bcrypt for loginLifetime. So
-	// guessers, who keep bcrypt busy, do not hold up users who are logged in.
+	// A verified password is accepted without bcrypt for loginLifetime. Password guessing,
+	// which keeps bcrypt busy, therefore does not delay users who are logged in.
 	loginLifetime = 5 * time.Minute
 	maxLogins     = 1024
 
-	// At most bcryptPlaces passwords are checked at one time. bcryptQueue more wait for a
-	// place, for bcryptWait at most. So guessing takes only a part of the processors and
-	// the memory.
+	// At most bcryptPlaces passwords are checked concurrently. Up to bcryptQueue requests are
+	// admitted, and each waits at most bcryptWait. This limits the CPU and memory that password
+	// guessing can consume.
 	bcryptPlaces = 2
 	bcryptQueue  = 64
 	bcryptWait   = 2 * time.Second
 )
 
-// users are what --auth-file says.
+// users is the content of --auth-file.
 type users = access.Users[role]
 
 // loadUsers reads a users file.
@@ -74,20 +74,23 @@ func loadUsers(file string) (*users, error) {
 	return u, nil
 }
 
-// An identity is who sent a request, and what they may do.
+// An identity is the user and role of a request.
 type identity struct {
 	user string // "" if it is not known
 	role role
 }
 
-// An authenticator tells identities. There are three ways, and a request may use each:
+// An authenticator determines the identity of a request. It tries three methods in order.
 //
-//   - credentials of the users file;
-//   - the --acl-http-header of a trusted proxy: an --admin-user is admin, a user of
-//     the users file has that role, all others view. Without a users file the own
-//     host is trusted, as it is what stock is run behind. With one it is not, unless
-//     it is named: a proxy that only forwards would let anybody be anyone;
-//   - nothing: anonymous.
+// First, it checks credentials against the users file.
+//
+// Second, it accepts the user in the --acl-http-header of a trusted proxy. An --admin-user is
+// an admin, a user in the users file has the role given there, and all others are viewers.
+// Without a users file, localhost is trusted by default, because upstream nsqadmin is usually
+// run behind a local proxy. With a users file, localhost is trusted only if it is configured,
+// because a proxy that merely forwards headers would let any client impersonate any user.
+//
+// Otherwise, the request is anonymous.
 type authenticator struct {
 	// Read-only after newAuthenticator.
 	log     hclog.Logger
@@ -99,10 +102,10 @@ type authenticator struct {
 	queue   chan struct{}
 
 	users   atomic.Pointer[users] // nil without a file
-	ignored sync.Once             // the log line about a header that is not believed
+	ignored sync.Once             // logs the first untrusted user header
 
 	mu     sync.Mutex
-	logins map[[sha256.Size]byte]time.Time // until when a pair of name and password is believed
+	logins map[[sha256.Size]byte]time.Time // expiry of each verified name and password
 }
 
 func newAuthenticator(o *Options, log hclog.Logger) (*authenticator, error) {
@@ -129,7 +132,7 @@ func newAuthenticator(o *Options, log hclog.Logger) (*authenticator, error) {
 	return a, a.reload()
 }
 
-// reload reads the users file anew. On error what was read before stays.
+// reload reloads the users file. On error, the previous users remain in effect.
 func (a *authenticator) reload() error {
 	if a.file == "" {
 		return nil
@@ -151,7 +154,7 @@ var (
 		Text:   "UNAUTHORIZED",
 		Header: http.Header{"Www-Authenticate": {`Basic realm="nsqadmin", charset="UTF-8"`}},
 	}
-	// errLoggedOut makes a browser forget the password that it has sent: there is no other way.
+	// errLoggedOut is a 401, which is the only way to make a browser forget its password.
 	errLoggedOut = &httpapi.Error{Status: http.StatusUnauthorized, Text: "LOGGED_OUT", Header: errUnauthorized.Header}
 	errBusy      = &httpapi.Error{
 		Status: http.StatusServiceUnavailable,
@@ -160,8 +163,8 @@ var (
 	}
 )
 
-// identify returns who sent r. The error is an *httpapi.Error: 401 for credentials
-// that are wrong, or missing where they are needed; 503 if too many are checked.
+// identify returns the identity of r. The error is an *httpapi.Error: 401 if credentials are
+// wrong, or required and missing, and 503 if too many passwords are being checked.
 func (a *authenticator) identify(r *http.Request) (identity, error) {
 	u := a.users.Load()
 	if u != nil {
@@ -181,7 +184,7 @@ func (a *authenticator) identify(r *http.Request) (identity, error) {
 	}
 	switch {
 	case u == nil && len(a.admins) == 0:
-		return identity{a.passedOn(r), admin}, nil // stock's: everybody is
+		return identity{a.passedOn(r), admin}, nil // as in upstream, every user is an admin
 	case u == nil:
 		return identity{user: a.passedOn(r)}, nil
 	case u.Anonymous != nil:
@@ -190,7 +193,7 @@ func (a *authenticator) identify(r *http.Request) (identity, error) {
 	return identity{}, errUnauthorized
 }
 
-// byPassword checks what basic authentication shows.
+// byPassword verifies the base64-encoded credentials of basic authentication.
 func (a *authenticator) byPassword(ctx context.Context, u *users, encoded string) (identity, error) {
 	pair, err := base64.StdEncoding.DecodeString(strings.TrimSpace(encoded))
 	name, password, ok := strings.Cut(string(pair), ":")
@@ -199,7 +202,7 @@ func (a *authenticator) byPassword(ctx context.Context, u *users, encoded string
 	}
 	entry, known := u.Users[name]
 	if !known || entry.Password == "" {
-		// A name that does not exist takes as long as one that does.
+		// Make an unknown name take as long as a known one.
 		entry = &access.User[role]{Password: nobody}
 	}
 	login := sha256.Sum256([]byte(entry.Password + "\x00" + string(pair)))
@@ -216,11 +219,12 @@ func (a *authenticator) byPassword(ctx context.Context, u *users, encoded string
 	return identity{name, *entry.Role}, nil
 }
 
-// nobody is what the passwords of users who do not exist are compared with, at
-// bcrypt's usual cost. Whatever comes of it, they have no role.
+// nobody is a dummy hash, with bcrypt's default cost, for the passwords of unknown users. Even
+// a match grants no role.
 const nobody = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"
 
-// compare says whether hash is that of password, within the bounds on guessing.
+// compare reports whether password matches the bcrypt hash. It returns errBusy if the limits on
+// concurrent checks are exceeded.
 func (a *authenticator) compare(ctx context.Context, hash, password string) (bool, error) {
 	select {
 	case a.queue <- struct{}{}:
@@ -249,12 +253,12 @@ func (a *authenticator) believe(login [sha256.Size]byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.logins) >= maxLogins {
-		clear(a.logins) // more than any file of people has: they check once more
+		clear(a.logins) // more than any realistic users file; users are just verified again
 	}
 	a.logins[login] = time.Now().Add(loginLifetime)
 }
 
-// fromProxy returns the user whom a trusted proxy names, "" if there is none.
+// fromProxy returns the user name from a trusted proxy's header, or "" if there is none.
 func (a *authenticator) fromProxy(r *http.Request) string {
 	name := ""
 	if a.header != "" {
@@ -272,8 +276,8 @@ func (a *authenticator) fromProxy(r *http.Request) string {
 	return name
 }
 
-// passedOn returns the name in the basic authentication that a trusted proxy let
-// through, as stock's notifications have it. It gives no rights.
+// passedOn returns the basic authentication user name that a trusted proxy forwarded.
+// Upstream's notifications include this name. It grants no permissions.
 func (a *authenticator) passedOn(r *http.Request) string {
 	if !a.trusted(r.RemoteAddr) {
 		return ""
@@ -282,7 +286,7 @@ func (a *authenticator) passedOn(r *http.Request) string {
 	return name
 }
 
-// named returns the identity of a user whom a trusted proxy vouches for.
+// named returns the identity of a user that a trusted proxy has authenticated.
 func (a *authenticator) named(u *users, name string) identity {
 	switch {
 	case slices.Contains(a.admins, name):
@@ -295,7 +299,7 @@ func (a *authenticator) named(u *users, name string) identity {
 	return identity{user: name}
 }
 
-// trusted says whether remote, an http.Request's RemoteAddr, is a trusted proxy's.
+// trusted reports whether remote, an http.Request's RemoteAddr, belongs to a trusted proxy.
 func (a *authenticator) trusted(remote string) bool {
 	addr, err := netip.ParseAddrPort(remote)
 	if err != nil {
@@ -307,12 +311,12 @@ func (a *authenticator) trusted(remote string) bool {
 
 type identityKey struct{}
 
-// open are answered to anybody: probes, so that a users file does not end health checks, and
-// what the page looks like that says why somebody is refused.
+// open lists the paths that need no authentication: the probes, so that a users file does not
+// break health checks, and the assets of the error page for rejected requests.
 var open = []string{"/ping", "/livez", "/readyz", "/static/app.css", "/static/icon.svg"}
 
-// authenticated lets requests through to next with their identity, and answers those
-// that are refused.
+// authenticated is middleware that adds the identity to a request's context, or rejects the
+// request. It also serves /login and /logout.
 func (s *Server) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if path, ok := strings.CutPrefix(r.URL.Path, s.base); ok && slices.Contains(open, path) {
@@ -336,9 +340,9 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 	})
 }
 
-// login is where a browser is sent to ask for a name and a password. Browsers ask only
-// after a 401, and with anonymous set no other page answers that. Once the user is known,
-// login sends the browser back to where it came from.
+// login makes a browser prompt for a name and password. Browsers prompt only after a 401, which
+// no other page returns when anonymous access is allowed. Once the user is known, login
+// redirects to the original page.
 func (s *Server) login(w http.ResponseWriter, r *http.Request, id identity) {
 	w.Header().Set("Cache-Control", "no-store")
 	if id.user == "" && s.auth.users.Load() != nil {
@@ -348,13 +352,13 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request, id identity) {
 	http.Redirect(w, r, ownPath(s.base, r.FormValue("back")), http.StatusSeeOther)
 }
 
-// ownPath returns the path that a request wants to be sent to. It is always one of ours,
-// whatever the request says.
+// ownPath turns the requested redirect target wanted into a path below base, so that a request
+// cannot redirect to another site.
 func ownPath(base, wanted string) string {
 	return base + "/" + strings.TrimLeft(strings.TrimPrefix(wanted, base), "/\\")
 }
 
-// who returns who sent the request ("" if it is not known) and what they may do.
+// who returns the user and role of the request. user is "" if it is not known.
 func (s *Server) who(r *http.Request) (user string, role role) {
 	id, _ := r.Context().Value(identityKey{}).(identity)
 	return id.user, id.role

@@ -10,10 +10,10 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// A certificate is what this nsqadmin shows its clients, or daemons. It may be reloaded at any
-// time: connections made from then on have the new one.
+// A certificate is a TLS certificate that nsqadmin presents to its clients or to daemons. It
+// may be reloaded at any time, which affects only new connections.
 type certificate struct {
-	flags     string // what their names begin with
+	flags     string // prefix of the flag names, for errors
 	cert, key string // files
 	current   atomic.Pointer[tls.Certificate]
 }
@@ -23,7 +23,7 @@ func loadCertificate(flags, cert, key string) (*certificate, error) {
 	return c, c.reload()
 }
 
-// reload reads the files anew. On error what was read before stays.
+// reload reloads the files. On error, the previous certificate remains in use.
 func (c *certificate) reload() error {
 	pair, err := typed.KeyPair(c.cert, c.key)
 	if err != nil {
@@ -33,7 +33,7 @@ func (c *certificate) reload() error {
 	return nil
 }
 
-// config returns what a listener uses; it follows reloads by itself.
+// config returns the TLS configuration for a listener. It always uses the latest certificate.
 func (c *certificate) config() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
@@ -44,7 +44,8 @@ func (c *certificate) config() *tls.Config {
 	}
 }
 
-// toShow is a tls.Config.GetClientCertificate. Who would not accept the certificate sees none.
+// toShow implements tls.Config.GetClientCertificate. It presents no certificate to a server
+// that would not accept this one.
 func (c *certificate) toShow(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	if pair := c.current.Load(); asked.SupportsCertificate(pair) == nil {
 		return pair, nil
@@ -52,8 +53,8 @@ func (c *certificate) toShow(asked *tls.CertificateRequestInfo) (*tls.Certificat
 	return new(tls.Certificate), nil
 }
 
-// clientTLS returns what is used towards daemons: shown, unless that is nil, and the authorities
-// that o names, as their file is now.
+// clientTLS returns the TLS configuration for connections to daemons. It uses shown, which may
+// be nil, as the client certificate, and reads the CA file that o names.
 func clientTLS(o *Options, shown *certificate, log hclog.Logger) (*tls.Config, error) {
 	config := &tls.Config{InsecureSkipVerify: o.TLSInsecureSkipVerify}
 	if shown != nil {
@@ -62,7 +63,7 @@ func clientTLS(o *Options, shown *certificate, log hclog.Logger) (*tls.Config, e
 	if o.ClientTLSRootCAFile != "" {
 		trust, err := typed.Bundle(o.ClientTLSRootCAFile)
 		if err != nil {
-			return nil, fmt.Errorf("failed to read TLS root CA file %s - %w", o.ClientTLSRootCAFile, err) // stock's
+			return nil, fmt.Errorf("failed to read TLS root CA file %s - %w", o.ClientTLSRootCAFile, err) // upstream's text
 		}
 		for _, reason := range trust.Skipped {
 			log.Warn("ignoring part of --http-client-tls-root-ca-file", "reason", reason)

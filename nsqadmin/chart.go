@@ -16,7 +16,7 @@ import (
 // stretched to it. The words of a chart are HTML around it, so that they are not
 // stretched too.
 
-// A plot is a chart with the words around it.
+// A plot is a chart with its labels.
 type plot struct {
 	Title    string
 	Unit     string // "/s" or ""
@@ -25,11 +25,11 @@ type plot struct {
 	Top      string // the value at the upper edge
 	From     time.Time
 	To       time.Time
-	Values   string // for the script that shows the value under the pointer: numbers with commas, empty where unknown
+	Values   string // comma-separated, empty where unknown; for the script's hover readout
 	SVG      template.HTML
 	Nothing  bool // no point is known
 	LongAgo  string
-	Describe string // for who cannot see it
+	Describe string // description for screen readers
 }
 
 const (
@@ -38,13 +38,13 @@ const (
 	sparkPoints             = 40
 )
 
-// newPlot draws points, of the time from from to to, as an area. If nothing is known of
-// the first part of it, the chart begins later.
+// newPlot draws points as an area chart that spans from and to. If the start of that span has
+// no data, the chart starts later.
 func newPlot(title, unit, class string, points []point, from, to time.Time) *plot {
 	const least = 30 * time.Second
 	points = known(points)
 	if n := len(points); n > 0 && to.Sub(points[n-1].at) < to.Sub(from)/10 {
-		to = points[n-1].at // the newest sample is what is called now
+		to = points[n-1].at // the newest sample is labelled "now"
 	}
 	if len(points) > 0 && points[0].at.After(from) && to.Sub(from) > least {
 		from = points[0].at
@@ -73,7 +73,7 @@ func newPlot(title, unit, class string, points []point, from, to time.Time) *plo
 	return p
 }
 
-// spark draws points as a line that is as long as a word.
+// spark draws points as a sparkline.
 func spark(class string, points []point) template.HTML {
 	points = known(points)
 	if len(points) < 2 {
@@ -109,7 +109,7 @@ func paths(points []point, from, to time.Time, top float64, width, height int) (
 			continue
 		}
 		x := float64(width) * float64(p.at.Sub(from)) / float64(total)
-		// A pixel of room above and below, or half of the line would be cut off.
+		// Leave a margin of one pixel above and below, or half of the line would be clipped.
 		y := float64(height) - 1 - float64(height-2)*min(max(p.value/top, 0), 1)
 		command := "L"
 		if !inside {
@@ -129,7 +129,8 @@ func coordinate(v float64) string {
 	return strconv.FormatFloat(math.Round(v*10)/10, 'f', -1, 64)
 }
 
-// values writes points evenly spaced over from..to, at most 300.
+// values formats points as at most 300 comma-separated values, evenly spaced between from and
+// to.
 func values(points []point, from, to time.Time) string {
 	if len(points) == 0 || !to.After(from) {
 		return ""
@@ -148,8 +149,8 @@ func values(points []point, from, to time.Time) string {
 	return strings.Join(texts, ",")
 }
 
-// thin returns at most n points, each the greatest of those it stands for: a peak
-// is what somebody looks for.
+// thin downsamples points to at most n. Each result is the maximum of the points that it
+// replaces, because users look for peaks.
 func thin(points []point, n int) []point {
 	if len(points) <= n {
 		return points
@@ -170,7 +171,7 @@ func thin(points []point, n int) []point {
 	return out
 }
 
-// known returns points from the first on whose value is known.
+// known returns points without the leading points of unknown value.
 func known(points []point) []point {
 	for i, p := range points {
 		if !math.IsNaN(p.value) {
@@ -189,7 +190,7 @@ func greatest(points []point) (top float64, known bool) {
 	return top, known
 }
 
-// roundUp returns the least of 1, 2, 5 times a power of ten that is not less than v; 1 for 0.
+// roundUp rounds v up to 1, 2 or 5 times a power of ten. It returns 1 for 0.
 func roundUp(v float64) float64 {
 	if v <= 0 || math.IsInf(v, 0) {
 		return 1
@@ -203,16 +204,16 @@ func roundUp(v float64) float64 {
 	return 10 * power
 }
 
-// A lane shows when one member led.
+// A lane shows when one member was the leader.
 type lane struct {
 	Node  string // "" for the lane of the time without a leader
-	Now   bool   // it leads
+	Now   bool   // it is the current leader
 	Share string // of the span: "42 %"
 	SVG   template.HTML
 }
 
-// lanes draws one lane for each of nodes and each other that led, and, if there
-// was a time without a leader, one more.
+// lanes draws a lane for each of nodes and for every other leader in reigns. If there was a
+// time without a leader, it adds a final lane for that.
 func lanes(reigns []reign, nodes []string, from, to time.Time) []lane {
 	nodes = slices.Clone(nodes)
 	for _, r := range reigns {
@@ -247,7 +248,7 @@ func lanes(reigns []reign, nodes []string, from, to time.Time) []lane {
 			}
 			led += end.Sub(begin)
 			x := plotWidth * float64(begin.Sub(from)) / total
-			// An election is short: a line that is too thin to see would say that there was none.
+			// Elections are short. A minimum width keeps them visible.
 			width := max(plotWidth*float64(end.Sub(begin))/total, 1.5)
 			fmt.Fprintf(&b, `<rect class="%s" x="%s" width="%s" height="14"><title>%s</title></rect>`,
 				reignClass(node), coordinate(x), coordinate(width), template.HTMLEscapeString(reignText(r, to)))
@@ -280,7 +281,7 @@ func reignText(r reign, now time.Time) string {
 	return fmt.Sprintf("%s led term %d for %s%s", r.node, r.term, phrase.Span(end.Sub(r.from)), until)
 }
 
-// shares draws parts of a whole as one bar; classes name their colours.
+// shares draws parts as one stacked bar. classes gives the colour of each part.
 func shares(parts []int64, classes ...string) template.HTML {
 	var total int64
 	for _, p := range parts {

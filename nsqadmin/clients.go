@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// clientsWait bounds what a page waits for lists of clients, of however many
-	// nsqds. An answer that comes later is there for the next page.
+	// clientsWait limits the total time that a page waits for client lists, regardless of the
+	// number of nsqds. A later response is cached for the next request.
 	clientsWait = 150 * time.Millisecond
-	// clientsFresh is how long an answer is given again.
+	// clientsFresh is how long a response is cached.
 	clientsFresh = time.Second
-	// maxClientLists bounds the answers that are kept or waited for.
+	// maxClientLists limits the number of cached and pending responses.
 	maxClientLists = 512
 )
 
-// clientLists asks nsqds for the clients of channels, when somebody wants to see them.
+// clientLists fetches the clients of channels from nsqds on demand, and caches them.
 type clientLists struct {
 	// Read-only after newClientLists.
 	client  *clusterinfo.Client
-	timeout time.Duration // of one question
+	timeout time.Duration // for one request
 	ctx     context.Context
 	cancel  context.CancelFunc
 
@@ -33,15 +33,15 @@ type clientLists struct {
 	wg     sync.WaitGroup
 }
 
-// clientsOf is what an nsqd is asked for; topic and channel may be empty: all.
+// clientsOf identifies a client list. An empty topic or channel means all.
 type clientsOf struct{ node, topic, channel string }
 
-// A clientList is an answer, once done is closed.
+// A clientList is a pending or completed request for a client list.
 type clientList struct {
 	asked time.Time
 	done  chan struct{}
 
-	// Not before done.
+	// Valid only after done is closed.
 	answered time.Time
 	stats    *clusterinfo.NodeStats
 	err      error
@@ -53,8 +53,8 @@ func newClientLists(client *clusterinfo.Client, timeout time.Duration) *clientLi
 	return l
 }
 
-// get returns the answer of an nsqd, which may not be there yet; nil if there are too
-// many to ask for one more.
+// get returns the cached or pending request for of, and starts one if necessary. It returns nil
+// if the cache is full or closed.
 func (l *clientLists) get(of clientsOf) *clientList {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,8 +84,8 @@ func (l *clientLists) get(of clientsOf) *clientList {
 	return list
 }
 
-// old says whether the answer is there and must be asked for anew. One that took long
-// is kept as long again, or nobody would ever see it.
+// old reports whether the response has arrived and expired. The cache time is extended by the
+// duration of the request, or a slow response would never be shown.
 func (l *clientList) old(now time.Time) bool {
 	select {
 	case <-l.done:
@@ -95,7 +95,7 @@ func (l *clientList) old(now time.Time) bool {
 	}
 }
 
-// close ends all questions.
+// close cancels all requests and waits for them.
 func (l *clientLists) close() {
 	l.mu.Lock()
 	l.closed = true
@@ -104,10 +104,10 @@ func (l *clientLists) close() {
 	l.wg.Wait()
 }
 
-// clients returns the clients of one channel, by nsqd, if topic and channel are given, all
-// clients of one nsqd, if node is given, and all there are if nothing is. It asks only nsqds that are up, waits
-// until ctx is done or the requests time out, and gives the answers of the last second again. missing are the
-// nsqds whose clients are not in the result.
+// clients returns statistics with client lists, keyed by nsqd address. It covers one channel if
+// topic and channel are given, one nsqd if node is given, and everything if none is given. It
+// queries only nsqds that are up, waits until ctx is done or they time out, and reuses responses from
+// the last second. missing lists the nsqds that are absent from the result.
 func (s *Server) clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
 	v := s.view()
 	var nodes []*clusterinfo.Node
@@ -149,7 +149,7 @@ func (s *Server) clients(ctx context.Context, topic, channel, node string) (stat
 	return stats, missing
 }
 
-// answer returns what the nsqd said, nil if it has said nothing yet or failed.
+// answer returns the nsqd's response, or nil if the request is pending or failed. l may be nil.
 func (l *clientList) answer() *clusterinfo.NodeStats {
 	if l == nil {
 		return nil

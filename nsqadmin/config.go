@@ -29,8 +29,8 @@ func (s *Server) configRoutes(rt *httpapi.Router) {
 	rt.V1Body("PUT", s.base+"/config/{opt}", s.putConfig)
 }
 
-// getConfig answers with the value in use of the option with that key in the
-// configuration file: a string bare, all else as JSON, durations in nanoseconds.
+// getConfig responds with the current value of an option, named by its key in the configuration
+// file. Strings are sent unquoted and other values as JSON, with durations in nanoseconds.
 func (s *Server) getConfig(r *http.Request) (any, error) {
 	if err := s.mayConfigure(r); err != nil {
 		return nil, err
@@ -42,8 +42,8 @@ func (s *Server) getConfig(r *http.Request) (any, error) {
 	return value, nil
 }
 
-// putConfig sets what can change while nsqadmin runs, and answers with the new value.
-// What is set is gone with the process.
+// putConfig sets an option that can change at run time, and responds with the new value. The
+// change does not survive a restart.
 func (s *Server) putConfig(r *http.Request) (any, error) {
 	if err := s.mayConfigure(r); err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (s *Server) putConfig(r *http.Request) (any, error) {
 	return s.getConfig(r)
 }
 
-// setLookupds replaces the nsqlookupds that are asked by those in a JSON array.
+// setLookupds replaces the polled nsqlookupds with the addresses in a JSON array.
 func (s *Server) setLookupds(body []byte) error {
 	var addresses []string
 	if err := json.Unmarshal(body, &addresses); err != nil {
@@ -94,15 +94,15 @@ func (s *Server) setLookupds(body []byte) error {
 	return nil
 }
 
-// mayConfigure says whether r comes from --allow-config-from-cidr. The same host
-// counts as 127.0.0.1 also if it comes from ::1.
+// mayConfigure returns an error unless r comes from --allow-config-from-cidr. A request from
+// ::1 also counts as coming from 127.0.0.1.
 func (s *Server) mayConfigure(r *http.Request) error {
 	if s.opts.AllowConfigFromCIDR == "" {
 		return nil
 	}
 	network, err := netip.ParsePrefix(s.opts.AllowConfigFromCIDR)
 	if err != nil {
-		return errForbidden // not after Validate
+		return errForbidden // unreachable after Validate
 	}
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {

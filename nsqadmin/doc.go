@@ -1,40 +1,41 @@
-// Package nsqadmin is the web UI of a set of nsqlookupds and nsqds, and its JSON API.
+// Package nsqadmin is the web UI and JSON API for a set of nsqlookupds and nsqds.
 //
-// One clusterinfo.Poller asks the daemons, however many browsers watch. Pages and API
-// answers are made from its newest View and the history of Views. Only lists of clients
-// are asked for when a page with them is opened; they are bounded.
+// One clusterinfo.Poller polls the daemons, regardless of the number of browsers. Pages and API
+// responses are built from its newest View and from the history of Views. Only client lists are
+// fetched on demand, when a page needs them, and those requests are limited.
 //
-// Pages are complete without JavaScript. With it, an SSE event announces each new View.
+// Pages work without JavaScript. With JavaScript, a server-sent event announces each new View.
 // The script then fetches the page again and replaces its live parts.
 //
-//	options.go       Options, one field a flag, and their validation
+//	options.go       Options, with one field for each flag, and their validation
 //	server.go        Server: New, Open, Close, and its goroutines
-//	routes.go        what every request passes on its way to the API or to pages
-//	certificates.go  TLS, towards browsers and towards daemons
-//	auth.go          who somebody is and what their role may do
-//	record.go        each View into history, reigns and activity
-//	history.go       history: series of depth, messages, finishes, in flight; rates.go: rates from counters
-//	reigns.go        who led the nsqlookupds, and when
-//	activity.go      who did what, elections, daemons that went and came
-//	journal.go       the activity of all nsqadmins, in the journal that the nsqlookupds keep
-//	actions.go       what API and pages do to the cluster: check, act, record, notify
+//	routes.go        middleware, and dispatch to the API or the pages
+//	certificates.go  TLS for browsers and for daemons
+//	auth.go          authentication and roles
+//	record.go        records each View in the history, the leader log and the audit log
+//	history.go       time series of depth, messages, finishes and in-flight messages
+//	rates.go         rates computed from counters
+//	reigns.go        the leaders of the nsqlookupd cluster over time
+//	activity.go      the audit log: actions, elections and daemon state changes
+//	journal.go       sharing the audit log through the nsqlookupds' journal
+//	actions.go       administrative actions: validate, perform, record, notify
 //	notify.go        the webhook of --notification-http-endpoint
-//	clients.go       lists of clients, asked for when somebody wants to see them
-//	messages.go      publish, and peek at what is published
-//	api.go           stock nsqadmin's JSON API; api_views.go, api_nodes.go: what it shows
-//	api_more.go      what is new in the API: overview, cluster, activity, history, lists of topics
-//	events.go        SSE
+//	clients.go       client lists, fetched on demand
+//	messages.go      publishing, and peeking at new messages
+//	api.go           upstream nsqadmin's JSON API; api_views.go, api_nodes.go: its responses
+//	api_more.go      API extensions: overview, cluster, activity, history, topic lists
+//	events.go        server-sent events
 //	graphite.go      /render and /api/graphite
-//	config.go        /config, as the API has it; setup.go: as pages show it
+//	config.go        the /config API; setup.go: the options as pages show them
 //	metrics.go       /metrics and the probes
-//	pages.go         the pages' handlers; page_*.go: what each shows
-//	verdict*.go      the banner and "needs you": is it all right, and if not, what to do
-//	chart.go         sparklines, charts and lanes as SVG
-//	format.go        numbers, sizes and times for people
-//	templates/       html/template files: layout.html, parts.html, and one a page
-//	assets/          what browsers load: one stylesheet, one script, one icon
+//	pages.go         page routing and rendering; page_*.go: the individual pages
+//	verdict.go       the health banner and the list of problems with their remedies
+//	chart.go         sparklines, charts and leader lanes as SVG
+//	format.go        formatting of numbers, sizes and times
+//	templates/       html/template files: layout.html, parts.html, and one for each page
+//	assets/          one stylesheet, one script and one icon
 //
-// Goroutines: Open starts those of the Poller, of record, of the journal, of the notifier and
-// of the HTTP server, and Close waits for them. A list of clients has one until the nsqd has answered.
-// A peek has one for each nsqd, and waits for them.
+// Goroutines: Open starts those of the Poller, record, the journal, the notifier and the HTTP
+// server, and Close waits for them. Each client list request has one until the nsqd responds. A
+// peek starts one for each nsqd and waits for them.
 package nsqadmin

@@ -12,30 +12,30 @@ import (
 )
 
 const (
-	// maxStreams bounds who listens to events at one time.
+	// maxStreams limits the number of concurrent event streams.
 	maxStreams = 512
-	// viewEvery is the least time between two events that tell of a View.
+	// viewEvery is the minimum interval between two view events.
 	viewEvery = time.Second
-	// heartbeat is how often a stream says something if there is nothing to say. So proxies
-	// keep it open, a client that is gone is noticed, and pages notice within 5 s that we are.
+	// heartbeat is the interval between heartbeat events. They keep proxies from closing an
+	// idle stream, reveal disconnected clients, and let pages detect within 5 s that nsqadmin
+	// is down.
 	heartbeat = 2 * time.Second
-	// streamTimeout bounds each write. The bound of the listener is not enough for
-	// HTTP/2, where one stream may be stuck while the connection is not.
+	// streamTimeout limits each write. The listener's timeout is not enough for HTTP/2, where
+	// one stream can be stuck while its connection is not.
 	streamTimeout = 30 * time.Second
 )
 
 var errTooManyStreams = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "TOO_MANY_STREAMS", Header: http.Header{"Retry-After": {"5"}}}
 
-// streamEvents answers with server-sent events until the client goes or the server
-// stops:
+// streamEvents sends server-sent events until the client disconnects or the server stops:
 //
-//	event: view        data: {"at": "..."}   there is a newer View, at most once a second
-//	event: activity    data: an event, with its id
+//	event: view        data: {"at": "..."}   a newer View exists; at most once a second
+//	event: activity    data: an audit log event, with its id
 //	event: heartbeat   data: {}              every 2 s
 //
-// A client that comes back with Last-Event-ID gets the activity since then, as far as it
-// is kept. Clients have no queue: each stream remembers how far it has come. So a slow
-// client misses Views but no activity. One that does not read at all is disconnected
+// A client that reconnects with Last-Event-ID receives the retained audit log events since
+// then. There is no queue per client: each stream tracks its own position. A slow client
+// therefore skips Views, but no audit log events. A client that stops reading is disconnected
 // after 30 s.
 func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 	select {
@@ -61,11 +61,12 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 	s.stream(r, stream, seen)
 }
 
-// stream sends what is new until it ends; seen is the place of the last event that the client has.
+// stream sends new events until the request ends or the server stops. seen is the place of the
+// last audit log event that the client has.
 func (s *Server) stream(r *http.Request, stream *stream, seen uint64) {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
-	var viewed time.Time // of the last View that was told
+	var viewed time.Time // time of the last View that was announced
 	var next <-chan time.Time
 	told := time.Now().Add(-viewEvery)
 	for {
@@ -102,18 +103,18 @@ func (s *Server) stream(r *http.Request, stream *stream, seen uint64) {
 	}
 }
 
-// A stream is one client's.
+// A stream buffers and sends the events of one client.
 type stream struct {
 	w    http.ResponseWriter
 	conn *http.ResponseController
 	buf  bytes.Buffer
 }
 
-// event adds an event; data is sent as JSON, which has no line breaks.
+// event buffers an event. data is encoded as JSON, which contains no line breaks.
 func (s *stream) event(name, id string, data any) {
 	body, err := json.Marshal(data)
 	if err != nil {
-		return // it is made of strings, numbers and times
+		return // cannot happen: data contains only strings, numbers and times
 	}
 	if id != "" {
 		fmt.Fprintf(&s.buf, "id: %s\n", id)
@@ -121,12 +122,12 @@ func (s *stream) event(name, id string, data any) {
 	fmt.Fprintf(&s.buf, "event: %s\ndata: %s\n\n", name, body)
 }
 
-// flush sends what was added.
+// flush sends the buffered events.
 func (s *stream) flush() error {
 	if s.buf.Len() == 0 {
 		return nil
 	}
-	s.conn.SetWriteDeadline(time.Now().Add(streamTimeout)) // a test's writer has none
+	s.conn.SetWriteDeadline(time.Now().Add(streamTimeout)) // a test's writer does not support deadlines
 	if _, err := s.w.Write(s.buf.Bytes()); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// unknown stands for a number that nobody can say.
+// unknown is the placeholder for an unknown number.
 const unknown = "–"
 
 // integer writes 10206 as "10,206".
@@ -21,8 +21,8 @@ func integer[T int | int32 | int64 | uint32 | uint64](n T) string {
 	return humanize.Comma(int64(n))
 }
 
-// short writes a number in at most five characters: 9,999, 12.3k, 4.56M. What is
-// not a number is unknown.
+// short formats a number in at most five characters: 9,999, 12.3k, 4.56M. It returns unknown
+// for NaN and infinities.
 func short(v float64) string {
 	a := math.Abs(v)
 	switch {
@@ -61,7 +61,8 @@ func perSecond(v float64) string {
 	return short(v)
 }
 
-// signed is perSecond with a sign: a change. The minus is as wide as the plus.
+// signed formats a rate of change like perSecond, with a sign. It uses the Unicode minus, which
+// is as wide as the plus.
 func signed(v float64) string {
 	text := perSecond(math.Abs(v))
 	switch {
@@ -73,7 +74,7 @@ func signed(v float64) string {
 	return "+" + text
 }
 
-// size writes bytes: 1.9 MiB. Negative: unknown.
+// size formats a byte count, such as 1.9 MiB. It returns unknown for a negative n.
 func size[T int | int64 | uint64](n T) string {
 	if n < 0 {
 		return unknown
@@ -81,7 +82,7 @@ func size[T int | int64 | uint64](n T) string {
 	return humanize.IBytes(uint64(n))
 }
 
-// latency writes nanoseconds as people time messages: 420 µs, 33.5 ms, 1m0.3s.
+// latency formats a duration given in nanoseconds: 420 µs, 33.5 ms, 1m0.3s.
 func latency(ns float64) string {
 	d := time.Duration(ns)
 	switch {

@@ -13,10 +13,10 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// maxGraphite bounds what graphite may answer to a question about a rate.
+// maxGraphite limits the size, in bytes, of Graphite's response to a rate query.
 const maxGraphite = 1 << 20
 
-// graphiteRoutes adds what stock has for graphs of graphite's.
+// graphiteRoutes adds upstream nsqadmin's Graphite routes.
 func (s *Server) graphiteRoutes(rt *httpapi.Router) {
 	transport := &http.Transport{
 		DialContext:           (&net.Dialer{Timeout: s.opts.ConnectTimeout}).DialContext,
@@ -30,13 +30,13 @@ func (s *Server) graphiteRoutes(rt *httpapi.Router) {
 	}
 	target, err := url.Parse(s.opts.GraphiteURL)
 	if err != nil {
-		return // not after Validate
+		return // unreachable after Validate
 	}
 	rt.Handle("GET", s.base+"/render", s.renderProxy(target, transport))
 }
 
-// renderProxy passes /render on to graphite, with graphite's credentials instead of
-// the user's.
+// renderProxy proxies /render to Graphite, and replaces the user's credentials with those in
+// the Graphite URL.
 func (s *Server) renderProxy(target *url.URL, transport http.RoundTripper) http.Handler {
 	return &httputil.ReverseProxy{
 		Transport: transport,
@@ -55,7 +55,8 @@ func (s *Server) renderProxy(target *url.URL, transport http.RoundTripper) http.
 			}
 		},
 		ModifyResponse: func(resp *http.Response) error {
-			// Whatever it answers is shown as a picture, and nothing else, of ours.
+			// The response has nsqadmin's origin, so restrict it to being displayed as an
+			// image.
 			resp.Header.Set("Content-Security-Policy", "default-src 'none'; sandbox")
 			resp.Header.Del("Set-Cookie")
 			return nil
@@ -67,8 +68,8 @@ func (s *Server) renderProxy(target *url.URL, transport http.RoundTripper) http.
 	}
 }
 
-// graphiteRate answers with a rate in messages/s as graphite has it, "N/A" if it has
-// none.
+// graphiteRate responds with a rate from Graphite in messages/s, or "N/A" if Graphite has no
+// value.
 func (s *Server) graphiteRate(r *http.Request, client *http.Client) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
@@ -82,7 +83,7 @@ func (s *Server) graphiteRate(r *http.Request, client *http.Client) (any, error)
 	}
 	value, err := s.graphiteValue(r, client, params.Get("target"))
 	if err != nil {
-		return nil, fmt.Errorf("query Graphite: %w", err) // 500, as in stock
+		return nil, fmt.Errorf("query Graphite: %w", err) // 500, as in upstream
 	}
 	rate := "N/A"
 	if value != nil && *value >= 0 {
@@ -93,8 +94,8 @@ func (s *Server) graphiteRate(r *http.Request, client *http.Client) (any, error)
 	}{rate}, nil
 }
 
-// graphiteValue returns the value of target in the last whole interval, nil if
-// graphite has none.
+// graphiteValue returns the value of target in the last complete statsd interval, or nil if
+// Graphite has none.
 func (s *Server) graphiteValue(r *http.Request, client *http.Client, target string) (*float64, error) {
 	u, err := url.Parse(s.opts.GraphiteURL)
 	if err != nil {

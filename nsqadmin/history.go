@@ -11,23 +11,23 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A metric is one number of which history is kept.
+// A metric is a quantity whose history is recorded.
 type metric int
 
 const (
-	depth     metric = iota // messages that wait: of a topic, its own and those of its channels
+	depth     metric = iota // queued messages; for a topic, including its channels
 	published               // messages/s into the topic or channel
 	finished                // messages/s out of the channel, or out of all channels of a topic
 	inFlight                // messages
-	requeued                // messages/s that consumers of the channel, or of all channels of a topic, gave back
-	timedOut                // messages/s that they did not finish in time
-	metrics                 // how many there are
+	requeued                // messages/s requeued in the channel, or in all channels of a topic
+	timedOut                // messages/s that timed out
+	metrics                 // number of metrics
 )
 
-// A key is whose history it is: of a topic, of a channel, or, with both empty, of everything.
+// A key identifies a topic or a channel. The zero key stands for the cluster-wide totals.
 type key struct{ topic, channel string }
 
-// A point is the value of a metric at one time. NaN: not known then.
+// A point is the value of a metric at one time. The value is NaN if it is unknown.
 type point struct {
 	at    time.Time
 	value float64
@@ -36,8 +36,8 @@ type point struct {
 // A sample is one value of each metric.
 type sample [metrics]float64
 
-// tiers are how finely and for how long values are kept: those of a step become
-// one, their mean.
+// tiers defines the resolutions and retention of the history. The samples within one step are
+// averaged.
 var tiers = [...]struct {
 	step  time.Duration
 	slots int64
@@ -48,25 +48,25 @@ var tiers = [...]struct {
 }
 
 const (
-	// maxMoving bounds the keys of which values are kept, some 22 kB each: 30,000
-	// series, 110 MB. A key that does not move costs next to nothing and is not
-	// counted: see track.
+	// maxMoving limits the number of keys with stored time series. Each takes about 22 kB, for
+	// a total of 30,000 series and 110 MB. A key whose values are constant costs almost nothing
+	// and does not count; see track.
 	maxMoving = 5000
-	// restBeforeFall is how long a key must not have moved before it may lose its
-	// history to one that moves.
+	// restBeforeFall is how long a key must be constant before its history may be evicted for a
+	// changing key.
 	restBeforeFall = time.Minute
-	// hold is how long the last rate of an nsqd that does not answer is believed,
-	// and how long a pause between samples may be.
+	// hold is how long the last rate of an unresponsive nsqd remains in use. It is also the
+	// longest gap between samples that is filled with the previous value.
 	hold = 15 * time.Second
-	// forgetAfter is how long the history of a topic or channel that is gone is kept.
+	// forgetAfter is how long the history of a deleted topic or channel is kept.
 	forgetAfter = 10 * time.Minute
 )
 
-// A history keeps the values of topics and channels from one View to the next.
+// A history stores time series of topics and channels, sampled from Views.
 //
-// If more than maxMoving keys move, those that rested longest lose their past; if
-// none has rested for a minute, new ones get none until one does. Topics come before
-// channels.
+// If more than maxMoving keys change, those that have been constant longest lose their history.
+// If none has been constant for restBeforeFall, new keys get no history until one has. Topics
+// take priority over channels.
 type history struct {
 	nodes map[string]*nodeRates // by address; owned by the goroutine that calls observe
 
@@ -76,12 +76,12 @@ type history struct {
 	flows  map[string]flow // of each nsqd whose rate is known, by address
 	moving int             // tracks with rings
 	swept  time.Time
-	sought time.Time         // when room was made last, or none was found
-	empty  map[key]time.Time // channels that were emptied here, and when
+	sought time.Time         // when makeRoom last searched
+	empty  map[key]time.Time // when each channel was emptied through this nsqadmin
 }
 
-// A track is the history of one key. While it has never moved it has no rings: since
-// that time it has had the values of last.
+// A track is the history of one key. While its values are constant it has no rings, and last
+// holds the values for the whole period from since.
 type track struct {
 	since, seen, moved time.Time
 	last               sample
@@ -96,8 +96,8 @@ func newHistory() *history {
 	}
 }
 
-// observe takes the values of v, which were seen at now. Views that come out of
-// order are ignored.
+// observe records the values of v, which was seen at now. It ignores Views that arrive out of
+// order.
 func (h *history) observe(v *clusterinfo.View, now time.Time) {
 	h.mu.RLock()
 	at, emptied := h.at, maps.Clone(h.empty)
@@ -105,7 +105,7 @@ func (h *history) observe(v *clusterinfo.View, now time.Time) {
 	if !now.After(at) {
 		return
 	}
-	rates, flows := h.rates(v, now, emptied) // without the lock: of a million counters it takes long
+	rates, flows := h.rates(v, now, emptied) // without the lock, because a million counters take a long time
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.at, h.flows = now, flows
@@ -139,7 +139,7 @@ func (h *history) observe(v *clusterinfo.View, now time.Time) {
 	}
 }
 
-// backlog returns how many messages wait in a topic and its channels.
+// backlog returns the number of queued messages in a topic and its channels.
 func backlog(t *clusterinfo.Topic) int64 {
 	n := t.Depth
 	for _, c := range t.Channels {
@@ -159,7 +159,7 @@ func (h *history) put(k key, v sample) {
 		}
 	}
 	t.seen = h.at
-	if v != t.last { // NaN is never the same: that of everything always moves
+	if v != t.last { // NaN never compares equal, so unknown totals always count as changed
 		if t.rings == nil {
 			h.start(t)
 		}
@@ -172,10 +172,11 @@ func (h *history) put(k key, v sample) {
 	}
 }
 
-// start gives t rings with what it was until now, if there is room.
+// start allocates rings for t and fills them with its constant past values. It allocates
+// nothing if maxMoving is reached and no track can be evicted.
 func (h *history) start(t *track) {
 	if h.moving >= maxMoving && !h.makeRoom() {
-		t.since = h.at // what was before is not kept
+		t.since = h.at // the earlier values are lost
 		return
 	}
 	h.moving++
@@ -190,11 +191,11 @@ func (h *history) start(t *track) {
 	}
 }
 
-// makeRoom takes the rings of a tenth of those that move, the ones that rested
-// longest, and says whether it found any.
+// makeRoom evicts the rings of up to a tenth of maxMoving tracks, starting with those that have
+// been constant longest. It reports whether it evicted any.
 func (h *history) makeRoom() bool {
 	if h.sought.Equal(h.at) {
-		return false // once a sample: it looks at every key
+		return false // at most once per sample, because it scans every key
 	}
 	h.sought = h.at
 	var resting []*track
@@ -212,8 +213,8 @@ func (h *history) makeRoom() bool {
 	return len(resting) > 0
 }
 
-// sweep forgets what is gone, and the rings of keys that were the same for as long
-// as rings reach.
+// sweep removes the tracks of deleted topics and channels, and frees the rings of keys that
+// have been constant for the whole retention period.
 func (h *history) sweep() {
 	h.swept = h.at
 	coarsest := tiers[len(tiers)-1]
@@ -234,17 +235,17 @@ func (h *history) sweep() {
 	}
 }
 
-// emptied tells that the messages of a channel were dropped at that time: they were
-// not finished.
+// emptied records that a channel was emptied at the given time, so that its dropped messages
+// are not counted as finished.
 func (h *history) emptied(topic, channel string, at time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.empty[key{topic, channel}] = at
 }
 
-// series returns the last span of a metric, oldest first, with at most 300 points
-// evenly spaced, from the tier that reaches so far; at most 24 hours. nil: no history
-// of that key.
+// series returns up to 300 evenly spaced points of a metric for the last span, oldest first. It
+// uses the finest tier that covers span, and covers at most 24 hours. It returns nil if k has
+// no history.
 func (h *history) series(k key, m metric, span time.Duration) []point {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -261,8 +262,8 @@ func (h *history) series(k key, m metric, span time.Duration) []point {
 		slot := newest - n + 1 + int64(j)
 		p := &points[j]
 		p.at = time.Unix(0, slot*int64(step))
-		// The history of everything has a value whenever anything was known. Where it has
-		// none nobody looked, and t must not seem to have rested.
+		// The totals have a value whenever any data was available. Without one, nothing was
+		// polled, and t must not appear to have been constant.
 		if p.value = all.rings[i].at(slot, m); !math.IsNaN(p.value) {
 			p.value = t.value(i, slot, m)
 		}
@@ -270,7 +271,7 @@ func (h *history) series(k key, m metric, span time.Duration) []point {
 	return points
 }
 
-// value returns that of m in a slot of a tier, NaN if it is not known.
+// value returns the value of m in a slot of a tier, or NaN if it is unknown.
 func (t *track) value(tier int, slot int64, m metric) float64 {
 	switch {
 	case t.rings != nil:
@@ -292,9 +293,9 @@ func (h *history) latest(k key, m metric) (value float64, ok bool) {
 	return t.last[m], true
 }
 
-// growth returns by how many messages a second the depth of k has changed over the
-// last span: 0 unless it went on, up or down, in each third of it, as a jump does not. ok is false
-// if the history is shorter than a tenth of span.
+// growth returns the rate of change of k's depth over the last span, in messages/s. The result
+// is 0 unless the depth moved in the same direction in each third of the span, which excludes
+// single jumps. ok is false if the history is shorter than a tenth of span.
 func (h *history) growth(k key, span time.Duration) (perSecond float64, ok bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -317,8 +318,8 @@ func (h *history) growth(k key, span time.Duration) (perSecond float64, ok bool)
 	return 0, false
 }
 
-// steady returns by how much the depth has changed since slot first, where it was before; 0 if it
-// did not go on, or came back, in some third of the time.
+// steady returns the change in depth since slot first, in which the depth was before. It
+// returns 0 if the depth stalled or reversed in any third of that time.
 func (t *track) steady(tier int, first, newest int64, before float64) float64 {
 	change, last := t.last[depth]-before, before
 	for third := int64(1); third <= 3; third++ {
@@ -334,7 +335,7 @@ func (t *track) steady(tier int, first, newest int64, before float64) float64 {
 	return change
 }
 
-// tierFor returns the finest tier that reaches over span, the last if none does.
+// tierFor returns the finest tier that covers span, or the coarsest if none does.
 func tierFor(span time.Duration) int {
 	i := 0
 	for i < len(tiers)-1 && time.Duration(tiers[i].slots)*tiers[i].step < span {
@@ -343,7 +344,7 @@ func tierFor(span time.Duration) int {
 	return i
 }
 
-// A ring holds the newest values of the metrics, each in the slot of its time.
+// A ring is a circular buffer of the most recent values of all metrics, indexed by time slot.
 type ring struct {
 	step   time.Duration
 	values [metrics][]float32 // the value of a slot is at slot modulo length
@@ -372,8 +373,8 @@ func (r *ring) begin(since, now time.Time, v sample) {
 
 func (r *ring) index(slot int64) int64 { return slot % int64(len(r.values[0])) }
 
-// put adds v to its slot. Slots that were left out are like the one before if the
-// pause was short, else unknown.
+// put adds v to the mean of its slot. Skipped slots repeat the previous value if the gap is at
+// most hold, and are otherwise unknown.
 func (r *ring) put(at time.Time, v sample) {
 	slot := slotOf(at, r.step)
 	if slot < r.newest {

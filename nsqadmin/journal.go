@@ -15,27 +15,28 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// Each nsqadmin writes its events to the journal that our nsqlookupds keep, and takes in
-// those of the others. So the activity is the same in all, and outlives their restarts.
-// What cannot be written yet is shown all the same. With stock's nsqlookupds, events stay
-// in memory.
+// Each nsqadmin writes its events to the journal that nsqraft's nsqlookupds store, and reads
+// the events of the other nsqadmins from it. The audit log is therefore the same on all
+// nsqadmins and survives their restarts. Events that cannot be written yet are still displayed.
+// With upstream nsqlookupds, events stay in memory.
 
 const (
 	// maxEntry bounds an event in the journal, in bytes.
 	maxEntry = 4 << 10
-	// maxID bounds ids that others chose: greater numbers are no numbers in JavaScript.
+	// maxID limits the IDs from other writers. JavaScript cannot represent larger integers.
 	maxID = 1 << 53
 
-	// journalInterval is how often nsqlookupds are asked that had no journal or no answer.
+	// journalInterval is the retry interval for nsqlookupds that have no journal or did not
+	// respond.
 	journalInterval = 15 * time.Second
-	// After a failure, an event is written again after a second, then after up to five.
+	// A failed write is retried after firstRetry, with backoff up to lastRetry.
 	firstRetry, lastRetry = time.Second, 5 * time.Second
-	// restTimeout bounds the writing of what is left at the end.
+	// restTimeout limits the time for writing the remaining events at shutdown.
 	restTimeout = time.Second
 )
 
-// hear takes in the entries of the journal, in any order, also those that it has heard.
-// Where an event is known by its key, the version in the journal counts.
+// hear merges journal entries into the activity. Entries may arrive in any order and more than
+// once. The journal's version of an event replaces a local event with the same key.
 func (a *activity) hear(entries []clusterinfo.JournalEntry) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -47,7 +48,7 @@ func (a *activity) hear(entries []clusterinfo.JournalEntry) {
 		}
 		e := new(event)
 		if json.Unmarshal(entry.Text, e) != nil || e.ID == 0 || e.ID > maxID || e.Kind == "" {
-			continue // not of an nsqadmin
+			continue // not written by an nsqadmin
 		}
 		e.key, e.kept = key, true
 		switch {
@@ -55,7 +56,7 @@ func (a *activity) hear(entries []clusterinfo.JournalEntry) {
 			e.place = known.place
 			a.events = slices.DeleteFunc(a.events, func(other *event) bool { return other == known })
 		case e.ID < a.begun:
-			e.place = e.ID // before all that is news here
+			e.place = e.ID // it predates this process, so streams do not announce it
 		default:
 			e.place = a.next
 			a.next++
@@ -65,8 +66,8 @@ func (a *activity) hear(entries []clusterinfo.JournalEntry) {
 	a.signal()
 }
 
-// toWrite returns the oldest event that is to be written, nil if there is none, and a
-// channel that is closed with the next event.
+// toWrite returns the oldest unwritten event, or nil, and a channel that is closed when the
+// next event is added.
 func (a *activity) toWrite() (*event, <-chan struct{}) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
@@ -76,19 +77,19 @@ func (a *activity) toWrite() (*event, <-chan struct{}) {
 	return a.unwritten[0], a.changed
 }
 
-// written says that e need not be written any more.
+// written removes e from the unwritten events.
 func (a *activity) written(e *event) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.unwritten = slices.DeleteFunc(a.unwritten, func(other *event) bool { return other == e })
 }
 
-// entry returns e as it is written. Results that do not fit are left out, those of what was
-// done first.
+// entry encodes e for the journal. It omits results that exceed maxEntry, successful ones
+// first.
 func (e *event) entry() []byte {
-	body, _ := json.Marshal(e) // it is made of strings, numbers and times
+	body, _ := json.Marshal(e) // cannot fail: e contains only strings, numbers and times
 	if e.about != nil {
-		more, _ := json.Marshal(e.about) // the same; both are one object
+		more, _ := json.Marshal(e.about) // cannot fail either; the two objects are merged
 		return slices.Concat(body[:len(body)-1], []byte{','}, more[1:])
 	}
 	if len(body) <= maxEntry {
@@ -106,7 +107,7 @@ func (e *event) entry() []byte {
 	return body
 }
 
-// log writes who did what, from where, and what each daemon made of it.
+// log logs the action with its user, client address and the result of each daemon.
 func (e *event) log(log hclog.Logger) {
 	results := make([]string, len(e.Results))
 	for i, r := range e.Results {
@@ -124,7 +125,7 @@ func (e *event) log(log hclog.Logger) {
 	log.Info("action performed", append(attributes, "results", results)...)
 }
 
-// followJournal takes in what the nsqlookupds' journal tells until the server stops.
+// followJournal merges the nsqlookupds' journal into the activity until the server stops.
 func (s *Server) followJournal() {
 	for s.stopping.Err() == nil {
 		ctx, cancel := context.WithCancel(s.stopping)
@@ -151,7 +152,7 @@ func (s *Server) followJournal() {
 	}
 }
 
-// followAnew makes followJournal ask other nsqlookupds.
+// followAnew makes followJournal reconnect, using the current nsqlookupd addresses.
 func (s *Server) followAnew() {
 	select {
 	case s.anew <- struct{}{}:
@@ -159,8 +160,8 @@ func (s *Server) followAnew() {
 	}
 }
 
-// writeJournal writes the events of this process, one after the other, until the server
-// stops. While there is no journal they wait for one: nsqlookupds may be upgraded.
+// writeJournal writes the events of this process in order until the server stops. While there
+// is no journal, the events are kept, because the nsqlookupds may be upgraded.
 func (s *Server) writeJournal() {
 	var retry time.Duration
 	for s.stopping.Err() == nil {
@@ -177,7 +178,7 @@ func (s *Server) writeJournal() {
 			retry = 0
 			continue
 		}
-		if retry == firstRetry { // once may be an election
+		if retry == firstRetry { // a single failure may be due to an election
 			s.log.Warn("failed to write to the audit log; keeping the events and retrying", "err", err)
 		}
 		retry = min(max(2*retry, firstRetry), lastRetry)
@@ -188,7 +189,8 @@ func (s *Server) writeJournal() {
 	}
 }
 
-// write writes e, unless it is refused for good. An error means: later.
+// write writes e to the journal. It logs and drops an event that is rejected permanently. An
+// error means that the caller should retry.
 func (s *Server) write(ctx context.Context, e *event) error {
 	err := s.client.Record(ctx, *s.lookupds.Load(), e.key, e.entry())
 	refusal, refused := errors.AsType[*clusterinfo.StatusError](err)
@@ -203,7 +205,7 @@ func (s *Server) write(ctx context.Context, e *event) error {
 	return nil
 }
 
-// writeRest writes what was not written before the server stopped, for a second at most.
+// writeRest writes the remaining events at shutdown, for at most restTimeout.
 func (s *Server) writeRest() {
 	ctx, cancel := context.WithTimeout(context.Background(), restTimeout)
 	defer cancel()

@@ -20,16 +20,16 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// A publishJSON is the part of a request to publish that is about the message.
+// A publishJSON holds the message fields of a publish request.
 type publishJSON struct {
 	Body       string `json:"body"`
-	BodyBase64 []byte `json:"body_base64"` // instead
+	BodyBase64 []byte `json:"body_base64"` // alternative to Body
 	Count      int    `json:"count"`       // 0: once
-	DeferMS    int64  `json:"defer"`       // milliseconds, as nsqd's
-	Node       string `json:"node"`        // "" for one that has the topic
+	DeferMS    int64  `json:"defer"`       // milliseconds, as in nsqd's API
+	Node       string `json:"node"`        // "": any nsqd that has the topic
 }
 
-// in makes the action one that publishes.
+// in turns a into the publish action that p describes.
 func (p *publishJSON) in(a *action) {
 	a.name, a.node, a.count = "publish", p.Node, p.Count
 	a.deferred = time.Duration(min(max(p.DeferMS, -1), int64(maxDefer/time.Millisecond))) * time.Millisecond
@@ -38,14 +38,14 @@ func (p *publishJSON) in(a *action) {
 	}
 }
 
-// maxDefer keeps what a client asks for from wrapping; nsqd refuses far less.
+// maxDefer keeps a requested delay from overflowing. nsqd's own limit is far lower.
 const maxDefer = 365 * 24 * time.Hour
 
 const (
 	maxPeeked   = 100              // messages
-	maxPeekWait = 30 * time.Second // for them
-	maxPeekBody = 64 << 10         // bytes shown of one
-	maxPeeks    = 8                // at one time
+	maxPeekWait = 30 * time.Second // time to wait for messages
+	maxPeekBody = 64 << 10         // bytes shown of each message
+	maxPeeks    = 8                // concurrent peeks
 )
 
 var (
@@ -54,7 +54,7 @@ var (
 	errInvalidWait    = httpapi.NewError(http.StatusBadRequest, "INVALID_WAIT")
 )
 
-// A peeked is a message that peek has seen.
+// A peeked is a message captured by peek.
 type peeked struct {
 	ID        string
 	Node      string // HTTP address of its nsqd
@@ -64,10 +64,11 @@ type peeked struct {
 	Size      int    // of the whole body
 }
 
-// showMessages answers with new messages of a topic. Parameters: n (10, at most 100),
-// wait (2s, at most 30s): it answers when it has n, or when the time is over.
+// showMessages responds with newly published messages of a topic, once it has n messages or
+// wait has elapsed. Parameters: n (default 10, at most 100) and wait (default 2s, at most 30s).
 //
-// A channel with the name peek is shown instead, as stock does, unless there is n.
+// If n is absent and the topic has a channel named "peek", it shows that channel instead, as
+// upstream nsqadmin does.
 func (s *Server) showMessages(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
@@ -93,8 +94,8 @@ func (s *Server) showMessages(r *http.Request) (any, error) {
 		return nil, err
 	}
 	answer := struct {
-		Messages []*messageJSON `json:"messages"` // in the order they came
-		Message  string         `json:"message"`  // what was not looked at
+		Messages []*messageJSON `json:"messages"` // in order of arrival
+		Message  string         `json:"message"`  // warnings about skipped nsqds
 	}{[]*messageJSON{}, warningOf(left)}
 	for _, m := range messages {
 		answer.Messages = append(answer.Messages, m.json())
@@ -102,7 +103,7 @@ func (s *Server) showMessages(r *http.Request) (any, error) {
 	return answer, nil
 }
 
-// A messageJSON is a message that was seen.
+// A messageJSON is the API representation of a peeked message.
 type messageJSON struct {
 	ID        string    `json:"id"`
 	Published time.Time `json:"published"`
@@ -118,7 +119,7 @@ func (p *peeked) json() *messageJSON {
 	row := &messageJSON{ID: p.ID, Published: p.Published, Attempts: p.Attempts, Node: p.Node, Size: p.Size, Truncated: len(p.Body) < p.Size}
 	body := p.Body
 	for i := 0; row.Truncated && i < utf8.UTFMax && !utf8.Valid(body) && len(body) > 0; i++ {
-		body = body[:len(body)-1] // it may be cut within a character
+		body = body[:len(body)-1] // the truncation may have split a character
 	}
 	if utf8.Valid(body) {
 		text := string(body)
@@ -129,24 +130,23 @@ func (p *peeked) json() *messageJSON {
 	return row
 }
 
-// peek waits until count (1 to 100) messages of topic that are published after the
-// call have been seen, or for wait (at most 30 s). It reads through an ephemeral channel
-// of its own: none is taken from other channels. It checks name and role as do does, and
-// fails with 403 MESSAGE_VIEW_DISABLED if --disable-message-view is set.
+// peek returns up to count (1 to 100) messages that are published to topic after the call, and
+// waits at most wait (up to 30 s). It reads from its own ephemeral channel, so other channels
+// lose no messages. It checks the topic and the role like do, and fails with 403
+// MESSAGE_VIEW_DISABLED if --disable-message-view is set.
 func (s *Server) peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peeked, error) {
 	messages, _, err := s.look(r, topic, min(max(count, 1), maxPeeked), min(wait, maxPeekWait))
 	return messages, err
 }
 
-// look is peek, and also says which nsqds were left out, and why. An nsqd where the topic
-// has no channel is left out: our channel would be the first there, take the messages
-// that wait for one, and lose them.
+// look implements peek, and also returns a reason for each skipped nsqd. It skips nsqds on
+// which the topic has no channel. The ephemeral channel would be the first one there, so it
+// would receive the topic's queued messages and lose them.
 func (s *Server) look(r *http.Request, topic string, n int, wait time.Duration) (messages []*peeked, left []string, err error) {
 	if s.opts.DisableMessageView {
 		return nil, nil, errMessagesHidden
 	}
-	// This GET creates a channel for a moment, so pages of other sites must not be able
-	// to send it.
+	// This GET temporarily creates a channel, so it must reject cross-site requests.
 	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" {
 		return nil, nil, errCrossOrigin
 	}
@@ -170,7 +170,7 @@ func (s *Server) look(r *http.Request, topic string, n int, wait time.Duration) 
 	return s.listen(ctx, v.Topic(topic), n)
 }
 
-// listen takes up to n messages from a channel that is there until ctx ends.
+// listen reads up to n messages from a temporary channel of t, until ctx ends.
 func (s *Server) listen(ctx context.Context, t *clusterinfo.Topic, n int) (messages []*peeked, left []string, err error) {
 	nodes, left := s.peekable(ctx, t)
 	channel := fmt.Sprintf("nsqadmin-peek-%08x#ephemeral", rand.Uint32())
@@ -203,18 +203,19 @@ func (s *Server) listen(ctx context.Context, t *clusterinfo.Topic, n int) (messa
 	return messages, left, nil
 }
 
-// A peep is a connection to one nsqd. It uses go-nsq's Conn: a Consumer panics if it is
-// stopped while it connects, or if an nsqd that hung for long goes on.
+// A peep is a peek's connection to one nsqd. It uses go-nsq's Conn, because a Consumer panics
+// if it is stopped while connecting, or if an nsqd resumes after a long hang.
 type peep struct {
 	node   string
 	seen   chan<- *peeked
-	ctx    context.Context // until it ends
-	closed chan struct{}   // when the connection is
+	ctx    context.Context // ends the peek
+	closed chan struct{}   // closed when the connection has closed
 
-	refusal atomic.Pointer[string] // what nsqd said before it closed
+	refusal atomic.Pointer[string] // the error that nsqd sent before closing
 }
 
-// run looks until the context ends or the connection does; the error says why that was.
+// run subscribes and forwards messages until the context ends or the connection closes. It
+// returns nil in the first case, and otherwise the cause.
 func (p *peep) run(address, topic, channel string, n int, connectTimeout time.Duration) error {
 	config := nsq.NewConfig()
 	config.DialTimeout = connectTimeout
@@ -249,8 +250,8 @@ func (p *peep) run(address, topic, channel string, n int, connectTimeout time.Du
 
 var errClosed = errors.New("the connection was closed")
 
-// OnMessage, called by the connection for each message in turn, shows it and finishes
-// it: for this channel only.
+// OnMessage forwards a message and finishes it, which affects only the peek's channel. The
+// connection calls it sequentially.
 func (p *peep) OnMessage(_ *nsq.Conn, m *nsq.Message) {
 	select {
 	case p.seen <- newPeeked(m, p.node):
@@ -259,20 +260,20 @@ func (p *peep) OnMessage(_ *nsq.Conn, m *nsq.Message) {
 	m.Finish()
 }
 
-// OnError is told what nsqd refuses; nothing comes after it.
+// OnError records an error from nsqd and closes the connection, because no message follows.
 func (p *peep) OnError(conn *nsq.Conn, text []byte) {
 	reason := string(text)
 	p.refusal.CompareAndSwap(nil, &reason)
 	conn.Close()
 }
 
-// OnClose is told once.
+// OnClose is called exactly once.
 func (p *peep) OnClose(*nsq.Conn) { close(p.closed) }
 
 // OnIOError is followed by OnClose.
 func (p *peep) OnIOError(*nsq.Conn, error) {}
 
-// The rest of nsq.ConnDelegate is of no interest here.
+// The remaining methods of nsq.ConnDelegate do nothing.
 
 func (p *peep) OnResponse(*nsq.Conn, []byte)              {}
 func (p *peep) OnMessageFinished(*nsq.Conn, *nsq.Message) {}
@@ -282,8 +283,8 @@ func (p *peep) OnContinue(*nsq.Conn)                      {}
 func (p *peep) OnResume(*nsq.Conn)                        {}
 func (p *peep) OnHeartbeat(*nsq.Conn)                     {}
 
-// peekable returns the nsqds that may be listened to, and why the others may not. They
-// are asked now: a channel may have been deleted since the last View.
+// peekable returns the nsqds of t that are safe to peek at, and a reason for each other one. It
+// queries the nsqds directly, because a channel may have been deleted since the last View.
 func (s *Server) peekable(ctx context.Context, t *clusterinfo.Topic) (nodes []*clusterinfo.Node, left []string) {
 	if t.Inactive() {
 		return nil, []string{"no nsqd has the topic"}
@@ -307,7 +308,7 @@ func (s *Server) peekable(ctx context.Context, t *clusterinfo.Topic) (nodes []*c
 	return nodes, left
 }
 
-// unfit says why an nsqd may not be listened to, "" if it may.
+// unfit returns the reason why an nsqd must not be peeked at, or "" if it is safe.
 func (s *Server) unfit(ctx context.Context, on *clusterinfo.TopicOnNode, topic string) string {
 	if on.Node.Stale() {
 		return "unreachable"

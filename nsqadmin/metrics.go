@@ -17,7 +17,7 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// metrics are what /metrics tells, in a registry of its own.
+// metricsPage holds the metrics of /metrics in a separate registry.
 type metricsPage struct {
 	registry      *prometheus.Registry
 	actions       *prometheus.CounterVec // action, result
@@ -48,7 +48,8 @@ func newMetricsPage() *metricsPage {
 	return m
 }
 
-// certificates has the page tell when the first of them expires, if there are any: some may be nil.
+// certificates registers a gauge for the earliest expiry of the certificates, if there are any.
+// It ignores nil certificates.
 func (m *metricsPage) certificates(all ...*certificate) {
 	expiry := func() int64 {
 		var pairs []tls.Certificate
@@ -67,7 +68,7 @@ func (m *metricsPage) certificates(all ...*certificate) {
 	}
 }
 
-// countAction counts an action by what became of it.
+// countAction counts an action by its overall outcome.
 func (m *metricsPage) countAction(name string, results []clusterinfo.Result) {
 	failed, unknown := tally(results)
 	result := "done"
@@ -142,7 +143,7 @@ func (v viewScraper) Collect(ch chan<- prometheus.Metric) {
 	put(streamsGauge, float64(len(v.s.streams)))
 }
 
-// probeRoutes adds what is for those who look after this process.
+// probeRoutes adds the health probes and /metrics.
 func (s *Server) probeRoutes(rt *httpapi.Router) {
 	rt.PlainText("GET", s.base+"/ping", ping)
 	rt.PlainText("GET", s.base+"/livez", ping)
@@ -152,8 +153,8 @@ func (s *Server) probeRoutes(rt *httpapi.Router) {
 
 func ping(*http.Request) (any, error) { return "OK", nil }
 
-// readyz answers 200 once each daemon was asked and has answered or timed out. It does so
-// even if none answers, because that is what people then want to see.
+// readyz responds with 200 once every daemon has responded or timed out. It does so even if no
+// daemon responds, because that is when operators need nsqadmin.
 func (s *Server) readyz(*http.Request) (any, error) {
 	v := s.view()
 	warnings, answered := trouble(v)

@@ -10,11 +10,11 @@ import (
 	"nsqraft/internal/judge"
 )
 
-// noticesEvery is how often the nsqlookupds are asked for the problems that are known.
+// noticesEvery is the interval at which silences are fetched from the nsqlookupds.
 const noticesEvery = 5 * time.Second
 
-// followNotices keeps the notices of the cluster at hand until the server stops. Stock's
-// nsqlookupds keep none: those given here last as long as this process then.
+// followNotices refreshes the cached silences until the server stops. Upstream nsqlookupds
+// cannot store silences, so with them there are none.
 func (s *Server) followNotices() {
 	tick := time.NewTicker(noticesEvery)
 	defer tick.Stop()
@@ -35,7 +35,7 @@ func (s *Server) askForNotices(ctx context.Context) {
 	}
 }
 
-// known returns the problems that somebody has put a notice on.
+// known returns the silences, keyed by problem ID.
 func (s *Server) known() map[string]judge.Notice {
 	if notices := s.notices.Load(); notices != nil {
 		return *notices
@@ -43,7 +43,8 @@ func (s *Server) known() map[string]judge.Notice {
 	return nil
 }
 
-// acknowledge puts the action's notice on its problems, or takes theirs off if it has none.
+// acknowledge silences the action's problems with a.notice, or removes their silences if
+// a.notice is nil.
 func (s *Server) acknowledge(ctx context.Context, a *action, _ *clusterinfo.View) []clusterinfo.Result {
 	start := time.Now()
 	lookupds := *s.lookupds.Load()

@@ -17,11 +17,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// maxNotifications bounds what waits for an endpoint that is slow or away; what is
-// more is logged and dropped.
+// maxNotifications limits the queue for a slow or unreachable endpoint. Further notifications
+// are logged and dropped.
 const maxNotifications = 256
 
-// A notification is what the endpoint is told of an action: stock's body, and result.
+// A notification is the webhook body for an action: upstream's fields, plus the result.
 type notification struct {
 	Action    string       `json:"action"`
 	Topic     string       `json:"topic"`
@@ -29,15 +29,15 @@ type notification struct {
 	Node      string       `json:"node,omitempty"`
 	Timestamp int64        `json:"timestamp"` // unix seconds
 	User      string       `json:"user,omitempty"`
-	RemoteIP  string       `json:"remote_ip"` // with port, as in stock
+	RemoteIP  string       `json:"remote_ip"` // includes the port, as in upstream
 	UserAgent string       `json:"user_agent"`
 	URL       string       `json:"url"`    // of the request
 	Via       string       `json:"via"`    // the host of this nsqadmin
-	Result    []resultJSON `json:"result"` // daemon by daemon
+	Result    []resultJSON `json:"result"` // one for each daemon
 }
 
-// A notifier POSTs notifications one after the other. Whatever the endpoint does, no
-// action waits for it.
+// A notifier POSTs notifications sequentially in the background. Actions never wait for the
+// endpoint.
 type notifier struct {
 	// Read-only after newNotifier.
 	endpoint string // "" for none
@@ -73,7 +73,7 @@ func newNotifier(o *Options, count *prometheus.CounterVec, log hclog.Logger) *no
 	}
 }
 
-// notify queues what the endpoint is to know about an action that r asked for.
+// notify queues a notification about the action that r requested.
 func (n *notifier) notify(r *http.Request, user string, a *action, results []resultJSON, at time.Time) {
 	if n.endpoint == "" {
 		return
@@ -103,7 +103,7 @@ func (n *notifier) notify(r *http.Request, user string, a *action, results []res
 	}
 }
 
-// run sends what is queued until ctx ends.
+// run sends queued notifications until ctx ends.
 func (n *notifier) run(ctx context.Context) {
 	defer n.client.CloseIdleConnections()
 	for {

@@ -16,13 +16,12 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// Options configure a Server. Each field names its flag in its tag; the
-// configuration file's key is the flag with '-' turned into '_' unless the tag
-// says otherwise. Names and defaults are stock nsqadmin v1.3.0's, then ours.
-// DefaultOptions gives the defaults, Validate says in one sentence what does not
-// fit.
+// Options configures a Server. The tag of each field names its flag. The key in the
+// configuration file is the flag name with '-' replaced by '_', unless the tag overrides it.
+// Options that upstream nsqadmin v1.3.0 has keep their names and defaults. DefaultOptions
+// returns the defaults, and Validate reports an invalid value.
 type Options struct {
-	// Where it listens, and whom it asks.
+	// Listener and polled daemons.
 	HTTPAddress          string        `flag:"http-address" usage:"<addr>:<port> to listen on for HTTP clients"`
 	BasePath             string        `flag:"base-path" usage:"URL path prefix for all pages and API routes"`
 	DevStaticDir         string        `flag:"dev-static-dir" usage:"directory to serve static assets from instead of the embedded files (for development)"`
@@ -38,7 +37,7 @@ type Options struct {
 	ClientTLSCert         string        `flag:"http-client-tls-cert" usage:"client certificate (PEM) presented to nsqd and nsqlookupd"`
 	ClientTLSKey          string        `flag:"http-client-tls-key" usage:"private key (PEM) of --http-client-tls-cert"`
 
-	// Graphs of somebody else's.
+	// Graphite and statsd.
 	GraphiteURL         string        `flag:"graphite-url" usage:"URL of the Graphite server"`
 	ProxyGraphite       bool          `flag:"proxy-graphite" usage:"proxy /render requests to Graphite"`
 	StatsdPrefix        string        `flag:"statsd-prefix" usage:"prefix of the keys that nsqds send to statsd; %s stands for the host"`
@@ -46,7 +45,7 @@ type Options struct {
 	StatsdGaugeFormat   string        `flag:"statsd-gauge-format" usage:"format that statsd applies to gauge keys; if empty, keys are unchanged"`
 	StatsdInterval      time.Duration `flag:"statsd-interval" usage:"interval at which the nsqds send to statsd; must match their --statsd-interval"`
 
-	// Who may do what.
+	// Access control.
 	AllowConfigFromCIDR string   `flag:"allow-config-from-cidr" usage:"network (CIDR) allowed to read and change /config; if empty, all addresses are allowed"`
 	ACLHTTPHeader       string   `flag:"acl-http-header" usage:"HTTP header in which a trusted proxy passes the authenticated user name"`
 	AdminUsers          []string `flag:"admin-user" cfg:"admin_users" usage:"user with the admin role; without this flag and --auth-file, all clients are admins"`
@@ -66,7 +65,7 @@ type Options struct {
 	Verbose   bool          `flag:"verbose" usage:"accepted for compatibility; has no effect"`
 }
 
-// DefaultOptions returns stock's defaults and ours.
+// DefaultOptions returns the default options.
 func DefaultOptions() *Options {
 	return &Options{
 		HTTPAddress:         "0.0.0.0:4171",
@@ -108,7 +107,7 @@ func (o *Options) Check() (warnings []string, err error) {
 
 func (o *Options) validate(w *typed.Warnings) (err error) {
 	if len(o.NSQDHTTPAddresses) == 0 && len(o.LookupdHTTPAddresses) == 0 {
-		return errors.New("--nsqd-http-address or --lookupd-http-address required") // stock's, as the next
+		return errors.New("--nsqd-http-address or --lookupd-http-address required") // upstream's text, like the next
 	}
 	if len(o.NSQDHTTPAddresses) != 0 && len(o.LookupdHTTPAddresses) != 0 {
 		return errors.New("use --nsqd-http-address or --lookupd-http-address not both")
@@ -172,7 +171,7 @@ func isHTTPURL(text string) bool {
 
 func (o *Options) validateAccess(w *typed.Warnings) error {
 	if o.ClientTLSCert != "" && o.ClientTLSKey == "" {
-		return errors.New("--http-client-tls-key must be specified with --http-client-tls-cert") // stock's, as the next
+		return errors.New("--http-client-tls-key must be specified with --http-client-tls-cert") // upstream's text, like the next
 	}
 	if o.ClientTLSKey != "" && o.ClientTLSCert == "" {
 		return errors.New("--http-client-tls-cert must be specified with --http-client-tls-key")

@@ -13,15 +13,15 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// A confirmation is asked for before something is done that cannot be undone. It is a
-// page of its own; the script shows it as a dialog.
+// A confirmation is the page that asks the user to confirm an irreversible action. With
+// JavaScript, it is shown as a dialog.
 type confirmation struct {
 	Title   string
 	Effects []string // what will happen, with numbers
-	Beware  []string // what else to think of
-	Type    string   // must be typed; "": nothing
+	Beware  []string // additional warnings
+	Type    string   // text that the user must type; "": none
 	Button  string
-	Ask     string // what the button asks for, which is confirmed next; "": it does it
+	Ask     string // an action that the button opens another confirmation for; "": the button acts
 	Danger  bool
 	To      string // path of the form
 	Fields  []field
@@ -31,15 +31,16 @@ type confirmation struct {
 
 type field struct{ Name, Value string }
 
-// A report lists what an action did where, if it did not succeed everywhere.
+// A report is the page that lists the result of an action on each daemon, if it did not succeed
+// everywhere.
 type report struct {
 	Title   string
 	Text    string
 	Rows    []reportRow
-	Retry   []field // the form that does it again where it failed; nil: none
+	Retry   []field // form fields that retry the action where it failed; nil: none
 	To      string
 	Back    string
-	Failed  int // Unknown among them
+	Failed  int // includes Unknown
 	Unknown int
 	Succeed int
 }
@@ -49,7 +50,7 @@ type reportRow struct {
 	Address string
 	Kind    string
 	OK      bool
-	Unknown bool // it may still happen
+	Unknown bool // the action may still take effect
 	Err     string
 	Took    time.Duration
 }
@@ -59,7 +60,7 @@ var (
 	errForbidden     = httpapi.NewError(http.StatusForbidden, "FORBIDDEN")
 )
 
-// A formAction is what a button does to a topic, a channel or an nsqd.
+// A formAction describes the action of a button on a topic, a channel or an nsqd.
 type formAction struct {
 	verb, done string // "Empty", "Emptied"
 	needs      role
@@ -75,7 +76,7 @@ var formActions = map[string]formAction{
 	"tombstone": {verb: "Tombstone", done: "Tombstoned", needs: admin, confirm: true},
 }
 
-// button is what stands on it.
+// button returns the label of the button for the object what.
 func (d formAction) button(what string) string { return d.verb + " " + what }
 
 // titleOf names a topic or channel in a sentence.
@@ -86,7 +87,7 @@ func titleOf(topic, channel string) string {
 	return "channel " + topic + " / " + channel
 }
 
-// actionName is stock's name of a form's action.
+// actionName maps a form's action to its upstream name, which is a key of actions.
 func actionName(name, channel string) string {
 	if name == "tombstone" {
 		return "tombstone_topic_producer"
@@ -97,7 +98,9 @@ func actionName(name, channel string) string {
 	return name + "_channel"
 }
 
-// confirmPage asks before name is done to a topic or channel of nodes (nil: all).
+// confirmPage returns the confirmation for the form action name on a topic or channel. nodes
+// restricts it to some nsqds, and nil means all. wrong is the error from a previous attempt, if
+// any.
 func (p *pages) confirmPage(r *http.Request, v *clusterinfo.View, name, topic, channel string, nodes []string, wrong string) (*page, error) {
 	d, ok := formActions[name]
 	if !ok || !d.confirm || name == "tombstone" && (channel != "" || len(nodes) != 1) {
@@ -148,13 +151,14 @@ func trim(elements ...string) []string {
 	return slices.DeleteFunc(elements, func(s string) bool { return s == "" })
 }
 
-// A holding is how many messages one nsqd has of something.
+// A holding is the number of messages that one nsqd has in a topic or channel.
 type holding struct {
 	node  *clusterinfo.Node
 	depth int64
 }
 
-// holdings returns what nodes (nil: all) have of a topic itself or of a channel.
+// holdings returns the messages on each of nodes (nil: all) in a channel or, if channel is "",
+// in the topic's own queue.
 func holdings(t *clusterinfo.Topic, channel string, nodes []string) (out []holding) {
 	keep := func(n *clusterinfo.Node) bool { return len(nodes) == 0 || slices.Contains(nodes, n.Address) }
 	if channel == "" {
@@ -175,7 +179,7 @@ func holdings(t *clusterinfo.Topic, channel string, nodes []string) (out []holdi
 	return out
 }
 
-// everything is what nodes (nil: all) have of a topic, its channels included.
+// everything returns the messages on each of nodes (nil: all) in a topic and its channels.
 func everything(t *clusterinfo.Topic, nodes []string) []holding {
 	hs := holdings(t, "", nodes)
 	for _, c := range t.Channels {
@@ -195,7 +199,7 @@ func total(hs []holding) (n int64) {
 	return n
 }
 
-// drops says how many messages go where.
+// drops describes how many messages are dropped on each nsqd, followed by rest.
 func drops(hs []holding, rest string) string {
 	if len(hs) == 0 {
 		return "The queue exists on no nsqd, so no messages are dropped."
@@ -239,7 +243,7 @@ func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []st
 	c.silent(hs)
 }
 
-// silent warns of nsqds that are not going to hear of it.
+// silent adds a warning for each unreachable nsqd, which will not receive the action.
 func (c *confirmation) silent(hs []holding) {
 	for _, h := range hs {
 		if h.node.Stale() && h.node.State != clusterinfo.Unknown {
@@ -257,7 +261,7 @@ func tombstoning(t *clusterinfo.Topic, node string) (effects, beware []string) {
 	return effects, []string{"First stop publishing to this topic on that nsqd. A publish recreates the topic, and consumers discover it again when the tombstone expires."}
 }
 
-// act does what a form of a topic or channel asks for.
+// act handles the form submission of a topic or channel page.
 func (p *pages) act(r *http.Request, v *clusterinfo.View, topic, channel string) (*page, error) {
 	name := r.PostForm.Get("action")
 	d, ok := formActions[name]
@@ -301,11 +305,12 @@ func (p *pages) act(r *http.Request, v *clusterinfo.View, topic, channel string)
 	return p.finish(text, results, again, self, back), nil
 }
 
-// nobodyAsked says why an action without results is not done, and what to do.
+// nobodyAsked is the message for an action that had no target daemon.
 const nobodyAsked = "No nsqd has this topic or channel yet. Repeat the action after the first message is published or a consumer subscribes."
 
-// finish redirects to back with text if all went well; else it lists what did not, with
-// a form to do it again there.
+// finish redirects to back with the message text if the action succeeded everywhere. Otherwise
+// it returns a page with the results and a form that retries the failed daemons, by posting the
+// fields again to the path to.
 func (p *pages) finish(text string, results []clusterinfo.Result, again []field, to, back string) *page {
 	if len(results) == 0 {
 		title := "Nothing was changed"
@@ -371,13 +376,13 @@ func (o *report) page(text string) *page {
 	return pg
 }
 
-// A draft is what somebody wanted to create, and why it cannot be.
+// A draft is a rejected request to create a topic or channel, with the reason.
 type draft struct {
 	*fault
 	Topic, Channel string
 }
 
-// create makes a topic, and a channel of it if channel is not "".
+// create creates a topic and, if channel is not "", a channel in it.
 func (p *pages) create(r *http.Request, topic, channel, back string) (*page, error) {
 	topic, channel = strings.TrimSpace(topic), strings.TrimSpace(channel)
 	a := action{name: "create_topic", topic: topic, channel: channel}

@@ -17,10 +17,11 @@ import (
 // maxBulk bounds the topics of one bulk action.
 const maxBulk = 1000
 
-// ticked says whether somebody has chosen topics: some, or all that pass the filter.
+// ticked reports whether the user has selected topics, either individually or as all that match
+// the filter.
 func ticked(r *http.Request) bool { return r.Form.Has("name") || r.Form.Has("all") }
 
-// selected leaves of rows those that boxes were ticked for, all if none was.
+// selected returns the rows whose checkboxes were ticked, or all rows if none was.
 func selected(r *http.Request, rows []*judged) []*judged {
 	names := r.Form["name"]
 	if len(names) == 0 {
@@ -33,7 +34,8 @@ func selected(r *http.Request, rows []*judged) []*judged {
 	return filter(rows, func(t *judged) bool { return set[t.Name] })
 }
 
-// toType is what somebody types who means it: how many topics, or the name of the only one.
+// toType returns the text that confirms a bulk action: the number of topics, or the name if
+// there is only one.
 func toType(rows []*judged) string {
 	if len(rows) == 1 {
 		return rows[0].Name
@@ -41,7 +43,7 @@ func toType(rows []*judged) string {
 	return fmt.Sprint(len(rows))
 }
 
-// fingerprint names a set of topics, so that an action is done only to the set that was
+// fingerprint hashes a set of topics, so that an action applies only to the set that was
 // previewed.
 func fingerprint(rows []*judged) string {
 	h := sha256.New()
@@ -51,8 +53,7 @@ func fingerprint(rows []*judged) string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// confirmBulk shows what an action would do to the rows that pass the filter, or to
-// those of them that are ticked.
+// confirmBulk previews an action on the ticked rows, or on all rows if none is ticked.
 func (p *pages) confirmBulk(r *http.Request, name string, rows []*judged) (*page, error) {
 	if r.Form == nil {
 		r.ParseForm()
@@ -119,7 +120,7 @@ func (p *pages) previewBulk(r *http.Request, name string, rows []*judged, wrong 
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil
 }
 
-// topicsAct creates a topic, or does something to many.
+// topicsAct creates a topic or performs a bulk action.
 func (p *pages) topicsAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 	name := r.PostForm.Get("action")
 	if name == "create" {
@@ -142,7 +143,7 @@ func (p *pages) topicsAct(w http.ResponseWriter, r *http.Request) (*page, error)
 	return p.bulk(r, name, d, rows)
 }
 
-// bulk does name to each of rows, some at a time.
+// bulk performs the action name on each of rows, with limited concurrency.
 func (p *pages) bulk(r *http.Request, name string, d formAction, rows []*judged) (*page, error) {
 	type done struct {
 		results []clusterinfo.Result
@@ -162,7 +163,7 @@ func (p *pages) bulk(r *http.Request, name string, d formAction, rows []*judged)
 	back := p.base + "/topics?" + keep(url.Values{}, "q", r.PostForm.Get("q"), "f", r.PostForm.Get("f")).Encode()
 	o := &report{To: p.base + "/topics", Back: back, Text: "The action succeeded for all topics that are not listed."}
 	var failed []*judged
-	var nobody []string // has these topics
+	var nobody []string // topics that no nsqd has
 	for i, one := range all {
 		before := o.Failed
 		if one.err != nil {

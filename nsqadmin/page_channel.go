@@ -24,12 +24,12 @@ type channelPage struct {
 	Pub, Fin    float64
 	Growth      float64
 	P99         float64
-	Drain       string // how long until it is empty; "": nothing waits, or nobody can say
+	Drain       string // estimated time until it is empty; "": already empty, or unknown
 	DrainWhy    string
 	Plots       []*plot
 	Nodes       []channelNode
 	NodeHeads   []heading
-	Stale       []*clusterinfo.Node // whose numbers are old
+	Stale       []*clusterinfo.Node // nsqds with stale statistics
 	Latency     *latencies
 	Delivery    template.HTML // zone, region, elsewhere
 	List        part          // of Clients
@@ -38,7 +38,7 @@ type channelPage struct {
 	ClientHeads []heading
 	Missing     []string
 	Backoff     string // hint; "": none
-	Last        bool   // of its topic
+	Last        bool   // it is the only channel of its topic
 }
 
 type channelNode struct {
@@ -128,7 +128,7 @@ func (p *pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 	}, nil
 }
 
-// Answering is how many of the nsqds that have the channel answer.
+// Answering returns the number of responsive nsqds that have the channel.
 func (c *channelPage) Answering() int { return len(c.Nodes) - len(c.Stale) }
 
 func (p *pages) channelAct(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -140,7 +140,8 @@ func (p *pages) channelAct(w http.ResponseWriter, r *http.Request) (*page, error
 	return p.act(r, v, t.Name, c.Name)
 }
 
-// drainTime says how long a channel of depth takes to be empty at these rates.
+// drainTime estimates the time until a channel is empty, given its depth and its publish and
+// finish rates in messages/s. why explains the estimate or its absence.
 func drainTime(depth int64, pub, fin float64) (text, why string) {
 	net := fin - pub
 	switch {
@@ -160,7 +161,7 @@ func drainTime(depth int64, pub, fin float64) (text, why string) {
 	return phrase.Span(time.Duration(math.Ceil(seconds)) * time.Second), "at the current rates"
 }
 
-// consumers returns those of a topic, of one of its channels, or of an nsqd.
+// consumers returns the consumers of a topic, of one of its channels, or of an nsqd.
 func (p *pages) consumers(r *http.Request, topic, channel, node string) (rows []clientRow, missing []string) {
 	stats, missing := p.clients(r.Context(), topic, channel, node)
 	for address, s := range stats {
@@ -201,12 +202,12 @@ func newClientRow(c *clusterinfo.ClientStats, topic, channel, nsqd string) clien
 	return row
 }
 
-// texts are what a filter of consumers looks at.
+// texts returns the fields that the consumer filter searches.
 func (c clientRow) texts() []string {
 	return []string{c.Name, c.Channel, c.NSQD, c.RemoteAddress, c.UserAgent}
 }
 
-// backoffHint explains consumers that are ready for nothing.
+// backoffHint returns a hint about consumers with RDY 0, or "" if there are none.
 func backoffHint(rows []clientRow) string {
 	idle := 0
 	for _, c := range rows {

@@ -13,18 +13,18 @@ import (
 
 type clusterPage struct {
 	*clusterinfo.Cluster        // nil: no nsqlookupd is replicated, or none answers
-	From                 string // the nsqlookupd that says so
+	From                 string // the nsqlookupd that reported Cluster
 	Lookupds             []lookupdRow
 	Level                level
 	Summary              string
 	Members              []memberRow
-	Same                 string // what is known about the registries
+	Same                 string // summary of whether the members' registries match
 	SameLevel            level
 	Lead                 *clusterinfo.Member // the leader; nil: none
 	LeaderSince          time.Time
-	Changes              int // of leaders within the hour
+	Changes              int // leader changes within the hour
 	Lanes                []lane
-	Watched              *time.Time // since when it is known who led, if that is less than the hour
+	Watched              *time.Time // start of the leader history, if it covers less than the hour
 	From1h, To           time.Time
 	Events               []*event
 	Lost                 *lostLeader
@@ -36,7 +36,7 @@ type lookupdRow struct {
 	State status
 }
 
-// Nothing says why there is no cluster to show.
+// Nothing explains why there is no cluster to show.
 func (d *clusterPage) Nothing() string {
 	switch up := d.AnyUp(); {
 	case d.Asked == 0:
@@ -51,7 +51,7 @@ func (d *clusterPage) Nothing() string {
 	return fmt.Sprintf("None of the %d nsqlookupds is reachable.", d.Asked)
 }
 
-// Addresses are those of the nsqlookupds.
+// Addresses returns the addresses of the nsqlookupds.
 func (d *clusterPage) Addresses() (out []string) {
 	for _, l := range d.Lookupds {
 		out = append(out, l.Address)
@@ -59,12 +59,12 @@ func (d *clusterPage) Addresses() (out []string) {
 	return out
 }
 
-// AnyUp says whether an nsqlookupd answers.
+// AnyUp reports whether any nsqlookupd responds.
 func (d *clusterPage) AnyUp() bool {
 	return slices.ContainsFunc(d.Lookupds, func(l lookupdRow) bool { return l.Lookupd.State == clusterinfo.Up })
 }
 
-// A memberRow is a member with what it does in words.
+// A memberRow is a member with its displayed status.
 type memberRow struct {
 	*clusterinfo.Member
 	State  status
@@ -72,10 +72,10 @@ type memberRow struct {
 	Since  int64 // entries since the snapshot; -1: unknown
 }
 
-// lostLeader is what to say while there is none.
+// lostLeader holds the details shown while the cluster has no leader.
 type lostLeader struct {
 	Since   time.Time
-	Stale   string // how old answers are
+	Stale   string // age of the lookup data
 	Missing []string
 	Healthy int
 	Quorum  int
@@ -99,7 +99,7 @@ func (p *pages) cluster(w http.ResponseWriter, r *http.Request) (*page, error) {
 		data.Cluster, data.From = c, from.Address
 		data.describe(p, v, c)
 	} else if reigns := p.src.reigns(time.Hour); len(reigns) > 0 {
-		data.remember(p, reigns, nil) // what was seen while one answered
+		data.remember(p, reigns, nil) // recorded while an nsqlookupd still responded
 	}
 	pg := &page{Template: "cluster", Title: "Cluster", Nav: "cluster", JSON: "/api/cluster", Data: data}
 	pg.Problems = verdict.ofCluster()
@@ -142,7 +142,8 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 	d.sumUp(p, v, c, reigns)
 }
 
-// remember fills in what happened in the last hour, with a lane for each of nodes at least.
+// remember fills in the leaders and events of the last hour. Each of nodes gets a lane, even if
+// it was never the leader.
 func (d *clusterPage) remember(p *pages, reigns []reign, nodes []string) {
 	if len(reigns) > 0 && reigns[0].from.After(d.From1h) {
 		d.Watched = &reigns[0].from
@@ -209,8 +210,8 @@ func findMember(c *clusterinfo.Cluster, id string) *clusterinfo.Member {
 	return nil
 }
 
-// confirmMember asks before something is done to a member of the cluster. Without a
-// member, "transfer" lets the leader hand over to the one whose log is newest.
+// confirmMember returns the confirmation for an action on a member. Without a member,
+// "transfer" passes leadership to the member with the most recent log.
 func (p *pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, wrong string) (*page, error) {
 	if _, role := p.src.who(r); role < admin {
 		return nil, errForbidden
@@ -241,7 +242,8 @@ func (p *pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, 
 	return &page{Template: "confirm", Title: d.Title, Nav: "cluster", Frozen: true, Status: refused(wrong), Data: d}, nil
 }
 
-// removal says what is left without m, and in beware why that must not be done.
+// removal describes the cluster after the removal of m. beware is non-nil if the removal must
+// be refused, and gives the reason.
 func removal(c *clusterinfo.Cluster, m *clusterinfo.Member) (effects, beware []string) {
 	voters, healthy := 0, 0
 	for _, o := range c.Members {

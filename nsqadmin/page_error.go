@@ -16,15 +16,15 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// A fault is what the page of an error shows.
+// A fault is the content of an error page.
 type fault struct {
 	Text   string // what failed, in plain words
 	Do     string
 	Advice []string
-	Raw    string // the error as the API has it
+	Raw    string // the API error code
 	Likes  string // "topics"
 	Meant  []suggestion
-	Create string // the topic that could be made; "": none
+	Create string // a topic that the page offers to create; "": none
 }
 
 type suggestion struct {
@@ -32,7 +32,7 @@ type suggestion struct {
 	Path []string
 }
 
-// plain says in words what the codes of the API mean.
+// plain maps API error codes to a description and a remedy.
 var plain = map[string][2]string{
 	"FORBIDDEN":             {"Permission denied.", "Your role does not allow this action. Ask an admin; roles are set with --admin-user and --auth-file."},
 	"MESSAGE_VIEW_DISABLED": {"Message viewing is disabled.", "nsqadmin runs with --disable-message-view."},
@@ -53,7 +53,7 @@ var plain = map[string][2]string{
 	"METHOD_NOT_ALLOWED":    {"HTTP method not allowed.", "Go back and use one of the links."},
 }
 
-// failure is the page of err.
+// failure returns the error page for err.
 func (p *pages) failure(r *http.Request, err error) *page {
 	e, ok := errors.AsType[*httpapi.Error](err)
 	if !ok {
@@ -63,7 +63,7 @@ func (p *pages) failure(r *http.Request, err error) *page {
 	return &page{Template: "error", Title: f.Text, Status: e.Status, Frozen: true, Data: f}
 }
 
-// faultOf says in words what an error of the API means.
+// faultOf returns the description and remedy for an API error.
 func faultOf(e *httpapi.Error) *fault {
 	f := &fault{Text: "The request failed.", Do: "Try again. If the error persists, check the nsqadmin log.", Raw: e.Text}
 	if words, ok := plain[e.Text]; ok {
@@ -76,7 +76,8 @@ func faultOf(e *httpapi.Error) *fault {
 	return f
 }
 
-// refusal is the page for somebody of whom nothing is known: it shows nothing of the cluster.
+// refusal renders the error page for an unidentified client. It reveals nothing about the
+// cluster.
 func (s *Server) refusal(r *http.Request, e *httpapi.Error) []byte {
 	f, login := faultOf(e), ""
 	switch e {
@@ -100,7 +101,8 @@ func (s *Server) refusal(r *http.Request, e *httpapi.Error) []byte {
 	return b.Bytes()
 }
 
-// originAdvice says what to set if the page was ours after all.
+// originAdvice explains how to fix a rejected cross-origin request that came from nsqadmin's
+// own page.
 func originAdvice(r *http.Request) []string {
 	origin := r.Header.Get("Origin")
 	if u, err := url.Parse(origin); err != nil || u.Host == "" {
@@ -113,7 +115,8 @@ func originAdvice(r *http.Request) []string {
 	}
 }
 
-// missing is the page for a thing that is not there; names are those that are.
+// missing returns the 404 page for an object of type what. It suggests similar entries of
+// names, which lists the existing objects.
 func (p *pages) missing(what, name string, names []string, path func(name string) []string) *page {
 	f := &fault{
 		Text:  fmt.Sprintf("There is no %s called %s.", what, cutText(100, name)),
@@ -131,26 +134,25 @@ func (p *pages) missing(what, name string, names []string, path func(name string
 }
 
 const (
-	viewWait  = time.Second     // what a page of one thing waits for the first answers
-	lookAgain = 2 * time.Second // when a page of what is not known yet is asked for again
+	viewWait  = time.Second     // how long a detail page waits for the first poll
+	lookAgain = 2 * time.Second // reload interval of the page from notYet
 )
 
-// view returns the newest View, for the page of one thing. Right after the start it waits
-// for the first answers, so that the thing is not called missing before anybody was
-// asked.
+// view returns the newest View for a detail page. Just after startup it waits for the first
+// poll, so that an existing object is not reported as missing.
 func (p *pages) view(r *http.Request) *clusterinfo.View {
 	ctx, cancel := context.WithTimeout(r.Context(), viewWait)
 	defer cancel()
 	return p.src.firstView(ctx)
 }
 
-// silent says whether no daemon of v has ever answered: what there is nobody knows.
+// silent reports whether no daemon in v has ever responded.
 func silent(v *clusterinfo.View) bool {
 	return !slices.ContainsFunc(v.Lookupds, func(l *clusterinfo.Lookupd) bool { return !l.AnsweredAt.IsZero() }) &&
 		!slices.ContainsFunc(v.Nodes, func(n *clusterinfo.Node) bool { return !n.StatsAt.IsZero() })
 }
 
-// notYet is the page for a thing that nobody knows yet to exist or not. It reloads
+// notYet returns the page for an object whose existence is not known yet. The page reloads
 // itself.
 func (p *pages) notYet(what, name, nav, why string) *page {
 	f := &fault{
@@ -167,7 +169,7 @@ func (p *pages) notYet(what, name, nav, why string) *page {
 
 const nobodyAnswered = "No daemon has responded since nsqadmin started."
 
-// unknown answers for every path that is no page.
+// unknown handles every path that matches no page.
 func (p *pages) unknown(w http.ResponseWriter, r *http.Request) (*page, error) {
 	all := []string{"topics", "nodes", "cluster", "lookup", "counter", "activity", "find", "config"}
 	first, _, _ := strings.Cut(strings.Trim(strings.TrimPrefix(r.URL.Path, p.base), "/"), "/")
@@ -180,8 +182,7 @@ func (p *pages) unknown(w http.ResponseWriter, r *http.Request) (*page, error) {
 	return pg, nil
 }
 
-// alike returns the at most five of names that somebody who wrote name may have meant,
-// the most likely first.
+// alike returns up to five of names that are similar to name, closest first.
 func alike(name string, names []string) []string {
 	const most = 5
 	type match struct {
@@ -213,8 +214,8 @@ func alike(name string, names []string) []string {
 	return out
 }
 
-// distance returns how many bytes must be inserted, removed or replaced to make a
-// into b, or something above limit if that is more than limit.
+// distance returns the Levenshtein distance between a and b in bytes, or some value above limit
+// if the distance exceeds limit.
 func distance(a, b string, limit int) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

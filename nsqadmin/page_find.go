@@ -13,11 +13,11 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// foundShown is how much of each kind is shown together.
+// foundShown is the number of results of each kind in a combined search.
 const foundShown = 20
 
-// findPage is /find?q=: topics, channels, nsqds and consumers, searched together; with
-// &kind= all of one kind.
+// findPage is the data of /find?q=, which searches topics, channels, nsqds and consumers
+// together. With &kind=, it lists all results of one kind.
 type findPage struct {
 	Filter, Invalid string
 	Sections        []found
@@ -25,12 +25,12 @@ type findPage struct {
 	Nothing         bool
 }
 
-// found are things of one kind.
+// found holds the search results of one kind.
 type found struct {
 	Kind, Title string
 	Total       int
 	Rows        []foundRow
-	Pages       []pageLink // of all of the kind; empty: one page has them
+	Pages       []pageLink // pagination within the kind; empty: there is only one page
 }
 
 type foundRow struct {
@@ -129,7 +129,7 @@ func consumerState(c clientRow) status {
 	return status{good, "ready", ""}
 }
 
-// All leads to everything of a kind.
+// All returns the query string that lists all results of a kind.
 func (d *findPage) All(kind string) string {
 	return "?" + url.Values{"q": {d.Filter}, "kind": {kind}}.Encode()
 }

@@ -10,14 +10,14 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// knownPage asks until when problems are known: one, by ?id=, or all there are of a ?kind=.
+// knownPage is the form that silences one problem (?id=) or all problems of a kind (?kind=).
 type knownPage struct {
 	ID, Kind string
 	Problems []problem
 	Spans    []field // Name is the label of the option
 }
 
-// knownFor are for how long somebody may say that a problem is known.
+// knownFor lists the durations that a silence can have.
 var knownFor = []struct {
 	name, label string
 	until       func(now time.Time) time.Time

@@ -95,9 +95,9 @@ type nodePage struct {
 	Topics  []nodeTopic
 	Memory  *clusterinfo.MemoryStats
 	Unknown bool // its consumers are not known
-	Many    bool // it has so many topics that it is not asked for all their consumers
+	Many    bool // it has too many topics to fetch all their consumers
 	Lists   []lookupdMark
-	Drains  bool // it is one of ours
+	Drains  bool // it is an nsqraft nsqd, which supports draining
 }
 
 // A lookupdMark says whether one nsqlookupd lists the nsqd.
@@ -117,14 +117,14 @@ type nodeTopic struct {
 type nodeChannel struct {
 	*clusterinfo.ChannelStats
 	Consumers []clientRow // at most mostFolded
-	More      int         // consumers that are not in it
+	More      int         // number of consumers omitted from Consumers
 }
 
-// mostFolded bounds the channels of a topic, and the consumers of a channel, on the page
-// of an nsqd: that of the topic or channel has all.
+// mostFolded limits the channels per topic, and the consumers per channel, on an nsqd's page.
+// The page of the topic or channel lists all of them.
 const mostFolded = 20
 
-// Unshown is how many of the channels are not in Shown.
+// Unshown returns the number of channels omitted from Shown.
 func (t nodeTopic) Unshown() int { return len(t.Channels) - len(t.Shown) }
 
 func (p *pages) findNode(r *http.Request, v *clusterinfo.View) (*clusterinfo.Node, *page) {

@@ -16,24 +16,24 @@ import (
 type overview struct {
 	Cards  []card
 	Needs  []problem
-	Hidden int      // problems that are not listed
-	All    []places // where each of Needs and Hidden is
-	Least  float64  // growth per second, of the topics in Top
+	Hidden int      // number of problems that are not listed
+	All    []places // links to the pages that cover Needs and Hidden
+	Least  float64  // minimum growth per second of the topics in Top
 	Top    []ranked // by growth
 	Busy   []ranked // by messages published
 	Plots  []*plot
 	Events []*event
 	Empty  bool          // there is no topic yet
 	First  string        // the nsqd to publish a first message to
-	Over   time.Duration // of growth
+	Over   time.Duration // period over which growth is measured
 }
 
-// A places leads to a page with things that need somebody.
+// A places is a link to a page that lists objects with problems.
 type places struct {
 	Text, Page, Query string
 }
 
-// whereabouts returns the pages that list what the problems are about.
+// whereabouts returns links to the pages that list the subjects of problems.
 func whereabouts(problems []problem) (out []places) {
 	for _, place := range []places{{"topics", "topics", "?f=attention"}, {"nsqds", "nodes", "?sort=state"}, {"the cluster", "cluster", ""}, {"nsqlookupds", "lookup", ""}} {
 		if slices.ContainsFunc(problems, func(p problem) bool { return len(p.Path) > 0 && p.Path[0] == place.Page }) {
@@ -43,18 +43,18 @@ func whereabouts(problems []problem) (out []places) {
 	return out
 }
 
-// leastGrowth is what a topic grows by, in messages/s, to be among the fastest growing.
+// leastGrowth is the minimum growth, in messages/s, for the list of fastest-growing topics.
 const leastGrowth = 0.5
 
-// A card is one number that somebody looks at first.
+// A card is a headline number on the overview page.
 type card struct {
 	Label, Value, Unit string
 	Note               string // below it
-	Level              level  // "": no judgement
+	Level              level  // "": no health level
 	Path               []string
 }
 
-// A ranked is a topic in a list of those with most of something.
+// A ranked is a topic in a top-N list.
 type ranked struct {
 	*judged
 	Growth, Pub, Fin float64
@@ -82,10 +82,10 @@ func (p *pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) 
 	return &page{Template: "overview", Title: "Overview", Nav: "overview", JSON: "/api/overview", Data: o}, nil
 }
 
-// State is that of the topic, as in the list of all.
+// State returns the topic's status, as in the topic list.
 func (r ranked) State() status { return ofWhole(r.judged) }
 
-// plots are the charts of one topic, channel, or everything.
+// plots returns the charts of a topic, a channel, or the cluster-wide totals.
 func (p *pages) plots(k key, span time.Duration) []*plot {
 	to := p.now()
 	from := to.Add(-span)
@@ -102,8 +102,8 @@ func (p *pages) plots(k key, span time.Duration) []*plot {
 		newPlot("Timed out", "/s", "failed", p.src.series(k, timedOut, span), from, to))
 }
 
-// rank returns the n topics with the greatest value, those with less than least left
-// out, with a line of how m has gone.
+// rank returns up to n topics with the highest value, each with a sparkline of m. It omits
+// topics whose value is below least.
 func (p *pages) rank(w *verdict, n int, least float64, m metric, class string, value func(*judged) float64) []ranked {
 	var top []*judged
 	for i := range w.topics {
@@ -120,7 +120,7 @@ func (p *pages) rank(w *verdict, n int, least float64, m metric, class string, v
 	return out
 }
 
-// known is how much of the last length there is history of.
+// known returns how much of the last length the history covers.
 func (p *pages) known(length time.Duration) time.Duration {
 	if points := known(p.src.series(key{}, depth, length)); len(points) > 0 {
 		return min(length, p.now().Sub(points[0].at).Round(time.Second))

@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// A column is one of a table of rows T.
+// A column describes one column of a table with rows of type T.
 type column[T any] struct {
 	Key, Title string
 	Help       string
-	Line       string           // what the line beside the number spans: "10 min"; "": there is none
-	Number     bool             // right-aligned, and sorted downwards at the first click
-	compare    func(a, b T) int // nil: not sorted by it
+	Line       string           // time span of the column's sparkline, such as "10 min"; "": none
+	Number     bool             // right-aligned, and sorted in descending order on the first click
+	compare    func(a, b T) int // nil: not sortable
 }
 
-// A heading is what the head of a table shows of a column.
+// A heading is the header cell of a column.
 type heading struct {
 	Title, Help, Line string
 	Number            bool
@@ -26,9 +26,9 @@ type heading struct {
 	Sorted            string // "ascending", "descending" or "": aria-sort
 }
 
-// arrange sorts rows by the column that the parameter name of q asks for ("depth",
-// downwards "-depth"), else by standard, and returns the headings. Rows that are equal
-// stay in the order in which they come.
+// arrange sorts rows in place and returns the headings. The query parameter name selects the
+// column: "depth" for ascending order, "-depth" for descending. standard is the default. The
+// sort is stable.
 func arrange[T any](q url.Values, name, standard string, columns []column[T], rows []T) []heading {
 	want := q.Get(name)
 	known := func(c column[T]) bool { return c.compare != nil && c.Key == strings.TrimPrefix(want, "-") }
@@ -63,22 +63,20 @@ func arrange[T any](q url.Values, name, standard string, columns []column[T], ro
 	return heads
 }
 
-// rowsAPage bounds what a page shows of a list, and with it what a browser fetches
+// rowsAPage limits the rows on one page of a list, and thereby the data that a browser fetches
 // every second.
 const rowsAPage = 100
 
-// A part is one page of a list that a filter box narrows: what the box and the links to
-// the other pages need.
+// A part holds the filter and pagination state of one page of a list.
 type part struct {
 	Filter  string
-	Invalid string // why Filter is no expression; nothing passes it
+	Invalid string // why Filter is not a valid expression; no row matches then
 	Passing int    // rows that pass the filter, on all pages
 	All     int
-	Pages   []pageLink // empty: one page has them all
+	Pages   []pageLink // empty: there is only one page
 }
 
-// partOf returns of rows those on the page that q asks for, of those with a text that
-// passes its filter.
+// partOf filters and paginates rows according to q. A row matches if any of its texts does.
 func partOf[T any](q url.Values, rows []T, texts func(T) []string) (part, []T) {
 	d := part{Filter: q.Get("q"), All: len(rows)}
 	if d.Filter != "" {
@@ -94,8 +92,8 @@ func partOf[T any](q url.Values, rows []T, texts func(T) []string) (part, []T) {
 	return d, rows
 }
 
-// onPage returns the rows of the wanted page, of size each, with links to all pages if
-// there is more than one. A page that does not exist is the nearest that does.
+// onPage returns page number wanted of rows, with size rows per page, and links to the pages if
+// there are several. It clamps the page number to the valid range.
 func onPage[T any](rows []T, size int, wanted string) ([]T, []pageLink) {
 	last := max(1, (len(rows)+size-1)/size)
 	n, _ := strconv.Atoi(wanted)
@@ -114,7 +112,7 @@ type pageLink struct {
 	Current bool
 }
 
-// pageLinks are those to the first, the last and the pages around n.
+// pageLinks returns links to the first page, the last page and the pages around n.
 func pageLinks(n, last int) []pageLink {
 	var out []pageLink
 	gap := false

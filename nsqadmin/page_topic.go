@@ -36,7 +36,7 @@ type topicPage struct {
 	Plots        []*plot
 	Nodes        []topicNode
 	NodeHeads    []heading
-	Stale        []*clusterinfo.Node // whose numbers are old
+	Stale        []*clusterinfo.Node // nsqds with stale statistics
 	List         part                // of the channels, or of the consumers
 	Channels     []channelRow
 	ChannelHeads []heading
@@ -45,16 +45,16 @@ type topicPage struct {
 	Consumers    []clientRow
 	ClientHeads  []heading
 	Missing      []string // nsqds whose consumers are not known
-	Gone         []string // nsqds that nobody has asked what they have, and that are gone
+	Gone         []string // nsqds that left before their statistics were ever read
 	Where        []string // addresses of nsqds to publish to
 }
 
 type topicNode struct {
 	*clusterinfo.TopicOnNode
 	State status
-	Age   string // of the numbers; "": of now
+	Age   string // age of the statistics; "": current
 
-	// Of the topic and of its channels on the nsqd.
+	// Totals of the topic and its channels on this nsqd.
 	Depth, OnDisk int64
 }
 
@@ -82,7 +82,7 @@ type channelRow struct {
 
 var chartSpans = []string{"10m", "1h", "24h"}
 
-// chartSpan is the span of charts that r asks for.
+// chartSpan returns the time span of the charts that r requests.
 func chartSpan(r *http.Request) (string, time.Duration) {
 	name := r.FormValue("span")
 	if !slices.Contains(chartSpans, name) {
@@ -95,8 +95,8 @@ func chartSpan(r *http.Request) (string, time.Duration) {
 	return name, d
 }
 
-// find returns the topic and, if the path names one, the channel that r is about; pg is
-// the page to show if there is no such.
+// find returns the topic and the optional channel named in the path of r. If either does not
+// exist, it returns the error page pg instead.
 func (p *pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic, c *clusterinfo.Channel, pg *page) {
 	name := chi.URLParam(r, "topic")
 	if t = v.Topic(name); t == nil {
@@ -235,15 +235,15 @@ func (p *pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 	}
 }
 
-// A pause is what is known of that of a topic or channel.
+// A pause describes when and by whom a topic or channel was paused.
 type pause struct {
 	Since time.Time // zero if it is not known
 	By    string    // "" if it is not known
 }
 
-// pauseOf returns who paused a topic or channel, and when; nil if it is not paused. Who did is known
-// if that was done through an nsqadmin, and nobody has paused it anew in another way: at is as
-// judge.Topic has it.
+// pauseOf returns who paused a topic or channel, and when, or nil if it is not paused. at is
+// the pause time from judge.Topic. The user is known only if the pause was requested through an
+// nsqadmin and has not been repeated by other means since.
 func (p *pages) pauseOf(topic, channel string, paused bool, at time.Time) *pause {
 	if !paused {
 		return nil
@@ -260,16 +260,16 @@ func (p *pages) pauseOf(topic, channel string, paused bool, at time.Time) *pause
 	return out
 }
 
-// pauseShown is how long it may take until a pause that was asked for is seen.
+// pauseShown is the longest expected delay between a pause request and its observation.
 const pauseShown = 10 * time.Second
 
-// State is for the heading.
+// State returns the status for the page heading.
 func (t *topicPage) State() status { return ofWhole(t.judged) }
 
-// Answering is how many of the nsqds that have the topic answer.
+// Answering returns the number of responsive nsqds that have the topic.
 func (t *topicPage) Answering() int { return len(t.Nodes) - len(t.Stale) }
 
-// oldNumbers says of nsqds that do not answer what of them is in totals.
+// oldNumbers returns notes on whether totals include the statistics of the unresponsive nodes.
 func oldNumbers(nodes []*clusterinfo.Node) (out []string) {
 	var old, never []string
 	for _, n := range nodes {
@@ -288,7 +288,7 @@ func oldNumbers(nodes []*clusterinfo.Node) (out []string) {
 	return out
 }
 
-// age is how old the numbers of n are; "" if they are those of now.
+// age formats the age of the statistics of n. It returns "" if they are current.
 func age(n *clusterinfo.Node, now time.Time) string {
 	switch {
 	case !n.Stale() && !n.Late:
@@ -299,12 +299,13 @@ func age(n *clusterinfo.Node, now time.Time) string {
 	return phrase.Span(now.Sub(n.StatsAt)) + " ago"
 }
 
-// latencies is a table of percentiles, one nsqd after the other; each may keep others.
+// latencies is a table of latency percentiles with a row for each nsqd. nsqds may be configured
+// with different percentiles.
 type latencies struct {
 	Quantiles []float64
 	Greatest  []float64 // parallel to Quantiles; NaN: unknown
 	Rows      []latencyRow
-	Top       float64 // the greatest of all
+	Top       float64 // maximum of Greatest
 }
 
 type latencyRow struct {
@@ -331,7 +332,7 @@ type nodeLatency struct {
 	stats   *clusterinfo.LatencyStats
 }
 
-// newLatencies returns nil if no percentile is kept.
+// newLatencies builds the table. It returns nil if no nsqd records percentiles.
 func newLatencies(merged *clusterinfo.LatencyStats, nodes []nodeLatency) *latencies {
 	l := &latencies{}
 	add := func(s *clusterinfo.LatencyStats) {
@@ -379,7 +380,7 @@ func newLatencies(merged *clusterinfo.LatencyStats, nodes []nodeLatency) *latenc
 	return l
 }
 
-// messages is what the tab of that name shows.
+// messages is the data of a topic's messages tab.
 type messages struct {
 	View    bool // peek works
 	Count   int
@@ -394,18 +395,18 @@ type messages struct {
 	Problem string
 }
 
-// A shownMessage is one that was peeked, ready to be read.
+// A shownMessage is a peeked message formatted for display.
 type shownMessage struct {
 	*peeked
 	Form    string // json, text or hex
 	Text    string
-	Command string // publishes it again
+	Command string // a shell command that publishes it again
 }
 
 const (
 	maxPeek   = 100 // messages
 	peekWait  = 3 * time.Second
-	maxCopied = 4 << 10 // a body in a command to copy
+	maxCopied = 4 << 10 // largest body, in bytes, for which a Command is offered
 )
 
 func (p *pages) topicAct(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -446,7 +447,7 @@ func (p *pages) peekPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.To
 	return p.topicPage(r, v, t, "messages", m), nil
 }
 
-// show makes a body readable: indented if it is JSON, bytes in hex if it is no text.
+// show formats a message body for display. It indents JSON and shows binary data as a hex dump.
 func show(m *peeked, topic string) shownMessage {
 	out := shownMessage{peeked: m, Form: "text", Text: string(m.Body)}
 	var b bytes.Buffer

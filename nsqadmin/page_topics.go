@@ -19,12 +19,12 @@ import (
 
 type topics struct {
 	Filter  string
-	Invalid string // why Filter is no expression
+	Invalid string // why Filter is not a valid expression
 	Kind    string
 	Kinds   []kindCount
 	Heads   []heading
 	Rows    []topicLine
-	Total   int // that pass the filter
+	Total   int // topics that match the filter
 	All     int
 	Pages   []pageLink
 	Confirm *confirmation
@@ -55,8 +55,8 @@ var topicColumns = []column[*judged]{
 	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b *judged) int { return cmp.Compare(a.Clients, b.Clients) }},
 }
 
-// State is the worse of the topic's own and its channels'. If only a channel is paused,
-// it says so.
+// State returns the worst status of the topic and its channels. If only a channel is paused,
+// the status is "channel paused".
 func (t topicLine) State() status { return ofWhole(t.judged) }
 
 func ofWhole(t *judged) status {
@@ -67,7 +67,7 @@ func ofWhole(t *judged) status {
 	return st
 }
 
-// Total is what waits in the topic and in its channels.
+// Total returns the number of queued messages in the topic and its channels.
 func (t *judged) Total() int64 { return backlog(t.Topic) }
 
 func p99(l *clusterinfo.LatencyStats) float64 {
@@ -82,8 +82,8 @@ func p99(l *clusterinfo.LatencyStats) float64 {
 	return math.NaN()
 }
 
-// matcher returns what a filter box means: a part of a name, in any case, or an
-// expression between slashes.
+// matcher returns a predicate for the text of a filter box: a case-insensitive substring, or a
+// regular expression between slashes.
 func matcher(filter string) (func(name string) bool, error) {
 	if len(filter) > 1 && filter[0] == '/' && filter[len(filter)-1] == '/' {
 		re, err := regexp.Compile(filter[1 : len(filter)-1])
@@ -96,7 +96,8 @@ func matcher(filter string) (func(name string) bool, error) {
 	return func(name string) bool { return strings.Contains(strings.ToLower(name), want) }, nil
 }
 
-// chosen returns the topics that pass the filter of q, and how many would with each kind.
+// chosen returns the topics that match the name filter and the kind in q, and the number of
+// name matches for each kind. invalid is the error of an invalid filter.
 func chosen(w *verdict, q url.Values) (rows []*judged, counts []kindCount, invalid string) {
 	counts = make([]kindCount, len(kinds))
 	current := 0
@@ -187,7 +188,7 @@ func export(t *judged) exported {
 		len(t.Channels), t.Clients, t.paused, len(t.Nodes), t.StaleNodes}
 }
 
-// errSent says that a handler has answered by itself.
+// errSent reports that a handler has written the response itself.
 var errSent = fmt.Errorf("answered")
 
 func sendJSON(w http.ResponseWriter, rows []*judged) error {
@@ -201,8 +202,8 @@ func sendJSON(w http.ResponseWriter, rows []*judged) error {
 	return errSent
 }
 
-// cell is a name as spreadsheets take it for text: -2-3 would be a calculation. Only names that
-// begin as one get the apostrophe, so that programs read all others as they are.
+// cell escapes a name so that spreadsheets treat it as text: -2-3 would be a formula. Only
+// names that start like a formula get the apostrophe, so programs read all others unchanged.
 func cell(name string) string {
 	if strings.IndexAny(name, "=+-@") == 0 {
 		return "'" + name

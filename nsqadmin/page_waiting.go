@@ -11,13 +11,13 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// waitingPage is /waiting?topic=&channel=: what nobody has finished, and what can be done
-// with it.
+// waitingPage is the data of /waiting?topic=&channel=, which lists unfinished messages and
+// offers actions on them.
 type waitingPage struct {
 	Topic, Channel string
 	Messages       []waitingLine
-	Left           []string // what is not shown, and why
-	Depth          int64    // that wait in all
+	Left           []string // reasons why some messages are not shown
+	Depth          int64    // total number of queued messages
 }
 
 type waitingLine struct {
@@ -68,7 +68,7 @@ func stateOf(m *waitingMessage) status {
 	return status{good, "queued", "ready for delivery to a consumer"}
 }
 
-// messageActions are what can be done to messages that wait, by the name of the button.
+// messageActions lists the actions on queued messages, keyed by button name.
 var messageActions = map[string]struct{ done, name string }{
 	"delete": {"Deleted", "delete_messages"},
 	"hurry":  {"Prioritized", "hurry_messages"},
@@ -110,7 +110,7 @@ func (p *pages) waitingAct(w http.ResponseWriter, r *http.Request) (*page, error
 	return p.finish(text, results, nil, p.base+"/waiting", self), nil
 }
 
-// confirmDeletion asks before messages are dropped.
+// confirmDeletion returns the confirmation for deleting the chosen messages.
 func (p *pages) confirmDeletion(chosen url.Values, back string) *page {
 	keys := chosen["message"]
 	c := &confirmation{

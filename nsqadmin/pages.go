@@ -31,10 +31,11 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// A source is where pages get what they show and who does what their forms ask for: a Server.
+// A source provides the data of pages and performs the actions of their forms. Server
+// implements it.
 type source interface {
 	view() *clusterinfo.View
-	firstView(ctx context.Context) *clusterinfo.View // as view; right after the start when each daemon was asked, or ctx ends
+	firstView(ctx context.Context) *clusterinfo.View // like view, but waits for the first poll or for ctx to end
 	series(k key, m metric, span time.Duration) []point
 	latest(k key, m metric) (value float64, ok bool)
 	growth(k key, span time.Duration) (perSecond float64, ok bool)
@@ -64,8 +65,8 @@ type pages struct {
 // maxForm bounds the body of a form; the longest is a message to publish.
 const maxForm = 1 << 20
 
-// pageRoutes adds the pages and assets: GET of each page, and POST of its forms (which
-// answer with a redirect or a page, for browsers without JavaScript).
+// pageRoutes adds the pages and assets. Pages are served on GET and their forms on POST. Forms
+// respond with a redirect or a page, so they work without JavaScript.
 func (s *Server) pageRoutes(mux chi.Router) {
 	p := &pages{src: s, verdicts: &s.verdicts, base: s.setup().basePath, now: time.Now}
 	p.routes(mux)
@@ -103,39 +104,40 @@ func (p *pages) routes(mux chi.Router) {
 	mux.NotFound(p.page(p.unknown).ServeHTTP)
 }
 
-// A pageHandler returns the page to show, or an *httpapi.Error, which gets a page of its own.
+// A pageHandler returns the page to show, or an *httpapi.Error that is rendered as an error
+// page.
 type pageHandler func(w http.ResponseWriter, r *http.Request) (*page, error)
 
-// A page is what one handler shows.
+// A page is the result of a pageHandler.
 type page struct {
 	Template string // the file in templates without .html
 	Title    string
-	Nav      string // the entry of the menu that is marked
-	Status   int    // 0 is 200
-	JSON     string // path of the same in the API, with its query; "" if there is none
-	Frozen   bool   // no live updates: what it says was true at one time
+	Nav      string // the highlighted menu entry
+	Status   int    // 0 means 200
+	JSON     string // path and query of the API equivalent; "" if there is none
+	Frozen   bool   // disables live updates, because the page shows one point in time
 	Problems []problem
-	Again    time.Duration // whole seconds after which the browser asks anew, also without JavaScript; 0: not
+	Again    time.Duration // reload interval in whole seconds, which works without JavaScript; 0: none
 	Data     any
 
 	redirect string // instead of a page
 	flash    string // shown once on the page after the redirect
 }
 
-// A frame is what the layout adds around a page.
+// A frame is the data that the layout template adds around a page.
 type frame struct {
 	*page
 	Base, Version, Theme, User, Flash, Curl, Path string
 	Assets                                        string // version of the assets
 	Operator, Admin                               bool
 	Role                                          role
-	LogIn, LogOut                                 string // where somebody says who it is, and is forgotten; "": not here
+	LogIn, LogOut                                 string // link targets; "": not offered
 	Verdict                                       *verdict
 	At, Now                                       time.Time
 	Query                                         url.Values
 }
 
-// page answers with what h returns.
+// page adapts h to an http.Handler that parses forms and renders the result.
 func (p *pages) page(h pageHandler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
@@ -163,7 +165,7 @@ func (p *pages) page(h pageHandler) http.Handler {
 	})
 }
 
-// partHeader is sent by app.js with what it fetches for a part of the page.
+// partHeader marks the requests with which app.js fetches a part of a page.
 const partHeader = "X-Nsqadmin-Part"
 
 func formError(err error) error {
@@ -219,7 +221,8 @@ func (p *pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 	w.Write(b.Bytes()) // an error means that the client has gone
 }
 
-// origin is how the browser reached us, for commands to copy.
+// origin returns the scheme and host that the browser used, for commands that the user can
+// copy.
 func origin(r *http.Request) string {
 	scheme := "http"
 	if r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https" {
@@ -228,7 +231,8 @@ func origin(r *http.Request) string {
 	return scheme + "://" + r.Host
 }
 
-// scope is what templates see: the frame, and links that know the base path.
+// scope is the root value of the templates: the frame, with link helpers that add the base
+// path.
 type scope struct {
 	*frame
 	base string
@@ -242,7 +246,8 @@ func (s scope) Link(elements ...string) string { return s.base + link(elements..
 // LinkTo is Link for elements in a slice.
 func (s scope) LinkTo(elements []string) string { return s.base + link(elements...) }
 
-// Keep returns the query of this page with some of its values changed; "" takes one out.
+// Keep returns the query string of this page with the given name-value pairs changed. An empty
+// value removes the parameter.
 func (s scope) Keep(pairs ...any) string { return "?" + keep(s.Query, pairs...).Encode() }
 
 // link returns the path of a page below the base path.
@@ -258,20 +263,22 @@ func link(elements ...string) string {
 	return b.String()
 }
 
-// Ago says how long ago unix seconds were, with the time as its title.
+// Ago formats the time elapsed since a Unix time in seconds, with the absolute time as a
+// tooltip.
 func (s scope) Ago(unix int64) template.HTML {
 	t := time.Unix(unix, 0).UTC()
 	return template.HTML(`<span title="` + t.Format("2006-01-02 15:04:05") + ` UTC">` + phrase.Span(max(0, s.Now.Sub(t))) + `</span>`)
 }
 
-// mostHere bounds the problems that the page of what they are about lists.
+// mostHere limits the problems that are listed on the page of their subject.
 const mostHere = 8
 
-// Here are the worst of the problems, and Unlisted is how many there are besides.
+// Here returns the most severe problems, and Unlisted the number of remaining ones.
 func (p *page) Here() []problem { return p.Problems[:min(len(p.Problems), mostHere)] }
 func (p *page) Unlisted() int   { return max(0, len(p.Problems)-mostHere) }
 
-// keep returns q with some of its values changed; "" takes one out.
+// keep returns a copy of q without "confirm" and with the given name-value pairs changed. An
+// empty value removes the parameter.
 func keep(q url.Values, pairs ...any) url.Values {
 	out := make(url.Values, len(q))
 	for k, v := range q {
@@ -305,7 +312,7 @@ var (
 	assetVersion = hashAssets()
 )
 
-// parse makes one template of the layout and each page.
+// parse returns a template for each page, combined with the layout.
 func parse() map[string]*template.Template {
 	layout := template.Must(template.New("").Funcs(functions).ParseFS(embedded, "templates/layout.html", "templates/parts.html"))
 	files, err := fs.Glob(embedded, "templates/*.html")
@@ -322,21 +329,21 @@ func parse() map[string]*template.Template {
 	return out
 }
 
-// assets are the files that browsers load, with their types.
+// assets maps the files that browsers load to their content types.
 var assets = map[string]string{
 	"app.css":  "text/css; charset=utf-8",
 	"app.js":   "text/javascript; charset=utf-8",
 	"icon.svg": "image/svg+xml",
 }
 
-// aside is what scripts and styles have only for who reads their source: comments and
-// indentation. Two slashes with spaces around them are nothing else there.
+// aside matches the comments and indentation of the script and the stylesheet. In those files,
+// two slashes surrounded by spaces always start a comment.
 var aside = regexp.MustCompile(`(?m)(^|[ \t]+)// .*$|/\*[^*]*\*/|^\s+`)
 
-// tight takes from a style the spaces that separate nothing.
+// tight removes insignificant spaces from a stylesheet.
 var tight = strings.NewReplacer(" { ", "{", " }", "}", "; ", ";", ": ", ":", ", ", ",")
 
-// slimAssets returns the assets by their names as they are sent.
+// slimAssets returns the minified assets, keyed by name.
 func slimAssets() map[string][]byte {
 	bodies := make(map[string][]byte)
 	for name := range assets {
@@ -361,8 +368,9 @@ func hashAssets() string {
 	return hex.EncodeToString(h.Sum(nil)[:6])
 }
 
-// asset answers with one of assets. The address has the version of the content in its
-// query, so what is asked for with it may be kept forever; those of --dev-static-dir change.
+// asset serves one of assets. Asset URLs include the content version in their query, so a
+// response for the current version may be cached forever. Assets from --dev-static-dir can
+// change and are always revalidated.
 func (p *pages) asset(w http.ResponseWriter, r *http.Request, name string) {
 	kind, ok := assets[name]
 	if !ok {
@@ -386,7 +394,7 @@ func (p *pages) asset(w http.ResponseWriter, r *http.Request, name string) {
 	w.Write(body) // an error means that the client has gone
 }
 
-// functions are those that templates call.
+// functions are the functions available to templates.
 var functions = template.FuncMap{
 	"int":      formatInteger,
 	"num":      number,
@@ -412,7 +420,7 @@ var functions = template.FuncMap{
 	"cut":      cutText,
 }
 
-// address is one that may be broken into lines, but not within its port.
+// address formats host:port so that a line break can occur before the port but not within it.
 func address(text string) template.HTML {
 	host, port := text, ""
 	if i := strings.LastIndexByte(text, ':'); i >= 0 {
@@ -426,7 +434,7 @@ func icon(name any) template.HTML {
 	return template.HTML(`<svg class="i" aria-hidden="true"><use href="#i-` + template.HTMLEscapeString(fmt.Sprint(name)) + `"/></svg>`)
 }
 
-// withUnit sets a unit smaller than its number; what is unknown has none.
+// withUnit formats a number with its unit in smaller type. An unknown number gets no unit.
 func withUnit(number, unit string) template.HTML {
 	if number == unknown || unit == "" {
 		return template.HTML(template.HTMLEscapeString(number))
@@ -466,8 +474,8 @@ func formatSize(v any) string {
 
 func formatCount(v any, noun string) string { return phrase.Count(toInt64(v), noun) }
 
-// number is an integer for a table: exact up to a million, short with the exact one
-// as its title above.
+// number formats an integer for a table. It is exact below one million, and otherwise
+// abbreviated with the exact value as a tooltip.
 func number(v any) template.HTML {
 	n := toInt64(v)
 	if abs(n) < 1e6 {
@@ -476,7 +484,7 @@ func number(v any) template.HTML {
 	return template.HTML(`<span title="` + integer(n) + `">` + short(float64(n)) + `</span>`)
 }
 
-// when is a time of day: in UTC, and in local time where the script runs.
+// when formats a time of day in UTC. The script converts it to local time.
 func when(t time.Time) template.HTML {
 	if t.IsZero() {
 		return unknown
@@ -486,7 +494,7 @@ func when(t time.Time) template.HTML {
 		u.Format(time.RFC3339Nano), u.Format("2006-01-02 15:04:05"), u.Format("15:04:05")))
 }
 
-// cutText bounds a text from elsewhere.
+// cutText truncates external text to n runes, plus an ellipsis.
 func cutText(n int, text string) string {
 	runes := []rune(text)
 	if len(runes) <= n {

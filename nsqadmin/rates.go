@@ -8,37 +8,37 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// minBetween is the least time between two answers from which a rate is computed:
-// over less, a few messages look like many.
+// minBetween is the minimum interval between two responses from which a rate is computed. Over
+// a shorter interval, a few messages would look like a high rate.
 const minBetween = 250 * time.Millisecond
 
-// A flow is what goes through a topic or channel, in messages/s.
+// A flow holds the rates of a topic or channel, in messages/s.
 type flow struct{ published, finished, requeued, timedOut float64 }
 
 func (f flow) plus(g flow) flow {
 	return flow{f.published + g.published, f.finished + g.finished, f.requeued + g.requeued, f.timedOut + g.timedOut}
 }
 
-// in sets the rates of a sample.
+// in stores the rates in s.
 func (f flow) in(s *sample) {
 	s[published], s[finished], s[requeued], s[timedOut] = f.published, f.finished, f.requeued, f.timedOut
 }
 
-// nodeRates are the rates on one nsqd, from its last two answers.
+// nodeRates holds the rates of one nsqd, computed from its last two responses.
 type nodeRates struct {
 	stats *clusterinfo.NodeStats // the newest
-	at    time.Time              // of its answer
-	known bool                   // there were two answers
-	rates map[key]flow           // those that are not zero, of topics and channels
+	at    time.Time              // when stats was received
+	known bool                   // there have been two responses
+	rates map[key]flow           // the non-zero rates of topics and channels
 }
 
-// rates returns the rates of all nsqds together, with those of everything under the empty
-// key. A key that is missing does not move. nodes are the rates of each nsqd that has
-// given two answers and is still heard of.
+// rates returns the rates of each topic and channel, summed over all nsqds, with the totals
+// under the zero key. A missing key has zero rates. nodes holds the totals of each nsqd that
+// has responded twice and is still reachable.
 //
-// Each nsqd's rate is what its counters rose between its own two last answers, however
-// far apart: one that was silent for a minute comes back with the mean of that minute.
-// Until then its last rate is believed for a while.
+// An nsqd's rate is the increase of its counters between its last two responses, however far
+// apart they are. An nsqd that was silent for a minute returns with the mean of that minute.
+// Until then, its last rate is used for up to hold.
 func (h *history) rates(v *clusterinfo.View, now time.Time, emptied map[key]time.Time) (sums map[key]flow, nodes map[string]flow) {
 	sums, nodes = make(map[key]flow), make(map[string]flow)
 	listed := make(map[string]bool, len(v.Nodes))
@@ -73,8 +73,8 @@ func (h *history) rates(v *clusterinfo.View, now time.Time, emptied map[key]time
 	return sums, nodes
 }
 
-// nodeFlow returns what goes through one nsqd, its topics together; ok is false while
-// it has not given two answers, or has not answered for a while.
+// nodeFlow returns the total rates of one nsqd. ok is false until it has responded twice, and
+// when it has not responded recently.
 func (h *history) nodeFlow(address string) (sum flow, ok bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -82,7 +82,7 @@ func (h *history) nodeFlow(address string) (sum flow, ok bool) {
 	return sum, ok
 }
 
-// take computes the rates between the newest answer and stats.
+// take computes the rates between the previous response and stats, and stores stats.
 func (nr *nodeRates) take(stats *clusterinfo.NodeStats, at time.Time, emptied map[key]time.Time) {
 	old, from := nr.stats, nr.at
 	nr.stats, nr.at = stats, at
@@ -97,14 +97,14 @@ func (nr *nodeRates) take(stats *clusterinfo.NodeStats, at time.Time, emptied ma
 	for _, t := range stats.Topics {
 		before := next(t.Name)
 		if before == nil || restarted {
-			before = new(clusterinfo.TopicStats) // all it has came since
+			before = new(clusterinfo.TopicStats) // all its messages arrived since the previous response
 		}
 		r := flow{published: rise(before.MessageCount, t.MessageCount) / seconds}
 		nextChannel := walk(before.Channels, func(c *clusterinfo.ChannelStats) string { return c.Name })
 		for _, c := range t.Channels {
 			k := key{t.Name, c.Name}
 			cr := channelRate(nextChannel(c.Name), c, seconds)
-			if emptied[k].After(from) { // as it was: what was dropped was not finished
+			if emptied[k].After(from) { // keep the previous rate: dropped messages were not finished
 				cr.finished = was[k].finished
 			}
 			if cr != (flow{}) {
@@ -120,12 +120,11 @@ func (nr *nodeRates) take(stats *clusterinfo.NodeStats, at time.Time, emptied ma
 	}
 }
 
-// channelRate returns the rate between two answers; before is nil if the channel, or
-// the nsqd, was not there before.
+// channelRate returns a channel's rates between two responses. before is nil if the channel is
+// new or the nsqd has restarted.
 func channelRate(before, c *clusterinfo.ChannelStats, seconds float64) flow {
 	if before == nil || c.MessageCount < before.MessageCount {
-		// What waits in it may be from an earlier life, so that of what went out
-		// nothing can be said.
+		// Its queued messages may predate the counters, so the outgoing rates are unknown.
 		return flow{published: float64(max(c.MessageCount, 0)) / seconds}
 	}
 	return flow{
@@ -136,13 +135,14 @@ func channelRate(before, c *clusterinfo.ChannelStats, seconds float64) flow {
 	}
 }
 
-// gone returns how many of the messages that came into a channel are no longer in
-// it: finished, or dropped.
+// gone returns the number of messages that have entered a channel and left it again, either
+// finished or dropped.
 func gone(c *clusterinfo.ChannelStats) int64 {
 	return c.MessageCount - c.Depth - c.InFlightCount - c.DeferredCount
 }
 
-// rise returns by how much a counter rose; one that fell began anew.
+// rise returns the increase of a counter. A counter that decreased is assumed to have been
+// reset.
 func rise(before, now int64) float64 {
 	if now < before {
 		return float64(max(now, 0))
@@ -150,8 +150,8 @@ func rise(before, now int64) float64 {
 	return float64(now - before)
 }
 
-// walk returns a function that finds the elements of list by name. It is quickest for
-// names that are asked for in the order of a sorted list, which is how nsqds send them.
+// walk returns a function that finds an element of list by name. It is fastest when names are
+// requested in sorted order, which is the order in which nsqds send them.
 func walk[T any](list []*T, name func(*T) string) func(string) *T {
 	byName := func(a, b *T) int { return strings.Compare(name(a), name(b)) }
 	if !slices.IsSortedFunc(list, byName) {

@@ -6,10 +6,11 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// recordEvery is the least time between two samples of the history.
+// recordEvery is the minimum interval between two samples of the history.
 const recordEvery = time.Second
 
-// record takes note of each new View until the server stops.
+// record adds new Views to the history, the leader log and the audit log until the server
+// stops.
 func (s *Server) record() {
 	watchman := newWatchman(s.activity)
 	tick := time.NewTicker(recordEvery)
@@ -47,8 +48,8 @@ func (s *Server) record() {
 // view returns the newest View.
 func (s *Server) view() *clusterinfo.View { return s.poller.View() }
 
-// series returns the last span of a metric, oldest first, with at most 300 points
-// evenly spaced. nil: no history of that key.
+// series returns up to 300 evenly spaced points of a metric for the last span, oldest first. It
+// returns nil if k has no history.
 func (s *Server) series(k key, m metric, span time.Duration) []point {
 	return s.history.series(k, m, span)
 }
@@ -57,23 +58,24 @@ func (s *Server) series(k key, m metric, span time.Duration) []point {
 // second of a rate, or an nsqd that restarted).
 func (s *Server) latest(k key, m metric) (value float64, ok bool) { return s.history.latest(k, m) }
 
-// growth returns by how many messages a second the depth has changed over the last
-// span, negative if it shrank; ok is false if the history is shorter than a tenth of
-// span. It is cheap: it is asked of every topic and channel for each View.
+// growth returns the rate of change of the depth over the last span, in messages/s. It is
+// negative if the depth shrank. ok is false if the history is shorter than a tenth of span. It
+// must be cheap, because it is called for every topic and channel of each View.
 func (s *Server) growth(k key, span time.Duration) (perSecond float64, ok bool) {
 	return s.history.growth(k, span)
 }
 
-// nodeFlow returns what goes through one nsqd, by its address; ok is false if it is not known.
+// nodeFlow returns the total rates of the nsqd at address. ok is false if they are unknown.
 func (s *Server) nodeFlow(address string) (f flow, ok bool) { return s.history.nodeFlow(address) }
 
-// setup returns the same each time.
+// setup returns the settings that pages need. They never change.
 func (s *Server) setup() *setup { return s.settings }
 
-// reigns returns those of the last span, oldest first.
+// reigns returns the leadership periods of the last span, oldest first.
 func (s *Server) reigns(span time.Duration) []reign { return s.leadership.within(span, time.Now()) }
 
-// events returns the newest limit events, newest first, that keep says to keep (nil: all).
+// events returns up to limit events for which keep returns true, newest first. A nil keep
+// selects all events.
 func (s *Server) events(limit int, keep func(*event) bool) []*event {
 	return s.activity.newest(limit, keep)
 }

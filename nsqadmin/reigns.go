@@ -7,28 +7,27 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A reign is one member's time as leader of the cluster. to is zero while it lasts, and
-// node is empty for a time without a leader.
+// A reign is one member's period as leader. to is zero while it is ongoing, and node is empty
+// for a period without a leader.
 type reign struct {
 	node     string
 	term     uint64
 	from, to time.Time
 }
 
-// maxReigns bounds what is kept; the oldest fall out first.
+// maxReigns limits the number of stored reigns. The oldest are dropped first.
 const maxReigns = 1000
 
-// leadership keeps the reigns of the last day as they are seen. Times at which no
-// nsqlookupd said who leads are in none of them.
+// leadership records the most recent observed reigns. Times at which no nsqlookupd reported the
+// cluster state belong to no reign.
 type leadership struct {
 	mu     sync.RWMutex
-	reigns []reign // oldest first; the last one may last
+	reigns []reign // oldest first; the last one may be ongoing
 	seenAt time.Time
 }
 
-// observe takes what the cluster says of its leader, seen at now, and returns the
-// reign that begins with it, if one does that is not the first. c is nil if nobody
-// says anything.
+// observe records the leader that c reports at now. c is nil if no nsqlookupd reports the
+// cluster state. It returns the reign that starts, or nil if none starts or it is the first.
 func (l *leadership) observe(c *clusterinfo.Cluster, now time.Time) (begun *reign) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,23 +41,23 @@ func (l *leadership) observe(c *clusterinfo.Cluster, now time.Time) (begun *reig
 		return nil
 	}
 	if last != nil && last.node == c.Leader && last.term == c.Term {
-		last.to = time.Time{} // also if nobody told for a while: a term has one leader
+		last.to = time.Time{} // even after a gap in the reports, because a term has one leader
 		return nil
 	}
 	if last != nil && last.to.IsZero() && last.node == "" && c.Leader == "" {
-		last.term = c.Term // elections that fail, all in one time without a leader
+		last.term = c.Term // failed elections belong to one period without a leader
 		return nil
 	}
 	from := now
 	if since := leaderSince(c); !since.IsZero() && since.After(seenAt) && since.Before(now) {
-		from = since // more exact than when we asked; of another clock, so within what we saw
+		from = since // more exact than the poll time; from another clock, so used only between polls
 	} else if last == nil && !since.IsZero() && since.Before(now) {
-		from = since // led already when we came
+		from = since // it was already the leader when nsqadmin started
 	}
 	if last != nil && last.to.IsZero() {
 		last.to = from
 		if last.node != "" && c.Leader != "" && seenAt.Before(from) {
-			// Between two questions there was nobody, for as long at most.
+			// The election happened between two polls. Record the longest possible gap.
 			last.to = seenAt
 			l.add(reign{term: c.Term, from: seenAt, to: from})
 		}
@@ -84,7 +83,8 @@ func (l *leadership) add(r reign) {
 	l.reigns = append(l.reigns, r)
 }
 
-// leaderSince returns since when the leader of c leads, zero if it does not say.
+// leaderSince returns when the leader of c became leader, or the zero time if it is not
+// reported.
 func leaderSince(c *clusterinfo.Cluster) time.Time {
 	for _, m := range c.Members {
 		if m.ID == c.Leader && c.Leader != "" && m.LeaderSinceMS > 0 {

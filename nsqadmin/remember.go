@@ -11,12 +11,13 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// settled is when an nsqlookupd has written that an nsqd of ours is missed: what is known of it here
-// comes after that, and counts.
+// settled is the time within which the nsqlookupds have recorded the absence of an nsqraft
+// nsqd. nsqadmin writes its own record after that, so that its record takes precedence.
 const settled = 10 * time.Second
 
-// remember has the registry know how many messages are on an nsqd that is gone, or were not there when
-// it came back: who had not seen it before, as nsqctl, can say so too.
+// remember stores in the registry how many messages an unreachable nsqd holds, or how many were
+// missing when it returned. Clients that never saw the nsqd, such as nsqctl, can then report
+// the number too.
 func (w *watchman) remember(found []problem, v *clusterinfo.View, now time.Time) {
 	c, _ := v.Cluster()
 	if c == nil {
@@ -40,7 +41,7 @@ func (w *watchman) remember(found []problem, v *clusterinfo.View, now time.Time)
 	}
 }
 
-// lossOf returns what to remember of messages that were lost; nil if that is known.
+// lossOf returns the event that records lost messages, or nil if the cluster already has it.
 func lossOf(p *problem, c *clusterinfo.Cluster) *event {
 	lost := cluster.Loss{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}
 	if slices.ContainsFunc(c.Lost, func(l cluster.Loss) bool { return l.NSQD == lost.NSQD && l.Since.Equal(lost.Since) }) {
@@ -50,8 +51,9 @@ func lossOf(p *problem, c *clusterinfo.Cluster) *event {
 		key: fmt.Sprintf("%s%s/%d", cluster.LossPrefix, p.NSQD, lost.Since.Unix()), about: lost}
 }
 
-// absenceOf returns what to remember of an nsqd that is gone with messages; nil if that is known, or not
-// for sure. Whether one of ours is missed the nsqlookupds say, which hear its last word.
+// absenceOf returns the event that records an unreachable nsqd that holds messages. It returns
+// nil if the cluster already has the record, or if the absence is not certain. For an nsqraft
+// nsqd, the nsqlookupds decide whether it is absent, because they receive its shutdown notice.
 func absenceOf(p *problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time.Time) *event {
 	i := slices.IndexFunc(c.Absent, func(a cluster.Absence) bool { return a.NSQD == p.NSQD })
 	ours := n != nil && strings.Contains(n.Version, "+raft")

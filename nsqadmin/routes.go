@@ -17,12 +17,12 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// contentPolicy lets a page load nothing but our assets: a name that got through the
-// escaping could still not run.
+// contentPolicy lets a page load only nsqadmin's own assets. Even a name that evaded the
+// escaping could not run as a script.
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// gzipFrom is the size, in bytes, from which an answer is compressed.
+// gzipFrom is the minimum size, in bytes, of a compressed response.
 const gzipFrom = 4096
 
 var (
@@ -30,9 +30,8 @@ var (
 	errPanic       = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR")
 )
 
-// handler returns what answers all requests. On the way to the API or the pages, a
-// request that another site's page makes is refused if it could change anything,
-// and its sender is looked at.
+// handler returns the root handler. It rejects cross-origin requests that could change state,
+// authenticates the client, and dispatches to the API or the pages.
 func (s *Server) handler() (http.Handler, error) {
 	gzip, err := gzhttp.NewWrapper(gzhttp.MinSize(gzipFrom), gzhttp.EnableZstd(false))
 	if err != nil {
@@ -59,7 +58,7 @@ func (s *Server) handler() (http.Handler, error) {
 			r = r.WithContext(r.Context())
 			r.Host = strings.TrimSpace(host)
 		}
-		if r.URL.Path == s.base+"/api/events" { // each event goes out as it is
+		if r.URL.Path == s.base+"/api/events" { // compression would buffer the events
 			plain.ServeHTTP(w, r)
 			return
 		}
@@ -67,7 +66,7 @@ func (s *Server) handler() (http.Handler, error) {
 	}), nil
 }
 
-// dispatch sends requests to the API, which answers as stock's does, or to pages.
+// dispatch routes each request to the upstream-compatible API or to the pages.
 func (s *Server) dispatch() http.Handler {
 	api, pages := s.apiRoutes(), s.pagesHandler()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -85,7 +84,7 @@ func (s *Server) dispatch() http.Handler {
 			return
 		}
 		if s.base != "" && r.URL.Path == s.base+"/" {
-			// A proxy may send people from /nsq to /nsq/, so we must not send them back.
+			// A proxy may redirect /nsq to /nsq/, so redirecting back would loop.
 			r = r.WithContext(r.Context())
 			r.URL = &url.URL{Path: s.base, RawQuery: r.URL.RawQuery}
 		}
@@ -93,7 +92,7 @@ func (s *Server) dispatch() http.Handler {
 	})
 }
 
-// apiRoutes returns the routes of everything that is no page.
+// apiRoutes returns the handler for everything other than pages and assets.
 func (s *Server) apiRoutes() http.Handler {
 	rt := httpapi.NewRouter(s.log)
 	s.probeRoutes(rt)
@@ -115,7 +114,7 @@ func (s *Server) pagesHandler() http.Handler {
 	return mux
 }
 
-// guarded gives pages their headers, and answers for a handler that panics.
+// guarded is middleware that sets the security headers of pages and recovers from panics.
 func (s *Server) guarded(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
@@ -144,7 +143,8 @@ func (s *Server) guarded(next http.Handler) http.Handler {
 	})
 }
 
-// refuse answers before any route is known: browsers with a page, all others as the API does.
+// refuse sends an error response outside the routers: a page to browsers, and the API's JSON
+// format to other clients.
 func (s *Server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	e, ok := errors.AsType[*httpapi.Error](err)
 	if !ok {

@@ -23,17 +23,17 @@ import (
 	"nsqraft/internal/version"
 )
 
-// Version is what the pages and --version show: the release of stock nsqadmin whose
-// API this is; what is ours stands in the build part.
+// Version is the version that the pages and --version show. It is the upstream nsqadmin release
+// whose API is implemented, with nsqraft's version as build metadata.
 const Version = version.Version
 
 const (
-	// maxConns bounds the HTTP connections at one time, those of SSE included;
-	// more wait in accept.
+	// maxConns limits the concurrent HTTP connections, including event streams. Further
+	// connections wait to be accepted.
 	maxConns = 4096
-	// httpDrain bounds what requests in flight may take at a stop.
+	// httpDrain limits how long shutdown waits for requests in flight.
 	httpDrain = 2 * time.Second
-	// resolveTimeout bounds the look at whether configured names can be resolved.
+	// resolveTimeout limits the startup check that the configured host names resolve.
 	resolveTimeout = 5 * time.Second
 )
 
@@ -42,41 +42,41 @@ type Server struct {
 	// Read-only after New.
 	opts *Options
 	log  hclog.Logger
-	base string // the base path without a slash at its end: links are base + "/topics"
+	base string // the base path without a trailing slash: links are base + "/topics"
 
 	history    *history
 	leadership *leadership
 	activity   *activity
 	notifier   *notifier
 	metrics    *metricsPage
-	streams    chan struct{} // a place for each who listens to events
-	peeks      chan struct{} // a place for each who looks at messages
+	streams    chan struct{} // semaphore for event streams
+	peeks      chan struct{} // semaphore for peeks
 	settings   *setup
 	verdicts   verdicts
-	notices    atomic.Pointer[map[string]judge.Notice] // nil: never heard
+	notices    atomic.Pointer[map[string]judge.Notice] // nil: never fetched
 
-	refusedOrigin sync.Once // the log line about an action from a page at another address
+	refusedOrigin sync.Once // logs the first rejected cross-origin request
 
 	// Set by Open.
 	listener net.Listener
 	tls      *certificate // nil: plain HTTP
-	shown    *certificate // to daemons; nil: none
+	shown    *certificate // client certificate for daemons; nil: none
 	auth     *authenticator
 	client   *clusterinfo.Client
 	poller   *clusterinfo.Poller
 	opened   time.Time
 	lists    *clientLists
 	http     *http.Server
-	stopping context.Context // ends what Open started, and SSE
+	stopping context.Context // cancels the goroutines of Open and the event streams
 	stop     context.CancelFunc
 
 	lookupds atomic.Pointer[[]string] // may be set over HTTP
-	anew     chan struct{}            // buffered; the journal of others is to be followed
-	journal  atomic.Bool              // the nsqlookupds keep one
-	heard    atomic.Bool              // the activity has what was in it, unless nobody could say
-	soughtAt atomic.Int64             // when maySeek said yes, in Unix nanoseconds
+	anew     chan struct{}            // buffered; signals followJournal that the nsqlookupds have changed
+	journal  atomic.Bool              // the nsqlookupds have a journal
+	heard    atomic.Bool              // the journal has been loaded, or is unavailable
+	soughtAt atomic.Int64             // when maySeek last returned true, in Unix nanoseconds
 
-	failed chan error // buffered; the first thing that ended the server
+	failed chan error // buffered; the first fatal error
 	wg     sync.WaitGroup
 	close  sync.Once
 	err    error // of Close
@@ -109,12 +109,12 @@ func New(opts *Options, log hclog.Logger) *Server {
 	return s
 }
 
-// Open reads the files of the options, takes the port and begins to serve and to
-// ask. It waits for no daemon. On error nothing is left open.
+// Open reads the configured files, binds the port, and starts serving and polling. It does not
+// wait for any daemon. On error, nothing is left open.
 func (s *Server) Open() (err error) {
 	if o := s.opts; o.ClientTLSCert != "" {
 		if s.shown, err = loadCertificate("http-client-", o.ClientTLSCert, o.ClientTLSKey); err != nil {
-			return fmt.Errorf("failed to LoadX509KeyPair %s, %s - %w", o.ClientTLSCert, o.ClientTLSKey, errors.Unwrap(err)) // stock's
+			return fmt.Errorf("failed to LoadX509KeyPair %s, %s - %w", o.ClientTLSCert, o.ClientTLSKey, errors.Unwrap(err)) // upstream's text
 		}
 	}
 	clientConfig, err := clientTLS(s.opts, s.shown, s.log)
@@ -178,8 +178,8 @@ func (s *Server) serve(handler http.Handler) {
 	})
 }
 
-// warnOfNames logs which of the configured addresses cannot be resolved. Stock ends
-// at the first such.
+// warnOfNames logs the configured addresses that cannot be resolved. Upstream nsqadmin exits at
+// the first one instead.
 func (s *Server) warnOfNames() {
 	ctx, cancel := context.WithTimeout(s.stopping, resolveTimeout)
 	defer cancel()
@@ -196,7 +196,7 @@ func (s *Server) warnOfNames() {
 	}
 }
 
-// Failed delivers the error that ended the server from within.
+// Failed returns a channel that receives the error if the server fails while running.
 func (s *Server) Failed() <-chan error { return s.failed }
 
 func (s *Server) fail(err error) {
@@ -206,10 +206,10 @@ func (s *Server) fail(err error) {
 	}
 }
 
-// HTTPAddr returns what the server listens on, after Open.
+// HTTPAddr returns the listening address. It is valid after Open.
 func (s *Server) HTTPAddr() net.Addr { return s.listener.Addr() }
 
-// warnOfCertificates has the log say if others will refuse one of the certificates in use.
+// warnOfCertificates logs a warning if peers will reject one of the certificates in use.
 func (s *Server) warnOfCertificates() {
 	for _, c := range []*certificate{s.tls, s.shown} {
 		if c != nil {
@@ -218,8 +218,8 @@ func (s *Server) warnOfCertificates() {
 	}
 }
 
-// Reload reads the certificates, the authorities and the users file anew. What cannot be read stays
-// as it was.
+// Reload reloads the certificates, the CA file and the users file. Any that cannot be read
+// keeps its previous value.
 func (s *Server) Reload() error {
 	var err error
 	for _, c := range []*certificate{s.tls, s.shown} {
@@ -235,7 +235,8 @@ func (s *Server) Reload() error {
 	return errors.Join(err, unread, s.auth.reload())
 }
 
-// Close ends what Open started, within a few seconds. It may be called twice.
+// Close stops everything that Open started, within a few seconds. It may be called more than
+// once.
 func (s *Server) Close() error {
 	s.close.Do(func() {
 		s.log.Info("HTTP: closing")

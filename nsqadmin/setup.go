@@ -8,17 +8,17 @@ import (
 	"nsqraft/internal/mask"
 )
 
-// A setup is what pages need of the options. It does not change after Open.
+// A setup holds the options that pages need. It does not change after Open.
 type setup struct {
-	basePath    string // "" or "/admin": what precedes the path of each link
+	basePath    string // "" or "/admin": the prefix of every link
 	version     string
 	messageView bool      // peek works
-	logsIn      bool      // there are users to log in as, at /login
-	staticDir   string    // --dev-static-dir: assets are read from there; "": those in the program
+	logsIn      bool      // a users file is configured, so /login is available
+	staticDir   string    // --dev-static-dir; "": use the embedded assets
 	settings    []setting // for /config, secrets masked; in the order of Options
 }
 
-// A setting is an option as it is in effect.
+// A setting is an option with its effective value.
 type setting struct {
 	Name, Value, Default string
 	Usage                string

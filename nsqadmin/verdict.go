@@ -17,12 +17,12 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// A level says how much something matters. It is the name of a colour and an icon too.
+// A level is a severity. It is also the name of a colour and an icon.
 type level string
 
 const (
 	good    level = "ok"
-	neutral level = "off" // nothing is wrong, but it does nothing
+	neutral level = "off" // idle, but not a problem
 	notice  level = "info"
 	caution level = "warn"
 	bad     level = "bad"
@@ -34,7 +34,7 @@ func levelOf(s judge.Severity) level {
 	return map[judge.Severity]level{judge.Fine: good, judge.Note: notice, judge.Degraded: caution, judge.Down: bad}[s]
 }
 
-// A status is a word for how something does, with why.
+// A status is the one-word state of an object, with its level and explanation.
 type status struct {
 	Level level
 	Word  string
@@ -48,45 +48,45 @@ func statusOf(s judge.State) status {
 	return status{levelOf(s.Severity), s.Word, s.Why}
 }
 
-// A problem is something that wants a person's attention, or many of a kind.
+// A problem is one finding of the health check, or a group of findings of one kind.
 type problem struct {
 	judge.Group
 	Level level
-	Path  []string // where to look: elements of a page's path
-	Query string   // what of it, "?f=attention"
+	Path  []string // path elements of the page with the details
+	Query string   // query string for that page, such as "?f=attention"
 }
 
-// An asideProblem is one that somebody knows of.
+// An asideProblem is a silenced problem.
 type asideProblem struct {
 	problem
 	Notice judge.Notice
 }
 
-// A verdict is what the judge thinks of a View, as pages show it.
+// A verdict is the health check's result for a View, prepared for the pages.
 type verdict struct {
 	At       time.Time
 	Level    level
-	Text     string // is it all right: the same for as long as that is
-	Do       string // what there is, or what to do
+	Text     string // the health summary; it does not change while the state is the same
+	Do       string // the remedy, or a summary of the cluster if it is healthy
 	Path     []string
 	Query    string
 	LinkText string
-	Problems []problem           // that want somebody, worst first, many of a kind as one
-	Known    []asideProblem      // that are set aside
-	NSQDs    []*clusterinfo.Node // as those of a judge.Verdict
-	each     []problem           // all of them, one by one
+	Problems []problem           // not silenced; worst first, and grouped by kind
+	Known    []asideProblem      // silenced
+	NSQDs    []*clusterinfo.Node // as in judge.Verdict
+	each     []problem           // all problems, ungrouped
 	topics   []judged            // parallel to View.Topics
 }
 
-// A judged is a topic with what its history says.
+// A judged is a topic with its health status and rates.
 type judged struct {
 	*clusterinfo.Topic
 	status
 	pub, fin, growth float64 // per second; NaN: unknown
 	noConsumer       bool    // some channel has messages and no consumer
-	backlog          bool    // some queue has more than a moment's messages
-	paused           bool    // it or one of its channels
-	needs            bool    // somebody, as a problem says
+	backlog          bool    // some queue has more than a transient backlog
+	paused           bool    // the topic or one of its channels is paused
+	needs            bool    // a problem concerns the topic
 	pausedAt         time.Time
 	channels         []judge.Channel
 }
@@ -95,21 +95,21 @@ type judged struct {
 func (t *judged) State() status    { return t.status }
 func (t *judged) SomePaused() bool { return t.paused }
 
-// growthSpan is over what growth is shown.
+// growthSpan is the period over which growth is measured.
 const growthSpan = 5 * time.Minute
 
-// verdicts has the judge look at each View, once. Its zero value is ready. It is safe for
-// concurrent use.
+// verdicts runs the health check once for each View and caches the result. The zero value is
+// ready to use. It is safe for concurrent use.
 type verdicts struct {
 	judge judge.Judge
 
 	mu     sync.Mutex
-	of     *judge.Verdict // which latest shows, with these notices
+	of     *judge.Verdict // of and with are the inputs from which latest was built
 	with   map[string]judge.Notice
 	latest *verdict
 }
 
-// look returns the verdict on v. Views must come in their order in time.
+// look returns the verdict for v. Views must be passed in chronological order.
 func (j *verdicts) look(src source, v *clusterinfo.View) *verdict {
 	j.judge.HandedOn(handovers(src))
 	j.judge.PausedBy(pauses(src))
@@ -123,7 +123,7 @@ func (j *verdicts) look(src source, v *clusterinfo.View) *verdict {
 	return j.latest
 }
 
-// handovers returns when people had leadership handed on, lately.
+// handovers returns the times of recent manual leadership transfers.
 func handovers(src source) (at []time.Time) {
 	for _, e := range src.events(100, func(e *event) bool { return e.Action == "transfer_leadership" }) {
 		at = append(at, e.At)
@@ -131,7 +131,7 @@ func handovers(src source) (at []time.Time) {
 	return at
 }
 
-// pauses returns how topics and channels were paused and unpaused.
+// pauses returns the pause and unpause actions in the audit log.
 func pauses(src source) (done []cluster.Event) {
 	for _, e := range src.events(maxEvents, func(e *event) bool { return strings.Contains(e.Action, "pause_") }) {
 		done = append(done, e.Event)
@@ -163,7 +163,7 @@ func newVerdict(src source, v *clusterinfo.View, found *judge.Verdict, notices m
 	return w
 }
 
-// About is the query of the page that sets the problem aside.
+// About returns the query string of the page that silences the problem.
 func (p problem) About() string {
 	if len(p.Members) > 0 {
 		return "?" + url.Values{"kind": {p.Kind}}.Encode()
@@ -195,7 +195,7 @@ func newProblem(src source, v *clusterinfo.View, g judge.Group) problem {
 	if len(g.Members) > 0 {
 		p.Path, p.Query = p.Path[:1], map[string]string{"topics": "?f=attention", "nodes": "?sort=state"}[p.Path[0]]
 	}
-	if one.Kind == "no-leader" { // which was seen more exactly than once a View
+	if one.Kind == "no-leader" { // the leader log has a more exact start time
 		if reigns := src.reigns(time.Hour); len(reigns) > 0 && reigns[len(reigns)-1].node == "" {
 			p.Since = reigns[len(reigns)-1].from
 		}
@@ -217,12 +217,12 @@ func growthOf(src source, k key) float64 {
 	return math.NaN()
 }
 
-// index returns where a topic is among all.
+// index returns the position of topic in w.topics.
 func (w *verdict) index(topic string) (i int, ok bool) {
 	return slices.BinarySearchFunc(w.topics, topic, func(t judged, name string) int { return strings.Compare(t.Name, name) })
 }
 
-// pausedAt returns since when a topic, or a channel of it, is paused, as judge.Topic has it.
+// pausedAt returns when a topic, or one of its channels, was paused according to judge.Topic.
 func (w *verdict) pausedAt(topic, channel string) time.Time {
 	i, ok := w.index(topic)
 	switch {
@@ -239,7 +239,7 @@ func (w *verdict) pausedAt(topic, channel string) time.Time {
 	return time.Time{}
 }
 
-// channel returns how a channel does.
+// channel returns the status of a channel.
 func (w *verdict) channel(topic, channel string) status {
 	i, ok := w.index(topic)
 	if !ok {
@@ -253,7 +253,7 @@ func (w *verdict) channel(topic, channel string) status {
 	return statusOf(t.channels[at].State)
 }
 
-// sumUp makes the first line of each page from the worst problem.
+// sumUp sets the health banner of every page from the worst problem.
 func (w *verdict) sumUp(v *clusterinfo.View, known []judge.Known) {
 	switch {
 	case v.At.IsZero():
@@ -278,10 +278,11 @@ func (w *verdict) sumUp(v *clusterinfo.View, known []judge.Known) {
 	}
 }
 
-// Mark is for the title of a tab, where little is read; "" if all is well.
+// Mark returns a symbol for the browser tab's title, where space is short. It is "" if the
+// cluster is healthy.
 func (w *verdict) Mark() string { return map[level]string{bad: "✖", caution: "⚠"}[w.Level] }
 
-// Spoken is what is read out when it changes.
+// Spoken returns the text that screen readers announce when the verdict changes.
 func (w *verdict) Spoken() string {
 	switch w.Level {
 	case bad:
@@ -292,7 +293,7 @@ func (w *verdict) Spoken() string {
 	return w.Text
 }
 
-// healthy is a sentence about what there is.
+// healthy returns a one-sentence summary of the daemons.
 func (w *verdict) healthy(v *clusterinfo.View) string {
 	stale := len(filter(w.NSQDs, (*clusterinfo.Node).Stale))
 	text := phrase.Count(len(w.NSQDs), "nsqd") + " up"
@@ -310,14 +311,14 @@ func (w *verdict) healthy(v *clusterinfo.View) string {
 
 // A verdictJSON is a verdict in the API.
 type verdictJSON struct {
-	Level    level         `json:"level"` // ok, off (nothing is known yet), warn or bad: by what nobody knows of
+	Level    level         `json:"level"` // ok, off (no data yet), warn or bad; ignores silenced problems
 	Text     string        `json:"text"`
 	Do       string        `json:"do"`
 	Problems []problemJSON `json:"problems"` // worst first
 }
 
 type problemJSON struct {
-	Kind    string    `json:"kind"`  // a short name that stays, such as no-consumer
+	Kind    string    `json:"kind"`  // a stable identifier, such as no-consumer
 	Level   level     `json:"level"` // info, warn or bad
 	Text    string    `json:"text"`
 	Why     string    `json:"why"`
@@ -327,7 +328,7 @@ type problemJSON struct {
 	Channel string    `json:"channel,omitempty"`
 	Node    string    `json:"node,omitempty"` // an nsqd
 	Lookupd string    `json:"nsqlookupd,omitempty"`
-	Known   bool      `json:"known,omitempty"` // somebody has said to know of it
+	Known   bool      `json:"known,omitempty"` // the problem is silenced
 }
 
 func (w *verdict) json() *verdictJSON {
@@ -342,7 +343,7 @@ func (w *verdict) json() *verdictJSON {
 	return out
 }
 
-// kinds of topics that /topics can be filtered by.
+// kinds lists the topic filters of /topics.
 var kinds = []struct {
 	Key, Title string
 	is         func(*judged) bool
@@ -356,7 +357,7 @@ var kinds = []struct {
 	{"ephemeral", "Ephemeral", func(t *judged) bool { return wire.Ephemeral(t.Name) }},
 }
 
-// ofTopic returns what is said about topic, and of it only about channel if that is not "".
+// ofTopic returns the problems of topic, restricted to channel unless that is "".
 func (w *verdict) ofTopic(topic, channel string) []problem {
 	return filter(w.each, func(p problem) bool {
 		return p.Topic == topic && topic != "" && (channel == "" || p.Channel == channel)
@@ -367,12 +368,12 @@ func (w *verdict) ofNSQD(address string) []problem {
 	return filter(w.each, func(p problem) bool { return p.NSQD == address })
 }
 
-// ofNSQDs returns what is said about all nsqds together.
+// ofNSQDs returns the problems that concern the nsqds as a whole.
 func (w *verdict) ofNSQDs() []problem {
 	return filter(w.each, func(p problem) bool { return p.Subject() == "nsqds" })
 }
 
-// ofCluster returns what is said about the nsqlookupds.
+// ofCluster returns the problems that concern the nsqlookupds.
 func (w *verdict) ofCluster() []problem {
 	return filter(w.each, func(p problem) bool { return p.Topic == "" && p.NSQD == "" && p.Subject() != "nsqds" })
 }
@@ -386,7 +387,7 @@ func filter[T any](all []T, keep func(T) bool) (out []T) {
 	return out
 }
 
-// staleness says how old the answers of the nsqlookupds are, " (3 s old)".
+// staleness formats the age of the stalest nsqlookupd's data, such as " (3 s old)".
 func staleness(v *clusterinfo.View) string {
 	oldest := int64(-1)
 	for _, l := range v.Lookupds {
@@ -394,13 +395,13 @@ func staleness(v *clusterinfo.View) string {
 			oldest = max(oldest, l.StaleMS)
 		}
 	}
-	if oldest < 500 { // or nobody says
+	if oldest < 500 { // includes -1, for unknown
 		return ""
 	}
 	return " (" + phrase.Span((time.Duration(oldest) * time.Millisecond).Round(time.Second)) + " old)"
 }
 
-// sentence makes sure of the full stop of a text from elsewhere.
+// sentence appends a period to external text that lacks one.
 func sentence(text string) string {
 	if text == "" || strings.HasSuffix(text, ".") {
 		return text

@@ -15,19 +15,19 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// waitingShown is how many messages that wait are shown of each nsqd.
+// waitingShown is the maximum number of queued messages shown for each nsqd.
 const waitingShown = 100
 
-// A waitingMessage is one that nobody has finished yet.
+// A waitingMessage is a message that has not been finished yet.
 type waitingMessage struct {
 	peeked
 	State string    // waiting, deferred or in_flight
-	Due   time.Time // when a deferred one may be delivered, and one in flight times out
+	Due   time.Time // when a deferred message becomes deliverable, or an in-flight one times out
 }
 
-// waiting returns messages that wait in a channel, or in a topic that has none, the oldest
-// first, up to 100 of each nsqd; and what was left out. It takes them from nobody, and asks
-// only nsqds that answer. Who may see them is as for peek.
+// waiting returns the unfinished messages of a channel, or of a topic without channels, oldest
+// first and up to waitingShown per nsqd. left has a reason for each skipped nsqd. It consumes
+// no messages and queries only responsive nsqds. It requires the same permissions as peek.
 func (s *Server) waiting(r *http.Request, topic, channel string) (messages []*waitingMessage, left []string, err error) {
 	if s.opts.DisableMessageView {
 		return nil, nil, errMessagesHidden
@@ -78,11 +78,11 @@ func newWaiting(nsqd string, m clusterinfo.Message) *waitingMessage {
 	return w
 }
 
-// errNotItsNSQD is the result for an address that is of no nsqd with the topic: it comes from
-// a form, and nobody else is to be asked for anything.
+// errNotItsNSQD is the result for an address that does not belong to an nsqd with the topic.
+// The address comes from a form, so nsqadmin must not send requests to it.
 var errNotItsNSQD = errors.New("no nsqd at this address has the topic")
 
-// changeMessages deletes, hurries or moves the action's messages, each on its nsqd.
+// changeMessages deletes, prioritizes or moves the action's messages, each on its own nsqd.
 func (s *Server) changeMessages(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	verb, _, _ := strings.Cut(a.name, "_")
 	of := make(map[string][]string)

@@ -1,11 +1,11 @@
-// Command nsqadmin is the web UI of a set of nsqlookupds and nsqds, and its JSON API.
+// Command nsqadmin is the web UI and JSON API for a set of nsqlookupds and nsqds.
 //
-// SIGINT and SIGTERM stop it. SIGHUP reads certificate, users file and log level
-// anew and changes nothing else.
+// SIGINT and SIGTERM stop it. SIGHUP reloads the certificates, the users file and the log
+// level, and changes nothing else.
 //
-// Exit codes: 0 after SIGINT or SIGTERM, 1 when it cannot start or must not go on, 2
-// for flags it does not know. What NSQ_CONFIG_EXIT_CODE says takes the place of 2, and of 1
-// where the configuration is why it cannot start.
+// The exit code is 0 after SIGINT or SIGTERM, 1 if it cannot start or has a fatal error, and 2
+// for unknown flags. If NSQ_CONFIG_EXIT_CODE is set, its value replaces 2, and also replaces 1
+// when the configuration prevents startup.
 package main
 
 import (
@@ -15,7 +15,7 @@ import (
 	"nsqraft/nsqadmin"
 )
 
-// options are the server's and the program's own.
+// options combines the server's options with the flags of the command itself.
 type options struct {
 	nsqadmin.Options
 	CheckHealth string `flag:"check-health" cfg:"-" usage:"request this URL (such as http://127.0.0.1:4171/livez) and exit with 0 if it returns 200; for container health checks"`

@@ -1,17 +1,17 @@
-// Package browser has no code, only tests: nsqadmin in a real browser, and without
-// one, beside a cluster of real processes. make browser runs them; where there is no
-// Chromium they are skipped. NSQRAFT_BROWSER names another browser, or none.
+// Package browser contains only tests. They test nsqadmin, with a real browser and without one,
+// against a cluster of real processes. "make browser" runs them. They are skipped if Chromium
+// is not installed. NSQRAFT_BROWSER selects another browser, or none.
 //
-//	main_test.go      the browser and the programs, made once
-//	stack_test.go     the cluster that a test looks at
-//	tab_test.go       one tab of the browser, and what it complains about
-//	browser_test.go   the pages in the browser, keyboard_test.go: without a mouse
-//	live_test.go      what changes while one looks: a leader killed, an nsqd stopped
-//	nginx_test.go     behind nginx, as it comes and as documented
-//	reader_test.go    a browser without JavaScript, and what it thinks of a page
+//	main_test.go      the browser and the programs, set up once
+//	stack_test.go     the cluster under test
+//	tab_test.go       one browser tab, and the errors that it reports
+//	browser_test.go   the pages in the browser; keyboard_test.go: without a mouse
+//	live_test.go      live updates, such as a killed leader or a stopped nsqd
+//	nginx_test.go     behind nginx, with its default and the documented configuration
+//	reader_test.go    a client without JavaScript, and its checks of a page
 //	plain_test.go     the pages without JavaScript
-//	wellformed_test.go, audit_test.go  what no page may have: wrong HTML, pale text, overflow
-//	pictures_test.go  make pictures
+//	wellformed_test.go, audit_test.go  invalid HTML, low contrast and overflow
+//	pictures_test.go  "make pictures"
 //
-// Each test keeps pictures of what it saw in artefacts/browser.
+// Each test saves screenshots in artefacts/browser.
 package browser
