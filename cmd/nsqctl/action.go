@@ -26,24 +26,24 @@ type action struct {
 var (
 	pauseAction = action{
 		name:     "pause",
-		topics:   "Stop the flow from topics into their channels; they go on taking messages",
-		channels: "Stop the flow from channels to their consumers; they go on taking messages",
+		topics:   "Pause topics: queue new messages without passing them to channels",
+		channels: "Pause channels: queue new messages without delivering them to consumers",
 		do: func(ctx context.Context, c *clusterinfo.Client, to clusterinfo.Targets, topic, channel string) []clusterinfo.Result {
 			return c.Pause(ctx, to, topic, channel, true)
 		},
 	}
 	unpauseAction = action{
 		name:     "unpause",
-		topics:   "Let messages flow from topics into their channels again",
-		channels: "Let messages flow from channels to their consumers again",
+		topics:   "Unpause topics: resume passing messages to channels",
+		channels: "Unpause channels: resume delivering messages to consumers",
 		do: func(ctx context.Context, c *clusterinfo.Client, to clusterinfo.Targets, topic, channel string) []clusterinfo.Result {
 			return c.Pause(ctx, to, topic, channel, false)
 		},
 	}
 	emptyAction = action{
 		name:     "empty",
-		topics:   "Drop the messages of topics that no channel has yet",
-		channels: "Drop all messages of channels",
+		topics:   "Discard the messages queued in topics; messages already in channels are kept",
+		channels: "Discard all messages in channels",
 		takes:    true,
 		do: func(ctx context.Context, c *clusterinfo.Client, to clusterinfo.Targets, topic, channel string) []clusterinfo.Result {
 			return c.Empty(ctx, to, topic, channel)
@@ -123,10 +123,10 @@ type selection struct {
 
 func (s *selection) flags(cmd *cobra.Command, a action, match string) {
 	cmd.Flags().Var(&s.match, "match", match)
-	cmd.Flags().BoolVar(&s.dry, "dry-run", false, "say what would be done, and do nothing")
-	yes := "do not ask"
+	cmd.Flags().BoolVar(&s.dry, "dry-run", false, "show what would change, without changing anything")
+	yes := "do not ask for confirmation"
 	if !a.takes {
-		yes = "accepted for scripts; this is never asked about"
+		yes = "no effect, because this command never asks for confirmation; accepted for scripts"
 	}
 	cmd.Flags().BoolVarP(&s.yes, "yes", "y", false, yes)
 }
@@ -135,10 +135,11 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 	var s selection
 	cmd := &cobra.Command{
 		Use: a.name + " [TOPIC...]", Short: a.topics,
+		Example:           examples("nsqctl topic "+a.name+" orders", "nsqctl topic "+a.name+" --match 'test-.*' --dry-run"),
 		ValidArgsFunction: p.completeTopics,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 == s.match.given() {
-				return usageError("usage: "+cmd.UseLine(), "name topics or use --match, one of the two")
+				return usageError("usage: "+cmd.UseLine(), "specify either topic names or --match")
 			}
 			return nil
 		},
@@ -163,7 +164,7 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 			return p.act(cmd.Context(), a, s, v, objects)
 		},
 	}
-	s.flags(cmd, a, "all topics whose whole name matches this regular `expression`")
+	s.flags(cmd, a, "select all topics whose whole name matches this regular `expression`")
 	return cmd
 }
 
@@ -171,10 +172,11 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 	var s selection
 	cmd := &cobra.Command{
 		Use: a.name + " [TOPIC] [CHANNEL...]", Short: a.channels,
+		Example:           examples("nsqctl channel "+a.name+" orders billing", "nsqctl channel "+a.name+" --match '.*/audit' --dry-run"),
 		ValidArgsFunction: p.completeChannels,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if s.match.given() && len(args) > 1 || !s.match.given() && len(args) < 2 {
-				return usageError("usage: "+cmd.UseLine(), "name a topic and channels of it, or use --match")
+				return usageError("usage: "+cmd.UseLine(), "specify either a topic and channel names, or --match with at most one topic")
 			}
 			return nil
 		},
@@ -190,7 +192,7 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 			return p.act(cmd.Context(), a, s, v, objects)
 		},
 	}
-	s.flags(cmd, a, "all channels of TOPIC whose whole name matches this regular `expression`; without TOPIC, all channels of which topic/channel does")
+	s.flags(cmd, a, "select all channels of TOPIC whose whole name matches this regular `expression`; without TOPIC, match against topic/channel")
 	return cmd
 }
 
@@ -237,7 +239,7 @@ func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo
 		return p.write(&page{value: objects, text: func(t *text) { writeTable(t, objectColumns, objects) }})
 	}
 	if len(objects) == 0 {
-		p.note("nothing matches, nothing to do")
+		p.note("nothing matches --match; nothing was changed")
 		return p.showDone([]done{})
 	}
 	if a.takes {
@@ -274,7 +276,7 @@ func consequences(a action, objects []object) string {
 	if len(names) > 5 {
 		what = fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), len(names)-5)
 	}
-	cost := fmt.Sprintf("This drops %s on %s", plural(int(messages), "message"), plural(len(nsqds), "nsqd"))
+	cost := fmt.Sprintf("This discards %s on %s", plural(int(messages), "message"), plural(len(nsqds), "nsqd"))
 	if clients > 0 && a.name == deleteAction.name {
 		cost += fmt.Sprintf(" and disconnects %s", plural(int(clients), "consumer"))
 	}
@@ -283,7 +285,7 @@ func consequences(a action, objects []object) string {
 
 // invalidName is the failure for a name that NSQ does not allow.
 func invalidName(kind, name string) error {
-	return usageError("names have 1 to 64 letters, digits, '.', '_' or '-', and may end in #ephemeral", "%q is no name of a %s", name, kind)
+	return usageError("names have 1 to 64 letters, digits, '.', '_' or '-', and may end in #ephemeral", "%q is not a valid %s name", name, kind)
 }
 
 // unknown is the failure for something that is not there, with what may be meant.

@@ -48,7 +48,7 @@ func newAuthority(dir string, lifetime time.Duration) (*authority, error) {
 func openAuthority(dir string) (*authority, error) {
 	a := &authority{dir: dir}
 	if _, err := os.Stat(a.path("ca.key")); errors.Is(err, fs.ErrNotExist) {
-		return nil, &failure{exitFailed, fmt.Errorf("there is no authority in %s", dir), "nsqctl tls init makes one; --dir names another folder"}
+		return nil, &failure{exitFailed, fmt.Errorf("no CA found in %s", dir), "create a CA with nsqctl tls init, or specify its directory with --dir"}
 	}
 	pair, err := typed.KeyPair(a.path("ca.pem"), a.path("ca.key"))
 	if err != nil {
@@ -56,7 +56,7 @@ func openAuthority(dir string) (*authority, error) {
 	}
 	a.cert, a.key = pair.Leaf, pair.PrivateKey.(crypto.Signer) // which X509KeyPair sees to
 	if !a.cert.IsCA {
-		return nil, fmt.Errorf("%s is the certificate of a host, not of an authority", a.path("ca.pem"))
+		return nil, fmt.Errorf("%s is a host certificate, not a CA certificate", a.path("ca.pem"))
 	}
 	return a, nil
 }
@@ -65,7 +65,7 @@ func openAuthority(dir string) (*authority, error) {
 // under name.
 func (a *authority) issue(name string, hosts []string, lifetime time.Duration) (*x509.Certificate, error) {
 	if name == "ca" || strings.ContainsAny(name, `/\`) {
-		return nil, usageError("", "%q cannot be the name of a file beside the authority's", name)
+		return nil, usageError("", "invalid certificate name %q: it must not be \"ca\" or contain a slash or backslash", name)
 	}
 	cert := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: name},
@@ -75,7 +75,7 @@ func (a *authority) issue(name string, hosts []string, lifetime time.Duration) (
 	for _, host := range hosts {
 		host, err := typed.Host(host)
 		if err != nil {
-			return nil, usageError("give names and IP addresses without a port", "%v", err)
+			return nil, usageError("specify host names and IP addresses without a port", "%v", err)
 		}
 		if ip := net.ParseIP(host); ip != nil {
 			cert.IPAddresses = append(cert.IPAddresses, ip)
@@ -90,7 +90,7 @@ func (a *authority) issue(name string, hosts []string, lifetime time.Duration) (
 // new key. Neither file may be there.
 func (a *authority) write(name string, cert *x509.Certificate, lifetime time.Duration) error {
 	if lifetime <= 0 {
-		return usageError("", "it has to be good for a day at least")
+		return usageError("", "the validity period must be at least one day")
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -124,7 +124,7 @@ func (a *authority) write(name string, cert *x509.Certificate, lifetime time.Dur
 func writeNew(path string, mode os.FileMode, block *pem.Block) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if errors.Is(err, fs.ErrExist) {
-		return &failure{exitFailed, fmt.Errorf("%s is there already", path), "move it away to have a new one"}
+		return &failure{exitFailed, fmt.Errorf("%s already exists", path), "move or delete the file to create a new one"}
 	}
 	if err != nil {
 		return err

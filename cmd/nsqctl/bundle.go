@@ -37,19 +37,23 @@ func newDebugCommand(p *program) *cobra.Command {
 	var name string
 	var cpu time.Duration
 	bundle := &cobra.Command{
-		Use: "bundle", Short: "Collect what is needed to look into a problem, in one .tar.gz",
-		Long: "Asks every daemon for its state, numbers, options, metrics and profiles, and writes\nall into one .tar.gz. Passwords and tokens are masked, as far as names and URLs tell\nthem; messages are not in it. Names of topics, hosts and clients are.",
+		Use: "bundle", Short: "Collect diagnostics from all daemons into a .tar.gz file",
+		Example: examples("nsqctl debug bundle", "nsqctl debug bundle --cpu=10s -f bundle.tar.gz"),
+		Long: "Collects the state, statistics, options, metrics and profiles of every daemon\n" +
+			"into one .tar.gz file. Passwords and tokens are masked where an option name or a\n" +
+			"URL identifies them. The bundle contains the names of topics, hosts and clients,\n" +
+			"but no messages.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cpu < 0 || cpu > time.Minute {
-				return usageError("", "--cpu must be at most 1m, not %v", cpu)
+				return usageError("", "--cpu must be between 0 and 1m, not %v", cpu)
 			}
 			return p.bundle(cmd.Context(), name, cpu)
 		},
 	}
-	bundle.Flags().StringVarP(&name, "file", "f", "", "`file` to write, which must not be there; - for stdout (default nsqctl-bundle-<time>.tar.gz)")
-	bundle.Flags().DurationVar(&cpu, "cpu", 0, "also profile the processors for this `time` (default: no)")
-	return group("debug", "What helps to look into a problem", bundle)
+	bundle.Flags().StringVarP(&name, "file", "f", "", "output `file`, which must not exist; - for stdout (default nsqctl-bundle-<time>.tar.gz)")
+	bundle.Flags().DurationVar(&cpu, "cpu", 0, "also record a CPU profile for this `duration` (default: no CPU profile)")
+	return group("debug", "Collect diagnostics for troubleshooting", bundle)
 }
 
 // bundle writes one.
@@ -85,7 +89,7 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 		p.note("%s: %s, %s", name, plural(len(b.manifest.Files), "file"), size(b.written))
 	}
 	if n := b.failures(); n > 0 {
-		return &failure{exitPartial, fmt.Errorf("%d of %s could not be had", n, plural(len(b.manifest.Files), "file")), "manifest.json in the bundle says which, and why"}
+		return &failure{exitPartial, fmt.Errorf("%d of %s could not be collected", n, plural(len(b.manifest.Files), "file")), "manifest.json in the bundle lists the missing files and the errors"}
 	}
 	return nil
 }
@@ -153,7 +157,7 @@ func (b *bundle) add(name string, body []byte, err error) {
 		f.Cut, err = true, nil
 	}
 	if err == nil && b.written+int64(len(body)) > bundleTotal {
-		err = fmt.Errorf("the bundle has its %s", size(bundleTotal))
+		err = fmt.Errorf("the bundle reached its size limit of %s", size(bundleTotal))
 	}
 	switch {
 	case errors.Is(err, errAbsent):
@@ -254,7 +258,7 @@ func (b *bundle) fetch(ctx context.Context, address, folder string, o paper, mor
 	b.add(folder+o.name, body, err)
 }
 
-var errAbsent = errors.New("this daemon does not offer it")
+var errAbsent = errors.New("this daemon does not support the endpoint")
 
 // ask returns the body of an answer. An answer that refuses is an error, except from
 // /readyz: there the refusal is what was asked for.
@@ -268,7 +272,7 @@ func (b *bundle) ask(ctx context.Context, address, path string, more time.Durati
 	case f.status == http.StatusNotFound:
 		return nil, errAbsent
 	case f.status >= 400 && path != "/readyz":
-		return nil, fmt.Errorf("answers %d %.200s", f.status, f.body)
+		return nil, fmt.Errorf("HTTP status %d: %.200s", f.status, f.body)
 	}
 	return f.body, err
 }

@@ -56,8 +56,8 @@ func TestMemberThatLags(t *testing.T) {
 		{"for a moment at each look", busy, "cluster status", exitOK, "Healthy: 3 of 3 voters"},
 		{"for a moment at each look", busy, "cluster wait", exitOK, "Healthy: 3 of 3 voters"},
 		{"and does not catch up", stuck, "cluster status", exitFailed, "Catching up: 3 of 3 voters (n3 behind)"},
-		{"and does not catch up", stuck, "cluster wait --timeout 500ms", exitFailed, "after 500ms: n3 is catching up"},
-		{"and cannot be compared", unknown, "cluster wait --timeout 500ms", exitFailed, "after 500ms: not all registries are known to agree: Registry identical on 2 of 3"},
+		{"and does not catch up", stuck, "cluster wait --timeout 500ms", exitFailed, "timed out after 500ms: n3 is catching up"},
+		{"and cannot be compared", unknown, "cluster wait --timeout 500ms", exitFailed, "timed out after 500ms: cannot confirm that all registries match: Registry identical on 2 of 3"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.command+" "+tt.name, func(t *testing.T) {

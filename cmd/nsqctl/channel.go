@@ -15,18 +15,22 @@ import (
 )
 
 func newChannelCommand(p *program) *cobra.Command {
-	return group("channel", "Channels: list, describe, create, pause, empty, delete",
+	return group("channel", "List, describe, create, pause, empty and delete channels",
 		newChannelListCommand(p),
 		&cobra.Command{
-			Use: "describe TOPIC CHANNEL", Short: "One channel: its numbers on each nsqd, and its consumers",
-			Args: exactly("TOPIC", "CHANNEL"), ValidArgsFunction: p.completeChannels,
+			Use: "describe TOPIC CHANNEL", Short: "Show a channel's statistics on each nsqd, and its consumers",
+			Example: examples("nsqctl channel describe orders billing"),
+			Args:    exactly("TOPIC", "CHANNEL"), ValidArgsFunction: p.completeChannels,
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) { return p.channelPage(ctx, args[0], args[1]) })
 			},
 		},
 		&cobra.Command{
-			Use: "create TOPIC CHANNEL...", Short: "Create channels, and the topic if need be",
-			Long: "Creates channels, and the topic if need be: on the nsqlookupds, and on the nsqds\nthat have the topic. From then on the channel keeps what is published.",
+			Use: "create TOPIC CHANNEL...", Short: "Create channels, and their topic if it does not exist",
+			Example: examples("nsqctl channel create orders billing audit"),
+			Long: "Creates channels on the nsqlookupds and on the nsqds that have the topic. The\n" +
+				"topic is created if it does not exist. Each channel receives the messages that\n" +
+				"are published from then on.",
 			Args: func(cmd *cobra.Command, args []string) error {
 				if len(args) < 2 {
 					return between(2, "TOPIC", "CHANNEL")(cmd, args)
@@ -47,8 +51,9 @@ func newChannelCommand(p *program) *cobra.Command {
 func newChannelListCommand(p *program) *cobra.Command {
 	var match pattern
 	cmd := &cobra.Command{
-		Use: "ls [TOPIC]", Aliases: []string{"list"}, Short: "The channels of one topic or of all, with their numbers over all nsqds",
-		Args: between(0, "TOPIC"), ValidArgsFunction: p.completeTopics,
+		Use: "ls [TOPIC]", Aliases: []string{"list"}, Short: "List channels with their statistics summed over all nsqds",
+		Example: examples("nsqctl channel ls", "nsqctl channel ls orders -o wide"),
+		Args:    between(0, "TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
 				v, err := p.channelView(ctx, args...)
@@ -76,7 +81,7 @@ func newChannelListCommand(p *program) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var(&match, "match", "only channels whose whole name matches this regular `expression`")
+	cmd.Flags().Var(&match, "match", "list only channels whose whole name matches this regular `expression`")
 	return cmd
 }
 

@@ -18,10 +18,11 @@ import (
 )
 
 func newClusterCommand(p *program) *cobra.Command {
-	return group("cluster", "The members of the lookup cluster, and the log they replicate",
+	return group("cluster", "Manage the nsqlookupd cluster: members, leadership, backup and recovery",
 		&cobra.Command{
-			Use: "status", Short: "How the cluster is; exit code 1 if it is not healthy",
-			Args: exactly(),
+			Use: "status", Short: "Show the cluster's health; exit with code 1 if it is not healthy",
+			Example: examples("nsqctl cluster status", "nsqctl cluster status -o wide --watch"),
+			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
 				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
 					c, at, err := p.cluster(ctx)
@@ -33,8 +34,9 @@ func newClusterCommand(p *program) *cobra.Command {
 			},
 		},
 		&cobra.Command{
-			Use: "members", Short: "Who belongs to the cluster, and at which addresses",
-			Args: exactly(),
+			Use: "members", Short: "List the members and their addresses",
+			Example: examples("nsqctl cluster members"),
+			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
 				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
 					c, _, err := p.cluster(ctx)
@@ -46,7 +48,8 @@ func newClusterCommand(p *program) *cobra.Command {
 			},
 		},
 		&cobra.Command{
-			Use: "transfer [MEMBER]", Short: "Let another member lead: MEMBER, or the one whose log is newest",
+			Use: "transfer [MEMBER]", Short: "Transfer leadership to MEMBER, or to the most up-to-date follower",
+			Example:           examples("nsqctl cluster transfer n2"),
 			Args:              between(0, "MEMBER"),
 			ValidArgsFunction: p.completeMembers,
 			RunE: func(cmd *cobra.Command, args []string) error {
@@ -58,18 +61,24 @@ func newClusterCommand(p *program) *cobra.Command {
 			},
 		},
 		&cobra.Command{
-			Use: "stepdown", Short: "Let the leader hand over to the follower whose log is newest",
-			Args: exactly(),
-			RunE: func(cmd *cobra.Command, _ []string) error { return p.transfer(cmd.Context(), "") },
+			Use: "stepdown", Short: "Transfer leadership to the most up-to-date follower",
+			Example: examples("nsqctl cluster stepdown"),
+			Args:    exactly(),
+			RunE:    func(cmd *cobra.Command, _ []string) error { return p.transfer(cmd.Context(), "") },
 		},
 		&cobra.Command{
-			Use: "add ADDRESS", Short: "Take in an nsqlookupd that waits to join; ADDRESS is that of its internal port (4162)",
-			Args: exactly("ADDRESS"),
-			RunE: func(cmd *cobra.Command, args []string) error { return p.addMember(cmd.Context(), args[0]) },
+			Use: "add ADDRESS", Short: "Add an nsqlookupd that is waiting to join",
+			Long: "Adds an nsqlookupd that is waiting to join, for example one started with\n" +
+				"--join=wait. ADDRESS is the host and port of its Raft listener (port 4162 by\n" +
+				"default).",
+			Example: examples("nsqctl cluster add lookup4:4162"),
+			Args:    exactly("ADDRESS"),
+			RunE:    func(cmd *cobra.Command, args []string) error { return p.addMember(cmd.Context(), args[0]) },
 		},
 		newClusterRemoveCommand(p),
 		&cobra.Command{
-			Use: "snapshot [MEMBER...]", Short: "Write a snapshot of the registry now, on all members or those named",
+			Use: "snapshot [MEMBER...]", Short: "Write a registry snapshot now, on all members or on the named members",
+			Example:           examples("nsqctl cluster snapshot", "nsqctl cluster snapshot n1 n2"),
 			ValidArgsFunction: p.completeMembers,
 			RunE:              func(cmd *cobra.Command, args []string) error { return p.snapshot(cmd.Context(), args) },
 		},
@@ -91,7 +100,7 @@ func (p *program) transfer(ctx context.Context, to string) error {
 			return err
 		}
 		if before.Leader == to {
-			p.note("%s leads already", to)
+			p.note("%s is already the leader", to)
 			return p.showTransfer(transferred{Leader: to, Before: to, Term: before.Term})
 		}
 	}
@@ -99,20 +108,20 @@ func (p *program) transfer(ctx context.Context, to string) error {
 	if err := p.client.TransferLeadership(ctx, at, to); err != nil {
 		return clusterFailure("transfer leadership", err)
 	}
-	defer p.record(ctx, []string{at}, cluster.Event{Action: "transfer_leadership", Node: to}, "transferred the leadership to "+cmp.Or(to, "the most advanced member"))
+	defer p.record(ctx, []string{at}, cluster.Event{Action: "transfer_leadership", Node: to}, "transferred the leadership to "+cmp.Or(to, "the most up-to-date member"))
 	after, err := p.clusterWhen(ctx, p.timeout, func(c *clusterinfo.Cluster) string {
 		switch {
 		case c.Leader == "" || c.Leader == before.Leader || to != "" && c.Leader != to:
-			return "the old leader still leads, or none does"
+			return "leadership has not been transferred: the old leader is still in place, or there is no leader"
 		case c.FailureTolerance < 0:
-			return c.Leader + " leads, but no quorum follows it yet"
+			return c.Leader + " is the leader, but does not have a quorum of followers yet"
 		}
 		return ""
 	})
 	if err != nil {
 		return err
 	}
-	p.note("%s leads (term %d), %s led before; %d ms", after.Leader, after.Term, dash(before.Leader), time.Since(start).Milliseconds())
+	p.note("%s is now the leader (term %d); previous leader: %s; took %d ms", after.Leader, after.Term, dash(before.Leader), time.Since(start).Milliseconds())
 	return p.showTransfer(transferred{after.Leader, before.Leader, after.Term, time.Since(start).Milliseconds()})
 }
 
@@ -134,7 +143,7 @@ func (p *program) showTransfer(t transferred) error {
 
 func (p *program) addMember(ctx context.Context, address string) error {
 	if host, port, err := net.SplitHostPort(address); err != nil || host == "" || port == "" || port == "0" {
-		return usageError("ADDRESS is the <host>:<port> of its --raft-address that the others can reach, such as 10.0.0.4:4162", "%q is no address", address)
+		return usageError("ADDRESS is the <host>:<port> at which the other members can reach the new member's --raft-address, such as 10.0.0.4:4162", "%q is not a valid address", address)
 	}
 	c, at, err := p.cluster(ctx)
 	if err != nil {
@@ -147,7 +156,7 @@ func (p *program) addMember(ctx context.Context, address string) error {
 		return additionFailure(address, err)
 	}
 	p.record(ctx, []string{at}, cluster.Event{Action: "add_member", Node: address}, "added member "+address)
-	p.note("added %s; it votes once it has caught up. See nsqctl cluster status", address)
+	p.note("added %s; it becomes a voter once it has caught up. See nsqctl cluster status", address)
 	return nil
 }
 
@@ -156,7 +165,7 @@ func (p *program) addMember(ctx context.Context, address string) error {
 func addressTaken(c *clusterinfo.Cluster, address string) error {
 	for _, m := range c.Members {
 		if m.Address == address && m.Role != "unreachable" {
-			return &failure{exitFailed, fmt.Errorf("%s is the address of %s, which belongs to the cluster", address, m.ID), "see nsqctl cluster members"}
+			return &failure{exitFailed, fmt.Errorf("%s is the address of %s, which is already a member", address, m.ID), "see nsqctl cluster members"}
 		}
 	}
 	return nil
@@ -168,9 +177,9 @@ func additionFailure(address string, err error) error {
 		code, _, _ := strings.Cut(status.Text, ":")
 		switch code {
 		case "NODE_UNREACHABLE":
-			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err), "start it with --join=wait; ADDRESS is where the others reach its --raft-address"}
+			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err), "start the new member with --join=wait; ADDRESS must be where the other members can reach its --raft-address"}
 		case "MEMBER_OF_ANOTHER_CLUSTER":
-			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err), "to have it change over, start it with an empty --data-path and --join=wait"}
+			return &failure{exitFailed, fmt.Errorf("%s: %w", what, err), "to move that nsqlookupd to this cluster, restart it with an empty --data-path and --join=wait"}
 		}
 	}
 	return clusterFailure(what, err)
@@ -179,8 +188,13 @@ func additionFailure(address string, err error) error {
 func newClusterRemoveCommand(p *program) *cobra.Command {
 	var yes, dry, force bool
 	cmd := &cobra.Command{
-		Use: "remove MEMBER", Short: "Take a member out of the cluster",
-		Long:              "Takes a member out of the cluster. Its data is of no more use: to come back, it joins\nas a new member. A removal that would leave the rest without a quorum is refused.\nThe command first names the nsqds that are registered through this member alone:\nconsumers do not find them once it is gone.",
+		Use: "remove MEMBER", Short: "Remove a member from the cluster",
+		Example: examples("nsqctl cluster remove n3 --dry-run", "nsqctl cluster remove n3 --yes"),
+		Long: "Removes a member from the cluster. Its data cannot be reused: to return, it must\n" +
+			"join as a new member. The removal is refused if the remaining members would have\n" +
+			"no quorum.\n\n" +
+			"The command first lists the nsqds that are registered only through this member.\n" +
+			"Consumers cannot discover those nsqds after the removal.",
 		Args:              exactly("MEMBER"),
 		ValidArgsFunction: p.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -207,7 +221,7 @@ func newClusterRemoveCommand(p *program) *cobra.Command {
 		},
 	}
 	addConsent(cmd, &yes, &dry)
-	cmd.Flags().BoolVar(&force, "force", false, "ask for it also if that seems to cost the quorum; the leader has the last word")
+	cmd.Flags().BoolVar(&force, "force", false, "request the removal even if the cluster appears to lose its quorum; the leader can still refuse")
 	return cmd
 }
 
@@ -230,13 +244,13 @@ func (p *program) dependents(ctx context.Context, at, member string) string {
 	nsqds, err := p.client.Dependents(ctx, at, member)
 	switch {
 	case errors.Is(err, clusterinfo.ErrNotClustered):
-		return fmt.Sprintf("%s is of a version that does not say which nsqds are registered through %s alone: look at their --lookupd-tcp-address", at, member)
+		return fmt.Sprintf("%s is too old to report which nsqds are registered only through %s; check the --lookupd-tcp-address of each nsqd", at, member)
 	case err != nil:
-		return fmt.Sprintf("which nsqds are registered through %s alone is not known: %v", member, err)
+		return fmt.Sprintf("cannot determine which nsqds are registered only through %s: %v", member, err)
 	case len(nsqds) == 0:
-		return fmt.Sprintf("no nsqd is registered through %s alone", member)
+		return fmt.Sprintf("no nsqd is registered only through %s", member)
 	}
-	return fmt.Sprintf("%s registered through %s alone, and will not be found without it: %s; give them the --lookupd-tcp-address of other members first",
+	return fmt.Sprintf("%s registered only through %s will not be discoverable after the removal: %s; first add other members to their --lookupd-tcp-address",
 		plural(len(nsqds), "nsqd"), member, strings.Join(nsqds, ", "))
 }
 
@@ -255,8 +269,8 @@ func (p *program) planRemoval(ctx context.Context, member string, force bool) (p
 		case c.Leader == "" && c.RecoveredBy != "":
 			return "", nil, "", leftBehind(c)
 		case c.Leader == "":
-			err = &failure{exitFailed, errors.New("no leader: members cannot be removed without one"),
-				fmt.Sprintf("bring members back until %d of %d answer; if they are lost for good, see nsqctl cluster recover --help", judge.Quorum(c.Voters), c.Voters)}
+			err = &failure{exitFailed, errors.New("cannot remove a member: the cluster has no leader"),
+				fmt.Sprintf("restart members until %d of %d are reachable; if they are permanently lost, see nsqctl cluster recover --help", judge.Quorum(c.Voters), c.Voters)}
 		case err == nil || force:
 			return plan, c, at, nil
 		}
@@ -325,14 +339,14 @@ func removal(c *clusterinfo.Cluster, member string) (string, error) {
 	spare := healthy - judge.Quorum(voters)
 	plan := fmt.Sprintf("without %s: %s, %d of them healthy, %d needed; %s", member, plural(voters, "voter"), healthy, judge.Quorum(voters), tolerance(spare))
 	if gone.Voter && voters == 0 {
-		return plan, &failure{exitFailed, fmt.Errorf("%s is the last voter: a cluster has one at least", member), "add another first, or stop it"}
+		return plan, &failure{exitFailed, fmt.Errorf("cannot remove %s: it is the last voter", member), "add another member first, or stop this member instead of removing it"}
 	}
 	if gone.Voter && spare < 0 {
-		hint := "add another first"
+		hint := "add another member first"
 		if len(dead) > 0 {
-			hint = fmt.Sprintf("bring %s up first, or remove what will not come back", strings.Join(dead, ", "))
+			hint = fmt.Sprintf("start %s first, or remove the members that are permanently lost", strings.Join(dead, ", "))
 		}
-		return plan, &failure{exitFailed, errors.New(plan + ": the rest has no quorum"), hint}
+		return plan, &failure{exitFailed, errors.New(plan + ": the remaining members would have no quorum"), hint}
 	}
 	return plan, nil
 }
@@ -359,7 +373,7 @@ func (p *program) snapshot(ctx context.Context, ids []string) error {
 		r := clusterinfo.Result{Address: m.ID, Kind: "nsqlookupd"}
 		start := time.Now()
 		if m.HTTPAddress == "" {
-			r.Err = errors.New("it does not answer, its HTTP address is not known")
+			r.Err = errors.New("the member is unreachable and its HTTP address is unknown")
 		} else {
 			r.Err = p.client.SnapshotMember(ctx, m.HTTPAddress)
 		}
@@ -384,15 +398,18 @@ var snapshotColumns = []column[outcome]{
 func newClusterWaitCommand(p *program) *cobra.Command {
 	state, members := "healthy", 0
 	cmd := &cobra.Command{
-		Use: "wait", Short: "Wait until the cluster is healthy, or has a leader",
-		Long: "Waits until the cluster is in the state of --for, for a minute if --timeout says\nnothing else. Exit code 1 if it does not come to that.",
+		Use: "wait", Short: "Wait until the cluster is healthy or has a leader",
+		Example: examples("nsqctl cluster wait", "nsqctl cluster wait --for=leader --members=3 --timeout=2m"),
+		Long: "Waits until the cluster reaches the state given by --for. Exits with code 1 if\n" +
+			"that does not happen within --timeout, which defaults to one minute for this\n" +
+			"command.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if state != "healthy" && state != "leader" {
 				return usageError("", "--for must be healthy or leader, not %q", state)
 			}
 			if members < 0 {
-				return usageError("", "--members must not be negative, and is %d", members)
+				return usageError("", "--members must be 0 or greater, not %d", members)
 			}
 			limit := time.Minute
 			if cmd.Flags().Changed("timeout") {
@@ -421,8 +438,8 @@ func newClusterWaitCommand(p *program) *cobra.Command {
 			return p.write(clusterPage(c))
 		},
 	}
-	cmd.Flags().StringVar(&state, "for", state, "`state`: healthy (all members vote, and their registries agree) or leader (a quorum has one)")
-	cmd.Flags().IntVar(&members, "members", 0, "wait for that `number` of voters, too")
+	cmd.Flags().StringVar(&state, "for", state, "`state` to wait for: healthy (all members are voters and their registries match) or leader (a leader has a quorum)")
+	cmd.Flags().IntVar(&members, "members", 0, "also wait until the cluster has at least this `number` of voters")
 	return cmd
 }
 
@@ -437,7 +454,7 @@ func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
 	case c.Leader == "" && c.Role != "alone":
 		return "no leader"
 	case state == "healthy" && c.Role != "alone" && registryVerdict(c).tone != good:
-		return "not all registries are known to agree: " + registryVerdict(c).text
+		return "cannot confirm that all registries match: " + registryVerdict(c).text
 	}
 	return ""
 }
@@ -455,7 +472,7 @@ func (p *program) clusterWhen(ctx context.Context, limit time.Duration, lacking 
 			if lacks == "" {
 				return c, nil
 			}
-			err = &failure{exitFailed, fmt.Errorf("after %v: %s", limit, lacks), "nsqctl doctor may say why"}
+			err = &failure{exitFailed, fmt.Errorf("timed out after %v: %s", limit, lacks), "run nsqctl doctor to find the cause"}
 		}
 		if errors.Is(err, errDenied) {
 			return nil, err // it does not help to wait
@@ -487,9 +504,9 @@ func memberOf(c *clusterinfo.Cluster, id string) (*clusterinfo.Member, error) {
 		ids = append(ids, m.ID)
 	}
 	if len(ids) == 0 {
-		return nil, &failure{exitFailed, fmt.Errorf("%s belongs to no cluster yet", c.NodeID), "see nsqctl cluster status"}
+		return nil, &failure{exitFailed, fmt.Errorf("%s has not joined a cluster yet", c.NodeID), "see nsqctl cluster status"}
 	}
-	return nil, &failure{exitFailed, fmt.Errorf("%q is no member of the cluster", id), "members are " + strings.Join(ids, ", ")}
+	return nil, &failure{exitFailed, fmt.Errorf("%q is not a member of the cluster", id), "members are " + strings.Join(ids, ", ")}
 }
 
 // clusterFailure says what was tried and what the member answered.
@@ -498,20 +515,20 @@ func clusterFailure(what string, err error) error {
 	var status *clusterinfo.StatusError
 	if errors.Is(err, clusterinfo.ErrNotClustered) {
 		// It is, or its status would not have been had.
-		f.err, f.hint = fmt.Errorf("%s: this member does not offer it", what), "it is older than nsqctl"
+		f.err, f.hint = fmt.Errorf("%s: this member does not support the operation", what), "the member runs an older version than nsqctl; upgrade it"
 	}
 	if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
-		f.hint = "see nsqctl cluster status whether it happened"
+		f.hint = "run nsqctl cluster status to see whether the change took effect"
 	} else if errors.As(err, &status) {
 		switch {
 		case strings.HasPrefix(status.Text, "OPERATORS_ELSEWHERE"):
-			f.hint = "name that address with --lookupd-http-address"
+			f.hint = "pass that address to --lookupd-http-address"
 		case strings.HasPrefix(status.Text, "NO_ROOM"):
-			f.hint = "nothing was changed: make room on the disk of its --data-path first"
+			f.hint = "nothing was changed; free disk space in that member's --data-path and try again"
 		case status.Status < 500:
 			f.hint = "see nsqctl cluster members"
 		case strings.Contains(status.Text, "LEADER") || strings.Contains(status.Text, "QUORUM"):
-			f.hint = "nothing was changed: without a leader it cannot be. See nsqctl cluster status"
+			f.hint = "nothing was changed, because this operation requires a leader; see nsqctl cluster status"
 		}
 	}
 	return f

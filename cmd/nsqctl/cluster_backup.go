@@ -22,8 +22,13 @@ import (
 
 func newClusterBackupCommand(p *program) *cobra.Command {
 	return &cobra.Command{
-		Use: "backup FILE", Short: "Write the registry into FILE, which must not be there; - for stdout",
-		Long: "Writes topics, channels, the journal and notices into FILE, with a checksum. With a\nleader it has all that was acknowledged before. Without one it has what the most\nadvanced member knows, and the command says so.",
+		Use: "backup FILE", Short: "Back up the registry to a new FILE, or to stdout if FILE is -",
+		Example: examples("nsqctl cluster backup nsq-$(date +%F).backup"),
+		Long: "Writes the topics, channels, audit log and silences to FILE, with a checksum.\n" +
+			"FILE must not exist; - writes to stdout.\n\n" +
+			"If the cluster has a leader, the backup contains every acknowledged change.\n" +
+			"Otherwise it contains the state of the most up-to-date member, and the command\n" +
+			"prints a warning.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return p.backup(cmd.Context(), args[0]) },
 	}
@@ -32,7 +37,7 @@ func newClusterBackupCommand(p *program) *cobra.Command {
 // backup writes a file that is there whole or not at all.
 func (p *program) backup(ctx context.Context, name string) error {
 	if name == "" {
-		return usageError("such as nsq-$(date +%F).backup, or - for stdout", "the name of FILE is empty")
+		return usageError("specify a file name such as nsq-$(date +%F).backup, or - for stdout", "FILE must not be empty")
 	}
 	c, at, err := p.cluster(ctx)
 	if err != nil {
@@ -48,11 +53,11 @@ func (p *program) backup(ctx context.Context, name string) error {
 		return p.writeBackup(ctx, from, name, p.stdout)
 	}
 	if _, err := os.Lstat(name); err == nil {
-		return &failure{exitFailed, fmt.Errorf("%s is there already", name), "give the backup a name of its own, such as nsq-$(date +%F).backup"}
+		return &failure{exitFailed, fmt.Errorf("%s already exists", name), "choose a new file name, such as nsq-$(date +%F).backup"}
 	}
 	unfinished, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.part")
 	if err != nil {
-		return &failure{exitFailed, unwritten(name, err), "FILE wants a folder that is there and may be written to"}
+		return &failure{exitFailed, unwritten(name, err), "the directory of FILE must exist and be writable"}
 	}
 	defer os.Remove(unfinished.Name())
 	defer unfinished.Close()
@@ -117,9 +122,9 @@ func (p *program) writeBackup(ctx context.Context, from []string, name string, w
 	if err != nil {
 		return clusterFailure("back up the registry", err)
 	}
-	p.note("%s: %s, %s, as of entry %d, from %s", name, plural(about.Topics, "topic"), plural(about.Channels, "channel"), about.Index, about.NodeID)
+	p.note("%s: %s, %s, as of log entry %d, from %s", name, plural(about.Topics, "topic"), plural(about.Channels, "channel"), about.Index, about.NodeID)
 	if !about.Consistent {
-		p.note("there is no leader: what was registered last may be missing")
+		p.note("the cluster has no leader, so the latest registrations may be missing from the backup")
 	}
 	return nil
 }
@@ -127,8 +132,15 @@ func (p *program) writeBackup(ctx context.Context, from []string, name string, w
 func newClusterRestoreCommand(p *program) *cobra.Command {
 	var yes, dry, foreign bool
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Bring back what a backup has and the registry lacks; - for stdin",
-		Long: "Creates the topics and channels of the backup that the registry does not have, and\nmerges the audit log and notices by ID. It removes nothing and lists what it skips. The\nnsqds of the backup register by themselves. A new cluster is another one, and so is\none that was recovered since: add --other-cluster. It also pauses what was paused\nthere, and nsqds have registered since.",
+		Use: "restore FILE", Short: "Restore missing registry entries from FILE, or from stdin if FILE is -",
+		Example: examples("nsqctl cluster restore nsq.backup --dry-run", "nsqctl cluster restore nsq.backup --other-cluster --yes"),
+		Long: "Creates the topics and channels that are in the backup but not in the registry,\n" +
+			"and merges the audit log and silences by ID. It removes nothing and lists the\n" +
+			"records that it skips. nsqds are not restored, because they register again\n" +
+			"automatically.\n\n" +
+			"Use --other-cluster if the cluster was created or recovered after the backup.\n" +
+			"With that flag, the command also restores the pause setting of topics and\n" +
+			"channels that nsqds have registered again.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
@@ -144,8 +156,8 @@ func newClusterRestoreCommand(p *program) *cobra.Command {
 			if err != nil {
 				return restoreFailure(err)
 			}
-			p.note("the backup is of %s (%s ago), from %s", plan.Backup.Time.Format(time.DateTime+" MST"), span(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
-			p.note("it brings back %s", broughtBack(plan))
+			p.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), span(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
+			p.note("to restore: %s", broughtBack(plan))
 			p.noteSkipped(plan.Skipped)
 			if dry {
 				p.note("nothing was changed (--dry-run)")
@@ -154,20 +166,20 @@ func newClusterRestoreCommand(p *program) *cobra.Command {
 			if len(plan.Topics)+len(plan.Channels)+len(plan.Paused)+plan.Journal+plan.Notices == 0 {
 				return p.showRestored(plan)
 			}
-			if err := p.confirm(ctx, yes, "Bring it back?"); err != nil {
+			if err := p.confirm(ctx, yes, "Restore the backup?"); err != nil {
 				return err
 			}
 			done, err := p.client.Restore(ctx, at, backup, false, foreign)
 			if err != nil {
 				return restoreFailure(err)
 			}
-			p.record(ctx, []string{at}, cluster.Event{Action: "restore_registry"}, "brought back "+broughtBack(done)+" from a backup")
+			p.record(ctx, []string{at}, cluster.Event{Action: "restore_registry"}, "restored "+broughtBack(done)+" from a backup")
 			p.note("done")
 			return p.showRestored(done)
 		},
 	}
 	addConsent(cmd, &yes, &dry)
-	cmd.Flags().BoolVar(&foreign, "other-cluster", false, "the backup may be of another cluster than this one")
+	cmd.Flags().BoolVar(&foreign, "other-cluster", false, "allow a backup that was taken from a different cluster")
 	return cmd
 }
 
@@ -176,7 +188,7 @@ func newClusterRestoreCommand(p *program) *cobra.Command {
 func (p *program) readBackup(ctx context.Context, name string) (content []byte, err error) {
 	switch name {
 	case "":
-		return nil, usageError("it is what nsqctl cluster backup has written, or - for stdin", "the name of FILE is empty")
+		return nil, usageError("specify a file written by nsqctl cluster backup, or - for stdin", "FILE must not be empty")
 	case "-":
 		in := command.NewInput(ctx, p.stdin)
 		defer in.Close()
@@ -214,16 +226,16 @@ func broughtBack(r *cluster.Restored) string {
 		}
 	}
 	if r.Journal > 0 {
-		parts = append(parts, fmt.Sprintf("%d entries of the journal", r.Journal))
+		parts = append(parts, plural(r.Journal, "audit log record"))
 	}
 	if r.Notices > 0 {
-		parts = append(parts, plural(r.Notices, "notice"))
+		parts = append(parts, plural(r.Notices, "silence"))
 	}
 	if len(parts) == 0 && r.Skipped != (cluster.Skipped{}) {
 		return "nothing"
 	}
 	if len(parts) == 0 {
-		return "nothing: the registry has all of it"
+		return "nothing (the registry already contains everything in the backup)"
 	}
 	return strings.Join(parts, ", ")
 }
@@ -235,12 +247,12 @@ func (p *program) noteSkipped(s cluster.Skipped) {
 		noun, reason string
 	}{
 		{s.Journal, "audit log record", "superseded by newer records, or the cluster cannot store more"},
-		{s.Notices, "notice", "withdrawn since the backup, or the cluster cannot store more"},
+		{s.Notices, "silence", "withdrawn since the backup, or the cluster cannot store more"},
 		{s.Pauses, "pause", "unpaused since the backup, or a member is too old to store pauses"},
-		{s.Copies, "replica assignment", "running nsqds report theirs again; for a lost nsqd, use nsqctl nsqd takeover"},
+		{s.Copies, "replica assignment", "running nsqds report their replicas again; for a lost nsqd, use nsqctl nsqd takeover"},
 	} {
 		if kind.count > 0 {
-			p.note("it skips %s: %s", plural(kind.count, kind.noun), kind.reason)
+			p.note("skipping %s: %s", plural(kind.count, kind.noun), kind.reason)
 		}
 	}
 }
@@ -257,11 +269,11 @@ func restoreFailure(err error) error {
 	if status, ok := errors.AsType[*clusterinfo.StatusError](err); ok {
 		switch {
 		case strings.HasPrefix(status.Text, "BACKUP_OF_ANOTHER_CLUSTER"):
-			return &failure{exitFailed, err, "nothing was changed. If that is meant, as for a cluster that is new, or was recovered since, add --other-cluster"}
+			return &failure{exitFailed, err, "nothing was changed. If this cluster was created or recovered after the backup, or the mismatch is intended, add --other-cluster"}
 		case strings.HasPrefix(status.Text, "INVALID_BACKUP"):
 			return &failure{exitFailed, err, "nothing was changed"}
 		case strings.HasPrefix(status.Text, "PARTLY_RESTORED"):
-			return &failure{exitPartial, err, "the same command again does the rest"}
+			return &failure{exitPartial, err, "run the same command again to restore the rest"}
 		}
 	}
 	return clusterFailure("restore the backup", err)

@@ -20,38 +20,38 @@ func clusterVerdict(c *clusterinfo.Cluster) (tone, string) {
 		}
 	}
 	registry := registryVerdict(c)
-	service := "Lookups are answered from what is known, registrations wait."
+	service := "Lookups are served from the stored registry; new registrations wait for a leader."
 	if c.ServesUncommitted {
 		service = judge.Uncommitted
 	}
 	switch {
 	case c.Role == "removed":
-		return bad, fmt.Sprintf("Removed: %s does not belong to its cluster any more.", c.NodeID)
+		return bad, fmt.Sprintf("Removed: %s is no longer a member of its cluster.", c.NodeID)
 	case c.Role == "alone":
-		return plain, fmt.Sprintf("One nsqlookupd without a cluster (%s): what it knows ends with it. %s", c.NodeID, registry.text)
+		return plain, fmt.Sprintf("One nsqlookupd without a cluster (%s): its registry is lost when it exits. %s", c.NodeID, registry.text)
 	case c.Voters == 0 && c.Waits != "":
 		return bad, "No cluster yet: " + c.Waits + "."
 	case c.Voters == 0:
-		return bad, "No cluster: this nsqlookupd names no voters."
+		return bad, "No cluster: this nsqlookupd reports no voters."
 	case c.RecoveredBy != "" && c.Leader == "":
 		return bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. Start it with an empty --data-path and --join=%s.", c.NodeID, c.RecoveredBy)
 	case c.Leader == "":
 		return bad, fmt.Sprintf("No leader: %d of %s reachable, %d needed. %s %s",
 			judge.Answering(c), plural(c.Voters, "voter"), judge.Quorum(c.Voters), service, registry.text)
 	case c.FailureTolerance < 0:
-		return bad, fmt.Sprintf("No quorum: %d of %d voters, %d are needed. %s %s",
+		return bad, fmt.Sprintf("No quorum: %d of %d voters healthy, %d needed. %s %s",
 			up, c.Voters, judge.Quorum(c.Voters), service, registry.text)
 	}
 	state, mood, silent := "Healthy", good, ""
 	if joining := newcomers(c); len(joining) > 0 {
-		silent = fmt.Sprintf(" (%s not yet)", strings.Join(joining, ", "))
+		silent = fmt.Sprintf(" (%s not voting yet)", strings.Join(joining, ", "))
 	}
 	split := ""
 	switch {
 	case c.RecoveredBy != "":
-		split = fmt.Sprintf(" There are two clusters: one at %s was recovered from this one. What to do says nsqctl status.", c.RecoveredBy)
+		split = fmt.Sprintf(" There are two clusters: the one at %s was recovered from this one. Run nsqctl status for instructions.", c.RecoveredBy)
 	case len(c.LeftBehind) > 0:
-		split = fmt.Sprintf(" This cluster was recovered, and %s still %s with its old data. What to do says nsqctl status.", phrase.List(c.LeftBehind), phrase.Verb(len(c.LeftBehind), "runs", "run"))
+		split = fmt.Sprintf(" This cluster was recovered, and %s still %s with the old data. Run nsqctl status for instructions.", phrase.List(c.LeftBehind), phrase.Verb(len(c.LeftBehind), "runs", "run"))
 	}
 	switch {
 	case split != "":

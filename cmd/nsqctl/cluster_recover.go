@@ -17,8 +17,14 @@ import (
 func newClusterRecoverCommand(p *program) *cobra.Command {
 	var yes, dry bool
 	cmd := &cobra.Command{
-		Use: "recover [MEMBER]", Short: "Let a survivor go on alone when a majority is lost for good",
-		Long:              "For a cluster that has lost the disks of a majority of its members. The survivor that\nknows most, or MEMBER, goes on alone with all that it knows, as a new cluster. The\nothers join it when they are started with an empty --data-path, and --join=ADDRESS if\ntheir --initial-cluster does not name it. It is refused while\na majority answers.",
+		Use: "recover [MEMBER]", Short: "Force a new cluster from a surviving member after a permanent loss of quorum",
+		Example: examples("nsqctl cluster recover --dry-run", "nsqctl cluster recover n1 --yes"),
+		Long: "Recovers a cluster in which a majority of the members have lost their disks.\n" +
+			"MEMBER, by default the most up-to-date survivor, forms a new single-member\n" +
+			"cluster with all of its data. The command is refused while a quorum is\n" +
+			"reachable.\n\n" +
+			"Afterwards, start the other members with an empty --data-path so that they join.\n" +
+			"Add --join=ADDRESS if their --initial-cluster does not list the survivor.",
 		Args:              between(0, "MEMBER"),
 		ValidArgsFunction: p.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -26,7 +32,7 @@ func newClusterRecoverCommand(p *program) *cobra.Command {
 			// One that has just lost the others leads for a moment more.
 			c, err := p.clusterWhen(ctx, p.timeout, func(c *clusterinfo.Cluster) string {
 				if c.Leader != "" && judge.Answering(c) < judge.Quorum(c.Voters) {
-					return c.Leader + " still leads, though too few answer"
+					return c.Leader + " still reports itself as the leader, although no quorum is reachable"
 				}
 				return ""
 			})
@@ -38,13 +44,13 @@ func newClusterRecoverCommand(p *program) *cobra.Command {
 				return err
 			}
 			others := othersThan(c, survivor)
-			p.note("%s goes on alone, as a new cluster, with %s and all else up to entry %d", survivor.ID, plural(int(survivor.Topics), "topic"), survivor.LastLogIndex)
-			p.note("%s must not come back with the old --data-path: start each with an empty one, and --join=%s in place of --initial-cluster; those that wait with an empty one join by themselves", others, survivor.Address)
+			p.note("%s will form a new single-member cluster with %s and all other data up to log entry %d", survivor.ID, plural(int(survivor.Topics), "topic"), survivor.LastLogIndex)
+			p.note("%s must not restart with the old --data-path: start each with an empty directory and --join=%s instead of --initial-cluster; members already waiting with an empty directory join automatically", others, survivor.Address)
 			if dry {
 				p.note("nothing was changed (--dry-run)")
 				return nil
 			}
-			if err := p.confirm(ctx, yes, "Give up what only "+others+" may know?"); err != nil {
+			if err := p.confirm(ctx, yes, "Discard any changes that are stored only on "+others+"?"); err != nil {
 				return err
 			}
 			if err := p.client.RecoverMember(ctx, survivor.HTTPAddress); err != nil {
@@ -69,7 +75,7 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 		}
 	}
 	if c.Voters == 0 {
-		return nil, &failure{exitFailed, fmt.Errorf("%s belongs to no cluster: there is nothing to recover", c.NodeID), "see nsqctl cluster status"}
+		return nil, &failure{exitFailed, fmt.Errorf("%s is not in a cluster: there is nothing to recover", c.NodeID), "see nsqctl cluster status"}
 	}
 	var alive []*clusterinfo.Member
 	for _, m := range c.Members {
@@ -79,13 +85,13 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 	}
 	switch {
 	case c.Voters == 1 && len(alive) == 1:
-		return nil, &failure{exitFailed, fmt.Errorf("%s is the only voter, and answers: there is nothing to recover", alive[0].ID), "see nsqctl cluster status"}
+		return nil, &failure{exitFailed, fmt.Errorf("%s is the only voter and is reachable: there is nothing to recover", alive[0].ID), "see nsqctl cluster status"}
 	case c.Leader != "" || len(alive) >= judge.Quorum(c.Voters):
-		return nil, &failure{exitFailed, fmt.Errorf("%d of %s answer, and %d are enough: there is nothing to recover", len(alive), plural(c.Voters, "voter"), judge.Quorum(c.Voters)),
+		return nil, &failure{exitFailed, fmt.Errorf("%d of %s reachable, and the quorum is %d: there is nothing to recover", len(alive), plural(c.Voters, "voter"), judge.Quorum(c.Voters)),
 			"see nsqctl cluster status"}
 	case len(alive) == 0:
-		return nil, &failure{exitFailed, fmt.Errorf("none of %s answers, and no other member can go on alone", plural(c.Voters, "voter")),
-			"start one that has its data; if there is none, start all with an empty --data-path, and restore a backup"}
+		return nil, &failure{exitFailed, fmt.Errorf("cannot recover: none of %s is reachable, and only a voter can form the new cluster", plural(c.Voters, "voter")),
+			"start a voter that still has its data; if there is none, start all members with an empty --data-path and run nsqctl cluster restore FILE"}
 	}
 	best := slices.MaxFunc(alive, func(a, b *clusterinfo.Member) int {
 		return cmp.Or(cmp.Compare(a.LastLogTerm, b.LastLogTerm), cmp.Compare(a.LastLogIndex, b.LastLogIndex))
@@ -97,16 +103,16 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 	i := slices.IndexFunc(alive, func(m *clusterinfo.Member) bool { return m.ID == wanted })
 	switch {
 	case i < 0:
-		return nil, &failure{exitFailed, fmt.Errorf("%s does not answer", wanted), hint}
+		return nil, &failure{exitFailed, fmt.Errorf("cannot recover from %s: it is not a reachable voter", wanted), hint}
 	case alive[i].LastLogTerm == best.LastLogTerm && alive[i].LastLogIndex == best.LastLogIndex:
 		return alive[i], nil
 	}
-	return nil, &failure{exitFailed, fmt.Errorf("%s knows more than %s", best.ID, wanted), hint}
+	return nil, &failure{exitFailed, fmt.Errorf("%s has a more recent log than %s", best.ID, wanted), hint}
 }
 
 // leftBehind is the failure of a command that asked a member without which its cluster goes on.
 func leftBehind(c *clusterinfo.Cluster) error {
-	return &failure{exitFailed, fmt.Errorf("the cluster was recovered already, without %s: it goes on at %s", c.NodeID, c.RecoveredBy),
+	return &failure{exitFailed, fmt.Errorf("the cluster was already recovered without %s and now runs at %s", c.NodeID, c.RecoveredBy),
 		fmt.Sprintf("start %s with an empty --data-path and --join=%s", c.NodeID, c.RecoveredBy)}
 }
 
@@ -131,16 +137,16 @@ func (p *program) awaitAlone(ctx context.Context, survivor *clusterinfo.Member) 
 	for {
 		c, err := p.client.Cluster(waiting, survivor.HTTPAddress)
 		if err == nil && c.Leader == survivor.ID && c.Voters == 1 {
-			p.note("%s leads, and takes registrations again", survivor.ID)
+			p.note("%s is the leader and accepts registrations again", survivor.ID)
 			return nil
 		}
 		select {
 		case <-waiting.Done():
-			problem := fmt.Errorf("%s has begun to recover, and does not lead after %v", survivor.ID, recoverWait)
+			problem := fmt.Errorf("%s started the recovery but is not the leader after %v", survivor.ID, recoverWait)
 			if err != nil {
 				problem = fmt.Errorf("%w: %w", problem, err)
 			}
-			return &failure{exitFailed, problem, "see its log"}
+			return &failure{exitFailed, problem, "check that member's log"}
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

@@ -54,13 +54,13 @@ func TestSurvivor(t *testing.T) {
 		want    string // the survivor, or what is said
 	}{
 		{lost(), "", "n2"},
-		{lost(), "n1", "n2 knows more than n1; hint: nsqctl cluster recover n2"},
-		{lost(), "n3", "n3 does not answer; hint: nsqctl cluster recover n2"},
-		{behind, "", "the cluster was recovered already, without n1: it goes on at n2:4162; hint: start n1 with an empty --data-path and --join=n2:4162"},
-		{members("n1 leader up", "n2 follower up", "n3 unreachable"), "", "2 of 3 voters answer, and 2 are enough: there is nothing to recover; hint: see nsqctl cluster status"},
-		{members("n1 leader up"), "", "n1 is the only voter, and answers: there is nothing to recover; hint: see nsqctl cluster status"},
+		{lost(), "n1", "n2 has a more recent log than n1; hint: nsqctl cluster recover n2"},
+		{lost(), "n3", "cannot recover from n3: it is not a reachable voter; hint: nsqctl cluster recover n2"},
+		{behind, "", "the cluster was already recovered without n1 and now runs at n2:4162; hint: start n1 with an empty --data-path and --join=n2:4162"},
+		{members("n1 leader up", "n2 follower up", "n3 unreachable"), "", "2 of 3 voters reachable, and the quorum is 2: there is nothing to recover; hint: see nsqctl cluster status"},
+		{members("n1 leader up"), "", "n1 is the only voter and is reachable: there is nothing to recover; hint: see nsqctl cluster status"},
 		{members("n1 unreachable", "n2 unreachable", "n3 unreachable", "n4 nonvoter"), "",
-			"none of 3 voters answers, and no other member can go on alone; hint: start one that has its data; if there is none, start all with an empty --data-path, and restore a backup"},
+			"cannot recover: none of 3 voters is reachable, and only a voter can form the new cluster; hint: start a voter that still has its data; if there is none, start all members with an empty --data-path and run nsqctl cluster restore FILE"},
 	}
 	for _, tt := range tests {
 		got := ""
@@ -85,9 +85,9 @@ func TestRefusedRemovals(t *testing.T) {
 		cluster *clusterinfo.Cluster
 		want    string
 	}{
-		"n1": {members("n1 leader up"), "n1 is the last voter: a cluster has one at least; hint: add another first, or stop it"},
-		"n2": {members("n1 leader up", "n2 follower up", "n3 unreachable"), "the rest has no quorum; hint: bring n3 up first"},
-		"n3": {&clusterinfo.Cluster{NodeID: "n3"}, "n3 belongs to no cluster yet; hint: see nsqctl cluster status"},
+		"n1": {members("n1 leader up"), "cannot remove n1: it is the last voter; hint: add another member first, or stop this member instead of removing it"},
+		"n2": {members("n1 leader up", "n2 follower up", "n3 unreachable"), "the remaining members would have no quorum; hint: start n3 first"},
+		"n3": {&clusterinfo.Cluster{NodeID: "n3"}, "n3 has not joined a cluster yet; hint: see nsqctl cluster status"},
 	} {
 		if _, err := removal(tt.cluster, node); !strings.Contains(said(err), tt.want) {
 			t.Errorf("remove %s: %s, want %s", node, said(err), tt.want)

@@ -33,9 +33,9 @@ type options interface{ Validate() error }
 // apps are the daemons that have a configuration file. None of their names is part of
 // another, for appOf looks for them in the name of the file.
 var apps = []app{
-	{"nsqlookupd", "Tells consumers which nsqds have a topic", func() options { return lookupd.DefaultOptions() }},
-	{"nsqadmin", "Web pages for a whole NSQ cluster", func() options { return nsqadmin.DefaultOptions() }},
-	{"nsqd", "Takes messages, keeps them and delivers them", func() options { return nsqd.DefaultOptions() }},
+	{"nsqlookupd", "Tell consumers which nsqds have a topic", func() options { return lookupd.DefaultOptions() }},
+	{"nsqadmin", "Serve the web interface of an NSQ cluster", func() options { return nsqadmin.DefaultOptions() }},
+	{"nsqd", "Receive, queue and deliver messages", func() options { return nsqd.DefaultOptions() }},
 }
 
 func appNames() string {
@@ -49,38 +49,45 @@ func appNames() string {
 func newConfigCommand(p *program) *cobra.Command {
 	name, secrets := "", false
 	check := &cobra.Command{
-		Use: "check FILE", Short: "Whether a daemon would start with this configuration file",
-		Long: "Checks a configuration file: its keys, their values, and what they and the\nenvironment say together. Unknown keys, which the daemons only warn of, count as\nwrong here. Exit code 1 if something is.",
+		Use: "check FILE", Short: "Validate a daemon's configuration file",
+		Example: examples("nsqctl config check /etc/nsq/nsqd.cfg"),
+		Long: "Validates the keys and values of a configuration file, and their combination\n" +
+			"with the environment variables. Unknown keys are errors here, although the\n" +
+			"daemons only warn about them. Exits with code 1 if there is a problem.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return p.checkConfig(args[0], name) },
 	}
 	show := &cobra.Command{
-		Use: "show FILE", Short: "Each option's value with this configuration file, and where it is from",
-		Long: "Shows each option's value with this configuration file, and where it is from.\nWhat looks like a password or a token is shown as ***, unless --show-secrets is\ngiven.",
+		Use: "show FILE", Short: "Show the effective value and the source of each option",
+		Example: examples("nsqctl config show /etc/nsq/nsqd.cfg", "nsqctl config show lookup.cfg --app=nsqlookupd -o wide"),
+		Long: "Shows the value that each option has with this configuration file, and the\n" +
+			"source of that value. Values that look like passwords or tokens are shown as ***\n" +
+			"unless --show-secrets is set.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return p.show(cmd.Context(), func(context.Context) (*page, error) { return p.configPage(args[0], name, secrets) })
 		},
 	}
 	for _, cmd := range []*cobra.Command{check, show} {
-		cmd.Flags().StringVar(&name, "app", "", "the `daemon` that the file is for: "+appNames()+" (default: told by the file's name or its keys)")
+		cmd.Flags().StringVar(&name, "app", "", "the `daemon` that the file is for: "+appNames()+" (default: detected from the file's name or keys)")
 	}
-	show.Flags().BoolVar(&secrets, "show-secrets", false, "show passwords and tokens as they are")
+	show.Flags().BoolVar(&secrets, "show-secrets", false, "show passwords and tokens unmasked")
 	example := &cobra.Command{
-		Use: "example DAEMON", Short: "A configuration file with each option, its meaning and its default, all commented out",
-		Args: exactly("DAEMON"), ValidArgs: strings.Split(appNames(), ", "),
+		Use: "example DAEMON", Short: "Print a configuration file with all options and their defaults commented out",
+		Example: examples("nsqctl config example nsqd > nsqd.cfg"),
+		Args:    exactly("DAEMON"), ValidArgs: strings.Split(appNames(), ", "),
 		RunE: func(_ *cobra.Command, args []string) error { return p.exampleConfig(args[0]) },
 	}
-	return group("config", "Configuration files of the daemons", check, show, example)
+	return group("config", "Validate, inspect and generate configuration files", check, show, example)
 }
 
 // exampleConfig writes a file in which every option can be found.
 func (p *program) exampleConfig(name string) error {
 	i := slices.IndexFunc(apps, func(a app) bool { return a.name == name })
 	if i < 0 {
-		return usageError("", "DAEMON must be %s, not %q", appNames(), name)
+		return usageError("", "DAEMON must be one of %s, not %q", appNames(), name)
 	}
-	fmt.Fprintf(p.stdout, "# Options of %s. A flag and an environment variable beat what is here.\n", name)
+	fmt.Fprintf(p.stdout, "# Options of %s. Flags and environment variables override this file.\n", name)
 	for _, s := range apps[i].settings() {
 		if s.Key == "" {
 			continue
@@ -119,7 +126,7 @@ func (p *program) readConfig(file, name string) (*settled, error) {
 	// The file is read more than once, which a pipe cannot be, and a pipe that nobody
 	// writes to would block.
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
-		return nil, usageError("", "%s is no regular file", file)
+		return nil, usageError("", "%s is not a regular file", file)
 	}
 	a, err := appOf(file, name)
 	if err != nil {
@@ -148,7 +155,7 @@ func appOf(file, name string) (*app, error) {
 		}
 	}
 	if name != "" {
-		return nil, usageError("", "--app must be %s, not %q", appNames(), name)
+		return nil, usageError("", "--app must be one of %s, not %q", appNames(), name)
 	}
 	var best *app
 	fewest, tie := 0, false
@@ -165,7 +172,7 @@ func appOf(file, name string) (*app, error) {
 		}
 	}
 	if tie {
-		return nil, usageError("add --app="+strings.ReplaceAll(appNames(), ", ", " or --app="), "%s could be for more than one daemon", file)
+		return nil, usageError("add --app="+strings.ReplaceAll(appNames(), ", ", " or --app="), "cannot detect which daemon %s is for", file)
 	}
 	return best, nil
 }
@@ -199,14 +206,14 @@ func (p *program) checkConfig(file, name string) error {
 			t.line(bad, "%s", problem)
 		}
 		if len(s.Problems) == 0 {
-			t.line(good, "%s is fine for %s: %s, %s", file, s.App, plural(set, "option")+" set", plural(len(s.Settings)-set, "default"))
+			t.line(good, "%s is valid for %s: %s, %s", file, s.App, plural(set, "option")+" set", plural(len(s.Settings)-set, "default"))
 		}
 	}}
 	if err := p.write(pg); err != nil {
 		return err
 	}
 	if n := len(s.Problems); n > 0 {
-		return &failure{exitFailed, fmt.Errorf("%s has %s for %s", file, plural(n, "problem"), s.App), "nsqctl config show lists what keys there are"}
+		return &failure{exitFailed, fmt.Errorf("%s has %s for %s", file, plural(n, "problem"), s.App), "nsqctl config show FILE lists the valid keys"}
 	}
 	return nil
 }

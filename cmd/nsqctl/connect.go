@@ -114,12 +114,12 @@ func (p *program) askClusters(ctx context.Context, cancel func(), lookupds []str
 // One of these is in the chain of the failure of having reached no nsqlookupd.
 var (
 	errSilent = errors.New("no nsqlookupd answers")
-	errDenied = errors.New("no nsqlookupd lets you in") // who asks has to show something else
+	errDenied = errors.New("nsqlookupd denied access") // who asks has to show something else
 )
 
 // unreachable is the failure of having reached no nsqlookupd.
 func unreachable(answers []answer) error {
-	hint := "start one, or name one that runs with --lookupd-http-address or NSQ_LOOKUPD_HTTP_ADDRESSES; its HTTP port is 4161 unless it was told otherwise"
+	hint := "start an nsqlookupd, or specify a running one with --lookupd-http-address or NSQ_LOOKUPD_HTTP_ADDRESSES; the default HTTP port is 4161"
 	problem := errSilent
 	var texts []string
 	for _, a := range answers {
@@ -129,25 +129,25 @@ func unreachable(answers []answer) error {
 		}
 		texts = append(texts, text)
 		if waiting, ok := errors.AsType[*clusterinfo.WaitingError](a.err); ok && waiting.Tries() {
-			hint = "it tries again by itself, until nothing is in its way"
+			hint = "the nsqlookupd retries automatically until the cause is resolved"
 		} else if ok {
-			hint = "it begins once all members that it names have been started; one with --join=wait is taken in by nsqctl cluster add"
+			hint = "the nsqlookupd starts serving once all members in its configuration have started; if it runs with --join=wait, add it with nsqctl cluster add ADDRESS"
 		}
 		if errors.As(a.err, new(*tls.CertificateVerificationError)) {
-			hint = "name the authority that signed its certificate with --tls-root-ca-file, and it by a name that is in it; nsqctl tls show FILE says what is wrong with a certificate"
+			hint = "pass the CA that signed the server's certificate to --tls-root-ca-file, and connect with a host name listed in the certificate; nsqctl tls show FILE checks a certificate"
 		}
 		if refusesCertificate(a.err) {
 			problem = errDenied
-			hint = "it is there, and refuses the certificate of --tls-cert or NSQ_TLS_CERT; its log says why"
+			hint = "the nsqlookupd is running but rejected the client certificate from --tls-cert or NSQ_TLS_CERT; its log has the reason"
 		}
 		var status *clusterinfo.StatusError
 		switch {
 		case !errors.As(a.err, &status):
 		case status.Status == http.StatusUnauthorized, status.Status == http.StatusForbidden:
 			problem = errDenied
-			hint = "show another --tls-cert, or --lookupd-token: its --auth-file says who may do what"
+			hint = "use a different --tls-cert or --lookupd-token; the nsqlookupd's --auth-file defines the users and their roles"
 		case status.Status == http.StatusNotFound:
-			hint = a.lookupd + " is no nsqlookupd; it may be an nsqd, whose HTTP port is 4151. That of nsqlookupd is 4161 unless it was told otherwise"
+			hint = a.lookupd + " is not an nsqlookupd; it may be an nsqd (default HTTP port 4151). The default HTTP port of nsqlookupd is 4161"
 		}
 	}
 	return &failure{exitUnreachable, fmt.Errorf("%w: %s", problem, strings.Join(texts, "; ")), hint}
@@ -232,7 +232,7 @@ func sources(addresses []string, answers []answer) []string {
 
 // addNSQDs adds the flag for nsqds that status and doctor look at too.
 func addNSQDs(cmd *cobra.Command, nsqds *[]string) {
-	cmd.Flags().Var((*command.List)(nsqds), "nsqd-http-address", "`<addr>:<port>` of an nsqd to look at also if no nsqlookupd lists it, may be given several times")
+	cmd.Flags().Var((*command.List)(nsqds), "nsqd-http-address", "`<addr>:<port>` of an nsqd to check even if no nsqlookupd lists it; may be repeated")
 }
 
 // settledView is viewAll for commands that judge. It gives members that lag a moment to
@@ -332,7 +332,7 @@ func (p *program) poll(ctx context.Context, lookupds []string, interval time.Dur
 	return nil, nil, unreachable(answers)
 }
 
-var errLate = errors.New("no answer in time (--timeout)")
+var errLate = errors.New("no response within --timeout")
 
 // missing is the failure of a page from which the numbers of some daemons are missing;
 // nil if it is complete.
@@ -354,8 +354,8 @@ func missing(v *clusterinfo.View) error {
 	if texts == nil {
 		return nil
 	}
-	return &failure{exitPartial, fmt.Errorf("not all is in this: %s", strings.Join(texts, "; ")),
-		"nsqctl doctor says what is wrong with them"}
+	return &failure{exitPartial, fmt.Errorf("the output is incomplete: %s", strings.Join(texts, "; ")),
+		"run nsqctl doctor to diagnose these daemons"}
 }
 
 // targets returns the nsqlookupds that an action on topics is sent to, whether they

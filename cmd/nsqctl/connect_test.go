@@ -27,7 +27,7 @@ func TestRefusedCertificate(t *testing.T) {
 	ca.Leaf("expired", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) })
 	stranger.Leaf("foreign")
 	lookupd := lookupdtest.StartClosed(t, ca, `anonymous = "viewer"`)
-	const hint = "\nhint: it is there, and refuses the certificate of --tls-cert or NSQ_TLS_CERT; its log says why\n"
+	const hint = "\nhint: the nsqlookupd is running but rejected the client certificate from --tls-cert or NSQ_TLS_CERT; its log has the reason\n"
 	for _, tt := range []struct {
 		name   string
 		signer *nsqtest.Authority
@@ -134,7 +134,7 @@ token_sha256 = "%x"
 	}
 	for _, command := range []string{"topic delete orders --yes", "topic empty orders --yes", "topic pause orders", "topic create more"} {
 		code, _, said := nsqctl(command)
-		if code != exitFailed || !strings.Contains(said, "answers 403 FORBIDDEN: watcher is viewer, and this takes operator") || strings.Contains(said, "journal") {
+		if code != exitFailed || !strings.Contains(said, "answers 403 FORBIDDEN: watcher is viewer, and this takes operator") || strings.Contains(said, "audit log") {
 			t.Errorf("%s: code %d, stderr %q", command, code, said)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 
 // addConsent adds the flags of commands that take something away.
 func addConsent(cmd *cobra.Command, yes, dry *bool) {
-	cmd.Flags().BoolVarP(yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(dry, "dry-run", false, "say what would be done, and do nothing")
+	cmd.Flags().BoolVarP(yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(dry, "dry-run", false, "show what would change, without changing anything")
 }
 
 // confirm returns nil if yes was given, or somebody at the terminal says so before ctx
@@ -27,9 +27,9 @@ func (p *program) confirm(ctx context.Context, yes bool, question string) error 
 		return nil
 	}
 	if !p.interactive() {
-		return &failure{exitUsage, errors.New("there is no terminal to ask at"), "add --yes to do it, or --dry-run to see what it would do"}
+		return &failure{exitUsage, errors.New("cannot ask for confirmation without a terminal"), "add --yes to confirm, or --dry-run to preview the change"}
 	}
-	fmt.Fprintf(p.stderr, "%s Type yes to go on: ", visible(question))
+	fmt.Fprintf(p.stderr, "%s Type yes to continue: ", visible(question))
 	if !saysYes(ctx, p.stdin) {
 		if ctx.Err() != nil {
 			fmt.Fprintln(p.stderr) // the line of the question has not been ended

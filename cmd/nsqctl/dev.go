@@ -35,44 +35,46 @@ type devOptions struct {
 }
 
 // devCommands is what can be done to the cluster.
-const devCommands = `  k, kill [NAME]        kill -9 the leader, or another process
-  p, partition [NAME]   cut the leader, or another member, off from the others; again: heal
-  w, wipe [NAME]        lose the host of an nsqd: kill -9, and its data is gone
-  s, stop NAME          stop a process in order, with SIGTERM
-  r, restart [NAME]     start what is down
-  l, logs [NAME]        show the ends of the logs
-  q, quit               end everything
-  ?, help               say this`
+const devCommands = `  k, kill [NAME]        kill -9 the leader, or the named process
+  p, partition [NAME]   partition the leader, or another member; repeat to heal
+  w, wipe [NAME]        kill -9 an nsqd and delete its data, as if its host were lost
+  s, stop NAME          stop a process gracefully with SIGTERM
+  r, restart [NAME]     start all stopped processes, or the named process
+  l, logs [NAME]        show the last lines of the logs
+  q, quit               stop the cluster and exit
+  ?, help               show this list`
 
 func newDevCommand(p *program) *cobra.Command {
 	var o devOptions
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a whole cluster on this machine, to try and to break",
-		Long: `dev runs a cluster of nsqlookupds, its members, with nsqds and nsqadmin on this
-machine's loopback, as processes of their own, until q, Ctrl-C or SIGTERM. It is
-ready when a write is committed and every member has it.
+		Short: "Run a local cluster for development and failure testing",
+		Long: `Runs an nsqlookupd cluster, nsqds and nsqadmin as separate processes on the
+loopback interface, until q, Ctrl-C or SIGTERM. The cluster is ready when a
+test write is committed and replicated to every member.
 
-The first of each listens at stock NSQ's ports, so that every client works with it
-untouched; free ports are taken where those are not free.
+The first daemon of each kind uses the standard NSQ ports, so clients work with
+their default settings. If a port is in use, a free port is chosen instead.
 
-With a terminal, keys do things to the cluster; without one, lines on stdin do:
+On a terminal, single keys control the cluster. Otherwise, commands are read
+from stdin, one per line:
 
 ` + devCommands + `
 
-After k, p and s it prints what clients of the other members have seen of it: who leads
-then, when the next write was committed, and how many lookups failed meanwhile.`,
-		Args: exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error { return runDev(cmd.Context(), p, o) },
+After k, p and s, it reports the effect on clients of the other members: the new
+leader, the time until the next committed write, and the number of failed lookups.`,
+		Example: examples("nsqctl dev", "nsqctl dev --lookupds=5 --secure --data-dir=./cluster"),
+		Args:    exactly(),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return runDev(cmd.Context(), p, o) },
 	}
 	flags := cmd.Flags()
 	flags.IntVar(&o.lookupds, "lookupds", 3, "`number` of nsqlookupds, 1 to 9")
 	flags.IntVar(&o.nsqds, "nsqds", 2, "`number` of nsqds, 0 to 9")
-	flags.BoolVar(&o.noAdmin, "no-admin", false, "without nsqadmin")
-	flags.StringVar(&o.dataDir, "data-dir", "", "`folder` of data and logs, which are kept and used again (default: a temporary one, deleted at the end)")
-	flags.StringVar(&o.binDir, "bin-dir", "", "`folder` of the programs (default: that of nsqctl, or PATH)")
-	flags.BoolVar(&o.freePorts, "free-ports", false, "use free ports even where stock NSQ's are not taken")
-	flags.BoolVar(&o.secure, "secure", false, "nsqlookupds that take TLS with certificates alone, each with a role, and nsqadmin with a password")
+	flags.BoolVar(&o.noAdmin, "no-admin", false, "do not start nsqadmin")
+	flags.StringVar(&o.dataDir, "data-dir", "", "`directory` for data and logs, which is kept and reused (default: a temporary directory, deleted on exit)")
+	flags.StringVar(&o.binDir, "bin-dir", "", "`directory` that contains the daemons' binaries (default: the directory of nsqctl, then PATH)")
+	flags.BoolVar(&o.freePorts, "free-ports", false, "use free ports even if the standard NSQ ports are available")
+	flags.BoolVar(&o.secure, "secure", false, "require TLS client certificates with roles for the nsqlookupds, and a password for nsqadmin")
 	return cmd
 }
 
@@ -145,8 +147,8 @@ func awaitReady(ctx context.Context, p *program, cluster *localcluster.Cluster) 
 		case err == nil || ctx.Err() != nil:
 			return err
 		case errors.As(err, &ended):
-			fmt.Fprintf(p.stderr, "The end of the log of %s:\n%s\n", ended.Name, indent(ended.LogEnd))
-			return fmt.Errorf("%s has ended before the cluster was ready", ended.Name)
+			fmt.Fprintf(p.stderr, "Last log lines of %s:\n%s\n", ended.Name, indent(ended.LogEnd))
+			return fmt.Errorf("%s exited before the cluster was ready", ended.Name)
 		case time.Since(begun) > readyWithin:
 			return err
 		}
@@ -158,10 +160,10 @@ func awaitReady(ctx context.Context, p *program, cluster *localcluster.Cluster) 
 func devNote(dir string, kept, secure bool) string {
 	access := "without authentication"
 	if secure {
-		access = "nsqlookupds ask for certificates, nsqadmin for a password, nsqds for nothing"
+		access = "nsqlookupds require certificates, nsqadmin requires a password, nsqds are unauthenticated"
 	}
 	if kept {
-		return fmt.Sprintf("For development only: on loopback, %s. The data stays in %s.", access, dir)
+		return fmt.Sprintf("For development only: on loopback, %s. The data is kept in %s.", access, dir)
 	}
-	return fmt.Sprintf("For development only: on loopback, %s, the data is deleted at the end.", access)
+	return fmt.Sprintf("For development only: on loopback, %s. The data is deleted on exit.", access)
 }

@@ -61,25 +61,25 @@ func (s *devSession) describe(g gap, before *localcluster.Process, survivors []*
 	doomed := g.write == 0 && len(survivors) < s.majority()
 	switch {
 	case doomed: // one may say a moment longer that it leads
-		parts = append(parts, fmt.Sprintf("no leader: %d of %d are no majority; discovery continues", len(survivors), len(s.cluster.Lookupds())))
+		parts = append(parts, fmt.Sprintf("no leader: %d of %d members is not a quorum; discovery continues", len(survivors), len(s.cluster.Lookupds())))
 	case g.leader == nil:
 		parts = append(parts, fmt.Sprintf("no leader within %v", gapWithin))
 	case g.leader == before:
-		parts = append(parts, before.Name+" still leads")
+		parts = append(parts, before.Name+" is still the leader")
 	default:
-		parts = append(parts, fmt.Sprintf("%s leads (%s)", g.leader.Name, milliseconds(g.leads)))
+		parts = append(parts, fmt.Sprintf("%s is the leader (%s)", g.leader.Name, milliseconds(g.leads)))
 	}
 	switch {
 	case g.write > 0:
 		parts = append(parts, "next committed write after "+milliseconds(g.write))
 	case !doomed:
-		parts = append(parts, fmt.Sprintf("no write is committed within %v", gapWithin))
+		parts = append(parts, fmt.Sprintf("no write was committed within %v", gapWithin))
 	}
 	if len(survivors) > 0 {
 		parts = append(parts, fmt.Sprintf("%d of %s lookups on %s failed", g.failed, humanize.Comma(int64(g.asked)), names(survivors)))
 	}
 	if g.failed > 0 {
-		parts = append(parts, "first: "+g.why)
+		parts = append(parts, "first error: "+g.why)
 	}
 	return strings.Join(parts, "; ")
 }

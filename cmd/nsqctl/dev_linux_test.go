@@ -89,11 +89,11 @@ func devKeys(t *testing.T, bin string) {
 				t.Error("the terminal waits for whole lines")
 			}
 			fmt.Fprint(person, "k")
-			expect("leads (")
+			expect("is the leader (")
 			fmt.Fprint(person, "s")
-			expect("stop which?")
+			expect("stop which process?")
 			fmt.Fprint(person, "x")
-			expect("nothing is stopped")
+			expect("nothing was stopped")
 			if leave == "" {
 				end()
 			}
@@ -136,9 +136,9 @@ func devProcessEndsByItself(t *testing.T, bin string) {
 	d := startDev(t, "--no-admin", "--bin-dir", bin, "--data-dir", dir, "--lookupds=1", "--nsqds=1")
 	d.expect(`data, logs`)
 	killByHand(t, "--data-path="+filepath.Join(dir, "nsqd1"))
-	d.expect(`nsqd1 has ended by itself: signal: killed; r starts it again`)
+	d.expect(`nsqd1 exited unexpectedly: signal: killed; r restarts it`)
 	d.say("r")
-	d.expect(`started nsqd1 -> n1 list it`)
+	d.expect(`started nsqd1 -> listed by n1`)
 	d.say("kill n1")
-	d.expect(`killed n1 \(leader\) -> no leader: 0 of 1 are no majority`)
+	d.expect(`killed n1 \(leader\) -> no leader: 0 of 1 members is not a quorum`)
 }

@@ -43,7 +43,7 @@ func (s *devSession) greet(took time.Duration, dir string, kept bool) {
 		fmt.Fprintln(s.out, "  "+moved)
 	}
 	lookupds, nsqds := s.cluster.Lookupds(), s.cluster.NSQDs()
-	fmt.Fprintf(s.out, "  Ready in %.1f s: a write is committed, and every member has it.\n\n", took.Seconds())
+	fmt.Fprintf(s.out, "  Ready in %.1f s: a write is committed and replicated to every member.\n\n", took.Seconds())
 	if admin := s.cluster.Admin(); admin != nil {
 		fmt.Fprintf(s.out, "  nsqadmin      http://%s%s\n", admin.HTTP, s.login())
 	}
@@ -51,7 +51,7 @@ func (s *devSession) greet(took time.Duration, dir string, kept bool) {
 		fmt.Fprintf(s.out, "  %-13s lookups at %s   nsqds register at %s\n", "member "+p.Name, s.cluster.URL(p), p.TCP)
 	}
 	for _, p := range nsqds {
-		fmt.Fprintf(s.out, "  %-13s publish at http://%s   consumers come to %s\n", p.Name, p.HTTP, p.TCP)
+		fmt.Fprintf(s.out, "  %-13s publish at http://%s   consumers connect to %s\n", p.Name, p.HTTP, p.TCP)
 	}
 	fmt.Fprintf(s.out, "  %-13s %s\n\n", "data, logs", dir)
 	// With all of them nsqctl works whoever is down.
@@ -70,9 +70,9 @@ func (s *devSession) greet(took time.Duration, dir string, kept bool) {
 		fmt.Fprintf(s.out, "        curl -d hello 'http://%s/pub?topic=greetings'\n", nsqds[0].HTTP)
 	}
 	if s.keys {
-		fmt.Fprintf(s.out, "\n  Keys  k kill leader   p partition leader   w wipe an nsqd   s stop one   r restart   l logs   ? help   q quit\n\n")
+		fmt.Fprintf(s.out, "\n  Keys  k kill leader   p partition leader   w wipe an nsqd   s stop a process   r restart   l logs   ? help   q quit\n\n")
 	} else {
-		fmt.Fprintf(s.out, "\n  Lines on stdin: kill, partition, wipe, stop NAME, restart, logs, quit; help says more\n\n")
+		fmt.Fprintf(s.out, "\n  Commands on stdin: kill, partition, wipe, stop NAME, restart, logs, help, quit\n\n")
 	}
 }
 
@@ -83,7 +83,7 @@ func (s *devSession) login() string {
 	}
 	password, err := os.ReadFile(filepath.Join(s.secrets, passwordFile))
 	if err != nil {
-		return fmt.Sprintf("   its password: %v", err)
+		return fmt.Sprintf("   cannot read the password: %v", err)
 	}
 	return fmt.Sprintf("   log in as %s, password %s", localcluster.OperatorName, bytes.TrimSpace(password))
 }
@@ -121,7 +121,7 @@ func (s *devSession) run(ctx context.Context, said <-chan string) {
 				return
 			}
 		case e := <-s.cluster.Exits():
-			s.say("%s has ended by itself: %s; r starts it again. The end of its log:\n%s", e.Process.Name, e.How, indent(e.LogEnd))
+			s.say("%s exited unexpectedly: %s; r restarts it. Last log lines:\n%s", e.Process.Name, e.How, indent(e.LogEnd))
 		case <-ctx.Done():
 		}
 	}
@@ -146,13 +146,13 @@ func (s *devSession) do(ctx context.Context, line string) (quit bool) {
 	}
 	i := slices.IndexFunc(verbs, func(v string) bool { return v == word || v[:1] == word })
 	if i < 0 {
-		s.say("there is no %q; ? tells what there is", words[0])
+		s.say("unknown command %q; ? lists the commands", words[0])
 		return false
 	}
 	var p *localcluster.Process
 	if len(words) > 1 {
 		if p = s.cluster.Process(words[1]); p == nil {
-			s.say("there is no process %q, but %s", words[1], names(s.cluster.Processes()))
+			s.say("unknown process %q; the processes are %s", words[1], names(s.cluster.Processes()))
 			return false
 		}
 	}
@@ -173,7 +173,7 @@ func (s *devSession) do(ctx context.Context, line string) (quit bool) {
 			s.choose()
 		default:
 			// A script does not wait for a question.
-			s.say("stop needs a name: %s", names(s.cluster.Processes()))
+			s.say("stop requires a process name: %s", names(s.cluster.Processes()))
 		}
 	case "restart":
 		s.restart(ctx, p)
@@ -194,7 +194,7 @@ func (s *devSession) choose() {
 	for i, p := range s.choosing {
 		menu = append(menu, fmt.Sprintf("%d %s", i+1, p.Name))
 	}
-	s.say("stop which? %s; anything else: none", strings.Join(menu, "  "))
+	s.say("stop which process? %s; any other key cancels", strings.Join(menu, "  "))
 }
 
 func (s *devSession) chosen(ctx context.Context, words []string) {
@@ -208,7 +208,7 @@ func (s *devSession) chosen(ctx context.Context, words []string) {
 			}
 		}
 	}
-	s.say("nothing is stopped")
+	s.say("cancelled; nothing was stopped")
 }
 
 // leader returns the member that leads, or says why there is none and returns nil. It
@@ -220,7 +220,7 @@ func (s *devSession) leader(ctx context.Context) *localcluster.Process {
 		leader, err = s.cluster.Leader(ctx)
 	}
 	if err != nil && ctx.Err() == nil {
-		s.say("%v: %s of %d can talk to each other, and a majority is %d; r starts what is down", err, s.reachable(), len(s.cluster.Lookupds()), s.majority())
+		s.say("%v: %s of %d members are running and connected, and the quorum is %d; r restarts stopped processes", err, s.reachable(), len(s.cluster.Lookupds()), s.majority())
 	}
 	return leader
 }
@@ -284,7 +284,7 @@ func (s *devSession) end(ctx context.Context, p, leader *localcluster.Process, d
 			s.say("%s %s -> %v", done, p.Name, err)
 			return
 		}
-		s.say("%s %s -> %s list it no more (%s)", done, p.Name, names(members), milliseconds(took))
+		s.say("%s %s -> no longer listed by %s (%s)", done, p.Name, names(members), milliseconds(took))
 	default:
 		if err := end(); err != nil {
 			s.say("%v", err)
@@ -308,17 +308,17 @@ func (s *devSession) partition(ctx context.Context, p *localcluster.Process) {
 		p = leader
 	}
 	if p.Role != localcluster.Lookupd {
-		s.say("only members can be cut off from each other; %s is none", p.Name)
+		s.say("cannot partition %s: only nsqlookupd members can be partitioned", p.Name)
 		return
 	}
-	if !s.fail(ctx, p, leader, "cut off", func() error { s.cluster.Isolate(p); return nil }) {
+	if !s.fail(ctx, p, leader, "partitioned", func() error { s.cluster.Isolate(p); return nil }) {
 		return
 	}
 	a, err := s.cluster.Ask(ctx, p, "GET", "/nodes")
 	if err != nil {
-		s.say("%s is cut off from the other members and answers no lookup: %v", p.Name, err)
+		s.say("%s is partitioned from the other members and does not answer lookups: %v", p.Name, err)
 	} else {
-		s.say("%s itself answers lookups with %d, marked %s ms stale; p heals", p.Name, a.Status, a.Header.Get("X-Nsq-Stale-Ms"))
+		s.say("%s still answers lookups with status %d, marked %s ms stale; p heals the partition", p.Name, a.Status, a.Header.Get("X-Nsq-Stale-Ms"))
 	}
 }
 
@@ -335,13 +335,13 @@ func (s *devSession) parted() *localcluster.Process {
 func (s *devSession) heal(ctx context.Context) {
 	p := s.parted()
 	if p == nil {
-		s.say("no member is cut off")
+		s.say("no member is partitioned")
 		return
 	}
 	begun := time.Now()
 	s.cluster.Heal()
 	if p.State() != localcluster.Running {
-		s.say("healed, but %s is down; r starts it", p.Name)
+		s.say("healed the partition, but %s is down; r restarts it", p.Name)
 		return
 	}
 	s.back(ctx, begun, "healed", p)
@@ -353,7 +353,7 @@ func (s *devSession) restart(ctx context.Context, p *localcluster.Process) {
 		return q.State() != localcluster.Down || p != nil && q != p
 	})
 	if len(down) == 0 {
-		s.say("nothing is down")
+		s.say("no stopped process to restart")
 		return
 	}
 	begun := time.Now()
@@ -376,11 +376,11 @@ func (s *devSession) back(ctx context.Context, begun time.Time, done string, p *
 	took, err := s.until(ctx, begun, func() error {
 		switch p.Role {
 		case localcluster.Lookupd:
-			what = "it has all that the others have"
+			what = "caught up with the other members"
 			return s.cluster.ReadyMember(ctx, p)
 		case localcluster.NSQD:
 			members := s.survivors(nil)
-			what = names(members) + " list it"
+			what = "listed by " + names(members)
 			for _, n := range members {
 				listed, err := s.cluster.Producers(ctx, n, "/nodes")
 				if err != nil {
@@ -392,7 +392,7 @@ func (s *devSession) back(ctx context.Context, begun time.Time, done string, p *
 			}
 			return nil
 		default:
-			what = "it answers"
+			what = "responds to /ping"
 			_, err := s.cluster.Ask(ctx, p, "GET", "/ping")
 			return err
 		}

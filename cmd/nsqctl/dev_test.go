@@ -82,7 +82,7 @@ func (d *devRun) ends(want int) {
 }
 
 // gapPattern is what is said of a failure that other members survive.
-const gapPattern = ` -> (n\d) leads \(\d+ ms\); next committed write after \d+ ms; 0 of [\d,]+ lookups on n\d and n\d failed$`
+const gapPattern = ` -> (n\d) is the leader \(\d+ ms\); next committed write after \d+ ms; 0 of [\d,]+ lookups on n\d and n\d failed$`
 
 // devSystemTests are those parts of TestDev that one system alone can do; bin is where
 // the programs are.
@@ -97,7 +97,7 @@ func TestDev(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "Bob's cluster")
 		for range 2 { // it is closed again with the same certificates
 			d := startDev(t, "--secure", "--bin-dir", bin, "--data-dir", dir)
-			d.expect(`nsqlookupds ask for certificates`)
+			d.expect(`nsqlookupds require certificates`)
 			admin := d.expect(`nsqadmin +(http://\S+) +log in as (\S+), password (\S+)$`)
 			for _, password := range []string{"", admin[3]} {
 				req, err := http.NewRequest(http.MethodGet, admin[1]+"/api/topics", nil)
@@ -154,7 +154,7 @@ func TestDev(t *testing.T) {
 	t.Run("lines", func(t *testing.T) {
 		t.Parallel()
 		d := startDev(t, flags...)
-		d.expect(`data is deleted at the end`)
+		d.expect(`data is deleted on exit`)
 		d.expect(`Ready in \d+\.\d s: a write is committed`)
 		dir := d.expect(`data, logs +(/\S+)$`)[1]
 
@@ -165,40 +165,40 @@ func TestDev(t *testing.T) {
 		}
 		d.say("")
 		d.say("restart")
-		d.expect(`started ` + m[1] + ` -> it has all that the others have \(\d+ ms\)$`)
+		d.expect(`started ` + m[1] + ` -> caught up with the other members \(\d+ ms\)$`)
 
 		d.say("partition")
-		m = d.expect(`cut off (n\d) \(leader\)` + gapPattern)
-		d.expect(m[1] + ` itself answers lookups with 200, marked \d+ ms stale; p heals$`)
+		m = d.expect(`partitioned (n\d) \(leader\)` + gapPattern)
+		d.expect(m[1] + ` still answers lookups with status 200, marked \d+ ms stale; p heals the partition$`)
 		d.say("p")
-		d.expect(`healed ` + m[1] + ` -> it has all that the others have`)
+		d.expect(`healed ` + m[1] + ` -> caught up with the other members`)
 		d.say("heal")
-		d.expect(`no member is cut off`)
+		d.expect(`no member is partitioned`)
 
 		d.say("stop nsqd1")
-		d.expect(`stopped nsqd1 -> n1, n2 and n3 list it no more \(\d+ ms\)`)
+		d.expect(`stopped nsqd1 -> no longer listed by n1, n2 and n3 \(\d+ ms\)`)
 		d.say("r nsqd1")
-		d.expect(`started nsqd1 -> n1, n2 and n3 list it \(\d+ ms\)`)
+		d.expect(`started nsqd1 -> listed by n1, n2 and n3 \(\d+ ms\)`)
 		d.say("r")
-		d.expect(`nothing is down`)
+		d.expect(`no stopped process to restart`)
 
 		d.say("s")
-		d.expect(`stop needs a name: n1, n2, n3, nsqd1 and nsqd2$`)
+		d.expect(`stop requires a process name: n1, n2, n3, nsqd1 and nsqd2$`)
 		d.say("s n3")
 		d.expect(`stopped n3 \((leader|follower)\) -> `)
 		d.say("s n2")
-		d.expect(`stopped n2 \((leader|follower)\) -> no leader: 1 of 3 are no majority; discovery continues; 0 of [\d,]+ lookups on n1 failed`)
+		d.expect(`stopped n2 \((leader|follower)\) -> no leader: 1 of 3 members is not a quorum; discovery continues; 0 of [\d,]+ lookups on n1 failed`)
 		d.say("kill")
-		d.expect(`no member leads: 1 of 3 can talk to each other, and a majority is 2`)
+		d.expect(`the cluster has no leader: 1 of 3 members are running and connected, and the quorum is 2`)
 		d.say("kill n2")
 		d.expect(`kill n2: it is not running`)
 
 		d.say("dance")
-		d.expect(`there is no "dance"; \? tells what there is`)
+		d.expect(`unknown command "dance"; \? lists the commands`)
 		d.say("kill n7")
-		d.expect(`there is no process "n7", but n1, n2, n3, nsqd1 and nsqd2`)
+		d.expect(`unknown process "n7"; the processes are n1, n2, n3, nsqd1 and nsqd2`)
 		d.say("p nsqd2")
-		d.expect(`only members can be cut off`)
+		d.expect(`only nsqlookupd members can be partitioned`)
 		d.say("?")
 		d.expect(`k, kill \[NAME\] +kill -9 the leader`)
 		d.say("logs n1")
@@ -217,7 +217,7 @@ func TestDev(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "data")
 		for range 2 {
 			d := startDev(t, append(flags, "--data-dir", dir)...)
-			d.expect(`The data stays in ` + dir)
+			d.expect(`The data is kept in ` + dir)
 			d.expect(`data, logs`)
 			d.end()
 			d.ends(0)
@@ -242,7 +242,7 @@ func TestDev(t *testing.T) {
 		d.say("stop nsqadmin")
 		d.expect(`stopped nsqadmin$`)
 		d.say("r")
-		d.expect(`started nsqadmin -> it answers \(\d+ ms\)`)
+		d.expect(`started nsqadmin -> responds to /ping \(\d+ ms\)`)
 		d.say("q")
 		d.ends(0)
 		http.DefaultClient.CloseIdleConnections()
@@ -262,7 +262,7 @@ func TestDev(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := startDev(t, append(flags, "--data-dir", dir, "--lookupds=1", "--nsqds=1")...)
-		m := d.expect(regexp.QuoteMeta(l.Addr().String()) + ` is taken: n1 has its HTTP port at (\S+)`)
+		m := d.expect(regexp.QuoteMeta(l.Addr().String()) + ` is in use: n1 listens for HTTP on (\S+) instead`)
 		d.expect(`export NSQ_LOOKUPD_HTTP_ADDRESSES=` + m[1] + `$`)
 	})
 
@@ -270,17 +270,17 @@ func TestDev(t *testing.T) {
 		t.Parallel()
 		empty := t.TempDir()
 		for want, flags := range map[string][]string{
-			`there is no program nsqlookupd in ` + empty: {"--bin-dir", empty},
-			`dev: mkdir .*/nsqd: not a directory`:        {"--bin-dir", bin, "--data-dir", filepath.Join(bin, "nsqd")},
+			`executable nsqlookupd not found in ` + empty: {"--bin-dir", empty},
+			`dev: mkdir .*/nsqd: not a directory`:         {"--bin-dir", bin, "--data-dir", filepath.Join(bin, "nsqd")},
 		} {
 			d := startDev(t, flags...)
 			d.expect(want)
 			d.ends(exitFailed)
 		}
 		for want, flags := range map[string][]string{
-			`there can be 1 to 9 nsqlookupds, not 0`:  {"--lookupds=0"},
-			`there can be 1 to 9 nsqlookupds, not 10`: {"--lookupds=10"},
-			`there can be 0 to 9 nsqds, not -1`:       {"--nsqds=-1"},
+			`the number of nsqlookupds must be 1 to 9, not 0`:  {"--lookupds=0"},
+			`the number of nsqlookupds must be 1 to 9, not 10`: {"--lookupds=10"},
+			`the number of nsqds must be 0 to 9, not -1`:       {"--nsqds=-1"},
 		} {
 			d := startDev(t, flags...)
 			d.expect(want)
@@ -301,10 +301,10 @@ func TestDev(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := startDev(t, "--no-admin", "--bin-dir", bad, "--lookupds=1", "--nsqds=0")
-		d.expect(`^The end of the log of n1:$`)
+		d.expect(`^Last log lines of n1:$`)
 		d.expect(`^    no    way$`)
 		d.expect(`^    \\x1b\[2Jout$`)
-		d.expect(`^nsqctl dev: n1 has ended before the cluster was ready$`)
+		d.expect(`^nsqctl dev: n1 exited before the cluster was ready$`)
 		d.ends(exitFailed)
 	})
 
@@ -315,7 +315,7 @@ func TestDev(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := startDev(t, "--no-admin", "--bin-dir", bad, "--lookupds=1", "--nsqds=0")
-		d.expect(`^waiting: not ready: ask n1: .*refused`)
+		d.expect(`^waiting: not ready: request to n1: .*refused`)
 		d.end()
 		d.ends(exitOK)
 	})

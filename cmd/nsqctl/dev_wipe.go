@@ -21,7 +21,7 @@ func (s *devSession) wipe(ctx context.Context, p *localcluster.Process) {
 		}
 	}
 	if p == nil || p.Role != localcluster.NSQD {
-		s.say("only an nsqd that runs can be wiped")
+		s.say("only a running nsqd can be wiped")
 		return
 	}
 	copies := s.copiesOf(ctx, p)
@@ -35,7 +35,7 @@ func (s *devSession) wipe(ctx context.Context, p *localcluster.Process) {
 		return
 	}
 	if copies == nil {
-		s.say("wiped %s -> its messages are lost: no other nsqd had copies of all", p.Name)
+		s.say("wiped %s -> its messages are lost: no other nsqd had a complete replica", p.Name)
 		return
 	}
 	took, err := s.until(ctx, begun, func() error {
@@ -45,7 +45,7 @@ func (s *devSession) wipe(ctx context.Context, p *localcluster.Process) {
 		}
 		for _, k := range kept.Kept {
 			if k.Owner == p.HTTP {
-				return fmt.Errorf("%s has not taken over yet", copies.Name)
+				return fmt.Errorf("failover to %s has not finished", copies.Name)
 			}
 		}
 		return nil
@@ -54,7 +54,7 @@ func (s *devSession) wipe(ctx context.Context, p *localcluster.Process) {
 		s.say("wiped %s -> %v", p.Name, err)
 		return
 	}
-	s.say("wiped %s -> %s delivers what it had (%s); r starts it anew, empty", p.Name, copies.Name, milliseconds(took))
+	s.say("wiped %s -> %s now delivers its messages (%s); r restarts the wiped nsqd without data", p.Name, copies.Name, milliseconds(took))
 }
 
 // copiesOf returns the nsqd that has copies of all messages of p, nil if none has.

@@ -28,14 +28,18 @@ type finding struct {
 func newDoctorCommand(p *program) *cobra.Command {
 	folder, nsqds := "", []string(nil)
 	cmd := &cobra.Command{
-		Use: "doctor", Short: "Examine the daemons and say what to do about what is wrong",
-		Long: "Examines the daemons from here: whether the addresses that they tell others can be\nreached, clocks, versions, disks, and what the cluster can lose. Each line is ok,\nwarn or fail, with what to do. Exit code 1 if one is fail, 3 if no nsqlookupd\nanswers.",
+		Use: "doctor", Short: "Check the daemons for problems and suggest fixes",
+		Example: examples("nsqctl doctor", "nsqctl doctor --data-path=/var/lib/nsqlookupd"),
+		Long: "Checks the daemons from this host: the reachability of their advertised\n" +
+			"addresses, their clocks, versions and disks, and the cluster's failure\n" +
+			"tolerance. Each result is ok, warn or fail; problems come with a suggested fix.\n\n" +
+			"Exits with code 1 if a check fails, and with code 3 if no nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) { return p.examine(ctx, folder, nsqds) })
 		},
 	}
-	cmd.Flags().StringVar(&folder, "data-path", "", "also measure what an fsync costs in this `folder`")
+	cmd.Flags().StringVar(&folder, "data-path", "", "also measure the fsync latency in this local `directory`")
 	addNSQDs(cmd, &nsqds)
 	return cmd
 }
@@ -152,7 +156,7 @@ func (d *doctor) judged(v *clusterinfo.View) {
 		add(cmp.Or(checks[p.Kind], "messages"), p.Subject(), p.Do, "%s", strings.TrimSpace(p.What+" "+p.Why))
 	}
 	for _, p := range known {
-		d.warn(cmp.Or(checks[p.Kind], "messages"), p.Subject(), "", "%s This is known.", strings.TrimSpace(p.What+" "+p.Why))
+		d.warn(cmp.Or(checks[p.Kind], "messages"), p.Subject(), "", "%s This problem is silenced.", strings.TrimSpace(p.What+" "+p.Why))
 	}
 }
 
@@ -179,7 +183,7 @@ func (d *doctor) well(v *clusterinfo.View) {
 	if c, _ := v.Cluster(); c != nil {
 		d.cluster(c, found, ok)
 	} else if len(v.Lookupds) > 0 {
-		d.warn("quorum", "nsqlookupds", "replicate them: --data-path and --initial-cluster on three hosts", "each nsqlookupd knows only what nsqds tell it, and forgets it when it ends")
+		d.warn("quorum", "nsqlookupds", "run the nsqlookupds as a cluster: set --data-path and --initial-cluster on three hosts", "the registry is not replicated: each nsqlookupd has only its own registrations, and loses them when it exits")
 	}
 	for _, n := range v.Nodes {
 		if n.Stale() {
@@ -188,7 +192,7 @@ func (d *doctor) well(v *clusterinfo.View) {
 		ok("reach", "nsqd "+n.Address, "answers in %s", millis(ms(n.RoundTrip)))
 		ok("registered", "nsqd "+n.Address, "with %s", plural(len(n.Lookupds), "nsqlookupd"))
 		if n.DiskFreeBytes > 0 {
-			ok("disk", "nsqd "+n.Address, "%s left", size(n.DiskFreeBytes))
+			ok("disk", "nsqd "+n.Address, "%s free", size(n.DiskFreeBytes))
 		}
 	}
 	if !found["versions"] && len(v.Nodes) > 0 {
@@ -204,9 +208,9 @@ func (d *doctor) cluster(c *clusterinfo.Cluster, found map[string]bool, ok func(
 	}
 	switch {
 	case c.Open:
-		d.ok("access", "cluster", "open, as stock's: whoever reaches an nsqlookupd may delete topics and remove members; nsqlookupd's --auth-file closes it")
+		d.ok("access", "cluster", "unauthenticated, like upstream NSQ: anyone who can reach an nsqlookupd can delete topics and remove members; set nsqlookupd's --auth-file to require authentication")
 	case c.MembersOpen:
-		d.ok("access", "cluster", "closed, but for the port between members: whoever reaches it may join, and then remove others; --raft-tls-cert closes it")
+		d.ok("access", "cluster", "secured, except for the Raft port: anyone who can reach it can join the cluster and then remove other members; set --raft-tls-cert to secure it")
 	}
 	for _, m := range c.Members {
 		if m.Role == "unreachable" {
@@ -218,7 +222,7 @@ func (d *doctor) cluster(c *clusterinfo.Cluster, found map[string]bool, ok func(
 			ok("fsync", subject, "%s (p99)", millis(m.FsyncP99MS))
 		}
 		if m.DiskFreeBytes > 0 {
-			ok("disk", subject, "%s left", size(m.DiskFreeBytes))
+			ok("disk", subject, "%s free", size(m.DiskFreeBytes))
 		}
 	}
 }

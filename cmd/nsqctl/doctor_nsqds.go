@@ -40,20 +40,20 @@ func (p *program) dial(ctx context.Context, address string) error {
 // address judges the one that nsqlookupds give to consumers; err is what came of dialling it.
 func (d *doctor) address(v *clusterinfo.View, n *clusterinfo.Node, err error) {
 	subject := "nsqd " + n.Address
-	const hint = "set its --broadcast-address to a name or an address that consumers can reach, and --broadcast-tcp-port if the port is another: they are what nsqlookupd tells them"
+	const hint = "set the nsqd's --broadcast-address to a name or address that consumers can reach, and --broadcast-tcp-port if the port differs; nsqlookupd returns these values to consumers"
 	at := hostOf(d.p.client.Asked(n.Address))
 	switch {
 	case errors.As(err, new(*net.DNSError)) && at != hostOf(n.Address):
-		d.warn("broadcast", subject, fmt.Sprintf("nothing, if no consumer runs here; one that does needs the name, such as by the line \"%s %s\" in /etc/hosts", at, n.BroadcastAddress),
-			"consumers are sent to %s, a name that is not known here; it was found at %s", n.TCPAddress(), at)
+		d.warn("broadcast", subject, fmt.Sprintf("no action is needed unless consumers run on this host; they must be able to resolve the name, for example through the line \"%s %s\" in /etc/hosts", at, n.BroadcastAddress),
+			"consumers are sent to %s, which does not resolve on this host; nsqctl reached the nsqd at %s", n.TCPAddress(), at)
 	case errors.As(err, new(*net.DNSError)):
-		d.warn("broadcast", subject, "ask from where consumers run; if they do not know the name either, "+hint, "consumers are sent to %s, a name that is not known here", n.TCPAddress())
+		d.warn("broadcast", subject, "run nsqctl doctor on a consumer's host; if the name does not resolve there either, "+hint, "consumers are sent to %s, which does not resolve on this host", n.TCPAddress())
 	case n.Stale() && !clusterinfo.Answered(n.Err):
 		// Told already. Its address may be right, and a connection that opens says little of one that hangs.
 	case err != nil:
 		d.fail("broadcast", subject, hint, "consumers are sent to %s: %v", n.TCPAddress(), err)
 	case loopback(n.BroadcastAddress) && !slices.ContainsFunc(v.Lookupds, func(l *clusterinfo.Lookupd) bool { return loopback(hostOf(l.Address)) }):
-		d.warn("broadcast", subject, hint, "consumers are sent to %s, which is each one's own machine", n.TCPAddress())
+		d.warn("broadcast", subject, hint, "consumers are sent to %s, a loopback address that other hosts cannot reach", n.TCPAddress())
 	default:
 		d.ok("broadcast", subject, "consumers reach it at %s", n.TCPAddress())
 	}
@@ -100,12 +100,12 @@ func (d *doctor) clocks(ctx context.Context, v *clusterinfo.View) {
 				direction = "behind"
 			}
 			// No more than the judge makes of it: nothing depends on clocks.
-			d.warn("clocks", subject, "let NTP set the clocks", "its clock is %s %s that of this machine", span(skews[i].Abs()), direction)
+			d.warn("clocks", subject, "synchronize the clocks with NTP", "its clock is %s %s this host's clock", span(skews[i].Abs()), direction)
 			wrong = true
 		}
 	}
 	if !wrong && len(subjects) > 0 {
-		d.ok("clocks", "all daemons", "none is more than %s off", span(judge.DateSkew))
+		d.ok("clocks", "all daemons", "all clocks are within %s of this host's clock", span(judge.DateSkew))
 	}
 }
 
@@ -132,9 +132,9 @@ const (
 // folder measures what an fsync costs in a folder of this machine.
 func (d *doctor) folder(name string) {
 	costs, err := fsyncCosts(name)
-	subject := "folder " + name
+	subject := "directory " + name
 	if err != nil {
-		d.fail("fsync", subject, "nsqd and nsqlookupd must be able to write in their --data-path", "%v", err)
+		d.fail("fsync", subject, "nsqd and nsqlookupd need write access to their --data-path", "%v", err)
 		return
 	}
 	slices.Sort(costs)
@@ -142,7 +142,7 @@ func (d *doctor) folder(name string) {
 	text := fmt.Sprintf("median %s, worst %s of %d", millis(ms(costs[len(costs)/2])), millis(ms(worst)), len(costs))
 	switch {
 	case judge.Slow(worst):
-		d.warn("fsync", subject, "too slow for the log of a member, unless the disk was busy: measure again, or use another", "%s", text)
+		d.warn("fsync", subject, "this disk is too slow for a member's Raft log; measure again in case it was busy, or use a faster disk", "%s", text)
 	default:
 		d.ok("fsync", subject, "%s", text)
 	}

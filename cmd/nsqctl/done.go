@@ -66,7 +66,7 @@ var doneColumns = []column[done]{
 		case len(d.Results) == 0:
 			return cell{"nothing changed: no nsqd has it", warning}
 		case d.noted():
-			return cell{"noted: no nsqd has it, and those that get it will follow", good}
+			return cell{"saved in the registry: no nsqd has it yet; applies when an nsqd creates it", good}
 		case d.Failed+d.Unknown == 0:
 			return cell{"done on " + plural(len(d.Results), "daemon"), good}
 		case d.Failed == 0:
@@ -111,13 +111,13 @@ func (p *program) showDoneIn(all []done, table func(t *text)) error {
 		if failed+unknown == asked {
 			code = exitFailed
 		}
-		return &failure{code, fmt.Errorf("the outcome of %d of %d requests is unknown: it may still happen", unknown, asked), "look what is there before you try again"}
+		return &failure{code, fmt.Errorf("the outcome of %d of %d requests is unknown: they may still take effect", unknown, asked), "check the current state before you try again"}
 	case failed < asked:
-		return &failure{exitPartial, fmt.Errorf("%d of %d requests failed", failed, asked), "the same command again does the rest: what is done already stays done"}
+		return &failure{exitPartial, fmt.Errorf("%d of %d requests failed", failed, asked), "run the same command again to finish; the successful requests remain in effect"}
 	case notReached(first):
-		return &failure{exitUnreachable, errors.New("no daemon could be reached"), "nsqctl doctor may say why"}
+		return &failure{exitUnreachable, errors.New("no daemon could be reached"), "run nsqctl doctor to find the cause"}
 	}
-	return &failure{exitFailed, errors.New("nothing succeeded"), ""}
+	return &failure{exitFailed, errors.New("all requests failed"), ""}
 }
 
 // notReached says whether err is of a daemon with which there was no connection, so

@@ -13,7 +13,7 @@ import (
 // What only the registry has noted is told as that.
 func TestNoted(t *testing.T) {
 	noted := []clusterinfo.Result{{Address: "a:4161", Kind: "nsqlookupd"}}
-	for action, want := range map[string]string{"pause": "noted: no nsqd has it", "unpause": "noted: no nsqd has it", "create": "done on 1 daemon"} {
+	for action, want := range map[string]string{"pause": "saved in the registry: no nsqd has it", "unpause": "saved in the registry: no nsqd has it", "create": "done on 1 daemon"} {
 		if got := doneColumns[3].cell(newDone(action, "t", "", noted)).text; !strings.HasPrefix(got, want) {
 			t.Errorf("%s: shows %q, want %q", action, got, want)
 		}
@@ -31,8 +31,8 @@ func TestUnknownOutcomesAreNoFailures(t *testing.T) {
 		says    string
 	}{
 		{[]clusterinfo.Result{well}, exitOK, "done on 1 daemon", ""},
-		{[]clusterinfo.Result{failed}, exitFailed, "FAILED on 1 of 1 daemon", "nothing succeeded"},
-		{[]clusterinfo.Result{unknown}, exitFailed, "UNKNOWN on 1 of 1 daemon", "the outcome of 1 of 1 requests is unknown: it may still happen"},
+		{[]clusterinfo.Result{failed}, exitFailed, "FAILED on 1 of 1 daemon", "all requests failed"},
+		{[]clusterinfo.Result{unknown}, exitFailed, "UNKNOWN on 1 of 1 daemon", "the outcome of 1 of 1 requests is unknown: they may still take effect"},
 		{[]clusterinfo.Result{well, unknown}, exitPartial, "UNKNOWN on 1 of 2 daemons", "the outcome of 1 of 2 requests is unknown"},
 		{[]clusterinfo.Result{well, failed, unknown}, exitPartial, "FAILED on 1, UNKNOWN on 1 of 3 daemons", "the outcome of 1 of 3 requests is unknown"},
 	} {

@@ -14,7 +14,7 @@ import (
 )
 
 // errCut says that an answer was longer than what was wanted of it.
-var errCut = errors.New("cut short")
+var errCut = errors.New("response truncated")
 
 // A fetched is what a daemon answered to a GET.
 type fetched struct {
@@ -47,7 +47,7 @@ func (p *program) fetch(ctx context.Context, address, path string, most int64) (
 	f.body, err = io.ReadAll(io.LimitReader(resp.Body, most+1))
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("read the answer: %w", err)
+		return nil, fmt.Errorf("read the response: %w", err)
 	case int64(len(f.body)) > most:
 		f.body = f.body[:most]
 		return f, errCut

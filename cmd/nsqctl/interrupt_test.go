@@ -119,7 +119,7 @@ func TestConfigWantsAFile(t *testing.T) {
 	for _, what := range []string{"check", "show"} {
 		var stderr bytes.Buffer
 		code := run(t.Context(), []string{"config", what, fifo}, strings.NewReader(""), io.Discard, &stderr, noEnvironment)
-		if code != exitUsage || !strings.Contains(stderr.String(), "nsqd.cfg is no regular file") {
+		if code != exitUsage || !strings.Contains(stderr.String(), "nsqd.cfg is not a regular file") {
 			t.Errorf("code %d: %s", code, stderr.String())
 		}
 	}

@@ -27,7 +27,7 @@ const (
 // was done there. Stock's nsqlookupds keep none. text is a sentence without its subject.
 func (p *program) record(ctx context.Context, lookupds []string, e cluster.Event, text string) {
 	if err := p.enter(ctx, lookupds, e, text); err != nil {
-		p.note("it is done, but not in the journal: %v", err)
+		p.note("the action was performed but could not be recorded in the audit log: %v", err)
 	}
 }
 
@@ -49,7 +49,7 @@ func (p *program) enter(ctx context.Context, lookupds []string, e cluster.Event,
 
 // operatorName is who runs nsqctl, and where, as nobody has to tell nsqlookupds who they are.
 func operatorName() string {
-	name := "somebody"
+	name := "unknown"
 	if u, err := user.Current(); err == nil && u.Username != "" {
 		name = u.Username
 	}
@@ -90,9 +90,9 @@ func (p *program) recordDone(ctx context.Context, v *clusterinfo.View, all []don
 		text := doneTo[d.Action] + " " + name
 		switch {
 		case len(d.Results) == 0:
-			text += ", which changed nothing: there was no nsqd to ask"
+			text += ", which changed nothing: no nsqd has the topic or channel"
 		case d.Failed+d.Unknown > 0:
-			text += fmt.Sprintf(", which failed on %d of %d daemons, and is not known of %d", d.Failed, len(d.Results), d.Unknown)
+			text += fmt.Sprintf(", which failed on %d of %d daemons; the outcome is unknown on %d", d.Failed, len(d.Results), d.Unknown)
 		}
 		record(ctx, lookupds, e, text)
 	}

@@ -21,18 +21,25 @@ func newKnownCommand(p *program) *cobra.Command {
 	var span time.Duration
 	var withdraw bool
 	cmd := &cobra.Command{
-		Use: "known [SUBJECT]", Short: "Say that a problem is known; or list those that are",
-		Long: "Says that the problems of SUBJECT are known, as nsqadmin does: they want nobody any\n" +
-			"more, whoever looks, until they get worse. SUBJECT is what nsqctl status tells them of,\n" +
-			"such as nsqd queue1:4151, topic orders, channel orders/archive, nsqlookupd\n" +
-			"lookup1:4161 or cluster. Without it: lists the problems that are known.",
+		Use: "known [SUBJECT]", Short: "Silence the problems of a subject, or list silenced problems",
+		Long: "Silences the current problems of SUBJECT for all users of nsqctl and nsqadmin,\n" +
+			"until the silence expires or the problems get worse. Without SUBJECT, lists the\n" +
+			"silenced problems.\n\n" +
+			"SUBJECT is the subject of a problem in nsqctl status, such as \"nsqd\n" +
+			"queue1:4151\", \"topic orders\", \"channel orders/archive\", \"nsqlookupd\n" +
+			"lookup1:4161\" or \"cluster\".",
+		Example: examples(
+			"nsqctl known",
+			"nsqctl known channel orders/archive --for=2h --why='consumer upgrade'",
+			"nsqctl known channel orders/archive --withdraw",
+		),
 		Args: between(0, "KIND", "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return p.show(cmd.Context(), p.knownPage)
 			}
 			if span < 0 {
-				return usageError("0 is for good", "--for %v is in the past", span)
+				return usageError("use --for=0 for a silence that never expires", "--for must be 0 or greater, not %v", span)
 			}
 			if span > 0 {
 				n.Until = time.Now().Add(span).UTC().Truncate(time.Second)
@@ -41,9 +48,9 @@ func newKnownCommand(p *program) *cobra.Command {
 			return p.setAside(cmd.Context(), strings.Join(args, " "), n, withdraw)
 		},
 	}
-	cmd.Flags().DurationVar(&span, "for", 24*time.Hour, "for how long; 0: for good, as it is meant to be so")
-	cmd.Flags().StringVar(&n.Why, "why", "", "`text` for those who wonder")
-	cmd.Flags().BoolVar(&withdraw, "withdraw", false, "they are not known any more")
+	cmd.Flags().DurationVar(&span, "for", 24*time.Hour, "how long the silence lasts; 0 means that it never expires")
+	cmd.Flags().StringVar(&n.Why, "why", "", "`text` that explains the silence to other users")
+	cmd.Flags().BoolVar(&withdraw, "withdraw", false, "remove the silence")
 	return cmd
 }
 
@@ -65,7 +72,7 @@ func (p *program) knownPage(ctx context.Context) (*page, error) {
 	}
 	rows := toldKnown(known)
 	if len(rows) == 0 {
-		p.note("no problem is known")
+		p.note("no problems are silenced")
 	}
 	return &page{value: rows, text: func(t *text) { writeTable(t, knownColumns, rows) }}, nil
 }
@@ -74,7 +81,7 @@ var knownColumns = []column[knownProblem]{
 	{name: "SUBJECT", cell: func(k knownProblem) cell { return cell{text: k.Subject} }},
 	{name: "UNTIL", cell: func(k knownProblem) cell {
 		if k.Until.IsZero() {
-			return cell{text: "for good"}
+			return cell{text: "indefinitely"}
 		}
 		return cell{text: k.Until.UTC().Format("2006-01-02 15:04 MST")}
 	}},
@@ -98,7 +105,7 @@ func (p *program) setAside(ctx context.Context, subject string, n judge.Notice, 
 	}
 	all = slices.DeleteFunc(all, func(x judge.Problem) bool { return x.Subject() != subject })
 	if len(all) == 0 {
-		return &failure{exitFailed, fmt.Errorf("no problem of %s is %s", subject, map[bool]string{false: "told", true: "known"}[withdraw]), "see nsqctl status"}
+		return &failure{exitFailed, fmt.Errorf("%s has no %s problem", subject, map[bool]string{false: "unsilenced", true: "silenced"}[withdraw]), "see nsqctl status"}
 	}
 	n.Cover(all)
 	text, err := json.Marshal(n)
@@ -113,17 +120,17 @@ func (p *program) setAside(ctx context.Context, subject string, n judge.Notice, 
 		}
 	}
 	if errors.Is(err, clusterinfo.ErrNoJournal) {
-		return &failure{exitFailed, err, "stock's nsqlookupds cannot: only nsqadmin remembers it then"}
+		return &failure{exitFailed, err, "upstream nsqlookupd cannot store silences; silence the problem in nsqadmin, where it applies to that nsqadmin only"}
 	}
 	if err != nil {
 		return err
 	}
-	e, did := cluster.Event{Action: "acknowledge_problem"}, "knows of "
+	e, did := cluster.Event{Action: "acknowledge_problem"}, "silenced "
 	if withdraw {
-		e.Action, did = "withdraw_notice", "does not know any more of "
+		e.Action, did = "withdraw_notice", "removed the silence on "
 	}
 	what := fmt.Sprintf("%s of %s", plural(len(all), "problem"), subject)
 	p.record(ctx, targets(v), e, did+what)
-	p.note("%s: %s", map[bool]string{false: "known", true: "not known any more"}[withdraw], what)
+	p.note("%s: %s", map[bool]string{false: "silenced", true: "no longer silenced"}[withdraw], what)
 	return nil
 }

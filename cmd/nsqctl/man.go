@@ -13,11 +13,12 @@ import (
 
 func newManCommand(p *program) *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "Write the man pages of nsqctl, its commands and the daemons into a folder",
-		Args: exactly("DIR"),
+		Use: "man DIR", Short: "Write the man pages for nsqctl and the daemons to a directory",
+		Example: examples("nsqctl man ./man"),
+		Args:    exactly("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
-				return fmt.Errorf("make the folder: %w", err)
+				return fmt.Errorf("create the directory: %w", err)
 			}
 			cmd.Root().DisableAutoGenTag = true // with the day in it
 			header := &doc.GenManHeader{Section: "1", Source: "nsqctl " + version.Version, Manual: "NSQ"}
@@ -29,7 +30,7 @@ func newManCommand(p *program) *cobra.Command {
 					return fmt.Errorf("write the man pages: %w", err)
 				}
 			}
-			p.note("try: man -l %s/nsqctl.1", args[0])
+			p.note("to read the main page, run: man -l %s/nsqctl.1", args[0])
 			return nil
 		},
 	}
@@ -39,9 +40,9 @@ func newManCommand(p *program) *cobra.Command {
 func (a *app) manual() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: a.name, Short: a.does, DisableAutoGenTag: true, Run: func(*cobra.Command, []string) {},
-		Long: a.does + ". Each option may also stand in the file that --config names, or in an\nenvironment variable: nsqctl config example " + a.name + " shows such a file.",
+		Long: a.does + ". Each option can also be set in the --config file or in an\nenvironment variable. nsqctl config example " + a.name + " prints an example file.",
 	}
-	cmd.Flags().String("config", "", "TOML `file` with options")
+	cmd.Flags().String("config", "", "TOML configuration `file`")
 	cmd.Flags().Bool("version", false, "print the version and exit")
 	for _, s := range a.settings() {
 		cmd.Flags().String(s.Flag, s.Value, strings.NewReplacer("<", "\\<", "_", "\\_", "*", "\\*").Replace(s.Usage)) // it is read as Markdown

@@ -18,10 +18,11 @@ import (
 
 // newNSQDCommand makes the command nsqd, and node, as it was called first.
 func newNSQDCommand(p *program, name, short string) *cobra.Command {
-	return group(name, short,
+	g := group(name, short,
 		&cobra.Command{
-			Use: "ls", Aliases: []string{"list"}, Short: "All nsqds with their numbers",
-			Args: exactly(),
+			Use: "ls", Aliases: []string{"list"}, Short: "List the nsqds with their statistics",
+			Example: examples("nsqctl nsqd ls", "nsqctl nsqd ls -o wide"),
+			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
 				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
 					v, err := p.nsqdView(ctx)
@@ -37,14 +38,19 @@ func newNSQDCommand(p *program, name, short string) *cobra.Command {
 			},
 		},
 		&cobra.Command{
-			Use: "describe NSQD", Short: "One nsqd: its topics and channels; NSQD is an HTTP address or a host name",
-			Args: exactly("NSQD"), ValidArgsFunction: p.completeNSQDs,
+			Use: "describe NSQD", Short: "Show an nsqd's topics and channels; NSQD is an HTTP address or a host name",
+			Example: examples("nsqctl nsqd describe queue1:4151"),
+			Args:    exactly("NSQD"), ValidArgsFunction: p.completeNSQDs,
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) { return p.nsqdPage(ctx, args[0]) })
 			},
 		},
 		newDrainCommand(p), newCopiesCommand(p), newTakeoverCommand(p),
 	)
+	for _, cmd := range append([]*cobra.Command{g}, g.Commands()...) {
+		cmd.Example = strings.ReplaceAll(cmd.Example, "nsqctl nsqd ", "nsqctl "+name+" ")
+	}
+	return g
 }
 
 // A nsqdRow is one nsqd.
@@ -197,7 +203,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*page, error) {
 		}
 	}}
 	if n.Stale() {
-		pg.err = &failure{exitUnreachable, fmt.Errorf("%s is %s: %w", n.Address, n.State, n.Err), "nsqctl doctor says more"}
+		pg.err = &failure{exitUnreachable, fmt.Errorf("%s is %s: %w", n.Address, n.State, n.Err), "run nsqctl doctor for details"}
 	}
 	return pg, nil
 }
@@ -259,7 +265,7 @@ func nsqdOf(v *clusterinfo.View, name string) (*clusterinfo.Node, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		return nil, &failure{exitFailed, fmt.Errorf("there are %d nsqds at %s", len(found), name), "name one by its HTTP address: nsqctl nsqd ls"}
+		return nil, &failure{exitFailed, fmt.Errorf("there are %d nsqds at %s", len(found), name), "specify the nsqd by its HTTP address; nsqctl nsqd ls lists the addresses"}
 	}
 	f := &failure{exitFailed, fmt.Errorf("there is no nsqd %q", name), ""}
 	if len(addresses) > 0 {
@@ -274,8 +280,12 @@ func nsqdOf(v *clusterinfo.View, name string) (*clusterinfo.Node, error) {
 func newDrainCommand(p *program) *cobra.Command {
 	var yes, dry, wait, handOver, scaledIn bool
 	cmd := &cobra.Command{
-		Use: "drain NSQD", Short: "Let an nsqd end softly: it takes nothing new, and ends when its consumers are done",
-		Long: "Lets an nsqd end softly: it deregisters, takes nothing new, lets its consumers\nfinish what they and their channels have, and ends. What no consumer is there for\nstays on its disk. There is no way back but to start it anew.",
+		Use: "drain NSQD", Short: "Drain an nsqd: reject new messages and exit when its consumers have finished",
+		Example: examples("nsqctl nsqd drain queue1:4151 --wait", "nsqctl nsqd drain queue1:4151 --hand-over --yes"),
+		Long: "Shuts an nsqd down gracefully. The nsqd deregisters, rejects new messages, lets\n" +
+			"its consumers finish the in-flight and queued messages, and exits. Messages that\n" +
+			"have no consumer stay on its disk. A drain cannot be cancelled; restart the nsqd\n" +
+			"to use it again.",
 		Args: exactly("NSQD"), ValidArgsFunction: p.completeNSQDs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
@@ -307,7 +317,7 @@ func newDrainCommand(p *program) *cobra.Command {
 				return drainFailure(err)
 			}
 			p.record(ctx, targets(v), cluster.Event{Action: "drain_nsqd", Node: n.Address}, "began to drain nsqd "+n.Address)
-			p.note("%s drains", n.Address)
+			p.note("%s is draining", n.Address)
 			if wait {
 				return p.awaitDrained(ctx, n.Address)
 			}
@@ -315,9 +325,9 @@ func newDrainCommand(p *program) *cobra.Command {
 		},
 	}
 	addConsent(cmd, &yes, &dry)
-	cmd.Flags().BoolVar(&handOver, "hand-over", false, "have the nsqd with the copies deliver what is left: it does not come back")
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it has ended")
-	cmd.Flags().BoolVar(&scaledIn, "if-scaled-in", false, "for the preStop of a pod in a StatefulSet: after 5s, do it and wait for its end if that has fewer replicas now; else do nothing. NSQD is its HTTP address")
+	cmd.Flags().BoolVar(&handOver, "hand-over", false, "hand the remaining messages over to the replica; use this if the nsqd will not return")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the nsqd has exited")
+	cmd.Flags().BoolVar(&scaledIn, "if-scaled-in", false, "for the preStop hook of a StatefulSet pod: after 5s, drain and wait for the exit if a scale-down removes this pod, otherwise do nothing; NSQD must be an HTTP address")
 	return cmd
 }
 
@@ -326,15 +336,15 @@ func drainFailure(err error) error {
 	var status *clusterinfo.StatusError
 	switch {
 	case errors.Is(err, clusterinfo.ErrUnknownOutcome):
-		f.hint = "nsqctl nsqd ls shows whether it drains"
+		f.hint = "run nsqctl nsqd ls to see whether the nsqd is draining"
 	case notReached(err):
 		f.code = exitUnreachable
 	case errors.As(err, &status) && strings.Contains(status.Error(), "NO_COPIES"):
-		f.hint = "only nsqds with --copies=2 can hand over; without --hand-over it drains and keeps what is left"
+		f.hint = "--hand-over requires an nsqd that runs with --copies=2; without --hand-over, the nsqd drains and keeps the remaining messages on disk"
 	case errors.As(err, &status) && status.Status == 403:
-		f.hint = "it takes this only from the network of its --allow-config-from-cidr; run nsqctl there"
+		f.hint = "the nsqd accepts this request only from its --allow-config-from-cidr network; run nsqctl on a host in that network"
 	case errors.As(err, &status):
-		f.hint = "stock nsqd cannot: take it from its publishers, wait until nsqctl nsqd ls shows depth 0, and stop it"
+		f.hint = "upstream nsqd cannot drain: stop publishing to it, wait until nsqctl nsqd ls shows depth 0, then stop it"
 	}
 	return f
 }
@@ -344,7 +354,7 @@ func (p *program) awaitDrained(ctx context.Context, address string) error {
 	for last := int64(-1); ; {
 		stats, err := p.client.Stats(ctx, address, clusterinfo.StatsFilter{})
 		if notReached(err) {
-			p.note("%s has ended", address)
+			p.note("%s has exited", address)
 			return nil
 		}
 		if err == nil {
@@ -361,7 +371,7 @@ func (p *program) awaitDrained(ctx context.Context, address string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait for the end of %s: %w", address, ctx.Err())
+			return fmt.Errorf("wait for %s to exit: %w", address, ctx.Err())
 		case <-time.After(200 * time.Millisecond):
 		}
 	}

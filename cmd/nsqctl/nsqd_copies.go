@@ -23,8 +23,9 @@ type copyRow struct {
 
 func newCopiesCommand(p *program) *cobra.Command {
 	return &cobra.Command{
-		Use: "copies", Short: "Which nsqd has copies of whose messages (nsqd --copies=2)",
-		Args: exactly(),
+		Use: "copies", Short: "Show the state of message replication (nsqd --copies=2)",
+		Example: examples("nsqctl nsqd copies"),
+		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
 				rows, v, err := p.copies(ctx)
@@ -33,7 +34,7 @@ func newCopiesCommand(p *program) *cobra.Command {
 				}
 				unasked := missing(v)
 				if len(rows) == 0 && unasked == nil {
-					p.note("no nsqd has copies of another's messages: see nsqd --copies")
+					p.note("no nsqd holds a replica; start nsqd with --copies=2 to enable message replication")
 				}
 				return &page{value: rows, text: func(t *text) { writeTable(t, copyColumns, rows) }, err: unasked}, nil
 			})
@@ -43,7 +44,7 @@ func newCopiesCommand(p *program) *cobra.Command {
 
 var copyColumns = []column[copyRow]{
 	{name: "NSQD", cell: func(r copyRow) cell { return cell{text: r.Owner} }},
-	{name: "COPIES AT", cell: func(r copyRow) cell { return cell{text: cmp.Or(r.Keeper, "-")} }},
+	{name: "REPLICA", cell: func(r copyRow) cell { return cell{text: cmp.Or(r.Keeper, "-")} }},
 	{name: "MESSAGES", right: true, cell: func(r copyRow) cell {
 		if r.Messages == 0 && !r.Complete {
 			return cell{text: "-"}
@@ -56,17 +57,17 @@ var copyColumns = []column[copyRow]{
 func copyState(r copyRow) (state cell) {
 	switch {
 	case r.Keeper == "":
-		state = cell{"no copies", bad}
+		state = cell{"no replica", bad}
 	case r.Connected && r.Complete && r.Problem != "": // nobody would deliver them
 		return cell{r.Problem, bad}
 	case r.Connected && r.Complete:
 		state = cell{"complete", good}
 	case r.Connected:
-		state = cell{"not all yet", warning}
+		state = cell{"syncing", warning}
 	case r.Left:
-		state = cell{text: "stopped in good order " + span(time.Since(r.Heard)) + " ago"}
+		state = cell{text: "primary stopped gracefully " + span(time.Since(r.Heard)) + " ago"}
 	default:
-		state = cell{"gone for " + span(time.Since(r.Heard)), bad}
+		state = cell{"primary disconnected for " + span(time.Since(r.Heard)), bad}
 	}
 	if r.Problem != "" {
 		state.text += ": " + r.Problem
@@ -112,8 +113,11 @@ func (p *program) copies(ctx context.Context) ([]copyRow, *clusterinfo.View, err
 func newTakeoverCommand(p *program) *cobra.Command {
 	var yes, dry bool
 	cmd := &cobra.Command{
-		Use: "takeover NSQD", Short: "Have the nsqd with the copies deliver the messages of one that is gone for good",
-		Long: "Has the nsqd with the newest copies deliver what NSQD had, which is gone. That is for one\nthat was started with --takeover-after=0, or has ended in good order and does not come\nback; others are taken over by themselves.",
+		Use: "takeover NSQD", Short: "Fail over the messages of a permanently lost nsqd to its replica",
+		Example: examples("nsqctl nsqd takeover queue1:4151 --dry-run", "nsqctl nsqd takeover queue1:4151 --yes"),
+		Long: "Makes the newest replica of NSQD deliver that nsqd's messages. NSQD must be\n" +
+			"down. Use this command if NSQD ran with --takeover-after=0, or if it stopped\n" +
+			"gracefully and will not return. In all other cases, failover is automatic.",
 		Args: exactly("NSQD"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
@@ -128,17 +132,17 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				i = slices.IndexFunc(rows, kept)
 			}
 			if i < 0 {
-				hint := "nsqctl nsqd copies lists whose there are"
+				hint := "nsqctl nsqd copies lists the nsqds that have a replica"
 				if j := slices.IndexFunc(rows, func(r copyRow) bool { return strings.HasPrefix(r.Owner, args[0]+":") }); j >= 0 {
 					hint = "did you mean " + rows[j].Owner + "?"
 				}
-				return &failure{exitFailed, fmt.Errorf("no nsqd has copies of %q", args[0]), hint}
+				return &failure{exitFailed, fmt.Errorf("no nsqd holds a replica of %q", args[0]), hint}
 			}
 			r := rows[i]
 			if r.Connected {
-				return &failure{exitFailed, fmt.Errorf("%s is there and delivers its messages itself", r.Owner), "to end it and hand over what is left: nsqctl nsqd drain --hand-over " + r.Owner}
+				return &failure{exitFailed, fmt.Errorf("cannot fail over %s: it is running and still delivers its own messages", r.Owner), "to stop it and hand over its remaining messages, run: nsqctl nsqd drain --hand-over " + r.Owner}
 			}
-			plan := fmt.Sprintf("Have %s deliver the messages of %s, last heard %s ago?", r.Keeper, r.Owner, span(time.Since(r.Heard)))
+			plan := fmt.Sprintf("Make %s deliver the messages of %s, which was last seen %s ago?", r.Keeper, r.Owner, span(time.Since(r.Heard)))
 			if dry {
 				p.note("%s", plan)
 				p.note("nothing was changed (--dry-run)")
@@ -149,16 +153,16 @@ func newTakeoverCommand(p *program) *cobra.Command {
 			}
 			n, err := p.client.TakeCopies(ctx, r.Keeper, r.ID)
 			if err != nil {
-				f := &failure{exitFailed, fmt.Errorf("take over: %w", err), "it is safe to do it again: what was taken stays taken"}
+				f := &failure{exitFailed, fmt.Errorf("fail over: %w", err), "it is safe to run the command again; messages that have already failed over are kept"}
 				if notReached(err) {
 					f.code = exitUnreachable
 				} else if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
-					f.hint = "nsqctl nsqd copies shows whether it was done"
+					f.hint = "run nsqctl nsqd copies to see whether the failover happened"
 				}
 				return f
 			}
-			p.record(ctx, targets(v), cluster.Event{Action: "take_over", Node: r.Owner}, "had "+r.Keeper+" deliver what nsqd "+r.Owner+" had")
-			p.note("%s delivers %s of %s", r.Keeper, plural(n, "message"), r.Owner)
+			p.record(ctx, targets(v), cluster.Event{Action: "take_over", Node: r.Owner}, "failed over the messages of nsqd "+r.Owner+" to "+r.Keeper)
+			p.note("%s now delivers %s from %s", r.Keeper, plural(n, "message"), r.Owner)
 			return nil
 		},
 	}

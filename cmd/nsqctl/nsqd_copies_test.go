@@ -10,12 +10,12 @@ import (
 func TestCopyState(t *testing.T) {
 	before := time.Now().Add(-90 * time.Second)
 	for want, row := range map[string]copyRow{
-		"complete":                          {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true}},
-		"nobody would deliver them":         {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true, Problem: "nobody would deliver them"}},
-		"not all yet: its disk is full":     {Keeper: "k", Kept: cluster.Kept{Connected: true, Problem: "its disk is full"}},
-		"stopped in good order 1m30s ago":   {Keeper: "k", Kept: cluster.Kept{Left: true, Heard: before}},
-		"gone for 1m30s: another cluster":   {Keeper: "k", Kept: cluster.Kept{Heard: before, Problem: "another cluster"}},
-		"no copies: there is no other nsqd": {Kept: cluster.Kept{Problem: "there is no other nsqd"}},
+		"complete":                                        {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true}},
+		"nobody would deliver them":                       {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true, Problem: "nobody would deliver them"}},
+		"syncing: its disk is full":                       {Keeper: "k", Kept: cluster.Kept{Connected: true, Problem: "its disk is full"}},
+		"primary stopped gracefully 1m30s ago":            {Keeper: "k", Kept: cluster.Kept{Left: true, Heard: before}},
+		"primary disconnected for 1m30s: another cluster": {Keeper: "k", Kept: cluster.Kept{Heard: before, Problem: "another cluster"}},
+		"no replica: there is no other nsqd":              {Kept: cluster.Kept{Problem: "there is no other nsqd"}},
 	} {
 		if got := copyState(row).text; got != want {
 			t.Errorf("%+v is %q, want %q", row, got, want)

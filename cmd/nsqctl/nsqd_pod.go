@@ -39,10 +39,10 @@ func (p *program) leavePod(ctx context.Context, address string, drain func(conte
 	defer cancel()
 	scaledIn, err := p.scaledIn(asked, accountFolder, name)
 	if err != nil {
-		return fmt.Errorf("ask Kubernetes whether the pod comes back: %w", err)
+		return fmt.Errorf("ask Kubernetes whether the StatefulSet was scaled down: %w", err)
 	}
 	if !scaledIn {
-		p.note("the pod comes back: nothing is done")
+		p.note("not draining: the pod is not being removed by a scale-down")
 		return nil
 	}
 	if err := drain(asked, address); err != nil {
@@ -57,13 +57,13 @@ func (p *program) scaledIn(ctx context.Context, account, pod string) (bool, erro
 	dash := strings.LastIndexByte(pod, '-')
 	ordinal, err := strconv.Atoi(pod[dash+1:])
 	if dash < 0 || err != nil {
-		return false, fmt.Errorf("%q is no pod of a StatefulSet", pod)
+		return false, fmt.Errorf("%q is not the name of a StatefulSet pod", pod)
 	}
 	files := make(map[string]string)
 	for _, name := range []string{"namespace", "token", "ca.crt"} {
 		b, err := os.ReadFile(filepath.Join(account, name))
 		if err != nil {
-			return false, fmt.Errorf("the pod's service account: %w", err)
+			return false, fmt.Errorf("read the pod's service account: %w", err)
 		}
 		files[name] = string(b)
 	}

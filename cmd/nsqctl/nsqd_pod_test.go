@@ -63,8 +63,8 @@ func TestScaledIn(t *testing.T) {
 		{"later-7", "true <nil>"},
 		{"none-0", "true <nil>"},
 		{"deleted-0", "false <nil>"},
-		{"nsqd", `false "nsqd" is no pod of a StatefulSet`},
-		{"nsqd-x", `false "nsqd-x" is no pod of a StatefulSet`},
+		{"nsqd", `false "nsqd" is not the name of a StatefulSet pod`},
+		{"nsqd-x", `false "nsqd-x" is not the name of a StatefulSet pod`},
 	} {
 		gone, err := p.scaledIn(t.Context(), account, tt.pod)
 		if got := fmt.Sprint(gone, " ", err); got != tt.want {

@@ -45,10 +45,10 @@ func (p *program) peekWaiting(ctx context.Context, l *look, channel string) erro
 		if channel != "" {
 			where += "/" + channel
 		}
-		p.note("nothing waits in %s", where)
+		p.note("no messages are queued in %s", where)
 	}
 	if errs != nil {
-		return &failure{exitPartial, fmt.Errorf("not all is in this: %w", errs), ""}
+		return &failure{exitPartial, fmt.Errorf("the output is incomplete: %w", errs), ""}
 	}
 	return nil
 }

@@ -34,9 +34,11 @@ type publishing struct {
 func newPubCommand(p *program) *cobra.Command {
 	var o publishing
 	cmd := &cobra.Command{
-		Use: "pub TOPIC [-|FILE]", Short: "Publish messages: the lines of a file or of stdin",
-		Long: "Publishes the lines of a file, or of stdin, as messages, each without its line end.\n" +
-			"Messages go in turn to the nsqds that have the topic, to any nsqd if none has it\nyet, and to the next one if one takes none.",
+		Use: "pub TOPIC [-|FILE]", Short: "Publish each line of a file or of stdin as a message",
+		Example: examples("nsqctl pub orders -m hello", "nsqctl pub orders orders.txt --rate=100", "seq 1 1000 | nsqctl pub orders"),
+		Long: "Publishes each line of FILE or stdin as a message, without the line ending.\n" +
+			"Messages are sent round-robin to the nsqds that have the topic, or to all nsqds\n" +
+			"if none has it yet. If an nsqd is unavailable, the next one is tried.",
 		Args: between(1, "TOPIC", "FILE"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.topic = args[0]
@@ -46,9 +48,9 @@ func newPubCommand(p *program) *cobra.Command {
 			case o.count < 1:
 				return usageError("", "--count must be at least 1, not %d", o.count)
 			case o.rate < 0:
-				return usageError("", "--rate must be messages a second, not %v", o.rate)
+				return usageError("", "--rate must be 0 or more messages per second, not %v", o.rate)
 			case o.delay < 0:
-				return usageError("", "--defer must not be negative, it is %v", o.delay)
+				return usageError("", "--defer must be 0 or greater, not %v", o.delay)
 			}
 			if err := validAddresses("nsqd", o.nsqds); err != nil {
 				return err
@@ -77,12 +79,12 @@ func newPubCommand(p *program) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&o.message, "message", "m", "", "publish this `text`, instead of a file")
+	flags.StringVarP(&o.message, "message", "m", "", "publish this `text` instead of reading a file")
 	flags.BoolVar(&o.whole, "whole", false, "publish the whole input as one message")
-	flags.Float64Var(&o.rate, "rate", 0, "messages a second (default: as fast as they are taken)")
-	flags.IntVar(&o.count, "count", 1, "publish each message so many times")
-	flags.DurationVar(&o.delay, "defer", 0, "let consumers have the messages only after this `time`")
-	flags.Var((*command.List)(&o.nsqds), "nsqd-http-address", "`<addr>:<port>` of an nsqd to publish at, may be given several times (default: told by the nsqlookupds)")
+	flags.Float64Var(&o.rate, "rate", 0, "maximum messages per second (default: unlimited)")
+	flags.IntVar(&o.count, "count", 1, "publish each message this many times")
+	flags.DurationVar(&o.delay, "defer", 0, "defer delivery to consumers by this `duration`")
+	flags.Var((*command.List)(&o.nsqds), "nsqd-http-address", "`<addr>:<port>` of an nsqd to publish to; may be repeated (default: discovered through the nsqlookupds)")
 	return cmd
 }
 
@@ -175,7 +177,7 @@ func (p *program) publishAt(ctx context.Context, topic string) ([]string, error)
 	case len(all) > 0:
 		return all, nil
 	}
-	return nil, &failure{exitUnreachable, errors.New("no nsqd is there to publish at"), "see nsqctl status"}
+	return nil, &failure{exitUnreachable, errors.New("cannot publish: no nsqd is available"), "see nsqctl status"}
 }
 
 // A publisher sends messages to nsqds in turn.
@@ -226,7 +228,7 @@ func (b *publisher) send(ctx context.Context, body []byte) error {
 			return fmt.Errorf("message %d was not published: %w", b.sent+1, err)
 		}
 	}
-	f := &failure{exitFailed, fmt.Errorf("no nsqd takes message %d: %w", b.sent+1, failed), "see nsqctl status"}
+	f := &failure{exitFailed, fmt.Errorf("no nsqd accepted message %d: %w", b.sent+1, failed), "see nsqctl status"}
 	if notReached(failed) {
 		f.code = exitUnreachable
 	}

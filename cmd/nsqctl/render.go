@@ -126,7 +126,7 @@ func block(n *yaml.Node) {
 func writeCSV(w io.Writer, rows any) error {
 	v := reflect.ValueOf(rows)
 	if v.Kind() != reflect.Slice {
-		return usageError("use -o json", "there is no CSV of this")
+		return usageError("use -o json", "this command does not support CSV output")
 	}
 	fields := csvFields(v.Type().Elem())
 	out := csv.NewWriter(w)

@@ -23,7 +23,7 @@ func (a *authority) revoke(file string) (string, error) {
 	}
 	c := chain[0]
 	if c.IsCA || c.CheckSignatureFrom(a.cert) != nil {
-		return "", &failure{exitFailed, fmt.Errorf("%s has not signed %s", a.path("ca.pem"), file), "name the folder of its authority with --dir"}
+		return "", &failure{exitFailed, fmt.Errorf("the CA %s did not issue %s", a.path("ca.pem"), file), "specify the directory of the issuing CA with --dir"}
 	}
 	text, err := typed.ReadPEM(a.path("ca.pem"))
 	if err != nil {
@@ -44,7 +44,7 @@ func (a *authority) revoke(file string) (string, error) {
 	}
 	der, err := x509.CreateRevocationList(rand.Reader, list, a.cert, a.key)
 	if err != nil {
-		return "", fmt.Errorf("sign the list of revoked certificates: %w", err)
+		return "", fmt.Errorf("sign the certificate revocation list: %w", err)
 	}
 	kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: typed.RevocationBlock, Bytes: der})...)
 	if err := durable.WriteFile(a.path("ca.pem"), kept); err != nil {

@@ -82,9 +82,6 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	p := &program{stdin: stdin, stdout: stdout, stderr: stderr, env: env}
 	root := newRootCommand(p)
 	root.SetArgs(args)
-	root.SetIn(stdin)
-	root.SetOut(stdout)
-	root.SetErr(stderr)
 	cmd, err := root.ExecuteContextC(ctx)
 	return p.finish(cmd, err)
 }
@@ -92,9 +89,11 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 // newRootCommand returns nsqctl with all its commands.
 func newRootCommand(p *program) *cobra.Command {
 	root := &cobra.Command{
-		Use:           "nsqctl",
-		Short:         "Show and operate an NSQ cluster",
-		Long:          "nsqctl shows and operates an NSQ cluster. One nsqlookupd is enough to find it:\nit names the other members of its cluster, and the nsqds.",
+		Use:     "nsqctl",
+		Short:   "Inspect and manage an NSQ cluster",
+		Example: examples("nsqctl status", "nsqctl topic ls --lookupd-http-address=lookup1:4161", "nsqctl channel describe orders billing -o json"),
+		Long: "nsqctl inspects and manages an NSQ cluster. It needs the address of one\n" +
+			"nsqlookupd, from which it discovers the other members and the nsqds.",
 		Version:       version.Version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -104,26 +103,51 @@ func newRootCommand(p *program) *cobra.Command {
 			return p.settle(cmd)
 		},
 	}
+	root.SetIn(p.stdin)
+	root.SetOut(p.stdout)
+	root.SetErr(p.stderr)
 	root.SetVersionTemplate(daemon.Version("nsqctl", version.Version) + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if wrong, ok := errors.AsType[*strconv.NumError](err); ok {
 			before, _, _ := strings.Cut(err.Error(), wrong.Error())
-			err = fmt.Errorf("%s%q is no whole number", before, wrong.Num)
+			err = fmt.Errorf("%s%q is not an integer", before, wrong.Num)
 		}
 		return &failure{exitUsage, err, cmp.Or(command.Meant(cmd.Flags(), err), fmt.Sprintf("see %s --help", cmd.CommandPath()))}
 	})
 	flags := root.PersistentFlags()
-	flags.StringArrayVar(&p.lookupds, "lookupd-http-address", nil, "`<addr>:<port>` of an nsqlookupd, or several with commas; may be given several times (default 127.0.0.1:4161, or $NSQ_LOOKUPD_HTTP_ADDRESSES, with commas)")
-	flags.StringVarP(&p.output, "output", "o", "table", "`format`: table, wide, json, yaml or csv")
-	flags.BoolVar(&p.noColor, "no-color", false, "no colours; there are none either if stdout is no terminal or NO_COLOR is set")
-	flags.DurationVar(&p.timeout, "timeout", 5*time.Second, "how long to wait for the daemons")
-	flags.DurationVar(&p.watch, "watch", 0, "show again and again, with this `time` in between (2s if none is given)")
+	flags.StringArrayVar(&p.lookupds, "lookupd-http-address", nil, "`<addr>:<port>` of an nsqlookupd; may be repeated or comma-separated (default 127.0.0.1:4161, or $NSQ_LOOKUPD_HTTP_ADDRESSES, with commas)")
+	flags.StringVarP(&p.output, "output", "o", "table", "output `format`: table, wide, json, yaml or csv")
+	flags.BoolVar(&p.noColor, "no-color", false, "disable colours (also disabled if stdout is not a terminal or NO_COLOR is set)")
+	flags.DurationVar(&p.timeout, "timeout", 5*time.Second, "how long to wait for responses from the daemons")
+	flags.DurationVar(&p.watch, "watch", 0, "refresh the output at this `interval` (2s if no value is given)")
 	flags.Lookup("watch").NoOptDefVal = "2s"
 	p.shows.Register(flags)
 	root.AddCommand(commands(p)...)
 	tidy(root)
+	addBuiltinCommands(root)
 	return root
 }
+
+// addBuiltinCommands adds cobra's help and completion commands, with examples. The output
+// of root must be set already, because the completion commands capture it.
+func addBuiltinCommands(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	for _, cmd := range root.Commands() {
+		switch cmd.Name() {
+		case "help":
+			cmd.Example = examples("nsqctl help topic delete")
+		case "completion":
+			cmd.Example = examples("source <(nsqctl completion bash)")
+			for _, shell := range cmd.Commands() {
+				shell.Example = examples(shell.CommandPath() + " > nsqctl-completion")
+			}
+		}
+	}
+}
+
+// examples formats command lines for the Example field of a command.
+func examples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
 
 // tidy has the flags of cmd and all below it read as those of the other programs.
 func tidy(cmd *cobra.Command) {
@@ -144,8 +168,8 @@ func commands(p *program) []*cobra.Command {
 		newClusterCommand(p),
 		newTopicCommand(p),
 		newChannelCommand(p),
-		newNSQDCommand(p, "nsqd", "The nsqds: list, describe, drain"),
-		newNSQDCommand(p, "node", "The same as nsqd"),
+		newNSQDCommand(p, "nsqd", "Inspect, drain and fail over nsqds"),
+		newNSQDCommand(p, "node", "Alias of the nsqd command"),
 		newPubCommand(p),
 		newTailCommand(p),
 		newPeekCommand(p),
@@ -158,10 +182,15 @@ func commands(p *program) []*cobra.Command {
 	}
 }
 
-// group returns a command that only holds others.
+// group returns a command that only holds subcommands. Its help shows the first example of each.
 func group(use, short string, commands ...*cobra.Command) *cobra.Command {
+	var firsts []string
+	for _, c := range commands {
+		first, _, _ := strings.Cut(c.Example, "\n")
+		firsts = append(firsts, first)
+	}
 	g := &cobra.Command{
-		Use: use, Short: short, Args: noSuchCommand,
+		Use: use, Short: short, Example: strings.Join(firsts, "\n"), Args: noSuchCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	g.AddCommand(commands...)
@@ -189,6 +218,14 @@ func noSuchCommand(cmd *cobra.Command, args []string) error {
 // exactly is the Args of a command that takes the named arguments and no others.
 func exactly(names ...string) cobra.PositionalArgs { return between(len(names), names...) }
 
+// oneOrMore is the Args of a command that takes an argument called first and any number of
+// arguments called rest, which must not be empty.
+func oneOrMore(first, rest string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		return between(1, append([]string{first}, slices.Repeat([]string{rest}, len(args))...)...)(cmd, args)
+	}
+}
+
 // between is the Args of a command that takes the named arguments, of which those
 // after the first least may be left out.
 func between(least int, names ...string) cobra.PositionalArgs {
@@ -197,11 +234,11 @@ func between(least int, names ...string) cobra.PositionalArgs {
 		case len(args) < least:
 			return usageError("usage: "+cmd.UseLine(), "%s is missing", strings.Join(names[len(args):least], " and "))
 		case len(args) > len(names):
-			return usageError("usage: "+cmd.UseLine(), "%q is one argument too many", args[len(names)])
+			return usageError("usage: "+cmd.UseLine(), "unexpected argument %q", args[len(names)])
 		}
 		for i := least; i < len(args); i++ {
 			if args[i] == "" { // of a variable that is not set: not meant as if it was left out
-				return usageError("usage: "+cmd.UseLine(), "%s is empty", cmp.Or(names[i], "an argument"))
+				return usageError("usage: "+cmd.UseLine(), "%s is empty", names[i])
 			}
 		}
 		return nil
@@ -214,10 +251,10 @@ var outputs = []string{"table", "wide", "json", "yaml", "csv"}
 func (p *program) settle(cmd *cobra.Command) (err error) {
 	p.command = cmd.CommandPath()
 	if !slices.Contains(outputs, p.output) {
-		return usageError("", "--output must be %s, not %q", strings.Join(outputs, ", "), p.output)
+		return usageError("", "--output must be one of %s, not %q", strings.Join(outputs, ", "), p.output)
 	}
 	if p.timeout <= 0 {
-		return usageError("", "--timeout must be more than 0, not %v", p.timeout)
+		return usageError("", "--timeout must be greater than 0, not %v", p.timeout)
 	}
 	if p.watch < 0 || cmd.Flags().Changed("watch") && p.watch < 100*time.Millisecond {
 		return usageError("", "--watch must be at least 100ms, not %v", p.watch)
@@ -226,7 +263,7 @@ func (p *program) settle(cmd *cobra.Command) (err error) {
 	p.lookupds = split(p.lookupds)
 	from := "--lookupd-http-address"
 	if len(p.lookupds) == 0 {
-		from = "the variable NSQ_LOOKUPD_HTTP_ADDRESSES"
+		from = "environment variable NSQ_LOOKUPD_HTTP_ADDRESSES"
 		list, _ := p.env("NSQ_LOOKUPD_HTTP_ADDRESSES")
 		p.lookupds = addressesIn(typed.Unquote(typed.Trim(list)))
 	}

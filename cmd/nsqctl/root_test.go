@@ -17,12 +17,15 @@ import (
 	"nsqraft/internal/nsqtest/lookupdtest"
 )
 
-// Each command says in a line what it does, and refuses what it cannot take.
+// Every command has a one-line description and an example, and validates its arguments.
 func TestEveryCommandIsDescribed(t *testing.T) {
 	var look func(cmd *cobra.Command)
 	look = func(cmd *cobra.Command) {
 		if cmd.Short == "" || !unicode.IsUpper(rune(cmd.Short[0])) || strings.HasSuffix(cmd.Short, ".") {
 			t.Errorf("%s is described by %q", cmd.CommandPath(), cmd.Short)
+		}
+		if !strings.Contains(cmd.Example, cmd.CommandPath()) {
+			t.Errorf("the examples of %s do not use it: %q", cmd.CommandPath(), cmd.Example)
 		}
 		if cmd.Runnable() && cmd.Args == nil && !strings.Contains(cmd.Use, "...") && cmd.Name() != "help" {
 			t.Errorf("%s does not look at its arguments", cmd.CommandPath())
@@ -97,7 +100,7 @@ func TestConsequences(t *testing.T) {
 		{Topic: "orders", Messages: 10206, Clients: 2, Nodes: []string{"a", "b"}},
 		{Topic: "audit", Channel: "eyes", Nodes: []string{"b"}},
 	}
-	want := "Delete orders, audit/eyes? This drops 10,206 messages on 2 nsqds and disconnects 2 consumers."
+	want := "Delete orders, audit/eyes? This discards 10,206 messages on 2 nsqds and disconnects 2 consumers."
 	if got := consequences(deleteAction, objects); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -105,7 +108,7 @@ func TestConsequences(t *testing.T) {
 	for i := range many {
 		many[i] = object{Topic: string(rune('a' + i)), Nodes: []string{"a"}}
 	}
-	want = "Empty a, b, c, d, e and 2 more? This drops 0 messages on 1 nsqd."
+	want = "Empty a, b, c, d, e and 2 more? This discards 0 messages on 1 nsqd."
 	if got := consequences(emptyAction, many); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -154,7 +157,7 @@ func TestBundleIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := b.manifest.Files
-	if got[0] != (manifestFile{Name: "cut", Cut: true}) || got[1].Error != "the bundle has its 512MiB" || got[2].Error != "http://***@h says no" || got[3] != (manifestFile{Name: "fits", Bytes: 10}) {
+	if got[0] != (manifestFile{Name: "cut", Cut: true}) || got[1].Error != "the bundle reached its size limit of 512MiB" || got[2].Error != "http://***@h says no" || got[3] != (manifestFile{Name: "fits", Bytes: 10}) {
 		t.Errorf("%+v", got)
 	}
 	if b.failures() != 2 {

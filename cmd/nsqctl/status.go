@@ -15,8 +15,11 @@ import (
 func newStatusCommand(p *program) *cobra.Command {
 	var nsqds []string
 	cmd := &cobra.Command{
-		Use: "status", Short: "One screen: the cluster, the nsqds, and what is wrong",
-		Long: "Shows the cluster, the nsqds, and what is wrong with them. Exit code 0 if all is\nwell, 1 if it is not, 3 if no nsqlookupd answers.",
+		Use: "status", Short: "Show the health of the cluster and the nsqds, and any problems",
+		Example: examples("nsqctl status", "nsqctl status --watch=5s", "nsqctl status -o json"),
+		Long: "Shows the health of the cluster and the nsqds, and lists their problems. Exits\n" +
+			"with code 0 if everything is healthy, 1 if there is a problem, and 3 if no\n" +
+			"nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
@@ -165,13 +168,13 @@ func writeStatus(t *text, r *statusReport) {
 		_, verdict := clusterVerdict(r.Cluster)
 		t.line(plain, "%s", strings.TrimSpace(verdict))
 	} else {
-		t.line(plain, "The nsqlookupds are not replicated: each knows what is registered with it")
+		t.line(plain, "The nsqlookupds are not replicated: each has only its own registrations")
 	}
 	sum := r.Totals
 	numbers := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", plural(sum.Topics, "topic"), plural(sum.Channels, "channel"),
 		count(sum.Depth), count(sum.InFlight), plural(int(sum.Clients), "consumer"))
 	if sum.Stale > 0 {
-		numbers += fmt.Sprintf(" (without or with old numbers of %d of %s)", sum.Stale, plural(sum.Nodes, "nsqd"))
+		numbers += fmt.Sprintf(" (statistics of %d of %s are missing or stale)", sum.Stale, plural(sum.Nodes, "nsqd"))
 	}
 	t.line(plain, "%s", numbers)
 	t.blank()
@@ -194,6 +197,6 @@ func writeStatus(t *text, r *statusReport) {
 		if i == 0 {
 			t.blank()
 		}
-		t.line(faint, "known%s: %s", k.notice(), k.Text)
+		t.line(faint, "silenced%s: %s", k.notice(), k.Text)
 	}
 }

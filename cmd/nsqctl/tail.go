@@ -23,8 +23,12 @@ import (
 	"nsqraft/internal/wire"
 )
 
-const lookLong = "The messages are seen through an ephemeral channel, which takes nothing from other\nchannels: what is published from then on, not what waits there already.\n\n" +
-	"A topic without any channel keeps its messages for the first one. Where such\nmessages wait, this refuses to be the first."
+const lookLong = "The command subscribes with an ephemeral channel, so other channels are not\n" +
+	"affected. It shows only new messages, not those already queued in other\n" +
+	"channels.\n\n" +
+	"A topic without channels keeps its backlog for the first channel. If such a\n" +
+	"backlog exists, the command fails instead of consuming it, unless --force is\n" +
+	"set."
 
 // A look is what tail and peek are asked to do.
 type look struct {
@@ -39,15 +43,16 @@ func newTailCommand(p *program) *cobra.Command {
 	var l look
 	cmd := &cobra.Command{
 		Use: "tail TOPIC", Short: "Print messages as they are published",
-		Long: "Prints the bodies of messages as they are published, until it is interrupted. With\n-o wide a line about each message is before it, -o json makes an object of each.\n\n" + lookLong,
-		Args: exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
+		Example: examples("nsqctl tail orders", "nsqctl tail orders -n 5 -o json"),
+		Long:    "Prints message bodies as they are published, until interrupted. -o wide adds a\nheader line before each message, and -o json prints each as a JSON object.\n\n" + lookLong,
+		Args:    exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			l.topic, l.head = args[0], p.output == "wide"
 			return p.look(cmd.Context(), &l)
 		},
 	}
-	cmd.Flags().IntVarP(&l.most, "number", "n", 0, "end after so many messages (default: never)")
-	cmd.Flags().BoolVar(&l.force, "force", false, "take also messages that wait for a first channel")
+	cmd.Flags().IntVarP(&l.most, "number", "n", 0, "exit after this many messages (default: no limit)")
+	cmd.Flags().BoolVar(&l.force, "force", false, "consume the backlog of a topic that has no channel")
 	return cmd
 }
 
@@ -55,9 +60,10 @@ func newPeekCommand(p *program) *cobra.Command {
 	var l look
 	waiting, channel := false, ""
 	cmd := &cobra.Command{
-		Use: "peek TOPIC", Short: "Look at the next few messages of a topic",
-		Long: "Shows the next few messages of a topic, each with a line about it.\n\n" + lookLong +
-			"\n\nWith --waiting it shows messages that wait already, in a --channel or in a topic\nthat has none, and takes them from nobody.",
+		Use: "peek TOPIC", Short: "Show a sample of a topic's new or queued messages",
+		Example: examples("nsqctl peek orders", "nsqctl peek orders --waiting --channel=billing -n 3"),
+		Long: "Shows the next few messages of a topic, each with a header line.\n\n" + lookLong +
+			"\n\nWith --waiting, the command shows queued messages without consuming them. It reads\nthem from --channel, or from the topic itself if the topic has no channel.",
 		Args: exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if l.most < 1 {
@@ -70,11 +76,11 @@ func newPeekCommand(p *program) *cobra.Command {
 			return p.look(cmd.Context(), &l)
 		},
 	}
-	cmd.Flags().IntVarP(&l.most, "number", "n", 10, "messages to show")
-	cmd.Flags().BoolVar(&waiting, "waiting", false, "messages that wait already, and not new ones")
-	cmd.Flags().StringVar(&channel, "channel", "", "the `channel` in which they wait (default: the topic itself)")
-	cmd.Flags().DurationVar(&l.during, "for", 10*time.Second, "how long to wait for them; 0: until they have come")
-	cmd.Flags().BoolVar(&l.force, "force", false, "take also messages that wait for a first channel")
+	cmd.Flags().IntVarP(&l.most, "number", "n", 10, "number of messages to show")
+	cmd.Flags().BoolVar(&waiting, "waiting", false, "show queued messages instead of new ones")
+	cmd.Flags().StringVar(&channel, "channel", "", "show the messages queued in this `channel`; implies --waiting (default: the topic itself)")
+	cmd.Flags().DurationVar(&l.during, "for", 10*time.Second, "how long to wait for new messages; 0 means no time limit")
+	cmd.Flags().BoolVar(&l.force, "force", false, "consume the backlog of a topic that has no channel")
 	return cmd
 }
 
@@ -84,9 +90,9 @@ func (p *program) look(ctx context.Context, l *look) error {
 	case !wire.ValidTopic(l.topic):
 		return invalidName("topic", l.topic)
 	case l.most < 0 || l.during < 0:
-		return usageError("", "numbers and times must not be negative")
+		return usageError("", "--number and --for must not be negative")
 	case p.output == "yaml" || p.output == "csv":
-		return usageError("use -o json", "messages come one by one, there is no %s of them", strings.ToUpper(p.output))
+		return usageError("use -o json", "%s output is not supported for a stream of messages", strings.ToUpper(p.output))
 	}
 	lookupds, err := p.mayLook(ctx, l)
 	if err != nil {
@@ -116,7 +122,7 @@ func (p *program) look(ctx context.Context, l *look) error {
 		return fmt.Errorf("write to stdout: %w", err)
 	}
 	if l.during > 0 && shown < l.most {
-		p.note("%s came in %s; only those published meanwhile are seen", plural(shown, "message"), l.during)
+		p.note("received %s in %s; only messages published during that time are shown", plural(shown, "message"), l.during)
 	}
 	return nil
 }
@@ -142,13 +148,13 @@ func (p *program) mayLook(ctx context.Context, l *look) ([]string, error) {
 	switch {
 	case waiting > 0 && !l.force:
 		return nil, &failure{exitFailed,
-			fmt.Errorf("%s has no channel yet, and this look would take what waits for the first one: %s", l.topic, plural(int(waiting), "message")),
-			fmt.Sprintf("see what waits: nsqctl peek %s --waiting; create the channel: nsqctl channel create %s NAME; or take the messages: --force", l.topic, l.topic)}
+			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s", l.topic, plural(int(waiting), "message")),
+			fmt.Sprintf("view the backlog with nsqctl peek %s --waiting, keep it with nsqctl channel create %s NAME, or consume it with --force", l.topic, l.topic)}
 	case first:
-		p.note("%s has no channel: what comes while you look is kept for nobody else", l.topic)
+		p.note("%s has no channel: messages published while this command runs are not kept for other consumers", l.topic)
 	}
 	if t.Paused {
-		p.note("%s is paused on %s: nothing comes from there", l.topic, plural(t.PausedOn, "nsqd"))
+		p.note("%s is paused on %s: no messages will arrive from there", l.topic, plural(t.PausedOn, "nsqd"))
 	}
 	return lookupds, nil
 }

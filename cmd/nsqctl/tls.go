@@ -22,24 +22,25 @@ const day = 24 * time.Hour
 func newTLSCommand(p *program) *cobra.Command {
 	dir, days, years := "", 0, 0
 	begin := &cobra.Command{
-		Use: "init", Short: "Make an authority of your own: ca.pem, which all trust, and ca.key, which signs",
-		Args: exactly(),
+		Use: "init", Short: "Create a certificate authority (CA): ca.pem and its private key ca.key",
+		Example: examples("nsqctl tls init --dir=./tls"),
+		Args:    exactly(),
 		RunE: func(*cobra.Command, []string) error {
 			a, err := newAuthority(dir, time.Duration(years)*365*day)
 			if err != nil {
 				return err
 			}
-			p.note("made %s, good until %s; keep %s away from the hosts", a.path("ca.pem"), a.cert.NotAfter.Format(time.DateOnly), a.path("ca.key"))
+			p.note("created %s, valid until %s; do not copy %s to the cluster's hosts", a.path("ca.pem"), a.cert.NotAfter.Format(time.DateOnly), a.path("ca.key"))
 			return nil
 		},
 	}
-	begin.Flags().IntVar(&years, "years", 10, "how many `years` it is good for")
+	begin.Flags().IntVar(&years, "years", 10, "validity period in `years`")
 	issue := &cobra.Command{
-		Use: "issue NAME [ADDRESS...]", Short: "Issue a certificate: NAME.pem and NAME.key, for the names and addresses of a host",
-		Long: "Issues a certificate for the host called NAME and for each other name or IP address\nby which it is reached. It is good for both sides of a connection.",
-		Args: func(cmd *cobra.Command, args []string) error {
-			return between(1, make([]string, max(1, len(args)))...)(cmd, args)
-		},
+		Use: "issue NAME [ADDRESS...]", Short: "Issue a host certificate: NAME.pem and NAME.key",
+		Example: examples("nsqctl tls issue lookup1 lookup1.example.com 10.0.0.1 --dir=./tls"),
+		Long: "Issues a certificate for the host NAME and for each additional host name or IP\n" +
+			"address. The certificate is valid for both server and client authentication.",
+		Args: oneOrMore("NAME", "ADDRESS"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			a, err := openAuthority(dir)
 			if err != nil {
@@ -49,17 +50,19 @@ func newTLSCommand(p *program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			p.note("issued %s for %s, good until %s", a.path(args[0]+".pem"), strings.Join(args, ", "), cert.NotAfter.Format(time.DateOnly))
+			p.note("issued %s for %s, valid until %s", a.path(args[0]+".pem"), strings.Join(args, ", "), cert.NotAfter.Format(time.DateOnly))
 			return nil
 		},
 	}
-	issue.Flags().IntVar(&days, "days", 365, "how many `days` it is good for, not longer than the authority")
+	issue.Flags().IntVar(&days, "days", 365, "validity period in `days`, limited by the CA's expiry")
 	revoke := &cobra.Command{
-		Use: "revoke FILE...", Short: "Revoke certificates: who has the new ca.pem trusts them no more",
-		Long: "Revokes certificates of this authority. ca.pem says which: copy it to the hosts and\nreload the daemons there. Who is connected to nsqlookupd with one of them loses the\nconnection. Those to nsqd go on until they end.",
-		Args: func(cmd *cobra.Command, args []string) error {
-			return between(1, make([]string, max(1, len(args)))...)(cmd, args)
-		},
+		Use: "revoke FILE...", Short: "Revoke certificates by adding them to the revocation list in ca.pem",
+		Example: examples("nsqctl tls revoke ./tls/queue1.pem --dir=./tls"),
+		Long: "Revokes certificates that this CA issued. The revocation list is stored in\n" +
+			"ca.pem: copy that file to the hosts and reload the daemons. nsqlookupd then\n" +
+			"closes connections that use a revoked certificate. Existing connections to nsqd\n" +
+			"stay open.",
+		Args: oneOrMore("FILE", "FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			a, err := openAuthority(dir)
 			if err != nil {
@@ -76,18 +79,19 @@ func newTLSCommand(p *program) *cobra.Command {
 		},
 	}
 	for _, cmd := range []*cobra.Command{begin, issue, revoke} {
-		cmd.Flags().StringVar(&dir, "dir", ".", "`folder` of the authority")
+		cmd.Flags().StringVar(&dir, "dir", ".", "`directory` of the CA")
 	}
 	authority := ""
 	show := &cobra.Command{
-		Use: "show FILE", Short: "What a certificate says, and what is wrong with it",
-		Args: exactly("FILE"),
+		Use: "show FILE", Short: "Show a certificate and check it for problems",
+		Example: examples("nsqctl tls show ./tls/lookup1.pem", "nsqctl tls show lookup1.pem --ca=./tls/ca.pem"),
+		Args:    exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return p.show(cmd.Context(), func(context.Context) (*page, error) { return certificatePage(args[0], authority, time.Now()) })
 		},
 	}
-	show.Flags().StringVar(&authority, "ca", "", "`file` with the authorities that should have signed it (default: ca.pem beside FILE, if there is one)")
-	return group("tls", "Certificates for the daemons, without openssl", begin, issue, revoke, show)
+	show.Flags().StringVar(&authority, "ca", "", "`file` with the CA certificates to verify against (default: ca.pem in the directory of FILE, if it exists)")
+	return group("tls", "Create, inspect and revoke TLS certificates for the daemons", begin, issue, revoke, show)
 }
 
 // A shownCertificate is one as nsqctl tls show tells it.
@@ -120,10 +124,10 @@ func certificatePage(file, authority string, now time.Time) (*page, error) {
 	}
 	pg := &page{value: s, rows: []shownCertificate{s}, text: func(t *text) {
 		t.line(plain, "%s, signed by %s", s.Subject, s.Issuer)
-		t.line(plain, "for    %s", dash(strings.Join(s.Names, ", ")))
-		t.line(plain, "from   %s to %s", s.NotBefore.Format(time.DateOnly), s.NotAfter.Format(time.DateOnly))
+		t.line(plain, "names  %s", dash(strings.Join(s.Names, ", ")))
+		t.line(plain, "valid  %s to %s", s.NotBefore.Format(time.DateOnly), s.NotAfter.Format(time.DateOnly))
 		for _, wrong := range s.Problems {
-			t.line(bad, "wrong: %s", wrong)
+			t.line(bad, "problem: %s", wrong)
 		}
 	}}
 	if len(s.Problems) > 0 {
@@ -146,21 +150,21 @@ func certificateProblems(chain []*x509.Certificate, authority string, now time.T
 	c := chain[0]
 	switch left := c.NotAfter.Sub(now); {
 	case now.Before(c.NotBefore):
-		wrong = append(wrong, fmt.Errorf("it is not good before %s; is the clock right?", c.NotBefore.Format(time.DateTime+" MST")))
+		wrong = append(wrong, fmt.Errorf("the certificate is not valid before %s; check the clock", c.NotBefore.Format(time.DateTime+" MST")))
 	case left <= 0:
-		wrong = append(wrong, fmt.Errorf("it has expired %s ago", span(-left)))
+		wrong = append(wrong, fmt.Errorf("the certificate expired %s ago", span(-left)))
 	case left < expiresSoon:
-		wrong = append(wrong, fmt.Errorf("it expires in %s", span(left)))
+		wrong = append(wrong, fmt.Errorf("the certificate expires in %s", span(left)))
 	}
 	if c.IsCA {
 		return wrong
 	}
 	if len(c.DNSNames)+len(c.IPAddresses) == 0 {
-		wrong = append(wrong, errors.New("it is for no host: it has no names (subjectAltName), and the common name does not count"))
+		wrong = append(wrong, errors.New("the certificate is not valid for any host: it has no subjectAltName, and the common name is ignored"))
 	}
 	for usage, side := range map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "servers", x509.ExtKeyUsageClientAuth: "clients"} {
 		if !mayServe(c, usage) {
-			wrong = append(wrong, fmt.Errorf("it is not for %s: members and nsqds are both sides of a connection", side))
+			wrong = append(wrong, fmt.Errorf("the certificate is not valid for %s: members and nsqds act as both servers and clients", side))
 		}
 	}
 	if authority == "" {
@@ -178,7 +182,7 @@ func certificateProblems(chain []*x509.Certificate, authority string, now time.T
 		between.AddCert(other)
 	}
 	if _, err := c.Verify(x509.VerifyOptions{Roots: trust.Pool, Intermediates: between, CurrentTime: c.NotBefore.Add(time.Second), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
-		wrong = append(wrong, fmt.Errorf("%s did not sign it", authority))
+		wrong = append(wrong, fmt.Errorf("the certificate is not signed by a CA in %s", authority))
 	}
 	return wrong
 }

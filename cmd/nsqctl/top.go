@@ -27,15 +27,16 @@ func newTopCommand(p *program) *cobra.Command {
 	var o viewing
 	list, sort := listings[0].name, ""
 	cmd := &cobra.Command{
-		Use: "top", Short: "What is going on, live: topics, channels, nsqds, clients",
-		Long: "Shows topics, channels, nsqds or clients with their rates, again and again. Keys:\ntab or 1 to 4 another list, s and S another order, r the other way round, / filter,\nspace stop and go on, arrows scroll, q end.\n\nWithout a terminal, or with another -o than table, it writes a page every --watch.",
-		Args: exactly(),
+		Use: "top", Short: "Show live statistics of topics, channels, nsqds or clients",
+		Example: examples("nsqctl top", "nsqctl top --by=channels --sort=depth", "nsqctl top --count=1 -o json"),
+		Long:    "Shows continuously updated statistics and rates of topics, channels, nsqds or\nclients. Keys:\n\n  tab, 1-4   switch the list\n  s, S       sort by the next or previous column\n  r          reverse the sort order\n  /          filter by name\n  space      pause or resume updates\n  up, down   scroll\n  q          quit\n\nWithout a terminal, or with an output format other than table, it prints one\nreport per --watch interval.",
+		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.set(list, sort); err != nil {
 				return err
 			}
 			if o.most < 0 || o.pages < 0 {
-				return usageError("", "numbers must not be negative")
+				return usageError("", "--limit and --count must not be negative")
 			}
 			if o.every = p.watch; o.every == 0 {
 				o.every = time.Second
@@ -58,11 +59,11 @@ func newTopCommand(p *program) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&list, "by", list, "`list` to show: "+listingNames())
-	flags.StringVar(&sort, "sort", "", "`column` to sort by, such as depth or fin/s (default: the first number)")
-	flags.BoolVarP(&o.reverse, "reverse", "r", false, "sort the other way round")
-	flags.Var(&o.match, "match", "only rows of which a name wholly matches this regular `expression`")
-	flags.IntVar(&o.most, "limit", 20, "rows of a page without a terminal; 0: all")
-	flags.IntVar(&o.pages, "count", 0, "end after so many pages")
+	flags.StringVar(&sort, "sort", "", "`column` to sort by, such as depth or fin/s (default: the first numeric column)")
+	flags.BoolVarP(&o.reverse, "reverse", "r", false, "reverse the sort order")
+	flags.Var(&o.match, "match", "show only rows with a name that fully matches this regular `expression`")
+	flags.IntVar(&o.most, "limit", 20, "maximum rows per report in non-interactive mode; 0 shows all rows")
+	flags.IntVar(&o.pages, "count", 0, "print this many reports and exit")
 	return cmd
 }
 
@@ -77,7 +78,7 @@ func listingNames() string {
 // set chooses the list and the column by name; an empty column is the default.
 func (o *viewing) set(list, sort string) error {
 	if o.listing = slices.IndexFunc(listings, func(l listing) bool { return l.name == list }); o.listing < 0 {
-		return usageError("", "--by must be %s, not %q", listingNames(), list)
+		return usageError("", "--by must be one of %s, not %q", listingNames(), list)
 	}
 	columns := listings[o.listing].columns
 	if sort == "" {
@@ -148,7 +149,7 @@ func (p *program) summary(v *clusterinfo.View) string {
 	sum := p.totals(v)
 	s := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", plural(sum.Nodes, "nsqd"), plural(sum.Topics, "topic"), count(sum.Depth), count(sum.InFlight), plural(int(sum.Clients), "consumer"))
 	if sum.Stale > 0 {
-		s += fmt.Sprintf("; %d do not answer", sum.Stale)
+		s += fmt.Sprintf("; %d not responding", sum.Stale)
 	}
 	if c, _ := v.Cluster(); c != nil && c.Role != "alone" {
 		s += fmt.Sprintf("; leader %s, term %d, %s", dash(c.Leader), c.Term, tolerance(c.FailureTolerance))

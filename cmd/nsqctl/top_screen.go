@@ -231,7 +231,7 @@ func (s *screen) View() tea.View {
 	list := s.list()
 	state := ""
 	if s.frozen {
-		state = " (stopped)"
+		state = " (paused)"
 	}
 	t.line(head, "nsqctl top %s%s  %s", s.view.At.Format("15:04:05"), state, s.p.summary(s.view))
 	t.line(plain, "%s", s.tabs())
@@ -242,10 +242,10 @@ func (s *screen) View() tea.View {
 	}
 	columns[s.opts.sort].name += arrow
 	writeTable(t, columns, s.shown[s.top:min(len(s.shown), s.top+s.room())])
-	foot := "q end  tab list  s sort  r reverse  / filter  space stop"
+	foot := "q quit  tab list  s sort  r reverse  / filter  space pause"
 	switch {
 	case s.filtering:
-		foot = "filter: " + s.filter + "_   (enter to keep, esc for all)"
+		foot = "filter: " + s.filter + "_   (enter to apply, esc to clear)"
 	case s.filter != "":
 		foot = "filter: " + s.filter + "   " + foot
 	}

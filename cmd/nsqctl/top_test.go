@@ -180,7 +180,7 @@ func TestScreen(t *testing.T) {
 	shows("rates", "30    10.0    0.0")
 	press(s, " ")
 	s.Update(viewed{viewWith(start.Add(4*time.Second), tally{160, 70, 1}, tally{50, 0, 0})})
-	shows("stopped", "(stopped)", "30    10.0    0.0")
+	shows("stopped", "(paused)", "30    10.0    0.0")
 	press(s, " ")
 	s.Update(viewed{viewWith(start.Add(6*time.Second), tally{160, 70, 1}, tally{50, 0, 0})})
 	shows("goes on", "70     0.0")

@@ -15,18 +15,21 @@ import (
 )
 
 func newTopicCommand(p *program) *cobra.Command {
-	return group("topic", "Topics: list, describe, create, pause, empty, delete",
+	return group("topic", "List, describe, create, pause, empty and delete topics",
 		newTopicListCommand(p),
 		&cobra.Command{
-			Use: "describe TOPIC", Short: "One topic: its numbers on each nsqd, and its channels",
-			Args: exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
+			Use: "describe TOPIC", Short: "Show a topic's statistics on each nsqd, and its channels",
+			Example: examples("nsqctl topic describe orders"),
+			Args:    exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 			RunE: func(cmd *cobra.Command, args []string) error {
 				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) { return p.topicPage(ctx, args[0]) })
 			},
 		},
 		&cobra.Command{
-			Use: "create TOPIC...", Short: "Make topics known to the nsqlookupds",
-			Long: "Makes topics known to the nsqlookupds. An nsqd has a topic from the first\nmessage that is published to it there.",
+			Use: "create TOPIC...", Short: "Create topics in the registry",
+			Example: examples("nsqctl topic create orders payments"),
+			Long: "Creates topics in the registry of the nsqlookupds. An nsqd creates a topic when\n" +
+				"it receives the first message for it.",
 			Args: atLeastOne("TOPIC"),
 			RunE: func(cmd *cobra.Command, args []string) error { return p.createTopics(cmd.Context(), args) },
 		},
@@ -50,8 +53,9 @@ func atLeastOne(name string) cobra.PositionalArgs {
 func newTopicListCommand(p *program) *cobra.Command {
 	var match pattern
 	cmd := &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "All topics with their numbers, over all nsqds",
-		Args: exactly(),
+		Use: "ls", Aliases: []string{"list"}, Short: "List topics with their statistics summed over all nsqds",
+		Example: examples("nsqctl topic ls", "nsqctl topic ls --match 'orders.*' -o json"),
+		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
 				v, err := p.view(ctx)
@@ -73,7 +77,7 @@ func newTopicListCommand(p *program) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var(&match, "match", "only topics whose whole name matches this regular `expression`")
+	cmd.Flags().Var(&match, "match", "list only topics whose whole name matches this regular `expression`")
 	return cmd
 }
 
@@ -286,13 +290,13 @@ func (p *program) topicPage(ctx context.Context, name string) (*page, error) {
 		out.line(head, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, count(t.Depth), count(t.MessageCount), size(t.MessageBytes))
 		writeRegistryPause(out, t.PausedInRegistry, t.Paused)
 		if t.Inactive() {
-			out.line(faint, "no nsqd has it: none has published to it, or those that did are gone")
+			out.line(faint, "no nsqd has this topic: nothing was published to it, or the nsqds that had it are gone")
 		}
 		out.blank()
 		writeTable(out, topicNSQDColumns, value.Nodes)
 		out.blank()
 		if len(value.Channels) == 0 {
-			out.line(faint, "no channels: the messages wait for the first")
+			out.line(faint, "no channels: messages stay in the topic until the first channel is created")
 			return
 		}
 		writeTable(out, channelColumns[1:], value.Channels)
@@ -354,7 +358,7 @@ func (m *pattern) Type() string   { return "regexp" }
 func (m *pattern) Set(source string) error {
 	re, err := regexp.Compile(`^(?:` + source + `)$`)
 	if err != nil {
-		return fmt.Errorf("%q is no regular expression", source)
+		return fmt.Errorf("%q is not a valid regular expression", source)
 	}
 	m.source, m.re = source, re
 	return nil

@@ -75,16 +75,16 @@ func TestClusterVerdict(t *testing.T) {
 			c := members("n1 leader up", "n2 follower up", "n3 nonvoter")
 			c.Members[2].Voter, c.Voters = true, 3
 			return c
-		}(), warning, "Degraded: 2 of 3 voters (n3 not yet), leader n1 (term 7), can lose none. Registry identical at index 100 (b3f19c02)."},
+		}(), warning, "Degraded: 2 of 3 voters (n3 not voting yet), leader n1 (term 7), can lose none. Registry identical at index 100 (b3f19c02)."},
 		{"recovered, and lost members are back", three(func(c *clusterinfo.Cluster) { c.LeftBehind = []string{"n4", "n5"} }), warning,
-			"Split: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02). This cluster was recovered, and n4 and n5 still run with its old data. What to do says nsqctl status."},
+			"Split: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02). This cluster was recovered, and n4 and n5 still run with the old data. Run nsqctl status for instructions."},
 		{"the lost members, with a leader", three(func(c *clusterinfo.Cluster) { c.RecoveredBy = "n4:4162" }), warning,
-			"Split: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02). There are two clusters: one at n4:4162 was recovered from this one. What to do says nsqctl status."},
+			"Split: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02). There are two clusters: the one at n4:4162 was recovered from this one. Run nsqctl status for instructions."},
 		{"removed", func() *clusterinfo.Cluster {
 			c := members("n1 follower")
 			c.NodeID, c.Role = "n1", "removed"
 			return c
-		}(), bad, "Removed: n1 does not belong to its cluster any more."},
+		}(), bad, "Removed: n1 is no longer a member of its cluster."},
 		{"all differ in index", three(func(c *clusterinfo.Cluster) { c.Members[0].AppliedIndex, c.Members[2].AppliedIndex = 99, 98 }), good,
 			"Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registries at index 98 to 100."},
 		{"registries differ", three(func(c *clusterinfo.Cluster) { c.Members[2].RegistryHash = "ff" }), warning,
@@ -94,14 +94,14 @@ func TestClusterVerdict(t *testing.T) {
 		{"five, one down", members("n1 leader up", "n2 follower up", "n3 unreachable", "n4 follower up", "n5 follower up"), warning,
 			"Degraded: 4 of 5 voters, leader n1 (term 7), can lose 1 more. Registry identical on 4 of 5 at index 100 (b3f19c02)."},
 		{"a joiner is no voter", members("n1 leader up", "n2 nonvoter up"), warning,
-			"Joining: 1 of 1 voter (n2 not yet), leader n1 (term 7), can lose none. Registry identical at index 100 (b3f19c02)."},
+			"Joining: 1 of 1 voter (n2 not voting yet), leader n1 (term 7), can lose none. Registry identical at index 100 (b3f19c02)."},
 		{"no leader", members("n1 candidate", "n2 unreachable", "n3 unreachable"), bad,
-			"No leader: 1 of 3 voters reachable, 2 needed. Lookups are answered from what is known, registrations wait. Registry at index 100 (b3f19c02)."},
+			"No leader: 1 of 3 voters reachable, 2 needed. Lookups are served from the stored registry; new registrations wait for a leader. Registry at index 100 (b3f19c02)."},
 		{"a leader who lost them", members("n1 leader up", "n2 unreachable", "n3 unreachable"), bad,
-			"No quorum: 1 of 3 voters, 2 are needed. Lookups are answered from what is known, registrations wait. Registry at index 100 (b3f19c02)."},
+			"No quorum: 1 of 3 voters healthy, 2 needed. Lookups are served from the stored registry; new registrations wait for a leader. Registry at index 100 (b3f19c02)."},
 		{"alone", func() *clusterinfo.Cluster { c := members("n1 leader up"); c.Role = "alone"; return c }(), plain,
-			"One nsqlookupd without a cluster (n1): what it knows ends with it. Registry at index 100 (b3f19c02)."},
-		{"nothing", &clusterinfo.Cluster{}, bad, "No cluster: this nsqlookupd names no voters."},
+			"One nsqlookupd without a cluster (n1): its registry is lost when it exits. Registry at index 100 (b3f19c02)."},
+		{"nothing", &clusterinfo.Cluster{}, bad, "No cluster: this nsqlookupd reports no voters."},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -346,12 +346,12 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	}
 	d := &doctor{p: p}
 	d.judged(v)
-	if f := d.findings; len(f) != 1 || f[0].Result != "warn" || f[0].Hint != "" || !strings.HasSuffix(f[0].Text, "This is known.") {
+	if f := d.findings; len(f) != 1 || f[0].Result != "warn" || f[0].Hint != "" || !strings.HasSuffix(f[0].Text, "This problem is silenced.") {
 		t.Errorf("doctor finds %+v", f)
 	}
 	var out strings.Builder
 	pg.text(&text{w: &out})
-	for _, want := range []string{"Nothing new is wrong, and 1 problem is known: nsqd a:4151 is gone\n", "\nknown by ann (a new disk comes): nsqd a:4151 is gone, with messages on it. 100 messages"} {
+	for _, want := range []string{"Nothing new is wrong, and 1 problem is known: nsqd a:4151 is gone\n", "\nsilenced by ann (a new disk comes): nsqd a:4151 is gone, with messages on it. 100 messages"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())
 		}

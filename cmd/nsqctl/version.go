@@ -22,8 +22,9 @@ type build struct {
 
 func newVersionCommand(p *program) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version; with -o json also the commit",
-		Args: exactly(),
+		Use: "version", Short: "Print the version; -o json adds the commit",
+		Example: examples("nsqctl version", "nsqctl version -o json"),
+		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return p.show(cmd.Context(), func(context.Context) (*page, error) {
 				b := thisBuild()

@@ -85,7 +85,7 @@ func (c *claims) free() (addr string, err error) {
 			return addr, nil
 		}
 	}
-	return "", fmt.Errorf("look for a free port: %w", err)
+	return "", fmt.Errorf("find a free port: %w", err)
 }
 
 func (c *claims) release() {
@@ -134,7 +134,7 @@ func (c *claims) place(p *Process, before addresses, wanted addresses) (moved []
 			return nil, err
 		}
 		if first != "" {
-			moved = append(moved, fmt.Sprintf("%s is taken: %s has its %s port at %s", first, p.Name, slot.what, *slot.at))
+			moved = append(moved, fmt.Sprintf("%s is in use: %s listens for %s on %s instead", first, p.Name, slot.what, *slot.at))
 		}
 	}
 	return moved, nil
@@ -145,7 +145,7 @@ func (c *claims) place(p *Process, before addresses, wanted addresses) (moved []
 func (c *claims) placeRaft(p *Process, before, wanted string) error {
 	if before != "" {
 		if c.take(before) != nil {
-			return fmt.Errorf("the port %s is taken, at which the members whose data is in this folder know %s; end what listens there, or use another folder", before, p.Name)
+			return fmt.Errorf("%s is in use, but the existing cluster data requires it as the Raft address of %s; stop the process that listens there, or use another data directory", before, p.Name)
 		}
 		p.Raft = before
 		return nil

@@ -30,7 +30,7 @@ const (
 const Probe = "nsqraft-probe"
 
 // ErrNoLeader is returned when no member leads.
-var ErrNoLeader = errors.New("no member leads")
+var ErrNoLeader = errors.New("the cluster has no leader")
 
 // An Answer is what a daemon said.
 type Answer struct {
@@ -61,12 +61,12 @@ func (c *Cluster) Ask(ctx context.Context, p *Process, method, target string) (A
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return Answer{}, fmt.Errorf("ask %s: %w", p.Name, err)
+		return Answer{}, fmt.Errorf("request to %s: %w", p.Name, err)
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
-		return Answer{}, fmt.Errorf("ask %s: %w", p.Name, err)
+		return Answer{}, fmt.Errorf("request to %s: %w", p.Name, err)
 	}
 	return Answer{resp.StatusCode, resp.Header, body}, nil
 }
@@ -75,7 +75,7 @@ func (c *Cluster) Ask(ctx context.Context, p *Process, method, target string) (A
 func (c *Cluster) ok(ctx context.Context, p *Process, method, target string) ([]byte, error) {
 	a, err := c.Ask(ctx, p, method, target)
 	if err == nil && a.Status != http.StatusOK {
-		err = fmt.Errorf("%s answers %s with %d %s", p.Name, target, a.Status, firstLine(a.Body))
+		err = fmt.Errorf("%s answered %s with status %d %s", p.Name, target, a.Status, firstLine(a.Body))
 	}
 	return a.Body, err
 }
@@ -114,7 +114,7 @@ func (c *Cluster) Status(ctx context.Context, p *Process) (Status, error) {
 		case "nsqlookupd_raft_term":
 			term, err := strconv.ParseFloat(value, 64)
 			if err != nil {
-				return Status{}, fmt.Errorf("term of %s: %w", p.Name, err)
+				return Status{}, fmt.Errorf("parse the Raft term of %s: %w", p.Name, err)
 			}
 			s.Term = uint64(term)
 		}
@@ -153,7 +153,7 @@ type EndedError struct {
 }
 
 func (e *EndedError) Error() string {
-	return fmt.Sprintf("%s has ended before the cluster was ready; the end of its log:\n%s", e.Name, e.LogEnd)
+	return fmt.Sprintf("%s exited before the cluster was ready; last log lines:\n%s", e.Name, e.LogEnd)
 }
 
 // Ready returns when all is ready: a write is committed and every member has it, every
@@ -215,7 +215,7 @@ func (c *Cluster) ReadyMember(ctx context.Context, p *Process) error {
 	}
 	listed, err := parseProducers(body)
 	if err != nil {
-		return fmt.Errorf("%s answers /nodes with what is no list: %w", p.Name, err)
+		return fmt.Errorf("invalid /nodes response from %s: %w", p.Name, err)
 	}
 	for _, d := range c.NSQDs() {
 		if d.State() == Running && !listed[d.TCP] {
@@ -259,7 +259,7 @@ func (c *Cluster) Topics(ctx context.Context, p *Process) ([]string, error) {
 	}
 	var answer cluster.Topics
 	if err := json.Unmarshal(body, &answer); err != nil {
-		return nil, fmt.Errorf("%s answers /topics with what is no list: %w", p.Name, err)
+		return nil, fmt.Errorf("invalid /topics response from %s: %w", p.Name, err)
 	}
 	return answer.Topics, nil
 }

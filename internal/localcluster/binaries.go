@@ -14,11 +14,11 @@ func Find(program, dir string) (string, error) {
 	if dir != "" {
 		path, err := exec.LookPath(filepath.Join(dir, program))
 		if err != nil {
-			return "", fmt.Errorf("there is no program %s in %s", program, dir)
+			return "", fmt.Errorf("executable %s not found in %s", program, dir)
 		}
 		return filepath.Abs(path)
 	}
-	beside := "nsqctl's own folder"
+	beside := "the directory of nsqctl"
 	if self, err := os.Executable(); err == nil {
 		if self, err = filepath.EvalSymlinks(self); err == nil {
 			beside = filepath.Dir(self)
@@ -29,7 +29,7 @@ func Find(program, dir string) (string, error) {
 	}
 	path, err := exec.LookPath(program)
 	if err != nil && !errors.Is(err, exec.ErrDot) {
-		return "", fmt.Errorf("there is no program %s, neither in %s nor in PATH", program, beside)
+		return "", fmt.Errorf("executable %s not found in %s or in PATH", program, beside)
 	}
 	return filepath.Abs(path)
 }

@@ -91,9 +91,9 @@ func New(cfg Config) *Cluster {
 func (c *Config) Validate() error {
 	switch {
 	case c.Lookupds < 1 || c.Lookupds > most:
-		return fmt.Errorf("there can be 1 to %d nsqlookupds, not %d", most, c.Lookupds)
+		return fmt.Errorf("the number of nsqlookupds must be 1 to %d, not %d", most, c.Lookupds)
 	case c.NSQDs < 0 || c.NSQDs > most:
-		return fmt.Errorf("there can be 0 to %d nsqds, not %d", most, c.NSQDs)
+		return fmt.Errorf("the number of nsqds must be 0 to %d, not %d", most, c.NSQDs)
 	}
 	return nil
 }
@@ -105,7 +105,7 @@ func (c *Cluster) Open() error {
 		return err
 	}
 	if c.cfg.Dir == "" {
-		return errors.New("a cluster needs a folder for its data")
+		return errors.New("the cluster requires a data directory")
 	}
 	dir, err := filepath.Abs(c.cfg.Dir)
 	if err != nil {
@@ -281,7 +281,7 @@ func (c *Cluster) sameMembers(before map[string]addresses) error {
 		}
 	}
 	if members > 0 && !c.cfg.Unreplicated && members != c.cfg.Lookupds {
-		return fmt.Errorf("the data in %s is that of %d members, not of %d", c.cfg.Dir, members, c.cfg.Lookupds)
+		return fmt.Errorf("the data in %s belongs to a cluster of %d members, not %d", c.cfg.Dir, members, c.cfg.Lookupds)
 	}
 	return nil
 }

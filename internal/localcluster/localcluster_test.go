@@ -276,7 +276,7 @@ func TestStopAndStartAgainInTheSameFolder(t *testing.T) {
 	must(t, c.Close())
 
 	err = New(Config{Dir: dir, Lookupds: 1, BinDir: programs(t), FreePorts: true}).Open()
-	if err == nil || !strings.Contains(err.Error(), "is that of 3 members, not of 1") {
+	if err == nil || !strings.Contains(err.Error(), "belongs to a cluster of 3 members, not 1") {
 		t.Errorf("another number of members: %v", err)
 	}
 	var l net.Listener
@@ -286,7 +286,7 @@ func TestStopAndStartAgainInTheSameFolder(t *testing.T) {
 	})
 	defer l.Close()
 	err = New(Config{Dir: dir, Lookupds: 3, NSQDs: 2, BinDir: programs(t), FreePorts: true}).Open()
-	if err == nil || !strings.Contains(err.Error(), "at which the members whose data is in this folder know n2") {
+	if err == nil || !strings.Contains(err.Error(), "the existing cluster data requires it as the Raft address of n2") {
 		t.Errorf("a port between members that is taken: %v", err)
 	}
 }
@@ -301,7 +301,7 @@ func TestTakenPorts(t *testing.T) {
 	must(t, writeLayout(dir, []*Process{{Name: "nsqd1", TCP: blocked.Addr().String()}}))
 	c := start(t, func(cfg *Config) { cfg.Dir = dir; cfg.Lookupds = 1; cfg.NSQDs = 1 })
 	at := c.Process("nsqd1").TCP
-	if want := fmt.Sprintf("%s is taken: nsqd1 has its TCP port at %s", blocked.Addr(), at); !slices.Equal(c.Moved(), []string{want}) {
+	if want := fmt.Sprintf("%s is in use: nsqd1 listens for TCP on %s instead", blocked.Addr(), at); !slices.Equal(c.Moved(), []string{want}) {
 		t.Errorf("moved: %q, want %q", c.Moved(), want)
 	}
 }
@@ -343,7 +343,7 @@ func TestProcessEndsByItself(t *testing.T) {
 	case <-time.After(limit):
 		t.Fatal("nobody is told")
 	}
-	if err := c.Ready(within(t)); err == nil || !strings.HasPrefix(err.Error(), "nsqd1 has ended") {
+	if err := c.Ready(within(t)); err == nil || !strings.HasPrefix(err.Error(), "nsqd1 exited") {
 		t.Errorf("ready: %v", err)
 	}
 }
@@ -355,10 +355,10 @@ func TestOpenRefuses(t *testing.T) {
 		cfg  Config
 		want string
 	}{
-		{Config{Lookupds: 1}, "a cluster needs a folder for its data"},
-		{Config{Dir: empty, Lookupds: 0}, "there can be 1 to 9 nsqlookupds, not 0"},
-		{Config{Dir: empty, Lookupds: 1, NSQDs: 10}, "there can be 0 to 9 nsqds, not 10"},
-		{Config{Dir: empty, Lookupds: 1, BinDir: empty}, "there is no program nsqlookupd in " + empty},
+		{Config{Lookupds: 1}, "the cluster requires a data directory"},
+		{Config{Dir: empty, Lookupds: 0}, "the number of nsqlookupds must be 1 to 9, not 0"},
+		{Config{Dir: empty, Lookupds: 1, NSQDs: 10}, "the number of nsqds must be 0 to 9, not 10"},
+		{Config{Dir: empty, Lookupds: 1, BinDir: empty}, "executable nsqlookupd not found in " + empty},
 		{Config{Dir: filepath.Join(binaries, "nsqd"), Lookupds: 1, BinDir: binaries}, "not a directory"},
 		{Config{Dir: empty, Lookupds: 1, BinDir: binaries, FreePorts: true, Programs: map[string]Program{"n1": {Path: "/no/such/program"}}}, "start n1: fork/exec /no/such/program"},
 	} {
@@ -374,7 +374,7 @@ func TestFindNowhere(t *testing.T) {
 	binaries := programs(t)
 	t.Setenv("PATH", t.TempDir())
 	_, err := Find("nsqlookupd", "")
-	if err == nil || !strings.HasSuffix(err.Error(), "nor in PATH") {
+	if err == nil || !strings.HasSuffix(err.Error(), " or in PATH") {
 		t.Errorf("%v", err)
 	}
 	t.Setenv("PATH", binaries)

@@ -95,7 +95,7 @@ func (p *Process) Run(path string) { p.path = path }
 // process before that runs.
 func (p *Process) StartBy(begin func(*exec.Cmd) error) error {
 	if p.current() != nil {
-		return fmt.Errorf("start %s: it runs already", p.Name)
+		return fmt.Errorf("start %s: it is already running", p.Name)
 	}
 	log, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -197,10 +197,10 @@ func (p *Process) Stop(ctx context.Context) error {
 	r.cmd.Process.Signal(syscall.SIGTERM) // an error says that it has gone by itself
 	r.resume()
 	if p.ends(ctx, r) {
-		return fmt.Errorf("stop %s: it did not end in time and was killed", p.Name)
+		return fmt.Errorf("stop %s: it did not exit in time and was killed", p.Name)
 	}
 	if !r.cmd.ProcessState.Success() {
-		return fmt.Errorf("stop %s: it ended with %s", p.Name, r.cmd.ProcessState)
+		return fmt.Errorf("stop %s: it exited with %s", p.Name, r.cmd.ProcessState)
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (p *Process) StopBy(ctx context.Context, ask func() error) (killed bool, er
 	r.asked.Store(true)
 	if err := ask(); err != nil {
 		r.asked.Store(false)
-		return false, fmt.Errorf("ask %s to end: %w", p.Name, err)
+		return false, fmt.Errorf("ask %s to exit: %w", p.Name, err)
 	}
 	return p.ends(ctx, r), nil
 }

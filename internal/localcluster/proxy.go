@@ -71,7 +71,7 @@ func (p *proxy) listen() error {
 	defer p.mu.Unlock()
 	if p.done || p.ln != nil {
 		ln.Close()
-		return fmt.Errorf("the proxy of %s is closed, or open already", p.name)
+		return fmt.Errorf("the proxy of %s is closed or already listening", p.name)
 	}
 	p.ln = ln
 	p.wg.Go(func() { p.accept(ln) })
@@ -232,7 +232,7 @@ func readHello(r io.Reader) (from string, all []byte, err error) {
 	}
 	size := binary.BigEndian.Uint16(head[1:])
 	if size > maxHello {
-		return "", nil, fmt.Errorf("a greeting of %d bytes", size)
+		return "", nil, fmt.Errorf("handshake message of %d bytes is too large", size)
 	}
 	body := make([]byte, size)
 	if _, err := io.ReadFull(r, body); err != nil {
@@ -264,5 +264,5 @@ func helloFrom(body []byte) (string, error) {
 		}
 		body = body[n:]
 	}
-	return "", errors.New("a greeting without a name")
+	return "", errors.New("handshake message has no member name")
 }
