@@ -13,13 +13,12 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// An action is something that the topic and channel commands do to existing topics and
-// channels.
+// An action is an operation on existing topics or channels, such as pause or delete.
 type action struct {
 	name     string
-	topics   string // what it does to a topic
-	channels string // and to a channel
-	takes    bool   // it takes something away: there is no way back
+	topics   string // help text of the topic command
+	channels string // help text of the channel command
+	takes    bool   // destructive, so it requires confirmation
 	do       func(ctx context.Context, c *clusterinfo.Client, to clusterinfo.Targets, topic, channel string) []clusterinfo.Result
 }
 
@@ -63,13 +62,13 @@ var (
 	}
 )
 
-// An object is a topic or channel that is to be acted on.
+// An object is a topic or channel that an action will be applied to.
 type object struct {
 	Action   string   `json:"action"`
 	Topic    string   `json:"topic"`
 	Channel  string   `json:"channel,omitempty"`
-	Messages int64    `json:"messages"` // that it holds
-	Clients  int64    `json:"clients"`  // that are connected
+	Messages int64    `json:"messages"` // messages that it holds
+	Clients  int64    `json:"clients"`  // connected consumers
 	Nodes    []string `json:"nodes"`
 	stale    int
 }
@@ -97,8 +96,8 @@ func topicObject(a action, t *clusterinfo.Topic) object {
 	return o
 }
 
-// channelObject returns the channel on the nsqds that say they have it, and on those of its
-// topic that say nothing.
+// channelObject returns the object for c. Its nsqds are those that report the channel, plus
+// the topic's unresponsive nsqds, which may also have it.
 func channelObject(a action, t *clusterinfo.Topic, c *clusterinfo.Channel) object {
 	o := object{
 		Action: a.name, Topic: c.Topic, Channel: c.Name,
@@ -115,7 +114,7 @@ func channelObject(a action, t *clusterinfo.Topic, c *clusterinfo.Channel) objec
 	return o
 }
 
-// A selection is the flags that say what an action is done to, and whether to ask first.
+// A selection holds the flags that select an action's objects and control confirmation.
 type selection struct {
 	match    pattern
 	yes, dry bool
@@ -196,7 +195,7 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 	return cmd
 }
 
-// channelObjects returns the channels that args name, or match does.
+// channelObjects returns the channels that are named in args or selected by match.
 func channelObjects(v *clusterinfo.View, a action, match pattern, args []string) ([]object, error) {
 	objects := []object{}
 	if !match.given() {
@@ -232,7 +231,8 @@ func channelObjects(v *clusterinfo.View, a action, match pattern, args []string)
 	return objects, nil
 }
 
-// act does a to objects, once it is agreed to.
+// act applies a to objects and prints the results. Destructive actions require confirmation.
+// With --dry-run, it only lists the objects.
 func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo.View, objects []object) error {
 	if s.dry {
 		p.note("nothing was changed (--dry-run)")
@@ -259,7 +259,8 @@ func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo
 	return p.showDone(all)
 }
 
-// consequences asks whether to do a, with what it costs.
+// consequences returns the confirmation prompt for a, including the number of affected
+// messages and consumers.
 func consequences(a action, objects []object) string {
 	var messages, clients int64
 	nsqds := make(map[string]bool)
@@ -283,12 +284,13 @@ func consequences(a action, objects []object) string {
 	return fmt.Sprintf("%s%s %s? %s.", strings.ToUpper(a.name[:1]), a.name[1:], what, cost)
 }
 
-// invalidName is the failure for a name that NSQ does not allow.
+// invalidName returns the usage error for an invalid topic or channel name.
 func invalidName(kind, name string) error {
 	return usageError("names have 1 to 64 letters, digits, '.', '_' or '-', and may end in #ephemeral", "%q is not a valid %s name", name, kind)
 }
 
-// unknown is the failure for something that is not there, with what may be meant.
+// unknown returns the error for a topic or channel that does not exist. Its hint suggests the
+// most similar of names.
 func unknown(kind, name string, names []string) error {
 	if !wire.ValidChannel(name) { // the rule for topics is the same
 		kind, _, _ = strings.Cut(kind, " ")

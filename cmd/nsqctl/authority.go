@@ -22,7 +22,7 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// An authority signs certificates. Its own is ca.pem in its folder, and the key beside it.
+// An authority is a certificate authority (CA), stored as ca.pem and ca.key in dir.
 type authority struct {
 	dir  string
 	cert *x509.Certificate
@@ -31,7 +31,7 @@ type authority struct {
 
 func (a *authority) path(name string) string { return filepath.Join(a.dir, name) }
 
-// newAuthority makes one in dir, where there is none yet.
+// newAuthority creates a CA in dir. It fails if dir already has one.
 func newAuthority(dir string, lifetime time.Duration) (*authority, error) {
 	a := &authority{dir: dir}
 	host, _ := os.Hostname()
@@ -44,7 +44,7 @@ func newAuthority(dir string, lifetime time.Duration) (*authority, error) {
 	return a, a.write("ca", template, lifetime)
 }
 
-// openAuthority reads the one in dir.
+// openAuthority loads the CA in dir.
 func openAuthority(dir string) (*authority, error) {
 	a := &authority{dir: dir}
 	if _, err := os.Stat(a.path("ca.key")); errors.Is(err, fs.ErrNotExist) {
@@ -54,15 +54,15 @@ func openAuthority(dir string) (*authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.cert, a.key = pair.Leaf, pair.PrivateKey.(crypto.Signer) // which X509KeyPair sees to
+	a.cert, a.key = pair.Leaf, pair.PrivateKey.(crypto.Signer) // guaranteed by tls.X509KeyPair
 	if !a.cert.IsCA {
 		return nil, fmt.Errorf("%s is a host certificate, not a CA certificate", a.path("ca.pem"))
 	}
 	return a, nil
 }
 
-// issue signs a certificate for hosts, each a name or an IP address, and writes it and its key
-// under name.
+// issue signs a certificate for hosts, which are DNS names or IP addresses, and writes it to
+// name.pem and its key to name.key.
 func (a *authority) issue(name string, hosts []string, lifetime time.Duration) (*x509.Certificate, error) {
 	if name == "ca" || strings.ContainsAny(name, `/\`) {
 		return nil, usageError("", "invalid certificate name %q: it must not be \"ca\" or contain a slash or backslash", name)
@@ -86,8 +86,8 @@ func (a *authority) issue(name string, hosts []string, lifetime time.Duration) (
 	return cert, a.write(name, cert, lifetime)
 }
 
-// write signs a certificate, the authority's own if it has none yet, and writes it with its
-// new key. Neither file may be there.
+// write generates a key, signs cert and writes name.pem and name.key, which must not exist. If
+// a has no certificate yet, cert is self-signed and becomes the CA certificate.
 func (a *authority) write(name string, cert *x509.Certificate, lifetime time.Duration) error {
 	if lifetime <= 0 {
 		return usageError("", "the validity period must be at least one day")
@@ -100,7 +100,7 @@ func (a *authority) write(name string, cert *x509.Certificate, lifetime time.Dur
 	if err != nil {
 		return err
 	}
-	cert.NotBefore = time.Now().Add(-time.Hour) // clocks differ
+	cert.NotBefore = time.Now().Add(-time.Hour) // allow for clock skew
 	cert.NotAfter = time.Now().Add(lifetime)
 	if a.cert == nil {
 		a.cert, a.key = cert, key
@@ -132,7 +132,7 @@ func writeNew(path string, mode os.FileMode, block *pem.Block) error {
 	return errors.Join(pem.Encode(f, block), f.Close())
 }
 
-// readChain returns the certificates in a file, at least one.
+// readChain returns the certificates in a PEM file. It fails if there are none.
 func readChain(file string) (chain []*x509.Certificate, err error) {
 	text, err := typed.ReadPEM(file)
 	if err != nil {

@@ -26,7 +26,7 @@ import (
 	"nsqraft/nsqd"
 )
 
-// What a bundle may hold at most: of one answer, of all, of daemons of a kind.
+// Limits of a bundle: bytes per response, total bytes, and daemons of each kind.
 const (
 	bundleFile    = 8 << 20
 	bundleTotal   = 512 << 20
@@ -56,7 +56,8 @@ func newDebugCommand(p *program) *cobra.Command {
 	return group("debug", "Collect diagnostics for troubleshooting", bundle)
 }
 
-// bundle writes one.
+// bundle writes a diagnostics bundle to the file name. "-" means stdout, and "" a generated
+// name. cpu is the duration of the CPU profiles; 0 omits them.
 func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) error {
 	v, err := p.viewAll(ctx)
 	if err != nil {
@@ -70,7 +71,7 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 	}
 	var file *os.File
 	if name != "-" {
-		// A bundle tells much about a cluster, so only its owner may read it.
+		// A bundle contains sensitive information, so only its owner may read it.
 		if file, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 			return err
 		}
@@ -94,7 +95,7 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 	return nil
 }
 
-// A bundle is one that is being written.
+// A bundle is a diagnostics archive that is being written.
 type bundle struct {
 	p      *program
 	folder string
@@ -103,9 +104,9 @@ type bundle struct {
 
 	mu       sync.Mutex
 	tar      *tar.Writer
-	written  int64 // bytes of files
+	written  int64 // uncompressed bytes
 	manifest manifest
-	err      error // of the first write that failed
+	err      error // first write error
 }
 
 // A manifest lists what is in a bundle.
@@ -115,12 +116,12 @@ type manifest struct {
 	Files  []manifestFile `json:"files"`
 }
 
-// A manifestFile is a file of a bundle, or what would have been one.
+// A manifestFile describes a file in a bundle, or one that could not be collected.
 type manifestFile struct {
 	Name  string `json:"name"`
 	Bytes int    `json:"bytes"`
-	Cut   bool   `json:"cut,omitempty"`    // there was more
-	None  bool   `json:"absent,omitempty"` // a daemon such as stock's does not offer it
+	Cut   bool   `json:"cut,omitempty"`    // truncated at bundleFile bytes
+	None  bool   `json:"absent,omitempty"` // the daemon lacks the endpoint, as upstream daemons may
 	Error string `json:"error,omitempty"`
 }
 
@@ -138,7 +139,7 @@ func (b *bundle) failures() (n int) {
 	return n
 }
 
-// close writes the manifest and what the archive ends with.
+// close writes the manifest and completes the archive.
 func (b *bundle) close() error {
 	slices.SortFunc(b.manifest.Files, func(x, y manifestFile) int { return strings.Compare(x.Name, y.Name) })
 	text, err := json.MarshalIndent(b.manifest, "", "  ")
@@ -148,7 +149,7 @@ func (b *bundle) close() error {
 	return errors.Join(err, b.err, b.tar.Close(), b.gz.Close())
 }
 
-// add adds a file, or notes why it is not there.
+// add adds a file to the archive, or records in the manifest why it is missing.
 func (b *bundle) add(name string, body []byte, err error) {
 	f := manifestFile{Name: name}
 	b.mu.Lock()
@@ -182,10 +183,10 @@ func (b *bundle) write(name string, body []byte) {
 	}
 }
 
-// A paper is a file that a daemon is asked for.
+// A paper is a file in the bundle and the HTTP path that provides it.
 type paper struct {
 	name, path string
-	binary     bool // is not masked
+	binary     bool // stored without masking secrets
 }
 
 var (
@@ -207,10 +208,10 @@ var (
 		paper{"stats.json", "/stats?format=json", false})
 )
 
-// patientFor is how many times --timeout all questions to one daemon may take.
+// patientFor is the time limit for all requests to one daemon, as a multiple of --timeout.
 const patientFor = 4
 
-// collect adds all there is to know.
+// collect adds the status report and the files of each daemon in v.
 func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Duration) {
 	status := b.p.statusPage(v)
 	var out bytes.Buffer
@@ -232,7 +233,7 @@ func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Dura
 	}
 	each(len(visits), func(i int) {
 		o := visits[i]
-		// One that hangs is not waited for file by file.
+		// Use one deadline per daemon, so that a hung daemon does not cost a timeout per file.
 		ctx, cancel := context.WithTimeout(ctx, patientFor*b.p.timeout+cpu)
 		defer cancel()
 		folder := o.kind + "/" + fileName(o.address) + "/"
@@ -249,7 +250,7 @@ func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Dura
 	})
 }
 
-// fetch adds what a daemon answers; more is how long it works for it.
+// fetch adds a daemon's response for o. more extends the timeout for a slow endpoint.
 func (b *bundle) fetch(ctx context.Context, address, folder string, o paper, more time.Duration) {
 	body, err := b.ask(ctx, address, o.path, more)
 	if !o.binary {
@@ -260,8 +261,8 @@ func (b *bundle) fetch(ctx context.Context, address, folder string, o paper, mor
 
 var errAbsent = errors.New("this daemon does not support the endpoint")
 
-// ask returns the body of an answer. An answer that refuses is an error, except from
-// /readyz: there the refusal is what was asked for.
+// ask returns the body of a GET response. An HTTP error status is an error, except from
+// /readyz, where the failure response is the wanted data. A 404 returns errAbsent.
 func (b *bundle) ask(ctx context.Context, address, path string, more time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.p.timeout+more)
 	defer cancel()
@@ -284,14 +285,14 @@ func (b *bundle) commandLine(ctx context.Context, address, folder string) {
 	b.add(folder+"arguments.txt", []byte(strings.Join(args, "\n")+"\n"), err)
 }
 
-// options adds the options of an nsqd: it tells each by its key.
+// options adds the options of an nsqd, which requires one request per key.
 func (b *bundle) options(ctx context.Context, address, folder string) {
 	options := make(map[string]string)
 	var failed error
 	for _, key := range config.Keys(nsqd.DefaultOptions()) {
 		body, err := b.ask(ctx, address, "/config/"+url.PathEscape(key), 0)
 		if err != nil {
-			failed = err // of stock, which has fewer, but not of all
+			failed = err // upstream nsqd has fewer options; this matters only if all fail
 			continue
 		}
 		options[key] = mask.Option(key, string(body))
@@ -303,7 +304,7 @@ func (b *bundle) options(ctx context.Context, address, folder string) {
 	b.add(folder+"options.json", body, errors.Join(failed, err))
 }
 
-// fileName makes one of an address.
+// fileName converts an address to a safe file name.
 func fileName(address string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(".-_", r) {

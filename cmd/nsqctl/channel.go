@@ -85,7 +85,8 @@ func newChannelListCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// A channelRow is a channel over all nsqds. Names of numbers are those of nsqd's /stats.
+// A channelRow holds a channel's statistics summed over all nsqds. The JSON names match nsqd's
+// /stats.
 type channelRow struct {
 	Topic        string `json:"topic_name"`
 	Channel      string `json:"channel_name"`
@@ -102,7 +103,7 @@ type channelRow struct {
 	Clients      int64  `json:"client_count"`
 	Nodes        int    `json:"nodes"`
 	StaleNodes   int    `json:"stale_nodes"`
-	Condition    string `json:"condition"` // as that of a topicRow
+	Condition    string `json:"condition"` // see topicRow.Condition
 
 	pausedInRegistry bool // unexported to keep the CSV columns stable
 }
@@ -153,7 +154,7 @@ type channelNSQDRow struct {
 	TimedOut     int64  `json:"timeout_count"`
 	Messages     int64  `json:"message_count"`
 	Clients      int64  `json:"client_count"`
-	Known        bool   `json:"known"` // whether the nsqd has told its numbers
+	Known        bool   `json:"known"` // whether statistics from the nsqd are available
 }
 
 func newChannelNSQDRow(n *clusterinfo.ChannelOnNode) channelNSQDRow {
@@ -238,7 +239,7 @@ var clientColumns = []column[clientRow]{
 	{name: "USER AGENT", wide: true, cell: func(r clientRow) cell { return cell{text: dash(r.UserAgent)} }},
 }
 
-// channelPage is the page of one channel.
+// channelPage returns the output of channel describe.
 func (p *program) channelPage(ctx context.Context, topic, name string) (*page, error) {
 	v, err := p.channelView(ctx, topic)
 	if err != nil {
@@ -278,7 +279,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*page, e
 	}}, nil
 }
 
-// clients returns the consumers on those of nsqds that are up.
+// clients returns the consumers that match f on the reachable nsqds.
 func (p *program) clients(ctx context.Context, nsqds []*clusterinfo.Node, f clusterinfo.StatsFilter) []clientRow {
 	rows := make([][]clientRow, len(nsqds))
 	each(len(nsqds), func(i int) {
@@ -288,7 +289,7 @@ func (p *program) clients(ctx context.Context, nsqds []*clusterinfo.Node, f clus
 		}
 		stats, err := p.client.Stats(ctx, n.Address, f)
 		if err != nil {
-			return // the View says whether it is up
+			return // the View already reports unreachable nsqds
 		}
 		for _, t := range stats.Topics {
 			for _, c := range t.Channels {
@@ -301,7 +302,8 @@ func (p *program) clients(ctx context.Context, nsqds []*clusterinfo.Node, f clus
 	return slices.Concat(rows...)
 }
 
-// channelOf returns that channel; the failure of an unknown one names similar ones.
+// channelOf returns the named channel. If it does not exist, the error suggests a similar
+// name.
 func channelOf(v *clusterinfo.View, topic, name string) (*clusterinfo.Channel, error) {
 	t, err := topicOf(v, topic)
 	if err != nil {
@@ -344,7 +346,7 @@ func (p *program) createChannels(ctx context.Context, topic string, names []stri
 	return p.showDone(all)
 }
 
-// completeChannels offers topics, and then the channels of the one that was chosen.
+// completeChannels provides shell completion: a topic first, then that topic's channels.
 func (p *program) completeChannels(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		return p.completeTopics(cmd, args, word)

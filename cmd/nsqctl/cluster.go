@@ -89,7 +89,8 @@ func newClusterCommand(p *program) *cobra.Command {
 	)
 }
 
-// transfer hands leadership over, and says who has it then.
+// transfer transfers leadership to the member to, or to the most up-to-date follower if to is
+// empty. It waits for the new leader and reports it.
 func (p *program) transfer(ctx context.Context, to string) error {
 	before, at, err := p.cluster(ctx)
 	if err != nil {
@@ -125,15 +126,16 @@ func (p *program) transfer(ctx context.Context, to string) error {
 	return p.showTransfer(transferred{after.Leader, before.Leader, after.Term, time.Since(start).Milliseconds()})
 }
 
-// A transferred says who leads after a transfer.
+// A transferred is the result of a leadership transfer.
 type transferred struct {
 	Leader string `json:"leader"`
-	Before string `json:"led_before"` // empty: nobody
+	Before string `json:"led_before"` // empty if there was no leader
 	Term   uint64 `json:"term"`
-	TookMS int64  `json:"took_ms"` // until the others had heard of it
+	TookMS int64  `json:"took_ms"` // until a quorum followed the new leader
 }
 
-// showTransfer is for programs: people have been told.
+// showTransfer prints t in the machine-readable formats. For tables, the note on stderr is
+// sufficient.
 func (p *program) showTransfer(t transferred) error {
 	if p.output == "table" || p.output == "wide" {
 		return nil
@@ -160,8 +162,8 @@ func (p *program) addMember(ctx context.Context, address string) error {
 	return nil
 }
 
-// addressTaken returns an error if a member answers at address. One that does not may have lost
-// its disk, and wait there to be taken in anew.
+// addressTaken returns an error if a reachable member has address. An unreachable member's
+// address is allowed, because that member may have lost its disk and be waiting to rejoin.
 func addressTaken(c *clusterinfo.Cluster, address string) error {
 	for _, m := range c.Members {
 		if m.Address == address && m.Role != "unreachable" {
@@ -225,8 +227,8 @@ func newClusterRemoveCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// staying returns where to ask members that stay when gone does not: at, where c is from, unless
-// that is where gone answers.
+// staying returns the HTTP addresses of members that remain after the member gone is removed.
+// c is the status read from at, which is returned alone unless it belongs to gone.
 func staying(c *clusterinfo.Cluster, at, gone string) (addresses []string) {
 	if c.NodeID != gone {
 		return []string{at}
@@ -239,7 +241,7 @@ func staying(c *clusterinfo.Cluster, at, gone string) (addresses []string) {
 	return addresses
 }
 
-// dependents says which nsqds are listed no more once member is gone.
+// dependents returns a message that lists the nsqds that are registered only through member.
 func (p *program) dependents(ctx context.Context, at, member string) string {
 	nsqds, err := p.client.Dependents(ctx, at, member)
 	switch {
@@ -254,8 +256,9 @@ func (p *program) dependents(ctx context.Context, at, member string) string {
 		plural(len(nsqds), "nsqd"), member, strings.Join(nsqds, ", "))
 }
 
-// planRemoval says what is left of the cluster c without member, and at which address to ask
-// for its removal. Members that have just heard of a new leader get some time to follow it.
+// planRemoval checks that member can be removed. It returns a description of the remaining
+// cluster, the current status, and the address to send the request to. It retries for
+// settleTime, because members may not yet follow a newly elected leader.
 func (p *program) planRemoval(ctx context.Context, member string, force bool) (plan string, c *clusterinfo.Cluster, at string, err error) {
 	for start := time.Now(); ; {
 		c, at, err := p.cluster(ctx)
@@ -285,12 +288,12 @@ func (p *program) planRemoval(ctx context.Context, member string, force bool) (p
 	}
 }
 
-// settleTime is how long members may take to follow a leader, and to catch up with it.
+// settleTime is how long nsqctl waits for members to follow a leader and catch up.
 const settleTime = time.Second
 
-// settled waits until all members have applied what the most advanced one had applied in c,
-// and returns the cluster as the member at address describes it then. After settleTime it
-// waits no longer, and marks the members that are still behind.
+// settled waits until all members reach the highest applied index in c, and returns the status
+// that the member at address then reports. After settleTime, it stops waiting and marks the
+// lagging members as Behind.
 func (p *program) settled(ctx context.Context, address string, c *clusterinfo.Cluster) *clusterinfo.Cluster {
 	var f finish
 	for start := time.Now(); ; {
@@ -317,8 +320,8 @@ func (p *program) settled(ctx context.Context, address string, c *clusterinfo.Cl
 	}
 }
 
-// removal says what is left of the cluster without member. It returns an error if the rest
-// has no quorum.
+// removal describes the cluster that would remain without member. It also returns an error if
+// that cluster would have no quorum. For an unknown member, the description is empty.
 func removal(c *clusterinfo.Cluster, member string) (string, error) {
 	gone, err := memberOf(c, member)
 	if err != nil {
@@ -351,7 +354,8 @@ func removal(c *clusterinfo.Cluster, member string) (string, error) {
 	return plan, nil
 }
 
-// snapshot has each of the members with these ids write a snapshot; all members, if ids is empty.
+// snapshot asks the members with the given IDs, or all members if ids is empty, to write a
+// snapshot.
 func (p *program) snapshot(ctx context.Context, ids []string) error {
 	c, _, err := p.cluster(ctx)
 	if err != nil {
@@ -416,8 +420,8 @@ func newClusterWaitCommand(p *program) *cobra.Command {
 				limit = p.timeout
 			}
 			p.timeout = min(p.timeout, 5*time.Second)
-			// A leader of an older version removes a lost instance a moment before it
-			// takes in the new one.
+			// An older leader removes a lost instance shortly before it adds the replacement,
+			// so remember the highest number of voters.
 			most := members
 			var f finish
 			c, err := p.clusterWhen(cmd.Context(), limit, func(c *clusterinfo.Cluster) string {
@@ -426,7 +430,7 @@ func newClusterWaitCommand(p *program) *cobra.Command {
 				}
 				lacks := waitingFor(c, state, most)
 				if lacks != "" {
-					f = 0 // what one has that is not well may not last
+					f = 0 // an index seen in an unhealthy cluster may not last
 				} else if late := f.missing(c); state == "healthy" && len(late) > 0 {
 					lacks = late[0].ID + " is catching up"
 				}
@@ -443,7 +447,8 @@ func newClusterWaitCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// waitingFor says what c lacks of state, "" if nothing.
+// waitingFor returns the reason why c is not in state with at least members voters, or "" if
+// it is.
 func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
 	mood, verdict := clusterVerdict(c)
 	switch {
@@ -459,11 +464,12 @@ func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
 	return ""
 }
 
-// clusterWhen asks for the cluster until lacking says "" of it, at most for limit.
+// clusterWhen polls the cluster's status until lacking returns "", for at most limit. lacking
+// returns the condition that is not yet met.
 func (p *program) clusterWhen(ctx context.Context, limit time.Duration, lacking func(*clusterinfo.Cluster) string) (*clusterinfo.Cluster, error) {
 	waiting, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	var why error // the newest reason that was not made by the end of waiting
+	var why error // latest error that was not caused by the deadline
 	lacks := ""
 	for {
 		c, _, err := p.cluster(waiting)
@@ -475,7 +481,7 @@ func (p *program) clusterWhen(ctx context.Context, limit time.Duration, lacking 
 			err = &failure{exitFailed, fmt.Errorf("timed out after %v: %s", limit, lacks), "run nsqctl doctor to find the cause"}
 		}
 		if errors.Is(err, errDenied) {
-			return nil, err // it does not help to wait
+			return nil, err // retrying cannot succeed
 		}
 		if why == nil || waiting.Err() == nil {
 			why = err
@@ -509,12 +515,13 @@ func memberOf(c *clusterinfo.Cluster, id string) (*clusterinfo.Member, error) {
 	return nil, &failure{exitFailed, fmt.Errorf("%q is not a member of the cluster", id), "members are " + strings.Join(ids, ", ")}
 }
 
-// clusterFailure says what was tried and what the member answered.
+// clusterFailure wraps the error of the cluster operation what in a failure with a suitable
+// hint.
 func clusterFailure(what string, err error) error {
 	f := &failure{code: exitFailed, err: fmt.Errorf("%s: %w", what, err), hint: "see nsqctl cluster status"}
 	var status *clusterinfo.StatusError
 	if errors.Is(err, clusterinfo.ErrNotClustered) {
-		// It is, or its status would not have been had.
+		// The member is in a cluster, since it returned a status. It only lacks the endpoint.
 		f.err, f.hint = fmt.Errorf("%s: this member does not support the operation", what), "the member runs an older version than nsqctl; upgrade it"
 	}
 	if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
@@ -534,7 +541,7 @@ func clusterFailure(what string, err error) error {
 	return f
 }
 
-// completeMembers offers the members' ids.
+// completeMembers provides shell completion of member IDs.
 func (p *program) completeMembers(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return p.complete(cmd, func(ctx context.Context) []string {
 		c, _, err := p.cluster(ctx)

@@ -34,7 +34,8 @@ func newClusterBackupCommand(p *program) *cobra.Command {
 	}
 }
 
-// backup writes a file that is there whole or not at all.
+// backup writes a registry backup to the file name, or to stdout for "-". The file appears
+// atomically and must not exist.
 func (p *program) backup(ctx context.Context, name string) error {
 	if name == "" {
 		return usageError("specify a file name such as nsq-$(date +%F).backup, or - for stdout", "FILE must not be empty")
@@ -73,8 +74,8 @@ func (p *program) backup(ctx context.Context, name string) error {
 	return durable.SyncDir(filepath.Dir(name))
 }
 
-// unwritten says that the backup could not be written to name. Of err it has the cause alone, as
-// that may name a file that is gone again.
+// unwritten returns the error for a failed write of the backup name. It drops the path from
+// err, which may refer to a deleted temporary file.
 func unwritten(name string, err error) error {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		err = path.Err
@@ -82,7 +83,8 @@ func unwritten(name string, err error) error {
 	return fmt.Errorf("write %s: %w", name, err)
 }
 
-// A target remembers why it could not be written to.
+// A target is a writer that records its last error, to distinguish write errors from request
+// errors.
 type target struct {
 	io.Writer
 	err error
@@ -94,8 +96,8 @@ func (t *target) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// writeBackup writes the backup that the first of some members gives that is new enough, checks
-// it, and says what is in it.
+// writeBackup streams a backup to w from the first member in from that supports backups. It
+// verifies the stream and reports a summary.
 func (p *program) writeBackup(ctx context.Context, from []string, name string, w io.Writer) error {
 	copied, checked := io.Pipe()
 	about, damaged := new(cluster.Backup), make(chan error, 1)
@@ -183,8 +185,8 @@ func newClusterRestoreCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// readBackup reads the backup in the file called name, or in stdin for "-", and checks it before
-// anybody is bothered with it.
+// readBackup reads a backup from the file name, or from stdin for "-". It verifies the backup
+// locally, before any request or prompt.
 func (p *program) readBackup(ctx context.Context, name string) (content []byte, err error) {
 	switch name {
 	case "":
@@ -210,7 +212,7 @@ func (p *program) readBackup(ctx context.Context, name string) (content []byte, 
 	return content, nil
 }
 
-// broughtBack says what a restore brings back, with a few names.
+// broughtBack summarizes the restored records, with up to five names of each kind.
 func broughtBack(r *cluster.Restored) string {
 	var parts []string
 	for _, of := range []struct {
@@ -257,7 +259,8 @@ func (p *program) noteSkipped(s cluster.Skipped) {
 	}
 }
 
-// showRestored is for programs: people have been told.
+// showRestored prints r in the machine-readable formats. For tables, the notes on stderr are
+// sufficient.
 func (p *program) showRestored(r *cluster.Restored) error {
 	if p.output == "table" || p.output == "wide" {
 		return nil

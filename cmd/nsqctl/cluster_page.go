@@ -11,7 +11,7 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// clusterVerdict says in a sentence how a cluster is.
+// clusterVerdict returns a one-line summary of the cluster's health, and its tone.
 func clusterVerdict(c *clusterinfo.Cluster) (tone, string) {
 	up := 0
 	for _, m := range c.Members {
@@ -78,7 +78,8 @@ func newcomers(c *clusterinfo.Cluster) (ids []string) {
 	return ids
 }
 
-// laggards returns the members that are too far behind, or have been for too long.
+// laggards returns the members that lag too far behind the leader, or have lagged for too
+// long.
 func laggards(c *clusterinfo.Cluster) (ids []string) {
 	for _, m := range c.Members {
 		if memberHealth(m).text == "behind" {
@@ -88,12 +89,13 @@ func laggards(c *clusterinfo.Cluster) (ids []string) {
 	return ids
 }
 
-// A finish is an index that all members have to reach: the highest that one of them had
-// applied at the first look. In a busy cluster some member lags at every look, but each
-// soon reaches it.
+// A finish is the log index that all members must reach to count as caught up: the highest
+// applied index in the first status. The target is fixed because in a busy cluster some member
+// lags in every status, although each soon reaches a given index.
 type finish uint64
 
-// missing returns the healthy voters that have not reached it.
+// missing returns the healthy voters that have not applied f. If f is zero, it is first set
+// from c.
 func (f *finish) missing(c *clusterinfo.Cluster) (late []*clusterinfo.Member) {
 	var well []*clusterinfo.Member
 	for _, m := range c.Members {
@@ -109,7 +111,7 @@ func (f *finish) missing(c *clusterinfo.Cluster) (late []*clusterinfo.Member) {
 	return slices.DeleteFunc(well, func(m *clusterinfo.Member) bool { return finish(m.AppliedIndex) >= *f })
 }
 
-// reign says in which term the leader leads, and for how long if that is known.
+// reign formats the leader's term and, if known, how long it has been the leader.
 func reign(c *clusterinfo.Cluster) string {
 	for _, m := range c.Members {
 		if m.ID == c.Leader && m.LeaderSinceMS > 0 {
@@ -126,8 +128,8 @@ func tolerance(n int) string {
 	return fmt.Sprintf("can lose %d more", n)
 }
 
-// registryVerdict says whether the copies of the registry are the same: good if all are known
-// to be.
+// registryVerdict reports whether the members' registries match. The tone is good only if all
+// are known to match.
 func registryVerdict(c *clusterinfo.Cluster) cell {
 	text, differ, whole := judge.Registry(c)
 	switch {
@@ -151,7 +153,8 @@ func memberHealth(m *clusterinfo.Member) cell {
 	return cell{st.Word, good}
 }
 
-// ofFollower is a cell about a member that answers and does not lead; others have a dash.
+// ofFollower returns a cell function that applies f to reachable followers and shows a dash
+// for other members.
 func ofFollower(leader string, f func(m *clusterinfo.Member) string) func(*clusterinfo.Member) cell {
 	return func(m *clusterinfo.Member) cell {
 		if m.ID == leader || m.Role == "unreachable" {
@@ -161,7 +164,7 @@ func ofFollower(leader string, f func(m *clusterinfo.Member) string) func(*clust
 	}
 }
 
-// statusColumns are those of cluster status.
+// statusColumns returns the table columns of cluster status.
 func statusColumns(leader string) []column[*clusterinfo.Member] {
 	index := func(f func(m *clusterinfo.Member) uint64) func(*clusterinfo.Member) cell {
 		return func(m *clusterinfo.Member) cell {
@@ -212,7 +215,7 @@ func statusColumns(leader string) []column[*clusterinfo.Member] {
 	}
 }
 
-// identityColumns are those of cluster members.
+// identityColumns are the table columns of cluster members.
 var identityColumns = []column[*clusterinfo.Member]{
 	{name: "MEMBER", cell: func(m *clusterinfo.Member) cell { return cell{text: m.ID} }},
 	{name: "VOTER", cell: func(m *clusterinfo.Member) cell {
@@ -233,7 +236,7 @@ var identityColumns = []column[*clusterinfo.Member]{
 	{name: "VERSION", cell: func(m *clusterinfo.Member) cell { return cell{text: dash(m.Version)} }},
 }
 
-// clusterPage is the page of cluster status.
+// clusterPage returns the output of cluster status.
 func clusterPage(c *clusterinfo.Cluster) *page {
 	mood, verdict := clusterVerdict(c)
 	pg := &page{value: c, rows: c.Members, text: func(t *text) {
@@ -241,7 +244,7 @@ func clusterPage(c *clusterinfo.Cluster) *page {
 		writeTable(t, statusColumns(c.Leader), c.Members)
 	}}
 	if mood == warning || mood == bad {
-		// Said already; only the exit code tells it once more.
+		// The summary already describes the problem, so only set the exit code.
 		pg.err = &failure{code: exitFailed}
 	}
 	return pg

@@ -29,7 +29,7 @@ func newClusterRecoverCommand(p *program) *cobra.Command {
 		ValidArgsFunction: p.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			// One that has just lost the others leads for a moment more.
+			// A leader that has just lost its quorum takes a moment to step down.
 			c, err := p.clusterWhen(ctx, p.timeout, func(c *clusterinfo.Cluster) string {
 				if c.Leader != "" && judge.Answering(c) < judge.Quorum(c.Voters) {
 					return c.Leader + " still reports itself as the leader, although no quorum is reachable"
@@ -63,8 +63,9 @@ func newClusterRecoverCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// survivorOf returns the member that can go on alone: the one that knows most of those that
-// answer. It is an error if wanted, unless empty, is another one, and if nobody needs to.
+// survivorOf returns the member to force a new cluster from: the reachable voter with the most
+// recent log. If wanted is not empty, it must name such a member. survivorOf fails if the
+// cluster needs no recovery.
 func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, error) {
 	if c.RecoveredBy != "" && c.Leader == "" {
 		return nil, leftBehind(c)
@@ -110,13 +111,14 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 	return nil, &failure{exitFailed, fmt.Errorf("%s has a more recent log than %s", best.ID, wanted), hint}
 }
 
-// leftBehind is the failure of a command that asked a member without which its cluster goes on.
+// leftBehind returns the error for a request to a member whose cluster was recovered without
+// it.
 func leftBehind(c *clusterinfo.Cluster) error {
 	return &failure{exitFailed, fmt.Errorf("the cluster was already recovered without %s and now runs at %s", c.NodeID, c.RecoveredBy),
 		fmt.Sprintf("start %s with an empty --data-path and --join=%s", c.NodeID, c.RecoveredBy)}
 }
 
-// othersThan names the other members, as "n1, n2 and n3".
+// othersThan lists the members other than survivor, as in "n1, n2 and n3".
 func othersThan(c *clusterinfo.Cluster, survivor *clusterinfo.Member) string {
 	var ids []string
 	for _, m := range c.Members {
@@ -130,7 +132,7 @@ func othersThan(c *clusterinfo.Cluster, survivor *clusterinfo.Member) string {
 	return strings.Join(ids, "")
 }
 
-// awaitAlone waits until the survivor leads.
+// awaitAlone waits until survivor is the leader of a single-member cluster.
 func (p *program) awaitAlone(ctx context.Context, survivor *clusterinfo.Member) error {
 	waiting, cancel := context.WithTimeout(ctx, recoverWait)
 	defer cancel()
@@ -152,5 +154,5 @@ func (p *program) awaitAlone(ctx context.Context, survivor *clusterinfo.Member) 
 	}
 }
 
-// recoverWait is how long a survivor may take to begin anew.
+// recoverWait is the time limit for the survivor to become the leader of the new cluster.
 const recoverWait = time.Minute

@@ -30,8 +30,8 @@ type app struct {
 // with the defaults.
 type options interface{ Validate() error }
 
-// apps are the daemons that have a configuration file. None of their names is part of
-// another, for appOf looks for them in the name of the file.
+// apps are the daemons that have a configuration file. No name may contain another, because
+// appOf searches for them in the file name.
 var apps = []app{
 	{"nsqlookupd", "Tell consumers which nsqds have a topic", func() options { return lookupd.DefaultOptions() }},
 	{"nsqadmin", "Serve the web interface of an NSQ cluster", func() options { return nsqadmin.DefaultOptions() }},
@@ -81,7 +81,8 @@ func newConfigCommand(p *program) *cobra.Command {
 	return group("config", "Validate, inspect and generate configuration files", check, show, example)
 }
 
-// exampleConfig writes a file in which every option can be found.
+// exampleConfig prints a configuration file for the daemon name, with every option commented
+// out.
 func (p *program) exampleConfig(name string) error {
 	i := slices.IndexFunc(apps, func(a app) bool { return a.name == name })
 	if i < 0 {
@@ -101,10 +102,10 @@ func (p *program) exampleConfig(name string) error {
 	return nil
 }
 
-// settings are the daemon's options with their defaults, but for those that are taken from the
-// host: their meaning says so.
+// settings returns the daemon's options with their defaults. Host-dependent defaults are left
+// empty; the usage text describes them.
 func (a *app) settings() []config.Setting {
-	settings, _, _ := config.Describe(a.name, a.options(), "", noEnvironment) // without a file nothing can be wrong
+	settings, _, _ := config.Describe(a.name, a.options(), "", noEnvironment) // cannot fail without a file
 	for i := range settings {
 		if strings.Contains(settings[i].Usage, "(default: ") {
 			settings[i].Value = ""
@@ -113,7 +114,7 @@ func (a *app) settings() []config.Setting {
 	return settings
 }
 
-// A settled is what a configuration file comes to.
+// A settled is the result of evaluating a configuration file.
 type settled struct {
 	File     string           `json:"file"`
 	App      string           `json:"app"`
@@ -121,10 +122,9 @@ type settled struct {
 	Settings []config.Setting `json:"settings"`
 }
 
-// readConfig reads file for the daemon called name, which may be empty.
+// readConfig evaluates file for the daemon name. If name is empty, the daemon is detected.
 func (p *program) readConfig(file, name string) (*settled, error) {
-	// The file is read more than once, which a pipe cannot be, and a pipe that nobody
-	// writes to would block.
+	// Reject pipes: the file is read more than once, and a pipe without a writer would block.
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
 		return nil, usageError("", "%s is not a regular file", file)
 	}
@@ -146,8 +146,8 @@ func (p *program) readConfig(file, name string) (*settled, error) {
 	return s, nil
 }
 
-// appOf returns the daemon that file is for: the one called name or, if that is empty,
-// the one in the file's name, or the one that knows most of its keys.
+// appOf returns the daemon called name. If name is empty, it returns the daemon whose name is
+// part of the file name, or else the one that recognizes the most keys in file.
 func appOf(file, name string) (*app, error) {
 	for i, a := range apps {
 		if name == a.name || name == "" && strings.Contains(filepath.Base(file), a.name) {
@@ -162,7 +162,7 @@ func appOf(file, name string) (*app, error) {
 	for i, a := range apps {
 		settings, warnings, err := config.Describe(a.name, a.options(), file, noEnvironment)
 		if settings == nil {
-			return nil, err // it cannot be read
+			return nil, err // the file is unreadable
 		}
 		switch n := len(warnings); {
 		case best == nil || n < fewest:

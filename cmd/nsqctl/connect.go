@@ -21,14 +21,15 @@ import (
 	"nsqraft/internal/version"
 )
 
-// findGrace is how long find waits for other nsqlookupds once one has answered. So a dead
-// one among those given costs no more than that.
+// findGrace is how long find waits for the other nsqlookupds after the first has responded. It
+// limits the delay that a dead address causes.
 const findGrace = 250 * time.Millisecond
 
-// askTimeout bounds each question that a View is made of, unless --timeout is less.
+// askTimeout is the time limit for each request that builds a View, unless --timeout is
+// shorter.
 const askTimeout = 2 * time.Second
 
-// newClient returns what asks the daemons.
+// newClient returns the client for requests to the daemons.
 func (p *program) newClient() *clusterinfo.Client {
 	return clusterinfo.NewClient(clusterinfo.Options{
 		ConnectTimeout: min(askTimeout, p.timeout),
@@ -40,8 +41,9 @@ func (p *program) newClient() *clusterinfo.Client {
 	})
 }
 
-// hosts returns those of the given nsqlookupds, each once. Where their ports are published
-// those of others are, too.
+// hosts returns the distinct hosts of the configured nsqlookupds. The client tries them for
+// daemons whose names do not resolve, because a host that publishes an nsqlookupd's port
+// usually publishes the other daemons' ports too.
 func (p *program) hosts() []string {
 	hosts := make([]string, len(p.lookupds))
 	for i, address := range p.lookupds {
@@ -51,21 +53,21 @@ func (p *program) hosts() []string {
 	return slices.Compact(hosts)
 }
 
-// An answer is what one nsqlookupd says of its cluster.
+// An answer is one nsqlookupd's response to a cluster status request.
 type answer struct {
 	lookupd string // address as given
 	cluster *clusterinfo.Cluster
 	err     error
 }
 
-// find returns the addresses of all nsqlookupds, each once: those given, and the other
-// members of their clusters. answers are those of the given ones that came in time. It
-// fails if no given one answers.
+// find returns the addresses of the configured nsqlookupds, followed by those of the other
+// members of their clusters. answers holds the responses of the configured nsqlookupds. find
+// fails if none of them responds.
 func (p *program) find(ctx context.Context) (addresses []string, answers []answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	answers = p.askClusters(ctx, cancel, p.lookupds)
 	cancel()
-	known := make(map[string]bool) // members that were given
+	known := make(map[string]bool) // members that are already in addresses
 	reached := false
 	for _, a := range answers {
 		if a.cluster != nil {
@@ -92,8 +94,9 @@ func (p *program) find(ctx context.Context) (addresses []string, answers []answe
 	return addresses, answers, nil
 }
 
-// askClusters asks each of lookupds for its cluster and returns, in their order, the
-// answers that came until findGrace after the first that was good.
+// askClusters requests the cluster status from all lookupds concurrently and returns the
+// answers in the same order. It calls cancel, which must cancel ctx, findGrace after the first
+// success.
 func (p *program) askClusters(ctx context.Context, cancel func(), lookupds []string) []answer {
 	answers := make([]answer, len(lookupds))
 	var wg sync.WaitGroup
@@ -111,13 +114,14 @@ func (p *program) askClusters(ctx context.Context, cancel func(), lookupds []str
 	return answers
 }
 
-// One of these is in the chain of the failure of having reached no nsqlookupd.
+// The error that unreachable returns wraps one of these.
 var (
 	errSilent = errors.New("no nsqlookupd answers")
-	errDenied = errors.New("nsqlookupd denied access") // who asks has to show something else
+	errDenied = errors.New("nsqlookupd denied access") // other credentials are required
 )
 
-// unreachable is the failure of having reached no nsqlookupd.
+// unreachable returns the failure for answers that all failed, with a hint that matches the
+// cause.
 func unreachable(answers []answer) error {
 	hint := "start an nsqlookupd, or specify a running one with --lookupd-http-address or NSQ_LOOKUPD_HTTP_ADDRESSES; the default HTTP port is 4161"
 	problem := errSilent
@@ -153,8 +157,8 @@ func unreachable(answers []answer) error {
 	return &failure{exitUnreachable, fmt.Errorf("%w: %s", problem, strings.Join(texts, "; ")), hint}
 }
 
-// refusesCertificate tells whether err is that the other side, by way of TLS, has refused the
-// certificate it was shown. One that misses a certificate is no nsqlookupd's HTTP port.
+// refusesCertificate reports whether err is a TLS alert that rejects the client certificate.
+// It excludes "certificate required", which an nsqlookupd's HTTP port never sends.
 func refusesCertificate(err error) bool {
 	var network *net.OpError
 	if !errors.As(err, &network) || network.Op != "remote error" {
@@ -164,9 +168,9 @@ func refusesCertificate(err error) bool {
 	return strings.Contains(alert, "certificate") && !strings.Contains(alert, "certificate required")
 }
 
-// view returns what all nsqds say now. Of each cluster of nsqlookupds it asks one member,
-// the leader if there is one: its copy of the registry is the newest, and has what was
-// just written. It fails if no nsqlookupd answers.
+// view returns the current state of all nsqds. It queries one member of the nsqlookupd
+// cluster, preferably the leader, whose registry includes the latest writes. It fails if no
+// nsqlookupd responds.
 func (p *program) view(ctx context.Context) (*clusterinfo.View, error) {
 	addresses, answers, err := p.findLeader(ctx)
 	if err != nil {
@@ -203,7 +207,7 @@ func (p *program) noteUnread(v *clusterinfo.View) {
 	}
 }
 
-// viewAll is view, but asks all nsqlookupds, for commands that show how each of them is.
+// viewAll is like view but queries every nsqlookupd, for commands that show each one's state.
 func (p *program) viewAll(ctx context.Context) (*clusterinfo.View, error) {
 	addresses, _, err := p.find(ctx)
 	if err != nil {
@@ -212,9 +216,9 @@ func (p *program) viewAll(ctx context.Context) (*clusterinfo.View, error) {
 	return p.viewOf(ctx, addresses)
 }
 
-// sources returns the addresses to ask: of the cluster with the best answer only the
-// member that gave it, and all nsqlookupds that are not in that cluster. One that does
-// not answer counts as in it.
+// sources returns the nsqlookupds to query: the member with the best answer, and every
+// nsqlookupd outside its cluster. An nsqlookupd that did not respond is assumed to be in that
+// cluster.
 func sources(addresses []string, answers []answer) []string {
 	best := bestOf(answers)
 	if best.cluster == nil || best.cluster.ClusterID == "" {
@@ -230,14 +234,14 @@ func sources(addresses []string, answers []answer) []string {
 	return list
 }
 
-// addNSQDs adds the flag for nsqds that status and doctor look at too.
+// addNSQDs adds the --nsqd-http-address flag of status and doctor.
 func addNSQDs(cmd *cobra.Command, nsqds *[]string) {
 	cmd.Flags().Var((*command.List)(nsqds), "nsqd-http-address", "`<addr>:<port>` of an nsqd to check even if no nsqlookupd lists it; may be repeated")
 }
 
-// settledView is viewAll for commands that judge. It gives members that lag a moment to
-// catch up, because that is no fault. It also has those of nsqds that no nsqlookupd
-// lists, without their topics.
+// settledView is viewAll for health checks. It gives lagging members time to catch up, because
+// brief lag is normal. It also adds those of nsqds that no nsqlookupd lists, without their
+// topics.
 func (p *program) settledView(ctx context.Context, nsqds []string) (*clusterinfo.View, error) {
 	nsqds = split(nsqds)
 	if err := validAddresses("nsqd", nsqds); err != nil {
@@ -267,7 +271,7 @@ func (p *program) settledView(ctx context.Context, nsqds []string) (*clusterinfo
 	return &settled, nil
 }
 
-// unlisted returns those of nsqds that v does not have under any address.
+// unlisted polls nsqds and returns those that v does not contain under any address.
 func (p *program) unlisted(ctx context.Context, v *clusterinfo.View, nsqds []string) ([]*clusterinfo.Node, error) {
 	poller, stop, err := p.ask(ctx, clusterinfo.PollerOptions{NSQDs: nsqds, Interval: time.Minute})
 	if err != nil {
@@ -288,10 +292,10 @@ func (p *program) viewOf(ctx context.Context, lookupds []string) (*clusterinfo.V
 	return poller.View(), nil
 }
 
-// ask returns a Poller that has asked all daemons once, whether they answered or not, and
-// stop, which ends it.
+// ask starts a Poller and waits for its first round, in which requests may fail. The caller
+// must call stop.
 func (p *program) ask(ctx context.Context, o clusterinfo.PollerOptions) (poller *clusterinfo.Poller, stop func(), err error) {
-	o.Timeout = min(askTimeout, p.timeout/2) // one that hangs leaves time for what the others say
+	o.Timeout = min(askTimeout, p.timeout/2) // after a hung nsqlookupd, leave time to query the nsqds
 	poller = clusterinfo.NewPoller(p.client, o, hclog.NewNullLogger())
 	running, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -307,11 +311,11 @@ func (p *program) ask(ctx context.Context, o clusterinfo.PollerOptions) (poller 
 		stop()
 		return nil, nil, err
 	}
-	// Short of time is no failure: the View says who has not answered.
+	// A timeout is not an error: the View shows which daemons did not respond.
 	return poller, stop, nil
 }
 
-// poll is ask for lookupds and their nsqds. It fails if no nsqlookupd answers.
+// poll calls ask for lookupds and their nsqds. It fails if no nsqlookupd responds.
 func (p *program) poll(ctx context.Context, lookupds []string, interval time.Duration) (poller *clusterinfo.Poller, stop func(), err error) {
 	poller, stop, err = p.ask(ctx, clusterinfo.PollerOptions{Lookupds: lookupds, Interval: interval})
 	if err != nil {
@@ -322,7 +326,7 @@ func (p *program) poll(ctx context.Context, lookupds []string, interval time.Dur
 	for _, l := range v.Lookupds {
 		if l.State == clusterinfo.Up {
 			if slices.ContainsFunc(v.Nodes, func(n *clusterinfo.Node) bool { return !n.GoneSince.IsZero() && n.Stats == nil }) {
-				p.hearNotices(ctx) // what is gone for good is in no topic
+				p.hearNotices(ctx) // a silenced, permanently lost nsqd must not count towards any topic
 			}
 			return poller, stop, nil
 		}
@@ -334,12 +338,12 @@ func (p *program) poll(ctx context.Context, lookupds []string, interval time.Dur
 
 var errLate = errors.New("no response within --timeout")
 
-// missing is the failure of a page from which the numbers of some daemons are missing;
-// nil if it is complete.
+// missing returns a partial failure if v lacks the statistics of some daemons, or nil if v is
+// complete.
 func missing(v *clusterinfo.View) error {
 	var texts []string
 	if c, _ := v.Cluster(); c == nil {
-		// Without replication no nsqlookupd answers for another.
+		// Without a cluster, each nsqlookupd may have registrations that the others lack.
 		for _, l := range v.Lookupds {
 			if l.State != clusterinfo.Up {
 				texts = append(texts, fmt.Sprintf("nsqlookupd %s: %v", l.Address, cmp.Or(l.Err, errLate)))
@@ -358,8 +362,8 @@ func missing(v *clusterinfo.View) error {
 		"run nsqctl doctor to diagnose these daemons"}
 }
 
-// targets returns the nsqlookupds that an action on topics is sent to, whether they
-// answer or not: one of each cluster, and each that is in none.
+// targets returns the nsqlookupds that a topic or channel action is sent to: one member of the
+// cluster, and each nsqlookupd outside it, even if that is unreachable.
 func targets(v *clusterinfo.View) []string {
 	cluster, from := v.Cluster()
 	var lookupds []string
@@ -370,7 +374,7 @@ func targets(v *clusterinfo.View) []string {
 		switch {
 		case l.Cluster != nil && cluster != nil && l.Cluster.ClusterID == cluster.ClusterID && cluster.ClusterID != "":
 		case l.State != clusterinfo.Up && cluster != nil && cluster.Voters > 1:
-			// Most likely a member, and the others act for it.
+			// This is probably a member, so the action is replicated to it.
 		case from == nil || l.Address != from.Address:
 			lookupds = append(lookupds, l.Address)
 		}
@@ -378,8 +382,8 @@ func targets(v *clusterinfo.View) []string {
 	return lookupds
 }
 
-// cluster returns the cluster as its leader describes it, and the address of the leader.
-// Without a leader it is the member that knows most.
+// cluster returns the leader's view of the cluster and the leader's address. Without a leader,
+// it uses the most up-to-date member.
 func (p *program) cluster(ctx context.Context) (*clusterinfo.Cluster, string, error) {
 	_, answers, err := p.findLeader(ctx)
 	if err != nil {
@@ -393,8 +397,8 @@ func (p *program) cluster(ctx context.Context) (*clusterinfo.Cluster, string, er
 	return best.cluster, best.lookupd, nil
 }
 
-// findLeader is find. If none of the given nsqlookupds leads, answers also has those of
-// the other members.
+// findLeader is like find, but if no configured nsqlookupd is the leader, answers also
+// includes the responses of the other members.
 func (p *program) findLeader(ctx context.Context) (addresses []string, answers []answer, err error) {
 	addresses, answers, err = p.find(ctx)
 	if err != nil {
@@ -409,7 +413,8 @@ func (p *program) findLeader(ctx context.Context) (addresses []string, answers [
 	return addresses, append(answers, p.askClusters(asking, cancel, addresses[len(p.lookupds):])...), nil
 }
 
-// bestOf returns the leader's answer or, without one, that of the newest term and log.
+// bestOf returns the leader's answer or, without a leader, the answer with the highest term
+// and applied index.
 func bestOf(answers []answer) answer {
 	var best answer
 	for _, a := range answers {

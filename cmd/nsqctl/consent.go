@@ -14,14 +14,14 @@ import (
 	"nsqraft/internal/command"
 )
 
-// addConsent adds the flags of commands that take something away.
+// addConsent adds the --yes and --dry-run flags of destructive commands.
 func addConsent(cmd *cobra.Command, yes, dry *bool) {
 	cmd.Flags().BoolVarP(yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(dry, "dry-run", false, "show what would change, without changing anything")
 }
 
-// confirm returns nil if yes was given, or somebody at the terminal says so before ctx
-// ends.
+// confirm returns nil if yes is set, or if the user answers question with "yes" before ctx is
+// cancelled. Without yes, it requires a terminal.
 func (p *program) confirm(ctx context.Context, yes bool, question string) error {
 	if yes {
 		return nil
@@ -32,14 +32,15 @@ func (p *program) confirm(ctx context.Context, yes bool, question string) error 
 	fmt.Fprintf(p.stderr, "%s Type yes to continue: ", visible(question))
 	if !saysYes(ctx, p.stdin) {
 		if ctx.Err() != nil {
-			fmt.Fprintln(p.stderr) // the line of the question has not been ended
+			fmt.Fprintln(p.stderr) // end the prompt's line
 		}
 		return &failure{exitFailed, errors.New("nothing was changed"), ""}
 	}
 	return nil
 }
 
-// saysYes says whether the next line is a yes. An end of input or of ctx is none.
+// saysYes reports whether the next line of stdin is "yes". Empty input and cancellation count
+// as no.
 func saysYes(ctx context.Context, stdin io.Reader) bool {
 	in := command.NewInput(ctx, stdin)
 	defer in.Close()
@@ -47,10 +48,10 @@ func saysYes(ctx context.Context, stdin io.Reader) bool {
 	return ctx.Err() == nil && strings.TrimSpace(line) == "yes"
 }
 
-// completeTimeout bounds what a shell waits for words to offer.
+// completeTimeout is the time limit for shell completion.
 const completeTimeout = time.Second
 
-// complete returns what words finds, for the shell.
+// complete returns the result of words as shell completions.
 func (p *program) complete(cmd *cobra.Command, words func(context.Context) []string) ([]string, cobra.ShellCompDirective) {
 	if p.settle(cmd) != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp

@@ -15,12 +15,12 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// readyWithin is how long a cluster may take at least to be ready. It only tells a slow
-// machine from one on which it does not work.
+// readyWithin is the minimum time that nsqctl dev waits for the cluster to become ready. It is
+// long enough that a slow machine is not mistaken for a failure.
 const readyWithin = 30 * time.Second
 
-// sayWaiting is when nsqctl dev first says what the cluster still lacks. It says so again
-// after twice that, and so on, because a slow machine may take long.
+// sayWaiting is the delay before nsqctl dev first reports what it is waiting for. The delay
+// doubles after each report, because a slow machine may take long.
 const sayWaiting = 3 * time.Second
 
 // devOptions are the flags of nsqctl dev.
@@ -34,7 +34,7 @@ type devOptions struct {
 	secure    bool
 }
 
-// devCommands is what can be done to the cluster.
+// devCommands is the help text for the interactive commands.
 const devCommands = `  k, kill [NAME]        kill -9 the leader, or the named process
   p, partition [NAME]   partition the leader, or another member; repeat to heal
   w, wipe [NAME]        kill -9 an nsqd and delete its data, as if its host were lost
@@ -78,14 +78,15 @@ leader, the time until the next committed write, and the number of failed lookup
 	return cmd
 }
 
-// runDev starts a cluster and sees to it until ctx ends or somebody has had enough.
+// runDev starts a cluster and runs the interactive session until ctx is cancelled or the user
+// quits.
 func runDev(ctx context.Context, p *program, o devOptions) (err error) {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // the terminal is gone
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // sent when the terminal closes
 	defer stop()
 	cfg := localcluster.Config{
 		Dir: o.dataDir, Lookupds: o.lookupds, NSQDs: o.nsqds, Admin: !o.noAdmin, BinDir: o.binDir, FreePorts: o.freePorts,
 	}
-	if o.nsqds > 1 { // each has copies of another's messages: see wipe
+	if o.nsqds > 1 { // enable message replication, which wipe demonstrates
 		cfg.Programs = map[string]localcluster.Program{"nsqd": {Args: []string{"--copies=2", "--takeover-after=8s"}}}
 	}
 	if err := cfg.Validate(); err != nil {
@@ -107,7 +108,7 @@ func runDev(ctx context.Context, p *program, o devOptions) (err error) {
 	if err := cluster.Open(); err != nil {
 		return err
 	}
-	// What is deleted need not be stopped in order.
+	// A graceful stop is unnecessary if the data is deleted afterwards.
 	end := func() error { cluster.Kill(); return nil }
 	if o.dataDir != "" {
 		end = cluster.Close
@@ -116,7 +117,7 @@ func runDev(ctx context.Context, p *program, o devOptions) (err error) {
 
 	if err := awaitReady(ctx, p, cluster); err != nil {
 		if ctx.Err() != nil {
-			return nil // told to end
+			return nil // interrupted by the user
 		}
 		return err
 	}
@@ -135,7 +136,7 @@ func runDev(ctx context.Context, p *program, o devOptions) (err error) {
 	return nil
 }
 
-// awaitReady returns when cluster is ready, and says what it waits for if that takes long.
+// awaitReady waits until cluster is ready, and reports progress if that takes long.
 func awaitReady(ctx context.Context, p *program, cluster *localcluster.Cluster) error {
 	begun := time.Now()
 	for patience := sayWaiting; ; patience *= 2 {
@@ -156,7 +157,7 @@ func awaitReady(ctx context.Context, p *program, cluster *localcluster.Cluster) 
 	}
 }
 
-// devNote is what the box says.
+// devNote returns the text of the banner.
 func devNote(dir string, kept, secure bool) string {
 	access := "without authentication"
 	if secure {

@@ -12,31 +12,31 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// To see what clients notice of a failure, nsqctl dev is one: it makes one write at a
-// time through a surviving member, and lookups on each at a bounded rate. The write
-// deletes a topic that never exists. It is committed like any other, and no list and no
-// page shows it.
+// To measure the effect of a failure, nsqctl dev acts as a client. It sends one write at a
+// time through a surviving member, and rate-limited lookups to every survivor. The write
+// deletes a topic that never exists, so it is committed normally but has no visible effect.
 
 const (
-	gapPause     = 5 * time.Millisecond   // between two looks at who leads, and two tries to write
-	lookupPause  = 2 * time.Millisecond   // between two lookups on one member
-	gapAfterward = 250 * time.Millisecond // lookups go on after the first write
-	gapWithin    = 30 * time.Second       // for a leader and a write: long, for a busy machine
-	gapDoomed    = time.Second            // the same without a majority: for lookups only
+	gapPause     = 5 * time.Millisecond   // between leader checks, and between write attempts
+	lookupPause  = 2 * time.Millisecond   // between lookups on one member
+	gapAfterward = 250 * time.Millisecond // how long lookups continue after the first write
+	gapWithin    = 30 * time.Second       // limit for an election and a write; long, for busy machines
+	gapDoomed    = time.Second            // replaces gapWithin without a quorum, when only lookups can succeed
 )
 
-// A gap is what was seen of one failure.
+// A gap holds the measurements of one failure.
 type gap struct {
-	leader *localcluster.Process // who leads after it; nil: nobody
-	leads  time.Duration         // from the failure until then
-	write  time.Duration         // from the failure until the first write that was sent after it was committed; 0: none was
+	leader *localcluster.Process // leader after the failure, or nil
+	leads  time.Duration         // time from the failure until that leader was seen
+	write  time.Duration         // time from the failure until a new write was committed; 0 if none was
 	asked  int                   // lookups
 	failed int
-	why    string // the first failed
+	why    string // error of the first failed lookup
 }
 
-// fail makes the member p fail, by way of fault, and says what clients of the others saw of
-// it. It returns false if fault failed. leader is who leads now; nil: fail finds out.
+// fail calls fault to make the member p fail, and prints the effect on clients of the other
+// members. done is the verb for that report. leader is the current leader, or nil to look it
+// up. fail returns false if fault returns an error.
 func (s *devSession) fail(ctx context.Context, p, leader *localcluster.Process, done string, fault func() error) bool {
 	if leader == nil {
 		leader, _ = s.cluster.Leader(ctx)
@@ -55,12 +55,12 @@ func (s *devSession) fail(ctx context.Context, p, leader *localcluster.Process, 
 	return true
 }
 
-// describe says what a gap was; before is who led before.
+// describe formats g. before is the leader before the failure.
 func (s *devSession) describe(g gap, before *localcluster.Process, survivors []*localcluster.Process) string {
 	var parts []string
 	doomed := g.write == 0 && len(survivors) < s.majority()
 	switch {
-	case doomed: // one may say a moment longer that it leads
+	case doomed: // a survivor may briefly still report itself as the leader
 		parts = append(parts, fmt.Sprintf("no leader: %d of %d members is not a quorum; discovery continues", len(survivors), len(s.cluster.Lookupds())))
 	case g.leader == nil:
 		parts = append(parts, fmt.Sprintf("no leader within %v", gapWithin))
@@ -84,8 +84,8 @@ func (s *devSession) describe(g gap, before *localcluster.Process, survivors []*
 	return strings.Join(parts, "; ")
 }
 
-// measure calls fault, which makes p fail, and measures the effect through the survivors.
-// An error is that of fault.
+// measure calls fault, which makes p fail, and measures the effect through survivors. It fails
+// only if fault does.
 func (s *devSession) measure(ctx context.Context, survivors []*localcluster.Process, p *localcluster.Process, fault func() error) (gap, error) {
 	if len(survivors) == 0 {
 		return gap{}, fault()
@@ -116,7 +116,8 @@ func (s *devSession) measure(ctx context.Context, survivors []*localcluster.Proc
 	return g, nil
 }
 
-// newLeader returns which of the survivors leads, and since when after begun.
+// newLeader waits until one of survivors is the leader, and returns it with the time since
+// begun. It returns nil if ctx expires first.
 func (s *devSession) newLeader(ctx context.Context, begun time.Time, survivors []*localcluster.Process) (*localcluster.Process, time.Duration) {
 	for ctx.Err() == nil {
 		for _, p := range survivors {
@@ -129,7 +130,8 @@ func (s *devSession) newLeader(ctx context.Context, begun time.Time, survivors [
 	return nil, 0
 }
 
-// firstWrite returns how long after begun a write through p was committed, 0 if none was.
+// firstWrite retries a write through p until it is committed, and returns the time since
+// begun. It returns 0 if ctx expires first.
 func (s *devSession) firstWrite(ctx context.Context, begun time.Time, p *localcluster.Process) time.Duration {
 	for ctx.Err() == nil {
 		if s.cluster.Write(ctx, p) == nil {
@@ -140,11 +142,11 @@ func (s *devSession) firstWrite(ctx context.Context, begun time.Time, p *localcl
 	return 0
 }
 
-// maxTopics bounds how many topics are looked at for one with a producer.
+// maxTopics limits how many topics question searches for one that has a producer.
 const maxTopics = 10
 
-// question returns what to look up, and the producers that every answer has to have:
-// a topic's if there is one, else all nsqds.
+// question returns the lookup path to measure with, and the producers that every response must
+// list. It prefers a topic that has producers, and falls back to /nodes.
 func (s *devSession) question(ctx context.Context, p *localcluster.Process) (target string, want map[string]bool) {
 	topics, _ := s.cluster.Topics(ctx, p)
 	for _, topic := range topics[:min(len(topics), maxTopics)] {
@@ -157,9 +159,8 @@ func (s *devSession) question(ctx context.Context, p *localcluster.Process) (tar
 	return "/nodes", want
 }
 
-// lookUp asks each member again and again until stop is called, which returns how often
-// it asked and how often it got no answer, an error, or one in which a producer is
-// missing.
+// lookUp queries target on each member repeatedly until stop is called. stop returns the
+// number of lookups, the number that failed or lacked a producer in want, and the first error.
 func (s *devSession) lookUp(ctx context.Context, members []*localcluster.Process, target string, want map[string]bool) (stop func() (asked, failed int, why string)) {
 	ctx, cancel := context.WithCancel(ctx)
 	var mu sync.Mutex
@@ -168,7 +169,7 @@ func (s *devSession) lookUp(ctx context.Context, members []*localcluster.Process
 	ask := func(p *localcluster.Process) {
 		got, err := s.cluster.Producers(ctx, p, target)
 		if ctx.Err() != nil {
-			return // nobody waits for it any more
+			return // cancelled by stop, so not a failure
 		}
 		for addr := range want {
 			if err == nil && !got[addr] {

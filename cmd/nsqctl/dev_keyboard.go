@@ -10,17 +10,16 @@ import (
 	"golang.org/x/term"
 )
 
-// A keyboard is how a person, or a script, tells nsqctl dev what to do: by single keys
-// on a terminal, else by lines on stdin.
+// A keyboard reads the commands for nsqctl dev: single keys on a terminal, otherwise lines.
 type keyboard struct {
-	said <-chan string // a key or a line each; never closed
-	out  io.Writer     // where to answer
+	said <-chan string // one key or line per value; never closed
+	out  io.Writer     // destination for responses
 	keys bool
 
-	reader cancelreader.CancelReader // nil: nothing to cancel
-	done   chan struct{}             // closed when nothing is read any more
+	reader cancelreader.CancelReader // nil if reads cannot be cancelled
+	done   chan struct{}             // closed when the reading goroutine exits
 	quit   chan struct{}             // closed by close
-	reset  func()                    // the terminal to what it was
+	reset  func()                    // restores the terminal's mode
 }
 
 const (
@@ -28,11 +27,11 @@ const (
 	ctrlD = 4
 )
 
-// maxSaid bounds a line of stdin in bytes.
+// maxSaid is the maximum length of an input line, in bytes.
 const maxSaid = 1024
 
-// openKeyboard begins to read. quit is called as soon as somebody wants to leave,
-// whatever else goes on. The end of a script on stdin does not count as that.
+// openKeyboard starts reading stdin. On a terminal, it calls quit as soon as the user presses
+// a quit key, even while a command is running. The end of piped input does not call quit.
 func openKeyboard(stdin io.Reader, stdout io.Writer, quit func()) (*keyboard, error) {
 	said := make(chan string)
 	k := &keyboard{said: said, out: stdout, done: make(chan struct{}), quit: make(chan struct{}), reset: func() {}}
@@ -61,8 +60,8 @@ func openKeyboard(stdin io.Reader, stdout io.Writer, quit func()) (*keyboard, er
 	return k, nil
 }
 
-// close leaves the terminal as it was. A reader that is no file may be read from a little
-// longer.
+// close stops reading and restores the terminal. If stdin is not a file, a pending read may
+// outlive the call.
 func (k *keyboard) close() {
 	close(k.quit)
 	if k.reader == nil || k.reader.Cancel() {
@@ -75,7 +74,7 @@ func (k *keyboard) close() {
 }
 
 func (k *keyboard) readKeys(r io.Reader, said chan<- string, quit func()) {
-	defer quit() // the terminal is gone, or somebody wants to
+	defer quit() // the terminal closed, or the user quit
 	var key [1]byte
 	for {
 		if _, err := r.Read(key[:]); err != nil {
@@ -105,8 +104,7 @@ func (k *keyboard) readLines(r io.Reader, said chan<- string) {
 	}
 }
 
-// A rawWriter writes to a terminal in raw mode, which does not return its carriage by
-// itself.
+// A rawWriter converts LF to CRLF for a terminal in raw mode.
 type rawWriter struct{ w io.Writer }
 
 func (r rawWriter) Write(text []byte) (int, error) {

@@ -13,10 +13,11 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// certificateLife is that of an authority, so that a folder that is kept stays of use.
+// certificateLife is the validity of all development certificates. It is as long as a CA's, so
+// that a kept data directory remains usable.
 const certificateLife = 10 * 365 * day
 
-// devUsers are the roles in a closed cluster on this machine.
+// devUsers is the template of nsqlookupd's --auth-file in a secured development cluster.
 const devUsers = `[users.%[1]s]
 role = "nsqd"
 certificate = "%[1]s"
@@ -26,17 +27,18 @@ role = "admin"
 certificate = "%[2]s"
 `
 
-// devAdmin is who may use nsqadmin there, by a password.
+// devAdmin is the template of nsqadmin's --auth-file, which has one user with a password.
 const devAdmin = `[users.%s]
 role = "admin"
 password = "%s"
 `
 
-// passwordFile, beside the certificates, has the password for nsqadmin: it is said at each start.
+// passwordFile stores the nsqadmin password next to the certificates, so that every start can
+// print it.
 const passwordFile = "nsqadmin.password"
 
-// closedBy returns the folder in dir of the certificates and roles that close a cluster, as
-// localcluster.Config has it. It makes what is not there yet.
+// closedBy returns the directory under dir that holds the certificates and user files for
+// localcluster.Config.Secure. It regenerates the directory if that is missing or incomplete.
 func closedBy(dir string) (string, error) {
 	dir, err := filepath.Abs(filepath.Join(dir, "tls"))
 	if err != nil {
@@ -69,7 +71,7 @@ func closedBy(dir string) (string, error) {
 	}{
 		{localcluster.UsersFile, fmt.Appendf(nil, devUsers, localcluster.NSQDName, localcluster.OperatorName)},
 		{passwordFile, []byte(password + "\n")},
-		{localcluster.AdminUsersFile, fmt.Appendf(nil, devAdmin, localcluster.OperatorName, hash)}, // the last, see above
+		{localcluster.AdminUsersFile, fmt.Appendf(nil, devAdmin, localcluster.OperatorName, hash)}, // written last, to mark the directory as complete
 	} {
 		if err := os.WriteFile(filepath.Join(dir, file.name), file.text, 0o600); err != nil {
 			return "", err
@@ -78,5 +80,5 @@ func closedBy(dir string) (string, error) {
 	return dir, nil
 }
 
-// passwordLength is in letters of 5 bits.
+// passwordLength is in base32 characters of 5 bits each.
 const passwordLength = 16

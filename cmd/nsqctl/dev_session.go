@@ -19,23 +19,23 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// A devSession is a cluster that runs and somebody who plays with it.
+// A devSession is an interactive session with a running development cluster.
 type devSession struct {
 	cluster *localcluster.Cluster
 	out     io.Writer
-	keys    bool   // single keys are read, not lines
+	keys    bool   // input is single keys instead of lines
 	secrets string // localcluster.Config.Secure
 
-	choosing []*localcluster.Process // what the next key is the number of; nil: it is a command
+	choosing []*localcluster.Process // menu that the next key selects from; nil if no menu is open
 }
 
-// stopWithin bounds an orderly stop.
+// stopWithin is the time limit for a graceful stop.
 const stopWithin = 20 * time.Second
 
-// backWithin bounds how long what was started or healed may take to be as before.
+// backWithin is the time limit for a restarted or reconnected process to recover.
 const backWithin = 30 * time.Second
 
-// greet says where everything is and what to do.
+// greet prints the banner, the addresses and the first steps.
 func (s *devSession) greet(took time.Duration, dir string, kept bool) {
 	box := lipgloss.NewStyle().Border(lipgloss.RoundedBorder()).Padding(0, 1)
 	fmt.Fprintf(s.out, "%s\n\n", box.Render(devNote(dir, kept, s.secrets != "")))
@@ -54,7 +54,7 @@ func (s *devSession) greet(took time.Duration, dir string, kept bool) {
 		fmt.Fprintf(s.out, "  %-13s publish at http://%s   consumers connect to %s\n", p.Name, p.HTTP, p.TCP)
 	}
 	fmt.Fprintf(s.out, "  %-13s %s\n\n", "data, logs", dir)
-	// With all of them nsqctl works whoever is down.
+	// List all members, so that nsqctl works whichever member is down.
 	var all []string
 	for _, p := range lookupds {
 		all = append(all, strings.TrimPrefix(s.cluster.URL(p), "http://"))
@@ -76,7 +76,7 @@ func (s *devSession) greet(took time.Duration, dir string, kept bool) {
 	}
 }
 
-// login says how to get into nsqadmin, if it asks.
+// login returns the nsqadmin credentials for display, or "" if the cluster is not secured.
 func (s *devSession) login() string {
 	if s.secrets == "" {
 		return ""
@@ -88,7 +88,7 @@ func (s *devSession) login() string {
 	return fmt.Sprintf("   log in as %s, password %s", localcluster.OperatorName, bytes.TrimSpace(password))
 }
 
-// ownName is how to call this program from the folder it was called in.
+// ownName returns a command that runs this executable from the working directory.
 func ownName() string {
 	self, err := os.Executable()
 	if err != nil {
@@ -107,12 +107,12 @@ func ownName() string {
 
 func (s *devSession) help() { fmt.Fprintf(s.out, "%s\n\n", devCommands) }
 
-// say prints what happened, with the time.
+// say prints a line with a timestamp.
 func (s *devSession) say(format string, args ...any) {
 	fmt.Fprintf(s.out, "  %s %s\n", time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
-// run does what is said until somebody says quit or ctx ends.
+// run executes commands from said until the user quits or ctx is cancelled.
 func (s *devSession) run(ctx context.Context, said <-chan string) {
 	for ctx.Err() == nil {
 		select {
@@ -127,10 +127,11 @@ func (s *devSession) run(ctx context.Context, said <-chan string) {
 	}
 }
 
-// verbs are what can be said, by word and by letter.
+// verbs are the command names. Each can be abbreviated to its first letter; the first match
+// wins.
 var verbs = []string{"kill", "partition", "heal", "wipe", "stop", "restart", "logs", "help", "quit"}
 
-// do does what one key or line says, and returns whether that was to quit.
+// do executes one key or line and reports whether it was the quit command.
 func (s *devSession) do(ctx context.Context, line string) (quit bool) {
 	words := strings.Fields(line)
 	if s.choosing != nil {
@@ -172,7 +173,7 @@ func (s *devSession) do(ctx context.Context, line string) (quit bool) {
 		case s.keys:
 			s.choose()
 		default:
-			// A script does not wait for a question.
+			// A script cannot answer a menu.
 			s.say("stop requires a process name: %s", names(s.cluster.Processes()))
 		}
 	case "restart":
@@ -211,8 +212,8 @@ func (s *devSession) chosen(ctx context.Context, words []string) {
 	s.say("cancelled; nothing was stopped")
 }
 
-// leader returns the member that leads, or says why there is none and returns nil. It
-// waits for an election that is going on.
+// leader returns the current leader, waiting for an election if a quorum is available. If
+// there is no leader, it prints the reason and returns nil.
 func (s *devSession) leader(ctx context.Context) *localcluster.Process {
 	leader, err := s.cluster.Leader(ctx)
 	for begun := time.Now(); err != nil && ctx.Err() == nil && len(s.survivors(nil)) >= s.majority() && time.Since(begun) < gapWithin; {
@@ -227,7 +228,7 @@ func (s *devSession) leader(ctx context.Context) *localcluster.Process {
 
 func (s *devSession) majority() int { return len(s.cluster.Lookupds())/2 + 1 }
 
-// survivors are the members that run and are not cut off, without but.
+// survivors returns the members other than but that are running and not partitioned.
 func (s *devSession) survivors(but *localcluster.Process) []*localcluster.Process {
 	return slices.DeleteFunc(s.cluster.Lookupds(), func(p *localcluster.Process) bool {
 		return p == but || p.State() != localcluster.Running || s.cluster.Isolated(p)
@@ -255,7 +256,8 @@ func (s *devSession) stop(ctx context.Context, p *localcluster.Process) {
 	})
 }
 
-// end ends a process and says what the others saw of it. For leader see fail.
+// end terminates p by calling end, and prints the effect on the other processes. See fail for
+// leader and done.
 func (s *devSession) end(ctx context.Context, p, leader *localcluster.Process, done string, end func() error) {
 	switch p.Role {
 	case localcluster.Lookupd:
@@ -266,7 +268,7 @@ func (s *devSession) end(ctx context.Context, p, leader *localcluster.Process, d
 			s.say("%v", err)
 			return
 		}
-		// What a member lists that nobody can ask is of no interest.
+		// Ignore members that are down or partitioned.
 		members := s.survivors(nil)
 		took, err := s.until(ctx, begun, func() error {
 			for _, n := range members {
@@ -294,7 +296,8 @@ func (s *devSession) end(ctx context.Context, p, leader *localcluster.Process, d
 	}
 }
 
-// partition cuts a member off from the others, or heals the cluster if one is cut off.
+// partition isolates p, or the leader if p is nil, from the other members. If a member is
+// already partitioned, it heals the partition instead.
 func (s *devSession) partition(ctx context.Context, p *localcluster.Process) {
 	if s.parted() != nil {
 		s.heal(ctx)
@@ -322,7 +325,7 @@ func (s *devSession) partition(ctx context.Context, p *localcluster.Process) {
 	}
 }
 
-// parted returns the member that is cut off, nil if none is.
+// parted returns the partitioned member, or nil.
 func (s *devSession) parted() *localcluster.Process {
 	for _, p := range s.cluster.Lookupds() {
 		if s.cluster.Isolated(p) {
@@ -347,7 +350,7 @@ func (s *devSession) heal(ctx context.Context) {
 	s.back(ctx, begun, "healed", p)
 }
 
-// restart starts what is down: p, or everything if that is nil.
+// restart starts p if it is down. If p is nil, it starts all stopped processes.
 func (s *devSession) restart(ctx context.Context, p *localcluster.Process) {
 	down := slices.DeleteFunc(slices.Clone(s.cluster.Processes()), func(q *localcluster.Process) bool {
 		return q.State() != localcluster.Down || p != nil && q != p
@@ -370,7 +373,7 @@ func (s *devSession) restart(ctx context.Context, p *localcluster.Process) {
 	}
 }
 
-// back says how long it took from begun until p was as before.
+// back waits until p has recovered, and prints the time since begun.
 func (s *devSession) back(ctx context.Context, begun time.Time, done string, p *localcluster.Process) {
 	var what string
 	took, err := s.until(ctx, begun, func() error {
@@ -404,8 +407,8 @@ func (s *devSession) back(ctx context.Context, begun time.Time, done string, p *
 	s.say("%s %s -> %s (%s)", done, p.Name, what, milliseconds(took))
 }
 
-// until asks again and again until check returns nil, and returns how long that is
-// after begun.
+// until polls check until it returns nil, and returns the time since begun. It returns check's
+// error after backWithin or when ctx is cancelled.
 func (s *devSession) until(ctx context.Context, begun time.Time, check func() error) (time.Duration, error) {
 	for {
 		err := check()
@@ -419,7 +422,7 @@ func (s *devSession) until(ctx context.Context, begun time.Time, check func() er
 	}
 }
 
-// logs shows the end of the log of p, or of all.
+// logs prints the last log lines of p, or of all processes if p is nil.
 func (s *devSession) logs(p *localcluster.Process) {
 	of, lines := s.cluster.Processes(), 4
 	if p != nil {
@@ -430,7 +433,7 @@ func (s *devSession) logs(p *localcluster.Process) {
 	}
 }
 
-// indent makes lines of a log, which may hold anything, part of what is said.
+// indent indents log lines and escapes their control characters.
 func indent(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
@@ -439,7 +442,7 @@ func indent(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// names lists processes as people do.
+// names lists the names of processes, as in "n1, n2 and n3".
 func names(processes []*localcluster.Process) string {
 	var all []string
 	for _, p := range processes {

@@ -12,8 +12,8 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// wipe ends an nsqd and deletes its data, as if its host had burnt down, and says who delivers
-// what it had. nil: the first that runs.
+// wipe simulates the loss of an nsqd's host: it kills p, deletes its data, and reports the
+// failover. If p is nil, it uses the first running nsqd.
 func (s *devSession) wipe(ctx context.Context, p *localcluster.Process) {
 	for _, n := range s.cluster.NSQDs() {
 		if p == nil && n.State() == localcluster.Running {
@@ -30,7 +30,7 @@ func (s *devSession) wipe(ctx context.Context, p *localcluster.Process) {
 		s.say("%v", err)
 		return
 	}
-	if err := errors.Join(os.RemoveAll(p.Data), os.Mkdir(p.Data, 0o755)); err != nil { // r starts it there
+	if err := errors.Join(os.RemoveAll(p.Data), os.Mkdir(p.Data, 0o755)); err != nil { // a restart needs the directory
 		s.say("%v", err)
 		return
 	}
@@ -57,7 +57,7 @@ func (s *devSession) wipe(ctx context.Context, p *localcluster.Process) {
 	s.say("wiped %s -> %s now delivers its messages (%s); r restarts the wiped nsqd without data", p.Name, copies.Name, milliseconds(took))
 }
 
-// copiesOf returns the nsqd that has copies of all messages of p, nil if none has.
+// copiesOf returns the nsqd that holds a complete replica of p, or nil.
 func (s *devSession) copiesOf(ctx context.Context, p *localcluster.Process) *localcluster.Process {
 	status, err := s.copiesAt(ctx, p)
 	if err != nil || status.Own == nil || !status.Own.Complete {

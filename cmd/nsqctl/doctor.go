@@ -16,13 +16,13 @@ import (
 	"nsqraft/internal/mask"
 )
 
-// A finding is what one check of doctor came to.
+// A finding is the result of one doctor check.
 type finding struct {
 	Result  string `json:"result"` // ok, warn or fail
 	Check   string `json:"check"`
 	Subject string `json:"subject"`
 	Text    string `json:"text"`
-	Hint    string `json:"hint"` // what to do; empty if ok
+	Hint    string `json:"hint"` // suggested fix; empty if ok
 }
 
 func newDoctorCommand(p *program) *cobra.Command {
@@ -62,7 +62,7 @@ func (d *doctor) fail(check, subject, hint, format string, args ...any) {
 	d.findings = append(d.findings, finding{"fail", check, subject, fmt.Sprintf(format, args...), hint})
 }
 
-// examine is the page of doctor.
+// examine runs all checks and returns the output of doctor.
 func (p *program) examine(ctx context.Context, folder string, nsqds []string) (*page, error) {
 	d := &doctor{p: p, findings: []finding{}}
 	if folder != "" {
@@ -134,7 +134,7 @@ func (d *doctor) page() *page {
 	return pg
 }
 
-// checks are the names of what doctor looks at, by the kind of problem that the judge finds.
+// checks maps each judge problem kind to the name of the doctor check that reports it.
 var checks = map[string]string{
 	"no-lookupd": "reach", "lookupd-silent": "reach", "not-reached-here": "reach", "nsqd-silent": "reach", "nsqd-not-reached-here": "reach", "nsqd-wrong-answer": "reach", "no-nsqd": "reach", "nsqd-gone": "reach",
 	"no-leader": "quorum", "one-voter": "quorum", "two-voters": "quorum", "no-tolerance": "quorum", "not-replicated": "quorum", "several-clusters": "quorum", "elections": "quorum",
@@ -144,8 +144,8 @@ var checks = map[string]string{
 	"namesakes": "broadcast", "nsqd-ill": "health", "nsqd-full": "health",
 }
 
-// judged has the judge's problems as findings: what needs nobody, or is known, is a warning. Who knows of a
-// problem needs no advice.
+// judged adds the judge's problems as findings. Notes and silenced problems are warnings, and
+// all others are failures. Silenced problems have no hint.
 func (d *doctor) judged(v *clusterinfo.View) {
 	open, known := d.p.judge.Look(v).Aside(d.p.notices)
 	for _, p := range open {
@@ -160,7 +160,7 @@ func (d *doctor) judged(v *clusterinfo.View) {
 	}
 }
 
-// well adds what is all right, where nothing else was said of the same.
+// well adds an ok finding for each check and subject that has no finding yet.
 func (d *doctor) well(v *clusterinfo.View) {
 	found := make(map[string]bool)
 	for _, f := range d.findings {
@@ -200,7 +200,7 @@ func (d *doctor) well(v *clusterinfo.View) {
 	}
 }
 
-// cluster is the part of well that is about the members.
+// cluster adds the ok findings for the cluster and its members, on behalf of well.
 func (d *doctor) cluster(c *clusterinfo.Cluster, found map[string]bool, ok func(check, subject, format string, args ...any)) {
 	if c.Role != "alone" && !found["quorum"] && !found["member"] && !found["registry"] {
 		_, sum := clusterVerdict(c)

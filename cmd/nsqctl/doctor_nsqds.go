@@ -14,7 +14,7 @@ import (
 	"nsqraft/internal/judge"
 )
 
-// broadcast looks whether those who are told the address of an nsqd can reach it.
+// broadcast checks that each nsqd's advertised TCP address is reachable.
 func (d *doctor) broadcast(ctx context.Context, v *clusterinfo.View) {
 	dialled := make([]error, len(v.Nodes))
 	each(len(v.Nodes), func(i int) { dialled[i] = d.p.dial(ctx, v.Nodes[i].TCPAddress()) })
@@ -25,7 +25,7 @@ func (d *doctor) broadcast(ctx context.Context, v *clusterinfo.View) {
 	}
 }
 
-// dial says why nobody accepts connections at address, nil if somebody does.
+// dial returns nil if address accepts a TCP connection.
 func (p *program) dial(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, p.timeout))
 	defer cancel()
@@ -37,7 +37,8 @@ func (p *program) dial(ctx context.Context, address string) error {
 	return conn.Close()
 }
 
-// address judges the one that nsqlookupds give to consumers; err is what came of dialling it.
+// address adds the finding for the address that nsqlookupds return for n. err is the result of
+// dialling it.
 func (d *doctor) address(v *clusterinfo.View, n *clusterinfo.Node, err error) {
 	subject := "nsqd " + n.Address
 	const hint = "set the nsqd's --broadcast-address to a name or address that consumers can reach, and --broadcast-tcp-port if the port differs; nsqlookupd returns these values to consumers"
@@ -49,7 +50,8 @@ func (d *doctor) address(v *clusterinfo.View, n *clusterinfo.Node, err error) {
 	case errors.As(err, new(*net.DNSError)):
 		d.warn("broadcast", subject, "run nsqctl doctor on a consumer's host; if the name does not resolve there either, "+hint, "consumers are sent to %s, which does not resolve on this host", n.TCPAddress())
 	case n.Stale() && !clusterinfo.Answered(n.Err):
-		// Told already. Its address may be right, and a connection that opens says little of one that hangs.
+		// The nsqd is already reported as unresponsive. Its address may be correct, and a hung
+		// nsqd still accepts connections.
 	case err != nil:
 		d.fail("broadcast", subject, hint, "consumers are sent to %s: %v", n.TCPAddress(), err)
 	case loopback(n.BroadcastAddress) && !slices.ContainsFunc(v.Lookupds, func(l *clusterinfo.Lookupd) bool { return loopback(hostOf(l.Address)) }):
@@ -76,7 +78,7 @@ func hostOf(address string) string {
 	return host
 }
 
-// clocks compares the daemons' with the one here.
+// clocks compares each daemon's clock with the local clock.
 func (d *doctor) clocks(ctx context.Context, v *clusterinfo.View) {
 	var subjects, addresses []string
 	for _, l := range v.Lookupds {
@@ -99,7 +101,7 @@ func (d *doctor) clocks(ctx context.Context, v *clusterinfo.View) {
 			if skews[i] < 0 {
 				direction = "behind"
 			}
-			// No more than the judge makes of it: nothing depends on clocks.
+			// Only warn, as the judge does: correctness does not depend on clocks.
 			d.warn("clocks", subject, "synchronize the clocks with NTP", "its clock is %s %s this host's clock", span(skews[i].Abs()), direction)
 			wrong = true
 		}
@@ -109,7 +111,7 @@ func (d *doctor) clocks(ctx context.Context, v *clusterinfo.View) {
 	}
 }
 
-// skew returns how far the clock of a daemon is ahead, give or take a second.
+// skew returns how far a daemon's clock is ahead of the local clock, to within about a second.
 func (p *program) skew(ctx context.Context, address string) (skew time.Duration, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, p.timeout))
 	defer cancel()
@@ -123,13 +125,14 @@ func (p *program) skew(ctx context.Context, address string) (skew time.Duration,
 	return there.Sub(time.Now().Add(-f.took / 2)), true
 }
 
-// What folder writes to measure an fsync: enough to tell, and quickly done.
+// The number and size of the writes that measure fsync latency: a useful sample that finishes
+// quickly.
 const (
 	fsyncs     = 25
 	fsyncBytes = 4 << 10
 )
 
-// folder measures what an fsync costs in a folder of this machine.
+// folder measures the fsync latency in the local directory name.
 func (d *doctor) folder(name string) {
 	costs, err := fsyncCosts(name)
 	subject := "directory " + name

@@ -9,22 +9,22 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A done is what one action did.
+// A done is the result of one action on one topic or channel, across all daemons.
 type done struct {
 	Action  string    `json:"action"`
 	Topic   string    `json:"topic,omitempty"`
 	Channel string    `json:"channel,omitempty"`
-	Failed  int       `json:"failed"`  // of Results
-	Unknown int       `json:"unknown"` // of Results, none of Failed: it may still happen there
+	Failed  int       `json:"failed"`  // number of failed Results
+	Unknown int       `json:"unknown"` // number of Results that may still take effect; not included in Failed
 	Results []outcome `json:"results"`
-	err     error     // of the first that was not done
+	err     error     // first error
 }
 
-// An outcome is what it did on one daemon.
+// An outcome is the result of an action on one daemon.
 type outcome struct {
 	Address string `json:"address"`
 	Kind    string `json:"kind"`
-	Outcome string `json:"outcome"` // done, failed, or unknown: it may still happen
+	Outcome string `json:"outcome"` // done, failed, or unknown (may still take effect)
 	Error   string `json:"error,omitempty"`
 	TookMS  int64  `json:"took_ms"`
 }
@@ -51,7 +51,8 @@ func newDone(action, topic, channel string, results []clusterinfo.Result) done {
 	return d
 }
 
-// noted says whether it is only what nsqlookupds tell nsqds that get the topic later.
+// noted reports whether d is a pause or unpause that was only stored in the registry, to be
+// applied by nsqds that create the topic later.
 func (d done) noted() bool {
 	return (d.Action == pauseAction.name || d.Action == unpauseAction.name) && d.Failed+d.Unknown == 0 &&
 		!slices.ContainsFunc(d.Results, func(o outcome) bool { return o.Kind != "nsqlookupd" })
@@ -78,12 +79,13 @@ var doneColumns = []column[done]{
 	}},
 }
 
-// showDone shows what actions did, and fails as they did: in part, or in all.
+// showDone prints the results of actions. It returns a failure if any request failed or has an
+// unknown outcome.
 func (p *program) showDone(all []done) error {
 	return p.showDoneIn(all, func(t *text) { writeTable(t, doneColumns, all) })
 }
 
-// showDoneIn is showDone with another table.
+// showDoneIn is like showDone with a custom table.
 func (p *program) showDoneIn(all []done, table func(t *text)) error {
 	asked, failed, unknown := 0, 0, 0
 	var first error
@@ -120,8 +122,7 @@ func (p *program) showDoneIn(all []done, table func(t *text)) error {
 	return &failure{exitFailed, errors.New("all requests failed"), ""}
 }
 
-// notReached says whether err is of a daemon with which there was no connection, so
-// that nothing can have happened there.
+// notReached reports whether err is a dial error, which means that the request had no effect.
 func notReached(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "dial"

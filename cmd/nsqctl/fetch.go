@@ -13,19 +13,19 @@ import (
 	"nsqraft/internal/version"
 )
 
-// errCut says that an answer was longer than what was wanted of it.
+// errCut reports that a response exceeded the size limit.
 var errCut = errors.New("response truncated")
 
-// A fetched is what a daemon answered to a GET.
+// A fetched is a daemon's response to a GET request.
 type fetched struct {
 	status int
 	body   []byte
-	date   time.Time // of its Date header; zero: there is none
+	date   time.Time // from the Date header; zero if absent
 	took   time.Duration
 }
 
-// fetch GETs path from a daemon, for answers that package clusterinfo does not read. With
-// errCut the first most bytes are there.
+// fetch sends a GET request for a path that package clusterinfo does not cover. If the body
+// exceeds most bytes, it returns the truncated response and errCut.
 func (p *program) fetch(ctx context.Context, address, path string, most int64) (*fetched, error) {
 	address = p.client.Asked(address)
 	if !strings.Contains(address, "://") {
@@ -55,7 +55,8 @@ func (p *program) fetch(ctx context.Context, address, path string, most int64) (
 	return f, nil
 }
 
-// newHTTP returns the client of fetch, which follows no redirect: no daemon has any.
+// newHTTP returns the HTTP client for fetch. It does not follow redirects, because no daemon
+// sends them.
 func newHTTP(config *tls.Config) *http.Client {
 	return &http.Client{
 		Transport:     &http.Transport{TLSClientConfig: config.Clone(), MaxResponseHeaderBytes: 64 << 10, IdleConnTimeout: 10 * time.Second},

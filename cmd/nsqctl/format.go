@@ -9,10 +9,10 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// count writes a number with a comma after each thousand.
+// count formats n with thousands separators.
 func count(n int64) string { return humanize.Comma(n) }
 
-// bytes writes a size, "-" for one that is not known.
+// size formats a number of bytes. It returns "-" if n is not positive.
 func size(n int64) string {
 	if n <= 0 {
 		return "-"
@@ -20,7 +20,7 @@ func size(n int64) string {
 	return strings.ReplaceAll(humanize.IBytes(uint64(n)), " ", "")
 }
 
-// span writes how long something lasts in its two greatest units: 3d2h, 14m, 41s.
+// span formats d in its two largest units, such as 3d2h, 14m or 41s.
 func span(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%dms", max(0, d.Milliseconds()))
@@ -44,7 +44,7 @@ func span(d time.Duration) string {
 	return "0s"
 }
 
-// seconds is span, "-" for none.
+// seconds formats n seconds like span. It returns "-" if n is not positive.
 func seconds(n int64) string {
 	if n <= 0 {
 		return "-"
@@ -52,7 +52,7 @@ func seconds(n int64) string {
 	return span(time.Duration(n) * time.Second)
 }
 
-// millis writes a short time, "-" for none.
+// millis formats a duration given in milliseconds. It returns "-" if ms is not positive.
 func millis(ms float64) string {
 	switch {
 	case ms <= 0:
@@ -65,7 +65,7 @@ func millis(ms float64) string {
 	return span(time.Duration(ms * float64(time.Millisecond)))
 }
 
-// dash is s, "-" if it is empty.
+// dash returns s, or "-" if s is empty.
 func dash(s string) string {
 	if s == "" {
 		return "-"
@@ -73,7 +73,7 @@ func dash(s string) string {
 	return s
 }
 
-// plural is "1 topic", "2 topics".
+// plural formats a count with its noun, as in "1 topic" or "2 topics".
 func plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun

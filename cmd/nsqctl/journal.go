@@ -16,22 +16,23 @@ import (
 )
 
 const (
-	// journalTimeout bounds what a command waits until the journal has told what it did.
+	// journalTimeout is the time limit for writing an audit log record.
 	journalTimeout = 2 * time.Second
-	// mostRecorded is how many topics or channels of one command are told one by one: the
-	// journal keeps the newest 2,000 entries of everybody.
+	// mostRecorded is the maximum number of topics or channels that one command records
+	// individually, because the audit log keeps only the newest 2,000 records of all users.
 	mostRecorded = 20
 )
 
-// record tells the journal of the cluster what was done, which every nsqadmin shows beside what
-// was done there. Stock's nsqlookupds keep none. text is a sentence without its subject.
+// record writes an action to the cluster's audit log, which every nsqadmin displays. text is a
+// sentence without its subject, which is the user. A failure is only reported on stderr.
+// Upstream nsqlookupds have no audit log and are ignored.
 func (p *program) record(ctx context.Context, lookupds []string, e cluster.Event, text string) {
 	if err := p.enter(ctx, lookupds, e, text); err != nil {
 		p.note("the action was performed but could not be recorded in the audit log: %v", err)
 	}
 }
 
-// enter is record, and returns why the journal that there is does not have it.
+// enter is like record but returns the error instead of printing it.
 func (p *program) enter(ctx context.Context, lookupds []string, e cluster.Event, text string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), journalTimeout)
 	defer cancel()
@@ -47,7 +48,8 @@ func (p *program) enter(ctx context.Context, lookupds []string, e cluster.Event,
 	return err
 }
 
-// operatorName is who runs nsqctl, and where, as nobody has to tell nsqlookupds who they are.
+// operatorName returns user@host for the current user. It identifies the user in the audit
+// log, because nsqlookupd does not require authentication.
 func operatorName() string {
 	name := "unknown"
 	if u, err := user.Current(); err == nil && u.Username != "" {
@@ -61,11 +63,12 @@ func operatorName() string {
 
 var doneTo = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
 
-// recordDone records what was done to topics or channels.
+// recordDone writes the results of topic or channel actions to the audit log.
 func (p *program) recordDone(ctx context.Context, v *clusterinfo.View, all []done) {
 	lookupds, record := targets(v), p.record
 	if !slices.ContainsFunc(all, func(d done) bool { return len(d.Results) == 0 || d.Failed < len(d.Results) }) {
-		// Nothing is done, and says so itself.
+		// Every request failed and is reported as such, so do not also report an audit log
+		// error.
 		record = func(ctx context.Context, lookupds []string, e cluster.Event, text string) {
 			p.enter(ctx, lookupds, e, text)
 		}

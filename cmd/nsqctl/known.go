@@ -54,7 +54,7 @@ func newKnownCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// problems returns those that want somebody and those that are known.
+// problems returns the current problems, split into unsilenced and silenced ones.
 func (p *program) problems(ctx context.Context) (open []judge.Problem, known []judge.Known, v *clusterinfo.View, err error) {
 	if v, err = p.settledView(ctx, nil); err != nil {
 		return nil, nil, nil, err
@@ -90,7 +90,8 @@ var knownColumns = []column[knownProblem]{
 	{name: "PROBLEM", cell: func(k knownProblem) cell { return cell{text: k.Text} }},
 }
 
-// setAside puts a notice on all problems of a subject, or takes theirs off.
+// setAside applies the silence n to all current problems of subject, or removes their silences
+// if withdraw is set.
 func (p *program) setAside(ctx context.Context, subject string, n judge.Notice, withdraw bool) error {
 	open, known, v, err := p.problems(ctx)
 	if err != nil {

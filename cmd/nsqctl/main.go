@@ -1,29 +1,29 @@
-// Command nsqctl shows and operates an NSQ cluster.
+// Command nsqctl inspects and manages an NSQ cluster.
 //
-// It finds everything through one nsqlookupd, which names the other members of its
-// cluster and the nsqds. It works with stock daemons too, with less to show.
+// It needs the address of one nsqlookupd, from which it discovers the other members and the
+// nsqds. It also works with upstream daemons, which report less information.
 //
-// Tables and data go to stdout, all else to stderr. Exit codes:
+// Tables and data go to stdout; everything else goes to stderr. Exit codes:
 //
-//	0  done, or all is well
-//	1  failed, or not all is well
-//	2  wrong usage; of status also: something does not work at all
-//	3  no daemon could be reached
-//	4  done in part: some daemons failed
+//	0  success, or healthy
+//	1  failure, or unhealthy
+//	2  usage error
+//	3  no daemon was reachable
+//	4  partial success: some daemons failed
 //
-// Each group of commands has a file of its name. Beside them:
+// Each command group is in the file of the same name. The other main files are:
 //
-//	root.go          the command line: global flags, exit codes, errors and their hints
-//	connect.go       which daemons there are, and what they say
-//	fetch.go         a GET of what package clusterinfo has no question for
-//	render.go        one value as table, JSON, YAML or CSV; format.go: its numbers
-//	consent.go       --yes, --dry-run, and the question at a terminal
-//	action.go        what topic and channel do alike to what is there; done.go: how it went
-//	cluster_page.go  how a cluster is, in a sentence and a table
-//	problems.go      what is not as it should be, and what to do about it
-//	doctor_nsqds.go  the doctor's checks of nsqds and clocks
-//	top_rates.go     messages a second; top_rows.go: the lists; top_screen.go: the terminal
-//	dev*.go          a whole cluster on this machine
+//	root.go          global flags, exit codes, errors and hints
+//	connect.go       daemon discovery and polling
+//	fetch.go         raw GET requests for endpoints that package clusterinfo does not cover
+//	render.go        table, JSON, YAML and CSV output; format.go: number formatting
+//	consent.go       --yes, --dry-run and the confirmation prompt
+//	action.go        actions shared by topics and channels; done.go: their results
+//	cluster_page.go  the cluster's health summary and member table
+//	problems.go      problems reported by package judge, with suggested fixes
+//	doctor_nsqds.go  doctor's checks of broadcast addresses, clocks and fsync latency
+//	top_rates.go     message rates; top_rows.go: the lists; top_screen.go: the terminal UI
+//	dev*.go          the local development cluster
 package main
 
 import (

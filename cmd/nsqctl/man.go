@@ -20,7 +20,7 @@ func newManCommand(p *program) *cobra.Command {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return fmt.Errorf("create the directory: %w", err)
 			}
-			cmd.Root().DisableAutoGenTag = true // with the day in it
+			cmd.Root().DisableAutoGenTag = true // the tag contains the current date
 			header := &doc.GenManHeader{Section: "1", Source: "nsqctl " + version.Version, Manual: "NSQ"}
 			if err := doc.GenManTree(cmd.Root(), header, args[0]); err != nil {
 				return fmt.Errorf("write the man pages: %w", err)
@@ -36,7 +36,7 @@ func newManCommand(p *program) *cobra.Command {
 	}
 }
 
-// manual describes a daemon as one of nsqctl's commands is described.
+// manual returns a cobra command that describes the daemon, for generating its man page.
 func (a *app) manual() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: a.name, Short: a.does, DisableAutoGenTag: true, Run: func(*cobra.Command, []string) {},
@@ -45,7 +45,7 @@ func (a *app) manual() *cobra.Command {
 	cmd.Flags().String("config", "", "TOML configuration `file`")
 	cmd.Flags().Bool("version", false, "print the version and exit")
 	for _, s := range a.settings() {
-		cmd.Flags().String(s.Flag, s.Value, strings.NewReplacer("<", "\\<", "_", "\\_", "*", "\\*").Replace(s.Usage)) // it is read as Markdown
+		cmd.Flags().String(s.Flag, s.Value, strings.NewReplacer("<", "\\<", "_", "\\_", "*", "\\*").Replace(s.Usage)) // the generator parses Markdown
 	}
 	return cmd
 }

@@ -16,7 +16,8 @@ import (
 	"nsqraft/internal/suggest"
 )
 
-// newNSQDCommand makes the command nsqd, and node, as it was called first.
+// newNSQDCommand returns the nsqd command group under the given name: "nsqd", or its alias
+// "node".
 func newNSQDCommand(p *program, name, short string) *cobra.Command {
 	g := group(name, short,
 		&cobra.Command{
@@ -58,7 +59,7 @@ type nsqdRow struct {
 	Node             string   `json:"node"` // HTTP address
 	State            string   `json:"state"`
 	Error            string   `json:"error,omitempty"`
-	AgeSeconds       int64    `json:"age_seconds"` // of the numbers; -1: there are none
+	AgeSeconds       int64    `json:"age_seconds"` // age of the statistics; -1 if there are none
 	Hostname         string   `json:"hostname"`
 	BroadcastAddress string   `json:"broadcast_address"`
 	TCPPort          int      `json:"tcp_port"`
@@ -76,7 +77,7 @@ type nsqdRow struct {
 	StartTime        int64    `json:"start_time"`
 	DiskFreeBytes    int64    `json:"disk_free_bytes"` // -1: unknown
 	RoundTripMS      float64  `json:"round_trip_ms"`
-	Lookupds         []string `json:"lookupds"` // that list it
+	Lookupds         []string `json:"lookupds"` // nsqlookupds that list this nsqd
 }
 
 func nsqdRows(v *clusterinfo.View) []nsqdRow {
@@ -107,7 +108,7 @@ func newNSQDRow(n *clusterinfo.Node, at time.Time) nsqdRow {
 	return r
 }
 
-// daemonState is the state of a daemon in a cell.
+// daemonState returns the table cell for a daemon's state.
 func daemonState(s clusterinfo.State) cell {
 	switch s {
 	case clusterinfo.Up:
@@ -151,8 +152,8 @@ var nsqdColumns = []column[nsqdRow]{
 	{name: "VERSION", cell: func(r nsqdRow) cell { return cell{text: dash(r.Version)} }},
 }
 
-// nsqdView returns what pages of nsqds are made of. Which nsqlookupds list an nsqd is
-// known only after asking them all; the short table does not show it.
+// nsqdView returns the View for the nsqd commands. It queries every nsqlookupd only for the
+// output formats that show which of them list an nsqd.
 func (p *program) nsqdView(ctx context.Context) (*clusterinfo.View, error) {
 	if p.output == "table" {
 		return p.view(ctx)
@@ -160,7 +161,7 @@ func (p *program) nsqdView(ctx context.Context) (*clusterinfo.View, error) {
 	return p.viewAll(ctx)
 }
 
-// nsqdPage is the page of one nsqd.
+// nsqdPage returns the output of nsqd describe.
 func (p *program) nsqdPage(ctx context.Context, name string) (*page, error) {
 	v, err := p.nsqdView(ctx)
 	if err != nil {
@@ -208,7 +209,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*page, error) {
 	return pg, nil
 }
 
-// only returns t with the numbers of one nsqd, nil if that has not told any.
+// only returns t restricted to the statistics of node, or nil if node has reported none for t.
 func only(t *clusterinfo.Topic, node *clusterinfo.Node) *clusterinfo.Topic {
 	for _, n := range t.Nodes {
 		if n.Node != node || node.Stats == nil {
@@ -248,7 +249,7 @@ func one(yes bool) int {
 	return 0
 }
 
-// nsqdOf returns the nsqd that name means: an address, or a host with one nsqd.
+// nsqdOf returns the nsqd with the HTTP address name, or the only nsqd on the host name.
 func nsqdOf(v *clusterinfo.View, name string) (*clusterinfo.Node, error) {
 	if n := v.Node(name); n != nil {
 		return n, nil
@@ -349,7 +350,8 @@ func drainFailure(err error) error {
 	return f
 }
 
-// awaitDrained returns when the nsqd at address is gone, and tells what it still has.
+// awaitDrained waits until the nsqd at address stops accepting connections, and reports its
+// remaining messages meanwhile.
 func (p *program) awaitDrained(ctx context.Context, address string) error {
 	for last := int64(-1); ; {
 		stats, err := p.client.Stats(ctx, address, clusterinfo.StatsFilter{})
@@ -377,7 +379,7 @@ func (p *program) awaitDrained(ctx context.Context, address string) error {
 	}
 }
 
-// completeNSQDs offers the nsqds.
+// completeNSQDs provides shell completion of nsqd addresses.
 func (p *program) completeNSQDs(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return p.complete(cmd, func(ctx context.Context) []string {
 		if len(args) > 0 {
@@ -392,10 +394,10 @@ func (p *program) completeNSQDs(cmd *cobra.Command, args []string, _ string) ([]
 	})
 }
 
-// atOnce is how many daemons are asked at the same time by each.
+// atOnce is the maximum number of concurrent calls in each.
 const atOnce = 16
 
-// each calls f for 0 to n-1, some at the same time, and returns when all have returned.
+// each calls f for 0 to n-1, up to atOnce at a time, and waits for all calls to return.
 func each(n int, f func(i int)) {
 	var wg sync.WaitGroup
 	turns := make(chan struct{}, atOnce)

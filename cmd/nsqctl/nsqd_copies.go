@@ -15,10 +15,10 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A copyRow is what one nsqd has of another, or what another should have.
+// A copyRow describes a replica of a primary's messages, or a primary that lacks a replica.
 type copyRow struct {
 	cluster.Kept
-	Keeper string `json:"keeper"` // HTTP address; empty: nobody has any
+	Keeper string `json:"keeper"` // HTTP address of the replica; empty if there is none
 }
 
 func newCopiesCommand(p *program) *cobra.Command {
@@ -58,7 +58,7 @@ func copyState(r copyRow) (state cell) {
 	switch {
 	case r.Keeper == "":
 		state = cell{"no replica", bad}
-	case r.Connected && r.Complete && r.Problem != "": // nobody would deliver them
+	case r.Connected && r.Complete && r.Problem != "": // complete, but a failover would not happen
 		return cell{r.Problem, bad}
 	case r.Connected && r.Complete:
 		state = cell{"complete", good}
@@ -75,7 +75,7 @@ func copyState(r copyRow) (state cell) {
 	return state
 }
 
-// copies asks all nsqds that are there what they have of others.
+// copies returns the replication state reported by all reachable nsqds.
 func (p *program) copies(ctx context.Context) ([]copyRow, *clusterinfo.View, error) {
 	v, err := p.view(ctx)
 	if err != nil {
@@ -84,7 +84,7 @@ func (p *program) copies(ctx context.Context) ([]copyRow, *clusterinfo.View, err
 	answers := make([]*cluster.Copies, len(v.Nodes))
 	each(len(v.Nodes), func(i int) {
 		if !v.Nodes[i].Stale() {
-			answers[i], _ = p.client.Copies(ctx, v.Nodes[i].Address) // stock's have none
+			answers[i], _ = p.client.Copies(ctx, v.Nodes[i].Address) // fails on upstream nsqd, which has no replicas
 		}
 	})
 	rows := []copyRow{}
@@ -99,7 +99,7 @@ func (p *program) copies(ctx context.Context) ([]copyRow, *clusterinfo.View, err
 			rows = append(rows, copyRow{Kept: cluster.Kept{Owner: v.Nodes[i].Address, Problem: a.Own.Problem}})
 		}
 	}
-	for i, a := range answers { // what an owner says of the copies that another has
+	for i, a := range answers { // add the problems that primaries report about their replicas
 		for j := range rows {
 			if r := &rows[j]; a != nil && a.Own != nil && r.Connected && r.Owner == v.Nodes[i].Address && r.Keeper == a.Own.Keeper {
 				r.Problem = cmp.Or(a.Own.Problem, r.Problem)
@@ -126,7 +126,8 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				return err
 			}
 			kept := func(r copyRow) bool { return r.Keeper != "" && (r.Owner == args[0] || r.ID == args[0]) }
-			// Another may be there at the address of the one that is gone.
+			// Prefer a disconnected primary: a new nsqd may be running at the lost one's
+			// address.
 			i := slices.IndexFunc(rows, func(r copyRow) bool { return kept(r) && !r.Connected })
 			if i < 0 {
 				i = slices.IndexFunc(rows, kept)

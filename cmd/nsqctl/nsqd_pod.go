@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// accountFolder is where Kubernetes gives a pod its account.
+	// accountFolder is where Kubernetes mounts a pod's service account.
 	accountFolder = "/var/run/secrets/kubernetes.io/serviceaccount"
-	// leavePause is how long the addresses of a pod that ends may still be in use.
+	// leavePause is how long clients may still be routed to a terminating pod.
 	leavePause = 5 * time.Second
 )
 
-// leavePod is for the preStop of an nsqd in a StatefulSet. If that has no place for the pod any more,
-// the nsqd drains, and leavePod returns when it has ended; else nothing is done, as the pod comes back
-// to its volume.
+// leavePod implements the preStop hook of an nsqd in a StatefulSet. If a scale-down removes
+// the pod, it drains the nsqd and waits for it to exit. Otherwise it does nothing, because the
+// pod will restart with its volume.
 func (p *program) leavePod(ctx context.Context, address string, drain func(context.Context, string) error) error {
 	select {
 	case <-time.After(leavePause):
@@ -51,8 +51,8 @@ func (p *program) leavePod(ctx context.Context, address string, drain func(conte
 	return p.awaitDrained(ctx, address)
 }
 
-// scaledIn asks the API whether the StatefulSet of a pod has fewer replicas by now than it takes to
-// have that pod. account is a folder like accountFolder.
+// scaledIn asks the Kubernetes API whether pod's ordinal is beyond the replica count of its
+// StatefulSet. account is the service account directory, normally accountFolder.
 func (p *program) scaledIn(ctx context.Context, account, pod string) (bool, error) {
 	dash := strings.LastIndexByte(pod, '-')
 	ordinal, err := strconv.Atoi(pod[dash+1:])
@@ -85,7 +85,7 @@ func (p *program) scaledIn(ctx context.Context, account, pod string) (bool, erro
 	defer resp.Body.Close()
 	switch resp.StatusCode {
 	case http.StatusOK:
-	case http.StatusNotFound: // all of it is taken away, and the volumes stay
+	case http.StatusNotFound: // the whole StatefulSet was deleted; its volumes remain
 		return false, nil
 	default:
 		return false, fmt.Errorf("GET %s: %s", url, resp.Status)

@@ -11,8 +11,9 @@ import (
 	"nsqraft/internal/judge"
 )
 
-// hearPast has the judge know what nsqadmin has seen, and a single look at v does not show: since when
-// things are as they are. It comes before the judge looks at v.
+// hearPast tells the judge when the current conditions began. nsqadmin knows this from
+// continuous polling, but a single View does not show it. Call hearPast before the judge
+// examines v.
 func (p *program) hearPast(ctx context.Context, v *clusterinfo.View) {
 	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, p.timeout))
 	defer cancel()
@@ -20,7 +21,7 @@ func (p *program) hearPast(ctx context.Context, v *clusterinfo.View) {
 	p.hearUnfound(ctx, v)
 }
 
-// hearPauses asks the journal since when what is paused in v is so, if something is.
+// hearPauses reads from the audit log when the paused topics and channels in v were paused.
 func (p *program) hearPauses(ctx context.Context, v *clusterinfo.View) {
 	paused := func(t *clusterinfo.Topic) bool {
 		return t.Paused || slices.ContainsFunc(t.Channels, func(c *clusterinfo.Channel) bool { return c.Paused })
@@ -28,7 +29,7 @@ func (p *program) hearPauses(ctx context.Context, v *clusterinfo.View) {
 	if !slices.ContainsFunc(v.Topics, paused) {
 		return
 	}
-	entries, _ := p.client.Journal(ctx, p.lookupds) // without one it is not known
+	entries, _ := p.client.Journal(ctx, p.lookupds) // without an audit log, the times stay unknown
 	var done []cluster.Event
 	for _, entry := range entries {
 		var e cluster.Event
@@ -39,10 +40,11 @@ func (p *program) hearPauses(ctx context.Context, v *clusterinfo.View) {
 	p.judge.PausedBy(done)
 }
 
-// mostUnfound is of how many problems hearUnfound asks.
+// mostUnfound is the maximum number of problems that hearUnfound investigates.
 const mostUnfound = 10
 
-// hearUnfound asks since when messages wait on nsqds that their consumers have not found.
+// hearUnfound determines how long messages have been queued on nsqds that their consumers have
+// not discovered.
 func (p *program) hearUnfound(ctx context.Context, v *clusterinfo.View) {
 	unfound := slices.DeleteFunc(slices.Clone(new(judge.Judge).Look(v).Problems), func(q judge.Problem) bool {
 		return q.Kind != "consumers-elsewhere" && q.Kind != "channel-elsewhere"
@@ -57,15 +59,16 @@ func (p *program) hearUnfound(ctx context.Context, v *clusterinfo.View) {
 	})
 }
 
-// unfoundSince returns since when consumers could have found an nsqd where messages of a channel, or of t
-// where it has none, wait: it ran, a message was there, and so was a consumer, elsewhere. It is zero if
-// nobody says.
+// unfoundSince returns the earliest time at which a consumer could have discovered an nsqd
+// with unconsumed messages of channel, or of t itself if channel is empty. At that time the
+// nsqd was running and held a message, and a consumer was connected elsewhere. It returns zero
+// if the time is unknown.
 func (p *program) unfoundSince(ctx context.Context, t *clusterinfo.Topic, channel string) (since time.Time) {
 	var nsqds []*clusterinfo.Node
 	for _, on := range t.Nodes {
 		nsqds = append(nsqds, on.Node)
 	}
-	var consumer time.Time // the first
+	var consumer time.Time // earliest connection time
 	for _, c := range p.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: t.Name, Channel: channel, Clients: true}) {
 		if at := time.Unix(c.Connected, 0); consumer.IsZero() || at.Before(consumer) {
 			consumer = at
@@ -75,7 +78,7 @@ func (p *program) unfoundSince(ctx context.Context, t *clusterinfo.Topic, channe
 		if consumer.IsZero() || on.Node.Stale() || !unserved(on.Stats, channel) {
 			continue
 		}
-		messages, _ := p.client.Messages(ctx, on.Node.Address, t.Name, channel, 1) // stock's do not show them
+		messages, _ := p.client.Messages(ctx, on.Node.Address, t.Name, channel, 1) // upstream nsqd cannot list messages
 		for _, m := range messages {
 			at := latest(consumer, time.Unix(on.Node.Stats.StartTime, 0), time.Unix(0, m.Timestamp))
 			if since.IsZero() || at.Before(since) {
@@ -86,8 +89,8 @@ func (p *program) unfoundSince(ctx context.Context, t *clusterinfo.Topic, channe
 	return since
 }
 
-// unserved says whether messages of the channel wait on an nsqd without a consumer there; without one,
-// whether those of the topic do so for lack of a channel.
+// unserved reports whether channel has queued messages and no consumer in t. If channel is
+// empty, it reports whether the topic has queued messages and no channel.
 func unserved(t *clusterinfo.TopicStats, channel string) bool {
 	if channel == "" {
 		return t.Depth > 0 && len(t.Channels) == 0

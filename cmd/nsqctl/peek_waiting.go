@@ -14,8 +14,8 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// peekWaiting shows messages that wait in a channel, or in a topic that has none, the oldest
-// first. It takes them from nobody.
+// peekWaiting prints queued messages, oldest first, without consuming them. It reads channel,
+// or the topic itself if channel is empty.
 func (p *program) peekWaiting(ctx context.Context, l *look, channel string) error {
 	switch {
 	case !wire.ValidTopic(l.topic):
@@ -53,7 +53,7 @@ func (p *program) peekWaiting(ctx context.Context, l *look, channel string) erro
 	return nil
 }
 
-// messagesOf asks the nsqds that have the topic.
+// messagesOf fetches up to most queued messages from each nsqd that has t.
 func (p *program) messagesOf(ctx context.Context, t *clusterinfo.Topic, channel string, most int) (found []*nsq.Message, failed error) {
 	var mu sync.Mutex
 	each(len(t.Nodes), func(i int) {

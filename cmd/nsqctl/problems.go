@@ -9,17 +9,18 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// A problem is what the judge says of something that is not as it should be.
+// A problem is the output form of a problem that the judge found.
 type problem struct {
 	Severity judge.Severity `json:"severity"` // note, degraded or down
 	Subject  string         `json:"subject"`
 	Text     string         `json:"text"`
 	Hint     string         `json:"hint"`
-	Kind     string         `json:"kind"`  // a short name that stays, such as no-consumer
-	Since    time.Time      `json:"since"` // when it began; where nobody knows that, when it was first seen
+	Kind     string         `json:"kind"`  // stable identifier, such as no-consumer
+	Since    time.Time      `json:"since"` // start time or, if that is unknown, when it was first seen
 }
 
-// lasting says for how long it has been so, unless it began just now, as far as is known.
+// lasting formats the problem's age, as in " for 2h". It returns "" if the age is unknown or
+// under a minute.
 func (p *problem) lasting(now time.Time) string {
 	if d := now.Sub(p.Since); !p.Since.IsZero() && d >= time.Minute {
 		return " for " + phrase.Span(d)
@@ -27,15 +28,15 @@ func (p *problem) lasting(now time.Time) string {
 	return ""
 }
 
-// A knownProblem is one that somebody has said to know of.
+// A knownProblem is a silenced problem.
 type knownProblem struct {
 	problem
-	Until time.Time `json:"until,omitzero"` // absent: for good
+	Until time.Time `json:"until,omitzero"` // absent if the silence never expires
 	By    string    `json:"by,omitempty"`
 	Why   string    `json:"why,omitempty"`
 }
 
-// notice says by whom, until when and why.
+// notice formats the silence's author, expiry and reason.
 func (k *knownProblem) notice() string {
 	text := ""
 	if k.By != "" {
@@ -59,7 +60,8 @@ func newProblem(g judge.Group) problem {
 	return problem{g.Severity, subject, strings.TrimSpace(g.What + " " + g.Why), g.Do, g.Kind, g.Since}
 }
 
-// hearNotices asks which problems somebody knows of. Stock's nsqlookupds do not know.
+// hearNotices loads the silences and passes them to the judge. It ignores errors, because
+// upstream nsqlookupd has no silences.
 func (p *program) hearNotices(ctx context.Context) {
 	if kept, err := p.client.Notices(ctx, p.lookupds); err == nil {
 		p.notices = judge.Notices(kept)
@@ -67,7 +69,8 @@ func (p *program) hearNotices(ctx context.Context) {
 	}
 }
 
-// told returns problems that nobody knows of as they are told: many of a kind are one.
+// told converts unsilenced problems for output, merging many problems of one kind into one
+// entry.
 func told(open []judge.Problem) []problem {
 	list := []problem{}
 	for _, g := range judge.Grouped(open) {

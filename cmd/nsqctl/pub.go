@@ -17,18 +17,19 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// maxLine bounds a message read from a file; nsqd's own bound is most often less.
+// maxLine is the maximum size of an input message, in bytes. nsqd's own limit is usually
+// lower.
 const maxLine = 64 << 20
 
-// publishing is what pub is asked to do.
+// publishing holds the flags and arguments of pub.
 type publishing struct {
 	topic   string
-	message string  // instead of input
+	message string  // published instead of the input
 	whole   bool    // the input is one message
-	rate    float64 // messages a second; 0: as fast as it goes
-	count   int     // of each message
+	rate    float64 // messages per second; 0 is unlimited
+	count   int     // how many times to publish each message
 	delay   time.Duration
-	nsqds   []string // to publish at
+	nsqds   []string // HTTP addresses; empty to discover them
 }
 
 func newPubCommand(p *program) *cobra.Command {
@@ -104,7 +105,7 @@ func messagesOf(in io.Reader, whole bool, send func([]byte) error) error {
 	lines.Buffer(make([]byte, 64<<10), maxLine)
 	for lines.Scan() {
 		if len(lines.Bytes()) == 0 {
-			continue // nsqd takes no empty message
+			continue // nsqd rejects empty messages
 		}
 		if err := send(lines.Bytes()); err != nil {
 			return err
@@ -116,7 +117,8 @@ func messagesOf(in io.Reader, whole bool, send func([]byte) error) error {
 	return nil
 }
 
-// publish publishes what messages sends, as o says, and tells how much that was.
+// publish publishes each body that messages passes to send, as configured by o, and reports
+// the count.
 func (p *program) publish(ctx context.Context, o *publishing, messages func(send func([]byte) error) error) error {
 	nsqds := o.nsqds
 	if len(nsqds) == 0 {
@@ -138,10 +140,11 @@ func (p *program) publish(ctx context.Context, o *publishing, messages func(send
 	return interrupted(ctx, err)
 }
 
-// errInterrupted is the end by a signal while nothing was under way.
+// errInterrupted reports that a signal stopped the command while no request was in progress.
 var errInterrupted = errors.New("interrupted")
 
-// interrupted returns err, or errInterrupted if it says no more than that ctx has ended.
+// interrupted returns errInterrupted if err was caused by the cancellation of ctx, and err
+// otherwise.
 func interrupted(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return errInterrupted
@@ -149,8 +152,8 @@ func interrupted(ctx context.Context, err error) error {
 	return err
 }
 
-// publishAt returns the HTTP addresses of the nsqds that have the topic or, if none
-// does, of all that take messages.
+// publishAt returns the HTTP addresses of the available nsqds that have topic or, if there are
+// none, of all available nsqds.
 func (p *program) publishAt(ctx context.Context, topic string) ([]string, error) {
 	v, err := p.view(ctx)
 	if err != nil {
@@ -180,18 +183,18 @@ func (p *program) publishAt(ctx context.Context, topic string) ([]string, error)
 	return nil, &failure{exitUnreachable, errors.New("cannot publish: no nsqd is available"), "see nsqctl status"}
 }
 
-// A publisher sends messages to nsqds in turn.
+// A publisher sends messages to nsqds round-robin.
 type publisher struct {
 	p     *program
 	o     *publishing
 	nsqds []string
-	next  int // of nsqds
+	next  int // round-robin position in nsqds
 	start time.Time
 	sent  int
 }
 
-// send publishes one message at the next nsqd that takes it. A failure after which the
-// message may be there is not tried again elsewhere: it would be there twice.
+// send publishes one message to the next nsqd that accepts it. It does not retry after an
+// unknown outcome, because that could duplicate the message.
 func (b *publisher) send(ctx context.Context, body []byte) error {
 	if b.o.rate > 0 {
 		due := b.start.Add(time.Duration(float64(b.sent) / b.o.rate * float64(time.Second)))
@@ -201,7 +204,7 @@ func (b *publisher) send(ctx context.Context, body []byte) error {
 		}
 	}
 	if ctx.Err() != nil {
-		return ctx.Err() // nothing was sent: there is no doubt about this one
+		return ctx.Err() // nothing was sent, so the outcome is certain
 	}
 	body = bytes.Clone(body)
 	var failed error

@@ -18,16 +18,16 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// A page is what a command has to show: one value for programs, and its text for people.
+// A page is a command's output, in both machine-readable and human-readable form.
 type page struct {
-	value any         // as JSON and YAML
-	rows  any         // as CSV: a slice of structs; nil: value is one
-	text  func(*text) // as table and wide
-	err   error       // what the command ends with after the page was shown
+	value any         // for JSON and YAML
+	rows  any         // for CSV: a slice of structs; nil to use value
+	text  func(*text) // for table and wide
+	err   error       // returned by the command after the page is printed
 }
 
-// show writes the pages of next: one, or with --watch one after the other until ctx
-// ends. One that fails is told and does not end a watch.
+// show prints the page that next returns. With --watch, it repeats until ctx is cancelled, and
+// reports errors without stopping.
 func (p *program) show(ctx context.Context, next func(context.Context) (*page, error)) error {
 	for {
 		pg, err := next(ctx)
@@ -54,7 +54,7 @@ func (p *program) show(ctx context.Context, next func(context.Context) (*page, e
 	}
 }
 
-// write writes one page to stdout in the form that was asked for.
+// write prints pg to stdout in the selected output format.
 func (p *program) write(pg *page) error {
 	var out bytes.Buffer
 	var err error
@@ -85,7 +85,8 @@ func writeJSON(w io.Writer, value any) error {
 	return enc.Encode(value)
 }
 
-// writeYAML goes by way of JSON, which YAML includes: names and order are the same.
+// writeYAML converts value through JSON, a subset of YAML, so that both formats have the same
+// keys and order.
 func writeYAML(w io.Writer, value any) error {
 	var b bytes.Buffer
 	if err := writeJSON(&b, value); err != nil {
@@ -104,11 +105,11 @@ func writeYAML(w io.Writer, value any) error {
 	return enc.Close()
 }
 
-// oldBool are the words that YAML 1.1 takes for true or false, and 1.2 does not.
+// oldBool matches the words that are booleans in YAML 1.1 but not in 1.2.
 var oldBool = regexp.MustCompile(`^(?i:y|n|yes|no|on|off)$`)
 
-// block removes the style of JSON from a node and all below it. Then only texts that need
-// quotes in YAML have them.
+// block clears the JSON style of n and its descendants, so that strings are quoted only where
+// YAML requires it.
 func block(n *yaml.Node) {
 	n.Style = 0
 	switch {
@@ -122,7 +123,8 @@ func block(n *yaml.Node) {
 	}
 }
 
-// writeCSV writes the fields of rows that fit in a cell, under their JSON names.
+// writeCSV writes the scalar and string-slice fields of rows, with their JSON names as the
+// header.
 func writeCSV(w io.Writer, rows any) error {
 	v := reflect.ValueOf(rows)
 	if v.Kind() != reflect.Slice {
@@ -178,7 +180,7 @@ func csvCell(v reflect.Value) string {
 	return fmt.Sprint(v.Interface())
 }
 
-// A tone is what a word means to who reads it.
+// A tone is the meaning of a piece of text, which selects its colour and style.
 type tone int
 
 const (
@@ -199,22 +201,22 @@ var tones = [...]lipgloss.Style{
 	head:    lipgloss.NewStyle().Bold(true),
 }
 
-// A cell is a word or a number of a table.
+// A cell is one value in a table.
 type cell struct {
 	text string
 	tone tone
 }
 
-// A column is one of a table whose rows are Ts.
+// A column describes a column of a table whose rows have type T.
 type column[T any] struct {
 	name  string
-	right bool // aligned so: for numbers that are compared
+	right bool // right-aligned, for numbers
 	wide  bool // for -o wide only
 	cell  func(T) cell
-	order func(a, b T) int // of rows by it; nil: they are not sorted by it
+	order func(a, b T) int // compares rows by this column; nil if it is not sortable
 }
 
-// text is what people read.
+// text writes human-readable output.
 type text struct {
 	w              io.Writer
 	wide, coloured bool
@@ -227,14 +229,14 @@ func (t *text) paint(tone tone, s string) string {
 	return tones[tone].Render(s)
 }
 
-// line writes one line; control characters of its arguments have been made visible.
+// line writes one formatted line, with control characters escaped.
 func (t *text) line(tone tone, format string, args ...any) {
 	fmt.Fprintln(t.w, t.paint(tone, visible(fmt.Sprintf(format, args...))))
 }
 
 func (t *text) blank() { fmt.Fprintln(t.w) }
 
-// writeTable writes rows below the names of the columns.
+// writeTable writes a header line and rows in aligned columns.
 func writeTable[T any](t *text, columns []column[T], rows []T) {
 	lines := [][]cell{nil}
 	var shown []column[T]
@@ -280,8 +282,8 @@ func writeTable[T any](t *text, columns []column[T], rows []T) {
 	}
 }
 
-// visible returns s with characters that a terminal would obey, or that would break a
-// table, as escapes: what daemons and clients call themselves is not to be trusted.
+// visible escapes the non-printable characters in s. Names from daemons and clients are
+// untrusted, and could otherwise control the terminal or break a table.
 func visible(s string) string {
 	s = strings.ToValidUTF8(s, "\ufffd")
 	harmless := func(r rune) bool { return unicode.IsPrint(r) }

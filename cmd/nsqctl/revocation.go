@@ -14,8 +14,8 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// revoke adds the certificate in file to the list of revoked ones in ca.pem, and returns whose
-// it was. One that is in it already stays.
+// revoke adds the certificate in file to the revocation list in ca.pem and returns its common
+// name. Revoking a certificate twice is not an error.
 func (a *authority) revoke(file string) (string, error) {
 	chain, err := readChain(file)
 	if err != nil {

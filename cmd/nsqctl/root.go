@@ -29,7 +29,7 @@ import (
 	"nsqraft/internal/version"
 )
 
-// Exit codes; main.go says what they mean.
+// Exit codes. The package comment defines them.
 const (
 	exitOK = iota
 	exitFailed
@@ -38,46 +38,46 @@ const (
 	exitPartial
 )
 
-// A failure is an error that knows how the program ends and what to do about it.
+// A failure is an error with an exit code and an optional hint for the user.
 type failure struct {
 	code int
-	err  error  // nil: all was said already
-	hint string // what to try; may be empty
+	err  error  // nil if the command has already reported the problem
+	hint string // suggested fix; may be empty
 }
 
 func (f *failure) Error() string { return fmt.Sprint(f.err) }
 func (f *failure) Unwrap() error { return f.err }
 
-// usageError is a failure for arguments that make no sense.
+// usageError returns a failure with exit code exitUsage, for invalid flags or arguments.
 func usageError(hint, format string, args ...any) error {
 	return &failure{exitUsage, fmt.Errorf(format, args...), hint}
 }
 
-// A program is one run of nsqctl: its streams, and the flags that every command has.
+// A program holds the state of one nsqctl run: its streams, global flags and clients.
 type program struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	env            func(string) (string, bool)
 
-	command  string   // as typed, such as nsqctl topic ls
-	lookupds []string // as given, by flag or environment
+	command  string   // command path, such as "nsqctl topic ls"
+	lookupds []string // addresses from the flag or the environment
 	output   string   // table, wide, json, yaml or csv
 	noColor  bool
-	timeout  time.Duration // of what a command asks of the daemons
-	watch    time.Duration // time between two pages; 0: one page only
+	timeout  time.Duration // limit for requests to the daemons
+	watch    time.Duration // refresh interval; 0 prints one page
 	shows    credentials.Flags
 
-	judge   judge.Judge // of the pages of this run, with --watch
+	judge   judge.Judge // keeps its history across --watch refreshes
 	notices map[string]judge.Notice
 
-	// Made by settle.
+	// Set by settle.
 	shown  credentials.Credentials
 	client *clusterinfo.Client
 	http   *http.Client
 }
 
-// run is the whole program; it returns the exit code. It ends early, in order, when
-// ctx does. env is os.LookupEnv or stands in for it.
+// run executes nsqctl and returns its exit code. It stops gracefully when ctx is cancelled.
+// env is os.LookupEnv or a replacement for tests.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env func(string) (string, bool)) int {
 	p := &program{stdin: stdin, stdout: stdout, stderr: stderr, env: env}
 	root := newRootCommand(p)
@@ -149,7 +149,7 @@ func addBuiltinCommands(root *cobra.Command) {
 // examples formats command lines for the Example field of a command.
 func examples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
 
-// tidy has the flags of cmd and all below it read as those of the other programs.
+// tidy applies the flag formatting of the other programs to cmd and its subcommands.
 func tidy(cmd *cobra.Command) {
 	command.Tidy(cmd.PersistentFlags())
 	command.Tidy(cmd.Flags())
@@ -158,7 +158,7 @@ func tidy(cmd *cobra.Command) {
 	}
 }
 
-// commands returns what nsqctl can do.
+// commands returns the top-level commands.
 func commands(p *program) []*cobra.Command {
 	return []*cobra.Command{
 		newDevCommand(p),
@@ -197,7 +197,8 @@ func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	return g
 }
 
-// noSuchCommand refuses arguments of a group: they would be commands.
+// noSuchCommand is the argument validator of a group. It rejects any argument as an unknown
+// subcommand.
 func noSuchCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -215,19 +216,19 @@ func noSuchCommand(cmd *cobra.Command, args []string) error {
 	return usageError(hint, "unknown command %q for %q", args[0], cmd.CommandPath())
 }
 
-// exactly is the Args of a command that takes the named arguments and no others.
+// exactly returns a validator that requires exactly the named arguments.
 func exactly(names ...string) cobra.PositionalArgs { return between(len(names), names...) }
 
-// oneOrMore is the Args of a command that takes an argument called first and any number of
-// arguments called rest, which must not be empty.
+// oneOrMore returns a validator that requires one argument, called first in errors, and
+// accepts any number of further non-empty arguments, called rest.
 func oneOrMore(first, rest string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		return between(1, append([]string{first}, slices.Repeat([]string{rest}, len(args))...)...)(cmd, args)
 	}
 }
 
-// between is the Args of a command that takes the named arguments, of which those
-// after the first least may be left out.
+// between returns a validator that requires the first least of the named arguments. The others
+// are optional but must not be empty.
 func between(least int, names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -237,7 +238,7 @@ func between(least int, names ...string) cobra.PositionalArgs {
 			return usageError("usage: "+cmd.UseLine(), "unexpected argument %q", args[len(names)])
 		}
 		for i := least; i < len(args); i++ {
-			if args[i] == "" { // of a variable that is not set: not meant as if it was left out
+			if args[i] == "" { // probably an unset shell variable, so do not treat it as omitted
 				return usageError("usage: "+cmd.UseLine(), "%s is empty", names[i])
 			}
 		}
@@ -247,7 +248,8 @@ func between(least int, names ...string) cobra.PositionalArgs {
 
 var outputs = []string{"table", "wide", "json", "yaml", "csv"}
 
-// settle checks the global flags and fills in what they leave to the environment.
+// settle validates the global flags, applies defaults from the environment and creates the
+// clients.
 func (p *program) settle(cmd *cobra.Command) (err error) {
 	p.command = cmd.CommandPath()
 	if !slices.Contains(outputs, p.output) {
@@ -280,7 +282,7 @@ func (p *program) settle(cmd *cobra.Command) (err error) {
 	return nil
 }
 
-// addressesIn returns the addresses of a list with commas.
+// addressesIn splits a list of addresses at commas and white space.
 func addressesIn(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == '\ufeff' || unicode.IsSpace(r) })
 }
@@ -298,7 +300,8 @@ func split(lists []string) (addresses []string) {
 	return addresses
 }
 
-// validAddresses refuses what cannot be the HTTP address of a daemon.
+// validAddresses returns a usage error if one of addresses is not a valid HTTP endpoint.
+// daemon names their source in the error.
 func validAddresses(daemon string, addresses []string) error {
 	for _, a := range addresses {
 		if err := typed.Endpoint(a); err != nil {
@@ -308,10 +311,10 @@ func validAddresses(daemon string, addresses []string) error {
 	return nil
 }
 
-// finish tells the user what went wrong, if anything, and returns the exit code.
+// finish reports err, if any, and returns the exit code.
 func (p *program) finish(cmd *cobra.Command, err error) int {
 	if err == nil || errors.Is(err, syscall.EPIPE) {
-		return exitOK // who reads stdout has seen enough
+		return exitOK // a closed pipe means that the reader needs no more output
 	}
 	p.command = cmd.CommandPath()
 	return p.tell(err)
@@ -332,18 +335,19 @@ func (p *program) tell(err error) int {
 	return f.code
 }
 
-// note writes a message for people.
+// note writes a human-readable line to stderr, with control characters escaped.
 func (p *program) note(format string, args ...any) {
 	fmt.Fprintln(p.stderr, visible(fmt.Sprintf(format, args...)))
 }
 
-// coloured says whether stdout is for eyes that like colours.
+// coloured reports whether output to stdout should use colours.
 func (p *program) coloured() bool {
 	none, _ := p.env("NO_COLOR")
 	return !p.noColor && none == "" && isTerminal(p.stdout)
 }
 
-// interactive says whether somebody is there to answer a question.
+// interactive reports whether stdin and stderr are terminals, so that the user can be
+// prompted.
 func (p *program) interactive() bool { return isTerminal(p.stdin) && isTerminal(p.stderr) }
 
 func isTerminal(stream any) bool {

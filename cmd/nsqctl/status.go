@@ -38,18 +38,18 @@ func newStatusCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// A statusReport is what status has to say.
+// A statusReport is the output of status.
 type statusReport struct {
-	State    string               `json:"state"` // ok, degraded or down: by Problems
+	State    string               `json:"state"` // ok, degraded or down, derived from Problems
 	Problems []problem            `json:"problems"`
-	Known    []knownProblem       `json:"known"`   // problems that somebody knows of
+	Known    []knownProblem       `json:"known"`   // silenced problems
 	Cluster  *clusterinfo.Cluster `json:"cluster"` // null: not replicated
 	Lookupds []lookupdRow         `json:"lookupds"`
 	Nodes    []nsqdRow            `json:"nodes"`
 	Totals   totals               `json:"totals"`
 
-	calm string // how all is, if State is ok
-	well bool   // calm says that all is well
+	calm string // summary line if State is ok
+	well bool   // whether calm reports full health
 
 	independent bool // several nsqlookupds run, none of them in a cluster
 }
@@ -64,7 +64,7 @@ type totals struct {
 	Clients  int64 `json:"client_count"`
 	Messages int64 `json:"message_count"`
 	Nodes    int   `json:"nodes"`
-	Stale    int   `json:"stale_nodes"` // whose numbers are old or missing
+	Stale    int   `json:"stale_nodes"` // nsqds with stale or missing statistics
 }
 
 func (p *program) totals(v *clusterinfo.View) totals {
@@ -89,7 +89,7 @@ func (p *program) totals(v *clusterinfo.View) totals {
 	return sum
 }
 
-// A lookupdRow is one nsqlookupd as it answers from here.
+// A lookupdRow is the state of one nsqlookupd as seen from this host.
 type lookupdRow struct {
 	Address     string  `json:"address"`
 	State       string  `json:"state"`
@@ -126,7 +126,7 @@ var lookupdColumns = []column[lookupdRow]{
 	{name: "VERSION", cell: func(r lookupdRow) cell { return cell{text: dash(r.Version)} }},
 }
 
-// statusPage is the page of status.
+// statusPage returns the output of status.
 func (p *program) statusPage(v *clusterinfo.View) *page {
 	r := statusReport{State: "ok", Lookupds: []lookupdRow{}, Nodes: nsqdRows(v), Totals: p.totals(v)}
 	open, known := p.judge.Look(v).Aside(p.notices)
@@ -138,7 +138,7 @@ func (p *program) statusPage(v *clusterinfo.View) *page {
 	r.Cluster, _ = v.Cluster()
 	r.independent = !judge.Replicated(v) && judge.Standalone(v) > 1
 	pg := &page{value: r, rows: r.Problems}
-	// The worst is first.
+	// Problems are sorted with the most severe first.
 	if len(r.Problems) > 0 {
 		if worst := r.Problems[0].Severity; worst != judge.Note {
 			r.State, pg.err = string(worst), &failure{code: exitFailed}
@@ -149,7 +149,7 @@ func (p *program) statusPage(v *clusterinfo.View) *page {
 	return pg
 }
 
-// firstSentence returns what a problem is, without why.
+// firstSentence returns the first sentence of a problem's text, which omits the explanation.
 func firstSentence(text string) string {
 	first, _, _ := strings.Cut(text, ". ")
 	return strings.TrimSuffix(first, ".")

@@ -30,13 +30,13 @@ const lookLong = "The command subscribes with an ephemeral channel, so other cha
 	"backlog exists, the command fails instead of consuming it, unless --force is\n" +
 	"set."
 
-// A look is what tail and peek are asked to do.
+// A look holds the flags and arguments of tail and peek.
 type look struct {
 	topic  string
-	most   int           // messages to show; 0: any number
-	during time.Duration // 0: until it is interrupted
-	head   bool          // a line about each message before it
-	force  bool          // even if that makes it the first channel
+	most   int           // messages to show; 0 is unlimited
+	during time.Duration // time limit; 0 runs until interrupted
+	head   bool          // print a header line before each message
+	force  bool          // consume the backlog of a topic without channels
 }
 
 func newTailCommand(p *program) *cobra.Command {
@@ -84,7 +84,8 @@ func newPeekCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// look shows messages as l says.
+// look subscribes to the topic with an ephemeral channel and prints messages, as configured by
+// l.
 func (p *program) look(ctx context.Context, l *look) error {
 	switch {
 	case !wire.ValidTopic(l.topic):
@@ -106,9 +107,9 @@ func (p *program) look(ctx context.Context, l *look) error {
 	}
 	options := consume.NewOptions("nsqctl", log.New(io.Discard, "", 0))
 	options.Lookupds, options.Asker = lookupds, p.client
-	options.Config.TlsConfig, options.Config.TlsV1 = p.shown.TLS, p.shown.TLS != nil // where an nsqd offers it
+	options.Config.TlsConfig, options.Config.TlsV1 = p.shown.TLS, p.shown.TLS != nil // use TLS if the nsqd supports it
 	options.Config.MaxInFlight = 200
-	// A second look must not share the channel: each would see half.
+	// Use a unique channel: two commands that shared one would each see half of the messages.
 	channel := fmt.Sprintf("nsqctl-%08x#ephemeral", rand.Uint32())
 	show := &shower{l: l, json: p.output == "json", terminal: isTerminal(p.stdout), text: &text{coloured: p.coloured()}, out: p.stdout, end: cancel}
 	consumer, err := options.Start(l.topic, channel, show, 1)
@@ -127,10 +128,10 @@ func (p *program) look(ctx context.Context, l *look) error {
 	return nil
 }
 
-// mayLook returns the nsqlookupds to find the topic with. It fails if our channel would
-// be the first, and would take messages that wait for one.
+// mayLook returns the nsqlookupds to discover the topic with. Unless l.force is set, it fails
+// if the ephemeral channel would be the topic's first and so consume its backlog.
 func (p *program) mayLook(ctx context.Context, l *look) ([]string, error) {
-	// All nsqlookupds are needed, because one of them may end before the look does.
+	// Return all nsqlookupds, because one may exit while the command runs.
 	lookupds, answers, err := p.findLeader(ctx)
 	if err != nil {
 		return nil, err
@@ -159,8 +160,8 @@ func (p *program) mayLook(ctx context.Context, l *look) ([]string, error) {
 	return lookupds, nil
 }
 
-// firstOn says whether a channel would be the first of t on some nsqd, and how many
-// messages wait for one there.
+// firstOn reports whether a new channel would be the first channel of t on any nsqd, and the
+// total backlog on those nsqds.
 func firstOn(t *clusterinfo.Topic) (waiting int64, first bool) {
 	for _, n := range t.Nodes {
 		if n.Node.Stats != nil && len(n.Stats.Channels) == 0 {
@@ -171,21 +172,22 @@ func firstOn(t *clusterinfo.Topic) (waiting int64, first bool) {
 	return waiting, first
 }
 
-// A shower shows messages; it is their handler.
+// A shower is an nsq.Handler that prints messages.
 type shower struct {
 	l        *look
 	json     bool
-	terminal bool // whose control characters nobody shall use
+	terminal bool // out is a terminal, so escape control characters
 	text     *text
 	out      io.Writer
-	end      func() // of the look
+	end      func() // stops the command
 
 	mu    sync.Mutex
 	shown int
-	err   error // of the first write that failed
+	err   error // first write error
 }
 
-// result returns how many messages were shown. That nobody reads them is no error.
+// result returns the number of messages printed and the first write error. A closed pipe is
+// not an error.
 func (s *shower) result() (shown int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,7 +202,7 @@ func (s *shower) HandleMessage(m *nsq.Message) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err != nil || s.l.most > 0 && s.shown == s.l.most {
-		return nil // the channel goes with us
+		return nil // discard it; the ephemeral channel is deleted on exit anyway
 	}
 	if _, s.err = s.out.Write(s.render(m)); s.err != nil {
 		s.end()
@@ -212,11 +214,11 @@ func (s *shower) HandleMessage(m *nsq.Message) error {
 	return nil
 }
 
-// A seen is a message as -o json shows it.
+// A seen is the JSON form of a message.
 type seen struct {
 	Topic     string  `json:"topic"`
 	ID        string  `json:"id"`
-	Timestamp int64   `json:"timestamp"` // of its publication, unix nanoseconds
+	Timestamp int64   `json:"timestamp"` // publish time, in Unix nanoseconds
 	Attempts  uint16  `json:"attempts"`
 	NSQD      string  `json:"nsqd"` // TCP address
 	Body      *string `json:"body,omitempty"`
@@ -236,7 +238,7 @@ func (s *shower) render(m *nsq.Message) []byte {
 		e := json.NewEncoder(&b)
 		e.SetEscapeHTML(false)
 		if err := e.Encode(r); err != nil {
-			panic(err) // there is nothing in it that JSON has not
+			panic(err) // every field is encodable
 		}
 		return b.Bytes()
 	}

@@ -94,11 +94,11 @@ func newTLSCommand(p *program) *cobra.Command {
 	return group("tls", "Create, inspect and revoke TLS certificates for the daemons", begin, issue, revoke, show)
 }
 
-// A shownCertificate is one as nsqctl tls show tells it.
+// A shownCertificate is the output of tls show.
 type shownCertificate struct {
 	File      string    `json:"file"`
 	Subject   string    `json:"subject"`
-	Names     []string  `json:"names"` // and addresses that it is for
+	Names     []string  `json:"names"` // DNS names and IP addresses
 	Issuer    string    `json:"issuer"`
 	NotBefore time.Time `json:"not_before"`
 	NotAfter  time.Time `json:"not_after"`
@@ -144,8 +144,8 @@ func namesOf(c *x509.Certificate) []string {
 	return names
 }
 
-// certificateProblems says why others will refuse the first certificate of chain, or soon
-// will. Who should have signed it is in the file authority; "" does not ask.
+// certificateProblems returns the reasons why peers reject the first certificate of chain, or
+// soon will. authority is the CA file to verify against; "" skips that verification.
 func certificateProblems(chain []*x509.Certificate, authority string, now time.Time) (wrong []error) {
 	c := chain[0]
 	switch left := c.NotAfter.Sub(now); {
@@ -187,12 +187,12 @@ func certificateProblems(chain []*x509.Certificate, authority string, now time.T
 	return wrong
 }
 
-// expiresSoon is how long before its end a certificate is complained of.
+// expiresSoon is how long before its expiry a certificate is reported as a problem.
 const expiresSoon = 30 * day
 
 func mayServe(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	if len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0 {
-		return true // for everything
+		return true // no restriction
 	}
 	for _, u := range c.ExtKeyUsage {
 		if u == usage || u == x509.ExtKeyUsageAny {

@@ -12,15 +12,15 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// viewing is what top is asked to show.
+// viewing holds the flags of top.
 type viewing struct {
-	listing int // of listings
-	sort    int // column of it
+	listing int // index into listings
+	sort    int // index of the sort column
 	reverse bool
 	match   pattern
-	most    int           // rows; 0: all
-	pages   int           // without a terminal; 0: until it is interrupted
-	every   time.Duration // time between two questions
+	most    int           // maximum rows; 0 shows all
+	pages   int           // reports to print in non-interactive mode; 0 is unlimited
+	every   time.Duration // polling interval
 }
 
 func newTopCommand(p *program) *cobra.Command {
@@ -75,7 +75,7 @@ func listingNames() string {
 	return strings.Join(names, ", ")
 }
 
-// set chooses the list and the column by name; an empty column is the default.
+// set selects the list and the sort column by name. An empty sort selects the default column.
 func (o *viewing) set(list, sort string) error {
 	if o.listing = slices.IndexFunc(listings, func(l listing) bool { return l.name == list }); o.listing < 0 {
 		return usageError("", "--by must be one of %s, not %q", listingNames(), list)
@@ -95,7 +95,7 @@ func (o *viewing) set(list, sort string) error {
 	return nil
 }
 
-// defaultSort is the first number.
+// defaultSort returns the index of the first numeric column.
 func defaultSort(columns []column[topRow]) int {
 	return max(0, slices.IndexFunc(columns, func(c column[topRow]) bool { return c.right }))
 }
@@ -104,7 +104,7 @@ func (o *viewing) keep(r *topRow) bool {
 	return !o.match.given() || slices.ContainsFunc(strings.Split(r.names(), "\n"), func(name string) bool { return name != "" && o.match.ok(name) })
 }
 
-// topPages writes a page after each time that all was asked.
+// topPages prints a report after each polling round, for non-interactive use.
 func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *viewing) error {
 	var r rates
 	r.observe(poller.View())
@@ -116,7 +116,7 @@ func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *v
 		case <-time.After(o.every):
 		}
 		asking, cancel := context.WithTimeout(ctx, p.timeout)
-		poller.Refresh(asking) // of what does not answer in time the View has older numbers
+		poller.Refresh(asking) // daemons that time out keep their previous statistics
 		cancel()
 		if ctx.Err() != nil {
 			return nil
@@ -144,7 +144,7 @@ func (p *program) topPage(v *clusterinfo.View, list listing, rows []topRow) *pag
 	}}
 }
 
-// summary is the cluster in a line.
+// summary returns a one-line summary of the cluster.
 func (p *program) summary(v *clusterinfo.View) string {
 	sum := p.totals(v)
 	s := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", plural(sum.Nodes, "nsqd"), plural(sum.Topics, "topic"), count(sum.Depth), count(sum.InFlight), plural(int(sum.Clients), "consumer"))

@@ -6,8 +6,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// rates are messages a second of topics and channels, from the numbers of two answers
-// of the same nsqd. Owned by one goroutine.
+// rates computes the messages per second of topics and channels from consecutive responses of
+// each nsqd. It is not safe for concurrent use.
 type rates struct {
 	seen map[place]*sample
 }
@@ -15,19 +15,20 @@ type rates struct {
 // A place is a topic, or a channel, on one nsqd.
 type place struct{ node, topic, channel string }
 
-// A sample is what an nsqd said last of a place, and the rates since it said so before.
+// A sample holds an nsqd's latest counters for a place, and the rates since the previous
+// response.
 type sample struct {
-	at      time.Time // of the answer
-	in, out int64     // messages published, and finished, until then
-	inRate  float64   // messages a second
+	at      time.Time // time of the response
+	in, out int64     // total messages published and finished
+	inRate  float64   // messages per second
 	outRate float64
-	known   bool  // there are rates
+	known   bool  // whether the rates are valid
 	kept    bool  // the place is in the newest View
-	start   int64 // of the nsqd
+	start   int64 // start time of the nsqd
 }
 
-// observe takes in a View. It may be the same as the last, or have new answers of some
-// nsqds only.
+// observe updates the rates from v. v may be unchanged, or have new responses from only some
+// nsqds.
 func (r *rates) observe(v *clusterinfo.View) {
 	if r.seen == nil {
 		r.seen = make(map[place]*sample)
@@ -64,11 +65,11 @@ func (r *rates) add(p place, node *clusterinfo.Node, in, out int64) {
 	s.kept = true
 	switch elapsed := node.StatsAt.Sub(s.at).Seconds(); {
 	case node.Stale():
-		s.known = false // nobody knows
+		s.known = false // no current statistics
 	case elapsed <= 0:
-		return // the same answer
+		return // no new response
 	case node.Stats.StartTime != s.start || in < s.in:
-		s.known = false // its counters began anew
+		s.known = false // the counters were reset
 	default:
 		s.known = true
 		s.inRate = float64(in-s.in) / elapsed
@@ -77,10 +78,10 @@ func (r *rates) add(p place, node *clusterinfo.Node, in, out int64) {
 	s.at, s.in, s.out, s.start = node.StatsAt, in, out, node.Stats.StartTime
 }
 
-// A flow is the sum of the rates of some places.
+// A flow is the sum of the rates of several places.
 type flow struct {
 	in, out float64
-	known   bool // of one place at least
+	known   bool // whether at least one place has valid rates
 }
 
 func (f *flow) add(r *rates, p place) {

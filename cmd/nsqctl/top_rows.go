@@ -11,8 +11,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A topRow is a line of top: a topic, a channel, an nsqd or a consumer. What does not
-// fit its kind is zero.
+// A topRow is one row of top: a topic, channel, nsqd or consumer. Fields that do not apply to
+// its kind are zero.
 type topRow struct {
 	Topic    string   `json:"topic_name,omitempty"`
 	Channel  string   `json:"channel_name,omitempty"`
@@ -20,9 +20,9 @@ type topRow struct {
 	Client   string   `json:"client_id,omitempty"`
 	Remote   string   `json:"remote_address,omitempty"`
 	State    string   `json:"state"`
-	Depth    int64    `json:"depth"` // of a topic and of an nsqd with their channels
+	Depth    int64    `json:"depth"` // for a topic or nsqd, includes its channels
 	InRate   *float64 `json:"published_per_second"`
-	OutRate  *float64 `json:"finished_per_second"` // null, as the above: not known
+	OutRate  *float64 `json:"finished_per_second"` // both rates are null if unknown
 	InFlight int64    `json:"in_flight_count"`
 	Deferred int64    `json:"deferred_count"`
 	Requeued int64    `json:"requeue_count"`
@@ -39,7 +39,7 @@ func (r *topRow) flow(f flow) {
 	}
 }
 
-// names are what a filter looks at.
+// names returns the row's names, separated by newlines, for filtering and sorting.
 func (r *topRow) names() string {
 	return strings.Join([]string{r.Topic, r.Channel, r.Node, r.Client, r.Remote}, "\n")
 }
@@ -58,7 +58,7 @@ var listings = []listing{
 	{"clients", topColumns("TOPIC", "CHANNEL", "CLIENT", "REMOTE", "NSQD", "RDY", "IN FLIGHT", "FINISHED", "REQUEUED"), topClients},
 }
 
-// topColumns returns those of the names.
+// topColumns returns the named columns.
 func topColumns(names ...string) []column[topRow] {
 	var columns []column[topRow]
 	for _, name := range names {
@@ -76,7 +76,7 @@ func topColumn(name string) column[topRow] {
 	amount := func(f func(topRow) int64) column[topRow] {
 		return column[topRow]{name: name, right: true,
 			cell:  number(f),
-			order: func(a, b topRow) int { return cmp.Compare(f(b), f(a)) }} // the most first
+			order: func(a, b topRow) int { return cmp.Compare(f(b), f(a)) }} // descending
 	}
 	rate := func(f func(topRow) *float64) column[topRow] {
 		value := func(r topRow) float64 {
@@ -214,8 +214,7 @@ func topClients(ctx context.Context, p *program, v *clusterinfo.View, _ *rates) 
 	return rows
 }
 
-// arrange returns the rows that keep says to keep, sorted by a column and, where that
-// is the same, by name.
+// arrange returns the rows that satisfy keep, sorted by the column by and then by name.
 func arrange(rows []topRow, by column[topRow], reverse bool, keep func(*topRow) bool) []topRow {
 	kept := []topRow{}
 	for i := range rows {

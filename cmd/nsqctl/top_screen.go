@@ -14,44 +14,44 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A screen is top on a terminal. Bubble Tea calls Update and View one after the other;
-// what takes time is done in the functions that Update returns.
+// A screen is the Bubble Tea model of top's terminal UI. Update and View are called
+// sequentially, so slow work belongs in the commands that Update returns.
 type screen struct {
 	p    *program
 	ctx  context.Context
-	next func(*clusterinfo.View) (*clusterinfo.View, bool) // waits for a newer one; false: it is over
+	next func(*clusterinfo.View) (*clusterinfo.View, bool) // waits for a newer View; false on shutdown
 
 	opts      viewing
 	view      *clusterinfo.View
 	rates     rates
-	rows      []topRow // of the list, as it came
-	shown     []topRow // of rows, as they are shown
-	asking    bool     // for clients, or it is not time to ask again
+	rows      []topRow // all rows of the current list
+	shown     []topRow // rows after filtering and sorting
+	asking    bool     // a request for clients is running, or the next is not yet due
 	frozen    bool
-	filter    string // what names must have in them
-	filtering bool   // it is being typed
-	top       int    // first of shown on the screen
+	filter    string // substring that a row's names must contain
+	filtering bool   // the user is typing the filter
+	top       int    // index in shown of the first visible row
 	width     int
 	height    int
 }
 
-// Messages of a screen.
+// Bubble Tea messages.
 type (
 	viewed  struct{ view *clusterinfo.View }
-	listed  struct{ rows []topRow } // of clients, which the View does not have
+	listed  struct{ rows []topRow } // client rows, which a View does not contain
 	isOver  struct{}
 	refresh struct{}
 )
 
-// clientsEvery is how often clients are asked for while they are shown.
+// clientsEvery is the polling interval for the clients list while it is shown.
 const clientsEvery = 2 * time.Second
 
-// screen shows top until the user ends it.
+// screen runs the terminal UI until the user quits.
 func (p *program) screen(ctx context.Context, poller *clusterinfo.Poller, o *viewing) error {
 	s := newScreen(ctx, p, o, poller.View())
 	s.next = func(old *clusterinfo.View) (*clusterinfo.View, bool) {
 		for {
-			changed := poller.Changed() // before View, so that none is missed
+			changed := poller.Changed() // call before View, so that no change is missed
 			if v := poller.View(); v != old {
 				return v, true
 			}
@@ -78,7 +78,7 @@ func newScreen(ctx context.Context, p *program, o *viewing, v *clusterinfo.View)
 // Init implements tea.Model.
 func (s *screen) Init() tea.Cmd { return tea.Batch(s.await(s.view), s.askClients()) }
 
-// await returns what waits for a newer View than v.
+// await returns a command that waits for a View newer than v.
 func (s *screen) await(v *clusterinfo.View) tea.Cmd {
 	return func() tea.Msg {
 		if newer, ok := s.next(v); ok {
@@ -88,7 +88,8 @@ func (s *screen) await(v *clusterinfo.View) tea.Cmd {
 	}
 }
 
-// askClients returns what asks for clients, if they are what is shown and it is time.
+// askClients returns a command that fetches the clients, or nil if they are not shown or not
+// yet due.
 func (s *screen) askClients() tea.Cmd {
 	if !s.clients() || s.asking {
 		return nil
@@ -109,7 +110,7 @@ func (s *screen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		s.scroll(0)
 	case viewed:
 		if s.frozen {
-			s.rates.observe(msg.view) // they need every answer
+			s.rates.observe(msg.view) // keep the rates current while paused
 		} else {
 			s.observe(msg.view)
 		}
@@ -135,7 +136,7 @@ func (s *screen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	return s, nil
 }
 
-// observe shows another View.
+// observe updates the rates and rows from v.
 func (s *screen) observe(v *clusterinfo.View) {
 	s.view = v
 	s.rates.observe(v)
@@ -152,7 +153,7 @@ func (s *screen) arrange() {
 	s.scroll(0)
 }
 
-// pressed does what a key is for.
+// pressed handles a key outside filter input.
 func (s *screen) pressed(key string) tea.Cmd {
 	columns := len(s.list().columns)
 	switch key {
@@ -189,7 +190,7 @@ func (s *screen) pressed(key string) tea.Cmd {
 	return nil
 }
 
-// show changes to another list.
+// show switches to another list.
 func (s *screen) show(listing int) tea.Cmd {
 	if listing == s.opts.listing {
 		return nil
@@ -200,7 +201,7 @@ func (s *screen) show(listing int) tea.Cmd {
 	return s.askClients()
 }
 
-// typed takes in a key of the filter.
+// typed handles a key during filter input.
 func (s *screen) typed(key tea.KeyPressMsg) {
 	switch key.String() {
 	case "enter":
@@ -217,7 +218,8 @@ func (s *screen) typed(key tea.KeyPressMsg) {
 	s.arrange()
 }
 
-// room is how many rows fit: without the title, the table's head and the foot.
+// room returns the number of rows that fit on the screen, excluding the title, tabs, header
+// and footer.
 func (s *screen) room() int { return max(1, s.height-4) }
 
 func (s *screen) scroll(by int) {
@@ -262,7 +264,7 @@ func (s *screen) View() tea.View {
 	return v
 }
 
-// tabs names the lists, and how much of the one that is shown is on the screen.
+// tabs returns the tab bar, with the row count of the current list.
 func (s *screen) tabs() string {
 	var names []string
 	for i, l := range listings {

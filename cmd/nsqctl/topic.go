@@ -40,7 +40,7 @@ func newTopicCommand(p *program) *cobra.Command {
 	)
 }
 
-// atLeastOne is the Args of a command that takes a list.
+// atLeastOne returns a validator that requires one or more arguments.
 func atLeastOne(name string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
@@ -81,7 +81,8 @@ func newTopicListCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// A topicRow is a topic over all nsqds. Names of numbers are those of nsqd's /stats.
+// A topicRow holds a topic's statistics summed over all nsqds. The JSON names match nsqd's
+// /stats.
 type topicRow struct {
 	Topic         string `json:"topic_name"`
 	State         string `json:"state"` // ok, paused, partly paused, inactive
@@ -98,8 +99,8 @@ type topicRow struct {
 	ChannelsDepth int64  `json:"channels_depth"`
 	Clients       int64  `json:"client_count"`
 	Nodes         int    `json:"nodes"`
-	StaleNodes    int    `json:"stale_nodes"` // of those nsqds whose numbers are old or unknown
-	Condition     string `json:"condition"`   // what the judge says beside State: ok, no consumer, no channel, ...
+	StaleNodes    int    `json:"stale_nodes"` // nsqds with stale or missing statistics
+	Condition     string `json:"condition"`   // health combined with State: ok, no consumer, no channel, ...
 
 	pausedInRegistry bool // unexported to keep the CSV columns stable
 }
@@ -117,12 +118,12 @@ func newTopicRow(t *clusterinfo.Topic, judged judge.Topic) topicRow {
 	return r
 }
 
-// judgedTopic is what the judge says of t, which is one of v.
+// judgedTopic returns the judge's assessment of t, which must be in v.Topics.
 func (p *program) judgedTopic(v *clusterinfo.View, t *clusterinfo.Topic) judge.Topic {
 	return p.judge.Look(v).Topics[slices.Index(v.Topics, t)]
 }
 
-// condition is how a topic or channel does: a pause is told beside what else is the matter.
+// condition combines the pause state of a topic or channel with its health.
 func condition(pause string, judged judge.State) string {
 	switch {
 	case pause == "ok":
@@ -133,7 +134,8 @@ func condition(pause string, judged judge.State) string {
 	return pause + ", " + judged.Word
 }
 
-// pauseState is the state of a topic or channel that is on so many nsqds.
+// pauseState returns the state of a topic or channel that exists on nsqds nodes and is paused
+// on pausedOn of them.
 func pauseState(pausedOn, nsqds int) string {
 	switch {
 	case nsqds == 0:
@@ -174,8 +176,7 @@ func stateCell(state string) cell {
 	return cell{state, warning}
 }
 
-// nsqdsCell tells on how many nsqds something is, and of how many of them the numbers
-// are old.
+// nsqdsCell shows a number of nsqds and how many of them have stale statistics.
 func nsqdsCell(nsqds, stale int) cell {
 	if stale > 0 {
 		return cell{fmt.Sprintf("%d (%d stale)", nsqds, stale), warning}
@@ -183,7 +184,7 @@ func nsqdsCell(nsqds, stale int) cell {
 	return cell{text: fmt.Sprint(nsqds)}
 }
 
-// number is the cell function of a count.
+// number returns a cell function that formats a count.
 func number[T any](f func(T) int64) func(T) cell {
 	return func(row T) cell { return cell{text: count(f(row))} }
 }
@@ -216,7 +217,7 @@ type topicNSQDRow struct {
 	Bytes        int64  `json:"message_bytes"`
 	Paused       bool   `json:"paused"`
 	Tombstoned   bool   `json:"tombstoned"`
-	Known        bool   `json:"known"` // whether the nsqd has told its numbers
+	Known        bool   `json:"known"` // whether statistics from the nsqd are available
 }
 
 func newTopicNSQDRow(n *clusterinfo.TopicOnNode) topicNSQDRow {
@@ -227,7 +228,7 @@ func newTopicNSQDRow(n *clusterinfo.TopicOnNode) topicNSQDRow {
 	return r
 }
 
-// ifKnown is the cell function of a count that may be unknown.
+// ifKnown returns a cell function that formats a count, or shows "?" if it is unknown.
 func ifKnown[T any](known func(T) bool, f func(T) int64) func(T) cell {
 	return func(row T) cell {
 		if !known(row) {
@@ -262,7 +263,7 @@ func pausedCell(paused bool) cell {
 	return cell{text: "no"}
 }
 
-// topicPage is the page of one topic.
+// topicPage returns the output of topic describe.
 func (p *program) topicPage(ctx context.Context, name string) (*page, error) {
 	v, err := p.channelView(ctx, name)
 	if err != nil {
@@ -303,7 +304,7 @@ func (p *program) topicPage(ctx context.Context, name string) (*page, error) {
 	}}, nil
 }
 
-// topicOf returns the topic called name; the failure of an unknown one names similar ones.
+// topicOf returns the named topic. If it does not exist, the error suggests a similar name.
 func topicOf(v *clusterinfo.View, name string) (*clusterinfo.Topic, error) {
 	if t := v.Topic(name); t != nil {
 		return t, nil
@@ -337,7 +338,7 @@ func (p *program) createTopics(ctx context.Context, names []string) error {
 	return p.showDone(all)
 }
 
-// completeTopics offers topics.
+// completeTopics provides shell completion of topic names.
 func (p *program) completeTopics(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return p.complete(cmd, func(ctx context.Context) []string {
 		names, _ := p.client.Topics(ctx, p.lookupds)
@@ -345,8 +346,8 @@ func (p *program) completeTopics(cmd *cobra.Command, args []string, _ string) ([
 	})
 }
 
-// A pattern is the flag --match: a regular expression of whole names. The zero value
-// matches all.
+// A pattern is the value of --match: a regular expression that must match a whole name. The
+// zero value matches every name.
 type pattern struct {
 	source string
 	re     *regexp.Regexp

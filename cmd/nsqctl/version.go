@@ -11,7 +11,7 @@ import (
 	"nsqraft/internal/version"
 )
 
-// A build says what nsqctl was built from.
+// A build describes the version and source of this binary.
 type build struct {
 	Version   string `json:"version"`
 	GoVersion string `json:"go_version"`
