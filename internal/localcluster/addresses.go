@@ -14,21 +14,23 @@ import (
 	"nsqraft/internal/ports"
 )
 
-// addresses are where one process is reached; what it does not have is empty.
+// addresses are the addresses of one process. A field is empty if the process has no such
+// listener.
 type addresses struct {
 	TCP  string `json:"tcp,omitempty"`
 	HTTP string `json:"http,omitempty"`
-	Raft string `json:"raft,omitempty"` // its proxy's
+	Raft string `json:"raft,omitempty"` // address of the proxy
 }
 
-// layoutFile, in the cluster's folder, holds the addresses of all processes by name.
-// Members know each other by them for ever.
+// layoutFile is the file in the cluster's directory that maps process names to addresses. They
+// must persist, because members identify each other by their Raft addresses.
 const layoutFile = "addresses.json"
 
-// step is between the ports of one process and the next of its kind.
+// step is the port offset between consecutive processes of the same role.
 const step = 100
 
-// usual returns stock's ports for the first of a kind, and those a step on for each other.
+// usual returns the default addresses of a process: the standard NSQ ports for number 1, and
+// step higher for each further process of the role.
 func usual(role Role, number int) addresses {
 	at := func(port int) string { return loopback(port + (number-1)*step) }
 	switch role {
@@ -43,12 +45,12 @@ func usual(role Role, number int) addresses {
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// claims gives out addresses, none twice. It listens at each until release, so that
-// nobody else is given it meanwhile.
+// claims allocates distinct addresses. It listens on each until release, so that no other
+// process is assigned the port meanwhile.
 type claims struct {
 	held  []net.Listener
-	kept  map[string]bool // those from before are for who had them
-	until time.Time       // they may be taken for so long
+	kept  map[string]bool // addresses of the previous run, reserved for their owners
+	until time.Time       // deadline for kept addresses to become free
 }
 
 func newClaims(before map[string]addresses) *claims {
@@ -59,7 +61,7 @@ func newClaims(before map[string]addresses) *claims {
 	return c
 }
 
-// take claims addr. An error says, as a rule, that another listens there.
+// take claims addr. An error usually means that the address is in use.
 func (c *claims) take(addr string) error {
 	until := time.Time{}
 	if c.kept[addr] {
@@ -74,7 +76,7 @@ func (c *claims) take(addr string) error {
 
 // free claims any free address.
 func (c *claims) free() (addr string, err error) {
-	for range 100 { // somebody may be quicker, but not each time
+	for range 100 { // another process may take the port first, but not every time
 		if addr, err = ports.Free(); err != nil {
 			return "", err
 		}
@@ -95,12 +97,12 @@ func (c *claims) release() {
 	c.held = nil
 }
 
-// patience is how long an address may be taken by what just ends.
+// patience is how long to wait for an exiting process to release an address.
 const patience = time.Second
 
-// listen is net.Listen, tried again until then. Whoever ends may still hold the address.
-// So may a process that is just being started: until it runs its program, it holds what
-// its parent has closed.
+// listen calls net.Listen, retrying until the deadline. An exiting process may still hold the
+// address. So may a newly forked child, which keeps its parent's closed sockets open until it
+// calls exec.
 func listen(addr string, until time.Time) (net.Listener, error) {
 	for {
 		l, err := net.Listen("tcp", addr)
@@ -111,8 +113,9 @@ func listen(addr string, until time.Time) (net.Listener, error) {
 	}
 }
 
-// place fills in where p is reached: as before, or at stock's ports, or, if these
-// are taken or not wanted, at free ones. It says which it had to give up.
+// place sets the TCP and HTTP addresses of p. It tries the previous address, or the wanted one
+// if there is none, and falls back to a free port. moved has a message for each address that
+// was in use.
 func (c *claims) place(p *Process, before addresses, wanted addresses) (moved []string, err error) {
 	for _, slot := range []struct {
 		at             *string
@@ -140,8 +143,8 @@ func (c *claims) place(p *Process, before addresses, wanted addresses) (moved []
 	return moved, nil
 }
 
-// placeRaft fills in where the other members reach p. An address from before has to be
-// free: the members know each other by it.
+// placeRaft sets the address at which the other members reach p. A previous address must be
+// free, because the members identify p by it.
 func (c *claims) placeRaft(p *Process, before, wanted string) error {
 	if before != "" {
 		if c.take(before) != nil {
@@ -159,8 +162,7 @@ func (c *claims) placeRaft(p *Process, before, wanted string) error {
 	return err
 }
 
-// readLayout returns the addresses of the cluster that was in dir before, none if
-// there was none.
+// readLayout returns the addresses of the previous cluster in dir, or nil if there was none.
 func readLayout(dir string) (map[string]addresses, error) {
 	body, err := os.ReadFile(filepath.Join(dir, layoutFile))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -20,27 +20,27 @@ import (
 )
 
 const (
-	askWithin = 3 * time.Second // one question
+	askWithin = 3 * time.Second // timeout of one request
 	maxAnswer = 4 << 20         // bytes
 	pollPause = 5 * time.Millisecond
 )
 
-// Probe is a topic that never exists. To delete it is a write that is committed like
-// any other and changes nothing, so that no list shows it.
+// Probe is a topic that never exists. Deleting it is a write that is committed normally but
+// has no visible effect.
 const Probe = "nsqraft-probe"
 
-// ErrNoLeader is returned when no member leads.
+// ErrNoLeader is returned when no member is the leader.
 var ErrNoLeader = errors.New("the cluster has no leader")
 
-// An Answer is what a daemon said.
+// An Answer is a daemon's HTTP response.
 type Answer struct {
 	Status int
 	Header http.Header
 	Body   []byte
 }
 
-// newHTTPClient returns one that keeps connections and knows no proxy. A nil secure knows
-// no certificates.
+// newHTTPClient returns a client that reuses connections and ignores proxy settings. secure
+// may be nil.
 func newHTTPClient(secure *tls.Config) *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DialContext:         (&net.Dialer{Timeout: askWithin}).DialContext,
@@ -50,8 +50,8 @@ func newHTTPClient(secure *tls.Config) *http.Client {
 	}}
 }
 
-// Ask sends one request to p over HTTP; target is a path with its query. It takes at
-// most 3 s and 4 MiB.
+// Ask sends one HTTP request to p. target is a path with an optional query. The request times
+// out after 3 s, and the body is truncated at 4 MiB.
 func (c *Cluster) Ask(ctx context.Context, p *Process, method, target string) (Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
@@ -71,7 +71,7 @@ func (c *Cluster) Ask(ctx context.Context, p *Process, method, target string) (A
 	return Answer{resp.StatusCode, resp.Header, body}, nil
 }
 
-// ok is Ask for those who want the body of a 200 and nothing else.
+// ok is like Ask but returns only the body, and fails unless the status is 200.
 func (c *Cluster) ok(ctx context.Context, p *Process, method, target string) ([]byte, error) {
 	a, err := c.Ask(ctx, p, method, target)
 	if err == nil && a.Status != http.StatusOK {
@@ -85,20 +85,19 @@ func firstLine(text []byte) string {
 	return string(line[:min(len(line), 200)])
 }
 
-// Write has a write committed through the member p and returns when it is, or with the
-// reason why not. It changes nothing.
+// Write sends a no-op write through the member p and returns nil once it is committed.
 func (c *Cluster) Write(ctx context.Context, p *Process) error {
 	_, err := c.ok(ctx, p, http.MethodPost, "/topic/delete?topic="+Probe)
 	return err
 }
 
-// Status is what a member says of its part in the cluster.
+// Status is a member's own view of its Raft state.
 type Status struct {
 	Leads bool
 	Term  uint64
 }
 
-// Status asks the member p alone, which answers from what it knows: it asks nobody.
+// Status returns the local Raft state of the member p, which contacts no other member for it.
 func (c *Cluster) Status(ctx context.Context, p *Process) (Status, error) {
 	text, err := c.ok(ctx, p, http.MethodGet, "/metrics")
 	if err != nil {
@@ -122,8 +121,8 @@ func (c *Cluster) Status(ctx context.Context, p *Process) (Status, error) {
 	return s, lines.Err()
 }
 
-// Leader returns the member that leads: of several that say so, as one does that is cut
-// off and does not know it yet, the one with the highest term. ErrNoLeader if none does.
+// Leader returns the current leader, or ErrNoLeader. A partitioned leader may not have stepped
+// down yet, so if several members claim leadership, the highest term wins.
 func (c *Cluster) Leader(ctx context.Context) (*Process, error) {
 	members := c.Lookupds()
 	statuses := make([]Status, len(members))
@@ -146,22 +145,21 @@ func (c *Cluster) Leader(ctx context.Context) (*Process, error) {
 	return members[leader], nil
 }
 
-// An EndedError says that a process has ended while it was waited for.
+// An EndedError reports that a process exited while Ready was waiting.
 type EndedError struct {
 	Name   string // of the process
-	LogEnd string // the last lines it wrote
+	LogEnd string // last lines of its log
 }
 
 func (e *EndedError) Error() string {
 	return fmt.Sprintf("%s exited before the cluster was ready; last log lines:\n%s", e.Name, e.LogEnd)
 }
 
-// Ready returns when all is ready: a write is committed and every member has it, every
-// member lists every nsqd, and every daemon says that it is well. Otherwise it returns
-// when ctx ends, with what was missing, or with an EndedError as soon as a process has
-// ended.
+// Ready waits until a write is committed and replicated to every member, every member lists
+// every nsqd, and every daemon is healthy. If ctx expires first, it returns the unmet
+// condition. It returns an EndedError as soon as a process exits.
 func (c *Cluster) Ready(ctx context.Context) error {
-	var why error // the newest reason that was not made by the end of ctx
+	var why error // latest error that was not caused by the expiry of ctx
 	for {
 		err := c.ready(ctx)
 		if err == nil {
@@ -183,7 +181,7 @@ func (c *Cluster) Ready(ctx context.Context) error {
 	}
 }
 
-// ready returns the first thing that does not hold yet.
+// ready returns the first readiness condition that is not met, or nil.
 func (c *Cluster) ready(ctx context.Context) error {
 	if !c.cfg.Unreplicated {
 		if err := c.Write(ctx, c.processes[0]); err != nil {
@@ -205,9 +203,9 @@ func (c *Cluster) ready(ctx context.Context) error {
 	return nil
 }
 
-// ReadyMember returns nil if the nsqlookupd p has everything that was committed before the
-// call, lists every nsqd that runs, and says that it is ready: before, it may answer
-// consistent reads alone.
+// ReadyMember returns nil if the nsqlookupd p has applied everything committed before the
+// call, lists every running nsqd, and passes /readyz. Until /readyz passes, p may serve only
+// consistent reads.
 func (c *Cluster) ReadyMember(ctx context.Context, p *Process) error {
 	body, err := c.ok(ctx, p, http.MethodGet, "/nodes?consistent=true")
 	if err != nil {
@@ -229,8 +227,8 @@ func (c *Cluster) ReadyMember(ctx context.Context, p *Process) error {
 	return err
 }
 
-// Producers asks the nsqlookupd p and returns the TCP addresses of the producers in its
-// answer; target is as /nodes or /lookup?topic=orders.
+// Producers returns the TCP addresses of the producers that the nsqlookupd p lists at target,
+// such as /nodes or /lookup?topic=orders.
 func (c *Cluster) Producers(ctx context.Context, p *Process, target string) (map[string]bool, error) {
 	body, err := c.ok(ctx, p, http.MethodGet, target)
 	if err != nil {

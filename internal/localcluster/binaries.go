@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 )
 
-// Find returns the path of a program: in dir if that is given, and nowhere else; else
-// beside the running executable, or in PATH.
+// Find returns the absolute path of program. If dir is set, it searches only there. Otherwise
+// it searches the directory of the running executable, then PATH.
 func Find(program, dir string) (string, error) {
 	if dir != "" {
 		path, err := exec.LookPath(filepath.Join(dir, program))

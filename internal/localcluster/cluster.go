@@ -17,57 +17,57 @@ import (
 	"time"
 )
 
-// A Config says what a Cluster consists of.
+// A Config describes the processes of a Cluster.
 type Config struct {
-	// Dir is the folder of all data and logs, which is made if it is not there. In the
-	// folder of an earlier cluster its data is used again, and its addresses.
+	// Dir is the directory for all data and logs. It is created if necessary. The data and
+	// addresses of a previous cluster in Dir are reused.
 	Dir string
 
 	Lookupds int  // nsqlookupds: 1 to 9
 	NSQDs    int  // nsqds: 0 to 9
-	Admin    bool // and nsqadmin
+	Admin    bool // whether to run nsqadmin
 
-	// BinDir is where the programs are; "": beside this one's executable, or in PATH.
+	// BinDir is the directory of the executables. If it is empty, see Find.
 	BinDir string
-	// FreePorts: stock's ports are not even tried.
+	// FreePorts selects free ports without trying the standard NSQ ports.
 	FreePorts bool
-	// Secure is the folder of the certificates, roles and users with which the nsqlookupds and
-	// nsqadmin are closed, see MemberName; "": they are open.
+	// Secure is the directory of the certificates and user files that secure the nsqlookupds
+	// and nsqadmin; see MemberName. If it is empty, they are unauthenticated.
 	Secure string
-	// Unreplicated: each nsqlookupd is alone, and keeps nothing, as stock's do.
+	// Unreplicated runs each nsqlookupd standalone and without storage, like upstream NSQ.
 	Unreplicated bool
-	// ClientProxies: there is a proxy in front of the client ports too, so that clients
-	// can be parted from a process, as Link has it. It costs them some time.
+	// ClientProxies also puts proxies in front of the client ports, so that a Link can
+	// partition clients from a process. This adds latency.
 	ClientProxies bool
-	// Hosts are where processes run that are not on this machine's loopback, by name.
+	// Hosts places processes, by name, somewhere other than the loopback interface.
 	Hosts map[string]Host
-	// Programs are other binaries and further flags, by the name of the process or of
-	// the program; the former comes first.
+	// Programs overrides executables and adds flags. The key is a process name or a program
+	// name; a process name takes precedence.
 	Programs map[string]Program
 }
 
-// A Program is how a process is run otherwise than usual.
+// A Program overrides how a process is run.
 type Program struct {
-	Path string   // of the binary; "": the usual one
-	Args []string // after the usual ones
+	Path string   // executable; "" for the default
+	Args []string // appended to the default arguments
 }
 
-// A Host stands for a machine that one process has to itself, such as a network
-// namespace. There the process has stock's ports and no proxy in front of it. An nsqd
-// there may be configured from the /24 network of its Addr, not from its loopback.
+// A Host is a machine dedicated to one process, such as a network namespace. The process uses
+// the standard NSQ ports and has no proxy. An nsqd on a Host accepts configuration requests
+// from the /24 network of Addr instead of from loopback.
 type Host struct {
 	Addr     string                // IP address, for clients
-	Internal string                // IP address, for the other members; "": Addr
-	Start    func(*exec.Cmd) error // starts a command there
+	Internal string                // IP address for the other members; "" to use Addr
+	Start    func(*exec.Cmd) error // starts a command on the host
 }
 
-// most processes of a kind: their ports must not meet.
+// most is the maximum number of processes per role, which keeps their ports from overlapping.
 const most = 9
 
-// endWithin bounds how long a process may take to end by itself in Close.
+// endWithin is how long Close waits for a process to exit before killing it.
 const endWithin = 10 * time.Second
 
-// maxExits is how many ends of processes are kept for whom they concern.
+// maxExits is the capacity of the Exits channel.
 const maxExits = 64
 
 // A Cluster is a set of processes that know each other. New returns one.
@@ -78,16 +78,16 @@ type Cluster struct {
 	exits chan Exit
 
 	// Read-only after Open.
-	processes []*Process // in the order of their start
+	processes []*Process // in start order
 	moved     []string
 }
 
-// New returns a Cluster that does not run yet.
+// New returns a Cluster that has not been started.
 func New(cfg Config) *Cluster {
 	return &Cluster{cfg: cfg, net: newNetwork(), http: newHTTPClient(nil), exits: make(chan Exit, maxExits)}
 }
 
-// Validate says whether there can be so many processes.
+// Validate checks that the process counts are in range.
 func (c *Config) Validate() error {
 	switch {
 	case c.Lookupds < 1 || c.Lookupds > most:
@@ -98,8 +98,8 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// Open starts everything and does not wait until it is ready. If anything fails, what
-// was started has ended when it returns.
+// Open starts all processes without waiting for them to become ready. On error, it kills the
+// processes that it has started.
 func (c *Cluster) Open() error {
 	if err := c.cfg.Validate(); err != nil {
 		return err
@@ -138,8 +138,8 @@ func (c *Cluster) Open() error {
 	return nil
 }
 
-// prepare says what runs, where it is, and how it is called. secure is that of members among
-// themselves; nil: they speak without TLS.
+// prepare creates the processes and sets their executables, addresses, proxies and arguments.
+// secure is the TLS configuration between members, or nil without TLS.
 func (c *Cluster) prepare(secure *tls.Config) error {
 	for i := range c.cfg.Lookupds {
 		c.add(Lookupd, fmt.Sprintf("n%d", i+1))
@@ -205,8 +205,8 @@ func (c *Cluster) findProgram(p *Process) (err error) {
 	return err
 }
 
-// place gives each process its addresses, and returns where it listens itself,
-// behind its proxies.
+// place assigns each process its public addresses, and returns the addresses on which the
+// process itself listens behind its proxies.
 func (c *Cluster) place() (behind map[*Process]addresses, err error) {
 	before, err := readLayout(c.cfg.Dir)
 	if err != nil {
@@ -256,7 +256,7 @@ func (c *Cluster) place() (behind map[*Process]addresses, err error) {
 	return behind, writeLayout(c.cfg.Dir, c.processes)
 }
 
-// placeAway fills in where a process on a host of its own is reached.
+// placeAway sets the addresses of a process that runs on host.
 func (c *Cluster) placeAway(p *Process, host Host) {
 	at := func(ip, usual string) string {
 		if usual == "" {
@@ -271,8 +271,8 @@ func (c *Cluster) placeAway(p *Process, host Host) {
 	}
 }
 
-// sameMembers refuses other members than those whose data is in the folder: they would
-// not belong to the cluster.
+// sameMembers fails if the number of members differs from that of the existing data, because
+// the members would not match the stored cluster.
 func (c *Cluster) sameMembers(before map[string]addresses) error {
 	members := 0
 	for _, a := range before {
@@ -304,7 +304,7 @@ func (c *Cluster) args(p *Process, at addresses) []string {
 		for _, l := range c.Lookupds() {
 			args = append(args, "--lookupd-tcp-address="+l.TCP)
 		}
-		if _, ok := c.cfg.Hosts[p.Name]; ok && !c.cfg.Unreplicated { // stock's has no such flag
+		if _, ok := c.cfg.Hosts[p.Name]; ok && !c.cfg.Unreplicated { // upstream nsqd lacks this flag
 			args = append(args, "--allow-config-from-cidr="+host+"/24")
 		}
 		return append(args, "--data-path="+p.Data)
@@ -325,14 +325,15 @@ func port(addr string) string {
 	return port
 }
 
-// cleanEnvironment is the own environment without what would configure the daemons.
+// cleanEnvironment returns the current environment without the variables that configure the
+// daemons.
 func cleanEnvironment() []string {
 	return slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		return strings.HasPrefix(entry, "NSQLOOKUPD_") || strings.HasPrefix(entry, "NSQD_") || strings.HasPrefix(entry, "NSQADMIN_")
 	})
 }
 
-// Processes returns all, nsqlookupds first, then nsqds.
+// Processes returns all processes: nsqlookupds, then nsqds, then nsqadmin.
 func (c *Cluster) Processes() []*Process { return c.processes }
 
 // Lookupds returns the nsqlookupds.
@@ -353,7 +354,7 @@ func (c *Cluster) of(role Role) []*Process {
 	return slices.DeleteFunc(slices.Clone(c.processes), func(p *Process) bool { return p.Role != role })
 }
 
-// Process returns the one of that name, nil if there is none.
+// Process returns the process with the given name, or nil.
 func (c *Cluster) Process(name string) *Process {
 	for _, p := range c.processes {
 		if p.Name == name {
@@ -363,17 +364,17 @@ func (c *Cluster) Process(name string) *Process {
 	return nil
 }
 
-// Moved says, in a sentence each, which of stock's ports were taken, or those of
-// the cluster that was in the folder before, and what is used instead.
+// Moved returns a message for each standard or previous address that was in use, naming its
+// replacement.
 func (c *Cluster) Moved() []string { return c.moved }
 
-// Exits tells of processes that have ended without being asked to. Of those that
-// nobody takes, the first 64 are kept.
+// Exits reports processes that exited unexpectedly. It buffers 64 events and drops further
+// ones.
 func (c *Cluster) Exits() <-chan Exit { return c.exits }
 
-// Close asks all to end, nsqadmin first and nsqlookupds last, waits for them, and
-// returns the first error. What has not ended after 10 s is killed. It may be called
-// twice, and while nothing runs.
+// Close stops all processes gracefully, nsqadmin first and nsqlookupds last, and returns the
+// first error. A process that has not exited after 10 s is killed. Close may be called
+// repeatedly, and when nothing is running.
 func (c *Cluster) Close() error {
 	var first error
 	for _, role := range []Role{Admin, NSQD, Lookupd} {
@@ -401,7 +402,7 @@ func (c *Cluster) stop(processes []*Process) error {
 	return errors.Join(errs...)
 }
 
-// Kill ends all at once, as kill -9 does, and is otherwise as Close.
+// Kill is like Close but sends SIGKILL to all processes at once.
 func (c *Cluster) Kill() {
 	for _, p := range c.processes {
 		if r := p.current(); r != nil {
@@ -410,12 +411,12 @@ func (c *Cluster) Kill() {
 		}
 	}
 	for _, p := range c.processes {
-		p.Kill() // an error says that it is down
+		p.Kill() // an error means that it is already down
 	}
 	c.end()
 }
 
-// end closes what remains when no process runs.
+// end closes the proxies and idle connections after all processes have exited.
 func (c *Cluster) end() {
 	for _, p := range c.processes {
 		for _, proxy := range p.proxies {

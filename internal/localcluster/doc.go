@@ -1,28 +1,26 @@
-// Package localcluster runs a whole NSQ on this machine's loopback as child
-// processes: some nsqlookupds that replicate their registry, some nsqds, and
-// nsqadmin. They are real processes, so that what is done to them is real: kill -9,
-// SIGSTOP, a stop and a start.
+// Package localcluster runs a complete NSQ cluster as child processes on the loopback
+// interface: replicated nsqlookupds, nsqds and nsqadmin. Because they are real processes,
+// faults are real too: SIGKILL, SIGSTOP, graceful stops and restarts.
 //
-// Members reach each other only through a proxy in front of each one's internal port. So
-// any two of them can be cut off from each other, in one direction or both, or slowed down.
-// That takes no rights, and works on any system. A cut is silent, as if a cable had been
-// pulled: nothing is reset, and new connections hang. Clients, nsqds and nsqadmin go to the
-// processes directly, unless the Config wants proxies for them too. Where members speak TLS,
-// a proxy does too, as a member, because it reads who is calling.
+// Members reach each other only through a proxy in front of each Raft port. The link between
+// any two members can therefore be partitioned, in one or both directions, or slowed down.
+// This needs no privileges and works on every platform. A partition is silent, like an
+// unplugged cable: no connection is reset, and new connections hang. Clients, nsqds and
+// nsqadmin connect directly, unless Config.ClientProxies is set. If the members use TLS, the
+// proxy terminates it with a member certificate, because it must read the caller's identity.
 //
-// A Cluster's New does no I/O; Open starts everything and does not wait for it; Ready
-// waits; Close ends all that runs. On Linux the children also end when the process that
-// started them ends in any way.
+// New does no I/O. Open starts all processes without waiting, Ready waits for them, and Close
+// stops them. On Linux, the children are also killed when their parent exits for any reason.
 //
-//	cluster.go    Config, Cluster: from configuration to processes
-//	process.go    Process: start, kill, pause, resume, stop; process_*.go: what systems do differently
-//	binaries.go   where programs are found
-//	addresses.go  who listens where: stock's ports, else free ones, the same ones again in an old folder
-//	ask.go        Ready, Leader, and the questions behind them
-//	network.go    what passes between two members
-//	proxy.go      the proxy in front of one member
-//	pipe.go       one connection through it
+//	cluster.go    Config and Cluster: from configuration to processes
+//	process.go    Process: start, kill, pause, resume, stop; process_*.go: platform differences
+//	binaries.go   locating the executables
+//	addresses.go  port allocation: previous, standard or free ports
+//	ask.go        Ready, Leader and the HTTP requests behind them
+//	network.go    partitions, delays and rate limits between members
+//	proxy.go      the proxy in front of one port
+//	pipe.go       one direction of a proxied connection
 //
-// Goroutines: each running Process has one that waits for its end. Each proxy has one
-// that accepts, and three for each connection. All have ended when Close returns.
+// Goroutines: each running Process has one that waits for its exit. Each proxy has one that
+// accepts connections, and three more for each connection. All have exited when Close returns.
 package localcluster

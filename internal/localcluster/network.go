@@ -7,33 +7,31 @@ import (
 	"time"
 )
 
-// A Link is one direction between two members, or between a member and Clients, by their
-// names.
+// A Link is one direction of the connection between two members, or between a member and
+// Clients. From and To are names.
 type Link struct{ From, To string }
 
-// A Shape is what becomes of what is sent over a Link.
+// A Shape describes the network conditions on a Link.
 type Shape struct {
-	Cut    bool          // it is held back, not lost, as TCP would send it again
-	Delay  time.Duration // it is under way for so long
-	Jitter time.Duration // and up to so much longer or shorter; nothing is overtaken
-	Rate   int           // so many bits pass in a second; 0: any number
+	Cut    bool          // hold data back instead of dropping it, as TCP would retransmit it
+	Delay  time.Duration // one-way latency
+	Jitter time.Duration // maximum random deviation from Delay; order is preserved
+	Rate   int           // bits per second; 0 is unlimited
 }
 
-// Traffic is what was seen of a Link since the cluster was opened, in pieces of what
-// was sent.
+// Traffic counts the chunks sent over a Link since the cluster was opened.
 type Traffic struct {
 	Passed  uint64
-	Late    uint64 // passed, after a delay
-	Stopped uint64 // was held back at first, or is still
+	Late    uint64 // passed after a delay
+	Stopped uint64 // held back by a partition, now or earlier
 }
 
-// A network says what passes between members. It passes everything at once until it is
-// told otherwise.
+// A network holds the conditions of all links. By default, data passes without delay.
 type network struct {
 	mu       sync.Mutex
 	isolated map[string]bool
 	shaped   map[Link]Shape
-	free     map[Link]time.Time // when all has left that was sent over a link with a Rate
+	free     map[Link]time.Time // when a rate-limited link finishes sending its queued data
 	traffic  map[Link]*Traffic
 	changed  chan struct{} // closed and replaced at each change
 }
@@ -42,7 +40,7 @@ func newNetwork() *network {
 	return &network{isolated: make(map[string]bool), free: make(map[Link]time.Time), traffic: make(map[Link]*Traffic), changed: make(chan struct{})}
 }
 
-// change makes a change and lets those look again who wait for one.
+// change calls f under the lock and wakes the goroutines that wait for a change.
 func (n *network) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -51,8 +49,8 @@ func (n *network) change(f func()) {
 	n.changed = make(chan struct{})
 }
 
-// passes reports whether all of links pass; if not, changed is closed when that may
-// be different.
+// passes reports whether all links are open. If not, changed is closed at the next change of
+// the network.
 func (n *network) passes(links ...Link) (ok bool, changed <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -64,7 +62,7 @@ func (n *network) passes(links ...Link) (ok bool, changed <-chan struct{}) {
 	return true, nil
 }
 
-// await returns true once all of links pass, and false when stop is closed before.
+// await waits until all links are open. It returns false if stop is closed first.
 func (n *network) await(stop <-chan struct{}, links ...Link) bool {
 	for first := true; ; first = false {
 		ok, changed := n.passes(links...)
@@ -82,7 +80,8 @@ func (n *network) await(stop <-chan struct{}, links ...Link) bool {
 	}
 }
 
-// latency is how long so many bytes that are sent over l now are under way.
+// latency returns the transit time of bytes sent over l now. On a rate-limited link, it also
+// reserves the bandwidth.
 func (n *network) latency(l Link, bytes int) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -102,7 +101,7 @@ func (n *network) latency(l Link, bytes int) time.Duration {
 	return max(0, d)
 }
 
-// of returns the traffic of l, for who holds the lock.
+// of returns the counters of l. The caller must hold n.mu.
 func (n *network) of(l Link) *Traffic {
 	t := n.traffic[l]
 	if t == nil {
@@ -130,34 +129,33 @@ func (n *network) stopped(links []Link) {
 	}
 }
 
-// Shape says what becomes of everything that is sent from here on, in place of what it
-// was told before; what it is not told passes at once. Two
-// members can open a connection to each other if both directions pass. It leaves alone what
-// Isolate has done.
+// Shape replaces the conditions of all links, for data sent from now on. Links that are not in
+// the map pass data without delay. A new connection requires both directions to be open. Shape
+// does not undo Isolate.
 func (c *Cluster) Shape(links map[Link]Shape) {
 	c.net.change(func() { c.net.shaped = maps.Clone(links) })
 }
 
-// Traffic returns what was seen of a link, which may be one that Shape is not told of.
+// Traffic returns the counters of l, whether or not l has been shaped.
 func (c *Cluster) Traffic(l Link) Traffic {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	return *c.net.of(l)
 }
 
-// Isolate parts a member from all others in both directions.
+// Isolate partitions the member p from all others, in both directions.
 func (c *Cluster) Isolate(p *Process) {
 	c.net.change(func() { c.net.isolated[p.Name] = true })
 }
 
-// Isolated reports whether Isolate has parted p from the others.
+// Isolated reports whether p has been partitioned by Isolate.
 func (c *Cluster) Isolated(p *Process) bool {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	return c.net.isolated[p.Name]
 }
 
-// Heal ends every Isolate and Shape. What was held back arrives.
+// Heal undoes every Isolate and Shape. Data that was held back is delivered.
 func (c *Cluster) Heal() {
 	c.net.change(func() {
 		clear(c.net.isolated)

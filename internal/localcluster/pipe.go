@@ -6,21 +6,21 @@ import (
 )
 
 const (
-	chunkSize   = 16 << 10 // between members
-	clientChunk = 4 << 10  // there may be thousands of clients
-	maxChunks   = 16       // under way; a sender that has more waits, as for a full window
+	chunkSize   = 16 << 10 // bytes, between members
+	clientChunk = 4 << 10  // bytes; smaller because there may be thousands of clients
+	maxChunks   = 16       // chunks in transit; beyond that the sender blocks, as on a full TCP window
 )
 
-// A pipe is one direction of a connection: read takes from one end what the other
-// end's write gives out when its time has come and the link passes.
+// A pipe is one direction of a proxied connection. read queues chunks from src, and write
+// delivers each when it is due and the link is open.
 type pipe struct {
 	src    net.Conn
 	net    *network
 	link   Link
-	stop   <-chan struct{} // ends all waiting
-	size   int             // of a chunk, in bytes
+	stop   <-chan struct{} // cancels all waits when closed
+	size   int             // maximum chunk size, in bytes
 	chunks chan chunk
-	over   chan struct{} // closed when src has ended
+	over   chan struct{} // closed when reading from src has ended
 }
 
 type chunk struct {
@@ -41,7 +41,7 @@ func (p *pipe) push(b []byte) {
 	}
 }
 
-// read takes what src sends until it ends.
+// read queues data from src until EOF or an error.
 func (p *pipe) read() {
 	defer close(p.chunks)
 	defer close(p.over)
@@ -57,14 +57,14 @@ func (p *pipe) read() {
 	}
 }
 
-// drain takes what nobody will be given any more, until read has ended.
+// drain discards the remaining chunks until read returns.
 func (p *pipe) drain() {
 	for range p.chunks {
 	}
 }
 
-// write gives dst all that src sends, and returns when src has ended, which dst hears
-// of no sooner than of what came before; or when dst has, or stop is closed.
+// write copies the queued chunks to dst. It returns when src has ended and that event has
+// crossed the link after the data, when a write fails, or when stop is closed.
 func (p *pipe) write(dst net.Conn) {
 	for c := range p.chunks {
 		if !wait(time.Until(c.due), p.stop) || !p.net.await(p.stop, p.link) {
@@ -75,13 +75,13 @@ func (p *pipe) write(dst net.Conn) {
 			return
 		}
 	}
-	// The end is under way like everything else.
+	// EOF is delayed and held back like data.
 	if wait(p.net.latency(p.link, 0), p.stop) {
 		p.net.await(p.stop, p.link)
 	}
 }
 
-// wait returns true after d, and false when stop is closed before.
+// wait sleeps for d. It returns false if stop is closed first.
 func wait(d time.Duration, stop <-chan struct{}) bool {
 	if d <= 0 {
 		return true

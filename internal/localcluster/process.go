@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// A Role is what a process is.
+// A Role identifies the program that a process runs.
 type Role int
 
 const (
@@ -27,7 +27,7 @@ func (r Role) program() string { return [...]string{"nsqlookupd", "nsqd", "nsqad
 
 func (r Role) String() string { return r.program() }
 
-// A State is what a process is doing.
+// A State tells whether a process is down, running or paused.
 type State int
 
 const (
@@ -38,12 +38,12 @@ const (
 
 func (s State) String() string { return [...]string{"down", "running", "paused"}[s] }
 
-// ErrDown is returned by what needs a running process.
+// ErrDown is returned by operations that require a running process.
 var ErrDown = errors.New("is not running")
 
-// A Process is one daemon, which can be ended and started again with the same
-// arguments. Start, StartBy, Kill, Stop, Pause and Resume of one Process are for one goroutine
-// at a time; everything else may be called at any time.
+// A Process is one daemon, which can be stopped and restarted with the same arguments. Start,
+// StartBy, Kill, Stop, Pause and Resume must not be called concurrently on one Process. The
+// other methods may be called at any time.
 type Process struct {
 	// Read-only after Open.
 
@@ -51,9 +51,9 @@ type Process struct {
 	Role Role
 	TCP  string // address; nsqadmin has none
 	HTTP string // address
-	Raft string // a replicated nsqlookupd's: where the others reach it
-	Log  string // file; each start adds to it
-	Data string // folder; "" for nsqadmin and what keeps nothing
+	Raft string // address for the other members; only for a replicated nsqlookupd
+	Log  string // log file; each start appends to it
+	Data string // data directory; "" for nsqadmin and unreplicated nsqlookupds
 
 	path    string // changed only by Run
 	args    []string
@@ -65,34 +65,34 @@ type Process struct {
 	run *run // nil while it is down
 }
 
-// A run is one life of a process.
+// A run is one execution of a process, from start to exit.
 type run struct {
 	cmd    *exec.Cmd
-	exited chan struct{} // closed when the process is gone and has been waited for
-	asked  atomic.Bool   // its end was
+	exited chan struct{} // closed when the process has exited and been reaped
+	asked  atomic.Bool   // the exit was requested
 	paused atomic.Bool
 }
 
-// An Exit is the end of a process that nobody asked for.
+// An Exit describes an unexpected exit of a process.
 type Exit struct {
 	Process *Process
 	At      time.Time
-	How     string // as "exit status 1" or "signal: killed"
-	LogEnd  string // the last lines it wrote
+	How     string // such as "exit status 1" or "signal: killed"
+	LogEnd  string // last lines of its log
 }
 
 // Start starts a process that is down, and does not wait until it listens.
 func (p *Process) Start() error { return p.StartBy(p.begin) }
 
-// Begin starts the command of a process where the process belongs, for a function that is
-// given to StartBy.
+// Begin starts cmd on the host of p. It is for use by the function passed to StartBy.
 func (p *Process) Begin(cmd *exec.Cmd) error { return p.begin(cmd) }
 
-// Run has the next Start run another program, with the same arguments. The process is down.
+// Run sets the executable for the next Start; the arguments stay the same. The process must be
+// down.
 func (p *Process) Run(path string) { p.path = path }
 
-// StartBy is Start with another way to start its command, which may do something to the
-// process before that runs.
+// StartBy is like Start but calls begin to start the command, so that the caller can modify
+// the process before it runs.
 func (p *Process) StartBy(begin func(*exec.Cmd) error) error {
 	if p.current() != nil {
 		return fmt.Errorf("start %s: it is already running", p.Name)
@@ -123,14 +123,14 @@ func (p *Process) StartBy(begin func(*exec.Cmd) error) error {
 	return nil
 }
 
-// refuse has all proxies refuse calls.
+// refuse makes the proxies of p refuse new connections.
 func (p *Process) refuse() {
 	for _, proxy := range p.proxies {
 		proxy.refuse()
 	}
 }
 
-// wait sees to what follows the end of a process, whoever brought it about.
+// wait reaps r, marks p as down, and reports the exit if it was not requested.
 func (p *Process) wait(r *run) {
 	r.cmd.Wait() // its status is in ProcessState
 	p.refuse()
@@ -140,20 +140,20 @@ func (p *Process) wait(r *run) {
 	if !r.asked.Load() {
 		select {
 		case p.ended <- Exit{p, time.Now(), r.cmd.ProcessState.String(), p.LogEnd(logEndLines)}:
-		default: // nobody has looked for a long time
+		default: // the buffer is full; drop the event
 		}
 	}
 	close(r.exited)
 }
 
-// current returns the life that p is in, nil if it is down.
+// current returns the current run, or nil if p is down.
 func (p *Process) current() *run {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.run
 }
 
-// State returns what p is doing.
+// State returns the current state of p.
 func (p *Process) State() State {
 	r := p.current()
 	switch {
@@ -174,27 +174,27 @@ func (p *Process) PID() int {
 	return 0
 }
 
-// Kill ends p as kill -9 does and returns once it is gone. ErrDown if it was before.
+// Kill sends SIGKILL and waits for p to exit. It returns ErrDown if p is not running.
 func (p *Process) Kill() error {
 	r := p.current()
 	if r == nil {
 		return fmt.Errorf("kill %s: it %w", p.Name, ErrDown)
 	}
 	r.asked.Store(true)
-	r.cmd.Process.Kill() // an error says that it has gone by itself
+	r.cmd.Process.Kill() // an error means that it has already exited
 	<-r.exited
 	return nil
 }
 
-// Stop asks p to end, with SIGTERM, and returns once it is gone; what is paused is
-// resumed for that. When ctx ends before, p is killed, which is an error.
+// Stop sends SIGTERM, resumes p if it is paused, and waits for it to exit. If ctx expires
+// first, Stop kills p and returns an error. A non-zero exit status is also an error.
 func (p *Process) Stop(ctx context.Context) error {
 	r := p.current()
 	if r == nil {
 		return fmt.Errorf("stop %s: it %w", p.Name, ErrDown)
 	}
 	r.asked.Store(true)
-	r.cmd.Process.Signal(syscall.SIGTERM) // an error says that it has gone by itself
+	r.cmd.Process.Signal(syscall.SIGTERM) // an error means that it has already exited
 	r.resume()
 	if p.ends(ctx, r) {
 		return fmt.Errorf("stop %s: it did not exit in time and was killed", p.Name)
@@ -205,7 +205,8 @@ func (p *Process) Stop(ctx context.Context) error {
 	return nil
 }
 
-// StopBy is Stop with another way to ask. That p was killed is no error.
+// StopBy is like Stop but calls ask to request the exit. Having to kill p is reported in
+// killed, not as an error.
 func (p *Process) StopBy(ctx context.Context, ask func() error) (killed bool, err error) {
 	r := p.current()
 	if r == nil {
@@ -219,7 +220,7 @@ func (p *Process) StopBy(ctx context.Context, ask func() error) (killed bool, er
 	return p.ends(ctx, r), nil
 }
 
-// ends returns once r is over, and kills it when ctx ends before.
+// ends waits for r to exit, and kills it if ctx expires first.
 func (p *Process) ends(ctx context.Context, r *run) (killed bool) {
 	select {
 	case <-r.exited:
@@ -230,7 +231,7 @@ func (p *Process) ends(ctx context.Context, r *run) (killed bool) {
 	}
 }
 
-// Pause stops p with SIGSTOP: its connections stay open, and it does nothing.
+// Pause suspends p with SIGSTOP. Its connections stay open.
 func (p *Process) Pause() error {
 	r := p.current()
 	if r == nil {
@@ -244,7 +245,7 @@ func (p *Process) Pause() error {
 	return nil
 }
 
-// Resume lets a paused process go on; one that is not paused it leaves alone.
+// Resume continues a paused process. It does nothing if p is not paused.
 func (p *Process) Resume() error {
 	r := p.current()
 	if r == nil {
@@ -270,7 +271,7 @@ const (
 	maxLogEnd   = 16 << 10
 )
 
-// LogEnd returns the last lines that p wrote, at most so many and 16 KiB.
+// LogEnd returns up to the given number of lines, and at most 16 KiB, from the end of p's log.
 func (p *Process) LogEnd(lines int) string {
 	f, err := os.Open(p.Log)
 	if err != nil {

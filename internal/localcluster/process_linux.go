@@ -8,10 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// childAttributes: a child has a process group of its own, so that Ctrl-C on the
-// terminal reaches its parent alone, and is killed when the thread that started it
-// ends. Threads of Go end with their process only, unless a goroutine that is locked
-// to one ends.
+// childAttributes puts a child in its own process group, so that Ctrl-C reaches only the
+// parent. The child is killed when the thread that started it exits. Go threads exit only with
+// the process, unless a goroutine exits while locked to its thread.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// childAttributes: a child has a process group of its own, so that Ctrl-C on the
-// terminal reaches its parent alone.
+// childAttributes puts a child in its own process group, so that Ctrl-C reaches only the
+// parent.
 func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
 func pause(child *os.Process) error { return child.Signal(syscall.SIGSTOP) }

@@ -15,38 +15,37 @@ import (
 )
 
 const (
-	maxConns    = 512             // between members, through one proxy; more wait to be accepted
-	maxClients  = 16 << 10        // through one proxy, as maxConns
-	maxHello    = 4 << 10         // as members have it
-	helloWithin = 5 * time.Second // a caller says who it is
-	dialWithin  = 5 * time.Second // the member is on this machine
+	maxConns    = 512             // member connections per proxy; more wait to be accepted
+	maxClients  = 16 << 10        // client connections per proxy
+	maxHello    = 4 << 10         // bytes; the same limit as in the members
+	helloWithin = 5 * time.Second // time limit for a caller to identify itself
+	dialWithin  = 5 * time.Second // time limit for dialling the local member
 )
 
-// Clients is how a Link calls all who are no members.
+// Clients is the name in a Link for all callers that are not members.
 const Clients = "clients"
 
-// A proxy stands in front of one member's internal port: the other members call it, and it
-// calls the member. Of each caller it reads who it is, and then lets pass what the
-// network lets pass. Or it stands in front of a port for clients, all of which are
-// Clients to it.
+// A proxy forwards connections to one port of a process, subject to the network's conditions.
+// On a Raft port, it reads each caller's name from the handshake to select the Link. On a
+// client port, every caller is Clients.
 type proxy struct {
-	name   string // of the member
-	addr   string // where it is called
-	target string // where the member listens
+	name   string // name of the process
+	addr   string // where the proxy listens
+	target string // where the process listens
 	net    *network
-	from   string // who calls; "": callers say it themselves
-	chunk  int    // bytes of a pipe's buffer
+	from   string // name of all callers; "" to read it from the handshake
+	chunk  int    // size of a pipe's buffer, in bytes
 
-	// secure is that of a member, for both sides of the proxy: it reads who calls, and so has to
-	// end their TLS and begin its own. nil: they speak without.
+	// secure is a member's TLS configuration, used on both sides of the proxy, which must
+	// terminate TLS to read the caller's name. It is nil without TLS.
 	secure *tls.Config
 
 	stop  chan struct{} // closed by close
-	slots chan struct{} // one for each connection that is open
+	slots chan struct{} // semaphore of open connections
 	wg    sync.WaitGroup
 
 	mu    sync.Mutex
-	ln    net.Listener // nil: callers are refused
+	ln    net.Listener // nil while connections are refused
 	conns map[net.Conn]struct{}
 	done  bool
 }
@@ -61,7 +60,7 @@ func newClientProxy(name, addr, target string, n *network) *proxy {
 	return p
 }
 
-// listen takes calls from here on.
+// listen starts accepting connections.
 func (p *proxy) listen() error {
 	ln, err := listen(p.addr, time.Now().Add(patience))
 	if err != nil {
@@ -78,8 +77,8 @@ func (p *proxy) listen() error {
 	return nil
 }
 
-// refuse refuses calls, as the system does for a process that is gone, until listen.
-// Connections end when the member's side of them does.
+// refuse closes the listener until the next listen, so that connections are refused as for a
+// dead process. Existing connections close when the process closes its side.
 func (p *proxy) refuse() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -89,7 +88,7 @@ func (p *proxy) refuse() {
 	}
 }
 
-// close ends everything and waits for it.
+// close closes the listener and all connections, and waits for their goroutines.
 func (p *proxy) close() {
 	p.refuse()
 	p.mu.Lock()
@@ -117,7 +116,7 @@ func (p *proxy) accept(ln net.Listener) {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			time.Sleep(50 * time.Millisecond) // no file left, say
+			time.Sleep(50 * time.Millisecond) // for example, out of file descriptors
 			continue
 		}
 		p.wg.Go(func() {
@@ -127,7 +126,7 @@ func (p *proxy) accept(ln net.Listener) {
 	}
 }
 
-// serve connects one caller with the member.
+// serve proxies one connection from caller to the process.
 func (p *proxy) serve(caller net.Conn) {
 	if !p.track(caller) {
 		return
@@ -152,10 +151,10 @@ func (p *proxy) serve(caller net.Conn) {
 		out.push(hello)
 	}
 	p.wg.Go(out.read)
-	defer out.drain() // so that read comes to its end
+	defer out.drain() // unblocks read
 	defer caller.Close()
 
-	// What a caller gives up while it is cut off, the member never hears of.
+	// If the caller disconnects during a partition, the member never sees the connection.
 	if !p.net.await(out.over, there, back) {
 		return
 	}
@@ -176,7 +175,7 @@ func (p *proxy) serve(caller net.Conn) {
 	defer in.drain()
 	defer member.Close()
 
-	// Each side hears of the other's end when that could reach it.
+	// A close reaches the other side only while the link in that direction is open.
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
@@ -192,7 +191,8 @@ func (p *proxy) serve(caller net.Conn) {
 	<-written
 }
 
-// track keeps conn among those that close ends; false if it is closed already.
+// track registers conn to be closed by close. If the proxy is already closed, it closes conn
+// and returns false.
 func (p *proxy) track(conn net.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -211,7 +211,7 @@ func (p *proxy) untrack(conn net.Conn) {
 	delete(p.conns, conn)
 }
 
-// reset ends conn as the system does if nobody listens.
+// reset closes conn with a TCP reset, as the kernel does for a port without a listener.
 func reset(conn net.Conn) {
 	if secure, ok := conn.(*tls.Conn); ok {
 		conn = secure.NetConn()
@@ -222,8 +222,8 @@ func reset(conn net.Conn) {
 	conn.Close()
 }
 
-// readHello reads what opens a connection between members, lookupd/peer.proto's Hello
-// after a byte and a length, and returns the name of the member that calls and all
+// readHello reads the handshake of a connection between members: one byte, a two-byte length
+// and the Hello message of lookupd/peer.proto. It returns the calling member's name and all
 // bytes read.
 func readHello(r io.Reader) (from string, all []byte, err error) {
 	head := make([]byte, 3)
@@ -242,11 +242,11 @@ func readHello(r io.Reader) (from string, all []byte, err error) {
 	if err != nil {
 		return "", nil, err
 	}
-	from, _, _ = strings.Cut(server, "/") // of a server id, member/instance
+	from, _, _ = strings.Cut(server, "/") // a server ID is member/instance
 	return from, append(head, body...), nil
 }
 
-// helloFrom returns the field from of a Hello.
+// helloFrom returns the "from" field of an encoded Hello.
 func helloFrom(body []byte) (string, error) {
 	const fieldFrom = 2
 	for len(body) > 0 {

@@ -7,22 +7,23 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// A closed cluster has the folder Config.Secure, with ca.pem, a certificate and its key for each
-// of these names, and two files of users: UsersFile, an --auth-file of nsqlookupd with the roles of
-// the last two, and AdminUsersFile, that of nsqadmin.
+// The directory Config.Secure contains ca.pem, a certificate and key for each of these names,
+// and two user files. UsersFile is nsqlookupd's --auth-file, with roles for NSQDName and
+// OperatorName. AdminUsersFile is nsqadmin's --auth-file.
 const (
 	MemberName   = "nsqlookupd"
 	NSQDName     = "nsqd"
-	OperatorName = "operator" // also nsqadmin, and who asks by way of Cluster
+	OperatorName = "operator" // also used by nsqadmin and by Cluster's own requests
 
 	UsersFile      = "users.toml"
 	AdminUsersFile = "nsqadmin.toml"
 )
 
-// secret returns the path of a file of the folder.
+// secret returns the path of a file in Config.Secure.
 func (c *Cluster) secret(name string) string { return filepath.Join(c.cfg.Secure, name) }
 
-// secureArgs returns the flags that close a process of a closed cluster.
+// secureArgs returns the TLS and authentication flags for role, or nil if the cluster is not
+// secured.
 func (c *Cluster) secureArgs(role Role) []string {
 	if c.cfg.Secure == "" {
 		return nil
@@ -39,14 +40,14 @@ func (c *Cluster) secureArgs(role Role) []string {
 		}
 		return args
 	case NSQD:
-		return append(pair("", NSQDName), "--tls-root-ca-file="+ca, "--lookupd-tls", "--https-address="+loopback(0)) // several would want its usual port
+		return append(pair("", NSQDName), "--tls-root-ca-file="+ca, "--lookupd-tls", "--https-address="+loopback(0)) // the default port would conflict between nsqds
 	default:
 		return append(pair("http-client-", OperatorName), "--http-client-tls-root-ca-file="+ca, "--auth-file="+c.secret(AdminUsersFile))
 	}
 }
 
-// secureConfig is that of who has the certificate of that name, for calls to this machine and for
-// those that come, who have to show one too.
+// secureConfig returns a TLS configuration with the certificate name. It works for clients of
+// localhost, and for servers, which require a client certificate.
 func (c *Cluster) secureConfig(name string) (*tls.Config, error) {
 	pair, err := typed.KeyPair(c.secret(name+".pem"), c.secret(name+".key"))
 	if err != nil {
@@ -62,7 +63,7 @@ func (c *Cluster) secureConfig(name string) (*tls.Config, error) {
 	}, nil
 }
 
-// URL is where p answers HTTP.
+// URL returns the base URL of p's HTTP API.
 func (c *Cluster) URL(p *Process) string {
 	if c.cfg.Secure != "" && p.Role == Lookupd {
 		return "https://" + p.HTTP
