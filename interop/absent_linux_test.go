@@ -25,7 +25,7 @@ func TestAbsentStockNSQD(t *testing.T) {
 	})
 	d.Kill()
 	eventually(t, 2*readyTimeout, "nsqctl knows of it", func() error {
-		if _, stdout, stderr := nsqctl(t, httpAddrs(c.nodes[:1]), "status"); !strings.Contains(stdout, "nsqd "+d.http+" is gone, with messages on it. 1 message, ") {
+		if _, stdout, stderr := nsqctl(t, httpAddrs(c.nodes[:1]), "status"); !strings.Contains(stdout, "nsqd "+d.http+" is down and holds undelivered messages. 1 message (as last reported) ") {
 			return fmt.Errorf("%s%s", stdout, stderr)
 		}
 		return nil

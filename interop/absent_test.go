@@ -13,7 +13,7 @@ func TestAbsentNSQD(t *testing.T) {
 	skipWithoutOurs(t)
 	t.Parallel()
 	c := startCluster(t)
-	const gone = " went without a word."
+	const gone = " disconnected unexpectedly."
 	says := func(want bool, d *nsqd) func() error {
 		return func() error {
 			if _, stdout, stderr := nsqctl(t, httpAddrs(c.nodes[:1]), "status"); strings.Contains(stdout, "nsqd "+d.http+gone) != want {

@@ -52,20 +52,20 @@ func TestAdvice(t *testing.T) {
 
 // unheeded is advice that no story follows, with the reason.
 var unheeded = map[string]string{
-	"It catches up by itself once it reaches the leader. If it does not, its log says why.":   "it has, before anybody can look",
-	"Some have not caught up, or are not well: see which. Most often that is over by itself.": "it is, before anybody can look",
-	"Let NTP set the clocks.": "a clock of its own takes a machine",
-	"Look for a slow disk, a link that loses packets, or a host without CPU time: the members' logs name the reason.":                                                                                 "it is told for ten minutes",
-	"Fine if each message takes them so long. If not, look whether they hang.":                                                                                                                        "it is told after five minutes",
-	"They hang, or each message takes them so long: look at their log.":                                                                                                                               "it is told after five minutes",
-	"Its consumers have had the time to find it. Have them ask the nsqlookupds that list it, if they are given nsqds or other nsqlookupds, and see whether they reach it at its --broadcast-address.": "it is told after two minutes",
-	"Most likely they hang: nsqd gives up a consumer that does not answer, though it runs. Look at their log, and start them again.":                                                                  "it takes two minutes",
-	"Nothing, if the last lines of its log say that it has drained. If they do not, start it again.":                                                                                                  "whether it is told depends on when nsqadmin asks",
-	"Its consumers finish less than is published: add some, or raise their max in flight.":                                                                                                            "it is told after a minute, and for some",
-	"Let consumers catch up, or give it more room.":                                                                                                                                                   "it is told after half an hour",
-	"If that is not meant to last, unpause it on its page in nsqadmin, or with `nsqctl topic unpause`.":                                                                                               "it is told of a backlog, and after an hour",
-	"If that is not meant to last, unpause it on its page in nsqadmin, or with `nsqctl channel unpause`.":                                                                                             "it is told of a backlog, and after an hour",
-	"Take `nsqctl debug bundle` for a report, stop the member whose registry is alone, and let it join anew with an empty --data-path.":                                                               "it cannot be brought about",
+	"The member catches up automatically once it can reach the leader. If it does not, check its log.":                            "it has, before anybody can look",
+	"Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention.": "it is, before anybody can look",
+	"Synchronize the clocks with NTP.": "a clock of its own takes a machine",
+	"Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections.":                                                                                                              "it is told for ten minutes",
+	"This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.":                                                                                                             "it is told after five minutes",
+	"The consumers are hung, or take this long to process each message. Check their logs.":                                                                                                                                    "it is told after five minutes",
+	"The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address.": "it is told after two minutes",
+	"The consumers are probably hung: nsqd disconnects an unresponsive consumer even if its process is running. Check their logs and restart them.":                                                                           "it takes two minutes",
+	"If the end of its log shows that the drain completed, no action is needed. Otherwise, start it again.":                                                                                                                   "whether it is told depends on when nsqadmin asks",
+	"Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.":                                                                                                      "it is told after a minute, and for some",
+	"Let consumers reduce the backlog, or add disk space.":                                                                                                                                                                    "it is told after half an hour",
+	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.":                                                                                                                                "it is told of a backlog, and after an hour",
+	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.":                                                                                                                              "it is told of a backlog, and after an hour",
+	"Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path.":                                                   "it cannot be brought about",
 }
 
 // wantAllHeeded wants all advice that the judge's situations end with to be in heeded or unheeded.
@@ -216,7 +216,7 @@ func (o *operator) calm(known string) {
 	o.await("nothing new is wrong", func() (string, bool) {
 		code, said := o.status()
 		level, more := o.remembered()
-		return said + more, code == 0 && level == "ok" && strings.HasPrefix(said, "Nothing new is wrong, and 1 problem is known: "+known)
+		return said + more, code == 0 && level == "ok" && strings.HasPrefix(said, "Nothing new is wrong, and 1 problem is silenced: "+known)
 	})
 	o.advice = ""
 }

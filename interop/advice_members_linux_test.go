@@ -20,55 +20,55 @@ func adviceOnMembers(o *operator) {
 	o.well()
 	n1, n2, n3 := c.nodes[0], c.nodes[1], c.nodes[2]
 
-	const again = "Start n3 again. For one that is gone for good, start another with its --node-id, an empty --data-path and --join; if that waits, remove the old one with `nsqctl cluster remove`."
+	const again = "Start n3 again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
 	n3.Kill()
-	o.sees("1 member of the cluster does not answer: n3.", again)
+	o.sees("1 member of the cluster does not respond: n3.", again)
 	o.restarts(n3.process)
 	o.well()
 
 	n3.Kill()
-	o.sees("1 member of the cluster does not answer: n3.", again)
+	o.sees("1 member of the cluster does not respond: n3.", again)
 	another := &node{tcp: freeAddr(o.t), http: freeAddr(o.t), raft: freeAddr(o.t)}
 	another.process = newProcess(o.t, "another-n3", n3.Bin, "--broadcast-address=127.0.0.1", "--tcp-address="+another.tcp, "--http-address="+another.http, "--raft-address="+another.raft)
 	o.restarts(another.process, "--node-id=n3", "--data-path="+filepath.Join(memoryDir(o.t), "n3"), "--join="+n1.raft)
-	o.sees("nsqlookupd "+n3.http+" does not answer.", "Start it, or name it no longer.")
+	o.sees("nsqlookupd "+n3.http+" does not respond.", "Start it, or remove its address from the configuration.")
 	o.lookupds = []string{n1.http, n2.http, another.http}
 	o.well()
 	n3 = another
 
 	n2.Kill()
 	n3.Kill()
-	const lost = "Start n2 and n3 again. If their disks are lost, `nsqctl cluster recover` lets a survivor go on alone, which the others join with an empty --data-path."
-	o.sees("The majority of the nsqlookupds is lost. 1 of 3 answer, 2 are needed.", lost)
+	const lost = "Start n2 and n3 again. If their disks are lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path."
+	o.sees("The nsqlookupd cluster has lost its quorum. 1 of 3 voters respond, and 2 are required.", lost)
 	o.restarts(n2.process)
 	o.restarts(n3.process)
 	o.well()
 
 	n2.Kill()
 	n3.Kill()
-	o.sees("The majority of the nsqlookupds is lost. 1 of 3 answer, 2 are needed.", lost)
+	o.sees("The nsqlookupd cluster has lost its quorum. 1 of 3 voters respond, and 2 are required.", lost)
 	o.types("--yes")
 	n2.start()
 	n3.start()
-	const anew = "Start it with an empty --data-path, and with --join in place of --initial-cluster."
-	const oneOfTwo = anew + " Only if the old cluster was never without a leader, start the recovered one so instead."
+	const anew = "Restart it with an empty --data-path, and with --join instead of --initial-cluster."
+	const oneOfTwo = anew + " Exception: if the old cluster never lost its leader, keep the old cluster and restart the recovered member in this way."
 	all := o.lookupds
 	o.lookupds = []string{n1.http}
-	o.sees("nsqlookupd n2 runs with the old data of this cluster, which was recovered without it.", oneOfTwo)
-	o.sees("nsqlookupd n3 runs with the old data of this cluster, which was recovered without it.", oneOfTwo)
+	o.sees("nsqlookupd n2 is running with outdated data: this cluster was recovered without it.", oneOfTwo)
+	o.sees("nsqlookupd n3 is running with outdated data: this cluster was recovered without it.", oneOfTwo)
 	o.lookupds = []string{n2.http}
-	o.sees("nsqlookupd "+n2.http+" has the old data of a cluster that was recovered without it. There are two clusters now", oneOfTwo)
+	o.sees("nsqlookupd "+n2.http+" has outdated data from a cluster that was recovered without it. There are now two clusters", oneOfTwo)
 	n2.data = filepath.Join(memoryDir(o.t), "n2")
 	o.restarts(n2.process, "--data-path="+n2.data, "--initial-cluster=", "--join="+n1.raft)
 	o.lookupds = all
-	o.sees("nsqlookupd "+n3.http+" has the old data of a cluster that was recovered without it. It answers lookups from them", anew)
+	o.sees("nsqlookupd "+n3.http+" has outdated data from a cluster that was recovered without it. It serves lookups from that data", anew)
 	o.restarts(n3.process, "--data-path="+filepath.Join(memoryDir(o.t), "n3"), "--initial-cluster=", "--join="+n1.raft)
 	o.well()
 
 	o.lookupds = []string{n1.http}
-	const unseen = "If they reach it, all is well. If not, open it, or set its --broadcast-address to one that they can reach."
+	const unseen = "If nsqds and consumers can reach it, no action is needed. Otherwise, allow access to this address, or set its --broadcast-address to an address that they can reach."
 	n2.restart("--broadcast-address=127.0.0.77", "--raft-advertise="+n2.raft)
-	o.sees("nsqlookupd 127.0.0.77:"+portOf(n2.http)+" is well, but does not answer from here.", unseen)
+	o.sees("nsqlookupd 127.0.0.77:"+portOf(n2.http)+" is healthy, but is unreachable from this host.", unseen)
 	o.restarts(n2.process, "--broadcast-address=127.0.0.1")
 	o.well()
 
@@ -76,8 +76,8 @@ func adviceOnMembers(o *operator) {
 	if err := os.RemoveAll(n2.data); err != nil {
 		o.t.Fatal(err)
 	}
-	o.sees("The --data-path of nsqlookupd "+n2.http+" was deleted or replaced while it runs.",
-		"Start it again with an empty --data-path while other members run, which bring it up to date; if it has none, only what nsqds register comes back.")
+	o.sees("The --data-path of nsqlookupd "+n2.http+" was deleted or replaced while it was running.",
+		"Restart it with an empty --data-path while the other members are running; they bring it up to date. If there are no other members, only the registrations of running nsqds are restored.")
 	o.restarts(n2.process, "--data-path="+empty)
 	o.well()
 }
@@ -94,39 +94,39 @@ func adviceOnGrowing(o *operator) {
 	first.start()
 	o.lookupds = []string{first.http}
 	startNSQDOf(o.t, "ours", first.tcp)
-	o.sees("The cluster has one voter. It may not fail.", "Two more nsqlookupds with --join make it survive the loss of one.")
+	o.sees("The cluster has one voter. It has no fault tolerance.", "To tolerate one failure, start two more nsqlookupds with --join.")
 	second, third := member("n2"), member("n3")
 	o.restarts(second.process, "--join="+first.raft)
-	o.sees("The cluster has two voters. It works only while both run.", "Add a third with --join.")
+	o.sees("The cluster has two voters. It loses its quorum if either of them fails.", "Start a third nsqlookupd with --join.")
 	o.restarts(third.process, "--join="+first.raft)
 	o.well()
 
 	waits := member("n4", "--join=wait")
 	waits.start()
 	o.lookupds = []string{waits.http}
-	o.sees("no nsqlookupd answers", "it begins once all members that it names have been started; one with --join=wait is taken in by nsqctl cluster add")
+	o.sees("no nsqlookupd answers", "the nsqlookupd starts serving once all members in its configuration have started; if it runs with --join=wait, add it with nsqctl cluster add ADDRESS")
 	o.lookupds = []string{first.http, waits.http}
-	o.sees("nsqlookupd "+waits.http+" does not answer.", "It begins once all members that it names have been started; one with --join=wait is taken in by `nsqctl cluster add`.")
+	o.sees("nsqlookupd "+waits.http+" does not respond.", "The cluster forms once all members in its --initial-cluster have started. If it runs with --join=wait, add it with `nsqctl cluster add`.")
 	o.types(waits.raft)
 	o.well()
 
 	namesake := member("n4", "--join="+first.raft)
 	namesake.start()
 	o.lookupds = []string{namesake.http}
-	o.sees("no nsqlookupd answers", "it tries again by itself, until nothing is in its way")
+	o.sees("no nsqlookupd answers", "the nsqlookupd retries automatically until the cause is resolved")
 	o.lookupds = []string{first.http, namesake.http}
-	o.sees("nsqlookupd "+namesake.http+" does not answer.", "It tries again by itself, until nothing is in its way.")
+	o.sees("nsqlookupd "+namesake.http+" does not respond.", "It retries automatically, and joins the cluster once the cause is fixed.")
 	namesake.stop()
 	o.lookupds = []string{first.http, waits.http}
 	o.well()
 
 	o.nsqctl("cluster remove n4 --yes")
-	const removed = "Stop it, and take it out of --lookupd-tcp-address and --lookupd-http-address everywhere; or start it with an empty --data-path and --join."
-	o.sees("nsqlookupd "+waits.http+" was removed from its cluster, and runs on.", removed)
+	const removed = "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path and --join."
+	o.sees("nsqlookupd "+waits.http+" was removed from its cluster, but is still running.", removed)
 	o.restarts(waits.process, "--data-path="+filepath.Join(memoryDir(o.t), "n4"), "--join="+first.raft)
 	o.well()
 	o.nsqctl("cluster remove n4 --yes")
-	o.sees("nsqlookupd "+waits.http+" was removed from its cluster, and runs on.", removed)
+	o.sees("nsqlookupd "+waits.http+" was removed from its cluster, but is still running.", removed)
 	waits.stop()
 	o.lookupds = []string{first.http}
 	o.well()
@@ -134,7 +134,7 @@ func adviceOnGrowing(o *operator) {
 	stranger := newAlone(o.t, filepath.Join(memoryDir(o.t), "n1"))
 	stranger.start()
 	o.lookupds = []string{first.http, stranger.http}
-	o.sees("The nsqlookupds belong to 2 clusters: ", "Name the members of one cluster only, to nsqds, consumers and here.")
+	o.sees("The nsqlookupds belong to 2 clusters: ", "Configure nsqds, consumers, nsqctl and nsqadmin with the members of one cluster only.")
 	o.lookupds = []string{first.http}
 	o.well()
 }
@@ -163,21 +163,21 @@ func adviceOnDisks(o *operator) {
 	mustSend(o.t, "POST", c.nodes[0].http, "/topic/create?topic=orders", "")
 	time.Sleep(slowFsync)
 	thaw()
-	o.sees("The disk of member n3 is slow.", "Give its --data-path a disk of its own, or see what else uses it.")
+	o.sees("The disk of member n3 is slow.", "Move its --data-path to a dedicated disk, or check which other processes use the disk.")
 	o.restarts(n3.process, "--data-path="+filepath.Join(disks["n3"].dir, "anew")) // its old copy would be refused
 	o.well()
 
 	disks["n2"].resize("64m")
-	o.sees("The disk of member n2 is nearly full.", "Make room on the disk of its --data-path.")
+	o.sees("The disk of member n2 is nearly full.", "Free up space on the disk that holds its --data-path.")
 	disks["n2"].resize("4g")
 	o.well()
 
 	disk.resize("500m")
-	o.sees("The disk of nsqd "+d.http+" is nearly full.", "Make room on the disk of its --data-path.")
+	o.sees("The disk of nsqd "+d.http+" is nearly full.", "Free up space on the disk that holds its --data-path.")
 	disk.resize("4g")
 	o.well()
 
-	const ill = "Most often it cannot write to its --data-path. Look at its disk and its log."
+	const ill = "The usual cause is a failed write to its --data-path. Check its disk and its log."
 	disk.resize("100k")
 	d.createTopic("orders")
 	eventually(o.t, adviceLimit, "its disk is full", func() error {
@@ -187,8 +187,8 @@ func adviceOnDisks(o *operator) {
 		}
 		return err
 	})
-	o.sees("nsqd "+d.http+" says that it is ill.", ill)
-	o.sees("Topic orders has messages and no channel.", "Make room on that disk first, which a channel needs to get them. Then subscribe a consumer, which creates its channel.")
+	o.sees("nsqd "+d.http+" is unhealthy.", ill)
+	o.sees("Topic orders has messages and no channel.", "First free up space on that disk, because copying the messages to a channel requires it. Then start a consumer; subscribing creates its channel.")
 	disk.resize("4g")
 	o.connect(consumer(o.t, "orders", func(*nsq.Message) error { return nil }), d)
 	o.well()
@@ -200,7 +200,7 @@ func adviceOnDisks(o *operator) {
 	disk.resize("1m")
 	free := disk.fill()
 	d.createChannel("audit", "c")
-	o.sees("Topic audit has no room to give its messages to its channels.", "Make room on that disk: they go on by themselves then.")
+	o.sees("Topic audit lacks the disk space to copy its messages to its channels.", "Free up space on that disk. Delivery then resumes automatically.")
 	free()
 	disk.resize("4g")
 	o.connect(consumer(o.t, "audit", func(*nsq.Message) error { return nil }), d)
@@ -215,8 +215,8 @@ func adviceOnDisks(o *operator) {
 	if err := os.Rename(data, data+".away"); err != nil {
 		o.t.Fatal(err)
 	}
-	o.sees("nsqd "+moved.http+" says that it is ill. The data path "+data+" was deleted or replaced while it was in use: "+
-		"nsqd keeps only what it has in memory; put the folder back, or start nsqd again with one that is there.", ill)
+	o.sees("nsqd "+moved.http+" is unhealthy. The data path "+data+" was deleted or replaced while it was in use: "+
+		"nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path.", ill)
 	if err := os.Rename(data+".away", data); err != nil {
 		o.t.Fatal(err)
 	}
@@ -260,23 +260,23 @@ func adviceOnNetworks(o *operator) {
 	o.well()
 
 	r.run("ip addr del 10.9.0.3/32 dev lo")
-	o.sees("Member n3 runs, but the others do not reach it.", "They have to reach each other at their --raft-advertise: look for a firewall, or a link that is down.")
+	o.sees("Member n3 is running, but the other members cannot reach it.", "Members must be able to reach each other at their --raft-advertise addresses. Check for a firewall or a failed network link.")
 	r.run("ip addr add 10.9.0.3/32 dev lo")
 	o.well()
 
 	r.run("for i in 1 2 3; do ip addr del 10.9.0.$i/32 dev lo; done")
-	o.sees("The nsqlookupds have no leader. 3 of 3 answer.", "One is elected within seconds once they reach each other at their --raft-advertise. If it takes longer, their logs say why.")
+	o.sees("The nsqlookupds have no leader. 3 of 3 voters respond.", "A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs.")
 	r.run("for i in 1 2 3; do ip addr add 10.9.0.$i/32 dev lo; done")
 	o.well()
 
 	d.restart("--broadcast-address=queue7") // which is sought at the members' addresses, too
-	o.sees("nsqd queue7:4151 is registered, but was never reached from here. The name queue7 is not known here.",
-		"If consumers reach it, all is well: ask from where they run. If not, its --broadcast-address has to be a name that they know, or an address.")
+	o.sees("nsqd queue7:4151 is registered, but has never been reachable from this host. The host name queue7 cannot be resolved.",
+		"If consumers can reach it, nothing is wrong: run this check from their network. Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve.")
 	o.restarts(d, "--broadcast-address=127.0.0.9")
 	o.well()
 
 	o.lookupds = append(o.lookupds, "loookup:4161")
-	o.sees("nsqlookupd loookup:4161 does not answer. The name loookup is not known here.", "Correct the name where it is given, or have it known here.")
+	o.sees("nsqlookupd loookup:4161 does not respond. The host name loookup cannot be resolved.", "Correct the host name in the configuration, or make it resolvable from this host.")
 	o.lookupds = httpAddrs(c.nodes)
 	o.well()
 }
@@ -286,16 +286,16 @@ func adviceOnStock(o *operator) {
 	a, b := startSubject(o.t, "stock", reachable), startSubject(o.t, "stock", reachable)
 	o.lookupds = []string{a.http, b.http}
 	d := startNSQDOf(o.t, "ours", a.tcp)
-	o.sees("nsqd "+d.http+" is not registered with all nsqlookupds.", "Give it all of them as --lookupd-tcp-address.")
+	o.sees("nsqd "+d.http+" is not registered with all nsqlookupds.", "Give it a --lookupd-tcp-address for every nsqlookupd.")
 	o.restarts(d.process, "--lookupd-tcp-address="+a.tcp+","+b.tcp)
 	o.well()
 
 	b.Kill()
-	o.sees("nsqlookupd "+b.http+" does not answer.", "Start it, or name it no longer.")
+	o.sees("nsqlookupd "+b.http+" does not respond.", "Start it, or remove its address from the configuration.")
 	b.start()
 	o.well()
 	b.Kill()
-	o.sees("nsqlookupd "+b.http+" does not answer.", "Start it, or name it no longer.")
+	o.sees("nsqlookupd "+b.http+" does not respond.", "Start it, or remove its address from the configuration.")
 	o.lookupds = []string{a.http}
 	o.well()
 }
@@ -310,7 +310,7 @@ func adviceOnMoving(o *operator) {
 	n2.Kill()
 	n3.restart("--initial-cluster=", "--raft-address="+freeAddr(o.t), "--serve-stale-after=1s")
 	o.sees("The cluster has not accepted the new Raft address of nsqlookupd "+n3.http+".",
-		"Start the other members, and check that they can reach its --raft-advertise.")
+		"Start the other members, and check that they can reach its --raft-advertise address.")
 	o.restarts(n1.process)
 	o.restarts(n2.process)
 	o.well()
@@ -332,10 +332,10 @@ func adviceOnRegistryPauses(o *operator) {
 	})
 	mustSend(o.t, "POST", d.http, "/topic/unpause?topic=t", "")
 	mustSend(o.t, "POST", d.http, "/channel/unpause?topic=t&channel=c", "")
-	o.sees("Topic t is paused in the registry, but on no nsqd.", "If that is not intended, run `nsqctl topic unpause t`.")
+	o.sees("Topic t is paused in the registry, but not on any nsqd.", "If that is not intended, run `nsqctl topic unpause t`.")
 	o.types("")
 	o.well()
-	o.sees("Channel t / c is paused in the registry, but on no nsqd.", "If that is not intended, run `nsqctl channel unpause t c`.")
+	o.sees("Channel t / c is paused in the registry, but not on any nsqd.", "If that is not intended, run `nsqctl channel unpause t c`.")
 	o.types("")
 	o.well()
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-const neverReached = "Start it, if it has ended. If it runs, its --broadcast-address is wrong, or the port that goes with it."
+const neverReached = "If it has exited, start it. If it is running, correct its --broadcast-address or --broadcast-http-port."
 
 func adviceOnNSQDs(o *operator) {
 	o.t.Parallel()
 	alone := startSubject(o.t, "ours", reachable)
 	o.lookupds = []string{alone.http}
-	o.sees("One nsqlookupd runs without a cluster.", "Three with --data-path and --initial-cluster survive the loss of one.")
+	o.sees("One nsqlookupd runs without a cluster.", "To tolerate one failure, run three nsqlookupds with --data-path and --initial-cluster.")
 	c := startSwiftCluster(o.t)
 	o.lookupds = httpAddrs(c.nodes)
 	o.well()
@@ -31,18 +31,18 @@ func adviceOnNSQDs(o *operator) {
 	o.well()
 
 	first.signal(syscall.SIGSTOP)
-	o.sees("nsqd "+first.http+" is registered, but does not answer.", "Look whether it hangs, and whether its host can be reached. If both are well, its --broadcast-address is wrong, or the port that goes with it.")
+	o.sees("nsqd "+first.http+" is registered, but does not respond.", "Check whether the process is hung or its host is unreachable. If neither is the case, correct its --broadcast-address or --broadcast-http-port.")
 	first.signal(syscall.SIGCONT)
 	o.well()
 
 	first.restart("--broadcast-address=127.0.0.77")
-	o.sees("No nsqd answers.", "Bring the nsqds back: see what is said of each.")
-	o.sees("nsqd 127.0.0.77:"+portOf(first.http)+" is registered, but does not answer. Nobody listens there.", neverReached)
+	o.sees("No nsqd responds.", "Restore the nsqds. See the problem reported for each of them.")
+	o.sees("nsqd 127.0.0.77:"+portOf(first.http)+" is registered, but does not respond. The connection was refused.", neverReached)
 	o.restarts(first.process, "--broadcast-address=127.0.0.1")
 	o.well()
 
 	wrong := startNSQDWith(o.t, "ours", []string{"--broadcast-http-port=" + portOf(c.nodes[0].http)}, c.nodes[0].tcp)
-	o.sees("nsqd "+c.nodes[0].http+" answers, but not as an nsqd does.", "Look at its log, and whether it is an nsqd that listens at this address. If not, its --broadcast-address or --broadcast-http-port is wrong.")
+	o.sees("nsqd "+c.nodes[0].http+" returns an unexpected response.", "Check its log, and check that the process at this address is an nsqd. If it is not, correct the nsqd's --broadcast-address or --broadcast-http-port.")
 	o.restarts(wrong.process, "--broadcast-http-port=0")
 	o.well()
 
@@ -50,9 +50,9 @@ func adviceOnNSQDs(o *operator) {
 	o.await("doctor cannot reach it", func() (string, bool) {
 		code, said, _ := nsqctl(o.t, o.lookupds, "doctor")
 		return said, code == 1 && strings.Contains(said, "consumers are sent to ") && strings.Contains(said, "broadcast, nsqd "+wrong.http+
-			": set its --broadcast-address to a name or an address that consumers can reach, and --broadcast-tcp-port if the port is another")
+			": set the nsqd's --broadcast-address to a name or address that consumers can reach, and --broadcast-tcp-port if the port differs")
 	})
-	o.sees("nsqd "+wrong.http+" sends consumers to where nobody listens.", "Set its --broadcast-address, and --broadcast-tcp-port if the port is another, to where consumers reach it.")
+	o.sees("nsqd "+wrong.http+" advertises a TCP address at which nothing is listening.", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	o.restarts(wrong.process, "--broadcast-tcp-port=0")
 	o.well()
 	o.await("doctor reaches it", func() (string, bool) {
@@ -62,12 +62,12 @@ func adviceOnNSQDs(o *operator) {
 
 	lost := startNSQDOf(o.t, "ours", freeAddr(o.t))
 	o.flags = []string{"--nsqd-http-address=" + lost.http}
-	o.sees("nsqd "+lost.http+" runs, but no nsqlookupd lists it.", "See its log, and whether its --lookupd-tcp-address names members of the cluster.")
+	o.sees("nsqd "+lost.http+" is running, but is not registered with any nsqlookupd.", "Check its log, and check that its --lookupd-tcp-address lists members of the cluster.")
 	o.restarts(lost.process, "--lookupd-tcp-address="+c.nodes[2].tcp)
 	o.well()
 
 	c.nodes[2].Kill()
-	o.sees("nsqd "+lost.http+" is registered through no living nsqlookupd.", "Give it another --lookupd-tcp-address, or bring back the nsqlookupd that it knows.")
+	o.sees("nsqd "+lost.http+" is not connected to any running nsqlookupd.", "Give it another --lookupd-tcp-address, or restart the nsqlookupd that it is configured to use.")
 	o.restarts(lost.process, "--lookupd-tcp-address="+c.nodes[1].tcp)
 	o.await("it is registered", func() (string, bool) {
 		_, said := o.status()
@@ -78,13 +78,13 @@ func adviceOnNSQDs(o *operator) {
 
 	c.nodes[1].Kill()
 	lost.Kill()
-	o.sees("nsqd "+lost.http+" is registered, but does not answer. Nobody listens there, and no living nsqlookupd is connected to it.", "Most likely it has died, or its host: start it again.")
+	o.sees("nsqd "+lost.http+" is registered, but does not respond. The connection was refused, and it is not connected to any running nsqlookupd.", "The nsqd or its host has probably crashed. Start it again.")
 	c.nodes[1].start()
 	lost.start()
 	o.well()
 
 	lost.Kill()
-	o.sees("nsqd "+lost.http+" does not answer.", "Look whether it runs, and whether that is its HTTP address.")
+	o.sees("nsqd "+lost.http+" does not respond.", "Check that it is running, and that this is its HTTP address.")
 	lost.start()
 	o.well()
 	lost.stop()
@@ -95,7 +95,7 @@ func adviceOnNSQDs(o *operator) {
 	clone.process = newProcess(o.t, "clone", first.Bin, append(each("--lookupd-tcp-address", tcpAddrs(c.nodes)),
 		"--tcp-address="+clone.tcp, "--http-address="+clone.http, "--broadcast-address=127.0.0.1", "--data-path="+o.t.TempDir())...)
 	clone.start()
-	o.sees("Several nsqds announce the address "+first.http, "Give each a --broadcast-address, or ports, of its own.")
+	o.sees("Several nsqds advertise the address "+first.http, "Give each nsqd a unique --broadcast-address or unique ports.")
 	o.restarts(clone.process, "--broadcast-address=127.0.0.2")
 	o.well()
 
@@ -107,12 +107,12 @@ func adviceOnNSQDs(o *operator) {
 		}
 		defer conn.Close()
 	}
-	o.sees("nsqd "+small.http+" takes no more connections.", "Raise its --max-connections, or look who opens so many.")
+	o.sees("nsqd "+small.http+" has reached its connection limit.", "Raise its --max-connections, or find the clients that open so many connections.")
 	o.restarts(small.process, "--max-connections=100")
 	o.well()
 
 	old := startNSQD(o.t, tcpAddrs(c.nodes)...)
-	o.sees("nsqds of different versions run.", "Fine during an upgrade; finish it.")
+	o.sees("The nsqds run different versions.", "This is expected during an upgrade. Upgrade the remaining nsqds.")
 	old.stop()
 	old.Bin = ourBin("nsqd")
 	old.start()
@@ -125,7 +125,7 @@ func adviceOnCopies(o *operator) {
 	o.lookupds = httpAddrs(c.nodes)
 	kept := []string{"--copies=2", "--takeover-after=1s"}
 	owner := startNSQDWith(o.t, "ours", kept, tcpAddrs(c.nodes)...)
-	problem, advice := "nsqd "+owner.http+" has messages of which there are no copies.", "Start an nsqd on another host; if there is one, look at the log of this one."
+	problem, advice := "nsqd "+owner.http+" has messages that are not replicated.", "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary."
 	o.sees(problem, advice)
 	if _, said, _ := nsqctl(o.t, o.lookupds, "doctor"); !strings.Contains(said, problem) {
 		o.t.Errorf("nsqctl doctor says\n%s", said)
@@ -142,7 +142,7 @@ func adviceOnCopies(o *operator) {
 	o.well()
 	owner.publish("orders", "x")
 	owner.Kill()
-	o.sees("nsqd "+owner.http+" is gone, and nsqd "+keeper.http+" delivers what it had.", "Nothing. Should it come back, it delivers only what the other never had.")
+	o.sees("nsqd "+owner.http+" is down, and nsqd "+keeper.http+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
 	o.connect(orders, keeper)
 	owner.start()
 	awaitPing(o.t, owner.process, owner.http)
@@ -153,10 +153,10 @@ func adviceOnCopies(o *operator) {
 	owner.publish("later", "x")
 	owner.createChannel("later", "c")
 	owner.stop()
-	o.sees("nsqd "+owner.http+" is gone, and nobody delivers its messages yet.", "Start it; or, if it will not come back, have its messages delivered: `nsqctl nsqd takeover` with its address.")
+	o.sees("nsqd "+owner.http+" is down, and its messages have not failed over yet.", "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages.")
 	o.nsqctl("nsqd takeover " + owner.http + " --yes")
 	o.connect(consumer(o.t, "later", fine), keeper)
-	o.sees("nsqd "+owner.http+" is gone, and nsqd "+keeper.http+" delivers what it had.", "Nothing. Should it come back, it delivers only what the other never had.")
+	o.sees("nsqd "+owner.http+" is down, and nsqd "+keeper.http+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
 	owner.start()
 	awaitPing(o.t, owner.process, owner.http)
 	o.well()
@@ -166,11 +166,11 @@ func adviceOnCopies(o *operator) {
 	owner.createChannel("last", "c")
 	owner.Kill()
 	keeper.Kill()
-	o.sees("nsqd "+owner.http+" is gone, and so is nsqd "+keeper.http+", which has copies of its messages.",
-		"Start the first again; if its disk is lost, the second, which delivers them then. If neither will come back, say in nsqadmin, or with `nsqctl known`, that this is known.")
+	o.sees("nsqd "+owner.http+" is down, and so is its replica, nsqd "+keeper.http+".",
+		"Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl known`.")
 	keeper.start()
 	awaitPing(o.t, keeper.process, keeper.http)
-	o.sees("nsqd "+owner.http+" is gone, and nsqd "+keeper.http+" delivers what it had.", "Nothing. Should it come back, it delivers only what the other never had.")
+	o.sees("nsqd "+owner.http+" is down, and nsqd "+keeper.http+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
 	o.connect(consumer(o.t, "last", fine), keeper)
 	owner.restart("--takeover-after=5s")
 	awaitPing(o.t, owner.process, owner.http)
@@ -181,8 +181,8 @@ func adviceOnCopies(o *operator) {
 	owner.createChannel("left", "c")
 	owner.Kill()
 	owner.restart("--copies=1", "--data-path="+o.t.TempDir())
-	o.sees("Nobody delivers what the nsqd had that was at "+owner.http+" before.",
-		"Have them delivered: `nsqctl nsqd takeover` with that address. If the new one runs on the --data-path of the one before, they come twice: then say in nsqadmin, or with `nsqctl known`, that this is known.")
+	o.sees("The messages of the previous nsqd at "+owner.http+" are not being delivered.",
+		"To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`.")
 	o.types(owner.http + " --yes")
 	o.connect(consumer(o.t, "left", fine), keeper)
 	o.well()
@@ -197,19 +197,19 @@ func adviceOnGone(o *operator) {
 	forgets := startNSQDOf(o.t, "ours", l.tcp)
 	forgets.publish("memory", "x")
 	forgets.createChannel("memory", "c")
-	o.sees("Channel memory / c has messages and no consumer.", "Start a consumer, or delete the channel if nobody needs it: it takes a copy of every message.")
+	o.sees("Channel memory / c has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
 	time.Sleep(5 * time.Second) // so that nsqadmin knows that nobody finishes anything
 	forgets.Kill()
 	forgets.start()
-	o.sees("nsqd "+forgets.http+" came back without all of its messages.", "Look whether it has the --data-path that it had. With --mem-queue-size=0 an nsqd has all of its messages on disk. Then say in nsqadmin, or with `nsqctl known`, that this is known, or it is told for a day.")
+	o.sees("nsqd "+forgets.http+" restarted and lost messages.", "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl known`.")
 	o.await("nsqctl, which has not seen it, says so too", func() (string, bool) {
 		code, said := o.status()
-		return said, code == 1 && strings.HasPrefix(said, "Degraded: nsqd "+forgets.http+" came back without all of its messages\n")
+		return said, code == 1 && strings.HasPrefix(said, "Degraded: nsqd "+forgets.http+" restarted and lost messages\n")
 	})
 	o.admin = startOurAdmin(o.t, l.http) // nor has this one
-	o.sees("nsqd "+forgets.http+" came back without all of its messages.", o.advice)
+	o.sees("nsqd "+forgets.http+" restarted and lost messages.", o.advice)
 	o.knows("messages-lost")
-	o.calm("nsqd " + forgets.http + " came back without all of its messages")
+	o.calm("nsqd " + forgets.http + " restarted and lost messages")
 	forgets.stop()
 
 	d := startNSQDWith(o.t, "ours", []string{"--mem-queue-size=0"}, l.tcp)
@@ -234,19 +234,19 @@ func adviceOnGone(o *operator) {
 	})
 
 	d.signal(syscall.SIGSTOP)
-	o.sees("nsqd "+d.http+" does not answer.", "Look at its process and its log.")
+	o.sees("nsqd "+d.http+" does not respond.", "Check its process and its log.")
 	d.signal(syscall.SIGCONT)
 	o.well()
 
-	const gone = "Start it; or, if it will not come back, say in nsqadmin, or with `nsqctl known`, that this is known."
+	const gone = "Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
 	d.Kill()
-	o.sees("nsqd "+d.http+" is gone, with messages on it.", gone)
+	o.sees("nsqd "+d.http+" is down and holds undelivered messages.", gone)
 	d.start()
 	hold()
 	o.well()
 
 	d.Kill()
-	o.sees("nsqd "+d.http+" is gone, with messages on it.", gone)
+	o.sees("nsqd "+d.http+" is down and holds undelivered messages.", gone)
 	o.knows("nsqd-gone")
 	o.calm("nsqd " + d.http + " ")
 	d.start()
@@ -254,18 +254,18 @@ func adviceOnGone(o *operator) {
 	o.well()
 
 	l.Kill()
-	o.sees("No nsqlookupd answers.", "Start one.")
+	o.sees("No nsqlookupd responds.", "Start an nsqlookupd.")
 	l.start()
 	o.well()
 
 	// One that nobody has reached, so that nobody knows what it had.
 	d.restart("--broadcast-address=127.0.0.77")
 	unreached := "nsqd 127.0.0.77:" + portOf(d.http)
-	o.sees(unreached+" is registered, but does not answer.", neverReached)
+	o.sees(unreached+" is registered, but does not respond.", neverReached)
 	d.Kill()
-	o.sees(unreached+" went without a word.", "Start it again; or, if it will not come back, say in nsqadmin, or with `nsqctl known`, that this is known.")
+	o.sees(unreached+" disconnected unexpectedly.", "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`.")
 	d.start()
-	o.sees(unreached+" is registered, but does not answer.", neverReached)
+	o.sees(unreached+" is registered, but does not respond.", neverReached)
 	o.restarts(d.process, "--broadcast-address=127.0.0.1")
 	hold()
 	o.well()
@@ -279,7 +279,7 @@ func adviceOnGone(o *operator) {
 	o.well()
 
 	mustSend(o.t, "PUT", d.http, "/config/drain", "true")
-	o.sees("nsqd localhost:"+portOf(d.http)+" drains.", "Nothing: it takes nothing new, and ends when its consumers are done.")
+	o.sees("nsqd localhost:"+portOf(d.http)+" is draining.", "No action is needed. It rejects publishes, and exits when consumers have finished its messages.")
 	close(goOn)
 	d.ends(0)
 	o.well()
@@ -328,29 +328,29 @@ func adviceOnConsumers(o *operator) {
 	o.connect(slow, d)
 	d.publish("late", "x")
 
-	o.sees("Topic unsubscribed has messages and no channel.", "Subscribe a consumer, which creates its channel. A channel that is created without one keeps them until it has one.")
+	o.sees("Topic unsubscribed has messages and no channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.")
 	o.connect(consumer(o.t, "unsubscribed", fine), d)
-	o.sees("Topic unread has messages and no channel.", "Subscribe a consumer, which creates its channel. A channel that is created without one keeps them until it has one.")
+	o.sees("Topic unread has messages and no channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.")
 	d.createChannel("unread", "c")
 	d.createChannel("unread", "unwanted")
-	o.sees("Channel unread / c has messages and no consumer.", "Start a consumer, or delete the channel if nobody needs it: it takes a copy of every message.")
+	o.sees("Channel unread / c has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
 	reader := consumer(o.t, "unread", fine)
 	o.connect(reader, d)
 	o.nsqctl("channel delete unread unwanted --yes")
 	mustSend(o.t, "POST", later.http, "/topic/unpause?topic=paused", "")
 	mustSend(o.t, "POST", later.http, "/channel/unpause?topic=held&channel=c", "")
-	o.sees("Topic paused is paused on 1 of 2 nsqds.", "Pause or unpause it on all.")
+	o.sees("Topic paused is paused on 1 of 2 nsqds.", "Pause or unpause it on all nsqds.")
 	o.nsqctl("topic unpause paused")
-	o.sees("Channel held / c is not paused everywhere.", "Pause or unpause it on all.")
+	o.sees("Channel held / c is paused on only some nsqds.", "Pause or unpause it on all nsqds.")
 	o.nsqctl("channel pause held c")
-	o.sees("The consumers of channel failing / c fail.", "They give back what they get, and it comes again. Their log says why; more consumers do not help.")
+	o.sees("The consumers of channel failing / c are failing.", "The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.")
 	mended.Store(true)
-	o.sees("Messages of channel late / c time out.", "The consumers hang, or take longer than their message time-out: look at their log, have them touch long messages, or raise msg_timeout.")
+	o.sees("Messages of channel late / c are timing out.", "The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.")
 	slow.Stop()
 	o.connect(consumer(o.t, "late", fine, "msg_timeout=10s"), d)
 	o.well()
 
-	const findIt = "Consumers find an nsqd within a minute or two. If they do not, they ask other nsqlookupds, or cannot reach it at its --broadcast-address."
+	const findIt = "Consumers normally discover an nsqd within two minutes. If they do not, they query nsqlookupds that do not list it, or cannot reach it at its --broadcast-address."
 	later.publish("unread", "x")
 	o.sees("Channel unread / c has no consumer on nsqd "+later.http+".", findIt)
 	if err := reader.ConnectToNSQLookupd(l.http); err != nil {
@@ -363,13 +363,13 @@ func adviceOnConsumers(o *operator) {
 	o.connect(idle, d)
 	d.publish("idle", "x")
 	o.admin = startOurAdmin(o.t, l.http)
-	o.sees("The consumers of channel idle / c take nothing.", "Most often they pause after failures, or wait for something themselves. Look at their log.")
+	o.sees("The consumers of channel idle / c are not ready to receive messages.", "The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.")
 	idle.ChangeMaxInFlight(1)
 	o.well()
 
 	d.createChannel("idle", "archive")
 	d.publish("idle", "x")
-	o.sees("Channel idle / archive has messages and no consumer.", "Start a consumer, or delete the channel if nobody needs it: it takes a copy of every message.")
+	o.sees("Channel idle / archive has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
 	o.knows("no-consumer") // it is meant to be so
 	o.calm("Channel idle / archive has messages and no consumer\n")
 	o.nsqctl("doctor") // has no other opinion
@@ -413,10 +413,10 @@ func adviceOnCertificates(o *operator) {
 	d := newProcess(o.t, "nsqd", ourBin("nsqd"), "--lookupd-tcp-address="+l.tcp, "--tcp-address="+freeAddr(o.t), "--http-address="+freeAddr(o.t), "--https-address="+freeAddr(o.t),
 		"--broadcast-address=localhost", "--data-path="+o.t.TempDir(), "--tls-required=true", "--tls-cert="+cert, "--tls-key="+key)
 	d.start()
-	o.sees("does not answer. Its certificate is not trusted here", "It may well run. Give it a certificate that is valid now, and for this name.")
+	o.sees("does not respond. Its certificate failed verification", "The daemon may be running normally. Give it a certificate that is currently valid and includes this host name.")
 	cert, key = certificate(o.t, "localhost")
 	d.restart("--tls-cert="+cert, "--tls-key="+key)
-	o.sees("does not answer. Its certificate is not trusted here", "It may well run. Name the authority that signed its certificate: to nsqctl with --tls-root-ca-file, to nsqadmin with --http-client-tls-root-ca-file.")
+	o.sees("does not respond. Its certificate failed verification", "The daemon may be running normally. Specify the CA that signed its certificate: use --tls-root-ca-file for nsqctl, and --http-client-tls-root-ca-file for nsqadmin.")
 	o.flags = []string{"--tls-root-ca-file=" + cert}
 	o.wantNamed(o.flags...)
 	o.well()
@@ -424,7 +424,7 @@ func adviceOnCertificates(o *operator) {
 	cert, key = certificateUntil(o.t, time.Now().AddDate(0, 0, 20), "localhost")
 	d.restart("--tls-cert="+cert, "--tls-key="+key)
 	o.flags = []string{"--tls-root-ca-file=" + cert}
-	o.sees("A certificate of nsqd localhost:", "Put a new one in its place, as from `nsqctl tls issue`, and reload with SIGHUP.")
+	o.sees("A certificate of nsqd localhost:", "Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.")
 	next, nextKey := certificate(o.t, "localhost")
 	if err := errors.Join(os.Rename(next, cert), os.Rename(nextKey, key)); err != nil {
 		o.t.Fatal(err)

@@ -45,7 +45,7 @@ func TestCopiesBesideStock(t *testing.T) {
 		c := startCluster(t)
 		startNSQDOf(t, "stock", tcpAddrs(c.nodes)...)
 		d := startNSQDWith(t, "ours", []string{"--copies=2"}, tcpAddrs(c.nodes)...)
-		eventually(t, 20*time.Second, "it says so", d.saysOfCopies("there is no other nsqd that could"))
+		eventually(t, 20*time.Second, "it says so", d.saysOfCopies("no other nsqd is eligible"))
 		mustSend(t, "POST", d.http, "/pub?topic=t", "m")
 	})
 	t.Run("nsqlookupd", func(t *testing.T) {
@@ -53,10 +53,10 @@ func TestCopiesBesideStock(t *testing.T) {
 		l := startSubject(t, "stock", "--broadcast-address=127.0.0.1")
 		keeper := startNSQDOf(t, "ours", l.tcp)
 		owner := startNSQDWith(t, "ours", []string{"--copies=2", "--takeover-after=100ms"}, l.tcp)
-		eventually(t, 20*time.Second, "the owner says so", owner.saysOfCopies("know nothing of copies"))
+		eventually(t, 20*time.Second, "the owner says so", owner.saysOfCopies("nsqlookupds do not support replication"))
 		mustSend(t, "POST", owner.http, "/pub?topic=t", "m")
 		owner.Kill()
-		eventually(t, 20*time.Second, "the keeper says so", keeper.saysOfCopies("know nothing of copies"))
+		eventually(t, 20*time.Second, "the keeper says so", keeper.saysOfCopies("nsqlookupds do not support replication"))
 		var c copiesOf
 		if err := get(keeper.http, "/copies", &c); err != nil {
 			t.Fatal(err)
@@ -82,7 +82,7 @@ func TestKeeperWithAFullDisk(t *testing.T) {
 	for i := range messages {
 		mustSend(t, "POST", owner.http, "/pub?topic=t", fmt.Sprint(i, strings.Repeat("x", 512<<10)))
 	}
-	eventually(t, 20*time.Second, "the owner has no copies", owner.saysOfCopies("Complete:false Problem:n"))
+	eventually(t, 20*time.Second, "the owner has no copies", owner.saysOfCopies("Complete:false Problem:cannot "))
 	startNSQDOf(t, "ours", tcpAddrs(c.nodes)...)
 	eventually(t, 30*time.Second, "another keeps them", owner.saysOfCopies("Complete:true"))
 	eventually(t, 90*time.Second, "the first has room again", func() error {
@@ -120,7 +120,7 @@ func TestOwnersOfOneAddress(t *testing.T) {
 		mustSend(t, "POST", d.http, "/pub?topic=t", fmt.Sprint("of ", i))
 	}
 	second.Kill()
-	eventually(t, 20*time.Second, "the keeper says why it waits", keeper.saysOfCopies("if it is another, nsqctl nsqd takeover"))
+	eventually(t, 20*time.Second, "the keeper says why it waits", keeper.saysOfCopies("if a different nsqd uses that address, run nsqctl nsqd takeover"))
 	if code, said, _ := nsqctl(t, httpAddrs(c.nodes), "nsqd", "takeover", first.http, "--yes"); code != 0 {
 		t.Errorf("nsqctl nsqd takeover: %d\n%s", code, said)
 	}

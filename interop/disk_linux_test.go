@@ -269,7 +269,7 @@ func TestRecoverWithoutRoom(t *testing.T) {
 		code, stdout, stderr := nsqctl(t, []string{last.http}, "cluster", "recover", "--yes")
 		return code, stdout + stderr
 	}
-	if code, said := recover(); code != 1 || !strings.Contains(said, "NO_ROOM: no room for a snapshot") || !strings.Contains(said, "make room on the disk of its --data-path") {
+	if code, said := recover(); code != 1 || !strings.Contains(said, "NO_ROOM: not enough disk space for a snapshot") || !strings.Contains(said, "free disk space in that member's --data-path") {
 		t.Errorf("without room: code %d\n%s", code, said)
 	}
 	if a, err := request("GET", last.http, "/lookup?topic=orders", ""); err != nil || a.status != http.StatusOK {

@@ -134,7 +134,7 @@ func TestDocsOnMachines(t *testing.T) {
 	out := r.drill("PATH=$PWD:$PWD/bin:$PATH; nsqdrill run leader-kill leader-stop leader-isolated --yes-break-it --nsqd-http-address=10.0.0.4:4151 " +
 		"--lookupd-http-address=10.0.0.1:4161 --lookupd-http-address=10.0.0.2:4161 --lookupd-http-address=10.0.0.3:4161 \\\n" +
 		strings.Join(flags, "\n"))
-	if !strings.Contains(out, "3 drills broke the cluster 3 times") {
+	if !strings.Contains(out, "3 drills injected faults 3 times") {
 		t.Errorf("the drill says\n%s", out)
 	}
 }
@@ -174,11 +174,11 @@ func TestDocsOnTLS(t *testing.T) {
 	const certificate = "NSQ_TLS_CERT=tls/operator.pem NSQ_TLS_KEY=tls/operator.key "
 	for _, tt := range []struct{ command, want string }{
 		{operator + certificate + "nsqctl cluster wait --members=3", "Healthy: 3 of 3 voters"},
-		{operator + certificate + "nsqctl cluster transfer", " leads (term "},
-		{operator + "nsqctl topic ls", "it takes a token or a certificate"},
+		{operator + certificate + "nsqctl cluster transfer", " is now the leader (term "},
+		{operator + "nsqctl topic ls", "a token or a client certificate is required"},
 		{operator + "NSQ_LOOKUPD_TOKEN=TOKEN nsqctl topic ls", "greetings"},
-		{operator + "NSQ_LOOKUPD_TOKEN=TOKEN nsqctl topic create other", "consumers is viewer, and this takes operator"},
-		{operator + "NSQ_LOOKUPD_TOKEN=TOKEN nsqdrill list --lookupd-http-address=https://10.0.0.1:4161", "no command was given that begins kill"},
+		{operator + "NSQ_LOOKUPD_TOKEN=TOKEN nsqctl topic create other", "role operator is required, but consumers has role viewer"},
+		{operator + "NSQ_LOOKUPD_TOKEN=TOKEN nsqdrill list --lookupd-http-address=https://10.0.0.1:4161", "no --exec-begin command was given for fault kill"},
 		{"curl --cacert tls/ca.pem -H 'Authorization: Bearer TOKEN' 'https://10.0.0.2:4161/lookup?topic=greetings'", `"broadcast_address":"queue1.example.com"`},
 		{"curl --cacert tls/ca.pem -H 'Authorization: Bearer TOKEN' https://10.0.0.3:4161/metrics", "nsqlookupd_raft_has_leader 1"},
 		{"curl 'http://10.0.0.2:4161/lookup?topic=greetings'", "TLS_REQUIRED"},
@@ -194,7 +194,7 @@ func TestDocsOnTLS(t *testing.T) {
 	}
 	breaking := blocks(t, "docs/drill-your-cluster.md")
 	r.write("story", "mount --bind hosts /etc/hosts; PATH=$PWD:$PATH\n"+strings.Join(breaking[len(breaking)-1], "\n")+"\n")
-	if out := r.drill("unshare --mount bash story"); !strings.Contains(out, "2 drills broke the cluster 2 times") {
+	if out := r.drill("unshare --mount bash story"); !strings.Contains(out, "2 drills injected faults 2 times") {
 		t.Errorf("the drill says\n%s", out)
 	}
 	r.run(page[1][0])
@@ -229,7 +229,7 @@ func TestDocsOnBreaking(t *testing.T) {
 		strings.Join(page[0], "\n")+"\n")
 	// What it starts ends with it.
 	out := r.drill("unshare --pid --fork --kill-child --mount-proc bash story")
-	if !strings.Contains(out, "2 drills broke the cluster 2 times") {
+	if !strings.Contains(out, "2 drills injected faults 2 times") {
 		t.Errorf("the drill says\n%s", out)
 	}
 }
@@ -481,7 +481,7 @@ var (
 	varying = regexp.MustCompile(`\([0-9a-f]{8}\)|(([0-9]+[dhm])*[0-9][0-9.,:]*( ?(ns|µs|ms|s|m|h|[KMGT]?iB|B)\b)?)+|(^| )-( |$)`)
 	spaces  = regexp.MustCompile(` +`)
 	// slowDisk is what nsqctl status says of a machine that does other things too.
-	slowDisk = regexp.MustCompile(`The disk of member n\d is slow|-> Give its --data-path a disk of its own`)
+	slowDisk = regexp.MustCompile(`The disk of member n\d is slow|-> Move its --data-path to a dedicated disk`)
 )
 
 // shape returns what of the lines is the same in every run, in order of the alphabet:

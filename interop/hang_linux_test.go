@@ -82,7 +82,7 @@ func TestLeaderDiskHangs(t *testing.T) {
 	h.lead(old)
 	logged, frozen := old.logged(), time.Now()
 	thaw := h.volumes[old.id].freeze()
-	eventually(t, limit, "the leader notices that its disk hangs", old.says("the log's disk hangs", logged))
+	eventually(t, limit, "the leader notices that its disk hangs", old.says("a raft log write is stalled", logged))
 	l.awaitMore(200, limit)
 	next := h.leaderOf(survivors...)
 	gap := l.gap(frozen)
@@ -205,7 +205,7 @@ func hangFollower(t *testing.T) (hung bool, noticed error) {
 		noticed = errors.Join(noticed, fmt.Errorf("%d of %d registrations failed: %w", len(l.failed), len(l.topics), errors.Join(l.failed[:min(len(l.failed), maxWrong)]...)))
 	}
 	for _, n := range others {
-		for _, text := range []string{"the log's disk hangs", "this member's disk is slow"} {
+		for _, text := range []string{"a raft log write is stalled", "this member's disk is slow"} {
 			hung = hung || n.says(text, 0)() == nil
 		}
 	}

@@ -83,7 +83,7 @@ func TestNSQDOfARemovedNode(t *testing.T) {
 				return err
 			}
 		}
-		return gone.says("does not belong to its cluster any more", 0)()
+		return gone.says("is no longer a member of its cluster", 0)()
 	}
 	eventually(t, seenTimeout, "the removed node knows it", isOut)
 	if err := listed(httpAddrs(rest), "orders", d.http)(); err != nil {
@@ -100,7 +100,7 @@ func TestNSQDOfARemovedNode(t *testing.T) {
 	eventually(t, unlistedTimeout, "an nsqd that nobody finds is not ready", notReady)
 	named := func(command string) bool {
 		_, said, _ := nsqctl(t, httpAddrs(rest), command)
-		return strings.Contains(said, "nsqd "+d.http) && strings.Contains(said, "onsumers do not find it")
+		return strings.Contains(said, "nsqd "+d.http) && strings.Contains(said, "onsumers cannot discover it")
 	}
 	for _, command := range []string{"status", "doctor"} {
 		eventually(t, seenTimeout, "nsqctl "+command+" names it", func() error {

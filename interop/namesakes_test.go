@@ -26,7 +26,7 @@ func TestTwoNSQDsWithOneAddress(t *testing.T) {
 			second.createTopic("second")
 			eventually(t, known, "doctor names the two", func() error {
 				_, stdout, stderr := nsqctl(t, httpAddrs(c.nodes), "doctor")
-				if strings.Contains(stdout, "nsqd "+first.http) && strings.Contains(stdout, "Several nsqds announce the address") {
+				if strings.Contains(stdout, "nsqd "+first.http) && strings.Contains(stdout, "Several nsqds advertise the address") {
 					return nil
 				}
 				return errors.New(stdout + stderr)

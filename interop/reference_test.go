@@ -129,7 +129,7 @@ func flagReference(t *testing.T) string {
 	}
 	entry := regexp.MustCompile(`(?m)^  --?(\S+)(.*)\n((?: {4}.*\n?)+)`)
 	// A default that is described in words is followed by its value on this host.
-	hostDefault := regexp.MustCompile(`(\(default: [^()]*\)) \(default [^()]*\)$`)
+	hostDefault := regexp.MustCompile(`; if not set: ([^()]*) \(default [^()]*\)$`)
 
 	var page strings.Builder
 	page.WriteString("# Flag reference\n\n" +
@@ -144,7 +144,7 @@ func flagReference(t *testing.T) string {
 		fmt.Fprintf(&page, "\n## %s\n\n| Flag | Value | Description |\n|---|---|---|\n", app)
 		for _, m := range entries {
 			fmt.Fprintf(&page, "| `--%s`%s | %s | %s |\n", m[1], settings[app+" --"+m[1]], markdownCell(m[2]),
-				hostDefault.ReplaceAllString(markdownCell(m[3]), "$1"))
+				hostDefault.ReplaceAllString(markdownCell(m[3]), " (default: $1)"))
 		}
 	}
 	return page.String()

@@ -50,7 +50,7 @@ func TestOldCopiesPutBack(t *testing.T) {
 		mustSend(t, "POST", order[0].http, fmt.Sprint("/topic/create?topic=after-", i), "")
 	}
 	last.start()
-	if said := last.lastWord(); !strings.Contains(said, "an old copy of a data path was put back") {
+	if said := last.lastWord(); !strings.Contains(said, "an old copy of a data directory was restored") {
 		t.Errorf("%s says %q, want why it has ended", last.id, said)
 	}
 	last.Kill()

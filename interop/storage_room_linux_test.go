@@ -84,7 +84,7 @@ func TestSnapshotWithoutRoom(t *testing.T) {
 	before := v.free()
 	for range 2 {
 		a, err := snapshot(n.http)
-		if err != nil || a.status != 500 || !bytes.Contains(a.body, []byte("no room for a snapshot")) {
+		if err != nil || a.status != 500 || !bytes.Contains(a.body, []byte("not enough disk space for a snapshot")) {
 			t.Errorf("a snapshot without room: %d %s %v, want 500 that says so", a.status, a.body, err)
 		}
 	}

@@ -346,13 +346,13 @@ func TestTLSRequired(t *testing.T) {
 // A certificate that nobody accepts is read without an error. The log says what follows.
 func TestUnfitCertificatesAreLogged(t *testing.T) {
 	s := startSecured(t, nil)
-	const warning = "who verifies the certificate refuses the connection"
+	const warning = "peers that verify this certificate will reject the connection"
 	if log := s.log.String(); strings.Contains(log, warning) {
 		t.Errorf("a good certificate is complained of: %s", log)
 	}
 	for why, change := range map[string]func(*x509.Certificate){
-		"it has expired on": func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) },
-		"it is for no host": func(c *x509.Certificate) { c.DNSNames, c.IPAddresses = nil, nil },
+		"the certificate expired on":        func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) },
+		"the certificate has no host names": func(c *x509.Certificate) { c.DNSNames, c.IPAddresses = nil, nil },
 	} {
 		s.ca.Leaf("lookup1", change)
 		if err := s.srv.Reload(); err != nil {

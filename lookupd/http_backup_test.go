@@ -60,9 +60,9 @@ func TestBackupAndRestore(t *testing.T) {
 			t.Errorf("channels are %s", w.Body)
 		}
 		for backup, want := range map[string]string{
-			"":                            "INVALID_BACKUP: this is no backup",
-			whole[:len(whole)/2]:          "INVALID_BACKUP: the backup is cut off or damaged",
-			whole + "x":                   "INVALID_BACKUP: the backup is cut off or damaged",
+			"":                            "INVALID_BACKUP: the file is not an nsqlookupd backup",
+			whole[:len(whole)/2]:          "INVALID_BACKUP: the backup is truncated or corrupt",
+			whole + "x":                   "INVALID_BACKUP: the backup is truncated or corrupt",
 			whole[:18] + "9" + whole[19:]: "INVALID_BACKUP: the backup was written by a later version",
 		} {
 			if w := post(h, "/cluster/restore", backup); w.Code != 400 || !strings.Contains(w.Body.String(), want) {

@@ -30,7 +30,7 @@ func TestOptionsValidate(t *testing.T) {
 		{"spaces in a list", func(o *Options) {
 			o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=a:4162, n2 = b:4162 ,", " n3=c:4162"}
 		}, ""},
-		{"no port", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=a:4162/"} }, `"4162/" is no port`},
+		{"no port", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=a:4162/"} }, `"4162/" is not a valid port`},
 		{"two addresses to listen on", func(o *Options) { o.HTTPAddress = "127.0.0.1:4161, 127.0.0.2:4161" }, "--http-address"},
 		{"a broadcast address of all", func(o *Options) { o.BroadcastAddress = "0.0.0.0" }, "warning: --broadcast-address"},
 		{"unreachable Raft address", func(o *Options) { o.NodeID, o.DataPath, o.BroadcastAddress = "n1", "d", "a:4160" }, "set --raft-advertise"},
@@ -38,7 +38,7 @@ func TestOptionsValidate(t *testing.T) {
 			o.NodeID, o.DataPath, o.InitialCluster, o.BroadcastAddress = "n2", "d", three, "x:1"
 		}, `warning: --broadcast-address "x:1" must be a host, without a port; using b,`},
 		{"empty listen address", func(o *Options) { o.HTTPAddress = "" }, "warning: --http-address"},
-		{"undialable address", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=0.0.0.0:4162"} }, "others cannot dial"},
+		{"undialable address", func(o *Options) { o.NodeID, o.DataPath, o.InitialCluster = "n1", "d", []string{"n1=0.0.0.0:4162"} }, "other hosts cannot connect"},
 		{"bad id", func(o *Options) { o.NodeID, o.DataPath = "n/1", "d" }, "--node-id"},
 		{"bad join", func(o *Options) { o.NodeID, o.DataPath, o.Join = "n1", "d", "a" }, "--join"},
 		{"TLS without cluster", func(o *Options) { o.TLSCert = "x" }, "require --data-path"},

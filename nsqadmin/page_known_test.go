@@ -35,7 +35,7 @@ func TestKnownProblems(t *testing.T) {
 
 	f.notices = map[string]judge.Notice{id: *a.notice}
 	got = s.get("/")
-	got.want(t, 200, "Nothing new is wrong, and 1 problem is known: Channel zz / cold has messages and no consumer.", "No new problems.", "1 silenced problem", "Silenced by ann until Monday 16 March 06:00 UTC: cold storage")
+	got.want(t, 200, "Nothing new is wrong, and 1 problem is silenced: Channel zz / cold has messages and no consumer.", "No new problems.", "1 silenced problem", "Silenced by ann until Monday 16 March 06:00 UTC: cold storage")
 	if fs := faults(got.body, ""); fs != nil {
 		t.Error(fs)
 	}

@@ -46,10 +46,10 @@ func TestAPausedChannelIsNoPausedTopic(t *testing.T) {
 	s := newSite(t, healthyFake(), "")
 	c := s.v.Topic("orders").Channel("search")
 	c.Paused, c.PausedOn = true, len(c.Nodes)
-	s.get("/topics/orders").want(t, 200, "orders channel paused channel search: 636 messages waiting")
+	s.get("/topics/orders").want(t, 200, "orders channel paused channel search: 636 messages queued")
 	s.get("/topics?q=orders").want(t, 200, "orders channel paused channel search")
 	s.v.Topic("orders").Paused, s.v.Topic("orders").PausedOn = true, 3
-	newSite(t, s.fake, "").get("/topics/orders").want(t, 200, "orders paused messages wait in the topic")
+	newSite(t, s.fake, "").get("/topics/orders").want(t, 200, "orders paused messages stay in the topic")
 }
 
 // The chip of the page and the filter of the API have the same topics.

@@ -13,10 +13,10 @@ func TestWaitingMessages(t *testing.T) {
 		{peeked: peeked{ID: "0123456789abcdef", Node: "10.0.0.1:4151", Published: now.Add(-time.Hour), Attempts: 3, Body: []byte(`{"a":"<b>"}`), Size: 11}, State: "waiting"},
 		{peeked: peeked{ID: "fedcba9876543210", Node: "10.0.0.2:4151", Published: now, Body: []byte("later"), Size: 5}, State: "deferred", Due: now.Add(time.Minute)},
 	}
-	f.missing = []string{"nsqd 10.0.0.3:4151: this nsqd does not show the messages that wait on it"}
+	f.missing = []string{"nsqd 10.0.0.3:4151: this nsqd does not support listing queued messages"}
 	s := newSite(t, f, "")
 	page := s.get("/waiting?topic=orders&channel=billing")
-	page.want(t, 200, "0123456789abcdef queued", "attempts 3", `{ "a": "<b>" }`, "deferred", "until 15:10:26", "10.0.0.3:4151: this nsqd does not show", "Deliver next", "Delete")
+	page.want(t, 200, "0123456789abcdef queued", "attempts 3", `{ "a": "<b>" }`, "deferred", "until 15:10:26", "10.0.0.3:4151: this nsqd does not support", "Deliver next", "Delete")
 	if fs := faults(page.body, ""); fs != nil {
 		t.Error(fs)
 	}

@@ -358,13 +358,13 @@ func TestNumbersOfNodesThatDoNotAnswerHaveTheirAge(t *testing.T) {
 	s.get("/topics/slow").want(t, 200, "2 of 3 nsqds", "41 s ago", "Statistics from 10.0.0.4:4151 are out of date", "partly known", "p99 max of nsqds")
 	s.get("/topics/slow/a").want(t, 200, "2 of 3 nsqds", "41 s ago")
 	s.get("/topics/stuck").want(t, 200, "no answer", "5,040", "0 of 1 nsqds")
-	s.get("/nodes").want(t, 200, "15,246", "41 s ago", "has not answered since it was first asked")
-	s.get("/").want(t, 200, "3 of 5 nsqds reporting", "nsqd 10.0.0.5:4151 is registered, but does not answer.", "Details and 4 more")
-	s.get("/topics").want(t, 200, "1 of 3 nsqds do not answer")
+	s.get("/nodes").want(t, 200, "15,246", "41 s ago", "has not responded since it was first polled")
+	s.get("/").want(t, 200, "3 of 5 nsqds reporting", "nsqd 10.0.0.5:4151 is registered, but does not respond.", "Details and 4 more")
+	s.get("/topics").want(t, 200, "1 of 3 nsqds do not respond")
 
 	dead := newSite(t, deadFake(), "")
-	dead.get("/").want(t, 200, "No nsqlookupd answers.", "0 of 3", "1,128")
-	dead.get("/topics/orders").want(t, 200, "759", "2m ago", "0 of 3 nsqds", "none of its nsqds answers; the numbers are the last known")
+	dead.get("/").want(t, 200, "No nsqlookupd responds.", "0 of 3", "1,128")
+	dead.get("/topics/orders").want(t, 200, "759", "2m ago", "0 of 3 nsqds", "none of its nsqds responds; the last known values are shown")
 	dead.get("/cluster").want(t, 200, "None of the 3 nsqlookupds is reachable.")
 	dead.get("/topics/orders/billing").want(t, 200, "Consumers of 10.0.0.1:4151, 10.0.0.2:4151 and 10.0.0.3:4151 are not shown")
 
@@ -410,7 +410,7 @@ func TestWhatIsPausedSaysSoBesideItsName(t *testing.T) {
 	later := *s.v
 	later.At = later.At.Add(time.Second)
 	s.v = &later
-	if got := s.get("/topics/orders/search").words(); !strings.Contains(got, "search paused 636 messages waiting Unpause") {
+	if got := s.get("/topics/orders/search").words(); !strings.Contains(got, "search paused 636 messages queued Unpause") {
 		t.Errorf("paused by somebody who is not known: %s", got)
 	}
 }
@@ -425,7 +425,7 @@ func TestLatenciesOfNodesThatKeepDifferentOnes(t *testing.T) {
 // A screen reader must not read out each new number.
 func TestOnlyTheVerdictIsReadOutAndNotItsNumbers(t *testing.T) {
 	got := newSite(t, hungFake(), "").get("/topics/slow").body
-	if n := strings.Count(got, "aria-live"); n != 1 || !strings.Contains(got, `aria-live="polite">Critical: nsqd 10.0.0.5:4151 is registered, but does not answer.</span>`) {
+	if n := strings.Count(got, "aria-live"); n != 1 || !strings.Contains(got, `aria-live="polite">Critical: nsqd 10.0.0.5:4151 is registered, but does not respond.</span>`) {
 		t.Errorf("%d live regions:\n%s", n, got)
 	}
 }
@@ -434,16 +434,16 @@ func TestTheClusterPage(t *testing.T) {
 	newSite(t, healthyFake(), "").get("/cluster").want(t, 200, "3 of 3 voters healthy; the cluster can lose 1 more. Leader: n2 for 21m (term 7).",
 		"Registry identical at index 48211 (b3f19c02).", "Leader history", "no leader", "n2 leads, term 7")
 	s := newSite(t, leaderlessFake(), "")
-	s.get("/cluster").want(t, 200, "The majority of the nsqlookupds is lost. Start n2 and n3 again.",
+	s.get("/cluster").want(t, 200, "The nsqlookupd cluster has lost its quorum. Start n2 and n3 again.",
 		"1 of 3 voters is reachable; a quorum requires 2. No leader for 1m7s (term 7).", "Still works", "Unavailable", "How to recover", "unreachable")
-	s.get("/").want(t, 200, "The majority of the nsqlookupds is lost. Since 15:08:19", "Lookups are answered from what is known, 1m8s old; registrations and changes wait. Start n2 and n3 again.")
+	s.get("/").want(t, 200, "The nsqlookupd cluster has lost its quorum. Since 15:08:19", "Lookups are served from the stored registry, which is 1m8s old; registrations and changes require a quorum. Start n2 and n3 again.")
 	newSite(t, stockFake(), "").get("/cluster").want(t, 200, "None of the 2 nsqlookupds is replicated.", "not replicated")
 
 	newSite(t, nsqdsFake(), "").get("/cluster").want(t, 200, "All is well. 3 nsqds up.", "No nsqlookupd is configured.")
 
 	f := healthyFake()
 	f.v.Lookupds[0].Cluster.Members[0].RegistryHash = "ffffffffffffffff"
-	newSite(t, f, "").get("/cluster").want(t, 200, "The registries of the members differ.", "REGISTRIES DIFFER at index 48211.", "Take `nsqctl debug bundle` for a report")
+	newSite(t, f, "").get("/cluster").want(t, 200, "The registries of the members differ.", "REGISTRIES DIFFER at index 48211.", "Run `nsqctl debug bundle` to collect data for a bug report")
 }
 
 // What is about to be lost while everything still looks well.
@@ -453,13 +453,13 @@ func TestWhatIsLostInAMoment(t *testing.T) {
 	c.Orphans = []string{"10.0.0.2:4151"}
 	f.v.Lookupds[0].Cluster.DataPathLost = true
 	s := newSite(t, f, "")
-	s.get("/lookup").want(t, 200, "The --data-path of nsqlookupd "+f.v.Lookupds[0].Address+" was deleted or replaced while it runs.", "Start it again with an empty --data-path")
-	s.get("/nodes/10.0.0.2:4151").want(t, 200, "nsqd 10.0.0.2:4151 is registered through no living nsqlookupd", "Give it another --lookupd-tcp-address")
+	s.get("/lookup").want(t, 200, "The --data-path of nsqlookupd "+f.v.Lookupds[0].Address+" was deleted or replaced while it was running.", "Restart it with an empty --data-path")
+	s.get("/nodes/10.0.0.2:4151").want(t, 200, "nsqd 10.0.0.2:4151 is not connected to any running nsqlookupd", "Give it another --lookupd-tcp-address")
 
 	n := f.v.Node("10.0.0.2:4151")
 	n.Lookupds, n.GoneSince = nil, f.v.At.Add(-time.Minute)
 	c.Orphans = nil
-	newSite(t, f, "").get("/nodes/10.0.0.2:4151").want(t, 200, "nsqd 10.0.0.2:4151 runs, but no nsqlookupd lists it", "whether its --lookupd-tcp-address names members of the cluster")
+	newSite(t, f, "").get("/nodes/10.0.0.2:4151").want(t, 200, "nsqd 10.0.0.2:4151 is running, but is not registered with any nsqlookupd", "check that its --lookupd-tcp-address lists members of the cluster")
 }
 
 func TestMembersAreRemovedOnlyIfAMajorityIsLeft(t *testing.T) {
@@ -574,7 +574,7 @@ func TestPartialFailuresAreListedAndCanBeRetried(t *testing.T) {
 }
 
 func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
-	late := clusterinfo.Result{Address: "10.0.0.4:4151", Kind: "nsqd", Err: fmt.Errorf("%w: no answer within 2s", clusterinfo.ErrUnknownOutcome)}
+	late := clusterinfo.Result{Address: "10.0.0.4:4151", Kind: "nsqd", Err: fmt.Errorf("%w: no response within 2s", clusterinfo.ErrUnknownOutcome)}
 	refused := clusterinfo.Result{Address: "10.0.0.3:4151", Kind: "nsqd", Err: errors.New("connection refused")}
 	done := clusterinfo.Result{Address: "10.0.0.2:4151", Kind: "nsqd"}
 	const failed, may = "The failed targets reported no change.", "it may still take effect. Check their state before you retry."
@@ -596,7 +596,7 @@ func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
 			s := newSite(t, hungFake(), "")
 			s.results = tt.results
 			got := s.post("/topics/slow/b", "action", "empty", "confirmed", "1")
-			got.want(t, tt.status, tt.title, "10.0.0.4:4151 unknown unknown outcome, it may still happen: no answer within 2s", may)
+			got.want(t, tt.status, tt.title, "10.0.0.4:4151 unknown unknown outcome (the action may still take effect): no response within 2s", may)
 			if strings.Contains(got.words(), failed) != tt.failed {
 				t.Errorf("it says %q", got.words())
 			}
@@ -861,15 +861,15 @@ func TestWhatLostNsqdsAreCalled(t *testing.T) {
 		text   string
 		do     string
 	}{
-		"500":              {answers(500, `{"message":"<img>"}`), clusterinfo.Down, false, false, "wrong answer", "nsqd 10.0.0.4:4151 answers, but not as an nsqd does. Answers 500 <img>.", "whether it is an nsqd"},
-		"HTML":             {answers(200, "<html>"), clusterinfo.Down, true, false, "wrong answer", "answers, but not as an nsqd does. /stats: invalid answer: ", "whether it is an nsqd"},
-		"null":             {answers(200, "null"), clusterinfo.Suspect, false, false, "wrong answer", "answers, but not as an nsqd does. /stats: invalid answer: ", "whether it is an nsqd"},
-		"broken JSON":      {answers(200, `{"topics":[`), clusterinfo.Down, false, true, "wrong answer", "answers, but not as an nsqd does. /stats: invalid answer: ", "whether it is an nsqd"},
-		"never":            {refused, clusterinfo.Down, false, false, "unreachable", "nsqd 10.0.0.4:4151 is registered, but does not answer.", "--broadcast-address"},
-		"never, given":     {refused, clusterinfo.Down, true, false, "unreachable", "nsqd 10.0.0.4:4151 does not answer. Connection refused.", "whether that is its HTTP address"},
-		"not yet":          {refused, clusterinfo.Suspect, true, false, "suspect", "How many messages are on it is not known.", "whether that is its HTTP address"},
-		"not any more":     {refused, clusterinfo.Down, false, true, "down", "nsqd 10.0.0.4:4151 does not answer. Connection refused. Nothing waited on it", "its log"},
-		"not for a moment": {refused, clusterinfo.Suspect, true, true, "suspect", "nsqd 10.0.0.4:4151 does not answer.", "its log"},
+		"500":              {answers(500, `{"message":"<img>"}`), clusterinfo.Down, false, false, "wrong answer", "nsqd 10.0.0.4:4151 returns an unexpected response. Returned 500 <img>.", "the process at this address is an nsqd"},
+		"HTML":             {answers(200, "<html>"), clusterinfo.Down, true, false, "wrong answer", "returns an unexpected response. /stats: invalid response: ", "the process at this address is an nsqd"},
+		"null":             {answers(200, "null"), clusterinfo.Suspect, false, false, "wrong answer", "returns an unexpected response. /stats: invalid response: ", "the process at this address is an nsqd"},
+		"broken JSON":      {answers(200, `{"topics":[`), clusterinfo.Down, false, true, "wrong answer", "returns an unexpected response. /stats: invalid response: ", "the process at this address is an nsqd"},
+		"never":            {refused, clusterinfo.Down, false, false, "unreachable", "nsqd 10.0.0.4:4151 is registered, but does not respond.", "--broadcast-address"},
+		"never, given":     {refused, clusterinfo.Down, true, false, "unreachable", "nsqd 10.0.0.4:4151 does not respond. Connection refused.", "that this is its HTTP address"},
+		"not yet":          {refused, clusterinfo.Suspect, true, false, "suspect", "The number of messages on it is unknown.", "that this is its HTTP address"},
+		"not any more":     {refused, clusterinfo.Down, false, true, "down", "nsqd 10.0.0.4:4151 does not respond. Connection refused. It held no messages", "its log"},
+		"not for a moment": {refused, clusterinfo.Suspect, true, true, "suspect", "nsqd 10.0.0.4:4151 does not respond.", "its log"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := healthyFake()
@@ -901,11 +901,11 @@ func TestLostDaemonsComeBeforeTopics(t *testing.T) {
 		got = append(got, string(p.Level)+" "+p.What)
 	}
 	want := []string{
-		"bad nsqd 10.0.0.5:4151 is registered, but does not answer.",
-		"warn 1 member of the cluster does not answer: n3.",
-		"warn nsqd 10.0.0.4:4151 does not answer.",
+		"bad nsqd 10.0.0.5:4151 is registered, but does not respond.",
+		"warn 1 member of the cluster does not respond: n3.",
+		"warn nsqd 10.0.0.4:4151 does not respond.",
 		"warn Channel slow / b has messages and no consumer.",
-		"info nsqds of different versions run.",
+		"info The nsqds run different versions.",
 		"info Channel orders / search is paused.",
 	}
 	if !slices.Equal(got, want) {

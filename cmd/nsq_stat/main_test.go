@@ -188,7 +188,7 @@ func TestSomeAreDown(t *testing.T) {
 	c := commandtest.Start(t, run, "--topic=a", "--channel=c", "--json", "--interval=20ms",
 		"--lookupd-http-address="+nsqtest.FreeAddress(t), "--lookupd-http-address="+lookupd.HTTP)
 	c.Stdout.Await(t, `"depth":3,.*"nodes":2,"failed_nodes":0`)
-	c.Stderr.Await(t, "WARNING: nsqlookupd: 1 of 2 failed: ")
+	c.Stderr.Await(t, "WARNING: nsqlookupd: 1 of 2 requests failed: ")
 	lookupd.Close()
 	c.Stderr.Await(t, "WARNING: failed to get topic producers; using the previous list: ")
 	y.Close()
@@ -227,7 +227,7 @@ token_sha256 = "%x"
 		{"certificate", trust + certificate("watcher"), ""},
 		{"token", trust + " --consumer-opt=auth_secret,s3cret", ""},
 		{"nothing to show", trust, "401 UNAUTHORIZED"},
-		{"unknown certificate", trust + certificate("nobody"), "no user has the certificate of nobody"},
+		{"unknown certificate", trust + certificate("nobody"), "no user in --auth-file matches the certificate of nobody"},
 		{"wrong token", trust + " --consumer-opt=auth_secret,guess", "the token is unknown"},
 		{"token for nsqds alone", trust + " --consumer-opt=auth_secret,s3cret --consumer-opt=skip_lookupd_authorization,false", "401 UNAUTHORIZED"},
 		{"no authority", certificate("watcher"), "certificate signed by unknown authority"},

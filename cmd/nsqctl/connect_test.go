@@ -134,7 +134,7 @@ token_sha256 = "%x"
 	}
 	for _, command := range []string{"topic delete orders --yes", "topic empty orders --yes", "topic pause orders", "topic create more"} {
 		code, _, said := nsqctl(command)
-		if code != exitFailed || !strings.Contains(said, "answers 403 FORBIDDEN: watcher is viewer, and this takes operator") || strings.Contains(said, "audit log") {
+		if code != exitFailed || !strings.Contains(said, "returned 403 FORBIDDEN: role operator is required, but watcher has role viewer") || strings.Contains(said, "audit log") {
 			t.Errorf("%s: code %d, stderr %q", command, code, said)
 		}
 	}

@@ -136,7 +136,7 @@ func TestDev(t *testing.T) {
 			}
 			delete(env, "NSQ_TLS_CERT")
 			delete(env, "NSQ_TLS_KEY")
-			if code, out := ask(); code == 0 || !strings.Contains(out, "it takes a token or a certificate") {
+			if code, out := ask(); code == 0 || !strings.Contains(out, "a token or a client certificate is required") {
 				t.Errorf("somebody: %d\n%s", code, out)
 			}
 			d.say("kill")

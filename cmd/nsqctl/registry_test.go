@@ -69,7 +69,7 @@ func TestRegistryPauseIsShown(t *testing.T) {
 	l.AwaitProducers("other", 1)
 	for command, want := range map[string]string{
 		"status":                          "run `nsqctl channel unpause orders billing`",
-		"doctor":                          "Topic orders is paused in the registry, but on no nsqd.",
+		"doctor":                          "Topic orders is paused in the registry, but not on any nsqd.",
 		"topic ls":                        "paused in registry",
 		"topic describe orders":           "paused in the registry, but on no nsqd",
 		"channel describe orders billing": "paused in the registry, but on no nsqd",

@@ -64,7 +64,7 @@ func TestClusterVerdict(t *testing.T) {
 		}), good, "Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 98 (ff)."},
 		{"one lags, and was not", three(func(c *clusterinfo.Cluster) {
 			c.Members[2].AppliedIndex, c.Members[2].RegistryHash, c.Members[2].Registry = 98, "ff", "differs"
-		}), warning, "Degraded: 3 of 3 voters, leader n2 (term 7), can lose 1 more. REGISTRIES DIFFER: that of n3 at index 98."},
+		}), warning, "Degraded: 3 of 3 voters, leader n2 (term 7), can lose 1 more. REGISTRIES DIFFER: member n3 diverges at index 98."},
 		{"one lags for long", three(func(c *clusterinfo.Cluster) {
 			c.Members[2].AppliedIndex, c.Members[2].Behind = 98, true
 			for _, m := range c.Members {
@@ -280,17 +280,17 @@ func TestStatus(t *testing.T) {
 		want   []string // parts of the problems, in order
 	}{
 		{"nothing", func(*clusterinfo.View) {}, "ok", 0, nil},
-		{"an upgrade", func(v *clusterinfo.View) { v.Nodes[0].Version = "2" }, "ok", 0, []string{"nsqds: nsqds of different versions run."}},
+		{"an upgrade", func(v *clusterinfo.View) { v.Nodes[0].Version = "2" }, "ok", 0, []string{"nsqds: The nsqds run different versions."}},
 		{"a member's disk", func(v *clusterinfo.View) {
 			for _, l := range v.Lookupds {
 				l.Cluster.Members[1].DiskFreeBytes = 500 << 20
 			}
-		}, "degraded", exitFailed, []string{"nsqlookupd n2: The disk of member n2 is nearly full. 500 MiB are left."}},
+		}, "degraded", exitFailed, []string{"nsqlookupd n2: The disk of member n2 is nearly full. 500 MiB are free."}},
 		{"no nsqd", func(v *clusterinfo.View) {
 			for _, n := range v.Nodes {
 				n.State, n.Err = clusterinfo.Down, errors.New("connection refused")
 			}
-		}, "down", exitFailed, []string{"nsqds: No nsqd answers.", "nsqd a:4151: nsqd a:4151 does not answer. Connection refused.", "nsqd b:4151"}},
+		}, "down", exitFailed, []string{"nsqds: No nsqd responds.", "nsqd a:4151: nsqd a:4151 does not respond. Connection refused.", "nsqd b:4151"}},
 		{"many of a kind", func(v *clusterinfo.View) {
 			for _, name := range []string{"q", "r", "s", "t"} {
 				v.Topics = append(v.Topics, &clusterinfo.Topic{Name: name, Depth: 3, Nodes: []*clusterinfo.TopicOnNode{{Node: v.Nodes[0], Stats: &clusterinfo.TopicStats{Depth: 3}}}})
@@ -351,7 +351,7 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	}
 	var out strings.Builder
 	pg.text(&text{w: &out})
-	for _, want := range []string{"Nothing new is wrong, and 1 problem is known: nsqd a:4151 is gone\n", "\nsilenced by ann (a new disk comes): nsqd a:4151 is gone, with messages on it. 100 messages"} {
+	for _, want := range []string{"Nothing new is wrong, and 1 problem is silenced: nsqd a:4151 is down\n", "\nsilenced by ann (a new disk comes): nsqd a:4151 is down and holds undelivered messages. 100 messages"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())
 		}
@@ -365,7 +365,7 @@ func TestStatusSaysForHowLong(t *testing.T) {
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
 	var out strings.Builder
 	new(program).statusPage(v).text(&text{w: &out})
-	if want := "\ndown for 2h: nsqd a:4151 is gone"; !strings.Contains(out.String(), want) {
+	if want := "\ndown for 2h: nsqd a:4151 is down"; !strings.Contains(out.String(), want) {
 		t.Errorf("no %q in\n%s", want, out.String())
 	}
 }

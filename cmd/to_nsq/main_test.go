@@ -175,7 +175,7 @@ func TestFindsAnNSQD(t *testing.T) {
 	if got, want := received(t, nsqds[1], 2), []string{"1", "2"}; !slices.Equal(got, want) {
 		t.Errorf("published %q, want %q", got, want)
 	}
-	c.Stderr.Await(t, "WARNING: nsqlookupd: 1 of 2 failed")
+	c.Stderr.Await(t, "WARNING: nsqlookupd: 1 of 2 requests failed")
 	nsqds[1].Close()
 	fmt.Fprint(w, "3\n")
 	if addr := c.Stderr.Await(t, `(?s)publishing to nsqd .*publishing to nsqd (\S+)\n`); addr != nsqds[0].TCP && addr != nsqds[2].TCP {

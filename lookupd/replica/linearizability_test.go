@@ -797,7 +797,7 @@ func TestChecksFindDefects(t *testing.T) {
 
 		{"a default read that is always fresh", drill{faults: []fault{anyIsolated}}, func(p *process) Registry {
 			return &wrong{Member: p.node, freshness: func() Freshness { return Freshness{LeaderKnown: true} }}
-		}, []string{"dishonest:"}},
+		}, []string{"staler than reported:"}},
 
 		{"now and then an older copy", drill{}, func(p *process) Registry {
 			again := every(50)
@@ -812,7 +812,7 @@ func TestChecksFindDefects(t *testing.T) {
 				}
 				return v
 			}}
-		}, []string{"back in time:"}},
+		}, []string{"index decreased:"}},
 	}
 	for i := range tests {
 		tt := &tests[i]

@@ -90,7 +90,7 @@ func TestLeaderlessClusterSaysWhatWorksAndWhatWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tb.see("The majority of the nsqlookupds is lost.")
+	tb.see("The nsqlookupd cluster has lost its quorum.")
 	tb.see("Lookups: consumers find the nsqds that were registered")
 	tb.see("each member lists the nsqds connected to it")
 	tb.see("Unavailable Consistent reads and failovers.")

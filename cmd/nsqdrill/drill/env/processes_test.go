@@ -144,7 +144,7 @@ func TestMeddlingWithDisks(t *testing.T) {
 		begin(t, e, f)
 		end(t, e, f)
 	}
-	if _, err := e.Begin(t.Context(), Fault{Kind: DiskFull, Targets: []string{"nsqd1"}}); err == nil || !strings.Contains(err.Error(), "needs root") {
+	if _, err := e.Begin(t.Context(), Fault{Kind: DiskFull, Targets: []string{"nsqd1"}}); err == nil || !strings.Contains(err.Error(), "requires root") {
 		t.Errorf("disk of an nsqd: %v", err)
 	}
 }
@@ -271,17 +271,17 @@ func TestRefusedFaults(t *testing.T) {
 	e.cluster = localcluster.New(cfg)
 	e.net, e.noDisks = proxies{e.cluster, false}, "none"
 	for want, f := range map[string]Fault{
-		"there is no n9":         {Kind: Kill, Targets: []string{"n9"}},
-		"needs a target":         {Kind: Kill},
-		"named twice":            {Kind: Kill, Targets: []string{"n1", "n1"}},
-		`no fault "melt"`:        {Kind: "melt", Targets: []string{"n1"}},
-		"is no nsqlookupd":       {Kind: Isolate, Targets: []string{"nsqd1"}},
-		"takes two members":      {Kind: Cut, Targets: []string{"n1"}},
-		"nobody is on the other": {Kind: Split, Targets: []string{"n1", "n2", "n3"}},
-		"needs an amount":        {Kind: Delay, Targets: []string{"n1"}},
-		"sees no packets":        {Kind: Loss, Targets: []string{"n1"}, Percent: 10},
-		"percent is 1 to 100":    {Kind: Reorder, Targets: []string{"n1"}},
-		"none":                   {Kind: PowerCut, Targets: []string{"n1"}},
+		"unknown target n9":          {Kind: Kill, Targets: []string{"n9"}},
+		"needs a target":             {Kind: Kill},
+		"named twice":                {Kind: Kill, Targets: []string{"n1", "n1"}},
+		`fault kind "melt"`:          {Kind: "melt", Targets: []string{"n1"}},
+		"not an nsqlookupd":          {Kind: Isolate, Targets: []string{"nsqd1"}},
+		"requires two targets":       {Kind: Cut, Targets: []string{"n1"}},
+		"must not be a target":       {Kind: Split, Targets: []string{"n1", "n2", "n3"}},
+		"requires a duration":        {Kind: Delay, Targets: []string{"n1"}},
+		"require network namespaces": {Kind: Loss, Targets: []string{"n1"}, Percent: 10},
+		"between 1 and 100":          {Kind: Reorder, Targets: []string{"n1"}},
+		"none":                       {Kind: PowerCut, Targets: []string{"n1"}},
 	} {
 		if _, err := e.Begin(t.Context(), f); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v, want %q", f, err, want)
@@ -381,7 +381,7 @@ func breakStock(t *testing.T, e Env) {
 		begin(t, e, f)
 		end(t, e, f)
 	}
-	if _, err := e.Begin(t.Context(), Fault{Kind: Isolate, Targets: []string{"n1"}}); err == nil || !strings.Contains(err.Error(), "no links") {
+	if _, err := e.Begin(t.Context(), Fault{Kind: Isolate, Targets: []string{"n1"}}); err == nil || !strings.Contains(err.Error(), "do not connect to each other") {
 		t.Errorf("isolated: %v", err)
 	}
 }
@@ -394,7 +394,7 @@ func TestStartedSaysWhoHasEnded(t *testing.T) {
 	must(t, err)
 	defer e.Close()
 	err = Started(within(t), e)
-	if err == nil || !strings.Contains(err.Error(), "n1 has ended (exit status 2)") || !strings.Contains(err.Error(), "no such flag") {
+	if err == nil || !strings.Contains(err.Error(), "n1 exited (exit status 2)") || !strings.Contains(err.Error(), "no such flag") {
 		t.Errorf("got %v", err)
 	}
 }
