@@ -13,6 +13,7 @@
 //	acks.go       when a quorum last acknowledged this leader
 //	latency.go    the timeouts that the measured disk and peers need
 //	lease.go      a longer leader lease for slow peers
+//	readdress.go  no data race when the address of a peer changes (#681)
 //	term.go       no panic when the term cannot be saved
 //	store.go      Store: permanent write failures, write timing and byte counts
 //	took.go       disk write latency

@@ -49,6 +49,7 @@ type Transport struct {
 
 	latencies latencies
 	lease     leaseExtension
+	addresses addressChanges
 
 	preVote       atomic.Pointer[raft.RequestPreVoteRequest] // of the current round
 	holdBackUntil atomic.Pointer[time.Time]                  // nil until HoldBack is called
@@ -74,6 +75,7 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 
 		latencies: latencies{peers: make(map[raft.ServerID]peerLatency)},
 		lease:     leaseExtension{pending: make(map[raft.ServerID]*heartbeatCall)},
+		addresses: addressChanges{changing: make(map[raft.ServerID]raft.ServerAddress), succeeded: make(map[raft.ServerID]raft.ServerAddress)},
 
 		requests: make(chan raft.RPC), // unbuffered, as Campaign promises
 		done:     make(chan struct{}),
@@ -141,20 +143,25 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	// Raft reuses resp, so clear the fields of the previous response.
 	*resp = raft.AppendEntriesResponse{}
 	err := t.gate.check()
-	if err == nil {
-		if isHeartbeat(req) {
-			return t.heartbeat(id, target, req, resp)
+	if isHeartbeat(req) {
+		if err != nil {
+			return err
 		}
+		return t.heartbeat(id, target, req, resp)
+	}
+	t.addresses.begin(id)
+	if err == nil {
 		if before, ok := t.told.still(id, req); ok {
 			*resp = before
-			return nil
+		} else {
+			err = t.send(id, target, req, resp)
 		}
-		err = t.send(id, target, req, resp)
 	}
-	if err != nil && !isHeartbeat(req) {
+	if err != nil {
 		t.hold(id, req.Term)
+		return err
 	}
-	return err
+	return t.addresses.succeed(id, target)
 }
 
 // send performs one AppendEntries RPC and records its outcome.

@@ -80,10 +80,10 @@ func (f *fakeRaft) handTo(id raft.ServerID, _ raft.ServerAddress) raft.Future {
 	return f.change("%s leads", id)
 }
 func (f *fakeRaft) BootstrapCluster(raft.Configuration) raft.Future { return f.change("formed") }
-func (f *fakeRaft) AddNonvoter(id raft.ServerID, address raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
+func (f *fakeRaft) AddNonvoter(id raft.ServerID, address raft.ServerAddress, _ uint64, _ time.Duration) raft.Future {
 	return f.change("%s joins at %s", id, address)
 }
-func (f *fakeRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
+func (f *fakeRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ uint64, _ time.Duration) raft.Future {
 	return f.change("%s votes at %s", id, address)
 }
 func (f *fakeRaft) RemoveServer(id raft.ServerID, _ uint64, _ time.Duration) raft.IndexFuture {

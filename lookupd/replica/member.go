@@ -173,7 +173,7 @@ func (m *Member) appoint(env Environment, sessions Sessions, initial map[string]
 		lost: m.port.lost, dial: m.port.dial, status: m.peers.askStatus, took: m.store.log.Took, log: m.log,
 	}
 	m.membership = &membership{
-		quorum: q, configuration: m.raft, succession: m.succession, applyNothing: m.proposer.applyNothing, reads: m.reads, sessions: sessions,
+		quorum: q, configuration: guardedConfiguration{m.raft, m.transport}, succession: m.succession, applyNothing: m.proposer.applyNothing, reads: m.reads, sessions: sessions,
 		peers: m.peers, greet: m.peers.greet, store: m.store, opts: m.opts, initial: initial, lineage: m.lineage, fatal: env.Fatal, log: m.log,
 	}
 	m.duties = &duties{
@@ -223,7 +223,7 @@ func (m *Member) start() {
 		m.wg.Go(func() { m.membership.relocate(m.ctx, m.movedFrom) })
 	}
 	if m.membership.entered() {
-		m.wg.Go(func() { m.membership.checkCluster(m.ctx) })
+		m.wg.Go(func() { m.membership.checkCluster(m.ctx, m.movedFrom) })
 	} else {
 		m.wg.Go(func() { m.membership.enter(m.ctx) })
 	}

@@ -62,8 +62,8 @@ type membership struct {
 // configuration is the part of *raft.Raft that changes the membership.
 type configuration interface {
 	BootstrapCluster(raft.Configuration) raft.Future
-	AddNonvoter(id raft.ServerID, address raft.ServerAddress, previous uint64, timeout time.Duration) raft.IndexFuture
-	AddVoter(id raft.ServerID, address raft.ServerAddress, previous uint64, timeout time.Duration) raft.IndexFuture
+	AddNonvoter(id raft.ServerID, address raft.ServerAddress, previous uint64, timeout time.Duration) raft.Future
+	AddVoter(id raft.ServerID, address raft.ServerAddress, previous uint64, timeout time.Duration) raft.Future
 	RemoveServer(id raft.ServerID, previous uint64, timeout time.Duration) raft.IndexFuture
 }
 

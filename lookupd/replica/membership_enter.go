@@ -124,7 +124,7 @@ func (m *membership) tryEnter(ctx context.Context) error {
 // fatal if the --join target or a majority of --initial-cluster is foreign, and hearsOfLeader is
 // false. It is never fatal for a recovered member: that member has the surviving data, and the
 // cluster that was formed without it is the mistake.
-func (m *membership) checkCluster(ctx context.Context) {
+func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 	named, need := m.named()
 	strangers := 0
 	for len(named) > 0 && strangers < need && ctx.Err() == nil {
@@ -152,7 +152,11 @@ func (m *membership) checkCluster(ctx context.Context) {
 		}
 	}
 	if strangers >= need && m.store.former() == "" && ctx.Err() == nil && !m.hearsOfLeader(ctx) {
-		m.fatal(fmt.Errorf("the data directory belongs to cluster %s, but --initial-cluster or --join points to another cluster; use the correct --data-path, or an empty one to join that cluster", m.store.cluster()))
+		owner := "cluster " + m.store.cluster()
+		if movedFrom != "" {
+			owner += fmt.Sprintf(" (as the member at %s, not %s)", movedFrom, m.opts.address())
+		}
+		m.fatal(fmt.Errorf("the data directory %s belongs to %s, but --initial-cluster or --join points to another cluster; use the correct --data-path, or an empty one to join that cluster", m.opts.DataPath, owner))
 	}
 }
 
