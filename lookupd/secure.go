@@ -90,6 +90,14 @@ func (l *securedListener) Accept() (net.Conn, error) {
 	return &securedConn{Conn: conn, certificates: l.certificates, config: l.certificates.current.Load(), required: l.required, refused: l.refused}, nil
 }
 
+// acceptedConn returns conn without its TLS detection layer, if it has one.
+func acceptedConn(conn net.Conn) net.Conn {
+	if secured, ok := conn.(*securedConn); ok {
+		return secured.Conn
+	}
+	return conn
+}
+
 // tlsHandshake is the first byte of a TLS connection. Neither HTTP nor NSQ's protocol starts with
 // it.
 const tlsHandshake = 0x16

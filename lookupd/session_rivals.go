@@ -41,7 +41,7 @@ func (s *session) open(older []*session) answer {
 			s.reg.Submit(s.round.ctx, fsm.SetAside(o.id.Serial))
 		}
 		o.rival.Store(&rival{s.info, time.Now()})
-		if tcp, ok := o.conn.(*net.TCPConn); ok {
+		if tcp, ok := acceptedConn(o.conn).(*net.TCPConn); ok {
 			tcp.SetKeepAliveConfig(probing)
 		}
 	}
