@@ -74,8 +74,12 @@ func (s *Server) quiet() bool {
 
 // placed reports whether the replica has all remaining messages, or none remain.
 func (s *Server) placed() bool {
-	_, complete := s.sender.Keeper()
-	return complete || s.left() == 0
+	if s.sender != nil {
+		if _, complete := s.sender.Keeper(); complete {
+			return true
+		}
+	}
+	return s.left() == 0
 }
 
 // active reports whether a message is in flight, or is queued and can be delivered to a connected
