@@ -242,8 +242,11 @@ func statsOf(ctx context.Context, n *daemon, topic string) ([]topicStats, error)
 	var stats struct {
 		Topics []topicStats `json:"topics"`
 	}
-	if err := json.Unmarshal(r.body, &stats); err != nil || r.status != http.StatusOK {
-		return nil, fmt.Errorf("/stats: status %d: %w", r.status, err)
+	if r.status != http.StatusOK {
+		return nil, fmt.Errorf("/stats: status %d", r.status)
+	}
+	if err := json.Unmarshal(r.body, &stats); err != nil {
+		return nil, fmt.Errorf("/stats: %w", err)
 	}
 	return stats.Topics, nil
 }
