@@ -65,7 +65,7 @@ func devKeys(t *testing.T, bin string) {
 				code <- run(ctx, []string{"dev", "--free-ports", "--no-admin", "--bin-dir", bin}, program, program, program, noEnv)
 			}()
 			screen := bufio.NewReader(person)
-			overdue := time.AfterFunc(devLimit, func() { person.Close() })
+			overdue := time.AfterFunc(devLimit, func() { end(); program.Close() }) // ends a blocking read of person
 			defer overdue.Stop()
 			expect := func(what string) {
 				t.Helper()
