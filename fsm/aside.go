@@ -9,19 +9,18 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// An nsqd tells each node over a connection of its own what it has no more. If one of
-// the nodes has died, or cannot be reached, nobody hears that on the session there; so
-// the word that comes first counts for all of them. But it is not known how far the
-// others have got: an nsqd that deletes a topic and makes it again at once may have
-// said both to the next node already. Therefore what is withdrawn is set aside, not
-// forgotten: a session that lives will say the same, or else is heard (see setActive)
-// and has it back.
+// An nsqd sends each UNREGISTER to every member, over separate connections. A dead or
+// unreachable member does not receive it, so the first UNREGISTER applies to all sessions of
+// that nsqd. However, another session may be further ahead: an nsqd that deletes and
+// immediately recreates a topic may already have sent both commands to the next member.
+// Withdrawn registrations are therefore set aside rather than deleted. A live session either
+// sends the same UNREGISTER, or reports activity (see setActive), which restores them.
 
-// aside is what one session registered and another one withdrew. The zero value is
-// empty. Like all else of a session it is written to only in the batch's own copy.
+// aside holds the registrations of one session that another session withdrew. The zero value
+// is empty. Like the rest of a session, it may be modified only in an owned copy.
 type aside struct {
-	// By topic: the names of channels, sorted, "" being the topic itself. The slices
-	// are never written to. nil: nothing.
+	// Sorted channel names by topic; "" stands for the topic itself. The slices are immutable.
+	// The map is nil when empty.
 	names *btree.Map[string, []string]
 }
 
@@ -32,7 +31,7 @@ func (a aside) copy() aside {
 	return aside{cloneMap(a.names)}
 }
 
-// len returns the number of topics of which something is set aside.
+// len returns the number of topics that have set-aside registrations.
 func (a aside) len() int {
 	if a.names == nil {
 		return 0
@@ -40,7 +39,7 @@ func (a aside) len() int {
 	return a.names.Len()
 }
 
-// of returns what is set aside of a topic.
+// of returns the set-aside names of topic.
 func (a aside) of(topic string) []string {
 	if a.names == nil {
 		return nil
@@ -49,7 +48,7 @@ func (a aside) of(topic string) []string {
 	return names
 }
 
-// set replaces what is set aside of a topic.
+// set replaces the set-aside names of topic.
 func (a *aside) set(topic string, names []string) {
 	if a.names == nil {
 		a.names = new(btree.Map[string, []string])
@@ -62,7 +61,7 @@ func (a *aside) set(topic string, names []string) {
 	}
 }
 
-// facts returns the sum of the hashes of what is set aside of session id.
+// facts returns the sum of the hashes of the set-aside registrations of session id.
 func (a aside) facts(id *SessionID) uint64 {
 	var sum uint64
 	if a.names != nil {
@@ -97,8 +96,9 @@ func (a *aside) restore(records []*fsmpb.SnapshotAside) error {
 	return nil
 }
 
-// withdraw is unregister with effect on the other sessions of the same nsqd, unless
-// one of them has said it before: then this is only the same word once more.
+// withdraw unregisters a topic or channel and sets it aside in the other sessions of the same
+// nsqd. If another session has already withdrawn it, withdraw only discards this session's
+// set-aside record.
 func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
@@ -111,8 +111,8 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 		return ResultOK
 	}
 	holdings := r.holdingsOf(s.producer, topic)
-	// Who has not got it may have lost it by the topic's deletion, and another session
-	// may have registered it since.
+	// A session that lacks the registration may have lost it when the topic was deleted.
+	// Another session may have registered it again since, and must keep it.
 	first := slices.ContainsFunc(holdings, func(h holding) bool { return h.session == s.id && h.has(name) })
 	shared := r.shared(s.producer)
 	for _, h := range holdings {
@@ -128,11 +128,11 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 	return ResultOK
 }
 
-// has reports whether the channel is in the holding; the topic, "", always is.
+// has reports whether the holding contains the channel. It always contains "", the topic.
 func (h holding) has(name string) bool { return name == "" || containsSorted(h.channels, name) }
 
-// shared reports whether two nsqds certainly call themselves by this ProducerID: one
-// has no two connections to a process that are heard.
+// shared reports whether two different nsqds certainly use this ProducerID. It assumes that
+// one nsqd never has two active sessions in the same life.
 func (r *Registry) shared(id string) bool {
 	p, _ := r.producers.Get(id)
 	for i, a := range p.sessions {
@@ -147,7 +147,7 @@ func (r *Registry) shared(id string) bool {
 
 func sameLife(a, b *SessionID) bool { return a.Node == b.Node && a.Epoch == b.Epoch }
 
-// setAside sets aside all that a session has registered, and makes it inactive.
+// setAside sets aside all registrations of a session and marks the session inactive.
 func (r *Registry) setAside(b *fsmpb.Batch, m *fsmpb.SetAside) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
@@ -164,8 +164,8 @@ func (r *Registry) setAside(b *fsmpb.Batch, m *fsmpb.SetAside) Result {
 	return r.setActive(b, &fsmpb.SetActive{Session: m.GetSession()})
 }
 
-// noteAside notes for the holding's session what it is about to lose: a channel, or
-// the topic and all channels.
+// noteAside records in the holding's session the registrations that the caller is about to
+// release: one channel, or the topic and all its channels if name is empty.
 func (r *Registry) noteAside(topic, name string, h holding) {
 	if !h.has(name) {
 		return
@@ -174,7 +174,7 @@ func (r *Registry) noteAside(topic, name string, h holding) {
 	if name == "" {
 		names = append(names, h.channels...)
 	}
-	// None of them is set aside already: to register is to have it back.
+	// None of the names is already set aside, because registering a name removes that record.
 	for _, name := range names {
 		r.facts += asideFact(topic, name, h.session)
 	}
@@ -182,7 +182,7 @@ func (r *Registry) noteAside(topic, name string, h holding) {
 	s.aside.set(topic, mergeSorted(s.aside.of(topic), names))
 }
 
-// dropAside forgets one name that is set aside of a topic, if it is.
+// dropAside discards the set-aside record of one name of topic, if there is one.
 func (r *Registry) dropAside(id *SessionID, topic, name string) {
 	names := r.session(*id).aside.of(topic)
 	if !slices.Contains(names, name) {
@@ -193,7 +193,8 @@ func (r *Registry) dropAside(id *SessionID, topic, name string) {
 	r.facts -= asideFact(topic, name, s.id)
 }
 
-// dropAllAside forgets a channel that is set aside, or all of a topic if name is empty.
+// dropAllAside discards the set-aside record of a channel, or all records of topic if name is
+// empty.
 func (r *Registry) dropAllAside(id *SessionID, topic, name string) {
 	if name != "" {
 		r.dropAside(id, topic, name)
@@ -204,9 +205,10 @@ func (r *Registry) dropAllAside(id *SessionID, topic, name string) {
 	}
 }
 
-// takeBack registers again what is set aside of s, and returns the session as it is
-// then. What has been deleted since stays so. Of what goes with its last registration
-// nobody can say why it is not there; but here is an nsqd that has it.
+// takeBack restores the set-aside registrations of s and returns the updated session. Durable
+// topics and channels that were deleted in the meantime stay deleted. Ephemeral ones are
+// recreated: they may have disappeared only because their last registration did, and this nsqd
+// still has them.
 func (r *Registry) takeBack(s *session) *session {
 	if s.aside.len() == 0 {
 		return s

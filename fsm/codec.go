@@ -10,24 +10,24 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// CommandSet is the newest set of kinds of mutations that this version applies. The
-// first release's is 1. A later kind may go into a log only when every member of the
-// cluster is known to know its set: an earlier version would have to stop at it.
+// CommandSet is the newest set of mutation kinds that this version can apply. The first
+// release has set 1. A newer kind may be proposed only when every member is known to support
+// its set, because an older version must stop when it reads an unknown kind.
 //
 //	2  OpenBeside, SetAside, Withdraw, EndProducer
 //	3  Record, Acknowledge
 //	4  SetState, SetPaused
-//	5  none: its members read data folders of format 2, see lookupd/replica
+//	5  no new kinds; members can read data directories of format 2, see lookupd/replica
 //	6  SetCopy
 const CommandSet = 6
 
-// newestKinds has the number of the newest kind in each set.
+// newestKinds holds the highest field number of each command set.
 var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24}
 
 // mutationKinds are the kinds of mutations in command.proto.
 var mutationKinds = new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByName("kind")
 
-// CommandSetOf returns the first command set that has m's kind.
+// CommandSetOf returns the oldest command set that contains m's kind.
 func CommandSetOf(m *fsmpb.Mutation) uint32 {
 	kind := m.ProtoReflect().WhichOneof(mutationKinds)
 	for i, newest := range newestKinds {
@@ -39,13 +39,13 @@ func CommandSetOf(m *fsmpb.Mutation) uint32 {
 }
 
 var (
-	// ErrMalformed is wrapped by the errors of Decode and Encode for what no
-	// version of this package has ever proposed.
+	// ErrMalformed is wrapped by the errors of Decode and Encode for a batch that no version
+	// of this package would propose.
 	ErrMalformed = errors.New("malformed batch")
 
-	// ErrUnknownKind is wrapped by the errors of Decode for a mutation that
-	// only a later version knows. To skip it would make this replica differ
-	// from the others: whoever meets it must stop.
+	// ErrUnknownKind is wrapped by the errors of Decode for a mutation that only a later
+	// version supports. The caller must stop, because skipping the mutation would make this
+	// replica diverge.
 	ErrUnknownKind = errors.New("mutation of a kind unknown to this version")
 )
 
@@ -62,9 +62,9 @@ func Decode(data []byte) (*fsmpb.Batch, error) {
 	return b, nil
 }
 
-// Encode encodes a batch for the log, the same way every time. It refuses what
-// Decode would refuse, so that a bad batch dies where it was made and not in
-// every replica.
+// Encode encodes a batch deterministically for the log. It rejects every batch that Decode
+// would reject, so that an invalid batch fails at its proposer instead of stopping every
+// replica.
 func Encode(b *fsmpb.Batch) ([]byte, error) {
 	if err := check(b); err != nil {
 		return nil, fmt.Errorf("encode batch %d of %q: %w", b.GetSequence(), b.GetWriter(), err)
@@ -86,8 +86,8 @@ func check(b *fsmpb.Batch) error {
 }
 
 func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
-	// A kind that is unknown beside one that is known could be the one that a
-	// later version obeys.
+	// Reject unknown fields even next to a known kind: a later version might apply the unknown
+	// kind instead.
 	if len(m.ProtoReflect().GetUnknown()) > 0 {
 		return ErrUnknownKind
 	}

@@ -7,19 +7,22 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// An nsqd may have another keep copies of its messages. Which, and whether that delivers them
-// as the first is gone, has to be known for as long as either may come back.
+// With message replication, a primary nsqd (owner) stores its messages on a replica (keeper)
+// too. The registry records the replica and whether it has taken over delivery. This record
+// must persist for as long as either nsqd can return.
 
-// MaxCopy bounds the id and the addresses of a Copy, in bytes. Decode refuses longer ones.
+// MaxCopy is the maximum length in bytes of the ID and the addresses in a Copy. Decode rejects
+// longer values.
 const MaxCopy = 512
 
-// A Copy says who has the messages of an nsqd.
+// A Copy records which nsqd is the replica of a primary's messages.
 type Copy struct {
-	Index uint64 // of the entry of the log that said so
+	Index uint64 // index of the log entry that wrote this record
 	*fsmpb.Copy
 }
 
-// setCopy answers ResultStale if something else was said since.
+// setCopy replaces the primary's record as a compare-and-swap. It returns ResultStale if the
+// index of the current record differs from m.After.
 func (r *Registry) setCopy(m *fsmpb.SetCopy) Result {
 	owner := m.GetCopy().GetOwner()
 	last, known := r.copies.Get(owner)
@@ -35,13 +38,14 @@ func (r *Registry) setCopy(m *fsmpb.SetCopy) Result {
 	return ResultOK
 }
 
-// Copy returns what was said last of an nsqd, by the id of its data path; one of index 0 if nothing was.
+// Copy returns the record of the primary whose data directory has the ID owner. Its Index is 0
+// if there is no record.
 func (v *View) Copy(owner string) Copy {
 	c, _ := v.copies.Get(owner)
 	return c
 }
 
-// Copies returns all, sorted by owner.
+// Copies yields all records, sorted by owner.
 func (v *View) Copies() iter.Seq[Copy] {
 	return func(yield func(Copy) bool) {
 		v.copies.Scan(func(_ string, c Copy) bool { return yield(c) })

@@ -10,27 +10,26 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// Stock nsqadmin deletes a channel on each lookupd in turn, and warns about
-// every one that answers "not found". Here the first node's deletion is
-// everyone's, so for deletionMemory the registry remembers who has been told of
-// it: each other node may ask once and is told that it was done.
+// Upstream nsqadmin deletes a channel on each nsqlookupd in turn, and warns for each one that
+// returns "not found". In a cluster, the first request deletes the channel on all members. The
+// registry therefore remembers a deletion for deletionMemory, and reports success once for
+// each of the other members.
 
-// deletionMemory is how long a deletion is remembered, by the proposers'
-// clocks, which may differ in either direction. nsqadmin needs milliseconds.
+// deletionMemory is how long a deletion is remembered. It is measured with the proposers'
+// clocks, which may be skewed in either direction. nsqadmin needs only milliseconds.
 const deletionMemory = 5 * time.Second
 
-// A deletion is the memory of a deleted channel. It never changes; a new one
-// takes its place.
+// A deletion records a recently deleted channel. It is immutable; an update replaces it.
 type deletion struct {
 	topic, channel string
-	time           int64    // of the batch that deleted it
-	nodes          []string // whose writers were told, sorted
+	time           int64    // timestamp of the deleting batch, in Unix nanoseconds
+	nodes          []string // sorted IDs of the members that have received ResultOK
 }
 
 // deletions is the set of remembered deletions.
 type deletions struct {
 	byName *btree.Map[string, *deletion] // by pairKey(topic, channel)
-	byTime *btree.Set[string]            // the time, then the key in byName
+	byTime *btree.Set[string]            // by timeKey(time, key in byName)
 }
 
 func newDeletions() deletions {
@@ -41,24 +40,26 @@ func (d deletions) copy() deletions {
 	return deletions{d.byName.Copy(), d.byTime.Copy()}
 }
 
-// pairKey joins two names such that keys sort, and differ, as the pairs do,
-// whatever bytes the names hold.
+// pairKey joins two names into a key. Keys are unique and sort like the pairs, for any bytes
+// in the names.
 func pairKey(a, b string) string {
 	return strings.ReplaceAll(a, "\x00", "\x00\xff") + "\x00\x01" + b
 }
 
-// timeKey sorts as (time, key) does.
+// timeKey returns a key that sorts like the pair (time, key).
 func timeKey(time int64, key string) string {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(key)), uint64(time)^1<<63)
 	return string(append(b, key...))
 }
 
-// keyTime returns the time and the key that timeKey was made of.
+// keyTime is the inverse of timeKey.
 func keyTime(k string) (int64, string) {
 	return int64(binary.BigEndian.Uint64([]byte(k[:8])) ^ 1<<63), k[8:]
 }
 
-// deleteChannel removes a channel from the topic and from all holdings of it.
+// deleteChannel removes a channel from its topic and from all holdings. For an unknown channel
+// it returns ResultNotFound, unless another member deleted it recently and this member is
+// asking for the first time.
 func (r *Registry) deleteChannel(b *fsmpb.Batch, topic, name string) Result {
 	r.forgetOldDeletions(b.GetTime())
 	if r.removeChannel(topic, name) {
@@ -76,7 +77,7 @@ func (r *Registry) deleteChannel(b *fsmpb.Batch, topic, name string) Result {
 	return ResultOK
 }
 
-// removeChannel reports whether there was such a channel.
+// removeChannel removes a channel and its registrations, and reports whether it existed.
 func (r *Registry) removeChannel(topic, name string) bool {
 	t, known := r.topics.Get(topic)
 	if !known {
@@ -123,8 +124,8 @@ func (r *Registry) forgetDeletion(topic, name string) {
 	r.facts -= d.fact()
 }
 
-// forgetOldDeletions forgets the deletions that are further than deletionMemory
-// from now in either direction.
+// forgetOldDeletions discards the deletions whose timestamps are more than deletionMemory
+// before or after now.
 func (r *Registry) forgetOldDeletions(now int64) {
 	for _, extreme := range []func() (string, bool){r.deletions.byTime.Min, r.deletions.byTime.Max} {
 		for k, ok := extreme(); ok; k, ok = extreme() {
@@ -138,7 +139,7 @@ func (r *Registry) forgetOldDeletions(now int64) {
 	}
 }
 
-// distance is |a-b|, which may exceed an int64.
+// distance returns |a-b|, which may overflow an int64.
 func distance(a, b int64) uint64 {
 	if a < b {
 		a, b = b, a

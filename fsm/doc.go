@@ -1,72 +1,80 @@
-// Package fsm is the replicated registry: a deterministic state machine that knows which
-// nsqds have which topics and channels.
+// Package fsm implements the replicated registry: a deterministic state machine that
+// records which nsqds have which topics and channels.
 //
-// It promises three things:
+// It provides three guarantees:
 //
-//   - Replicas that applied the same log give the same answers, byte for byte, and have the
-//     same Hash. It does not matter whether they applied every entry or restored a snapshot.
-//   - A batch that was committed twice has its effect once.
-//   - Readers hold up neither writers nor each other.
+//   - Replicas that have applied the same log return identical results, byte for byte, and
+//     have the same Hash, whether they applied every entry or restored a snapshot.
+//   - A batch that is committed twice takes effect once.
+//   - Readers block neither the writer nor each other.
 //
-// It has no clock, no goroutine and no globals. Its only I/O is on the readers and writers
-// that it is given. Time comes in with the batches. Whoever proposes a batch has validated
-// names and sizes; others do no harm here.
+// The package reads no clock, starts no goroutine and has no mutable global state. It
+// performs I/O only on the readers and writers passed to it. Timestamps come from the
+// batches. The proposer of a batch validates names and sizes, but invalid ones cannot
+// corrupt the registry.
 //
-// The words:
+// One goroutine applies entries: Raft's, through a Machine. Any goroutine may read a View.
 //
-//	node      a member of the cluster: what is stored has that name, and so have the types that came first
+// # Terms
+//
+//	node      a cluster member; the stored formats and the older types use this name
 //	producer  an nsqd
-//	session   its connection to one member of the cluster
-//	life      one process of a member, which holds sessions and writes batches
-//	holding   what one session registered of one topic
-//	listing   the holdings of one producer there
+//	session   one connection from an nsqd to a member
+//	life      one run of a member's process, identified by an epoch; it holds sessions and writes batches
+//	orphaned  describes a life, and its sessions, whose process is believed dead or unreachable
+//	holding   the registrations of one session for one topic
+//	listing   all holdings of one producer for one topic
+//	fact      one element of the state, as it contributes to the hash
+//	owned     describes an object that the current batch has copied and may modify; see state
 //
-//	registry.go   the state; applying a batch exactly once
+// # Files
+//
+//	registry.go   the state, and exactly-once application of batches
 //	sessions.go   sessions and producers
-//	topics.go     topics, channels, registrations, tombstones
-//	aside.go      what one session of an nsqd withdraws for the others
-//	paused.go     what nsqds that get a topic begin with paused
-//	settings.go   which topics had a change to their channels or pauses
-//	copies.go     who has copies of an nsqd's messages
-//	deletions.go  channels, and the memory that they were deleted
-//	strays.go     nsqds that were given up and may run on
-//	journal.go    what people did and what was seen; notices on problems
-//	nodes.go      lives of members; what the leader decides about them
+//	topics.go     topics, channels, registrations and tombstones
+//	aside.go      registrations that one session of an nsqd withdraws on behalf of the others
+//	paused.go     paused topics and channels
+//	settings.go   change tracking for the channels and pauses of topics
+//	copies.go     replica assignments for message replication
+//	deletions.go  channel deletion, and the record of recent deletions
+//	strays.go     nsqds whose sessions expired but which may still be running
+//	journal.go    the audit log (journal) and silences (notices)
+//	nodes.go      lives of members, and the leader's decisions about them
 //	view.go       queries
-//	hash.go       the hash of the state, kept up to date fact by fact
-//	codec.go      log entries to bytes and back
-//	snapshot.go   snapshots: the format, writing
-//	restore.go    snapshots: reading, believing nothing
-//	machine.go    the registry as hashicorp/raft's FSM
+//	fork.go       writable copies of a View, for a member without a quorum
+//	hash.go       the incrementally updated hash of the state
+//	codec.go      encoding and decoding of log entries
+//	snapshot.go   the snapshot format, its writer and its frame reader
+//	restore.go    restoring and validating a snapshot
+//	machine.go    the adapter to hashicorp/raft's FSM interface
 //
-// To add a mutation:
+// # Adding a mutation
 //
-//  1. command.proto: its message, and a kind with the next number; make generate.
-//  2. codec.go: the next CommandSet, and what Decode has to refuse.
-//  3. mutations.go: its constructor.
-//  4. registry.go: a case in mutateOne, and a method in the file that it is about.
-//  5. If it keeps something new: a fact in hash.go; a line in picture_test.go and in the
-//     twin's; and a field in snapshot.proto that snapshot.go writes and restore.go reads, with
-//     the next snapshotVersion if snapshot.proto says that it needs one.
-//  6. go test ./fsm ./lookupd/... says what the tests still lack.
-//  7. What nsqds may say on port 4160 is in lookupd/session_commands.go.
-//  8. lookupd/replica refuses the mutation until all members know its CommandSet. Code that
-//     can submit something else meanwhile asks Registry.CommandSet first.
+//  1. In command.proto, add its message and a kind with the next number. Run make generate.
+//  2. In codec.go, increment CommandSet and add the checks that Decode must make.
+//  3. In mutations.go, add its constructor.
+//  4. In registry.go, add a case to mutateOne. Put its method in the file for its subject.
+//  5. If it stores new state, add a fact to hash.go, a line to picture_test.go and to the
+//     reference model, and a field to snapshot.proto. Write that field in snapshot.go and read
+//     it in restore.go. Increment snapshotVersion if the rule in snapshot.proto requires it.
+//  6. Run go test ./fsm ./lookupd/..., which reports the test cases that are still missing.
+//  7. If nsqds send it on port 4160, add the command to lookupd/session_commands.go.
+//  8. lookupd/replica rejects the mutation until all members support its CommandSet. Code
+//     that has a fallback must check lookupd's Registry.CommandSet first.
 //
-// To add a field to /nodes or /lookup: internal/cluster/listing.go declares it,
-// lookupd/http_lookup.go writes it, internal/clusterinfo/lookupd.go reads it, and
-// lookupd/http_test.go has the exact bytes.
+// A new field of /nodes or /lookup is declared in internal/cluster/listing.go, written in
+// lookupd/http_lookup.go and read in internal/clusterinfo/lookupd.go. lookupd/http_test.go
+// checks the exact bytes.
 //
-// Two kinds of test hold the registry to this. A twin (twin_test.go) does the same with
-// flat lists, and both are given the same random logs. Stories (testdata/*.txt) are read
-// from top to bottom:
+// # Tests
 //
-//	apply a/1 2         the second batch of member a's first process, a mutation to a line
-//	leader              a batch of the leader's
-//	show session topic  print the lines that begin with those words
+// A reference model (twin_test.go) implements the registry with flat lists, and both receive
+// the same random logs. Transcripts (testdata/*.txt) are scenarios with these commands:
+//
+//	apply a/1 2         apply batch 2 of member a's first life, one mutation per line
+//	leader              apply a batch from the leader
+//	show session topic  print the lines of the state that start with these words
 //	restart             restore a snapshot
 //
-// Below "----" stands what must be printed; go test ./fsm -run Transcripts -update writes it.
-//
-// One goroutine applies: Raft's, through a Machine. Any goroutine reads Views.
+// The expected output follows "----". To update it, run go test ./fsm -run Transcripts -update.
 package fsm

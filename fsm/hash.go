@@ -9,18 +9,16 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// The registry's hash is that of a set of facts: each is encoded without
-// ambiguity and hashed, and state.facts is the sum of these hashes, modulo
-// 2^64. Adding a fact and taking it away again are single additions, and the
-// sum does not depend on the order in which facts came to be: equal registries
-// have equal hashes whatever happened to them before.
+// The registry is hashed as a set of facts. Each fact is encoded unambiguously and hashed, and
+// state.facts is the sum of these hashes modulo 2^64. Adding or removing a fact is one
+// addition or subtraction. The sum is independent of order, so equal registries have equal
+// hashes regardless of their history.
 //
-// It finds replicas that differ by accident. It does not withstand someone who
-// chooses names to make it collide.
+// The hash detects accidental divergence of replicas. It does not resist an attacker who
+// chooses names to cause a collision.
 
-// mix spreads the sum over all bits (the finaliser of MurmurHash3): sums of few
-// facts differ in few places only by chance, but mixed they are easy to tell
-// apart in a log line.
+// mix applies the MurmurHash3 finalizer to the sum. It spreads any difference over all bits,
+// so that hashes are easy to tell apart in a log line.
 func mix(h uint64) uint64 {
 	h ^= h >> 33
 	h *= 0xff51afd7ed558ccd
@@ -29,8 +27,8 @@ func mix(h uint64) uint64 {
 	return h ^ h>>33
 }
 
-// factSize is the size of the buffers that facts are encoded in. Longer ones
-// take an allocation.
+// factSize is the capacity in bytes of the buffers for encoding facts. A longer fact causes an
+// allocation.
 const factSize = 256
 
 func appendString(b []byte, s string) []byte {
@@ -50,15 +48,15 @@ func appendSession(b []byte, id *SessionID) []byte {
 	return appendUint(appendUint(appendString(b, id.Node), id.Epoch), id.Serial)
 }
 
-// appendProducer appends the message as it is on the wire: fields ascending,
-// those unknown to this version last. It is the same in all versions as long as
-// new fields get the next higher number.
+// appendProducer appends the length and the wire encoding of p: known fields in ascending
+// order, then unknown fields. The encoding is the same in all versions, provided that each new
+// field gets the next higher number.
 func appendProducer(b []byte, p *fsmpb.Producer) []byte {
 	options := proto.MarshalOptions{Deterministic: true}
 	b = binary.AppendUvarint(b, uint64(options.Size(p)))
 	b, err := options.MarshalAppend(b, p)
 	if err != nil {
-		// Only a string that is not UTF-8 fails, and such a message does not decode.
+		// Marshalling fails only for invalid UTF-8, which decoding has already rejected.
 		panic("fsm: encode a producer: " + err.Error())
 	}
 	return b
@@ -74,14 +72,15 @@ func channelFact(topic, channel string) uint64 {
 	return xxhash.Sum64(appendString(appendString(b, topic), channel))
 }
 
-// registrationFact: an empty channel stands for the holding as such.
+// registrationFact hashes a registration. An empty channel stands for the topic's
+// registration.
 func registrationFact(topic, channel string, id *SessionID) uint64 {
 	b := append(make([]byte, 0, factSize), 'r')
 	b = appendString(appendString(b, topic), channel)
 	return xxhash.Sum64(appendSession(b, id))
 }
 
-// pausedFact: an empty channel stands for the topic.
+// pausedFact hashes a pause. An empty channel stands for the topic.
 func pausedFact(topic, channel string) uint64 {
 	b := append(make([]byte, 0, factSize), 'h')
 	return xxhash.Sum64(appendString(appendString(b, topic), channel))
@@ -127,23 +126,23 @@ func (s *session) fact() uint64 {
 	return xxhash.Sum64(appendProducer(b, s.info))
 }
 
-// fact of a note of that kind.
+// fact hashes the note as an entryNote or a noticeNote.
 func (n *Note) fact(kind byte) uint64 {
 	b := append(make([]byte, 0, factSize), kind)
 	b = appendString(appendUint(b, n.Index), n.ID)
 	return xxhash.Sum64(append(b, n.Text...))
 }
 
-// asideFact: an empty channel stands for the topic.
+// asideFact hashes a set-aside registration. An empty channel stands for the topic.
 func asideFact(topic, channel string, id *SessionID) uint64 {
 	b := append(make([]byte, 0, factSize), 'a')
 	b = appendString(appendString(b, topic), channel)
 	return xxhash.Sum64(appendSession(b, id))
 }
 
-// fact of a producer is the order in which its sessions were opened, which
-// decides whose description it shows, and what it says of itself. The rest of it follows
-// from the sessions.
+// fact hashes the producer's reported state and the order in which its sessions were opened.
+// That order determines which session's description is shown. All other fields derive from the
+// sessions.
 func (p *producer) fact() uint64 {
 	b := append(make([]byte, 0, factSize), 'p')
 	b = appendString(b, p.id)
@@ -151,7 +150,7 @@ func (p *producer) fact() uint64 {
 		b = appendSession(b, id)
 	}
 	if p.state != "" {
-		b = appendString(append(b, 0), p.state) // no node's id is empty
+		b = appendString(append(b, 0), p.state) // unambiguous, because no node ID is empty
 	}
 	return xxhash.Sum64(b)
 }

@@ -7,13 +7,12 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// The journal is what people did to the cluster and what was seen to happen in it. A
-// notice says of a problem that somebody knows of it. The registry keeps both for those
-// who write and read them, and understands neither.
+// The journal is the audit log of administrative actions and cluster events. A notice is a
+// silence: it marks a problem as acknowledged. The registry stores both as opaque bytes.
 
-// What a note may be long at most, in bytes. Decode refuses longer ones.
+// Maximum lengths of the parts of a note, in bytes. Decode rejects longer values.
 const (
-	MaxNoteID = 512     // of entries and of notices
+	MaxNoteID = 512     // the ID of an entry or a notice
 	MaxEntry  = 4 << 10 // the text of an entry
 	MaxNotice = 1 << 10 // the text of a notice
 )
@@ -21,21 +20,21 @@ const (
 // The registry keeps the newest entries and notices within these bounds.
 const (
 	mostEntries    = 2000
-	mostEntryBytes = 2 << 20 // of their ids and texts together
+	mostEntryBytes = 2 << 20 // total size of the entries' IDs and texts
 	mostNotices    = 1000
 )
 
-// A Note is an entry of the journal, or a notice.
+// A Note is an audit log entry or a notice.
 type Note struct {
-	Index uint64 // of the entry of the log that wrote it
-	ID    string // chosen by the author; of a notice it is the problem's
+	Index uint64 // index of the log entry that wrote the note
+	ID    string // chosen by the author; for a notice, the ID of the problem
 	Text  []byte // never empty
 }
 
-// Journal returns its entries, the oldest first.
+// Journal returns the audit log entries, oldest first.
 func (v *View) Journal() []Note { return v.journal }
 
-// JournalChanged returns the index at which the last entry was recorded; 0: there is none.
+// JournalChanged returns the index of the newest audit log entry, or 0 if there is none.
 func (v *View) JournalChanged() uint64 {
 	if len(v.journal) == 0 {
 		return 0
@@ -43,8 +42,8 @@ func (v *View) JournalChanged() uint64 {
 	return v.journal[len(v.journal)-1].Index
 }
 
-// JournalFading returns the index of the last entry that falls out of the journal once half of what
-// it can hold is written; 0: there is none.
+// JournalFading returns the index of the newest entry that is evicted once another half of the
+// journal's capacity has been written, or 0 if there is none.
 func (v *View) JournalFading() uint64 {
 	count, size := 0, 0
 	for _, n := range slices.Backward(v.journal) {
@@ -55,7 +54,7 @@ func (v *View) JournalFading() uint64 {
 	return 0
 }
 
-// Notices returns one for each acknowledged problem, the one written first first.
+// Notices returns the notice of each acknowledged problem, oldest first.
 func (v *View) Notices() []Note { return v.notices }
 
 // NoticesChanged returns the index at which the notices last changed. After a Restore it
@@ -92,13 +91,14 @@ func (r *Registry) acknowledge(a *fsmpb.Acknowledge) Result {
 	return ResultOK
 }
 
-// The kinds of notes, as the hash tells them apart.
+// The kinds of notes, which distinguish their facts in the hash.
 const (
 	entryNote  = 'j'
 	noticeNote = 'n'
 )
 
-// write returns notes with one more, which is behind what Views see.
+// write appends a note and updates the hash. Appending in place is safe, because published
+// Views have a shorter slice.
 func (r *Registry) write(notes []Note, kind byte, id string, text []byte) []Note {
 	n := Note{r.index, id, text}
 	r.facts += n.fact(kind)
@@ -110,14 +110,14 @@ func (r *Registry) dropFirst(notes []Note, kind byte) []Note {
 	return notes[1:]
 }
 
-// noteOf returns the place of the note with that id, -1 if there is none.
+// noteOf returns the position of the note with that ID, or -1.
 func noteOf(notes []Note, id string) int {
 	return slices.IndexFunc(notes, func(n Note) bool { return n.ID == id })
 }
 
 func (n *Note) size() int { return len(n.ID) + len(n.Text) }
 
-// checkNote returns what is wrong with a note whose text may have that many bytes.
+// checkNote validates the length of id, and that text has at most longest bytes.
 func checkNote(id string, text []byte, longest int) error {
 	switch {
 	case id == "" || len(id) > MaxNoteID:

@@ -15,18 +15,18 @@ var (
 	_ raft.ConfigurationStore = (*Machine)(nil)
 )
 
-// Hooks are what a Machine calls. Each may be nil.
+// Hooks are the callbacks of a Machine. Each may be nil.
 type Hooks struct {
-	// Verify checks that an entry is what was proposed, by its checksum.
+	// Verify validates the checksum of an entry before it is applied.
 	Verify func(*raft.Log) error
 
-	// Fatal is told of an entry that cannot be applied: Verify refused it, or
-	// Decode did. If it returns, or is nil, Apply panics: better a node down
-	// than two that differ.
+	// Fatal is called for an entry that Verify or Decode rejects. If Fatal returns or is nil,
+	// Apply panics, because a stopped member is safer than a diverged one.
 	Fatal func(error)
 
-	// Tombstoned is called after a batch that may have set tombstones was applied, with
-	// their time; Restored after a snapshot has replaced the registry. Neither may block.
+	// Tombstoned is called with the batch's timestamp after applying a batch that may have set
+	// tombstones. Restored is called after a snapshot has replaced the registry. Neither may
+	// block.
 	Tombstoned func(time int64)
 	Restored   func()
 
@@ -38,22 +38,20 @@ type Hooks struct {
 // A Machine runs a Registry as the state machine of hashicorp/raft, which calls
 // all of its methods on one goroutine.
 //
-// Entries that the registry has already, by its index, are passed over: a node
-// may have restored a snapshot and replayed its log before it starts Raft,
-// which then does both again.
+// The Machine skips entries at or below the registry's index. A member may restore a snapshot
+// and replay its log before it starts Raft, which then repeats both steps.
 type Machine struct {
 	registry *Registry
 	hooks    Hooks
 }
 
-// NewMachine returns a Machine that applies to r, which nobody else may apply
-// to as long as Raft runs.
+// NewMachine returns a Machine that applies entries to r. No other code may modify r while
+// Raft is running.
 func NewMachine(r *Registry, hooks Hooks) *Machine {
 	return &Machine{registry: r, hooks: hooks}
 }
 
-// Apply implements raft.FSM. It returns an Outcome; that of an entry passed
-// over has no Status.
+// Apply implements raft.FSM. It returns an Outcome, whose Status is zero for a skipped entry.
 func (m *Machine) Apply(entry *raft.Log) any {
 	if entry.Index <= m.registry.index {
 		return Outcome{Index: entry.Index}
@@ -94,9 +92,9 @@ func (m *Machine) applied() {
 	}
 }
 
-// StoreConfiguration implements raft.ConfigurationStore. The registry keeps
-// nothing of a configuration but that its entry was passed, so that whoever
-// waits for its index does not wait for ever. Raft does not tell its term.
+// StoreConfiguration implements raft.ConfigurationStore. It only advances the registry's
+// index, so that callers waiting for that index are released. The term is unchanged, because
+// Raft does not provide it.
 func (m *Machine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	if index <= m.registry.index {
 		return
@@ -105,13 +103,13 @@ func (m *Machine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	m.applied()
 }
 
-// Snapshot implements raft.FSM. It costs nothing: the current View is the snapshot.
+// Snapshot implements raft.FSM. It takes constant time, because the current View is immutable.
 func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot{m.registry.View()}, nil
 }
 
-// Restore implements raft.FSM. A snapshot that is not newer than the registry
-// is passed over like an entry: what a node answers never goes back in time.
+// Restore implements raft.FSM. It skips a snapshot that is not newer than the registry, so
+// that a member's reads never go back in time.
 func (m *Machine) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
 	sr, header, err := newSnapshotReader(rc)

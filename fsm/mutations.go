@@ -2,8 +2,8 @@ package fsm
 
 import "nsqraft/fsm/fsmpb"
 
-// What follows makes the mutations, which command.proto explains. Those about a session
-// name it by its serial: it is one of the batch's writer.
+// This file has the constructors of the mutations, which command.proto documents. A session
+// argument is the serial number of a session of the batch's writer.
 
 func OpenSession(session uint64, p *fsmpb.Producer) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_OpenSession{OpenSession: &fsmpb.OpenSession{Session: session, Producer: p}}}
@@ -18,8 +18,8 @@ func Register(session uint64, topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Register{Register: &fsmpb.Register{Session: session, Topic: topic, Channel: channel}}}
 }
 
-// Unregister takes back a channel of topic, or the topic and all its channels if channel
-// is empty. So does Withdraw.
+// Unregister removes the registration of a channel, or of the topic and all its channels if
+// channel is empty. Withdraw interprets its arguments in the same way.
 func Unregister(session uint64, topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Unregister{Unregister: &fsmpb.Unregister{Session: session, Topic: topic, Channel: channel}}}
 }
@@ -44,13 +44,13 @@ func SetAside(session uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetAside{SetAside: &fsmpb.SetAside{Session: session}}}
 }
 
-// SetState is what the session's nsqd says of itself, of at most MaxState bytes; empty: it
-// takes messages.
+// SetState records the state that the session's nsqd reports, in at most MaxState bytes. An
+// empty state means that the nsqd accepts messages.
 func SetState(session uint64, state string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetState{SetState: &fsmpb.SetState{Session: session, State: state}}}
 }
 
-// EndProducer names an nsqd as ProducerID does.
+// EndProducer ends the orphaned sessions of the nsqd with that ProducerID.
 func EndProducer(producer string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_EndProducer{EndProducer: &fsmpb.EndProducer{Producer: producer}}}
 }
@@ -71,31 +71,31 @@ func DeleteChannel(topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_DeleteChannel{DeleteChannel: &fsmpb.DeleteChannel{Topic: topic, Channel: channel}}}
 }
 
-// SetPaused is about the topic itself if channel is empty.
+// SetPaused pauses or unpauses a channel, or the topic if channel is empty.
 func SetPaused(topic, channel string, paused bool) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetPaused{SetPaused: &fsmpb.SetPaused{Topic: topic, Channel: channel, Paused: paused}}}
 }
 
-// SetCopy says who has the messages of an nsqd, in the place of what the entry at index after said; 0:
-// nothing was said.
+// SetCopy records the replica of a primary. It applies only if the current record was written
+// at index after, or if after is 0 and there is no record.
 func SetCopy(c *fsmpb.Copy, after uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetCopy{SetCopy: &fsmpb.SetCopy{Copy: c, After: after}}}
 }
 
-// SetTombstone hides the nsqd at node, its broadcast address and HTTP port.
+// SetTombstone hides an nsqd from lookups of topic. node is its broadcast_address:http_port.
 func SetTombstone(topic, node string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Tombstone{Tombstone: &fsmpb.Tombstone{Topic: topic, Node: node}}}
 }
 
-// ClearTombstone ends t.
+// ClearTombstone removes t, unless it has been set again since.
 func ClearTombstone(t Tombstone) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ClearTombstone{ClearTombstone: &fsmpb.ClearTombstone{
 		Topic: t.Topic, Producer: t.Producer, Time: t.Time.UnixNano(),
 	}}}
 }
 
-// OrphanNode orphans a life of a node: by the leader's decision in term, or by the node's
-// own word with term 0.
+// OrphanNode marks a life as orphaned. term is the term in which the leader decided this, or 0
+// if the member orphans its own life.
 func OrphanNode(node string, epoch, term uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_OrphanNode{OrphanNode: &fsmpb.OrphanNode{Node: node, Epoch: epoch, Term: term}}}
 }
@@ -104,18 +104,18 @@ func ReclaimNode(node string, epoch, term uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ReclaimNode{ReclaimNode: &fsmpb.ReclaimNode{Node: node, Epoch: epoch, Term: term}}}
 }
 
-// EndNode ends up to limit sessions; 0: all.
+// EndNode ends up to limit sessions of an orphaned life, or all of them if limit is 0.
 func EndNode(node string, epoch, term uint64, limit uint32) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_EndNode{EndNode: &fsmpb.EndNode{Node: node, Epoch: epoch, Term: term, Limit: limit}}}
 }
 
-// Record adds an entry to the journal. MaxNoteID and MaxEntry bound it.
+// Record adds an entry to the audit log. MaxNoteID and MaxEntry limit the arguments.
 func Record(id string, entry []byte) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Record{Record: &fsmpb.Record{Id: id, Entry: entry}}}
 }
 
-// Acknowledge puts a notice on a problem; without one it takes the earlier back. MaxNoteID
-// and MaxNotice bound it.
+// Acknowledge sets the notice of a problem, or removes it if notice is empty. MaxNoteID and
+// MaxNotice limit the arguments.
 func Acknowledge(problem string, notice []byte) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Acknowledge{Acknowledge: &fsmpb.Acknowledge{Problem: problem, Notice: notice}}}
 }

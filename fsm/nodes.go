@@ -8,28 +8,27 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A node is what the registry remembers of a cluster node: its lives, oldest
-// first. The last is the newest; of the others, all orphaned, only those that
-// still have sessions remain.
+// A node holds the lives of one member, oldest first. All but the newest are orphaned, and are
+// kept only while they have sessions.
 type node struct {
 	owner uint64
 	id    string
 	lives []*life
 }
 
-// A life is one process of a node, by its epoch: a writer of batches, and the
-// sessions of the nsqd connections that it holds.
+// A life is one run of a member's process, identified by its epoch. It holds the state of that
+// process's batch writer and the sessions of its nsqd connections.
 //
-// The sessions of an orphaned life are orphaned: nobody holds their connections
-// any more, as far as the leader knows.
+// If a life is orphaned, so are its sessions: as far as the leader knows, no process holds
+// their connections.
 type life struct {
 	owner    uint64
 	node     string
 	epoch    uint64
 	orphaned bool
-	// orphanedAt is the index of the entry that orphaned it: which orphaning this is.
-	// It is 0 if a version took the snapshot that did not note it, and therefore no
-	// part of the hash: a copy made from such a snapshot is no other registry.
+	// orphanedAt is the index of the entry that orphaned the life, and identifies that
+	// orphaning. It is 0 after restoring a snapshot from a version that did not store it. It
+	// is therefore excluded from the hash, so that such a replica does not appear to diverge.
 	orphanedAt uint64
 	sessions   *btree.Map[uint64, *session] // by serial
 
@@ -39,7 +38,7 @@ type life struct {
 	applied  uint64 // index of its entry
 }
 
-// outcome answers the writer's last batch.
+// outcome returns the Outcome of the writer's last batch.
 func (l *life) outcome() Outcome {
 	return Outcome{
 		Status:   StatusApplied,
@@ -80,12 +79,12 @@ func (s *state) newestLife(id string) *life {
 	return n.newest()
 }
 
-// orphaned says whether id is of an orphaned life. The session exists.
+// orphaned reports whether session id belongs to an orphaned life. The session must exist.
 func (s *state) orphaned(id *SessionID) bool {
 	return s.life(id.Node, id.Epoch).orphaned
 }
 
-// mutableNode returns the batch's own copy of a node that exists.
+// mutableNode returns an owned copy of the node, which must exist.
 func (r *Registry) mutableNode(id string) *node {
 	n, _ := r.nodes.Get(id)
 	if n.owner == r.index {
@@ -96,7 +95,7 @@ func (r *Registry) mutableNode(id string) *node {
 	return n
 }
 
-// mutableLife returns the batch's own copy of a life that exists.
+// mutableLife returns an owned copy of the life, which must exist.
 func (r *Registry) mutableLife(id string, epoch uint64) *life {
 	if l := r.life(id, epoch); l.owner == r.index {
 		return l
@@ -110,8 +109,8 @@ func (r *Registry) mutableLife(id string, epoch uint64) *life {
 	return &l
 }
 
-// beginLife begins a life of a node with an epoch later than all before it,
-// which are orphaned by it: a node is one process at a time.
+// beginLife adds a life to a node. epoch must be greater than the node's earlier epochs. The
+// earlier lives become orphaned, because a member runs only one process at a time.
 func (r *Registry) beginLife(id string, epoch uint64) {
 	var n *node
 	if _, known := r.nodes.Get(id); known {
@@ -129,8 +128,8 @@ func (r *Registry) beginLife(id string, epoch uint64) {
 	r.dropSpentLives(n)
 }
 
-// dropSpentLives drops the lives of the batch's own n that are over: neither
-// the newest nor with a session left.
+// dropSpentLives removes the lives of n that have no sessions, except the newest. n must be
+// owned.
 func (r *Registry) dropSpentLives(n *node) {
 	newest := n.newest()
 	n.lives = slices.DeleteFunc(n.lives, func(l *life) bool {
@@ -155,8 +154,8 @@ func (r *Registry) setOrphaned(l *life, orphaned bool) {
 	r.facts += l.fact()
 }
 
-// orphanNode marks a life as orphaned: the leader's decision, made in the term
-// the entry was committed in, or the node's own word in a batch of that life.
+// orphanNode marks a life as orphaned. It returns ResultStale unless the life exists and m is
+// either a decision of the leader in the current term or comes from that life itself.
 func (r *Registry) orphanNode(b *fsmpb.Batch, m *fsmpb.OrphanNode) Result {
 	ownWord := m.GetTerm() == 0 && b.GetWriter() == m.GetNode() && b.GetEpoch() == m.GetEpoch()
 	if m.GetTerm() != r.term && !ownWord {
@@ -170,8 +169,8 @@ func (r *Registry) orphanNode(b *fsmpb.Batch, m *fsmpb.OrphanNode) Result {
 	return ResultOK
 }
 
-// reclaimNode takes an orphanNode back. Only the newest life can be reclaimed:
-// of an older one no process is left.
+// reclaimNode reverses orphanNode. Only the newest life can be reclaimed, because the process
+// of an older life no longer exists.
 func (r *Registry) reclaimNode(m *fsmpb.ReclaimNode) Result {
 	l := r.newestLife(m.GetNode())
 	if m.GetTerm() != r.term || l == nil || l.epoch != m.GetEpoch() {
@@ -181,8 +180,8 @@ func (r *Registry) reclaimNode(m *fsmpb.ReclaimNode) Result {
 	return ResultOK
 }
 
-// endNode ends orphaned sessions in the order of their serials. A life that was
-// reclaimed after the decision is left alone.
+// endNode ends the sessions of an orphaned life in serial order, up to the limit. It returns
+// ResultStale if the life was reclaimed after the decision, or if the term has changed.
 func (r *Registry) endNode(b *fsmpb.Batch, m *fsmpb.EndNode) Result {
 	l := r.life(m.GetNode(), m.GetEpoch())
 	if m.GetTerm() != r.term || l == nil || !l.orphaned {

@@ -9,7 +9,8 @@ import (
 
 // The registry records which topics and channels are paused. nsqds subscribe to these pauses.
 
-// setPaused answers ResultNotFound if the topic or the channel is not known.
+// setPaused pauses or unpauses a topic or channel. It returns ResultNotFound if that does not
+// exist.
 func (r *Registry) setPaused(m *fsmpb.SetPaused) Result {
 	topic, name := m.GetTopic(), m.GetChannel()
 	t, known := r.topics.Get(topic)
@@ -34,7 +35,8 @@ func (r *Registry) setPaused(m *fsmpb.SetPaused) Result {
 	return ResultOK
 }
 
-// forgetPaused forgets that a channel, or the topic if name is empty, is paused, if it is.
+// forgetPaused removes the pause of a channel, or of the topic if name is empty, if there is
+// one.
 func (r *Registry) forgetPaused(topic, name string) {
 	if r.paused.Len() > 0 && r.paused.Contains(pairKey(topic, name)) {
 		r.paused.Delete(pairKey(topic, name))
@@ -42,7 +44,8 @@ func (r *Registry) forgetPaused(topic, name string) {
 	}
 }
 
-// Paused reports what is paused of a topic, sorted: channels, and the topic itself as "".
+// Paused returns the sorted names of the topic's paused channels. It includes "" if the topic
+// itself is paused.
 func (v *View) Paused(topic string) (names []string) {
 	first := pairKey(topic, "")
 	v.paused.Ascend(first, func(key string) bool {

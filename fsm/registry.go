@@ -23,17 +23,17 @@ type Registry struct {
 	view  atomic.Pointer[View]
 }
 
-// state is the registry at one index. The applier works on one, copying what it
-// changes; a View holds one that never changes again.
+// state is the registry at one index. The applying goroutine modifies its state by
+// copy-on-write. The state in a View is immutable.
 //
 // The maps are persistent: copying one is O(1), and a change of the copy leaves
 // the original as it was. Only the applier copies, because copying writes to
 // the original's header.
 //
-// The objects in the maps carry owner, the index of the batch that made this
-// copy of them (0: restored from a snapshot). The batch being applied may write
-// to its own copies; all others are published, hence immutable, and are copied
-// first: that is what the mutable... methods do.
+// Each object in the maps has an owner field: the index of the batch that created this copy,
+// or 0 if it was restored from a snapshot. An object is owned if that batch is the one being
+// applied, and only owned objects may be modified. All others are published and immutable. The
+// mutable... methods copy an object unless it is already owned.
 type state struct {
 	index, term uint64
 
@@ -47,7 +47,7 @@ type state struct {
 	copies     *btree.Map[string, Copy] // by owner
 	history    *settingsChange          // see settings.go
 
-	journal        []Note // the oldest first, as notices
+	journal        []Note // oldest first, like notices
 	journalBytes   int
 	notices        []Note
 	noticesChanged uint64
@@ -98,15 +98,14 @@ func (r *Registry) publish() {
 	r.view.Store(v)
 }
 
-// A Result says what became of one mutation. Its values are part of the
-// snapshot format.
+// A Result is the outcome of one mutation. Its values are part of the snapshot format.
 type Result uint8
 
 const (
 	ResultOK        Result = iota + 1
-	ResultNoSession        // the session is not, or no longer, in the registry: its connection must end
-	ResultNotFound         // DeleteChannel of a channel that is not known
-	ResultStale            // a decision that was committed in another term, or that a node's life or an nsqd's session has outrun
+	ResultNoSession        // the session does not exist; its connection must be closed
+	ResultNotFound         // the topic or channel of a DeleteChannel or SetPaused does not exist
+	ResultStale            // the mutation was decided in another term, or its precondition no longer holds
 )
 
 func (r Result) String() string {
@@ -123,11 +122,11 @@ func (r Result) String() string {
 	return "result-" + strconv.Itoa(int(r))
 }
 
-// A Status says what became of a batch as a whole.
+// A Status is the outcome of a batch as a whole.
 type Status uint8
 
 const (
-	StatusApplied Status = iota + 1 // now, or earlier: a repeated batch is answered with its recorded outcome
+	StatusApplied Status = iota + 1 // applied now or earlier; a duplicate gets the recorded outcome
 	StatusGap                       // the sequence is neither the writer's next nor its last: nothing was changed
 	StatusFenced                    // a later epoch of the writer exists: nothing was changed
 )
@@ -144,26 +143,23 @@ func (s Status) String() string {
 	return "status-" + strconv.Itoa(int(s))
 }
 
-// An Outcome is the answer to a batch. Results is shared; callers do not modify it.
+// An Outcome is the result of applying a batch. Results is shared and must not be modified.
 type Outcome struct {
 	Status  Status
-	Index   uint64   // of the entry that applied the batch first; 0 unless StatusApplied
+	Index   uint64   // index at which the batch was first applied; 0 unless StatusApplied
 	Results []Result // one per mutation, if StatusApplied
 
-	// What the registry knows of the writer after this entry: its newest epoch
-	// and the last sequence applied in it. Both are 0 if it knows nothing, and
-	// for a batch without a writer.
+	// The writer's newest epoch, and the last sequence number applied in that epoch, after
+	// this entry. Both are 0 if the writer is unknown or the batch has no writer.
 	Epoch, Sequence uint64
 }
 
-// Apply applies the batch that is the log's entry at index, committed in term,
-// and publishes the result. The effect depends on nothing but the registry and
-// the arguments.
+// Apply applies b, the log entry at index that was committed in term, and publishes a new
+// View. The effect depends only on the registry and the arguments.
 //
-// Apply keeps the Producer messages and the notes of b; nobody may modify them afterwards. It
-// panics if index is not greater than that of the entry before, and on a
-// mutation of no known kind, which Decode refuses; nothing else in b can make
-// it fail.
+// Apply retains the Producer messages and the notes of b, so the caller must not modify them
+// afterwards. It panics if index is not greater than the previous index, or if a mutation has
+// an unknown kind, which Decode rejects. It cannot fail otherwise.
 func (r *Registry) Apply(index, term uint64, b *fsmpb.Batch) Outcome {
 	if index <= r.index {
 		panic(fmt.Sprintf("fsm: entry %d applied after entry %d", index, r.index))
@@ -218,8 +214,7 @@ func (r *Registry) applyNext(b *fsmpb.Batch) Outcome {
 	return l.outcome()
 }
 
-// refused is the outcome of a batch that was not applied; l is the newest life
-// of its writer, or nil.
+// refused returns the Outcome of a rejected batch. l is the writer's newest life, or nil.
 func refused(s Status, l *life) Outcome {
 	out := Outcome{Status: s}
 	if l != nil {
@@ -290,15 +285,15 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	panic(fmt.Sprintf("fsm: entry %d holds a mutation of unknown kind %T", r.index, m.GetKind()))
 }
 
-// A nameList is the sorted list of names of a map, computed when first asked
-// for. A change of the map's keys replaces it.
+// A nameList caches the sorted keys of a map. It is computed on first use, and replaced when
+// the keys change.
 type nameList struct {
 	once  sync.Once
 	names []string
 }
 
-// insertSorted returns a new slice: sorted without v, and v in its place.
-// There is no spare capacity, since most are never touched again.
+// insertSorted returns a copy of sorted with v inserted. sorted must not contain v. The result
+// has no spare capacity, because most of these slices never change again.
 func insertSorted(sorted []string, v string) []string {
 	i, _ := slices.BinarySearch(sorted, v)
 	out := make([]string, 0, len(sorted)+1)
@@ -307,7 +302,7 @@ func insertSorted(sorted []string, v string) []string {
 	return append(out, sorted[i:]...)
 }
 
-// removeSorted returns a new slice: sorted without v, which it holds.
+// removeSorted returns a copy of sorted without v. sorted must contain v.
 func removeSorted(sorted []string, v string) []string {
 	i, _ := slices.BinarySearch(sorted, v)
 	if len(sorted) == 1 {

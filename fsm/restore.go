@@ -11,8 +11,8 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// Restore replaces the registry's state by that of a snapshot, read as far as
-// its end and verified before. After an error nothing has changed.
+// Restore reads and validates a complete snapshot, and then replaces the registry's state with
+// it. On error the registry is unchanged.
 func (r *Registry) Restore(rd io.Reader) error {
 	sr, header, err := newSnapshotReader(rd)
 	if err != nil {
@@ -31,14 +31,13 @@ func (r *Registry) restore(sr *snapshotReader, header *fsmpb.SnapshotHeader) err
 	return nil
 }
 
-// A restorer builds a state from the records of a snapshot. It takes nothing
-// for granted: keys ascend, references resolve, and each rule that the registry
-// keeps is checked.
+// A restorer builds a state from the records of a snapshot. It checks that keys ascend, that
+// references resolve and that every invariant of the registry holds.
 type restorer struct {
 	state
 	version  uint32            // of the snapshot
-	kind     int               // of the last record, as its place among the kinds
-	sessions []restoredSession // by place in the snapshot
+	kind     int               // kind of the last record; see lifeKind
+	sessions []restoredSession // in snapshot order
 	opened   map[*producer][]restoredSession
 	lastLife *life
 	lastName string // of the last topic
@@ -84,7 +83,7 @@ const (
 	trailerKind
 )
 
-// add takes in one record; count others came before it.
+// add applies one record. count is the number of records before it.
 func (b *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
 	switch k := rec.GetKind().(type) {
 	case *fsmpb.SnapshotRecord_Node:
@@ -119,7 +118,8 @@ func (b *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
 	return fmt.Errorf("unexpected record type %T", rec.GetKind())
 }
 
-// enter begins, or goes on with, the records of a kind.
+// enter checks that a record of this kind may come next, and completes the sessions after the
+// last session record.
 func (b *restorer) enter(kind int) error {
 	if kind < b.kind {
 		return fmt.Errorf("a record of kind %d after one of kind %d", kind, b.kind)
@@ -218,11 +218,12 @@ func (b *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 	return nil
 }
 
-// finishSessions checks what can only be said when all sessions are there.
+// finishSessions orders each producer's sessions and checks the invariants that involve all
+// sessions.
 func (b *restorer) finishSessions() error {
 	for p, sessions := range b.opened {
 		for i := range sessions[1:] {
-			// They came sorted by node, then epoch.
+			// The records were sorted by node, then epoch.
 			if a, c := sessions[i].id, sessions[i+1].id; b.version == 1 && sameLife(a, c) {
 				return fmt.Errorf("sessions %v and %v have the same node, epoch and producer", a, c)
 			}
@@ -347,7 +348,7 @@ func (b *restorer) addDeletion(rec *fsmpb.SnapshotDeletion) error {
 	return nil
 }
 
-// finish compares what was read with what was written.
+// finish restores the state stored in the trailer, and verifies the record count and the hash.
 func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if rec.GetRecords() != count {
 		return fmt.Errorf("read %d records, but the trailer reports %d", count, rec.GetRecords())
@@ -384,7 +385,7 @@ func (b *restorer) addStates(records []*fsmpb.SnapshotState) error {
 	return nil
 }
 
-// ascending says whether names are sorted without duplicates.
+// ascending reports whether names is sorted and has no duplicates.
 func ascending(names []string) bool {
 	for i := range names[min(1, len(names)):] {
 		if names[i] >= names[i+1] {

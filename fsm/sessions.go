@@ -13,8 +13,8 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A SessionID names a session: the connection that a node numbered Serial in
-// the life Epoch of its process.
+// A SessionID identifies a session by its member, the epoch of that member's life, and the
+// serial number that the life assigned to the connection.
 type SessionID struct {
 	Node          string
 	Epoch, Serial uint64
@@ -45,9 +45,10 @@ func ProducerID(p *fsmpb.Producer) string {
 	return string(b)
 }
 
-// SameNsqd reports whether two descriptions with one ProducerID can be of one nsqd:
-// hosts that were cloned, or two installations behind one address, call themselves
-// the same. A process that was started anew is another.
+// SameNsqd reports whether two descriptions with the same ProducerID may belong to the same
+// nsqd. Cloned hosts, or two installations behind one address, share a ProducerID. It compares
+// instance IDs if both have one, so a restarted process is a different nsqd. Otherwise it
+// compares hostnames.
 func SameNsqd(a, b *fsmpb.Producer) bool {
 	if a.GetInstance() != "" && b.GetInstance() != "" {
 		return a.GetInstance() == b.GetInstance()
@@ -55,27 +56,28 @@ func SameNsqd(a, b *fsmpb.Producer) bool {
 	return a.GetHostname() == b.GetHostname()
 }
 
-// SameProcess reports whether two descriptions are certainly of one nsqd's process. One
-// that is given two names of the same nsqlookupd has two connections to it.
+// SameProcess reports whether two descriptions certainly belong to the same nsqd process. An
+// nsqd that is configured with two names of one nsqlookupd has two connections to it.
 func SameProcess(a, b *fsmpb.Producer) bool {
 	return a.GetInstance() != "" && a.GetInstance() == b.GetInstance()
 }
 
-// Whereabouts names an nsqd that its ProducerID does not tell from another.
+// Whereabouts returns the hostname and remote address of an nsqd, to distinguish it from
+// others with the same ProducerID.
 func Whereabouts(p *fsmpb.Producer) string {
 	return p.GetHostname() + " (" + p.GetRemoteAddress() + ")"
 }
 
-// A session is one nsqd's connection to one node. A life holds several of one
-// producer only if all but one were opened beside another.
+// A session is one connection from an nsqd to a member. A life has several sessions of one
+// producer only if all but one were opened with OpenBeside.
 type session struct {
 	owner    uint64
-	id       *SessionID // the one allocation its holdings point to as well
+	id       *SessionID // shared with its holdings, so pointers can be compared
 	producer string     // its ProducerID
 	info     *fsmpb.Producer
 	inactive bool
 	replayed bool
-	topics   *btree.Set[string] // the topics of which it has a holding
+	topics   *btree.Set[string] // the topics in which it has a holding
 	aside    aside
 }
 
@@ -84,10 +86,10 @@ type producer struct {
 	owner      uint64
 	id         string
 	sessions   []*SessionID    // in the order they were opened
-	active     int             // how many of them are not inactive
-	tombstones int             // how many topics have a tombstone of it
+	active     int             // number of active sessions
+	tombstones int             // number of topics in which it is tombstoned
 	info       *fsmpb.Producer // of the session opened last
-	state      string          // what it said last of itself; empty: it takes messages
+	state      string          // last reported state; empty if it accepts messages
 }
 
 func (s *state) session(id SessionID) *session {
@@ -104,7 +106,7 @@ func (r *Registry) batchSession(b *fsmpb.Batch, serial uint64) *session {
 	return r.session(SessionID{b.GetWriter(), b.GetEpoch(), serial})
 }
 
-// mutableSession returns the batch's own copy of a session that exists.
+// mutableSession returns an owned copy of the session, which must exist.
 func (r *Registry) mutableSession(id *SessionID) *session {
 	l := r.mutableLife(id.Node, id.Epoch)
 	s, _ := l.sessions.Get(id.Serial)
@@ -119,7 +121,7 @@ func (r *Registry) mutableSession(id *SessionID) *session {
 	return &c
 }
 
-// mutableProducer returns the batch's own copy of a producer that exists.
+// mutableProducer returns an owned copy of the producer, which must exist.
 func (r *Registry) mutableProducer(id string) *producer {
 	p, _ := r.producers.Get(id)
 	if p.owner == r.index {
@@ -138,10 +140,10 @@ type opening interface {
 	GetProducer() *fsmpb.Producer
 }
 
-// openSession opens a session. An older one with its serial and, unless it is to
-// be beside them, those that its producer has in the same life end first. Sessions that
-// earlier lives of the node left orphaned stay until the new one has finished
-// its replay; ending them here would hide a live nsqd for as long as that takes.
+// openSession opens a session. It first ends an existing session with the same serial and,
+// unless beside is set, the producer's other sessions in the same life. Orphaned sessions from
+// earlier lives remain until the new session finishes its replay. Ending them now would hide a
+// live nsqd during the replay.
 func (r *Registry) openSession(b *fsmpb.Batch, m opening, beside bool) Result {
 	id := &SessionID{b.GetWriter(), b.GetEpoch(), m.GetSession()}
 	name := ProducerID(m.GetProducer())
@@ -185,7 +187,7 @@ func (r *Registry) openSession(b *fsmpb.Batch, m opening, beside bool) Result {
 	return ResultOK
 }
 
-// endSession ends a session: its connection was closed.
+// endSession ends a session whose connection was closed.
 func (r *Registry) endSession(b *fsmpb.Batch, m *fsmpb.EndSession) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
@@ -195,8 +197,8 @@ func (r *Registry) endSession(b *fsmpb.Batch, m *fsmpb.EndSession) Result {
 	return ResultOK
 }
 
-// dropSession removes a session that exists, all it registered, its producer if
-// it was the last, and its life if that is over.
+// dropSession removes a session, which must exist, and its registrations. It also removes the
+// producer and a superseded life if this was their last session.
 func (r *Registry) dropSession(id *SessionID) {
 	s := r.session(*id)
 	for _, topic := range s.topics.Keys() {
@@ -226,8 +228,8 @@ func (r *Registry) dropSession(id *SessionID) {
 	r.refreshInfo(p)
 }
 
-// finishReplay says that a session has registered all it had to. What orphaned
-// sessions of the same producer registered is thereby out of date.
+// finishReplay records that a session has sent all of its nsqd's registrations. It ends the
+// producer's orphaned sessions, whose registrations are now obsolete.
 func (r *Registry) finishReplay(b *fsmpb.Batch, m *fsmpb.FinishReplay) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
@@ -248,11 +250,11 @@ func (r *Registry) finishReplay(b *fsmpb.Batch, m *fsmpb.FinishReplay) Result {
 	return ResultOK
 }
 
-// MaxState bounds the word that an nsqd says of itself, in bytes.
+// MaxState is the maximum length in bytes of the state that an nsqd reports.
 const MaxState = 32
 
-// setState notes what a producer says of itself. It says the same on each of its
-// connections, so the last word counts.
+// setState records the state that a producer reports. An nsqd sends the same state on every
+// connection, so the latest report wins.
 func (r *Registry) setState(b *fsmpb.Batch, m *fsmpb.SetState) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
@@ -269,8 +271,8 @@ func (r *Registry) setState(b *fsmpb.Batch, m *fsmpb.SetState) Result {
 	return ResultOK
 }
 
-// endProducer ends an nsqd that has closed its connections itself, and of which only
-// orphaned sessions are left. One that has come back stays.
+// endProducer removes an nsqd that closed its connections itself and has only orphaned
+// sessions left. It returns ResultStale if the nsqd has reconnected.
 func (r *Registry) endProducer(m *fsmpb.EndProducer) Result {
 	p, known := r.producers.Get(m.GetProducer())
 	if !known {
@@ -287,8 +289,8 @@ func (r *Registry) endProducer(m *fsmpb.EndProducer) Result {
 	return ResultOK
 }
 
-// setActive records that a session was heard again, or not for long. One that was
-// heard has back what is set aside.
+// setActive marks a session as active, or as inactive after a long silence. Marking it active
+// restores its set-aside registrations.
 func (r *Registry) setActive(b *fsmpb.Batch, m *fsmpb.SetActive) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
@@ -323,7 +325,7 @@ func (r *Registry) setActive(b *fsmpb.Batch, m *fsmpb.SetActive) Result {
 	return ResultOK
 }
 
-// addActive adds to the number of active sessions of the batch's own p.
+// addActive adds change to the number of active sessions of p, which must be owned.
 func (r *Registry) addActive(p *producer, change int) {
 	before := p.active > 0
 	p.active += change
@@ -332,8 +334,8 @@ func (r *Registry) addActive(p *producer, change int) {
 	}
 }
 
-// refreshInfo makes the batch's own p, and its entry in every topic, show what
-// its newest session said of itself.
+// refreshInfo copies the description from p's newest session to p and to all its listings. p
+// must be owned.
 func (r *Registry) refreshInfo(p *producer) {
 	info := r.session(*p.sessions[len(p.sessions)-1]).info
 	if proto.Equal(p.info, info) {
@@ -358,7 +360,7 @@ func (s *state) topicsOf(p *producer) []string {
 	return union
 }
 
-// mergeSorted returns the sorted union of two sorted slices, which may be one of them.
+// mergeSorted returns the sorted union of two sorted slices. The result may alias b.
 func mergeSorted(a, b []string) []string {
 	if len(a) == 0 || slices.Equal(a, b) {
 		return b

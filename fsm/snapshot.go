@@ -14,31 +14,31 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A snapshot is snapshotMagic and then frames, each
+// A snapshot consists of snapshotMagic followed by frames of this form:
 //
 //	uvarint length of the record | record | CRC-32C of both, little-endian
 //
-// where a record is a fsmpb.SnapshotRecord: one header, the lives of nodes, the
-// sessions, the topics, the deletions, one trailer; within a kind sorted by
-// key. The trailer counts the records and repeats the registry's hash. Equal
-// registries at equal index and term have equal snapshots.
+// Each record is a fsmpb.SnapshotRecord. The order is: one header, the lives, the sessions,
+// the topics, the deletions and one trailer. Records of one kind are sorted by key. The
+// trailer holds the record count and the registry's hash. Equal registries at the same index
+// and term have identical snapshots.
 
 const (
 	snapshotMagic = "NSQRAFT1"
-	// snapshotVersion is the newest. A snapshot has the first that can hold it: see
-	// View.snapshotVersion.
+	// snapshotVersion is the newest format version. Each snapshot uses the oldest version that
+	// can represent it; see View.snapshotVersion.
 	snapshotVersion = 5
 
-	// maxRecord bounds a record, which is one topic with all its registrations
-	// at most: 64 MiB hold some 30 million of them.
+	// maxRecord is the maximum size of a record in bytes. The largest record is a topic with
+	// all its registrations; 64 MiB holds about 30 million of them.
 	maxRecord = 64 << 20
 
 	snapshotBuffer = 64 << 10
 )
 
 var (
-	// ErrCorruptSnapshot is wrapped by the errors of Restore for a stream that
-	// WriteSnapshot has not written, or not whole.
+	// ErrCorruptSnapshot is wrapped by the errors of Restore for a stream that is truncated or
+	// was not written by WriteSnapshot.
 	ErrCorruptSnapshot = errors.New("corrupt snapshot")
 
 	// ErrSnapshotVersion is wrapped by the errors of Restore for a snapshot of
@@ -84,9 +84,10 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 	return sw.flush()
 }
 
-// snapshotVersion returns the version of a snapshot of v. Version 2 has sessions
-// beside each other in one life, and what is set aside; version 3 the journal and notices;
-// version 4 what is paused, and what nsqds say of themselves; version 5 who has copies.
+// snapshotVersion returns the oldest format version that can represent v. Version 2 adds
+// set-aside registrations and several sessions of one producer in one life. Version 3 adds the
+// audit log and notices. Version 4 adds pauses and nsqd states. Version 5 adds replica
+// assignments.
 func (v *View) snapshotVersion() uint32 {
 	if v.copies.Len() > 0 {
 		return 5
@@ -120,7 +121,8 @@ func stateRecords(v *View) (records []*fsmpb.SnapshotState) {
 	return records
 }
 
-// A snapshotWriter writes frames until the first error, which it keeps.
+// A snapshotWriter writes frames. After an error it writes nothing more and keeps the error in
+// err.
 type snapshotWriter struct {
 	w       *bufio.Writer
 	buf     []byte
@@ -168,8 +170,8 @@ func (sw *snapshotWriter) flush() error {
 	return nil
 }
 
-// writeLives writes the lives of all nodes, then their sessions, and returns
-// the places of the sessions.
+// writeLives writes the lives of all nodes and then their sessions. It returns the position of
+// each session in the snapshot.
 func (sw *snapshotWriter) writeLives(v *View) map[*SessionID]uint32 {
 	places := make(map[*SessionID]uint32, v.counts.Sessions)
 	v.nodes.Scan(func(_ string, n *node) bool {
@@ -234,21 +236,22 @@ func topicRecord(t *Topic, places map[*SessionID]uint32) *fsmpb.SnapshotTopic {
 	return rec
 }
 
-// A snapshotReader reads frames. Memory grows with the bytes that have come,
-// not with the lengths they announce.
+// A snapshotReader reads frames. It allocates memory as bytes arrive, so a corrupt length
+// cannot cause a large allocation.
 type snapshotReader struct {
 	r   *bufio.Reader
 	buf []byte
 	position
 }
 
-// A position is where a snapshotReader has got to.
+// A position is the progress of a snapshotReader.
 type position struct {
-	records uint64 // read whole
-	offset  int64  // behind the last of them
+	records uint64 // number of complete records read
+	offset  int64  // byte offset after the last complete record
 }
 
-// newSnapshotReader reads as far as the header, and returns it too.
+// newSnapshotReader reads and validates the magic bytes and the header, and returns the
+// header.
 func newSnapshotReader(r io.Reader) (*snapshotReader, *fsmpb.SnapshotHeader, error) {
 	sr := &snapshotReader{r: bufio.NewReaderSize(r, snapshotBuffer)}
 	magic := make([]byte, len(snapshotMagic))
@@ -278,12 +281,13 @@ func newSnapshotReader(r io.Reader) (*snapshotReader, *fsmpb.SnapshotHeader, err
 	return sr, h, nil
 }
 
-// failed says where err happened: in the record that begins here.
+// failed wraps err with the number and the offset of the record that starts at p.
 func (p position) failed(err error) error {
 	return fmt.Errorf("read snapshot: record %d at offset %d: %w", p.records+1, p.offset, err)
 }
 
-// truncated tells a stream that has ended from one that failed.
+// truncated converts an end-of-file error to ErrCorruptSnapshot and returns other errors
+// unchanged.
 func truncated(err error) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
 		return fmt.Errorf("%w: unexpected end of data", ErrCorruptSnapshot)

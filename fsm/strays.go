@@ -7,35 +7,35 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// mostStrays bounds the nsqds remembered as strays: the last ones stay.
+// mostStrays is the maximum number of strays that are kept. The oldest are evicted first.
 const mostStrays = 100
 
-// A Stray is an nsqd that may run on though the registry has given it up: each node it
-// was connected to had gone, and it did not come back within the grace. It is one until
-// it connects again.
+// A Stray is an nsqd that the registry has removed but that may still be running: every member
+// it was connected to failed, and it did not reconnect within the grace period. It remains a
+// stray until it reconnects.
 //
-// Strays are there to be told to operators. They are no part of the hash, since a
-// snapshot by a version that did not know them has none.
+// Strays exist only to be reported to operators. They are excluded from the hash, because
+// snapshots from older versions do not contain them.
 type Stray struct {
 	Producer *fsmpb.Producer
-	Since    time.Time // by the clock of the leader that gave it up
+	Since    time.Time // when the leader removed it, by the leader's clock
 }
 
-// Strays returns them, the latest last.
+// Strays returns the strays, oldest first.
 func (v *View) Strays() []Stray { return v.strays }
 
-// stray remembers s, whose session is over, if it was the last of its producer.
+// stray records the producer of the ended session s as a stray, if it has no other session.
 func (r *Registry) stray(s *session, now int64) {
 	if _, known := r.producers.Get(s.producer); known {
 		return
 	}
-	r.strays = append(r.strays, Stray{s.info, time.Unix(0, now)}) // behind what Views see
+	r.strays = append(r.strays, Stray{s.info, time.Unix(0, now)}) // safe: published Views have a shorter slice
 	if len(r.strays) > mostStrays {
 		r.strays = r.strays[1:]
 	}
 }
 
-// found forgets that the producer with that id is a stray.
+// found removes the producer with that ID from the strays.
 func (r *Registry) found(id string) {
 	is := func(s Stray) bool { return ProducerID(s.Producer) == id }
 	if slices.ContainsFunc(r.strays, is) {

@@ -10,45 +10,45 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// ephemeralSuffix marks, as in NSQ, the names that go with their last registration.
+// ephemeralSuffix marks topics and channels that are deleted with their last registration, as
+// in upstream NSQ.
 const ephemeralSuffix = "#ephemeral"
 
 func ephemeral(name string) bool { return strings.HasSuffix(name, ephemeralSuffix) }
 
 // A channel is a known channel of a topic.
 type channel struct {
-	name     string // the one allocation its holdings share
-	holders  int    // holdings that have it
+	name     string // its holdings share this string's memory
+	holders  int    // number of holdings that contain it
 	declared uint64 // see Topic.Declared
 }
 
-// A listing is what the sessions of one producer registered of a topic. It has
-// at least one holding.
+// A listing holds the registrations of all sessions of one producer for one topic. It has at
+// least one holding.
 type listing struct {
 	owner    uint64
-	info     *fsmpb.Producer // the producer's
+	info     *fsmpb.Producer // copy of producer.info
 	holdings []holding       // sorted by session
 }
 
-// A holding is what one session registered of a topic: the topic, and these
-// channels of it.
+// A holding is one session's registration of a topic and of some of its channels.
 type holding struct {
 	session  *SessionID
-	inactive bool     // the session's
+	inactive bool     // copy of session.inactive
 	channels []string // sorted; never written to, only replaced
 }
 
-// find returns the place of the session's holding, or -1.
+// find returns the position of the session's holding, or -1.
 func (l *listing) find(id *SessionID) int {
 	return slices.IndexFunc(l.holdings, func(h holding) bool { return *h.session == *id })
 }
 
-// active says whether any of the sessions is active.
+// active reports whether any of the listing's sessions is active.
 func (l *listing) active() bool {
 	return slices.ContainsFunc(l.holdings, func(h holding) bool { return !h.inactive })
 }
 
-// mutableTopic returns the batch's own copy of a topic that exists.
+// mutableTopic returns an owned copy of the topic, which must exist.
 func (r *Registry) mutableTopic(name string) *Topic {
 	t, _ := r.topics.Get(name)
 	if t.owner == r.index {
@@ -63,8 +63,8 @@ func (r *Registry) mutableTopic(name string) *Topic {
 	return &c
 }
 
-// mutableListing returns the batch's own copy of a producer's listing in the
-// batch's own t, where it exists.
+// mutableListing returns an owned copy of the producer's listing in t. t must be owned, and
+// the listing must exist.
 func (r *Registry) mutableListing(t *Topic, producer string) *listing {
 	l, _ := t.listings.Get(producer)
 	if l.owner == r.index {
@@ -75,7 +75,8 @@ func (r *Registry) mutableListing(t *Topic, producer string) *listing {
 	return l
 }
 
-// answerChanged says that the batch's own t answers otherwise than before.
+// answerChanged invalidates the cached query results of t and updates its change index. t must
+// be owned.
 func (r *Registry) answerChanged(t *Topic) {
 	if t.changed != r.index {
 		t.changed = r.index
@@ -83,12 +84,12 @@ func (r *Registry) answerChanged(t *Topic) {
 	}
 }
 
-// listingsDegree makes the nodes of a topic's tree of listings smaller than
-// usual. When an nsqd connects, each batch adds one listing to each of many
-// topics, and what it costs is to copy the nodes on the way to it.
+// listingsDegree is smaller than the default B-tree degree. When an nsqd connects, each batch
+// adds one listing to each of many topics, and the main cost is copying the tree nodes on the
+// path to that listing.
 const listingsDegree = 8
 
-// newTopic returns an empty topic that nobody owns.
+// newTopic returns an empty topic that no batch owns.
 func newTopic(name string, changed uint64) *Topic {
 	return &Topic{
 		name:       name,
@@ -118,7 +119,8 @@ func (r *Registry) topicSetChanged() {
 	r.topicsChanged = r.index
 }
 
-// createChannel makes a channel and its topic known. Without a name it is createTopic.
+// createChannel creates a channel and its topic if they do not exist. With an empty name it
+// creates only the topic.
 func (r *Registry) createChannel(topic, name string) Result {
 	r.createTopic(topic)
 	t, _ := r.topics.Get(topic)
@@ -135,8 +137,8 @@ func (r *Registry) createChannel(topic, name string) Result {
 	return ResultOK
 }
 
-// deleteTopic removes a topic and all that was registered of it. The sessions
-// stay and may register it again.
+// deleteTopic removes a topic and all its registrations. The sessions remain and may register
+// it again.
 func (r *Registry) deleteTopic(name string) Result {
 	if _, known := r.topics.Get(name); !known {
 		return ResultOK
@@ -155,7 +157,7 @@ func (r *Registry) deleteTopic(name string) Result {
 	return ResultOK
 }
 
-// dropTopic removes a topic whose registrations are gone.
+// dropTopic removes a topic whose registrations have already been removed.
 func (r *Registry) dropTopic(t *Topic) {
 	r.forgetPaused(t.name, "")
 	t.channels.Scan(func(name string, _ channel) bool {
@@ -171,7 +173,8 @@ func (r *Registry) dropTopic(t *Topic) {
 	r.topicSetChanged()
 }
 
-// dropChannel removes a channel that no holding has from the batch's own t.
+// dropChannel removes a channel from t. t must be owned, and no holding may contain the
+// channel.
 func (r *Registry) dropChannel(t *Topic, name string) {
 	r.forgetPaused(t.name, name)
 	t.channels.Delete(name)
@@ -181,7 +184,8 @@ func (r *Registry) dropChannel(t *Topic, name string) {
 	r.answerChanged(t)
 }
 
-// register makes the topic and the channel known, and known to be held by the session.
+// register creates the topic and the channel if necessary, and adds them to the session's
+// holding.
 func (r *Registry) register(b *fsmpb.Batch, m *fsmpb.Register) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
@@ -199,7 +203,7 @@ func (r *Registry) register(b *fsmpb.Batch, m *fsmpb.Register) Result {
 	return ResultOK
 }
 
-// hold adds the holding of a session that has none of the topic.
+// hold adds a holding of topic for a session that does not have one yet.
 func (r *Registry) hold(topic string, id *SessionID) {
 	s := r.mutableSession(id)
 	t := r.mutableTopic(topic)
@@ -226,7 +230,7 @@ func (r *Registry) hold(topic string, id *SessionID) {
 	r.counts.Registrations++
 }
 
-// holdChannel adds a known channel to a holding that exists.
+// holdChannel adds a channel to the session's holding. Both must exist.
 func (r *Registry) holdChannel(topic, name string, s *session) {
 	t, _ := r.topics.Get(topic)
 	l, _ := t.listings.Get(s.producer)
@@ -244,9 +248,9 @@ func (r *Registry) holdChannel(topic, name string, s *session) {
 	r.counts.Registrations++
 }
 
-// unregister removes a channel, or all of a topic, from the session's holding.
-// Orphaned sessions of the same producer lose it too: they would have heard
-// this, had they not been orphaned.
+// unregister removes a channel, or the topic and all its channels, from the session's holding.
+// It does the same for the producer's orphaned sessions, which can no longer receive the
+// nsqd's UNREGISTER.
 func (r *Registry) unregister(b *fsmpb.Batch, m *fsmpb.Unregister) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
@@ -261,8 +265,7 @@ func (r *Registry) unregister(b *fsmpb.Batch, m *fsmpb.Unregister) Result {
 	return ResultOK
 }
 
-// holdingsOf returns what the sessions of a producer have registered of a topic, in
-// a slice of its own.
+// holdingsOf returns a copy of the producer's holdings of topic.
 func (r *Registry) holdingsOf(producer, topic string) []holding {
 	t, known := r.topics.Get(topic)
 	if !known {
@@ -275,7 +278,8 @@ func (r *Registry) holdingsOf(producer, topic string) []holding {
 	return slices.Clone(l.holdings)
 }
 
-// release removes a channel, or all if name is empty, from the holding h of a producer.
+// release removes a channel from the producer's holding h, or the whole holding if name is
+// empty.
 func (r *Registry) release(topic, name, producer string, h holding) {
 	if name != "" {
 		r.dropChannelOf(topic, name, producer, h)
@@ -285,7 +289,7 @@ func (r *Registry) release(topic, name, producer string, h holding) {
 	r.dropHolding(topic, producer, h.session)
 }
 
-// dropChannelOf removes a channel from the holding h of a producer, if it is in it.
+// dropChannelOf removes a channel from the producer's holding h, if h contains it.
 func (r *Registry) dropChannelOf(topic, name, producer string, h holding) {
 	if !containsSorted(h.channels, name) {
 		return
@@ -297,9 +301,9 @@ func (r *Registry) dropChannelOf(topic, name, producer string, h holding) {
 	r.retractChannel(t, name, h.session)
 }
 
-// dropHolding removes a session's holding of a topic, and whatever goes with
-// the last one: the producer's tombstone, ephemeral channels, an ephemeral topic.
-// The session's own set of topics is the caller's to update.
+// dropHolding removes a session's holding of a topic. It also removes the producer's
+// tombstone, ephemeral channels and an ephemeral topic if this was their last holding. The
+// caller must update session.topics.
 func (r *Registry) dropHolding(topic, producer string, id *SessionID) {
 	t := r.mutableTopic(topic)
 	l := r.mutableListing(t, producer)
@@ -322,7 +326,8 @@ func (r *Registry) dropHolding(topic, producer string, id *SessionID) {
 	}
 }
 
-// retractHolding takes what h registered of the batch's own t out of the account.
+// retractHolding subtracts the registrations of h from the counts and the hash. t must be
+// owned.
 func (r *Registry) retractHolding(t *Topic, h holding) {
 	for _, name := range h.channels {
 		r.retractChannel(t, name, h.session)
@@ -331,8 +336,8 @@ func (r *Registry) retractHolding(t *Topic, h holding) {
 	r.counts.Registrations--
 }
 
-// retractChannel takes one holding's registration of a channel of the batch's
-// own t out of the account. An ephemeral channel goes with its last.
+// retractChannel subtracts one registration of a channel from the counts and the hash. It
+// deletes an ephemeral channel with its last registration. t must be owned.
 func (r *Registry) retractChannel(t *Topic, name string, id *SessionID) {
 	r.facts -= registrationFact(t.name, name, id)
 	r.counts.Registrations--
@@ -344,7 +349,8 @@ func (r *Registry) retractChannel(t *Topic, name string, id *SessionID) {
 	}
 }
 
-// setTombstones hides the producers of a topic at one node from the batch's time on.
+// setTombstones tombstones the topic's producers at the address m.Node, with the batch's
+// timestamp.
 func (r *Registry) setTombstones(b *fsmpb.Batch, m *fsmpb.Tombstone) Result {
 	t, known := r.topics.Get(m.GetTopic())
 	if !known {
@@ -363,7 +369,8 @@ func (r *Registry) setTombstones(b *fsmpb.Batch, m *fsmpb.Tombstone) Result {
 	return ResultOK
 }
 
-// nodeAddress names a producer's node as NSQ does in a tombstone.
+// nodeAddress returns broadcast_address:http_port, which identifies an nsqd in a tombstone
+// request.
 func nodeAddress(p *fsmpb.Producer) string {
 	return p.GetBroadcastAddress() + ":" + strconv.FormatUint(uint64(p.GetHttpPort()), 10)
 }
@@ -397,8 +404,7 @@ func (r *Registry) clearTombstone(m *fsmpb.ClearTombstone) Result {
 	return ResultOK
 }
 
-// dropTombstone removes the tombstone of a producer, if it has one, from the
-// batch's own t.
+// dropTombstone removes the producer's tombstone from t, if there is one. t must be owned.
 func (r *Registry) dropTombstone(t *Topic, producer string) {
 	time, set := t.tombstones.Delete(producer)
 	if !set {

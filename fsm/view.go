@@ -12,36 +12,37 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A View is the registry at one index. It never changes, nor does anything that
-// is reachable from it: any goroutine may keep it and read it for ever. Callers
-// do not modify the slices and messages they get.
+// A View is the registry at one index. It is immutable, including all data reachable from it,
+// so any goroutine may keep and read it indefinitely. Callers must not modify the slices and
+// messages that it returns.
 //
-// Every query costs what its answer costs.
+// The cost of each query is proportional to the size of its result.
 type View struct {
 	state
 }
 
-// Counts says how much is in a registry.
+// Counts holds the number of objects of each kind in a registry.
 type Counts struct {
 	Topics        int
 	Channels      int // known channels of all topics
 	Producers     int
 	Sessions      int
-	Registrations int // of topics and of channels by sessions: REGISTER t c makes two
+	Registrations int // topic and channel registrations of all sessions; REGISTER t c adds two
 	Tombstones    int
 }
 
 // Index returns the index of the last entry applied.
 func (v *View) Index() uint64 { return v.index }
 
-// Term returns the term of the last entry applied whose term was told.
+// Term returns the term of the last applied entry whose term is known. Raft does not provide
+// the term of a configuration entry.
 func (v *View) Term() uint64 { return v.term }
 
-// Hash returns a hash of the whole state, index and term aside. It is equal for
-// equal states, whatever led to them.
+// Hash returns a hash of the state, excluding the index and the term. Equal states have equal
+// hashes, regardless of their history.
 func (v *View) Hash() uint64 { return mix(v.facts) }
 
-// Counts returns how much there is.
+// Counts returns the number of objects of each kind.
 func (v *View) Counts() Counts { return v.counts }
 
 // TopicsChanged returns the index at which the set of topic names last changed.
@@ -65,8 +66,8 @@ func (v *View) TopicNames() []string {
 	return v.names.names
 }
 
-// Holds says whether the session has registered the channel of the topic, or,
-// if channel is empty, the topic.
+// Holds reports whether the session has registered the channel, or the topic if channel is
+// empty.
 func (v *View) Holds(id SessionID, topic, channel string) bool {
 	s := v.session(id)
 	if s == nil || !s.topics.Contains(topic) {
@@ -91,8 +92,8 @@ type Topic struct {
 	answer     *answer
 }
 
-// An answer is what readers compute of a topic, at most once. Copies of a topic
-// share it for as long as it holds.
+// An answer caches the query results of a topic, each computed at most once. Copies of a Topic
+// share it until a change invalidates it.
 type answer struct {
 	producersOnce sync.Once
 	producers     []TopicProducer
@@ -104,8 +105,8 @@ type answer struct {
 // Name returns the topic's name.
 func (t *Topic) Name() string { return t.name }
 
-// Changed returns the index at which the answer of Channels or Producers last
-// changed. After a Restore it is that of the snapshot.
+// Changed returns the index at which the result of Channels or Producers last changed. After a
+// Restore it is the snapshot's index.
 func (t *Topic) Changed() uint64 { return t.changed }
 
 // Channels returns the names of the topic's channels, sorted. It is computed
@@ -115,17 +116,17 @@ func (t *Topic) Channels() []string {
 	return t.answer.channels
 }
 
-// A TopicProducer is a producer in its role for one topic.
+// A TopicProducer describes a producer with respect to one topic.
 type TopicProducer struct {
 	ID           string          // its ProducerID
 	Info         *fsmpb.Producer // as its newest session described it
 	Active       bool            // any of its sessions that registered the topic is active
-	TombstonedAt time.Time       // of its tombstone for the topic; zero: none
+	TombstonedAt time.Time       // time of its tombstone for the topic; zero if there is none
 }
 
-// Producers returns the producers that have registered the topic, sorted by ID;
-// inactive and tombstoned ones too, since what hides them is the reader's
-// clock. It is computed once per change, and shared.
+// Producers returns the producers that have registered the topic, sorted by ID. It includes
+// inactive and tombstoned producers, because hiding them depends on the caller's clock. The
+// result is computed once per change and shared.
 func (t *Topic) Producers() []TopicProducer {
 	t.answer.producersOnce.Do(func() {
 		producers := make([]TopicProducer, 0, t.listings.Len())
@@ -151,9 +152,8 @@ func (t *Topic) tombstonedAt(producer string) time.Time {
 	return time.Time{}
 }
 
-// Registrations yields who has registered the topic (under the empty channel
-// name), then who has registered each channel, by name. Channels that nobody
-// has registered are left out.
+// Registrations yields the topic's producers under the empty channel name, and then the
+// producers of each channel in name order. It omits channels without registrations.
 func (t *Topic) Registrations() iter.Seq2[string, []TopicProducer] {
 	return func(yield func(string, []TopicProducer) bool) {
 		all := t.Producers()
@@ -177,9 +177,9 @@ func (t *Topic) Registrations() iter.Seq2[string, []TopicProducer] {
 	}
 }
 
-// Memo is a slot for a reader's own rendering of the topic. The registry never
-// looks into it. It is empty again after each change of what Channels or
-// Producers answer, and of nothing else, so only they may go into it.
+// Memo returns a slot in which a reader can cache its encoding of the topic. The registry
+// never reads the slot. The slot is reset only when the result of Channels or Producers
+// changes, so the cached value must depend on nothing else.
 func (t *Topic) Memo() *atomic.Pointer[any] { return &t.answer.memo }
 
 // A Producer is an nsqd that has at least one session, at one index.
@@ -187,7 +187,7 @@ type Producer struct {
 	ID     string          // its ProducerID
 	Info   *fsmpb.Producer // as its newest session described it
 	Active bool            // any of its sessions is active
-	State  string          // what it said last of itself; empty: it takes messages
+	State  string          // last reported state; empty if it accepts messages
 
 	producer *producer
 	view     *View
@@ -211,13 +211,14 @@ func (v *View) Producer(id string) *Producer {
 	return &Producer{ID: id, Info: p.info, Active: p.active > 0, State: p.state, producer: p, view: v}
 }
 
-// Orphaned reports whether nobody is known to hold any of the producer's connections.
+// Orphaned reports whether all sessions of the producer are orphaned.
 func (p *Producer) Orphaned() bool {
 	return !slices.ContainsFunc(p.producer.sessions, func(id *SessionID) bool { return !p.view.orphaned(id) })
 }
 
-// Outdated reports whether an orphaned session of the session's nsqd has registered a
-// topic that the session has not: its nsqd has deleted it since, and nobody was told.
+// Outdated reports whether an orphaned session of the same nsqd has a topic that session id
+// has not registered. The nsqd has then deleted that topic without any member receiving the
+// UNREGISTER.
 func (v *View) Outdated(id SessionID) bool {
 	own := v.session(id)
 	if own == nil {
@@ -237,10 +238,11 @@ func (v *View) Outdated(id SessionID) bool {
 	})
 }
 
-// Namesakes returns the descriptions of the connected nsqds that announce the
-// producer's address, the one that was opened first first: one, unless several share it.
+// Namesakes returns one description for each connected nsqd that advertises this producer's
+// address, in the order of connection. There are several only if different nsqds share the
+// address.
 func (p *Producer) Namesakes() []*fsmpb.Producer {
-	var first []*session // of each
+	var first []*session // the first session of each nsqd
 	for _, id := range p.producer.sessions {
 		s := p.view.session(*id)
 		known := slices.ContainsFunc(first, func(other *session) bool {
@@ -257,7 +259,7 @@ func (p *Producer) Namesakes() []*fsmpb.Producer {
 	return namesakes
 }
 
-// Sessions returns the producer's sessions, the one opened first first.
+// Sessions returns the producer's sessions in the order in which they were opened.
 func (p *Producer) Sessions() []SessionID {
 	ids := make([]SessionID, len(p.producer.sessions))
 	for i, id := range p.producer.sessions {
@@ -282,7 +284,7 @@ func (p *Producer) Topics() iter.Seq2[string, time.Time] {
 	}
 }
 
-// A Tombstone hides a producer from the lookups of a topic for a while.
+// A Tombstone temporarily hides a producer from the lookups of a topic.
 type Tombstone struct {
 	Topic    string
 	Producer string // its ProducerID
@@ -308,11 +310,11 @@ type Session struct {
 	ID       SessionID
 	Producer string          // its ProducerID
 	Info     *fsmpb.Producer // as it described itself over this connection
-	Inactive bool            // it was silent for longer than the time-out
-	Replayed bool            // it has registered all it had to after it was opened
-	Orphaned bool            // nobody is known to hold its connection
-	Topics   int             // how many it has registered
-	Aside    int             // of how many another session of its nsqd has withdrawn something
+	Inactive bool            // silent for longer than the inactivity timeout
+	Replayed bool            // it has sent all its initial registrations
+	Orphaned bool            // no process is known to hold its connection
+	Topics   int             // number of registered topics
+	Aside    int             // number of topics with set-aside registrations
 }
 
 // Session returns the session of that id, or nil if there is none.
@@ -350,16 +352,16 @@ func (l *life) view(s *session) *Session {
 	}
 }
 
-// A Life is one process of a node, as the registry knows it.
+// A Life describes one run of a member's process.
 type Life struct {
 	Node     string
 	Epoch    uint64
 	Orphaned bool
-	// OrphanedAt is the index of the entry that orphaned it, which tells one orphaning
-	// from another; 0 if it is not orphaned, or was by an entry older than a snapshot
-	// that did not note it.
+	// OrphanedAt is the index of the entry that orphaned the life, and distinguishes one
+	// orphaning from the next. It is 0 if the life is not orphaned, or if it was restored from
+	// a snapshot that did not store this index.
 	OrphanedAt uint64
-	Sessions   int    // how many it has
+	Sessions   int    // number of sessions
 	Sequence   uint64 // of its writer's last batch
 }
 
