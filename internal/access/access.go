@@ -1,23 +1,23 @@
-// Package access reads the file that says who may do what, --auth-file. The daemons have the
-// same form and roles of their own. It is TOML:
+// Package access reads --auth-file, which assigns roles to users. All daemons use the same
+// TOML format, and each defines its own roles:
 //
-//	anonymous = "viewer"         # role of those who show no credentials; left out: they are refused
+//	anonymous = "viewer"         # role of clients without credentials; if omitted, they are rejected
 //
 //	[users.alice]
 //	role = "admin"
-//	password = "$2y$10$..."      # bcrypt, as "htpasswd -nB alice" prints it
+//	password = "$2y$10$..."      # bcrypt hash, from "htpasswd -nB alice"
 //
 //	[users.ci]
 //	role = "operator"
-//	token_sha256 = "9f86d0..."   # what "printf %s TOKEN | sha256sum" prints
+//	token_sha256 = "9f86d0..."   # from "printf %s TOKEN | sha256sum"
 //
 //	[users.queue1]
 //	role = "nsqd"
-//	certificate = "queue1.example.com"  # a name in the certificate that the client shows
+//	certificate = "queue1.example.com"  # a name in the client certificate
 //
-// A password is for HTTP basic authentication, a token for "Authorization: Bearer TOKEN"; a
-// user may have several. A token must be long and random: its hash is fast. Not every daemon
-// takes each of them.
+// A password is used for HTTP basic authentication, and a token for "Authorization: Bearer
+// TOKEN". A user may have several kinds of credentials, but not every daemon accepts every
+// kind. A token must be long and random, because its hash is fast to compute.
 package access
 
 import (
@@ -38,24 +38,24 @@ import (
 )
 
 const (
-	// maxBcryptCost bounds what one login may take: a step doubles it, and 14 is
-	// a second on a slow machine.
+	// maxBcryptCost limits the CPU time of one login. Each step doubles that time, and cost 14
+	// takes a second on a slow machine.
 	maxBcryptCost = 14
-	// maxFile bounds the file.
+	// maxFile is the maximum file size in bytes.
 	maxFile = 1 << 20
 )
 
-// Users are what a file says. R is the daemon's type of roles; it takes their names by
-// UnmarshalText.
+// Users is the content of an --auth-file. R is the daemon's role type, which must parse role
+// names with UnmarshalText.
 type Users[R any] struct {
-	Anonymous *R                  `toml:"anonymous"` // nil: those are refused
+	Anonymous *R                  `toml:"anonymous"` // nil: anonymous clients are rejected
 	Users     map[string]*User[R] `toml:"users"`
 
-	tokens       map[[sha256.Size]byte]string // of a token to its user's name
-	certificates map[string]string            // of a name in a certificate to its user's name
+	tokens       map[[sha256.Size]byte]string // user names by token hash
+	certificates map[string]string            // user names by certificate name
 }
 
-// A User has a role, and one of the other fields at least.
+// A User has a role and at least one kind of credentials.
 type User[R any] struct {
 	Role        *R     `toml:"role"`
 	Password    string `toml:"password"`
@@ -63,7 +63,7 @@ type User[R any] struct {
 	Certificate string `toml:"certificate"`
 }
 
-// Load reads a file.
+// Load reads and validates an --auth-file. Unknown keys are an error.
 func Load[R any](file string) (*Users[R], error) {
 	info, err := os.Stat(file)
 	if err != nil {
@@ -96,8 +96,8 @@ func Load[R any](file string) (*Users[R], error) {
 	return u, nil
 }
 
-// unquoted explains an unknown key that is one of a user with a dot in the name: without
-// quotes TOML takes that for a table in a table.
+// unquoted returns a hint if the unknown key comes from an unquoted user name with a dot,
+// which TOML reads as a nested table. Otherwise it returns "".
 func unquoted(meta toml.MetaData, key toml.Key) string {
 	if len(key) < 3 || key[0] != "users" || meta.Type(key...) != "Hash" {
 		return ""
@@ -105,7 +105,7 @@ func unquoted(meta toml.MetaData, key toml.Key) string {
 	return fmt.Sprintf("; a name with a dot needs quotes: [users.%q]", strings.Join(key[1:], "."))
 }
 
-// add checks a user and makes token and certificate known.
+// add validates a user and indexes the user's token and certificate name.
 func (u *Users[R]) add(name string, entry *User[R]) error {
 	if entry.Role == nil {
 		return errors.New("has no role")
@@ -150,8 +150,8 @@ func (u *Users[R]) ByToken(token string) (name string, role R, ok bool) {
 	return name, role, ok
 }
 
-// ByCertificate returns the user whose name, or one of whose names, a certificate has; ok is
-// false if there is none. It was verified before.
+// ByCertificate returns the user that matches a DNS name or the common name of c; ok is false
+// if there is none. The caller must have verified c.
 func (u *Users[R]) ByCertificate(c *x509.Certificate) (name string, role R, ok bool) {
 	for _, shown := range append(slices.Clone(c.DNSNames), c.Subject.CommonName) {
 		if name, ok = u.certificates[shown]; ok {

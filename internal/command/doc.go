@@ -1,20 +1,21 @@
-// Package command is the frame that all utilities share: their flags, their version, and
-// how their process begins and ends.
+// Package command provides what all utilities share: flag parsing, --version, signal handling
+// and exit codes.
 //
-// A utility is a Run function, which tests can call too. It ends when its context does;
-// Main ends that at SIGINT and SIGTERM. It returns the exit code, as stock's do:
+// A utility is a Run function, which tests can also call. It returns when its context is
+// canceled; Main cancels the context on SIGINT and SIGTERM. The exit codes match upstream NSQ:
 //
-//	0  it did what it was asked to, or was told to stop
-//	1  it failed, or its flags contradict each other
-//	2  a flag is unknown or cannot be read
+//	0  success, or stopped by a signal
+//	1  failure, or an invalid combination of flags
+//	2  a flag is unknown or cannot be parsed
 //
-// Flags are Go's, with one dash or two. What a utility has to say goes to stderr in
-// the lines of Go's log package, as stock's does; stdout is for data.
+// Flags use Go's syntax, with one or two dashes. As in upstream NSQ, diagnostics go to stderr
+// in the format of Go's log package, and data goes to stdout.
 //
 //	main.go   Run, Main
 //	flags.go  Flags, Parse, List, Strings
 //	help.go   Help: the description and example that --help prints
-//	input.go  Input, Open: what is read until a signal
+//	input.go  Input, Open: input that a signal can interrupt
 //
-// Goroutines: none but those of os/signal, and Open's, which ends with its open.
+// The only goroutines are those of os/signal and the one that Open starts, which exits when
+// os.Open returns.
 package command

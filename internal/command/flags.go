@@ -14,16 +14,16 @@ import (
 	"nsqraft/internal/version"
 )
 
-// Flags are the flags of one utility, --version among them.
+// Flags is the flag set of a utility, including --version.
 type Flags struct {
 	*flag.FlagSet
 	Help      Help     // printed by --help before the flags
-	OnlyFlags bool     // what follows the flags is an error, with exit code 1
-	Verbatim  []string // flags to whose values the spaces around them belong
+	OnlyFlags bool     // positional arguments are an error, with exit code 1
+	Verbatim  []string // flags whose values keep surrounding whitespace
 	version   bool
 }
 
-// NewFlags returns the Flags of the utility called name, which complain on stderr.
+// NewFlags returns the Flags of the utility called name. Help and errors go to stderr.
 func NewFlags(name string, stderr io.Writer) *Flags {
 	f := &Flags{FlagSet: flag.NewFlagSet(name, flag.ContinueOnError)}
 	f.SetOutput(stderr)
@@ -35,10 +35,9 @@ func NewFlags(name string, stderr io.Writer) *Flags {
 	return f
 }
 
-// Parse reads args. If done is true the utility ends with code: it was asked for its
-// flags or its version, which have been printed, or args are wrong, which has been
-// said. What follows the flags is not looked at, as in stock, but mentioned; unless
-// OnlyFlags is set.
+// Parse parses args. If done is true, Parse has printed the help, the version or an error, and
+// the utility must exit with code. Positional arguments are ignored as in upstream NSQ, with a
+// warning, unless OnlyFlags is set.
 func (f *Flags) Parse(args []string, stdout io.Writer) (code int, done bool) {
 	switch err := parse(f.FlagSet, args, func() func() { return tidied(f.FlagSet, f.Verbatim) }); {
 	case errors.Is(err, flag.ErrHelp):
@@ -61,7 +60,8 @@ func (f *Flags) Parse(args []string, stdout io.Writer) (code int, done bool) {
 	return 0, false
 }
 
-// A Warner is a flag value that has warnings about what it ignored, once all flags are parsed.
+// A Warner is a flag value that reports ignored input. Warnings is called after all flags are
+// parsed.
 type Warner interface{ Warnings() []string }
 
 func (f *Flags) printWarnings() {
@@ -88,16 +88,17 @@ func Validate(log *log.Logger, validate func(*typed.Warnings) error) bool {
 	return true
 }
 
-// Parse has fs parse args. Who asks for the usage gets it, with flag.ErrHelp; who is wrong
-// is told what is wrong, in a line, and which flag may be meant.
+// Parse parses args with fs. For --help it prints the usage and returns flag.ErrHelp. For an
+// invalid argument it prints a one-line error, which may suggest a similar flag.
 func Parse(fs *flag.FlagSet, args []string) error {
 	return parse(fs, args, func() func() { return func() {} })
 }
 
-// parse is Parse, with prepare called before the flags are read and what it returns after.
+// parse implements Parse. It calls prepare before parsing, and the function that prepare
+// returns afterwards.
 func parse(fs *flag.FlagSet, args []string, prepare func() func()) error {
 	out, usage := fs.Output(), fs.Usage
-	fs.SetOutput(io.Discard) // it would write all of the usage for each slip
+	fs.SetOutput(io.Discard) // fs would print the whole usage for every error
 	fs.Usage = func() {}
 	restore := prepare()
 	err := fs.Parse(args)
@@ -118,12 +119,13 @@ func parse(fs *flag.FlagSet, args []string, prepare func() func()) error {
 	return err
 }
 
-// A Discreet value may hold a secret, and is not repeated when it is wrong. What Set says must not repeat it either.
+// A Discreet flag value may contain a secret, so parse errors do not quote it. The errors of
+// its Set method must not quote it either.
 type Discreet interface{ Discreet() }
 
 var repeated = regexp.MustCompile(`^invalid value ".*" for flag -([\w-]+): `)
 
-// complaint returns what is wrong, in the words of the flag package.
+// complaint returns the text of a parse error, without the value if the flag is Discreet.
 func complaint(fs *flag.FlagSet, err error) string {
 	text := err.Error()
 	if m := repeated.FindStringSubmatch(text); m != nil {
@@ -134,7 +136,8 @@ func complaint(fs *flag.FlagSet, err error) string {
 	return text
 }
 
-// meant asks for the flag that is like one that does not exist.
+// meant returns a "did you mean" suffix if err reports an unknown flag that resembles a
+// defined one. Otherwise it returns "".
 func meant(fs *flag.FlagSet, err error) string {
 	wrong, ok := strings.CutPrefix(err.Error(), "flag provided but not defined: -")
 	if !ok {
@@ -148,12 +151,12 @@ func meant(fs *flag.FlagSet, err error) string {
 	return ""
 }
 
-// List is the value of a flag that takes several names or addresses: with commas, or given
-// several times.
+// List is a flag value that holds several names or addresses. They may be separated by commas,
+// or the flag may be repeated.
 type List []string
 
-// Set implements flag.Value. An empty text, as of a variable that is not set, is no wish
-// for what holds without the flag.
+// Set implements flag.Value. An empty value, typically from an unset shell variable, is an
+// error rather than a request for the default.
 func (l *List) Set(v string) error {
 	more := typed.List(v)
 	if len(more) == 0 {
@@ -183,7 +186,7 @@ func (l *SparseList) Set(v string) error {
 
 func (l *SparseList) String() string { return strings.Join(*l, ",") }
 
-// Strings is the value of a flag that may be given several times, with commas in it.
+// Strings is the value of a repeatable flag. Unlike List, it does not split at commas.
 type Strings []string
 
 // Set implements flag.Value.

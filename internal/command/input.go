@@ -9,18 +9,18 @@ import (
 	"github.com/muesli/cancelreader"
 )
 
-// An Input is read until its end or that of its context.
+// An Input is a reader that a context can interrupt.
 type Input struct {
 	ctx  context.Context
 	in   io.Reader
-	file cancelreader.CancelReader // nil: reading never waits, or cannot be interrupted
+	file cancelreader.CancelReader // nil if reads never block or cannot be interrupted
 	stop func() bool
-	done chan struct{} // closed when ctx's end has been dealt with
+	done chan struct{} // closed after the cancellation callback has run
 }
 
-// NewInput returns an Input that reads in. When ctx ends, Read returns its error, even if
-// it was waiting for data. If in is no file, as in tests, that happens only between two
-// reads. Close the Input when nothing is read any more; in itself stays open.
+// NewInput returns an Input that reads from in. After ctx is canceled, Read returns ctx.Err(),
+// even if it was blocked. If in is not a file, as in tests, cancellation takes effect only
+// between reads. The caller must close the Input, which leaves in open.
 func NewInput(ctx context.Context, in io.Reader) *Input {
 	i := &Input{ctx: ctx, in: in, done: make(chan struct{})}
 	// This fails for a regular file, which needs no cancelling: reading one never blocks.
@@ -36,7 +36,7 @@ func NewInput(ctx context.Context, in io.Reader) *Input {
 	return i
 }
 
-// Read is that of an io.Reader.
+// Read implements io.Reader.
 func (i *Input) Read(p []byte) (int, error) {
 	if err := i.ctx.Err(); err != nil {
 		return 0, err
@@ -48,7 +48,7 @@ func (i *Input) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close lets go of what NewInput took; in stays open.
+// Close releases the Input's resources. It does not close the underlying reader.
 func (i *Input) Close() error {
 	if !i.stop() {
 		<-i.done
@@ -59,9 +59,9 @@ func (i *Input) Close() error {
 	return i.file.Close()
 }
 
-// Open opens a file to read. Opening a named pipe waits for somebody who writes to it,
-// and cannot be interrupted. If ctx ends before, Open returns its error and leaves the
-// waiting goroutine behind.
+// Open opens a file for reading. Opening a named pipe blocks until it has a writer, and cannot
+// be interrupted. If ctx is canceled first, Open returns ctx.Err() and abandons the blocked
+// goroutine.
 func Open(ctx context.Context, name string) (*os.File, error) {
 	type opened struct {
 		file *os.File

@@ -8,14 +8,14 @@ import (
 	"syscall"
 )
 
-// Run is a whole utility. It returns the exit code.
+// Run is the entry point of a utility. It returns the exit code.
 type Run func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int
 
-// Main runs a utility with the process's arguments and streams, and exits with its
-// code. SIGINT, SIGTERM and the signals of also end its context; a second one ends the
-// process at once.
+// Main calls run with the process's arguments and standard streams, and exits with its code.
+// SIGINT, SIGTERM and the signals in also cancel the context. A second signal terminates the
+// process immediately.
 //
-// A pipe that nobody reads any more is an error of the write, EPIPE, not a signal.
+// SIGPIPE is ignored, so writing to a closed pipe returns EPIPE.
 func Main(run Run, also ...os.Signal) {
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, stop := signal.NotifyContext(context.Background(), append(also, syscall.SIGINT, syscall.SIGTERM)...)

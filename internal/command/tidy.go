@@ -14,8 +14,8 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// A tidy value is set without the spaces around it, as those of the daemons are, and says
-// what is wrong.
+// tidy wraps a flag value. It trims surrounding whitespace, as the daemons do, and makes parse
+// errors specific.
 type tidy struct{ flag.Value }
 
 func (t tidy) Set(text string) error {
@@ -49,8 +49,8 @@ func setDuration(v interface{ Set(string) error }, text string) error {
 	return nil
 }
 
-// tidied has the flags of fs read tidily but for those named, until restore is called:
-// the flag package prints defaults by the type of a value.
+// tidied wraps every flag of fs in tidy, except those named in verbatim. Call restore after
+// parsing, because the flag package formats the help by the type of each value.
 func tidied(fs *flag.FlagSet, verbatim []string) (restore func()) {
 	before := make(map[*flag.Flag]flag.Value)
 	fs.VisitAll(func(f *flag.Flag) {
@@ -66,26 +66,27 @@ func tidied(fs *flag.FlagSet, verbatim []string) (restore func()) {
 	}
 }
 
-// tidyDuration is the value of a flag of pflag.
+// tidyDuration is the equivalent of tidy for a pflag duration.
 type tidyDuration struct{ pflag.Value }
 
 func (t tidyDuration) Set(text string) error { return setDuration(t.Value, typed.Trim(text)) }
 
-// Tidy has the durations among the flags of fs read as NewFlags' are.
+// Tidy makes the duration flags of fs trim whitespace and report errors like those of
+// NewFlags.
 func Tidy(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		if f.Value.Type() != "duration" {
 			return
 		}
 		f.Value = tidyDuration{f.Value}
-		if f.DefValue == "0s" { // which is told of a type that pflag does not know
+		if f.DefValue == "0s" { // pflag would print this zero default for the wrapped type
 			f.DefValue = ""
 		}
 	})
 }
 
-// Meant asks for the flag of fs that is like the one in err, which does not exist; "" if
-// none is.
+// Meant returns a "did you mean" hint if err reports an unknown flag that resembles a flag of
+// fs. Otherwise it returns "".
 func Meant(fs *pflag.FlagSet, err error) string {
 	_, wrong, ok := strings.Cut(err.Error(), "unknown flag: --")
 	if !ok {

@@ -17,28 +17,29 @@ import (
 )
 
 var (
-	// ErrUsage is in the chain of the error for wrong flags, of which Load has
-	// already told the user, with the usage: exit with 2.
+	// ErrUsage is wrapped by the error for invalid flags. Load has already printed the error;
+	// the caller should exit with 2.
 	ErrUsage = errors.New("invalid usage")
 
-	// ErrVersion says that --version was given: print it and exit with 0. Nothing
-	// but the flags has been read.
+	// ErrVersion reports that --version was given. Load has read only the flags; the caller
+	// should print the version and exit with 0.
 	ErrVersion = errors.New("version requested")
 )
 
-// common are the options about options that every program has, beside --version.
+// common holds the options that control loading. Every daemon has them, in addition to
+// --version.
 type common struct {
 	Config string `flag:"config" cfg:"-" usage:"path to a TOML configuration file"`
 	Strict bool   `flag:"strict-config" cfg:"-" usage:"treat configuration file warnings (such as unknown keys) and ignored flags as errors"`
 }
 
-// Remarks are sentences for the user.
+// Remarks are the messages from Load that the program should log.
 type Remarks struct {
-	Warnings []string // ignored keys, values and arguments; --strict-config makes those of the file an error
-	Notes    []string // values from the environment, which nobody sees who looks at flags and file
+	Warnings []string // ignored keys, values and arguments; with --strict-config, those from the file are errors
+	Notes    []string // values from the environment, which are not visible in the flags or the file
 }
 
-// Log writes them to log.
+// Log writes the warnings at level warn and the notes at level info.
 func (r Remarks) Log(log hclog.Logger) {
 	for _, w := range r.Warnings {
 		log.Warn(w)
@@ -48,18 +49,16 @@ func (r Remarks) Log(log hclog.Logger) {
 	}
 }
 
-// Load fills the struct that opts points to for the program called app. On entry
-// it holds the defaults. args are the arguments without the program's name, env
-// is os.LookupEnv or stands in for it, and the usage is written to stderr.
-// Arguments after the flags are ignored, as in stock NSQ, with a warning; an ignored flag
-// is an error if it controls access, or with --strict-config. --config,
-// --strict-config and --version are added to the flags of opts.
+// Load fills the struct that opts points to, which must hold the defaults, for the program
+// called app. args excludes the program name, env is os.LookupEnv or a substitute, and help
+// and usage errors go to stderr. Load adds the flags --config, --strict-config and --version.
+// Arguments after the flags are ignored as in upstream NSQ, with a warning. An ignored flag is
+// an error if it controls access or if --strict-config is set.
 //
-// The error is flag.ErrHelp if the user asked for the usage, which has been
-// written (exit with 0); it is ErrVersion, or has ErrUsage in its chain; any
-// other is a sentence about the file or the environment. After an error opts is
-// not to be used. Load panics if a field with a flag tag has a type that it
-// cannot fill.
+// Load returns flag.ErrHelp after printing the help; the caller should exit with 0. It may
+// also return ErrVersion or an error that wraps ErrUsage. Any other error describes a problem
+// in the file or the environment. After an error, opts must not be used. Load panics if a
+// field with a flag tag has an unsupported type.
 func Load(app string, opts any, args []string, env func(string) (string, bool), stderr io.Writer) (remarks Remarks, err error) {
 	var c common
 	commonOptions := optionsOf(app, reflect.ValueOf(&c).Elem())
@@ -94,8 +93,8 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	return remarks, err
 }
 
-// parseFlags notes in each option what the flags say of it, and returns the arguments that
-// follow them.
+// parseFlags stores the value of each flag in option.flagged. It returns the remaining
+// arguments, with secrets masked.
 func parseFlags(app string, options []*option, args []string, stderr io.Writer) (ignored []string, err error) {
 	fs := flag.NewFlagSet(app, flag.ContinueOnError)
 	fs.SetOutput(stderr)
@@ -127,13 +126,14 @@ func usageError(stderr io.Writer, err error) error {
 	return fmt.Errorf("%w: %w", ErrUsage, err)
 }
 
-// dashed reports whether somebody takes arg for a flag; word processors make long dashes.
+// dashed reports whether arg looks like a flag. It accepts the long dashes that word
+// processors substitute.
 func dashed(arg string) bool {
 	return len(arg) > 1 && strings.HasPrefix(arg, "-") || strings.HasPrefix(arg, "–") || strings.HasPrefix(arg, "—")
 }
 
-// overlay sets the options that the environment or a flag has a value for, and notes what
-// came of variables.
+// overlay sets each option from its flag or, failing that, from its environment variable. It
+// returns a note for each variable that it used or that the file overrode.
 func overlay(options []*option, env func(string) (string, bool)) (notes []string, err error) {
 	for _, o := range options {
 		if o.flagged.IsValid() {
@@ -158,8 +158,9 @@ func overlay(options []*option, env func(string) (string, bool)) (notes []string
 	return notes, nil
 }
 
-// variable returns what the environment has for the option, under its name or that of the
-// key in the file: the two differ where stock's do.
+// variable returns the name and the value of the option's environment variable. It tries the
+// name derived from the flag, then the name derived from the file key. These differ where
+// upstream NSQ's flag and key differ.
 func (o *option) variable(env func(string) (string, bool)) (name, text string) {
 	for _, name := range []string{o.env, o.keyEnv} {
 		text, _ := env(name)

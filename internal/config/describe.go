@@ -8,7 +8,7 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// A Source is where the value of an option is from.
+// A Source is the origin of an option's value.
 type Source string
 
 const (
@@ -17,20 +17,20 @@ const (
 	FromEnvironment Source = "environment"
 )
 
-// A Setting is one option with its value, as Load would leave it.
+// A Setting is one option with the value that Load would give it.
 type Setting struct {
 	Flag   string `json:"flag"`
-	Key    string `json:"key"` // of the file; empty: there is none
+	Key    string `json:"key"` // key in the configuration file; empty if there is none
 	Env    string `json:"env"`
-	Value  string `json:"value"` // as a user would write it; a list with commas
+	Value  string `json:"value"` // in flag syntax; lists are comma-separated
 	Source Source `json:"source"`
 	Usage  string `json:"usage"`
 }
 
-// Describe fills the struct that opts points to as Load does for the program called
-// app without flags but --config=file, "" for none, and tells the options in their order. Warnings
-// and errors are Load's; there is an error for each value that is wrong, in one that
-// joins them, and settings without those.
+// Describe fills opts as Load would for the program app with the single flag --config=file,
+// and returns the options in field order. file may be empty. Warnings and errors are those of
+// Load, except that Describe continues after an invalid value: it joins all such errors and
+// returns the settings without those values.
 func Describe(app string, opts any, file string, env func(string) (string, bool)) (settings []Setting, warnings []string, err error) {
 	options := optionsOf(app, reflect.ValueOf(opts).Elem())
 	var keys map[string]any
@@ -64,8 +64,7 @@ func Describe(app string, opts any, file string, env func(string) (string, bool)
 	return settings, append(unknownKeys(keys, file, options), tolerated...), errors.Join(errs...)
 }
 
-// Keys returns the keys that a file may have for the struct that opts points to, in
-// its order.
+// Keys returns the configuration file keys of the struct that opts points to, in field order.
 func Keys(opts any) []string {
 	var keys []string
 	for _, o := range optionsOf("", reflect.ValueOf(opts).Elem()) {

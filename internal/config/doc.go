@@ -4,38 +4,39 @@
 //	--tcp-address=:4160             a flag
 //	NSQLOOKUPD_TCP_ADDRESS=:4160    a variable: upper-case program and flag
 //	tcp_address = ":4160"           a key of the file that --config names
-//	Options{TCPAddress: ":4160"}    what the struct holds when Load is called
+//	Options{TCPAddress: ":4160"}    the default: the field's value when Load is called
 //
-// The struct is the only list of options; its tags say the rest:
+// The struct's fields and tags define the options:
 //
 //	TCPAddress string `flag:"tcp-address" usage:"<addr>:<port> to listen on"`
 //	NodeID     int64  `flag:"node-id" cfg:"id" usage:"unique part of message ids"`
 //	DryRun     bool   `flag:"dry-run" cfg:"-" usage:"change nothing"`
 //
-// cfg is the key in the file if it is not the flag's name with _ for -; with "-"
-// there is none. A field without a flag tag is no option; those of an embedded
-// struct belong to the struct around it. A word of the usage text in `back
-// quotes` names the value, as in the flag package.
+// The file key defaults to the flag name with underscores for dashes. The cfg tag overrides
+// it, and cfg:"-" means that there is no key. Fields without a flag tag are ignored, and
+// embedded structs are flattened. A `back-quoted` word in the usage text names the value, as
+// in the flag package.
 //
-// Fields are strings, bools, integers, float64, time.Duration, []string, or
-// anything whose pointer implements encoding.TextUnmarshaler. If that also has
-// the method IsBoolFlag of the flag package, a flag without a value and a bool of the file
-// count as the texts true and false.
+// A field may be a string, bool, integer, float64, time.Duration, []string, or any type whose
+// pointer implements encoding.TextUnmarshaler. If such a type also has the flag package's
+// IsBoolFlag method, a flag without a value and a TOML bool are passed to it as the text
+// "true" or "false".
 //
-// A list is a text with commas, a flag given several times, or an array of the file. Its
-// type may unmarshal text itself. It replaces the list of the source below and adds
-// nothing to it. A duration without a unit is in milliseconds, as in stock.
+// A list can be given as comma-separated text, as a repeated flag or as a TOML array. A list
+// type may implement its own unmarshalling. A list replaces the list from a source of lower
+// precedence; it does not extend it. A duration without a unit is in milliseconds, as in
+// upstream NSQ.
 //
-// Package typed removes what stands around a value, such as spaces and quotes; rulesOf has
-// the exceptions for some options. A variable that is set but empty counts as not set,
-// because compose files and manifests pass on such variables.
+// Package typed strips whitespace and quotes around values; rulesOf lists the exceptions. An
+// empty environment variable counts as unset, because Compose files and manifests often pass
+// empty variables.
 //
 //	config.go    Load and the flags it adds
 //	help.go      the output of --help
 //	option.go    one option: its names, its value
 //	rules.go     exceptions for individual options
 //	file.go      the TOML file
-//	describe.go  what a file comes to, for those who ask without being the program
+//	describe.go  the effective settings of a file, for tools such as nsqctl
 //
 // The package starts no goroutine and keeps no state.
 package config

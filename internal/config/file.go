@@ -16,8 +16,8 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// loadFile sets the options that the TOML file called name has keys for, and
-// warns of keys that no option has.
+// loadFile sets options from the TOML file called name. It returns warnings for unknown keys
+// and ignored values.
 func loadFile(name string, options []*option) (warnings typed.Warnings, err error) {
 	keys, err := readFile(name)
 	if err != nil {
@@ -67,7 +67,7 @@ func readFile(name string) (keys map[string]any, err error) {
 		err = wrong
 	}
 	if err != nil {
-		// The text of stock NSQ, for those who look for it.
+		// Keep upstream NSQ's wording, which users and scripts search for.
 		return nil, fmt.Errorf("failed to load config file %s - %w", name, err)
 	}
 	return keys, nil
@@ -77,7 +77,7 @@ func keyError(key, file string, err error) error {
 	return fmt.Errorf("key %s in %s: %w", key, file, err)
 }
 
-// unknownKeys warns of each key of the file called name that no option has.
+// unknownKeys returns a warning for each key in the file called name that matches no option.
 func unknownKeys(keys map[string]any, name string, options []*option) (warnings []string) {
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if key == "-" || !slices.ContainsFunc(options, func(o *option) bool { return o.key == key }) {
@@ -91,8 +91,8 @@ func unknownKeys(keys map[string]any, name string, options []*option) (warnings 
 	return warnings
 }
 
-// setTOML sets the option to a value of a TOML file. A string will do for any type, and an
-// integer for a duration in milliseconds, as in stock NSQ.
+// setTOML sets the option from a decoded TOML value. As in upstream NSQ, a string is accepted
+// for any type, and an integer for a duration in milliseconds.
 func (o *option) setTOML(value any) error {
 	v := o.field
 	switch value := value.(type) {
@@ -137,7 +137,7 @@ func (o *option) setTOML(value any) error {
 	return errors.New("expected " + wanted(v.Type()) + ", found " + mask.Option(o.flag, found(value)))
 }
 
-// wanted says what a TOML file should hold for an option of type t.
+// wanted describes the TOML value that an option of type t requires, for error messages.
 func wanted(t reflect.Type) string {
 	switch {
 	case isText(t), t.Kind() == reflect.String:
@@ -155,7 +155,7 @@ func wanted(t reflect.Type) string {
 	}
 }
 
-// found says what a TOML file does hold.
+// found describes a decoded TOML value, for error messages.
 func found(value any) string {
 	switch value.(type) {
 	case bool, int64, float64:
@@ -169,11 +169,11 @@ func found(value any) string {
 	}
 }
 
-// suggestion asks whether the user meant another key, "" if none is like key.
-// The name of the flag is as good as the key: stock's differ in places.
+// suggestion returns a "did you mean" suffix for an unknown key, or "" if no key is similar.
+// It also matches flag names, because some of upstream NSQ's keys differ from their flags.
 func suggestion(key string, options []*option) string {
 	underscored := func(s string) string { return strings.ReplaceAll(s, "-", "_") }
-	meant := make(map[string]string) // a name to the key
+	meant := make(map[string]string) // file keys by flag name or key
 	var names []string
 	for _, o := range options {
 		if o.key == "-" {

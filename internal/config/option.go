@@ -18,16 +18,16 @@ import (
 type option struct {
 	flag   string
 	env    string
-	keyEnv string // as env, after key
+	keyEnv string // like env, but derived from key
 	key    string // in the file; "-" for none
 	usage  string
 	field  reflect.Value
 
 	rules
 
-	// What the flags say; invalid if they do not mention the option.
+	// The value from the command line; the zero Value if the flag was not given.
 	flagged reflect.Value
-	source  Source // of what field holds, flags aside
+	source  Source // origin of the value in field, ignoring flags
 }
 
 var (
@@ -36,7 +36,7 @@ var (
 	textType     = reflect.TypeFor[encoding.TextUnmarshaler]()
 )
 
-// optionsOf returns the options of the struct v, in its order.
+// optionsOf returns the options of the struct v, in field order.
 func optionsOf(app string, v reflect.Value) []*option {
 	var options []*option
 	for i := range v.NumField() {
@@ -143,7 +143,8 @@ func (o *option) elements(text string) []string {
 	return typed.List(text)
 }
 
-// checkFilled enforces the rule filled on the option's complete value v, if there is one.
+// checkFilled returns an error if the option has the rule filled and its complete value v is
+// set but empty.
 func (o *option) checkFilled(v reflect.Value) error {
 	if o.filled && v.IsValid() && v.Len() == 0 {
 		return errors.New("the value is empty, which would disable access control; set a value or remove the option")
@@ -151,11 +152,11 @@ func (o *option) checkFilled(v reflect.Value) error {
 	return nil
 }
 
-// IsBoolFlag tells the flag package that the option may stand without a value.
+// IsBoolFlag tells the flag package whether the flag may be given without a value.
 func (o *option) IsBoolFlag() bool { return boolean(o.field) }
 
-// boolean says whether v, the field of an option, takes a plain true or false,
-// besides the texts of its type if that is not bool.
+// boolean reports whether the option field v accepts true and false. A type other than bool
+// may accept further values.
 func boolean(v reflect.Value) bool {
 	if isText(v.Type()) {
 		b, ok := v.Addr().Interface().(interface{ IsBoolFlag() bool })
@@ -164,12 +165,12 @@ func boolean(v reflect.Value) bool {
 	return v.Kind() == reflect.Bool
 }
 
-// quoted says whether the usage shows the default in quotes.
+// quoted reports whether the help prints the default in quotes.
 func (o *option) quoted() bool {
 	return o.field.Kind() == reflect.String || o.field.Type() == listType
 }
 
-// valueName is what the usage calls the value.
+// valueName returns the placeholder for the value in the help.
 func (o *option) valueName() string {
 	switch t := o.field.Type(); {
 	case isText(t):
@@ -187,17 +188,17 @@ func (o *option) valueName() string {
 	}
 }
 
-// maxMilliseconds is as long as a time.Duration can be.
+// maxMilliseconds is the largest time.Duration, in milliseconds.
 const maxMilliseconds = math.MaxInt64 / int64(time.Millisecond)
 
-// setText sets v, the field of an option, to what text says.
+// setText parses text into the option field v.
 func setText(v reflect.Value, text string) error {
 	if isText(v.Type()) {
 		return v.Addr().Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(text))
 	}
 	switch {
 	case v.Type() == durationType:
-		if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms <= maxMilliseconds && ms >= -maxMilliseconds { // as in stock
+		if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms <= maxMilliseconds && ms >= -maxMilliseconds { // as in upstream NSQ
 			v.SetInt(ms * int64(time.Millisecond))
 			return nil
 		}

@@ -10,8 +10,8 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// ClientOption is the value of --consumer-opt and --producer-opt: `option,value` of
-// go-nsq. Files of certificates are read as the daemons read theirs.
+// ClientOption is the value of --consumer-opt and --producer-opt: a go-nsq setting in the form
+// `option,value`. It reads certificate files by the same rules as the daemons.
 type ClientOption struct {
 	Config  *nsq.Config
 	Lenient bool // an invalid option is a warning, as in upstream nsq_to_file
@@ -62,7 +62,7 @@ func (o *ClientOption) set(text string) error {
 		return o.Config.Set(name, true)
 	}
 	if o.cert == "" || o.key == "" {
-		return nil // the other follows
+		return nil // a later flag may set the other file
 	}
 	pair, err := typed.KeyPair(o.cert, o.key)
 	if err != nil {
@@ -75,7 +75,7 @@ func (o *ClientOption) set(text string) error {
 	return err
 }
 
-// tls returns go-nsq's configuration, which it makes when it is first told of TLS.
+// tls returns go-nsq's TLS configuration. go-nsq creates it when the first TLS option is set.
 func (o *ClientOption) tls() (*tls.Config, error) {
 	if o.Config.TlsConfig == nil {
 		if err := o.Config.Set("tls_insecure_skip_verify", false); err != nil {

@@ -14,11 +14,10 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// steady is how long a connection must have stood for its loss not to make the pauses
-// before the next ones longer.
+// steady is how long a connection must last to reset the reconnect backoff.
 const steady = 10 * time.Second
 
-// watch follows the producers of the topic until ctx ends.
+// watch keeps the set of nsqds in line with the topic's producers until ctx is canceled.
 func (c *Consumer) watch(ctx context.Context) {
 	changed := func(producers []*clusterinfo.Producer) {
 		addrs := make([]string, len(producers))
@@ -31,8 +30,8 @@ func (c *Consumer) watch(ctx context.Context) {
 	c.opts.Client().WatchProducers(ctx, c.opts.Lookupds, c.topic, c.opts.Config.LookupdPollInterval, changed, failed)
 }
 
-// list makes addrs the nsqds that are kept connected. Of those that were before, the
-// connections stay while they last.
+// list sets the nsqds to which the consumer reconnects. Existing connections to other nsqds
+// stay open, but are not re-established.
 func (c *Consumer) list(ctx context.Context, addrs []string) {
 	now := make(map[string]bool, len(addrs))
 	for _, addr := range addrs {
@@ -51,9 +50,9 @@ func (c *Consumer) list(ctx context.Context, addrs []string) {
 	}
 }
 
-// keep holds a connection to the nsqd at addr until ctx ends.
+// keep connects to the nsqd at addr and reconnects with backoff until ctx is canceled.
 func (c *Consumer) keep(ctx context.Context, addr string) {
-	var since time.Time // that the connection stands
+	var since time.Time // when the last connection was established
 	pause := c.pause
 	for ctx.Err() == nil {
 		lost := c.losses.next()
@@ -80,21 +79,21 @@ func (c *Consumer) keep(ctx context.Context, addr string) {
 	}
 }
 
-// shareOut gives each nsqd its share of max-in-flight after one more was connected.
-// go-nsq lowers the shares of the others by itself. But if it reached the new nsqd first,
-// nothing was left for it, and it would get its share only five seconds later. If there
-// are fewer messages than nsqds, go-nsq passes them round.
+// shareOut redistributes max-in-flight after a new connection. go-nsq lowers the RDY counts of
+// the other connections itself. If it updates the new connection first, however, no capacity
+// is left for it, and it gets its share only five seconds later. If max-in-flight is below the
+// number of connections, go-nsq rotates RDY among them.
 func (c *Consumer) shareOut() {
 	c.sharing.Lock()
 	defer c.sharing.Unlock()
 	if connected := c.nsq.Stats().Connections; connected > 1 && c.maxInFlight >= connected {
-		// Anything but the same number makes go-nsq look at all of them again.
+		// go-nsq updates all connections only when the value changes.
 		c.nsq.ChangeMaxInFlight(c.maxInFlight - 1)
 		c.nsq.ChangeMaxInFlight(c.maxInFlight)
 	}
 }
 
-// wait returns false if ctx ends before something is received.
+// wait blocks until it receives a value. It returns false if ctx is canceled first.
 func wait[T any](ctx context.Context, received <-chan T) bool {
 	select {
 	case <-received:
@@ -104,11 +103,12 @@ func wait[T any](ctx context.Context, received <-chan T) bool {
 	}
 }
 
-// lossAddress stands for an nsqlookupd that does not exist.
+// lossAddress is the address of the fake nsqlookupd that losses implements.
 const lossAddress = "connection-lost:1"
 
-// losses tells of lost connections. go-nsq has no callback for them; but as soon as it
-// has lost one, it asks an nsqlookupd. What it asks is this, which lists nothing.
+// losses detects lost connections. go-nsq has no callback for them, but it queries an
+// nsqlookupd immediately after each loss. losses is the HTTP transport for those queries, and
+// returns an empty response.
 type losses struct {
 	mu   sync.Mutex
 	lost chan struct{} // closed at the next loss
@@ -138,7 +138,7 @@ func (l *losses) RoundTrip(req *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// logger is go-nsq's log, without what it says of the nsqlookupd that does not exist.
+// logger forwards go-nsq's log, except for lines about the fake nsqlookupd.
 type logger struct{ *log.Logger }
 
 func (l logger) Output(depth int, line string) error {

@@ -12,23 +12,22 @@ import (
 )
 
 const (
-	// The first pauses before a lost nsqd is connected again. An nsqd that is listed may
-	// have lost the connection because the topic was deleted there; it has that long to
-	// be taken off the list. An nsqd that was given directly most often restarts. Stock
-	// waits a whole lookupd_poll_interval; here the pauses grow to that.
+	// Initial reconnect delays. A discovered nsqd may have closed the connection because the
+	// topic was deleted; listedPause gives the registry time to remove it. A directly
+	// configured nsqd is usually restarting. Upstream NSQ always waits for
+	// lookupd_poll_interval; here the delays grow to that value.
 	listedPause = 500 * time.Millisecond
 	givenPause  = time.Second
 
-	// stopPatience is how long Stop waits for connections that are being made.
+	// stopPatience is how long Stop waits for connection attempts in progress.
 	stopPatience = time.Second
 
 	// drainPatience is how long Stop waits for handlers.
 	drainPatience = 30 * time.Second
 )
 
-// ErrNoMore is returned by a handler that takes neither this message nor any other.
-// The message goes back to its channel, at once and without backoff, and the consumer
-// asks for none until it is stopped.
+// ErrNoMore is returned by a handler to reject this message and all further ones. The message
+// is requeued immediately without backoff, and the consumer requests no more messages.
 var ErrNoMore = errors.New("the handler accepts no more messages")
 
 // A Consumer consumes one channel of one topic from all its nsqds.
@@ -38,25 +37,25 @@ type Consumer struct {
 	topic  string
 	nsq    *nsq.Consumer
 	cancel context.CancelFunc
-	pause  time.Duration // the first, see listedPause
+	pause  time.Duration // initial reconnect delay; see listedPause
 
 	losses  losses
 	keeping sync.WaitGroup // watch and keep
 
-	sharing     sync.Mutex // held while go-nsq tells the nsqds, up to write_timeout each: changes must not mix
+	sharing     sync.Mutex // serializes RDY updates, which can block for write_timeout per nsqd
 	maxInFlight int        // guarded by sharing
 
 	// Owned by watch.
-	listed map[string]context.CancelFunc // by TCP address; ends its keep
+	listed map[string]context.CancelFunc // by TCP address; cancels that address's keep goroutine
 }
 
-// Start begins to consume, with concurrency goroutines that call handler. A name that
-// is no topic or channel, and given nsqds of which none answers, are an error. That
-// nothing is listed yet, or no nsqlookupd answers, is not.
+// Start starts a consumer with concurrency goroutines that call handler. It returns an error
+// for an invalid topic or channel name, or if none of the configured nsqds is reachable.
+// Unreachable nsqlookupds and a topic without producers are not errors.
 func (o *Options) Start(topic, channel string, handler nsq.Handler, concurrency int) (*Consumer, error) {
 	// A copy, because go-nsq's own polling is replaced: see losses.
 	config := *o.Config
-	config.LookupdPollInterval = 5 * time.Minute // the most it takes
+	config.LookupdPollInterval = 5 * time.Minute // go-nsq's maximum
 	config.LookupdPollJitter = 0
 	consumer, err := nsq.NewConsumer(topic, channel, &config)
 	if err != nil {
@@ -89,9 +88,9 @@ func (o *Options) Start(topic, channel string, handler nsq.Handler, concurrency 
 	return c, nil
 }
 
-// refusing returns a handler that does what ErrNoMore says. No message may be asked
-// for before this one goes back: it would come again and again, until go-nsq dropped it
-// after max_attempts.
+// refusing wraps handler to implement ErrNoMore. It sets max-in-flight to 0 before requeuing.
+// Otherwise the message would be redelivered repeatedly until go-nsq dropped it after
+// max_attempts.
 func (c *Consumer) refusing(handler nsq.Handler) nsq.Handler {
 	return nsq.HandlerFunc(func(m *nsq.Message) error {
 		err := handler.HandleMessage(m)
@@ -104,7 +103,8 @@ func (c *Consumer) refusing(handler nsq.Handler) nsq.Handler {
 	})
 }
 
-// connectAny connects to nsqds, all at the same time. It is an error if none answers.
+// connectAny connects to all nsqds concurrently. It returns an error only if every attempt
+// fails.
 func (c *Consumer) connectAny(nsqds []string) error {
 	errs := make([]error, len(nsqds))
 	var wg sync.WaitGroup
@@ -127,11 +127,11 @@ func (c *Consumer) connectAny(nsqds []string) error {
 	return all
 }
 
-// Stop asks for no more messages, lets the handlers finish those in flight for up to
-// half a minute, and returns when all has ended. It may be called twice.
+// Stop stops requesting messages, gives the handlers up to 30 seconds to finish the messages
+// in flight, and shuts the consumer down. It may be called twice.
 //
-// An nsqd that takes a connection and then says nothing is waited for no longer than
-// a second; that connection ends by itself, after go-nsq's read_timeout.
+// Stop waits at most one second for an nsqd that accepts a connection but does not respond.
+// That connection closes after go-nsq's read_timeout.
 func (c *Consumer) Stop() {
 	c.cancel()
 	kept := make(chan struct{})
@@ -151,9 +151,9 @@ func (c *Consumer) Stop() {
 	}
 }
 
-// drain waits until all messages are answered, and says whether they were in time. go-nsq
-// would wait as well, but may close a connection without the last answer: when that is
-// given while the one before is still being written.
+// drain waits until all messages in flight are finished or requeued, and reports whether that
+// happened within drainPatience. go-nsq also waits, but it can close a connection without
+// sending the last response if the previous one is still being written.
 func (c *Consumer) drain() bool {
 	for deadline := time.Now().Add(drainPatience); c.nsq.IsStarved(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -163,12 +163,11 @@ func (c *Consumer) drain() bool {
 	return true
 }
 
-// IsStarved says whether some nsqd will send nothing more before messages that are in
-// flight are finished, or soon will not.
+// IsStarved reports whether any connection has reached, or nearly reached, its in-flight
+// limit.
 func (c *Consumer) IsStarved() bool { return c.nsq.IsStarved() }
 
-// ChangeMaxInFlight changes how many messages are in flight at most; with 0 none are
-// sent.
+// ChangeMaxInFlight sets the maximum number of messages in flight. 0 stops delivery.
 func (c *Consumer) ChangeMaxInFlight(n int) {
 	c.sharing.Lock()
 	defer c.sharing.Unlock()
@@ -176,7 +175,7 @@ func (c *Consumer) ChangeMaxInFlight(n int) {
 	c.nsq.ChangeMaxInFlight(n)
 }
 
-// StopAll stops consumers at the same time.
+// StopAll stops the consumers concurrently and waits for them.
 func StopAll(consumers []*Consumer) {
 	var wg sync.WaitGroup
 	for _, c := range consumers {

@@ -1,25 +1,25 @@
-// Package consume is a go-nsq consumer as the utilities set it up: from their flags,
-// connected to given nsqds or to those that nsqlookupds list for the topic.
+// Package consume provides the go-nsq consumer of the utilities. It is configured from their
+// flags, and connects either to given nsqds or to those discovered through nsqlookupd.
 //
-// go-nsq speaks the protocol and shares out max-in-flight. Whom to connect to is
-// decided here, because go-nsq asks one nsqlookupd a minute, and reconnects for ever to
-// an nsqd it was once connected to:
+// go-nsq implements the protocol and distributes max-in-flight. This package manages the
+// connections, because go-nsq polls only one nsqlookupd per minute and reconnects forever to
+// any nsqd that it was once connected to:
 //
-//   - Producers come from clusterinfo, which asks all nsqlookupds and waits for changes
-//     where they offer that. While one answers, the others do not matter.
-//   - An nsqd that is listed is connected to, and again when the connection is lost, in
-//     pauses that grow to lookupd_poll_interval.
-//   - An nsqd that is listed no more keeps its connection, because messages may wait
-//     there; consumers of NSQ have always done so. Once that connection is lost it is not
-//     made again: that would create a deleted topic anew.
+//   - Package clusterinfo discovers producers. It queries all nsqlookupds and uses blocking
+//     queries where available. One responding nsqlookupd is sufficient.
+//   - The consumer connects to each registered nsqd, and reconnects with a backoff that grows
+//     to lookupd_poll_interval.
+//   - As is usual for NSQ consumers, the connection to an nsqd that is no longer registered
+//     stays open, because it may still have queued messages. That connection is not
+//     re-established, because subscribing would recreate a deleted topic.
 //
-// Of the nsqds given by --nsqd-tcp-address one has to answer at the start; they are
-// kept connected in the same way.
+// At least one of the nsqds given with --nsqd-tcp-address must be reachable at startup. The
+// consumer reconnects to them in the same way.
 //
-//	options.go   Options: flags, and what go-nsq and clusterinfo make of them
+//	options.go   Options: flags, and the go-nsq and clusterinfo settings derived from them
 //	consumer.go  Consumer: start, stop
-//	connect.go   which nsqds are connected, and how the loss of one is noticed
+//	connect.go   connection management and detection of lost connections
 //
-// Goroutines: those of go-nsq, one that watches the producers, and one for each nsqd
-// that is listed. Consumer.Stop waits for them.
+// Besides go-nsq's goroutines, a Consumer runs one that watches the producers and one for each
+// nsqd. Consumer.Stop waits for them.
 package consume

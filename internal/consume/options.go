@@ -18,23 +18,23 @@ import (
 	"nsqraft/internal/version"
 )
 
-// defaultMaxInFlight is stock's for all utilities.
+// defaultMaxInFlight is upstream NSQ's default for all utilities.
 const defaultMaxInFlight = 200
 
-// lookupTimeout bounds one question to an nsqlookupd.
+// lookupTimeout limits one request to an nsqlookupd.
 const lookupTimeout = 5 * time.Second
 
-// Options say what to consume from, and how.
+// Options configure a Consumer and its sources.
 type Options struct {
-	NSQDs    command.List // --nsqd-tcp-address: either these
-	Lookupds command.List // --lookupd-http-address: or these
+	NSQDs    command.List // --nsqd-tcp-address; excludes Lookupds
+	Lookupds command.List // --lookupd-http-address; excludes NSQDs
 	Config   *nsq.Config  // --consumer-opt, --max-in-flight
 
 	Lenient bool // see ClientOption; set it before Register
 
-	Asker *clusterinfo.Client // asks the nsqlookupds; nil: one that Config says how to make
+	Asker *clusterinfo.Client // client for nsqlookupd queries; if nil, one is created from Config
 
-	// Of questions to nsqlookupds; 0: lookupd_poll_timeout, but at most 5 s.
+	// Timeouts for nsqlookupd requests. 0 selects lookupd_poll_timeout, capped at 5 s.
 	ConnectTimeout, RequestTimeout time.Duration
 
 	log    *log.Logger
@@ -64,8 +64,7 @@ func (o *Options) Register(fs *flag.FlagSet) {
 	fs.IntVar(&o.Config.MaxInFlight, "max-in-flight", o.Config.MaxInFlight, "maximum number of in-flight messages per topic")
 }
 
-// Validate says in one sentence what is wrong with the options. It is to be called
-// before Start.
+// Validate checks the options and normalizes the nsqlookupd addresses. Call it before Start.
 func (o *Options) Validate() error {
 	if err := OneKind("nsqd-tcp-address", o.NSQDs, o.Lookupds); err != nil {
 		return err
@@ -90,7 +89,8 @@ func (o *Options) Validate() error {
 	return o.Config.Validate()
 }
 
-// OneKind demands nsqds, given by the flag called nsqdFlag, or nsqlookupds, not both.
+// OneKind returns an error unless exactly one of nsqds and lookupds is non-empty. nsqdFlag is
+// the name of the flag for nsqds.
 func OneKind(nsqdFlag string, nsqds, lookupds []string) error {
 	switch {
 	case len(nsqds) == 0 && len(lookupds) == 0:
@@ -101,7 +101,7 @@ func OneKind(nsqdFlag string, nsqds, lookupds []string) error {
 	return nil
 }
 
-// Client returns the clusterinfo.Client that asks the nsqlookupds, always the same.
+// Client returns the client for nsqlookupd queries. Every call returns the same client.
 func (o *Options) Client() *clusterinfo.Client {
 	o.once.Do(func() {
 		if o.client = o.Asker; o.client != nil {
@@ -118,8 +118,8 @@ func (o *Options) Client() *clusterinfo.Client {
 	return o.client
 }
 
-// LookupdToken returns the token that nsqlookupds are shown, as by go-nsq: the secret for
-// nsqds, unless config says that it is for those alone; "" is none.
+// LookupdToken returns the bearer token for nsqlookupds. As in go-nsq, this is the nsqd auth
+// secret, or "" if config disables LookupdAuthorization.
 func LookupdToken(config *nsq.Config) string {
 	if !config.LookupdAuthorization {
 		return ""

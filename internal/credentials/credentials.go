@@ -1,5 +1,5 @@
-// Package credentials is what operators' programs show to daemons that are closed, and whom
-// they trust: the same flags and variables for all of them.
+// Package credentials defines the flags and environment variables with which the operator
+// tools authenticate to secured daemons and verify their certificates.
 package credentials
 
 import (
@@ -14,23 +14,23 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// Credentials are for any number of connections. The zero value shows nothing, and trusts the
-// system's authorities.
+// Credentials can be shared by any number of connections. The zero value presents no
+// credentials and trusts the system's CAs.
 type Credentials struct {
-	TLS          *tls.Config // nil: nothing was said of certificates
-	LookupdToken string      // for nsqlookupds, and for nobody else; "": none
+	TLS          *tls.Config // nil if no TLS option was set
+	LookupdToken string      // sent only to nsqlookupds; may be empty
 }
 
-// Authorize has a request to an nsqlookupd show the token.
+// Authorize adds the bearer token, if any, to a request for an nsqlookupd.
 func (c Credentials) Authorize(req *http.Request) {
 	if c.LookupdToken != "" {
 		req.Header.Set("Authorization", "Bearer "+c.LookupdToken)
 	}
 }
 
-// Flags are those of a program.
+// Flags holds the values of the credential flags.
 type Flags struct {
-	authority, cert, key string // files; empty: the system's authorities, and no certificate
+	authority, cert, key string // paths; if empty, the system's CAs and no client certificate are used
 	token                string // for nsqlookupds
 	insecure             bool
 }
@@ -44,7 +44,8 @@ func (f *Flags) Register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.insecure, "tls-insecure-skip-verify", false, "do not verify the daemons' certificates (insecure)")
 }
 
-// Read reads the files. What no flag says env does, as os.LookupEnv. An error names the flag.
+// Read loads the credentials. Unset flags fall back to env, which behaves like os.LookupEnv.
+// Errors name the flag.
 func (f *Flags) Read(env func(string) (string, bool)) (Credentials, error) {
 	from := func(flag, variable string) string {
 		value, _ := env(variable)

@@ -1,6 +1,5 @@
-// Package daemon holds what the commands of the daemons do alike around their
-// servers: how a process begins and ends, what it says of its version, and the
-// health check of a container.
+// Package daemon provides the process lifecycle that the daemons share: startup, signal
+// handling, shutdown, the version string and the container health check.
 package daemon
 
 import (
@@ -13,20 +12,19 @@ import (
 	"time"
 )
 
-// ballastSize is what the garbage collector counts as live from the start.
+// ballastSize is the size in bytes of the heap ballast; see Main.
 const ballastSize = 32 << 20
 
 // healthTimeout bounds CheckHealth.
 const healthTimeout = 3 * time.Second
 
-// Main runs a whole program with the process's arguments and environment, and exits
-// with the code that it returns. Nothing deferred by the caller is run.
+// Main calls run with the process's arguments and environment, and exits with the returned
+// code. The caller's deferred functions do not run.
 //
-// It holds a ballast that is never touched, and so takes address space but no
-// memory. The garbage collector counts it as live and lets the heap grow by as much
-// before it runs: without it, a small heap under many requests is collected dozens of
-// times a second. What is resident grows by up to its size; GOMEMLIMIT is obeyed as
-// ever.
+// Main keeps a heap ballast that is never accessed, so it uses address space but no physical
+// memory. The garbage collector counts it as live and therefore runs less often. Without it, a
+// small heap under load is collected dozens of times per second. Resident memory grows by at
+// most ballastSize, and GOMEMLIMIT still applies.
 func Main(run func(args []string, env func(string) (string, bool), stdout, stderr io.Writer) int) {
 	ballast := make([]byte, ballastSize)
 	code := run(os.Args[1:], os.LookupEnv, os.Stdout, os.Stderr)
@@ -34,13 +32,13 @@ func Main(run func(args []string, env func(string) (string, bool), stdout, stder
 	os.Exit(code)
 }
 
-// Version returns stock's line about the version of the program called app.
+// Version returns the version line of the program called app, in upstream NSQ's format.
 func Version(app, version string) string {
 	return fmt.Sprintf("%s v%s (built w/%s)", app, version, runtime.Version())
 }
 
-// CheckHealth asks url once and returns the exit code: 0 if the answer is 200. What
-// else it is it writes to stderr.
+// CheckHealth requests url once and returns an exit code: 0 for status 200, otherwise 1. It
+// writes the reason for a failure to stderr.
 func CheckHealth(url string, stderr io.Writer) int {
 	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
 	defer cancel()

@@ -17,54 +17,57 @@ import (
 	"nsqraft/internal/mask"
 )
 
-// ErrRestart is what a Server cannot go on with if it is to be closed and made anew.
+// ErrRestart, when sent on Server.Failed, makes the Program close the server and create a new
+// one.
 var ErrRestart = errors.New("the server must restart")
 
-// A Server is what a Program runs.
+// A Server is the service that a Program runs.
 type Server interface {
 	Open() error
-	Close() error         // stops in good order
-	Failed() <-chan error // what it cannot go on with; ErrRestart
-	Reload() error        // reads certificates and the like anew; after an error nothing has changed
+	Close() error         // shuts down gracefully
+	Failed() <-chan error // delivers a fatal error or ErrRestart
+	Reload() error        // reloads certificates and similar files; changes nothing on error
 }
 
-// A Drainer is a Server that may go on for a while when it is to end.
+// A Drainer is a Server that can keep running for a while before it shuts down.
 type Drainer interface {
 	Server
-	BeginDrain() bool         // on SIGTERM; false: it is to be closed at once
-	Drained() <-chan struct{} // it is to be closed now, also if somebody else began it
+	BeginDrain() bool         // called on SIGTERM; false requests an immediate Close
+	Drained() <-chan struct{} // signals the end of a drain, however it was started
 }
 
-// Options are a pointer to the struct of a program's options, for config.Load.
+// Options is a pointer to a program's options struct, as config.Load requires.
 type Options interface {
 	Check() (warnings []string, err error)
 	Common() Common
 }
 
-// Common are the options that a Program itself looks at.
+// Common holds the options that Program itself uses.
 type Common struct {
 	LogPrefix   string
 	LogLevel    logline.Level
 	LogFormat   string
-	CheckHealth string       // a URL: ask it and end; empty: run
-	Instead     func() error // done before the program ends; nil: run
+	CheckHealth string       // if set, check this URL and exit
+	Instead     func() error // if set, run this instead of the server and exit
 }
 
-// A Program is a daemon: flags, signals and exit codes around a Server. SIGINT and SIGTERM
-// stop it, SIGHUP reloads, SIGPIPE is ignored.
+// A Program runs a Server as a daemon, with flags, signals and exit codes. SIGINT and SIGTERM
+// stop it, SIGHUP reloads it, and SIGPIPE is ignored.
 type Program struct {
 	Name, Version string
 	Defaults      func() Options
 	New           func(Options, hclog.Logger) Server
-	Keeps         bool // the server is closed in good order after a failure too
+	Keeps         bool // close the server gracefully after a fatal error too
 }
 
-// configExitVariable names the variable with the exit code for a configuration that is refused.
-// Without it the codes are stock's, which other failures have too: 1, and 2 for wrong flags. A
-// supervisor that sets it can tell what a new start may mend from what it cannot.
+// configExitVariable names the environment variable that sets the exit code for an invalid
+// configuration. The default codes are upstream NSQ's: 2 for invalid flags and otherwise 1, as
+// for other failures. A supervisor sets the variable to recognize failures that a restart
+// cannot fix.
 const configExitVariable = "NSQ_CONFIG_EXIT_CODE"
 
-// refusal returns the exit code for a configuration that is refused, for which stock has another.
+// refusal returns the exit code for an invalid configuration: the value of configExitVariable
+// if that is valid, and otherwise stocks, upstream NSQ's code.
 func refusal(env func(string) (string, bool), stocks int) int {
 	value, _ := env(configExitVariable)
 	if code, err := strconv.ParseUint(value, 10, 8); err == nil && code > 0 {
@@ -73,9 +76,9 @@ func refusal(env func(string) (string, bool), stocks int) int {
 	return stocks
 }
 
-// Run is the whole program. It returns the exit code: 0 after SIGINT or SIGTERM, 1 if it
-// cannot start, must not go on or could not stop in good order, 2 for wrong flags; for those and
-// other options that make no sense what refusal says.
+// Run runs the daemon and returns its exit code. The code is 0 after SIGINT or SIGTERM, 2 for
+// invalid flags, and 1 if the server fails to start, fails while running or fails to shut down
+// gracefully. configExitVariable overrides the code for invalid flags and options.
 func (p *Program) Run(args []string, env func(string) (string, bool), stdout, stderr io.Writer) int {
 	// By default, writing to a closed log pipe kills the process before it can save its data.
 	signal.Ignore(syscall.SIGPIPE)
@@ -112,11 +115,11 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 		return 0
 	}
 	remarks.Log(log)
-	// Before Open: a signal that comes meanwhile stops what Open has begun.
+	// Subscribe before Open, so that a signal during startup causes a graceful shutdown.
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
-	failed := func(err error) { log.Log(logline.Fatal, "failed to instantiate "+p.Name+" - "+mask.Text(err.Error())) } // stock's words
+	failed := func(err error) { log.Log(logline.Fatal, "failed to instantiate "+p.Name+" - "+mask.Text(err.Error())) } // upstream NSQ's wording
 	warnings, err := opts.Check()
 	if err != nil {
 		failed(err)
@@ -148,8 +151,8 @@ func (p *Program) open(opts Options, log hclog.Logger) (Server, error) {
 	return server, server.Open()
 }
 
-// serve waits for a signal, for the end of a drain, or for the server to give up. It returns
-// the exit code, or that another server is to take the place of this one, which is closed.
+// serve runs until a signal, the end of a drain or a server failure, and returns the exit
+// code. If again is true, it has closed s and the caller must start a new server.
 func (p *Program) serve(s Server, signals <-chan os.Signal, log hclog.Logger, reload func() error) (code int, again bool) {
 	var drained <-chan struct{}
 	drainer, drains := s.(Drainer)
@@ -193,8 +196,8 @@ func stop(s Server, log hclog.Logger) int {
 	return 0
 }
 
-// reload takes over what may change in a running server: the log level, and what the
-// server reads anew.
+// reload reads the configuration again, calls s.Reload and applies the log level. Other
+// options keep their values.
 func (p *Program) reload(args []string, env func(string) (string, bool), stderr io.Writer, s Server, log hclog.Logger) error {
 	opts, remarks, err := p.load(args, env, stderr)
 	if err != nil {

@@ -1,7 +1,8 @@
-// Package diskspace tells how much more a file system takes.
+// Package diskspace reports the free space of a file system.
 package diskspace
 
 import "errors"
 
-// ErrUnknown is returned on systems where the free space cannot be told.
+// ErrUnknown is returned if the operating system or the file system does not report free
+// space.
 var ErrUnknown = errors.New("cannot determine free disk space on this system")

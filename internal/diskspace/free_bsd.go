@@ -4,8 +4,8 @@ package diskspace
 
 import "syscall"
 
-// Free returns the bytes that an ordinary process may still write to the file system
-// of dir. A disk that hangs may hang the caller.
+// Free returns the number of bytes available to an unprivileged process on the file system of
+// dir. It may block if the disk hangs.
 func Free(dir string) (int64, error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {

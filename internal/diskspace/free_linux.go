@@ -2,8 +2,8 @@ package diskspace
 
 import "syscall"
 
-// Free returns the bytes that an ordinary process may still write to the file system
-// of dir. A disk that hangs may hang the caller.
+// Free returns the number of bytes available to an unprivileged process on the file system of
+// dir. It may block if the disk hangs.
 func Free(dir string) (int64, error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
@@ -15,9 +15,9 @@ func Free(dir string) (int64, error) {
 	return available(&st), nil
 }
 
-// available counts in f_frsize, as statvfs does. f_bsize is the size in which the file
-// system likes to be written, which may be many times as much (NFS, FUSE). Old kernels
-// leave the first at 0 and mean the second.
+// available converts f_bavail to bytes using f_frsize, as statvfs does. f_bsize is the
+// preferred I/O size, which can be much larger on NFS and FUSE. It is used only on old
+// kernels, which leave f_frsize at 0.
 func available(st *syscall.Statfs_t) int64 {
 	unit := int64(st.Frsize)
 	if unit == 0 {

@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// SyncData makes what was written to f survive a power cut, and of its attributes only its
-// size: a file that does not grow costs no write of the file system's own.
+// SyncData flushes the data and the size of f to disk with fdatasync. It skips other metadata,
+// so syncing a file that has not grown needs no metadata write.
 func SyncData(f *os.File) error {
 	for {
 		if err := syscall.Fdatasync(int(f.Fd())); err != syscall.EINTR {

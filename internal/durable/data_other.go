@@ -4,5 +4,5 @@ package durable
 
 import "os"
 
-// SyncData makes what was written to f survive a power cut.
+// SyncData flushes f to disk.
 func SyncData(f *os.File) error { return f.Sync() }

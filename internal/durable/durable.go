@@ -1,4 +1,4 @@
-// Package durable writes files and names that are still there after a power cut.
+// Package durable writes files and directory entries so that they survive a power failure.
 package durable
 
 import (
@@ -9,9 +9,9 @@ import (
 	"syscall"
 )
 
-// SyncDir makes the names in dir durable. Some file systems cannot (shared folders of
-// virtual machines answer EINVAL), nor can Windows: names are as durable there as they
-// get, and that is no error.
+// SyncDir flushes the entries of dir to disk. It returns nil where directories cannot be
+// synced: on Windows, and on file systems that return EINVAL, such as the shared directories
+// of virtual machines.
 func SyncDir(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil
@@ -23,7 +23,8 @@ func SyncDir(dir string) error {
 	return errors.Join(known(d.Sync()), d.Close())
 }
 
-// known returns the error of a folder's sync, unless it says that there is no such thing.
+// known returns the error of a directory sync, or nil if the error means that the operation is
+// unsupported.
 func known(err error) error {
 	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
 		return nil
@@ -31,9 +32,9 @@ func known(err error) error {
 	return err
 }
 
-// WriteFile replaces the file at path by one with content, mode 0600: after a crash
-// there is the old one or the new one, whole. When it returns the new one is on disk.
-// What a crash leaves beside it has path's name, a number and ".tmp".
+// WriteFile atomically replaces the file at path with content, using mode 0600. On success the
+// new file is on disk. A crash leaves either the complete old file or the complete new one,
+// and possibly a temporary file named path.NUMBER.tmp.
 func WriteFile(path string, content []byte) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp")
 	if err != nil {

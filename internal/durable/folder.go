@@ -8,16 +8,16 @@ import (
 	"path/filepath"
 )
 
-// A Folder is a data folder as it was when its process began. A file that is deleted or
-// replaced while it is open can still be read and written, and is gone when the process
-// ends: nothing else tells.
+// A Folder records the identity of a data directory and its files at startup, to detect their
+// deletion or replacement. Nothing else would reveal it: an open file stays readable and
+// writable after deletion, and its data is lost when the process exits.
 type Folder struct {
 	path  string
-	files map[string]fs.FileInfo // by path, of the folder itself too
+	files map[string]fs.FileInfo // by path; includes the directory itself
 }
 
-// NoteFolder returns the folder dir. The files called names are in it, and are never
-// replaced by their process.
+// NoteFolder records dir and the named files in it. The files must exist, and the process must
+// never replace them.
 func NoteFolder(dir string, names ...string) (*Folder, error) {
 	f := &Folder{path: filepath.Clean(dir), files: make(map[string]fs.FileInfo)}
 	for _, name := range append([]string{""}, names...) {
@@ -31,11 +31,11 @@ func NoteFolder(dir string, names ...string) (*Folder, error) {
 	return f, nil
 }
 
-// ErrLost is wrapped by the errors of Check for what was deleted or replaced.
+// ErrLost is wrapped by the error of Check if the directory or a file was deleted or replaced.
 var ErrLost = errors.New("was deleted or replaced while it was in use")
 
-// Check returns an error if the folder or one of its files is not there any more, or
-// is another. A disk that hangs may hang the caller.
+// Check returns an error if the directory or one of the recorded files was deleted or
+// replaced, or cannot be examined. It may block if the disk hangs.
 func (f *Folder) Check() error {
 	for path, was := range f.files {
 		info, err := os.Stat(path)

@@ -9,15 +9,15 @@ import (
 	"os"
 )
 
-// A Mark is a number in a file that is written in place, with a checksum: 12 bytes. It
-// survives the process's death at once and the machine's after Sync.
+// A Mark is a number stored with a checksum in a 12-byte file, which is overwritten in place.
+// A stored value survives a process crash immediately, and a machine crash after Sync.
 type Mark struct {
 	file *os.File
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// OpenMark opens the mark at path, and makes it if there is none.
+// OpenMark opens the mark at path, creating the file if necessary.
 func OpenMark(path string) (*Mark, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -26,7 +26,7 @@ func OpenMark(path string) (*Mark, error) {
 	return &Mark{file: f}, nil
 }
 
-// Load returns 0 for a mark that was never written or only in part.
+// Load returns the stored number, or 0 if the mark is empty or was only partly written.
 func (m *Mark) Load() (uint64, error) {
 	var b [12]byte
 	if _, err := m.file.ReadAt(b[:], 0); errors.Is(err, io.EOF) {
@@ -40,7 +40,7 @@ func (m *Mark) Load() (uint64, error) {
 	return binary.BigEndian.Uint64(b[:8]), nil
 }
 
-// Store writes n, for whoever opens the mark after this process.
+// Store writes n without syncing it.
 func (m *Mark) Store(n uint64) error {
 	var b [12]byte
 	binary.BigEndian.PutUint64(b[:8], n)
@@ -51,8 +51,8 @@ func (m *Mark) Store(n uint64) error {
 	return nil
 }
 
-// Sync makes what was stored survive a power cut.
+// Sync flushes the stored number to disk.
 func (m *Mark) Sync() error { return m.file.Sync() }
 
-// Close syncs the mark first.
+// Close syncs and closes the file.
 func (m *Mark) Close() error { return errors.Join(m.file.Sync(), m.file.Close()) }

@@ -1,10 +1,10 @@
-// Package forward shares out messages among destinations, as nsq_to_nsq and
-// nsq_to_http do: which destination is next, and how long they take.
+// Package forward distributes messages among destinations for nsq_to_nsq and nsq_to_http. It
+// selects the next destination and logs request latencies.
 //
 //	forward.go  Options, Pool, Attempt: choosing a destination
-//	timing.go   the status lines
+//	timing.go   latency log lines
 //
-// Goroutines: one of go-hostpool in the mode epsilon-greedy, until Pool.Close.
+// In epsilon-greedy mode, go-hostpool runs one goroutine until Pool.Close.
 package forward
 
 import (
@@ -24,11 +24,11 @@ import (
 // The modes of choosing a destination.
 const (
 	roundRobin    = "round-robin"    // each in turn
-	hostPool      = "hostpool"       // each in turn that did not just fail
-	epsilonGreedy = "epsilon-greedy" // the fast ones more often
+	hostPool      = "hostpool"       // like roundRobin, but skips recently failed destinations
+	epsilonGreedy = "epsilon-greedy" // prefers faster destinations
 )
 
-// Options say how to choose among destinations.
+// Options configure a Pool.
 type Options struct {
 	Mode        string // --mode
 	StatusEvery int    // --status-every: requests between two status lines; 0: none
@@ -57,8 +57,8 @@ type Pool struct {
 	each map[string]*timing // by address; empty if there is only one
 }
 
-// Open returns a Pool of addresses, at least one, which may be whatever the caller
-// takes for an address. It logs status lines to log.
+// Open returns a Pool of the given addresses, which must not be empty. Addresses are opaque
+// strings, and duplicates are ignored. Status lines go to log.
 func (o *Options) Open(addresses []string, log *log.Logger) *Pool {
 	var distinct []string
 	for _, a := range addresses {
@@ -81,14 +81,14 @@ func (o *Options) Open(addresses []string, log *log.Logger) *Pool {
 	return p
 }
 
-// Close ends the pool once all attempts are done.
+// Close releases the pool. Call it after all attempts are done.
 func (p *Pool) Close() {
 	if p.hosts != nil {
 		p.hosts.Close()
 	}
 }
 
-// An Attempt is one message on its way to one destination.
+// An Attempt is the delivery of one message to one destination.
 type Attempt struct {
 	Address string
 
@@ -122,7 +122,8 @@ func (p *Pool) Each(send func(address string) error) error {
 	return nil
 }
 
-// Done says how the attempt ended; err nil: the destination has the message.
+// Done records the result and the duration of the attempt. A nil err means that the
+// destination accepted the message.
 func (a *Attempt) Done(err error) {
 	if a.host != nil {
 		a.host.Mark(err)

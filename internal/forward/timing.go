@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A timing gathers the durations of requests and logs a line about every so many.
+// A timing collects request durations and logs a summary after a fixed number of requests.
 type timing struct {
 	prefix string
 	every  int // 0: never
@@ -16,7 +16,7 @@ type timing struct {
 
 	mu     sync.Mutex
 	took   []time.Duration // fewer than every
-	failed int             // of them
+	failed int             // number of failed requests in took
 }
 
 func newTiming(prefix string, every int, log *log.Logger) *timing {
@@ -44,7 +44,8 @@ func (t *timing) add(took time.Duration, err error) {
 	}
 }
 
-// summaryLocked returns the line, which is stock's unless requests failed.
+// summaryLocked returns the status line. It has upstream NSQ's format, plus a failure count if
+// any request failed.
 func (t *timing) summaryLocked() string {
 	slices.Sort(t.took)
 	var sum time.Duration
@@ -59,7 +60,7 @@ func (t *timing) summaryLocked() string {
 	return line
 }
 
-// rankLocked returns the smallest duration that percent of all do not exceed.
+// rankLocked returns the given percentile of t.took, which must be sorted.
 func (t *timing) rankLocked(percent int) time.Duration {
 	return t.took[(len(t.took)*percent+99)/100-1]
 }

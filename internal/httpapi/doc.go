@@ -1,26 +1,26 @@
-// Package httpapi renders the answers of the daemons' HTTP APIs as NSQ 1.x does
-// and routes requests to the functions that compute them.
+// Package httpapi routes the daemons' HTTP requests and encodes their responses as NSQ 1.x
+// does.
 //
-// An endpoint is a Handler: a function from a request to a value or an error. Only this
-// package knows how that is rendered: as plain text, or in the "V1" form, whose
-// X-Nsq-Content-Type header clients check before they parse a body.
+// An endpoint is a Handler: a function from a request to a value or an error. This package
+// encodes the result either as plain text or in the "V1" form, whose X-Nsq-Content-Type header
+// clients check before they parse the body.
 //
-// Routing follows the router of stock NSQ (httprouter v1.3.0) in everything a
-// client can see, with one addition: HEAD is allowed wherever GET is.
+// Routing matches the observable behaviour of upstream NSQ's router (httprouter v1.3.0),
+// except that HEAD is allowed wherever GET is.
 //
-// A request body is ignored unless the route was made with V1Body. Ignored does
-// not mean unlimited, see MaxIgnoredBody. Stock reads up to 150 MiB into memory.
+// A request body is discarded unless the route was created with V1Body or Handle. A discarded
+// body is limited to MaxIgnoredBody; upstream NSQ reads up to 150 MiB into memory.
 //
-// Answers may take any time, because blocking queries and profiles take minutes. Each write
-// of an answer is bounded, see Listener.
+// Responses have no overall timeout, because blocking queries and profiles can take minutes.
+// Each write has a timeout; see Listener.
 //
 //	handler.go   Handler, Response, Error and their rendering
 //	request.go   query and body of a request
 //	router.go    Router: routing, panics, access log
 //	option.go    GET /config and the command line, without secrets
-//	timed.go     how long handlers take
+//	timed.go     handler latency metrics
 //	server.go    http.Server with the limits all daemons share
-//	listener.go  connections: how many, and for how long they may not be read
+//	listener.go  the connection limit and the write timeout
 //
 // The package starts no goroutine.
 package httpapi

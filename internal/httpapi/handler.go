@@ -8,40 +8,40 @@ import (
 	"strconv"
 )
 
-// A Handler answers one request. The value is rendered by its type:
+// A Handler serves one request. The type of the returned value determines the response body:
 //
 //	nil             an empty body
-//	string, []byte  as it is, with the content type that Go detects
-//	JSON            as it is, as JSON
+//	string, []byte  unchanged, with the content type that Go detects
+//	JSON            unchanged, with the JSON content type
 //	*Response       headers, and a value of any of the other types
-//	Stream          as it is written
+//	Stream          whatever the function writes
 //	anything else   encoded as JSON
 //
-// An error with an *Error in its chain is what the client sees. Any other error
-// is logged and answered with 500 INTERNAL_ERROR.
+// If the error wraps an *Error, the client receives that Error. Any other error is logged, and
+// the client receives 500 INTERNAL_ERROR.
 type Handler func(r *http.Request) (any, error)
 
-// JSON is a value that is encoded already. It is sent without being copied, so
-// one slice may serve any number of requests and must not be changed any more.
+// JSON is an already encoded value. It is sent without copying, so one slice can serve many
+// requests but must not be modified.
 type JSON []byte
 
-// A Stream writes a body that is too long to be held. An error cuts the connection: the
-// client must not take the part that it has for the whole.
+// A Stream writes a body that is too large to buffer. If it returns an error, the connection
+// is aborted, so that the client cannot mistake a partial body for a complete one.
 type Stream func(io.Writer) error
 
-// A Response is a value together with headers that are set beside NSQ's own.
-// It is only read: like the value in it, one Response may serve many requests.
+// A Response is a value with headers to send in addition to NSQ's own. This package never
+// modifies it, so one Response can serve many requests.
 type Response struct {
 	Value  any
 	Header http.Header // keys in canonical form
 }
 
-// An Error is a failure as a client may see it: V1 routes answer with Status and
-// {"message":"TEXT"}, plain text routes with Status and the text.
+// An Error is a failure that is reported to the client with Status. The body is
+// {"message":"TEXT"} on V1 routes and the bare text on plain text routes.
 type Error struct {
 	Status int
 	Text   string      // NSQ's are constants such as TOPIC_NOT_FOUND
-	Header http.Header // set on the answer; may be nil; keys in canonical form
+	Header http.Header // added to the response; may be nil; keys in canonical form
 }
 
 // NewError returns an Error without headers of its own.
@@ -51,18 +51,18 @@ func NewError(status int, text string) *Error {
 
 func (e *Error) Error() string { return e.Text }
 
-// The values of headers that most answers share. Nothing appends to them in
-// place: their capacity is their length.
+// Header values that most responses share. Their capacity equals their length, so an append
+// cannot modify them.
 var (
 	v1Type   = []string{"nsq; version=1.0"}
 	jsonType = []string{"application/json; charset=utf-8"}
 )
 
-// inBuffer is the size up to which net/http holds back a body until the handler
-// has returned, and then finds Content-Length itself, cheaper than we could.
+// inBuffer is the body size in bytes up to which net/http buffers a response and sets
+// Content-Length itself, which is cheaper than setting it here.
 const inBuffer = 2048
 
-// respond renders what h returns for r.
+// respond calls h and writes its result as the response.
 func (rt *Router) respond(w http.ResponseWriter, r *http.Request, h Handler, v1 bool) {
 	value, err := h(r)
 	if err != nil {
@@ -89,7 +89,7 @@ func (rt *Router) respond(w http.ResponseWriter, r *http.Request, h Handler, v1 
 		if len(v) > inBuffer {
 			header.Set("Content-Length", strconv.Itoa(len(v)))
 		}
-		io.WriteString(w, v) // an error means that the client has gone
+		io.WriteString(w, v) // an error means that the client has disconnected
 	case Stream:
 		if err := v(w); err != nil {
 			rt.log.Warn("streaming the response failed; closing the connection", "path", r.URL.Path, "remote", r.RemoteAddr, "err", err)
@@ -137,7 +137,7 @@ func writeBody(w http.ResponseWriter, body []byte) {
 	if len(body) > inBuffer {
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	}
-	w.Write(body) // an error means that the client has gone
+	w.Write(body) // an error means that the client has disconnected
 }
 
 func setAll(dst, src http.Header) {

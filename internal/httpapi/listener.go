@@ -8,14 +8,14 @@ import (
 	"golang.org/x/net/netutil"
 )
 
-// writeTimeout bounds each write of an answer, to within a tenth. net/http's own
-// bound would run from the arrival of the request, and a blocking query may take
-// minutes.
+// writeTimeout limits each write of a response, with a tolerance of 10%.
+// http.Server.WriteTimeout is unsuitable, because it starts when the request arrives and a
+// blocking query may take minutes.
 const writeTimeout = 30 * time.Second
 
-// Listener returns ln with bounds for an http.Server: at most maxConns
-// connections at one time, more wait in the backlog; and a connection whose
-// client does not read fails its next write after some 30 s, and so is closed.
+// Listener wraps ln for an http.Server. It accepts at most maxConns connections at a time;
+// further ones wait in the backlog. If a client stops reading, a write fails after about 30 s,
+// which closes the connection.
 func Listener(ln net.Listener, maxConns int) net.Listener {
 	return netutil.LimitListener(timedListener{ln}, maxConns)
 }
@@ -33,11 +33,11 @@ func (l timedListener) Accept() (net.Conn, error) {
 type timedConn struct {
 	net.Conn
 	begun time.Time
-	set   atomic.Int64 // when the deadline was set last, since begun; 0: never
+	set   atomic.Int64 // time of the last deadline update, relative to begun; 0 if none
 }
 
-// Write moves the deadline on once in a while: to set one costs as much as the rest
-// of what this program adds to a small answer.
+// Write extends the write deadline at most once per tenth of writeTimeout. Setting it costs as
+// much as all other work that the daemon does for a small response.
 func (c *timedConn) Write(p []byte) (int, error) {
 	now := time.Now()
 	since := now.Sub(c.begun)

@@ -15,8 +15,9 @@ import (
 	"nsqraft/internal/mask"
 )
 
-// Option returns what GET /config/<key> answers: the field of the struct that opts points to
-// whose key in the configuration file that is, see OptionValue; secrets are masked. ok is false if there is none.
+// Option returns the response to GET /config/<key>: the field of *opts with that configuration
+// file key, encoded by OptionValue and with secrets masked. ok is false if there is no such
+// field.
 func Option(opts any, key string) (value any, ok bool) {
 	fields := reflect.ValueOf(opts).Elem()
 	for i := range fields.NumField() {
@@ -43,16 +44,16 @@ func Option(opts any, key string) (value any, ok bool) {
 	return nil, false
 }
 
-// CommandLine answers GET /debug/pprof/cmdline as net/http/pprof does, but for secrets.
+// CommandLine serves GET /debug/pprof/cmdline like net/http/pprof, but masks secrets.
 func CommandLine(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	io.WriteString(w, strings.Join(mask.Arguments(os.Args), "\x00"))
 }
 
-// OptionValue returns the value of an option as stock sends it: a string bare, all else as
-// JSON by its kind. So durations are nanoseconds and TLS versions numbers, though they have
-// texts of their own.
+// OptionValue encodes an option's value as upstream NSQ does: a string unquoted, and any other
+// value as the JSON of its underlying kind. Durations are therefore nanoseconds and TLS
+// versions are numbers, even though their types have a text form.
 func OptionValue(value any) any {
 	switch v := reflect.ValueOf(value); {
 	case v.Kind() == reflect.String:
@@ -71,7 +72,7 @@ func OptionValue(value any) any {
 	return value
 }
 
-// LogLevel returns stock's number of a log level: 1 is debug, 5 is fatal.
+// LogLevel returns upstream NSQ's number for a log level, from 1 (debug) to 5 (fatal).
 func LogLevel(level hclog.Level) int {
 	switch logline.Level(level).String() {
 	case "debug":

@@ -7,17 +7,15 @@ import (
 	"time"
 )
 
-// MaxIgnoredBody is the number of bytes a client may send as the body of a
-// request to an endpoint that has no use for one. They are read and dropped, so
-// that clients which send an empty JSON object or a form are served, as in stock.
-// A longer body, announced or not, is answered with 413 BODY_TOO_BIG before the
-// Handler runs, and the connection is closed.
+// MaxIgnoredBody is the maximum size in bytes of a request body on an endpoint that does not
+// use one. The body is read and discarded, so that clients that send an empty JSON object or a
+// form work as they do with upstream NSQ. A longer body, with or without Content-Length, gets
+// 413 BODY_TOO_BIG before the Handler runs, and the connection is closed.
 const MaxIgnoredBody = 64 << 10
 
-// bodyTimeout bounds the arrival of an ignored body as a whole, and each pause
-// in one that a handler reads. After a refusal, lingerTimeout bounds what
-// net/http still reads and drops (up to 256 KiB) so that the client sees the
-// answer rather than a reset.
+// bodyTimeout limits the total time to receive an ignored body, and each read of a body that a
+// handler uses. After a rejection, net/http discards up to 256 KiB more, so that the client
+// sees the response rather than a reset; lingerTimeout limits that time.
 const (
 	bodyTimeout   = 10 * time.Second
 	lingerTimeout = time.Second
@@ -51,21 +49,21 @@ func Query(r *http.Request) (url.Values, error) {
 	return values, nil
 }
 
-// boundBody bounds the time until the body of the request on conn has been read,
-// by a handler or by net/http after the answer. The server's own time-outs do
-// not, see NewServer.
+// boundBody sets a deadline for reading the request body. It applies both to the handler and
+// to net/http's reads after the response. The server has no such timeout; see NewServer.
 func boundBody(conn *http.ResponseController, timeout time.Duration) {
-	// Only a test's ResponseWriter cannot do this, and that one reads from memory.
+	// This fails only for a test's ResponseWriter, whose body is in memory.
 	conn.SetReadDeadline(time.Now().Add(timeout))
 }
 
-// unboundBody must follow the end of a body: the deadline, left in place, would
-// cancel the context of a request that takes longer.
+// unboundBody clears the read deadline. It must be called at the end of a body, because an
+// expired deadline would cancel the context of a long request.
 func unboundBody(conn *http.ResponseController) {
 	conn.SetReadDeadline(time.Time{})
 }
 
-// dropBody reads the body of r within MaxIgnoredBody.
+// dropBody reads and discards the body of r. It returns an error if the body exceeds
+// MaxIgnoredBody or cannot be read.
 func dropBody(w http.ResponseWriter, r *http.Request) error {
 	conn := http.NewResponseController(w)
 	if r.ContentLength > MaxIgnoredBody {
@@ -84,11 +82,11 @@ func dropBody(w http.ResponseWriter, r *http.Request) error {
 	}
 }
 
-// A timedBody is a request body of which each Read is bounded by bodyTimeout.
+// A timedBody is a request body in which each Read is limited to bodyTimeout.
 type timedBody struct {
 	io.ReadCloser
 	conn *http.ResponseController
-	read bool // to its end
+	read bool // Read has returned io.EOF
 }
 
 func (b *timedBody) Read(p []byte) (int, error) {
@@ -101,8 +99,8 @@ func (b *timedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// refuse must precede an answer to a request whose body the handler may not have
-// read: net/http reads some of the rest before it sends the answer.
+// refuse shortens the read deadline if the body is unread. Call it before writing an error
+// response, because net/http reads part of the remaining body before it sends the response.
 func (b *timedBody) refuse() {
 	if !b.read {
 		boundBody(b.conn, lingerTimeout)

@@ -20,8 +20,8 @@ var (
 	errMethodNotAllowed = NewError(http.StatusMethodNotAllowed, "METHOD_NOT_ALLOWED")
 )
 
-// A Router sends requests to handlers. What is in no route is answered as stock
-// NSQ answers it:
+// A Router dispatches requests to handlers. It responds to unmatched requests as upstream NSQ
+// does:
 //
 //   - A path that differs from a route of the same method only by a slash at its
 //     end, by letter case, or by //, . and .. elements is redirected to it, with
@@ -30,18 +30,18 @@ var (
 //   - Another method on a known path is 405 METHOD_NOT_ALLOWED, with Allow.
 //   - All else is 404 NOT_FOUND.
 //
-// A panic in a handler is logged and answered with 500 INTERNAL_ERROR, or by
-// cutting the connection if part of an answer has gone out already.
+// A panic in a handler is logged. The client receives 500 INTERNAL_ERROR, or the connection is
+// aborted if the response has already started.
 //
-// Every request is logged at debug level, as "200 GET /lookup?topic=t
-// (127.0.0.1:1234) 1.2ms". Stock does so at info; here a healthy cluster is silent.
+// Every request is logged at debug level, as "200 GET /lookup?topic=t (127.0.0.1:1234) 1.2ms".
+// Upstream NSQ logs requests at info level, but here a healthy cluster logs nothing.
 //
 // Routes are chi patterns: "/topics/{topic}", read with chi.URLParam, and
 // "/static/*". They are matched against the decoded path. All routes must be
 // made before the first request.
 type Router struct {
-	// Admit, if not nil, is asked before any route: its error is the answer. Set it before the
-	// first request.
+	// Admit, if not nil, is called before routing. If it returns an error, that error is the
+	// response. Set it before the first request.
 	Admit func(*http.Request) error
 
 	log    hclog.Logger
@@ -62,24 +62,24 @@ func NewRouter(log hclog.Logger) *Router {
 	return rt
 }
 
-// V1 makes a route whose answers have the V1 form: the header X-Nsq-Content-Type,
-// and errors as JSON. A request body is ignored within MaxIgnoredBody.
+// V1 adds a route whose responses have the V1 form: the header X-Nsq-Content-Type, and errors
+// as JSON. A request body of up to MaxIgnoredBody is discarded.
 func (rt *Router) V1(method, pattern string, h Handler) {
 	rt.handle(method, pattern, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rt.respondWithoutBody(w, r, h, true)
 	}))
 }
 
-// V1Body is V1 for a Handler that reads the body of the request. The Handler
-// bounds its size; its reads are bounded in time.
+// V1Body is like V1, but for a Handler that reads the request body. The Handler must limit the
+// body's size. Each read has a timeout.
 func (rt *Router) V1Body(method, pattern string, h Handler) {
 	rt.Handle(method, pattern, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rt.respond(w, r, h, true)
 	}))
 }
 
-// PlainText makes a route whose answers, errors included, are bare text. A
-// request body is ignored within MaxIgnoredBody.
+// PlainText adds a route whose responses and errors are plain text. A request body of up to
+// MaxIgnoredBody is discarded.
 func (rt *Router) PlainText(method, pattern string, h Handler) {
 	rt.handle(method, pattern, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rt.respondWithoutBody(w, r, h, false)
@@ -96,8 +96,8 @@ func (rt *Router) respondWithoutBody(w http.ResponseWriter, r *http.Request, h H
 	rt.respond(w, r, h, v1)
 }
 
-// Handle makes a route to h, which writes its answers itself and may read the
-// body as in V1Body.
+// Handle adds a route whose handler writes its own responses. The handler may read the body,
+// as with V1Body.
 func (rt *Router) Handle(method, pattern string, h http.Handler) {
 	rt.handle(method, pattern, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 {
@@ -107,7 +107,7 @@ func (rt *Router) Handle(method, pattern string, h http.Handler) {
 	}))
 }
 
-// handle makes a route to h. One for GET serves HEAD too.
+// handle adds a route. A GET route also serves HEAD.
 func (rt *Router) handle(method, pattern string, h http.Handler) {
 	rt.mux.Method(method, pattern, h)
 	rt.routes = append(rt.routes, route{method, pattern})
@@ -145,7 +145,7 @@ func (rt *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt.mux.ServeHTTP(answer, r)
 }
 
-// recover is deferred by ServeHTTP.
+// recover handles a panic in a handler. ServeHTTP defers it.
 func (rt *Router) recover(answer *answer, r *http.Request) {
 	v := recover()
 	if v == nil {
@@ -163,14 +163,15 @@ func (rt *Router) recover(answer *answer, r *http.Request) {
 	panic(http.ErrAbortHandler)
 }
 
-// unrouted answers a request that is in no route.
+// unrouted responds to a request that matches no route.
 func (rt *Router) unrouted(w http.ResponseWriter, r *http.Request) {
 	if fixed, ok := rt.fix(r.Method, r.URL.Path); ok {
 		status := http.StatusTemporaryRedirect
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {
 			status = http.StatusMovedPermanently
 		}
-		// Of the request's URL, only path and query: never a host from outside.
+		// Use only the path and the query, so that a client cannot cause a redirect to another
+		// host.
 		to := url.URL{Path: fixed, RawQuery: r.URL.RawQuery}
 		http.Redirect(w, r, to.String(), status)
 		return
@@ -206,7 +207,7 @@ func (rt *Router) allow(p string) string {
 	return strings.Join(methods, ", ")
 }
 
-// fix returns the path that p should have been for a route of method to serve it.
+// fix returns the corrected path to redirect to, if p nearly matches a route of method.
 func (rt *Router) fix(method, p string) (fixed string, ok bool) {
 	cleaned := path.Clean("/" + p)
 	for _, route := range rt.routes {
@@ -220,8 +221,8 @@ func (rt *Router) fix(method, p string) (fixed string, ok bool) {
 	return "", false
 }
 
-// fix returns cleaned as the route spells it, if the two differ in nothing but
-// letter case and a slash at the end.
+// fix returns cleaned in the route's spelling, if the two differ only in letter case or a
+// trailing slash.
 func (rt route) fix(cleaned string) (fixed string, ok bool) {
 	want := strings.Split(strings.Trim(rt.pattern, "/"), "/")
 	have := strings.Split(strings.Trim(cleaned, "/"), "/")
@@ -254,11 +255,10 @@ func (rt route) fix(cleaned string) (fixed string, ok bool) {
 	return fixed, true
 }
 
-// An answer is a ResponseWriter that remembers whether and with what status the
-// answer has begun.
+// An answer is a ResponseWriter that records the status of the response.
 type answer struct {
 	http.ResponseWriter
-	status int // 0 until then
+	status int // 0 until the response has started
 }
 
 func (a *answer) WriteHeader(status int) {
@@ -275,7 +275,7 @@ func (a *answer) Write(p []byte) (int, error) {
 	return a.ResponseWriter.Write(p)
 }
 
-// WriteString spares the copy that Write would need.
+// WriteString avoids the copy that converting s for Write would need.
 func (a *answer) WriteString(s string) (int, error) {
 	if a.status == 0 {
 		a.status = http.StatusOK
@@ -286,11 +286,11 @@ func (a *answer) WriteString(s string) (int, error) {
 // Unwrap lets an http.ResponseController reach the connection.
 func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
-// line returns what the access log says of the answer to r.
+// line returns the access log line for r.
 func (a *answer) line(r *http.Request, took time.Duration) string {
 	status := a.status
 	if status == 0 {
-		status = http.StatusOK // the handler has returned without a word
+		status = http.StatusOK // the handler wrote nothing
 	}
 	return fmt.Sprintf("%d %s %s (%s) %s", status, r.Method, r.RequestURI, r.RemoteAddr, took)
 }

@@ -17,14 +17,13 @@ type ServerOptions struct {
 // maxHeaderBytes bounds the request line and the headers together.
 const maxHeaderBytes = 64 << 10
 
-// NewServer returns a server for handler that the caller starts and closes. What
-// net/http has to say (failed TLS handshakes, failing accepts) is logged as a
-// warning.
+// NewServer returns a server for handler. The caller starts and closes it. Messages from
+// net/http, such as failed TLS handshakes and accept errors, are logged as warnings.
 //
-// ReadTimeout is not set: it would cancel the context of requests that take
-// longer, such as blocking queries. The Router bounds the arrival of bodies.
-// WriteTimeout is not set because it runs from the arrival of a request, and a
-// blocking query or a profile may take minutes before its first byte.
+// ReadTimeout is not set, because it would cancel the context of long requests such as
+// blocking queries. The Router sets deadlines for request bodies instead. WriteTimeout is not
+// set, because it starts when a request arrives, and a blocking query or a profile may take
+// minutes to produce its first byte.
 func NewServer(handler http.Handler, log hclog.Logger, opts ServerOptions) *http.Server {
 	if opts.ReadHeaderTimeout == 0 {
 		opts.ReadHeaderTimeout = 10 * time.Second

@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Timed is h, and observes how many seconds it takes; the labels of seconds are route,
+// Timed wraps h and records its duration in seconds. The histogram's labels must be route,
 // method and status code.
 func Timed(seconds *prometheus.HistogramVec, route, method string, h Handler) Handler {
-	var answered [600]atomic.Pointer[prometheus.Observer] // by status, once it has occurred
+	var answered [600]atomic.Pointer[prometheus.Observer] // by status; created on first use
 	return func(r *http.Request) (any, error) {
 		start := time.Now()
 		value, err := h(r)
@@ -29,7 +29,7 @@ func Timed(seconds *prometheus.HistogramVec, route, method string, h Handler) Ha
 	}
 }
 
-// statusOf returns the status with which a handler's outcome is answered.
+// statusOf returns the HTTP status for a handler's error, which may be nil.
 func statusOf(err error) int {
 	if err == nil {
 		return http.StatusOK

@@ -1,15 +1,14 @@
-// Package logline makes the hclog loggers of the daemons: one line per message
-// on standard error, as stock NSQ writes it or as JSON.
+// Package logline creates the daemons' hclog loggers. They write one line per message to
+// standard error, in upstream NSQ's format or as JSON.
 //
-// A logger writes each line before its call returns, unless it writes to a Queue, as the
-// daemons' do. Then the call only adds the line to the Queue, which writes many at a time.
-// So if nobody reads standard error, lines are lost and no caller is blocked. Lines of
-// the last moment before a kill -9 may be lost too.
+// A logger writes synchronously unless its output is a Queue, as in the daemons. A Queue
+// buffers lines and writes them in batches. If standard error is blocked, it drops lines
+// instead of blocking the caller. The last lines before a kill -9 may also be lost.
 //
 //	level.go   Level: the value of --log-level
-//	logger.go  New, and the logger over either format
-//	queue.go   Queue: lines on their way to a writer that may be slow
-//	stock.go   the stock format
+//	logger.go  New, and the logger for both formats
+//	queue.go   Queue: a buffer in front of a writer that may be slow
+//	stock.go   upstream NSQ's format
 //
 // The goroutine of a Queue starts with NewQueue and ends with Close.
 package logline

@@ -7,16 +7,16 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Fatal is the level of the message that says why the process ends:
+// Fatal is the level of a message that explains why the process exits:
 //
 //	log.Log(logline.Fatal, "failed to listen", "err", err)
 //
-// hclog has no name of its own for it. Such a message is always written, and
-// does not end the process.
+// hclog has no such level. A Fatal message is always written. Logging it does not exit the
+// process.
 const Fatal = hclog.Off
 
-// A Level is the least severe level that is written, as a value of --log-level.
-// Its text is one of debug, info, warn, error and fatal, read in any case.
+// A Level is the minimum severity to log, as set by --log-level. Its text form is debug, info,
+// warn, error or fatal, and is case-insensitive.
 type Level hclog.Level
 
 // UnmarshalText implements encoding.TextUnmarshaler.

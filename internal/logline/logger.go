@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Options say how messages are written.
+// Options configure a logger.
 type Options struct {
 	Prefix string    // --log-prefix, put before each stock line; "" for none
 	Level  Level     // --log-level; 0 is info
@@ -20,16 +20,14 @@ type Options struct {
 
 // New returns a logger that writes messages of opts.Level and above.
 //
-// Stock lines are "<prefix>2006/01/02 15:04:05.000000 LEVEL: name: message
-// key=value ...", with local time and the stock levels DEBUG, INFO, WARNING,
-// ERROR and FATAL. A value is quoted where it would be unclear without, and
-// control characters are escaped everywhere, so that a message cannot forge a
-// line. JSON objects are those of hclog; a Fatal message is an error in which
-// "fatal" is true.
+// The "stock" format is "<prefix>2006/01/02 15:04:05.000000 LEVEL: name: message key=value
+// ...", with local time and upstream NSQ's levels DEBUG, INFO, WARNING, ERROR and FATAL.
+// Ambiguous values are quoted, and control characters are escaped everywhere, so that a
+// message cannot forge a line. The "json" format is hclog's; a Fatal message has level error
+// and "fatal": true.
 //
-// SetLevel on the logger or on any logger derived from it changes all of them.
-// With a level that is off, a call costs a comparison. An unknown Format is the
-// only error.
+// SetLevel on the logger, or on any logger derived from it, changes all of them. A call at a
+// disabled level costs one comparison. New fails only for an unknown Format.
 func New(opts Options) (hclog.Logger, error) {
 	out := opts.Output
 	if out == nil {
@@ -48,8 +46,8 @@ func New(opts Options) (hclog.Logger, error) {
 	return &logger{base, sink}, nil
 }
 
-// A logger passes messages to its sink. The Logger in it keeps name, implied
-// pairs and level, and writes nothing.
+// A logger passes messages to its sink. The embedded Logger only stores the name, the implied
+// arguments and the level; it writes nothing.
 type logger struct {
 	hclog.Logger
 	sink hclog.SinkAdapter
@@ -84,9 +82,8 @@ func (l *logger) StandardLogger(opts *hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(l.StandardWriter(opts), "", 0)
 }
 
-// StandardWriter borrows the level detection of hclog's own writer, which must
-// write to a logger of hclog's making: to one that is off and passes on all it
-// is given.
+// StandardWriter reuses the level detection of hclog's writer. That writer requires a logger
+// created by hclog, so it gets a disabled one that forwards every message to l.
 func (l *logger) StandardWriter(opts *hclog.StandardLoggerOptions) io.Writer {
 	if opts == nil {
 		opts = &hclog.StandardLoggerOptions{}
@@ -96,14 +93,14 @@ func (l *logger) StandardWriter(opts *hclog.StandardLoggerOptions) io.Writer {
 	return pass.StandardWriter(opts)
 }
 
-// passTo is a sink that logs again.
+// passTo is a sink that forwards messages to a logger.
 type passTo struct{ *logger }
 
 func (p passTo) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	p.Log(level, msg, args...)
 }
 
-// jsonSink is hclog's JSON sink, which knows no Fatal.
+// jsonSink adds the Fatal level to hclog's JSON sink.
 type jsonSink struct{ hclog.SinkAdapter }
 
 func (s jsonSink) Accept(name string, level hclog.Level, msg string, args ...any) {

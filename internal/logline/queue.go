@@ -8,16 +8,16 @@ import (
 )
 
 const (
-	// maxQueue bounds the bytes that wait to be written. What comes when they do is
-	// lost, and counted.
+	// maxQueue is the maximum number of buffered bytes. Lines that do not fit are dropped and
+	// counted.
 	maxQueue = 1 << 20
-	// closeTimeout bounds what Close waits for a writer that does not take them.
+	// closeTimeout is how long Close waits for a blocked writer.
 	closeTimeout = time.Second
 )
 
-// A Queue writes lines on a goroutine of its own, many at a time when many come.
-// So a pipe that nobody reads, or a disk that hangs, costs lines and not the
-// daemon: Write never waits for the writer behind it.
+// A Queue buffers log lines and writes them in batches on its own goroutine. Write never
+// blocks on the underlying writer, so a full pipe or a hung disk loses lines instead of
+// stalling the daemon.
 type Queue struct {
 	out   io.Writer // used by run only
 	wake  chan struct{}
@@ -25,20 +25,20 @@ type Queue struct {
 
 	mu      sync.Mutex
 	waiting []byte
-	lost    int // lines, since the last one that was queued
+	lost    int // lines dropped since the last queued line
 	closed  bool
 }
 
-// NewQueue returns a Queue in front of out. Its owner calls Close.
+// NewQueue returns a Queue that writes to out. The caller must close it.
 func NewQueue(out io.Writer) *Queue {
 	q := &Queue{out: out, wake: make(chan struct{}, 1), ended: make(chan struct{})}
 	go q.run()
 	return q
 }
 
-// Write queues one line, newline included. It returns no error: if there is no
-// room the line is lost, and the next one that finds room comes behind a line that
-// says how many were. After Close all are lost.
+// Write queues one line, including its newline, and never returns an error. If the buffer is
+// full, the line is dropped, and the next queued line is preceded by a count of the dropped
+// lines. After Close, all lines are dropped.
 func (q *Queue) Write(line []byte) (int, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -58,7 +58,7 @@ func (q *Queue) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// reportLost queues the line about those that were lost. q.mu is held.
+// reportLost queues the count of dropped lines, if there are any. q.mu must be held.
 func (q *Queue) reportLost() {
 	if q.lost > 0 {
 		q.waiting = fmt.Appendf(q.waiting, "%d log lines were lost because the log output was too slow\n", q.lost)
@@ -66,7 +66,7 @@ func (q *Queue) reportLost() {
 	}
 }
 
-// run writes what waits, until Close.
+// run writes the buffered lines until Close.
 func (q *Queue) run() {
 	defer close(q.ended)
 	var spare []byte
@@ -79,7 +79,7 @@ func (q *Queue) run() {
 		lines := q.waiting
 		q.waiting = spare[:0]
 		q.mu.Unlock()
-		q.out.Write(lines) // there is nowhere to report that they are lost
+		q.out.Write(lines) // a write error cannot be reported anywhere
 		if !open {
 			return
 		}
@@ -87,7 +87,8 @@ func (q *Queue) run() {
 	}
 }
 
-// Close writes what waits, for at most a second. It may be called more than once.
+// Close flushes the buffered lines, waiting at most closeTimeout. It may be called more than
+// once.
 func (q *Queue) Close() error {
 	q.mu.Lock()
 	if !q.closed {

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// A stockSink writes messages as stock NSQ does.
+// A stockSink writes messages in upstream NSQ's format.
 type stockSink struct {
 	// Read-only.
 	prefix string
@@ -46,7 +46,7 @@ func (s *stockSink) Accept(name string, level hclog.Level, msg string, args ...a
 	line = append(line, '\n')
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.out.Write(line) // there is nowhere to report that the log is lost
+	s.out.Write(line) // a write error cannot be reported anywhere
 }
 
 func levelWord(level hclog.Level) string {
@@ -79,7 +79,7 @@ func appendValue(line []byte, v any) []byte {
 	return append(line, text...)
 }
 
-// valueText returns v as fmt prints it, or as hclog's own types ask for.
+// valueText formats v with fmt, honouring hclog's formatting types.
 func valueText(v any) string {
 	switch v := v.(type) {
 	case string:
@@ -97,8 +97,7 @@ func valueText(v any) string {
 	}
 }
 
-// appendEscaped appends text with all but printable characters escaped as Go
-// does it.
+// appendEscaped appends text, with non-printable characters escaped in Go syntax.
 func appendEscaped(line []byte, text string) []byte {
 	for i, r := range text {
 		if r == utf8.RuneError || !unicode.IsPrint(r) {

@@ -1,6 +1,6 @@
-// Package mask keeps secrets out of what others than their owner may read: logs, what daemons
-// answer about their options, and what nsqctl writes. An option is a secret if its name says so,
-// as --lookupd-token does; so nobody has to remember a new one.
+// Package mask removes secrets from output that others may read: logs, the daemons'
+// configuration endpoints and nsqctl's output. It recognizes secret options by name, as with
+// --lookupd-token, so new options are covered automatically.
 package mask
 
 import (
@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Masked stands for a secret.
+// Masked is the replacement for a secret.
 const Masked = "***"
 
 var (
@@ -21,20 +21,21 @@ var (
 	bearer     = regexp.MustCompile(`(?i)((?:bearer|basic)\s+)[A-Za-z0-9+/_.=~-]{8,}`)
 )
 
-// Secret reports whether the option called name holds a secret. Flags, keys of a file and variables
-// are all right.
+// Secret reports whether the option called name holds a secret. name may be a flag, a file key
+// or an environment variable.
 func Secret(name string) bool { return secretName.MatchString(name) }
 
-// Text replaces what looks like a password or a token in text: in URLs, and after the
-// names of HTTP's ways to log in.
+// Text masks passwords and tokens in text: URL user info, secret-looking query parameters, and
+// the credentials after "Bearer" or "Basic".
 func Text(text string) string {
 	text = userinfo.ReplaceAllString(text, "://"+Masked+"@")
 	text = parameter.ReplaceAllString(text, "${1}"+Masked)
 	return bearer.ReplaceAllString(text, "${1}"+Masked)
 }
 
-// Option returns the value of an option as others may see it: a secret as Masked, but "" as it is, and
-// any other as Text does. Of webhooks, which often have a secret in their path, only the host is left.
+// Option returns an option's value in a form that is safe to display. A non-empty secret
+// becomes Masked. A webhook URL is reduced to its scheme and host, because its path often
+// contains a secret. Other values are passed through Text.
 func Option(name, value string) string {
 	switch {
 	case value == "":
@@ -50,10 +51,10 @@ func Option(name, value string) string {
 	return Text(value)
 }
 
-// Arguments returns the arguments of a program as others may see them.
+// Arguments returns a copy of a program's arguments with secrets masked.
 func Arguments(args []string) []string {
 	shown := slices.Clone(args)
-	secret := false // the argument before names one
+	secret := false // the previous argument was the name of a secret
 	for i, arg := range args {
 		name, value, given := strings.Cut(arg, "=")
 		switch {
@@ -64,7 +65,8 @@ func Arguments(args []string) []string {
 		default:
 			shown[i] = Text(arg)
 		}
-		// A space after = or a comma parts a secret from its name: --lookupd-token= x, --producer-opt=auth_secret, x
+		// A space after = or a comma moves the secret to the next argument, as in
+		// "--lookupd-token= x" or "--producer-opt=auth_secret, x".
 		secret = !secret && (value == "" && strings.HasPrefix(name, "-") || strings.HasSuffix(arg, ",")) && Secret(arg)
 	}
 	return shown

@@ -6,8 +6,8 @@ import (
 	"nsqraft/internal/ports"
 )
 
-// FreeAddress returns an address of this host that refuses connections until the test
-// has something listen there, and again when that has ended.
+// FreeAddress returns a reserved local address. It refuses connections except while the test
+// listens on it.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	addr, err := ports.Free()

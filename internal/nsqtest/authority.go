@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// An Authority signs certificates, which it keeps in files.
+// An Authority is a test CA that writes its certificates to files.
 type Authority struct {
 	t    testing.TB
 	dir  string
@@ -25,7 +25,7 @@ type Authority struct {
 	last int64 // serial number
 }
 
-// NewAuthority returns one whose own certificate is in ca.pem.
+// NewAuthority returns a CA whose certificate is in ca.pem.
 func NewAuthority(t testing.TB) *Authority {
 	t.Helper()
 	a := &Authority{t: t, dir: t.TempDir()}
@@ -33,9 +33,9 @@ func NewAuthority(t testing.TB) *Authority {
 	return a
 }
 
-// Leaf writes NAME.pem and NAME.key: a certificate with the next serial number for the host
-// called name and for 127.0.0.1, which is good for both sides of a connection, but for what
-// changes are made to it.
+// Leaf writes NAME.pem and NAME.key. The certificate has the next serial number and is valid
+// for the host name and 127.0.0.1, as both client and server. changes can modify it before
+// signing.
 func (a *Authority) Leaf(name string, changes ...func(*x509.Certificate)) {
 	a.t.Helper()
 	cert := &x509.Certificate{
@@ -48,7 +48,7 @@ func (a *Authority) Leaf(name string, changes ...func(*x509.Certificate)) {
 	a.issue(name, cert)
 }
 
-// issue signs a certificate with the authority's key, or, if it is the first, with its own.
+// issue signs a certificate with the CA's key. The first certificate is self-signed.
 func (a *Authority) issue(name string, cert *x509.Certificate) {
 	a.t.Helper()
 	a.last++
@@ -71,7 +71,7 @@ func (a *Authority) issue(name string, cert *x509.Certificate) {
 	}
 }
 
-// Revoke puts a list with that certificate alone at the end of ca.pem.
+// Revoke appends to ca.pem a revocation list that contains only the named certificate.
 func (a *Authority) Revoke(name string) {
 	a.t.Helper()
 	text, err := os.ReadFile(a.File("ca.pem"))

@@ -13,9 +13,8 @@ import (
 // its writer has to wait.
 const window = 256 << 10
 
-// conn is one end of a connection. What it has yet to read is kept here, at
-// the receiving end, in two parts: a link that is cut holds back what was sent
-// since, not what had arrived before.
+// conn is one end of a connection. It stores its unread input in two parts, because cutting a
+// link holds back only the data that has not yet arrived.
 type conn struct {
 	// Read-only after connectLocked.
 	net           *Network
@@ -23,18 +22,18 @@ type conn struct {
 	peer          *conn
 
 	// Guarded by net.mu.
-	changed *sync.Cond // something below, or the peer's room to write, has changed
-	arrived inbox      // what a reader sees
-	transit inbox      // what is under way, or held back by a cut link
-	due     int        // bytes of transit that have been under way for long enough
-	writing bool       // a Write is under way; a second one waits, lest the two mix
+	changed *sync.Cond // signals a change of the fields below or of the peer's write window
+	arrived inbox      // data available to Read
+	transit inbox      // data in transit or held back by a cut link
+	due     int        // number of bytes in transit whose delay has elapsed
+	writing bool       // a Write is in progress; others wait, so that writes do not interleave
 	closed  bool
 	deaf    bool // CloseRead was called
 	readBy  deadline
 	writeBy deadline
 }
 
-// inbox is what the peer has sent: bytes, then perhaps an end.
+// inbox holds data from the peer, optionally followed by EOF or a reset.
 type inbox struct {
 	bytes []byte
 	eof   bool // the peer has closed
@@ -66,8 +65,8 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 }
 
-// CloseRead puts an end behind what has arrived, as Linux does for TCP. Nothing more
-// arrives, as if the window were full.
+// CloseRead makes Read return EOF after the data that has arrived, as Linux does for TCP. No
+// further data arrives, as if the window were full.
 func (c *conn) CloseRead() error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
@@ -94,7 +93,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			return n, c.opError("write", os.NewSyscallError("write", syscall.ECONNRESET))
 		case c.writeBy.passed():
 			return n, c.opError("write", os.ErrDeadlineExceeded)
-		case c.arrived.eof: // the peer has closed; it does not close its writing half alone
+		case c.arrived.eof: // the peer has closed fully; half-close is not supported
 			return n, c.opError("write", os.NewSyscallError("write", syscall.EPIPE))
 		}
 		if !c.writing {
@@ -116,7 +115,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 	}
 }
 
-// sentLocked lets the last n bytes of transit, and an end behind them, arrive in time.
+// sentLocked schedules the arrival of the last n bytes in transit, and of a following EOF.
 func (c *conn) sentLocked(n int) {
 	d := c.net.underWayLocked(hostOf(string(c.remote)), hostOf(string(c.local)), n)
 	if d == 0 {
@@ -132,7 +131,7 @@ func (c *conn) sentLocked(n int) {
 	})
 }
 
-// arriveLocked hands over what is due, if the link is up.
+// arriveLocked makes the due bytes readable if the link is up.
 func (c *conn) arriveLocked() {
 	if !c.net.linkedLocked(hostOf(string(c.local)), hostOf(string(c.remote))) {
 		return
@@ -164,7 +163,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// resetLocked ends c at once, and the far end as soon as the link allows.
+// resetLocked resets c immediately, and the peer as soon as the link is up.
 func (c *conn) resetLocked() {
 	c.arrived.reset = true
 	c.changed.Broadcast()
@@ -215,10 +214,10 @@ func (c *conn) opError(op string, err error) error {
 	return &net.OpError{Op: op, Net: c.local.Network(), Source: c.local, Addr: c.remote, Err: err}
 }
 
-// deadline is a time until which calls may block; zero is for ever.
+// deadline limits how long calls may block. The zero value means no limit.
 type deadline struct {
 	at    time.Time
-	timer *time.Timer // wakes the blocked at that time; nil if there never was one
+	timer *time.Timer // wakes blocked calls at the deadline; nil if none was ever set
 }
 
 func (d *deadline) passed() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }

@@ -3,9 +3,9 @@
 //
 //	network.go    Network: hosts on an in-memory network that can be cut, isolated and killed
 //	conn.go       one end of a connection on it
-//	output.go     Output: what a program that runs in the test writes
-//	programs.go   Programs: ours, built for tests that start them
-//	authority.go  Authority: it signs certificates
+//	output.go     Output: captures the output of a program under test
+//	programs.go   Programs: builds this module's binaries for tests
+//	authority.go  Authority: a test CA
 //	address.go    an address that refuses connections until a test listens there
 //
 // A Network starts no goroutine, and its deadlines follow the clock of the

@@ -10,17 +10,15 @@ import (
 	"time"
 )
 
-// backlog is how many connections a listener holds that nobody has accepted
-// yet. Dials beyond it wait, as they do for a kernel that drops SYNs.
+// backlog is the maximum number of unaccepted connections of a listener. Further dials block,
+// as they do when a kernel drops SYNs.
 const backlog = 128
 
-// Network is an in-memory network of hosts. An address is "host:port"; the
-// faults are those of hosts and of the links between them, so where a host is
-// asked for, an address of it will do. A fault acts on everything a host has:
-// its listeners and both ends of its connections.
+// Network is an in-memory network of hosts with addresses of the form "host:port". Faults
+// apply to hosts and to the links between them, so a method that takes a host also accepts one
+// of its addresses. A fault affects all listeners of a host and both ends of its connections.
 //
-// Unless Slow says otherwise a byte arrives the moment it is written. A host always
-// reaches itself.
+// Data arrives immediately unless Slow was called. A host can always reach itself.
 type Network struct {
 	mu        sync.Mutex // a leaf; guards everything here and in every conn
 	listeners map[addr]*listener
@@ -28,13 +26,13 @@ type Network struct {
 	cut       map[link]bool
 	isolated  map[string]bool // by host
 	latency   time.Duration
-	rate      int                     // bytes a second; 0: any number
-	free      map[[2]string]time.Time // when all has left that one host has sent another
+	rate      int                     // bytes per second; 0 means no limit
+	free      map[[2]string]time.Time // by sender and receiver: when all queued data will have been sent
 	lastPort  int
-	changed   chan struct{} // closed and replaced when a waiting dial should look again
+	changed   chan struct{} // closed and replaced to wake waiting dials
 }
 
-// link is two hosts, the lesser name first.
+// link is a pair of hosts, sorted by name.
 type link struct{ a, b string }
 
 func linkOf(a, b string) link {
@@ -71,9 +69,9 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial connects the host from to the listener at the address to. If nobody
-// listens there the error wraps syscall.ECONNREFUSED. While the two hosts are
-// cut apart, Dial waits for the link to heal, until ctx ends.
+// Dial connects the host from to the listener at the address to. If there is no listener, the
+// error wraps syscall.ECONNREFUSED. While the hosts are partitioned, Dial blocks until the
+// link heals or ctx is canceled.
 func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
 	fail := func(err error) error {
 		return &net.OpError{Op: "dial", Net: addr(to).Network(), Addr: addr(to), Err: err}
@@ -118,15 +116,15 @@ func (n *Network) connectLocked(from string, l *listener) net.Conn {
 	return client
 }
 
-// Slow lets everything that is sent between two hosts from here on be under way for
-// latency, and no more than rate bytes a second pass in each direction; 0: any number.
+// Slow delays all later traffic between hosts by latency, and limits each direction to rate
+// bytes per second. A rate of 0 means no limit.
 func (n *Network) Slow(latency time.Duration, rate int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.latency, n.rate = latency, rate
 }
 
-// roundTrip is what it takes to open a connection.
+// roundTrip waits for the round trip that opening a connection takes.
 func (n *Network) roundTrip(ctx context.Context, from, to string) {
 	n.mu.Lock()
 	d := 2 * n.latency
@@ -140,7 +138,7 @@ func (n *Network) roundTrip(ctx context.Context, from, to string) {
 	}
 }
 
-// underWayLocked returns how long so many bytes that one host sends another now are.
+// underWayLocked returns how long that many bytes, sent now, take to arrive.
 func (n *Network) underWayLocked(from, to string, bytes int) time.Duration {
 	if from == to || n.latency == 0 && n.rate == 0 {
 		return 0
@@ -156,15 +154,15 @@ func (n *Network) underWayLocked(from, to string, bytes int) time.Duration {
 	return n.free[link].Sub(now) + n.latency
 }
 
-// Cut parts two hosts: what either sends is held back, nothing is reset, and
-// dials hang. As TCP would send it again, it arrives when the link heals.
+// Cut partitions two hosts. Their data is held back, no connection is reset, and dials block.
+// The data arrives when the link heals, as it would with TCP retransmission.
 func (n *Network) Cut(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[linkOf(hostOf(a), hostOf(b))] = true
 }
 
-// Isolate cuts host off from every other, those yet to come included.
+// Isolate partitions host from all other hosts, including those added later.
 func (n *Network) Isolate(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -183,9 +181,8 @@ func (n *Network) Heal() {
 	n.notifyLocked()
 }
 
-// Kill does to a host what SIGKILL does to its one process: its listeners close
-// and refuse, and its connections are reset at both ends (at the far end when
-// the link heals, if it is cut).
+// Kill simulates SIGKILL of the host's only process. Its listeners close, and its connections
+// are reset at both ends. Behind a cut link, the remote end is reset when the link heals.
 func (n *Network) Kill(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -203,7 +200,7 @@ func (n *Network) Kill(host string) {
 	n.notifyLocked()
 }
 
-// notifyLocked lets waiting dials look again.
+// notifyLocked wakes the waiting dials.
 func (n *Network) notifyLocked() {
 	close(n.changed)
 	n.changed = make(chan struct{})
@@ -252,7 +249,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// Close refuses further dials and resets what was never accepted.
+// Close refuses further dials and resets the connections that were not accepted.
 func (l *listener) Close() error {
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Output is what a program that runs in the test writes, which may go on after the
-// test. The zero value is empty.
+// Output captures the output of a program under test, which may keep writing after the test
+// ends. The zero value is empty.
 type Output struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -28,8 +28,8 @@ func (o *Output) String() string {
 	return o.buf.String()
 }
 
-// Await waits until the output matches pattern, and returns what its last group, or
-// all of it, matches. It fails the test if that takes half a minute.
+// Await waits until the output matches pattern. It returns the last submatch, or the whole
+// match if there is no group. It fails the test after 30 seconds.
 func (o *Output) Await(t testing.TB, pattern string) string {
 	t.Helper()
 	re := regexp.MustCompile(pattern)

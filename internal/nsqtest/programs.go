@@ -10,15 +10,17 @@ import (
 	"testing"
 )
 
-// BuiltPrograms is a variable of the environment that names the folder Programs returns,
-// for tests that run where nothing can be built.
+// BuiltPrograms names an environment variable that overrides the directory returned by
+// Programs, for tests that run where nothing can be built.
 const BuiltPrograms = "NSQRAFT_BUILT_PROGRAMS"
 
-// programs are what Programs was asked for: func() (dir string, err error), by its names.
+// programs caches the builds of Programs. It maps the joined names to a func() (dir string,
+// err error).
 var programs sync.Map
 
-// Programs returns a folder that has these programs of ours, as "nsqd", from the source as
-// it is. A test binary builds them once, and not at all if another has just done so.
+// Programs returns a directory with the named programs, such as "nsqd", built from the current
+// source. A test binary builds them at most once, and reuses up-to-date binaries from another
+// test.
 func Programs(t testing.TB, names ...string) string {
 	t.Helper()
 	if dir := os.Getenv(BuiltPrograms); dir != "" {
@@ -32,8 +34,8 @@ func Programs(t testing.TB, names ...string) string {
 	return dir
 }
 
-// BuildPrograms builds programs of ours with a build tag, or "" for none, and returns their
-// folder: bin/test, or one below it that is called as the tag.
+// BuildPrograms builds the named programs with a build tag, which may be empty. It returns
+// their directory: bin/test, or its subdirectory named after the tag.
 func BuildPrograms(tag string, names ...string) (dir string, err error) {
 	module, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
@@ -48,8 +50,8 @@ func BuildPrograms(tag string, names ...string) (dir string, err error) {
 		args = append(args, "nsqraft/cmd/"+name)
 	}
 	cmd := exec.Command("go", args...)
-	// From a folder of the same file system a program gets to its place at once, so that
-	// others who start it meanwhile have all of it.
+	// With the temporary directory on the same file system, a binary is installed by an atomic
+	// rename, so that a concurrent test never starts a partial file.
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOTMPDIR="+dir)
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, text)

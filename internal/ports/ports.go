@@ -1,5 +1,5 @@
-// Package ports gives out TCP ports of 127.0.0.1 that stay free: while what was to
-// listen at one is down, nobody else comes to listen there.
+// Package ports reserves TCP ports on 127.0.0.1. A port stays reserved while its server is
+// down, so that no other user of this package takes it.
 package ports
 
 import (
@@ -13,24 +13,24 @@ import (
 	"time"
 )
 
-// Free returns an address such as "127.0.0.1:20001" at which nobody listens. No call
-// in this process returns it again, nor one in another process before this one has
-// ended. If too many ask for that, it is any free port of the same range, of which the
-// next calls return others.
+// Free returns an unused address such as "127.0.0.1:20001". No later call in this process
+// returns it again, and no other process gets it until this one exits. If all blocks are
+// reserved, Free falls back to cycling through the unused ports of the same range, without
+// that guarantee.
 func Free() (addr string, err error) { return shared.free() }
 
-// shared is below the range that systems give to outgoing connections.
+// shared is below the ephemeral port range that systems use for outgoing connections.
 var shared = source{first: 20000, blocks: 40, size: 200}
 
-// A source gives out ports in blocks. A block is that of the process which listens at
-// its first port: other processes are given none of it until that process ends.
+// A source allocates ports in blocks. A process reserves a block by listening on its first
+// port, and keeps the block until it exits.
 type source struct {
 	first, blocks, size int
 
 	mu        sync.Mutex
-	guards    []net.Listener // never closed but by the end of the process
-	next, end int            // what is left of the newest block
-	turn      int            // where any has got to; 0: nowhere yet
+	guards    []net.Listener // stay open until the process exits
+	next, end int            // unallocated range of the newest block
+	turn      int            // position of the fallback scan in any; 0 before the first scan
 }
 
 func (s *source) free() (addr string, err error) {
@@ -46,7 +46,7 @@ func (s *source) free() (addr string, err error) {
 	return s.any()
 }
 
-// openBlock looks for a block that is nobody's, and takes it.
+// openBlock reserves an unreserved block and reports whether it found one.
 func (s *source) openBlock() bool {
 	begin := rand.IntN(s.blocks)
 	for i := range s.blocks {
@@ -77,9 +77,8 @@ func (s *source) any() (addr string, err error) {
 	return "", fmt.Errorf("no port from %d to %d is free on 127.0.0.1", s.first, s.first+n-1)
 }
 
-// taken says whether somebody listens at addr, or it cannot be known. It does not find
-// out by listening there: a process that is started meanwhile would hold that listener
-// until it runs.
+// taken reports whether addr may be in use. It dials instead of listening, because a
+// concurrently forked child process would inherit the listener until it calls exec.
 func taken(addr string) bool {
 	conn, err := net.DialTimeout("tcp", addr, time.Second)
 	if err == nil {

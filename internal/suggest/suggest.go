@@ -1,8 +1,8 @@
-// Package suggest finds what somebody may have meant who wrote a name that is not there.
+// Package suggest finds the closest match for a misspelled name.
 package suggest
 
-// Nearest returns the one of names that is most like word, the first of several; "" if
-// none differs by less than one letter and another for each four of word.
+// Nearest returns the element of names with the smallest edit distance from word, preferring
+// the first on a tie. It returns "" if every distance exceeds 1 + len(word)/4.
 func Nearest(word string, names []string) string {
 	best, distance := "", 2+len(word)/4
 	for _, name := range names {
@@ -13,8 +13,8 @@ func Nearest(word string, names []string) string {
 	return best
 }
 
-// editDistance is the number of letters to insert, delete or change that make b
-// of a.
+// editDistance returns the Levenshtein distance in bytes: the number of insertions, deletions
+// and substitutions that turn a into b.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1) // distances of the prefix of a to all prefixes of b
 	for j := range row {

@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// Address says why text is no <host>:<port> to connect to or to listen on. The host may be
-// missing, for this one or all of its addresses; the port may be 0 or a name.
+// Address returns an error unless text is a <host>:<port> to connect to or listen on. The host
+// may be empty, meaning the local host or all its addresses. The port may be 0 or a service
+// name.
 func Address(text string) error {
 	if strings.Contains(text, "://") {
 		return fmt.Errorf("%q must be host:port, without a scheme", text)
@@ -50,7 +51,7 @@ func Socket(text string) bool {
 	if strings.HasPrefix(text, "@") {
 		return true
 	}
-	if strings.HasSuffix(text, "/") { // a folder, or an address with a slip at its end
+	if strings.HasSuffix(text, "/") { // a directory, or an address with a stray trailing slash
 		return false
 	}
 	return strings.Contains(text, "/") && !strings.Contains(text, "://") || strings.HasSuffix(text, ".sock") || strings.HasSuffix(text, ".socket")
@@ -69,7 +70,8 @@ func Listener(w *Warnings, flag, text string) (string, error) {
 	return ListenAddress(w, flag, text)
 }
 
-// Reachable is Address for others: with a host and a port that they can dial.
+// Reachable is like Address, but also requires an address that other hosts can dial: a host
+// that is not a wildcard, and a nonzero port.
 func Reachable(text string) error {
 	if err := Address(text); err != nil {
 		return err
@@ -81,7 +83,7 @@ func Reachable(text string) error {
 	return reachable(host)
 }
 
-// Endpoint is Address, or an http or https URL.
+// Endpoint returns an error unless text is a valid Address or an http or https URL.
 func Endpoint(text string) error {
 	if !strings.Contains(text, "://") {
 		return Address(text)
@@ -122,8 +124,8 @@ func WithScheme(address string) string {
 	return "http://" + address
 }
 
-// Host returns the host name or IP address that others are to dial: without the brackets
-// that an IPv6 address has in front of a port.
+// Host validates text as a host name or IP address that other hosts can dial. It returns the
+// host without the brackets of an IPv6 address.
 func Host(text string) (string, error) {
 	host := text
 	if inner, ok := strings.CutPrefix(text, "["); ok {
@@ -145,7 +147,7 @@ func Host(text string) (string, error) {
 	return host, reachable(host)
 }
 
-// oneHost says why host can be no name and no IP address.
+// oneHost returns an error if host cannot be a single host name or IP address.
 func oneHost(host string) error {
 	if host == "" {
 		return errors.New("the host is empty")
@@ -162,7 +164,7 @@ func oneHost(host string) error {
 	return nil
 }
 
-// errUnspecified is that of addresses to listen on only.
+// errUnspecified is the error for wildcard addresses, which are valid only for listening.
 var errUnspecified = errors.New("0.0.0.0 and :: are wildcard addresses; other hosts cannot connect to them")
 
 func reachable(host string) error {

@@ -11,8 +11,8 @@ import (
 	"slices"
 )
 
-// KeyPair reads a certificate, with those between it and its authority, and its private
-// key. The error names both files.
+// KeyPair reads a certificate, including any intermediates, and its private key. Errors name
+// the files involved.
 func KeyPair(certificate, key string) (tls.Certificate, error) {
 	certificates, err := ReadPEM(certificate)
 	if err != nil {
@@ -32,7 +32,7 @@ func KeyPair(certificate, key string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// Expiry returns when the first of some certificates expires, in Unix seconds; 0 if there are
+// Expiry returns the earliest expiry of the certificates in Unix seconds, or 0 if there are
 // none.
 func Expiry(pairs ...tls.Certificate) (first int64) {
 	for _, pair := range pairs {
@@ -46,15 +46,15 @@ func Expiry(pairs ...tls.Certificate) (first int64) {
 	return first
 }
 
-// Trust is whom a daemon trusts.
+// Trust holds the trusted CAs and their revoked certificates.
 type Trust struct {
-	Pool    *x509.CertPool // authorities
+	Pool    *x509.CertPool // CA certificates
 	Skipped Warnings       // PEM blocks that are not valid certificates
 	revoked map[string]bool
 }
 
-// Verify is a tls.Config.VerifyConnection: the other side has not shown a certificate that an
-// authority has revoked.
+// Verify returns an error if the peer presented a revoked certificate. Use it as
+// tls.Config.VerifyConnection.
 func (t *Trust) Verify(state tls.ConnectionState) error {
 	for _, c := range state.PeerCertificates {
 		if t.revoked[revocation(c.RawIssuer, c.SerialNumber)] {
@@ -66,7 +66,7 @@ func (t *Trust) Verify(state tls.ConnectionState) error {
 
 func revocation(issuer []byte, serial *big.Int) string { return string(issuer) + serial.String() }
 
-// Authorities is Bundle for a file in which every block must be usable.
+// Authorities is like Bundle, but returns an error instead of skipping an invalid block.
 func Authorities(name string) (*Trust, error) {
 	trust, err := Bundle(name)
 	if err == nil && len(trust.Skipped) > 0 {
@@ -125,12 +125,12 @@ func Bundle(name string) (*Trust, error) {
 	return trust, nil
 }
 
-// RevocationBlock is the type of a PEM block with a list of revoked certificates.
+// RevocationBlock is the PEM block type of a certificate revocation list.
 const RevocationBlock = "X509 CRL"
 
-// ReadPEM returns the text of a file of PEM blocks. It mends what editors and cat do to files
-// that are put together: byte-order marks, spaces and missing line ends in front of a block,
-// which would be passed over.
+// ReadPEM reads a PEM file and repairs the damage that editing or concatenating files can
+// cause. It removes byte-order marks and surrounding spaces, and adds missing newlines before
+// blocks. pem.Decode would otherwise skip those blocks.
 func ReadPEM(name string) ([]byte, error) {
 	text, err := ReadFile(name)
 	if err != nil {

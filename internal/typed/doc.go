@@ -1,10 +1,10 @@
-// Package typed reads what people type and save: values of flags, variables and
-// configuration files, addresses, and text files. Every program follows its rules. Spaces,
-// quotes and marks that editors, shells and tools leave around a value are removed. A value
-// that cannot be meant is an error that quotes it.
+// Package typed parses user input for all programs: the values of flags, environment variables
+// and configuration files, addresses, and text files. It removes the whitespace, quotes and
+// byte-order marks that editors, shells and tools leave around a value. The error for an
+// invalid value quotes that value.
 //
 //	typed.go         single values and lists
-//	address.go       addresses, by what they are for
+//	address.go       validation of addresses for listening, dialling and advertising
 //	text.go          text files: byte-order marks, UTF-16
 //	certificates.go  PEM files
 package typed

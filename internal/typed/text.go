@@ -9,9 +9,9 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Text returns a text as UTF-8 without a byte-order mark. One that begins with the mark of
-// UTF-16 is decoded; any other is not changed. It waits for no more of in than it has to
-// return.
+// Text returns a reader that strips a leading byte-order mark from in, and converts the input
+// to UTF-8 if the mark indicates UTF-16. Other input is unchanged. The reader does not block
+// for more input than it needs.
 func Text(in io.Reader) io.Reader { return &text{in: bufio.NewReader(in)} }
 
 type text struct {
@@ -22,7 +22,8 @@ type text struct {
 func (t *text) Read(p []byte) (int, error) {
 	if t.out == nil {
 		t.out = t.in
-		// Three bytes tell; but who types a line of two shall not wait for a third.
+		// Detecting a mark needs three bytes. Check the first byte alone, so that a two-byte
+		// interactive line does not block.
 		if first, _ := t.in.Peek(1); len(first) > 0 && (first[0] == 0xEF || first[0] == 0xFE || first[0] == 0xFF) {
 			t.out = transform.NewReader(t.in, unicode.BOMOverride(transform.Nop))
 		}
@@ -30,7 +31,7 @@ func (t *text) Read(p []byte) (int, error) {
 	return t.out.Read(p)
 }
 
-// ReadFile returns what the text file called name holds, as Text does.
+// ReadFile returns the content of the named file, decoded by Text.
 func ReadFile(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"unicode"
 )
 
-// byteOrderMark is what some editors write in front of a text.
+// byteOrderMark is written at the start of a file by some editors.
 const byteOrderMark = '\ufeff'
 
 // Trim returns text without the spaces, line ends and byte-order marks around it.
@@ -14,8 +14,8 @@ func Trim(text string) string {
 	return strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || r == byteOrderMark })
 }
 
-// Unquote returns text without the quotes around it that docker run --env-file and the like
-// take for a part of a value.
+// Unquote removes one pair of matching quotes around text. Tools such as docker run --env-file
+// pass quotes as part of the value.
 func Unquote(text string) string {
 	if n := len(text); n >= 2 && (text[0] == '"' || text[0] == '\'') && text[n-1] == text[0] {
 		return text[1 : n-1]
@@ -23,7 +23,7 @@ func Unquote(text string) string {
 	return text
 }
 
-// List returns the elements of a list with commas, without those that are empty.
+// List splits text at commas, trims each element and omits empty ones.
 func List(text string) []string {
 	list := strings.Split(text, ",")
 	for i := range list {

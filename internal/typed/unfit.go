@@ -7,15 +7,17 @@ import (
 	"time"
 )
 
-// WarnOfUnfit has warn, that of a log, say if others will refuse a certificate that a daemon shows:
-// it is read without an error. file is where it came from, serves that the daemon is a server with it.
+// WarnOfUnfit calls warn, a logger's method, if peers will reject the daemon's certificate
+// even though it loaded without error. file is the certificate's path. serves is true if it is
+// a server certificate.
 func WarnOfUnfit(warn func(message string, attributes ...any), file string, pair tls.Certificate, serves bool) {
 	if why := unfit(pair.Leaf, serves, time.Now()); why != "" {
 		warn("peers that verify this certificate will reject the connection", "file", file, "why", why)
 	}
 }
 
-// unfit says why a certificate is refused, whoever has signed it; "" if there is no reason.
+// unfit returns the reason why peers reject c regardless of its issuer, or "" if there is
+// none.
 func unfit(c *x509.Certificate, serves bool, now time.Time) string {
 	switch {
 	case c == nil:

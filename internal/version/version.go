@@ -1,6 +1,7 @@
-// Package version holds the version of this release, which all its programs have.
+// Package version holds the release version that all programs share.
 package version
 
-// Version is compared by clients and by nsqadmin as a semantic version: it counts as
-// that of stock NSQ before the plus, and what follows says whose it is.
+// Version is a semantic version that clients and nsqadmin compare. The part before the plus
+// sign is the compatible upstream NSQ version. The build metadata after it is the nsqraft
+// version.
 const Version = "1.3.0+raft.0.4.0"

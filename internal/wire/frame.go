@@ -13,14 +13,13 @@ var (
 	// ErrLineTooLong is returned by ReadLine.
 	ErrLineTooLong = errors.New("line too long")
 
-	// ErrReadSize is in the chain of ReadBody's error if the four bytes of the
-	// size did not arrive, ErrReadBody if the body did not arrive whole. The
-	// reader's own error is in the chain too.
+	// ReadBody's error wraps ErrReadSize if it could not read the four-byte size, and
+	// ErrReadBody if it could not read the whole body. It also wraps the reader's error.
 	ErrReadSize = errors.New("failed to read body size")
 	ErrReadBody = errors.New("failed to read body")
 )
 
-// A SizeError is ReadBody's answer to a size that is not in 1..Max.
+// A SizeError is returned by ReadBody for a size outside 1..Max.
 type SizeError struct {
 	Size, Max int32
 }
@@ -29,8 +28,8 @@ func (e *SizeError) Error() string {
 	return fmt.Sprintf("body size %d is not in 1..%d", e.Size, e.Max)
 }
 
-// An Error is a failure as the peer may see it: a code such as "E_INVALID" and
-// an explanation such as "client must IDENTIFY", which may be empty.
+// An Error is a protocol error that is sent to the peer. It has a code such as "E_INVALID" and
+// an optional explanation such as "client must IDENTIFY".
 type Error struct {
 	Code, Text string
 }
@@ -46,12 +45,12 @@ func (e *Error) Error() string {
 // ReadLine returns the next line without its \n and without a \r before that.
 // The line is valid until the next read from r.
 //
-// The newline must be among the first max bytes: as soon as max bytes have come
-// without one, ErrLineTooLong is returned and the stream is of no further use.
-// No more than max bytes are ever held beside r's own buffer. At the end of the
-// stream the error is io.EOF, in the middle of a line io.ErrUnexpectedEOF.
+// The newline must be within the first max bytes. Otherwise ReadLine returns ErrLineTooLong as
+// soon as max bytes have arrived, and the stream is unusable. It holds at most max bytes in
+// addition to r's buffer. At the end of the stream it returns io.EOF, or io.ErrUnexpectedEOF
+// within a line.
 func ReadLine(r *bufio.Reader, max int) ([]byte, error) {
-	var head []byte // what no longer fits into r's buffer; nil if max does
+	var head []byte // the start of a line that exceeds r's buffer; nil if max fits in the buffer
 	scanned := 0    // buffered bytes known to hold no newline
 	for {
 		buf, err := r.Peek(min(r.Buffered(), max-len(head)))
@@ -89,9 +88,8 @@ func ReadLine(r *bufio.Reader, max int) ([]byte, error) {
 	}
 }
 
-// ReadBody reads a big-endian int32 and that many bytes. A size that is not in
-// 1..max is refused with a *SizeError before memory is made for it; the other
-// errors are those of ErrReadSize and ErrReadBody.
+// ReadBody reads a big-endian int32 and then that many bytes. For a size outside 1..max, it
+// returns a *SizeError without allocating. Other errors wrap ErrReadSize or ErrReadBody.
 func ReadBody(r io.Reader, max int32) ([]byte, error) {
 	var prefix [4]byte
 	if _, err := io.ReadFull(r, prefix[:]); err != nil {
@@ -111,8 +109,8 @@ func ReadBody(r io.Reader, max int32) ([]byte, error) {
 	return body, nil
 }
 
-// WriteFrame writes body behind its size as a big-endian int32, in one Write.
-// This is nsqlookupd's framing of replies: there is no frame type.
+// WriteFrame writes the size of body as a big-endian int32, followed by body, in one Write.
+// This is nsqlookupd's reply framing, which has no frame type.
 func WriteFrame(w io.Writer, body []byte) error {
 	buf := make([]byte, 0, 4+len(body))
 	buf = binary.BigEndian.AppendUint32(buf, uint32(len(body)))

@@ -2,7 +2,7 @@ package wire
 
 import "time"
 
-// An Identity is what an nsqd tells nsqlookupds of itself: the JSON of IDENTIFY.
+// An Identity is the JSON body of the IDENTIFY command that an nsqd sends to nsqlookupd.
 type Identity struct {
 	Version          string `json:"version"`
 	TCPPort          int    `json:"tcp_port"`
@@ -11,10 +11,11 @@ type Identity struct {
 	Hostname         string `json:"hostname"`
 	TopologyZone     string `json:"topology_zone,omitempty"`
 	TopologyRegion   string `json:"topology_region,omitempty"`
-	Instance         string `json:"instance,omitempty"` // of this process: another nsqd may announce the same address; stock's says none
-	// Token is what this nsqd may show an nsqlookupd that has an --auth-file.
+	Instance         string `json:"instance,omitempty"` // identifies the process, since nsqds may share an address; upstream nsqd omits it
+	// Token authenticates the nsqd to an nsqlookupd that has an --auth-file.
 	Token string `json:"auth_token,omitempty"`
-	// Farewell: it says BYE when it ends and has nothing left to deliver.
+	// Farewell announces that the nsqd sends BYE when it shuts down with nothing left to
+	// deliver.
 	Farewell bool `json:"farewell,omitempty"`
 	// AcceptsPending announces that the nsqd keeps its connection when a command is
 	// answered with Pending.
@@ -25,12 +26,12 @@ type Identity struct {
 // it yet. The nsqlookupd commits the command later; the nsqd does not resend it.
 const Pending = "PENDING"
 
-// Info is what an nsqd answers to GET /info. An nsqlookupd says its version alone.
+// Info is nsqd's response to GET /info. An nsqlookupd returns only Version.
 type Info struct {
 	Version                string        `json:"version"`
 	BroadcastAddress       string        `json:"broadcast_address"`
 	Hostname               string        `json:"hostname"`
-	HTTPPort               int           `json:"http_port"` // -1 on a unix socket, as the next
+	HTTPPort               int           `json:"http_port"` // -1 on a unix socket, like TCPPort
 	TCPPort                int           `json:"tcp_port"`
 	StartTime              int64         `json:"start_time"` // Unix seconds
 	MaxHeartbeatInterval   time.Duration `json:"max_heartbeat_interval"`
@@ -41,25 +42,25 @@ type Info struct {
 	TopologyRegion         string        `json:"topology_region"`
 }
 
-// Messages are what an nsqd answers to GET /messages.
+// Messages is nsqd's response to GET /messages.
 type Messages struct {
-	Depth    int64     `json:"depth"` // that wait, shown or not
+	Depth    int64     `json:"depth"` // number of queued messages, including those not listed
 	Messages []Message `json:"messages"`
 }
 
-// A Message is one that nobody has finished yet.
+// A Message describes an unfinished message.
 type Message struct {
 	ID        string `json:"id"`
-	Timestamp int64  `json:"timestamp"` // of the publish, ns since 1970
+	Timestamp int64  `json:"timestamp"` // publish time, in Unix nanoseconds
 	Attempts  uint16 `json:"attempts"`
 	State     string `json:"state"`         // waiting, deferred or in_flight
-	Due       int64  `json:"due,omitempty"` // ns since 1970: when a deferred one may be delivered, and one in flight times out; 0: waiting
+	Due       int64  `json:"due,omitempty"` // Unix nanoseconds: delivery time if deferred, timeout if in flight, 0 if waiting
 	Size      int    `json:"size"`          // of the body, in bytes
-	Body      []byte `json:"body"`          // base64; at most 16 KiB, unless the message was asked for by its id
+	Body      []byte `json:"body"`          // base64; truncated to 16 KiB unless the message was requested by ID
 }
 
-// Changed is what an nsqd answers to POST /messages/...: how many of the messages named were
-// there to be changed. The others are finished, in flight, or still on disk only.
+// Changed is nsqd's response to POST /messages/.... Done is the number of the requested
+// messages that were changed. The others were already finished, in flight or only on disk.
 type Changed struct {
 	Done int `json:"done"`
 }

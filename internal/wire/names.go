@@ -7,16 +7,16 @@ const (
 	ephemeralSuffix = "#ephemeral"
 )
 
-// ValidTopic says whether name may name a topic: 1 to 64 characters of
-// [.a-zA-Z0-9_-], of which the last ones may be the literal #ephemeral with at
-// least one character before it.
+// ValidTopic reports whether name is a valid topic name: one or more characters of
+// [.a-zA-Z0-9_-], optionally followed by #ephemeral, and at most 64 characters in total.
 func ValidTopic(name string) bool { return validName(name) }
 
-// ValidChannel says whether name may name a channel; the rule is ValidTopic's.
+// ValidChannel reports whether name is a valid channel name. The rule is the same as for
+// topics.
 func ValidChannel(name string) bool { return validName(name) }
 
-// Ephemeral says whether the topic or channel called name vanishes with its last
-// user. It does not check that name is valid.
+// Ephemeral reports whether name denotes an ephemeral topic or channel, which is deleted when
+// it is no longer used. It does not validate name.
 func Ephemeral(name string) bool { return strings.HasSuffix(name, ephemeralSuffix) }
 
 func validName(name string) bool {

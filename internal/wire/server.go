@@ -16,43 +16,41 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// DefaultMaxConns is the number of connections a Server holds unless told
-// otherwise.
+// DefaultMaxConns is the default connection limit of a Server.
 const DefaultMaxConns = 65536
 
-// A failing Accept (out of descriptors, most often) is tried again after
-// minBackoff, doubled up to maxBackoff while it goes on failing.
+// A failed Accept, usually for lack of file descriptors, is retried after minBackoff. The
+// delay doubles after each failure, up to maxBackoff.
 const (
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = time.Second
 )
 
-// acceptedAtOnce bounds the connections that are accepted, and begin, before what else the
-// process does has had its turn.
+// acceptedAtOnce is the number of connections that Serve accepts before it yields to other
+// goroutines.
 const acceptedAtOnce = 32
 
-// fullEvery is the least time between two lines in the log that say that all connections
-// are taken.
+// fullEvery is the minimum interval between warnings about the connection limit.
 const fullEvery = time.Minute
 
-// ServerOptions say what a Server does with its connections.
+// ServerOptions configure a Server.
 type ServerOptions struct {
-	// Handler serves one connection on a goroutine of its own. The Server closes
-	// the connection when Handler returns, and closes it under Handler when
-	// Close is called. A panic in Handler is logged and ends that connection only.
+	// Handler serves one connection on its own goroutine. The Server closes the connection
+	// when Handler returns, or earlier if Close is called. A panic in Handler is logged and
+	// closes only that connection.
 	Handler func(net.Conn)
 
 	Logger hclog.Logger
 
-	// MaxConns bounds the connections held at once; 0 is DefaultMaxConns.
-	// Those beyond it wait in the listener's backlog, which is logged and told
-	// by Full. It is what --max-connections says.
+	// MaxConns is the maximum number of open connections (--max-connections); 0 selects
+	// DefaultMaxConns. Further connections wait in the listener's backlog. The Server logs
+	// this condition, and Full reports it.
 	MaxConns int
 
-	// Admit, if not nil, is called before each Accept and returns when one more
-	// connection is welcome, so that a herd waits in the backlog rather than
-	// time out in mid protocol. It returns an error only if ctx has ended, which
-	// it does when the Server stops accepting.
+	// Admit, if not nil, is called before each Accept and blocks until another connection may
+	// start. A burst of clients then waits in the backlog instead of timing out during the
+	// protocol. Admit may return an error only if ctx is canceled, which happens when the
+	// Server stops accepting.
 	Admit func(ctx context.Context) error
 }
 
@@ -67,10 +65,10 @@ type Server struct {
 	handlers sync.WaitGroup // Add only under mu while !closed
 
 	mu        sync.Mutex
-	closed    bool // no further connection is taken
+	closed    bool // new connections are rejected
 	listeners map[net.Listener]struct{}
 	conns     map[net.Conn]struct{}
-	saidFull  time.Time // when it was logged last that it is
+	saidFull  time.Time // time of the last warning about the connection limit
 }
 
 // NewServer returns a Server that holds no resources until Serve is called.
@@ -89,10 +87,10 @@ func NewServer(opts ServerOptions) *Server {
 	}
 }
 
-// Serve accepts connections from ln, which it takes over, until StopAccepting or
-// Close is called; it then returns nil. It may be called for several listeners
-// at once; MaxConns counts the connections of all of them. Any error other than
-// a passing failure of Accept is returned, with ln closed.
+// Serve accepts connections from ln until StopAccepting or Close is called, and then returns
+// nil. It retries failed accepts, and returns an error if ln is closed by other code. It
+// always closes ln. Serve may run for several listeners at once; MaxConns applies to their
+// total.
 func (s *Server) Serve(ln net.Listener) error {
 	defer ln.Close()
 	if !s.trackListener(ln) {
@@ -103,7 +101,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	backoff := minBackoff
 	for accepted := 1; ; accepted++ {
 		if accepted%acceptedAtOnce == 0 {
-			runtime.Gosched() // a storm of clients must not keep all else waiting
+			runtime.Gosched() // a burst of clients must not starve other goroutines
 		}
 		if !s.admit() {
 			return nil
@@ -131,8 +129,8 @@ func (s *Server) Serve(ln net.Listener) error {
 	}
 }
 
-// admit takes a slot for one more connection. It returns false if the Server
-// stopped accepting first.
+// admit reserves a slot for one connection, blocking if necessary. It returns false if the
+// Server stops accepting first.
 func (s *Server) admit() bool {
 	select {
 	case s.slots <- struct{}{}:
@@ -151,7 +149,7 @@ func (s *Server) admit() bool {
 	return true
 }
 
-// Full reports whether as many connections are held as MaxConns allows: more wait.
+// Full reports whether the Server has reached MaxConns, so that new connections wait.
 func (s *Server) Full() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,7 +168,7 @@ func (s *Server) sayFull() {
 	}
 }
 
-// start runs the handler for conn, whose slot is taken.
+// start runs the handler for conn. The caller must have reserved a slot.
 func (s *Server) start(conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,7 +184,8 @@ func (s *Server) start(conn net.Conn) {
 	})
 }
 
-// finish is deferred by the goroutine of conn.
+// finish recovers from a handler's panic, closes conn and frees its slot. The connection's
+// goroutine defers it.
 func (s *Server) finish(conn net.Conn) {
 	if v := recover(); v != nil {
 		s.opts.Logger.Error("panic in connection", "remote", conn.RemoteAddr(), "panic", v, "stack", string(debug.Stack()))
@@ -214,8 +213,8 @@ func (s *Server) untrackListener(ln net.Listener) {
 	delete(s.listeners, ln)
 }
 
-// StopAccepting closes the listeners for good; live connections go on. It may be
-// called more than once and returns the first error of closing a listener.
+// StopAccepting permanently closes the listeners and leaves existing connections open. It may
+// be called more than once, and returns the first error from closing a listener.
 func (s *Server) StopAccepting() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

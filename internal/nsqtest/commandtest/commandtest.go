@@ -1,4 +1,4 @@
-// Package commandtest runs utilities within a test, as a process runs them.
+// Package commandtest runs utilities inside a test process.
 package commandtest
 
 import (
@@ -12,27 +12,27 @@ import (
 	"nsqraft/internal/nsqtest"
 )
 
-// patience is how long a utility may take to end.
+// patience is how long a utility may take to exit.
 const patience = time.Minute
 
-// A Command is a utility that runs.
+// A Command is a running utility.
 type Command struct {
 	Stdout, Stderr nsqtest.Output
 
 	t      testing.TB
 	cancel context.CancelFunc
 	ended  chan struct{}
-	code   int // once ended is closed
+	code   int // valid after ended is closed
 }
 
-// Start runs a utility without input until it ends or the test does. What it wrote to
-// stderr is shown if the test fails.
+// Start runs a utility with empty input until it exits or the test ends. Its stderr is logged
+// if the test fails.
 func Start(t testing.TB, run command.Run, args ...string) *Command {
 	t.Helper()
 	return StartWith(t, run, strings.NewReader(""), nil, args...)
 }
 
-// StartWith is Start with an input and, unless it is nil, an output.
+// StartWith is like Start, with the given stdin and, if not nil, stdout.
 func StartWith(t testing.TB, run command.Run, stdin io.Reader, stdout io.Writer, args ...string) *Command {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -49,14 +49,14 @@ func StartWith(t testing.TB, run command.Run, stdin io.Reader, stdout io.Writer,
 	return c
 }
 
-// Stop does what SIGTERM does to the process, and returns the exit code.
+// Stop cancels the utility's context, as SIGTERM would, and returns the exit code.
 func (c *Command) Stop() int {
 	c.t.Helper()
 	c.cancel()
 	return c.Wait()
 }
 
-// Wait waits until the utility ends by itself, and returns the exit code.
+// Wait waits for the utility to exit and returns the exit code.
 func (c *Command) Wait() int {
 	c.t.Helper()
 	select {
@@ -68,20 +68,20 @@ func (c *Command) Wait() int {
 	}
 }
 
-// A WrongFlags is one line of a table of arguments that a utility does not take.
+// A WrongFlags is a test case with arguments that a utility must reject.
 type WrongFlags = struct {
 	Args string // separated by spaces
 	Code int
-	Says string // part of what it writes to stderr
+	Says string // expected substring of stderr
 }
 
-// Refuse runs the utility with each of the arguments, which have to end it before it
-// does anything: with the code, and a sentence of one line if that is 1.
+// Refuse checks that the utility exits with the expected code and message for each case,
+// without writing to stdout. For exit code 1, the message must be one line.
 func Refuse(t *testing.T, run command.Run, table []WrongFlags) {
 	t.Helper()
 	for _, w := range table {
 		var stdout, stderr nsqtest.Output
-		// The context has ended: what does not refuse its flags ends at once.
+		// The context is canceled, so a utility that accepts the flags exits immediately.
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		code := run(ctx, strings.Fields(w.Args), strings.NewReader(""), &stdout, &stderr)

@@ -9,8 +9,8 @@ import (
 	"nsqraft/lookupd"
 )
 
-// StartClosed returns an nsqlookupd that speaks TLS alone, with a certificate of ca, and lets
-// in whom users names, the text of an --auth-file. It trusts what ca.pem says now.
+// StartClosed starts a secured nsqlookupd that accepts only TLS, with a certificate from ca.
+// users is the content of its --auth-file. It trusts the current content of ca.pem.
 func StartClosed(t testing.TB, ca *nsqtest.Authority, users string) *Lookupd {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "users.toml")

@@ -21,9 +21,9 @@ type Member struct {
 	Raft string // address of the internal port
 }
 
-// StartCluster returns a cluster of n nsqlookupds n1, n2, ... with their logs in
-// folders of the test, when all of them are healthy. They end with the test, if not
-// before.
+// StartCluster starts a cluster of n members named n1, n2, ..., with their logs in temporary
+// directories, and waits until all are healthy. They stop at the end of the test at the
+// latest.
 func StartCluster(t testing.TB, n int) []*Member {
 	t.Helper()
 	var members []*Member
@@ -40,7 +40,7 @@ func StartCluster(t testing.TB, n int) []*Member {
 	return members
 }
 
-// StartWaiting returns an nsqlookupd called id that waits to be taken into a cluster.
+// StartWaiting starts an nsqlookupd called id that waits to be added to a cluster.
 func StartWaiting(t testing.TB, id string) *Member {
 	t.Helper()
 	m := &Member{ID: id, Raft: nsqtest.FreeAddress(t)}
@@ -51,14 +51,14 @@ func StartWaiting(t testing.TB, id string) *Member {
 func (m *Member) open(t testing.TB, change func(*lookupd.Options)) {
 	t.Helper()
 	m.Lookupd = startWith(t, func(o *lookupd.Options) {
-		// Longer than a busy machine makes a member wait, so that who leads goes on to.
+		// Longer than the scheduling delays of a busy machine, so that leadership is stable.
 		o.HeartbeatTimeout, o.ElectionTimeout, o.LeaderLeaseTimeout = time.Second, time.Second, time.Second
 		o.NodeID, o.DataPath, o.RaftAddress = m.ID, t.TempDir(), m.Raft
 		change(o)
 	})
 }
 
-// awaitHealthy returns when each member says that all are healthy.
+// awaitHealthy waits until every member reports all members as healthy.
 func awaitHealthy(t testing.TB, members []*Member) {
 	t.Helper()
 	deadline := time.Now().Add(patience)
@@ -72,7 +72,7 @@ func awaitHealthy(t testing.TB, members []*Member) {
 	}
 }
 
-// healthyMembers is how many members the member thinks to be healthy.
+// healthyMembers returns the number of members that m reports as healthy.
 func (m *Member) healthyMembers() (healthy int) {
 	resp, err := http.Get("http://" + m.HTTP + "/cluster")
 	if err != nil {

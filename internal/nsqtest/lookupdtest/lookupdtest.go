@@ -1,6 +1,5 @@
-// Package lookupdtest starts this module's own nsqlookupd for the tests of those
-// that register with one. It is not part of nsqtest, which lookupd's own tests
-// import.
+// Package lookupdtest starts this module's nsqlookupd for the tests of its clients. It is
+// separate from nsqtest, which lookupd's own tests import.
 package lookupdtest
 
 import (
@@ -23,20 +22,20 @@ type Lookupd struct {
 	t         testing.TB
 }
 
-// Start returns an nsqlookupd that ends with the test, if not before.
+// Start starts an nsqlookupd that stops at the end of the test at the latest.
 func Start(t testing.TB) *Lookupd {
 	t.Helper()
 	return startWith(t, func(*lookupd.Options) {})
 }
 
-// StartAt is Start on given addresses, such as those of one that was closed.
+// StartAt is like Start, but uses the given addresses, such as those of a closed Lookupd.
 func StartAt(t testing.TB, tcp, http string) *Lookupd {
 	t.Helper()
 	return startWith(t, func(o *lookupd.Options) { o.TCPAddress, o.HTTPAddress = tcp, http })
 }
 
-// startWith starts one on addresses that stay free when it is closed, or on those that
-// change says.
+// startWith starts an nsqlookupd on addresses that stay reserved after Close. change may
+// override them.
 func startWith(t testing.TB, change func(*lookupd.Options)) *Lookupd {
 	t.Helper()
 	o := lookupd.DefaultOptions()
@@ -54,7 +53,7 @@ func startWith(t testing.TB, change func(*lookupd.Options)) *Lookupd {
 	return l
 }
 
-// Close stops it, with everything it knows. It may be called twice.
+// Close stops the nsqlookupd and discards its registry. It may be called twice.
 func (l *Lookupd) Close() {
 	if err := l.server.Close(); err != nil {
 		l.t.Error(err)

@@ -1,5 +1,5 @@
-// Package nsqdtest starts this module's own nsqd for the tests of those that publish
-// to one or consume from it. It is not part of nsqtest, which nsqd's own tests import.
+// Package nsqdtest starts this module's nsqd for the tests of publishers and consumers. It is
+// separate from nsqtest, which nsqd's own tests import.
 package nsqdtest
 
 import (
@@ -19,22 +19,22 @@ import (
 	"nsqraft/nsqd"
 )
 
-// An NSQD is one nsqd on real sockets, with its data in a folder of the test.
+// An NSQD is one nsqd on real sockets, with its data in a temporary directory.
 type NSQD struct {
 	TCP, HTTP string // addresses
-	Data      string // folder
+	Data      string // data directory
 	server    *nsqd.Server
 	t         testing.TB
 }
 
-// Start returns an nsqd that registers with lookupds (their TCP addresses) and ends
-// with the test, if not before.
+// Start starts an nsqd that registers with the given nsqlookupd TCP addresses. It stops at the
+// end of the test at the latest.
 func Start(t testing.TB, lookupds ...string) *NSQD {
 	t.Helper()
 	return StartWith(t, func(o *nsqd.Options) { o.LookupdTCPAddresses = lookupds })
 }
 
-// StartAt is Start on given addresses, such as those of one that was closed.
+// StartAt is like Start, but uses the given addresses, such as those of a closed NSQD.
 func StartAt(t testing.TB, tcp, http string, lookupds ...string) *NSQD {
 	t.Helper()
 	return StartWith(t, func(o *nsqd.Options) {
@@ -42,7 +42,7 @@ func StartAt(t testing.TB, tcp, http string, lookupds ...string) *NSQD {
 	})
 }
 
-// StartIn is StartAt with the data of one that was closed.
+// StartIn is like StartAt, but reuses the data directory of a closed NSQD.
 func StartIn(t testing.TB, data, tcp, http string, lookupds ...string) *NSQD {
 	t.Helper()
 	return StartWith(t, func(o *nsqd.Options) {
@@ -50,14 +50,14 @@ func StartIn(t testing.TB, data, tcp, http string, lookupds ...string) *NSQD {
 	})
 }
 
-// StartAs is Start of one that calls itself by another name than that of its host.
+// StartAs is like Start, but sets the broadcast address.
 func StartAs(t testing.TB, broadcast string, lookupds ...string) *NSQD {
 	t.Helper()
 	return StartWith(t, func(o *nsqd.Options) { o.BroadcastAddress, o.LookupdTCPAddresses = broadcast, lookupds })
 }
 
-// StartWith is Start with options that change may have changed. Unless they say
-// otherwise its ports are free ones, and stay so when it is closed.
+// StartWith is like Start, but lets change modify the options. By default the ports stay
+// reserved after Close.
 func StartWith(t testing.TB, change func(*nsqd.Options)) *NSQD {
 	t.Helper()
 	o := nsqd.DefaultOptions()
@@ -76,7 +76,7 @@ func StartWith(t testing.TB, change func(*nsqd.Options)) *NSQD {
 	return n
 }
 
-// Close stops it; what waits in it is kept on disk. It may be called twice.
+// Close stops the nsqd, which writes its queued messages to disk. It may be called twice.
 func (n *NSQD) Close() {
 	if err := n.server.Close(); err != nil {
 		n.t.Error(err)
@@ -149,7 +149,7 @@ func (n *NSQD) Take(topic, channel string, count int) []string {
 	return bodies
 }
 
-// A Channel is what nsqd says in /stats of a channel.
+// A Channel holds a channel's statistics from /stats.
 type Channel struct {
 	Name     string `json:"channel_name"`
 	Depth    int64  `json:"depth"`
@@ -160,8 +160,7 @@ type Channel struct {
 	Clients  int    `json:"client_count"`
 }
 
-// Channel returns what nsqd says of a channel now; ok is false if it has none of that
-// name.
+// Channel returns the current statistics of a channel; ok is false if it does not exist.
 func (n *NSQD) Channel(topic, channel string) (c Channel, ok bool) {
 	n.t.Helper()
 	resp, err := http.Get("http://" + n.HTTP + "/stats?format=json&include_clients=false&topic=" + url.QueryEscape(topic) + "&channel=" + url.QueryEscape(channel))
@@ -185,8 +184,8 @@ func (n *NSQD) Channel(topic, channel string) (c Channel, ok bool) {
 	return Channel{}, false
 }
 
-// AwaitChannel waits until the channel is as is wants, and fails the test if that
-// takes half a minute.
+// AwaitChannel waits until the predicate is accepts the channel's statistics. It fails the
+// test after 30 seconds.
 func (n *NSQD) AwaitChannel(topic, channel string, is func(Channel) bool) {
 	n.t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
