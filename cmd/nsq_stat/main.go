@@ -1,9 +1,9 @@
-// Command nsq_stat prints, again and again, how many messages go into and out of a
-// channel, and how many wait, summed up over all nsqds.
+// Command nsq_stat periodically prints the message rates and the depth of a channel, summed
+// over all nsqds.
 //
-// Without --channel it is the topic with all its channels, without --topic all topics.
-// Flags and output are stock's; --json prints an object in place of each row, and
-// --consumer-opt is that of the other utilities, for daemons that want TLS or a token.
+// Without --channel it reports the topic and all its channels. Without --topic it reports all
+// topics. Flags and output match upstream NSQ. In addition, --json prints each row as an
+// object, and --consumer-opt configures TLS and tokens as in the other utilities.
 package main
 
 import (
@@ -40,13 +40,13 @@ func main() { command.Main(run, syscall.SIGHUP) }
 type options struct {
 	topic, channel string
 	interval       time.Duration
-	count          int // rows; with counted false there is no end
+	count          int // number of rows; ignored unless counted is set
 	counted        bool
-	nsqds          command.List // HTTP addresses: either these
-	lookupds       command.List // or these
+	nsqds          command.List // HTTP addresses; excludes lookupds
+	lookupds       command.List // HTTP addresses; excludes nsqds
 	connectTimeout time.Duration
 	requestTimeout time.Duration
-	config         *nsq.Config // whose certificates and secret are shown; nothing is consumed
+	config         *nsq.Config // used only for its TLS settings and auth secret
 	json           bool
 }
 
@@ -117,8 +117,8 @@ func complete(flag string, addresses []string) error {
 	return nil
 }
 
-// report prints a row every interval until ctx ends or all rows are printed. The
-// first comes after the first interval, since it shows rates.
+// report prints a row every interval until ctx is canceled or --count is reached. The first
+// row appears after one interval, because rates need two samples.
 func (o *options) report(ctx context.Context, log *log.Logger, stdout io.Writer) error {
 	s := &sampler{opts: o, log: log, client: clusterinfo.NewClient(clusterinfo.Options{
 		ConnectTimeout: o.connectTimeout, RequestTimeout: o.requestTimeout, UserAgent: app,
@@ -152,7 +152,7 @@ func (o *options) report(ctx context.Context, log *log.Logger, stdout io.Writer)
 	return nil
 }
 
-// ended returns err, or nil if it came of ctx having ended.
+// ended returns err, or nil if ctx is canceled.
 func ended(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// headerEvery is how many rows there are under a header.
+// headerEvery is the interval, in rows, at which the header is repeated.
 const headerEvery = 25
 
 const headerFormat = "%7s %7s | %7s %7s %7s %5s %5s | %7s %7s %12s %7s\n"
@@ -18,10 +18,10 @@ const rowFormat = "%7d %7d | %7d %7d %7d %5d %5d | %7d %7d %12d %7d\n"
 type printer struct {
 	opts *options
 	w    io.Writer
-	rows int // printed
+	rows int // number of rows printed
 }
 
-// begin prints the header before the first row, which shows that there will be rows.
+// begin prints the header, so that there is output before the first interval has passed.
 func (p *printer) begin() error {
 	if p.opts.json {
 		return nil
@@ -41,7 +41,7 @@ func (p *printer) print(r row) error {
 	if p.opts.json {
 		return json.NewEncoder(p.w).Encode(p.object(r))
 	}
-	if p.rows%headerEvery == 0 { // as stock, whose header counts as a row
+	if p.rows%headerEvery == 0 { // as in upstream NSQ, where the header counts as a row
 		if err := p.header(); err != nil {
 			return err
 		}
@@ -51,12 +51,12 @@ func (p *printer) print(r row) error {
 	return err
 }
 
-// An object is a row as --json prints it. Names are those of /stats.
+// An object is a row in --json output. The field names follow /stats.
 type object struct {
 	Time         time.Time `json:"time"`
 	Topic        string    `json:"topic,omitempty"`
 	Channel      string    `json:"channel,omitempty"`
-	Ingress      float64   `json:"ingress"` // messages a second
+	Ingress      float64   `json:"ingress"` // messages per second
 	Egress       float64   `json:"egress"`
 	Depth        int64     `json:"depth"`
 	MemoryDepth  int64     `json:"memory_depth"`
@@ -67,8 +67,8 @@ type object struct {
 	TimedOut     int64     `json:"timeout_count"`
 	Messages     int64     `json:"message_count"`
 	Clients      int64     `json:"client_count"`
-	Nodes        int       `json:"nodes"`        // nsqds that are in the numbers
-	FailedNodes  int       `json:"failed_nodes"` // nsqds that gave no answer
+	Nodes        int       `json:"nodes"`        // number of nsqds included in the totals
+	FailedNodes  int       `json:"failed_nodes"` // number of nsqds that did not respond
 }
 
 func (p *printer) object(r row) object {

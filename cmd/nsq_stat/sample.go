@@ -11,11 +11,11 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// counts are what is looked at, on one nsqd or on all. The first two only grow, as
-// long as an nsqd lives.
+// counts holds the statistics of the selected topics and channels, for one nsqd or summed over
+// all. The first two fields are cumulative since the nsqd started.
 type counts struct {
-	published int64 // messages that have come in
-	left      int64 // messages that have gone on to consumers, of each channel
+	published int64 // messages published
+	left      int64 // messages delivered to consumers, summed over the channels
 
 	depth, backendDepth int64
 	inFlight, deferred  int64
@@ -35,29 +35,29 @@ func (c *counts) add(d counts) {
 	c.clients += d.clients
 }
 
-// A nodeSample is what one nsqd said, and when.
+// A nodeSample holds the counts of one nsqd and the time of its response.
 type nodeSample struct {
 	at time.Time
 	counts
 }
 
-// A sample is what all nsqds said that answered.
+// A sample holds the counts of all nsqds that responded.
 type sample struct {
-	at     time.Time             // when the last had answered
+	at     time.Time             // time of the last response
 	nodes  map[string]nodeSample // by HTTP address
-	failed int                   // nsqds that gave no answer
+	failed int                   // number of nsqds that did not respond
 }
 
-// A row is what is printed: the sums of one sample, and rates since the one before.
+// A row holds the totals of one sample and the rates since the previous sample.
 type row struct {
 	at time.Time
 	counts
-	ingress, egress float64 // messages a second
-	nodes, failed   int     // nsqds that are in the sums, and those that gave no answer
+	ingress, egress float64 // messages per second
+	nodes, failed   int     // numbers of nsqds that did and did not respond
 }
 
-// since returns the row of s. An nsqd counts for the rates if it answered both times
-// and was not restarted between.
+// since returns the row for s. The rates include only nsqds that are in both samples and did
+// not restart between them.
 func (s *sample) since(before *sample) row {
 	r := row{at: s.at, nodes: len(s.nodes), failed: s.failed}
 	for addr, now := range s.nodes {
@@ -68,23 +68,23 @@ func (s *sample) since(before *sample) row {
 			continue
 		}
 		r.ingress += float64(now.published-old.published) / seconds
-		// Requeued messages wait once more: more may come back than went out.
+		// Requeued messages increase the depth again, so the difference can be negative.
 		r.egress += max(0, float64(now.left-old.left)/seconds)
 	}
 	return r
 }
 
-// A sampler asks the nsqds.
+// A sampler collects statistics from the nsqds.
 type sampler struct {
 	opts   *options
 	log    *log.Logger
 	client *clusterinfo.Client
 
-	nsqds []string // that the nsqlookupds listed last
+	nsqds []string // result of the last successful lookup
 }
 
-// sample asks all nsqds. Who gives no answer is logged. It is an error if none does,
-// or if none has the topic or channel that is asked for.
+// sample queries all nsqds and logs those that fail. It returns an error if all fail, or if
+// all respond and none has the selected topic or channel.
 func (s *sampler) sample(ctx context.Context) (*sample, error) {
 	nsqds, err := s.addresses(ctx)
 	if err != nil {
@@ -124,7 +124,7 @@ func (s *sampler) sample(ctx context.Context) (*sample, error) {
 	return all, nil
 }
 
-// subject is what is looked at, in words.
+// subject describes the selected topic and channel, for error messages.
 func (o *options) subject() string {
 	switch {
 	case o.channel == "":
@@ -136,8 +136,8 @@ func (o *options) subject() string {
 	}
 }
 
-// addresses returns the nsqds to ask. While no nsqlookupd answers they are those that
-// were listed last.
+// addresses returns the nsqds to query. If no nsqlookupd responds, it returns the previous
+// list.
 func (s *sampler) addresses(ctx context.Context) ([]string, error) {
 	if len(s.opts.nsqds) > 0 {
 		return s.opts.nsqds, nil
@@ -166,7 +166,8 @@ func (s *sampler) producers(ctx context.Context) ([]*clusterinfo.Producer, error
 	return s.client.TopicProducers(ctx, s.opts.lookupds, s.opts.topic)
 }
 
-// countOn counts what is looked at on one nsqd; ok is false if it has none of it.
+// countOn sums the selected topics and channels of one nsqd; ok is false if it has none of
+// them.
 func (o *options) countOn(stats *clusterinfo.NodeStats) (c counts, ok bool) {
 	for _, t := range stats.Topics {
 		if o.topic != "" && t.Name != o.topic {
@@ -181,7 +182,7 @@ func (o *options) countOn(stats *clusterinfo.NodeStats) (c counts, ok bool) {
 				continue
 			}
 			ok = true
-			published := int64(0) // those of the topic are counted
+			published := int64(0) // without --channel, the topic's count is used instead
 			if o.channel != "" {
 				published = ch.MessageCount
 			}

@@ -1,8 +1,8 @@
-// Command nsq_tail prints the messages of topics as they come.
+// Command nsq_tail prints the messages of topics as they arrive.
 //
-// It consumes a channel, of its own and ephemeral unless --channel names another, so
-// what it prints is taken from no one. Flags and output are stock's; --json prints an
-// object for each message.
+// By default it consumes a new ephemeral channel, so other consumers still receive every
+// message. --channel selects another channel. Flags and output match upstream NSQ. In
+// addition, --json prints each message as an object.
 package main
 
 import (
@@ -67,7 +67,7 @@ func (o *options) register(f *command.Flags) {
 	f.BoolVar(&o.json, "json", false, "print a JSON object for each message: topic, id, timestamp (ns), attempts, nsqd, body (body_base64 if it is not UTF-8)")
 }
 
-// validate also fills in what depends on other flags.
+// validate checks the flags and sets the defaults that depend on other flags.
 func (o *options) validate(w *typed.Warnings) error {
 	if err := o.source.Validate(); err != nil {
 		return err

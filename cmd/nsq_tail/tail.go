@@ -17,8 +17,8 @@ import (
 	"nsqraft/internal/consume"
 )
 
-// tail prints until ctx ends, a topic has had its total, or stdout takes no more. That
-// nobody reads stdout any more is no error.
+// tail prints messages until ctx is canceled, one topic reaches the -n limit, or a write to
+// stdout fails. A closed pipe is not an error.
 func tail(ctx context.Context, o *options, log *log.Logger, stdout io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -45,12 +45,12 @@ func tail(ctx context.Context, o *options, log *log.Logger, stdout io.Writer) er
 // A tailer handles the messages of one topic, one at a time.
 type tailer struct {
 	topic string
-	left  int // messages to print; 0: no end. Owned by HandleMessage.
+	left  int // remaining messages; 0 means no limit. Owned by HandleMessage.
 	full  bool
 	out   *printer
 }
 
-// HandleMessage prints m. A message that is not printed goes back to its channel.
+// HandleMessage prints m. A message that is not printed is requeued.
 func (t *tailer) HandleMessage(m *nsq.Message) error {
 	if t.full || t.out.print(t.topic, m) != nil {
 		return consume.ErrNoMore
@@ -64,19 +64,18 @@ func (t *tailer) HandleMessage(m *nsq.Message) error {
 	return nil
 }
 
-// A printer writes messages of all topics to one writer, each in one piece.
+// A printer serializes the output of all topics, with one Write per message.
 type printer struct {
 	opts *options
 	end  context.CancelFunc
 
 	mu   sync.Mutex
 	w    io.Writer
-	err  error // of the first write that failed; to be read once the consumers have stopped
+	err  error // first write error; read it only after the consumers have stopped
 	line bytes.Buffer
 }
 
-// print writes one message. When that fails it ends the tail, and nothing is written
-// any more.
+// print writes one message. After a write error it stops the tail and writes nothing more.
 func (p *printer) print(topic string, m *nsq.Message) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,7 +94,7 @@ func (p *printer) print(topic string, m *nsq.Message) error {
 type record struct {
 	Topic     string  `json:"topic"`
 	ID        string  `json:"id"`
-	Timestamp int64   `json:"timestamp"` // of its publication, unix nanoseconds
+	Timestamp int64   `json:"timestamp"` // publish time, in Unix nanoseconds
 	Attempts  uint16  `json:"attempts"`
 	NSQD      string  `json:"nsqd"` // TCP address
 	Body      *string `json:"body,omitempty"`
@@ -122,6 +121,6 @@ func (o *options) render(line *bytes.Buffer, topic string, m *nsq.Message) {
 	e := json.NewEncoder(line)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(r); err != nil {
-		panic(err) // there is nothing in a record that JSON has not
+		panic(err) // every field of a record can be encoded
 	}
 }

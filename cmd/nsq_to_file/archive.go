@@ -12,7 +12,7 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// An archive records topics, each with a recorder of its own.
+// An archive runs one recorder for each topic.
 type archive struct {
 	// Read-only.
 	opts *options
@@ -23,15 +23,15 @@ type archive struct {
 
 	recording sync.WaitGroup
 	mu        sync.Mutex
-	failed    error // of a recorder that could not finish what it had
+	failed    error // error of a recorder that could not write its messages at shutdown
 }
 
 func newArchive(o *options, log hclog.Logger) *archive {
 	return &archive{opts: o, log: log, recorders: make(map[string]*recorder)}
 }
 
-// run records until ctx ends. It returns why it could not begin, or what could not be
-// written at the end.
+// run archives topics until ctx is canceled. It returns an error if startup fails or if
+// messages could not be written at shutdown.
 func (a *archive) run(ctx context.Context, hup <-chan os.Signal) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer a.recording.Wait()
@@ -66,7 +66,8 @@ func (a *archive) run(ctx context.Context, hup <-chan os.Signal) error {
 	}
 }
 
-// watch sends the topics of the nsqlookupds to topics, until ctx ends.
+// watch sends the nsqlookupds' topic list to topics whenever it changes, until ctx is
+// canceled.
 func (a *archive) watch(ctx context.Context, topics chan<- []string) {
 	changed := func(names []string) {
 		select {
@@ -78,8 +79,8 @@ func (a *archive) watch(ctx context.Context, topics chan<- []string) {
 	a.opts.source.Client().WatchTopics(ctx, a.opts.source.Lookupds, a.opts.topicRefresh, changed, failed)
 }
 
-// addAll records those of topics that are wanted and are not yet recorded. A topic that
-// is gone stays: messages may wait for it somewhere.
+// addAll starts a recorder for each wanted topic that has none. Recorders of unregistered
+// topics keep running, because an nsqd may still have queued messages for them.
 func (a *archive) addAll(ctx context.Context, topics []string) {
 	for _, topic := range topics {
 		if _, ok := a.recorders[topic]; ok || !wire.ValidTopic(topic) || !a.opts.wanted(topic) {
@@ -92,7 +93,7 @@ func (a *archive) addAll(ctx context.Context, topics []string) {
 	}
 }
 
-// add begins to record topic.
+// add starts a recorder and a consumer for topic.
 func (a *archive) add(ctx context.Context, topic string) error {
 	r, err := newRecorder(a.opts, topic, a.log)
 	if err != nil {
@@ -119,11 +120,11 @@ func (a *archive) add(ctx context.Context, topic string) error {
 	return nil
 }
 
-// A clientLog writes lines that begin with their level, as those of go-nsq and consume
-// do, to a Logger.
+// A clientLog forwards the log lines of go-nsq and package consume to a Logger, at the level
+// that each line starts with.
 type clientLog struct{ hclog.Logger }
 
-// Write implements io.Writer, for the log package: a line at a time.
+// Write implements io.Writer for package log, which writes one line per call.
 func (l *clientLog) Write(line []byte) (int, error) {
 	text := strings.TrimSpace(string(line))
 	word, rest, _ := strings.Cut(text, " ")

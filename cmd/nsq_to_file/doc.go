@@ -1,29 +1,30 @@
-// Command nsq_to_file writes the messages of topics to files, one message a line.
+// Command nsq_to_file writes the messages of topics to files, one message per line.
 //
-// A message is finished once its file is on disk: data, name and folders. If this process is
-// killed before that, nsqd sends the message again. If a file cannot be written, as on a
-// full disk, its messages go back to nsqd at once, and no more are taken for some seconds.
-// This repeats until the file can be written. So a message may be written twice, and none is
-// lost, however often it was sent: max_attempts is 0 here, where go-nsq's default drops a
-// message after five attempts.
+// A message is finished only after the file's data, its directory entry and its parent
+// directories are on disk. If the process is killed earlier, nsqd redelivers the message. If a
+// write fails, for example on a full disk, the pending messages are requeued immediately and
+// consumption pauses for a few seconds. This repeats until a write succeeds. A message may
+// therefore be written twice, but is never lost: max_attempts defaults to 0 here, whereas
+// go-nsq's default drops a message after five attempts.
 //
-// Usually only the time names files, and one that exists is appended to; an unfinished last
-// line is ended first. With --gzip, --rotate-interval or --work-dir existing files are left
-// alone. Each file is then a new one with a <REV> of its own, and is locked while it is
-// written. What a killed process has left in --work-dir is moved to --output-dir at the next
-// start. Stock's nsq_to_file does not lock its files, so it must not share a --work-dir.
+// By default the file name changes only with the time, and an existing file is appended to
+// after terminating an incomplete last line. With --gzip, --rotate-interval or --work-dir,
+// existing files are never modified. Each file is then created with a new <REV> and is locked
+// while it is written. Files that a killed process left in --work-dir are moved to
+// --output-dir at the next start. Upstream nsq_to_file does not lock its files, so it must not
+// share a --work-dir with this program.
 //
-// Flags, names and contents are stock's.
+// Flags, file names and file contents match upstream NSQ.
 //
-//	main.go      from arguments to exit code
-//	options.go   the flags, what is wrong with them, and what follows from them
+//	main.go      startup and exit codes
+//	options.go   flags, their validation and derived settings
 //	archive.go   archive: which topics have a recorder
-//	recorder.go  recorder: when a file is written, synced, rotated, given up
+//	recorder.go  recorder: writing, syncing, rotation and error recovery
 //	file.go      file: one file that is being written
-//	move.go      from --work-dir to --output-dir
-//	naming.go    naming: what files are called
+//	move.go      moving files from --work-dir to --output-dir
+//	naming.go    naming: file names
 //
-// Goroutines: run keeps the archive, and waits for all others. One watches the topics
-// of nsqlookupds. Each topic has one for its recorder, which alone touches the
-// files, one that stops its consumer, and those of consume.
+// The main goroutine owns the archive and waits for all others. One goroutine watches the
+// nsqlookupds' topics. Each topic has a recorder goroutine, which alone accesses its files, a
+// goroutine that stops its consumer, and the goroutines of package consume.
 package main

@@ -12,47 +12,48 @@ import (
 )
 
 const (
-	// maxBuffer is how much of a file, compressed if it is, waits in memory between two
-	// syncs.
+	// maxBuffer is the number of bytes, after compression, at which the buffer is written to
+	// the file without a sync.
 	maxBuffer = 256 << 10
 
-	// Stock's, less the umask.
+	// Upstream NSQ's permissions, before the umask is applied.
 	fileMode = 0o666
 	dirMode  = 0o770
 )
 
 var (
-	// errTaken is returned for a file that another process has.
+	// errTaken reports that another process owns the file name. It wraps fs.ErrExist.
 	errTaken = &fs.PathError{Op: "open", Err: fs.ErrExist}
 
 	errRemoved = errors.New("the file was removed while it was being written")
 )
 
-// A file is one that is being written. What is appended is in memory until sync.
+// A file is an open output file. Appended data is buffered, and is durable only after sync.
 //
-// A compressed file is a gzip member for each sync, which readers take for one stream:
-// what was synced can be read however the rest ends.
+// A compressed file has one gzip member per sync, and readers treat the members as one stream.
+// Synced data therefore stays readable even if the end of the file is truncated.
 type file struct {
 	*os.File
 	exclusive bool
-	size      int64 // before compression; of a file that was there before, all of it
+	size      int64 // uncompressed bytes, including the previous content of an appended file
 
 	buf    bytes.Buffer
 	gz     *gzip.Writer // writes to buf; nil: not compressed
-	member bool         // one is begun in gz
+	member bool         // gz has an unfinished gzip member
 
-	// The length that sync has seen, 0 before the first; of no meaning unless exclusive.
+	// The file size at the last sync, or 0 before the first. It is used only if exclusive is
+	// set.
 	synced int64
 }
 
-// createFile makes a file that was not there, and that this process alone has until it is closed.
-// An error is fs.ErrExist if there is one.
+// createFile creates a new file and locks it until it is closed. The error wraps fs.ErrExist
+// if the name is in use.
 func createFile(path string) (*file, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
 	if err != nil {
 		return nil, err
 	}
-	// Another process may have moved it away as left over, between these lines.
+	// Another process may have moved the file as a leftover before it was locked.
 	if _, taken := lock(f); taken || !samePath(path, f) {
 		f.Close()
 		return nil, errTaken
@@ -63,8 +64,8 @@ func createFile(path string) (*file, error) {
 	return &file{File: f, exclusive: true}, nil
 }
 
-// appendTo opens a file that may be there, to write behind what is in it. Others may do
-// the same: whole lines are written at a time.
+// appendTo opens or creates a file for appending. Several processes may append to it, because
+// each write consists of complete lines.
 func appendTo(path string) (*file, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, fileMode)
 	if err != nil {
@@ -85,8 +86,8 @@ func appendTo(path string) (*file, error) {
 	return out, nil
 }
 
-// endLine ends the last line if it was cut by a kill or a full disk. Without, the next
-// message would be glued to it.
+// endLine terminates a last line that was truncated by a kill or a full disk, so that the next
+// message starts on its own line.
 func (f *file) endLine() error {
 	last := make([]byte, 1)
 	if _, err := f.ReadAt(last, f.size-1); err != nil {
@@ -99,15 +100,15 @@ func (f *file) endLine() error {
 	return nil
 }
 
-// compress makes all that is appended compressed, at a level of 1 to 9.
+// compress enables gzip compression, at a level from 1 to 9, for all appended data.
 func (f *file) compress(level int) {
-	f.gz, _ = gzip.NewWriterLevel(&f.buf, level) // only a level can be wrong
+	f.gz, _ = gzip.NewWriterLevel(&f.buf, level) // fails only for an invalid level
 }
 
 // append appends body as a line.
 func (f *file) append(body []byte) error {
 	f.size += int64(len(body)) + 1
-	// Writing to memory, none of these fails.
+	// Writes to the memory buffer cannot fail.
 	if f.gz == nil {
 		f.buf.Write(body)
 		f.buf.WriteByte('\n')
@@ -128,8 +129,8 @@ func (f *file) flush() error {
 	return err
 }
 
-// sync makes durable what was appended. After an error the file can only be abandoned:
-// what an fsync that failed has dropped, the next one does not miss.
+// sync makes the appended data durable. After an error the caller must abandon the file,
+// because a later fsync does not report the data that the failed one lost.
 func (f *file) sync() error {
 	if f.member {
 		f.gz.Close() // into memory
@@ -153,18 +154,17 @@ func (f *file) sync() error {
 	return nil
 }
 
-// finish syncs and closes the file, which is at path.
+// finish syncs and closes the file.
 func (f *file) finish() error {
-	f.member = f.member || f.gz != nil && f.size == 0 // no bytes at all are no gzip file
+	f.member = f.member || f.gz != nil && f.size == 0 // an empty file is not valid gzip
 	if err := f.sync(); err != nil {
 		return err
 	}
 	return f.Close()
 }
 
-// abandon closes the file without what was appended since the last sync, if it can be
-// taken back. A file of its own with nothing else in it is removed; kept says that it
-// was not.
+// abandon closes the file after an error. An exclusive file is truncated to its last synced
+// size, or removed if it was never synced. kept is false in the latter case.
 func (f *file) abandon() (kept bool) {
 	defer f.Close()
 	if !f.exclusive {
@@ -172,15 +172,15 @@ func (f *file) abandon() (kept bool) {
 	}
 	if f.synced == 0 {
 		if samePath(f.Name(), f.File) {
-			os.Remove(f.Name()) // an error leaves an empty file, or one cut short: no harm
+			os.Remove(f.Name()) // on error, a harmless empty or truncated file remains
 		}
 		return false
 	}
-	f.Truncate(f.synced) // an error leaves what is not acknowledged
+	f.Truncate(f.synced) // on error, unacknowledged messages remain in the file
 	return true
 }
 
-// samePath says whether path is that of the open file f.
+// samePath reports whether path refers to the open file f.
 func samePath(path string, f *os.File) bool {
 	at, err := os.Stat(path)
 	if err != nil {
@@ -190,7 +190,8 @@ func samePath(path string, f *os.File) bool {
 	return err == nil && os.SameFile(at, info)
 }
 
-// makeDir makes dir, and those above it, durably. That it is there is no error.
+// makeDir creates dir and any missing parents, and syncs their directory entries. An existing
+// dir is not an error.
 func makeDir(dir string) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -10,5 +10,5 @@ import (
 // lock does nothing where there is no flock(2).
 func lock(*os.File) (locked, taken bool) { return false, false }
 
-// links is not known here.
+// links returns -1, because the link count is unavailable on this platform.
 func links(fs.FileInfo) int { return -1 }

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// lock locks f until it is closed. taken says that another process has locked it;
-// neither is true where the file system has no locks.
+// lock tries to lock f until it is closed. taken is true if another process holds the lock.
+// Both results are false if the file system does not support locks.
 func lock(f *os.File) (locked, taken bool) {
 	for {
 		switch syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) {
@@ -24,7 +24,7 @@ func lock(f *os.File) (locked, taken bool) {
 	}
 }
 
-// links is how many names the file has, -1 if that is not known.
+// links returns the file's hard link count, or -1 if it is unknown.
 func links(info fs.FileInfo) int {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
 		return int(stat.Nlink)

@@ -47,7 +47,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	defer lines.Close()
 	var level logline.Level
 	err := level.UnmarshalText([]byte(o.logLevel))
-	log, _ := logline.New(logline.Options{Prefix: o.logPrefix, Level: level, Output: lines}) // only a format can be wrong
+	log, _ := logline.New(logline.Options{Prefix: o.logPrefix, Level: level, Output: lines}) // fails only for an invalid format
 	clients.Logger = log
 	var warnings typed.Warnings
 	if err == nil {

@@ -12,9 +12,8 @@ import (
 	"nsqraft/internal/durable"
 )
 
-// move moves the file called name, with <REV> in it, of revision rev from --work-dir to
-// --output-dir, where it gets the next revision that is free. If that fails it is
-// tried again at the next tick.
+// move moves revision rev of a file from --work-dir to --output-dir, using the first free
+// revision from rev on. name contains <REV>. A failed move is retried at the next tick.
 func (r *recorder) move(name string, rev int) {
 	from := filepath.Join(r.opts.workDir, withRev(name, rev))
 	to, err := moveFile(from, func() string {
@@ -30,21 +29,21 @@ func (r *recorder) move(name string, rev int) {
 	r.log.Info("moved a finished file", "file", from, "to", to)
 }
 
-// moveFile moves a file to the first of the paths that next returns at which nothing is,
-// and returns it. A crash in between leaves the file at one or both of the paths.
+// moveFile moves a file to the first unused path that next returns, and returns that path.
+// After a crash the file exists at one or both paths.
 func moveFile(from string, next func() string) (to string, err error) {
 	for {
 		to = next()
 		if err := makeDir(filepath.Dir(to)); err != nil {
 			return "", err
 		}
-		// Unlike a rename, a link replaces nothing.
+		// Unlike a rename, a link never overwrites an existing file.
 		err := os.Link(from, to)
 		if errors.Is(err, fs.ErrExist) {
 			if !linked(from, to) {
 				continue
 			}
-			err = nil // a crash came before the removal
+			err = nil // an earlier move crashed before removing from
 		}
 		if err == nil {
 			err = durable.SyncDir(filepath.Dir(to))
@@ -56,15 +55,15 @@ func moveFile(from string, next func() string) (to string, err error) {
 	}
 }
 
-// moveLeft moves what earlier processes were writing in --work-dir when they were
-// killed. A file that is being written is locked, and stays.
+// moveLeft moves leftover files, such as those of killed processes, out of --work-dir. It
+// skips locked files, which are still being written.
 func (r *recorder) moveLeft() {
 	r.unmoved = false
 	dir := r.opts.workDir
 	pattern, depth := r.names.ofAnyTime(), strings.Count(r.names.at(time.Now()), "/")
 	filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
-			return nil // what cannot be read is not ours
+			return nil // an unreadable entry was not written by this program
 		}
 		name, err := filepath.Rel(dir, path)
 		if err != nil {
@@ -80,8 +79,8 @@ func (r *recorder) moveLeft() {
 	})
 }
 
-// takeLeft moves the file at path if nobody writes it, or removes it if it is empty. at
-// is where the pattern has matched its name.
+// takeLeft moves the file at path, or removes it if it is empty, provided that it can lock the
+// file. at holds the submatch indexes of naming.ofAnyTime in name.
 func (r *recorder) takeLeft(path, name string, at []int) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -92,26 +91,26 @@ func (r *recorder) takeLeft(path, name string, at []int) {
 		return
 	}
 	if info, err := f.Stat(); err == nil && info.Size() == 0 {
-		os.Remove(path) // at the latest after the next start
+		os.Remove(path) // on error, the next start tries again
 		return
 	}
 	r.log.Warn("found a leftover file in --work-dir", "file", path)
 	r.move(template(name, at))
 }
 
-// template returns name with <REV> for its revisions, at the places that a match of
-// naming.ofAnyTime gives, and the revision.
+// template replaces the revisions in name with <REV>, and returns the result and the revision
+// number. at holds the submatch indexes of naming.ofAnyTime.
 func template(name string, at []int) (string, int) {
 	rev := 0
 	for i := len(at) - 2; i >= 2; i -= 2 {
-		rev, _ = strconv.Atoi(name[at[i]+1 : at[i+1]]) // too great a number begins at 0
+		rev, _ = strconv.Atoi(name[at[i]+1 : at[i+1]]) // a number that overflows is not treated as an error
 		name = name[:at[i]] + tokenRev + name[at[i+1]:]
 	}
 	return name, rev
 }
 
-// linked says whether from and to are two names of one file, not one name that two paths
-// lead to.
+// linked reports whether from and to are two hard links to one file, as opposed to two paths
+// to the same directory entry.
 func linked(from, to string) bool {
 	a, err := os.Lstat(from)
 	if err != nil {

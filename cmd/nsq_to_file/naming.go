@@ -19,14 +19,14 @@ const (
 	tokenDatetime = "<DATETIME>"
 )
 
-// A naming makes the names of one topic's files, relative to --output-dir and --work-dir.
-// They may have folders in them.
+// A naming generates the names of one topic's files, relative to --output-dir and --work-dir.
+// A name may include directories.
 type naming struct {
-	format   string // cleaned; of the tokens, <PID>, <DATETIME> and <REV> are left
+	format   string // cleaned; only the tokens <PID>, <DATETIME> and <REV> remain
 	datetime string // --datetime-format
 }
 
-// newNaming returns the naming of topic, and says in one sentence why there is none.
+// newNaming returns the naming for topic, or an error if --filename-format is invalid for it.
 func newNaming(o *options, topic string) (naming, error) {
 	host, err := os.Hostname()
 	if err != nil {
@@ -38,13 +38,14 @@ func newNaming(o *options, topic string) (naming, error) {
 			return naming{}, errors.New("--filename-format must contain <REV> with --gzip, --rotate-size, --rotate-interval or --work-dir, because several files can have the same <DATETIME>")
 		}
 	} else {
-		format = strings.ReplaceAll(format, tokenRev, "") // all goes to one file
+		format = strings.ReplaceAll(format, tokenRev, "") // there is only one file per time period
 	}
 	if o.gzip && !strings.HasSuffix(format, ".gz") {
 		format += ".gz"
 	}
-	// What the format says of folders is the operator's, and cleaned like any path. What
-	// a topic makes of it is not: "." and ".." are names of topics.
+	// The operator chose the directories in the format, so they are cleaned like any path. The
+	// topic is inserted afterwards and is not cleaned, because "." and ".." are valid topic
+	// names.
 	format = filepath.Clean(strings.TrimLeft(format, "/"))
 	sample := withRev(naming{format, o.datetimeFormat}.at(time.Now()), 0)
 	if o.moves() && !filepath.IsLocal(strings.TrimLeft(sample, "/")) {
@@ -61,19 +62,19 @@ func newNaming(o *options, topic string) (naming, error) {
 	return naming{strings.ReplaceAll(format, tokenTopic, topic), o.datetimeFormat}, nil
 }
 
-// at returns the name of a file opened at t, in which <REV> is left.
+// at returns the name of a file opened at t. The name still contains <REV>.
 func (n naming) at(t time.Time) string {
 	name := strings.ReplaceAll(n.format, tokenPID, strconv.Itoa(os.Getpid()))
 	return strings.ReplaceAll(name, tokenDatetime, strftime(n.datetime, t))
 }
 
-// withRev puts a revision into what at returned.
+// withRev replaces <REV> in a name returned by at.
 func withRev(name string, rev int) string {
 	return strings.ReplaceAll(name, tokenRev, fmt.Sprintf("-%06d", rev))
 }
 
-// ofAnyTime matches the names that at and withRev return for any time, process and
-// revision; its groups are the revisions.
+// ofAnyTime returns a pattern that matches the file names for any time, process ID and
+// revision. Its groups capture the revisions.
 func (n naming) ofAnyTime() *regexp.Regexp {
 	datetime := expand(n.datetime, regexp.QuoteMeta, func(layout string) string {
 		if strings.Trim(layout, "0123456789") == "" {
@@ -85,22 +86,22 @@ func (n naming) ofAnyTime() *regexp.Regexp {
 	return regexp.MustCompile("^" + pattern + "$")
 }
 
-// layouts are the directives of strftime that stock knows, as layouts of package time.
+// layouts maps the strftime directives that upstream NSQ supports to layouts of package time.
 var layouts = map[byte]string{
 	'a': "Mon", 'A': "Monday", 'b': "Jan", 'B': "January", 'd': "02", 'H': "15", 'I': "03", 'm': "01",
 	'M': "04", 'p': "PM", 'S': "05", 'y': "06", 'Y': "2006", 'z': "-0700", 'Z': "MST", '%': "%",
 }
 
-// strftime returns t as format asks for. What is no directive stays as it is.
+// strftime formats t. Text other than a known directive is copied unchanged.
 func strftime(format string, t time.Time) string {
 	return expand(format, func(text string) string { return text }, t.Format)
 }
 
-// expand returns format with directives, given as layouts, and the texts between them
-// replaced.
+// expand rewrites format. It replaces each directive with directive(layout), and the literal
+// text between directives with text(literal).
 func expand(format string, text, directive func(string) string) string {
 	var b strings.Builder
-	from := 0 // of the text
+	from := 0 // start of the current literal text
 	for i := 0; i+1 < len(format); i++ {
 		if format[i] != '%' {
 			continue

@@ -28,7 +28,7 @@ type options struct {
 	logPrefix string
 
 	outputDir      string
-	workDir        string // after prepareFolders never empty
+	workDir        string // never empty after prepareFolders
 	filenameFormat string
 	datetimeFormat string
 	hostIdentifier string
@@ -39,12 +39,12 @@ type options struct {
 	rotateInterval time.Duration // 0: files of any age
 	syncInterval   time.Duration
 
-	pattern *regexp.Regexp // made of topicPattern by validate; nil: all topics
+	pattern *regexp.Regexp // compiled from topicPattern by validate; nil matches all topics
 }
 
 func (o *options) register(f *command.Flags) {
-	// A message is never dropped because it was sent so many times: a full disk, or
-	// a process that is killed again and again, says nothing about the message.
+	// Never drop a message because of its attempt count. A full disk or a repeatedly killed
+	// process does not mean that the message is bad.
 	o.source.Config.MaxAttempts = 0
 	o.source.Lenient = true
 	o.source.Register(f.FlagSet)
@@ -70,7 +70,7 @@ func (o *options) register(f *command.Flags) {
 	f.DurationVar(&o.syncInterval, "sync-interval", 30*time.Second, "maximum time before a message is synced to disk and finished")
 }
 
-// validate says in one sentence what is wrong with the flags, and makes the pattern.
+// validate checks the flags and compiles the topic pattern.
 func (o *options) validate(w *typed.Warnings) error {
 	switch {
 	case o.channel == "":
@@ -96,8 +96,8 @@ func (o *options) validate(w *typed.Warnings) error {
 	return o.validateTopics(w)
 }
 
-// prepare makes the folders, and says in one sentence why files cannot be made there or
-// be named as asked for.
+// prepare creates the directories and checks that files can be created and named as
+// configured.
 func (o *options) prepare(w *typed.Warnings) error {
 	if err := o.prepareFolders(); err != nil {
 		return err
@@ -106,7 +106,7 @@ func (o *options) prepare(w *typed.Warnings) error {
 	if several && !o.exclusive() && !strings.Contains(o.filenameFormat, tokenTopic) {
 		w.Addf("--filename-format does not contain <TOPIC>; all topics are appended to one file")
 	}
-	// A topic tells what is wrong with the format for all.
+	// One topic is enough to validate the format.
 	_, err := newNaming(o, append(o.topics, "topic")[0])
 	return err
 }
@@ -141,13 +141,13 @@ func (o *options) validateTopics(w *typed.Warnings) (err error) {
 	return nil
 }
 
-// wanted says whether topic is to be recorded.
+// wanted reports whether topic matches --topic-pattern.
 func (o *options) wanted(topic string) bool {
 	return o.pattern == nil || o.pattern.MatchString(topic)
 }
 
-// prepareFolders makes --output-dir and --work-dir, if they are missing, and says in one
-// sentence what is wrong with them. It is called before any of the other methods.
+// prepareFolders creates --output-dir and --work-dir if necessary, and checks that they are
+// usable. It must be called before moves and exclusive.
 func (o *options) prepareFolders() error {
 	if o.outputDir == "" && filepath.IsAbs(o.filenameFormat) {
 		o.outputDir = "/"
@@ -183,7 +183,8 @@ func (o *options) usesExistingSubdirectory() bool {
 	})
 }
 
-// tryFolders makes a file where files will be made, and moves it where they will go.
+// tryFolders creates a temporary file in each directory, and checks that a file can be linked
+// from --work-dir into --output-dir.
 func (o *options) tryFolders() error {
 	dirs := []string{o.outputDir}
 	if o.moves() {
@@ -218,15 +219,15 @@ func sameDir(a, b string) bool {
 	return err == nil && os.SameFile(ia, ib)
 }
 
-// moves says whether finished files are moved to another folder.
+// moves reports whether finished files are moved from --work-dir to --output-dir.
 func (o *options) moves() bool { return o.workDir != o.outputDir }
 
-// exclusive says whether each file is a new one that one process writes. Others are
-// appended to, also by several processes.
+// exclusive reports whether each file is newly created and written by one process. Otherwise
+// files are appended to, possibly by several processes.
 func (o *options) exclusive() bool { return o.gzip || o.rotateInterval > 0 || o.moves() }
 
-// longestWait is the longest that a message waits for a sync: --sync-interval, or so
-// much less that nsqd does not send it a second time meanwhile.
+// longestWait returns the maximum time that a message waits for a sync: --sync-interval,
+// capped at half the message timeout so that nsqd does not redeliver the message.
 func (o *options) longestWait() time.Duration {
 	timeout := o.source.Config.MsgTimeout
 	if timeout == 0 {
@@ -235,7 +236,7 @@ func (o *options) longestWait() time.Duration {
 	return min(o.syncInterval, timeout/2)
 }
 
-// host is what stands for <HOST> on the host called name.
+// host returns the value of <HOST> for the hostname name.
 func (o *options) host(name string) string {
 	short, _, _ := strings.Cut(name, ".")
 	if o.hostIdentifier == "" {

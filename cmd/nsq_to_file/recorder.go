@@ -13,52 +13,52 @@ import (
 )
 
 const (
-	// The pauses after files that could not be written; each is twice the one before.
+	// The backoff after a write error starts at firstPause and doubles up to maxPause.
 	firstPause = time.Second
 	maxPause   = 10 * time.Second
 
-	// maxWaiting is how many messages wait for a recorder that is busy. Others that are
-	// in flight wait in go-nsq and in sockets.
+	// maxWaiting is the maximum number of messages buffered for a busy recorder. Further
+	// in-flight messages wait in go-nsq and in the sockets.
 	maxWaiting = 2500
 
-	// leastWait is the shortest time between syncs that an nsqd can bring about.
+	// leastWait is the lower limit to which message timeouts can reduce the sync interval.
 	leastWait = 100 * time.Millisecond
 
-	// defaultMsgTimeout is nsqd's.
+	// defaultMsgTimeout is nsqd's default --msg-timeout.
 	defaultMsgTimeout = time.Minute
 )
 
-// A consumer is what a recorder needs of consume.Consumer.
+// consumer is the part of consume.Consumer that a recorder uses.
 type consumer interface {
 	IsStarved() bool
 	ChangeMaxInFlight(int)
 }
 
-// A recorder writes the messages of one topic to files. A message is finished once it is
-// on disk, and requeued if it could not be put there.
+// A recorder writes the messages of one topic to files. It finishes a message after syncing
+// it, and requeues the message if writing fails.
 type recorder struct {
 	// Read-only.
 	opts     *options
 	log      hclog.Logger
 	names    naming
 	messages chan *nsq.Message // from the consumer
-	reopen   chan struct{}     // SIGHUP; holds one
+	reopen   chan struct{}     // signalled on SIGHUP; capacity 1
 	ended    chan struct{}     // closed when run has returned
 
 	// Owned by run.
 	consumer consumer
 	ticker   *time.Ticker
-	wait     time.Duration // of ticker
+	wait     time.Duration // interval of ticker
 	file     *file         // nil: none is open
-	name     string        // of the last one opened, with <REV> in it
+	name     string        // name of the last opened file, containing <REV>
 	rev      int
 	opened   time.Time
-	pending  []*nsq.Message // in file, not finished
+	pending  []*nsq.Message // appended to file but not yet finished
 	unmoved  bool           // files may be left in --work-dir
 	stopping bool
-	failed   error            // the last write failed with it; nil: it did not
-	pause    time.Duration    // the last
-	retry    <-chan time.Time // nil: messages are taken
+	failed   error            // error of the last write; nil if it succeeded
+	pause    time.Duration    // current backoff
+	retry    <-chan time.Time // fires at the end of the backoff; nil while consuming
 }
 
 func newRecorder(o *options, topic string, log hclog.Logger) (*recorder, error) {
@@ -76,19 +76,19 @@ func newRecorder(o *options, topic string, log hclog.Logger) (*recorder, error) 
 	}, nil
 }
 
-// HandleMessage implements nsq.Handler: it passes m on.
+// HandleMessage implements nsq.Handler. It passes m to run, which finishes or requeues it.
 func (r *recorder) HandleMessage(m *nsq.Message) error {
 	m.DisableAutoResponse()
 	select {
 	case r.messages <- m:
-	case <-r.ended: // nsqd sends it again
+	case <-r.ended: // nsqd will redeliver m
 	}
 	return nil
 }
 
-// run records what c consumes until stopped is closed, after which no more comes. Once
-// stopping is closed nothing is held back for others to come. It returns why the last
-// messages could not be recorded, if so.
+// run writes the messages from c until stopped is closed, which signals that no more will
+// arrive. After stopping is closed, it syncs without waiting for further messages. It returns
+// the last write error, unless a later write succeeded.
 func (r *recorder) run(c consumer, stopping, stopped <-chan struct{}) error {
 	defer close(r.ended)
 	r.consumer = c
@@ -117,7 +117,7 @@ func (r *recorder) run(c consumer, stopping, stopped <-chan struct{}) error {
 			}
 		case <-stopping:
 			stopping, r.stopping = nil, true
-			r.sync() // for which the consumer waits
+			r.sync() // the consumer's Stop waits for these messages
 		case <-stopped:
 			r.closeFile()
 			return r.failed
@@ -125,15 +125,16 @@ func (r *recorder) run(c consumer, stopping, stopped <-chan struct{}) error {
 	}
 }
 
-// reopenFile has the file synced and closed; the next message opens another.
+// reopenFile asks run to sync and close the file. The next message opens a file again.
 func (r *recorder) reopenFile() {
 	select {
 	case r.reopen <- struct{}{}:
-	default: // it has been told already
+	default: // a request is already pending
 	}
 }
 
-// record puts m into the file for it.
+// record appends m to the current file, rotating it if necessary. During a backoff it requeues
+// m.
 func (r *recorder) record(m *nsq.Message) {
 	if m.Attempts > 1 && slices.ContainsFunc(r.pending, func(p *nsq.Message) bool { return p.ID == m.ID && p.NSQDAddress == m.NSQDAddress }) {
 		r.hurry(m)
@@ -143,7 +144,7 @@ func (r *recorder) record(m *nsq.Message) {
 		r.ready()
 	}
 	if r.retry != nil {
-		m.RequeueWithoutBackoff(0) // perhaps it was on its way when taking them ended
+		m.RequeueWithoutBackoff(0) // m may have been sent before the consumer paused
 		return
 	}
 	r.pending = append(r.pending, m)
@@ -152,17 +153,18 @@ func (r *recorder) record(m *nsq.Message) {
 	}
 }
 
-// hurry is for a message that nsqd sends again because it has waited here for longer than
-// the --msg-timeout there, of which go-nsq does not tell. It is in the file already.
+// hurry handles the redelivery of a message that is already pending in the file. The message
+// exceeded nsqd's --msg-timeout, which go-nsq does not expose, so hurry syncs and halves the
+// sync interval.
 func (r *recorder) hurry(m *nsq.Message) {
-	r.pending = append(r.pending, m) // each time that it was sent is answered
+	r.pending = append(r.pending, m) // respond to every delivery
 	r.sync()
 	r.wait = max(r.wait/2, leastWait)
 	r.ticker.Reset(r.wait)
 	r.log.Warn("messages time out before they are synced, syncing more often", "nsqd", m.NSQDAddress, "interval", r.wait)
 }
 
-// tick does what is due at times.
+// tick performs the periodic work: retrying moves, rotating and syncing.
 func (r *recorder) tick() {
 	if r.unmoved {
 		r.moveLeft()
@@ -177,7 +179,7 @@ func (r *recorder) tick() {
 	r.sync()
 }
 
-// sync finishes the messages that are pending.
+// sync syncs the file and finishes the pending messages.
 func (r *recorder) sync() {
 	if len(r.pending) == 0 {
 		return
@@ -195,7 +197,7 @@ func (r *recorder) sync() {
 	r.pending = r.pending[:0]
 }
 
-// recovered notes that the file could be written.
+// recovered resets the error and the backoff after a successful write.
 func (r *recorder) recovered() {
 	if r.failed != nil {
 		r.log.Info("files can be written again", "file", r.file.Name())
@@ -203,8 +205,8 @@ func (r *recorder) recovered() {
 	}
 }
 
-// fail gives up the file and gives back the messages that are pending, to be taken by
-// others or, after a pause, again.
+// fail abandons the file, requeues the pending messages and pauses consumption. Other
+// consumers can receive the messages during the pause.
 func (r *recorder) fail(err error) {
 	r.failed = err
 	r.pause = min(max(2*r.pause, firstPause), maxPause)
@@ -219,7 +221,7 @@ func (r *recorder) fail(err error) {
 	if r.file != nil {
 		switch kept := r.file.abandon(); {
 		case !kept:
-			r.rev-- // it is free
+			r.rev-- // the file was removed, so reuse its revision
 		case r.opts.moves():
 			r.move(r.name, r.rev)
 		}
@@ -227,7 +229,7 @@ func (r *recorder) fail(err error) {
 	}
 }
 
-// ready makes sure that the file for a message of this moment is open, or fails.
+// ready opens the current file, rotating first if necessary. On error it calls fail.
 func (r *recorder) ready() {
 	if r.file != nil && r.due() {
 		r.closeFile()
@@ -239,7 +241,7 @@ func (r *recorder) ready() {
 	}
 }
 
-// due says whether the file gives way to the next.
+// due reports whether the file must be rotated, and logs the reason.
 func (r *recorder) due() bool {
 	o := r.opts
 	age := time.Since(r.opened)
@@ -273,8 +275,8 @@ func (r *recorder) closeFile() {
 	}
 }
 
-// open opens the file of the present time: one of the first revision that is free or, if it is to be
-// appended to, not yet too big.
+// open opens the file for the current time. It uses the first revision that is unused or, when
+// appending, that does not exceed --rotate-size.
 func (r *recorder) open() error {
 	name := r.names.at(time.Now())
 	if name == r.name {
@@ -288,7 +290,7 @@ func (r *recorder) open() error {
 		case errors.Is(err, fs.ErrExist) && r.opts.exclusive():
 			continue
 		case err != nil:
-			r.rev-- // to be tried again
+			r.rev-- // retry this revision next time
 			return err
 		case r.opts.rotateSize > 0 && f.size > r.opts.rotateSize:
 			f.Close()
@@ -314,7 +316,7 @@ func (r *recorder) openRev() (*file, error) {
 		return appendTo(path)
 	}
 	if r.opts.moves() {
-		// Not to find out when it is moved.
+		// Skip a name that is taken in --output-dir now, rather than when moving the file.
 		if _, err := os.Lstat(filepath.Join(r.opts.outputDir, name)); !errors.Is(err, fs.ErrNotExist) {
 			if err == nil {
 				err = errTaken

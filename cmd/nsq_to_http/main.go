@@ -1,9 +1,9 @@
-// Command nsq_to_http sends each message of a topic to an HTTP server: as the body of
-// a POST, or as part of the address of a GET.
+// Command nsq_to_http sends each message of a topic to an HTTP server, in the body of a POST
+// or in the URL of a GET.
 //
-// A message is finished once a server has taken it, and comes again later if none has;
-// after max_attempts (--consumer-opt, 5 unless set, 0 for no limit) it is dropped, as
-// by every consumer made with go-nsq. Flags and behaviour are stock's.
+// A message is finished when a server accepts it, and is requeued otherwise. As with every
+// go-nsq consumer, it is dropped after max_attempts (--consumer-opt; default 5, 0 for no
+// limit). Flags and behaviour match upstream NSQ.
 package main
 
 import (
@@ -56,7 +56,7 @@ type options struct {
 	connectTimeout time.Duration
 	requestTimeout time.Duration
 
-	header http.Header // made of headerFlags and contentType by validate
+	header http.Header // built from headerFlags and contentType by validate
 	toAll  bool        // every message goes to all destinations; set by validate
 }
 
@@ -101,7 +101,7 @@ func (o *options) register(f *command.Flags) {
 	f.DurationVar(&o.requestTimeout, "http-client-request-timeout", 20*time.Second, "timeout for an HTTP request, including the response; 0 means no limit")
 }
 
-// validate also makes the header.
+// validate checks the flags and builds the request header.
 func (o *options) validate(w *typed.Warnings) error {
 	if err := o.source.Validate(); err != nil {
 		return err

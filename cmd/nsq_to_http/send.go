@@ -17,8 +17,8 @@ import (
 	"nsqraft/internal/mask"
 )
 
-// maxAnswer is how much of an answer is read so that the connection can be used
-// again. Nobody looks at it.
+// maxAnswer is the maximum number of response bytes that are read and discarded so that the
+// connection can be reused.
 const maxAnswer = 64 << 10
 
 // client returns the http.Client that all requests share.
@@ -32,7 +32,7 @@ func (o *options) client() *http.Client {
 	}
 }
 
-// A sender handles messages by sending them.
+// A sender is the nsq.Handler that sends messages to the HTTP servers.
 type sender struct {
 	opts   *options
 	pool   *forward.Pool
@@ -53,8 +53,8 @@ func (s *sender) HandleMessage(m *nsq.Message) error {
 	return err
 }
 
-// send makes one request, and again where the address has moved. A GET must be answered
-// with 200, a POST with any 2xx.
+// send sends message to address and follows redirects. A GET must return 200, and a POST any
+// 2xx status.
 func (s *sender) send(address string, message []byte) error {
 	method, target, body := http.MethodPost, address, io.Reader(bytes.NewReader(message))
 	if len(s.opts.get) > 0 {
@@ -77,19 +77,19 @@ func (s *sender) send(address string, message []byte) error {
 		return fmt.Errorf("%s %s: %w", method, mask.Text(address), cause(err))
 	}
 	defer resp.Body.Close()
-	io.CopyN(io.Discard, resp.Body, maxAnswer) // an answer cut short is one all the same
+	io.CopyN(io.Discard, resp.Body, maxAnswer) // only the status matters, so ignore a truncated body
 	if resp.StatusCode == http.StatusOK || method == http.MethodPost && resp.StatusCode/100 == 2 {
 		return nil
 	}
 	return fmt.Errorf("%s %s: server returned %s", method, mask.Text(address), resp.Status)
 }
 
-// maxRedirects is net/http's.
+// maxRedirects matches the default of net/http.
 const maxRedirects = 10
 
-// follow makes next, the request to the address that the last one has moved to, take
-// the message there. By itself a POST would become a GET without a body after most
-// statuses, and some page would answer it with 200.
+// follow ensures that the redirected request next still carries the message. For most redirect
+// statuses, net/http would turn a POST into a GET without a body, and a 200 response to that
+// would lose the message.
 func follow(next *http.Request, before []*http.Request, message []byte) error {
 	if len(before) >= maxRedirects {
 		return fmt.Errorf("stopped after %d redirects", maxRedirects)
@@ -110,7 +110,7 @@ func follow(next *http.Request, before []*http.Request, message []byte) error {
 	return nil
 }
 
-// hasMessage says whether message is a part of u, however it is escaped there.
+// hasMessage reports whether u contains message, in either query or path escaping.
 func hasMessage(u *url.URL, message string) bool {
 	for _, unescape := range []func(string) (string, error){url.QueryUnescape, url.PathUnescape} {
 		if s, err := unescape(u.RequestURI()); err == nil && strings.Contains(s, message) {
@@ -120,13 +120,13 @@ func hasMessage(u *url.URL, message string) bool {
 	return false
 }
 
-// fill puts message in the place of the %s in a GET address. As in stock, where this
-// was a format, %% is a percent sign; any other one stands for itself.
+// fill replaces %s in a GET address with message. As in upstream NSQ, which uses the address
+// as a format string, %% is a percent sign. Any other percent sign is literal.
 func fill(address, message string) string {
 	return strings.NewReplacer("%%", "%", "%s", message).Replace(address)
 }
 
-// cause takes the address off an error: in a GET's there is the whole message.
+// cause strips the URL from err, because a GET URL contains the whole message.
 func cause(err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		return u.Err

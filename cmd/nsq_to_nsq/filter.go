@@ -10,8 +10,8 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// A filter chooses messages that are JSON objects, and fields of them. With no field
-// named it passes everything as it is.
+// A filter selects JSON messages and their fields. If no field is configured, it passes every
+// message unchanged.
 type filter struct {
 	field string          // --require-json-field; "": any object
 	value string          // --require-json-value; "": any
@@ -29,14 +29,14 @@ func (f filter) compile() *filter {
 	return &f
 }
 
-// Why a message is not passed.
+// Errors of apply.
 var (
-	errNotWanted    = errors.New("the required field is missing or has a different value")    // it is dropped
-	errNoObject     = errors.New("not a JSON object")                                         // it is dropped, and that is logged
-	errFieldMissing = errors.New("the message lacks the field named by --require-json-field") // it comes again
+	errNotWanted    = errors.New("the required field is missing or has a different value")    // the message is dropped
+	errNoObject     = errors.New("not a JSON object")                                         // the message is dropped and logged
+	errFieldMissing = errors.New("the message lacks the field named by --require-json-field") // the message is requeued
 )
 
-// apply returns what is left of a message.
+// apply returns the body to forward, or an error if the message must not be forwarded.
 func (f *filter) apply(body []byte) (left []byte, err error) {
 	if f.field == "" && len(f.keep) == 0 {
 		return body, nil
@@ -68,8 +68,8 @@ func (f *filter) apply(body []byte) (left []byte, err error) {
 	return json.Marshal(kept)
 }
 
-// matches compares a JSON value with the required one: a string with its text, a
-// number with its value. Others never match.
+// matches reports whether a JSON value equals the required value. Strings are compared as text
+// and numbers by value. Other types never match.
 func (f *filter) matches(value json.RawMessage) bool {
 	var decoded any
 	if json.Unmarshal(value, &decoded) != nil {

@@ -1,10 +1,10 @@
-// Command nsq_to_nsq publishes the messages of topics again, on other nsqds or under
-// another topic, if need be only some of them or some fields of them.
+// Command nsq_to_nsq republishes the messages of topics to other nsqds or to another topic. It
+// can filter JSON messages and their fields.
 //
-// A message is finished once a destination has confirmed it, and comes again later
-// if none has; after max_attempts (--consumer-opt, 5 unless set, 0 for no limit) it is
-// dropped, as by every consumer made with go-nsq. It may be published twice when the
-// confirmation is lost. Flags and behaviour are stock's.
+// A message is finished when a destination acknowledges it, and is requeued otherwise. As with
+// every go-nsq consumer, it is dropped after max_attempts (--consumer-opt; default 5, 0 for no
+// limit). A message may be published twice if the acknowledgement is lost. Flags and behaviour
+// match upstream NSQ.
 package main
 
 import (
@@ -43,7 +43,7 @@ type options struct {
 	topics       command.List
 	channel      string
 	destinations command.SparseList // TCP addresses
-	topic        string             // to publish to; "": the one consumed
+	topic        string             // destination topic; if empty, the source topic
 	producer     *nsq.Config
 }
 

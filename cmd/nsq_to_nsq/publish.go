@@ -13,7 +13,8 @@ import (
 	"nsqraft/internal/forward"
 )
 
-// republish runs until ctx ends and then waits for what is under way.
+// republish forwards messages until ctx is canceled, and then waits for the publishes in
+// progress.
 func (o *options) republish(ctx context.Context, log *log.Logger) error {
 	pool := o.forward.Open(o.destinations, log)
 	defer pool.Close()
@@ -22,7 +23,8 @@ func (o *options) republish(ctx context.Context, log *log.Logger) error {
 		return err
 	}
 	var consumers []*consume.Consumer
-	// The producers end after the consumers, and answer all that is open then.
+	// Stop the producers after the consumers. Stopping completes their outstanding
+	// transactions.
 	defer func() {
 		consume.StopAll(consumers)
 		p.stop()
@@ -32,7 +34,8 @@ func (o *options) republish(ctx context.Context, log *log.Logger) error {
 		if to == "" {
 			to = topic
 		}
-		// As many handlers as destinations: with one, the order of messages is kept.
+		// Use one handler per destination, so that a single destination receives messages in
+		// order.
 		c, err := o.source.Start(topic, o.channel, &handler{p, to}, len(o.destinations))
 		if err != nil {
 			return err
@@ -43,8 +46,8 @@ func (o *options) republish(ctx context.Context, log *log.Logger) error {
 	return nil
 }
 
-// A publisher publishes the messages of all topics, without waiting for one to be
-// confirmed before the next.
+// A publisher publishes the messages of all topics asynchronously, without waiting for each
+// acknowledgement.
 type publisher struct {
 	// Read-only after newPublisher.
 	filter    *filter
@@ -53,8 +56,8 @@ type publisher struct {
 	log       *log.Logger
 
 	confirmed chan *nsq.ProducerTransaction
-	open      sync.WaitGroup // messages that are not confirmed yet
-	answering sync.WaitGroup // the goroutine that answers
+	open      sync.WaitGroup // unacknowledged messages
+	answering sync.WaitGroup // the goroutine that runs answer
 }
 
 func newPublisher(o *options, pool *forward.Pool, log *log.Logger) (*publisher, error) {
@@ -75,8 +78,8 @@ func newPublisher(o *options, pool *forward.Pool, log *log.Logger) (*publisher, 
 	return p, nil
 }
 
-// stop ends the publisher after the last handler. What is not confirmed by then is
-// not finished and comes again.
+// stop shuts the publisher down. Call it after the last handler has returned. Unacknowledged
+// messages are not finished, so nsqd redelivers them.
 func (p *publisher) stop() {
 	for _, producer := range p.producers {
 		producer.Stop()
@@ -89,10 +92,11 @@ func (p *publisher) stop() {
 // A handler handles the messages of one topic.
 type handler struct {
 	*publisher
-	topic string // to publish to
+	topic string // destination topic
 }
 
-// HandleMessage sends m on its way; answer finishes it.
+// HandleMessage filters m and publishes it asynchronously. answer finishes or requeues it
+// later.
 func (h *handler) HandleMessage(m *nsq.Message) error {
 	body, err := h.filter.apply(m.Body)
 	switch {
@@ -113,14 +117,14 @@ func (h *handler) HandleMessage(m *nsq.Message) error {
 	return nil
 }
 
-// answer settles what the destinations have answered.
+// answer calls settle for each completed publish, until confirmed is closed.
 func (p *publisher) answer() {
 	for t := range p.confirmed {
 		p.settle(t.Args[0].(*nsq.Message), t.Args[1].(*forward.Attempt), t.Error)
 	}
 }
 
-// settle finishes a message, or puts it back if err is not nil.
+// settle finishes m, or requeues it if err is not nil.
 func (p *publisher) settle(m *nsq.Message, attempt *forward.Attempt, err error) {
 	attempt.Done(err)
 	if err == nil {

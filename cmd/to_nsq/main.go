@@ -1,13 +1,12 @@
-// Command to_nsq publishes what it reads from stdin, a message for each line or other
-// record, to a topic.
+// Command to_nsq reads records, by default lines, from stdin and publishes each one as a
+// message.
 //
-// With --nsqd-tcp-address, as in stock, each record goes to every one of the nsqds,
-// and the first that does not take one ends the command. With --lookupd-http-address
-// each record goes to one nsqd: any that is alive, if possible one that has the topic
-// already, and another one when it dies; a record whose confirmation was lost is then
-// published twice.
+// With --nsqd-tcp-address, each record goes to every nsqd, as in upstream NSQ, and the first
+// failure stops the command. With --lookupd-http-address, each record goes to one reachable
+// nsqd, preferably one that already has the topic. If that nsqd fails, the command switches to
+// another, so a record whose acknowledgement was lost is published twice.
 //
-// Empty records are left out. A last record without a delimiter is one.
+// Empty records are skipped. The last record does not need a delimiter.
 package main
 
 import (
@@ -39,9 +38,9 @@ func main() { command.Main(run) }
 type options struct {
 	topic     string
 	delimiter string
-	rate      int64        // messages a second; 0: any number
-	nsqds     command.List // TCP addresses: either these
-	lookupds  command.List // or these, HTTP
+	rate      int64        // messages per second; 0 means no limit
+	nsqds     command.List // TCP addresses; excludes lookupds
+	lookupds  command.List // HTTP addresses; excludes nsqds
 	producer  *nsq.Config
 }
 

@@ -16,7 +16,7 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// pingPatience is how long an nsqd that is listed may take to say that it is alive.
+// pingPatience is the timeout for pinging a discovered nsqd.
 const pingPatience = 2 * time.Second
 
 func (o *options) publisher(log *log.Logger) (publisher, error) {
@@ -46,7 +46,7 @@ type dialer struct {
 	log    *log.Logger
 }
 
-// producer returns a producer that connects with its first message.
+// producer returns a producer for addr, which connects on first use.
 func (d *dialer) producer(addr string) (*nsq.Producer, error) {
 	p, err := nsq.NewProducer(addr, d.config)
 	if err != nil {
@@ -85,8 +85,8 @@ func (t *toAll) stop() {
 	}
 }
 
-// toAny publishes every message to one of the nsqds that are listed, the same as long
-// as it takes them.
+// toAny publishes each message to one discovered nsqd. It keeps using that nsqd until a
+// publish fails.
 type toAny struct {
 	// Read-only.
 	dialer
@@ -98,7 +98,7 @@ type toAny struct {
 	stopped bool
 }
 
-// publish tries every nsqd once.
+// publish sends body to the current nsqd. On failure it tries each of the other nsqds once.
 func (t *toAny) publish(ctx context.Context, body []byte) error {
 	var tried []string
 	var failure error
@@ -119,15 +119,14 @@ func (t *toAny) publish(ctx context.Context, body []byte) error {
 	}
 }
 
-// refused says whether an nsqd has answered that it does not take the message, as any
-// other one would.
+// refused reports whether err is a protocol error that every other nsqd would also return.
 func refused(err error) bool {
 	answer, ok := errors.AsType[nsq.ErrProtocol](err)
 	return ok && !strings.HasPrefix(answer.Reason, "E_PUB_FAILED")
 }
 
-// choose returns the producer in use, or one for an nsqd that is alive and not among
-// those tried.
+// choose returns the current producer. If there is none, it connects to a reachable nsqd that
+// is not in tried.
 func (t *toAny) choose(ctx context.Context, tried []string) (*nsq.Producer, error) {
 	t.mu.Lock()
 	current := t.current
@@ -160,7 +159,8 @@ func (t *toAny) choose(ctx context.Context, tried []string) (*nsq.Producer, erro
 	return nil, fmt.Errorf("none of the %d registered nsqds is reachable and accepts the message", len(addrs))
 }
 
-// ping connects p to its nsqd. One that says nothing is left to go-nsq's read_timeout.
+// ping connects p to its nsqd, waiting at most pingPatience. After a timeout, the connection
+// stays open until go-nsq's read_timeout.
 func ping(p *nsq.Producer) error {
 	answered := make(chan error, 1)
 	go func() { answered <- p.Ping() }()
@@ -173,8 +173,8 @@ func ping(p *nsq.Producer) error {
 	}
 }
 
-// candidates returns the TCP addresses of all nsqds, those first that have the topic,
-// otherwise in any order.
+// candidates returns the TCP addresses of all registered nsqds. Those that have the topic come
+// first, and each group is shuffled.
 func (t *toAny) candidates(ctx context.Context) ([]string, error) {
 	var addrs []string
 	for _, list := range []func() ([]*clusterinfo.Producer, error){
@@ -197,8 +197,8 @@ func (t *toAny) candidates(ctx context.Context) ([]string, error) {
 	return addrs, nil
 }
 
-// replace makes p the producer in use in place of old, which ends. After stop it ends
-// p too and returns false.
+// replace makes p the current producer and stops old. Either may be nil. If stop has been
+// called, it also stops p and returns false.
 func (t *toAny) replace(old, p *nsq.Producer) bool {
 	t.mu.Lock()
 	stopped := t.stopped

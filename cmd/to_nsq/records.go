@@ -14,27 +14,26 @@ import (
 )
 
 const (
-	// maxRecord bounds a record in bytes. nsqd takes less, 1 MiB unless told
-	// otherwise; this is for input whose delimiter never comes.
+	// maxRecord is the maximum record size in bytes. It guards against input without
+	// delimiters. nsqd's own limit is lower, 1 MiB by default.
 	maxRecord = 128 << 20
 
-	// stopPatience is how long a record that is being published may take after a
-	// signal.
+	// stopPatience is how long a publish in progress may continue after a signal.
 	stopPatience = 5 * time.Second
 )
 
 // A publisher publishes records one by one.
 type publisher interface {
-	// publish returns once body is confirmed, or an error.
+	// publish blocks until body is acknowledged or publishing fails.
 	publish(ctx context.Context, body []byte) error
-	// stop ends it; a publish that hangs returns. It may be called twice, and while
-	// publish runs.
+	// stop shuts the publisher down and unblocks publish. It may be called twice, and
+	// concurrently with publish.
 	stop()
 }
 
-// publishAll publishes records until stdin or ctx ends. When ctx does, the record
-// under way is completed first, and the goroutine that reads stdin is left behind, for
-// a read cannot be interrupted.
+// publishAll publishes records until the end of stdin or until ctx is canceled. On
+// cancellation it completes the current record and abandons the goroutine that reads stdin,
+// because a read cannot be interrupted.
 func (o *options) publishAll(ctx context.Context, stdin io.Reader, log *log.Logger) error {
 	p, err := o.publisher(log)
 	if err != nil {
@@ -66,14 +65,14 @@ func (o *options) publishAll(ctx context.Context, stdin io.Reader, log *log.Logg
 	}
 }
 
-// A record is one of the input, counted from 1 with those that are empty.
+// A record is one input record. Numbers start at 1 and count empty records too.
 type record struct {
 	number int
 	body   []byte
 }
 
-// read returns the records of stdin that are not empty, and after the last one the
-// error that reading ended with, nil at its end.
+// read sends the non-empty records of stdin on the first channel. It then sends the read
+// error, or nil at EOF, on the second.
 func (o *options) read(ctx context.Context, stdin io.Reader) (<-chan record, <-chan error) {
 	records, failed := make(chan record), make(chan error, 1)
 	if o.delimiter == "\n" {
@@ -103,7 +102,7 @@ func (o *options) read(ctx context.Context, stdin io.Reader) (<-chan record, <-c
 	return records, failed
 }
 
-// readError is what ended reading at record n.
+// readError adds context to an error that occurred at record n. It returns nil if err is nil.
 func (o *options) readError(n int, err error) error {
 	switch {
 	case err == nil:
@@ -128,14 +127,14 @@ func splitAt(delimiter byte) bufio.SplitFunc {
 	}
 }
 
-// A pace holds back messages beyond a rate. After a pause it lets through what could
-// have come in one second, as stock does.
+// A pace limits the message rate. After an idle period it allows a burst of up to one second's
+// worth of messages, as upstream NSQ does.
 type pace struct {
-	rate int64 // a second; 0: any number
+	rate int64 // messages per second; 0 means no limit
 	next time.Time
 }
 
-// wait returns when the next message may go, or false if ctx ends before.
+// wait blocks until the next message may be sent. It returns false if ctx is canceled first.
 func (p *pace) wait(ctx context.Context) bool {
 	if p.rate == 0 {
 		return true

@@ -12,14 +12,14 @@ import (
 	"nsqraft/interop/host"
 )
 
-// A bareAnswer is what the bare handler writes.
+// A bareAnswer is the fixed response of the bare handler.
 type bareAnswer struct {
 	Header http.Header
 	Body   []byte
 }
 
-// serveBare answers every request at addr with the bareAnswer on in: the least that
-// a Go server can do to send these bytes.
+// serveBare reads a bareAnswer from in and serves it for every request at addr. This is the
+// least work with which a Go server can send those bytes.
 func serveBare(addr string, in io.Reader) error {
 	var a bareAnswer
 	if err := json.NewDecoder(in).Decode(&a); err != nil {
@@ -32,12 +32,12 @@ func serveBare(addr string, in io.Reader) error {
 			h[key] = values
 		}
 		h["Content-Length"] = length
-		w.Write(a.Body) // an error means that the client has gone
+		w.Write(a.Body) // an error means that the client has disconnected
 	}))
 }
 
-// startBare starts a bare handler that gives the answer which addr gives to target,
-// and returns where.
+// startBare starts a bare handler that replays addr's response to target, and returns its
+// address.
 func (b *bench) startBare(addr, target string) (string, error) {
 	a, err := get(addr, target)
 	if err := wantOK(a, err); err != nil {

@@ -11,18 +11,17 @@ import (
 	"nsqraft/interop/host"
 )
 
-// A node is one nsqlookupd, ours or stock.
+// A node is one nsqlookupd, from nsqraft or upstream.
 type node struct {
 	*host.Process
 	id   string
 	tcp  string // where nsqds register
-	http string // where lookups are asked
-	raft string // where other nodes reach it; empty: stock
-	data string // folder; empty: in memory
+	http string // address for lookups
+	raft string // Raft address; empty for upstream
+	data string // data directory; empty if in memory
 }
 
-// A cluster is three nsqlookupds of ours that are one, or three of stock's that
-// know nothing of each other.
+// A cluster is a set of nsqraft members, or of independent upstream nsqlookupds.
 type cluster []*node
 
 func (c cluster) tcpAddrs() []string {
@@ -33,8 +32,8 @@ func (c cluster) tcpAddrs() []string {
 	return addrs
 }
 
-// startCluster starts three nodes of ours, each with the given flags besides its
-// own, and returns when all are ready and agree on their leader.
+// startCluster starts three members with the additional flags, and waits until all are ready
+// and agree on a leader.
 func (b *bench) startCluster(flags ...string) (cluster, error) {
 	return b.startClusterIn([]string{b.temp, b.temp, b.temp}, flags...)
 }
@@ -60,7 +59,7 @@ func (b *bench) startClusterIn(dirs []string, flags ...string) (cluster, error) 
 	return c, err
 }
 
-// newNode returns a node of ours that has not been started, with its data in dir.
+// newNode returns an unstarted member whose data directory is in dir.
 func (b *bench) newNode(id, dir string) (*node, error) {
 	addrs, err := freeAddrs(3)
 	if err != nil {
@@ -69,7 +68,7 @@ func (b *bench) newNode(id, dir string) (*node, error) {
 	return &node{id: id, tcp: addrs[0], http: addrs[1], raft: addrs[2], data: filepath.Join(dir, filepath.Base(b.path(id)))}, nil
 }
 
-// startNode starts n with the given flags besides its own.
+// startNode starts n with the additional flags.
 func (b *bench) startNode(n *node, flags ...string) error {
 	n.Process = b.newProcess(n.id, b.binary, append([]string{
 		"--tcp-address=" + n.tcp, "--http-address=" + n.http, "--broadcast-address=127.0.0.1",
@@ -78,7 +77,7 @@ func (b *bench) startNode(n *node, flags ...string) error {
 	return n.Start()
 }
 
-// startStock starts n stock nsqlookupds.
+// startStock starts n upstream nsqlookupds.
 func (b *bench) startStock(n int, flags ...string) (cluster, error) {
 	var c cluster
 	for i := range n {
@@ -121,8 +120,8 @@ func freeAddrs(n int) ([]string, error) {
 	return addrs, nil
 }
 
-// leader waits until all nodes are ready, name the same leader and count all
-// three as voters in good health, and returns the leader.
+// leader waits until all members are ready, report the same leader and tolerate one failure.
+// It returns the leader.
 func (c cluster) leader() (leader *node, err error) {
 	err = eventually("three nodes that agree on a leader", func() error {
 		leader = nil
@@ -165,7 +164,7 @@ func (c cluster) node(id string) *node {
 	return nil
 }
 
-// without returns the nodes but for one.
+// without returns all nodes except not.
 func (c cluster) without(not *node) cluster {
 	var rest cluster
 	for _, n := range c {
@@ -176,7 +175,7 @@ func (c cluster) without(not *node) cluster {
 	return rest
 }
 
-// wantOK turns any answer but 200 into an error.
+// wantOK returns err, or an error if the status is not 200.
 func wantOK(a answer, err error) error {
 	if err == nil && a.status != http.StatusOK {
 		err = errors.New(http.StatusText(a.status) + ": " + string(a.body[:min(len(a.body), 200)]))

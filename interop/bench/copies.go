@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// copied and alone are our nsqd with and without a second one that has its messages.
+// copied and alone name the sides with and without message replication.
 const copied, alone = "copies=2", "copies=1"
 
-// measureCopies measures what --copies=2 costs, on one machine for both nsqds: beside
-// --copies=1, and beside JetStream with its replicas.
+// measureCopies compares --copies=2 with --copies=1 and with replicated JetStream. The primary
+// and the replica run on the same machine.
 func measureCopies(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
@@ -29,11 +29,11 @@ func measureCopies(b *bench) error {
 	return b.besideJetStream("copies", storages[1:], 3, replicasNote, func(flag string) (*daemon, error) { return b.startCopied(registry, true, flag) })
 }
 
-// replicasNote is where the promises differ.
+// replicasNote describes how the guarantees of the two systems differ.
 const replicasNote = "nsqd: 2 copies, an MPUB is acknowledged as a whole; JetStream: 3 replicas, each message is acknowledged when 2 replicas have it; by default, neither syncs before acknowledging"
 
-// startCopied starts an nsqd with the topic t and one channel, and with copies another that has
-// all of its messages.
+// startCopied starts an nsqd with topic t and one channel. If copies is set, it also starts a
+// replica and waits until that is in sync.
 func (b *bench) startCopied(registry cluster, copies bool, flags ...string) (*daemon, error) {
 	for _, addr := range registry.tcpAddrs() {
 		flags = append(flags, "--lookupd-tcp-address="+addr)
@@ -67,7 +67,7 @@ func (b *bench) startCopied(registry cluster, copies bool, flags ...string) (*da
 	})
 }
 
-// copiedFlow: messages that are published, consumed, and both at once.
+// copiedFlow measures the throughput of publishing, of consuming, and of both at once.
 func copiedFlow(b *bench, start func(side) (*daemon, error)) error {
 	const waiting = 400_000
 	full := func(s side) (*daemon, error) {
@@ -105,7 +105,8 @@ func copiedFlow(b *bench, start func(side) (*daemon, error)) error {
 	return nil
 }
 
-// finish consumes so many messages that wait.
+// finish consumes the given number of queued messages, and returns that number and the elapsed
+// time.
 func finish(addr string, consumers, messages int) (int, time.Duration, error) {
 	clients, err := dialAllV2(addr, consumers)
 	if err != nil {
@@ -127,12 +128,13 @@ func finish(addr string, consumers, messages int) (int, time.Duration, error) {
 		if got.Load() < int64(messages) {
 			return err
 		}
-		return nil // by the last message
+		return nil // the connections were closed after the last message
 	})
 	return messages, time.Since(begun), err
 }
 
-// copiedLatency: a lone PUB may take one more round trip and one more sync of the disk.
+// copiedLatency measures the latency of a single PUB. The goal allows replication one extra
+// round trip and one disk sync.
 func copiedLatency(b *bench, start func(side) (*daemon, error)) error {
 	sync, err := timeSyncs(b.temp, 200)
 	if err != nil {
@@ -168,7 +170,8 @@ func copiedLatency(b *bench, start func(side) (*daemon, error)) error {
 	return nil
 }
 
-// roundTrips sends the command again and again, and returns how long each answer took.
+// roundTrips sends command repeatedly for the given duration, and returns the latency of each
+// response.
 func roundTrips(addr string, command []byte, during time.Duration) (took samples, err error) {
 	c, err := dialV2(addr, `{}`)
 	if err != nil {

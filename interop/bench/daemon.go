@@ -10,25 +10,26 @@ import (
 	"nsqraft/interop/host"
 )
 
-// A daemon is one nsqd, ours or stock.
+// A daemon is one nsqd, from nsqraft or upstream.
 type daemon struct {
 	*host.Process
 	tcp, http string
 	data      string
-	keeper    *daemon // of copies; nil: none
+	keeper    *daemon // its replica, or nil
 }
 
-// A side is whose nsqd takes its turn.
+// A side is one of the two programs or configurations in a comparison.
 type side struct {
 	name, bin string
 }
 
-// sides are ours and stock's.
+// sides returns nsqraft's nsqd and upstream's.
 func (b *bench) sides() [2]side {
 	return [2]side{{"nsqraft-nsqd", b.nsqdBinary}, {"upstream-nsqd", b.stockNSQD}}
 }
 
-// buildNSQDs makes the nsqds, unless they were given, and stock's two benchmarks.
+// buildNSQDs builds both nsqds, unless flags provide them, and upstream's bench_writer and
+// bench_reader.
 func (b *bench) buildNSQDs() error {
 	if b.nsqdBinary == "" {
 		b.nsqdBinary = filepath.Join(b.temp, "nsqd")
@@ -50,7 +51,7 @@ func (b *bench) buildNSQDs() error {
 	return nil
 }
 
-// startNSQD starts an nsqd over its own data, or over given data.
+// startNSQD starts an nsqd in the directory data, or in a new directory if data is empty.
 func (b *bench) startNSQD(s side, data string, flags ...string) (*daemon, error) {
 	addrs, err := freeAddrs(2)
 	if err != nil {
@@ -76,7 +77,7 @@ func (b *bench) startNSQD(s side, data string, flags ...string) (*daemon, error)
 	})
 }
 
-// end kills the nsqd and forgets its data: a turn is over.
+// end kills the nsqd and its replica, and deletes their data.
 func (d *daemon) end() {
 	if d.keeper != nil {
 		d.keeper.end()
@@ -85,7 +86,7 @@ func (d *daemon) end() {
 	os.RemoveAll(d.data)
 }
 
-// cpu returns what the nsqd and its keeper have used.
+// cpu returns the total CPU time of the nsqd and its replica.
 func (d *daemon) cpu() (time.Duration, error) {
 	used, err := usageOf(d.Process)
 	if err != nil || d.keeper == nil {
@@ -95,7 +96,7 @@ func (d *daemon) cpu() (time.Duration, error) {
 	return used.cpu + kept, err
 }
 
-// topic creates a topic with so many channels, c0 and on.
+// topic creates a topic with the given number of channels, named c0, c1, ...
 func (d *daemon) topic(name string, channels int) error {
 	targets := []string{"/topic/create?topic=" + name}
 	for i := range channels {
@@ -114,7 +115,7 @@ func (d *daemon) topic(name string, channels int) error {
 	return nil
 }
 
-// startWithTopic starts an nsqd with the topic t of so many channels.
+// startWithTopic starts an nsqd with topic t and the given number of channels.
 func (b *bench) startWithTopic(s side, channels int, flags ...string) (*daemon, error) {
 	d, err := b.startNSQD(s, "", flags...)
 	if err != nil {
@@ -123,7 +124,7 @@ func (b *bench) startWithTopic(s side, channels int, flags ...string) (*daemon, 
 	return d, d.topic("t", channels)
 }
 
-// settled waits until a topic has handed all of so many messages to its channels.
+// settled waits until the topic is empty and each of its channels has the given depth.
 func (d *daemon) settled(topic string, messages int) error {
 	return eventually("all messages are in the channels", func() error {
 		a, err := get(d.http, "/stats?format=json&include_mem=false&include_clients=false&topic="+topic)

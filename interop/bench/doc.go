@@ -1,30 +1,31 @@
-// Bench measures our nsqlookupd beside stock v1.3.0, as processes on loopback, and
-// prints a table: what, ours, the peer's, their ratio, the goal, met or missed.
+// Bench compares nsqraft with upstream NSQ v1.3.0, running both as processes on loopback. It
+// prints a table with each case, both results, their ratio, the goal and whether the goal was
+// met.
 //
-//	make bench                                  everything: under ten minutes on two cores
+//	make bench                                  all groups: about 15 minutes on two cores
 //	go run -C interop ./bench -rows=lookup      one group of rows
 //	go run -C interop ./bench -list             the groups
 //
-// It is no test: a slow machine makes it print worse numbers, not fail. It ends
-// with status 1 only if something could not be measured at all.
+// Bench is not a test: on a slow machine it prints worse numbers but does not fail. It exits
+// with status 1 only if a measurement could not be taken.
 //
-// Where there is a peer, ours and the peer take turns, several times, on the same machine in
-// the same minute. A ratio is the median of the ratios of the turns, and the range beside it
-// says how far the machine can be trusted. All daemons run with their default flags, except
-// for addresses, and log to files as they do by default. Ours are three members with their
-// logs on disk, synced, unless a row says otherwise.
+// In a comparison, the two sides run alternately several times, on the same machine and within
+// the same minute. A ratio is the median of the ratios of those runs, and its range shows how
+// noisy the machine was. All daemons use their default flags, except for addresses, and write
+// their default logs to files. Unless a row states otherwise, nsqraft runs as three members
+// that sync their Raft logs to disk.
 //
-// "A registration" is one REGISTER command. nsqds are simulated: each is a
-// connection that sends what stock nsqd v1.3.0 sends, one command at a time unless
-// said otherwise, and gives up on a command after 1 s as stock does.
+// A registration is one REGISTER command. The registry benchmarks simulate nsqds. Each is a
+// connection that sends the same commands as upstream nsqd v1.3.0, one at a time unless stated
+// otherwise, with the same 1 s timeout.
 //
 //	main.go        flags, the groups in order
 //	report.go      rows, medians, the table in Markdown and JSON
-//	process.go     daemons, ports, folders
-//	usage*.go      what a process has used: CPU, memory, bytes
-//	cluster.go     three of our nodes, three of stock's
+//	process.go     daemons, ports, directories
+//	usage*.go      resource usage of a process: CPU, memory, I/O
+//	cluster.go     three nsqraft members, or three upstream nsqlookupds
 //	nsqd.go        simulated nsqds
-//	query.go       HTTP: single questions, and load over kept-alive connections
+//	query.go       HTTP: single requests, and load over keep-alive connections
 //	bare.go        a bare net/http handler, in a process of its own
 //	etcd.go        three etcd members, and keys put into them
 //	reads.go       rows: /lookup, /nodes
@@ -33,13 +34,13 @@
 //	hang.go        rows: the leader's disk hung; file systems to hang
 //	million.go     rows: a million registrations: lookup, memory, restart, unit costs
 //	v2.go          connections to an nsqd
-//	daemon.go      nsqds as processes, ours and stock's
-//	duel.go        a row for which two sides take turns
-//	messages.go    rows: our nsqd beside stock's: how many messages
+//	daemon.go      nsqds as processes, nsqraft's and upstream's
+//	duel.go        a row that compares two sides in alternating runs
+//	messages.go    rows: nsqd throughput compared with upstream
 //	latencies.go   rows: from PUB to delivery
-//	waiting.go     rows: what messages and topics take that wait
-//	nats.go        rows: nsqd beside NATS JetStream
+//	waiting.go     rows: the cost of queued messages and idle topics
+//	nats.go        rows: nsqd compared with NATS JetStream
 //	copies.go      rows: --copies=2
 //	growth.go      rows: connections and PINGs; log and snapshots under a day's mutations
-//	tenfold.go     rows: work beside one, ten and a hundred times as much that waits
+//	tenfold.go     rows: costs at 1, 10 and 100 times the workload size
 package main

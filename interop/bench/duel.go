@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// A duel is one row: a number of ours beside stock's.
+// A duel describes one row that compares two sides, by default nsqraft and upstream.
 type duel struct {
 	what    string
 	goal    float64 // of the ratio; 0: none
 	smaller bool    // the smaller number is the better one
 	show    func(rates) string
-	turns   int // 0: as for the group
+	turns   int // 0: the -turns flag, capped at 3
 	measure func(side) (float64, error)
 	note    string
 
 	group string  // empty: nsqd
-	sides [2]side // zero: ours and stock's
-	cpu   float64 // the goal of costly; 0: none
+	sides [2]side // zero: nsqraft and upstream
+	cpu   float64 // goal for the CPU ratio in costly; 0: none
 }
 
-// duel has ours and stock take turns, each with a fresh nsqd, and adds the row.
+// duel measures both sides alternately, each time with a new nsqd, and adds the row.
 func (b *bench) duel(d duel) error {
 	turns := d.turns
 	if turns == 0 {
@@ -33,7 +33,7 @@ func (b *bench) duel(d duel) error {
 	var measured [2]rates
 	for turn := range turns {
 		for i, s := range d.sides {
-			if turn%2 == 1 { // neither is always the first
+			if turn%2 == 1 { // alternate which side runs first
 				i = 1 - i
 				s = d.sides[i]
 			}
@@ -48,7 +48,7 @@ func (b *bench) duel(d duel) error {
 	return nil
 }
 
-// complete fills in what is left out.
+// complete fills in the defaults of d.
 func (b *bench) complete(d duel) duel {
 	if d.sides == [2]side{} {
 		d.sides = b.sides()
@@ -57,7 +57,7 @@ func (b *bench) complete(d duel) duel {
 	return d
 }
 
-// row is what both sides have measured.
+// row formats the measurements of both sides.
 func (d duel) row(measured [2]rates) row {
 	show := d.show
 	if show == nil {
@@ -76,8 +76,8 @@ func (d duel) row(measured [2]rates) row {
 	return r
 }
 
-// costly is duel for what load does with a daemon, and adds the CPU that a million of these
-// take, with that of its keeper.
+// costly runs a duel of load's throughput. It adds a second row with the CPU time per million
+// messages, including the replica's.
 func (b *bench) costly(d duel, start func(side) (*daemon, error), load func(*daemon) (n int, took time.Duration, err error)) error {
 	d = b.complete(d)
 	var cpu [2]rates

@@ -56,15 +56,15 @@ func (b *bench) startEtcd() (cluster, error) {
 	return c, nil
 }
 
-// A putting measures keys put per second into etcd, each the size of a registration,
-// by as many clients as there are nsqds, with one key in flight each. They speak
-// gRPC, which etcd itself speaks, rather than JSON, which it has to translate.
+// A putting measures etcd's puts per second, with keys of the size of a registration. It uses
+// one client per simulated nsqd, each with one put in flight. The clients use etcd's native
+// gRPC protocol, which avoids the JSON gateway.
 type putting struct {
 	*bench
 	nodes cluster
 	conns int // connections, spread over the members, which the clients share evenly
 
-	turn int           // each has keys of its own
+	turn int           // run number; each run uses new keys
 	cpu  time.Duration // of all members
 }
 

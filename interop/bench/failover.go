@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// settle is how long the cluster is left alone between two failures.
+// settle is the idle time between two injected failures.
 const settle = 300 * time.Millisecond
 
-// outages is what the clients of surviving nodes saw while leaders failed.
+// outages records what the clients of surviving members observed during leader failures.
 type outages struct {
 	took   samples // one for each failure
-	failed int     // commands that a stock nsqd would have given up on
+	failed int     // commands that would have failed for an upstream nsqd
 	lookups
 }
 
@@ -22,7 +22,7 @@ type outages struct {
 func measureKills(b *bench) error {
 	o, err := b.fail(b.kills, func(c cluster, leader *node, p *prober, o *outages) error {
 		begun := time.Now()
-		leader.Kill() // returns when the process is gone: it commits nothing any more
+		leader.Kill() // returns after the process has exited, so it can commit nothing more
 		if err := o.next(p, begun); err != nil {
 			return err
 		}
@@ -80,8 +80,8 @@ func measureStops(b *bench) error {
 	return nil
 }
 
-// measurePauses stops the leader's process with SIGSTOP: to the others it is as if
-// its host had gone silent.
+// measurePauses freezes the leader with SIGSTOP, which the followers cannot distinguish from a
+// dead host.
 func measurePauses(b *bench) error {
 	o, err := b.fail(b.stops, func(c cluster, leader *node, p *prober, o *outages) error {
 		begun := time.Now()
@@ -110,8 +110,8 @@ func measurePauses(b *bench) error {
 	return nil
 }
 
-// next times the first registration through p that was sent after the leader's end,
-// from begun, when that was asked for.
+// next registers through p after the leader has failed, and records the time since begun, when
+// the failure was injected.
 func (o *outages) next(p *prober, begun time.Time) error {
 	_, failed, err := p.register()
 	o.failed += failed
@@ -125,11 +125,11 @@ func (o *outages) note() string {
 	return fmt.Sprintf("%d commands and %d of %d lookups failed", o.failed, o.lookups.failed, o.asked)
 }
 
-// A failure has the leader of a cluster fail, measures what a client of a survivor
-// saw, and has the leader come back.
+// A failure function makes the leader fail, records what a client of a surviving member
+// observes, and restores the leader.
 type failure func(c cluster, leader *node, p *prober, o *outages) error
 
-// fail is failIn with a cluster of its own.
+// fail starts a cluster and calls failIn.
 func (b *bench) fail(times int, failure failure) (*outages, error) {
 	c, err := b.startCluster(idle)
 	if err != nil {
@@ -138,8 +138,8 @@ func (b *bench) fail(times int, failure failure) (*outages, error) {
 	return b.failIn(c, times, failure)
 }
 
-// failIn has the leader of a cluster fail, so many times, while the other two are asked
-// for lookups and one of them, in turn, has a connection to register through.
+// failIn injects the failure the given number of times. Meanwhile it polls both surviving
+// members, and registers through one of them, alternating between runs.
 func (b *bench) failIn(c cluster, times int, failure failure) (*outages, error) {
 	o := new(outages)
 	for turn := range times {
@@ -164,14 +164,14 @@ func (b *bench) failIn(c cluster, times int, failure failure) (*outages, error) 
 	return o, nil
 }
 
-// A prober registers through one node, as one nsqd that never gives up.
+// A prober is a simulated nsqd that registers through one member and retries failed commands.
 type prober struct {
 	*nsqd
 	sent int
 }
 
-// register has one more channel registered and returns how long that took and how
-// many attempts failed on the way.
+// register registers a new channel, and returns the elapsed time and the number of failed
+// attempts.
 func (p *prober) register() (took time.Duration, failed int, err error) {
 	begun := time.Now()
 	p.sent++
@@ -179,13 +179,13 @@ func (p *prober) register() (took time.Duration, failed int, err error) {
 	return time.Since(begun), failed, err
 }
 
-// lookups counts questions asked in the background.
+// lookups counts background requests and their failures.
 type lookups struct {
 	mu            sync.Mutex
 	asked, failed int
 }
 
-// watch asks each node for target every few milliseconds until stop is called.
+// watch requests target from each node every 5 ms until stop is called.
 func (l *lookups) watch(nodes cluster, target string) (stop func()) {
 	quit := make(chan struct{})
 	var wg sync.WaitGroup

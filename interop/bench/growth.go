@@ -9,15 +9,16 @@ import (
 )
 
 const (
-	// idleConnections are held open to see what one takes.
+	// idleConnections is the number of connections used to measure the cost of one.
 	idleConnections = 5000
-	// pings are sent to see what one takes, one at a time on so many connections.
+	// The cost of a PING is averaged over pings commands, sent one at a time on each of
+	// talking connections.
 	pings   = 100_000
 	talking = 100
 )
 
-// measureConnections connects many nsqds to one node that say nothing more, and then
-// has some of them ping.
+// measureConnections measures the cost of an idle cluster, of an idle connection and of a
+// PING.
 func measureConnections(b *bench) error {
 	c, err := b.startCluster(idle)
 	if err != nil {
@@ -56,7 +57,8 @@ func measureConnections(b *bench) error {
 	b.report.add(row{Group: "connections", What: "Memory per idle connection: connected member, leader",
 		Ours: fmt.Sprintf("%.1f KiB, %.1f KiB", perConnection(before[0].since(after[0])), perConnection(before[1].since(after[1])))})
 
-	// The first PING of each ends its replay, which is an entry of the log.
+	// The first PING of a connection ends its replay and writes a log entry, so it is not
+	// measured.
 	for _, times := range []int{1, pings / talking} {
 		if before, err = usages(nodes); err != nil {
 			return err
@@ -83,9 +85,9 @@ func measureConnections(b *bench) error {
 
 func perConnection(u usage) float64 { return float64(u.resident) / 1024 / idleConnections }
 
-// measureDay has consumers come and go, each with an ephemeral channel, one command
-// at a time on each node so that nearly every mutation is a log entry of its own, the
-// worst case for the log; and watches what the data folders hold.
+// measureDay measures the growth of the log and the snapshots while consumers with ephemeral
+// channels come and go. It sends one command at a time to each member, so nearly every
+// mutation has its own log entry, which is the worst case.
 func measureDay(b *bench) error {
 	c, err := b.startCluster(idle)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"nsqraft/interop/host"
 )
 
-// measureHangs freezes the leader's file system. Each node has one of its own, which
-// takes root and mount.
+// measureHangs freezes the leader's file system. Each member gets its own file system, which
+// requires root and mount.
 func measureHangs(b *bench) error {
 	defer func() {
 		b.killAll()
@@ -44,7 +44,7 @@ func measureHangs(b *bench) error {
 		if err := errors.Join(err, thaw()); err != nil {
 			return err
 		}
-		// It would not give up its leadership again within the minute.
+		// Restart the member, because it would not step down a second time within a minute.
 		leader.Kill()
 		return leader.Start()
 	})
@@ -59,10 +59,10 @@ func measureHangs(b *bench) error {
 	return nil
 }
 
-// volumeName ends the names of the folders that volumes are mounted on.
+// volumeName is the suffix of the mount point names.
 const volumeName = "volume"
 
-// mountVolume mounts a small file system of its own on a new folder.
+// mountVolume creates a small file system and mounts it on a new directory.
 func (b *bench) mountVolume() (dir string, err error) {
 	image, dir := b.path("disk"), b.path(volumeName)
 	err = errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 64<<20), os.Mkdir(dir, 0o755))
@@ -77,10 +77,10 @@ func (b *bench) mountVolume() (dir string, err error) {
 	return dir, nil
 }
 
-// unmount takes all volumes out of the run's folder at once, also those in use.
+// unmount lazily unmounts all volumes of this run, including those in use.
 func (b *bench) unmount() {
 	dirs, _ := filepath.Glob(b.anyPath(volumeName)) // the pattern is well formed
 	for _, dir := range dirs {
-		exec.Command("umount", "--lazy", dir).Run() // an error says that it is not mounted
+		exec.Command("umount", "--lazy", dir).Run() // an error means that it is not mounted
 	}
 }

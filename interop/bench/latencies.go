@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// latencies: from before a PUB to its message at a consumer, at half of what stock can
-// do and at a trickle.
+// latencies measures publish-to-delivery latency at half of upstream's maximum rate and at a
+// low rate.
 func (b *bench) latencies() error {
 	stock := b.sides()[1]
 	d, err := b.startWithTopic(stock, 1, inMemory)
@@ -60,8 +60,8 @@ func (b *bench) latencies() error {
 	return nil
 }
 
-// latency publishes single messages at a rate, by four producers, and returns how long
-// each took to a consumer.
+// latency publishes single messages from four publishers at a total of rate per second, and
+// returns each message's latency to the consumer.
 func latency(addr, identity string, rate float64, during time.Duration) (samples, error) {
 	const clients = 4
 	consumer, err := dialV2(addr, identity)
@@ -85,7 +85,7 @@ func latency(addr, identity string, rate float64, during time.Duration) (samples
 		return nil, err
 	}
 	defer closeAllV2(producers)
-	// Each sends at its own times; one that is late catches up.
+	// Each publisher follows its own schedule and catches up if it is late.
 	gap := time.Duration(float64(time.Second) * clients / rate)
 	err = each(clients, clients, func(i int) error {
 		command := withBody("PUB t", make([]byte, messageSize))
@@ -99,7 +99,7 @@ func latency(addr, identity string, rate float64, during time.Duration) (samples
 		}
 		return nil
 	})
-	time.Sleep(300 * time.Millisecond) // stock may keep the last for 250 ms
+	time.Sleep(300 * time.Millisecond) // upstream may buffer the last message for 250 ms
 	consumer.conn.Close()
 	consuming.Wait()
 	if len(took) == 0 && err == nil {

@@ -111,8 +111,8 @@ type bench struct {
 	*options
 	report *report
 	procs  []*host.Process
-	temp   string // this run's folder
-	paths  int    // given out in it
+	temp   string // this run's directory
+	paths  int    // number of paths allocated in temp
 }
 
 func main() {
@@ -139,8 +139,8 @@ func main() {
 	}
 }
 
-// run measures the chosen groups and writes the table after each, so that an
-// interrupted run leaves what it has. failed: one could not be measured.
+// run measures the chosen groups and writes the table after each one, so that an interrupted
+// run leaves partial results. failed is true if a group could not be measured.
 func run(o *options) (failed bool, err error) {
 	chosen, err := choose(o.rows)
 	if err != nil {
@@ -164,7 +164,7 @@ func run(o *options) (failed bool, err error) {
 		<-interrupted
 		b.unmount()
 		os.RemoveAll(b.temp)
-		os.Exit(1) // the daemons end with us
+		os.Exit(1) // the daemons exit with this process
 	}()
 
 	if err := b.build(); err != nil {
@@ -210,7 +210,7 @@ func choose(names string) ([]group, error) {
 	return chosen, nil
 }
 
-// build makes both binaries, static as in a release, unless they were given.
+// build builds both nsqlookupds, statically linked as in a release, unless flags provide them.
 func (b *bench) build() error {
 	if b.binary == "" {
 		b.binary = filepath.Join(b.temp, "nsqlookupd")

@@ -21,13 +21,14 @@ const (
 	batchSize   = 200 // messages of an MPUB
 	readyCount  = 2500
 
-	// inMemory keeps all that a turn can publish in memory, onDisk nothing.
+	// inMemory keeps all messages of a run in memory, and onDisk keeps none.
 	inMemory = "--mem-queue-size=3000000"
 	onDisk   = "--mem-queue-size=0"
 
-	// notWorse is the goal where ours has only to keep up, and what turns differ by.
+	// notWorse is the goal where nsqraft only has to match upstream. It allows for variation
+	// between runs.
 	notWorse = 1.1
-	// halfCPU is the goal for what a message costs nsqd.
+	// halfCPU is the goal for the ratio of CPU time per message.
 	halfCPU = 0.5
 )
 
@@ -37,7 +38,7 @@ var queues = []struct {
 	goal       float64
 }{{"memory", inMemory, 2}, {"disk", onDisk, 4}}
 
-// measureNSQD measures our nsqd beside stock's: every turn on fresh daemons.
+// measureNSQD compares nsqraft's nsqd with upstream's, using new daemons for each run.
 func measureNSQD(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
@@ -50,7 +51,7 @@ func measureNSQD(b *bench) error {
 	return errors.Join(errs...)
 }
 
-// publishing: MPUB by stock's bench_writer.
+// publishing measures MPUB throughput with upstream's bench_writer.
 func (b *bench) publishing() error {
 	for _, q := range queues {
 		for _, producers := range []int{1, 8} {
@@ -73,8 +74,8 @@ func (b *bench) publishing() error {
 	return nil
 }
 
-// measureSingles measures messages that are published one by one, each when the one before is
-// acknowledged.
+// measureSingles measures single publishes, where each publisher waits for the previous
+// acknowledgement.
 func measureSingles(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
@@ -106,11 +107,12 @@ func measureSingles(b *bench) error {
 	return nil
 }
 
-// consuming: stock's bench_reader empties channels that were filled before.
+// consuming measures how fast upstream's bench_reader consumes prefilled channels.
 func (b *bench) consuming() error {
 	during := b.window * 3 / 10
 	for _, q := range queues {
-		// More than can be read in the time; stock's take long to fill from the disk.
+		// More messages than can be consumed in that time. Upstream gets fewer, because it
+		// fills a disk queue slowly.
 		messages := map[string]int{"nsqraft-nsqd": 800_000, "upstream-nsqd": 400_000}
 		if q.flag == onDisk {
 			messages = map[string]int{"nsqraft-nsqd": 500_000, "upstream-nsqd": 120_000}
@@ -155,8 +157,8 @@ func (b *bench) consuming() error {
 	return nil
 }
 
-// passing: producers and consumers at once, with clients of ours, and the CPU that it
-// takes.
+// passing measures throughput and CPU time with concurrent publishers and consumers, using
+// this program's clients.
 func (b *bench) passing() error {
 	for _, q := range queues {
 		for _, load := range []struct{ clients, channels int }{{1, 1}, {8, 1}, {8, 3}} {
@@ -173,9 +175,9 @@ func (b *bench) passing() error {
 	return nil
 }
 
-// pass publishes and consumes at once and returns how many messages were finished in
-// the time that it took. Producers wait when they are far ahead, so that what is
-// measured is not how a backlog grows.
+// pass publishes and consumes concurrently, and returns the number of finished messages and
+// the elapsed time. Publishers wait when they are far ahead, so that the result does not
+// measure backlog growth.
 func pass(addr string, clients, channels int, during time.Duration) (finished int, took time.Duration, err error) {
 	const ahead = 50_000
 	var published, got atomic.Int64
@@ -225,7 +227,7 @@ func pass(addr string, clients, channels int, during time.Duration) (finished in
 	return n, took, errors.Join(errs...)
 }
 
-// syncing: every message on the disk before its answer.
+// syncing measures publish throughput with --sync-every=1.
 func (b *bench) syncing() error {
 	for _, load := range []struct {
 		what      string
@@ -259,8 +261,8 @@ func (b *bench) syncing() error {
 
 var opsPerSecond = regexp.MustCompile(`([\d.]+)ops/s`)
 
-// stockBench runs stock's bench_writer or bench_reader with so many connections, which
-// is its GOMAXPROCS, and returns the messages per second that it saw.
+// stockBench runs upstream's bench_writer or bench_reader and returns the messages per second
+// that it reports. Those programs open GOMAXPROCS connections.
 func (b *bench) stockBench(name string, connections int, args ...string) (float64, error) {
 	cmd := exec.Command(filepath.Join(b.temp, name), args...)
 	cmd.Env = append(os.Environ(), "GOMAXPROCS="+strconv.Itoa(connections))

@@ -14,12 +14,12 @@ const (
 	topicsPerNSQD = 100
 	perNSQD       = topicsPerNSQD * channelsPerTopic
 
-	// restarts of one node, each after a kill -9.
+	// restarts is the number of measured restarts, each after a kill -9.
 	restarts = 3
 )
 
-// measureMillion loads a large registry through one follower and measures what that
-// took, what it takes to keep, to read and to restart with.
+// measureMillion loads a large registry through one follower, and measures the load time,
+// memory use, lookup rate and restart time.
 func measureMillion(b *bench) error {
 	ours, err := b.startCluster(idle, grace)
 	if err != nil {
@@ -94,7 +94,7 @@ func measureMillion(b *bench) error {
 	return b.restart(ours, other, registrations)
 }
 
-// usages returns what each node has used so far.
+// usages returns the resource usage of each node so far.
 func usages(nodes cluster) ([]usage, error) {
 	var all []usage
 	for _, n := range nodes {
@@ -107,8 +107,8 @@ func usages(nodes cluster) ([]usage, error) {
 	return all, nil
 }
 
-// memory measures what the registrations take in each node: the last of nodes is
-// stock, the first has the connections.
+// memory reports the memory per registration of each node. The first node holds the
+// connections, and the last is upstream.
 func (b *bench) memory(nodes cluster, before []usage, registrations int) error {
 	var resident, live []int64
 	for k, n := range nodes {
@@ -132,7 +132,7 @@ func (b *bench) memory(nodes cluster, before []usage, registrations int) error {
 	return nil
 }
 
-// liveHeap returns the bytes of the heap that a collection leaves.
+// liveHeap returns the heap size in bytes after a garbage collection.
 func (n *node) liveHeap() (int64, error) {
 	a, err := get(n.http, "/debug/pprof/heap?gc=1&debug=1")
 	if err := wantOK(a, err); err != nil {
@@ -146,8 +146,8 @@ func (n *node) liveHeap() (int64, error) {
 	return 0, fmt.Errorf("the heap profile of %s has no HeapAlloc", n.id)
 }
 
-// restart kills one node, and then all, and times their way back to the first answer
-// that is what it was before.
+// restart kills one member, and then all members, and measures the time until they return the
+// same lookup result as before.
 func (b *bench) restart(c cluster, one *node, registrations int) error {
 	const target = "/lookup?topic=topic-7"
 	want, err := get(one.http, target)
@@ -159,7 +159,8 @@ func (b *bench) restart(c cluster, one *node, registrations int) error {
 		return err
 	}
 	disk := fmt.Sprintf("%s of log, %s of snapshots on disk", mebibytes(log), mebibytes(snapshots))
-	// bring starts nodes that were killed and returns when the last one is back.
+	// bring kills and restarts the nodes, and returns the time until the last one has
+	// recovered.
 	bring := func(nodes cluster) (time.Duration, error) {
 		for _, n := range nodes {
 			n.Kill()

@@ -20,11 +20,11 @@ import (
 	"nsqraft/interop/host"
 )
 
-// natsNote is where the promises differ.
+// natsNote describes how the guarantees of the two systems differ.
 const natsNote = "JetStream acknowledges each message and nsqd each batch; by default, neither syncs before acknowledging"
 
-// A connection publishes to a topic or stream "t", or takes messages from it, through the
-// client library of its project.
+// A connection publishes to or consumes from the topic or stream "t", using its project's
+// client library.
 type connection interface {
 	// publish returns when all of the bodies are acknowledged.
 	publish(bodies [][]byte) error
@@ -33,7 +33,7 @@ type connection interface {
 	close()
 }
 
-// measureNATS measures nsqd beside JetStream with one replica: what users would pick instead.
+// measureNATS compares nsqd with single-replica JetStream, a common alternative.
 func measureNATS(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
@@ -43,7 +43,7 @@ func measureNATS(b *bench) error {
 	})
 }
 
-// A storage is where both keep messages.
+// A storage pairs equivalent storage settings of nsqd and JetStream.
 type storage struct {
 	name, flag string // of nsqd
 	of         jetstream.StorageType
@@ -51,8 +51,8 @@ type storage struct {
 
 var storages = []storage{{"memory", inMemory, jetstream.MemoryStorage}, {"disk", onDisk, jetstream.FileStorage}}
 
-// besideJetStream measures the nsqds that start returns beside as many nats-servers as a stream
-// has replicas.
+// besideJetStream compares the nsqd that start returns with a JetStream cluster of one server
+// per replica.
 func (b *bench) besideJetStream(group string, storages []storage, replicas int, note string, start func(flag string) (*daemon, error)) error {
 	server := filepath.Join(b.temp, "nats-server")
 	if err := host.Build(".", server, "github.com/nats-io/nats-server/v2"); err != nil {
@@ -99,9 +99,9 @@ func (b *bench) besideJetStream(group string, storages []storage, replicas int, 
 	return nil
 }
 
-// startJetStream starts so many nats-servers, which are a cluster if they are several, with the
-// stream "t" on each of them, and returns the address of its leader. end is to be called also
-// after an error.
+// startJetStream starts the given number of nats-servers, clustered if there are several, and
+// creates the stream "t" on all of them. It returns the address of the stream's leader. The
+// caller must call end even after an error.
 func (b *bench) startJetStream(s side, servers int, storage jetstream.StorageType) (leader string, end func(), err error) {
 	var processes []*host.Process
 	data := b.path(s.name + "-data")
@@ -147,8 +147,8 @@ func (b *bench) startJetStream(s side, servers int, storage jetstream.StorageTyp
 	return cmp.Or(leader, addrs[0]), end, err
 }
 
-// flow returns how many messages a second are finished, or acknowledged to their producers if
-// nobody consumes.
+// flow returns the number of messages finished per second or, without consumers, acknowledged
+// per second.
 func flow(connect func() (connection, error), producers, consumers, batch int, during time.Duration) (float64, error) {
 	var published, finished atomic.Int64
 	for range consumers {
@@ -249,8 +249,8 @@ func connectNATS(addr string) (connection, error) {
 	return &natsConnection{Conn: c, stream: js}, err
 }
 
-// makeStream makes the stream "t", and its one consumer, and returns the name of the server that
-// leads it; empty: there is no cluster.
+// makeStream creates the stream "t" and its consumer. It returns the name of the stream's
+// leader, or "" without a cluster.
 func makeStream(addr string, replicas int, storage jetstream.StorageType) (leader string, err error) {
 	c, err := nats.Connect("nats://" + addr)
 	if err != nil {

@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// commandTimeout is how long a stock nsqd waits for each answer.
+// commandTimeout is upstream nsqd's timeout for each response.
 const commandTimeout = time.Second
 
 // An nsqd is one simulated nsqd's connection to one nsqlookupd.
 type nsqd struct {
 	addr   string
-	number int // the same number is the same nsqd
+	number int // identifies the nsqd across connections
 	conn   net.Conn
 	r      *bufio.Reader
 }
@@ -30,7 +30,7 @@ func dialNSQD(addr string, number int) (*nsqd, error) {
 	return d, d.dial()
 }
 
-// dial connects and identifies, also anew.
+// dial closes any previous connection, connects and identifies.
 func (d *nsqd) dial() error {
 	d.close()
 	conn, err := net.DialTimeout("tcp", d.addr, commandTimeout)
@@ -109,9 +109,9 @@ func wantText(line, answer string, err error) error {
 	return nil
 }
 
-// insist sends a line until it is answered with OK, over a new connection after each
-// failure, and returns how often it failed: a stock nsqd would have given up each
-// time and come back later. err: it went on for readyTimeout.
+// insist sends line until the response is OK, reconnecting after each failure. It returns the
+// number of failures, each of which would have made an upstream nsqd disconnect. It returns an
+// error after readyTimeout.
 //
 // PENDING is not a commit. The line is repeated on the same connection, and a series of
 // PENDING answers counts as one failure.
@@ -203,7 +203,8 @@ func again(do func() error) error {
 	return err
 }
 
-// each calls do for 0 to n-1, by so many at a time, and returns the first error.
+// each calls do for 0 to n-1, with at most atATime concurrent calls, and returns the first
+// error.
 func each(n, atATime int, do func(i int) error) error {
 	next := make(chan int)
 	errs := make(chan error, atATime)
@@ -233,9 +234,9 @@ func each(n, atATime int, do func(i int) error) error {
 	return nil
 }
 
-// fill connects n nsqds to addr and has each register per commands, pipelined,
-// several nsqds at a time. An nsqd that fails connects anew and registers all of
-// its own again; retries says how often that was. The caller closes them.
+// fill connects n nsqds to addr, several at a time, and sends per pipelined registrations from
+// each. An nsqd that fails reconnects and starts over; retries counts those restarts. The
+// caller must close the nsqds.
 func fill(addr string, n, per int, line func(nsqd, i int) string) (all []*nsqd, retries int, err error) {
 	all = make([]*nsqd, n)
 	var mu sync.Mutex

@@ -8,8 +8,8 @@ import (
 	"nsqraft/interop/host"
 )
 
-// readyTimeout bounds each wait for daemons. It is long because it only tells
-// a slow machine from a broken one.
+// readyTimeout limits each wait for a daemon. It is long, because it only has to distinguish a
+// broken daemon from a slow machine.
 const readyTimeout = time.Minute
 
 // newProcess prepares a daemon, which does not outlive the bench.
@@ -19,7 +19,7 @@ func (b *bench) newProcess(name, bin string, args ...string) *host.Process {
 	return p
 }
 
-// path returns a path in this run's folder that no other call returns.
+// path returns a unique path in this run's directory.
 func (b *bench) path(name string) string {
 	b.paths++
 	return filepath.Join(b.temp, fmt.Sprintf("%03d-%s", b.paths, name))
@@ -28,7 +28,7 @@ func (b *bench) path(name string) string {
 // anyPath returns the pattern of all paths that path has returned for name.
 func (b *bench) anyPath(name string) string { return filepath.Join(b.temp, "*-"+name) }
 
-// killAll ends all that the bench has started.
+// killAll kills all processes that the bench has started.
 func (b *bench) killAll() {
 	for _, p := range b.procs {
 		p.Kill()

@@ -16,10 +16,10 @@ import (
 	"time"
 )
 
-// httpTimeout bounds one question. Stock takes seconds for some.
+// httpTimeout limits one request. Some requests take upstream several seconds.
 const httpTimeout = 20 * time.Second
 
-// An answer is what a GET brought back.
+// An answer is the response to a GET.
 type answer struct {
 	status int
 	header http.Header
@@ -51,9 +51,9 @@ func producers(addr, target string) (int, error) {
 	return len(v.Producers), err
 }
 
-// load asks addr for target over kept-alive connections for about so long, and
-// returns the answers per second. Its clients write a prepared request and skip
-// the body of the answer, so that the server is what is measured.
+// load requests target from addr over keep-alive connections for the given duration, and
+// returns the responses per second. The clients write a prepared request and discard the body,
+// so that the server is the bottleneck.
 func load(addr, target string, clients int, during time.Duration) (float64, error) {
 	request := []byte("GET " + target + " HTTP/1.1\r\nHost: bench\r\nAccept: application/vnd.nsq; version=1.0\r\n\r\n")
 	var mu sync.Mutex
@@ -76,7 +76,8 @@ func load(addr, target string, clients int, during time.Duration) (float64, erro
 	return perSecond(answers, time.Since(begun)), failed
 }
 
-// ask asks over one connection until the time is over.
+// ask repeats the request on one connection until the deadline, and returns the number of
+// responses.
 func ask(addr string, request []byte, until time.Time) (answers int, err error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -96,7 +97,7 @@ func ask(addr string, request []byte, until time.Time) (answers int, err error) 
 	return answers, nil
 }
 
-// skipAnswer reads one answer, which has to be a 200.
+// skipAnswer reads and discards one response, which must have status 200.
 func skipAnswer(r *bufio.Reader) error {
 	line, err := r.ReadSlice('\n')
 	if err != nil {
@@ -125,7 +126,7 @@ func skipAnswer(r *bufio.Reader) error {
 		_, err = r.Discard(length)
 		return err
 	}
-	for { // stock sends long answers in chunks
+	for { // upstream sends long responses in chunks
 		line, err := r.ReadSlice('\n')
 		if err != nil {
 			return err
@@ -140,11 +141,11 @@ func skipAnswer(r *bufio.Reader) error {
 	}
 }
 
-// profileSeconds is how long a CPU profile is taken, from the moment it is asked for.
+// profileSeconds is the duration of a CPU profile.
 const profileSeconds = 10
 
-// profile takes profiles of nodes while measure runs, if they are wanted: of the CPU,
-// and of all allocations since the node's start.
+// profile calls measure. If -profiles is set, it also saves a CPU profile of each node and a
+// profile of all allocations since the node started.
 func (b *bench) profile(name string, nodes cluster, leader *node, measure func() error) error {
 	if b.profiles == "" {
 		return measure()
@@ -184,8 +185,7 @@ func (b *bench) profile(name string, nodes cluster, leader *node, measure func()
 	return err
 }
 
-// takeTurns has each of several sides measure once, in an order that rotates, as often
-// as the bench takes turns. Before it all do so once for nothing.
+// takeTurns measures each side -turns times in rotating order, after one warm-up round.
 func (b *bench) takeTurns(sides ...func() (float64, error)) ([]rates, error) {
 	all := make([]rates, len(sides))
 	for turn := range b.turns + 1 {
@@ -203,7 +203,7 @@ func (b *bench) takeTurns(sides ...func() (float64, error)) ([]rates, error) {
 	return all, nil
 }
 
-// reads measures target at each of addrs by turns.
+// reads measures the request rate for target at each of addrs, in alternating runs.
 func (b *bench) reads(target string, clients int, addrs ...string) ([]rates, error) {
 	var sides []func() (float64, error)
 	for _, addr := range addrs {

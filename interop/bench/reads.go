@@ -3,13 +3,13 @@ package main
 import "fmt"
 
 const (
-	// A topic has so many nsqds and channels in the registries that are read, so
-	// that an answer is of the same size in the small and in the large one.
+	// Each topic has this many nsqds and channels, so that a lookup response has the same size
+	// in the small and the large registry.
 	nsqdsPerTopic    = 10
 	channelsPerTopic = 10
 
-	// idle keeps simulated nsqds, which send no PINGs, from being hidden, and those
-	// of a killed node from going.
+	// idle keeps simulated nsqds visible although they send no PINGs. grace keeps the sessions
+	// of a killed member from expiring.
 	idle  = "--inactive-producer-timeout=1h"
 	grace = "--session-grace=1h"
 )
@@ -36,7 +36,7 @@ func measureReads(b *bench) error {
 		return err
 	}
 
-	closeAll(all) // to stock, the same nsqd on a second connection is another
+	closeAll(all) // upstream would count a second connection as another nsqd
 	line = func(_, i int) string { return fmt.Sprintf("REGISTER topic-%d", i) }
 	if all, err = fillBoth(ours[0], stock[0], 200, 100, line); err != nil {
 		return err
@@ -62,7 +62,8 @@ func measureReads(b *bench) error {
 	return nil
 }
 
-// fillBoth fills ours and stock alike. The caller closes the connections.
+// fillBoth loads the same registrations into nsqraft and upstream. The caller closes the
+// connections.
 func fillBoth(ours, stock *node, nsqds, per int, line func(nsqd, i int) string) ([]*nsqd, error) {
 	a, _, err := fill(ours.tcp, nsqds, per, line)
 	if err != nil {
@@ -76,8 +77,8 @@ func fillBoth(ours, stock *node, nsqds, per int, line func(nsqd, i int) string) 
 	return append(a, b...), nil
 }
 
-// lookups measures one /lookup at ours, at stock and at a bare handler of ours'
-// bytes.
+// lookups measures one /lookup on nsqraft, on upstream, and on a bare handler that replays
+// nsqraft's response.
 func (b *bench) lookups(ours, stock *node, registry, group, target string) error {
 	for _, n := range []*node{ours, stock} {
 		if got, err := producers(n.http, target); err != nil || got != nsqdsPerTopic {

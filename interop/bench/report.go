@@ -23,7 +23,7 @@ type row struct {
 	Note    string `json:"note,omitempty"`
 }
 
-// verdict says whether a goal is met.
+// verdict returns "met" or "missed".
 func verdict(met bool) string {
 	if met {
 		return "met"
@@ -35,14 +35,14 @@ func verdict(met bool) string {
 type report struct {
 	Begun   time.Time `json:"begun"`
 	Machine string    `json:"machine"`
-	Sync    string    `json:"sync"` // what the disk takes
-	Load    []string  `json:"load"` // of the machine, before each group
+	Sync    string    `json:"sync"` // sync latency of the disk
+	Load    []string  `json:"load"` // load averages, sampled as rows are added
 	Rows    []row     `json:"rows"`
 }
 
 func newReport() *report { return &report{Begun: time.Now().UTC().Truncate(time.Second)} }
 
-// describe notes what the numbers were measured on.
+// describe records the machine and the sync latency of the disk that holds dir.
 func (r *report) describe(dir string) error {
 	r.Machine = fmt.Sprintf("%d cores, %s/%s, %s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
 	took, err := timeSyncs(dir, 200)
@@ -53,7 +53,7 @@ func (r *report) describe(dir string) error {
 	return nil
 }
 
-// timeSyncs writes and syncs n times 4 KiB in dir.
+// timeSyncs returns the durations of n synced 4 KiB writes in dir.
 func timeSyncs(dir string, n int) (samples, error) {
 	f, err := os.CreateTemp(dir, "sync")
 	if err != nil {
@@ -75,7 +75,7 @@ func timeSyncs(dir string, n int) (samples, error) {
 	return took, nil
 }
 
-// add adds a row and tells of it at once.
+// add appends rows to the report and prints them to stderr.
 func (r *report) add(rows ...row) {
 	for _, row := range rows {
 		r.Rows = append(r.Rows, row)
@@ -119,8 +119,7 @@ func (r *report) write(dir string) error {
 // samples are durations that were measured.
 type samples []time.Duration
 
-// quantile returns the smallest sample that at least the part q of all do not
-// exceed; 0 if there is none.
+// quantile returns the q-quantile of s by the nearest-rank method, or 0 if s is empty.
 func (s samples) quantile(q float64) time.Duration {
 	if len(s) == 0 {
 		return 0
@@ -149,7 +148,7 @@ func short(d time.Duration) string {
 	}
 }
 
-// rates are events per second, one of each turn.
+// rates holds one measurement per run, usually in events per second.
 type rates []float64
 
 func (r rates) median() float64 {
@@ -175,7 +174,7 @@ func (r rates) String() string {
 	}
 }
 
-// over returns the ratios of r to peer, turn by turn.
+// over returns the ratio of r to peer for each run.
 func (r rates) over(peer rates) rates {
 	var ratios rates
 	for i := range r {
@@ -196,5 +195,5 @@ func (r rates) ratioText() string {
 	return fmt.Sprintf("%.*f (%.*f to %.*f)", digits, r.median(), digits, slices.Min(r), digits, slices.Max(r))
 }
 
-// perSecond is n events in d.
+// perSecond returns the rate of n events in d.
 func perSecond(n int, d time.Duration) float64 { return float64(n) / d.Seconds() }

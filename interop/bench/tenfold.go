@@ -11,11 +11,12 @@ import (
 	"time"
 )
 
-// maxGrowth is the goal for ten times as many: what costs more grows faster than the job.
+// maxGrowth is the highest acceptable cost factor for a tenfold workload. A higher factor
+// indicates superlinear growth.
 const maxGrowth = 11
 
-// A tenfold is one row: what something takes beside, or with, three numbers of things, each
-// ten times the one before.
+// A tenfold describes one row that measures a cost at three workload sizes, each ten times the
+// previous one.
 type tenfold struct {
 	what    string
 	numbers [3]int
@@ -23,7 +24,7 @@ type tenfold struct {
 	show    func(rates) string
 }
 
-// tenfold measures ours and then stock's.
+// tenfold measures nsqraft and then upstream, and adds the row.
 func (b *bench) tenfold(t tenfold) error {
 	show := t.show
 	if show == nil {
@@ -53,7 +54,7 @@ func (b *bench) tenfold(t tenfold) error {
 	return nil
 }
 
-// measureGrowth measures what grows with a day, and with what is there already.
+// measureGrowth measures how the log grows over time and how costs grow with workload size.
 func measureGrowth(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
@@ -77,7 +78,8 @@ func measureGrowth(b *bench) error {
 
 func size(r rates) string { return mebibytes(int64(r.median())) }
 
-// registering returns the CPU that so many registrations take, pipelined.
+// registering returns one nsqlookupd's CPU seconds for the given number of pipelined
+// registrations.
 func (b *bench) registering(s side, registrations int) (float64, error) {
 	start := func() (cluster, error) { return b.startStock(1, idle) }
 	if s.bin == b.nsqdBinary {
@@ -101,12 +103,12 @@ func (b *bench) registering(s side, registrations int) (float64, error) {
 	return after[0].since(before[0]).cpu.Seconds(), err
 }
 
-// registration is the command i of an nsqd that registers perNSQD.
+// registration returns the i-th of the perNSQD commands of a simulated nsqd.
 func registration(nsqd, i int) string {
 	return fmt.Sprintf("REGISTER topic-%d channel-%d", nsqd*topicsPerNSQD+i/channelsPerTopic, i%channelsPerTopic)
 }
 
-// joining: a new node gets registries of three sizes.
+// joining measures how long a new member takes to join, for three registry sizes.
 func (b *bench) joining() error {
 	var times, bytes []string
 	var before time.Duration
@@ -158,8 +160,8 @@ func (b *bench) join(registrations int) (took time.Duration, read int64, err err
 	return took, used.read, err
 }
 
-// crowd connects n consumers to topic t, each ready for a message, which finish what they
-// get. leave ends them.
+// crowd connects n consumers with RDY 1 to topic t. They finish each message and count it in
+// got. leave disconnects them.
 func crowd(addr string, n int, got *atomic.Int64) (leave func(), err error) {
 	clients, err := dialAllV2(addr, n)
 	if err != nil {
@@ -215,7 +217,7 @@ func (b *bench) fallingDue(s side, consumers int) (float64, error) {
 	return after.since(before).cpu.Seconds(), err
 }
 
-// deferAll publishes n messages to topic t, each for so many milliseconds from now.
+// deferAll publishes n messages to topic t, deferring message i by ms(i) milliseconds.
 func deferAll(addr string, n int, ms func(i int) int) error {
 	const producers = 8
 	clients, err := dialAllV2(addr, producers)

@@ -2,7 +2,7 @@ package main
 
 import "time"
 
-// usage is what a process has used.
+// usage is the resource usage of a process.
 type usage struct {
 	cpu           time.Duration
 	resident      int64 // bytes of memory
@@ -10,7 +10,7 @@ type usage struct {
 	stopped       bool  // by SIGSTOP
 }
 
-// since returns what was used after earlier; memory is the difference.
+// since returns the difference between u and earlier.
 func (u usage) since(earlier usage) usage {
 	return usage{
 		cpu:      u.cpu - earlier.cpu,

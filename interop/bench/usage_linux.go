@@ -10,11 +10,10 @@ import (
 	"nsqraft/interop/host"
 )
 
-// clockTick is the unit of CPU times in /proc: 100 to the second on all of Linux's
-// common architectures.
+// clockTick is the unit of CPU times in /proc on all common Linux architectures.
 const clockTick = 10 * time.Millisecond
 
-// usageOf returns what the process has used so far.
+// usageOf returns the resource usage of p so far.
 func usageOf(p *host.Process) (usage, error) {
 	var u usage
 	proc := fmt.Sprintf("/proc/%d/", p.PID())
@@ -43,7 +42,7 @@ func usageOf(p *host.Process) (usage, error) {
 	return u, err
 }
 
-// procValue returns the number behind "key:" in a file of /proc.
+// procValue returns the number after "key:" in a /proc file.
 func procValue(path, key string) (int64, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -57,7 +56,7 @@ func procValue(path, key string) (int64, error) {
 	return 0, fmt.Errorf("%s has no %s", path, key)
 }
 
-// loadAverage returns how many processes wanted a core in the last minute.
+// loadAverage returns the one-minute load average.
 func loadAverage() string {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {

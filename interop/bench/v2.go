@@ -12,12 +12,11 @@ import (
 	"time"
 )
 
-// answerTimeout bounds the wait of a v2Client for nsqd; it only tells a slow machine
-// from a broken nsqd.
+// answerTimeout limits how long a v2Client waits for nsqd. It only has to distinguish a broken
+// nsqd from a slow machine.
 const answerTimeout = 20 * time.Second
 
-// A v2Client is a connection to an nsqd. It does as little as can be done, so that
-// nsqd is what is measured.
+// A v2Client is a minimal nsqd client, so that nsqd is the bottleneck.
 type v2Client struct {
 	conn net.Conn
 	r    *bufio.Reader
@@ -44,7 +43,7 @@ func withBody(line string, body []byte) []byte {
 	return append(b, body...)
 }
 
-// mpubOf returns an MPUB of n messages of so many bytes.
+// mpubOf returns an MPUB command with n messages of size bytes each.
 func mpubOf(topic string, n, size int) []byte {
 	b := binary.BigEndian.AppendUint32(nil, uint32(n))
 	message := make([]byte, size)
@@ -102,7 +101,7 @@ func (c *v2Client) do(command []byte) error {
 	}
 }
 
-// subscribe makes the client a consumer with so many messages ahead.
+// subscribe subscribes to the channel and sets the RDY count.
 func (c *v2Client) subscribe(topic, channel string, ready int) error {
 	if err := c.do([]byte("SUB " + topic + " " + channel + "\n")); err != nil {
 		return fmt.Errorf("SUB: %w", err)
@@ -111,8 +110,8 @@ func (c *v2Client) subscribe(topic, channel string, ready int) error {
 	return err
 }
 
-// consume finishes messages until the connection is closed or seen, which gets every
-// body, returns false. The FINs of all that has come in one read go out in one write.
+// consume passes each message body to seen and finishes the message, until the connection
+// closes or seen returns false. It sends the FINs for all buffered messages in one write.
 func (c *v2Client) consume(seen func(body []byte) bool) error {
 	c.conn.SetDeadline(time.Time{})
 	var out []byte
@@ -147,8 +146,8 @@ func (c *v2Client) consume(seen func(body []byte) bool) error {
 	}
 }
 
-// publish has n clients send the same command over and over, each waiting for its
-// answer, and returns how often that was done in the time that it took.
+// publish sends command repeatedly from n clients, each waiting for its response. It returns
+// the total number of commands and the elapsed time.
 func publish(addr string, n int, command []byte, during time.Duration) (times int, took time.Duration, err error) {
 	clients, err := dialAllV2(addr, n)
 	if err != nil {
@@ -195,7 +194,7 @@ func closeAllV2(clients []*v2Client) {
 	}
 }
 
-// fillTopic queues so many messages of 200 bytes, in MPUBs of 200.
+// fillTopic publishes the given number of 200-byte messages, in MPUB batches of 200.
 func fillTopic(addr, topic string, messages int) error {
 	clients, err := dialAllV2(addr, 2)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// queued: memory of a million messages.
+// queued measures the memory per message with a million messages queued.
 func (b *bench) queued() error {
 	const messages = 1_000_000
 	for _, channels := range []int{1, 5} {
@@ -28,7 +28,8 @@ func (b *bench) queued() error {
 	return nil
 }
 
-// waiting returns how many bytes of memory so many messages take that wait in each channel.
+// waiting returns the growth of resident memory, in bytes, from queuing the given number of
+// messages in each channel.
 func (b *bench) waiting(s side, messages, channels int) (float64, error) {
 	d, err := b.startWithTopic(s, channels, inMemory)
 	if err != nil {
@@ -49,7 +50,8 @@ func (b *bench) waiting(s side, messages, channels int) (float64, error) {
 	return float64(after.since(before).resident), err
 }
 
-// collecting: the longest pause of the collector while a million messages wait and others pass.
+// collecting measures the longest garbage collection pause while publishing with a million
+// messages queued.
 func (b *bench) collecting() error {
 	const messages = 1_000_000
 	return b.duel(duel{
@@ -81,7 +83,7 @@ func (b *bench) collecting() error {
 	})
 }
 
-// idling: what 1,000 topics with 3 channels each cost that nobody uses.
+// idling measures the memory and CPU of 1,000 idle topics with 3 channels each.
 func (b *bench) idling() error {
 	const topics, channels = 1000, 3
 	var cpu [2]rates

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// measureRegistrations has nsqds register channels, one command in flight each as
-// stock nsqd does: each with one of our nodes, each with all three in turn, and each
-// with three stock nsqlookupds in turn, which is how stock keeps them alike. If there
-// is an etcd, as many clients put as many keys.
+// measureRegistrations measures registration throughput with one command in flight per nsqd,
+// as upstream nsqd has. Each nsqd registers with one member, with all three members, or with
+// three upstream nsqlookupds, which is how upstream keeps them consistent. If etcd is
+// available, the same number of clients put the same number of keys.
 func measureRegistrations(b *bench) error {
 	ours, err := b.startCluster()
 	if err != nil {
@@ -80,16 +80,16 @@ func measureRegistrations(b *bench) error {
 	return nil
 }
 
-// A registering measures channels registered per second by many nsqds, each with
-// all addresses of one of the sets, which the nsqds share evenly.
+// A registering measures the channels registered per second by many nsqds. The nsqds are
+// spread evenly over sets, and each registers with every address in its set.
 type registering struct {
 	*bench
 	nodes cluster
 	sets  [][]string
 
-	turn    int           // each has channels of its own
+	turn    int           // run number; each run uses new channels
 	cpu     time.Duration // of all nodes
-	entries float64       // of the log; stock has none
+	entries float64       // Raft log entries written; 0 for upstream
 	failed  atomic.Int64  // commands that were tried again
 }
 
@@ -154,8 +154,8 @@ func (r *registering) measure() (float64, error) {
 // latencyCommands is how many commands each latency is measured with.
 const latencyCommands = 1000
 
-// measureLatency sends one command at a time, by turns to the leader and to a
-// follower, and to stock.
+// measureLatency sends one command at a time, alternating between the leader, a follower and
+// upstream.
 func measureLatency(b *bench) error {
 	ours, err := b.startCluster()
 	if err != nil {
@@ -200,8 +200,8 @@ func measureLatency(b *bench) error {
 // stormTopics is how many topics each nsqd of the storm registers.
 const stormTopics = 20
 
-// measureStorm connects many nsqds, cuts all of them off and has them come back in
-// one moment, each with one of three nodes.
+// measureStorm disconnects many nsqds and reconnects them all at once, each to one of three
+// nodes.
 func measureStorm(b *bench) error {
 	ours, err := b.startCluster(idle)
 	if err != nil {
@@ -237,15 +237,15 @@ func measureStorm(b *bench) error {
 	return nil
 }
 
-// A storm is what became of one.
+// A storm holds the results of one reconnect storm.
 type storm struct {
 	late    int           // commands that were not answered with OK within 1 s
-	slowest time.Duration // of those that were
+	slowest time.Duration // longest latency of a successful command
 	until   time.Duration // from the first dial to all nsqds listed with all topics
 }
 
-// reconnect connects the nsqds, closes all connections and times their return.
-// apart: the nodes do not know each other's nsqds.
+// reconnect connects the nsqds, closes all connections and measures the reconnection. apart is
+// true if the nodes do not share registrations.
 func (b *bench) reconnect(c cluster, apart bool) (storm, error) {
 	addrs := c.tcpAddrs()
 	before, err := dialAll(addrs, b.storm)
@@ -293,8 +293,8 @@ func (b *bench) reconnect(c cluster, apart bool) (storm, error) {
 
 func stormLine(i int) string { return fmt.Sprintf("REGISTER storm-%d", i) }
 
-// replay does what an nsqd does when it connects, up to its first PING, and returns
-// how long the slowest command took.
+// replay sends the commands of a connecting nsqd, up to its first PING, and returns the
+// longest latency.
 func replay(addr string, number int) (d *nsqd, slowest time.Duration, err error) {
 	begun := time.Now()
 	if d, err = dialNSQD(addr, number); err != nil {
@@ -316,8 +316,8 @@ func replay(addr string, number int) (d *nsqd, slowest time.Duration, err error)
 	return d, slowest, nil
 }
 
-// listed returns an error unless the last topic of the storm has n producers: at
-// each node, or if they are apart, at all together.
+// listed returns an error unless the storm's last topic has n producers on each node or, if
+// apart is set, on all nodes together.
 func listed(c cluster, n int, apart bool) error {
 	total := 0
 	for _, node := range c {
