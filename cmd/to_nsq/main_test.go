@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -206,6 +207,26 @@ func TestFindsNone(t *testing.T) {
 			}
 			c.Stderr.Await(t, tt.want)
 		})
+	}
+}
+
+func TestSecretIsSentToLookupdOnlyIfEnabled(t *testing.T) {
+	for enabled, want := range map[string]string{"true": "Bearer s3cret", "false": ""} {
+		sent := make(chan string, 1)
+		lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			select {
+			case sent <- r.Header.Get("Authorization"):
+			default:
+			}
+			http.Error(w, "", http.StatusForbidden)
+		}))
+		t.Cleanup(lookupd.Close)
+		// go-nsq names the option for the opposite of its meaning.
+		commandtest.StartWith(t, run, strings.NewReader("a"), nil, "--topic=t", "--lookupd-http-address="+lookupd.Listener.Addr().String(),
+			"--producer-opt=auth_secret,s3cret", "--producer-opt=skip_lookupd_authorization,"+enabled).Wait()
+		if got := <-sent; got != want {
+			t.Errorf("lookupd authorization %s: sent %q, want %q", enabled, got, want)
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/consume"
 )
 
 // pingPatience is the timeout for pinging a discovered nsqd.
@@ -22,7 +23,7 @@ const pingPatience = 2 * time.Second
 func (o *options) publisher(log *log.Logger) (publisher, error) {
 	d := dialer{topic: o.topic, config: o.producer, log: log}
 	if len(o.lookupds) > 0 {
-		client := clusterinfo.NewClient(clusterinfo.Options{UserAgent: o.producer.UserAgent, TLS: o.producer.TlsConfig, LookupdToken: o.producer.AuthSecret})
+		client := clusterinfo.NewClient(clusterinfo.Options{UserAgent: o.producer.UserAgent, TLS: o.producer.TlsConfig, LookupdToken: consume.LookupdToken(o.producer)})
 		return &toAny{dialer: d, lookupds: o.lookupds, client: client}, nil
 	}
 	all := &toAll{dialer: d}
