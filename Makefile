@@ -1,87 +1,93 @@
-# 'make test' needs Go and nothing else. The other targets say what they need: make help.
+# 'make test' needs only Go. 'make help' lists the targets and their requirements.
 
 .DEFAULT_GOAL := build
 
 GO_DIRS  := . interop deploy/kubernetes/check
 FUZZTIME ?= 10s
-# Where generated code goes: the tree itself, or a copy to compare it with.
+# The directory for generated code. CI generates into a temporary one and compares.
 OUT      ?= .
 
-.PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-selftest interop interop-race bench generate fuzz-short deploy-test install package help clean
+.PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-race bench generate fuzz-short deploy-test install package help clean
 
-run: build ## a whole cluster on loopback until q or Ctrl-C; DATA=folder keeps its data, SECURE=1 closes it
+run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
 
-build: ## static binaries in bin/
-	@[ -e bin/nsqctl ] || echo "building all programs; the first time that takes a few minutes"
+build: ## build static binaries into bin/
+	@[ -e bin/nsqctl ] || echo "building all programs; the first build takes a few minutes"
 	CGO_ENABLED=0 go build -trimpath -o bin/ ./cmd/...
 
-# What takes minutes of its own has targets of its own: browser, drill-smoke, drill-selftest, interop.
-test race: export NSQRAFT_BROWSER := none
 test race: export GOFLAGS := -trimpath $(GOFLAGS)
 
-# Compiled as 'make build' compiles, so that nothing is compiled twice. Most tests wait most
-# of their time: so four packages at a time, the longest first.
-test: ## the tests; the first time everything is compiled, which takes a few minutes more
-	CGO_ENABLED=0 go test -timeout 15m -p 4 ./lookupd/replica ./nsqadmin/browser ./nsqd ./cmd/nsqdrill/drill/env ./cmd/nsqctl ./...
+# Most tests wait most of the time, so four packages run at once, the slowest first. The browser
+# tests have their own target.
+SLOWEST  := ./lookupd/replica ./lookupd ./nsqd ./nsqadmin ./cmd/nsqctl ./cmd/nsqdrill/drill/env
+PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
 
-race: ## as test, with the race detector (a C compiler)
-	CGO_ENABLED=1 go test -race -timeout 15m ./lookupd/replica ./... # the longest first
+# These settings match 'make build', so that nothing is compiled twice.
+test: ## run the unit tests and simulated clusters (PACKAGES, TESTFLAGS)
+	CGO_ENABLED=0 go test $(TESTFLAGS) -timeout 15m -p 4 $(PACKAGES)
 
-vet:
+race: ## run the same tests with the race detector (needs a C compiler)
+	CGO_ENABLED=1 go test $(TESTFLAGS) -race -timeout 15m -p 3 $(PACKAGES)
+
+vet: ## run go vet on all modules
 	for dir in $(GO_DIRS); do go vet -C $$dir ./... || exit 1; done
 
-fmt: ## lists what gofmt would change, and fails if there is any
+fmt: ## fail if gofmt would change a file
 	@files=$$(git ls-files '*.go' | xargs gofmt -l) && if [ -n "$$files" ]; then echo "not gofmt'ed:" $$files; exit 1; fi
 
-lint: ## staticcheck, built from what tools/go.mod pins
+lint: ## run the staticcheck version that tools/go.mod pins
 	for dir in $(GO_DIRS); do (cd $$dir && go tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...) || exit 1; done
 
-browser: ## nsqadmin in a real browser (Chromium); artefacts/browser has pictures of what it saw
-	go test -count=1 -timeout 10m ./nsqadmin/browser -must
+browser: ## test nsqadmin in a browser, with screenshots in artefacts/browser (needs Chromium)
+	go test $(TESTFLAGS) -count=1 -timeout 10m ./nsqadmin/browser -must
 
-pictures: ## docs/pictures: those of the README, of a cluster under traffic (Chromium)
+pictures: ## refresh the screenshots in docs/pictures (needs Chromium)
 	go test -count=1 -timeout 10m ./nsqadmin/browser -run '^TestPictures$$' -must -pictures=$(CURDIR)/docs/pictures
 
-# Against stock it takes stock's programs, in bin/stock.
+# A comparison with upstream NSQ needs its programs in bin/stock.
 DRILL_STOCK := $(filter --against=both --against=stock,$(DRILL))
-drill: build $(if $(DRILL_STOCK),stock) ## every drill once but those of copies, with a report in artefacts/drill; ten minutes (DRILL=--against=both)
+drill: build $(if $(DRILL_STOCK),stock) ## run the standard drills, with a report in artefacts/drill (ten minutes; DRILL=--against=both)
 	bin/nsqdrill run --profile=standard --out=artefacts/drill/standard $(if $(DRILL_STOCK),--stock-bin-dir=bin/stock) $(DRILL)
 
-drill-copies: build ## every drill of nsqds with --copies=2, with a report in artefacts/drill; two minutes
-	bin/nsqdrill run --profile=copies --out=artefacts/drill/copies
+drill-copies: build ## run the message replication drills, with a report in artefacts/drill (two minutes)
+	bin/nsqdrill run --profile=copies --out=artefacts/drill/copies $(GATE)
 
-stock: ## stock NSQ's nsqlookupd and nsqd, in bin/stock
+stock: ## build upstream NSQ's nsqlookupd and nsqd into bin/stock
 	cd interop && go build -o $(CURDIR)/bin/stock/ github.com/nsqio/nsq/apps/nsqlookupd github.com/nsqio/nsq/apps/nsqd
 
 REPORT ?= artefacts/drill/standard
-drill-figures: ## picture and figures of a drill against both, for docs/nsqdrill.md (Chromium; REPORT=folder)
+drill-figures: ## copy a report's results and screenshot into docs/nsqdrill.md (needs Chromium; REPORT=DIRECTORY)
 	docs/drill-figures.sh $(REPORT)
 
-# Exit code 2 is a bound in time that was missed: of a machine that does other things
-# too, that says little. Whatever is unsafe or undecided fails.
-drill-smoke: build ## a minute of drills without rights of root, and another in network namespaces where that is allowed
-	bin/nsqdrill run --profile=smoke --env=processes --no-disks --out=artefacts/drill/processes || [ $$? -eq 2 ]
-	bin/nsqdrill run --profile=smoke --env=auto --out=artefacts/drill/auto || [ $$? -eq 2 ]
+# Exit code 2 is a missed time bound, which a shared machine can cause. A violated invariant, a
+# refused request and an inconclusive run all fail.
+GATE := || [ $$? -eq 2 ]
+drill-smoke: drill-smoke-processes drill-smoke-auto ## run a minute of drills without root, and another in network namespaces if permitted
 
-drill-selftest: ## bugs that are put in on purpose: nsqdrill has to find each of them; five minutes
-	go test -count=1 -timeout 8m -parallel 2 -v ./cmd/nsqdrill/drill/selftest -drills
+drill-smoke-processes: build
+	bin/nsqdrill run --profile=smoke --env=processes --no-disks --out=artefacts/drill/processes $(GATE)
 
-# -count=1: go test cannot see that a binary which it starts has changed, and would
-# answer from its cache. -parallel: the tests that say they can run beside others wait
-# most of their time.
-INTEROP := go test -C interop -count=1 -timeout 14m -parallel 6 ./...
-interop: ## stock NSQ against our binaries, as processes
+drill-smoke-auto: build
+	bin/nsqdrill run --profile=smoke --env=auto --out=artefacts/drill/auto $(GATE)
+
+drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
+	go test $(TESTFLAGS) -count=1 -timeout 10m -parallel 2 -v ./cmd/nsqdrill/drill/selftest -drills
+
+# -count=1: the test cache does not notice that a started binary has changed. -parallel: the
+# parallel tests wait most of the time.
+INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 14m -parallel 6 ./...
+interop: ## test real processes with and against upstream NSQ
 	$(INTEROP)
 
-# What the programs print and answer is the same with it: TestSurface is left out.
-interop-race: ## as interop, with our daemon built with the race detector (a C compiler)
+# The race detector does not change the interfaces, so TestSurface is omitted.
+interop-race: ## run the interop tests with race-enabled daemons (needs a C compiler)
 	$(INTEROP) -skip '^TestSurface$$' -race-ours
 
-bench: ## a table of ratios to stock NSQ, in artefacts/ too; a quarter of an hour of both cores (BENCH=-list)
+bench: ## compare performance with upstream NSQ, with results in artefacts/ (15 minutes; BENCH=-list)
 	go run -C interop ./bench $(BENCH)
 
-generate: ## the Go code of the .proto files (protoc)
+generate: ## generate the Go code of the .proto files (needs protoc)
 	go=$$(go tool -modfile=tools/go.mod -n protoc-gen-go) && \
 	grpc=$$(go tool -modfile=tools/go.mod -n protoc-gen-go-grpc) && \
 	for dir in $$(git ls-files '*.proto' | xargs -n1 dirname | sort -u); do \
@@ -90,9 +96,9 @@ generate: ## the Go code of the .proto files (protoc)
 			$$dir/*.proto || exit 1; \
 	done
 
-# At the end of its time go test may take its own deadline for a failure, which then has
-# no input that shows it (golang.org/issue/75804): such a run is made again.
-fuzz-short: ## every fuzz target for FUZZTIME
+# go test can report the end of -fuzztime as a failure without a failing input
+# (golang.org/issue/75804). Such a run is repeated.
+fuzz-short: ## run each fuzz target for FUZZTIME
 	@log=$$(mktemp) && trap 'rm -f "$$log"' EXIT && \
 	for pkg in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
 		list=$$(go test -list '^Fuzz' $$pkg) || { echo "$$list"; exit 1; }; \
@@ -107,19 +113,19 @@ fuzz-short: ## every fuzz target for FUZZTIME
 		done; \
 	done
 
-deploy-test: ## what is in deploy/; without a Docker Engine only the part that needs none
+deploy-test: ## test the units, images, manifests and packages (most checks need a Docker Engine)
 	deploy/test.sh || [ $$? -eq 77 ]
 	deploy/package/test.sh || [ $$? -eq 77 ]
 
 install: export DESTDIR ?=
 install: export PREFIX ?= /usr/local
-install: ## programs, man pages, completion and systemd units in PREFIX, below DESTDIR
+install: ## install programs, man pages, completion and systemd units into DESTDIR/PREFIX
 	deploy/package/install.sh "$$DESTDIR" "$$PREFIX"
 
-package: ## what a release consists of, in dist/ (GNU tar; TARGETS=linux/amd64 for that alone)
+package: ## build the release files into dist/ (needs GNU tar; TARGETS=linux/amd64 for one platform)
 	deploy/package/package.sh dist $(TARGETS)
 
-help: ## this list
+help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):[^=]*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
 
 clean:

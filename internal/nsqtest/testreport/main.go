@@ -1,0 +1,37 @@
+// Testreport condenses the output of `go test -json` for CI, and fails on unexpected skips.
+//
+// Usage:
+//
+//	go test -json ./... | testreport STAGE SKIPS-FILE
+//
+// It prints the result of each package, the output of failed tests, the slowest tests and the
+// totals. It exits with status 1 if a test failed, no test passed, or a test was skipped that
+// SKIPS-FILE does not allow in STAGE.
+package main
+
+import (
+	"fmt"
+	"os"
+)
+
+func main() {
+	if err := run(os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, "testreport:", err)
+		os.Exit(1)
+	}
+}
+
+func run(args []string) error {
+	if len(args) != 2 {
+		return fmt.Errorf("got %d arguments, want STAGE SKIPS-FILE", len(args))
+	}
+	list, err := os.ReadFile(args[1])
+	if err != nil {
+		return err
+	}
+	allowed, err := parseSkips(string(list), args[0])
+	if err != nil {
+		return fmt.Errorf("%s: %w", args[1], err)
+	}
+	return summarize(os.Stdin, os.Stdout, allowed)
+}
