@@ -19,7 +19,6 @@ type nodesPage struct {
 	Heads    []heading
 	Rows     []nodeRow
 	Lookupds int
-	Skew     bool // versions differ
 }
 
 type nodeRow struct {
@@ -27,7 +26,7 @@ type nodeRow struct {
 	State  status
 	Age    string
 	Uptime time.Duration // 0: unknown
-	Newest bool          // has the newest version
+	Older  bool          // its version is known, and another nsqd has a newer one
 	Zone   string
 	Pub    float64 // messages/s; NaN: unknown
 	Fin    float64
@@ -44,7 +43,7 @@ var nodeColumns = []column[nodeRow]{
 	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.Clients, b.Clients) }},
 	{Key: "disk", Title: "Disk free", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.DiskFreeBytes, b.DiskFreeBytes) }},
 	{Key: "uptime", Title: "Uptime", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.Uptime, b.Uptime) }},
-	{Key: "version", Title: "Version", compare: func(a, b nodeRow) int { return strings.Compare(a.Version, b.Version) }},
+	{Key: "version", Title: "Version", compare: func(a, b nodeRow) int { return compareVersions(a.Version, b.Version) }},
 }
 
 // TopicCount is the number of topics that the nsqd has.
@@ -72,14 +71,13 @@ func (p *pages) nodes(w http.ResponseWriter, r *http.Request) (*page, error) {
 	data := &nodesPage{Lookupds: len(v.Lookupds)}
 	newest := ""
 	for _, n := range v.Nodes {
-		if n.Version != newest && newest != "" {
-			data.Skew = true
+		if compareVersions(n.Version, newest) > 0 {
+			newest = n.Version
 		}
-		newest = max(newest, n.Version)
 	}
 	for _, n := range v.Nodes {
 		row := p.nodeRow(n, v.At)
-		row.Newest = n.Version == newest
+		row.Older = n.Version != "" && compareVersions(n.Version, newest) < 0
 		if worst := verdict.ofNSQD(n.Address); len(worst) > 0 && worst[0].Level.rank() > row.State.Level.rank() {
 			row.State.Level, row.State.Why = worst[0].Level, worst[0].What
 		}
