@@ -2,6 +2,7 @@ package nsqadmin
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -10,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
@@ -51,7 +54,7 @@ type actionKind struct {
 	role  role
 	about object
 	done  string // audit log text in the past tense; %s is the object
-	act   func(s *Server, ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result
+	act   func(x *executor, ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result
 }
 
 // An object is the type of thing that an action applies to. It must exist, unless the action
@@ -71,27 +74,27 @@ const (
 )
 
 var actions = map[string]actionKind{
-	"create_topic":             {operator, makesTopic, "created topic %s", (*Server).createTopic},
-	"create_channel":           {operator, makesChannel, "created channel %s", (*Server).createChannel},
-	"delete_topic":             {admin, aTopic, "deleted topic %s", (*Server).deleteTopic},
-	"delete_channel":           {admin, aChannel, "deleted channel %s", (*Server).deleteChannel},
-	"pause_topic":              {operator, aTopic, "paused topic %s", (*Server).pause},
-	"unpause_topic":            {operator, aTopic, "unpaused topic %s", (*Server).pause},
-	"pause_channel":            {operator, aChannel, "paused channel %s", (*Server).pause},
-	"unpause_channel":          {operator, aChannel, "unpaused channel %s", (*Server).pause},
-	"empty_topic":              {admin, aTopic, "emptied topic %s", (*Server).empty},
-	"empty_channel":            {admin, aChannel, "emptied channel %s", (*Server).empty},
-	"tombstone_topic_producer": {admin, topicOnNsqd, "tombstoned topic %s", (*Server).tombstone},
-	"publish":                  {operator, makesTopic, "published to topic %s", (*Server).publish},
-	"delete_messages":          {admin, aChannel, "deleted %s", (*Server).changeMessages},
-	"hurry_messages":           {operator, aChannel, "prioritized %s", (*Server).changeMessages},
-	"move_messages":            {admin, aChannel, "moved %s", (*Server).changeMessages},
-	"acknowledge_problem":      {operator, aProblem, "silenced %s", (*Server).acknowledge},
-	"withdraw_notice":          {operator, aProblem, "removed the silence on %s", (*Server).acknowledge},
-	"drain_nsqd":               {admin, anNsqd, "started draining nsqd %s", (*Server).drain},
-	"transfer_leadership":      {admin, aMemberOrNone, "transferred leadership to %s", (*Server).transfer},
-	"remove_member":            {admin, aMember, "removed member %s", (*Server).removeMember},
-	"snapshot":                 {admin, aMember, "created a snapshot on member %s", (*Server).snapshot},
+	"create_topic":             {operator, makesTopic, "created topic %s", (*executor).createTopic},
+	"create_channel":           {operator, makesChannel, "created channel %s", (*executor).createChannel},
+	"delete_topic":             {admin, aTopic, "deleted topic %s", (*executor).deleteTopic},
+	"delete_channel":           {admin, aChannel, "deleted channel %s", (*executor).deleteChannel},
+	"pause_topic":              {operator, aTopic, "paused topic %s", (*executor).pause},
+	"unpause_topic":            {operator, aTopic, "unpaused topic %s", (*executor).pause},
+	"pause_channel":            {operator, aChannel, "paused channel %s", (*executor).pause},
+	"unpause_channel":          {operator, aChannel, "unpaused channel %s", (*executor).pause},
+	"empty_topic":              {admin, aTopic, "emptied topic %s", (*executor).empty},
+	"empty_channel":            {admin, aChannel, "emptied channel %s", (*executor).empty},
+	"tombstone_topic_producer": {admin, topicOnNsqd, "tombstoned topic %s", (*executor).tombstone},
+	"publish":                  {operator, makesTopic, "published to topic %s", (*executor).publish},
+	"delete_messages":          {admin, aChannel, "deleted %s", (*executor).changeMessages},
+	"hurry_messages":           {operator, aChannel, "prioritized %s", (*executor).changeMessages},
+	"move_messages":            {admin, aChannel, "moved %s", (*executor).changeMessages},
+	"acknowledge_problem":      {operator, aProblem, "silenced %s", (*executor).acknowledge},
+	"withdraw_notice":          {operator, aProblem, "removed the silence on %s", (*executor).acknowledge},
+	"drain_nsqd":               {admin, anNsqd, "started draining nsqd %s", (*executor).drain},
+	"transfer_leadership":      {admin, aMemberOrNone, "transferred leadership to %s", (*executor).transfer},
+	"remove_member":            {admin, aMember, "removed member %s", (*executor).removeMember},
+	"snapshot":                 {admin, aMember, "created a snapshot on member %s", (*executor).snapshot},
 }
 
 var (
@@ -108,62 +111,63 @@ var (
 	errNoNode = errors.New("no nsqd is available")
 )
 
+// An executor performs administrative actions. It is safe for concurrent use.
+type executor struct {
+	client         *clusterinfo.Client
+	requestTimeout time.Duration // for one request to a daemon
+	monitor        *monitor
+	history        *history // is told when a channel is emptied
+	silences       *silences
+	activity       *activity
+	notifier       *notifier
+	metrics        *metricsPage
+	log            hclog.Logger
+}
+
 // do validates a, checks the user's role, performs the action, records it in the audit log and
 // sends notifications. It then waits up to refreshWait for the View to show the effect, and
 // returns the result of each daemon.
 //
 // The error is an *httpapi.Error: 400 INVALID_..., 403 FORBIDDEN, or 404 TOPIC_NOT_FOUND,
 // CHANNEL_NOT_FOUND or NODE_NOT_FOUND.
-func (s *Server) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
+func (x *executor) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
 	kind, ok := actions[a.name]
 	if !ok {
 		return nil, errInvalidAction
 	}
-	user, role := s.who(r)
+	user, role := who(r)
 	if role < kind.role {
 		return nil, errForbidden
 	}
 	// An action runs to completion even if its client disconnects. Each request to a daemon has
 	// a timeout, and an action makes at most two in sequence once its targets are known.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 2*holdersWait+3*s.opts.RequestTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 2*holdersWait+3*x.requestTimeout)
 	defer cancel()
-	v, err := s.findFor(ctx, &a, kind.about)
+	v, err := x.findFor(ctx, &a, kind.about)
 	if err != nil {
 		return nil, err
 	}
-	results := kind.act(s, ctx, &a, v)
+	results := kind.act(x, ctx, &a, v)
 	now := time.Now()
 	rows := resultsJSON(results)
-	s.metrics.countAction(a.name, results)
+	x.metrics.countAction(a.name, results)
 	done := &event{Event: cluster.Event{
 		At: now, Kind: "action", Action: a.name, Topic: a.topic, Channel: a.channel, Node: a.node,
 		User: user, Remote: r.RemoteAddr, Text: a.sentence(kind, user, results), Results: rows,
 	}}
-	done.log(s.log)
-	s.activity.add(done)
+	done.log(x.log)
+	x.activity.add(done)
 	if a.name == "create_channel" { // upstream sends a notification for the topic too
-		s.notifier.notify(r, user, &action{name: "create_topic", topic: a.topic}, rows, now)
+		x.notifier.notify(r, user, &action{name: "create_topic", topic: a.topic}, rows, now)
 	}
-	s.notifier.notify(r, user, &a, rows, now)
-	s.refresh(ctx, a.topic)
+	x.notifier.notify(r, user, &a, rows, now)
+	x.monitor.refresh(ctx, a.topic)
 	return results, nil
-}
-
-// refresh waits up to refreshWait for the View to show a change just made to topic. topic is ""
-// if the change did not concern a topic.
-func (s *Server) refresh(ctx context.Context, topic string) {
-	ctx, cancel := context.WithTimeout(ctx, refreshWait)
-	defer cancel()
-	var changed []string
-	if topic != "" {
-		changed = append(changed, topic)
-	}
-	s.poller.Refresh(ctx, changed...) // an error only means that the wait timed out
 }
 
 // findFor validates a, checks that its object exists, and returns the newest View. If the View
 // lacks the object, findFor polls the daemons, because it may have been created since.
-func (s *Server) findFor(ctx context.Context, a *action, about object) (*clusterinfo.View, error) {
+func (x *executor) findFor(ctx context.Context, a *action, about object) (*clusterinfo.View, error) {
 	if about == makesTopic || about == makesChannel {
 		if !wire.ValidTopic(a.topic) {
 			return nil, errInvalidTopic
@@ -177,14 +181,14 @@ func (s *Server) findFor(ctx context.Context, a *action, about object) (*cluster
 			return nil, err
 		}
 	}
-	v := s.firstView(ctx)
+	v := x.monitor.firstView(ctx)
 	if missing(v, a, about) == nil {
 		return v, nil
 	}
-	s.refresh(ctx, a.topic)
-	v = s.view()
+	x.monitor.refresh(ctx, a.topic)
+	v = x.monitor.view()
 	err := missing(v, a, about)
-	if (err == errTopicNotFound || err == errChannelNotFound) && len(s.holders(ctx, a, v)) > 0 {
+	if (err == errTopicNotFound || err == errChannelNotFound) && len(x.holders(ctx, a, v)) > 0 {
 		return v, nil // a full poll takes longer than refresh waits
 	}
 	return v, err
@@ -292,15 +296,15 @@ func (a *action) sentence(kind actionKind, user string, results []clusterinfo.Re
 
 // targets returns the daemons that receive an action on a topic or channel: all nsqlookupds,
 // and the nsqds that holders returns.
-func (s *Server) targets(ctx context.Context, a *action, v *clusterinfo.View) clusterinfo.Targets {
-	return clusterinfo.Targets{Lookupds: *s.lookupds.Load(), NSQDs: s.holders(ctx, a, v)}
+func (x *executor) targets(ctx context.Context, a *action, v *clusterinfo.View) clusterinfo.Targets {
+	return clusterinfo.Targets{Lookupds: x.monitor.lookupds(), NSQDs: x.holders(ctx, a, v)}
 }
 
 // holders returns the sorted addresses of the nsqds that currently have the topic or channel of
 // a, restricted to a.nodes if that is set. In a large cluster the View may be half a minute
 // old, so holders queries the nsqds for this topic alone. For an nsqd that does not respond, it
 // relies on the View and the nsqlookupds.
-func (s *Server) holders(ctx context.Context, a *action, v *clusterinfo.View) []string {
+func (x *executor) holders(ctx context.Context, a *action, v *clusterinfo.View) []string {
 	ctx, cancel := context.WithTimeout(ctx, holdersWait)
 	defer cancel()
 	has := make(map[string]bool, len(v.Nodes))
@@ -312,7 +316,7 @@ func (s *Server) holders(ctx context.Context, a *action, v *clusterinfo.View) []
 			has[on.Node.Address] = true
 		}
 	}
-	producers, _ := s.client.TopicProducers(ctx, *s.lookupds.Load(), a.topic) // use whichever nsqlookupds respond
+	producers, _ := x.client.TopicProducers(ctx, x.monitor.lookupds(), a.topic) // use whichever nsqlookupds respond
 	for _, p := range producers {
 		if p.HTTPPort != 0 && v.Node(p.HTTPAddress()) == nil {
 			has[p.HTTPAddress()] = true
@@ -327,7 +331,7 @@ func (s *Server) holders(ctx context.Context, a *action, v *clusterinfo.View) []
 		}
 		wg.Go(func() {
 			if n := v.Node(address); n == nil || !n.Stale() {
-				stats, err := s.client.Stats(ctx, address, clusterinfo.StatsFilter{Topic: a.topic, Channel: a.channel})
+				stats, err := x.client.Stats(ctx, address, clusterinfo.StatsFilter{Topic: a.topic, Channel: a.channel})
 				if err == nil {
 					known = hasIt(stats, a)
 				}
@@ -351,27 +355,27 @@ func hasIt(stats *clusterinfo.NodeStats, a *action) bool {
 	})
 }
 
-func (s *Server) createTopic(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
-	return s.client.CreateTopic(ctx, s.creators(a, v), a.topic)
+func (x *executor) createTopic(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+	return x.client.CreateTopic(ctx, x.creators(a, v), a.topic)
 }
 
-func (s *Server) createChannel(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
-	t := s.creators(a, v)
+func (x *executor) createChannel(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+	t := x.creators(a, v)
 	if a.nodes == nil {
-		for _, address := range s.holders(ctx, &action{topic: a.topic}, v) {
+		for _, address := range x.holders(ctx, &action{topic: a.topic}, v) {
 			if !slices.Contains(t.NSQDs, address) {
 				t.NSQDs = append(t.NSQDs, address)
 			}
 		}
 	}
-	return s.client.CreateChannel(ctx, t, a.topic, a.channel)
+	return x.client.CreateChannel(ctx, t, a.topic, a.channel)
 }
 
 // creators returns the daemons on which a topic or channel is created. As in upstream nsqadmin,
 // these are the nsqlookupds, where nsqds discover it with the first message, plus any nsqds in
 // a.nodes. Without nsqlookupds, all nsqds are the default.
-func (s *Server) creators(a *action, v *clusterinfo.View) clusterinfo.Targets {
-	t := clusterinfo.Targets{Lookupds: *s.lookupds.Load(), NSQDs: a.nodes}
+func (x *executor) creators(a *action, v *clusterinfo.View) clusterinfo.Targets {
+	t := clusterinfo.Targets{Lookupds: x.monitor.lookupds(), NSQDs: a.nodes}
 	if len(t.Lookupds) == 0 && a.nodes == nil {
 		for _, n := range v.Nodes {
 			t.NSQDs = append(t.NSQDs, n.Address)
@@ -380,47 +384,47 @@ func (s *Server) creators(a *action, v *clusterinfo.View) clusterinfo.Targets {
 	return t
 }
 
-func (s *Server) deleteTopic(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
-	return s.client.DeleteTopic(ctx, s.targets(ctx, a, v), a.topic)
+func (x *executor) deleteTopic(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+	return x.client.DeleteTopic(ctx, x.targets(ctx, a, v), a.topic)
 }
 
-func (s *Server) deleteChannel(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
-	return s.client.DeleteChannel(ctx, s.targets(ctx, a, v), a.topic, a.channel)
+func (x *executor) deleteChannel(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+	return x.client.DeleteChannel(ctx, x.targets(ctx, a, v), a.topic, a.channel)
 }
 
-func (s *Server) pause(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
-	to := s.targets(ctx, a, v)
+func (x *executor) pause(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+	to := x.targets(ctx, a, v)
 	if a.nodes != nil {
 		to.Lookupds = nil // pausing selected nsqds must not affect future ones
 	}
-	return s.client.Pause(ctx, to, a.topic, a.channel, strings.HasPrefix(a.name, "pause"))
+	return x.client.Pause(ctx, to, a.topic, a.channel, strings.HasPrefix(a.name, "pause"))
 }
 
-func (s *Server) empty(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+func (x *executor) empty(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	if a.channel == "" {
-		return s.client.Empty(ctx, s.targets(ctx, a, v), a.topic, "")
+		return x.client.Empty(ctx, x.targets(ctx, a, v), a.topic, "")
 	}
 	// Record the time before and after, because the nsqds may be polled in between.
-	s.history.emptied(a.topic, a.channel, time.Now())
-	results := s.client.Empty(ctx, s.targets(ctx, a, v), a.topic, a.channel)
-	s.history.emptied(a.topic, a.channel, time.Now())
+	x.history.emptied(a.topic, a.channel, time.Now())
+	results := x.client.Empty(ctx, x.targets(ctx, a, v), a.topic, a.channel)
+	x.history.emptied(a.topic, a.channel, time.Now())
 	return results
 }
 
-func (s *Server) tombstone(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+func (x *executor) tombstone(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	a.node = v.Node(a.node).Address
-	return s.client.Tombstone(ctx, *s.lookupds.Load(), a.node, a.topic)
+	return x.client.Tombstone(ctx, x.monitor.lookupds(), a.node, a.topic)
 }
 
 // publish sends the message, count times, to one nsqd.
-func (s *Server) publish(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+func (x *executor) publish(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	start := time.Now()
 	if a.node = publishTo(a, v); a.node == "" {
 		return []clusterinfo.Result{{Address: "any", Kind: "nsqd", Err: errNoNode}}
 	}
 	result := clusterinfo.Result{Address: a.node, Kind: "nsqd"}
 	for i := range max(a.count, 1) {
-		if err := s.client.Publish(ctx, a.node, a.topic, a.body, a.deferred); err != nil {
+		if err := x.client.Publish(ctx, a.node, a.topic, a.body, a.deferred); err != nil {
 			result.Err = fmt.Errorf("message %d of %d: %w", i+1, max(a.count, 1), err)
 			break
 		}
@@ -460,24 +464,24 @@ func publishTo(a *action, v *clusterinfo.View) string {
 	return up[rand.IntN(len(up))]
 }
 
-func (s *Server) drain(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+func (x *executor) drain(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	a.node = v.Node(a.node).Address
-	return timed(a.node, "nsqd", func() error { return s.client.Drain(ctx, a.node) })
+	return timed(a.node, "nsqd", func() error { return x.client.Drain(ctx, a.node) })
 }
 
-func (s *Server) transfer(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+func (x *executor) transfer(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	_, from := v.Cluster()
-	return timed(from.Address, "nsqlookupd", func() error { return s.client.TransferLeadership(ctx, from.Address, a.node) })
+	return timed(from.Address, "nsqlookupd", func() error { return x.client.TransferLeadership(ctx, from.Address, a.node) })
 }
 
-func (s *Server) removeMember(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+func (x *executor) removeMember(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	_, from := v.Cluster()
-	return timed(from.Address, "nsqlookupd", func() error { return s.client.RemoveMember(ctx, from.Address, a.node) })
+	return timed(from.Address, "nsqlookupd", func() error { return x.client.RemoveMember(ctx, from.Address, a.node) })
 }
 
 // snapshot sends the request to the member itself. It prefers the member's configured address
 // to its advertised one.
-func (s *Server) snapshot(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+func (x *executor) snapshot(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
 	address := ""
 	for _, l := range v.Lookupds {
 		if l.Cluster != nil && l.Cluster.NodeID == a.node {
@@ -495,7 +499,7 @@ func (s *Server) snapshot(ctx context.Context, a *action, v *clusterinfo.View) [
 		if address == "" {
 			return fmt.Errorf("the HTTP address of member %s is not known", a.node)
 		}
-		return s.client.SnapshotMember(ctx, address)
+		return x.client.SnapshotMember(ctx, address)
 	})
 }
 
@@ -504,4 +508,54 @@ func timed(address, kind string, act func() error) []clusterinfo.Result {
 	start := time.Now()
 	err := act()
 	return []clusterinfo.Result{{Address: address, Kind: kind, Err: err, Took: time.Since(start)}}
+}
+
+// acknowledge silences the action's problems with a.notice, or removes their silences if
+// a.notice is nil.
+func (x *executor) acknowledge(ctx context.Context, a *action, _ *clusterinfo.View) []clusterinfo.Result {
+	start := time.Now()
+	lookupds := x.monitor.lookupds()
+	var errs []error
+	for _, id := range a.problems {
+		if a.notice == nil {
+			errs = append(errs, x.client.WithdrawNotice(ctx, lookupds, id))
+			continue
+		}
+		text, err := json.Marshal(a.notice)
+		if err == nil {
+			err = x.client.Acknowledge(ctx, lookupds, id, text)
+		}
+		errs = append(errs, err)
+	}
+	x.silences.fetch(ctx)
+	return []clusterinfo.Result{{Address: "all", Kind: "nsqlookupd", Err: errors.Join(errs...), Took: time.Since(start)}}
+}
+
+// errNotItsNSQD is the result for an address that does not belong to an nsqd with the topic.
+// The address comes from a form, so nsqadmin must not send requests to it.
+var errNotItsNSQD = errors.New("no nsqd at this address has the topic")
+
+// changeMessages deletes, prioritizes or moves the action's messages, each on its own nsqd.
+func (x *executor) changeMessages(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+	verb, _, _ := strings.Cut(a.name, "_")
+	of := make(map[string][]string)
+	for _, m := range a.messages {
+		nsqd, id, _ := strings.Cut(m, " ")
+		of[nsqd] = append(of[nsqd], id)
+	}
+	results := make([]clusterinfo.Result, 0, len(of))
+	for nsqd, ids := range of {
+		if !slices.ContainsFunc(v.Topic(a.topic).Nodes, func(on *clusterinfo.TopicOnNode) bool { return on.Node.Address == nsqd }) {
+			results = append(results, clusterinfo.Result{Address: nsqd, Kind: "nsqd", Err: errNotItsNSQD})
+			continue
+		}
+		start := time.Now()
+		done, err := x.client.ChangeMessages(ctx, nsqd, a.topic, a.channel, verb, ids, a.to)
+		if missing := len(ids) - done; err == nil && missing > 0 {
+			err = fmt.Errorf("%s of %d %s not changed: already finished or in flight", phrase.Count(missing, "message"), len(ids), phrase.Verb(missing, "was", "were"))
+		}
+		results = append(results, clusterinfo.Result{Address: nsqd, Kind: "nsqd", Err: err, Took: time.Since(start)})
+	}
+	slices.SortFunc(results, func(a, b clusterinfo.Result) int { return strings.Compare(a.Address, b.Address) })
+	return results
 }

@@ -26,6 +26,9 @@ type event struct {
 	about any // extra journal data for nsqlookupds, a cluster.Absence or Loss; nil: none
 }
 
+// position returns the place of e in the order in which this process learned of events.
+func (e *event) position() uint64 { return e.place }
+
 // resultJSON is the JSON form of a clusterinfo.Result.
 type resultJSON = cluster.EventResult
 
@@ -299,13 +302,13 @@ func differing(v *clusterinfo.View) (a, b string, index uint64) {
 	return "", "", 0
 }
 
-// leads records a leader change.
-func (w *watchman) leads(r *reign, now time.Time) {
-	text := fmt.Sprintf("member %s is the leader in term %d", r.node, r.term)
-	if r.node == "" {
-		text = fmt.Sprintf("no leader (term %d): lookups are served, but changes cannot be committed", r.term)
+// leads records a leader change. node is empty if there is no leader.
+func (w *watchman) leads(node string, term uint64, now time.Time) {
+	text := fmt.Sprintf("member %s is the leader in term %d", node, term)
+	if node == "" {
+		text = fmt.Sprintf("no leader (term %d): lookups are served, but changes cannot be committed", term)
 	}
-	w.activity.add(&event{Event: cluster.Event{At: now, Kind: "leader", Node: r.node, Text: text}, key: fmt.Sprintf("leader %s %d", r.node, r.term)})
+	w.activity.add(&event{Event: cluster.Event{At: now, Kind: "leader", Node: node, Text: text}, key: fmt.Sprintf("leader %s %d", node, term)})
 }
 
 // note records an event about a daemon, unless an nsqadmin has just recorded the same one. what

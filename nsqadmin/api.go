@@ -1,7 +1,6 @@
 package nsqadmin
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -19,8 +18,16 @@ import (
 // for which nsqd's default limit is 1 MiB.
 const maxBody = 8 << 20
 
-// firstWait is how long after startup requests may wait for the daemons' first responses.
-const firstWait = 2 * time.Second
+// api holds the handlers of the JSON API.
+type api struct {
+	base     string // the base path without a trailing slash
+	monitor  *monitor
+	recorder *recorder
+	executor *executor
+	messages *messageReader
+	lists    *clientLists
+	streams  *eventStreams
+}
 
 // stockRoutes adds upstream nsqadmin's API. Fields, status codes and error texts match
 // upstream, with these differences:
@@ -34,75 +41,26 @@ const firstWait = 2 * time.Second
 //     daemon confirmed it, but it may still take effect on a daemon that did not respond.
 //   - In percentiles across several nsqds, "value" is the maximum. Upstream's other fields
 //     keep their names and meanings.
-func (s *Server) stockRoutes(rt *httpapi.Router) {
-	rt.V1("GET", s.base+"/api/topics", s.listTopics)
-	rt.V1("GET", s.base+"/api/topics/{topic}", s.showTopic)
-	rt.V1("GET", s.base+"/api/topics/{topic}/{channel}", s.showChannel)
-	rt.V1("GET", s.base+"/api/nodes", s.listNodes)
-	rt.V1("GET", s.base+"/api/nodes/{node}", s.showNode)
-	rt.V1("GET", s.base+"/api/counter", s.counter)
+func (h *api) stockRoutes(rt *httpapi.Router) {
+	rt.V1("GET", h.base+"/api/topics", h.listTopics)
+	rt.V1("GET", h.base+"/api/topics/{topic}", h.showTopic)
+	rt.V1("GET", h.base+"/api/topics/{topic}/{channel}", h.showChannel)
+	rt.V1("GET", h.base+"/api/nodes", h.listNodes)
+	rt.V1("GET", h.base+"/api/nodes/{node}", h.showNode)
+	rt.V1("GET", h.base+"/api/counter", h.counter)
 
-	rt.V1Body("POST", s.base+"/api/topics", s.postTopics)
-	rt.V1Body("POST", s.base+"/api/topics/{topic}", s.postTopic)
-	rt.V1Body("POST", s.base+"/api/topics/{topic}/{channel}", s.postTopic)
-	rt.V1("DELETE", s.base+"/api/topics/{topic}", s.deleteTopicOrChannel)
-	rt.V1("DELETE", s.base+"/api/topics/{topic}/{channel}", s.deleteTopicOrChannel)
-	rt.V1Body("DELETE", s.base+"/api/nodes/{node}", s.deleteNode)
+	rt.V1Body("POST", h.base+"/api/topics", h.postTopics)
+	rt.V1Body("POST", h.base+"/api/topics/{topic}", h.postTopic)
+	rt.V1Body("POST", h.base+"/api/topics/{topic}/{channel}", h.postTopic)
+	rt.V1("DELETE", h.base+"/api/topics/{topic}", h.deleteTopicOrChannel)
+	rt.V1("DELETE", h.base+"/api/topics/{topic}/{channel}", h.deleteTopicOrChannel)
+	rt.V1Body("DELETE", h.base+"/api/nodes/{node}", h.deleteNode)
 }
 
 // A doneJSON is the response to an action.
 type doneJSON struct {
 	Message string       `json:"message"`
 	Results []resultJSON `json:"results,omitempty"`
-}
-
-var errNoAnswer = errors.New("no daemon has responded yet")
-
-// current returns the newest View and a warning about daemons that do not respond. It returns a
-// 502 error if no data is available at all.
-func (s *Server) current(r *http.Request) (*clusterinfo.View, string, error) {
-	v := s.firstView(r.Context())
-	warnings, answered := trouble(v)
-	if !answered && len(v.Nodes) == 0 {
-		if len(warnings) == 0 {
-			warnings = []string{errNoAnswer.Error()}
-		}
-		return nil, "", upstreamError(warnings)
-	}
-	return v, warningOf(warnings), nil
-}
-
-// firstView returns the newest View. Until firstWait after startup, it first waits for every
-// daemon to be polled once.
-func (s *Server) firstView(ctx context.Context) *clusterinfo.View {
-	ctx, cancel := context.WithDeadline(ctx, s.opened.Add(firstWait))
-	defer cancel()
-	for {
-		changed := s.poller.Changed()
-		v := s.view()
-		if asked(v) || ctx.Err() != nil {
-			return v
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
-}
-
-// asked reports whether every daemon in v has been polled once.
-func asked(v *clusterinfo.View) bool {
-	for _, l := range v.Lookupds {
-		if l.AnsweredAt.IsZero() && l.Err == nil {
-			return false
-		}
-	}
-	for _, n := range v.Nodes {
-		if n.StatsAt.IsZero() && n.Err == nil {
-			return false
-		}
-	}
-	return !v.At.IsZero()
 }
 
 // trouble returns a warning for each daemon that does not respond. answered reports whether any
@@ -199,15 +157,15 @@ func readJSON(r *http.Request, v any) error {
 
 // mayAct requires the operator role. As in upstream nsqadmin, handlers call it before they
 // parse the body. do then checks the role for the specific action.
-func (s *Server) mayAct(r *http.Request) error {
-	if _, role := s.who(r); role < operator {
+func mayAct(r *http.Request) error {
+	if _, role := who(r); role < operator {
 		return errForbidden
 	}
 	return nil
 }
 
-func (s *Server) postTopics(r *http.Request) (any, error) {
-	if err := s.mayAct(r); err != nil {
+func (h *api) postTopics(r *http.Request) (any, error) {
+	if err := mayAct(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -222,13 +180,13 @@ func (s *Server) postTopics(r *http.Request) (any, error) {
 	if body.Channel != "" {
 		a.name = "create_channel"
 	}
-	return answerTo(s.do(r, a))
+	return answerTo(h.executor.do(r, a))
 }
 
 // postTopic pauses, unpauses or empties a topic or channel. As an nsqraft extension, it also
 // publishes to a topic.
-func (s *Server) postTopic(r *http.Request) (any, error) {
-	if err := s.mayAct(r); err != nil {
+func (h *api) postTopic(r *http.Request) (any, error) {
+	if err := mayAct(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -254,20 +212,20 @@ func (s *Server) postTopic(r *http.Request) (any, error) {
 	default:
 		return nil, errInvalidAction
 	}
-	return answerTo(s.do(r, a))
+	return answerTo(h.executor.do(r, a))
 }
 
-func (s *Server) deleteTopicOrChannel(r *http.Request) (any, error) {
+func (h *api) deleteTopicOrChannel(r *http.Request) (any, error) {
 	a := action{name: "delete_topic", topic: chi.URLParam(r, "topic"), channel: chi.URLParam(r, "channel")}
 	if a.channel != "" {
 		a.name = "delete_channel"
 	}
-	return answerTo(s.do(r, a))
+	return answerTo(h.executor.do(r, a))
 }
 
 // deleteNode tombstones a topic on an nsqd.
-func (s *Server) deleteNode(r *http.Request) (any, error) {
-	if err := s.mayAct(r); err != nil {
+func (h *api) deleteNode(r *http.Request) (any, error) {
+	if err := mayAct(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -276,5 +234,5 @@ func (s *Server) deleteNode(r *http.Request) (any, error) {
 	if readJSON(r, &body) != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
 	}
-	return answerTo(s.do(r, action{name: "tombstone_topic_producer", topic: body.Topic, node: chi.URLParam(r, "node")}))
+	return answerTo(h.executor.do(r, action{name: "tombstone_topic_producer", topic: body.Topic, node: chi.URLParam(r, "node")}))
 }

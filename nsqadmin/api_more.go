@@ -19,15 +19,15 @@ import (
 )
 
 // moreRoutes adds nsqraft's extensions to the upstream API.
-func (s *Server) moreRoutes(rt *httpapi.Router) {
-	rt.V1("GET", s.base+"/api/overview", s.overview)
-	rt.V1("GET", s.base+"/api/cluster", s.cluster)
-	rt.V1Body("POST", s.base+"/api/cluster", s.postCluster)
-	rt.V1Body("POST", s.base+"/api/nodes/{node}", s.postNode)
-	rt.V1("GET", s.base+"/api/activity", s.listActivity)
-	rt.V1("GET", s.base+"/api/history", s.showHistory)
-	rt.V1("GET", s.base+"/api/topics/{topic}/peek", s.showMessages)
-	rt.Handle("GET", s.base+"/api/events", http.HandlerFunc(s.streamEvents))
+func (h *api) moreRoutes(rt *httpapi.Router) {
+	rt.V1("GET", h.base+"/api/overview", h.overview)
+	rt.V1("GET", h.base+"/api/cluster", h.cluster)
+	rt.V1Body("POST", h.base+"/api/cluster", h.postCluster)
+	rt.V1Body("POST", h.base+"/api/nodes/{node}", h.postNode)
+	rt.V1("GET", h.base+"/api/activity", h.listActivity)
+	rt.V1("GET", h.base+"/api/history", h.showHistory)
+	rt.V1("GET", h.base+"/api/topics/{topic}/peek", h.showMessages)
+	rt.Handle("GET", h.base+"/api/events", h.streams)
 }
 
 var (
@@ -54,12 +54,12 @@ func whole(params url.Values, name string, low, high, otherwise int, invalid err
 }
 
 // overview responds with cluster-wide totals and the health verdict.
-func (s *Server) overview(r *http.Request) (any, error) {
-	v, message, err := s.current(r)
+func (h *api) overview(r *http.Request) (any, error) {
+	v, message, err := h.monitor.current(r)
 	if err != nil {
 		return nil, err
 	}
-	verdict := s.verdicts.look(s, v)
+	verdict := h.recorder.verdict(v)
 	answer := struct {
 		At        time.Time                 `json:"at"`
 		Topics    int                       `json:"topics"`
@@ -79,8 +79,8 @@ func (s *Server) overview(r *http.Request) (any, error) {
 	}{
 		At:        v.At,
 		Topics:    len(v.Topics),
-		Published: s.rate(key{}, published),
-		Finished:  s.rate(key{}, finished),
+		Published: h.rate(key{}, published),
+		Finished:  h.rate(key{}, finished),
 		Nodes:     make(map[clusterinfo.State]int),
 		Lookupds:  make(map[clusterinfo.State]int),
 		Verdict:   verdict.json(),
@@ -105,8 +105,8 @@ func (s *Server) overview(r *http.Request) (any, error) {
 }
 
 // rate returns the newest value of a metric, nil if it is not known.
-func (s *Server) rate(k key, m metric) *float64 {
-	value, ok := s.latest(k, m)
+func (h *api) rate(k key, m metric) *float64 {
+	value, ok := h.recorder.latest(k, m)
 	if !ok {
 		return nil
 	}
@@ -137,8 +137,8 @@ type reignJSON struct {
 }
 
 // cluster responds with the state of the nsqlookupds and the leaders of the last hour.
-func (s *Server) cluster(r *http.Request) (any, error) {
-	v, message, err := s.current(r)
+func (h *api) cluster(r *http.Request) (any, error) {
+	v, message, err := h.monitor.current(r)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (s *Server) cluster(r *http.Request) (any, error) {
 	for _, l := range v.Lookupds {
 		answer.Lookupds = append(answer.Lookupds, newLookupd(l))
 	}
-	for _, reign := range s.reigns(time.Hour) {
+	for _, reign := range h.recorder.reigns(time.Hour) {
 		row := reignJSON{Node: reign.node, Term: reign.term, From: reign.from}
 		if !reign.to.IsZero() {
 			row.To = &reign.to
@@ -193,8 +193,8 @@ func newLookupd(l *clusterinfo.Lookupd) *lookupdJSON {
 
 // postCluster performs transfer_leadership, remove_member or snapshot on the member named by
 // "node".
-func (s *Server) postCluster(r *http.Request) (any, error) {
-	if err := s.mayAct(r); err != nil {
+func (h *api) postCluster(r *http.Request) (any, error) {
+	if err := mayAct(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -206,14 +206,14 @@ func (s *Server) postCluster(r *http.Request) (any, error) {
 	}
 	switch body.Action {
 	case "transfer_leadership", "remove_member", "snapshot":
-		return answerTo(s.do(r, action{name: body.Action, node: body.Node}))
+		return answerTo(h.executor.do(r, action{name: body.Action, node: body.Node}))
 	}
 	return nil, errInvalidAction
 }
 
 // postNode drains an nsqd.
-func (s *Server) postNode(r *http.Request) (any, error) {
-	if err := s.mayAct(r); err != nil {
+func (h *api) postNode(r *http.Request) (any, error) {
+	if err := mayAct(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -225,12 +225,12 @@ func (s *Server) postNode(r *http.Request) (any, error) {
 	if body.Action != "drain" {
 		return nil, errInvalidAction
 	}
-	return answerTo(s.do(r, action{name: "drain_nsqd", node: chi.URLParam(r, "node")}))
+	return answerTo(h.executor.do(r, action{name: "drain_nsqd", node: chi.URLParam(r, "node")}))
 }
 
 // listActivity answers with the newest events, newest first. Parameters: limit (100,
 // at most 1000), kind, topic, channel, node.
-func (s *Server) listActivity(r *http.Request) (any, error) {
+func (h *api) listActivity(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
@@ -240,7 +240,7 @@ func (s *Server) listActivity(r *http.Request) (any, error) {
 		return nil, err
 	}
 	matches := func(name, value string) bool { return !params.Has(name) || params.Get(name) == value }
-	events := s.events(limit, func(e *event) bool {
+	events := h.recorder.events(limit, func(e *event) bool {
 		return matches("kind", e.Kind) && matches("topic", e.Topic) && matches("channel", e.Channel) && matches("node", e.Node)
 	})
 	return struct {
@@ -250,7 +250,7 @@ func (s *Server) listActivity(r *http.Request) (any, error) {
 
 // showHistory answers with points of one metric. Parameters: metric (depth, published,
 // finished, in_flight, requeued, timed_out), topic, channel, span (10m; at most 24h).
-func (s *Server) showHistory(r *http.Request) (any, error) {
+func (h *api) showHistory(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
@@ -272,7 +272,7 @@ func (s *Server) showHistory(r *http.Request) (any, error) {
 	answer := struct {
 		Points []pointJSON `json:"points"`
 	}{[]pointJSON{}}
-	for _, p := range s.series(key{params.Get("topic"), params.Get("channel")}, metric(m), span) {
+	for _, p := range h.recorder.series(key{params.Get("topic"), params.Get("channel")}, metric(m), span) {
 		row := pointJSON{At: p.at.UTC()}
 		if p.value == p.value { // not NaN, which JSON does not have
 			row.Value = &p.value
@@ -305,18 +305,18 @@ type topicDetail struct {
 
 // topicSorts maps each sort parameter of the topic list to the value to sort by. The default
 // order is descending.
-var topicSorts = map[string]func(s *Server, t *clusterinfo.Topic) float64{
-	"backlog":   func(_ *Server, t *clusterinfo.Topic) float64 { return float64(backlog(t)) },
-	"in_flight": func(_ *Server, t *clusterinfo.Topic) float64 { return float64(t.InFlight) },
-	"clients":   func(_ *Server, t *clusterinfo.Topic) float64 { return float64(t.Clients) },
-	"channels":  func(_ *Server, t *clusterinfo.Topic) float64 { return float64(len(t.Channels)) },
-	"messages":  func(_ *Server, t *clusterinfo.Topic) float64 { return float64(t.MessageCount) },
-	"published": func(s *Server, t *clusterinfo.Topic) float64 {
-		value, _ := s.latest(key{topic: t.Name}, published)
+var topicSorts = map[string]func(rec *recorder, t *clusterinfo.Topic) float64{
+	"backlog":   func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(backlog(t)) },
+	"in_flight": func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(t.InFlight) },
+	"clients":   func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(t.Clients) },
+	"channels":  func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(len(t.Channels)) },
+	"messages":  func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(t.MessageCount) },
+	"published": func(rec *recorder, t *clusterinfo.Topic) float64 {
+		value, _ := rec.latest(key{topic: t.Name}, published)
 		return value
 	},
-	"finished": func(s *Server, t *clusterinfo.Topic) float64 {
-		value, _ := s.latest(key{topic: t.Name}, finished)
+	"finished": func(rec *recorder, t *clusterinfo.Topic) float64 {
+		value, _ := rec.latest(key{topic: t.Name}, finished)
 		return value
 	},
 }
@@ -344,7 +344,7 @@ const (
 //	cursor  from the previous response
 //
 // When paging in the order of a changing value, a topic may appear twice or not at all.
-func (s *Server) detailedTopics(v *clusterinfo.View, message string, params url.Values) (any, error) {
+func (h *api) detailedTopics(v *clusterinfo.View, message string, params url.Values) (any, error) {
 	matches, err := nameMatcher(params.Get("q"))
 	if err != nil {
 		return nil, err
@@ -367,7 +367,7 @@ func (s *Server) detailedTopics(v *clusterinfo.View, message string, params url.
 			topics = append(topics, t)
 		}
 	}
-	if err := s.sortTopics(topics, params.Get("sort")); err != nil {
+	if err := h.sortTopics(topics, params.Get("sort")); err != nil {
 		return nil, err
 	}
 	answer := struct {
@@ -379,7 +379,7 @@ func (s *Server) detailedTopics(v *clusterinfo.View, message string, params url.
 	from = min(from, len(topics))
 	to := min(from+limit, len(topics))
 	for _, t := range topics[from:to] {
-		answer.Topics = append(answer.Topics, s.topicDetail(t))
+		answer.Topics = append(answer.Topics, h.topicDetail(t))
 	}
 	if to < len(topics) {
 		answer.Cursor = strconv.Itoa(to)
@@ -406,7 +406,7 @@ func nameMatcher(q string) (func(string) bool, error) {
 
 // sortTopics sorts topics according to the sort parameter by. topics must be sorted by name,
 // and ties keep that order.
-func (s *Server) sortTopics(topics []*clusterinfo.Topic, by string) error {
+func (h *api) sortTopics(topics []*clusterinfo.Topic, by string) error {
 	by, turned := strings.CutPrefix(by, "-")
 	if by == "" || by == "name" {
 		if turned {
@@ -420,7 +420,7 @@ func (s *Server) sortTopics(topics []*clusterinfo.Topic, by string) error {
 	}
 	values := make(map[*clusterinfo.Topic]float64, len(topics))
 	for _, t := range topics {
-		values[t] = value(s, t)
+		values[t] = value(h.recorder, t)
 	}
 	slices.SortStableFunc(topics, func(a, b *clusterinfo.Topic) int {
 		if turned {
@@ -431,7 +431,7 @@ func (s *Server) sortTopics(topics []*clusterinfo.Topic, by string) error {
 	return nil
 }
 
-func (s *Server) topicDetail(t *clusterinfo.Topic) *topicDetail {
+func (h *api) topicDetail(t *clusterinfo.Topic) *topicDetail {
 	return &topicDetail{
 		TopicName:  t.Name,
 		Depth:      t.Depth,
@@ -448,7 +448,7 @@ func (s *Server) topicDetail(t *clusterinfo.Topic) *topicDetail {
 		Paused:     t.Paused,
 		PausedOn:   t.PausedOn,
 		Inactive:   t.Inactive(),
-		Published:  s.rate(key{topic: t.Name}, published),
-		Finished:   s.rate(key{topic: t.Name}, finished),
+		Published:  h.rate(key{topic: t.Name}, published),
+		Finished:   h.rate(key{topic: t.Name}, finished),
 	}
 }

@@ -45,15 +45,15 @@ type nodeJSON struct {
 }
 
 // listNodes responds with the nsqds, except those that no nsqlookupd lists any more.
-func (s *Server) listNodes(r *http.Request) (any, error) {
-	v, message, err := s.current(r)
+func (h *api) listNodes(r *http.Request) (any, error) {
+	v, message, err := h.monitor.current(r)
 	if err != nil {
 		return nil, err
 	}
 	nodes := []*nodeJSON{}
 	for _, n := range v.Nodes {
 		if n.GoneSince.IsZero() {
-			nodes = append(nodes, s.newNode(n))
+			nodes = append(nodes, h.newNode(n))
 		}
 	}
 	newest := "v0.0.0"
@@ -72,7 +72,7 @@ func (s *Server) listNodes(r *http.Request) (any, error) {
 	}{nodes, message}, nil
 }
 
-func (s *Server) newNode(n *clusterinfo.Node) *nodeJSON {
+func (h *api) newNode(n *clusterinfo.Node) *nodeJSON {
 	row := &nodeJSON{
 		RemoteAddresses:  append([]string{}, n.RemoteAddresses...),
 		Hostname:         n.Hostname,
@@ -96,7 +96,7 @@ func (s *Server) newNode(n *clusterinfo.Node) *nodeJSON {
 	if len(n.RemoteAddresses) > 0 {
 		_, row.RemoteAddress, _ = strings.Cut(n.RemoteAddresses[0], "/")
 	}
-	if f, ok := s.nodeFlow(n.Address); ok {
+	if f, ok := h.recorder.nodeFlow(n.Address); ok {
 		row.Published, row.Finished = &f.published, &f.finished
 	}
 	if n.Err != nil {
@@ -106,9 +106,9 @@ func (s *Server) newNode(n *clusterinfo.Node) *nodeJSON {
 }
 
 // showNode answers with all topics, channels and clients of an nsqd.
-func (s *Server) showNode(r *http.Request) (any, error) {
+func (h *api) showNode(r *http.Request) (any, error) {
 	name := chi.URLParam(r, "node")
-	v, message, err := s.current(r)
+	v, message, err := h.monitor.current(r)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (s *Server) showNode(r *http.Request) (any, error) {
 	if n == nil {
 		return nil, errNodeNotFound
 	}
-	stats, missing := s.nodeStats(r.Context(), n)
+	stats, missing := h.nodeStats(r.Context(), n)
 	answer := struct {
 		Node          string       `json:"node"`
 		Topics        []*topicJSON `json:"topics"`
@@ -124,7 +124,7 @@ func (s *Server) showNode(r *http.Request) (any, error) {
 		TotalClients  int64        `json:"total_clients"`
 		Message       string       `json:"message"`
 		Info          *nodeJSON    `json:"info"` // nsqraft extension
-	}{Node: name, Topics: []*topicJSON{}, Message: withMissing(message, missing), Info: s.newNode(n)}
+	}{Node: name, Topics: []*topicJSON{}, Message: withMissing(message, missing), Info: h.newNode(n)}
 	if stats != nil {
 		for _, t := range stats.Topics {
 			row := newTopicOnNode(n, t, tombstoned(n, t.Name))
@@ -140,8 +140,8 @@ func (s *Server) showNode(r *http.Request) (any, error) {
 
 // nodeStats returns the statistics of n, including its clients if it responds in time.
 // Otherwise it returns the last polled statistics, and n's address as missing.
-func (s *Server) nodeStats(ctx context.Context, n *clusterinfo.Node) (*clusterinfo.NodeStats, []string) {
-	lists, missing := s.clients(ctx, "", "", n.Address)
+func (h *api) nodeStats(ctx context.Context, n *clusterinfo.Node) (*clusterinfo.NodeStats, []string) {
+	lists, missing := h.lists.clients(ctx, "", "", n.Address)
 	if stats := lists[n.Address]; stats != nil {
 		return stats, nil
 	}

@@ -10,7 +10,6 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
-	"nsqraft/internal/wire"
 )
 
 // A topicJSON is a topic, either aggregated over all nsqds or on one of its Nodes. A
@@ -116,17 +115,17 @@ func statsAt(n *clusterinfo.Node) *time.Time {
 	return &n.StatsAt
 }
 
-func (s *Server) listTopics(r *http.Request) (any, error) {
+func (h *api) listTopics(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
 	}
-	v, message, err := s.current(r)
+	v, message, err := h.monitor.current(r)
 	if err != nil {
 		return nil, err
 	}
 	if params.Get("detail") == "1" || params.Get("detail") == "true" {
-		return s.detailedTopics(v, message, params)
+		return h.detailedTopics(v, message, params)
 	}
 	if params.Get("inactive") == "true" {
 		inactive := make(map[string][]string)
@@ -158,8 +157,8 @@ func channelNames(t *clusterinfo.Topic) []string {
 	return names
 }
 
-func (s *Server) showTopic(r *http.Request) (any, error) {
-	v, message, err := s.having(r, chi.URLParam(r, "topic"), "")
+func (h *api) showTopic(r *http.Request) (any, error) {
+	v, message, err := h.monitor.having(r, chi.URLParam(r, "topic"), "")
 	if err != nil {
 		return nil, err
 	}
@@ -175,31 +174,6 @@ func (s *Server) showTopic(r *http.Request) (any, error) {
 		*topicJSON
 		Message string `json:"message"`
 	}{all, message}, nil
-}
-
-// having is like current, but requires the View to contain topic and, unless it is empty,
-// channel. Otherwise the error is 404.
-func (s *Server) having(r *http.Request, topic, channel string) (*clusterinfo.View, string, error) {
-	v, message, err := s.current(r)
-	if err != nil {
-		return nil, "", err
-	}
-	a, about := &action{topic: topic, channel: channel}, aTopic
-	if channel != "" {
-		about = aChannel
-	}
-	if missing(v, a, about) != nil && wire.ValidTopic(topic) && s.maySeek() { // it may be newer than the View
-		s.refresh(r.Context(), topic)
-		v = s.view()
-	}
-	return v, message, missing(v, a, about)
-}
-
-// maySeek reports whether the daemons may be polled now to look for a missing topic or channel.
-// It returns true at most once per second.
-func (s *Server) maySeek() bool {
-	now, last := time.Now().UnixNano(), s.soughtAt.Load()
-	return now-last > int64(refreshWait) && s.soughtAt.CompareAndSwap(last, now)
 }
 
 func newTopic(t *clusterinfo.Topic) *topicJSON {
@@ -299,14 +273,14 @@ func newChannelOnNode(n *clusterinfo.Node, topic string, c *clusterinfo.ChannelS
 	return on
 }
 
-func (s *Server) showChannel(r *http.Request) (any, error) {
+func (h *api) showChannel(r *http.Request) (any, error) {
 	topic, channel := chi.URLParam(r, "topic"), chi.URLParam(r, "channel")
-	v, message, err := s.having(r, topic, channel)
+	v, message, err := h.monitor.having(r, topic, channel)
 	if err != nil {
 		return nil, err
 	}
 	c := v.Topic(topic).Channel(channel)
-	lists, missing := s.clients(r.Context(), topic, channel, "")
+	lists, missing := h.lists.clients(r.Context(), topic, channel, "")
 	all := newChannel(c)
 	all.Nodes = []*channelJSON{}
 	for _, on := range c.Nodes {
@@ -356,8 +330,8 @@ func withMissing(message string, nodes []string) string {
 	return message + "; " + text
 }
 
-func (s *Server) counter(r *http.Request) (any, error) {
-	v, message, err := s.current(r)
+func (h *api) counter(r *http.Request) (any, error) {
+	v, message, err := h.monitor.current(r)
 	if err != nil {
 		return nil, err
 	}

@@ -108,7 +108,16 @@ type authenticator struct {
 	logins map[[sha256.Size]byte]time.Time // expiry of each verified name and password
 }
 
-func newAuthenticator(o *Options, log hclog.Logger) (*authenticator, error) {
+// authOptions configures an authenticator.
+type authOptions struct {
+	ACLHTTPHeader     string   // header in which a trusted proxy passes the user name; "": none
+	AdminUsers        []string // users from that header who have the admin role
+	TrustedProxyCIDRs []string // empty: localhost, unless AuthFile is set
+	AuthFile          string   // the users file; "": none
+}
+
+// newAuthenticator returns an authenticator for o. It reads the users file, if there is one.
+func newAuthenticator(o authOptions, log hclog.Logger) (*authenticator, error) {
 	a := &authenticator{
 		log:    log,
 		header: o.ACLHTTPHeader,
@@ -162,6 +171,9 @@ var (
 		Header: http.Header{"Retry-After": {"2"}},
 	}
 )
+
+// hasUsers reports whether a users file is configured.
+func (a *authenticator) hasUsers() bool { return a.users.Load() != nil }
 
 // identify returns the identity of r. The error is an *httpapi.Error: 401 if credentials are
 // wrong, or required and missing, and 503 if too many passwords are being checked.
@@ -311,55 +323,13 @@ func (a *authenticator) trusted(remote string) bool {
 
 type identityKey struct{}
 
-// open lists the paths that need no authentication: the probes, so that a users file does not
-// break health checks, and the assets of the error page for rejected requests.
-var open = []string{"/ping", "/livez", "/readyz", "/static/app.css", "/static/icon.svg"}
-
-// authenticated is middleware that adds the identity to a request's context, or rejects the
-// request. It also serves /login and /logout.
-func (s *Server) authenticated(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if path, ok := strings.CutPrefix(r.URL.Path, s.base); ok && slices.Contains(open, path) {
-			next.ServeHTTP(w, r)
-			return
-		}
-		if r.URL.Path == s.base+"/logout" {
-			s.refuse(w, r, errLoggedOut)
-			return
-		}
-		id, err := s.auth.identify(r)
-		if err != nil {
-			s.refuse(w, r, err)
-			return
-		}
-		if r.URL.Path == s.base+"/login" {
-			s.login(w, r, id)
-			return
-		}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), identityKey{}, id)))
-	})
-}
-
-// login makes a browser prompt for a name and password. Browsers prompt only after a 401, which
-// no other page returns when anonymous access is allowed. Once the user is known, login
-// redirects to the original page.
-func (s *Server) login(w http.ResponseWriter, r *http.Request, id identity) {
-	w.Header().Set("Cache-Control", "no-store")
-	if id.user == "" && s.auth.users.Load() != nil {
-		s.refuse(w, r, errUnauthorized)
-		return
-	}
-	http.Redirect(w, r, ownPath(s.base, r.FormValue("back")), http.StatusSeeOther)
-}
-
-// ownPath turns the requested redirect target wanted into a path below base, so that a request
-// cannot redirect to another site.
-func ownPath(base, wanted string) string {
-	return base + "/" + strings.TrimLeft(strings.TrimPrefix(wanted, base), "/\\")
+// withIdentity returns a shallow copy of r that carries id.
+func withIdentity(r *http.Request, id identity) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), identityKey{}, id))
 }
 
 // who returns the user and role of the request. user is "" if it is not known.
-func (s *Server) who(r *http.Request) (user string, role role) {
+func who(r *http.Request) (user string, role role) {
 	id, _ := r.Context().Value(identityKey{}).(identity)
 	return id.user, id.role
 }

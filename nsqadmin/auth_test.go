@@ -88,7 +88,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 		{name: "an admin user beside the file", file: users, admins: []string{"x"}, proxies: []string{"127.0.0.1/32"}, remote: near, request: header("x"), user: "x", role: admin},
 	}
 	for _, tt := range tests {
-		o := DefaultOptions()
+		o := authOptions{ACLHTTPHeader: "X-Forwarded-User"}
 		o.AdminUsers, o.AuthFile, o.TrustedProxyCIDRs = tt.admins, tt.file, tt.proxies
 		a, err := newAuthenticator(o, hclog.NewNullLogger())
 		if err != nil {
@@ -110,7 +110,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 
 // A file that became wrong is not taken, and a user who was taken out is out.
 func TestUsersAreReadAgain(t *testing.T) {
-	o := DefaultOptions()
+	o := authOptions{ACLHTTPHeader: "X-Forwarded-User"}
 	o.AuthFile = usersFile(t, "")
 	a, err := newAuthenticator(o, hclog.NewNullLogger())
 	if err != nil {
@@ -147,7 +147,7 @@ func TestUsersAreReadAgain(t *testing.T) {
 
 // Guessers get no more than the places there are, and do not keep out whoever is in.
 func TestGuessingIsBounded(t *testing.T) {
-	o := DefaultOptions()
+	o := authOptions{ACLHTTPHeader: "X-Forwarded-User"}
 	o.AuthFile = usersFile(t, "")
 	a, err := newAuthenticator(o, hclog.NewNullLogger())
 	if err != nil {

@@ -22,10 +22,11 @@ const (
 // clientLists fetches the clients of channels from nsqds on demand, and caches them.
 type clientLists struct {
 	// Read-only after newClientLists.
-	client  *clusterinfo.Client
-	timeout time.Duration // for one request
-	ctx     context.Context
-	cancel  context.CancelFunc
+	client     *clusterinfo.Client
+	newestView func() *clusterinfo.View
+	timeout    time.Duration // for one request
+	ctx        context.Context
+	cancel     context.CancelFunc
 
 	mu     sync.Mutex
 	lists  map[clientsOf]*clientList
@@ -47,8 +48,8 @@ type clientList struct {
 	err      error
 }
 
-func newClientLists(client *clusterinfo.Client, timeout time.Duration) *clientLists {
-	l := &clientLists{client: client, timeout: timeout, lists: make(map[clientsOf]*clientList)}
+func newClientLists(client *clusterinfo.Client, view func() *clusterinfo.View, timeout time.Duration) *clientLists {
+	l := &clientLists{client: client, newestView: view, timeout: timeout, lists: make(map[clientsOf]*clientList)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
@@ -108,8 +109,8 @@ func (l *clientLists) close() {
 // topic and channel are given, one nsqd if node is given, and everything if none is given. It
 // queries only nsqds that are up, waits until ctx is done or they time out, and reuses responses from
 // the last second. missing lists the nsqds that are absent from the result.
-func (s *Server) clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
-	v := s.view()
+func (l *clientLists) clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
+	v := l.newestView()
 	var nodes []*clusterinfo.Node
 	if node != "" {
 		if n := v.Node(node); n != nil {
@@ -125,7 +126,7 @@ func (s *Server) clients(ctx context.Context, topic, channel, node string) (stat
 	lists := make(map[string]*clientList)
 	for _, n := range nodes {
 		if !n.Stale() {
-			if list := s.lists.get(clientsOf{n.Address, topic, channel}); list != nil {
+			if list := l.get(clientsOf{n.Address, topic, channel}); list != nil {
 				lists[n.Address] = list
 			}
 		}
@@ -164,7 +165,7 @@ func (l *clientList) answer() *clusterinfo.NodeStats {
 	return nil
 }
 
-// clients is Server.clients limited to clientsWait. A page refreshes itself and shows a late
+// clients is clientLists.clients limited to clientsWait. A page refreshes itself and shows a late
 // answer then. An API client asks once, so the API waits for the request timeout.
 func (p *pages) clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, clientsWait)

@@ -24,18 +24,27 @@ var (
 	errInvalidRemote = httpapi.NewError(http.StatusBadRequest, "INVALID_REMOTE_ADDR")
 )
 
-func (s *Server) configRoutes(rt *httpapi.Router) {
-	rt.V1("GET", s.base+"/config/{opt}", s.getConfig)
-	rt.V1Body("PUT", s.base+"/config/{opt}", s.putConfig)
+// configAPI holds the handlers that read and change options at run time.
+type configAPI struct {
+	base            string // the base path without a trailing slash
+	opts            *Options
+	monitor         *monitor
+	lookupdsChanged func() // called after the nsqlookupd addresses have changed
+	log             hclog.Logger
+}
+
+func (c *configAPI) routes(rt *httpapi.Router) {
+	rt.V1("GET", c.base+"/config/{opt}", c.getConfig)
+	rt.V1Body("PUT", c.base+"/config/{opt}", c.putConfig)
 }
 
 // getConfig responds with the current value of an option, named by its key in the configuration
 // file. Strings are sent unquoted and other values as JSON, with durations in nanoseconds.
-func (s *Server) getConfig(r *http.Request) (any, error) {
-	if err := s.mayConfigure(r); err != nil {
+func (c *configAPI) getConfig(r *http.Request) (any, error) {
+	if err := c.mayConfigure(r); err != nil {
 		return nil, err
 	}
-	value, ok := s.option(chi.URLParam(r, "opt"))
+	value, ok := c.option(chi.URLParam(r, "opt"))
 	if !ok {
 		return nil, errInvalidOption
 	}
@@ -44,11 +53,11 @@ func (s *Server) getConfig(r *http.Request) (any, error) {
 
 // putConfig sets an option that can change at run time, and responds with the new value. The
 // change does not survive a restart.
-func (s *Server) putConfig(r *http.Request) (any, error) {
-	if err := s.mayConfigure(r); err != nil {
+func (c *configAPI) putConfig(r *http.Request) (any, error) {
+	if err := c.mayConfigure(r); err != nil {
 		return nil, err
 	}
-	if _, role := s.who(r); s.opts.AuthFile != "" && role < admin {
+	if _, role := who(r); c.opts.AuthFile != "" && role < admin {
 		return nil, errForbidden
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxConfigValue+1))
@@ -60,7 +69,7 @@ func (s *Server) putConfig(r *http.Request) (any, error) {
 	}
 	switch chi.URLParam(r, "opt") {
 	case "nsqlookupd_http_addresses":
-		if err := s.setLookupds(body); err != nil {
+		if err := c.setLookupds(body); err != nil {
 			return nil, errInvalidValue
 		}
 	case "log_level":
@@ -68,39 +77,38 @@ func (s *Server) putConfig(r *http.Request) (any, error) {
 		if level.UnmarshalText(body) != nil {
 			return nil, errInvalidValue
 		}
-		s.log.SetLevel(hclog.Level(level))
+		c.log.SetLevel(hclog.Level(level))
 	default:
 		return nil, errInvalidOption
 	}
-	return s.getConfig(r)
+	return c.getConfig(r)
 }
 
 // setLookupds replaces the polled nsqlookupds with the addresses in a JSON array.
-func (s *Server) setLookupds(body []byte) error {
+func (c *configAPI) setLookupds(body []byte) error {
 	var addresses []string
 	if err := json.Unmarshal(body, &addresses); err != nil {
 		return err
 	}
-	if len(s.opts.NSQDHTTPAddresses) > 0 {
+	if len(c.opts.NSQDHTTPAddresses) > 0 {
 		return errors.New("cannot set nsqlookupd addresses: nsqadmin was started with --nsqd-http-address")
 	}
 	addresses, err := completeEndpoints("lookupd-http-address", addresses)
 	if err != nil {
 		return err
 	}
-	s.lookupds.Store(&addresses)
-	s.poller.SetLookupds(addresses)
-	s.followAnew()
+	c.monitor.setLookupds(addresses)
+	c.lookupdsChanged()
 	return nil
 }
 
 // mayConfigure returns an error unless r comes from --allow-config-from-cidr. A request from
 // ::1 also counts as coming from 127.0.0.1.
-func (s *Server) mayConfigure(r *http.Request) error {
-	if s.opts.AllowConfigFromCIDR == "" {
+func (c *configAPI) mayConfigure(r *http.Request) error {
+	if c.opts.AllowConfigFromCIDR == "" {
 		return nil
 	}
-	network, err := netip.ParsePrefix(s.opts.AllowConfigFromCIDR)
+	network, err := netip.ParsePrefix(c.opts.AllowConfigFromCIDR)
 	if err != nil {
 		return errForbidden // unreachable after Validate
 	}
@@ -113,19 +121,19 @@ func (s *Server) mayConfigure(r *http.Request) error {
 		ip = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
 	if !network.Contains(ip) {
-		s.log.Warn("request denied: the client address is outside --allow-config-from-cidr", "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", network)
+		c.log.Warn("request denied: the client address is outside --allow-config-from-cidr", "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", network)
 		return errForbidden
 	}
 	return nil
 }
 
 // option returns the value of the option with that key, ready to be sent.
-func (s *Server) option(key string) (value any, ok bool) {
+func (c *configAPI) option(key string) (value any, ok bool) {
 	switch key {
 	case "log_level":
-		return httpapi.LogLevel(s.log.GetLevel()), true
+		return httpapi.LogLevel(c.log.GetLevel()), true
 	case "nsqlookupd_http_addresses":
-		return httpapi.OptionValue(*s.lookupds.Load()), true
+		return httpapi.OptionValue(c.monitor.lookupds()), true
 	}
-	return httpapi.Option(s.opts, key)
+	return httpapi.Option(c.opts, key)
 }

@@ -2,6 +2,7 @@ package nsqadmin
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -27,7 +28,16 @@ const (
 
 var errTooManyStreams = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "TOO_MANY_STREAMS", Header: http.Header{"Retry-After": {"5"}}}
 
-// streamEvents sends server-sent events until the client disconnects or the server stops:
+// eventStreams is the handler of /api/events.
+type eventStreams struct {
+	monitor  *monitor
+	activity *activity
+	errors   errorWriter
+	slots    chan struct{}   // semaphore for streams
+	stopping context.Context // ends all streams
+}
+
+// ServeHTTP sends server-sent events until the client disconnects or the server stops:
 //
 //	event: view        data: {"at": "..."}   a newer View exists; at most once a second
 //	event: activity    data: an audit log event, with its id
@@ -37,12 +47,12 @@ var errTooManyStreams = &httpapi.Error{Status: http.StatusServiceUnavailable, Te
 // then. There is no queue per client: each stream tracks its own position. A slow client
 // therefore skips Views, but no audit log events. A client that stops reading is disconnected
 // after 30 s.
-func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
+func (es *eventStreams) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	select {
-	case s.streams <- struct{}{}:
-		defer func() { <-s.streams }()
+	case es.slots <- struct{}{}:
+		defer func() { <-es.slots }()
 	default:
-		s.refuse(w, r, errTooManyStreams)
+		es.errors.refuse(w, r, errTooManyStreams)
 		return
 	}
 	header := w.Header()
@@ -53,30 +63,30 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	stream := &stream{w: w, conn: http.NewResponseController(w)}
-	seen := s.activity.last()
+	seen := es.activity.last()
 	if id, err := strconv.ParseUint(r.Header.Get("Last-Event-ID"), 10, 64); err == nil {
-		seen = s.activity.placeOf(id)
+		seen = es.activity.placeOf(id)
 	}
 	fmt.Fprint(&stream.buf, "retry: 2000\n\n")
-	s.stream(r, stream, seen)
+	es.stream(r, stream, seen)
 }
 
 // stream sends new events until the request ends or the server stops. seen is the place of the
 // last audit log event that the client has.
-func (s *Server) stream(r *http.Request, stream *stream, seen uint64) {
+func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
 	var viewed time.Time // time of the last View that was announced
 	var next <-chan time.Time
 	told := time.Now().Add(-viewEvery)
 	for {
-		events, more := s.activity.after(seen)
+		events, more := es.activity.after(seen)
 		for _, e := range events {
 			stream.event("activity", strconv.FormatUint(e.ID, 10), e)
-			seen = e.place
+			seen = e.position()
 		}
-		changed := s.poller.Changed()
-		if v, now := s.view(), time.Now(); v.At.After(viewed) {
+		changed := es.monitor.changed()
+		if v, now := es.monitor.view(), time.Now(); v.At.After(viewed) {
 			if wait := told.Add(viewEvery).Sub(now); wait <= 0 {
 				stream.event("view", "", struct {
 					At time.Time `json:"at"`
@@ -97,7 +107,7 @@ func (s *Server) stream(r *http.Request, stream *stream, seen uint64) {
 			stream.event("heartbeat", "", struct{}{})
 		case <-r.Context().Done():
 			return
-		case <-s.stopping.Done():
+		case <-es.stopping.Done():
 			return
 		}
 	}

@@ -10,34 +10,44 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"nsqraft/internal/httpapi"
 )
 
 // maxGraphite limits the size, in bytes, of Graphite's response to a rate query.
 const maxGraphite = 1 << 20
 
-// graphiteRoutes adds upstream nsqadmin's Graphite routes.
-func (s *Server) graphiteRoutes(rt *httpapi.Router) {
+// graphite holds the handlers that query or proxy Graphite.
+type graphite struct {
+	base   string // the base path without a trailing slash
+	opts   *Options
+	errors errorWriter
+	log    hclog.Logger
+}
+
+// routes adds upstream nsqadmin's Graphite routes.
+func (g *graphite) routes(rt *httpapi.Router) {
 	transport := &http.Transport{
-		DialContext:           (&net.Dialer{Timeout: s.opts.ConnectTimeout}).DialContext,
-		ResponseHeaderTimeout: s.opts.RequestTimeout,
+		DialContext:           (&net.Dialer{Timeout: g.opts.ConnectTimeout}).DialContext,
+		ResponseHeaderTimeout: g.opts.RequestTimeout,
 		IdleConnTimeout:       time.Minute,
 	}
-	client := &http.Client{Transport: transport, Timeout: s.opts.RequestTimeout}
-	rt.V1("GET", s.base+"/api/graphite", func(r *http.Request) (any, error) { return s.graphiteRate(r, client) })
-	if !s.opts.ProxyGraphite {
+	client := &http.Client{Transport: transport, Timeout: g.opts.RequestTimeout}
+	rt.V1("GET", g.base+"/api/graphite", func(r *http.Request) (any, error) { return g.rate(r, client) })
+	if !g.opts.ProxyGraphite {
 		return
 	}
-	target, err := url.Parse(s.opts.GraphiteURL)
+	target, err := url.Parse(g.opts.GraphiteURL)
 	if err != nil {
 		return // unreachable after Validate
 	}
-	rt.Handle("GET", s.base+"/render", s.renderProxy(target, transport))
+	rt.Handle("GET", g.base+"/render", g.renderProxy(target, transport))
 }
 
 // renderProxy proxies /render to Graphite, and replaces the user's credentials with those in
 // the Graphite URL.
-func (s *Server) renderProxy(target *url.URL, transport http.RoundTripper) http.Handler {
+func (g *graphite) renderProxy(target *url.URL, transport http.RoundTripper) http.Handler {
 	return &httputil.ReverseProxy{
 		Transport: transport,
 		ErrorLog:  nil,
@@ -46,7 +56,7 @@ func (s *Server) renderProxy(target *url.URL, transport http.RoundTripper) http.
 			p.Out.URL.User = nil
 			p.Out.URL.RawQuery = p.In.URL.RawQuery
 			p.Out.Host = target.Host
-			for _, name := range []string{"Authorization", "Cookie", s.opts.ACLHTTPHeader} {
+			for _, name := range []string{"Authorization", "Cookie", g.opts.ACLHTTPHeader} {
 				p.Out.Header.Del(name)
 			}
 			if target.User != nil {
@@ -62,15 +72,15 @@ func (s *Server) renderProxy(target *url.URL, transport http.RoundTripper) http.
 			return nil
 		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			s.log.Warn("Graphite request failed", "err", err)
-			s.refuse(w, r, httpapi.NewError(http.StatusBadGateway, "UPSTREAM_ERROR: "+err.Error()))
+			g.log.Warn("Graphite request failed", "err", err)
+			g.errors.refuse(w, r, httpapi.NewError(http.StatusBadGateway, "UPSTREAM_ERROR: "+err.Error()))
 		},
 	}
 }
 
-// graphiteRate responds with a rate from Graphite in messages/s, or "N/A" if Graphite has no
+// rate responds with a rate from Graphite in messages/s, or "N/A" if Graphite has no
 // value.
-func (s *Server) graphiteRate(r *http.Request, client *http.Client) (any, error) {
+func (g *graphite) rate(r *http.Request, client *http.Client) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
@@ -81,27 +91,27 @@ func (s *Server) graphiteRate(r *http.Request, client *http.Client) (any, error)
 	if !params.Has("target") {
 		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_TARGET")
 	}
-	value, err := s.graphiteValue(r, client, params.Get("target"))
+	value, err := g.value(r, client, params.Get("target"))
 	if err != nil {
 		return nil, fmt.Errorf("query Graphite: %w", err) // 500, as in upstream
 	}
 	rate := "N/A"
 	if value != nil && *value >= 0 {
-		rate = fmt.Sprintf("%.2f", *value/s.opts.StatsdInterval.Seconds())
+		rate = fmt.Sprintf("%.2f", *value/g.opts.StatsdInterval.Seconds())
 	}
 	return struct {
 		Rate string `json:"rate"`
 	}{rate}, nil
 }
 
-// graphiteValue returns the value of target in the last complete statsd interval, or nil if
+// value returns the value of target in the last complete statsd interval, or nil if
 // Graphite has none.
-func (s *Server) graphiteValue(r *http.Request, client *http.Client, target string) (*float64, error) {
-	u, err := url.Parse(s.opts.GraphiteURL)
+func (g *graphite) value(r *http.Request, client *http.Client, target string) (*float64, error) {
+	u, err := url.Parse(g.opts.GraphiteURL)
 	if err != nil {
 		return nil, err
 	}
-	interval := int(s.opts.StatsdInterval.Seconds())
+	interval := int(g.opts.StatsdInterval.Seconds())
 	u = u.JoinPath("render")
 	u.RawQuery = url.Values{
 		"from":   {fmt.Sprintf("-%dsec", 2*interval)},

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -125,27 +126,49 @@ func (e *event) log(log hclog.Logger) {
 	log.Info("action performed", append(attributes, "results", results)...)
 }
 
-// followJournal merges the nsqlookupds' journal into the activity until the server stops.
-func (s *Server) followJournal() {
-	for s.stopping.Err() == nil {
-		ctx, cancel := context.WithCancel(s.stopping)
-		s.journal.Store(false)
-		lookupds := *s.lookupds.Load()
+// A journalSync keeps an audit log in step with the journal of the nsqlookupds. Its owner runs
+// followJournal and writeJournal concurrently, and calls writeRest after both have returned.
+type journalSync struct {
+	activity *activity
+	client   *clusterinfo.Client
+	lookupds func() []string
+	log      hclog.Logger
+
+	anew    chan struct{} // buffered; signals that the nsqlookupds have changed
+	journal atomic.Bool   // the nsqlookupds have a journal
+	heard   atomic.Bool   // the journal has been loaded, or is unavailable
+}
+
+// newJournalSync returns a journalSync for a. lookupds returns the current HTTP addresses of
+// the nsqlookupds, and must be safe for concurrent use.
+func newJournalSync(a *activity, client *clusterinfo.Client, lookupds func() []string, log hclog.Logger) *journalSync {
+	return &journalSync{activity: a, client: client, lookupds: lookupds, log: log, anew: make(chan struct{}, 1)}
+}
+
+// loaded reports whether the journal has been read once, or has been found to be unavailable.
+func (j *journalSync) loaded() bool { return j.heard.Load() }
+
+// followJournal merges the nsqlookupds' journal into the activity until ctx ends.
+func (j *journalSync) followJournal(ctx context.Context) {
+	for ctx.Err() == nil {
+		watch, cancel := context.WithCancel(ctx)
+		j.journal.Store(false)
+		lookupds := j.lookupds()
 		if len(lookupds) == 0 {
-			s.heard.Store(true)
+			j.heard.Store(true)
 		}
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			s.client.WatchJournal(ctx, lookupds, journalInterval, func(entries []clusterinfo.JournalEntry) {
-				s.journal.Store(true) // before hear wakes writeJournal
-				s.activity.hear(entries)
-				s.heard.Store(true)
-			}, func(error) { s.heard.Store(true) })
+			j.client.WatchJournal(watch, lookupds, journalInterval, func(entries []clusterinfo.JournalEntry) {
+				j.journal.Store(true) // before hear wakes writeJournal
+				j.activity.hear(entries)
+				j.heard.Store(true)
+			}, func(error) { j.heard.Store(true) })
 		}()
 		select {
-		case <-s.anew:
-		case <-s.stopping.Done():
+		case <-j.anew:
+		case <-ctx.Done():
 		}
 		cancel()
 		<-done
@@ -153,65 +176,65 @@ func (s *Server) followJournal() {
 }
 
 // followAnew makes followJournal reconnect, using the current nsqlookupd addresses.
-func (s *Server) followAnew() {
+func (j *journalSync) followAnew() {
 	select {
-	case s.anew <- struct{}{}:
+	case j.anew <- struct{}{}:
 	default:
 	}
 }
 
-// writeJournal writes the events of this process in order until the server stops. While there
+// writeJournal writes the events of this process in order until ctx ends. While there
 // is no journal, the events are kept, because the nsqlookupds may be upgraded.
-func (s *Server) writeJournal() {
+func (j *journalSync) writeJournal(ctx context.Context) {
 	var retry time.Duration
-	for s.stopping.Err() == nil {
-		e, more := s.activity.toWrite()
-		if e == nil || !s.journal.Load() {
+	for ctx.Err() == nil {
+		e, more := j.activity.toWrite()
+		if e == nil || !j.journal.Load() {
 			select {
 			case <-more:
-			case <-s.stopping.Done():
+			case <-ctx.Done():
 			}
 			continue
 		}
-		err := s.write(s.stopping, e)
+		err := j.write(ctx, e)
 		if err == nil {
 			retry = 0
 			continue
 		}
 		if retry == firstRetry { // a single failure may be due to an election
-			s.log.Warn("failed to write to the audit log; keeping the events and retrying", "err", err)
+			j.log.Warn("failed to write to the audit log; keeping the events and retrying", "err", err)
 		}
 		retry = min(max(2*retry, firstRetry), lastRetry)
 		select {
 		case <-time.After(retry):
-		case <-s.stopping.Done():
+		case <-ctx.Done():
 		}
 	}
 }
 
 // write writes e to the journal. It logs and drops an event that is rejected permanently. An
 // error means that the caller should retry.
-func (s *Server) write(ctx context.Context, e *event) error {
-	err := s.client.Record(ctx, *s.lookupds.Load(), e.key, e.entry())
+func (j *journalSync) write(ctx context.Context, e *event) error {
+	err := j.client.Record(ctx, j.lookupds(), e.key, e.entry())
 	refusal, refused := errors.AsType[*clusterinfo.StatusError](err)
 	switch {
 	case err == nil:
 	case refused && refusal.Status < http.StatusInternalServerError:
-		s.log.Error("nsqlookupd rejected an audit log event", "event", e.Text, "err", err)
+		j.log.Error("nsqlookupd rejected an audit log event", "event", e.Text, "err", err)
 	default:
 		return err
 	}
-	s.activity.written(e)
+	j.activity.written(e)
 	return nil
 }
 
 // writeRest writes the remaining events at shutdown, for at most restTimeout.
-func (s *Server) writeRest() {
+func (j *journalSync) writeRest() {
 	ctx, cancel := context.WithTimeout(context.Background(), restTimeout)
 	defer cancel()
-	for e, _ := s.activity.toWrite(); e != nil && s.journal.Load(); e, _ = s.activity.toWrite() {
-		if err := s.write(ctx, e); err != nil {
-			s.log.Warn("failed to write pending events to the audit log before shutdown", "err", err)
+	for e, _ := j.activity.toWrite(); e != nil && j.journal.Load(); e, _ = j.activity.toWrite() {
+		if err := j.write(ctx, e); err != nil {
+			j.log.Warn("failed to write pending events to the audit log before shutdown", "err", err)
 			return
 		}
 	}

@@ -250,9 +250,9 @@ func TestActionsAreLogged(t *testing.T) {
 func TestWhatIsRememberedIsToldOnce(t *testing.T) {
 	now := time.Unix(1000, 0)
 	since := now.Add(-time.Minute)
-	found := []problem{
-		{Level: caution, Group: judge.Group{Problem: judge.Problem{Kind: "messages-lost", NSQD: "x:1", Since: since, Size: 7}}},
-		{Level: bad, Group: judge.Group{Problem: judge.Problem{Kind: "nsqd-gone", NSQD: "y:1", Since: since, Size: 9}}},
+	found := []judge.Problem{
+		{Severity: judge.Degraded, Kind: "messages-lost", NSQD: "x:1", Since: since, Size: 7},
+		{Severity: judge.Down, Kind: "nsqd-gone", NSQD: "y:1", Since: since, Size: 9},
 	}
 	viewOf := func(c *clusterinfo.Cluster) *clusterinfo.View {
 		stock := &clusterinfo.Node{Address: "y:1", Producer: clusterinfo.Producer{Version: "1.3.0"}}
@@ -284,7 +284,7 @@ func TestWhatIsRememberedIsToldOnce(t *testing.T) {
 // Whether an nsqd of ours is missed its last word says; how many messages are on it is told after that.
 func TestOursIsMissedByTheNSQLookupds(t *testing.T) {
 	now := time.Unix(1000, 0)
-	p := problem{Level: bad, Group: judge.Group{Problem: judge.Problem{Kind: "nsqd-gone", NSQD: "x:1", Size: 9}}}
+	p := judge.Problem{Severity: judge.Down, Kind: "nsqd-gone", NSQD: "x:1", Size: 9}
 	n := &clusterinfo.Node{Address: "x:1", Producer: clusterinfo.Producer{Version: "1.3.0+raft.1"}}
 	for _, tt := range []struct {
 		absent []cluster.Absence

@@ -11,35 +11,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-	"unicode/utf8"
 
-	"github.com/go-chi/chi/v5"
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
 )
-
-// A publishJSON holds the message fields of a publish request.
-type publishJSON struct {
-	Body       string `json:"body"`
-	BodyBase64 []byte `json:"body_base64"` // alternative to Body
-	Count      int    `json:"count"`       // 0: once
-	DeferMS    int64  `json:"defer"`       // milliseconds, as in nsqd's API
-	Node       string `json:"node"`        // "": any nsqd that has the topic
-}
-
-// in turns a into the publish action that p describes.
-func (p *publishJSON) in(a *action) {
-	a.name, a.node, a.count = "publish", p.Node, p.Count
-	a.deferred = time.Duration(min(max(p.DeferMS, -1), int64(maxDefer/time.Millisecond))) * time.Millisecond
-	if a.body = []byte(p.Body); len(p.BodyBase64) > 0 {
-		a.body = p.BodyBase64
-	}
-}
-
-// maxDefer keeps a requested delay from overflowing. nsqd's own limit is far lower.
-const maxDefer = 365 * 24 * time.Hour
 
 const (
 	maxPeeked   = 100              // messages
@@ -64,115 +41,60 @@ type peeked struct {
 	Size      int    // of the whole body
 }
 
-// showMessages responds with newly published messages of a topic, once it has n messages or
-// wait has elapsed. Parameters: n (default 10, at most 100) and wait (default 2s, at most 30s).
-//
-// If n is absent and the topic has a channel named "peek", it shows that channel instead, as
-// upstream nsqadmin does.
-func (s *Server) showMessages(r *http.Request) (any, error) {
-	params, err := httpapi.Query(r)
-	if err != nil {
-		return nil, err
-	}
-	topic := chi.URLParam(r, "topic")
-	if t := s.firstView(r.Context()).Topic(topic); !params.Has("n") && t != nil && t.Channel("peek") != nil {
-		chi.RouteContext(r.Context()).URLParams.Add("channel", "peek")
-		return s.showChannel(r)
-	}
-	n, err := whole(params, "n", 1, maxPeeked, 10, errInvalidCount)
-	if err != nil {
-		return nil, err
-	}
-	wait := 2 * time.Second
-	if params.Has("wait") {
-		if wait, err = time.ParseDuration(params.Get("wait")); err != nil || wait <= 0 || wait > maxPeekWait {
-			return nil, errInvalidWait
-		}
-	}
-	messages, left, err := s.look(r, topic, n, wait)
-	if err != nil {
-		return nil, err
-	}
-	answer := struct {
-		Messages []*messageJSON `json:"messages"` // in order of arrival
-		Message  string         `json:"message"`  // warnings about skipped nsqds
-	}{[]*messageJSON{}, warningOf(left)}
-	for _, m := range messages {
-		answer.Messages = append(answer.Messages, m.json())
-	}
-	return answer, nil
-}
-
-// A messageJSON is the API representation of a peeked message.
-type messageJSON struct {
-	ID        string    `json:"id"`
-	Published time.Time `json:"published"`
-	Attempts  uint16    `json:"attempts"`
-	Node      string    `json:"node"`
-	Size      int       `json:"size"` // bytes
-	Body      *string   `json:"body,omitempty"`
-	Base64    []byte    `json:"body_base64,omitempty"` // of a body that is not UTF-8
-	Truncated bool      `json:"truncated,omitempty"`
-}
-
-func (p *peeked) json() *messageJSON {
-	row := &messageJSON{ID: p.ID, Published: p.Published, Attempts: p.Attempts, Node: p.Node, Size: p.Size, Truncated: len(p.Body) < p.Size}
-	body := p.Body
-	for i := 0; row.Truncated && i < utf8.UTFMax && !utf8.Valid(body) && len(body) > 0; i++ {
-		body = body[:len(body)-1] // the truncation may have split a character
-	}
-	if utf8.Valid(body) {
-		text := string(body)
-		row.Body = &text
-	} else {
-		row.Base64 = p.Body
-	}
-	return row
+// A messageReader reads messages for display without taking them from their consumers. It is
+// safe for concurrent use.
+type messageReader struct {
+	client         *clusterinfo.Client
+	monitor        *monitor
+	disabled       bool // --disable-message-view
+	connectTimeout time.Duration
+	peeks          chan struct{}   // semaphore for peeks
+	stopping       context.Context // ends all peeks
 }
 
 // peek returns up to count (1 to 100) messages that are published to topic after the call, and
 // waits at most wait (up to 30 s). It reads from its own ephemeral channel, so other channels
 // lose no messages. It checks the topic and the role like do, and fails with 403
 // MESSAGE_VIEW_DISABLED if --disable-message-view is set.
-func (s *Server) peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peeked, error) {
-	messages, _, err := s.look(r, topic, min(max(count, 1), maxPeeked), min(wait, maxPeekWait))
+func (mr *messageReader) peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peeked, error) {
+	messages, _, err := mr.look(r, topic, min(max(count, 1), maxPeeked), min(wait, maxPeekWait))
 	return messages, err
 }
 
 // look implements peek, and also returns a reason for each skipped nsqd. It skips nsqds on
 // which the topic has no channel. The ephemeral channel would be the first one there, so it
 // would receive the topic's queued messages and lose them.
-func (s *Server) look(r *http.Request, topic string, n int, wait time.Duration) (messages []*peeked, left []string, err error) {
-	if s.opts.DisableMessageView {
+func (mr *messageReader) look(r *http.Request, topic string, n int, wait time.Duration) (messages []*peeked, left []string, err error) {
+	if mr.disabled {
 		return nil, nil, errMessagesHidden
 	}
 	// This GET temporarily creates a channel, so it must reject cross-site requests.
 	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" {
 		return nil, nil, errCrossOrigin
 	}
-	if _, role := s.who(r); role < operator {
+	if _, role := who(r); role < operator {
 		return nil, nil, errForbidden
 	}
-	v, _, err := s.having(r, topic, "")
+	v, _, err := mr.monitor.having(r, topic, "")
 	if err != nil {
 		return nil, nil, err
 	}
 	select {
-	case s.peeks <- struct{}{}:
-		defer func() { <-s.peeks }()
+	case mr.peeks <- struct{}{}:
+		defer func() { <-mr.peeks }()
 	default:
 		return nil, nil, errTooManyPeeks
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
-	stop := context.AfterFunc(s.stopping, cancel)
+	stop := context.AfterFunc(mr.stopping, cancel)
 	defer stop()
-	return s.listen(ctx, v.Topic(topic), n)
+	return mr.listen(ctx, v.Topic(topic), n)
 }
 
 // listen reads up to n messages from a temporary channel of t, until ctx ends.
-func (s *Server) listen(ctx context.Context, t *clusterinfo.Topic, n int) (messages []*peeked, left []string, err error) {
-	nodes, left := s.peekable(ctx, t)
+func (mr *messageReader) listen(ctx context.Context, t *clusterinfo.Topic, n int) (messages []*peeked, left []string, err error) {
+	nodes, left := mr.peekable(ctx, t)
 	channel := fmt.Sprintf("nsqadmin-peek-%08x#ephemeral", rand.Uint32())
 	seen, failed := make(chan *peeked), make(chan string)
 	ctx, cancel := context.WithCancel(ctx)
@@ -180,7 +102,7 @@ func (s *Server) listen(ctx context.Context, t *clusterinfo.Topic, n int) (messa
 	for _, node := range nodes {
 		wg.Go(func() {
 			peep := &peep{node: node.Address, seen: seen, ctx: ctx, closed: make(chan struct{})}
-			if err := peep.run(node.TCPAddress(), t.Name, channel, n, s.opts.ConnectTimeout); err != nil {
+			if err := peep.run(node.TCPAddress(), t.Name, channel, n, mr.connectTimeout); err != nil {
 				select {
 				case failed <- "nsqd " + node.Address + ": " + err.Error():
 				case <-ctx.Done():
@@ -285,14 +207,14 @@ func (p *peep) OnHeartbeat(*nsq.Conn)                     {}
 
 // peekable returns the nsqds of t that are safe to peek at, and a reason for each other one. It
 // queries the nsqds directly, because a channel may have been deleted since the last View.
-func (s *Server) peekable(ctx context.Context, t *clusterinfo.Topic) (nodes []*clusterinfo.Node, left []string) {
+func (mr *messageReader) peekable(ctx context.Context, t *clusterinfo.Topic) (nodes []*clusterinfo.Node, left []string) {
 	if t.Inactive() {
 		return nil, []string{"no nsqd has the topic"}
 	}
 	refusals := make([]string, len(t.Nodes))
 	var wg sync.WaitGroup
 	for i, on := range t.Nodes {
-		wg.Go(func() { refusals[i] = s.unfit(ctx, on, t.Name) })
+		wg.Go(func() { refusals[i] = mr.unfit(ctx, on, t.Name) })
 	}
 	wg.Wait()
 	for i, on := range t.Nodes {
@@ -309,11 +231,11 @@ func (s *Server) peekable(ctx context.Context, t *clusterinfo.Topic) (nodes []*c
 }
 
 // unfit returns the reason why an nsqd must not be peeked at, or "" if it is safe.
-func (s *Server) unfit(ctx context.Context, on *clusterinfo.TopicOnNode, topic string) string {
+func (mr *messageReader) unfit(ctx context.Context, on *clusterinfo.TopicOnNode, topic string) string {
 	if on.Node.Stale() {
 		return "unreachable"
 	}
-	stats, err := s.client.Stats(ctx, on.Node.Address, clusterinfo.StatsFilter{Topic: topic})
+	stats, err := mr.client.Stats(ctx, on.Node.Address, clusterinfo.StatsFilter{Topic: topic})
 	switch {
 	case err != nil:
 		return reason(err)

@@ -2,18 +2,13 @@ package nsqadmin
 
 import (
 	"crypto/tls"
-	"fmt"
-	"net/http"
 	"runtime"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
 	"nsqraft/internal/typed"
 )
 
@@ -84,7 +79,11 @@ func (m *metricsPage) countAction(name string, results []clusterinfo.Result) {
 }
 
 // A viewScraper reads the newest View at each scrape.
-type viewScraper struct{ s *Server }
+type viewScraper struct {
+	monitor  *monitor
+	recorder *recorder
+	streams  *eventStreams
+}
 
 func gauge(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("nsqadmin_"+name, help, labels, nil)
@@ -113,7 +112,7 @@ func (v viewScraper) Collect(ch chan<- prometheus.Metric) {
 	put := func(desc *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
 	}
-	view := v.s.view()
+	view := v.monitor.view()
 	var channels, waiting, inFlight, consumers int64
 	for _, t := range view.Topics {
 		channels += int64(len(t.Channels))
@@ -127,7 +126,7 @@ func (v viewScraper) Collect(ch chan<- prometheus.Metric) {
 	put(inFlightGauge, float64(inFlight))
 	put(consumersGauge, float64(consumers))
 	nodes, lookupds := make(map[clusterinfo.State]int), make(map[clusterinfo.State]int)
-	for _, n := range v.s.verdicts.look(v.s, view).NSQDs {
+	for _, n := range v.recorder.verdict(view).NSQDs {
 		nodes[n.State]++
 	}
 	for _, l := range view.Lookupds {
@@ -140,34 +139,5 @@ func (v viewScraper) Collect(ch chan<- prometheus.Metric) {
 	if !view.At.IsZero() {
 		put(viewAgeGauge, time.Since(view.At).Seconds())
 	}
-	put(streamsGauge, float64(len(v.s.streams)))
-}
-
-// probeRoutes adds the health probes and /metrics.
-func (s *Server) probeRoutes(rt *httpapi.Router) {
-	rt.PlainText("GET", s.base+"/ping", ping)
-	rt.PlainText("GET", s.base+"/livez", ping)
-	rt.PlainText("GET", s.base+"/readyz", s.readyz)
-	rt.Handle("GET", s.base+"/metrics", promhttp.HandlerFor(s.metrics.registry, promhttp.HandlerOpts{}))
-}
-
-func ping(*http.Request) (any, error) { return "OK", nil }
-
-// readyz responds with 200 once every daemon has responded or timed out. It does so even if no
-// daemon responds, because that is when operators need nsqadmin.
-func (s *Server) readyz(*http.Request) (any, error) {
-	v := s.view()
-	warnings, answered := trouble(v)
-	var text strings.Builder
-	if !asked(v) && time.Since(s.opened) < firstWait {
-		return nil, httpapi.NewError(http.StatusServiceUnavailable, "[-]view failed: the daemons have not been polled yet\n")
-	}
-	fmt.Fprintf(&text, "[+]view ok\n")
-	if answered && len(warnings) == 0 {
-		fmt.Fprintf(&text, "[+]daemons ok\n")
-	}
-	for _, w := range warnings {
-		fmt.Fprintf(&text, "[+]daemons ok, but: %s\n", w)
-	}
-	return text.String(), nil
+	put(streamsGauge, float64(len(v.streams.slots)))
 }

@@ -1,13 +1,11 @@
 package nsqadmin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -74,45 +72,6 @@ func faultOf(e *httpapi.Error) *fault {
 		f.Text, f.Do = "The request failed on every daemon.", "Check the state of the nsqds and nsqlookupds, then try again."
 	}
 	return f
-}
-
-// refusal renders the error page for an unidentified client. It reveals nothing about the
-// cluster.
-func (s *Server) refusal(r *http.Request, e *httpapi.Error) []byte {
-	f, login := faultOf(e), ""
-	switch e {
-	case errCrossOrigin:
-		f.Advice = originAdvice(r)
-	case errUnauthorized:
-		login = s.base + "/login?" + url.Values{"back": {r.URL.RequestURI()}}.Encode()
-	case errLoggedOut:
-		login = s.base + "/login"
-	}
-	if e.Status == http.StatusNotFound {
-		f.Text, f.Do = "There is no such page.", "nsqadmin runs with --base-path="+s.opts.BasePath+". A reverse proxy must keep this prefix in the paths that it forwards."
-	}
-	var b bytes.Buffer
-	if err := templates["refused"].ExecuteTemplate(&b, "refused", struct {
-		*fault
-		Base, Assets, LogIn string
-	}{f, s.base, assetVersion, login}); err != nil {
-		return []byte(e.Text) // only a mistake in the template leads here
-	}
-	return b.Bytes()
-}
-
-// originAdvice explains how to fix a rejected cross-origin request that came from nsqadmin's
-// own page.
-func originAdvice(r *http.Request) []string {
-	origin := r.Header.Get("Origin")
-	if u, err := url.Parse(origin); err != nil || u.Host == "" {
-		return []string{"Open nsqadmin directly and repeat the action."}
-	}
-	return []string{
-		"The request came from " + origin + ", but its Host header is " + r.Host + ".",
-		"If " + origin + " is your nsqadmin address, a proxy is changing the Host header. Configure the proxy to preserve it (nginx: proxy_set_header Host $http_host;), or start nsqadmin with --trusted-origin=" + origin + ".",
-		"Otherwise, another site attempted an action in nsqadmin. Nothing was changed.",
-	}
 }
 
 // missing returns the 404 page for an object of type what. It suggests similar entries of

@@ -27,22 +27,17 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
-	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
 )
 
-// A source provides the data of pages and performs the actions of their forms. Server
+// A source provides the data of pages and performs the actions of their forms. pageSource
 // implements it.
 type source interface {
+	healthSource
 	view() *clusterinfo.View
 	firstView(ctx context.Context) *clusterinfo.View // like view, but waits for the first poll or for ctx to end
 	series(k key, m metric, span time.Duration) []point
-	latest(k key, m metric) (value float64, ok bool)
-	growth(k key, span time.Duration) (perSecond float64, ok bool)
 	nodeFlow(address string) (f flow, ok bool)
-	reigns(span time.Duration) []reign
-	known() map[string]judge.Notice
-	events(limit int, keep func(*event) bool) []*event
 	clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string)
 	who(r *http.Request) (user string, role role)
 	do(r *http.Request, a action) ([]clusterinfo.Result, error)
@@ -50,6 +45,19 @@ type source interface {
 	waiting(r *http.Request, topic, channel string) (messages []*waitingMessage, left []string, err error)
 	setup() *setup
 }
+
+// A pageSource is the source of a running nsqadmin.
+type pageSource struct {
+	*monitor
+	*recorder
+	*executor
+	*messageReader
+	*clientLists
+	settings *setup
+}
+
+func (pageSource) who(r *http.Request) (string, role) { return who(r) }
+func (s pageSource) setup() *setup                    { return s.settings }
 
 //go:embed assets templates
 var embedded embed.FS
@@ -65,13 +73,8 @@ type pages struct {
 // maxForm bounds the body of a form; the longest is a message to publish.
 const maxForm = 1 << 20
 
-// pageRoutes adds the pages and assets. Pages are served on GET and their forms on POST. Forms
+// routes adds the pages and assets. Pages are served on GET and their forms on POST. Forms
 // respond with a redirect or a page, so they work without JavaScript.
-func (s *Server) pageRoutes(mux chi.Router) {
-	p := &pages{src: s, verdicts: &s.verdicts, base: s.setup().basePath, now: time.Now}
-	p.routes(mux)
-}
-
 func (p *pages) routes(mux chi.Router) {
 	get := func(pattern string, h pageHandler) {
 		mux.Method(http.MethodGet, pattern, p.page(h))

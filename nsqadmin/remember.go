@@ -8,6 +8,7 @@ import (
 
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
 )
 
@@ -18,7 +19,7 @@ const settled = 10 * time.Second
 // remember stores in the registry how many messages an unreachable nsqd holds, or how many were
 // missing when it returned. Clients that never saw the nsqd, such as nsqctl, can then report
 // the number too.
-func (w *watchman) remember(found []problem, v *clusterinfo.View, now time.Time) {
+func (w *watchman) remember(found []judge.Problem, v *clusterinfo.View, now time.Time) {
 	c, _ := v.Cluster()
 	if c == nil {
 		c = new(clusterinfo.Cluster)
@@ -31,7 +32,7 @@ func (w *watchman) remember(found []problem, v *clusterinfo.View, now time.Time)
 		switch {
 		case p.Kind == "messages-lost":
 			e = lossOf(&p, c)
-		case p.Kind == "nsqd-gone" && p.Level == bad:
+		case p.Kind == "nsqd-gone" && p.Severity == judge.Down:
 			e = absenceOf(&p, v.Node(p.NSQD), c, now)
 		}
 		if e != nil {
@@ -42,7 +43,7 @@ func (w *watchman) remember(found []problem, v *clusterinfo.View, now time.Time)
 }
 
 // lossOf returns the event that records lost messages, or nil if the cluster already has it.
-func lossOf(p *problem, c *clusterinfo.Cluster) *event {
+func lossOf(p *judge.Problem, c *clusterinfo.Cluster) *event {
 	lost := cluster.Loss{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}
 	if slices.ContainsFunc(c.Lost, func(l cluster.Loss) bool { return l.NSQD == lost.NSQD && l.Since.Equal(lost.Since) }) {
 		return nil
@@ -54,7 +55,7 @@ func lossOf(p *problem, c *clusterinfo.Cluster) *event {
 // absenceOf returns the event that records an unreachable nsqd that holds messages. It returns
 // nil if the cluster already has the record, or if the absence is not certain. For an nsqraft
 // nsqd, the nsqlookupds decide whether it is absent, because they receive its shutdown notice.
-func absenceOf(p *problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time.Time) *event {
+func absenceOf(p *judge.Problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time.Time) *event {
 	i := slices.IndexFunc(c.Absent, func(a cluster.Absence) bool { return a.NSQD == p.NSQD })
 	ours := n != nil && strings.Contains(n.Version, "+raft")
 	if i >= 0 && c.Absent[i].Messages > 0 || ours && (i < 0 || now.Sub(c.Absent[i].Since) < settled) {

@@ -1,17 +1,18 @@
 package nsqadmin
 
 import (
-	"encoding/json"
-	"errors"
+	"cmp"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
 	"runtime/debug"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/go-chi/chi/v5"
 	"github.com/go-chi/chi/v5/middleware"
+	"github.com/hashicorp/go-hclog"
 	"github.com/klauspost/compress/gzhttp"
 
 	"nsqraft/internal/httpapi"
@@ -30,35 +31,48 @@ var (
 	errPanic       = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR")
 )
 
+// A router is the HTTP front end. It applies the middleware and dispatches each request.
+type router struct {
+	base           string // the base path without a trailing slash
+	trustedOrigins []string
+	auth           *authenticator
+	api            http.Handler // everything other than pages and assets
+	pages          *pages
+	errors         errorWriter
+	log            hclog.Logger
+
+	refusedOrigin sync.Once // logs the first rejected cross-origin request
+}
+
 // handler returns the root handler. It rejects cross-origin requests that could change state,
 // authenticates the client, and dispatches to the API or the pages.
-func (s *Server) handler() (http.Handler, error) {
+func (rt *router) handler() (http.Handler, error) {
 	gzip, err := gzhttp.NewWrapper(gzhttp.MinSize(gzipFrom), gzhttp.EnableZstd(false))
 	if err != nil {
 		return nil, err
 	}
 	foreign := http.NewCrossOriginProtection()
-	for _, origin := range s.opts.TrustedOrigins {
+	for _, origin := range rt.trustedOrigins {
 		if err := foreign.AddTrustedOrigin(origin); err != nil {
 			return nil, fmt.Errorf("--trusted-origin: %w", err)
 		}
 	}
 	foreign.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.refusedOrigin.Do(func() {
-			s.log.Warn("cross-origin request rejected; if a proxy changes the Host header, set --trusted-origin",
+		rt.refusedOrigin.Do(func() {
+			rt.log.Warn("cross-origin request rejected; if a proxy changes the Host header, set --trusted-origin",
 				"origin", r.Header.Get("Origin"), "host", r.Host, "remote", r.RemoteAddr)
 		})
-		s.refuse(w, r, errCrossOrigin)
+		rt.errors.refuse(w, r, errCrossOrigin)
 	}))
-	plain := foreign.Handler(s.authenticated(s.dispatch()))
+	plain := foreign.Handler(rt.authenticated(rt.dispatch()))
 	zipped := gzip(plain)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if host, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ","); host != "" && s.auth.trusted(r.RemoteAddr) {
+		if host, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ","); host != "" && rt.auth.trusted(r.RemoteAddr) {
 			r = r.WithContext(r.Context())
 			r.Host = strings.TrimSpace(host)
 		}
-		if r.URL.Path == s.base+"/api/events" { // compression would buffer the events
+		if r.URL.Path == rt.base+"/api/events" { // compression would buffer the events
 			plain.ServeHTTP(w, r)
 			return
 		}
@@ -67,10 +81,10 @@ func (s *Server) handler() (http.Handler, error) {
 }
 
 // dispatch routes each request to the upstream-compatible API or to the pages.
-func (s *Server) dispatch() http.Handler {
-	api, pages := s.apiRoutes(), s.pagesHandler()
+func (rt *router) dispatch() http.Handler {
+	pages := rt.pagesHandler()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		path, ok := strings.CutPrefix(r.URL.Path, s.base)
+		path, ok := strings.CutPrefix(r.URL.Path, rt.base)
 		first, _, deeper := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 		switch first {
 		case "api", "ping", "livez", "readyz", "metrics", "render":
@@ -80,42 +94,31 @@ func (s *Server) dispatch() http.Handler {
 			ok = false
 		}
 		if ok {
-			api.ServeHTTP(w, r)
+			rt.api.ServeHTTP(w, r)
 			return
 		}
-		if s.base != "" && r.URL.Path == s.base+"/" {
+		if rt.base != "" && r.URL.Path == rt.base+"/" {
 			// A proxy may redirect /nsq to /nsq/, so redirecting back would loop.
 			r = r.WithContext(r.Context())
-			r.URL = &url.URL{Path: s.base, RawQuery: r.URL.RawQuery}
+			r.URL = &url.URL{Path: rt.base, RawQuery: r.URL.RawQuery}
 		}
 		pages.ServeHTTP(w, r)
 	})
 }
 
-// apiRoutes returns the handler for everything other than pages and assets.
-func (s *Server) apiRoutes() http.Handler {
-	rt := httpapi.NewRouter(s.log)
-	s.probeRoutes(rt)
-	s.stockRoutes(rt)
-	s.moreRoutes(rt)
-	s.graphiteRoutes(rt)
-	s.configRoutes(rt)
-	return rt
-}
-
 // pagesHandler returns the routes of pages and assets.
-func (s *Server) pagesHandler() http.Handler {
+func (rt *router) pagesHandler() http.Handler {
 	mux := chi.NewMux()
-	mux.Use(s.guarded, middleware.RedirectSlashes, middleware.GetHead)
+	mux.Use(rt.guarded, middleware.RedirectSlashes, middleware.GetHead)
 	mux.NotFound(func(w http.ResponseWriter, r *http.Request) {
-		s.refuse(w, r, httpapi.NewError(http.StatusNotFound, "NOT_FOUND"))
+		rt.errors.refuse(w, r, httpapi.NewError(http.StatusNotFound, "NOT_FOUND"))
 	})
-	mux.Route(s.opts.BasePath, s.pageRoutes)
+	mux.Route(cmp.Or(rt.base, "/"), rt.pages.routes)
 	return mux
 }
 
 // guarded is middleware that sets the security headers of pages and recovers from panics.
-func (s *Server) guarded(next http.Handler) http.Handler {
+func (rt *router) guarded(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
 			v := recover()
@@ -125,9 +128,9 @@ func (s *Server) guarded(next http.Handler) http.Handler {
 			if v == http.ErrAbortHandler {
 				panic(v)
 			}
-			s.log.Error("panic in request", "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr,
+			rt.log.Error("panic in request", "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr,
 				"panic", v, "stack", string(debug.Stack()))
-			s.refuse(w, r, errPanic)
+			rt.errors.refuse(w, r, errPanic)
 		}()
 		header := w.Header()
 		header.Set("Content-Security-Policy", contentPolicy)
@@ -143,26 +146,49 @@ func (s *Server) guarded(next http.Handler) http.Handler {
 	})
 }
 
-// refuse sends an error response outside the routers: a page to browsers, and the API's JSON
-// format to other clients.
-func (s *Server) refuse(w http.ResponseWriter, r *http.Request, err error) {
-	e, ok := errors.AsType[*httpapi.Error](err)
-	if !ok {
-		e = errPanic
+// open lists the paths that need no authentication: the probes, so that a users file does not
+// break health checks, and the assets of the error page for rejected requests.
+var open = []string{"/ping", "/livez", "/readyz", "/static/app.css", "/static/icon.svg"}
+
+// authenticated is middleware that adds the identity to a request's context, or rejects the
+// request. It also serves /login and /logout.
+func (rt *router) authenticated(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path, ok := strings.CutPrefix(r.URL.Path, rt.base); ok && slices.Contains(open, path) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		if r.URL.Path == rt.base+"/logout" {
+			rt.errors.refuse(w, r, errLoggedOut)
+			return
+		}
+		id, err := rt.auth.identify(r)
+		if err != nil {
+			rt.errors.refuse(w, r, err)
+			return
+		}
+		if r.URL.Path == rt.base+"/login" {
+			rt.login(w, r, id)
+			return
+		}
+		next.ServeHTTP(w, withIdentity(r, id))
+	})
+}
+
+// login makes a browser prompt for a name and password. Browsers prompt only after a 401, which
+// no other page returns when anonymous access is allowed. Once the user is known, login
+// redirects to the original page.
+func (rt *router) login(w http.ResponseWriter, r *http.Request, id identity) {
+	w.Header().Set("Cache-Control", "no-store")
+	if id.user == "" && rt.auth.hasUsers() {
+		rt.errors.refuse(w, r, errUnauthorized)
+		return
 	}
-	header := w.Header()
-	maps.Copy(header, e.Header)
-	var body []byte
-	if strings.Contains(r.Header.Get("Accept"), "text/html") {
-		header.Set("Content-Type", "text/html; charset=utf-8")
-		header.Set("Content-Security-Policy", contentPolicy)
-		header.Set("Cache-Control", "no-store")
-		body = s.refusal(r, e)
-	} else {
-		header["X-Nsq-Content-Type"] = []string{"nsq; version=1.0"}
-		header.Set("Content-Type", "application/json; charset=utf-8")
-		body, _ = json.Marshal(map[string]string{"message": e.Text}) // a string always has an encoding
-	}
-	w.WriteHeader(e.Status)
-	w.Write(body) // an error means that the client has gone
+	http.Redirect(w, r, ownPath(rt.base, r.FormValue("back")), http.StatusSeeOther)
+}
+
+// ownPath turns the requested redirect target wanted into a path below base, so that a request
+// cannot redirect to another site.
+func ownPath(base, wanted string) string {
+	return base + "/" + strings.TrimLeft(strings.TrimPrefix(wanted, base), "/\\")
 }

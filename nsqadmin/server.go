@@ -11,14 +11,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
-	"nsqraft/internal/judge"
 	"nsqraft/internal/typed"
 	"nsqraft/internal/version"
 )
@@ -37,25 +35,14 @@ const (
 	resolveTimeout = 5 * time.Second
 )
 
-// A Server is one nsqadmin.
+// A Server is one nsqadmin. It creates the components, connects them and stops them.
 type Server struct {
 	// Read-only after New.
-	opts *Options
-	log  hclog.Logger
-	base string // the base path without a trailing slash: links are base + "/topics"
-
-	history    *history
-	leadership *leadership
-	activity   *activity
-	notifier   *notifier
-	metrics    *metricsPage
-	streams    chan struct{} // semaphore for event streams
-	peeks      chan struct{} // semaphore for peeks
-	settings   *setup
-	verdicts   verdicts
-	notices    atomic.Pointer[map[string]judge.Notice] // nil: never fetched
-
-	refusedOrigin sync.Once // logs the first rejected cross-origin request
+	opts     *Options
+	log      hclog.Logger
+	base     string          // the base path without a trailing slash: links are base + "/topics"
+	stopping context.Context // cancels the goroutines of Open, the peeks and the event streams
+	stop     context.CancelFunc
 
 	// Set by Open.
 	listener net.Listener
@@ -63,18 +50,15 @@ type Server struct {
 	shown    *certificate // client certificate for daemons; nil: none
 	auth     *authenticator
 	client   *clusterinfo.Client
-	poller   *clusterinfo.Poller
-	opened   time.Time
+	metrics  *metricsPage
+	monitor  *monitor
+	recorder *recorder
+	silences *silences
+	journal  *journalSync
+	notifier *notifier
 	lists    *clientLists
+	streams  *eventStreams
 	http     *http.Server
-	stopping context.Context // cancels the goroutines of Open and the event streams
-	stop     context.CancelFunc
-
-	lookupds atomic.Pointer[[]string] // may be set over HTTP
-	anew     chan struct{}            // buffered; signals followJournal that the nsqlookupds have changed
-	journal  atomic.Bool              // the nsqlookupds have a journal
-	heard    atomic.Bool              // the journal has been loaded, or is unavailable
-	soughtAt atomic.Int64             // when maySeek last returned true, in Unix nanoseconds
 
 	failed chan error // buffered; the first fatal error
 	wg     sync.WaitGroup
@@ -88,23 +72,11 @@ func New(opts *Options, log hclog.Logger) *Server {
 		log = hclog.NewNullLogger()
 	}
 	s := &Server{
-		opts:       opts,
-		log:        log,
-		base:       strings.TrimSuffix(opts.BasePath, "/"),
-		history:    newHistory(),
-		leadership: new(leadership),
-		activity:   newActivity(time.Now()),
-		metrics:    newMetricsPage(),
-		streams:    make(chan struct{}, maxStreams),
-		peeks:      make(chan struct{}, maxPeeks),
-		settings:   newSetup(opts),
-		anew:       make(chan struct{}, 1),
-		failed:     make(chan error, 1),
+		opts:   opts,
+		log:    log,
+		base:   strings.TrimSuffix(opts.BasePath, "/"),
+		failed: make(chan error, 1),
 	}
-	lookupds := slices.Clone(opts.LookupdHTTPAddresses)
-	s.lookupds.Store(&lookupds)
-	s.metrics.registry.MustRegister(viewScraper{s})
-	s.notifier = newNotifier(opts, s.metrics.notifications, log)
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -121,7 +93,13 @@ func (s *Server) Open() (err error) {
 	if err != nil {
 		return err
 	}
-	if s.auth, err = newAuthenticator(s.opts, s.log); err != nil {
+	s.auth, err = newAuthenticator(authOptions{
+		ACLHTTPHeader:     s.opts.ACLHTTPHeader,
+		AdminUsers:        s.opts.AdminUsers,
+		TrustedProxyCIDRs: s.opts.TrustedProxyCIDRs,
+		AuthFile:          s.opts.AuthFile,
+	}, s.log)
+	if err != nil {
 		return err
 	}
 	if s.opts.TLSCert != "" {
@@ -130,14 +108,6 @@ func (s *Server) Open() (err error) {
 		}
 	}
 	s.warnOfCertificates()
-	s.metrics.certificates(s.tls, s.shown)
-	handler, err := s.handler()
-	if err != nil {
-		return err
-	}
-	if s.listener, err = net.Listen("tcp", s.opts.HTTPAddress); err != nil {
-		return fmt.Errorf("listen (%s) failed - %w", s.opts.HTTPAddress, err)
-	}
 	s.client = clusterinfo.NewClient(clusterinfo.Options{
 		ConnectTimeout: s.opts.ConnectTimeout,
 		RequestTimeout: s.opts.RequestTimeout,
@@ -145,15 +115,63 @@ func (s *Server) Open() (err error) {
 		UserAgent:      "nsqadmin/" + Version,
 		LookupdToken:   s.opts.LookupdToken,
 	})
-	s.opened = time.Now()
-	s.lists = newClientLists(s.client, s.opts.RequestTimeout)
-	s.poller = clusterinfo.NewPoller(s.client, clusterinfo.PollerOptions{
-		Lookupds: s.opts.LookupdHTTPAddresses,
-		NSQDs:    s.opts.NSQDHTTPAddresses,
-		Interval: s.opts.PollInterval,
-	}, s.log.Named("poller"))
+	s.newComponents()
+	handler, err := s.newRouter().handler()
+	if err != nil {
+		return err
+	}
+	if s.listener, err = net.Listen("tcp", s.opts.HTTPAddress); err != nil {
+		return fmt.Errorf("listen (%s) failed - %w", s.opts.HTTPAddress, err)
+	}
 	s.serve(handler)
 	return nil
+}
+
+// newComponents creates the components that hold state. It starts no goroutine.
+func (s *Server) newComponents() {
+	activity := newActivity(time.Now())
+	s.metrics = newMetricsPage()
+	s.monitor = newMonitor(s.client, s.opts, s.log)
+	s.silences = &silences{client: s.client, lookupds: s.monitor.lookupds}
+	s.recorder = &recorder{history: newHistory(), activity: activity, silences: s.silences}
+	s.journal = newJournalSync(activity, s.client, s.monitor.lookupds, s.log)
+	s.notifier = newNotifier(s.opts, s.metrics.notifications, s.log)
+	s.lists = newClientLists(s.client, s.monitor.view, s.opts.RequestTimeout)
+	s.streams = &eventStreams{
+		monitor: s.monitor, activity: activity, errors: errorWriter{s.base},
+		slots: make(chan struct{}, maxStreams), stopping: s.stopping,
+	}
+	s.metrics.certificates(s.tls, s.shown)
+	s.metrics.registry.MustRegister(viewScraper{s.monitor, s.recorder, s.streams})
+}
+
+// newRouter creates the HTTP handlers on top of the components.
+func (s *Server) newRouter() *router {
+	executor := &executor{
+		client: s.client, requestTimeout: s.opts.RequestTimeout, monitor: s.monitor,
+		history: s.recorder.history, silences: s.silences, activity: s.recorder.activity,
+		notifier: s.notifier, metrics: s.metrics, log: s.log,
+	}
+	messages := &messageReader{
+		client: s.client, monitor: s.monitor, disabled: s.opts.DisableMessageView,
+		connectTimeout: s.opts.ConnectTimeout, peeks: make(chan struct{}, maxPeeks), stopping: s.stopping,
+	}
+	errs := errorWriter{s.base}
+
+	routes := httpapi.NewRouter(s.log)
+	(&probes{base: s.base, monitor: s.monitor, metrics: s.metrics}).routes(routes)
+	api := &api{base: s.base, monitor: s.monitor, recorder: s.recorder, executor: executor, messages: messages, lists: s.lists, streams: s.streams}
+	api.stockRoutes(routes)
+	api.moreRoutes(routes)
+	(&graphite{base: s.base, opts: s.opts, errors: errs, log: s.log}).routes(routes)
+	(&configAPI{base: s.base, opts: s.opts, monitor: s.monitor, lookupdsChanged: s.journal.followAnew, log: s.log}).routes(routes)
+
+	src := pageSource{s.monitor, s.recorder, executor, messages, s.lists, newSetup(s.opts)}
+	return &router{
+		base: s.base, trustedOrigins: s.opts.TrustedOrigins, auth: s.auth, errors: errs, log: s.log,
+		api:   routes,
+		pages: &pages{src: src, verdicts: &s.recorder.verdicts, base: s.base, now: time.Now},
+	}
 }
 
 // serve starts the goroutines.
@@ -164,11 +182,11 @@ func (s *Server) serve(handler http.Handler) {
 		ln, scheme = tls.NewListener(ln, s.tls.config()), "HTTPS"
 	}
 	s.log.Info(scheme + ": listening on " + s.listener.Addr().String())
-	s.wg.Go(func() { s.poller.Run(s.stopping) })
-	s.wg.Go(s.record)
-	s.wg.Go(s.followJournal)
-	s.wg.Go(s.followNotices)
-	s.wg.Go(s.writeJournal)
+	s.wg.Go(func() { s.monitor.poller.Run(s.stopping) })
+	s.wg.Go(func() { s.recorder.run(s.stopping, s.monitor, s.journal) })
+	s.wg.Go(func() { s.journal.followJournal(s.stopping) })
+	s.wg.Go(func() { s.silences.run(s.stopping) })
+	s.wg.Go(func() { s.journal.writeJournal(s.stopping) })
 	s.wg.Go(func() { s.notifier.run(s.stopping) })
 	s.wg.Go(s.warnOfNames)
 	s.wg.Go(func() {
@@ -251,7 +269,7 @@ func (s *Server) Close() error {
 		}
 		s.lists.close()
 		s.wg.Wait()
-		s.writeRest()
+		s.journal.writeRest()
 	})
 	return s.err
 }

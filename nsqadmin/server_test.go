@@ -154,7 +154,7 @@ func TestWhatWasDoneIsSeenAtOnce(t *testing.T) {
 	a.Publish("other", "x")
 	in.do200("GET", "/api/topics/other", "")
 	for in.do200("GET", "/api/topics/t", "").JSON["message_count"] != 3.0 {
-		in.refresh(t.Context(), "t")
+		in.monitor.refresh(t.Context(), "t")
 	}
 	paused := func(path string) any { return in.do200("GET", path, "").JSON["paused"] }
 	for _, path := range []string{"/api/topics/t", "/api/topics/t/c"} {
@@ -169,7 +169,7 @@ func TestWhatWasDoneIsSeenAtOnce(t *testing.T) {
 	}
 	a.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Depth == 2 })
 	b.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Depth == 1 })
-	in.refresh(t.Context(), "t")
+	in.monitor.refresh(t.Context(), "t")
 	if got := in.do200("GET", "/api/topics/t/c", "").JSON["depth"]; got != 3.0 {
 		t.Errorf("depth %v, want 3", got)
 	}
@@ -196,7 +196,7 @@ func TestWhatWasDoneIsSeenAtOnce(t *testing.T) {
 		}
 	}
 	var done []string
-	for _, e := range in.events(100, func(e *event) bool { return e.Kind == "action" }) {
+	for _, e := range in.recorder.events(100, func(e *event) bool { return e.Kind == "action" }) {
 		done = append(done, e.Action)
 	}
 	want := "delete_topic delete_channel tombstone_topic_producer publish empty_channel unpause_channel pause_channel unpause_topic pause_topic delete_channel create_channel create_channel"
@@ -213,8 +213,8 @@ func TestActionsGoToAllThatHaveTheTopicNow(t *testing.T) {
 		o.LookupdHTTPAddresses = []string{lookupd.HTTP}
 		o.PollInterval = time.Minute
 	})
-	for len(in.view().Nodes) != 2 {
-		in.refresh(t.Context(), "")
+	for len(in.monitor.view().Nodes) != 2 {
+		in.monitor.refresh(t.Context(), "")
 	}
 	a.Publish("t", "1")
 	in.do200("POST", "/api/topics", `{"topic":"t","channel":"c"}`)
@@ -250,7 +250,7 @@ func TestAnActionThatNobodyWasAskedForIsNotDone(t *testing.T) {
 			t.Errorf("empty at %s: %d %s", path, got.status, got.body)
 		}
 	}
-	if got := in.events(1, nil)[0].Text; !strings.Contains(got, "changed nothing") {
+	if got := in.recorder.events(1, nil)[0].Text; !strings.Contains(got, "changed nothing") {
 		t.Errorf("the activity says %q", got)
 	}
 	// A pause is for the nsqds that get the topic later.
@@ -333,7 +333,7 @@ func TestBadRequests(t *testing.T) {
 			t.Errorf("%s %s: not in the V1 form: %v", tt.method, tt.path, got.header)
 		}
 	}
-	if in.view().Topic("t") == nil || len(in.events(10, func(e *event) bool { return e.Kind == "action" })) != 0 {
+	if in.monitor.view().Topic("t") == nil || len(in.recorder.events(10, func(e *event) bool { return e.Kind == "action" })) != 0 {
 		t.Error("one of them did something")
 	}
 }
@@ -632,12 +632,12 @@ func TestEvents(t *testing.T) {
 func TestStreamsAreBounded(t *testing.T) {
 	in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{"127.0.0.1:1"} })
 	for range maxStreams {
-		in.streams <- struct{}{}
+		in.streams.slots <- struct{}{}
 	}
 	if got := in.get("/api/events"); got.status != 503 {
 		t.Errorf("one stream too many: %d", got.status)
 	}
-	<-in.streams
+	<-in.streams.slots
 	next(t, in.listen(""), "retry")
 }
 

@@ -98,6 +98,15 @@ func (t *judged) SomePaused() bool { return t.paused }
 // growthSpan is the period over which growth is measured.
 const growthSpan = 5 * time.Minute
 
+// A healthSource provides the recorded data that the health check needs in addition to a View.
+type healthSource interface {
+	latest(k key, m metric) (value float64, ok bool)
+	growth(k key, span time.Duration) (perSecond float64, ok bool)
+	reigns(span time.Duration) []reign
+	known() map[string]judge.Notice
+	events(limit int, keep func(*event) bool) []*event
+}
+
 // verdicts runs the health check once for each View and caches the result. The zero value is
 // ready to use. It is safe for concurrent use.
 type verdicts struct {
@@ -110,7 +119,7 @@ type verdicts struct {
 }
 
 // look returns the verdict for v. Views must be passed in chronological order.
-func (j *verdicts) look(src source, v *clusterinfo.View) *verdict {
+func (j *verdicts) look(src healthSource, v *clusterinfo.View) *verdict {
 	j.judge.HandedOn(handovers(src))
 	j.judge.PausedBy(pauses(src))
 	j.judge.Noticed(src.known())
@@ -124,7 +133,7 @@ func (j *verdicts) look(src source, v *clusterinfo.View) *verdict {
 }
 
 // handovers returns the times of recent manual leadership transfers.
-func handovers(src source) (at []time.Time) {
+func handovers(src healthSource) (at []time.Time) {
 	for _, e := range src.events(100, func(e *event) bool { return e.Action == "transfer_leadership" }) {
 		at = append(at, e.At)
 	}
@@ -132,14 +141,14 @@ func handovers(src source) (at []time.Time) {
 }
 
 // pauses returns the pause and unpause actions in the audit log.
-func pauses(src source) (done []cluster.Event) {
+func pauses(src healthSource) (done []cluster.Event) {
 	for _, e := range src.events(maxEvents, func(e *event) bool { return strings.Contains(e.Action, "pause_") }) {
 		done = append(done, e.Event)
 	}
 	return done
 }
 
-func newVerdict(src source, v *clusterinfo.View, found *judge.Verdict, notices map[string]judge.Notice) *verdict {
+func newVerdict(src healthSource, v *clusterinfo.View, found *judge.Verdict, notices map[string]judge.Notice) *verdict {
 	w := &verdict{At: found.At, NSQDs: found.NSQDs, topics: make([]judged, len(found.Topics))}
 	for i, t := range found.Topics {
 		k := key{topic: v.Topics[i].Name}
@@ -171,7 +180,7 @@ func (p problem) About() string {
 	return "?" + url.Values{"id": {p.ID()}}.Encode()
 }
 
-func newProblem(src source, v *clusterinfo.View, g judge.Group) problem {
+func newProblem(src healthSource, v *clusterinfo.View, g judge.Group) problem {
 	p := problem{Group: g, Level: levelOf(g.Severity)}
 	one := g.Problem
 	if len(g.Members) > 0 {
@@ -203,18 +212,27 @@ func newProblem(src source, v *clusterinfo.View, g judge.Group) problem {
 	return p
 }
 
-func rateOf(src source, k key, m metric) float64 {
+func rateOf(src healthSource, k key, m metric) float64 {
 	if v, ok := src.latest(k, m); ok {
 		return v
 	}
 	return math.NaN()
 }
 
-func growthOf(src source, k key) float64 {
+func growthOf(src healthSource, k key) float64 {
 	if v, ok := src.growth(k, growthSpan); ok {
 		return v
 	}
 	return math.NaN()
+}
+
+// findings returns all problems, including silenced ones, as the health check reported them.
+func (w *verdict) findings() []judge.Problem {
+	found := make([]judge.Problem, len(w.each))
+	for i, p := range w.each {
+		found[i] = p.Problem
+	}
+	return found
 }
 
 // index returns the position of topic in w.topics.

@@ -24,7 +24,7 @@ func TestMessagesAreChangedOnNSQDsOnly(t *testing.T) {
 	}
 	has, other := serve("has"), serve("other")
 	v := &clusterinfo.View{Topics: []*clusterinfo.Topic{{Name: "t", Nodes: []*clusterinfo.TopicOnNode{{Node: &clusterinfo.Node{Address: has}}}}}}
-	s := &Server{client: clusterinfo.NewClient(clusterinfo.Options{})}
+	s := &executor{client: clusterinfo.NewClient(clusterinfo.Options{})}
 	a := &action{name: "delete_messages", topic: "t", channel: "c", messages: []string{has + " 0123456789abcdef", other + " 0123456789abcdef"}}
 	for _, r := range s.changeMessages(t.Context(), a, v) {
 		if refused := errors.Is(r.Err, errNotItsNSQD); refused != (r.Address == other) || r.Address == has && r.Err != nil {

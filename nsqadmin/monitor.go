@@ -1,0 +1,141 @@
+package nsqadmin
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/wire"
+)
+
+// firstWait is how long after startup requests may wait for the daemons' first responses.
+const firstWait = 2 * time.Second
+
+// A monitor provides the Views of the cluster and the current nsqlookupd addresses. It is safe
+// for concurrent use.
+type monitor struct {
+	poller *clusterinfo.Poller
+	opened time.Time
+
+	addresses atomic.Pointer[[]string] // of the nsqlookupds; may be set over HTTP
+	soughtAt  atomic.Int64             // when maySeek last returned true, in Unix nanoseconds
+}
+
+// newMonitor returns a monitor for the daemons that o names. The caller runs its poller.
+func newMonitor(client *clusterinfo.Client, o *Options, log hclog.Logger) *monitor {
+	m := &monitor{opened: time.Now(), poller: clusterinfo.NewPoller(client, clusterinfo.PollerOptions{
+		Lookupds: o.LookupdHTTPAddresses,
+		NSQDs:    o.NSQDHTTPAddresses,
+		Interval: o.PollInterval,
+	}, log.Named("poller"))}
+	addresses := slices.Clone(o.LookupdHTTPAddresses)
+	m.addresses.Store(&addresses)
+	return m
+}
+
+// lookupds returns the HTTP addresses of the nsqlookupds. The caller must not modify them.
+func (m *monitor) lookupds() []string { return *m.addresses.Load() }
+
+// setLookupds replaces the polled nsqlookupds. It takes ownership of addresses.
+func (m *monitor) setLookupds(addresses []string) {
+	m.addresses.Store(&addresses)
+	m.poller.SetLookupds(addresses)
+}
+
+// changed returns a channel that is closed when a newer View exists.
+func (m *monitor) changed() <-chan struct{} { return m.poller.Changed() }
+
+// view returns the newest View.
+func (m *monitor) view() *clusterinfo.View { return m.poller.View() }
+
+// firstView returns the newest View. Until firstWait after startup, it first waits for every
+// daemon to be polled once.
+func (m *monitor) firstView(ctx context.Context) *clusterinfo.View {
+	ctx, cancel := context.WithDeadline(ctx, m.opened.Add(firstWait))
+	defer cancel()
+	for {
+		changed := m.poller.Changed()
+		v := m.view()
+		if asked(v) || ctx.Err() != nil {
+			return v
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// asked reports whether every daemon in v has been polled once.
+func asked(v *clusterinfo.View) bool {
+	for _, l := range v.Lookupds {
+		if l.AnsweredAt.IsZero() && l.Err == nil {
+			return false
+		}
+	}
+	for _, n := range v.Nodes {
+		if n.StatsAt.IsZero() && n.Err == nil {
+			return false
+		}
+	}
+	return !v.At.IsZero()
+}
+
+var errNoAnswer = errors.New("no daemon has responded yet")
+
+// current returns the newest View and a warning about daemons that do not respond. It returns a
+// 502 error if no data is available at all.
+func (m *monitor) current(r *http.Request) (*clusterinfo.View, string, error) {
+	v := m.firstView(r.Context())
+	warnings, answered := trouble(v)
+	if !answered && len(v.Nodes) == 0 {
+		if len(warnings) == 0 {
+			warnings = []string{errNoAnswer.Error()}
+		}
+		return nil, "", upstreamError(warnings)
+	}
+	return v, warningOf(warnings), nil
+}
+
+// having is like current, but requires the View to contain topic and, unless it is empty,
+// channel. Otherwise the error is 404.
+func (m *monitor) having(r *http.Request, topic, channel string) (*clusterinfo.View, string, error) {
+	v, message, err := m.current(r)
+	if err != nil {
+		return nil, "", err
+	}
+	a, about := &action{topic: topic, channel: channel}, aTopic
+	if channel != "" {
+		about = aChannel
+	}
+	if missing(v, a, about) != nil && wire.ValidTopic(topic) && m.maySeek() { // it may be newer than the View
+		m.refresh(r.Context(), topic)
+		v = m.view()
+	}
+	return v, message, missing(v, a, about)
+}
+
+// maySeek reports whether the daemons may be polled now to look for a missing topic or channel.
+// It returns true at most once per second.
+func (m *monitor) maySeek() bool {
+	now, last := time.Now().UnixNano(), m.soughtAt.Load()
+	return now-last > int64(refreshWait) && m.soughtAt.CompareAndSwap(last, now)
+}
+
+// refresh waits up to refreshWait for the View to show a change just made to topic. topic is ""
+// if the change did not concern a topic.
+func (m *monitor) refresh(ctx context.Context, topic string) {
+	ctx, cancel := context.WithTimeout(ctx, refreshWait)
+	defer cancel()
+	var changed []string
+	if topic != "" {
+		changed = append(changed, topic)
+	}
+	m.poller.Refresh(ctx, changed...) // an error only means that the wait timed out
+}

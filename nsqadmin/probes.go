@@ -1,0 +1,48 @@
+package nsqadmin
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"nsqraft/internal/httpapi"
+)
+
+// probes holds the handlers of the health probes and /metrics.
+type probes struct {
+	base    string // the base path without a trailing slash
+	monitor *monitor
+	metrics *metricsPage
+}
+
+// routes adds the health probes and /metrics.
+func (p *probes) routes(rt *httpapi.Router) {
+	rt.PlainText("GET", p.base+"/ping", ping)
+	rt.PlainText("GET", p.base+"/livez", ping)
+	rt.PlainText("GET", p.base+"/readyz", p.readyz)
+	rt.Handle("GET", p.base+"/metrics", promhttp.HandlerFor(p.metrics.registry, promhttp.HandlerOpts{}))
+}
+
+func ping(*http.Request) (any, error) { return "OK", nil }
+
+// readyz responds with 200 once every daemon has responded or timed out. It does so even if no
+// daemon responds, because that is when operators need nsqadmin.
+func (p *probes) readyz(*http.Request) (any, error) {
+	v := p.monitor.view()
+	warnings, answered := trouble(v)
+	var text strings.Builder
+	if !asked(v) && time.Since(p.monitor.opened) < firstWait {
+		return nil, httpapi.NewError(http.StatusServiceUnavailable, "[-]view failed: the daemons have not been polled yet\n")
+	}
+	fmt.Fprintf(&text, "[+]view ok\n")
+	if answered && len(warnings) == 0 {
+		fmt.Fprintf(&text, "[+]daemons ok\n")
+	}
+	for _, w := range warnings {
+		fmt.Fprintf(&text, "[+]daemons ok, but: %s\n", w)
+	}
+	return text.String(), nil
+}
