@@ -91,7 +91,7 @@ func TestRoles(t *testing.T) {
 	if got := in.ask("GET", "/livez", "", withPassword("a", "wrong")); got.status != 200 {
 		t.Errorf("a health check: %d", got.status)
 	}
-	newest := in.recorder.events(1, func(e *event) bool { return e.Action == "delete_channel" })
+	newest := in.recorder.events(1, func(e *Event) bool { return e.Action == "delete_channel" })
 	if len(newest) != 1 || newest[0].User != "a" || newest[0].Text != "a deleted channel c of topic t" {
 		t.Errorf("activity %+v, want that a deleted it", newest)
 	}

@@ -45,16 +45,16 @@ type action struct {
 	messages       []string // queued messages, each as "nsqd id"
 	to             string   // destination topic of move_messages
 	problems       []string // IDs of the problems to silence or unsilence
-	notice         *judge.Notice
+	silence        *judge.Notice
 }
 
 // An actionKind describes one type of action: its required role, its object and its
 // implementation.
 type actionKind struct {
-	role  role
-	about object
-	done  string // audit log text in the past tense; %s is the object
-	act   func(x *executor, ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result
+	role        Role
+	object      object
+	auditFormat string // audit log text in the past tense; %s is the object
+	act         func(x *executor, ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result
 }
 
 // An object is the type of thing that an action applies to. It must exist, unless the action
@@ -74,27 +74,27 @@ const (
 )
 
 var actions = map[string]actionKind{
-	"create_topic":             {operator, makesTopic, "created topic %s", (*executor).createTopic},
-	"create_channel":           {operator, makesChannel, "created channel %s", (*executor).createChannel},
-	"delete_topic":             {admin, aTopic, "deleted topic %s", (*executor).deleteTopic},
-	"delete_channel":           {admin, aChannel, "deleted channel %s", (*executor).deleteChannel},
-	"pause_topic":              {operator, aTopic, "paused topic %s", (*executor).pause},
-	"unpause_topic":            {operator, aTopic, "unpaused topic %s", (*executor).pause},
-	"pause_channel":            {operator, aChannel, "paused channel %s", (*executor).pause},
-	"unpause_channel":          {operator, aChannel, "unpaused channel %s", (*executor).pause},
-	"empty_topic":              {admin, aTopic, "emptied topic %s", (*executor).empty},
-	"empty_channel":            {admin, aChannel, "emptied channel %s", (*executor).empty},
-	"tombstone_topic_producer": {admin, topicOnNsqd, "tombstoned topic %s", (*executor).tombstone},
-	"publish":                  {operator, makesTopic, "published to topic %s", (*executor).publish},
-	"delete_messages":          {admin, aChannel, "deleted %s", (*executor).changeMessages},
-	"hurry_messages":           {operator, aChannel, "prioritized %s", (*executor).changeMessages},
-	"move_messages":            {admin, aChannel, "moved %s", (*executor).changeMessages},
-	"acknowledge_problem":      {operator, aProblem, "silenced %s", (*executor).acknowledge},
-	"withdraw_notice":          {operator, aProblem, "removed the silence on %s", (*executor).acknowledge},
-	"drain_nsqd":               {admin, anNsqd, "started draining nsqd %s", (*executor).drain},
-	"transfer_leadership":      {admin, aMemberOrNone, "transferred leadership to %s", (*executor).transfer},
-	"remove_member":            {admin, aMember, "removed member %s", (*executor).removeMember},
-	"snapshot":                 {admin, aMember, "created a snapshot on member %s", (*executor).snapshot},
+	"create_topic":             {Operator, makesTopic, "created topic %s", (*executor).createTopic},
+	"create_channel":           {Operator, makesChannel, "created channel %s", (*executor).createChannel},
+	"delete_topic":             {Admin, aTopic, "deleted topic %s", (*executor).deleteTopic},
+	"delete_channel":           {Admin, aChannel, "deleted channel %s", (*executor).deleteChannel},
+	"pause_topic":              {Operator, aTopic, "paused topic %s", (*executor).pause},
+	"unpause_topic":            {Operator, aTopic, "unpaused topic %s", (*executor).pause},
+	"pause_channel":            {Operator, aChannel, "paused channel %s", (*executor).pause},
+	"unpause_channel":          {Operator, aChannel, "unpaused channel %s", (*executor).pause},
+	"empty_topic":              {Admin, aTopic, "emptied topic %s", (*executor).empty},
+	"empty_channel":            {Admin, aChannel, "emptied channel %s", (*executor).empty},
+	"tombstone_topic_producer": {Admin, topicOnNsqd, "tombstoned topic %s", (*executor).tombstone},
+	"publish":                  {Operator, makesTopic, "published to topic %s", (*executor).publish},
+	"delete_messages":          {Admin, aChannel, "deleted %s", (*executor).changeMessages},
+	"hurry_messages":           {Operator, aChannel, "prioritized %s", (*executor).changeMessages},
+	"move_messages":            {Admin, aChannel, "moved %s", (*executor).changeMessages},
+	"acknowledge_problem":      {Operator, aProblem, "silenced %s", (*executor).changeSilences},
+	"withdraw_notice":          {Operator, aProblem, "removed the silence on %s", (*executor).changeSilences},
+	"drain_nsqd":               {Admin, anNsqd, "started draining nsqd %s", (*executor).drain},
+	"transfer_leadership":      {Admin, aMemberOrNone, "transferred leadership to %s", (*executor).transfer},
+	"remove_member":            {Admin, aMember, "removed member %s", (*executor).removeMember},
+	"snapshot":                 {Admin, aMember, "created a snapshot on member %s", (*executor).snapshot},
 }
 
 var (
@@ -116,26 +116,26 @@ type executor struct {
 	client         *clusterinfo.Client
 	requestTimeout time.Duration // for one request to a daemon
 	monitor        *monitor
-	history        *history // is told when a channel is emptied
+	history        *History // is told when a channel is emptied
 	silences       *silences
-	activity       *activity
+	activity       *Log
 	notifier       *notifier
-	metrics        *metricsPage
+	metrics        *metricSet
 	log            hclog.Logger
 }
 
-// do validates a, checks the user's role, performs the action, records it in the audit log and
+// execute validates a, checks the user's role, performs the action, records it in the audit log and
 // sends notifications. It then waits up to refreshWait for the View to show the effect, and
 // returns the result of each daemon.
 //
 // The error is an *httpapi.Error: 400 INVALID_..., 403 FORBIDDEN, or 404 TOPIC_NOT_FOUND,
 // CHANNEL_NOT_FOUND or NODE_NOT_FOUND.
-func (x *executor) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
+func (x *executor) execute(r *http.Request, a action) ([]clusterinfo.Result, error) {
 	kind, ok := actions[a.name]
 	if !ok {
 		return nil, errInvalidAction
 	}
-	user, role := who(r)
+	user, role := UserOf(r)
 	if role < kind.role {
 		return nil, errForbidden
 	}
@@ -143,7 +143,7 @@ func (x *executor) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
 	// a timeout, and an action makes at most two in sequence once its targets are known.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 2*holdersWait+3*x.requestTimeout)
 	defer cancel()
-	v, err := x.findFor(ctx, &a, kind.about)
+	v, err := x.resolve(ctx, &a, kind.object)
 	if err != nil {
 		return nil, err
 	}
@@ -151,12 +151,12 @@ func (x *executor) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
 	now := time.Now()
 	rows := resultsJSON(results)
 	x.metrics.countAction(a.name, results)
-	done := &event{Event: cluster.Event{
+	done := &Event{Event: cluster.Event{
 		At: now, Kind: "action", Action: a.name, Topic: a.topic, Channel: a.channel, Node: a.node,
-		User: user, Remote: r.RemoteAddr, Text: a.sentence(kind, user, results), Results: rows,
+		User: user, Remote: r.RemoteAddr, Text: a.auditText(kind, user, results), Results: rows,
 	}}
-	done.log(x.log)
-	x.activity.add(done)
+	done.LogAction(x.log)
+	x.activity.Add(done)
 	if a.name == "create_channel" { // upstream sends a notification for the topic too
 		x.notifier.notify(r, user, &action{name: "create_topic", topic: a.topic}, rows, now)
 	}
@@ -165,9 +165,9 @@ func (x *executor) do(r *http.Request, a action) ([]clusterinfo.Result, error) {
 	return results, nil
 }
 
-// findFor validates a, checks that its object exists, and returns the newest View. If the View
+// resolve validates a, checks that its object exists, and returns the newest View. If the View
 // lacks the object, findFor polls the daemons, because it may have been created since.
-func (x *executor) findFor(ctx context.Context, a *action, about object) (*clusterinfo.View, error) {
+func (x *executor) resolve(ctx context.Context, a *action, about object) (*clusterinfo.View, error) {
 	if about == makesTopic || about == makesChannel {
 		if !wire.ValidTopic(a.topic) {
 			return nil, errInvalidTopic
@@ -182,12 +182,12 @@ func (x *executor) findFor(ctx context.Context, a *action, about object) (*clust
 		}
 	}
 	v := x.monitor.firstView(ctx)
-	if missing(v, a, about) == nil {
+	if checkExists(v, a, about) == nil {
 		return v, nil
 	}
 	x.monitor.refresh(ctx, a.topic)
 	v = x.monitor.view()
-	err := missing(v, a, about)
+	err := checkExists(v, a, about)
 	if (err == errTopicNotFound || err == errChannelNotFound) && len(x.holders(ctx, a, v)) > 0 {
 		return v, nil // a full poll takes longer than refresh waits
 	}
@@ -206,8 +206,8 @@ func validPublish(a *action) error {
 	return nil
 }
 
-// missing returns an API error if v lacks the object of a or one of its nodes.
-func missing(v *clusterinfo.View, a *action, about object) error {
+// checkExists returns an API error if v lacks the object of a or one of its nodes.
+func checkExists(v *clusterinfo.View, a *action, about object) error {
 	switch about {
 	case makesTopic:
 		if a.node != "" && v.Node(a.node) == nil {
@@ -247,10 +247,10 @@ func missing(v *clusterinfo.View, a *action, about object) error {
 	return nil
 }
 
-// sentence describes the action and its outcome for the audit log.
-func (a *action) sentence(kind actionKind, user string, results []clusterinfo.Result) string {
+// auditText describes the action and its outcome for the audit log.
+func (a *action) auditText(kind actionKind, user string, results []clusterinfo.Result) string {
 	name := a.topic
-	switch kind.about {
+	switch kind.object {
 	case aChannel, makesChannel:
 		name = a.channel + " of topic " + a.topic
 	case topicOnNsqd:
@@ -259,8 +259,8 @@ func (a *action) sentence(kind actionKind, user string, results []clusterinfo.Re
 		name = a.node
 	case aProblem:
 		name = phrase.Count(len(a.problems), "problem")
-		if a.notice != nil && a.notice.Why != "" {
-			name += " (" + a.notice.Why + ")"
+		if a.silence != nil && a.silence.Why != "" {
+			name += " (" + a.silence.Why + ")"
 		}
 	}
 	if a.messages != nil {
@@ -275,8 +275,8 @@ func (a *action) sentence(kind actionKind, user string, results []clusterinfo.Re
 	if user == "" {
 		user = "an anonymous user"
 	}
-	text := user + " " + fmt.Sprintf(kind.done, name)
-	failed, unknown := tally(results)
+	text := user + " " + fmt.Sprintf(kind.auditFormat, name)
+	failed, unknown := countFailures(results)
 	switch {
 	case len(results) == 0:
 		text += ", which changed nothing: no nsqd has the topic or channel"
@@ -333,7 +333,7 @@ func (x *executor) holders(ctx context.Context, a *action, v *clusterinfo.View) 
 			if n := v.Node(address); n == nil || !n.Stale() {
 				stats, err := x.client.Stats(ctx, address, clusterinfo.StatsFilter{Topic: a.topic, Channel: a.channel})
 				if err == nil {
-					known = hasIt(stats, a)
+					known = hasTarget(stats, a)
 				}
 			}
 			if known {
@@ -348,8 +348,8 @@ func (x *executor) holders(ctx context.Context, a *action, v *clusterinfo.View) 
 	return found
 }
 
-// hasIt reports whether stats contains the topic of a and, if a names one, its channel.
-func hasIt(stats *clusterinfo.NodeStats, a *action) bool {
+// hasTarget reports whether stats contains the topic of a and, if a names one, its channel.
+func hasTarget(stats *clusterinfo.NodeStats, a *action) bool {
 	return slices.ContainsFunc(stats.Topics, func(t *clusterinfo.TopicStats) bool {
 		return t.Name == a.topic && (a.channel == "" || slices.ContainsFunc(t.Channels, func(c *clusterinfo.ChannelStats) bool { return c.Name == a.channel }))
 	})
@@ -405,9 +405,9 @@ func (x *executor) empty(ctx context.Context, a *action, v *clusterinfo.View) []
 		return x.client.Empty(ctx, x.targets(ctx, a, v), a.topic, "")
 	}
 	// Record the time before and after, because the nsqds may be polled in between.
-	x.history.emptied(a.topic, a.channel, time.Now())
+	x.history.MarkEmptied(a.topic, a.channel, time.Now())
 	results := x.client.Empty(ctx, x.targets(ctx, a, v), a.topic, a.channel)
-	x.history.emptied(a.topic, a.channel, time.Now())
+	x.history.MarkEmptied(a.topic, a.channel, time.Now())
 	return results
 }
 
@@ -510,18 +510,18 @@ func timed(address, kind string, act func() error) []clusterinfo.Result {
 	return []clusterinfo.Result{{Address: address, Kind: kind, Err: err, Took: time.Since(start)}}
 }
 
-// acknowledge silences the action's problems with a.notice, or removes their silences if
+// changeSilences silences the action's problems with a.notice, or removes their silences if
 // a.notice is nil.
-func (x *executor) acknowledge(ctx context.Context, a *action, _ *clusterinfo.View) []clusterinfo.Result {
+func (x *executor) changeSilences(ctx context.Context, a *action, _ *clusterinfo.View) []clusterinfo.Result {
 	start := time.Now()
 	lookupds := x.monitor.lookupds()
 	var errs []error
 	for _, id := range a.problems {
-		if a.notice == nil {
+		if a.silence == nil {
 			errs = append(errs, x.client.WithdrawNotice(ctx, lookupds, id))
 			continue
 		}
-		text, err := json.Marshal(a.notice)
+		text, err := json.Marshal(a.silence)
 		if err == nil {
 			err = x.client.Acknowledge(ctx, lookupds, id, text)
 		}
@@ -531,9 +531,9 @@ func (x *executor) acknowledge(ctx context.Context, a *action, _ *clusterinfo.Vi
 	return []clusterinfo.Result{{Address: "all", Kind: "nsqlookupd", Err: errors.Join(errs...), Took: time.Since(start)}}
 }
 
-// errNotItsNSQD is the result for an address that does not belong to an nsqd with the topic.
+// errTopicNotOnNSQD is the result for an address that does not belong to an nsqd with the topic.
 // The address comes from a form, so nsqadmin must not send requests to it.
-var errNotItsNSQD = errors.New("no nsqd at this address has the topic")
+var errTopicNotOnNSQD = errors.New("no nsqd at this address has the topic")
 
 // changeMessages deletes, prioritizes or moves the action's messages, each on its own nsqd.
 func (x *executor) changeMessages(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
@@ -546,7 +546,7 @@ func (x *executor) changeMessages(ctx context.Context, a *action, v *clusterinfo
 	results := make([]clusterinfo.Result, 0, len(of))
 	for nsqd, ids := range of {
 		if !slices.ContainsFunc(v.Topic(a.topic).Nodes, func(on *clusterinfo.TopicOnNode) bool { return on.Node.Address == nsqd }) {
-			results = append(results, clusterinfo.Result{Address: nsqd, Kind: "nsqd", Err: errNotItsNSQD})
+			results = append(results, clusterinfo.Result{Address: nsqd, Kind: "nsqd", Err: errTopicNotOnNSQD})
 			continue
 		}
 		start := time.Now()

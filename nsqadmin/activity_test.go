@@ -12,31 +12,31 @@ import (
 )
 
 func TestActivityIsBoundedAndOrdered(t *testing.T) {
-	a := newActivity(time.UnixMilli(1000))
-	before := a.last()
-	events, more := a.after(before)
+	a := NewLog(time.UnixMilli(1000))
+	before := a.LastPosition()
+	events, more := a.After(before)
 	if len(events) != 0 {
 		t.Fatalf("%d events at the start", len(events))
 	}
-	for i := range maxEvents + 10 {
-		a.add(&event{Event: cluster.Event{Text: fmt.Sprint(i), Kind: []string{"nsqd", "action"}[i%2]}})
+	for i := range MaxEvents + 10 {
+		a.Add(&Event{Event: cluster.Event{Text: fmt.Sprint(i), Kind: []string{"nsqd", "action"}[i%2]}})
 	}
 	select {
 	case <-more:
 	default:
 		t.Error("who waits for an event is not told")
 	}
-	if events, _ = a.after(before); len(events) != maxEvents || events[0].Text != "10" {
-		t.Errorf("%d events from %q, want %d from 10", len(events), events[0].Text, maxEvents)
+	if events, _ = a.After(before); len(events) != MaxEvents || events[0].Text != "10" {
+		t.Errorf("%d events from %q, want %d from 10", len(events), events[0].Text, MaxEvents)
 	}
-	if events, _ = a.after(a.last() - 2); len(events) != 2 || events[0].ID != events[1].ID-1 {
+	if events, _ = a.After(a.LastPosition() - 2); len(events) != 2 || events[0].ID != events[1].ID-1 {
 		t.Errorf("after the last but two: %d events", len(events))
 	}
-	newest := a.newest(3, func(e *event) bool { return e.Kind == "action" })
-	if len(newest) != 3 || newest[0].Text != fmt.Sprint(maxEvents+9) || newest[1].Text != fmt.Sprint(maxEvents+7) {
+	newest := a.Newest(3, func(e *Event) bool { return e.Kind == "action" })
+	if len(newest) != 3 || newest[0].Text != fmt.Sprint(MaxEvents+9) || newest[1].Text != fmt.Sprint(MaxEvents+7) {
 		t.Errorf("newest of a kind: %+v", newest)
 	}
-	if later := newActivity(time.UnixMilli(10_000_000)); later.last() <= a.last() {
+	if later := NewLog(time.UnixMilli(10_000_000)); later.LastPosition() <= a.LastPosition() {
 		t.Error("a process that starts later has ids that are not greater")
 	}
 }
@@ -82,13 +82,13 @@ func TestWhatTheWatchmanSees(t *testing.T) {
 		}, nil},
 	}
 	for _, tt := range tests {
-		a := newActivity(time.Now())
-		w := newWatchman(a)
+		a := NewLog(time.Now())
+		w := NewObserver(a)
 		for i, v := range tt.views {
-			w.observe(v, time.Unix(int64(i), 0))
+			w.Observe(v, time.Unix(int64(i), 0))
 		}
 		var got []string
-		for _, e := range a.newest(100, nil) {
+		for _, e := range a.Newest(100, nil) {
 			got = append(got, e.Text)
 		}
 		slices.Reverse(got)

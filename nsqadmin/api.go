@@ -29,7 +29,7 @@ type api struct {
 	streams  *eventStreams
 }
 
-// stockRoutes adds upstream nsqadmin's API. Fields, status codes and error texts match
+// upstreamRoutes adds upstream nsqadmin's API. Fields, status codes and error texts match
 // upstream, with these differences:
 //
 //   - An unknown name yields 404 TOPIC_NOT_FOUND or CHANNEL_NOT_FOUND. A topic without
@@ -41,7 +41,7 @@ type api struct {
 //     daemon confirmed it, but it may still take effect on a daemon that did not respond.
 //   - In percentiles across several nsqds, "value" is the maximum. Upstream's other fields
 //     keep their names and meanings.
-func (h *api) stockRoutes(rt *httpapi.Router) {
+func (h *api) upstreamRoutes(rt *httpapi.Router) {
 	rt.V1("GET", h.base+"/api/topics", h.listTopics)
 	rt.V1("GET", h.base+"/api/topics/{topic}", h.showTopic)
 	rt.V1("GET", h.base+"/api/topics/{topic}/{channel}", h.showChannel)
@@ -57,21 +57,21 @@ func (h *api) stockRoutes(rt *httpapi.Router) {
 	rt.V1Body("DELETE", h.base+"/api/nodes/{node}", h.deleteNode)
 }
 
-// A doneJSON is the response to an action.
-type doneJSON struct {
+// A actionResponseJSON is the response to an action.
+type actionResponseJSON struct {
 	Message string       `json:"message"`
 	Results []resultJSON `json:"results,omitempty"`
 }
 
-// trouble returns a warning for each daemon that does not respond. answered reports whether any
+// daemonWarnings returns a warning for each daemon that does not respond. answered reports whether any
 // source of the topic and node lists responds: an nsqlookupd, or an nsqd if no nsqlookupds are
 // configured.
-func trouble(v *clusterinfo.View) (warnings []string, answered bool) {
+func daemonWarnings(v *clusterinfo.View) (warnings []string, answered bool) {
 	for _, l := range v.Lookupds {
 		if l.State == clusterinfo.Up {
 			answered = true
 		} else if l.Err != nil {
-			warnings = append(warnings, "nsqlookupd "+l.Address+": "+reason(l.Err))
+			warnings = append(warnings, "nsqlookupd "+l.Address+": "+Cause(l.Err))
 		}
 	}
 	for _, n := range v.Nodes {
@@ -87,16 +87,16 @@ func trouble(v *clusterinfo.View) (warnings []string, answered bool) {
 // staleNode returns a warning with the error of n and the age of its statistics.
 func staleNode(n *clusterinfo.Node, now time.Time) string {
 	if n.StatsAt.IsZero() {
-		return "nsqd " + n.Address + ": " + reason(n.Err)
+		return "nsqd " + n.Address + ": " + Cause(n.Err)
 	}
 	age := now.Sub(n.StatsAt).Round(time.Second)
-	return "nsqd " + n.Address + " (statistics are " + age.String() + " old): " + reason(n.Err)
+	return "nsqd " + n.Address + " (statistics are " + age.String() + " old): " + Cause(n.Err)
 }
 
 // maxWarnings limits the number of warnings in one message.
 const maxWarnings = 10
 
-func joined(sentences []string) string {
+func joinWarnings(sentences []string) string {
 	if len(sentences) > maxWarnings {
 		sentences = append(sentences[:maxWarnings:maxWarnings], "...")
 	}
@@ -108,15 +108,15 @@ func warningOf(sentences []string) string {
 	if len(sentences) == 0 {
 		return ""
 	}
-	return "WARNING: " + joined(sentences)
+	return "WARNING: " + joinWarnings(sentences)
 }
 
 func upstreamError(sentences []string) error {
-	return httpapi.NewError(http.StatusBadGateway, "UPSTREAM_ERROR: "+joined(sentences))
+	return httpapi.NewError(http.StatusBadGateway, "UPSTREAM_ERROR: "+joinWarnings(sentences))
 }
 
-// answerTo converts the results of an action into an API response.
-func answerTo(results []clusterinfo.Result, err error) (any, error) {
+// actionResponse converts the results of an action into an API response.
+func actionResponse(results []clusterinfo.Result, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -126,16 +126,16 @@ func answerTo(results []clusterinfo.Result, err error) (any, error) {
 	}
 	for _, r := range results {
 		if r.Err != nil {
-			failed = append(failed, r.Kind+" "+r.Address+": "+reason(r.Err))
+			failed = append(failed, r.Kind+" "+r.Address+": "+Cause(r.Err))
 		}
 	}
 	if len(results) > 0 && len(failed) == len(results) {
-		if _, unknown := tally(results); unknown > 0 {
-			return nil, httpapi.NewError(http.StatusGatewayTimeout, "UNKNOWN_OUTCOME: "+joined(failed))
+		if _, unknown := countFailures(results); unknown > 0 {
+			return nil, httpapi.NewError(http.StatusGatewayTimeout, "UNKNOWN_OUTCOME: "+joinWarnings(failed))
 		}
 		return nil, upstreamError(failed)
 	}
-	return doneJSON{warningOf(failed), resultsJSON(results)}, nil
+	return actionResponseJSON{warningOf(failed), resultsJSON(results)}, nil
 }
 
 // errInvalidBody is the error for JSON with the wrong structure. The error from package json
@@ -155,17 +155,17 @@ func readJSON(r *http.Request, v any) error {
 	return nil
 }
 
-// mayAct requires the operator role. As in upstream nsqadmin, handlers call it before they
+// requireOperator requires the operator role. As in upstream nsqadmin, handlers call it before they
 // parse the body. do then checks the role for the specific action.
-func mayAct(r *http.Request) error {
-	if _, role := who(r); role < operator {
+func requireOperator(r *http.Request) error {
+	if _, role := UserOf(r); role < Operator {
 		return errForbidden
 	}
 	return nil
 }
 
 func (h *api) postTopics(r *http.Request) (any, error) {
-	if err := mayAct(r); err != nil {
+	if err := requireOperator(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -180,13 +180,13 @@ func (h *api) postTopics(r *http.Request) (any, error) {
 	if body.Channel != "" {
 		a.name = "create_channel"
 	}
-	return answerTo(h.executor.do(r, a))
+	return actionResponse(h.executor.execute(r, a))
 }
 
 // postTopic pauses, unpauses or empties a topic or channel. As an nsqraft extension, it also
 // publishes to a topic.
 func (h *api) postTopic(r *http.Request) (any, error) {
-	if err := mayAct(r); err != nil {
+	if err := requireOperator(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -208,11 +208,11 @@ func (h *api) postTopic(r *http.Request) (any, error) {
 		if a.channel != "" {
 			return nil, errInvalidAction
 		}
-		body.publishJSON.in(&a)
+		body.publishJSON.applyTo(&a)
 	default:
 		return nil, errInvalidAction
 	}
-	return answerTo(h.executor.do(r, a))
+	return actionResponse(h.executor.execute(r, a))
 }
 
 func (h *api) deleteTopicOrChannel(r *http.Request) (any, error) {
@@ -220,12 +220,12 @@ func (h *api) deleteTopicOrChannel(r *http.Request) (any, error) {
 	if a.channel != "" {
 		a.name = "delete_channel"
 	}
-	return answerTo(h.executor.do(r, a))
+	return actionResponse(h.executor.execute(r, a))
 }
 
 // deleteNode tombstones a topic on an nsqd.
 func (h *api) deleteNode(r *http.Request) (any, error) {
-	if err := mayAct(r); err != nil {
+	if err := requireOperator(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -234,5 +234,5 @@ func (h *api) deleteNode(r *http.Request) (any, error) {
 	if readJSON(r, &body) != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
 	}
-	return answerTo(h.executor.do(r, action{name: "tombstone_topic_producer", topic: body.Topic, node: chi.URLParam(r, "node")}))
+	return actionResponse(h.executor.execute(r, action{name: "tombstone_topic_producer", topic: body.Topic, node: chi.URLParam(r, "node")}))
 }

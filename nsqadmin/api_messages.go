@@ -19,8 +19,8 @@ type publishJSON struct {
 	Node       string `json:"node"`        // "": any nsqd that has the topic
 }
 
-// in turns a into the publish action that p describes.
-func (p *publishJSON) in(a *action) {
+// applyTo turns a into the publish action that p describes.
+func (p *publishJSON) applyTo(a *action) {
 	a.name, a.node, a.count = "publish", p.Node, p.Count
 	a.deferred = time.Duration(min(max(p.DeferMS, -1), int64(maxDefer/time.Millisecond))) * time.Millisecond
 	if a.body = []byte(p.Body); len(p.BodyBase64) > 0 {
@@ -46,7 +46,7 @@ func (h *api) showMessages(r *http.Request) (any, error) {
 		chi.RouteContext(r.Context()).URLParams.Add("channel", "peek")
 		return h.showChannel(r)
 	}
-	n, err := whole(params, "n", 1, maxPeeked, 10, errInvalidCount)
+	n, err := intParam(params, "n", 1, maxPeeked, 10, errInvalidCount)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (h *api) showMessages(r *http.Request) (any, error) {
 			return nil, errInvalidWait
 		}
 	}
-	messages, left, err := h.messages.look(r, topic, n, wait)
+	messages, left, err := h.messages.peekWithWarnings(r, topic, n, wait)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ type messageJSON struct {
 	Truncated bool      `json:"truncated,omitempty"`
 }
 
-func (p *peeked) json() *messageJSON {
+func (p *peekedMessage) json() *messageJSON {
 	row := &messageJSON{ID: p.ID, Published: p.Published, Attempts: p.Attempts, Node: p.Node, Size: p.Size, Truncated: len(p.Body) < p.Size}
 	body := p.Body
 	for i := 0; row.Truncated && i < utf8.UTFMax && !utf8.Valid(body) && len(body) > 0; i++ {

@@ -96,11 +96,11 @@ func (h *api) newNode(n *clusterinfo.Node) *nodeJSON {
 	if len(n.RemoteAddresses) > 0 {
 		_, row.RemoteAddress, _ = strings.Cut(n.RemoteAddresses[0], "/")
 	}
-	if f, ok := h.recorder.nodeFlow(n.Address); ok {
-		row.Published, row.Finished = &f.published, &f.finished
+	if f, ok := h.recorder.nodeRates(n.Address); ok {
+		row.Published, row.Finished = &f.Published, &f.Finished
 	}
 	if n.Err != nil {
-		row.Error = reason(n.Err)
+		row.Error = Cause(n.Err)
 	}
 	return row
 }

@@ -158,7 +158,7 @@ func channelNames(t *clusterinfo.Topic) []string {
 }
 
 func (h *api) showTopic(r *http.Request) (any, error) {
-	v, message, err := h.monitor.having(r, chi.URLParam(r, "topic"), "")
+	v, message, err := h.monitor.viewWith(r, chi.URLParam(r, "topic"), "")
 	if err != nil {
 		return nil, err
 	}
@@ -275,7 +275,7 @@ func newChannelOnNode(n *clusterinfo.Node, topic string, c *clusterinfo.ChannelS
 
 func (h *api) showChannel(r *http.Request) (any, error) {
 	topic, channel := chi.URLParam(r, "topic"), chi.URLParam(r, "channel")
-	v, message, err := h.monitor.having(r, topic, channel)
+	v, message, err := h.monitor.viewWith(r, topic, channel)
 	if err != nil {
 		return nil, err
 	}
@@ -323,7 +323,7 @@ func withMissing(message string, nodes []string) string {
 	if len(nodes) == 0 {
 		return message
 	}
-	text := "clients of " + joined(nodes) + " are not shown: the request timed out"
+	text := "clients of " + joinWarnings(nodes) + " are not shown: the request timed out"
 	if message == "" {
 		return "WARNING: " + text
 	}

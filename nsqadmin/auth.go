@@ -20,26 +20,26 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// A role is a permission level. Each role includes the permissions of the preceding ones.
-type role int
+// A Role is a permission level. Each role includes the permissions of the preceding ones.
+type Role int
 
 const (
-	viewer   role = iota // read-only
-	operator             // publishes, creates, pauses
-	admin                // empties, deletes, tombstones, changes the cluster
+	Viewer   Role = iota // read-only
+	Operator             // publishes, creates, pauses
+	Admin                // empties, deletes, tombstones, changes the cluster
 )
 
 var roleNames = []string{"viewer", "operator", "admin"}
 
-func (r role) String() string { return roleNames[r] }
+func (r Role) String() string { return roleNames[r] }
 
 // UnmarshalText parses the name of a role.
-func (r *role) UnmarshalText(text []byte) error {
+func (r *Role) UnmarshalText(text []byte) error {
 	i := slices.Index(roleNames, string(text))
 	if i < 0 {
 		return fmt.Errorf("unknown role %q: use viewer, operator or admin", text)
 	}
-	*r = role(i)
+	*r = Role(i)
 	return nil
 }
 
@@ -52,17 +52,17 @@ const (
 	// At most bcryptPlaces passwords are checked concurrently. Up to bcryptQueue requests are
 	// admitted, and each waits at most bcryptWait. This limits the CPU and memory that password
 	// guessing can consume.
-	bcryptPlaces = 2
-	bcryptQueue  = 64
-	bcryptWait   = 2 * time.Second
+	bcryptSlots = 2
+	bcryptQueue = 64
+	bcryptWait  = 2 * time.Second
 )
 
 // users is the content of --auth-file.
-type users = access.Users[role]
+type users = access.Users[Role]
 
 // loadUsers reads a users file.
 func loadUsers(file string) (*users, error) {
-	u, err := access.Load[role](file)
+	u, err := access.Load[Role](file)
 	if err != nil {
 		return nil, err
 	}
@@ -74,13 +74,13 @@ func loadUsers(file string) (*users, error) {
 	return u, nil
 }
 
-// An identity is the user and role of a request.
-type identity struct {
-	user string // "" if it is not known
-	role role
+// An Identity is the user and role of a request.
+type Identity struct {
+	User string // "" if it is not known
+	Role Role
 }
 
-// An authenticator determines the identity of a request. It tries three methods in order.
+// An Authenticator determines the identity of a request. It tries three methods in order.
 //
 // First, it checks credentials against the users file.
 //
@@ -91,39 +91,39 @@ type identity struct {
 // because a proxy that merely forwards headers would let any client impersonate any user.
 //
 // Otherwise, the request is anonymous.
-type authenticator struct {
+type Authenticator struct {
 	// Read-only after newAuthenticator.
 	log     hclog.Logger
 	header  string
 	admins  []string
 	proxies []netip.Prefix
 	file    string // "" for none
-	places  chan struct{}
+	slots   chan struct{}
 	queue   chan struct{}
 
-	users   atomic.Pointer[users] // nil without a file
-	ignored sync.Once             // logs the first untrusted user header
+	users         atomic.Pointer[users] // nil without a file
+	warnUntrusted sync.Once             // logs the first untrusted user header
 
 	mu     sync.Mutex
 	logins map[[sha256.Size]byte]time.Time // expiry of each verified name and password
 }
 
-// authOptions configures an authenticator.
-type authOptions struct {
+// Config configures an authenticator.
+type Config struct {
 	ACLHTTPHeader     string   // header in which a trusted proxy passes the user name; "": none
 	AdminUsers        []string // users from that header who have the admin role
 	TrustedProxyCIDRs []string // empty: localhost, unless AuthFile is set
 	AuthFile          string   // the users file; "": none
 }
 
-// newAuthenticator returns an authenticator for o. It reads the users file, if there is one.
-func newAuthenticator(o authOptions, log hclog.Logger) (*authenticator, error) {
-	a := &authenticator{
+// NewAuthenticator returns an authenticator for o. It reads the users file, if there is one.
+func NewAuthenticator(o Config, log hclog.Logger) (*Authenticator, error) {
+	a := &Authenticator{
 		log:    log,
 		header: o.ACLHTTPHeader,
 		admins: o.AdminUsers,
 		file:   o.AuthFile,
-		places: make(chan struct{}, bcryptPlaces),
+		slots:  make(chan struct{}, bcryptSlots),
 		queue:  make(chan struct{}, bcryptQueue),
 		logins: make(map[[sha256.Size]byte]time.Time),
 	}
@@ -138,11 +138,11 @@ func newAuthenticator(o authOptions, log hclog.Logger) (*authenticator, error) {
 		}
 		a.proxies = append(a.proxies, prefix)
 	}
-	return a, a.reload()
+	return a, a.Reload()
 }
 
-// reload reloads the users file. On error, the previous users remain in effect.
-func (a *authenticator) reload() error {
+// Reload reloads the users file. On error, the previous users remain in effect.
+func (a *Authenticator) Reload() error {
 	if a.file == "" {
 		return nil
 	}
@@ -158,13 +158,13 @@ func (a *authenticator) reload() error {
 }
 
 var (
-	errUnauthorized = &httpapi.Error{
+	ErrUnauthorized = &httpapi.Error{
 		Status: http.StatusUnauthorized,
 		Text:   "UNAUTHORIZED",
 		Header: http.Header{"Www-Authenticate": {`Basic realm="nsqadmin", charset="UTF-8"`}},
 	}
-	// errLoggedOut is a 401, which is the only way to make a browser forget its password.
-	errLoggedOut = &httpapi.Error{Status: http.StatusUnauthorized, Text: "LOGGED_OUT", Header: errUnauthorized.Header}
+	// ErrLoggedOut is a 401, which is the only way to make a browser forget its password.
+	ErrLoggedOut = &httpapi.Error{Status: http.StatusUnauthorized, Text: "LOGGED_OUT", Header: ErrUnauthorized.Header}
 	errBusy      = &httpapi.Error{
 		Status: http.StatusServiceUnavailable,
 		Text:   "TOO_MANY_LOGINS",
@@ -172,72 +172,72 @@ var (
 	}
 )
 
-// hasUsers reports whether a users file is configured.
-func (a *authenticator) hasUsers() bool { return a.users.Load() != nil }
+// HasUsers reports whether a users file is configured.
+func (a *Authenticator) HasUsers() bool { return a.users.Load() != nil }
 
-// identify returns the identity of r. The error is an *httpapi.Error: 401 if credentials are
+// Identify returns the identity of r. The error is an *httpapi.Error: 401 if credentials are
 // wrong, or required and missing, and 503 if too many passwords are being checked.
-func (a *authenticator) identify(r *http.Request) (identity, error) {
+func (a *Authenticator) Identify(r *http.Request) (Identity, error) {
 	u := a.users.Load()
 	if u != nil {
 		switch scheme, value, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.ToLower(scheme) {
 		case "bearer":
 			name, role, ok := u.ByToken(strings.TrimSpace(value))
 			if !ok {
-				return identity{}, errUnauthorized
+				return Identity{}, ErrUnauthorized
 			}
-			return identity{name, role}, nil
+			return Identity{name, role}, nil
 		case "basic":
 			return a.byPassword(r.Context(), u, value)
 		}
 	}
 	if name := a.fromProxy(r); name != "" {
-		return a.named(u, name), nil
+		return a.proxyIdentity(u, name), nil
 	}
 	switch {
 	case u == nil && len(a.admins) == 0:
-		return identity{a.passedOn(r), admin}, nil // as in upstream, every user is an admin
+		return Identity{a.forwardedUser(r), Admin}, nil // as in upstream, every user is an admin
 	case u == nil:
-		return identity{user: a.passedOn(r)}, nil
+		return Identity{User: a.forwardedUser(r)}, nil
 	case u.Anonymous != nil:
-		return identity{role: *u.Anonymous}, nil
+		return Identity{Role: *u.Anonymous}, nil
 	}
-	return identity{}, errUnauthorized
+	return Identity{}, ErrUnauthorized
 }
 
 // byPassword verifies the base64-encoded credentials of basic authentication.
-func (a *authenticator) byPassword(ctx context.Context, u *users, encoded string) (identity, error) {
+func (a *Authenticator) byPassword(ctx context.Context, u *users, encoded string) (Identity, error) {
 	pair, err := base64.StdEncoding.DecodeString(strings.TrimSpace(encoded))
 	name, password, ok := strings.Cut(string(pair), ":")
 	if err != nil || !ok {
-		return identity{}, errUnauthorized
+		return Identity{}, ErrUnauthorized
 	}
 	entry, known := u.Users[name]
 	if !known || entry.Password == "" {
 		// Make an unknown name take as long as a known one.
-		entry = &access.User[role]{Password: nobody}
+		entry = &access.User[Role]{Password: dummyHash}
 	}
 	login := sha256.Sum256([]byte(entry.Password + "\x00" + string(pair)))
-	if !a.believed(login) {
+	if !a.isLoginCached(login) {
 		right, err := a.compare(ctx, entry.Password, password)
 		if err != nil {
-			return identity{}, err
+			return Identity{}, err
 		}
 		if !right || entry.Role == nil {
-			return identity{}, errUnauthorized
+			return Identity{}, ErrUnauthorized
 		}
-		a.believe(login)
+		a.cacheLogin(login)
 	}
-	return identity{name, *entry.Role}, nil
+	return Identity{name, *entry.Role}, nil
 }
 
-// nobody is a dummy hash, with bcrypt's default cost, for the passwords of unknown users. Even
+// dummyHash is a dummy hash, with bcrypt's default cost, for the passwords of unknown users. Even
 // a match grants no role.
-const nobody = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"
+const dummyHash = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"
 
 // compare reports whether password matches the bcrypt hash. It returns errBusy if the limits on
 // concurrent checks are exceeded.
-func (a *authenticator) compare(ctx context.Context, hash, password string) (bool, error) {
+func (a *Authenticator) compare(ctx context.Context, hash, password string) (bool, error) {
 	select {
 	case a.queue <- struct{}{}:
 		defer func() { <-a.queue }()
@@ -247,21 +247,21 @@ func (a *authenticator) compare(ctx context.Context, hash, password string) (boo
 	ctx, cancel := context.WithTimeout(ctx, bcryptWait)
 	defer cancel()
 	select {
-	case a.places <- struct{}{}:
-		defer func() { <-a.places }()
+	case a.slots <- struct{}{}:
+		defer func() { <-a.slots }()
 	case <-ctx.Done():
 		return false, errBusy
 	}
 	return bcrypt.CompareHashAndPassword([]byte(hash), []byte(password)) == nil, nil
 }
 
-func (a *authenticator) believed(login [sha256.Size]byte) bool {
+func (a *Authenticator) isLoginCached(login [sha256.Size]byte) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return time.Now().Before(a.logins[login])
 }
 
-func (a *authenticator) believe(login [sha256.Size]byte) {
+func (a *Authenticator) cacheLogin(login [sha256.Size]byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.logins) >= maxLogins {
@@ -271,14 +271,14 @@ func (a *authenticator) believe(login [sha256.Size]byte) {
 }
 
 // fromProxy returns the user name from a trusted proxy's header, or "" if there is none.
-func (a *authenticator) fromProxy(r *http.Request) string {
+func (a *Authenticator) fromProxy(r *http.Request) string {
 	name := ""
 	if a.header != "" {
 		name = r.Header.Get(a.header)
 	}
-	if !a.trusted(r.RemoteAddr) {
+	if !a.IsTrustedProxy(r.RemoteAddr) {
 		if name != "" {
-			a.ignored.Do(func() {
+			a.warnUntrusted.Do(func() {
 				a.log.Warn("ignoring the user header: the client address is outside --acl-trusted-proxy-cidr",
 					"header", a.header, "remote", r.RemoteAddr)
 			})
@@ -288,31 +288,31 @@ func (a *authenticator) fromProxy(r *http.Request) string {
 	return name
 }
 
-// passedOn returns the basic authentication user name that a trusted proxy forwarded.
+// forwardedUser returns the basic authentication user name that a trusted proxy forwarded.
 // Upstream's notifications include this name. It grants no permissions.
-func (a *authenticator) passedOn(r *http.Request) string {
-	if !a.trusted(r.RemoteAddr) {
+func (a *Authenticator) forwardedUser(r *http.Request) string {
+	if !a.IsTrustedProxy(r.RemoteAddr) {
 		return ""
 	}
 	name, _, _ := r.BasicAuth()
 	return name
 }
 
-// named returns the identity of a user that a trusted proxy has authenticated.
-func (a *authenticator) named(u *users, name string) identity {
+// proxyIdentity returns the identity of a user that a trusted proxy has authenticated.
+func (a *Authenticator) proxyIdentity(u *users, name string) Identity {
 	switch {
 	case slices.Contains(a.admins, name):
-		return identity{name, admin}
+		return Identity{name, Admin}
 	case u != nil && u.Users[name] != nil:
-		return identity{name, *u.Users[name].Role}
+		return Identity{name, *u.Users[name].Role}
 	case u == nil && len(a.admins) == 0:
-		return identity{name, admin}
+		return Identity{name, Admin}
 	}
-	return identity{user: name}
+	return Identity{User: name}
 }
 
-// trusted reports whether remote, an http.Request's RemoteAddr, belongs to a trusted proxy.
-func (a *authenticator) trusted(remote string) bool {
+// IsTrustedProxy reports whether remote, an http.Request's RemoteAddr, belongs to a trusted proxy.
+func (a *Authenticator) IsTrustedProxy(remote string) bool {
 	addr, err := netip.ParseAddrPort(remote)
 	if err != nil {
 		return false
@@ -323,13 +323,13 @@ func (a *authenticator) trusted(remote string) bool {
 
 type identityKey struct{}
 
-// withIdentity returns a shallow copy of r that carries id.
-func withIdentity(r *http.Request, id identity) *http.Request {
+// WithIdentity returns a shallow copy of r that carries id.
+func WithIdentity(r *http.Request, id Identity) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), identityKey{}, id))
 }
 
-// who returns the user and role of the request. user is "" if it is not known.
-func who(r *http.Request) (user string, role role) {
-	id, _ := r.Context().Value(identityKey{}).(identity)
-	return id.user, id.role
+// UserOf returns the user and role of the request. user is "" if it is not known.
+func UserOf(r *http.Request) (user string, role Role) {
+	id, _ := r.Context().Value(identityKey{}).(Identity)
+	return id.User, id.Role
 }

@@ -56,53 +56,53 @@ func TestWhoMayDoWhat(t *testing.T) {
 		remote  string
 		request func(*http.Request)
 		user    string
-		role    role
+		role    Role
 		refused int // status
 	}{
-		{name: "stock: everybody is admin", remote: far, request: nothing, role: admin},
-		{name: "and has the name that the proxy gives", remote: near, request: header("x"), user: "x", role: admin},
-		{name: "also that of basic authentication", remote: near, request: basic("x", ""), user: "x", role: admin},
-		{name: "which nobody vouches for from afar", remote: far, request: basic("x", ""), role: admin},
+		{name: "stock: everybody is admin", remote: far, request: nothing, role: Admin},
+		{name: "and has the name that the proxy gives", remote: near, request: header("x"), user: "x", role: Admin},
+		{name: "also that of basic authentication", remote: near, request: basic("x", ""), user: "x", role: Admin},
+		{name: "which nobody vouches for from afar", remote: far, request: basic("x", ""), role: Admin},
 
-		{name: "an admin user", admins: []string{"x"}, remote: near, request: header("x"), user: "x", role: admin},
-		{name: "over IPv6", admins: []string{"x"}, remote: "[::1]:5", request: header("x"), user: "x", role: admin},
+		{name: "an admin user", admins: []string{"x"}, remote: near, request: header("x"), user: "x", role: Admin},
+		{name: "over IPv6", admins: []string{"x"}, remote: "[::1]:5", request: header("x"), user: "x", role: Admin},
 		{name: "another user", admins: []string{"x"}, remote: near, request: header("y"), user: "y"},
 		{name: "nobody", admins: []string{"x"}, remote: near, request: nothing},
 		{name: "a header anybody can send", admins: []string{"x"}, remote: far, request: header("x")},
-		{name: "a proxy that is trusted", admins: []string{"x"}, proxies: []string{"192.0.2.0/24"}, remote: far, request: header("x"), user: "x", role: admin},
+		{name: "a proxy that is trusted", admins: []string{"x"}, proxies: []string{"192.0.2.0/24"}, remote: far, request: header("x"), user: "x", role: Admin},
 		{name: "basic authentication gives no rights", admins: []string{"x"}, remote: near, request: basic("x", "p"), user: "x"},
 		{name: "an address that is none", admins: []string{"x"}, remote: "@", request: header("x")},
 
-		{name: "a password", file: users, remote: far, request: basic("a", "secret"), user: "a", role: admin},
+		{name: "a password", file: users, remote: far, request: basic("a", "secret"), user: "a", role: Admin},
 		{name: "a wrong one", file: users, remote: far, request: basic("a", "Secret"), refused: 401},
 		{name: "no such user", file: users, remote: far, request: basic("z", "secret"), refused: 401},
 		{name: "a user without a password", file: users, remote: far, request: basic("b", ""), refused: 401},
-		{name: "a token", file: users, remote: far, request: bearer("token"), user: "b", role: operator},
+		{name: "a token", file: users, remote: far, request: bearer("token"), user: "b", role: Operator},
 		{name: "a wrong one", file: users, remote: far, request: bearer("a"), refused: 401},
 		{name: "no base64", file: users, remote: far, request: func(r *http.Request) { r.Header.Set("Authorization", "Basic !") }, refused: 401},
 		{name: "no credentials", file: users, remote: far, request: nothing, refused: 401},
 		{name: "anonymous", file: open, remote: far, request: nothing},
 		{name: "wrong is not anonymous", file: open, remote: far, request: bearer("a"), refused: 401},
 		{name: "with a file the own host is no proxy", file: users, remote: near, request: header("a"), refused: 401},
-		{name: "unless it is named", file: users, proxies: []string{"127.0.0.1/32"}, remote: near, request: header("b"), user: "b", role: operator},
-		{name: "an admin user beside the file", file: users, admins: []string{"x"}, proxies: []string{"127.0.0.1/32"}, remote: near, request: header("x"), user: "x", role: admin},
+		{name: "unless it is named", file: users, proxies: []string{"127.0.0.1/32"}, remote: near, request: header("b"), user: "b", role: Operator},
+		{name: "an admin user beside the file", file: users, admins: []string{"x"}, proxies: []string{"127.0.0.1/32"}, remote: near, request: header("x"), user: "x", role: Admin},
 	}
 	for _, tt := range tests {
-		o := authOptions{ACLHTTPHeader: "X-Forwarded-User"}
+		o := Config{ACLHTTPHeader: "X-Forwarded-User"}
 		o.AdminUsers, o.AuthFile, o.TrustedProxyCIDRs = tt.admins, tt.file, tt.proxies
-		a, err := newAuthenticator(o, hclog.NewNullLogger())
+		a, err := NewAuthenticator(o, hclog.NewNullLogger())
 		if err != nil {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
 		r := httptest.NewRequest("GET", "/", nil)
 		r.RemoteAddr = tt.remote
 		tt.request(r)
-		id, err := a.identify(r)
+		id, err := a.Identify(r)
 		e, _ := errors.AsType[*httpapi.Error](err)
 		switch {
 		case tt.refused != 0 && (e == nil || e.Status != tt.refused):
 			t.Errorf("%s: %+v, %v, want %d", tt.name, id, err, tt.refused)
-		case tt.refused == 0 && (err != nil || id != identity{tt.user, tt.role}):
+		case tt.refused == 0 && (err != nil || id != Identity{tt.user, tt.role}):
 			t.Errorf("%s: %+v, %v, want %q as %s", tt.name, id, err, tt.user, tt.role)
 		}
 	}
@@ -110,16 +110,16 @@ func TestWhoMayDoWhat(t *testing.T) {
 
 // A file that became wrong is not taken, and a user who was taken out is out.
 func TestUsersAreReadAgain(t *testing.T) {
-	o := authOptions{ACLHTTPHeader: "X-Forwarded-User"}
+	o := Config{ACLHTTPHeader: "X-Forwarded-User"}
 	o.AuthFile = usersFile(t, "")
-	a, err := newAuthenticator(o, hclog.NewNullLogger())
+	a, err := NewAuthenticator(o, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
 	login := func() error {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.SetBasicAuth("a", "secret")
-		_, err := a.identify(r)
+		_, err := a.Identify(r)
 		return err
 	}
 	if err := login(); err != nil {
@@ -128,7 +128,7 @@ func TestUsersAreReadAgain(t *testing.T) {
 	if err := os.WriteFile(o.AuthFile, []byte("["), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.reload(); err == nil {
+	if err := a.Reload(); err == nil {
 		t.Error("a broken file is taken")
 	}
 	if err := login(); err != nil {
@@ -137,7 +137,7 @@ func TestUsersAreReadAgain(t *testing.T) {
 	if err := os.WriteFile(o.AuthFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.reload(); err != nil {
+	if err := a.Reload(); err != nil {
 		t.Fatal(err)
 	}
 	if err := login(); err == nil {
@@ -147,23 +147,23 @@ func TestUsersAreReadAgain(t *testing.T) {
 
 // Guessers get no more than the places there are, and do not keep out whoever is in.
 func TestGuessingIsBounded(t *testing.T) {
-	o := authOptions{ACLHTTPHeader: "X-Forwarded-User"}
+	o := Config{ACLHTTPHeader: "X-Forwarded-User"}
 	o.AuthFile = usersFile(t, "")
-	a, err := newAuthenticator(o, hclog.NewNullLogger())
+	a, err := NewAuthenticator(o, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
 	login := func(password string) error {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.SetBasicAuth("a", password)
-		_, err := a.identify(r)
+		_, err := a.Identify(r)
 		return err
 	}
 	if err := login("secret"); err != nil {
 		t.Fatal(err)
 	}
-	for range bcryptPlaces {
-		a.places <- struct{}{} // all places are taken
+	for range bcryptSlots {
+		a.slots <- struct{}{} // all places are taken
 	}
 	for range bcryptQueue {
 		a.queue <- struct{}{}

@@ -44,9 +44,9 @@ func (c *certificate) config() *tls.Config {
 	}
 }
 
-// toShow implements tls.Config.GetClientCertificate. It presents no certificate to a server
+// clientCertificate implements tls.Config.GetClientCertificate. It presents no certificate to a server
 // that would not accept this one.
-func (c *certificate) toShow(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+func (c *certificate) clientCertificate(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	if pair := c.current.Load(); asked.SupportsCertificate(pair) == nil {
 		return pair, nil
 	}
@@ -58,7 +58,7 @@ func (c *certificate) toShow(asked *tls.CertificateRequestInfo) (*tls.Certificat
 func clientTLS(o *Options, shown *certificate, log hclog.Logger) (*tls.Config, error) {
 	config := &tls.Config{InsecureSkipVerify: o.TLSInsecureSkipVerify}
 	if shown != nil {
-		config.GetClientCertificate = shown.toShow
+		config.GetClientCertificate = shown.clientCertificate
 	}
 	if o.ClientTLSRootCAFile != "" {
 		trust, err := typed.Bundle(o.ClientTLSRootCAFile)

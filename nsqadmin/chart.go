@@ -16,8 +16,8 @@ import (
 // stretched to it. The words of a chart are HTML around it, so that they are not
 // stretched too.
 
-// A plot is a chart with its labels.
-type plot struct {
+// A Plot is a chart with its labels.
+type Plot struct {
 	Title    string
 	Unit     string // "/s" or ""
 	Class    string // colour: depth, pub, fin
@@ -38,31 +38,31 @@ const (
 	sparkPoints             = 40
 )
 
-// newPlot draws points as an area chart that spans from and to. If the start of that span has
+// NewPlot draws points as an area chart that spans from and to. If the start of that span has
 // no data, the chart starts later.
-func newPlot(title, unit, class string, points []point, from, to time.Time) *plot {
+func NewPlot(title, unit, class string, points []Point, from, to time.Time) *Plot {
 	const least = 30 * time.Second
-	points = known(points)
-	if n := len(points); n > 0 && to.Sub(points[n-1].at) < to.Sub(from)/10 {
-		to = points[n-1].at // the newest sample is labelled "now"
+	points = TrimLeadingUnknown(points)
+	if n := len(points); n > 0 && to.Sub(points[n-1].At) < to.Sub(from)/10 {
+		to = points[n-1].At // the newest sample is labelled "now"
 	}
-	if len(points) > 0 && points[0].at.After(from) && to.Sub(from) > least {
-		from = points[0].at
+	if len(points) > 0 && points[0].At.After(from) && to.Sub(from) > least {
+		from = points[0].At
 		if earliest := to.Add(-least); from.After(earliest) {
 			from = earliest
 		}
 	}
-	p := &plot{Title: title, Unit: unit, Class: class, From: from, To: to, LongAgo: "−" + phrase.Span(to.Sub(from).Round(time.Second))}
-	top, known := greatest(points)
+	p := &Plot{Title: title, Unit: unit, Class: class, From: from, To: to, LongAgo: "−" + phrase.Span(to.Sub(from).Round(time.Second))}
+	top, known := maxValue(points)
 	p.Nothing = !known
-	p.Now = unknown
+	p.Now = Unknown
 	if n := len(points); n > 0 {
-		p.Now = perSecond(points[n-1].value)
+		p.Now = Rate(points[n-1].Value)
 	}
 	top = roundUp(top)
-	p.Top = short(top)
+	p.Top = Short(top)
 	if top < 10 {
-		p.Top = perSecond(top)
+		p.Top = Rate(top)
 	}
 	p.Describe = fmt.Sprintf("%s over the last %s: now %s%s, at most %s%s", title, phrase.Span(to.Sub(from).Round(time.Second)), p.Now, unit, p.Top, unit)
 	p.Values = values(points, from, to)
@@ -73,15 +73,15 @@ func newPlot(title, unit, class string, points []point, from, to time.Time) *plo
 	return p
 }
 
-// spark draws points as a sparkline.
-func spark(class string, points []point) template.HTML {
-	points = known(points)
+// Sparkline draws points as a sparkline.
+func Sparkline(class string, points []Point) template.HTML {
+	points = TrimLeadingUnknown(points)
 	if len(points) < 2 {
 		return ""
 	}
-	from, to := points[0].at, points[len(points)-1].at
-	points = thin(points, sparkPoints)
-	top, _ := greatest(points)
+	from, to := points[0].At, points[len(points)-1].At
+	points = downsample(points, sparkPoints)
+	top, _ := maxValue(points)
 	line, area := paths(points, from, to, max(top, 1e-9), sparkWidth, sparkHeight)
 	return template.HTML(fmt.Sprintf(`<svg class="spark %s" viewBox="0 0 %d %d" preserveAspectRatio="none" aria-hidden="true">`+
 		`<path class="area" d="%s"/><path class="line" d="%s"/></svg>`, class, sparkWidth, sparkHeight, area, line))
@@ -89,7 +89,7 @@ func spark(class string, points []point) template.HTML {
 
 // paths returns a line through the known points and the area below it. Unknown
 // points leave a gap.
-func paths(points []point, from, to time.Time, top float64, width, height int) (line, area string) {
+func paths(points []Point, from, to time.Time, top float64, width, height int) (line, area string) {
 	total := to.Sub(from)
 	if total <= 0 || top <= 0 {
 		return "", ""
@@ -104,13 +104,13 @@ func paths(points []point, from, to time.Time, top float64, width, height int) (
 		inside = false
 	}
 	for _, p := range points {
-		if math.IsNaN(p.value) {
+		if math.IsNaN(p.Value) {
 			shut()
 			continue
 		}
-		x := float64(width) * float64(p.at.Sub(from)) / float64(total)
+		x := float64(width) * float64(p.At.Sub(from)) / float64(total)
 		// Leave a margin of one pixel above and below, or half of the line would be clipped.
-		y := float64(height) - 1 - float64(height-2)*min(max(p.value/top, 0), 1)
+		y := float64(height) - 1 - float64(height-2)*min(max(p.Value/top, 0), 1)
 		command := "L"
 		if !inside {
 			command = "M"
@@ -131,60 +131,60 @@ func coordinate(v float64) string {
 
 // values formats points as at most 300 comma-separated values, evenly spaced between from and
 // to.
-func values(points []point, from, to time.Time) string {
+func values(points []Point, from, to time.Time) string {
 	if len(points) == 0 || !to.After(from) {
 		return ""
 	}
 	slots := 1
-	if n := len(points); n > 1 && points[n-1].at.After(points[0].at) {
-		slots = min(1+int(float64(n-1)*float64(to.Sub(from))/float64(points[n-1].at.Sub(points[0].at))+0.5), 300)
+	if n := len(points); n > 1 && points[n-1].At.After(points[0].At) {
+		slots = min(1+int(float64(n-1)*float64(to.Sub(from))/float64(points[n-1].At.Sub(points[0].At))+0.5), 300)
 	}
 	texts := make([]string, slots)
 	for _, p := range points {
-		i := int(float64(slots-1)*float64(p.at.Sub(from))/float64(to.Sub(from)) + 0.5)
-		if i >= 0 && i < slots && !math.IsNaN(p.value) {
-			texts[i] = strconv.FormatFloat(p.value, 'g', 6, 64)
+		i := int(float64(slots-1)*float64(p.At.Sub(from))/float64(to.Sub(from)) + 0.5)
+		if i >= 0 && i < slots && !math.IsNaN(p.Value) {
+			texts[i] = strconv.FormatFloat(p.Value, 'g', 6, 64)
 		}
 	}
 	return strings.Join(texts, ",")
 }
 
-// thin downsamples points to at most n. Each result is the maximum of the points that it
+// downsample downsamples points to at most n. Each result is the maximum of the points that it
 // replaces, because users look for peaks.
-func thin(points []point, n int) []point {
+func downsample(points []Point, n int) []Point {
 	if len(points) <= n {
 		return points
 	}
-	out := make([]point, 0, n)
+	out := make([]Point, 0, n)
 	for i := range n {
 		part := points[i*len(points)/n : (i+1)*len(points)/n]
 		top := part[len(part)-1]
-		top.value = math.NaN()
+		top.Value = math.NaN()
 		for _, p := range part {
-			if !math.IsNaN(p.value) && !(p.value <= top.value) {
-				top.value = p.value
+			if !math.IsNaN(p.Value) && !(p.Value <= top.Value) {
+				top.Value = p.Value
 			}
 		}
 		out = append(out, top)
 	}
-	out[0].at = points[0].at
+	out[0].At = points[0].At
 	return out
 }
 
-// known returns points without the leading points of unknown value.
-func known(points []point) []point {
+// TrimLeadingUnknown returns points without the leading points of unknown value.
+func TrimLeadingUnknown(points []Point) []Point {
 	for i, p := range points {
-		if !math.IsNaN(p.value) {
+		if !math.IsNaN(p.Value) {
 			return points[i:]
 		}
 	}
 	return nil
 }
 
-func greatest(points []point) (top float64, known bool) {
+func maxValue(points []Point) (top float64, known bool) {
 	for _, p := range points {
-		if !math.IsNaN(p.value) {
-			top, known = max(top, p.value), true
+		if !math.IsNaN(p.Value) {
+			top, known = max(top, p.Value), true
 		}
 	}
 	return top, known
@@ -204,21 +204,21 @@ func roundUp(v float64) float64 {
 	return 10 * power
 }
 
-// A lane shows when one member was the leader.
-type lane struct {
+// A Lane shows when one member was the leader.
+type Lane struct {
 	Node  string // "" for the lane of the time without a leader
 	Now   bool   // it is the current leader
 	Share string // of the span: "42 %"
 	SVG   template.HTML
 }
 
-// lanes draws a lane for each of nodes and for every other leader in reigns. If there was a
+// Lanes draws a lane for each of nodes and for every other leader in reigns. If there was a
 // time without a leader, it adds a final lane for that.
-func lanes(reigns []reign, nodes []string, from, to time.Time) []lane {
+func Lanes(reigns []LeaderPeriod, nodes []string, from, to time.Time) []Lane {
 	nodes = slices.Clone(nodes)
 	for _, r := range reigns {
-		if !slices.Contains(nodes, r.node) {
-			nodes = append(nodes, r.node)
+		if !slices.Contains(nodes, r.Node) {
+			nodes = append(nodes, r.Node)
 		}
 	}
 	slices.Sort(nodes)
@@ -226,17 +226,17 @@ func lanes(reigns []reign, nodes []string, from, to time.Time) []lane {
 		nodes = append(nodes[1:], "") // last
 	}
 	total := float64(to.Sub(from))
-	out := make([]lane, 0, len(nodes))
+	out := make([]Lane, 0, len(nodes))
 	for _, node := range nodes {
-		l := lane{Node: node}
+		l := Lane{Node: node}
 		var led time.Duration
 		var b strings.Builder
 		fmt.Fprintf(&b, `<svg class="lane" viewBox="0 0 %d 14" preserveAspectRatio="none" aria-hidden="true"><rect class="bed" width="%[1]d" height="14"/>`, plotWidth)
 		for _, r := range reigns {
-			if r.node != node {
+			if r.Node != node {
 				continue
 			}
-			begin, end := r.from, r.to
+			begin, end := r.From, r.To
 			if end.IsZero() {
 				end = to
 			}
@@ -251,7 +251,7 @@ func lanes(reigns []reign, nodes []string, from, to time.Time) []lane {
 			// Elections are short. A minimum width keeps them visible.
 			width := max(plotWidth*float64(end.Sub(begin))/total, 1.5)
 			fmt.Fprintf(&b, `<rect class="%s" x="%s" width="%s" height="14"><title>%s</title></rect>`,
-				reignClass(node), coordinate(x), coordinate(width), template.HTMLEscapeString(reignText(r, to)))
+				periodClass(node), coordinate(x), coordinate(width), template.HTMLEscapeString(periodText(r, to)))
 		}
 		b.WriteString("</svg>")
 		l.Share = strconv.Itoa(int(math.Round(100*float64(led)/total))) + " %"
@@ -261,28 +261,28 @@ func lanes(reigns []reign, nodes []string, from, to time.Time) []lane {
 	return out
 }
 
-func reignClass(node string) string {
+func periodClass(node string) string {
 	if node == "" {
 		return "void"
 	}
 	return "reign"
 }
 
-func reignText(r reign, now time.Time) string {
-	end, until := r.to, ""
+func periodText(r LeaderPeriod, now time.Time) string {
+	end, until := r.To, ""
 	if end.IsZero() {
 		end, until = now, ", until now"
 	} else {
 		until = ", until " + phrase.Span(now.Sub(end)) + " ago"
 	}
-	if r.node == "" {
-		return "no leader for " + phrase.Span(end.Sub(r.from)) + until
+	if r.Node == "" {
+		return "no leader for " + phrase.Span(end.Sub(r.From)) + until
 	}
-	return fmt.Sprintf("%s led term %d for %s%s", r.node, r.term, phrase.Span(end.Sub(r.from)), until)
+	return fmt.Sprintf("%s led term %d for %s%s", r.Node, r.Term, phrase.Span(end.Sub(r.From)), until)
 }
 
-// shares draws parts as one stacked bar. classes gives the colour of each part.
-func shares(parts []int64, classes ...string) template.HTML {
+// StackedBar draws parts as one stacked bar. classes gives the colour of each part.
+func StackedBar(parts []int64, classes ...string) template.HTML {
 	var total int64
 	for _, p := range parts {
 		total += p

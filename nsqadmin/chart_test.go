@@ -37,16 +37,16 @@ func golden(t *testing.T, name, got string) {
 }
 
 // steps are points a second apart; NaN is a gap.
-func steps(values ...float64) []point {
-	points := make([]point, len(values))
+func steps(values ...float64) []Point {
+	points := make([]Point, len(values))
 	for i, v := range values {
-		points[i] = point{now.Add(time.Duration(i-len(values)+1) * time.Second), v}
+		points[i] = Point{now.Add(time.Duration(i-len(values)+1) * time.Second), v}
 	}
 	return points
 }
 
 func TestPlotsHaveGapsAndStayInTheirBox(t *testing.T) {
-	p := newPlot("Published", "/s", "pub", steps(0, 5, 10, math.NaN(), 3, 12), now.Add(-5*time.Second), now)
+	p := NewPlot("Published", "/s", "pub", steps(0, 5, 10, math.NaN(), 3, 12), now.Add(-5*time.Second), now)
 	golden(t, "plot.svg", string(p.SVG))
 	if p.Now != "12" || p.Top != "20" || p.Nothing || p.Values != "0,5,10,,3,12" {
 		t.Errorf("now %s, top %s, nothing %v, values %s", p.Now, p.Top, p.Nothing, p.Values)
@@ -54,29 +54,29 @@ func TestPlotsHaveGapsAndStayInTheirBox(t *testing.T) {
 	if want := "Published over the last 5 s: now 12/s, at most 20/s"; p.Describe != want {
 		t.Errorf("described as %q, want %q", p.Describe, want)
 	}
-	for _, points := range [][]point{nil, steps(math.NaN(), math.NaN())} {
-		if p := newPlot("x", "", "pub", points, now.Add(-time.Minute), now); !p.Nothing || p.Now != unknown {
+	for _, points := range [][]Point{nil, steps(math.NaN(), math.NaN())} {
+		if p := NewPlot("x", "", "pub", points, now.Add(-time.Minute), now); !p.Nothing || p.Now != Unknown {
 			t.Errorf("of %v: nothing %v, now %s", points, p.Nothing, p.Now)
 		}
 	}
 }
 
 func TestSparks(t *testing.T) {
-	golden(t, "spark.svg", string(spark("depth", steps(1, 2, 4, 8, 4, 2, 1))))
+	golden(t, "spark.svg", string(Sparkline("depth", steps(1, 2, 4, 8, 4, 2, 1))))
 	many := make([]float64, 300)
 	many[151] = 7 // a peak that must not be lost
-	thinned := thin(steps(many...), sparkPoints)
-	if top, _ := greatest(thinned); len(thinned) != sparkPoints || top != 7 {
+	thinned := downsample(steps(many...), sparkPoints)
+	if top, _ := maxValue(thinned); len(thinned) != sparkPoints || top != 7 {
 		t.Errorf("%d points, greatest %v", len(thinned), top)
 	}
-	if got := spark("depth", steps(1)); got != "" {
+	if got := Sparkline("depth", steps(1)); got != "" {
 		t.Errorf("of one point: %s", got)
 	}
 }
 
 func TestLanes(t *testing.T) {
 	from := now.Add(-time.Hour)
-	got := lanes([]reign{
+	got := Lanes([]LeaderPeriod{
 		{"n1", 5, now.Add(-2 * time.Hour), now.Add(-30 * time.Minute)},
 		{"", 5, now.Add(-30 * time.Minute), now.Add(-30*time.Minute + 200*time.Millisecond)},
 		{"n2<", 6, now.Add(-30*time.Minute + 200*time.Millisecond), time.Time{}},
@@ -89,8 +89,8 @@ func TestLanes(t *testing.T) {
 }
 
 func TestShares(t *testing.T) {
-	golden(t, "shares.svg", string(shares([]int64{700, 200, 100}, "zone", "region", "global")))
-	if got := shares([]int64{0, 0, 0}, "zone", "region", "global"); got != "" {
+	golden(t, "shares.svg", string(StackedBar([]int64{700, 200, 100}, "zone", "region", "global")))
+	if got := StackedBar([]int64{0, 0, 0}, "zone", "region", "global"); got != "" {
 		t.Errorf("of nothing: %s", got)
 	}
 }
@@ -105,8 +105,8 @@ func TestRoundUp(t *testing.T) {
 
 func TestChartsAreXML(t *testing.T) {
 	for _, svg := range []string{
-		string(newPlot("a", "", "pub", steps(1, math.NaN(), 2), now.Add(-time.Minute), now).SVG), string(spark("pub", steps(1, 2, 3))),
-		string(lanes([]reign{{"<&>", 1, now.Add(-time.Minute), now}}, nil, now.Add(-time.Hour), now)[0].SVG),
+		string(NewPlot("a", "", "pub", steps(1, math.NaN(), 2), now.Add(-time.Minute), now).SVG), string(Sparkline("pub", steps(1, 2, 3))),
+		string(Lanes([]LeaderPeriod{{"<&>", 1, now.Add(-time.Minute), now}}, nil, now.Add(-time.Hour), now)[0].SVG),
 	} {
 		d := xml.NewDecoder(strings.NewReader(svg))
 		for {

@@ -29,13 +29,13 @@ type clientLists struct {
 	cancel     context.CancelFunc
 
 	mu     sync.Mutex
-	lists  map[clientsOf]*clientList
+	lists  map[clientListKey]*clientList
 	closed bool
 	wg     sync.WaitGroup
 }
 
-// clientsOf identifies a client list. An empty topic or channel means all.
-type clientsOf struct{ node, topic, channel string }
+// clientListKey identifies a client list. An empty topic or channel means all.
+type clientListKey struct{ node, topic, channel string }
 
 // A clientList is a pending or completed request for a client list.
 type clientList struct {
@@ -49,23 +49,23 @@ type clientList struct {
 }
 
 func newClientLists(client *clusterinfo.Client, view func() *clusterinfo.View, timeout time.Duration) *clientLists {
-	l := &clientLists{client: client, newestView: view, timeout: timeout, lists: make(map[clientsOf]*clientList)}
+	l := &clientLists{client: client, newestView: view, timeout: timeout, lists: make(map[clientListKey]*clientList)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
 
 // get returns the cached or pending request for of, and starts one if necessary. It returns nil
 // if the cache is full or closed.
-func (l *clientLists) get(of clientsOf) *clientList {
+func (l *clientLists) get(of clientListKey) *clientList {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if list := l.lists[of]; list != nil && !list.old(now) {
+	if list := l.lists[of]; list != nil && !list.expired(now) {
 		return list
 	}
 	if len(l.lists) >= maxClientLists {
 		for of, list := range l.lists {
-			if list.old(now) {
+			if list.expired(now) {
 				delete(l.lists, of)
 			}
 		}
@@ -85,9 +85,9 @@ func (l *clientLists) get(of clientsOf) *clientList {
 	return list
 }
 
-// old reports whether the response has arrived and expired. The cache time is extended by the
+// expired reports whether the response has arrived and expired. The cache time is extended by the
 // duration of the request, or a slow response would never be shown.
-func (l *clientList) old(now time.Time) bool {
+func (l *clientList) expired(now time.Time) bool {
 	select {
 	case <-l.done:
 		return now.Sub(l.answered) > clientsFresh+l.answered.Sub(l.asked)
@@ -126,7 +126,7 @@ func (l *clientLists) clients(ctx context.Context, topic, channel, node string) 
 	lists := make(map[string]*clientList)
 	for _, n := range nodes {
 		if !n.Stale() {
-			if list := l.get(clientsOf{n.Address, topic, channel}); list != nil {
+			if list := l.get(clientListKey{n.Address, topic, channel}); list != nil {
 				lists[n.Address] = list
 			}
 		}
@@ -140,18 +140,18 @@ func (l *clientLists) clients(ctx context.Context, topic, channel, node string) 
 			case <-ctx.Done():
 			}
 		}
-		if list.answer() == nil {
+		if list.response() == nil {
 			missing = append(missing, n.Address)
 			continue
 		}
-		stats[n.Address] = list.answer()
+		stats[n.Address] = list.response()
 	}
 	slices.Sort(missing)
 	return stats, missing
 }
 
-// answer returns the nsqd's response, or nil if the request is pending or failed. l may be nil.
-func (l *clientList) answer() *clusterinfo.NodeStats {
+// response returns the nsqd's response, or nil if the request is pending or failed. l may be nil.
+func (l *clientList) response() *clusterinfo.NodeStats {
 	if l == nil {
 		return nil
 	}

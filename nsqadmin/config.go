@@ -57,7 +57,7 @@ func (c *configAPI) putConfig(r *http.Request) (any, error) {
 	if err := c.mayConfigure(r); err != nil {
 		return nil, err
 	}
-	if _, role := who(r); c.opts.AuthFile != "" && role < admin {
+	if _, role := UserOf(r); c.opts.AuthFile != "" && role < Admin {
 		return nil, errForbidden
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxConfigValue+1))

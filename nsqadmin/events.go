@@ -31,7 +31,7 @@ var errTooManyStreams = &httpapi.Error{Status: http.StatusServiceUnavailable, Te
 // eventStreams is the handler of /api/events.
 type eventStreams struct {
 	monitor  *monitor
-	activity *activity
+	activity *Log
 	errors   errorWriter
 	slots    chan struct{}   // semaphore for streams
 	stopping context.Context // ends all streams
@@ -52,7 +52,7 @@ func (es *eventStreams) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case es.slots <- struct{}{}:
 		defer func() { <-es.slots }()
 	default:
-		es.errors.refuse(w, r, errTooManyStreams)
+		es.errors.write(w, r, errTooManyStreams)
 		return
 	}
 	header := w.Header()
@@ -63,9 +63,9 @@ func (es *eventStreams) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	stream := &stream{w: w, conn: http.NewResponseController(w)}
-	seen := es.activity.last()
+	seen := es.activity.LastPosition()
 	if id, err := strconv.ParseUint(r.Header.Get("Last-Event-ID"), 10, 64); err == nil {
-		seen = es.activity.placeOf(id)
+		seen = es.activity.PositionOf(id)
 	}
 	fmt.Fprint(&stream.buf, "retry: 2000\n\n")
 	es.stream(r, stream, seen)
@@ -80,10 +80,10 @@ func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 	var next <-chan time.Time
 	told := time.Now().Add(-viewEvery)
 	for {
-		events, more := es.activity.after(seen)
+		events, more := es.activity.After(seen)
 		for _, e := range events {
 			stream.event("activity", strconv.FormatUint(e.ID, 10), e)
-			seen = e.position()
+			seen = e.Position()
 		}
 		changed := es.monitor.changed()
 		if v, now := es.monitor.view(), time.Now(); v.At.After(viewed) {

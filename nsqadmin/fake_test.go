@@ -24,15 +24,15 @@ var now = time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC)
 // are the same each time.
 type fake struct {
 	v        *clusterinfo.View
-	kings    []reign
-	happened []*event
+	leaders  []LeaderPeriod
+	happened []*Event
 	user     string
-	role     role
-	options  *setup
+	role     Role
+	options  *pageConfig
 	consume  map[string]*clusterinfo.NodeStats
 	missing  []string
-	messages []*peeked
-	waits    []*waitingMessage
+	messages []*peekedMessage
+	waits    []*queuedMessage
 	notices  map[string]judge.Notice
 
 	mu      sync.Mutex // of done
@@ -45,68 +45,68 @@ func (f *fake) view() *clusterinfo.View { return f.v }
 
 func (f *fake) firstView(context.Context) *clusterinfo.View { return f.v }
 
-func (f *fake) base(k key, m metric) float64 {
+func (f *fake) base(k Key, m Metric) float64 {
 	seed := 7
-	for _, r := range k.topic + k.channel {
+	for _, r := range k.Topic + k.Channel {
 		seed = seed*31%9973 + int(r)
 	}
-	if k == (key{}) {
+	if k == (Key{}) {
 		seed = 4000
 	}
 	switch m {
-	case depth:
-		if t := f.v.Topic(k.topic); t != nil {
-			if c := t.Channel(k.channel); c != nil {
+	case Depth:
+		if t := f.v.Topic(k.Topic); t != nil {
+			if c := t.Channel(k.Channel); c != nil {
 				return float64(c.Depth)
 			}
-			return float64((&judged{Topic: t}).Total())
+			return float64((&topicHealth{Topic: t}).Total())
 		}
 		return 21000
-	case inFlight:
+	case InFlight:
 		return float64(seed % 50)
 	}
 	return float64(seed%900) / 3
 }
 
-func (f *fake) series(k key, m metric, length time.Duration) []point {
+func (f *fake) series(k Key, m Metric, length time.Duration) []Point {
 	const n = 150
-	points := make([]point, n)
+	points := make([]Point, n)
 	top := f.base(k, m)
 	for i := range points {
 		at := now.Add(-length + time.Duration(i)*length/(n-1))
 		x := float64(i) / n
 		wave := 0.87 + 0.12*math.Sin(x*9+top) + 0.07*math.Sin(x*37) + 0.06*math.Sin(x*83+1)
-		if m == depth {
+		if m == Depth {
 			wave = 0.4 + 0.6*x*x + 0.05*math.Sin(x*20)
 		}
-		points[i] = point{at, math.Max(0, top*wave)}
+		points[i] = Point{at, math.Max(0, top*wave)}
 	}
 	return points
 }
 
-func (f *fake) latest(k key, m metric) (float64, bool) {
-	if t := f.v.Topic(k.topic); k.topic != "" && (t == nil || t.Inactive()) {
+func (f *fake) latest(k Key, m Metric) (float64, bool) {
+	if t := f.v.Topic(k.Topic); k.Topic != "" && (t == nil || t.Inactive()) {
 		return 0, false
 	}
 	return f.base(k, m), true
 }
 
-func (f *fake) growth(k key, _ time.Duration) (float64, bool) {
-	if strings.Contains(k.topic, "slow") {
+func (f *fake) growth(k Key, _ time.Duration) (float64, bool) {
+	if strings.Contains(k.Topic, "slow") {
 		return 31.5, true
 	}
-	return 0.2, k.topic != "new"
+	return 0.2, k.Topic != "new"
 }
 
-func (f *fake) nodeFlow(address string) (flow, bool) {
+func (f *fake) nodeRates(address string) (Rates, bool) {
 	n := f.v.Node(address)
-	return flow{published: 120.5, finished: 119}, n != nil && !n.Stale()
+	return Rates{Published: 120.5, Finished: 119}, n != nil && !n.Stale()
 }
 
-func (f *fake) reigns(time.Duration) []reign { return f.kings }
+func (f *fake) leaderPeriods(time.Duration) []LeaderPeriod { return f.leaders }
 
-func (f *fake) events(limit int, keep func(*event) bool) []*event {
-	var out []*event
+func (f *fake) events(limit int, keep func(*Event) bool) []*Event {
+	var out []*Event
 	for _, e := range f.happened {
 		if len(out) < limit && (keep == nil || keep(e)) {
 			out = append(out, e)
@@ -119,12 +119,12 @@ func (f *fake) clients(_ context.Context, topic, channel, node string) (map[stri
 	return f.consume, f.missing
 }
 
-func (f *fake) who(*http.Request) (string, role) { return f.user, f.role }
+func (f *fake) identity(*http.Request) (string, Role) { return f.user, f.role }
 
-func (f *fake) do(_ *http.Request, a action) ([]clusterinfo.Result, error) {
-	needs := map[string]role{"publish": operator, "create_topic": operator, "create_channel": operator, "pause_topic": operator,
-		"unpause_topic": operator, "pause_channel": operator, "unpause_channel": operator}
-	if want, ok := needs[a.name]; !ok && f.role < admin || f.role < want {
+func (f *fake) execute(_ *http.Request, a action) ([]clusterinfo.Result, error) {
+	needs := map[string]Role{"publish": Operator, "create_topic": Operator, "create_channel": Operator, "pause_topic": Operator,
+		"unpause_topic": Operator, "pause_channel": Operator, "unpause_channel": Operator}
+	if want, ok := needs[a.name]; !ok && f.role < Admin || f.role < want {
 		return nil, httpapi.NewError(http.StatusForbidden, "FORBIDDEN")
 	}
 	f.mu.Lock()
@@ -136,24 +136,24 @@ func (f *fake) do(_ *http.Request, a action) ([]clusterinfo.Result, error) {
 	return f.results, f.err
 }
 
-func (f *fake) peek(_ *http.Request, _ string, count int, _ time.Duration) ([]*peeked, error) {
+func (f *fake) peek(_ *http.Request, _ string, count int, _ time.Duration) ([]*peekedMessage, error) {
 	return f.messages[:min(count, len(f.messages))], f.err
 }
 
-func (f *fake) known() map[string]judge.Notice { return f.notices }
+func (f *fake) activeSilences() map[string]judge.Notice { return f.notices }
 
-func (f *fake) waiting(_ *http.Request, topic, _ string) ([]*waitingMessage, []string, error) {
+func (f *fake) queuedMessages(_ *http.Request, topic, _ string) ([]*queuedMessage, []string, error) {
 	if f.v.Topic(topic) == nil {
 		return nil, nil, errTopicNotFound
 	}
 	return f.waits, f.missing, f.err
 }
 
-func (f *fake) setup() *setup {
+func (f *fake) config() *pageConfig {
 	if f.options != nil {
 		return f.options
 	}
-	return &setup{version: "1.3.0+raft.0.2.0", messageView: true, settings: []setting{
+	return &pageConfig{version: "1.3.0+raft.0.2.0", messageView: true, settings: []setting{
 		{"http-address", "127.0.0.1:4171", "0.0.0.0:4171", "<addr>:<port> to listen on for HTTP clients"},
 		{"lookupd-http-address", "127.0.0.1:4161, 127.0.0.1:4261", "", "lookupd HTTP address (may be given multiple times)"},
 		{"graphite-url", "", "", "graphite HTTP address"},
@@ -266,7 +266,7 @@ func healthyFake() *fake {
 	v.Topics[3].Channels[0].E2ELatency = v.Topics[3].E2ELatency
 	v.Topics[3].Channels[0].Nodes[0].Stats.E2ELatency = v.Topics[3].E2ELatency
 	put(v, "presence#ephemeral", v.Nodes[:1], map[string][2]int64{"web": {0, 6}})
-	f := &fake{v: v, user: "ann", role: admin, consume: map[string]*clusterinfo.NodeStats{}}
+	f := &fake{v: v, user: "ann", role: Admin, consume: map[string]*clusterinfo.NodeStats{}}
 	for i, n := range v.Nodes {
 		f.consume[n.Address] = &clusterinfo.NodeStats{
 			Memory: &clusterinfo.MemoryStats{HeapInUseBytes: 61 << 20, GCPauseUsec99: 310, GCTotalRuns: 918},
@@ -274,14 +274,14 @@ func healthyFake() *fake {
 				{ClientID: "billing-1", Hostname: "billing-1", RemoteAddress: "10.0.3.4:51234", UserAgent: "go-nsq/1.1.0", ReadyCount: int64(i % 2 * 25), InFlightCount: 12, FinishCount: 401022, RequeueCount: 31, MessageCount: 401065, ConnectTime: now.Add(-3 * time.Hour).Unix(), TLS: true, TLSVersion: "TLS1.3", TopologyZone: "b1"},
 			}}}}}}
 	}
-	f.kings = []reign{
+	f.leaders = []LeaderPeriod{
 		{"n1", 5, now.Add(-3 * time.Hour), now.Add(-41 * time.Minute)},
 		{"", 5, now.Add(-41 * time.Minute), now.Add(-41*time.Minute + 400*time.Millisecond)},
 		{"n3", 6, now.Add(-41*time.Minute + 400*time.Millisecond), now.Add(-22 * time.Minute)},
 		{"", 6, now.Add(-22 * time.Minute), now.Add(-21 * time.Minute)},
 		{"n2", 7, now.Add(-21 * time.Minute), time.Time{}},
 	}
-	f.happened = []*event{
+	f.happened = []*Event{
 		{Event: cluster.Event{ID: 5, At: now.Add(-4 * time.Minute), Kind: "action", Action: "pause_channel", Topic: "orders", Channel: "search", User: "ann", Remote: "10.0.9.1", Text: "ann paused channel search of topic orders",
 			Results: []resultJSON{{Address: "10.0.0.1:4151", Kind: "nsqd", TookMS: 3}, {Address: "10.0.0.2:4151", Kind: "nsqd", Error: "answers 500 INTERNAL_ERROR", TookMS: 4}}}},
 		{Event: cluster.Event{ID: 4, At: now.Add(-21 * time.Minute), Kind: "leader", Text: "n2 leads, term 7, after 1m without a leader."}},
@@ -289,7 +289,7 @@ func healthyFake() *fake {
 		{Event: cluster.Event{ID: 2, At: now.Add(-41 * time.Minute), Kind: "leader", Text: "n3 leads, term 6, after 400 ms without a leader."}},
 		{Event: cluster.Event{ID: 1, At: now.Add(-55 * time.Minute), Kind: "nsqd", Node: "10.0.0.2:4151", Text: "nsqd 10.0.0.2:4151 registered."}},
 	}
-	f.messages = []*peeked{
+	f.messages = []*peekedMessage{
 		{ID: "0d1f3a5b7c9e1122", Node: "10.0.0.1:4151", Published: now, Attempts: 1, Body: []byte(`{"order":17,"sum":"12.50","note":"it's <b>fine</b>"}`), Size: 52},
 		{ID: "0d1f3a5b7c9e1123", Node: "10.0.0.2:4151", Published: now, Attempts: 2, Body: []byte("plain text"), Size: 10},
 		{ID: "0d1f3a5b7c9e1124", Node: "10.0.0.2:4151", Published: now, Attempts: 1, Body: []byte{0, 1, 2, 0xff}, Size: 4},
@@ -331,8 +331,8 @@ func leaderlessFake() *fake {
 			l.State, l.Err, l.AnsweredAt = clusterinfo.Down, errors.New("dial tcp n2:4161: connect: connection refused"), now.Add(-68*time.Second)
 		}
 	}
-	f.kings[4].to = now.Add(-67 * time.Second)
-	f.kings = append(f.kings, reign{"", 7, now.Add(-67 * time.Second), time.Time{}})
+	f.leaders[4].To = now.Add(-67 * time.Second)
+	f.leaders = append(f.leaders, LeaderPeriod{"", 7, now.Add(-67 * time.Second), time.Time{}})
 	return f
 }
 
@@ -348,7 +348,7 @@ func stockFake() *fake {
 	}
 	l := f.v.Lookupds[1]
 	l.State, l.Err, l.AnsweredAt = clusterinfo.Down, errors.New("connection refused"), now.Add(-3*time.Minute)
-	f.kings = nil
+	f.leaders = nil
 	return f
 }
 
@@ -407,7 +407,7 @@ func nsqdsFake() *fake {
 }
 
 // emptyFake has been started a moment ago.
-func emptyFake() *fake { return &fake{v: &clusterinfo.View{}, role: admin} }
+func emptyFake() *fake { return &fake{v: &clusterinfo.View{}, role: Admin} }
 
 var fakes = map[string]func() *fake{
 	"healthy": healthyFake, "hung": hungFake, "leaderless": leaderlessFake, "stock": stockFake, "dead": deadFake, "empty": emptyFake, "nsqds": nsqdsFake,

@@ -10,24 +10,24 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// unknown is the placeholder for an unknown number.
-const unknown = "–"
+// Unknown is the placeholder for an unknown number.
+const Unknown = "–"
 
-// integer writes 10206 as "10,206".
-func integer[T int | int32 | int64 | uint32 | uint64](n T) string {
+// Integer writes 10206 as "10,206".
+func Integer[T int | int32 | int64 | uint32 | uint64](n T) string {
 	if uint64(n) > math.MaxInt64 && n > 0 {
 		return humanize.BigComma(new(big.Int).SetUint64(uint64(n)))
 	}
 	return humanize.Comma(int64(n))
 }
 
-// short formats a number in at most five characters: 9,999, 12.3k, 4.56M. It returns unknown
+// Short formats a number in at most five characters: 9,999, 12.3k, 4.56M. It returns unknown
 // for NaN and infinities.
-func short(v float64) string {
+func Short(v float64) string {
 	a := math.Abs(v)
 	switch {
 	case math.IsNaN(v) || math.IsInf(v, 0):
-		return unknown
+		return Unknown
 	case a < 9999.5:
 		return humanize.Comma(int64(math.Round(v)))
 	}
@@ -45,12 +45,12 @@ func short(v float64) string {
 	return strconv.FormatFloat(v*1e18, 'e', 1, 64)
 }
 
-// perSecond writes a rate: 0.25, 7.5, 120, 12.3k. The unit is in the heading.
-func perSecond(v float64) string {
+// Rate writes a rate: 0.25, 7.5, 120, 12.3k. The unit is in the heading.
+func Rate(v float64) string {
 	a := math.Abs(v)
 	switch {
 	case math.IsNaN(v) || math.IsInf(v, 0):
-		return unknown
+		return Unknown
 	case a < 0.005:
 		return "0"
 	case a < 1:
@@ -58,15 +58,15 @@ func perSecond(v float64) string {
 	case a < 10:
 		return strings.TrimSuffix(strconv.FormatFloat(v, 'f', 1, 64), ".0")
 	}
-	return short(v)
+	return Short(v)
 }
 
-// signed formats a rate of change like perSecond, with a sign. It uses the Unicode minus, which
+// SignedRate formats a rate of change like perSecond, with a sign. It uses the Unicode minus, which
 // is as wide as the plus.
-func signed(v float64) string {
-	text := perSecond(math.Abs(v))
+func SignedRate(v float64) string {
+	text := Rate(math.Abs(v))
 	switch {
-	case text == "0" || text == unknown:
+	case text == "0" || text == Unknown:
 		return text
 	case v < 0:
 		return "−" + text
@@ -74,20 +74,20 @@ func signed(v float64) string {
 	return "+" + text
 }
 
-// size formats a byte count, such as 1.9 MiB. It returns unknown for a negative n.
-func size[T int | int64 | uint64](n T) string {
+// Bytes formats a byte count, such as 1.9 MiB. It returns unknown for a negative n.
+func Bytes[T int | int64 | uint64](n T) string {
 	if n < 0 {
-		return unknown
+		return Unknown
 	}
 	return humanize.IBytes(uint64(n))
 }
 
-// latency formats a duration given in nanoseconds: 420 µs, 33.5 ms, 1m0.3s.
-func latency(ns float64) string {
+// Latency formats a duration given in nanoseconds: 420 µs, 33.5 ms, 1m0.3s.
+func Latency(ns float64) string {
 	d := time.Duration(ns)
 	switch {
 	case math.IsNaN(ns) || ns < 0:
-		return unknown
+		return Unknown
 	case d == 0:
 		return "0 ms"
 	case d < time.Millisecond:
@@ -102,12 +102,12 @@ func latency(ns float64) string {
 	return d.Round(100 * time.Millisecond).String() // 1m0.3s
 }
 
-// quantile writes 0.999 as "p99.9".
-func quantile(q float64) string {
+// Quantile writes 0.999 as "p99.9".
+func Quantile(q float64) string {
 	return "p" + strconv.FormatFloat(math.Round(q*1e6)/1e4, 'f', -1, 64)
 }
 
-// shell quotes text for a POSIX shell.
-func shell(text string) string {
+// ShellQuote quotes text for a POSIX shell.
+func ShellQuote(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

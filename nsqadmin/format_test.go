@@ -9,22 +9,22 @@ import (
 
 func TestFormats(t *testing.T) {
 	for _, tt := range []struct{ got, want string }{
-		{integer(10206), "10,206"}, {integer(int64(-1234)), "-1,234"}, {integer(uint64(math.MaxUint64)), "18,446,744,073,709,551,615"},
-		{short(0), "0"}, {short(9999), "9,999"}, {short(9999.6), "10.0k"}, {short(12345), "12.3k"}, {short(999499), "999k"}, {short(999600), "1.00M"},
-		{short(4.56e6), "4.56M"}, {short(-4.56e6), "-4.56M"}, {short(7e9), "7.00G"}, {short(1.2e18), "1.20E"}, {short(math.MaxInt64), "9.22E"}, {short(math.NaN()), "–"}, {short(math.Inf(1)), "–"},
-		{perSecond(0), "0"}, {perSecond(0.004), "0"}, {perSecond(0.25), "0.25"}, {perSecond(7), "7"}, {perSecond(7.46), "7.5"}, {perSecond(120.4), "120"},
-		{signed(31.5), "+32"}, {signed(-0.5), "−0.50"}, {signed(0), "0"}, {signed(math.NaN()), "–"},
-		{size(1990000), "1.9 MiB"}, {size(int64(-1)), "–"}, {size(0), "0 B"},
+		{Integer(10206), "10,206"}, {Integer(int64(-1234)), "-1,234"}, {Integer(uint64(math.MaxUint64)), "18,446,744,073,709,551,615"},
+		{Short(0), "0"}, {Short(9999), "9,999"}, {Short(9999.6), "10.0k"}, {Short(12345), "12.3k"}, {Short(999499), "999k"}, {Short(999600), "1.00M"},
+		{Short(4.56e6), "4.56M"}, {Short(-4.56e6), "-4.56M"}, {Short(7e9), "7.00G"}, {Short(1.2e18), "1.20E"}, {Short(math.MaxInt64), "9.22E"}, {Short(math.NaN()), "–"}, {Short(math.Inf(1)), "–"},
+		{Rate(0), "0"}, {Rate(0.004), "0"}, {Rate(0.25), "0.25"}, {Rate(7), "7"}, {Rate(7.46), "7.5"}, {Rate(120.4), "120"},
+		{SignedRate(31.5), "+32"}, {SignedRate(-0.5), "−0.50"}, {SignedRate(0), "0"}, {SignedRate(math.NaN()), "–"},
+		{Bytes(1990000), "1.9 MiB"}, {Bytes(int64(-1)), "–"}, {Bytes(0), "0 B"},
 		{phrase.Span(0), "0 s"}, {phrase.Span(80 * time.Microsecond), "80 µs"}, {phrase.Span(250 * time.Millisecond), "250 ms"}, {phrase.Span(1500 * time.Millisecond), "1.5 s"},
 		{phrase.Span(41 * time.Second), "41 s"}, {phrase.Span(59600 * time.Millisecond), "1m"}, {phrase.Span(125 * time.Second), "2m5s"}, {phrase.Span(134 * time.Minute), "2h14m"},
 		{phrase.Span(74 * time.Hour), "3d2h"}, {phrase.Span(-41 * time.Second), "−41 s"},
-		{latency(0), "0 ms"}, {latency(420e3), "420 µs"}, {latency(33.5e6), "33.5 ms"}, {latency(250e6), "250 ms"}, {latency(1.25e9), "1.25 s"}, {latency(60.333e9), "1m0.3s"},
-		{latency(math.NaN()), "–"},
-		{quantile(0.5), "p50"}, {quantile(0.99), "p99"}, {quantile(0.999), "p99.9"}, {quantile(0.9999), "p99.99"}, {quantile(1), "p100"},
+		{Latency(0), "0 ms"}, {Latency(420e3), "420 µs"}, {Latency(33.5e6), "33.5 ms"}, {Latency(250e6), "250 ms"}, {Latency(1.25e9), "1.25 s"}, {Latency(60.333e9), "1m0.3s"},
+		{Latency(math.NaN()), "–"},
+		{Quantile(0.5), "p50"}, {Quantile(0.99), "p99"}, {Quantile(0.999), "p99.9"}, {Quantile(0.9999), "p99.99"}, {Quantile(1), "p100"},
 		{phrase.Count(1, "nsqd"), "1 nsqd"}, {phrase.Count(0, "nsqd"), "0 nsqds"}, {phrase.Count(int64(10206), "message"), "10,206 messages"},
 		{phrase.List(nil), ""}, {phrase.List([]string{"a"}), "a"}, {phrase.List([]string{"a", "b"}), "a and b"}, {phrase.List([]string{"a", "b", "c"}), "a, b and c"},
 		{phrase.List([]string{"a", "b", "c", "d", "e"}), "a, b, c and 2 more"},
-		{shell("http://h/a?b=c"), "'http://h/a?b=c'"}, {shell("it's; rm -rf $(x)"), `'it'\''s; rm -rf $(x)'`},
+		{ShellQuote("http://h/a?b=c"), "'http://h/a?b=c'"}, {ShellQuote("it's; rm -rf $(x)"), `'it'\''s; rm -rf $(x)'`},
 		{cutText(3, "Grüße"), "Grü…"}, {cutText(5, "Grüße"), "Grüße"},
 		{string(number(int64(999999))), "999,999"}, {string(number(int64(1203400))), `<span title="1,203,400">1.20M</span>`},
 	} {
@@ -54,7 +54,7 @@ func TestAlike(t *testing.T) {
 	for _, tt := range []struct{ name, want string }{
 		{"order", "orders"}, {"ordres", "orders"}, {"ORDERS", "orders"}, {"click", "clicks"}, {"presence", "presence#ephemeral"}, {"zzzzzz", ""}, {"", ""},
 	} {
-		got := alike(tt.name, names)
+		got := similarNames(tt.name, names)
 		if first := append(got, "")[0]; first != tt.want {
 			t.Errorf("%q: got %q, want %q first", tt.name, got, tt.want)
 		}
@@ -63,7 +63,7 @@ func TestAlike(t *testing.T) {
 		a, b string
 		want int
 	}{{"", "abc", 3}, {"kitten", "sitting", 3}, {"same", "same", 0}, {"abcdefgh", "12345678", 4}} {
-		if got := distance(tt.a, tt.b, 3); got != tt.want {
+		if got := editDistance(tt.a, tt.b, 3); got != tt.want {
 			t.Errorf("from %q to %q: %d, want %d", tt.a, tt.b, got, tt.want)
 		}
 	}

@@ -73,7 +73,7 @@ func (g *graphite) renderProxy(target *url.URL, transport http.RoundTripper) htt
 		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			g.log.Warn("Graphite request failed", "err", err)
-			g.errors.refuse(w, r, httpapi.NewError(http.StatusBadGateway, "UPSTREAM_ERROR: "+err.Error()))
+			g.errors.write(w, r, httpapi.NewError(http.StatusBadGateway, "UPSTREAM_ERROR: "+err.Error()))
 		},
 	}
 }

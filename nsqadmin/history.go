@@ -11,30 +11,30 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A metric is a quantity whose history is recorded.
-type metric int
+// A Metric is a quantity whose history is recorded.
+type Metric int
 
 const (
-	depth     metric = iota // queued messages; for a topic, including its channels
-	published               // messages/s into the topic or channel
-	finished                // messages/s out of the channel, or out of all channels of a topic
-	inFlight                // messages
-	requeued                // messages/s requeued in the channel, or in all channels of a topic
-	timedOut                // messages/s that timed out
-	metrics                 // number of metrics
+	Depth      Metric = iota // queued messages; for a topic, including its channels
+	Published                // messages/s into the topic or channel
+	Finished                 // messages/s out of the channel, or out of all channels of a topic
+	InFlight                 // messages
+	Requeued                 // messages/s requeued in the channel, or in all channels of a topic
+	TimedOut                 // messages/s that timed out
+	numMetrics               // number of metrics
 )
 
-// A key identifies a topic or a channel. The zero key stands for the cluster-wide totals.
-type key struct{ topic, channel string }
+// A Key identifies a topic or a channel. The zero key stands for the cluster-wide totals.
+type Key struct{ Topic, Channel string }
 
-// A point is the value of a metric at one time. The value is NaN if it is unknown.
-type point struct {
-	at    time.Time
-	value float64
+// A Point is the value of a metric at one time. The value is NaN if it is unknown.
+type Point struct {
+	At    time.Time
+	Value float64
 }
 
 // A sample is one value of each metric.
-type sample [metrics]float64
+type sample [numMetrics]float64
 
 // tiers defines the resolutions and retention of the history. The samples within one step are
 // averaged.
@@ -48,59 +48,59 @@ var tiers = [...]struct {
 }
 
 const (
-	// maxMoving limits the number of keys with stored time series. Each takes about 22 kB, for
+	// maxSeries limits the number of keys with stored time series. Each takes about 22 kB, for
 	// a total of 30,000 series and 110 MB. A key whose values are constant costs almost nothing
 	// and does not count; see track.
-	maxMoving = 5000
-	// restBeforeFall is how long a key must be constant before its history may be evicted for a
+	maxSeries = 5000
+	// minIdleToEvict is how long a key must be constant before its history may be evicted for a
 	// changing key.
-	restBeforeFall = time.Minute
-	// hold is how long the last rate of an unresponsive nsqd remains in use. It is also the
+	minIdleToEvict = time.Minute
+	// maxGap is how long the last rate of an unresponsive nsqd remains in use. It is also the
 	// longest gap between samples that is filled with the previous value.
-	hold = 15 * time.Second
-	// forgetAfter is how long the history of a deleted topic or channel is kept.
-	forgetAfter = 10 * time.Minute
+	maxGap = 15 * time.Second
+	// deletedRetention is how long the history of a deleted topic or channel is kept.
+	deletedRetention = 10 * time.Minute
 )
 
-// A history stores time series of topics and channels, sampled from Views.
+// A History stores time series of topics and channels, sampled from Views.
 //
 // If more than maxMoving keys change, those that have been constant longest lose their history.
 // If none has been constant for restBeforeFall, new keys get no history until one has. Topics
 // take priority over channels.
-type history struct {
-	nodes map[string]*nodeRates // by address; owned by the goroutine that calls observe
+type History struct {
+	nodes map[string]*rateTracker // by address; owned by the goroutine that calls observe
 
-	mu     sync.RWMutex
-	tracks map[key]*track
-	at     time.Time       // of the newest sample
-	flows  map[string]flow // of each nsqd whose rate is known, by address
-	moving int             // tracks with rings
-	swept  time.Time
-	sought time.Time         // when makeRoom last searched
-	empty  map[key]time.Time // when each channel was emptied through this nsqadmin
+	mu           sync.RWMutex
+	tracks       map[Key]*track
+	at           time.Time        // of the newest sample
+	nodeTotals   map[string]Rates // of each nsqd whose rate is known, by address
+	allocated    int              // tracks with rings
+	lastSweep    time.Time
+	lastEviction time.Time         // when makeRoom last searched
+	emptiedAt    map[Key]time.Time // when each channel was emptied through this nsqadmin
 }
 
 // A track is the history of one key. While its values are constant it has no rings, and last
 // holds the values for the whole period from since.
 type track struct {
-	since, seen, moved time.Time
-	last               sample
-	rings              *[len(tiers)]ring
+	since, seen, changed time.Time
+	last                 sample
+	rings                *[len(tiers)]ring
 }
 
-func newHistory() *history {
-	return &history{
-		tracks: make(map[key]*track),
-		nodes:  make(map[string]*nodeRates),
-		empty:  make(map[key]time.Time),
+func NewHistory() *History {
+	return &History{
+		tracks:    make(map[Key]*track),
+		nodes:     make(map[string]*rateTracker),
+		emptiedAt: make(map[Key]time.Time),
 	}
 }
 
-// observe records the values of v, which was seen at now. It ignores Views that arrive out of
+// Observe records the values of v, which was seen at now. It ignores Views that arrive out of
 // order.
-func (h *history) observe(v *clusterinfo.View, now time.Time) {
+func (h *History) Observe(v *clusterinfo.View, now time.Time) {
 	h.mu.RLock()
-	at, emptied := h.at, maps.Clone(h.empty)
+	at, emptied := h.at, maps.Clone(h.emptiedAt)
 	h.mu.RUnlock()
 	if !now.After(at) {
 		return
@@ -108,39 +108,39 @@ func (h *history) observe(v *clusterinfo.View, now time.Time) {
 	rates, flows := h.rates(v, now, emptied) // without the lock, because a million counters take a long time
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.at, h.flows = now, flows
+	h.at, h.nodeTotals = now, flows
 	var all sample
 	for _, t := range v.Topics {
-		all[depth] += float64(backlog(t))
-		all[inFlight] += float64(t.InFlight)
+		all[Depth] += float64(Backlog(t))
+		all[InFlight] += float64(t.InFlight)
 	}
 	if len(flows) > 0 {
-		rates[key{}].in(&all)
+		rates[Key{}].storeIn(&all)
 	} else {
-		all[published], all[finished], all[requeued], all[timedOut] = math.NaN(), math.NaN(), math.NaN(), math.NaN()
+		all[Published], all[Finished], all[Requeued], all[TimedOut] = math.NaN(), math.NaN(), math.NaN(), math.NaN()
 	}
-	h.put(key{}, all)
+	h.put(Key{}, all)
 	for _, t := range v.Topics {
-		k := key{topic: t.Name}
-		now := sample{depth: float64(backlog(t)), inFlight: float64(t.InFlight)}
-		rates[k].in(&now)
+		k := Key{Topic: t.Name}
+		now := sample{Depth: float64(Backlog(t)), InFlight: float64(t.InFlight)}
+		rates[k].storeIn(&now)
 		h.put(k, now)
 	}
 	for _, t := range v.Topics {
 		for _, c := range t.Channels {
-			k := key{t.Name, c.Name}
-			now := sample{depth: float64(c.Depth), inFlight: float64(c.InFlight)}
-			rates[k].in(&now)
+			k := Key{t.Name, c.Name}
+			now := sample{Depth: float64(c.Depth), InFlight: float64(c.InFlight)}
+			rates[k].storeIn(&now)
 			h.put(k, now)
 		}
 	}
-	if now.Sub(h.swept) > time.Minute {
+	if now.Sub(h.lastSweep) > time.Minute {
 		h.sweep()
 	}
 }
 
-// backlog returns the number of queued messages in a topic and its channels.
-func backlog(t *clusterinfo.Topic) int64 {
+// Backlog returns the number of queued messages in a topic and its channels.
+func Backlog(t *clusterinfo.Topic) int64 {
 	n := t.Depth
 	for _, c := range t.Channels {
 		n += c.Depth
@@ -149,21 +149,21 @@ func backlog(t *clusterinfo.Topic) int64 {
 }
 
 // put adds a sample of k at h.at.
-func (h *history) put(k key, v sample) {
+func (h *History) put(k Key, v sample) {
 	t := h.tracks[k]
 	if t == nil {
-		t = &track{since: h.at, moved: h.at, last: v}
+		t = &track{since: h.at, changed: h.at, last: v}
 		h.tracks[k] = t
-		if k == (key{}) {
-			h.start(t)
+		if k == (Key{}) {
+			h.allocate(t)
 		}
 	}
 	t.seen = h.at
 	if v != t.last { // NaN never compares equal, so unknown totals always count as changed
 		if t.rings == nil {
-			h.start(t)
+			h.allocate(t)
 		}
-		t.moved, t.last = h.at, v
+		t.changed, t.last = h.at, v
 	}
 	if t.rings != nil {
 		for i := range t.rings {
@@ -172,14 +172,14 @@ func (h *history) put(k key, v sample) {
 	}
 }
 
-// start allocates rings for t and fills them with its constant past values. It allocates
+// allocate allocates rings for t and fills them with its constant past values. It allocates
 // nothing if maxMoving is reached and no track can be evicted.
-func (h *history) start(t *track) {
-	if h.moving >= maxMoving && !h.makeRoom() {
+func (h *History) allocate(t *track) {
+	if h.allocated >= maxSeries && !h.evict() {
 		t.since = h.at // the earlier values are lost
 		return
 	}
-	h.moving++
+	h.allocated++
 	t.rings = new([len(tiers)]ring)
 	for i, tier := range tiers {
 		r := &t.rings[i]
@@ -187,69 +187,69 @@ func (h *history) start(t *track) {
 		for m := range r.values {
 			r.values[m] = make([]float32, tier.slots)
 		}
-		r.begin(t.since, h.at, t.last)
+		r.fill(t.since, h.at, t.last)
 	}
 }
 
-// makeRoom evicts the rings of up to a tenth of maxMoving tracks, starting with those that have
+// evict evicts the rings of up to a tenth of maxMoving tracks, starting with those that have
 // been constant longest. It reports whether it evicted any.
-func (h *history) makeRoom() bool {
-	if h.sought.Equal(h.at) {
+func (h *History) evict() bool {
+	if h.lastEviction.Equal(h.at) {
 		return false // at most once per sample, because it scans every key
 	}
-	h.sought = h.at
+	h.lastEviction = h.at
 	var resting []*track
 	for k, t := range h.tracks {
-		if t.rings != nil && k != (key{}) && h.at.Sub(t.moved) >= restBeforeFall {
+		if t.rings != nil && k != (Key{}) && h.at.Sub(t.changed) >= minIdleToEvict {
 			resting = append(resting, t)
 		}
 	}
-	slices.SortFunc(resting, func(a, b *track) int { return cmp.Compare(a.moved.UnixNano(), b.moved.UnixNano()) })
-	resting = resting[:min(len(resting), maxMoving/10)]
+	slices.SortFunc(resting, func(a, b *track) int { return cmp.Compare(a.changed.UnixNano(), b.changed.UnixNano()) })
+	resting = resting[:min(len(resting), maxSeries/10)]
 	for _, t := range resting {
-		t.rings, t.since = nil, t.moved
+		t.rings, t.since = nil, t.changed
 	}
-	h.moving -= len(resting)
+	h.allocated -= len(resting)
 	return len(resting) > 0
 }
 
 // sweep removes the tracks of deleted topics and channels, and frees the rings of keys that
 // have been constant for the whole retention period.
-func (h *history) sweep() {
-	h.swept = h.at
+func (h *History) sweep() {
+	h.lastSweep = h.at
 	coarsest := tiers[len(tiers)-1]
 	reach := time.Duration(coarsest.slots) * coarsest.step
 	for k, t := range h.tracks {
-		if t.rings != nil && k != (key{}) && (h.at.Sub(t.moved) > reach || h.at.Sub(t.seen) > forgetAfter) {
-			t.rings, t.since = nil, t.moved
-			h.moving--
+		if t.rings != nil && k != (Key{}) && (h.at.Sub(t.changed) > reach || h.at.Sub(t.seen) > deletedRetention) {
+			t.rings, t.since = nil, t.changed
+			h.allocated--
 		}
-		if h.at.Sub(t.seen) > forgetAfter {
+		if h.at.Sub(t.seen) > deletedRetention {
 			delete(h.tracks, k)
 		}
 	}
-	for k, at := range h.empty {
-		if h.at.Sub(at) > forgetAfter {
-			delete(h.empty, k)
+	for k, at := range h.emptiedAt {
+		if h.at.Sub(at) > deletedRetention {
+			delete(h.emptiedAt, k)
 		}
 	}
 }
 
-// emptied records that a channel was emptied at the given time, so that its dropped messages
+// MarkEmptied records that a channel was emptied at the given time, so that its dropped messages
 // are not counted as finished.
-func (h *history) emptied(topic, channel string, at time.Time) {
+func (h *History) MarkEmptied(topic, channel string, at time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.empty[key{topic, channel}] = at
+	h.emptiedAt[Key{topic, channel}] = at
 }
 
-// series returns up to 300 evenly spaced points of a metric for the last span, oldest first. It
+// Series returns up to 300 evenly spaced points of a metric for the last span, oldest first. It
 // uses the finest tier that covers span, and covers at most 24 hours. It returns nil if k has
 // no history.
-func (h *history) series(k key, m metric, span time.Duration) []point {
+func (h *History) Series(k Key, m Metric, span time.Duration) []Point {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	t, all := h.tracks[k], h.tracks[key{}]
+	t, all := h.tracks[k], h.tracks[Key{}]
 	if t == nil || all == nil {
 		return nil
 	}
@@ -257,22 +257,22 @@ func (h *history) series(k key, m metric, span time.Duration) []point {
 	step := tiers[i].step
 	newest := slotOf(h.at, step)
 	n := min(int64((span+step-1)/step), tiers[i].slots)
-	points := make([]point, n)
+	points := make([]Point, n)
 	for j := range points {
 		slot := newest - n + 1 + int64(j)
 		p := &points[j]
-		p.at = time.Unix(0, slot*int64(step))
+		p.At = time.Unix(0, slot*int64(step))
 		// The totals have a value whenever any data was available. Without one, nothing was
 		// polled, and t must not appear to have been constant.
-		if p.value = all.rings[i].at(slot, m); !math.IsNaN(p.value) {
-			p.value = t.value(i, slot, m)
+		if p.Value = all.rings[i].at(slot, m); !math.IsNaN(p.Value) {
+			p.Value = t.value(i, slot, m)
 		}
 	}
 	return points
 }
 
 // value returns the value of m in a slot of a tier, or NaN if it is unknown.
-func (t *track) value(tier int, slot int64, m metric) float64 {
+func (t *track) value(tier int, slot int64, m Metric) float64 {
 	switch {
 	case t.rings != nil:
 		return t.rings[tier].at(slot, m)
@@ -282,24 +282,24 @@ func (t *track) value(tier int, slot int64, m metric) float64 {
 	return t.last[m]
 }
 
-// latest returns the newest value of a metric; ok is false if it is not known.
-func (h *history) latest(k key, m metric) (value float64, ok bool) {
+// Latest returns the newest value of a metric; ok is false if it is not known.
+func (h *History) Latest(k Key, m Metric) (value float64, ok bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	t, all := h.tracks[k], h.tracks[key{}]
+	t, all := h.tracks[k], h.tracks[Key{}]
 	if t == nil || !t.seen.Equal(h.at) || math.IsNaN(all.last[m]) {
 		return 0, false
 	}
 	return t.last[m], true
 }
 
-// growth returns the rate of change of k's depth over the last span, in messages/s. The result
+// Growth returns the rate of change of k's depth over the last span, in messages/s. The result
 // is 0 unless the depth moved in the same direction in each third of the span, which excludes
 // single jumps. ok is false if the history is shorter than a tenth of span.
-func (h *history) growth(k key, span time.Duration) (perSecond float64, ok bool) {
+func (h *History) Growth(k Key, span time.Duration) (perSecond float64, ok bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	t, all := h.tracks[k], h.tracks[key{}]
+	t, all := h.tracks[k], h.tracks[Key{}]
 	if t == nil || all == nil {
 		return 0, false
 	}
@@ -308,24 +308,24 @@ func (h *history) growth(k key, span time.Duration) (perSecond float64, ok bool)
 	newest := slotOf(h.at, step)
 	shortest := max(int64(span/10/step), 1)
 	for slot := newest - min(int64(span/step), tiers[i].slots-1); slot <= newest-shortest; slot++ {
-		if math.IsNaN(all.rings[i].at(slot, depth)) {
+		if math.IsNaN(all.rings[i].at(slot, Depth)) {
 			continue
 		}
-		if before := t.value(i, slot, depth); !math.IsNaN(before) {
-			return t.steady(i, slot, newest, before) / (time.Duration(newest-slot) * step).Seconds(), true
+		if before := t.value(i, slot, Depth); !math.IsNaN(before) {
+			return t.steadyChange(i, slot, newest, before) / (time.Duration(newest-slot) * step).Seconds(), true
 		}
 	}
 	return 0, false
 }
 
-// steady returns the change in depth since slot first, in which the depth was before. It
+// steadyChange returns the change in depth since slot first, in which the depth was before. It
 // returns 0 if the depth stalled or reversed in any third of that time.
-func (t *track) steady(tier int, first, newest int64, before float64) float64 {
-	change, last := t.last[depth]-before, before
+func (t *track) steadyChange(tier int, first, newest int64, before float64) float64 {
+	change, last := t.last[Depth]-before, before
 	for third := int64(1); third <= 3; third++ {
-		now := t.last[depth]
+		now := t.last[Depth]
 		if third < 3 {
-			now = t.value(tier, first+(newest-first)*third/3, depth)
+			now = t.value(tier, first+(newest-first)*third/3, Depth)
 		}
 		if (now-last)*change <= 0 {
 			return 0
@@ -347,16 +347,16 @@ func tierFor(span time.Duration) int {
 // A ring is a circular buffer of the most recent values of all metrics, indexed by time slot.
 type ring struct {
 	step   time.Duration
-	values [metrics][]float32 // the value of a slot is at slot modulo length
-	newest int64              // slot; those up to len-1 before it are kept
-	sum    sample             // of the newest slot
-	n      [metrics]int
+	values [numMetrics][]float32 // the value of a slot is at slot modulo length
+	newest int64                 // slot; those up to len-1 before it are kept
+	sum    sample                // of the newest slot
+	n      [numMetrics]int
 }
 
 func slotOf(at time.Time, step time.Duration) int64 { return at.UnixNano() / int64(step) }
 
-// begin fills an unused ring with v from since to now, and with NaN before.
-func (r *ring) begin(since, now time.Time, v sample) {
+// fill fills an unused ring with v from since to now, and with NaN before.
+func (r *ring) fill(since, now time.Time, v sample) {
 	r.newest = slotOf(now, r.step)
 	first := slotOf(since, r.step)
 	for m := range r.values {
@@ -398,7 +398,7 @@ func (r *ring) put(at time.Time, v sample) {
 
 func (r *ring) advance(slot int64) {
 	skipped := slot - r.newest - 1
-	short := time.Duration(skipped)*r.step <= hold
+	short := time.Duration(skipped)*r.step <= maxGap
 	for m := range r.values {
 		fill := float32(math.NaN())
 		if short {
@@ -408,11 +408,11 @@ func (r *ring) advance(slot int64) {
 			r.values[m][r.index(slot-1-i)] = fill
 		}
 	}
-	r.newest, r.sum, r.n = slot, sample{}, [metrics]int{}
+	r.newest, r.sum, r.n = slot, sample{}, [numMetrics]int{}
 }
 
 // at returns the value of m in a slot, NaN if it is not known.
-func (r *ring) at(slot int64, m metric) float64 {
+func (r *ring) at(slot int64, m Metric) float64 {
 	if slot > r.newest || slot <= r.newest-int64(len(r.values[m])) {
 		return math.NaN()
 	}

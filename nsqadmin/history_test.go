@@ -12,14 +12,14 @@ import (
 // A scene is a cluster whose counters a test moves, second by second.
 type scene struct {
 	t     *testing.T
-	h     *history
+	h     *History
 	now   time.Time
 	nodes map[string]*clusterinfo.Node
 	names []string // of nodes, sorted
 }
 
 func newScene(t *testing.T, nodes ...string) *scene {
-	s := &scene{t: t, h: newHistory(), now: time.Unix(1_700_000_000, 0), nodes: make(map[string]*clusterinfo.Node), names: nodes}
+	s := &scene{t: t, h: NewHistory(), now: time.Unix(1_700_000_000, 0), nodes: make(map[string]*clusterinfo.Node), names: nodes}
 	for _, name := range nodes {
 		s.nodes[name] = &clusterinfo.Node{Address: name, State: clusterinfo.Up, Stats: &clusterinfo.NodeStats{StartTime: 1}}
 	}
@@ -67,22 +67,22 @@ func (s *scene) look() {
 			}
 		}
 	}
-	s.h.observe(v, s.now)
+	s.h.Observe(v, s.now)
 	s.now = s.now.Add(time.Second)
 }
 
 // rate returns the newest rates of a key.
-func (s *scene) rate(k key) (in, out float64) {
+func (s *scene) rate(k Key) (in, out float64) {
 	s.t.Helper()
-	in, ok := s.h.latest(k, published)
+	in, ok := s.h.Latest(k, Published)
 	if !ok {
 		return math.NaN(), math.NaN()
 	}
-	out, _ = s.h.latest(k, finished)
+	out, _ = s.h.Latest(k, Finished)
 	return in, out
 }
 
-func (s *scene) want(when string, k key, in, out float64) {
+func (s *scene) want(when string, k Key, in, out float64) {
 	s.t.Helper()
 	gotIn, gotOut := s.rate(k)
 	same := func(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }
@@ -92,7 +92,7 @@ func (s *scene) want(when string, k key, in, out float64) {
 }
 
 func TestRates(t *testing.T) {
-	all, topic, channel := key{}, key{topic: "t"}, key{"t", "c"}
+	all, topic, channel := Key{}, Key{Topic: "t"}, Key{"t", "c"}
 	unknown := math.NaN()
 
 	s := newScene(t, "a", "b")
@@ -106,7 +106,7 @@ func TestRates(t *testing.T) {
 	s.want("after two", all, 30, 6)
 	s.want("after two", topic, 30, 6)
 	s.want("after two", channel, 30, 6)
-	if f, ok := s.h.nodeFlow("b"); !ok || f != (flow{published: 20}) {
+	if f, ok := s.h.NodeRates("b"); !ok || f != (Rates{Published: 20}) {
 		t.Errorf("through b: %+v (known: %v), want 20 in", f, ok)
 	}
 
@@ -142,13 +142,13 @@ func TestWhatWasEmptiedWasNotFinished(t *testing.T) {
 	s.look()
 	s.say("a", 1, 1000, 995)
 	s.look()
-	s.h.emptied("t", "c", s.now.Add(-time.Millisecond))
+	s.h.MarkEmptied("t", "c", s.now.Add(-time.Millisecond))
 	s.say("a", 1, 1000, 0)
 	s.look()
-	s.want("emptied", key{"t", "c"}, 0, 5)
+	s.want("emptied", Key{"t", "c"}, 0, 5)
 	s.say("a", 1, 1003, 0)
 	s.look()
-	s.want("and on", key{"t", "c"}, 3, 3)
+	s.want("and on", Key{"t", "c"}, 3, 3)
 }
 
 // Answers a few milliseconds apart, as after an action, give no rate.
@@ -161,7 +161,7 @@ func TestAnswersInARowMakeNoSpike(t *testing.T) {
 	s.now = s.now.Add(-999 * time.Millisecond)
 	s.say("a", 1, 12, 12)
 	s.look()
-	s.want("a millisecond later", key{"t", "c"}, 10, 0)
+	s.want("a millisecond later", Key{"t", "c"}, 10, 0)
 }
 
 // What an nsqd sends in another order, or twice, is no news.
@@ -179,7 +179,7 @@ func TestOrderOfAnswersDoesNotMatter(t *testing.T) {
 	s.answer("n", stats(101, "b", "c", "a"))
 	s.look()
 	for _, name := range []string{"a", "b", "c"} {
-		s.want(name, key{topic: name}, 1, 0)
+		s.want(name, Key{Topic: name}, 1, 0)
 	}
 }
 
@@ -190,39 +190,39 @@ func TestSeries(t *testing.T) {
 		s.look()
 	}
 	for _, tt := range []struct {
-		m    metric
+		m    Metric
 		span time.Duration
 		n    int
 	}{
-		{depth, 30 * time.Second, 15},
-		{depth, 10 * time.Minute, 300},
-		{published, time.Hour, 300},
-		{published, 24 * time.Hour, 288},
-		{inFlight, 48 * time.Hour, 288},
+		{Depth, 30 * time.Second, 15},
+		{Depth, 10 * time.Minute, 300},
+		{Published, time.Hour, 300},
+		{Published, 24 * time.Hour, 288},
+		{InFlight, 48 * time.Hour, 288},
 	} {
-		points := s.h.series(key{topic: "t"}, tt.m, tt.span)
+		points := s.h.Series(Key{Topic: "t"}, tt.m, tt.span)
 		if len(points) != tt.n {
 			t.Errorf("%v of metric %d: %d points, want %d", tt.span, tt.m, len(points), tt.n)
 			continue
 		}
-		step := points[1].at.Sub(points[0].at)
+		step := points[1].At.Sub(points[0].At)
 		for i := 1; i < len(points); i++ {
-			if points[i].at.Sub(points[i-1].at) != step {
-				t.Errorf("%v: points %v and %v are not %v apart", tt.span, points[i-1].at, points[i].at, step)
+			if points[i].At.Sub(points[i-1].At) != step {
+				t.Errorf("%v: points %v and %v are not %v apart", tt.span, points[i-1].At, points[i].At, step)
 			}
 		}
 	}
-	points := s.h.series(key{topic: "t"}, depth, 10*time.Minute)
-	if last := points[len(points)-1].value; last != 88.5 { // the mean of 88 and 89
+	points := s.h.Series(Key{Topic: "t"}, Depth, 10*time.Minute)
+	if last := points[len(points)-1].Value; last != 88.5 { // the mean of 88 and 89
 		t.Errorf("newest depth %v, want 88.5", last)
 	}
-	if !math.IsNaN(points[0].value) {
-		t.Errorf("depth of before the start: %v, want NaN", points[0].value)
+	if !math.IsNaN(points[0].Value) {
+		t.Errorf("depth of before the start: %v, want NaN", points[0].Value)
 	}
-	if rates := s.h.series(key{"t", "c"}, published, 10*time.Minute); rates[len(rates)-1].value != 10 {
-		t.Errorf("newest rate %v, want 10", rates[len(rates)-1].value)
+	if rates := s.h.Series(Key{"t", "c"}, Published, 10*time.Minute); rates[len(rates)-1].Value != 10 {
+		t.Errorf("newest rate %v, want 10", rates[len(rates)-1].Value)
 	}
-	if s.h.series(key{topic: "nope"}, depth, time.Hour) != nil {
+	if s.h.Series(Key{Topic: "nope"}, Depth, time.Hour) != nil {
 		t.Error("a topic that does not exist has a history")
 	}
 }
@@ -240,21 +240,21 @@ func TestAtRest(t *testing.T) {
 		s.say("a", 1, 5, 5)
 		s.look()
 	}
-	k := key{"t", "c"}
+	k := Key{"t", "c"}
 	if s.h.tracks[k].rings != nil {
 		t.Fatal("a key at rest has rings")
 	}
 	check := func() {
 		t.Helper()
 		known, unknown := 0, 0
-		for _, p := range s.h.series(k, depth, 2*time.Minute) {
+		for _, p := range s.h.Series(k, Depth, 2*time.Minute) {
 			switch {
-			case p.value == 5:
+			case p.Value == 5:
 				known++
-			case math.IsNaN(p.value):
+			case math.IsNaN(p.Value):
 				unknown++
 			default:
-				t.Errorf("depth %v at %v, want 5", p.value, p.at)
+				t.Errorf("depth %v at %v, want 5", p.Value, p.At)
 			}
 		}
 		if known < 25 || unknown < 25 {
@@ -267,38 +267,38 @@ func TestAtRest(t *testing.T) {
 	if s.h.tracks[k].rings == nil {
 		t.Fatal("a key that moved has no rings")
 	}
-	points := s.h.series(k, depth, 20*time.Second)
-	if points[0].value != 5 || points[len(points)-1].value >= 5 {
-		t.Errorf("from %v to %v, want from 5 to less", points[0].value, points[len(points)-1].value)
+	points := s.h.Series(k, Depth, 20*time.Second)
+	if points[0].Value != 5 || points[len(points)-1].Value >= 5 {
+		t.Errorf("from %v to %v, want from 5 to less", points[0].Value, points[len(points)-1].Value)
 	}
 }
 
 func TestGrowth(t *testing.T) {
 	s := newScene(t, "a")
-	k := key{"t", "c"}
-	if _, ok := s.h.growth(k, time.Minute); ok {
+	k := Key{"t", "c"}
+	if _, ok := s.h.Growth(k, time.Minute); ok {
 		t.Error("growth of nothing")
 	}
 	s.say("a", 1, 0, 100)
 	s.look()
-	if _, ok := s.h.growth(k, time.Minute); ok {
+	if _, ok := s.h.Growth(k, time.Minute); ok {
 		t.Error("growth after one sample")
 	}
 	for i := range int64(120) {
 		s.say("a", 1, 0, 100+3*i)
 		s.look()
 	}
-	if got, ok := s.h.growth(k, time.Minute); !ok || math.Abs(got-3) > 0.1 {
+	if got, ok := s.h.Growth(k, time.Minute); !ok || math.Abs(got-3) > 0.1 {
 		t.Errorf("grows by %v a second (known: %v), want 3", got, ok)
 	}
-	if got, ok := s.h.growth(k, time.Hour); ok {
+	if got, ok := s.h.Growth(k, time.Hour); ok {
 		t.Errorf("growth of an hour after two minutes: %v", got)
 	}
 	for i := range int64(120) {
 		s.say("a", 1, 0, 457+50*(i/100)) // with a jump
 		s.look()
 	}
-	if got, ok := s.h.growth(k, time.Minute); !ok || got != 0 {
+	if got, ok := s.h.Growth(k, time.Minute); !ok || got != 0 {
 		t.Errorf("grows by %v a second (known: %v), want 0", got, ok)
 	}
 }
@@ -309,7 +309,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	s := newScene(t, "a")
 	round := func(from, to int, depth, others int64) {
 		stats := &clusterinfo.NodeStats{StartTime: 1}
-		for i := range 2 * maxMoving {
+		for i := range 2 * maxSeries {
 			topic := &clusterinfo.TopicStats{Name: fmt.Sprintf("t%05d", i), Depth: others}
 			if i >= from && i < to {
 				topic.Depth = depth
@@ -320,25 +320,25 @@ func TestHistoryIsBounded(t *testing.T) {
 		s.look()
 	}
 	round(0, 0, 0, 1)
-	round(0, maxMoving-1, 2, 1) // beside everything itself
-	if s.h.moving != maxMoving {
-		t.Fatalf("%d keys move, want %d", s.h.moving, maxMoving)
+	round(0, maxSeries-1, 2, 1) // beside everything itself
+	if s.h.allocated != maxSeries {
+		t.Fatalf("%d keys move, want %d", s.h.allocated, maxSeries)
 	}
-	round(0, 2*maxMoving, 3, 1) // nobody rests: no room for those that begin to
-	if s.h.moving != maxMoving {
-		t.Errorf("%d keys move, want %d", s.h.moving, maxMoving)
+	round(0, 2*maxSeries, 3, 1) // nobody rests: no room for those that begin to
+	if s.h.allocated != maxSeries {
+		t.Errorf("%d keys move, want %d", s.h.allocated, maxSeries)
 	}
-	late := key{topic: fmt.Sprintf("t%05d", 2*maxMoving-1)}
-	if points := s.h.series(late, depth, time.Minute); !math.IsNaN(points[len(points)-3].value) || points[len(points)-1].value != 3 {
-		t.Errorf("a key without room shows %v, then %v: want NaN, as that is not kept, then 3", points[len(points)-3].value, points[len(points)-1].value)
+	late := Key{Topic: fmt.Sprintf("t%05d", 2*maxSeries-1)}
+	if points := s.h.Series(late, Depth, time.Minute); !math.IsNaN(points[len(points)-3].Value) || points[len(points)-1].Value != 3 {
+		t.Errorf("a key without room shows %v, then %v: want NaN, as that is not kept, then 3", points[len(points)-3].Value, points[len(points)-1].Value)
 	}
-	s.now = s.now.Add(2 * restBeforeFall)
-	round(2*maxMoving-1, 2*maxMoving, 4, 3)
+	s.now = s.now.Add(2 * minIdleToEvict)
+	round(2*maxSeries-1, 2*maxSeries, 4, 3)
 	if s.h.tracks[late].rings == nil {
 		t.Error("nobody who rested made room")
 	}
-	if s.h.moving > maxMoving {
-		t.Errorf("%d keys move, want at most %d", s.h.moving, maxMoving)
+	if s.h.allocated > maxSeries {
+		t.Errorf("%d keys move, want at most %d", s.h.allocated, maxSeries)
 	}
 }
 
@@ -350,19 +350,19 @@ func TestTopicsThatAreGoneAreForgotten(t *testing.T) {
 	s.look()
 	s.answer("a", &clusterinfo.NodeStats{StartTime: 1})
 	s.look()
-	if _, ok := s.h.latest(key{topic: "t"}, depth); ok {
+	if _, ok := s.h.Latest(Key{Topic: "t"}, Depth); ok {
 		t.Error("a topic that is gone has a depth")
 	}
-	s.now = s.now.Add(forgetAfter + time.Minute)
+	s.now = s.now.Add(deletedRetention + time.Minute)
 	s.look()
-	if len(s.h.tracks) != 1 || s.h.moving != 1 {
-		t.Errorf("%d keys are kept and %d move, want that of everything only", len(s.h.tracks), s.h.moving)
+	if len(s.h.tracks) != 1 || s.h.allocated != 1 {
+		t.Errorf("%d keys are kept and %d move, want that of everything only", len(s.h.tracks), s.h.allocated)
 	}
 }
 
 // 10,000 topics, of which a tenth moves, take a sample without anybody noticing.
 func BenchmarkObserve(b *testing.B) {
-	h, now := newHistory(), time.Unix(1_700_000_000, 0)
+	h, now := NewHistory(), time.Unix(1_700_000_000, 0)
 	for i := 0; b.Loop(); i++ {
 		stats := &clusterinfo.NodeStats{StartTime: 1}
 		v := &clusterinfo.View{At: now}
@@ -376,7 +376,7 @@ func BenchmarkObserve(b *testing.B) {
 			v.Topics = append(v.Topics, &clusterinfo.Topic{Name: name, Depth: count})
 		}
 		v.Nodes = []*clusterinfo.Node{{Address: "a", Stats: stats, StatsAt: now, State: clusterinfo.Up}}
-		h.observe(v, now)
+		h.Observe(v, now)
 		now = now.Add(time.Second)
 	}
 }

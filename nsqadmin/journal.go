@@ -32,34 +32,34 @@ const (
 	journalInterval = 15 * time.Second
 	// A failed write is retried after firstRetry, with backoff up to lastRetry.
 	firstRetry, lastRetry = time.Second, 5 * time.Second
-	// restTimeout limits the time for writing the remaining events at shutdown.
-	restTimeout = time.Second
+	// flushTimeout limits the time for writing the remaining events at shutdown.
+	flushTimeout = time.Second
 )
 
-// hear merges journal entries into the activity. Entries may arrive in any order and more than
+// merge merges journal entries into the activity. Entries may arrive in any order and more than
 // once. The journal's version of an event replaces a local event with the same key.
-func (a *activity) hear(entries []clusterinfo.JournalEntry) {
+func (a *Log) merge(entries []clusterinfo.JournalEntry) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, entry := range entries {
 		key, _, _ := strings.Cut(entry.ID, cluster.Renewed)
-		known := a.known[key]
-		if known != nil && known.kept {
+		known := a.byKey[key]
+		if known != nil && known.stored {
 			continue
 		}
-		e := new(event)
+		e := new(Event)
 		if json.Unmarshal(entry.Text, e) != nil || e.ID == 0 || e.ID > maxID || e.Kind == "" {
 			continue // not written by an nsqadmin
 		}
-		e.key, e.kept = key, true
+		e.key, e.stored = key, true
 		switch {
 		case known != nil:
-			e.place = known.place
-			a.events = slices.DeleteFunc(a.events, func(other *event) bool { return other == known })
-		case e.ID < a.begun:
-			e.place = e.ID // it predates this process, so streams do not announce it
+			e.seq = known.seq
+			a.events = slices.DeleteFunc(a.events, func(other *Event) bool { return other == known })
+		case e.ID < a.firstID:
+			e.seq = e.ID // it predates this process, so streams do not announce it
 		default:
-			e.place = a.next
+			e.seq = a.next
 			a.next++
 		}
 		a.insert(e)
@@ -67,9 +67,9 @@ func (a *activity) hear(entries []clusterinfo.JournalEntry) {
 	a.signal()
 }
 
-// toWrite returns the oldest unwritten event, or nil, and a channel that is closed when the
+// nextUnwritten returns the oldest unwritten event, or nil, and a channel that is closed when the
 // next event is added.
-func (a *activity) toWrite() (*event, <-chan struct{}) {
+func (a *Log) nextUnwritten() (*Event, <-chan struct{}) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	if len(a.unwritten) == 0 {
@@ -78,19 +78,19 @@ func (a *activity) toWrite() (*event, <-chan struct{}) {
 	return a.unwritten[0], a.changed
 }
 
-// written removes e from the unwritten events.
-func (a *activity) written(e *event) {
+// markWritten removes e from the unwritten events.
+func (a *Log) markWritten(e *Event) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.unwritten = slices.DeleteFunc(a.unwritten, func(other *event) bool { return other == e })
+	a.unwritten = slices.DeleteFunc(a.unwritten, func(other *Event) bool { return other == e })
 }
 
 // entry encodes e for the journal. It omits results that exceed maxEntry, successful ones
 // first.
-func (e *event) entry() []byte {
+func (e *Event) entry() []byte {
 	body, _ := json.Marshal(e) // cannot fail: e contains only strings, numbers and times
-	if e.about != nil {
-		more, _ := json.Marshal(e.about) // cannot fail either; the two objects are merged
+	if e.extra != nil {
+		more, _ := json.Marshal(e.extra) // cannot fail either; the two objects are merged
 		return slices.Concat(body[:len(body)-1], []byte{','}, more[1:])
 	}
 	if len(body) <= maxEntry {
@@ -108,8 +108,8 @@ func (e *event) entry() []byte {
 	return body
 }
 
-// log logs the action with its user, client address and the result of each daemon.
-func (e *event) log(log hclog.Logger) {
+// LogAction logs the action with its user, client address and the result of each daemon.
+func (e *Event) LogAction(log hclog.Logger) {
 	results := make([]string, len(e.Results))
 	for i, r := range e.Results {
 		results[i] = r.Address + " " + r.Outcome
@@ -126,48 +126,48 @@ func (e *event) log(log hclog.Logger) {
 	log.Info("action performed", append(attributes, "results", results)...)
 }
 
-// A journalSync keeps an audit log in step with the journal of the nsqlookupds. Its owner runs
+// A JournalSync keeps an audit log in step with the journal of the nsqlookupds. Its owner runs
 // followJournal and writeJournal concurrently, and calls writeRest after both have returned.
-type journalSync struct {
-	activity *activity
+type JournalSync struct {
+	activity *Log
 	client   *clusterinfo.Client
 	lookupds func() []string
 	log      hclog.Logger
 
-	anew    chan struct{} // buffered; signals that the nsqlookupds have changed
-	journal atomic.Bool   // the nsqlookupds have a journal
-	heard   atomic.Bool   // the journal has been loaded, or is unavailable
+	reconnect chan struct{} // buffered; signals that the nsqlookupds have changed
+	available atomic.Bool   // the nsqlookupds have a journal
+	loaded    atomic.Bool   // the journal has been loaded, or is unavailable
 }
 
-// newJournalSync returns a journalSync for a. lookupds returns the current HTTP addresses of
+// NewJournalSync returns a journalSync for a. lookupds returns the current HTTP addresses of
 // the nsqlookupds, and must be safe for concurrent use.
-func newJournalSync(a *activity, client *clusterinfo.Client, lookupds func() []string, log hclog.Logger) *journalSync {
-	return &journalSync{activity: a, client: client, lookupds: lookupds, log: log, anew: make(chan struct{}, 1)}
+func NewJournalSync(a *Log, client *clusterinfo.Client, lookupds func() []string, log hclog.Logger) *JournalSync {
+	return &JournalSync{activity: a, client: client, lookupds: lookupds, log: log, reconnect: make(chan struct{}, 1)}
 }
 
-// loaded reports whether the journal has been read once, or has been found to be unavailable.
-func (j *journalSync) loaded() bool { return j.heard.Load() }
+// Loaded reports whether the journal has been read once, or has been found to be unavailable.
+func (j *JournalSync) Loaded() bool { return j.loaded.Load() }
 
-// followJournal merges the nsqlookupds' journal into the activity until ctx ends.
-func (j *journalSync) followJournal(ctx context.Context) {
+// Follow merges the nsqlookupds' journal into the activity until ctx ends.
+func (j *JournalSync) Follow(ctx context.Context) {
 	for ctx.Err() == nil {
 		watch, cancel := context.WithCancel(ctx)
-		j.journal.Store(false)
+		j.available.Store(false)
 		lookupds := j.lookupds()
 		if len(lookupds) == 0 {
-			j.heard.Store(true)
+			j.loaded.Store(true)
 		}
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			j.client.WatchJournal(watch, lookupds, journalInterval, func(entries []clusterinfo.JournalEntry) {
-				j.journal.Store(true) // before hear wakes writeJournal
-				j.activity.hear(entries)
-				j.heard.Store(true)
-			}, func(error) { j.heard.Store(true) })
+				j.available.Store(true) // before hear wakes writeJournal
+				j.activity.merge(entries)
+				j.loaded.Store(true)
+			}, func(error) { j.loaded.Store(true) })
 		}()
 		select {
-		case <-j.anew:
+		case <-j.reconnect:
 		case <-ctx.Done():
 		}
 		cancel()
@@ -175,21 +175,21 @@ func (j *journalSync) followJournal(ctx context.Context) {
 	}
 }
 
-// followAnew makes followJournal reconnect, using the current nsqlookupd addresses.
-func (j *journalSync) followAnew() {
+// Reconnect makes followJournal reconnect, using the current nsqlookupd addresses.
+func (j *JournalSync) Reconnect() {
 	select {
-	case j.anew <- struct{}{}:
+	case j.reconnect <- struct{}{}:
 	default:
 	}
 }
 
-// writeJournal writes the events of this process in order until ctx ends. While there
+// WritePending writes the events of this process in order until ctx ends. While there
 // is no journal, the events are kept, because the nsqlookupds may be upgraded.
-func (j *journalSync) writeJournal(ctx context.Context) {
+func (j *JournalSync) WritePending(ctx context.Context) {
 	var retry time.Duration
 	for ctx.Err() == nil {
-		e, more := j.activity.toWrite()
-		if e == nil || !j.journal.Load() {
+		e, more := j.activity.nextUnwritten()
+		if e == nil || !j.available.Load() {
 			select {
 			case <-more:
 			case <-ctx.Done():
@@ -214,7 +214,7 @@ func (j *journalSync) writeJournal(ctx context.Context) {
 
 // write writes e to the journal. It logs and drops an event that is rejected permanently. An
 // error means that the caller should retry.
-func (j *journalSync) write(ctx context.Context, e *event) error {
+func (j *JournalSync) write(ctx context.Context, e *Event) error {
 	err := j.client.Record(ctx, j.lookupds(), e.key, e.entry())
 	refusal, refused := errors.AsType[*clusterinfo.StatusError](err)
 	switch {
@@ -224,15 +224,15 @@ func (j *journalSync) write(ctx context.Context, e *event) error {
 	default:
 		return err
 	}
-	j.activity.written(e)
+	j.activity.markWritten(e)
 	return nil
 }
 
-// writeRest writes the remaining events at shutdown, for at most restTimeout.
-func (j *journalSync) writeRest() {
-	ctx, cancel := context.WithTimeout(context.Background(), restTimeout)
+// Flush writes the remaining events at shutdown, for at most restTimeout.
+func (j *JournalSync) Flush() {
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
-	for e, _ := j.activity.toWrite(); e != nil && j.journal.Load(); e, _ = j.activity.toWrite() {
+	for e, _ := j.activity.nextUnwritten(); e != nil && j.available.Load(); e, _ = j.activity.nextUnwritten() {
 		if err := j.write(ctx, e); err != nil {
 			j.log.Warn("failed to write pending events to the audit log before shutdown", "err", err)
 			return

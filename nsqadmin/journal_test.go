@@ -23,7 +23,7 @@ import (
 )
 
 // texts returns what events say, the newest first.
-func texts(events []*event) (all []string) {
+func texts(events []*Event) (all []string) {
 	for _, e := range events {
 		all = append(all, e.Text)
 	}
@@ -34,87 +34,87 @@ func texts(events []*event) (all []string) {
 type journal []clusterinfo.JournalEntry
 
 // write records what a has to write.
-func (j *journal) write(a *activity) {
-	for e, _ := a.toWrite(); e != nil; e, _ = a.toWrite() {
+func (j *journal) write(a *Log) {
+	for e, _ := a.nextUnwritten(); e != nil; e, _ = a.nextUnwritten() {
 		if !slices.ContainsFunc(*j, func(other clusterinfo.JournalEntry) bool { return other.ID == e.key }) {
 			*j = append(*j, clusterinfo.JournalEntry{ID: e.key, Text: e.entry()})
 		}
-		a.written(e)
+		a.markWritten(e)
 	}
 }
 
 func TestActivityTakesInTheJournal(t *testing.T) {
 	began := time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
 	var j journal
-	before := newActivity(began.Add(-time.Hour))
+	before := NewLog(began.Add(-time.Hour))
 	for i := range 3 {
-		before.add(&event{Event: cluster.Event{At: began.Add(time.Duration(i-3) * time.Minute), Kind: "action", Text: fmt.Sprint("before ", i)}})
+		before.Add(&Event{Event: cluster.Event{At: began.Add(time.Duration(i-3) * time.Minute), Kind: "action", Text: fmt.Sprint("before ", i)}})
 	}
 	j.write(before)
 
-	a, other := newActivity(began), newActivity(began)
-	start := a.last()
-	a.hear(append(j, clusterinfo.JournalEntry{ID: "x", Text: []byte(`{"of":"somebody else"}`)}, clusterinfo.JournalEntry{ID: "y", Text: []byte(`[]`)}))
-	if got, want := texts(a.newest(10, nil)), []string{"before 2", "before 1", "before 0"}; !slices.Equal(got, want) {
+	a, other := NewLog(began), NewLog(began)
+	start := a.LastPosition()
+	a.merge(append(j, clusterinfo.JournalEntry{ID: "x", Text: []byte(`{"of":"somebody else"}`)}, clusterinfo.JournalEntry{ID: "y", Text: []byte(`[]`)}))
+	if got, want := texts(a.Newest(10, nil)), []string{"before 2", "before 1", "before 0"}; !slices.Equal(got, want) {
 		t.Errorf("after a restart %q, want %q", got, want)
 	}
-	if news, _ := a.after(start); len(news) != 0 {
+	if news, _ := a.After(start); len(news) != 0 {
 		t.Errorf("news are %q: it was before", texts(news))
 	}
-	if missed, _ := a.after(a.placeOf(a.newest(10, nil)[2].ID)); len(missed) != 2 {
+	if missed, _ := a.After(a.PositionOf(a.Newest(10, nil)[2].ID)); len(missed) != 2 {
 		t.Errorf("who knew the first has missed %q", texts(missed))
 	}
 
 	// Two events at the same time, one of them seen by both.
-	other.add(&event{Event: cluster.Event{At: began.Add(time.Second), Kind: "leader", Text: "other saw it"}, key: "leader n1 7"})
-	other.add(&event{Event: cluster.Event{At: began.Add(time.Second), Kind: "action", Text: "done at other"}})
-	a.add(&event{Event: cluster.Event{At: began.Add(2 * time.Second), Kind: "leader", Text: "a saw it"}, key: "leader n1 7"})
-	a.add(&event{Event: cluster.Event{At: began.Add(3 * time.Second), Kind: "action", Text: "done at a"}})
-	told, more := a.after(start)
+	other.Add(&Event{Event: cluster.Event{At: began.Add(time.Second), Kind: "leader", Text: "other saw it"}, key: "leader n1 7"})
+	other.Add(&Event{Event: cluster.Event{At: began.Add(time.Second), Kind: "action", Text: "done at other"}})
+	a.Add(&Event{Event: cluster.Event{At: began.Add(2 * time.Second), Kind: "leader", Text: "a saw it"}, key: "leader n1 7"})
+	a.Add(&Event{Event: cluster.Event{At: began.Add(3 * time.Second), Kind: "action", Text: "done at a"}})
+	told, more := a.After(start)
 	if got, want := texts(told), []string{"a saw it", "done at a"}; !slices.Equal(got, want) {
 		t.Errorf("before it is written there is %q, want %q", got, want)
 	}
 	j.write(other)
 	j.write(a)
-	a.hear(j)
-	other.hear(j)
+	a.merge(j)
+	other.merge(j)
 	select {
 	case <-more:
 	default:
 		t.Error("who waits for an event is not told")
 	}
 	want := []string{"done at a", "done at other", "other saw it", "before 2", "before 1", "before 0"}
-	got, err := json.Marshal(a.newest(10, nil))
-	gotOther, err2 := json.Marshal(other.newest(10, nil))
-	if !slices.Equal(texts(a.newest(10, nil)), want) || !bytes.Equal(got, gotOther) || err != nil || err2 != nil {
+	got, err := json.Marshal(a.Newest(10, nil))
+	gotOther, err2 := json.Marshal(other.Newest(10, nil))
+	if !slices.Equal(texts(a.Newest(10, nil)), want) || !bytes.Equal(got, gotOther) || err != nil || err2 != nil {
 		t.Errorf("one has\n%s\nthe other\n%s\nwant %q", got, gotOther, want)
 	}
 	// What it had told already is no news, though the other's version counts.
-	if news, _ := a.after(told[1].place); !slices.Equal(texts(news), []string{"done at other"}) {
+	if news, _ := a.After(told[1].seq); !slices.Equal(texts(news), []string{"done at other"}) {
 		t.Errorf("news are %q, want that of the other", texts(news))
 	}
-	a.hear(j)
-	if news, _ := a.after(a.last()); len(news) != 0 || len(a.newest(10, nil)) != 6 {
-		t.Errorf("the same entries again make %q, news %q", texts(a.newest(10, nil)), texts(news))
+	a.merge(j)
+	if news, _ := a.After(a.LastPosition()); len(news) != 0 || len(a.Newest(10, nil)) != 6 {
+		t.Errorf("the same entries again make %q, news %q", texts(a.Newest(10, nil)), texts(news))
 	}
 }
 
 func TestActivityKeepsTheNewestOfTheJournal(t *testing.T) {
 	began := time.UnixMilli(1e12)
-	a, j := newActivity(began), journal{}
-	for i := range maxEvents + 10 {
+	a, j := NewLog(began), journal{}
+	for i := range MaxEvents + 10 {
 		j = append(j, clusterinfo.JournalEntry{ID: fmt.Sprint(i), Text: fmt.Appendf(nil, `{"id":%d,"kind":"action","text":"%d"}`, i+1, i)})
 	}
 	for range 2 {
-		a.hear(j)
-		if all := a.newest(maxEvents+1, nil); len(all) != maxEvents || all[0].Text != fmt.Sprint(maxEvents+9) || len(a.known) != maxEvents {
-			t.Fatalf("%d are kept, the newest is %s; %d are known by their keys", len(all), all[0].Text, len(a.known))
+		a.merge(j)
+		if all := a.Newest(MaxEvents+1, nil); len(all) != MaxEvents || all[0].Text != fmt.Sprint(MaxEvents+9) || len(a.byKey) != MaxEvents {
+			t.Fatalf("%d are kept, the newest is %s; %d are known by their keys", len(all), all[0].Text, len(a.byKey))
 		}
 	}
 }
 
 func TestEventsFitIntoTheJournal(t *testing.T) {
-	e := &event{Event: cluster.Event{ID: 1, Kind: "action", Text: "somebody paused topic t, which failed on 2 of 200 daemons"}}
+	e := &Event{Event: cluster.Event{ID: 1, Kind: "action", Text: "somebody paused topic t, which failed on 2 of 200 daemons"}}
 	for i := range 200 {
 		r := resultJSON{Address: fmt.Sprintf("10.0.0.%d:4151", i), Kind: "nsqd", Outcome: "done"}
 		if i >= 198 {
@@ -122,7 +122,7 @@ func TestEventsFitIntoTheJournal(t *testing.T) {
 		}
 		e.Results = append(e.Results, r)
 	}
-	var got event
+	var got Event
 	if body := e.entry(); len(body) > maxEntry || json.Unmarshal(body, &got) != nil {
 		t.Fatalf("%d bytes, more than %d: %s", len(body), maxEntry, body)
 	}
@@ -136,22 +136,22 @@ func TestEventsFitIntoTheJournal(t *testing.T) {
 func TestWhatAllSeeIsToldOnce(t *testing.T) {
 	const up, down = clusterinfo.Up, clusterinfo.Down
 	var j journal
-	a, b := newActivity(time.UnixMilli(0)), newActivity(time.UnixMilli(0))
-	seeing, alsoSeeing := newWatchman(a), newWatchman(b)
-	see := func(second int, state clusterinfo.State, watchmen ...*watchman) {
+	a, b := NewLog(time.UnixMilli(0)), NewLog(time.UnixMilli(0))
+	seeing, alsoSeeing := NewObserver(a), NewObserver(b)
+	see := func(second int, state clusterinfo.State, watchmen ...*Observer) {
 		for i, w := range watchmen {
 			at := time.Unix(int64(second), int64(i)*int64(time.Millisecond))
-			w.observe(&clusterinfo.View{Nodes: []*clusterinfo.Node{{Address: "x:1", State: state, Err: errors.New("refused")}}}, at)
+			w.Observe(&clusterinfo.View{Nodes: []*clusterinfo.Node{{Address: "x:1", State: state, Err: errors.New("refused")}}}, at)
 			if second%2 == 0 { // else all have seen it before anybody hears of it
 				j.write(w.activity)
-				a.hear(j)
-				b.hear(j)
+				a.merge(j)
+				b.merge(j)
 			}
 		}
 		j.write(a)
 		j.write(b)
-		a.hear(j)
-		b.hear(j)
+		a.merge(j)
+		b.merge(j)
 	}
 	see(50, up, seeing, alsoSeeing)
 	see(52, down, seeing, alsoSeeing)
@@ -160,15 +160,15 @@ func TestWhatAllSeeIsToldOnce(t *testing.T) {
 	see(59, up, seeing, alsoSeeing)
 	see(60, down, alsoSeeing) // the other is a minute behind
 
-	again := newActivity(time.Unix(70, 0))
-	again.hear(j)
-	seeing, a = newWatchman(again), again
+	again := NewLog(time.Unix(70, 0))
+	again.merge(j)
+	seeing, a = NewObserver(again), again
 	see(70, down, seeing)
 	see(200, up, seeing, alsoSeeing)
 	const away, back = "nsqd x:1 is unreachable: refused", "nsqd x:1 is reachable again"
 	want := []string{back, away, back, away, back, away}
-	for _, a := range []*activity{a, b} {
-		if got := texts(a.newest(100, nil)); !slices.Equal(got, want) {
+	for _, a := range []*Log{a, b} {
+		if got := texts(a.Newest(100, nil)); !slices.Equal(got, want) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
@@ -236,9 +236,9 @@ func TestEventsWaitForAJournal(t *testing.T) {
 
 func TestActionsAreLogged(t *testing.T) {
 	var out bytes.Buffer
-	e := &event{Event: cluster.Event{Action: "delete_topic", Topic: "t", User: "ann", Remote: "10.0.0.1:5000", Results: []resultJSON{
+	e := &Event{Event: cluster.Event{Action: "delete_topic", Topic: "t", User: "ann", Remote: "10.0.0.1:5000", Results: []resultJSON{
 		{Address: "n1:4161", Outcome: "done"}, {Address: "q1:4151", Outcome: "failed", Error: "connection refused"}}}}
-	e.log(hclog.New(&hclog.LoggerOptions{Output: &out}))
+	e.LogAction(hclog.New(&hclog.LoggerOptions{Output: &out}))
 	for _, want := range []string{"[INFO]", "action=delete_topic", "topic=t", "user=ann", "remote=10.0.0.1:5000", `"n1:4161 done", "q1:4151 failed: connection refused"`} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %s in %s", want, out.String())
@@ -258,11 +258,11 @@ func TestWhatIsRememberedIsToldOnce(t *testing.T) {
 		stock := &clusterinfo.Node{Address: "y:1", Producer: clusterinfo.Producer{Version: "1.3.0"}}
 		return clusterinfo.NewView(now, []*clusterinfo.Lookupd{{Address: "l:1", State: clusterinfo.Up, Cluster: c}}, []*clusterinfo.Node{stock})
 	}
-	a, b, j := newActivity(time.UnixMilli(0)), newActivity(time.UnixMilli(0)), journal{}
-	for _, a := range []*activity{a, b} {
-		w := newWatchman(a)
+	a, b, j := NewLog(time.UnixMilli(0)), NewLog(time.UnixMilli(0)), journal{}
+	for _, a := range []*Log{a, b} {
+		w := NewObserver(a)
 		for range 2 {
-			w.remember(found, viewOf(&clusterinfo.Cluster{}), now)
+			w.RecordProblems(found, viewOf(&clusterinfo.Cluster{}), now)
 		}
 		j.write(a)
 	}
@@ -273,10 +273,10 @@ func TestWhatIsRememberedIsToldOnce(t *testing.T) {
 		t.Errorf("%v; the journal has %s and %s", err, j[0].Text, j[1].Text)
 	}
 	j = append(j, clusterinfo.JournalEntry{ID: j[0].ID + cluster.Renewed + "5/5", Text: j[0].Text})
-	later := newActivity(time.Unix(2000, 0))
-	later.hear(j)
-	newWatchman(later).remember(found, viewOf(&clusterinfo.Cluster{Lost: []cluster.Loss{lost}, Absent: []cluster.Absence{absent}}), now)
-	if got := texts(later.newest(10, nil)); !slices.Equal(got, []string{"nsqd y:1 is unreachable and holds 9 messages", "nsqd x:1 restarted and lost 7 messages"}) {
+	later := NewLog(time.Unix(2000, 0))
+	later.merge(j)
+	NewObserver(later).RecordProblems(found, viewOf(&clusterinfo.Cluster{Lost: []cluster.Loss{lost}, Absent: []cluster.Absence{absent}}), now)
+	if got := texts(later.Newest(10, nil)); !slices.Equal(got, []string{"nsqd y:1 is unreachable and holds 9 messages", "nsqd x:1 restarted and lost 7 messages"}) {
 		t.Errorf("who was started later tells %q", got)
 	}
 }
@@ -295,7 +295,7 @@ func TestOursIsMissedByTheNSQLookupds(t *testing.T) {
 		{[]cluster.Absence{{NSQD: "x:1", Since: now.Add(-time.Minute)}}, true},
 		{[]cluster.Absence{{NSQD: "x:1", Since: now.Add(-time.Minute), Messages: 9}}, false},
 	} {
-		if e := absenceOf(&p, n, &clusterinfo.Cluster{Absent: tt.absent}, now); (e != nil) != tt.told {
+		if e := absenceEvent(&p, n, &clusterinfo.Cluster{Absent: tt.absent}, now); (e != nil) != tt.told {
 			t.Errorf("with %v absent it tells %v", tt.absent, e)
 		}
 	}

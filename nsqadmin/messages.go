@@ -31,8 +31,8 @@ var (
 	errInvalidWait    = httpapi.NewError(http.StatusBadRequest, "INVALID_WAIT")
 )
 
-// A peeked is a message captured by peek.
-type peeked struct {
+// A peekedMessage is a message captured by peek.
+type peekedMessage struct {
 	ID        string
 	Node      string // HTTP address of its nsqd
 	Published time.Time
@@ -56,15 +56,15 @@ type messageReader struct {
 // waits at most wait (up to 30 s). It reads from its own ephemeral channel, so other channels
 // lose no messages. It checks the topic and the role like do, and fails with 403
 // MESSAGE_VIEW_DISABLED if --disable-message-view is set.
-func (mr *messageReader) peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peeked, error) {
-	messages, _, err := mr.look(r, topic, min(max(count, 1), maxPeeked), min(wait, maxPeekWait))
+func (mr *messageReader) peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peekedMessage, error) {
+	messages, _, err := mr.peekWithWarnings(r, topic, min(max(count, 1), maxPeeked), min(wait, maxPeekWait))
 	return messages, err
 }
 
-// look implements peek, and also returns a reason for each skipped nsqd. It skips nsqds on
+// peekWithWarnings implements peek, and also returns a reason for each skipped nsqd. It skips nsqds on
 // which the topic has no channel. The ephemeral channel would be the first one there, so it
 // would receive the topic's queued messages and lose them.
-func (mr *messageReader) look(r *http.Request, topic string, n int, wait time.Duration) (messages []*peeked, left []string, err error) {
+func (mr *messageReader) peekWithWarnings(r *http.Request, topic string, n int, wait time.Duration) (messages []*peekedMessage, left []string, err error) {
 	if mr.disabled {
 		return nil, nil, errMessagesHidden
 	}
@@ -72,10 +72,10 @@ func (mr *messageReader) look(r *http.Request, topic string, n int, wait time.Du
 	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" {
 		return nil, nil, errCrossOrigin
 	}
-	if _, role := who(r); role < operator {
+	if _, role := UserOf(r); role < Operator {
 		return nil, nil, errForbidden
 	}
-	v, _, err := mr.monitor.having(r, topic, "")
+	v, _, err := mr.monitor.viewWith(r, topic, "")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -89,19 +89,19 @@ func (mr *messageReader) look(r *http.Request, topic string, n int, wait time.Du
 	defer cancel()
 	stop := context.AfterFunc(mr.stopping, cancel)
 	defer stop()
-	return mr.listen(ctx, v.Topic(topic), n)
+	return mr.readEphemeral(ctx, v.Topic(topic), n)
 }
 
-// listen reads up to n messages from a temporary channel of t, until ctx ends.
-func (mr *messageReader) listen(ctx context.Context, t *clusterinfo.Topic, n int) (messages []*peeked, left []string, err error) {
+// readEphemeral reads up to n messages from a temporary channel of t, until ctx ends.
+func (mr *messageReader) readEphemeral(ctx context.Context, t *clusterinfo.Topic, n int) (messages []*peekedMessage, left []string, err error) {
 	nodes, left := mr.peekable(ctx, t)
 	channel := fmt.Sprintf("nsqadmin-peek-%08x#ephemeral", rand.Uint32())
-	seen, failed := make(chan *peeked), make(chan string)
+	seen, failed := make(chan *peekedMessage), make(chan string)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		wg.Go(func() {
-			peep := &peep{node: node.Address, seen: seen, ctx: ctx, closed: make(chan struct{})}
+			peep := &peekConn{node: node.Address, seen: seen, ctx: ctx, closed: make(chan struct{})}
 			if err := peep.run(node.TCPAddress(), t.Name, channel, n, mr.connectTimeout); err != nil {
 				select {
 				case failed <- "nsqd " + node.Address + ": " + err.Error():
@@ -125,11 +125,11 @@ func (mr *messageReader) listen(ctx context.Context, t *clusterinfo.Topic, n int
 	return messages, left, nil
 }
 
-// A peep is a peek's connection to one nsqd. It uses go-nsq's Conn, because a Consumer panics
+// A peekConn is a peek's connection to one nsqd. It uses go-nsq's Conn, because a Consumer panics
 // if it is stopped while connecting, or if an nsqd resumes after a long hang.
-type peep struct {
+type peekConn struct {
 	node   string
-	seen   chan<- *peeked
+	seen   chan<- *peekedMessage
 	ctx    context.Context // ends the peek
 	closed chan struct{}   // closed when the connection has closed
 
@@ -138,7 +138,7 @@ type peep struct {
 
 // run subscribes and forwards messages until the context ends or the connection closes. It
 // returns nil in the first case, and otherwise the cause.
-func (p *peep) run(address, topic, channel string, n int, connectTimeout time.Duration) error {
+func (p *peekConn) run(address, topic, channel string, n int, connectTimeout time.Duration) error {
 	config := nsq.NewConfig()
 	config.DialTimeout = connectTimeout
 	config.WriteTimeout = min(max(connectTimeout, 100*time.Millisecond), 5*time.Minute) // the range that go-nsq accepts
@@ -174,36 +174,36 @@ var errClosed = errors.New("the connection was closed")
 
 // OnMessage forwards a message and finishes it, which affects only the peek's channel. The
 // connection calls it sequentially.
-func (p *peep) OnMessage(_ *nsq.Conn, m *nsq.Message) {
+func (p *peekConn) OnMessage(_ *nsq.Conn, m *nsq.Message) {
 	select {
-	case p.seen <- newPeeked(m, p.node):
+	case p.seen <- newPeekedMessage(m, p.node):
 	case <-p.ctx.Done():
 	}
 	m.Finish()
 }
 
 // OnError records an error from nsqd and closes the connection, because no message follows.
-func (p *peep) OnError(conn *nsq.Conn, text []byte) {
+func (p *peekConn) OnError(conn *nsq.Conn, text []byte) {
 	reason := string(text)
 	p.refusal.CompareAndSwap(nil, &reason)
 	conn.Close()
 }
 
 // OnClose is called exactly once.
-func (p *peep) OnClose(*nsq.Conn) { close(p.closed) }
+func (p *peekConn) OnClose(*nsq.Conn) { close(p.closed) }
 
 // OnIOError is followed by OnClose.
-func (p *peep) OnIOError(*nsq.Conn, error) {}
+func (p *peekConn) OnIOError(*nsq.Conn, error) {}
 
 // The remaining methods of nsq.ConnDelegate do nothing.
 
-func (p *peep) OnResponse(*nsq.Conn, []byte)              {}
-func (p *peep) OnMessageFinished(*nsq.Conn, *nsq.Message) {}
-func (p *peep) OnMessageRequeued(*nsq.Conn, *nsq.Message) {}
-func (p *peep) OnBackoff(*nsq.Conn)                       {}
-func (p *peep) OnContinue(*nsq.Conn)                      {}
-func (p *peep) OnResume(*nsq.Conn)                        {}
-func (p *peep) OnHeartbeat(*nsq.Conn)                     {}
+func (p *peekConn) OnResponse(*nsq.Conn, []byte)              {}
+func (p *peekConn) OnMessageFinished(*nsq.Conn, *nsq.Message) {}
+func (p *peekConn) OnMessageRequeued(*nsq.Conn, *nsq.Message) {}
+func (p *peekConn) OnBackoff(*nsq.Conn)                       {}
+func (p *peekConn) OnContinue(*nsq.Conn)                      {}
+func (p *peekConn) OnResume(*nsq.Conn)                        {}
+func (p *peekConn) OnHeartbeat(*nsq.Conn)                     {}
 
 // peekable returns the nsqds of t that are safe to peek at, and a reason for each other one. It
 // queries the nsqds directly, because a channel may have been deleted since the last View.
@@ -214,7 +214,7 @@ func (mr *messageReader) peekable(ctx context.Context, t *clusterinfo.Topic) (no
 	refusals := make([]string, len(t.Nodes))
 	var wg sync.WaitGroup
 	for i, on := range t.Nodes {
-		wg.Go(func() { refusals[i] = mr.unfit(ctx, on, t.Name) })
+		wg.Go(func() { refusals[i] = mr.skipReason(ctx, on, t.Name) })
 	}
 	wg.Wait()
 	for i, on := range t.Nodes {
@@ -230,15 +230,15 @@ func (mr *messageReader) peekable(ctx context.Context, t *clusterinfo.Topic) (no
 	return nodes, left
 }
 
-// unfit returns the reason why an nsqd must not be peeked at, or "" if it is safe.
-func (mr *messageReader) unfit(ctx context.Context, on *clusterinfo.TopicOnNode, topic string) string {
+// skipReason returns the reason why an nsqd must not be peeked at, or "" if it is safe.
+func (mr *messageReader) skipReason(ctx context.Context, on *clusterinfo.TopicOnNode, topic string) string {
 	if on.Node.Stale() {
 		return "unreachable"
 	}
 	stats, err := mr.client.Stats(ctx, on.Node.Address, clusterinfo.StatsFilter{Topic: topic})
 	switch {
 	case err != nil:
-		return reason(err)
+		return Cause(err)
 	case !hasChannel(stats, topic):
 		return "the topic has no channel on this nsqd, so peeking would consume its queued messages"
 	}
@@ -254,8 +254,8 @@ func hasChannel(stats *clusterinfo.NodeStats, topic string) bool {
 	return false
 }
 
-func newPeeked(m *nsq.Message, node string) *peeked {
-	return &peeked{
+func newPeekedMessage(m *nsq.Message, node string) *peekedMessage {
+	return &peekedMessage{
 		ID:        string(m.ID[:]),
 		Node:      node,
 		Published: time.Unix(0, m.Timestamp).UTC(),

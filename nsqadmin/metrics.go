@@ -12,15 +12,15 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// metricsPage holds the metrics of /metrics in a separate registry.
-type metricsPage struct {
+// metricSet holds the metrics of /metrics in a separate registry.
+type metricSet struct {
 	registry      *prometheus.Registry
 	actions       *prometheus.CounterVec // action, result
 	notifications *prometheus.CounterVec // result
 }
 
-func newMetricsPage() *metricsPage {
-	m := &metricsPage{
+func newMetricSet() *metricSet {
+	m := &metricSet{
 		registry: prometheus.NewRegistry(),
 		actions: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "nsqadmin_actions_total",
@@ -45,7 +45,7 @@ func newMetricsPage() *metricsPage {
 
 // certificates registers a gauge for the earliest expiry of the certificates, if there are any.
 // It ignores nil certificates.
-func (m *metricsPage) certificates(all ...*certificate) {
+func (m *metricSet) certificates(all ...*certificate) {
 	expiry := func() int64 {
 		var pairs []tls.Certificate
 		for _, c := range all {
@@ -64,8 +64,8 @@ func (m *metricsPage) certificates(all ...*certificate) {
 }
 
 // countAction counts an action by its overall outcome.
-func (m *metricsPage) countAction(name string, results []clusterinfo.Result) {
-	failed, unknown := tally(results)
+func (m *metricSet) countAction(name string, results []clusterinfo.Result) {
+	failed, unknown := countFailures(results)
 	result := "done"
 	switch {
 	case failed > 0 && failed == len(results):
@@ -78,8 +78,8 @@ func (m *metricsPage) countAction(name string, results []clusterinfo.Result) {
 	m.actions.WithLabelValues(name, result).Inc()
 }
 
-// A viewScraper reads the newest View at each scrape.
-type viewScraper struct {
+// A viewCollector reads the newest View at each scrape.
+type viewCollector struct {
 	monitor  *monitor
 	recorder *recorder
 	streams  *eventStreams
@@ -101,14 +101,14 @@ var (
 	streamsGauge   = gauge("event_streams", "Open event stream connections.")
 )
 
-func (v viewScraper) Describe(ch chan<- *prometheus.Desc) {
+func (v viewCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{topicsGauge, channelsGauge, depthGauge, inFlightGauge, consumersGauge,
 		nodesGauge, lookupdsGauge, viewAgeGauge, streamsGauge} {
 		ch <- desc
 	}
 }
 
-func (v viewScraper) Collect(ch chan<- prometheus.Metric) {
+func (v viewCollector) Collect(ch chan<- prometheus.Metric) {
 	put := func(desc *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
 	}
@@ -116,7 +116,7 @@ func (v viewScraper) Collect(ch chan<- prometheus.Metric) {
 	var channels, waiting, inFlight, consumers int64
 	for _, t := range view.Topics {
 		channels += int64(len(t.Channels))
-		waiting += backlog(t)
+		waiting += Backlog(t)
 		inFlight += t.InFlight
 		consumers += t.Clients
 	}

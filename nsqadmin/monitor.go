@@ -23,8 +23,8 @@ type monitor struct {
 	poller *clusterinfo.Poller
 	opened time.Time
 
-	addresses atomic.Pointer[[]string] // of the nsqlookupds; may be set over HTTP
-	soughtAt  atomic.Int64             // when maySeek last returned true, in Unix nanoseconds
+	addresses   atomic.Pointer[[]string] // of the nsqlookupds; may be set over HTTP
+	refreshedAt atomic.Int64             // when maySeek last returned true, in Unix nanoseconds
 }
 
 // newMonitor returns a monitor for the daemons that o names. The caller runs its poller.
@@ -62,7 +62,7 @@ func (m *monitor) firstView(ctx context.Context) *clusterinfo.View {
 	for {
 		changed := m.poller.Changed()
 		v := m.view()
-		if asked(v) || ctx.Err() != nil {
+		if allPolled(v) || ctx.Err() != nil {
 			return v
 		}
 		select {
@@ -72,8 +72,8 @@ func (m *monitor) firstView(ctx context.Context) *clusterinfo.View {
 	}
 }
 
-// asked reports whether every daemon in v has been polled once.
-func asked(v *clusterinfo.View) bool {
+// allPolled reports whether every daemon in v has been polled once.
+func allPolled(v *clusterinfo.View) bool {
 	for _, l := range v.Lookupds {
 		if l.AnsweredAt.IsZero() && l.Err == nil {
 			return false
@@ -93,7 +93,7 @@ var errNoAnswer = errors.New("no daemon has responded yet")
 // 502 error if no data is available at all.
 func (m *monitor) current(r *http.Request) (*clusterinfo.View, string, error) {
 	v := m.firstView(r.Context())
-	warnings, answered := trouble(v)
+	warnings, answered := daemonWarnings(v)
 	if !answered && len(v.Nodes) == 0 {
 		if len(warnings) == 0 {
 			warnings = []string{errNoAnswer.Error()}
@@ -103,9 +103,9 @@ func (m *monitor) current(r *http.Request) (*clusterinfo.View, string, error) {
 	return v, warningOf(warnings), nil
 }
 
-// having is like current, but requires the View to contain topic and, unless it is empty,
+// viewWith is like current, but requires the View to contain topic and, unless it is empty,
 // channel. Otherwise the error is 404.
-func (m *monitor) having(r *http.Request, topic, channel string) (*clusterinfo.View, string, error) {
+func (m *monitor) viewWith(r *http.Request, topic, channel string) (*clusterinfo.View, string, error) {
 	v, message, err := m.current(r)
 	if err != nil {
 		return nil, "", err
@@ -114,18 +114,18 @@ func (m *monitor) having(r *http.Request, topic, channel string) (*clusterinfo.V
 	if channel != "" {
 		about = aChannel
 	}
-	if missing(v, a, about) != nil && wire.ValidTopic(topic) && m.maySeek() { // it may be newer than the View
+	if checkExists(v, a, about) != nil && wire.ValidTopic(topic) && m.mayRefresh() { // it may be newer than the View
 		m.refresh(r.Context(), topic)
 		v = m.view()
 	}
-	return v, message, missing(v, a, about)
+	return v, message, checkExists(v, a, about)
 }
 
-// maySeek reports whether the daemons may be polled now to look for a missing topic or channel.
+// mayRefresh reports whether the daemons may be polled now to look for a missing topic or channel.
 // It returns true at most once per second.
-func (m *monitor) maySeek() bool {
-	now, last := time.Now().UnixNano(), m.soughtAt.Load()
-	return now-last > int64(refreshWait) && m.soughtAt.CompareAndSwap(last, now)
+func (m *monitor) mayRefresh() bool {
+	now, last := time.Now().UnixNano(), m.refreshedAt.Load()
+	return now-last > int64(refreshWait) && m.refreshedAt.CompareAndSwap(last, now)
 }
 
 // refresh waits up to refreshWait for the View to show a change just made to topic. topic is ""

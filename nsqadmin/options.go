@@ -130,7 +130,7 @@ func (o *Options) validate(w *typed.Warnings) (err error) {
 	if strings.ContainsAny(o.BasePath, "{}*?#%") {
 		return fmt.Errorf("--base-path %s must be a plain path, without any of {}*?#%%", o.BasePath)
 	}
-	o.fitIntegrations(w)
+	o.disableUnusableIntegrations(w)
 	return o.validateAccess(w)
 }
 
@@ -146,9 +146,9 @@ func completeEndpoints(flag string, addresses []string) ([]string, error) {
 	return complete, nil
 }
 
-// fitIntegrations disables Graphite and notifications if their options are unusable. The rest
+// disableUnusableIntegrations disables Graphite and notifications if their options are unusable. The rest
 // of nsqadmin works without them.
-func (o *Options) fitIntegrations(w *typed.Warnings) {
+func (o *Options) disableUnusableIntegrations(w *typed.Warnings) {
 	if o.GraphiteURL != "" && !isHTTPURL(o.GraphiteURL) {
 		w.Addf("--graphite-url is not an http or https URL; Graphite is disabled")
 		o.GraphiteURL = ""

@@ -63,17 +63,17 @@ var (
 // A formAction describes the action of a button on a topic, a channel or an nsqd.
 type formAction struct {
 	verb, done string // "Empty", "Emptied"
-	needs      role
+	needs      Role
 	confirm    bool
 	typed      bool // the name must be typed
 }
 
 var formActions = map[string]formAction{
-	"pause":     {verb: "Pause", done: "Paused", needs: operator},
-	"unpause":   {verb: "Unpause", done: "Unpaused", needs: operator},
-	"empty":     {verb: "Empty", done: "Emptied", needs: admin, confirm: true},
-	"delete":    {verb: "Delete", done: "Deleted", needs: admin, confirm: true, typed: true},
-	"tombstone": {verb: "Tombstone", done: "Tombstoned", needs: admin, confirm: true},
+	"pause":     {verb: "Pause", done: "Paused", needs: Operator},
+	"unpause":   {verb: "Unpause", done: "Unpaused", needs: Operator},
+	"empty":     {verb: "Empty", done: "Emptied", needs: Admin, confirm: true},
+	"delete":    {verb: "Delete", done: "Deleted", needs: Admin, confirm: true, typed: true},
+	"tombstone": {verb: "Tombstone", done: "Tombstoned", needs: Admin, confirm: true},
 }
 
 // button returns the label of the button for the object what.
@@ -106,7 +106,7 @@ func (p *pages) confirmPage(r *http.Request, v *clusterinfo.View, name, topic, c
 	if !ok || !d.confirm || name == "tombstone" && (channel != "" || len(nodes) != 1) {
 		return nil, errInvalidAction
 	}
-	if _, role := p.src.who(r); role < d.needs {
+	if _, role := p.src.identity(r); role < d.needs {
 		return nil, errForbidden
 	}
 	c := &confirmation{
@@ -206,7 +206,7 @@ func drops(hs []holding, rest string) string {
 	}
 	parts := make([]string, len(hs))
 	for i, h := range hs {
-		parts[i] = h.node.Address + " (" + integer(h.depth) + ")"
+		parts[i] = h.node.Address + " (" + Integer(h.depth) + ")"
 	}
 	return fmt.Sprintf("Drops %s on %s: %s.%s", phrase.Count(total(hs), "message"), phrase.Count(len(hs), "nsqd"), phrase.List(parts), rest)
 }
@@ -283,7 +283,7 @@ func (p *pages) act(r *http.Request, v *clusterinfo.View, topic, channel string)
 	if name == "tombstone" {
 		a.node, a.nodes = nodes[0], nil
 	}
-	results, err := p.src.do(r, a)
+	results, err := p.src.execute(r, a)
 	if err != nil {
 		return nil, err
 	}
@@ -305,8 +305,8 @@ func (p *pages) act(r *http.Request, v *clusterinfo.View, topic, channel string)
 	return p.finish(text, results, again, self, back), nil
 }
 
-// nobodyAsked is the message for an action that had no target daemon.
-const nobodyAsked = "No nsqd has this topic or channel yet. Repeat the action after the first message is published or a consumer subscribes."
+// noTargetText is the message for an action that had no target daemon.
+const noTargetText = "No nsqd has this topic or channel yet. Repeat the action after the first message is published or a consumer subscribes."
 
 // finish redirects to back with the message text if the action succeeded everywhere. Otherwise
 // it returns a page with the results and a form that retries the failed daemons, by posting the
@@ -314,7 +314,7 @@ const nobodyAsked = "No nsqd has this topic or channel yet. Repeat the action af
 func (p *pages) finish(text string, results []clusterinfo.Result, again []field, to, back string) *page {
 	if len(results) == 0 {
 		title := "Nothing was changed"
-		return &page{Template: "outcome", Title: title, Status: http.StatusConflict, Frozen: true, Data: &report{Title: title, Text: nobodyAsked, To: to, Back: back}}
+		return &page{Template: "outcome", Title: title, Status: http.StatusConflict, Frozen: true, Data: &report{Title: title, Text: noTargetText, To: to, Back: back}}
 	}
 	o := &report{Title: text, To: to, Back: back, Retry: again}
 	done := map[string]int{}
@@ -378,7 +378,7 @@ func (o *report) page(text string) *page {
 
 // A draft is a rejected request to create a topic or channel, with the reason.
 type draft struct {
-	*fault
+	*errorPage
 	Topic, Channel string
 }
 
@@ -391,12 +391,12 @@ func (p *pages) create(r *http.Request, topic, channel, back string) (*page, err
 	}
 	to := p.base + link(trim("topics", topic, channel)...)
 	t := p.src.view().Topic(topic)
-	if _, role := p.src.who(r); role >= operator && t != nil && (channel == "" || t.Channel(channel) != nil) {
+	if _, role := p.src.identity(r); role >= Operator && t != nil && (channel == "" || t.Channel(channel) != nil) {
 		return &page{redirect: to, flash: "Nothing to create: " + titleOf(topic, channel) + " already exists."}, nil
 	}
-	results, err := p.src.do(r, a)
+	results, err := p.src.execute(r, a)
 	if e, ok := errors.AsType[*httpapi.Error](err); ok && e.Status == http.StatusBadRequest {
-		f := faultOf(e)
+		f := errorPageOf(e)
 		return &page{Template: "create", Title: f.Text, Nav: "topics", Status: e.Status, Frozen: true, Data: &draft{f, topic, channel}}, nil
 	}
 	if err != nil {

@@ -17,12 +17,12 @@ import (
 // maxBulk bounds the topics of one bulk action.
 const maxBulk = 1000
 
-// ticked reports whether the user has selected topics, either individually or as all that match
+// hasSelection reports whether the user has selected topics, either individually or as all that match
 // the filter.
-func ticked(r *http.Request) bool { return r.Form.Has("name") || r.Form.Has("all") }
+func hasSelection(r *http.Request) bool { return r.Form.Has("name") || r.Form.Has("all") }
 
 // selected returns the rows whose checkboxes were ticked, or all rows if none was.
-func selected(r *http.Request, rows []*judged) []*judged {
+func selected(r *http.Request, rows []*topicHealth) []*topicHealth {
 	names := r.Form["name"]
 	if len(names) == 0 {
 		return rows
@@ -31,12 +31,12 @@ func selected(r *http.Request, rows []*judged) []*judged {
 	for _, n := range names {
 		set[n] = true
 	}
-	return filter(rows, func(t *judged) bool { return set[t.Name] })
+	return filter(rows, func(t *topicHealth) bool { return set[t.Name] })
 }
 
-// toType returns the text that confirms a bulk action: the number of topics, or the name if
+// confirmationPhrase returns the text that confirms a bulk action: the number of topics, or the name if
 // there is only one.
-func toType(rows []*judged) string {
+func confirmationPhrase(rows []*topicHealth) string {
 	if len(rows) == 1 {
 		return rows[0].Name
 	}
@@ -45,7 +45,7 @@ func toType(rows []*judged) string {
 
 // fingerprint hashes a set of topics, so that an action applies only to the set that was
 // previewed.
-func fingerprint(rows []*judged) string {
+func fingerprint(rows []*topicHealth) string {
 	h := sha256.New()
 	for _, t := range rows {
 		fmt.Fprintf(h, "%s\n", t.Name)
@@ -54,37 +54,37 @@ func fingerprint(rows []*judged) string {
 }
 
 // confirmBulk previews an action on the ticked rows, or on all rows if none is ticked.
-func (p *pages) confirmBulk(r *http.Request, name string, rows []*judged) (*page, error) {
+func (p *pages) confirmBulk(r *http.Request, name string, rows []*topicHealth) (*page, error) {
 	if r.Form == nil {
 		r.ParseForm()
 	}
 	return p.previewBulk(r, name, selected(r, rows), "")
 }
 
-func (p *pages) previewBulk(r *http.Request, name string, rows []*judged, wrong string) (*page, error) {
+func (p *pages) previewBulk(r *http.Request, name string, rows []*topicHealth, wrong string) (*page, error) {
 	d, ok := formActions[name]
 	if !ok || name == "tombstone" {
 		return nil, errInvalidAction
 	}
-	if _, role := p.src.who(r); role < d.needs {
+	if _, role := p.src.identity(r); role < d.needs {
 		return nil, errForbidden
 	}
 	back := p.base + "/topics?" + url.Values{"q": {r.FormValue("q")}, "f": {r.FormValue("f")}}.Encode()
-	if !ticked(r) && len(rows) > 0 {
+	if !hasSelection(r) && len(rows) > 0 {
 		c := &confirmation{
 			Title: "No topic is selected.", Effects: []string{"Select topics in the list, or apply the action to all topics that match the filter."},
-			Button: "All " + integer(len(rows)), Ask: name, To: p.base + "/topics", Back: back,
+			Button: "All " + Integer(len(rows)), Ask: name, To: p.base + "/topics", Back: back,
 			Fields: []field{{"action", name}, {"all", "1"}, {"q", r.FormValue("q")}, {"f", r.FormValue("f")}},
 		}
 		return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Data: c}, nil
 	}
 	c := &confirmation{
-		Title: d.verb + " " + phrase.Count(len(rows), "topic") + "?", Button: d.button(phrase.Count(len(rows), "topic")), Danger: d.needs == admin, Err: wrong,
+		Title: d.verb + " " + phrase.Count(len(rows), "topic") + "?", Button: d.button(phrase.Count(len(rows), "topic")), Danger: d.needs == Admin, Err: wrong,
 		To: p.base + "/topics", Back: back,
 		Fields: []field{{"action", name}, {"confirmed", "1"}, {"q", r.FormValue("q")}, {"f", r.FormValue("f")}, {"expect", fingerprint(rows)}},
 	}
 	if d.typed {
-		c.Type = toType(rows)
+		c.Type = confirmationPhrase(rows)
 	}
 	var names []string
 	var waiting, inTopics, consumers int64
@@ -114,7 +114,7 @@ func (p *pages) previewBulk(r *http.Request, name string, rows []*judged, wrong 
 	case len(rows) == 0:
 		c.Title, c.Effects, c.Button, c.Type = "The selection is empty.", []string{"No topic matches the filter."}, "", ""
 	case len(rows) > maxBulk:
-		c.Effects = append(c.Effects, fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", integer(maxBulk)))
+		c.Effects = append(c.Effects, fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", Integer(maxBulk)))
 		c.Button, c.Type = "", ""
 	}
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil
@@ -130,21 +130,21 @@ func (p *pages) topicsAct(w http.ResponseWriter, r *http.Request) (*page, error)
 	if !ok || name == "tombstone" {
 		return nil, errInvalidAction
 	}
-	rows, _, _ := chosen(p.verdicts.look(p.src, p.src.view()), r.PostForm)
+	rows, _, _ := filterTopics(p.verdicts.evaluate(p.src, p.src.view()), r.PostForm)
 	rows = selected(r, rows)
 	switch {
-	case r.PostForm.Get("confirmed") == "" || !ticked(r) || len(rows) == 0 || len(rows) > maxBulk:
+	case r.PostForm.Get("confirmed") == "" || !hasSelection(r) || len(rows) == 0 || len(rows) > maxBulk:
 		return p.previewBulk(r, name, rows, "")
 	case r.PostForm.Get("expect") != fingerprint(rows):
 		return p.previewBulk(r, name, rows, "The set of matching topics has changed. Nothing was done. Review the list and confirm again.")
-	case d.typed && r.PostForm.Get("typed") != toType(rows):
-		return p.previewBulk(r, name, rows, "The confirmation does not match "+toType(rows)+". Nothing was done.")
+	case d.typed && r.PostForm.Get("typed") != confirmationPhrase(rows):
+		return p.previewBulk(r, name, rows, "The confirmation does not match "+confirmationPhrase(rows)+". Nothing was done.")
 	}
 	return p.bulk(r, name, d, rows)
 }
 
 // bulk performs the action name on each of rows, with limited concurrency.
-func (p *pages) bulk(r *http.Request, name string, d formAction, rows []*judged) (*page, error) {
+func (p *pages) bulk(r *http.Request, name string, d formAction, rows []*topicHealth) (*page, error) {
 	type done struct {
 		results []clusterinfo.Result
 		err     error
@@ -156,13 +156,13 @@ func (p *pages) bulk(r *http.Request, name string, d formAction, rows []*judged)
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			all[i].results, all[i].err = p.src.do(r, action{name: actionName(name, ""), topic: t.Name})
+			all[i].results, all[i].err = p.src.execute(r, action{name: actionName(name, ""), topic: t.Name})
 		})
 	}
 	wg.Wait()
-	back := p.base + "/topics?" + keep(url.Values{}, "q", r.PostForm.Get("q"), "f", r.PostForm.Get("f")).Encode()
+	back := p.base + "/topics?" + changeQuery(url.Values{}, "q", r.PostForm.Get("q"), "f", r.PostForm.Get("f")).Encode()
 	o := &report{To: p.base + "/topics", Back: back, Text: "The action succeeded for all topics that are not listed."}
-	var failed []*judged
+	var failed []*topicHealth
 	var nobody []string // topics that no nsqd has
 	for i, one := range all {
 		before := o.Failed
@@ -201,7 +201,7 @@ func (p *pages) bulk(r *http.Request, name string, d formAction, rows []*judged)
 	if o.Failed == 0 {
 		return &page{redirect: back, flash: text + "."}, nil
 	}
-	o.Retry = []field{{"action", name}, {"confirmed", "1"}, {"expect", fingerprint(failed)}, {"typed", toType(failed)}}
+	o.Retry = []field{{"action", name}, {"confirmed", "1"}, {"expect", fingerprint(failed)}, {"typed", confirmationPhrase(failed)}}
 	for _, t := range failed {
 		o.Retry = append(o.Retry, field{"name", t.Name})
 	}

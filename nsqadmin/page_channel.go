@@ -26,7 +26,7 @@ type channelPage struct {
 	P99         float64
 	Drain       string // estimated time until it is empty; "": already empty, or unknown
 	DrainWhy    string
-	Plots       []*plot
+	Plots       []*Plot
 	Nodes       []channelNode
 	NodeHeads   []heading
 	Stale       []*clusterinfo.Node // nsqds with stale statistics
@@ -93,13 +93,13 @@ func (p *pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if name := r.FormValue("confirm"); name != "" {
 		return p.confirmPage(r, v, name, t.Name, c.Name, r.Form["node"], "")
 	}
-	verdict := p.verdicts.look(p.src, v)
-	k, q := key{t.Name, c.Name}, r.URL.Query()
+	verdict := p.verdicts.evaluate(p.src, v)
+	k, q := Key{t.Name, c.Name}, r.URL.Query()
 	data := &channelPage{
-		Channel: c, Spans: chartSpans, Pub: rateOf(p.src, k, published), Fin: rateOf(p.src, k, finished),
+		Channel: c, Spans: chartSpans, Pub: rateOf(p.src, k, Published), Fin: rateOf(p.src, k, Finished),
 		Growth: growthOf(p.src, k), P99: p99(c.E2ELatency), Last: len(t.Channels) == 1, ClientCount: c.Clients,
 		Latency:  newLatencies(c.E2ELatency, channelLatencies(c)),
-		Delivery: shares([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
+		Delivery: StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
 	}
 	data.State = verdict.channel(t.Name, c.Name)
 	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused, verdict.pausedAt(t.Name, c.Name))
@@ -117,10 +117,10 @@ func (p *pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 		}
 		data.Nodes = append(data.Nodes, row)
 	}
-	data.NodeHeads = arrange(q, "nsort", "node", channelNodeColumns, data.Nodes)
+	data.NodeHeads = sortTable(q, "nsort", "node", channelNodeColumns, data.Nodes)
 	data.Clients, data.Missing = p.consumers(r, t.Name, c.Name, "")
 	data.Backoff = backoffHint(data.Clients)
-	data.ClientHeads = arrange(q, "sort", "client", clientColumns[1:], data.Clients)
+	data.ClientHeads = sortTable(q, "sort", "client", clientColumns[1:], data.Clients)
 	data.List, data.Clients = partOf(q, data.Clients, clientRow.texts)
 	return &page{
 		Template: "channel", Title: t.Name + " / " + c.Name, Nav: "topics", JSON: "/api" + link("topics", t.Name, c.Name),

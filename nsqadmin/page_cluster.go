@@ -23,10 +23,10 @@ type clusterPage struct {
 	Lead                 *clusterinfo.Member // the leader; nil: none
 	LeaderSince          time.Time
 	Changes              int // leader changes within the hour
-	Lanes                []lane
+	Lanes                []Lane
 	Watched              *time.Time // start of the leader history, if it covers less than the hour
 	From1h, To           time.Time
-	Events               []*event
+	Events               []*Event
 	Lost                 *lostLeader
 	Asked                int
 }
@@ -88,7 +88,7 @@ func (p *pages) cluster(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if name := r.FormValue("confirm"); name != "" {
 		return p.confirmMember(r, v, name, r.FormValue("node"), "")
 	}
-	verdict := p.verdicts.look(p.src, v)
+	verdict := p.verdicts.evaluate(p.src, v)
 	now := p.now()
 	data := &clusterPage{From1h: now.Add(-time.Hour), To: now, Asked: len(v.Lookupds)}
 	for _, l := range v.Lookupds {
@@ -98,8 +98,8 @@ func (p *pages) cluster(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if c != nil {
 		data.Cluster, data.From = c, from.Address
 		data.describe(p, v, c)
-	} else if reigns := p.src.reigns(time.Hour); len(reigns) > 0 {
-		data.remember(p, reigns, nil) // recorded while an nsqlookupd still responded
+	} else if reigns := p.src.leaderPeriods(time.Hour); len(reigns) > 0 {
+		data.setLeaderHistory(p, reigns, nil) // recorded while an nsqlookupd still responded
 	}
 	pg := &page{Template: "cluster", Title: "Cluster", Nav: "cluster", JSON: "/api/cluster", Data: data}
 	pg.Problems = verdict.ofCluster()
@@ -122,16 +122,16 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 			}
 		}
 	}
-	reigns := p.src.reigns(time.Hour)
+	reigns := p.src.leaderPeriods(time.Hour)
 	for i, r := range reigns {
-		if i > 0 && r.node != "" {
+		if i > 0 && r.Node != "" {
 			d.Changes++
 		}
-		if d.LeaderSince.IsZero() && r.to.IsZero() && r.node == c.Leader && r.from.After(d.From1h.Add(time.Second)) {
-			d.LeaderSince = r.from
+		if d.LeaderSince.IsZero() && r.To.IsZero() && r.Node == c.Leader && r.From.After(d.From1h.Add(time.Second)) {
+			d.LeaderSince = r.From
 		}
 	}
-	d.remember(p, reigns, nodes)
+	d.setLeaderHistory(p, reigns, nodes)
 	for i := range d.Lanes {
 		d.Lanes[i].Now = c.Leader != "" && d.Lanes[i].Node == c.Leader
 	}
@@ -139,20 +139,20 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 	if d.Same, d.SameLevel = same, good; differ {
 		d.SameLevel = bad
 	}
-	d.sumUp(p, v, c, reigns)
+	d.summarize(p, v, c, reigns)
 }
 
-// remember fills in the leaders and events of the last hour. Each of nodes gets a lane, even if
+// setLeaderHistory fills in the leaders and events of the last hour. Each of nodes gets a lane, even if
 // it was never the leader.
-func (d *clusterPage) remember(p *pages, reigns []reign, nodes []string) {
-	if len(reigns) > 0 && reigns[0].from.After(d.From1h) {
-		d.Watched = &reigns[0].from
+func (d *clusterPage) setLeaderHistory(p *pages, reigns []LeaderPeriod, nodes []string) {
+	if len(reigns) > 0 && reigns[0].From.After(d.From1h) {
+		d.Watched = &reigns[0].From
 	}
-	d.Lanes = lanes(reigns, nodes, d.From1h, d.To)
-	d.Events = p.src.events(12, func(e *event) bool { return e.Kind == "leader" || e.Kind == "nsqlookupd" || e.Kind == "registry" })
+	d.Lanes = Lanes(reigns, nodes, d.From1h, d.To)
+	d.Events = p.src.events(12, func(e *Event) bool { return e.Kind == "leader" || e.Kind == "nsqlookupd" || e.Kind == "registry" })
 }
 
-func (d *clusterPage) sumUp(p *pages, v *clusterinfo.View, c *clusterinfo.Cluster, reigns []reign) {
+func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cluster, reigns []LeaderPeriod) {
 	healthy := 0
 	for _, m := range c.Members {
 		if m.Voter && m.Healthy {
@@ -168,8 +168,8 @@ func (d *clusterPage) sumUp(p *pages, v *clusterinfo.View, c *clusterinfo.Cluste
 		d.Level = bad
 		d.Lost = &lostLeader{Since: v.At, Stale: staleness(v), Quorum: c.Voters/2 + 1, Uncommitted: c.ServesUncommitted}
 		for _, r := range reigns {
-			if r.node == "" && r.to.IsZero() {
-				d.Lost.Since = r.from
+			if r.Node == "" && r.To.IsZero() {
+				d.Lost.Since = r.From
 			}
 		}
 		for _, m := range c.Members {
@@ -213,7 +213,7 @@ func findMember(c *clusterinfo.Cluster, id string) *clusterinfo.Member {
 // confirmMember returns the confirmation for an action on a member. Without a member,
 // "transfer" passes leadership to the member with the most recent log.
 func (p *pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, wrong string) (*page, error) {
-	if _, role := p.src.who(r); role < admin {
+	if _, role := p.src.identity(r); role < Admin {
 		return nil, errForbidden
 	}
 	c, _ := v.Cluster()
@@ -297,7 +297,7 @@ func (p *pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error
 			return p.confirmMember(r, v, name, node, "The name does not match. Nothing was done.")
 		}
 	}
-	results, err := p.src.do(r, a)
+	results, err := p.src.execute(r, a)
 	if err != nil {
 		return nil, err
 	}

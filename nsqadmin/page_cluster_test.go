@@ -14,7 +14,7 @@ func TestTheClusterPageWithoutAnAnswer(t *testing.T) {
 	if !strings.Contains(got.body, `class="lane"`) {
 		t.Error("no lanes of who led")
 	}
-	f.kings = nil
+	f.leaders = nil
 	if got := newSite(t, f, "").get("/cluster").words(); strings.Contains(got, "Leader history") || strings.Contains(got, "quorum") {
 		t.Errorf("of nsqlookupds of which no leader was ever seen:\n%s", got)
 	}

@@ -14,8 +14,8 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// A fault is the content of an error page.
-type fault struct {
+// A errorPage is the content of an error page.
+type errorPage struct {
 	Text   string // what failed, in plain words
 	Do     string
 	Advice []string
@@ -30,8 +30,8 @@ type suggestion struct {
 	Path []string
 }
 
-// plain maps API error codes to a description and a remedy.
-var plain = map[string][2]string{
+// errorTexts maps API error codes to a description and a remedy.
+var errorTexts = map[string][2]string{
 	"FORBIDDEN":             {"Permission denied.", "Your role does not allow this action. Ask an admin; roles are set with --admin-user and --auth-file."},
 	"MESSAGE_VIEW_DISABLED": {"Message viewing is disabled.", "nsqadmin runs with --disable-message-view."},
 	"BODY_TOO_BIG":          {"The request is too large.", "Forms are limited to 1 MiB. Publish larger messages directly to nsqd."},
@@ -57,14 +57,14 @@ func (p *pages) failure(r *http.Request, err error) *page {
 	if !ok {
 		e = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR")
 	}
-	f := faultOf(e)
+	f := errorPageOf(e)
 	return &page{Template: "error", Title: f.Text, Status: e.Status, Frozen: true, Data: f}
 }
 
-// faultOf returns the description and remedy for an API error.
-func faultOf(e *httpapi.Error) *fault {
-	f := &fault{Text: "The request failed.", Do: "Try again. If the error persists, check the nsqadmin log.", Raw: e.Text}
-	if words, ok := plain[e.Text]; ok {
+// errorPageOf returns the description and remedy for an API error.
+func errorPageOf(e *httpapi.Error) *errorPage {
+	f := &errorPage{Text: "The request failed.", Do: "Try again. If the error persists, check the nsqadmin log.", Raw: e.Text}
+	if words, ok := errorTexts[e.Text]; ok {
 		f.Text, f.Do = words[0], words[1]
 	} else if e.Status == http.StatusBadRequest {
 		f.Text, f.Do = "Invalid request.", "Go back and correct the input."
@@ -74,10 +74,10 @@ func faultOf(e *httpapi.Error) *fault {
 	return f
 }
 
-// missing returns the 404 page for an object of type what. It suggests similar entries of
+// notFound returns the 404 page for an object of type what. It suggests similar entries of
 // names, which lists the existing objects.
-func (p *pages) missing(what, name string, names []string, path func(name string) []string) *page {
-	f := &fault{
+func (p *pages) notFound(what, name string, names []string, path func(name string) []string) *page {
+	f := &errorPage{
 		Text:  fmt.Sprintf("There is no %s called %s.", what, cutText(100, name)),
 		Do:    "It may have been deleted, or the URL may be wrong.",
 		Likes: what + "s",
@@ -86,7 +86,7 @@ func (p *pages) missing(what, name string, names []string, path func(name string
 	if what == "nsqd" {
 		f.Raw = "NODE_NOT_FOUND"
 	}
-	for _, like := range alike(name, names) {
+	for _, like := range similarNames(name, names) {
 		f.Meant = append(f.Meant, suggestion{like, path(like)})
 	}
 	return &page{Template: "error", Title: "No such " + what, Status: http.StatusNotFound, Data: f}
@@ -105,16 +105,16 @@ func (p *pages) view(r *http.Request) *clusterinfo.View {
 	return p.src.firstView(ctx)
 }
 
-// silent reports whether no daemon in v has ever responded.
-func silent(v *clusterinfo.View) bool {
+// noDaemonResponded reports whether no daemon in v has ever responded.
+func noDaemonResponded(v *clusterinfo.View) bool {
 	return !slices.ContainsFunc(v.Lookupds, func(l *clusterinfo.Lookupd) bool { return !l.AnsweredAt.IsZero() }) &&
 		!slices.ContainsFunc(v.Nodes, func(n *clusterinfo.Node) bool { return !n.StatsAt.IsZero() })
 }
 
-// notYet returns the page for an object whose existence is not known yet. The page reloads
+// notPolledYet returns the page for an object whose existence is not known yet. The page reloads
 // itself.
-func (p *pages) notYet(what, name, nav, why string) *page {
-	f := &fault{
+func (p *pages) notPolledYet(what, name, nav, why string) *page {
+	f := &errorPage{
 		Text:  fmt.Sprintf("It is not known yet whether there is a %s called %s.", what, cutText(100, name)),
 		Do:    why + " This page reloads automatically.",
 		Likes: what + "s",
@@ -126,23 +126,23 @@ func (p *pages) notYet(what, name, nav, why string) *page {
 	return &page{Template: "error", Title: "Waiting for data", Nav: nav, Status: http.StatusServiceUnavailable, Again: lookAgain, Data: f}
 }
 
-const nobodyAnswered = "No daemon has responded since nsqadmin started."
+const noResponseText = "No daemon has responded since nsqadmin started."
 
-// unknown handles every path that matches no page.
-func (p *pages) unknown(w http.ResponseWriter, r *http.Request) (*page, error) {
+// unknownPath handles every path that matches no page.
+func (p *pages) unknownPath(w http.ResponseWriter, r *http.Request) (*page, error) {
 	all := []string{"topics", "nodes", "cluster", "lookup", "counter", "activity", "find", "config"}
 	first, _, _ := strings.Cut(strings.Trim(strings.TrimPrefix(r.URL.Path, p.base), "/"), "/")
-	pg := p.missing("page", r.URL.Path, nil, nil)
-	f := pg.Data.(*fault)
+	pg := p.notFound("page", r.URL.Path, nil, nil)
+	f := pg.Data.(*errorPage)
 	f.Raw, f.Do = "NOT_FOUND", "Choose a page from the menu above."
-	for _, like := range alike(first, all) {
+	for _, like := range similarNames(first, all) {
 		f.Meant = append(f.Meant, suggestion{like, []string{like}})
 	}
 	return pg, nil
 }
 
-// alike returns up to five of names that are similar to name, closest first.
-func alike(name string, names []string) []string {
+// similarNames returns up to five of names that are similar to name, closest first.
+func similarNames(name string, names []string) []string {
 	const most = 5
 	type match struct {
 		name string
@@ -160,7 +160,7 @@ func alike(name string, names []string) []string {
 		case len(want) > 2 && (strings.Contains(have, want) || strings.Contains(want, have) && len(have) > 2):
 			found = append(found, match{n, 1})
 		case abs(int64(len(have)-len(want))) <= int64(limit):
-			if d := distance(want, have, limit); d <= limit {
+			if d := editDistance(want, have, limit); d <= limit {
 				found = append(found, match{n, d})
 			}
 		}
@@ -173,9 +173,9 @@ func alike(name string, names []string) []string {
 	return out
 }
 
-// distance returns the Levenshtein distance between a and b in bytes, or some value above limit
+// editDistance returns the Levenshtein distance between a and b in bytes, or some value above limit
 // if the distance exceeds limit.
-func distance(a, b string, limit int) int {
+func editDistance(a, b string, limit int) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

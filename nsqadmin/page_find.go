@@ -50,7 +50,7 @@ func (p *pages) search(w http.ResponseWriter, r *http.Request) (*page, error) {
 		match = func(string) bool { return false }
 	}
 	v := p.src.view()
-	verdict := p.verdicts.look(p.src, v)
+	verdict := p.verdicts.evaluate(p.src, v)
 	consumers, missing := p.consumers(r, "", "", "")
 	data.Missing = missing
 	all := []found{
@@ -64,7 +64,7 @@ func (p *pages) search(w http.ResponseWriter, r *http.Request) (*page, error) {
 		s.Total = len(s.Rows)
 		switch {
 		case only == s.Kind:
-			s.Rows, s.Pages = onPage(s.Rows, rowsAPage, q.Get("page"))
+			s.Rows, s.Pages = onPage(s.Rows, rowsPerPage, q.Get("page"))
 		case only != "" || s.Total == 0:
 			continue
 		default:
@@ -79,7 +79,7 @@ func (p *pages) search(w http.ResponseWriter, r *http.Request) (*page, error) {
 func foundTopics(w *verdict, match func(string) bool) (rows []foundRow) {
 	for i := range w.topics {
 		if t := &w.topics[i]; match(t.Name) {
-			rows = append(rows, foundRow{Path: []string{"topics", t.Name}, Name: t.Name, State: ofWhole(t),
+			rows = append(rows, foundRow{Path: []string{"topics", t.Name}, Name: t.Name, State: topicStatus(t),
 				Facts: fmt.Sprintf("%s, %s queued", phrase.Count(len(t.Channels), "channel"), phrase.Count(t.Total(), "message"))})
 		}
 	}
@@ -116,7 +116,7 @@ func foundConsumers(consumers []clientRow, match func(string) bool) (rows []foun
 	for _, c := range consumers {
 		if match(c.Name) || match(c.RemoteAddress) || match(c.UserAgent) || match(c.ClientID) {
 			rows = append(rows, foundRow{Path: []string{"topics", c.Topic, c.Channel}, Name: c.Name, Where: c.Topic + " / " + c.Channel + " on " + c.NSQD,
-				State: consumerState(c), Facts: fmt.Sprintf("RDY %d, %d in flight, %s finished, %s requeued", c.ReadyCount, c.InFlightCount, integer(c.FinishCount), integer(c.RequeueCount))})
+				State: consumerState(c), Facts: fmt.Sprintf("RDY %d, %d in flight, %s finished, %s requeued", c.ReadyCount, c.InFlightCount, Integer(c.FinishCount), Integer(c.RequeueCount))})
 		}
 	}
 	return rows

@@ -99,12 +99,12 @@ func TestTheDepthOfATopicOnANodeHasItsChannels(t *testing.T) {
 	for _, n := range topic.Nodes {
 		sum += newTopicNode(n, v.At).Depth
 	}
-	if total := backlog(topic); sum != total {
+	if total := Backlog(topic); sum != total {
 		t.Errorf("the rows have %d, the topic %d", sum, total)
 	}
 	row := newTopicNode(topic.Nodes[0], time.Time{})
-	s := newSite(t, &fake{v: v, role: admin}, "")
-	s.get("/topics/orders").want(t, 200, "up "+integer(row.Depth)+" 126 1.20M")
+	s := newSite(t, &fake{v: v, role: Admin}, "")
+	s.get("/topics/orders").want(t, 200, "up "+Integer(row.Depth)+" 126 1.20M")
 	s.get("/topics/orders?confirm=tombstone&node="+row.Node.Address).want(t, 200, "Drops "+phrase.Count(row.Depth+3*12, "message")+", including in-flight")
 }
 

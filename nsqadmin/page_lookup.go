@@ -49,7 +49,7 @@ func (p *pages) lookup(w http.ResponseWriter, r *http.Request) (*page, error) {
 			}
 		}
 	}
-	return &page{Template: "lookup", Title: "Lookup", Nav: "lookup", JSON: "/api/topics?inactive=true", Problems: p.verdicts.look(p.src, v).ofCluster(), Data: data}, nil
+	return &page{Template: "lookup", Title: "Lookup", Nav: "lookup", JSON: "/api/topics?inactive=true", Problems: p.verdicts.evaluate(p.src, v).ofCluster(), Data: data}, nil
 }
 
 func (p *pages) lookupAct(w http.ResponseWriter, r *http.Request) (*page, error) {
@@ -74,7 +74,7 @@ func (p *pages) counter(w http.ResponseWriter, r *http.Request) (*page, error) {
 	for _, t := range v.Topics {
 		for _, c := range t.Channels {
 			data.Total += c.MessageCount
-			if x := rateOf(p.src, key{t.Name, c.Name}, published); x == x {
+			if x := rateOf(p.src, Key{t.Name, c.Name}, Published); x == x {
 				data.Rate += x
 			}
 		}
@@ -84,14 +84,14 @@ func (p *pages) counter(w http.ResponseWriter, r *http.Request) (*page, error) {
 			data.Stale++
 		}
 	}
-	data.Digits = strings.Split(integer(data.Total), "")
+	data.Digits = strings.Split(Integer(data.Total), "")
 	return &page{Template: "counter", Title: "Counter", Nav: "counter", JSON: "/api/counter", Data: data}, nil
 }
 
 type activityPage struct {
 	Kind, Filter string
 	Kinds        []kindCount
-	Events       []*event
+	Events       []*Event
 	More         bool
 }
 
@@ -104,7 +104,7 @@ func (p *pages) activity(w http.ResponseWriter, r *http.Request) (*page, error) 
 	q := r.URL.Query()
 	data := &activityPage{Kind: q.Get("kind"), Filter: cutText(200, q.Get("q")), Kinds: eventKinds}
 	want := strings.ToLower(data.Filter)
-	data.Events = p.src.events(most+1, func(e *event) bool {
+	data.Events = p.src.events(most+1, func(e *Event) bool {
 		if data.Kind != "" && e.Kind != data.Kind {
 			return false
 		}
@@ -123,8 +123,8 @@ func (p *pages) activity(w http.ResponseWriter, r *http.Request) (*page, error) 
 type configPage struct{ Settings []setting }
 
 func (p *pages) config(w http.ResponseWriter, r *http.Request) (*page, error) {
-	if _, role := p.src.who(r); role < operator {
+	if _, role := p.src.identity(r); role < Operator {
 		return nil, errForbidden
 	}
-	return &page{Template: "config", Title: "Configuration", Nav: "config", Frozen: true, Data: &configPage{Settings: p.src.setup().settings}}, nil
+	return &page{Template: "config", Title: "Configuration", Nav: "config", Frozen: true, Data: &configPage{Settings: p.src.config().settings}}, nil
 }

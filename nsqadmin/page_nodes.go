@@ -59,15 +59,15 @@ func (p *pages) nodeRow(n *clusterinfo.Node, now time.Time) nodeRow {
 	if n.Stats != nil && n.Stats.StartTime > 0 && !n.Stale() {
 		row.Uptime = now.Sub(time.Unix(n.Stats.StartTime, 0))
 	}
-	if f, ok := p.src.nodeFlow(n.Address); ok {
-		row.Pub, row.Fin = f.published, f.finished
+	if f, ok := p.src.nodeRates(n.Address); ok {
+		row.Pub, row.Fin = f.Published, f.Finished
 	}
 	return row
 }
 
 func (p *pages) nodes(w http.ResponseWriter, r *http.Request) (*page, error) {
 	v := p.src.view()
-	verdict := p.verdicts.look(p.src, v)
+	verdict := p.verdicts.evaluate(p.src, v)
 	data := &nodesPage{Lookupds: len(v.Lookupds)}
 	newest := ""
 	for _, n := range v.Nodes {
@@ -83,7 +83,7 @@ func (p *pages) nodes(w http.ResponseWriter, r *http.Request) (*page, error) {
 		}
 		data.Rows = append(data.Rows, row)
 	}
-	data.Heads = arrange(r.URL.Query(), "sort", "node", nodeColumns, data.Rows)
+	data.Heads = sortTable(r.URL.Query(), "sort", "node", nodeColumns, data.Rows)
 	return &page{Template: "nodes", Title: "nsqds", Nav: "nodes", JSON: "/api/nodes", Problems: verdict.ofNSQDs(), Data: data}, nil
 }
 
@@ -118,9 +118,9 @@ type nodeChannel struct {
 	More      int         // number of consumers omitted from Consumers
 }
 
-// mostFolded limits the channels per topic, and the consumers per channel, on an nsqd's page.
+// maxNestedRows limits the channels per topic, and the consumers per channel, on an nsqd's page.
 // The page of the topic or channel lists all of them.
-const mostFolded = 20
+const maxNestedRows = 20
 
 // Unshown returns the number of channels omitted from Shown.
 func (t nodeTopic) Unshown() int { return len(t.Channels) - len(t.Shown) }
@@ -130,14 +130,14 @@ func (p *pages) findNode(r *http.Request, v *clusterinfo.View) (*clusterinfo.Nod
 	if n := v.Node(address); n != nil {
 		return n, nil
 	}
-	if silent(v) {
-		return nil, p.notYet("nsqd", address, "nodes", nobodyAnswered)
+	if noDaemonResponded(v) {
+		return nil, p.notPolledYet("nsqd", address, "nodes", noResponseText)
 	}
 	names := make([]string, len(v.Nodes))
 	for i, n := range v.Nodes {
 		names[i] = n.Address
 	}
-	pg := p.missing("nsqd", address, names, func(n string) []string { return []string{"nodes", n} })
+	pg := p.notFound("nsqd", address, names, func(n string) []string { return []string{"nodes", n} })
 	pg.Nav = "nodes"
 	return nil, pg
 }
@@ -164,15 +164,15 @@ func (p *pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 		topics, data.Memory = n.Stats.Topics, n.Stats.Memory
 	}
 	data.List, topics = partOf(r.URL.Query(), topics, func(t *clusterinfo.TopicStats) []string { return []string{t.Name} })
-	consumers := map[key][]*clusterinfo.ClientStats{}
-	if data.Many = data.List.All > rowsAPage; !data.Many {
+	consumers := map[Key][]*clusterinfo.ClientStats{}
+	if data.Many = data.List.All > rowsPerPage; !data.Many {
 		stats, missing := p.clients(r.Context(), "", "", n.Address)
 		data.Unknown = len(missing) > 0
 		if s := stats[n.Address]; s != nil {
 			data.Memory = cmp.Or(s.Memory, data.Memory)
 			for _, t := range s.Topics {
 				for _, c := range t.Channels {
-					consumers[key{t.Name, c.Name}] = c.Clients
+					consumers[Key{t.Name, c.Name}] = c.Clients
 				}
 			}
 		}
@@ -182,11 +182,11 @@ func (p *pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 	}
 	return &page{
 		Template: "node", Title: n.Address, Nav: "nodes", JSON: "/api" + link("nodes", n.Address),
-		Problems: p.verdicts.look(p.src, v).ofNSQD(n.Address), Data: data,
+		Problems: p.verdicts.evaluate(p.src, v).ofNSQD(n.Address), Data: data,
 	}, nil
 }
 
-func newNodeTopic(n *clusterinfo.Node, t *clusterinfo.TopicStats, consumers map[key][]*clusterinfo.ClientStats) nodeTopic {
+func newNodeTopic(n *clusterinfo.Node, t *clusterinfo.TopicStats, consumers map[Key][]*clusterinfo.ClientStats) nodeTopic {
 	row := nodeTopic{TopicStats: t, Total: t.Depth}
 	for _, c := range t.Channels {
 		row.Total += c.Depth
@@ -195,9 +195,9 @@ func newNodeTopic(n *clusterinfo.Node, t *clusterinfo.TopicStats, consumers map[
 	row.Tombstoned = slices.ContainsFunc(n.Producer.Topics, func(pt clusterinfo.ProducerTopic) bool {
 		return pt.Topic == t.Name && pt.Tombstoned
 	})
-	for _, c := range t.Channels[:min(len(t.Channels), mostFolded)] {
-		clients := consumers[key{t.Name, c.Name}]
-		shown := nodeChannel{ChannelStats: c, More: max(0, len(clients)-mostFolded)}
+	for _, c := range t.Channels[:min(len(t.Channels), maxNestedRows)] {
+		clients := consumers[Key{t.Name, c.Name}]
+		shown := nodeChannel{ChannelStats: c, More: max(0, len(clients)-maxNestedRows)}
 		for _, one := range clients[:len(clients)-shown.More] {
 			shown.Consumers = append(shown.Consumers, newClientRow(one, t.Name, c.Name, n.Address))
 		}
@@ -217,7 +217,7 @@ func (p *pages) nodeAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if r.PostForm.Get("confirmed") == "" {
 		return p.confirmDrain(r, n)
 	}
-	results, err := p.src.do(r, action{name: "drain_nsqd", node: n.Address})
+	results, err := p.src.execute(r, action{name: "drain_nsqd", node: n.Address})
 	if err != nil {
 		return nil, err
 	}
@@ -226,7 +226,7 @@ func (p *pages) nodeAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 }
 
 func (p *pages) confirmDrain(r *http.Request, n *clusterinfo.Node) (*page, error) {
-	if _, role := p.src.who(r); role < admin {
+	if _, role := p.src.identity(r); role < Admin {
 		return nil, errForbidden
 	}
 	self := p.base + link("nodes", n.Address)

@@ -16,26 +16,26 @@ import (
 type overview struct {
 	Cards  []card
 	Needs  []problem
-	Hidden int      // number of problems that are not listed
-	All    []places // links to the pages that cover Needs and Hidden
-	Least  float64  // minimum growth per second of the topics in Top
-	Top    []ranked // by growth
-	Busy   []ranked // by messages published
-	Plots  []*plot
-	Events []*event
+	Hidden int               // number of problems that are not listed
+	All    []problemLocation // links to the pages that cover Needs and Hidden
+	Least  float64           // minimum growth per second of the topics in Top
+	Top    []ranked          // by growth
+	Busy   []ranked          // by messages published
+	Plots  []*Plot
+	Events []*Event
 	Empty  bool          // there is no topic yet
 	First  string        // the nsqd to publish a first message to
 	Over   time.Duration // period over which growth is measured
 }
 
-// A places is a link to a page that lists objects with problems.
-type places struct {
+// A problemLocation is a link to a page that lists objects with problems.
+type problemLocation struct {
 	Text, Page, Query string
 }
 
-// whereabouts returns links to the pages that list the subjects of problems.
-func whereabouts(problems []problem) (out []places) {
-	for _, place := range []places{{"topics", "topics", "?f=attention"}, {"nsqds", "nodes", "?sort=state"}, {"the cluster", "cluster", ""}, {"nsqlookupds", "lookup", ""}} {
+// problemLocations returns links to the pages that list the subjects of problems.
+func problemLocations(problems []problem) (out []problemLocation) {
+	for _, place := range []problemLocation{{"topics", "topics", "?f=attention"}, {"nsqds", "nodes", "?sort=state"}, {"the cluster", "cluster", ""}, {"nsqlookupds", "lookup", ""}} {
 		if slices.ContainsFunc(problems, func(p problem) bool { return len(p.Path) > 0 && p.Path[0] == place.Page }) {
 			out = append(out, place)
 		}
@@ -56,17 +56,17 @@ type card struct {
 
 // A ranked is a topic in a top-N list.
 type ranked struct {
-	*judged
+	*topicHealth
 	Growth, Pub, Fin float64
 	Spark            template.HTML
 }
 
 func (p *pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) {
 	v := p.src.view()
-	verdict := p.verdicts.look(p.src, v)
+	verdict := p.verdicts.evaluate(p.src, v)
 	o := &overview{
 		Cards: p.cards(v, verdict.NSQDs), Events: p.src.events(10, nil), Empty: len(v.Topics) == 0,
-		Plots: p.plots(key{}, 10*time.Minute), Needs: verdict.Problems, Over: p.known(growthSpan), Least: leastGrowth,
+		Plots: p.plots(Key{}, 10*time.Minute), Needs: verdict.Problems, Over: p.recordedSpan(growthSpan), Least: leastGrowth,
 	}
 	o.First = "127.0.0.1:4151"
 	if i := slices.IndexFunc(v.Nodes, func(n *clusterinfo.Node) bool { return n.State == clusterinfo.Up }); i >= 0 {
@@ -74,56 +74,56 @@ func (p *pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) 
 	}
 	const most = 8
 	if len(o.Needs) > most {
-		o.All = whereabouts(o.Needs)
+		o.All = problemLocations(o.Needs)
 		o.Needs, o.Hidden = o.Needs[:most], len(o.Needs)-most
 	}
-	o.Top = p.rank(verdict, 10, leastGrowth, depth, "depth", func(t *judged) float64 { return t.growth })
-	o.Busy = p.rank(verdict, 8, 0.005, published, "pub", func(t *judged) float64 { return t.pub })
+	o.Top = p.rank(verdict, 10, leastGrowth, Depth, "depth", func(t *topicHealth) float64 { return t.growth })
+	o.Busy = p.rank(verdict, 8, 0.005, Published, "pub", func(t *topicHealth) float64 { return t.pub })
 	return &page{Template: "overview", Title: "Overview", Nav: "overview", JSON: "/api/overview", Data: o}, nil
 }
 
 // State returns the topic's status, as in the topic list.
-func (r ranked) State() status { return ofWhole(r.judged) }
+func (r ranked) State() status { return topicStatus(r.topicHealth) }
 
 // plots returns the charts of a topic, a channel, or the cluster-wide totals.
-func (p *pages) plots(k key, span time.Duration) []*plot {
+func (p *pages) plots(k Key, span time.Duration) []*Plot {
 	to := p.now()
 	from := to.Add(-span)
-	plots := []*plot{
-		newPlot("Published", "/s", "pub", p.src.series(k, published, span), from, to),
-		newPlot("Finished", "/s", "fin", p.src.series(k, finished, span), from, to),
-		newPlot("Depth", "", "depth", p.src.series(k, depth, span), from, to),
+	plots := []*Plot{
+		NewPlot("Published", "/s", "pub", p.src.series(k, Published, span), from, to),
+		NewPlot("Finished", "/s", "fin", p.src.series(k, Finished, span), from, to),
+		NewPlot("Depth", "", "depth", p.src.series(k, Depth, span), from, to),
 	}
-	if k.topic == "" {
+	if k.Topic == "" {
 		return plots
 	}
 	return append(plots,
-		newPlot("Requeued", "/s", "failed", p.src.series(k, requeued, span), from, to),
-		newPlot("Timed out", "/s", "failed", p.src.series(k, timedOut, span), from, to))
+		NewPlot("Requeued", "/s", "failed", p.src.series(k, Requeued, span), from, to),
+		NewPlot("Timed out", "/s", "failed", p.src.series(k, TimedOut, span), from, to))
 }
 
 // rank returns up to n topics with the highest value, each with a sparkline of m. It omits
 // topics whose value is below least.
-func (p *pages) rank(w *verdict, n int, least float64, m metric, class string, value func(*judged) float64) []ranked {
-	var top []*judged
+func (p *pages) rank(w *verdict, n int, least float64, m Metric, class string, value func(*topicHealth) float64) []ranked {
+	var top []*topicHealth
 	for i := range w.topics {
 		if t := &w.topics[i]; value(t) >= least {
 			top = append(top, t)
 		}
 	}
-	slices.SortStableFunc(top, func(a, b *judged) int { return cmp.Compare(value(b), value(a)) })
+	slices.SortStableFunc(top, func(a, b *topicHealth) int { return cmp.Compare(value(b), value(a)) })
 	top = top[:min(len(top), n)]
 	out := make([]ranked, len(top))
 	for i, t := range top {
-		out[i] = ranked{t, t.growth, t.pub, t.fin, spark(class, p.src.series(key{topic: t.Name}, m, 10*time.Minute))}
+		out[i] = ranked{t, t.growth, t.pub, t.fin, Sparkline(class, p.src.series(Key{Topic: t.Name}, m, 10*time.Minute))}
 	}
 	return out
 }
 
-// known returns how much of the last length the history covers.
-func (p *pages) known(length time.Duration) time.Duration {
-	if points := known(p.src.series(key{}, depth, length)); len(points) > 0 {
-		return min(length, p.now().Sub(points[0].at).Round(time.Second))
+// recordedSpan returns how much of the last length the history covers.
+func (p *pages) recordedSpan(length time.Duration) time.Duration {
+	if points := TrimLeadingUnknown(p.src.series(Key{}, Depth, length)); len(points) > 0 {
+		return min(length, p.now().Sub(points[0].At).Round(time.Second))
 	}
 	return length
 }
@@ -144,32 +144,32 @@ func (p *pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node) []card {
 	if stale > 0 {
 		of = fmt.Sprintf("%d of %d nsqds reporting", nodes-stale, nodes)
 	}
-	rateOf := func(m metric) string {
-		if x, ok := p.src.latest(key{}, m); ok {
-			return perSecond(x)
+	rateOf := func(m Metric) string {
+		if x, ok := p.src.latest(Key{}, m); ok {
+			return Rate(x)
 		}
-		return unknown
+		return Unknown
 	}
 	grown := ""
-	if g, ok := p.src.growth(key{}, growthSpan); ok && math.Abs(g) >= 0.005 {
-		grown = signed(g) + "/s over " + phrase.Span(p.known(growthSpan))
+	if g, ok := p.src.growth(Key{}, growthSpan); ok && math.Abs(g) >= 0.005 {
+		grown = SignedRate(g) + "/s over " + phrase.Span(p.recordedSpan(growthSpan))
 	}
 	if of != "" {
 		grown = of
 	}
 	cards := []card{
-		{Label: "Published", Value: rateOf(published), Unit: "/s", Note: of},
-		{Label: "Finished", Value: rateOf(finished), Unit: "/s", Note: of},
-		{Label: "Depth", Value: short(float64(deep)), Note: grown, Path: []string{"topics"}},
-		{Label: "In flight", Value: short(float64(flying)), Note: of},
-		{Label: "Consumers", Value: short(float64(consumers)), Note: of},
+		{Label: "Published", Value: rateOf(Published), Unit: "/s", Note: of},
+		{Label: "Finished", Value: rateOf(Finished), Unit: "/s", Note: of},
+		{Label: "Depth", Value: Short(float64(deep)), Note: grown, Path: []string{"topics"}},
+		{Label: "In flight", Value: Short(float64(flying)), Note: of},
+		{Label: "Consumers", Value: Short(float64(consumers)), Note: of},
 		nodeCard(by, nodes),
 	}
 	return append(cards, lookupCard(v))
 }
 
 func nodeCard(by map[clusterinfo.State]int, nodes int) card {
-	c := card{Label: "nsqds up", Value: integer(by[clusterinfo.Up]), Unit: " of " + integer(nodes), Level: good, Path: []string{"nodes"}}
+	c := card{Label: "nsqds up", Value: Integer(by[clusterinfo.Up]), Unit: " of " + Integer(nodes), Level: good, Path: []string{"nodes"}}
 	var notes []string
 	for _, s := range []clusterinfo.State{clusterinfo.Down, clusterinfo.Suspect, clusterinfo.Draining, clusterinfo.Unknown} {
 		if by[s] > 0 {
@@ -190,7 +190,7 @@ func nodeCard(by map[clusterinfo.State]int, nodes int) card {
 
 func lookupCard(v *clusterinfo.View) card {
 	if c, _ := v.Cluster(); c != nil && c.Role != "alone" {
-		out := card{Label: "Can lose", Value: integer(max(0, c.FailureTolerance)), Unit: " more", Level: good, Path: []string{"cluster"}}
+		out := card{Label: "Can lose", Value: Integer(max(0, c.FailureTolerance)), Unit: " more", Level: good, Path: []string{"cluster"}}
 		healthy := 0
 		for _, m := range c.Members {
 			if m.Voter && m.Healthy {
@@ -214,7 +214,7 @@ func lookupCard(v *clusterinfo.View) card {
 			up++
 		}
 	}
-	out := card{Label: "nsqlookupds up", Value: integer(up), Unit: " of " + integer(len(v.Lookupds)), Level: good, Path: []string{"lookup"}}
+	out := card{Label: "nsqlookupds up", Value: Integer(up), Unit: " of " + Integer(len(v.Lookupds)), Level: good, Path: []string{"lookup"}}
 	switch {
 	case len(v.Lookupds) == 0:
 		out.Level, out.Note = neutral, "none configured"

@@ -138,7 +138,7 @@ func (s *site) main(path string) string {
 // Elections that people want are told apart from others by the journal.
 func TestHandoversAreNoTrouble(t *testing.T) {
 	for _, wanted := range []bool{true, false} {
-		f, j := healthyFake(), new(verdicts)
+		f, j := healthyFake(), new(verdictCache)
 		at := f.v.At
 		for i := range 7 {
 			v := *f.v
@@ -147,9 +147,9 @@ func TestHandoversAreNoTrouble(t *testing.T) {
 				l.Cluster.Term = uint64(100 + i) // they may share it
 			}
 			if wanted {
-				f.happened = append(f.happened, &event{Event: cluster.Event{Kind: "action", Action: "transfer_leadership", At: v.At.Add(-time.Second)}})
+				f.happened = append(f.happened, &Event{Event: cluster.Event{Kind: "action", Action: "transfer_leadership", At: v.At.Add(-time.Second)}})
 			}
-			told := slices.ContainsFunc(j.look(f, &v).Problems, func(p problem) bool { return p.Kind == "elections" })
+			told := slices.ContainsFunc(j.evaluate(f, &v).Problems, func(p problem) bool { return p.Kind == "elections" })
 			if told != (!wanted && i >= 5) {
 				t.Errorf("after %d elections, wanted %v: told %v", i, wanted, told)
 			}

@@ -26,10 +26,10 @@ type heading struct {
 	Sorted            string // "ascending", "descending" or "": aria-sort
 }
 
-// arrange sorts rows in place and returns the headings. The query parameter name selects the
+// sortTable sorts rows in place and returns the headings. The query parameter name selects the
 // column: "depth" for ascending order, "-depth" for descending. standard is the default. The
 // sort is stable.
-func arrange[T any](q url.Values, name, standard string, columns []column[T], rows []T) []heading {
+func sortTable[T any](q url.Values, name, standard string, columns []column[T], rows []T) []heading {
 	want := q.Get(name)
 	known := func(c column[T]) bool { return c.compare != nil && c.Key == strings.TrimPrefix(want, "-") }
 	if !slices.ContainsFunc(columns, known) {
@@ -56,16 +56,16 @@ func arrange[T any](q url.Values, name, standard string, columns []column[T], ro
 					return c.compare(a, b)
 				})
 			}
-			h.Link = "?" + keep(q, name, next, "page", "").Encode()
+			h.Link = "?" + changeQuery(q, name, next, "page", "").Encode()
 		}
 		heads = append(heads, h)
 	}
 	return heads
 }
 
-// rowsAPage limits the rows on one page of a list, and thereby the data that a browser fetches
+// rowsPerPage limits the rows on one page of a list, and thereby the data that a browser fetches
 // every second.
-const rowsAPage = 100
+const rowsPerPage = 100
 
 // A part holds the filter and pagination state of one page of a list.
 type part struct {
@@ -88,7 +88,7 @@ func partOf[T any](q url.Values, rows []T, texts func(T) []string) (part, []T) {
 		rows = filter(rows, func(row T) bool { return slices.ContainsFunc(texts(row), match) })
 	}
 	d.Passing = len(rows)
-	rows, d.Pages = onPage(rows, rowsAPage, q.Get("page"))
+	rows, d.Pages = onPage(rows, rowsPerPage, q.Get("page"))
 	return d, rows
 }
 

@@ -57,7 +57,7 @@ func TestABacklogIsTheSameEverywhere(t *testing.T) {
 	f := hungFake()
 	put(f.v, "z-edge", f.v.Nodes[:1], map[string][2]int64{"c": {1000, 1}})
 	put(f.v, "z-over", f.v.Nodes[:1], map[string][2]int64{"c": {1001, 1}})
-	for _, row := range new(verdicts).look(f, f.v).topics {
+	for _, row := range new(verdictCache).evaluate(f, f.v).topics {
 		if row.backlog != judge.HasBacklog(row.Topic) {
 			t.Errorf("%s: the page says %t, the API %t", row.Name, row.backlog, judge.HasBacklog(row.Topic))
 		}

@@ -26,14 +26,14 @@ import (
 )
 
 type topicPage struct {
-	*judged
+	*topicHealth
 	Pause        *pause // nil: it is not paused
 	Tab, Span    string
 	Spans        []string
 	Pub, Fin     float64
 	Growth       float64
 	P99          float64
-	Plots        []*plot
+	Plots        []*Plot
 	Nodes        []topicNode
 	NodeHeads    []heading
 	Stale        []*clusterinfo.Node // nsqds with stale statistics
@@ -100,17 +100,17 @@ func chartSpan(r *http.Request) (string, time.Duration) {
 func (p *pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic, c *clusterinfo.Channel, pg *page) {
 	name := chi.URLParam(r, "topic")
 	if t = v.Topic(name); t == nil {
-		if silent(v) {
-			return nil, nil, p.notYet("topic", name, "topics", nobodyAnswered)
+		if noDaemonResponded(v) {
+			return nil, nil, p.notPolledYet("topic", name, "topics", noResponseText)
 		}
 		names := make([]string, len(v.Topics))
 		for i, t := range v.Topics {
 			names[i] = t.Name
 		}
-		pg = p.missing("topic", name, names, func(n string) []string { return []string{"topics", n} })
+		pg = p.notFound("topic", name, names, func(n string) []string { return []string{"topics", n} })
 		pg.Nav = "topics"
 		if wire.ValidTopic(name) {
-			pg.Data.(*fault).Create = name
+			pg.Data.(*errorPage).Create = name
 		}
 		return nil, nil, pg
 	}
@@ -121,15 +121,15 @@ func (p *pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic
 	if c = t.Channel(name); c == nil {
 		answered := func(n *clusterinfo.TopicOnNode) bool { return !n.Node.StatsAt.IsZero() }
 		if len(t.Nodes) > 0 && !slices.ContainsFunc(t.Nodes, answered) {
-			return nil, nil, p.notYet("channel", name, "topics", "None of the nsqds that have topic "+t.Name+" has responded since nsqadmin started.")
+			return nil, nil, p.notPolledYet("channel", name, "topics", "None of the nsqds that have topic "+t.Name+" has responded since nsqadmin started.")
 		}
 		names := make([]string, len(t.Channels))
 		for i, c := range t.Channels {
 			names[i] = c.Name
 		}
-		pg = p.missing("channel", name, names, func(n string) []string { return []string{"topics", t.Name, n} })
+		pg = p.notFound("channel", name, names, func(n string) []string { return []string{"topics", t.Name, n} })
 		pg.Nav = "topics"
-		pg.Data.(*fault).Text = fmt.Sprintf("Topic %s has no channel called %s.", t.Name, cutText(100, name))
+		pg.Data.(*errorPage).Text = fmt.Sprintf("Topic %s has no channel called %s.", t.Name, cutText(100, name))
 		return nil, nil, pg
 	}
 	return t, c, nil
@@ -175,11 +175,11 @@ func (p *pages) topic(w http.ResponseWriter, r *http.Request) (*page, error) {
 }
 
 func (p *pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.Topic, tab string, m *messages) *page {
-	verdict := p.verdicts.look(p.src, v)
+	verdict := p.verdicts.evaluate(p.src, v)
 	q := r.URL.Query()
-	data := &topicPage{Tab: tab, judged: &judged{Topic: t}, Spans: chartSpans, Messages: m}
-	if i, ok := slices.BinarySearchFunc(verdict.topics, t.Name, func(j judged, name string) int { return strings.Compare(j.Name, name) }); ok {
-		data.judged = &verdict.topics[i]
+	data := &topicPage{Tab: tab, topicHealth: &topicHealth{Topic: t}, Spans: chartSpans, Messages: m}
+	if i, ok := slices.BinarySearchFunc(verdict.topics, t.Name, func(j topicHealth, name string) int { return strings.Compare(j.Name, name) }); ok {
+		data.topicHealth = &verdict.topics[i]
 	}
 	data.Pause = p.pauseOf(t.Name, "", t.Paused, verdict.pausedAt(t.Name, ""))
 	data.Pub, data.Fin, data.Growth, data.P99 = data.pub, data.fin, data.growth, p99(t.E2ELatency)
@@ -201,7 +201,7 @@ func (p *pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		if data.Messages == nil {
 			data.Messages = &messages{Count: 10}
 		}
-		data.Messages.View = p.src.setup().messageView
+		data.Messages.View = p.src.config().messageView
 		for _, n := range v.Nodes {
 			if !n.Stale() && !slices.Contains(data.Where, n.Address) {
 				data.Where = append(data.Where, n.Address)
@@ -209,24 +209,24 @@ func (p *pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		}
 	case "consumers":
 		data.Consumers, data.Missing = p.consumers(r, t.Name, "", "")
-		data.ClientHeads = arrange(q, "sort", "channel", clientColumns, data.Consumers)
+		data.ClientHeads = sortTable(q, "sort", "channel", clientColumns, data.Consumers)
 		data.List, data.Consumers = partOf(q, data.Consumers, clientRow.texts)
 	case "settings":
 	default:
 		var length time.Duration
 		data.Tab = ""
 		data.Span, length = chartSpan(r)
-		data.Plots = p.plots(key{topic: t.Name}, length)
-		data.NodeHeads = arrange(q, "nsort", "node", topicNodeColumns, data.Nodes)
+		data.Plots = p.plots(Key{Topic: t.Name}, length)
+		data.NodeHeads = sortTable(q, "nsort", "node", topicNodeColumns, data.Nodes)
 		data.Latency = newLatencies(t.E2ELatency, topicLatencies(t))
 		for _, c := range t.Channels {
-			k := key{t.Name, c.Name}
+			k := Key{t.Name, c.Name}
 			data.Channels = append(data.Channels, channelRow{
 				Channel: c, State: verdict.channel(t.Name, c.Name), Growth: growthOf(p.src, k),
-				Pub: rateOf(p.src, k, published), Fin: rateOf(p.src, k, finished), P99: p99(c.E2ELatency),
+				Pub: rateOf(p.src, k, Published), Fin: rateOf(p.src, k, Finished), P99: p99(c.E2ELatency),
 			})
 		}
-		data.ChannelHeads = arrange(q, "sort", "name", channelColumns, data.Channels)
+		data.ChannelHeads = sortTable(q, "sort", "name", channelColumns, data.Channels)
 		data.List, data.Channels = partOf(q, data.Channels, func(c channelRow) []string { return []string{c.Name} })
 	}
 	return &page{
@@ -250,7 +250,7 @@ func (p *pages) pauseOf(topic, channel string, paused bool, at time.Time) *pause
 	}
 	out := &pause{Since: at}
 	pausing := actionName("pause", channel)
-	last := p.src.events(1, func(e *event) bool {
+	last := p.src.events(1, func(e *Event) bool {
 		return (e.Action == pausing || e.Action == "un"+pausing) && e.Topic == topic && e.Channel == channel &&
 			slices.ContainsFunc(e.Results, func(r resultJSON) bool { return r.Error == "" })
 	})
@@ -264,13 +264,13 @@ func (p *pages) pauseOf(topic, channel string, paused bool, at time.Time) *pause
 const pauseShown = 10 * time.Second
 
 // State returns the status for the page heading.
-func (t *topicPage) State() status { return ofWhole(t.judged) }
+func (t *topicPage) State() status { return topicStatus(t.topicHealth) }
 
 // Answering returns the number of responsive nsqds that have the topic.
 func (t *topicPage) Answering() int { return len(t.Nodes) - len(t.Stale) }
 
-// oldNumbers returns notes on whether totals include the statistics of the unresponsive nodes.
-func oldNumbers(nodes []*clusterinfo.Node) (out []string) {
+// staleStatsNotes returns notes on whether totals include the statistics of the unresponsive nodes.
+func staleStatsNotes(nodes []*clusterinfo.Node) (out []string) {
 	var old, never []string
 	for _, n := range nodes {
 		if n.StatsAt.IsZero() {
@@ -397,7 +397,7 @@ type messages struct {
 
 // A shownMessage is a peeked message formatted for display.
 type shownMessage struct {
-	*peeked
+	*peekedMessage
 	Form    string // json, text or hex
 	Text    string
 	Command string // a shell command that publishes it again
@@ -448,8 +448,8 @@ func (p *pages) peekPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.To
 }
 
 // show formats a message body for display. It indents JSON and shows binary data as a hex dump.
-func show(m *peeked, topic string) shownMessage {
-	out := shownMessage{peeked: m, Form: "text", Text: string(m.Body)}
+func show(m *peekedMessage, topic string) shownMessage {
+	out := shownMessage{peekedMessage: m, Form: "text", Text: string(m.Body)}
 	var b bytes.Buffer
 	switch {
 	case len(m.Body) > 0 && strings.ContainsRune("{[", rune(m.Body[0])) && json.Indent(&b, m.Body, "", "  ") == nil:
@@ -459,7 +459,7 @@ func show(m *peeked, topic string) shownMessage {
 	}
 	if out.Form != "hex" && len(m.Body) <= maxCopied && len(m.Body) == m.Size {
 		to := url.URL{Scheme: "http", Host: m.Node, Path: "/pub", RawQuery: url.Values{"topic": {topic}}.Encode()}
-		out.Command = "curl --data-binary " + shell(string(m.Body)) + " " + shell(to.String())
+		out.Command = "curl --data-binary " + ShellQuote(string(m.Body)) + " " + ShellQuote(to.String())
 	}
 	return out
 }
@@ -493,7 +493,7 @@ func (p *pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 	}
 	// Browsers send line ends of a text field as CR LF, whatever was typed.
 	body := strings.ReplaceAll(m.Body, "\r\n", "\n")
-	results, err := p.src.do(r, action{
+	results, err := p.src.execute(r, action{
 		name: "publish", topic: t.Name, node: m.Node, body: []byte(body), count: m.Times, deferred: deferred,
 	})
 	if e, ok := errors.AsType[*httpapi.Error](err); ok && e.Status == http.StatusBadRequest {

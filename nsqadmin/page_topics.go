@@ -36,30 +36,30 @@ type kindCount struct {
 }
 
 type topicLine struct {
-	*judged
+	*topicHealth
 	Pub, Fin, P99      float64
 	DepthLine, PubLine template.HTML
 }
 
-const topicsAPage = 50
+const topicsPerPage = 50
 
-var topicColumns = []column[*judged]{
-	{Key: "name", Title: "Topic", compare: func(a, b *judged) int { return strings.Compare(a.Name, b.Name) }},
-	{Key: "state", Title: "State", compare: func(a, b *judged) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) }},
-	{Key: "depth", Title: "Depth", Line: "10 min", Number: true, Help: "queued messages, in memory and on disk", compare: func(a, b *judged) int { return cmp.Compare(a.Total(), b.Total()) }},
-	{Key: "pub", Title: "Pub/s", Line: "10 min", Number: true, compare: func(a, b *judged) int { return byFloat(a.pub, b.pub) }},
-	{Key: "fin", Title: "Fin/s", Number: true, compare: func(a, b *judged) int { return byFloat(a.fin, b.fin) }},
-	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b *judged) int { return cmp.Compare(a.InFlight, b.InFlight) }},
-	{Key: "p99", Title: "p99", Number: true, Help: "99th percentile of the time from publish to finish; maximum across nsqds", compare: func(a, b *judged) int { return byFloat(p99(a.E2ELatency), p99(b.E2ELatency)) }},
-	{Key: "channels", Title: "Channels", Number: true, compare: func(a, b *judged) int { return cmp.Compare(len(a.Channels), len(b.Channels)) }},
-	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b *judged) int { return cmp.Compare(a.Clients, b.Clients) }},
+var topicColumns = []column[*topicHealth]{
+	{Key: "name", Title: "Topic", compare: func(a, b *topicHealth) int { return strings.Compare(a.Name, b.Name) }},
+	{Key: "state", Title: "State", compare: func(a, b *topicHealth) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) }},
+	{Key: "depth", Title: "Depth", Line: "10 min", Number: true, Help: "queued messages, in memory and on disk", compare: func(a, b *topicHealth) int { return cmp.Compare(a.Total(), b.Total()) }},
+	{Key: "pub", Title: "Pub/s", Line: "10 min", Number: true, compare: func(a, b *topicHealth) int { return byFloat(a.pub, b.pub) }},
+	{Key: "fin", Title: "Fin/s", Number: true, compare: func(a, b *topicHealth) int { return byFloat(a.fin, b.fin) }},
+	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b *topicHealth) int { return cmp.Compare(a.InFlight, b.InFlight) }},
+	{Key: "p99", Title: "p99", Number: true, Help: "99th percentile of the time from publish to finish; maximum across nsqds", compare: func(a, b *topicHealth) int { return byFloat(p99(a.E2ELatency), p99(b.E2ELatency)) }},
+	{Key: "channels", Title: "Channels", Number: true, compare: func(a, b *topicHealth) int { return cmp.Compare(len(a.Channels), len(b.Channels)) }},
+	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b *topicHealth) int { return cmp.Compare(a.Clients, b.Clients) }},
 }
 
 // State returns the worst status of the topic and its channels. If only a channel is paused,
 // the status is "channel paused".
-func (t topicLine) State() status { return ofWhole(t.judged) }
+func (t topicLine) State() status { return topicStatus(t.topicHealth) }
 
-func ofWhole(t *judged) status {
+func topicStatus(t *topicHealth) status {
 	st := t.status
 	if st.Word == "paused" && !t.Topic.Paused {
 		st.Word = "channel paused"
@@ -68,7 +68,7 @@ func ofWhole(t *judged) status {
 }
 
 // Total returns the number of queued messages in the topic and its channels.
-func (t *judged) Total() int64 { return backlog(t.Topic) }
+func (t *topicHealth) Total() int64 { return Backlog(t.Topic) }
 
 func p99(l *clusterinfo.LatencyStats) float64 {
 	if l == nil {
@@ -96,12 +96,12 @@ func matcher(filter string) (func(name string) bool, error) {
 	return func(name string) bool { return strings.Contains(strings.ToLower(name), want) }, nil
 }
 
-// chosen returns the topics that match the name filter and the kind in q, and the number of
+// filterTopics returns the topics that match the name filter and the kind in q, and the number of
 // name matches for each kind. invalid is the error of an invalid filter.
-func chosen(w *verdict, q url.Values) (rows []*judged, counts []kindCount, invalid string) {
-	counts = make([]kindCount, len(kinds))
+func filterTopics(w *verdict, q url.Values) (rows []*topicHealth, counts []kindCount, invalid string) {
+	counts = make([]kindCount, len(pageTopicFilters))
 	current := 0
-	for i, k := range kinds {
+	for i, k := range pageTopicFilters {
 		counts[i] = kindCount{Key: k.Key, Title: k.Title}
 		if k.Key == q.Get("f") {
 			current = i
@@ -116,7 +116,7 @@ func chosen(w *verdict, q url.Values) (rows []*judged, counts []kindCount, inval
 		if !match(t.Name) {
 			continue
 		}
-		for j, k := range kinds {
+		for j, k := range pageTopicFilters {
 			if k.is(t) {
 				counts[j].Count++
 				if j == current {
@@ -130,11 +130,11 @@ func chosen(w *verdict, q url.Values) (rows []*judged, counts []kindCount, inval
 
 func (p *pages) topics(w http.ResponseWriter, r *http.Request) (*page, error) {
 	v := p.src.view()
-	verdict := p.verdicts.look(p.src, v)
+	verdict := p.verdicts.evaluate(p.src, v)
 	q := r.URL.Query()
-	rows, counts, invalid := chosen(verdict, q)
+	rows, counts, invalid := filterTopics(verdict, q)
 	data := &topics{Filter: q.Get("q"), Invalid: invalid, Kind: q.Get("f"), Kinds: counts, Total: len(rows), All: len(v.Topics)}
-	data.Heads = arrange(q, "sort", "name", topicColumns, rows)
+	data.Heads = sortTable(q, "sort", "name", topicColumns, rows)
 	switch q.Get("format") {
 	case "csv":
 		return nil, sendCSV(w, rows)
@@ -144,13 +144,13 @@ func (p *pages) topics(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if name := q.Get("confirm"); name != "" {
 		return p.confirmBulk(r, name, rows)
 	}
-	rows, data.Pages = onPage(rows, topicsAPage, q.Get("page"))
+	rows, data.Pages = onPage(rows, topicsPerPage, q.Get("page"))
 	for _, t := range rows {
-		k := key{topic: t.Name}
+		k := Key{Topic: t.Name}
 		data.Rows = append(data.Rows, topicLine{
-			judged: t, Pub: t.pub, Fin: t.fin, P99: p99(t.E2ELatency),
-			DepthLine: spark("depth", p.src.series(k, depth, 10*time.Minute)),
-			PubLine:   spark("pub", p.src.series(k, published, 10*time.Minute)),
+			topicHealth: t, Pub: t.pub, Fin: t.fin, P99: p99(t.E2ELatency),
+			DepthLine: Sparkline("depth", p.src.series(k, Depth, 10*time.Minute)),
+			PubLine:   Sparkline("pub", p.src.series(k, Published, 10*time.Minute)),
 		})
 	}
 	api := url.Values{"detail": {"1"}}
@@ -177,7 +177,7 @@ type exported struct {
 	Stale     int      `json:"stale_nodes"`
 }
 
-func export(t *judged) exported {
+func export(t *topicHealth) exported {
 	known := func(v float64) *float64 {
 		if math.IsNaN(v) {
 			return nil
@@ -191,7 +191,7 @@ func export(t *judged) exported {
 // errSent reports that a handler has written the response itself.
 var errSent = fmt.Errorf("answered")
 
-func sendJSON(w http.ResponseWriter, rows []*judged) error {
+func sendJSON(w http.ResponseWriter, rows []*topicHealth) error {
 	out := make([]exported, len(rows))
 	for i, t := range rows {
 		out[i] = export(t)
@@ -211,7 +211,7 @@ func cell(name string) string {
 	return name
 }
 
-func sendCSV(w http.ResponseWriter, rows []*judged) error {
+func sendCSV(w http.ResponseWriter, rows []*topicHealth) error {
 	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	w.Header().Set("Content-Disposition", `attachment; filename="topics.csv"`)
 	c := csv.NewWriter(w)

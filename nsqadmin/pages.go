@@ -36,14 +36,14 @@ type source interface {
 	healthSource
 	view() *clusterinfo.View
 	firstView(ctx context.Context) *clusterinfo.View // like view, but waits for the first poll or for ctx to end
-	series(k key, m metric, span time.Duration) []point
-	nodeFlow(address string) (f flow, ok bool)
+	series(k Key, m Metric, span time.Duration) []Point
+	nodeRates(address string) (f Rates, ok bool)
 	clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string)
-	who(r *http.Request) (user string, role role)
-	do(r *http.Request, a action) ([]clusterinfo.Result, error)
-	peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peeked, error)
-	waiting(r *http.Request, topic, channel string) (messages []*waitingMessage, left []string, err error)
-	setup() *setup
+	identity(r *http.Request) (user string, role Role)
+	execute(r *http.Request, a action) ([]clusterinfo.Result, error)
+	peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peekedMessage, error)
+	queuedMessages(r *http.Request, topic, channel string) (messages []*queuedMessage, left []string, err error)
+	config() *pageConfig
 }
 
 // A pageSource is the source of a running nsqadmin.
@@ -53,11 +53,11 @@ type pageSource struct {
 	*executor
 	*messageReader
 	*clientLists
-	settings *setup
+	settings *pageConfig
 }
 
-func (pageSource) who(r *http.Request) (string, role) { return who(r) }
-func (s pageSource) setup() *setup                    { return s.settings }
+func (pageSource) identity(r *http.Request) (string, Role) { return UserOf(r) }
+func (s pageSource) config() *pageConfig                   { return s.settings }
 
 //go:embed assets templates
 var embedded embed.FS
@@ -65,7 +65,7 @@ var embedded embed.FS
 // pages are the handlers of all pages.
 type pages struct {
 	src      source
-	verdicts *verdicts
+	verdicts *verdictCache
 	base     string // "" or "/admin"
 	now      func() time.Time
 }
@@ -91,9 +91,9 @@ func (p *pages) routes(mux chi.Router) {
 	both("/nodes/{node}", p.node, p.nodeAct)
 	both("/cluster", p.cluster, p.clusterAct)
 	both("/lookup", p.lookup, p.lookupAct)
-	both("/waiting", p.waiting, p.waitingAct)
+	both("/waiting", p.queued, p.queuedAct)
 	get("/find", p.search)
-	both("/known", p.setAside, p.setAsideAct)
+	both("/known", p.silence, p.silenceAct)
 	get("/counter", p.counter)
 	get("/activity", p.activity)
 	get("/config", p.config)
@@ -104,7 +104,7 @@ func (p *pages) routes(mux chi.Router) {
 	mux.Method(http.MethodGet, "/favicon.ico", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.asset(w, r, "icon.svg")
 	}))
-	mux.NotFound(p.page(p.unknown).ServeHTTP)
+	mux.NotFound(p.page(p.unknownPath).ServeHTTP)
 }
 
 // A pageHandler returns the page to show, or an *httpapi.Error that is rendered as an error
@@ -133,7 +133,7 @@ type frame struct {
 	Base, Version, Theme, User, Flash, Curl, Path string
 	Assets                                        string // version of the assets
 	Operator, Admin                               bool
-	Role                                          role
+	Role                                          Role
 	LogIn, LogOut                                 string // link targets; "": not offered
 	Verdict                                       *verdict
 	At, Now                                       time.Time
@@ -184,16 +184,16 @@ func (p *pages) cookie(name, value string, maxAge int) *http.Cookie {
 
 func (p *pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 	v := p.src.view()
-	user, role := p.src.who(r)
+	user, role := p.src.identity(r)
 	f := &frame{
-		page: pg, Base: p.base, Version: p.src.setup().version, User: user, Path: r.URL.Path, Assets: assetVersion,
-		Role: role, Operator: role >= operator, Admin: role >= admin,
-		Verdict: p.verdicts.look(p.src, v), At: v.At, Now: p.now(), Query: r.URL.Query(),
+		page: pg, Base: p.base, Version: p.src.config().version, User: user, Path: r.URL.Path, Assets: assetVersion,
+		Role: role, Operator: role >= Operator, Admin: role >= Admin,
+		Verdict: p.verdicts.evaluate(p.src, v), At: v.At, Now: p.now(), Query: r.URL.Query(),
 	}
-	if user == "" && p.src.setup().logsIn {
+	if user == "" && p.src.config().loginEnabled {
 		f.LogIn = p.base + "/login?" + url.Values{"back": {r.URL.RequestURI()}}.Encode()
 	}
-	if user != "" && p.src.setup().logsIn && r.Header.Get("Authorization") != "" {
+	if user != "" && p.src.config().loginEnabled && r.Header.Get("Authorization") != "" {
 		f.LogOut = p.base + "/logout"
 	}
 	if c, err := r.Cookie("theme"); err == nil && (c.Value == "dark" || c.Value == "light") {
@@ -204,7 +204,7 @@ func (p *pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 		http.SetCookie(w, p.cookie("flash", "", -1))
 	}
 	if pg.JSON != "" {
-		f.Curl = "curl -s " + shell(origin(r)+p.base+pg.JSON)
+		f.Curl = "curl -s " + ShellQuote(origin(r)+p.base+pg.JSON)
 	}
 	var b bytes.Buffer
 	if err := templates[pg.Template].ExecuteTemplate(&b, "layout", p.with(f)); err != nil {
@@ -251,7 +251,7 @@ func (s scope) LinkTo(elements []string) string { return s.base + link(elements.
 
 // Keep returns the query string of this page with the given name-value pairs changed. An empty
 // value removes the parameter.
-func (s scope) Keep(pairs ...any) string { return "?" + keep(s.Query, pairs...).Encode() }
+func (s scope) Keep(pairs ...any) string { return "?" + changeQuery(s.Query, pairs...).Encode() }
 
 // link returns the path of a page below the base path.
 func link(elements ...string) string {
@@ -273,16 +273,16 @@ func (s scope) Ago(unix int64) template.HTML {
 	return template.HTML(`<span title="` + t.Format("2006-01-02 15:04:05") + ` UTC">` + phrase.Span(max(0, s.Now.Sub(t))) + `</span>`)
 }
 
-// mostHere limits the problems that are listed on the page of their subject.
-const mostHere = 8
+// maxProblemsListed limits the problems that are listed on the page of their subject.
+const maxProblemsListed = 8
 
 // Here returns the most severe problems, and Unlisted the number of remaining ones.
-func (p *page) Here() []problem { return p.Problems[:min(len(p.Problems), mostHere)] }
-func (p *page) Unlisted() int   { return max(0, len(p.Problems)-mostHere) }
+func (p *page) Here() []problem { return p.Problems[:min(len(p.Problems), maxProblemsListed)] }
+func (p *page) Unlisted() int   { return max(0, len(p.Problems)-maxProblemsListed) }
 
-// keep returns a copy of q without "confirm" and with the given name-value pairs changed. An
+// changeQuery returns a copy of q without "confirm" and with the given name-value pairs changed. An
 // empty value removes the parameter.
-func keep(q url.Values, pairs ...any) url.Values {
+func changeQuery(q url.Values, pairs ...any) url.Values {
 	out := make(url.Values, len(q))
 	for k, v := range q {
 		if k != "confirm" {
@@ -306,12 +306,12 @@ func (p *pages) setTheme(w http.ResponseWriter, r *http.Request) {
 		theme = ""
 	}
 	http.SetCookie(w, p.cookie("theme", theme, 365*24*3600))
-	http.Redirect(w, r, ownPath(p.base, r.FormValue("back")), http.StatusSeeOther)
+	http.Redirect(w, r, localRedirect(p.base, r.FormValue("back")), http.StatusSeeOther)
 }
 
 var (
 	templates    = parse()
-	assetBody    = slimAssets()
+	assetBody    = minifyAssets()
 	assetVersion = hashAssets()
 )
 
@@ -339,24 +339,24 @@ var assets = map[string]string{
 	"icon.svg": "image/svg+xml",
 }
 
-// aside matches the comments and indentation of the script and the stylesheet. In those files,
+// commentsAndIndent matches the comments and indentation of the script and the stylesheet. In those files,
 // two slashes surrounded by spaces always start a comment.
-var aside = regexp.MustCompile(`(?m)(^|[ \t]+)// .*$|/\*[^*]*\*/|^\s+`)
+var commentsAndIndent = regexp.MustCompile(`(?m)(^|[ \t]+)// .*$|/\*[^*]*\*/|^\s+`)
 
-// tight removes insignificant spaces from a stylesheet.
-var tight = strings.NewReplacer(" { ", "{", " }", "}", "; ", ";", ": ", ":", ", ", ",")
+// cssSpaces removes insignificant spaces from a stylesheet.
+var cssSpaces = strings.NewReplacer(" { ", "{", " }", "}", "; ", ";", ": ", ":", ", ", ",")
 
-// slimAssets returns the minified assets, keyed by name.
-func slimAssets() map[string][]byte {
+// minifyAssets returns the minified assets, keyed by name.
+func minifyAssets() map[string][]byte {
 	bodies := make(map[string][]byte)
 	for name := range assets {
 		body, err := embedded.ReadFile("assets/" + name)
 		if err != nil {
 			panic(err)
 		}
-		body = aside.ReplaceAll(body, nil)
+		body = commentsAndIndent.ReplaceAll(body, nil)
 		if path.Ext(name) == ".css" {
-			body = []byte(tight.Replace(string(body)))
+			body = []byte(cssSpaces.Replace(string(body)))
 		}
 		bodies[name] = body
 	}
@@ -380,7 +380,7 @@ func (p *pages) asset(w http.ResponseWriter, r *http.Request, name string) {
 		http.NotFound(w, r)
 		return
 	}
-	dir, body := p.src.setup().staticDir, assetBody[name]
+	dir, body := p.src.config().staticDir, assetBody[name]
 	if dir != "" {
 		var err error
 		if body, err = os.ReadFile(filepath.Join(dir, name)); err != nil {
@@ -401,12 +401,12 @@ func (p *pages) asset(w http.ResponseWriter, r *http.Request, name string) {
 var functions = template.FuncMap{
 	"int":      formatInteger,
 	"num":      number,
-	"rate":     perSecond,
-	"signed":   signed,
+	"rate":     Rate,
+	"signed":   SignedRate,
 	"size":     formatSize,
 	"span":     phrase.Span,
-	"latency":  latency,
-	"quantile": quantile,
+	"latency":  Latency,
+	"quantile": Quantile,
 	"unit":     withUnit,
 	"count":    formatCount,
 	"list":     phrase.List,
@@ -414,12 +414,12 @@ var functions = template.FuncMap{
 	"day":      func(t time.Time) string { return t.UTC().Format("Monday 2 January 15:04 UTC") },
 	"ms":       func(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond },
 	"micro":    func(us uint64) time.Duration { return time.Duration(us) * time.Microsecond },
-	"msfloat":  func(ms float64) string { return latency(ms * 1e6) },
+	"msfloat":  func(ms float64) string { return Latency(ms * 1e6) },
 	"hash":     func(h string) string { return h[:min(len(h), 8)] },
 	"args":     func(values ...any) []any { return values },
 	"icon":     icon,
 	"address":  address,
-	"old":      oldNumbers,
+	"old":      staleStatsNotes,
 	"cut":      cutText,
 }
 
@@ -439,7 +439,7 @@ func icon(name any) template.HTML {
 
 // withUnit formats a number with its unit in smaller type. An unknown number gets no unit.
 func withUnit(number, unit string) template.HTML {
-	if number == unknown || unit == "" {
+	if number == Unknown || unit == "" {
 		return template.HTML(template.HTMLEscapeString(number))
 	}
 	return template.HTML(template.HTMLEscapeString(number) + "<small>" + template.HTMLEscapeString(unit) + "</small>")
@@ -463,16 +463,16 @@ func toInt64(v any) int64 {
 
 func formatInteger(v any) string {
 	if n, ok := v.(uint64); ok {
-		return integer(n)
+		return Integer(n)
 	}
-	return integer(toInt64(v))
+	return Integer(toInt64(v))
 }
 
 func formatSize(v any) string {
 	if n, ok := v.(uint64); ok {
-		return size(n)
+		return Bytes(n)
 	}
-	return size(toInt64(v))
+	return Bytes(toInt64(v))
 }
 
 func formatCount(v any, noun string) string { return phrase.Count(toInt64(v), noun) }
@@ -482,15 +482,15 @@ func formatCount(v any, noun string) string { return phrase.Count(toInt64(v), no
 func number(v any) template.HTML {
 	n := toInt64(v)
 	if abs(n) < 1e6 {
-		return template.HTML(integer(n))
+		return template.HTML(Integer(n))
 	}
-	return template.HTML(`<span title="` + integer(n) + `">` + short(float64(n)) + `</span>`)
+	return template.HTML(`<span title="` + Integer(n) + `">` + Short(float64(n)) + `</span>`)
 }
 
 // when formats a time of day in UTC. The script converts it to local time.
 func when(t time.Time) template.HTML {
 	if t.IsZero() {
-		return unknown
+		return Unknown
 	}
 	u := t.UTC()
 	return template.HTML(fmt.Sprintf(`<time datetime="%s" title="%s UTC">%s</time>`,

@@ -32,14 +32,14 @@ type site struct {
 	t        *testing.T
 	mux      http.Handler
 	base     string
-	verdicts *verdicts
+	verdicts *verdictCache
 }
 
 func newSite(t *testing.T, f *fake, base string) *site {
-	s := *f.setup()
+	s := *f.config()
 	s.basePath = base
 	f.options = &s
-	p := &pages{src: f, verdicts: new(verdicts), base: base, now: func() time.Time { return now }}
+	p := &pages{src: f, verdicts: new(verdictCache), base: base, now: func() time.Time { return now }}
 	mux := chi.NewMux()
 	mux.Route("/"+strings.TrimPrefix(base, "/"), p.routes)
 	return &site{f, t, mux, base, p.verdicts}
@@ -216,7 +216,7 @@ func TestEveryPageOfEveryCluster(t *testing.T) {
 	for name, fresh := range fakes {
 		for _, base := range []string{"", "/admin"} {
 			s := newSite(t, fresh(), base)
-			roles := []role{viewer, operator, admin}
+			roles := []Role{Viewer, Operator, Admin}
 			if base != "" {
 				roles = roles[2:]
 			}
@@ -229,7 +229,7 @@ func TestEveryPageOfEveryCluster(t *testing.T) {
 					if n := strings.Count(got.body, "<h1"); n != 1 {
 						t.Errorf("%s, role %d, %s: %d first headings", name, s.role, path, n)
 					}
-					if got.status != 200 && got.status != 404 && !(got.status == 403 && s.role < admin) && !(got.status == 503 && name == "empty") {
+					if got.status != 200 && got.status != 404 && !(got.status == 403 && s.role < Admin) && !(got.status == 503 && name == "empty") {
 						t.Errorf("%s, role %d, %s: %d", name, s.role, path, got.status)
 					}
 					if strings.Contains(got.body, "ZgotmplZ") || strings.Contains(got.body, "NaN") || strings.Contains(got.body, "&lt;nil") || strings.Contains(got.body, "%!") {
@@ -324,7 +324,7 @@ func TestHostileNamesAreHarmless(t *testing.T) {
 	for _, name := range names {
 		topic := put(f.v, name, f.v.Nodes, map[string][2]int64{name: {5000, 0}})
 		topic.Nodes[0].Tombstoned = true
-		f.happened = append(f.happened, &event{Event: cluster.Event{Kind: name, Text: name, User: name, Remote: name, Results: []resultJSON{{Address: name, Error: name}}}})
+		f.happened = append(f.happened, &Event{Event: cluster.Event{Kind: name, Text: name, User: name, Remote: name, Results: []resultJSON{{Address: name, Error: name}}}})
 	}
 	slices.SortFunc(f.v.Topics, func(a, b *clusterinfo.Topic) int { return strings.Compare(a.Name, b.Name) })
 	client := f.consume["10.0.0.1:4151"].Topics[0].Channels[0].Clients[0]
@@ -406,7 +406,7 @@ func TestWhatIsPausedSaysSoBesideItsName(t *testing.T) {
 	s.get("/topics/orders").want(t, 200, "search paused")
 	s.get("/topics/stuck").want(t, 200, "stuck paused no answer")
 	s.get("/topics").want(t, 200, "stuck paused no answer")
-	s.happened = append([]*event{{Event: cluster.Event{At: now, Kind: "action", Action: "unpause_channel", Topic: "orders", Channel: "search", User: "bob", Results: []resultJSON{{Outcome: "done"}}}}}, s.happened...)
+	s.happened = append([]*Event{{Event: cluster.Event{At: now, Kind: "action", Action: "unpause_channel", Topic: "orders", Channel: "search", User: "bob", Results: []resultJSON{{Outcome: "done"}}}}}, s.happened...)
 	later := *s.v
 	later.At = later.At.Add(time.Second)
 	s.v = &later
@@ -488,7 +488,7 @@ func TestMembersAreRemovedOnlyIfAMajorityIsLeft(t *testing.T) {
 
 func TestNonAdminsSeeNoButtons(t *testing.T) {
 	s := newSite(t, hungFake(), "")
-	s.role = viewer
+	s.role = Viewer
 	for _, path := range allPaths(s.fake) {
 		if strings.Contains(path, "confirm=") {
 			s.get(path).want(t, 403, "Permission denied.")
@@ -502,7 +502,7 @@ func TestNonAdminsSeeNoButtons(t *testing.T) {
 			t.Errorf("%s leads to what a viewer may not do", path)
 		}
 	}
-	s.role = operator
+	s.role = Operator
 	for _, path := range []string{"/topics/orders", "/topics/orders/billing", "/topics", "/cluster", "/lookup", "/nodes/10.0.0.1:4151"} {
 		if got := s.get(path); strings.Contains(got.body, "confirm=") || strings.Contains(got.body, `value="delete"`) {
 			t.Errorf("%s leads to what an operator may not do", path)
@@ -600,7 +600,7 @@ func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
 			if strings.Contains(got.words(), failed) != tt.failed {
 				t.Errorf("it says %q", got.words())
 			}
-			_, err := answerTo(tt.results, nil)
+			_, err := actionResponse(tt.results, nil)
 			e, _ := errors.AsType[*httpapi.Error](err)
 			if (e == nil) != (tt.code == 0) || e != nil && (e.Status != tt.code || !strings.HasPrefix(e.Text, "UNKNOWN_OUTCOME: ")) {
 				t.Errorf("the API says %v", err)
@@ -610,10 +610,10 @@ func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
 				t.Errorf("the API says of the late one %+v", last)
 			}
 			a := action{name: "empty_channel", topic: "slow", channel: "b"}
-			if got := a.sentence(actions[a.name], "", tt.results); got != tt.sentence {
+			if got := a.auditText(actions[a.name], "", tt.results); got != tt.sentence {
 				t.Errorf("the activity says %q", got)
 			}
-			m := newMetricsPage()
+			m := newMetricSet()
 			m.countAction(a.name, tt.results)
 			families, err := m.registry.Gather()
 			if err != nil || !strings.Contains(fmt.Sprint(families), `value:"`+tt.metric+`"`) {
@@ -632,9 +632,9 @@ func TestBulk(t *testing.T) {
 	s := newSite(t, hungFake(), "")
 	s.get("/topics?confirm=delete&name=audit&name=clicks").want(t, 200, "Delete 2 topics?", "Topics: audit and clicks.", "Drops 369 messages", "Type 2 to confirm")
 	s.get("/topics?confirm=delete&name=audit").want(t, 200, "Delete 1 topic?", "Type audit to confirm")
-	s.post("/topics", "action", "delete", "confirmed", "1", "expect", fingerprint([]*judged{{Topic: s.v.Topic("audit")}}), "typed", "1", "name", "audit").want(t, 422, "The confirmation does not match audit.")
+	s.post("/topics", "action", "delete", "confirmed", "1", "expect", fingerprint([]*topicHealth{{Topic: s.v.Topic("audit")}}), "typed", "1", "name", "audit").want(t, 422, "The confirmation does not match audit.")
 	s.get("/topics?confirm=pause&f=noconsumer").want(t, 200, "No topic is selected.", "All 1")
-	s.post("/topics", "action", "pause", "confirmed", "1", "f", "noconsumer", "expect", fingerprint([]*judged{{Topic: s.v.Topic("slow")}})).want(t, 200, "No topic is selected.")
+	s.post("/topics", "action", "pause", "confirmed", "1", "f", "noconsumer", "expect", fingerprint([]*topicHealth{{Topic: s.v.Topic("slow")}})).want(t, 200, "No topic is selected.")
 	s.get("/topics?confirm=pause&f=noconsumer&all=1").want(t, 200, "Pause 1 topic?", "Topics: slow.")
 	s.get("/topics?confirm=pause&q=nothing").want(t, 200, "The selection is empty.")
 	expect := func(path string) string {
@@ -739,8 +739,8 @@ func TestTheTopicListFiltersSortsAndPages(t *testing.T) {
 	s := newSite(t, bigFake(1234, 10), "")
 	got := s.get("/topics?sort=-depth&page=2")
 	got.want(t, 200, "Topics 1,234", "All 1,234", "No consumer 246")
-	if n := strings.Count(got.body, `<td class="name">`); n != topicsAPage {
-		t.Errorf("%d rows, want %d", n, topicsAPage)
+	if n := strings.Count(got.body, `<td class="name">`); n != topicsPerPage {
+		t.Errorf("%d rows, want %d", n, topicsPerPage)
 	}
 	order := func(path string) (names []string) {
 		for _, part := range strings.Split(s.get(path).body, `<a class="open" href="/topics/`)[1:] {
@@ -882,7 +882,7 @@ func TestWhatLostNsqdsAreCalled(t *testing.T) {
 				n.Stats, n.StatsAt = nil, time.Time{}
 			}
 			f.v.Nodes = append(f.v.Nodes, n)
-			problems := new(verdicts).look(f, f.v).ofNSQD(n.Address)
+			problems := new(verdictCache).evaluate(f, f.v).ofNSQD(n.Address)
 			if len(problems) == 0 || !strings.Contains(problems[0].What+" "+problems[0].Why, tt.text) || !strings.Contains(problems[0].Do, tt.do) {
 				t.Errorf("got %+v", problems)
 			}
@@ -897,7 +897,7 @@ func TestLostDaemonsComeBeforeTopics(t *testing.T) {
 	*m = clusterinfo.Member{ID: "n3", Role: "unreachable", Voter: true}
 	f.v.Lookupds[0].Cluster.FailureTolerance = 0
 	var got []string
-	for _, p := range new(verdicts).look(f, f.v).Problems {
+	for _, p := range new(verdictCache).evaluate(f, f.v).Problems {
 		got = append(got, string(p.Level)+" "+p.What)
 	}
 	want := []string{
@@ -920,7 +920,7 @@ func TestArrangeKeepsTheOrderOfEquals(t *testing.T) {
 	}
 	rows := []row{{"a", 1}, {"b", math.NaN()}, {"c", 1}, {"d", 2}}
 	columns := []column[row]{{Key: "n", Title: "N", Number: true, compare: func(a, b row) int { return byFloat(a.n, b.n) }}, {Key: "x", Title: "X"}}
-	heads := arrange(url.Values{"sort": {"-n"}, "q": {"z"}, "page": {"3"}}, "sort", "n", columns, rows)
+	heads := sortTable(url.Values{"sort": {"-n"}, "q": {"z"}, "page": {"3"}}, "sort", "n", columns, rows)
 	if got := fmt.Sprint(rows); got != "[{d 2} {a 1} {c 1} {b NaN}]" {
 		t.Errorf("got %s", got)
 	}
@@ -934,7 +934,7 @@ func TestArrangeKeepsTheOrderOfEquals(t *testing.T) {
 // the judge looks at each View as it comes.
 func BenchmarkPages(b *testing.B) {
 	f := everywhereFake(10000, 100)
-	p := &pages{src: f, verdicts: new(verdicts), now: func() time.Time { return now }}
+	p := &pages{src: f, verdicts: new(verdictCache), now: func() time.Time { return now }}
 	mux := chi.NewMux()
 	p.routes(mux)
 	node := "/nodes/" + f.v.Nodes[0].Address

@@ -15,7 +15,7 @@ import (
 type probes struct {
 	base    string // the base path without a trailing slash
 	monitor *monitor
-	metrics *metricsPage
+	metrics *metricSet
 }
 
 // routes adds the health probes and /metrics.
@@ -32,9 +32,9 @@ func ping(*http.Request) (any, error) { return "OK", nil }
 // daemon responds, because that is when operators need nsqadmin.
 func (p *probes) readyz(*http.Request) (any, error) {
 	v := p.monitor.view()
-	warnings, answered := trouble(v)
+	warnings, answered := daemonWarnings(v)
 	var text strings.Builder
-	if !asked(v) && time.Since(p.monitor.opened) < firstWait {
+	if !allPolled(v) && time.Since(p.monitor.opened) < firstWait {
 		return nil, httpapi.NewError(http.StatusServiceUnavailable, "[-]view failed: the daemons have not been polled yet\n")
 	}
 	fmt.Fprintf(&text, "[+]view ok\n")

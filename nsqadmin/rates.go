@@ -8,28 +8,28 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// minBetween is the minimum interval between two responses from which a rate is computed. Over
+// minRateInterval is the minimum interval between two responses from which a rate is computed. Over
 // a shorter interval, a few messages would look like a high rate.
-const minBetween = 250 * time.Millisecond
+const minRateInterval = 250 * time.Millisecond
 
-// A flow holds the rates of a topic or channel, in messages/s.
-type flow struct{ published, finished, requeued, timedOut float64 }
+// A Rates holds the rates of a topic or channel, in messages/s.
+type Rates struct{ Published, Finished, Requeued, TimedOut float64 }
 
-func (f flow) plus(g flow) flow {
-	return flow{f.published + g.published, f.finished + g.finished, f.requeued + g.requeued, f.timedOut + g.timedOut}
+func (f Rates) plus(g Rates) Rates {
+	return Rates{f.Published + g.Published, f.Finished + g.Finished, f.Requeued + g.Requeued, f.TimedOut + g.TimedOut}
 }
 
-// in stores the rates in s.
-func (f flow) in(s *sample) {
-	s[published], s[finished], s[requeued], s[timedOut] = f.published, f.finished, f.requeued, f.timedOut
+// storeIn stores the rates in s.
+func (f Rates) storeIn(s *sample) {
+	s[Published], s[Finished], s[Requeued], s[TimedOut] = f.Published, f.Finished, f.Requeued, f.TimedOut
 }
 
-// nodeRates holds the rates of one nsqd, computed from its last two responses.
-type nodeRates struct {
+// rateTracker holds the rates of one nsqd, computed from its last two responses.
+type rateTracker struct {
 	stats *clusterinfo.NodeStats // the newest
 	at    time.Time              // when stats was received
-	known bool                   // there have been two responses
-	rates map[key]flow           // the non-zero rates of topics and channels
+	valid bool                   // there have been two responses
+	rates map[Key]Rates          // the non-zero rates of topics and channels
 }
 
 // rates returns the rates of each topic and channel, summed over all nsqds, with the totals
@@ -39,31 +39,31 @@ type nodeRates struct {
 // An nsqd's rate is the increase of its counters between its last two responses, however far
 // apart they are. An nsqd that was silent for a minute returns with the mean of that minute.
 // Until then, its last rate is used for up to hold.
-func (h *history) rates(v *clusterinfo.View, now time.Time, emptied map[key]time.Time) (sums map[key]flow, nodes map[string]flow) {
-	sums, nodes = make(map[key]flow), make(map[string]flow)
+func (h *History) rates(v *clusterinfo.View, now time.Time, emptied map[Key]time.Time) (sums map[Key]Rates, nodes map[string]Rates) {
+	sums, nodes = make(map[Key]Rates), make(map[string]Rates)
 	listed := make(map[string]bool, len(v.Nodes))
 	for _, n := range v.Nodes {
 		listed[n.Address] = true
 		nr := h.nodes[n.Address]
 		if nr == nil {
-			nr = new(nodeRates)
+			nr = new(rateTracker)
 			h.nodes[n.Address] = nr
 		}
-		if n.Stats != nil && n.StatsAt.Sub(nr.at) >= minBetween {
-			nr.take(n.Stats, n.StatsAt, emptied)
+		if n.Stats != nil && n.StatsAt.Sub(nr.at) >= minRateInterval {
+			nr.update(n.Stats, n.StatsAt, emptied)
 		}
-		if !nr.known || n.State == clusterinfo.Down || now.Sub(nr.at) > hold {
+		if !nr.valid || n.State == clusterinfo.Down || now.Sub(nr.at) > maxGap {
 			continue
 		}
-		var all flow
+		var all Rates
 		for k, r := range nr.rates {
 			sums[k] = sums[k].plus(r)
-			if k.channel == "" {
+			if k.Channel == "" {
 				all = all.plus(r)
 			}
 		}
 		nodes[n.Address] = all
-		sums[key{}] = sums[key{}].plus(all)
+		sums[Key{}] = sums[Key{}].plus(all)
 	}
 	for address := range h.nodes {
 		if !listed[address] {
@@ -73,17 +73,17 @@ func (h *history) rates(v *clusterinfo.View, now time.Time, emptied map[key]time
 	return sums, nodes
 }
 
-// nodeFlow returns the total rates of one nsqd. ok is false until it has responded twice, and
+// NodeRates returns the total rates of one nsqd. ok is false until it has responded twice, and
 // when it has not responded recently.
-func (h *history) nodeFlow(address string) (sum flow, ok bool) {
+func (h *History) NodeRates(address string) (sum Rates, ok bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	sum, ok = h.flows[address]
+	sum, ok = h.nodeTotals[address]
 	return sum, ok
 }
 
-// take computes the rates between the previous response and stats, and stores stats.
-func (nr *nodeRates) take(stats *clusterinfo.NodeStats, at time.Time, emptied map[key]time.Time) {
+// update computes the rates between the previous response and stats, and stores stats.
+func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptied map[Key]time.Time) {
 	old, from := nr.stats, nr.at
 	nr.stats, nr.at = stats, at
 	if old == nil {
@@ -92,67 +92,67 @@ func (nr *nodeRates) take(stats *clusterinfo.NodeStats, at time.Time, emptied ma
 	restarted := stats.StartTime != old.StartTime
 	seconds := at.Sub(from).Seconds()
 	was := nr.rates
-	nr.known, nr.rates = true, make(map[key]flow)
-	next := walk(old.Topics, func(t *clusterinfo.TopicStats) string { return t.Name })
+	nr.valid, nr.rates = true, make(map[Key]Rates)
+	next := finderByName(old.Topics, func(t *clusterinfo.TopicStats) string { return t.Name })
 	for _, t := range stats.Topics {
 		before := next(t.Name)
 		if before == nil || restarted {
 			before = new(clusterinfo.TopicStats) // all its messages arrived since the previous response
 		}
-		r := flow{published: rise(before.MessageCount, t.MessageCount) / seconds}
-		nextChannel := walk(before.Channels, func(c *clusterinfo.ChannelStats) string { return c.Name })
+		r := Rates{Published: increase(before.MessageCount, t.MessageCount) / seconds}
+		nextChannel := finderByName(before.Channels, func(c *clusterinfo.ChannelStats) string { return c.Name })
 		for _, c := range t.Channels {
-			k := key{t.Name, c.Name}
+			k := Key{t.Name, c.Name}
 			cr := channelRate(nextChannel(c.Name), c, seconds)
 			if emptied[k].After(from) { // keep the previous rate: dropped messages were not finished
-				cr.finished = was[k].finished
+				cr.Finished = was[k].Finished
 			}
-			if cr != (flow{}) {
+			if cr != (Rates{}) {
 				nr.rates[k] = cr
 			}
-			r.finished += cr.finished
-			r.requeued += cr.requeued
-			r.timedOut += cr.timedOut
+			r.Finished += cr.Finished
+			r.Requeued += cr.Requeued
+			r.TimedOut += cr.TimedOut
 		}
-		if r != (flow{}) {
-			nr.rates[key{topic: t.Name}] = r
+		if r != (Rates{}) {
+			nr.rates[Key{Topic: t.Name}] = r
 		}
 	}
 }
 
 // channelRate returns a channel's rates between two responses. before is nil if the channel is
 // new or the nsqd has restarted.
-func channelRate(before, c *clusterinfo.ChannelStats, seconds float64) flow {
+func channelRate(before, c *clusterinfo.ChannelStats, seconds float64) Rates {
 	if before == nil || c.MessageCount < before.MessageCount {
 		// Its queued messages may predate the counters, so the outgoing rates are unknown.
-		return flow{published: float64(max(c.MessageCount, 0)) / seconds}
+		return Rates{Published: float64(max(c.MessageCount, 0)) / seconds}
 	}
-	return flow{
-		published: rise(before.MessageCount, c.MessageCount) / seconds,
-		finished:  max(0, float64(gone(c)-gone(before))) / seconds,
-		requeued:  rise(before.RequeueCount, c.RequeueCount) / seconds,
-		timedOut:  rise(before.TimeoutCount, c.TimeoutCount) / seconds,
+	return Rates{
+		Published: increase(before.MessageCount, c.MessageCount) / seconds,
+		Finished:  max(0, float64(departed(c)-departed(before))) / seconds,
+		Requeued:  increase(before.RequeueCount, c.RequeueCount) / seconds,
+		TimedOut:  increase(before.TimeoutCount, c.TimeoutCount) / seconds,
 	}
 }
 
-// gone returns the number of messages that have entered a channel and left it again, either
+// departed returns the number of messages that have entered a channel and left it again, either
 // finished or dropped.
-func gone(c *clusterinfo.ChannelStats) int64 {
+func departed(c *clusterinfo.ChannelStats) int64 {
 	return c.MessageCount - c.Depth - c.InFlightCount - c.DeferredCount
 }
 
-// rise returns the increase of a counter. A counter that decreased is assumed to have been
+// increase returns the increase of a counter. A counter that decreased is assumed to have been
 // reset.
-func rise(before, now int64) float64 {
+func increase(before, now int64) float64 {
 	if now < before {
 		return float64(max(now, 0))
 	}
 	return float64(now - before)
 }
 
-// walk returns a function that finds an element of list by name. It is fastest when names are
+// finderByName returns a function that finds an element of list by name. It is fastest when names are
 // requested in sorted order, which is the order in which nsqds send them.
-func walk[T any](list []*T, name func(*T) string) func(string) *T {
+func finderByName[T any](list []*T, name func(*T) string) func(string) *T {
 	byName := func(a, b *T) int { return strings.Compare(name(a), name(b)) }
 	if !slices.IsSortedFunc(list, byName) {
 		list = slices.SortedFunc(slices.Values(list), byName)

@@ -12,56 +12,56 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// settled is the time within which the nsqlookupds have recorded the absence of an nsqraft
+// absenceDelay is the time within which the nsqlookupds have recorded the absence of an nsqraft
 // nsqd. nsqadmin writes its own record after that, so that its record takes precedence.
-const settled = 10 * time.Second
+const absenceDelay = 10 * time.Second
 
-// remember stores in the registry how many messages an unreachable nsqd holds, or how many were
+// RecordProblems stores in the registry how many messages an unreachable nsqd holds, or how many were
 // missing when it returned. Clients that never saw the nsqd, such as nsqctl, can then report
 // the number too.
-func (w *watchman) remember(found []judge.Problem, v *clusterinfo.View, now time.Time) {
+func (w *Observer) RecordProblems(found []judge.Problem, v *clusterinfo.View, now time.Time) {
 	c, _ := v.Cluster()
 	if c == nil {
 		c = new(clusterinfo.Cluster)
 	}
 	for _, p := range found {
-		if w.remembered[p.ID()].Equal(p.Since) {
+		if w.recorded[p.ID()].Equal(p.Since) {
 			continue
 		}
-		var e *event
+		var e *Event
 		switch {
 		case p.Kind == "messages-lost":
-			e = lossOf(&p, c)
+			e = lossEvent(&p, c)
 		case p.Kind == "nsqd-gone" && p.Severity == judge.Down:
-			e = absenceOf(&p, v.Node(p.NSQD), c, now)
+			e = absenceEvent(&p, v.Node(p.NSQD), c, now)
 		}
 		if e != nil {
-			w.remembered[p.ID()] = p.Since
-			w.activity.add(e)
+			w.recorded[p.ID()] = p.Since
+			w.activity.Add(e)
 		}
 	}
 }
 
-// lossOf returns the event that records lost messages, or nil if the cluster already has it.
-func lossOf(p *judge.Problem, c *clusterinfo.Cluster) *event {
+// lossEvent returns the event that records lost messages, or nil if the cluster already has it.
+func lossEvent(p *judge.Problem, c *clusterinfo.Cluster) *Event {
 	lost := cluster.Loss{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}
 	if slices.ContainsFunc(c.Lost, func(l cluster.Loss) bool { return l.NSQD == lost.NSQD && l.Since.Equal(lost.Since) }) {
 		return nil
 	}
-	return &event{Event: cluster.Event{At: lost.Since, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s restarted and lost %s", p.NSQD, phrase.Count(p.Size, "message"))},
-		key: fmt.Sprintf("%s%s/%d", cluster.LossPrefix, p.NSQD, lost.Since.Unix()), about: lost}
+	return &Event{Event: cluster.Event{At: lost.Since, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s restarted and lost %s", p.NSQD, phrase.Count(p.Size, "message"))},
+		key: fmt.Sprintf("%s%s/%d", cluster.LossPrefix, p.NSQD, lost.Since.Unix()), extra: lost}
 }
 
-// absenceOf returns the event that records an unreachable nsqd that holds messages. It returns
+// absenceEvent returns the event that records an unreachable nsqd that holds messages. It returns
 // nil if the cluster already has the record, or if the absence is not certain. For an nsqraft
 // nsqd, the nsqlookupds decide whether it is absent, because they receive its shutdown notice.
-func absenceOf(p *judge.Problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time.Time) *event {
+func absenceEvent(p *judge.Problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time.Time) *Event {
 	i := slices.IndexFunc(c.Absent, func(a cluster.Absence) bool { return a.NSQD == p.NSQD })
 	ours := n != nil && strings.Contains(n.Version, "+raft")
-	if i >= 0 && c.Absent[i].Messages > 0 || ours && (i < 0 || now.Sub(c.Absent[i].Since) < settled) {
+	if i >= 0 && c.Absent[i].Messages > 0 || ours && (i < 0 || now.Sub(c.Absent[i].Since) < absenceDelay) {
 		return nil
 	}
 	absence := cluster.Absence{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}
-	return &event{Event: cluster.Event{At: now, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s is unreachable and holds %s", p.NSQD, phrase.Count(p.Size, "message"))},
-		key: fmt.Sprintf("%s%s/%d", cluster.AbsencePrefix, p.NSQD, p.Since.Unix()/60), about: absence}
+	return &Event{Event: cluster.Event{At: now, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s is unreachable and holds %s", p.NSQD, phrase.Count(p.Size, "message"))},
+		key: fmt.Sprintf("%s%s/%d", cluster.AbsencePrefix, p.NSQD, p.Since.Unix()/60), extra: absence}
 }

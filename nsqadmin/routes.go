@@ -35,7 +35,7 @@ var (
 type router struct {
 	base           string // the base path without a trailing slash
 	trustedOrigins []string
-	auth           *authenticator
+	auth           *Authenticator
 	api            http.Handler // everything other than pages and assets
 	pages          *pages
 	errors         errorWriter
@@ -62,13 +62,13 @@ func (rt *router) handler() (http.Handler, error) {
 			rt.log.Warn("cross-origin request rejected; if a proxy changes the Host header, set --trusted-origin",
 				"origin", r.Header.Get("Origin"), "host", r.Host, "remote", r.RemoteAddr)
 		})
-		rt.errors.refuse(w, r, errCrossOrigin)
+		rt.errors.write(w, r, errCrossOrigin)
 	}))
 	plain := foreign.Handler(rt.authenticated(rt.dispatch()))
 	zipped := gzip(plain)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if host, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ","); host != "" && rt.auth.trusted(r.RemoteAddr) {
+		if host, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ","); host != "" && rt.auth.IsTrustedProxy(r.RemoteAddr) {
 			r = r.WithContext(r.Context())
 			r.Host = strings.TrimSpace(host)
 		}
@@ -109,16 +109,16 @@ func (rt *router) dispatch() http.Handler {
 // pagesHandler returns the routes of pages and assets.
 func (rt *router) pagesHandler() http.Handler {
 	mux := chi.NewMux()
-	mux.Use(rt.guarded, middleware.RedirectSlashes, middleware.GetHead)
+	mux.Use(rt.secureAndRecover, middleware.RedirectSlashes, middleware.GetHead)
 	mux.NotFound(func(w http.ResponseWriter, r *http.Request) {
-		rt.errors.refuse(w, r, httpapi.NewError(http.StatusNotFound, "NOT_FOUND"))
+		rt.errors.write(w, r, httpapi.NewError(http.StatusNotFound, "NOT_FOUND"))
 	})
 	mux.Route(cmp.Or(rt.base, "/"), rt.pages.routes)
 	return mux
 }
 
-// guarded is middleware that sets the security headers of pages and recovers from panics.
-func (rt *router) guarded(next http.Handler) http.Handler {
+// secureAndRecover is middleware that sets the security headers of pages and recovers from panics.
+func (rt *router) secureAndRecover(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
 			v := recover()
@@ -130,7 +130,7 @@ func (rt *router) guarded(next http.Handler) http.Handler {
 			}
 			rt.log.Error("panic in request", "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr,
 				"panic", v, "stack", string(debug.Stack()))
-			rt.errors.refuse(w, r, errPanic)
+			rt.errors.write(w, r, errPanic)
 		}()
 		header := w.Header()
 		header.Set("Content-Security-Policy", contentPolicy)
@@ -146,49 +146,49 @@ func (rt *router) guarded(next http.Handler) http.Handler {
 	})
 }
 
-// open lists the paths that need no authentication: the probes, so that a users file does not
+// publicPaths lists the paths that need no authentication: the probes, so that a users file does not
 // break health checks, and the assets of the error page for rejected requests.
-var open = []string{"/ping", "/livez", "/readyz", "/static/app.css", "/static/icon.svg"}
+var publicPaths = []string{"/ping", "/livez", "/readyz", "/static/app.css", "/static/icon.svg"}
 
 // authenticated is middleware that adds the identity to a request's context, or rejects the
 // request. It also serves /login and /logout.
 func (rt *router) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if path, ok := strings.CutPrefix(r.URL.Path, rt.base); ok && slices.Contains(open, path) {
+		if path, ok := strings.CutPrefix(r.URL.Path, rt.base); ok && slices.Contains(publicPaths, path) {
 			next.ServeHTTP(w, r)
 			return
 		}
 		if r.URL.Path == rt.base+"/logout" {
-			rt.errors.refuse(w, r, errLoggedOut)
+			rt.errors.write(w, r, ErrLoggedOut)
 			return
 		}
-		id, err := rt.auth.identify(r)
+		id, err := rt.auth.Identify(r)
 		if err != nil {
-			rt.errors.refuse(w, r, err)
+			rt.errors.write(w, r, err)
 			return
 		}
 		if r.URL.Path == rt.base+"/login" {
 			rt.login(w, r, id)
 			return
 		}
-		next.ServeHTTP(w, withIdentity(r, id))
+		next.ServeHTTP(w, WithIdentity(r, id))
 	})
 }
 
 // login makes a browser prompt for a name and password. Browsers prompt only after a 401, which
 // no other page returns when anonymous access is allowed. Once the user is known, login
 // redirects to the original page.
-func (rt *router) login(w http.ResponseWriter, r *http.Request, id identity) {
+func (rt *router) login(w http.ResponseWriter, r *http.Request, id Identity) {
 	w.Header().Set("Cache-Control", "no-store")
-	if id.user == "" && rt.auth.hasUsers() {
-		rt.errors.refuse(w, r, errUnauthorized)
+	if id.User == "" && rt.auth.HasUsers() {
+		rt.errors.write(w, r, ErrUnauthorized)
 		return
 	}
-	http.Redirect(w, r, ownPath(rt.base, r.FormValue("back")), http.StatusSeeOther)
+	http.Redirect(w, r, localRedirect(rt.base, r.FormValue("back")), http.StatusSeeOther)
 }
 
-// ownPath turns the requested redirect target wanted into a path below base, so that a request
+// localRedirect turns the requested redirect target wanted into a path below base, so that a request
 // cannot redirect to another site.
-func ownPath(base, wanted string) string {
+func localRedirect(base, wanted string) string {
 	return base + "/" + strings.TrimLeft(strings.TrimPrefix(wanted, base), "/\\")
 }

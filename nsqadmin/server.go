@@ -45,20 +45,20 @@ type Server struct {
 	stop     context.CancelFunc
 
 	// Set by Open.
-	listener net.Listener
-	tls      *certificate // nil: plain HTTP
-	shown    *certificate // client certificate for daemons; nil: none
-	auth     *authenticator
-	client   *clusterinfo.Client
-	metrics  *metricsPage
-	monitor  *monitor
-	recorder *recorder
-	silences *silences
-	journal  *journalSync
-	notifier *notifier
-	lists    *clientLists
-	streams  *eventStreams
-	http     *http.Server
+	listener   net.Listener
+	serverCert *certificate // nil: plain HTTP
+	clientCert *certificate // client certificate for daemons; nil: none
+	auth       *Authenticator
+	client     *clusterinfo.Client
+	metrics    *metricSet
+	monitor    *monitor
+	recorder   *recorder
+	silences   *silences
+	journal    *JournalSync
+	notifier   *notifier
+	lists      *clientLists
+	streams    *eventStreams
+	http       *http.Server
 
 	failed chan error // buffered; the first fatal error
 	wg     sync.WaitGroup
@@ -85,15 +85,15 @@ func New(opts *Options, log hclog.Logger) *Server {
 // wait for any daemon. On error, nothing is left open.
 func (s *Server) Open() (err error) {
 	if o := s.opts; o.ClientTLSCert != "" {
-		if s.shown, err = loadCertificate("http-client-", o.ClientTLSCert, o.ClientTLSKey); err != nil {
+		if s.clientCert, err = loadCertificate("http-client-", o.ClientTLSCert, o.ClientTLSKey); err != nil {
 			return fmt.Errorf("failed to LoadX509KeyPair %s, %s - %w", o.ClientTLSCert, o.ClientTLSKey, errors.Unwrap(err)) // upstream's text
 		}
 	}
-	clientConfig, err := clientTLS(s.opts, s.shown, s.log)
+	clientConfig, err := clientTLS(s.opts, s.clientCert, s.log)
 	if err != nil {
 		return err
 	}
-	s.auth, err = newAuthenticator(authOptions{
+	s.auth, err = NewAuthenticator(Config{
 		ACLHTTPHeader:     s.opts.ACLHTTPHeader,
 		AdminUsers:        s.opts.AdminUsers,
 		TrustedProxyCIDRs: s.opts.TrustedProxyCIDRs,
@@ -103,11 +103,11 @@ func (s *Server) Open() (err error) {
 		return err
 	}
 	if s.opts.TLSCert != "" {
-		if s.tls, err = loadCertificate("", s.opts.TLSCert, s.opts.TLSKey); err != nil {
+		if s.serverCert, err = loadCertificate("", s.opts.TLSCert, s.opts.TLSKey); err != nil {
 			return err
 		}
 	}
-	s.warnOfCertificates()
+	s.warnInvalidCertificates()
 	s.client = clusterinfo.NewClient(clusterinfo.Options{
 		ConnectTimeout: s.opts.ConnectTimeout,
 		RequestTimeout: s.opts.RequestTimeout,
@@ -129,20 +129,20 @@ func (s *Server) Open() (err error) {
 
 // newComponents creates the components that hold state. It starts no goroutine.
 func (s *Server) newComponents() {
-	activity := newActivity(time.Now())
-	s.metrics = newMetricsPage()
+	activity := NewLog(time.Now())
+	s.metrics = newMetricSet()
 	s.monitor = newMonitor(s.client, s.opts, s.log)
 	s.silences = &silences{client: s.client, lookupds: s.monitor.lookupds}
-	s.recorder = &recorder{history: newHistory(), activity: activity, silences: s.silences}
-	s.journal = newJournalSync(activity, s.client, s.monitor.lookupds, s.log)
+	s.recorder = &recorder{history: NewHistory(), activity: activity, silences: s.silences}
+	s.journal = NewJournalSync(activity, s.client, s.monitor.lookupds, s.log)
 	s.notifier = newNotifier(s.opts, s.metrics.notifications, s.log)
 	s.lists = newClientLists(s.client, s.monitor.view, s.opts.RequestTimeout)
 	s.streams = &eventStreams{
 		monitor: s.monitor, activity: activity, errors: errorWriter{s.base},
 		slots: make(chan struct{}, maxStreams), stopping: s.stopping,
 	}
-	s.metrics.certificates(s.tls, s.shown)
-	s.metrics.registry.MustRegister(viewScraper{s.monitor, s.recorder, s.streams})
+	s.metrics.certificates(s.serverCert, s.clientCert)
+	s.metrics.registry.MustRegister(viewCollector{s.monitor, s.recorder, s.streams})
 }
 
 // newRouter creates the HTTP handlers on top of the components.
@@ -161,12 +161,12 @@ func (s *Server) newRouter() *router {
 	routes := httpapi.NewRouter(s.log)
 	(&probes{base: s.base, monitor: s.monitor, metrics: s.metrics}).routes(routes)
 	api := &api{base: s.base, monitor: s.monitor, recorder: s.recorder, executor: executor, messages: messages, lists: s.lists, streams: s.streams}
-	api.stockRoutes(routes)
-	api.moreRoutes(routes)
+	api.upstreamRoutes(routes)
+	api.extensionRoutes(routes)
 	(&graphite{base: s.base, opts: s.opts, errors: errs, log: s.log}).routes(routes)
-	(&configAPI{base: s.base, opts: s.opts, monitor: s.monitor, lookupdsChanged: s.journal.followAnew, log: s.log}).routes(routes)
+	(&configAPI{base: s.base, opts: s.opts, monitor: s.monitor, lookupdsChanged: s.journal.Reconnect, log: s.log}).routes(routes)
 
-	src := pageSource{s.monitor, s.recorder, executor, messages, s.lists, newSetup(s.opts)}
+	src := pageSource{s.monitor, s.recorder, executor, messages, s.lists, newPageConfig(s.opts)}
 	return &router{
 		base: s.base, trustedOrigins: s.opts.TrustedOrigins, auth: s.auth, errors: errs, log: s.log,
 		api:   routes,
@@ -178,17 +178,17 @@ func (s *Server) newRouter() *router {
 func (s *Server) serve(handler http.Handler) {
 	s.http = httpapi.NewServer(handler, s.log, httpapi.ServerOptions{})
 	ln, scheme := httpapi.Listener(s.listener, maxConns), "HTTP"
-	if s.tls != nil {
-		ln, scheme = tls.NewListener(ln, s.tls.config()), "HTTPS"
+	if s.serverCert != nil {
+		ln, scheme = tls.NewListener(ln, s.serverCert.config()), "HTTPS"
 	}
 	s.log.Info(scheme + ": listening on " + s.listener.Addr().String())
 	s.wg.Go(func() { s.monitor.poller.Run(s.stopping) })
 	s.wg.Go(func() { s.recorder.run(s.stopping, s.monitor, s.journal) })
-	s.wg.Go(func() { s.journal.followJournal(s.stopping) })
+	s.wg.Go(func() { s.journal.Follow(s.stopping) })
 	s.wg.Go(func() { s.silences.run(s.stopping) })
-	s.wg.Go(func() { s.journal.writeJournal(s.stopping) })
+	s.wg.Go(func() { s.journal.WritePending(s.stopping) })
 	s.wg.Go(func() { s.notifier.run(s.stopping) })
-	s.wg.Go(s.warnOfNames)
+	s.wg.Go(s.warnUnresolved)
 	s.wg.Go(func() {
 		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
 			s.fail(fmt.Errorf("serve HTTP: %w", err))
@@ -196,9 +196,9 @@ func (s *Server) serve(handler http.Handler) {
 	})
 }
 
-// warnOfNames logs the configured addresses that cannot be resolved. Upstream nsqadmin exits at
+// warnUnresolved logs the configured addresses that cannot be resolved. Upstream nsqadmin exits at
 // the first one instead.
-func (s *Server) warnOfNames() {
+func (s *Server) warnUnresolved() {
 	ctx, cancel := context.WithTimeout(s.stopping, resolveTimeout)
 	defer cancel()
 	for _, address := range slices.Concat(s.opts.LookupdHTTPAddresses, s.opts.NSQDHTTPAddresses) {
@@ -227,11 +227,11 @@ func (s *Server) fail(err error) {
 // HTTPAddr returns the listening address. It is valid after Open.
 func (s *Server) HTTPAddr() net.Addr { return s.listener.Addr() }
 
-// warnOfCertificates logs a warning if peers will reject one of the certificates in use.
-func (s *Server) warnOfCertificates() {
-	for _, c := range []*certificate{s.tls, s.shown} {
+// warnInvalidCertificates logs a warning if peers will reject one of the certificates in use.
+func (s *Server) warnInvalidCertificates() {
+	for _, c := range []*certificate{s.serverCert, s.clientCert} {
 		if c != nil {
-			typed.WarnOfUnfit(s.log.Warn, c.cert, *c.current.Load(), c == s.tls)
+			typed.WarnOfUnfit(s.log.Warn, c.cert, *c.current.Load(), c == s.serverCert)
 		}
 	}
 }
@@ -240,17 +240,17 @@ func (s *Server) warnOfCertificates() {
 // keeps its previous value.
 func (s *Server) Reload() error {
 	var err error
-	for _, c := range []*certificate{s.tls, s.shown} {
+	for _, c := range []*certificate{s.serverCert, s.clientCert} {
 		if c != nil {
 			err = errors.Join(err, c.reload())
 		}
 	}
-	s.warnOfCertificates()
-	config, unread := clientTLS(s.opts, s.shown, s.log)
+	s.warnInvalidCertificates()
+	config, unread := clientTLS(s.opts, s.clientCert, s.log)
 	if unread == nil {
 		s.client.SetTLS(config)
 	}
-	return errors.Join(err, unread, s.auth.reload())
+	return errors.Join(err, unread, s.auth.Reload())
 }
 
 // Close stops everything that Open started, within a few seconds. It may be called more than
@@ -269,7 +269,7 @@ func (s *Server) Close() error {
 		}
 		s.lists.close()
 		s.wg.Wait()
-		s.journal.writeRest()
+		s.journal.Flush()
 	})
 	return s.err
 }

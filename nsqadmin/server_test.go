@@ -196,7 +196,7 @@ func TestWhatWasDoneIsSeenAtOnce(t *testing.T) {
 		}
 	}
 	var done []string
-	for _, e := range in.recorder.events(100, func(e *event) bool { return e.Kind == "action" }) {
+	for _, e := range in.recorder.events(100, func(e *Event) bool { return e.Kind == "action" }) {
 		done = append(done, e.Action)
 	}
 	want := "delete_topic delete_channel tombstone_topic_producer publish empty_channel unpause_channel pause_channel unpause_topic pause_topic delete_channel create_channel create_channel"
@@ -246,7 +246,7 @@ func TestAnActionThatNobodyWasAskedForIsNotDone(t *testing.T) {
 	form := func(r *http.Request) { r.Header.Set("Content-Type", "application/x-www-form-urlencoded") }
 	for _, path := range []string{"/topics/t", "/topics/t/c"} {
 		got := in.ask("POST", path, "action=empty&confirmed=1", form)
-		if got.status != 409 || !strings.Contains(got.body, "Nothing was changed") || !strings.Contains(got.body, nobodyAsked) {
+		if got.status != 409 || !strings.Contains(got.body, "Nothing was changed") || !strings.Contains(got.body, noTargetText) {
 			t.Errorf("empty at %s: %d %s", path, got.status, got.body)
 		}
 	}
@@ -333,7 +333,7 @@ func TestBadRequests(t *testing.T) {
 			t.Errorf("%s %s: not in the V1 form: %v", tt.method, tt.path, got.header)
 		}
 	}
-	if in.monitor.view().Topic("t") == nil || len(in.recorder.events(10, func(e *event) bool { return e.Kind == "action" })) != 0 {
+	if in.monitor.view().Topic("t") == nil || len(in.recorder.events(10, func(e *Event) bool { return e.Kind == "action" })) != 0 {
 		t.Error("one of them did something")
 	}
 }

@@ -80,7 +80,7 @@ func TestNsqdsThatLie(t *testing.T) {
 		in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{node.HTTP, lying} })
 		in.await("/api/nodes", "both", func(a reply) bool {
 			nodes, _ := a.JSON["nodes"].([]any)
-			return len(nodes) == 2 && in.monitor.view().Node(lying) != nil && asked(in.monitor.view())
+			return len(nodes) == 2 && in.monitor.view().Node(lying) != nil && allPolled(in.monitor.view())
 		})
 		for _, path := range []string{"/api/topics/t", "/api/topics/t/c", "/api/nodes/" + lying, "/api/counter", "/api/overview", "/topics/t", "/nodes/" + lying} {
 			if got := in.get(path); got.status != 200 && got.status != 404 {
@@ -208,7 +208,7 @@ func TestAChannelCalledPeek(t *testing.T) {
 }
 
 func TestListsOfTopics(t *testing.T) {
-	s := &api{recorder: &recorder{history: newHistory()}}
+	s := &api{recorder: &recorder{history: NewHistory()}}
 	view := &clusterinfo.View{Topics: []*clusterinfo.Topic{
 		{Name: "alpha", Depth: 1001, MessageCount: 10, Nodes: make([]*clusterinfo.TopicOnNode, 1)},
 		{Name: "Beta", Depth: 1000, MessageCount: 30, Clients: 2, Nodes: make([]*clusterinfo.TopicOnNode, 2)},

@@ -56,60 +56,60 @@ type problem struct {
 	Query string   // query string for that page, such as "?f=attention"
 }
 
-// An asideProblem is a silenced problem.
-type asideProblem struct {
+// An silencedProblem is a silenced problem.
+type silencedProblem struct {
 	problem
 	Notice judge.Notice
 }
 
 // A verdict is the health check's result for a View, prepared for the pages.
 type verdict struct {
-	At       time.Time
-	Level    level
-	Text     string // the health summary; it does not change while the state is the same
-	Do       string // the remedy, or a summary of the cluster if it is healthy
-	Path     []string
-	Query    string
-	LinkText string
-	Problems []problem           // not silenced; worst first, and grouped by kind
-	Known    []asideProblem      // silenced
-	NSQDs    []*clusterinfo.Node // as in judge.Verdict
-	each     []problem           // all problems, ungrouped
-	topics   []judged            // parallel to View.Topics
+	At        time.Time
+	Level     level
+	Text      string // the health summary; it does not change while the state is the same
+	Do        string // the remedy, or a summary of the cluster if it is healthy
+	Path      []string
+	Query     string
+	LinkText  string
+	Problems  []problem           // not silenced; worst first, and grouped by kind
+	Known     []silencedProblem   // silenced
+	NSQDs     []*clusterinfo.Node // as in judge.Verdict
+	ungrouped []problem           // all problems, ungrouped
+	topics    []topicHealth       // parallel to View.Topics
 }
 
-// A judged is a topic with its health status and rates.
-type judged struct {
+// A topicHealth is a topic with its health status and rates.
+type topicHealth struct {
 	*clusterinfo.Topic
 	status
 	pub, fin, growth float64 // per second; NaN: unknown
 	noConsumer       bool    // some channel has messages and no consumer
 	backlog          bool    // some queue has more than a transient backlog
 	paused           bool    // the topic or one of its channels is paused
-	needs            bool    // a problem concerns the topic
+	hasProblem       bool    // a problem concerns the topic
 	pausedAt         time.Time
 	channels         []judge.Channel
 }
 
 // State and SomePaused are for templates.
-func (t *judged) State() status    { return t.status }
-func (t *judged) SomePaused() bool { return t.paused }
+func (t *topicHealth) State() status    { return t.status }
+func (t *topicHealth) SomePaused() bool { return t.paused }
 
 // growthSpan is the period over which growth is measured.
 const growthSpan = 5 * time.Minute
 
 // A healthSource provides the recorded data that the health check needs in addition to a View.
 type healthSource interface {
-	latest(k key, m metric) (value float64, ok bool)
-	growth(k key, span time.Duration) (perSecond float64, ok bool)
-	reigns(span time.Duration) []reign
-	known() map[string]judge.Notice
-	events(limit int, keep func(*event) bool) []*event
+	latest(k Key, m Metric) (value float64, ok bool)
+	growth(k Key, span time.Duration) (perSecond float64, ok bool)
+	leaderPeriods(span time.Duration) []LeaderPeriod
+	activeSilences() map[string]judge.Notice
+	events(limit int, keep func(*Event) bool) []*Event
 }
 
-// verdicts runs the health check once for each View and caches the result. The zero value is
+// verdictCache runs the health check once for each View and caches the result. The zero value is
 // ready to use. It is safe for concurrent use.
-type verdicts struct {
+type verdictCache struct {
 	judge judge.Judge
 
 	mu     sync.Mutex
@@ -118,23 +118,23 @@ type verdicts struct {
 	latest *verdict
 }
 
-// look returns the verdict for v. Views must be passed in chronological order.
-func (j *verdicts) look(src healthSource, v *clusterinfo.View) *verdict {
-	j.judge.HandedOn(handovers(src))
+// evaluate returns the verdict for v. Views must be passed in chronological order.
+func (j *verdictCache) evaluate(src healthSource, v *clusterinfo.View) *verdict {
+	j.judge.HandedOn(leadershipTransfers(src))
 	j.judge.PausedBy(pauses(src))
-	j.judge.Noticed(src.known())
+	j.judge.Noticed(src.activeSilences())
 	found := j.judge.Look(v)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if notices := src.known(); j.latest == nil || j.of != found || !maps.Equal(j.with, notices) {
+	if notices := src.activeSilences(); j.latest == nil || j.of != found || !maps.Equal(j.with, notices) {
 		j.of, j.with, j.latest = found, notices, newVerdict(src, v, found, notices)
 	}
 	return j.latest
 }
 
-// handovers returns the times of recent manual leadership transfers.
-func handovers(src healthSource) (at []time.Time) {
-	for _, e := range src.events(100, func(e *event) bool { return e.Action == "transfer_leadership" }) {
+// leadershipTransfers returns the times of recent manual leadership transfers.
+func leadershipTransfers(src healthSource) (at []time.Time) {
+	for _, e := range src.events(100, func(e *Event) bool { return e.Action == "transfer_leadership" }) {
 		at = append(at, e.At)
 	}
 	return at
@@ -142,17 +142,17 @@ func handovers(src healthSource) (at []time.Time) {
 
 // pauses returns the pause and unpause actions in the audit log.
 func pauses(src healthSource) (done []cluster.Event) {
-	for _, e := range src.events(maxEvents, func(e *event) bool { return strings.Contains(e.Action, "pause_") }) {
+	for _, e := range src.events(MaxEvents, func(e *Event) bool { return strings.Contains(e.Action, "pause_") }) {
 		done = append(done, e.Event)
 	}
 	return done
 }
 
 func newVerdict(src healthSource, v *clusterinfo.View, found *judge.Verdict, notices map[string]judge.Notice) *verdict {
-	w := &verdict{At: found.At, NSQDs: found.NSQDs, topics: make([]judged, len(found.Topics))}
+	w := &verdict{At: found.At, NSQDs: found.NSQDs, topics: make([]topicHealth, len(found.Topics))}
 	for i, t := range found.Topics {
-		k := key{topic: v.Topics[i].Name}
-		w.topics[i] = judged{Topic: v.Topics[i], status: statusOf(t.State), pub: rateOf(src, k, published), fin: rateOf(src, k, finished),
+		k := Key{Topic: v.Topics[i].Name}
+		w.topics[i] = topicHealth{Topic: v.Topics[i], status: statusOf(t.State), pub: rateOf(src, k, Published), fin: rateOf(src, k, Finished),
 			growth: growthOf(src, k), noConsumer: t.NoConsumer, backlog: t.Backlog, paused: t.SomePaused, pausedAt: t.PausedAt, channels: t.Channels}
 	}
 	open, aside := found.Aside(notices)
@@ -160,15 +160,15 @@ func newVerdict(src healthSource, v *clusterinfo.View, found *judge.Verdict, not
 		w.Problems = append(w.Problems, newProblem(src, v, g))
 	}
 	for _, k := range aside {
-		w.Known = append(w.Known, asideProblem{newProblem(src, v, judge.Group{Problem: k.Problem}), k.Notice})
+		w.Known = append(w.Known, silencedProblem{newProblem(src, v, judge.Group{Problem: k.Problem}), k.Notice})
 	}
 	for _, p := range found.Problems {
-		w.each = append(w.each, newProblem(src, v, judge.Group{Problem: p}))
+		w.ungrouped = append(w.ungrouped, newProblem(src, v, judge.Group{Problem: p}))
 		if i, ok := w.index(p.Topic); ok {
-			w.topics[i].needs = true
+			w.topics[i].hasProblem = true
 		}
 	}
-	w.sumUp(v, aside)
+	w.setBanner(v, aside)
 	return w
 }
 
@@ -205,21 +205,21 @@ func newProblem(src healthSource, v *clusterinfo.View, g judge.Group) problem {
 		p.Path, p.Query = p.Path[:1], map[string]string{"topics": "?f=attention", "nodes": "?sort=state"}[p.Path[0]]
 	}
 	if one.Kind == "no-leader" { // the leader log has a more exact start time
-		if reigns := src.reigns(time.Hour); len(reigns) > 0 && reigns[len(reigns)-1].node == "" {
-			p.Since = reigns[len(reigns)-1].from
+		if reigns := src.leaderPeriods(time.Hour); len(reigns) > 0 && reigns[len(reigns)-1].Node == "" {
+			p.Since = reigns[len(reigns)-1].From
 		}
 	}
 	return p
 }
 
-func rateOf(src healthSource, k key, m metric) float64 {
+func rateOf(src healthSource, k Key, m Metric) float64 {
 	if v, ok := src.latest(k, m); ok {
 		return v
 	}
 	return math.NaN()
 }
 
-func growthOf(src healthSource, k key) float64 {
+func growthOf(src healthSource, k Key) float64 {
 	if v, ok := src.growth(k, growthSpan); ok {
 		return v
 	}
@@ -228,8 +228,8 @@ func growthOf(src healthSource, k key) float64 {
 
 // findings returns all problems, including silenced ones, as the health check reported them.
 func (w *verdict) findings() []judge.Problem {
-	found := make([]judge.Problem, len(w.each))
-	for i, p := range w.each {
+	found := make([]judge.Problem, len(w.ungrouped))
+	for i, p := range w.ungrouped {
 		found[i] = p.Problem
 	}
 	return found
@@ -237,7 +237,7 @@ func (w *verdict) findings() []judge.Problem {
 
 // index returns the position of topic in w.topics.
 func (w *verdict) index(topic string) (i int, ok bool) {
-	return slices.BinarySearchFunc(w.topics, topic, func(t judged, name string) int { return strings.Compare(t.Name, name) })
+	return slices.BinarySearchFunc(w.topics, topic, func(t topicHealth, name string) int { return strings.Compare(t.Name, name) })
 }
 
 // pausedAt returns when a topic, or one of its channels, was paused according to judge.Topic.
@@ -271,15 +271,15 @@ func (w *verdict) channel(topic, channel string) status {
 	return statusOf(t.channels[at].State)
 }
 
-// sumUp sets the health banner of every page from the worst problem.
-func (w *verdict) sumUp(v *clusterinfo.View, known []judge.Known) {
+// setBanner sets the health banner of every page from the worst problem.
+func (w *verdict) setBanner(v *clusterinfo.View, known []judge.Known) {
 	switch {
 	case v.At.IsZero():
 		w.Level, w.Text, w.Do = neutral, "Starting.", "Waiting for the first response from a daemon."
 		return
 	case len(w.Problems) == 0 || w.Problems[0].Level == notice:
 		calm, well := judge.Calm(known)
-		w.Level, w.Text, w.Do = good, calm+".", w.healthy(v)
+		w.Level, w.Text, w.Do = good, calm+".", w.healthySummary(v)
 		if !well {
 			w.Level, w.LinkText = notice, "Details"
 		}
@@ -311,8 +311,8 @@ func (w *verdict) Spoken() string {
 	return w.Text
 }
 
-// healthy returns a one-sentence summary of the daemons.
-func (w *verdict) healthy(v *clusterinfo.View) string {
+// healthySummary returns a one-sentence summary of the daemons.
+func (w *verdict) healthySummary(v *clusterinfo.View) string {
 	stale := len(filter(w.NSQDs, (*clusterinfo.Node).Stale))
 	text := phrase.Count(len(w.NSQDs), "nsqd") + " up"
 	if stale > 0 {
@@ -350,50 +350,50 @@ type problemJSON struct {
 }
 
 func (w *verdict) json() *verdictJSON {
-	out := &verdictJSON{w.Level, w.Text, w.Do, make([]problemJSON, len(w.each))}
+	out := &verdictJSON{w.Level, w.Text, w.Do, make([]problemJSON, len(w.ungrouped))}
 	if w.Level == notice {
 		out.Level = good
 	}
-	for i, p := range w.each {
-		known := slices.ContainsFunc(w.Known, func(k asideProblem) bool { return k.ID() == p.ID() })
+	for i, p := range w.ungrouped {
+		known := slices.ContainsFunc(w.Known, func(k silencedProblem) bool { return k.ID() == p.ID() })
 		out.Problems[i] = problemJSON{p.Kind, p.Level, p.What, p.Why, p.Do, p.Since, p.Topic, p.Channel, p.NSQD, p.Lookupd, known}
 	}
 	return out
 }
 
-// kinds lists the topic filters of /topics.
-var kinds = []struct {
+// pageTopicFilters lists the topic filters of /topics.
+var pageTopicFilters = []struct {
 	Key, Title string
-	is         func(*judged) bool
+	is         func(*topicHealth) bool
 }{
-	{"", "All", func(*judged) bool { return true }},
-	{"attention", "Needs attention", func(t *judged) bool { return t.needs || t.Level.rank() >= caution.rank() }},
-	{"backlog", "Backlog", func(t *judged) bool { return t.backlog }},
-	{"noconsumer", "No consumer", func(t *judged) bool { return t.noConsumer }},
-	{"paused", "Paused", func(t *judged) bool { return t.paused }},
-	{"inactive", "Inactive", func(t *judged) bool { return t.Inactive() }},
-	{"ephemeral", "Ephemeral", func(t *judged) bool { return wire.Ephemeral(t.Name) }},
+	{"", "All", func(*topicHealth) bool { return true }},
+	{"attention", "Needs attention", func(t *topicHealth) bool { return t.hasProblem || t.Level.rank() >= caution.rank() }},
+	{"backlog", "Backlog", func(t *topicHealth) bool { return t.backlog }},
+	{"noconsumer", "No consumer", func(t *topicHealth) bool { return t.noConsumer }},
+	{"paused", "Paused", func(t *topicHealth) bool { return t.paused }},
+	{"inactive", "Inactive", func(t *topicHealth) bool { return t.Inactive() }},
+	{"ephemeral", "Ephemeral", func(t *topicHealth) bool { return wire.Ephemeral(t.Name) }},
 }
 
 // ofTopic returns the problems of topic, restricted to channel unless that is "".
 func (w *verdict) ofTopic(topic, channel string) []problem {
-	return filter(w.each, func(p problem) bool {
+	return filter(w.ungrouped, func(p problem) bool {
 		return p.Topic == topic && topic != "" && (channel == "" || p.Channel == channel)
 	})
 }
 
 func (w *verdict) ofNSQD(address string) []problem {
-	return filter(w.each, func(p problem) bool { return p.NSQD == address })
+	return filter(w.ungrouped, func(p problem) bool { return p.NSQD == address })
 }
 
 // ofNSQDs returns the problems that concern the nsqds as a whole.
 func (w *verdict) ofNSQDs() []problem {
-	return filter(w.each, func(p problem) bool { return p.Subject() == "nsqds" })
+	return filter(w.ungrouped, func(p problem) bool { return p.Subject() == "nsqds" })
 }
 
 // ofCluster returns the problems that concern the nsqlookupds.
 func (w *verdict) ofCluster() []problem {
-	return filter(w.each, func(p problem) bool { return p.Topic == "" && p.NSQD == "" && p.Subject() != "nsqds" })
+	return filter(w.ungrouped, func(p problem) bool { return p.Topic == "" && p.NSQD == "" && p.Subject() != "nsqds" })
 }
 
 func filter[T any](all []T, keep func(T) bool) (out []T) {

@@ -9,9 +9,9 @@ import (
 // What waits is shown with where it is, and can be deleted, hurried or moved by who may.
 func TestWaitingMessages(t *testing.T) {
 	f := healthyFake()
-	f.waits = []*waitingMessage{
-		{peeked: peeked{ID: "0123456789abcdef", Node: "10.0.0.1:4151", Published: now.Add(-time.Hour), Attempts: 3, Body: []byte(`{"a":"<b>"}`), Size: 11}, State: "waiting"},
-		{peeked: peeked{ID: "fedcba9876543210", Node: "10.0.0.2:4151", Published: now, Body: []byte("later"), Size: 5}, State: "deferred", Due: now.Add(time.Minute)},
+	f.waits = []*queuedMessage{
+		{peekedMessage: peekedMessage{ID: "0123456789abcdef", Node: "10.0.0.1:4151", Published: now.Add(-time.Hour), Attempts: 3, Body: []byte(`{"a":"<b>"}`), Size: 11}, State: "waiting"},
+		{peekedMessage: peekedMessage{ID: "fedcba9876543210", Node: "10.0.0.2:4151", Published: now, Body: []byte("later"), Size: 5}, State: "deferred", Due: now.Add(time.Minute)},
 	}
 	f.missing = []string{"nsqd 10.0.0.3:4151: this nsqd does not support listing queued messages"}
 	s := newSite(t, f, "")

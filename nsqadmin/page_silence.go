@@ -10,15 +10,15 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// knownPage is the form that silences one problem (?id=) or all problems of a kind (?kind=).
-type knownPage struct {
+// silencePage is the form that silences one problem (?id=) or all problems of a kind (?kind=).
+type silencePage struct {
 	ID, Kind string
 	Problems []problem
 	Spans    []field // Name is the label of the option
 }
 
-// knownFor lists the durations that a silence can have.
-var knownFor = []struct {
+// silenceDurations lists the durations that a silence can have.
+var silenceDurations = []struct {
 	name, label string
 	until       func(now time.Time) time.Time
 }{
@@ -32,33 +32,33 @@ var knownFor = []struct {
 }
 
 func (p *pages) problemsOf(id, kind string) []problem {
-	w := p.verdicts.look(p.src, p.src.view())
-	return filter(w.each, func(x problem) bool { return id != "" && x.ID() == id || id == "" && kind != "" && x.Kind == kind })
+	w := p.verdicts.evaluate(p.src, p.src.view())
+	return filter(w.ungrouped, func(x problem) bool { return id != "" && x.ID() == id || id == "" && kind != "" && x.Kind == kind })
 }
 
-func (p *pages) setAside(w http.ResponseWriter, r *http.Request) (*page, error) {
-	if _, role := p.src.who(r); role < operator {
+func (p *pages) silence(w http.ResponseWriter, r *http.Request) (*page, error) {
+	if _, role := p.src.identity(r); role < Operator {
 		return nil, errForbidden
 	}
-	data := &knownPage{ID: r.FormValue("id"), Kind: r.FormValue("kind")}
+	data := &silencePage{ID: r.FormValue("id"), Kind: r.FormValue("kind")}
 	data.Problems = p.problemsOf(data.ID, data.Kind)
-	for _, span := range knownFor {
+	for _, span := range silenceDurations {
 		data.Spans = append(data.Spans, field{span.label, span.name})
 	}
 	return &page{Template: "known", Title: "Silence problems", Nav: "overview", Frozen: true, Data: data}, nil
 }
 
-func (p *pages) setAsideAct(w http.ResponseWriter, r *http.Request) (*page, error) {
+func (p *pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 	f := r.PostForm
-	user, _ := p.src.who(r)
+	user, _ := p.src.identity(r)
 	a := action{name: "acknowledge_problem"}
 	self := p.base + "/"
 	if f.Get("action") == "withdraw" {
 		a.name, a.problems = "withdraw_notice", []string{f.Get("id")}
-		results, err := p.src.do(r, a)
+		results, err := p.src.execute(r, a)
 		return p.finish("Removed the silence", results, nil, self, self), err
 	}
-	i := slices.IndexFunc(knownFor, func(k struct {
+	i := slices.IndexFunc(silenceDurations, func(k struct {
 		name, label string
 		until       func(time.Time) time.Time
 	}) bool {
@@ -68,12 +68,12 @@ func (p *pages) setAsideAct(w http.ResponseWriter, r *http.Request) (*page, erro
 	if i < 0 || len(problems) == 0 {
 		return nil, errInvalidAction
 	}
-	a.notice = &judge.Notice{Until: knownFor[i].until(p.now().UTC()), By: user, Why: cutText(300, strings.TrimSpace(f.Get("why")))}
+	a.silence = &judge.Notice{Until: silenceDurations[i].until(p.now().UTC()), By: user, Why: cutText(300, strings.TrimSpace(f.Get("why")))}
 	for _, x := range problems {
 		a.problems = append(a.problems, x.ID())
-		a.notice.Cover([]judge.Problem{x.Problem})
+		a.silence.Cover([]judge.Problem{x.Problem})
 	}
-	results, err := p.src.do(r, a)
+	results, err := p.src.execute(r, a)
 	if err != nil {
 		return nil, err
 	}

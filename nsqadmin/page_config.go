@@ -8,14 +8,14 @@ import (
 	"nsqraft/internal/mask"
 )
 
-// A setup holds the options that pages need. It does not change after Open.
-type setup struct {
-	basePath    string // "" or "/admin": the prefix of every link
-	version     string
-	messageView bool      // peek works
-	logsIn      bool      // a users file is configured, so /login is available
-	staticDir   string    // --dev-static-dir; "": use the embedded assets
-	settings    []setting // for /config, secrets masked; in the order of Options
+// A pageConfig holds the options that pages need. It does not change after Open.
+type pageConfig struct {
+	basePath     string // "" or "/admin": the prefix of every link
+	version      string
+	messageView  bool      // peek works
+	loginEnabled bool      // a users file is configured, so /login is available
+	staticDir    string    // --dev-static-dir; "": use the embedded assets
+	settings     []setting // for /config, secrets masked; in the order of Options
 }
 
 // A setting is an option with its effective value.
@@ -24,8 +24,8 @@ type setting struct {
 	Usage                string
 }
 
-func newSetup(o *Options) *setup {
-	s := &setup{basePath: strings.TrimSuffix(o.BasePath, "/"), version: Version, messageView: !o.DisableMessageView, logsIn: o.AuthFile != "", staticDir: o.DevStaticDir}
+func newPageConfig(o *Options) *pageConfig {
+	s := &pageConfig{basePath: strings.TrimSuffix(o.BasePath, "/"), version: Version, messageView: !o.DisableMessageView, loginEnabled: o.AuthFile != "", staticDir: o.DevStaticDir}
 	values, defaults := reflect.ValueOf(*o), reflect.ValueOf(*DefaultOptions())
 	for i := range values.NumField() {
 		tag := values.Type().Field(i).Tag

@@ -9,8 +9,8 @@ import (
 	"nsqraft/internal/judge"
 )
 
-// noticesEvery is the interval at which silences are fetched from the nsqlookupds.
-const noticesEvery = 5 * time.Second
+// silenceRefreshInterval is the interval at which silences are fetched from the nsqlookupds.
+const silenceRefreshInterval = 5 * time.Second
 
 // silences caches the problem silences that the nsqlookupds store. It is safe for concurrent use.
 type silences struct {
@@ -22,7 +22,7 @@ type silences struct {
 // run refreshes the cached silences until ctx ends. Upstream nsqlookupds
 // cannot store silences, so with them there are none.
 func (s *silences) run(ctx context.Context) {
-	tick := time.NewTicker(noticesEvery)
+	tick := time.NewTicker(silenceRefreshInterval)
 	defer tick.Stop()
 	for {
 		s.fetch(ctx)

@@ -27,7 +27,7 @@ func TestMessagesAreChangedOnNSQDsOnly(t *testing.T) {
 	s := &executor{client: clusterinfo.NewClient(clusterinfo.Options{})}
 	a := &action{name: "delete_messages", topic: "t", channel: "c", messages: []string{has + " 0123456789abcdef", other + " 0123456789abcdef"}}
 	for _, r := range s.changeMessages(t.Context(), a, v) {
-		if refused := errors.Is(r.Err, errNotItsNSQD); refused != (r.Address == other) || r.Address == has && r.Err != nil {
+		if refused := errors.Is(r.Err, errTopicNotOnNSQD); refused != (r.Address == other) || r.Address == has && r.Err != nil {
 			t.Errorf("%s: %v", r.Address, r.Err)
 		}
 	}

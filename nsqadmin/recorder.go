@@ -14,34 +14,34 @@ const recordEvery = time.Second
 // A recorder holds what nsqadmin derives from successive Views: the time series, the leader
 // history, the observed events and the health verdict. It implements healthSource.
 type recorder struct {
-	history    *history
-	leadership leadership
-	verdicts   verdicts
-	activity   *activity
-	silences   *silences
+	history  *History
+	leaders  LeaderLog
+	verdicts verdictCache
+	activity *Log
+	silences *silences
 }
 
 // run adds the Views of m to the history, the leader log and the audit log until ctx ends. It
 // adds daemon events only once j is loaded, so that it does not repeat recorded events.
-func (rec *recorder) run(ctx context.Context, m *monitor, j *journalSync) {
-	watchman := newWatchman(rec.activity)
+func (rec *recorder) run(ctx context.Context, m *monitor, j *JournalSync) {
+	watchman := NewObserver(rec.activity)
 	tick := time.NewTicker(recordEvery)
 	defer tick.Stop()
 	for {
 		changed := m.changed()
 		v, now := m.view(), time.Now()
 		if !v.At.IsZero() {
-			rec.history.observe(v, now)
-			if j.loaded() {
-				watchman.observe(v, now)
+			rec.history.Observe(v, now)
+			if j.Loaded() {
+				watchman.Observe(v, now)
 			}
-			verdict := rec.verdicts.look(rec, v)
-			if j.loaded() {
-				watchman.remember(verdict.findings(), v, now)
+			verdict := rec.verdicts.evaluate(rec, v)
+			if j.Loaded() {
+				watchman.RecordProblems(verdict.findings(), v, now)
 			}
 			c, _ := v.Cluster()
-			if begun := rec.leadership.observe(c, now); begun != nil {
-				watchman.leads(begun.node, begun.term, now)
+			if begun := rec.leaders.Observe(c, now); begun != nil {
+				watchman.RecordLeader(begun.Node, begun.Term, now)
 			}
 		}
 		select {
@@ -59,39 +59,41 @@ func (rec *recorder) run(ctx context.Context, m *monitor, j *journalSync) {
 
 // series returns up to 300 evenly spaced points of a metric for the last span, oldest first. It
 // returns nil if k has no history.
-func (rec *recorder) series(k key, m metric, span time.Duration) []point {
-	return rec.history.series(k, m, span)
+func (rec *recorder) series(k Key, m Metric, span time.Duration) []Point {
+	return rec.history.Series(k, m, span)
 }
 
 // latest returns the newest value of a metric; ok is false if it is not known (the first
 // second of a rate, or an nsqd that restarted).
-func (rec *recorder) latest(k key, m metric) (value float64, ok bool) {
-	return rec.history.latest(k, m)
+func (rec *recorder) latest(k Key, m Metric) (value float64, ok bool) {
+	return rec.history.Latest(k, m)
 }
 
 // growth returns the rate of change of the depth over the last span, in messages/s. It is
 // negative if the depth shrank. ok is false if the history is shorter than a tenth of span. It
 // must be cheap, because it is called for every topic and channel of each View.
-func (rec *recorder) growth(k key, span time.Duration) (perSecond float64, ok bool) {
-	return rec.history.growth(k, span)
+func (rec *recorder) growth(k Key, span time.Duration) (perSecond float64, ok bool) {
+	return rec.history.Growth(k, span)
 }
 
-// nodeFlow returns the total rates of the nsqd at address. ok is false if they are unknown.
-func (rec *recorder) nodeFlow(address string) (f flow, ok bool) { return rec.history.nodeFlow(address) }
+// nodeRates returns the total rates of the nsqd at address. ok is false if they are unknown.
+func (rec *recorder) nodeRates(address string) (f Rates, ok bool) {
+	return rec.history.NodeRates(address)
+}
 
-// reigns returns the leadership periods of the last span, oldest first.
-func (rec *recorder) reigns(span time.Duration) []reign {
-	return rec.leadership.within(span, time.Now())
+// leaderPeriods returns the leadership periods of the last span, oldest first.
+func (rec *recorder) leaderPeriods(span time.Duration) []LeaderPeriod {
+	return rec.leaders.Within(span, time.Now())
 }
 
 // events returns up to limit events for which keep returns true, newest first. A nil keep
 // selects all events.
-func (rec *recorder) events(limit int, keep func(*event) bool) []*event {
-	return rec.activity.newest(limit, keep)
+func (rec *recorder) events(limit int, keep func(*Event) bool) []*Event {
+	return rec.activity.Newest(limit, keep)
 }
 
-// known returns the silences, keyed by problem ID.
-func (rec *recorder) known() map[string]judge.Notice { return rec.silences.all() }
+// activeSilences returns the silences, keyed by problem ID.
+func (rec *recorder) activeSilences() map[string]judge.Notice { return rec.silences.all() }
 
 // verdict returns the result of the health check for v.
-func (rec *recorder) verdict(v *clusterinfo.View) *verdict { return rec.verdicts.look(rec, v) }
+func (rec *recorder) verdict(v *clusterinfo.View) *verdict { return rec.verdicts.evaluate(rec, v) }

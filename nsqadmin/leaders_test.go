@@ -41,18 +41,18 @@ func TestReigns(t *testing.T) {
 			[]string{"a 1 0-1", " 1 1-2", "b 2 2-"}, []string{" 1", "b 2"}},
 	}
 	for _, tt := range tests {
-		var l leadership
+		var l LeaderLog
 		var begun []string
 		for i, c := range tt.seen {
-			if r := l.observe(c, at(i)); r != nil {
-				begun = append(begun, fmt.Sprintf("%s %d", r.node, r.term))
+			if r := l.Observe(c, at(i)); r != nil {
+				begun = append(begun, fmt.Sprintf("%s %d", r.Node, r.Term))
 			}
 		}
 		var got []string
-		for _, r := range l.within(time.Hour, at(len(tt.seen))) {
-			text := fmt.Sprintf("%s %d %d-", r.node, r.term, int(r.from.Sub(start).Seconds()))
-			if !r.to.IsZero() {
-				text += fmt.Sprint(int(r.to.Sub(start).Seconds()))
+		for _, r := range l.Within(time.Hour, at(len(tt.seen))) {
+			text := fmt.Sprintf("%s %d %d-", r.Node, r.Term, int(r.From.Sub(start).Seconds()))
+			if !r.To.IsZero() {
+				text += fmt.Sprint(int(r.To.Sub(start).Seconds()))
 			}
 			got = append(got, text)
 		}
@@ -65,27 +65,27 @@ func TestReigns(t *testing.T) {
 // A leader that says since when it leads makes the time without one exact.
 func TestReignsAreAsExactAsTheLeaderIs(t *testing.T) {
 	start := time.Unix(1_700_000_000, 0)
-	var l leadership
-	l.observe(&clusterinfo.Cluster{Leader: "a", Term: 1}, start)
-	l.observe(&clusterinfo.Cluster{Leader: "b", Term: 2, Members: []*clusterinfo.Member{
+	var l LeaderLog
+	l.Observe(&clusterinfo.Cluster{Leader: "a", Term: 1}, start)
+	l.Observe(&clusterinfo.Cluster{Leader: "b", Term: 2, Members: []*clusterinfo.Member{
 		{ID: "b", LeaderSinceMS: start.Add(400 * time.Millisecond).UnixMilli()},
 	}}, start.Add(time.Second))
-	reigns := l.within(time.Hour, start.Add(time.Second))
-	if len(reigns) != 3 || reigns[2].from.Sub(start) != 400*time.Millisecond || reigns[1].node != "" {
+	reigns := l.Within(time.Hour, start.Add(time.Second))
+	if len(reigns) != 3 || reigns[2].From.Sub(start) != 400*time.Millisecond || reigns[1].Node != "" {
 		t.Errorf("reigns %+v, want b to lead from 400 ms on, and nobody before", reigns)
 	}
 }
 
 func TestReignsAreBounded(t *testing.T) {
-	var l leadership
+	var l LeaderLog
 	start := time.Unix(1_700_000_000, 0)
-	for i := range 2 * maxReigns {
-		l.observe(&clusterinfo.Cluster{Leader: fmt.Sprint(i), Term: uint64(i)}, start.Add(time.Duration(i)*time.Second))
+	for i := range 2 * maxLeaderPeriods {
+		l.Observe(&clusterinfo.Cluster{Leader: fmt.Sprint(i), Term: uint64(i)}, start.Add(time.Duration(i)*time.Second))
 	}
-	if len(l.reigns) != maxReigns {
-		t.Errorf("%d reigns are kept, want %d", len(l.reigns), maxReigns)
+	if len(l.periods) != maxLeaderPeriods {
+		t.Errorf("%d reigns are kept, want %d", len(l.periods), maxLeaderPeriods)
 	}
-	if got := len(l.within(10*time.Second, start.Add(2*maxReigns*time.Second))); got > 20 {
+	if got := len(l.Within(10*time.Second, start.Add(2*maxLeaderPeriods*time.Second))); got > 20 {
 		t.Errorf("%d reigns within ten seconds", got)
 	}
 }

@@ -11,40 +11,40 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// waitingPage is the data of /waiting?topic=&channel=, which lists unfinished messages and
+// queuedPage is the data of /waiting?topic=&channel=, which lists unfinished messages and
 // offers actions on them.
-type waitingPage struct {
+type queuedPage struct {
 	Topic, Channel string
-	Messages       []waitingLine
+	Messages       []queuedRow
 	Left           []string // reasons why some messages are not shown
 	Depth          int64    // total number of queued messages
 }
 
-type waitingLine struct {
+type queuedRow struct {
 	shownMessage
 	State status
-	When  *waitingMessage
+	When  *queuedMessage
 	Key   string // nsqd and id
 }
 
-func (p *pages) waiting(w http.ResponseWriter, r *http.Request) (*page, error) {
+func (p *pages) queued(w http.ResponseWriter, r *http.Request) (*page, error) {
 	q := r.URL.Query()
-	return p.waitingOf(r, q.Get("topic"), q.Get("channel"))
+	return p.queuedPage(r, q.Get("topic"), q.Get("channel"))
 }
 
-func (p *pages) waitingOf(r *http.Request, topic, channel string) (*page, error) {
-	found, left, err := p.src.waiting(r, topic, channel)
+func (p *pages) queuedPage(r *http.Request, topic, channel string) (*page, error) {
+	found, left, err := p.src.queuedMessages(r, topic, channel)
 	if err != nil {
 		return nil, err
 	}
-	data := &waitingPage{Topic: topic, Channel: channel, Left: left, Depth: waitingIn(p.src.view(), topic, channel)}
+	data := &queuedPage{Topic: topic, Channel: channel, Left: left, Depth: queuedCount(p.src.view(), topic, channel)}
 	for _, m := range found {
-		data.Messages = append(data.Messages, waitingLine{shownMessage: show(&m.peeked, topic), State: stateOf(m), When: m, Key: m.Node + " " + m.ID})
+		data.Messages = append(data.Messages, queuedRow{shownMessage: show(&m.peekedMessage, topic), State: stateOf(m), When: m, Key: m.Node + " " + m.ID})
 	}
 	return &page{Template: "waiting", Title: "Queued messages in " + titleOf(topic, channel), Nav: "topics", Frozen: true, Data: data}, nil
 }
 
-func waitingIn(v *clusterinfo.View, topic, channel string) int64 {
+func queuedCount(v *clusterinfo.View, topic, channel string) int64 {
 	t := v.Topic(topic)
 	if t == nil || channel == "" {
 		if t == nil {
@@ -58,7 +58,7 @@ func waitingIn(v *clusterinfo.View, topic, channel string) int64 {
 	return 0
 }
 
-func stateOf(m *waitingMessage) status {
+func stateOf(m *queuedMessage) status {
 	switch m.State {
 	case "deferred":
 		return status{neutral, "deferred", "not delivered until its delay expires"}
@@ -75,7 +75,7 @@ var messageActions = map[string]struct{ done, name string }{
 	"move":   {"Moved", "move_messages"},
 }
 
-func (p *pages) waitingAct(w http.ResponseWriter, r *http.Request) (*page, error) {
+func (p *pages) queuedAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 	f := r.PostForm
 	d, ok := messageActions[f.Get("action")]
 	topic, channel, to := f.Get("topic"), f.Get("channel"), strings.TrimSpace(f.Get("to"))
@@ -84,10 +84,10 @@ func (p *pages) waitingAct(w http.ResponseWriter, r *http.Request) (*page, error
 	}
 	self := p.base + "/waiting?" + url.Values{"topic": {topic}, "channel": {channel}}.Encode()
 	again := func(problem string) (*page, error) {
-		pg, err := p.waitingOf(r, topic, channel)
+		pg, err := p.queuedPage(r, topic, channel)
 		if err == nil {
 			pg.Status = http.StatusUnprocessableEntity
-			pg.Data.(*waitingPage).Left = append([]string{problem}, pg.Data.(*waitingPage).Left...)
+			pg.Data.(*queuedPage).Left = append([]string{problem}, pg.Data.(*queuedPage).Left...)
 		}
 		return pg, err
 	}
@@ -102,7 +102,7 @@ func (p *pages) waitingAct(w http.ResponseWriter, r *http.Request) (*page, error
 	if d.name == "delete_messages" && f.Get("confirmed") == "" {
 		return p.confirmDeletion(f, self), nil
 	}
-	results, err := p.src.do(r, action{name: d.name, topic: topic, channel: channel, messages: f["message"], to: to})
+	results, err := p.src.execute(r, action{name: d.name, topic: topic, channel: channel, messages: f["message"], to: to})
 	if err != nil {
 		return nil, err
 	}

@@ -18,9 +18,9 @@ type errorWriter struct {
 	base string // the base path without a trailing slash
 }
 
-// refuse sends an error response outside the routers: a page to browsers, and the API's JSON
+// write sends an error response outside the routers: a page to browsers, and the API's JSON
 // format to other clients.
-func (ew errorWriter) refuse(w http.ResponseWriter, r *http.Request, err error) {
+func (ew errorWriter) write(w http.ResponseWriter, r *http.Request, err error) {
 	e, ok := errors.AsType[*httpapi.Error](err)
 	if !ok {
 		e = errPanic
@@ -32,7 +32,7 @@ func (ew errorWriter) refuse(w http.ResponseWriter, r *http.Request, err error) 
 		header.Set("Content-Type", "text/html; charset=utf-8")
 		header.Set("Content-Security-Policy", contentPolicy)
 		header.Set("Cache-Control", "no-store")
-		body = ew.refusal(r, e)
+		body = ew.page(r, e)
 	} else {
 		header["X-Nsq-Content-Type"] = []string{"nsq; version=1.0"}
 		header.Set("Content-Type", "application/json; charset=utf-8")
@@ -42,16 +42,16 @@ func (ew errorWriter) refuse(w http.ResponseWriter, r *http.Request, err error) 
 	w.Write(body) // an error means that the client has gone
 }
 
-// refusal renders the error page for an unidentified client. It reveals nothing about the
+// page renders the error page for an unidentified client. It reveals nothing about the
 // cluster.
-func (ew errorWriter) refusal(r *http.Request, e *httpapi.Error) []byte {
-	f, login := faultOf(e), ""
+func (ew errorWriter) page(r *http.Request, e *httpapi.Error) []byte {
+	f, login := errorPageOf(e), ""
 	switch e {
 	case errCrossOrigin:
 		f.Advice = originAdvice(r)
-	case errUnauthorized:
+	case ErrUnauthorized:
 		login = ew.base + "/login?" + url.Values{"back": {r.URL.RequestURI()}}.Encode()
-	case errLoggedOut:
+	case ErrLoggedOut:
 		login = ew.base + "/login"
 	}
 	if e.Status == http.StatusNotFound {
@@ -59,7 +59,7 @@ func (ew errorWriter) refusal(r *http.Request, e *httpapi.Error) []byte {
 	}
 	var b bytes.Buffer
 	if err := templates["refused"].ExecuteTemplate(&b, "refused", struct {
-		*fault
+		*errorPage
 		Base, Assets, LogIn string
 	}{f, ew.base, assetVersion, login}); err != nil {
 		return []byte(e.Text) // only a mistake in the template leads here

@@ -18,8 +18,8 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// moreRoutes adds nsqraft's extensions to the upstream API.
-func (h *api) moreRoutes(rt *httpapi.Router) {
+// extensionRoutes adds nsqraft's extensions to the upstream API.
+func (h *api) extensionRoutes(rt *httpapi.Router) {
 	rt.V1("GET", h.base+"/api/overview", h.overview)
 	rt.V1("GET", h.base+"/api/cluster", h.cluster)
 	rt.V1Body("POST", h.base+"/api/cluster", h.postCluster)
@@ -40,9 +40,9 @@ var (
 	errInvalidSpan   = httpapi.NewError(http.StatusBadRequest, "INVALID_SPAN")
 )
 
-// whole parses the integer parameter name. It returns otherwise if the parameter is absent, and
+// intParam parses the integer parameter name. It returns otherwise if the parameter is absent, and
 // the error invalid if it is not an integer in [low, high].
-func whole(params url.Values, name string, low, high, otherwise int, invalid error) (int, error) {
+func intParam(params url.Values, name string, low, high, otherwise int, invalid error) (int, error) {
 	if !params.Has(name) {
 		return otherwise, nil
 	}
@@ -79,8 +79,8 @@ func (h *api) overview(r *http.Request) (any, error) {
 	}{
 		At:        v.At,
 		Topics:    len(v.Topics),
-		Published: h.rate(key{}, published),
-		Finished:  h.rate(key{}, finished),
+		Published: h.rate(Key{}, Published),
+		Finished:  h.rate(Key{}, Finished),
 		Nodes:     make(map[clusterinfo.State]int),
 		Lookupds:  make(map[clusterinfo.State]int),
 		Verdict:   verdict.json(),
@@ -88,7 +88,7 @@ func (h *api) overview(r *http.Request) (any, error) {
 	}
 	for _, t := range v.Topics {
 		answer.Channels += len(t.Channels)
-		answer.Depth += backlog(t)
+		answer.Depth += Backlog(t)
 		answer.InFlight += t.InFlight
 		answer.Deferred += t.Deferred
 		answer.Consumers += t.Clients
@@ -105,7 +105,7 @@ func (h *api) overview(r *http.Request) (any, error) {
 }
 
 // rate returns the newest value of a metric, nil if it is not known.
-func (h *api) rate(k key, m metric) *float64 {
+func (h *api) rate(k Key, m Metric) *float64 {
 	value, ok := h.recorder.latest(k, m)
 	if !ok {
 		return nil
@@ -128,8 +128,8 @@ type lookupdJSON struct {
 	Topics     int               `json:"topics"`
 }
 
-// A reignJSON is a period with one leader, or without a leader.
-type reignJSON struct {
+// A leaderPeriodJSON is a period with one leader, or without a leader.
+type leaderPeriodJSON struct {
 	Node string     `json:"node"` // empty: no leader
 	Term uint64     `json:"term"`
 	From time.Time  `json:"from"`
@@ -146,10 +146,10 @@ func (h *api) cluster(r *http.Request) (any, error) {
 		Cluster  *clusterinfo.Cluster `json:"cluster"` // null: not replicated
 		From     string               `json:"from"`    // the nsqlookupd that reported Cluster
 		Lookupds []*lookupdJSON       `json:"nsqlookupds"`
-		Reigns   []reignJSON          `json:"reigns"` // oldest first
+		Reigns   []leaderPeriodJSON   `json:"reigns"` // oldest first
 		Differ   []string             `json:"differing_members"`
 		Message  string               `json:"message"`
-	}{Lookupds: []*lookupdJSON{}, Reigns: []reignJSON{}, Differ: []string{}, Message: message}
+	}{Lookupds: []*lookupdJSON{}, Reigns: []leaderPeriodJSON{}, Differ: []string{}, Message: message}
 	c, from := v.Cluster()
 	if c != nil {
 		answer.Cluster, answer.From = c, from.Address
@@ -157,14 +157,14 @@ func (h *api) cluster(r *http.Request) (any, error) {
 	for _, l := range v.Lookupds {
 		answer.Lookupds = append(answer.Lookupds, newLookupd(l))
 	}
-	for _, reign := range h.recorder.reigns(time.Hour) {
-		row := reignJSON{Node: reign.node, Term: reign.term, From: reign.from}
-		if !reign.to.IsZero() {
-			row.To = &reign.to
+	for _, reign := range h.recorder.leaderPeriods(time.Hour) {
+		row := leaderPeriodJSON{Node: reign.Node, Term: reign.Term, From: reign.From}
+		if !reign.To.IsZero() {
+			row.To = &reign.To
 		}
 		answer.Reigns = append(answer.Reigns, row)
 	}
-	if a, b, _ := differing(v); a != "" {
+	if a, b, _ := DivergentMembers(v); a != "" {
 		answer.Differ = []string{a, b}
 	}
 	return answer, nil
@@ -183,7 +183,7 @@ func newLookupd(l *clusterinfo.Lookupd) *lookupdJSON {
 		Topics:     len(l.Channels),
 	}
 	if l.Err != nil {
-		row.Error = reason(l.Err)
+		row.Error = Cause(l.Err)
 	}
 	if l.Cluster != nil {
 		row.NodeID = l.Cluster.NodeID
@@ -194,7 +194,7 @@ func newLookupd(l *clusterinfo.Lookupd) *lookupdJSON {
 // postCluster performs transfer_leadership, remove_member or snapshot on the member named by
 // "node".
 func (h *api) postCluster(r *http.Request) (any, error) {
-	if err := mayAct(r); err != nil {
+	if err := requireOperator(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -206,14 +206,14 @@ func (h *api) postCluster(r *http.Request) (any, error) {
 	}
 	switch body.Action {
 	case "transfer_leadership", "remove_member", "snapshot":
-		return answerTo(h.executor.do(r, action{name: body.Action, node: body.Node}))
+		return actionResponse(h.executor.execute(r, action{name: body.Action, node: body.Node}))
 	}
 	return nil, errInvalidAction
 }
 
 // postNode drains an nsqd.
 func (h *api) postNode(r *http.Request) (any, error) {
-	if err := mayAct(r); err != nil {
+	if err := requireOperator(r); err != nil {
 		return nil, err
 	}
 	var body struct {
@@ -225,7 +225,7 @@ func (h *api) postNode(r *http.Request) (any, error) {
 	if body.Action != "drain" {
 		return nil, errInvalidAction
 	}
-	return answerTo(h.executor.do(r, action{name: "drain_nsqd", node: chi.URLParam(r, "node")}))
+	return actionResponse(h.executor.execute(r, action{name: "drain_nsqd", node: chi.URLParam(r, "node")}))
 }
 
 // listActivity answers with the newest events, newest first. Parameters: limit (100,
@@ -235,17 +235,17 @@ func (h *api) listActivity(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	limit, err := whole(params, "limit", 1, 1000, 100, errInvalidLimit)
+	limit, err := intParam(params, "limit", 1, 1000, 100, errInvalidLimit)
 	if err != nil {
 		return nil, err
 	}
 	matches := func(name, value string) bool { return !params.Has(name) || params.Get(name) == value }
-	events := h.recorder.events(limit, func(e *event) bool {
+	events := h.recorder.events(limit, func(e *Event) bool {
 		return matches("kind", e.Kind) && matches("topic", e.Topic) && matches("channel", e.Channel) && matches("node", e.Node)
 	})
 	return struct {
-		Events []*event `json:"events"`
-	}{append([]*event{}, events...)}, nil
+		Events []*Event `json:"events"`
+	}{append([]*Event{}, events...)}, nil
 }
 
 // showHistory answers with points of one metric. Parameters: metric (depth, published,
@@ -272,10 +272,10 @@ func (h *api) showHistory(r *http.Request) (any, error) {
 	answer := struct {
 		Points []pointJSON `json:"points"`
 	}{[]pointJSON{}}
-	for _, p := range h.recorder.series(key{params.Get("topic"), params.Get("channel")}, metric(m), span) {
-		row := pointJSON{At: p.at.UTC()}
-		if p.value == p.value { // not NaN, which JSON does not have
-			row.Value = &p.value
+	for _, p := range h.recorder.series(Key{params.Get("topic"), params.Get("channel")}, Metric(m), span) {
+		row := pointJSON{At: p.At.UTC()}
+		if p.Value == p.Value { // not NaN, which JSON does not have
+			row.Value = &p.Value
 		}
 		answer.Points = append(answer.Points, row)
 	}
@@ -306,17 +306,17 @@ type topicDetail struct {
 // topicSorts maps each sort parameter of the topic list to the value to sort by. The default
 // order is descending.
 var topicSorts = map[string]func(rec *recorder, t *clusterinfo.Topic) float64{
-	"backlog":   func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(backlog(t)) },
+	"backlog":   func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(Backlog(t)) },
 	"in_flight": func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(t.InFlight) },
 	"clients":   func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(t.Clients) },
 	"channels":  func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(len(t.Channels)) },
 	"messages":  func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(t.MessageCount) },
 	"published": func(rec *recorder, t *clusterinfo.Topic) float64 {
-		value, _ := rec.latest(key{topic: t.Name}, published)
+		value, _ := rec.latest(Key{Topic: t.Name}, Published)
 		return value
 	},
 	"finished": func(rec *recorder, t *clusterinfo.Topic) float64 {
-		value, _ := rec.latest(key{topic: t.Name}, finished)
+		value, _ := rec.latest(Key{Topic: t.Name}, Finished)
 		return value
 	},
 }
@@ -353,11 +353,11 @@ func (h *api) detailedTopics(v *clusterinfo.View, message string, params url.Val
 	if !ok {
 		return nil, errInvalidFilter
 	}
-	limit, err := whole(params, "limit", 1, maxTopicRows, 100, errInvalidLimit)
+	limit, err := intParam(params, "limit", 1, maxTopicRows, 100, errInvalidLimit)
 	if err != nil {
 		return nil, err
 	}
-	from, err := whole(params, "cursor", 0, 1<<30, 0, errInvalidCursor)
+	from, err := intParam(params, "cursor", 0, 1<<30, 0, errInvalidCursor)
 	if err != nil {
 		return nil, err
 	}
@@ -435,7 +435,7 @@ func (h *api) topicDetail(t *clusterinfo.Topic) *topicDetail {
 	return &topicDetail{
 		TopicName:  t.Name,
 		Depth:      t.Depth,
-		Backlog:    backlog(t),
+		Backlog:    Backlog(t),
 		InFlight:   t.InFlight,
 		Deferred:   t.Deferred,
 		Requeued:   t.Requeued,
@@ -448,7 +448,7 @@ func (h *api) topicDetail(t *clusterinfo.Topic) *topicDetail {
 		Paused:     t.Paused,
 		PausedOn:   t.PausedOn,
 		Inactive:   t.Inactive(),
-		Published:  h.rate(key{topic: t.Name}, published),
-		Finished:   h.rate(key{topic: t.Name}, finished),
+		Published:  h.rate(Key{Topic: t.Name}, Published),
+		Finished:   h.rate(Key{Topic: t.Name}, Finished),
 	}
 }
