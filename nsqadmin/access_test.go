@@ -1,8 +1,10 @@
 package nsqadmin
 
 import (
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -17,9 +19,12 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/nsqtest/lookupdtest"
 	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/nsqadmin/internal/audit"
 )
 
 func as(user string) func(*http.Request) {
@@ -91,7 +96,7 @@ func TestRoles(t *testing.T) {
 	if got := in.ask("GET", "/livez", "", withPassword("a", "wrong")); got.status != 200 {
 		t.Errorf("a health check: %d", got.status)
 	}
-	newest := in.recorder.events(1, func(e *Event) bool { return e.Action == "delete_channel" })
+	newest := in.recorder.events(1, func(e *audit.Event) bool { return e.Action == "delete_channel" })
 	if len(newest) != 1 || newest[0].User != "a" || newest[0].Text != "a deleted channel c of topic t" {
 		t.Errorf("activity %+v, want that a deleted it", newest)
 	}
@@ -484,4 +489,22 @@ func TestCertificateForDaemonsIsReloaded(t *testing.T) {
 		<-seen
 	}
 	await(5) // with those from before
+}
+
+// usersFile writes a users file in which a (admin) has the password "secret" and b
+// (operator) the token "token".
+func usersFile(t *testing.T, more string) string {
+	t.Helper()
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sum := sha256.Sum256([]byte("token"))
+	file := filepath.Join(t.TempDir(), "users.toml")
+	text := more + "\n[users.a]\nrole = \"admin\"\npassword = \"" + string(hash) + "\"\n" +
+		"[users.b]\nrole = \"operator\"\ntoken_sha256 = \"" + hex.EncodeToString(sum[:]) + "\"\n"
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
 }

@@ -20,6 +20,9 @@ import (
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
 	"nsqraft/internal/wire"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 const (
@@ -51,7 +54,7 @@ type action struct {
 // An actionKind describes one type of action: its required role, its object and its
 // implementation.
 type actionKind struct {
-	role        Role
+	role        auth.Role
 	object      object
 	auditFormat string // audit log text in the past tense; %s is the object
 	act         func(x *executor, ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result
@@ -74,27 +77,27 @@ const (
 )
 
 var actions = map[string]actionKind{
-	"create_topic":             {Operator, makesTopic, "created topic %s", (*executor).createTopic},
-	"create_channel":           {Operator, makesChannel, "created channel %s", (*executor).createChannel},
-	"delete_topic":             {Admin, aTopic, "deleted topic %s", (*executor).deleteTopic},
-	"delete_channel":           {Admin, aChannel, "deleted channel %s", (*executor).deleteChannel},
-	"pause_topic":              {Operator, aTopic, "paused topic %s", (*executor).pause},
-	"unpause_topic":            {Operator, aTopic, "unpaused topic %s", (*executor).pause},
-	"pause_channel":            {Operator, aChannel, "paused channel %s", (*executor).pause},
-	"unpause_channel":          {Operator, aChannel, "unpaused channel %s", (*executor).pause},
-	"empty_topic":              {Admin, aTopic, "emptied topic %s", (*executor).empty},
-	"empty_channel":            {Admin, aChannel, "emptied channel %s", (*executor).empty},
-	"tombstone_topic_producer": {Admin, topicOnNsqd, "tombstoned topic %s", (*executor).tombstone},
-	"publish":                  {Operator, makesTopic, "published to topic %s", (*executor).publish},
-	"delete_messages":          {Admin, aChannel, "deleted %s", (*executor).changeMessages},
-	"hurry_messages":           {Operator, aChannel, "prioritized %s", (*executor).changeMessages},
-	"move_messages":            {Admin, aChannel, "moved %s", (*executor).changeMessages},
-	"acknowledge_problem":      {Operator, aProblem, "silenced %s", (*executor).changeSilences},
-	"withdraw_notice":          {Operator, aProblem, "removed the silence on %s", (*executor).changeSilences},
-	"drain_nsqd":               {Admin, anNsqd, "started draining nsqd %s", (*executor).drain},
-	"transfer_leadership":      {Admin, aMemberOrNone, "transferred leadership to %s", (*executor).transfer},
-	"remove_member":            {Admin, aMember, "removed member %s", (*executor).removeMember},
-	"snapshot":                 {Admin, aMember, "created a snapshot on member %s", (*executor).snapshot},
+	"create_topic":             {auth.Operator, makesTopic, "created topic %s", (*executor).createTopic},
+	"create_channel":           {auth.Operator, makesChannel, "created channel %s", (*executor).createChannel},
+	"delete_topic":             {auth.Admin, aTopic, "deleted topic %s", (*executor).deleteTopic},
+	"delete_channel":           {auth.Admin, aChannel, "deleted channel %s", (*executor).deleteChannel},
+	"pause_topic":              {auth.Operator, aTopic, "paused topic %s", (*executor).pause},
+	"unpause_topic":            {auth.Operator, aTopic, "unpaused topic %s", (*executor).pause},
+	"pause_channel":            {auth.Operator, aChannel, "paused channel %s", (*executor).pause},
+	"unpause_channel":          {auth.Operator, aChannel, "unpaused channel %s", (*executor).pause},
+	"empty_topic":              {auth.Admin, aTopic, "emptied topic %s", (*executor).empty},
+	"empty_channel":            {auth.Admin, aChannel, "emptied channel %s", (*executor).empty},
+	"tombstone_topic_producer": {auth.Admin, topicOnNsqd, "tombstoned topic %s", (*executor).tombstone},
+	"publish":                  {auth.Operator, makesTopic, "published to topic %s", (*executor).publish},
+	"delete_messages":          {auth.Admin, aChannel, "deleted %s", (*executor).changeMessages},
+	"hurry_messages":           {auth.Operator, aChannel, "prioritized %s", (*executor).changeMessages},
+	"move_messages":            {auth.Admin, aChannel, "moved %s", (*executor).changeMessages},
+	"acknowledge_problem":      {auth.Operator, aProblem, "silenced %s", (*executor).changeSilences},
+	"withdraw_notice":          {auth.Operator, aProblem, "removed the silence on %s", (*executor).changeSilences},
+	"drain_nsqd":               {auth.Admin, anNsqd, "started draining nsqd %s", (*executor).drain},
+	"transfer_leadership":      {auth.Admin, aMemberOrNone, "transferred leadership to %s", (*executor).transfer},
+	"remove_member":            {auth.Admin, aMember, "removed member %s", (*executor).removeMember},
+	"snapshot":                 {auth.Admin, aMember, "created a snapshot on member %s", (*executor).snapshot},
 }
 
 var (
@@ -116,9 +119,9 @@ type executor struct {
 	client         *clusterinfo.Client
 	requestTimeout time.Duration // for one request to a daemon
 	monitor        *monitor
-	history        *History // is told when a channel is emptied
+	history        *series.History // is told when a channel is emptied
 	silences       *silences
-	activity       *Log
+	activity       *audit.Log
 	notifier       *notifier
 	metrics        *metricSet
 	log            hclog.Logger
@@ -135,7 +138,7 @@ func (x *executor) execute(r *http.Request, a action) ([]clusterinfo.Result, err
 	if !ok {
 		return nil, errInvalidAction
 	}
-	user, role := UserOf(r)
+	user, role := auth.UserOf(r)
 	if role < kind.role {
 		return nil, errForbidden
 	}
@@ -151,7 +154,7 @@ func (x *executor) execute(r *http.Request, a action) ([]clusterinfo.Result, err
 	now := time.Now()
 	rows := resultsJSON(results)
 	x.metrics.countAction(a.name, results)
-	done := &Event{Event: cluster.Event{
+	done := &audit.Event{Event: cluster.Event{
 		At: now, Kind: "action", Action: a.name, Topic: a.topic, Channel: a.channel, Node: a.node,
 		User: user, Remote: r.RemoteAddr, Text: a.auditText(kind, user, results), Results: rows,
 	}}

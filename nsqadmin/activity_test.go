@@ -2,98 +2,72 @@ package nsqadmin
 
 import (
 	"errors"
-	"fmt"
-	"slices"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
-	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/nsqtest/nsqdtest"
 )
 
-func TestActivityIsBoundedAndOrdered(t *testing.T) {
-	a := NewLog(time.UnixMilli(1000))
-	before := a.LastPosition()
-	events, more := a.After(before)
-	if len(events) != 0 {
-		t.Fatalf("%d events at the start", len(events))
+// What is done in one nsqadmin is in all, and still is after a restart.
+func TestActivityOfSeveral(t *testing.T) {
+	members := lookupdtest.StartCluster(t, 3)
+	lookupds := []*lookupdtest.Lookupd{members[0].Lookupd, members[1].Lookupd, members[2].Lookupd}
+	a, b := startWith(t, lookupds...), startWith(t, lookupds[2])
+	lines := b.listen("")
+	a.do200("POST", "/api/topics", `{"topic":"t"}`)
+	for !strings.Contains(next(t, lines, "data"), `"create_topic"`) {
 	}
-	for i := range MaxEvents + 10 {
-		a.Add(&Event{Event: cluster.Event{Text: fmt.Sprint(i), Kind: []string{"nsqd", "action"}[i%2]}})
+	b.await("/api/topics/t", "the topic", func(r reply) bool { return r.status == http.StatusOK })
+	b.do200("DELETE", "/api/topics/t", "")
+	const actions = "/api/activity?kind=action"
+	a.await(actions, "what was done in the other", has(`"delete_topic"`))
+	same := func(r reply) bool { return r.body == a.get(actions).body && strings.Count(r.body, `"action":`) == 2 }
+	b.await(actions, "the same as the other", same)
+
+	// What is done just before the end is written too.
+	a.do200("POST", "/api/topics", `{"topic":"last"}`)
+	if err := errors.Join(a.Close(), b.Close()); err != nil {
+		t.Fatal(err)
 	}
-	select {
-	case <-more:
-	default:
-		t.Error("who waits for an event is not told")
-	}
-	if events, _ = a.After(before); len(events) != MaxEvents || events[0].Text != "10" {
-		t.Errorf("%d events from %q, want %d from 10", len(events), events[0].Text, MaxEvents)
-	}
-	if events, _ = a.After(a.LastPosition() - 2); len(events) != 2 || events[0].ID != events[1].ID-1 {
-		t.Errorf("after the last but two: %d events", len(events))
-	}
-	newest := a.Newest(3, func(e *Event) bool { return e.Kind == "action" })
-	if len(newest) != 3 || newest[0].Text != fmt.Sprint(MaxEvents+9) || newest[1].Text != fmt.Sprint(MaxEvents+7) {
-		t.Errorf("newest of a kind: %+v", newest)
-	}
-	if later := NewLog(time.UnixMilli(10_000_000)); later.LastPosition() <= a.LastPosition() {
-		t.Error("a process that starts later has ids that are not greater")
+	c := startWith(t, lookupds[1])
+	got := c.await(actions, "what was done before its start", func(r reply) bool { return strings.Count(r.body, `"action":`) == 3 })
+	if !strings.Contains(got.body, "an anonymous user created topic last") {
+		t.Errorf("after a restart the activity is %s", got.body)
 	}
 }
 
-func TestWhatTheWatchmanSees(t *testing.T) {
-	const up, suspect, down, draining = clusterinfo.Up, clusterinfo.Suspect, clusterinfo.Down, clusterinfo.Draining
-	node := func(address string, state clusterinfo.State) *clusterinfo.Node {
-		n := &clusterinfo.Node{Address: address, State: state}
-		if state == down {
-			n.Err = errors.New("connection refused")
-		}
-		return n
-	}
-	lookupd := func(id, hash string, applied uint64, state clusterinfo.State) *clusterinfo.Lookupd {
-		return &clusterinfo.Lookupd{Address: id, State: state, Cluster: &clusterinfo.Cluster{NodeID: id, RegistryHash: hash, AppliedIndex: applied}}
-	}
-	tests := []struct {
-		name  string
-		views []*clusterinfo.View
-		want  []string
-	}{
-		{"nothing", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}}, nil},
-		{"slow once", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", suspect)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}}, nil},
-		{"down and up", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", suspect)}}, {Nodes: []*clusterinfo.Node{node("a", down)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}},
-			[]string{"nsqd a is unreachable: connection refused", "nsqd a is reachable again"}},
-		{"one more", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", up), node("b", clusterinfo.Unknown)}}, {Nodes: []*clusterinfo.Node{node("a", up), node("b", up)}}},
-			[]string{"nsqd b was discovered"}},
-		{"one less", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up), node("b", up)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}},
-			[]string{"nsqd b is unreachable and no longer registered with any nsqlookupd"}},
-		{"a drain", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", draining)}}, {Nodes: []*clusterinfo.Node{node("a", draining)}}},
-			[]string{"nsqd a is draining and rejects publishes"}},
-		{"registries that differ", []*clusterinfo.View{
-			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "x", 7, up), lookupd("n2", "x", 7, up)}},
-			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "x", 7, up)}}, // behind
-			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "z", 8, up)}},
-			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "z", 8, up)}},
-			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "z", 8, up)}},
-		}, []string{"n1 and n2 hold different registries at index 8"}},
-		{"once is no proof", []*clusterinfo.View{
-			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "z", 8, up)}},
-			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "y", 8, up)}},
-			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 9, up), lookupd("n2", "z", 9, up)}},
-		}, nil},
-	}
-	for _, tt := range tests {
-		a := NewLog(time.Now())
-		w := NewObserver(a)
-		for i, v := range tt.views {
-			w.Observe(v, time.Unix(int64(i), 0))
-		}
-		var got []string
-		for _, e := range a.Newest(100, nil) {
-			got = append(got, e.Text)
-		}
-		slices.Reverse(got)
-		if !slices.Equal(got, tt.want) {
-			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
+// Without a journal, and while none can be written, the activity is what this process knows.
+func TestActivityWithoutAJournal(t *testing.T) {
+	node := nsqdtest.Start(t)
+	stock := liar(t, map[string]string{"/topics": `{"topics":[]}`, "/nodes": `{"producers":[]}`, "/info": `{"version":"1.3.0"}`, "/topic/create": "", "/ping": "OK"})
+	for name, change := range map[string]func(o *Options){
+		"stock": func(o *Options) { o.LookupdHTTPAddresses = []string{stock} },
+		"nsqds": func(o *Options) { o.NSQDHTTPAddresses = []string{node.HTTP} },
+	} {
+		in := start(t, change)
+		in.do200("POST", "/api/topics", `{"topic":"t"}`)
+		if got := in.get("/api/activity?kind=action"); !strings.Contains(got.body, "an anonymous user created topic t") {
+			t.Errorf("%s: %s", name, got.body)
 		}
 	}
+}
+
+// Events of before an nsqlookupd was upgraded are in its journal.
+func TestEventsWaitForAJournal(t *testing.T) {
+	stock := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/topic/create" {
+			http.NotFound(w, r)
+		}
+	}))
+	address := stock.Listener.Addr().String()
+	in := start(t, func(o *Options) { o.LookupdHTTPAddresses = []string{address} })
+	in.do200("POST", "/api/topics", `{"topic":"t"}`)
+	stock.CloseClientConnections()
+	stock.Close()
+	lookupd := lookupdtest.StartAt(t, nsqtest.FreeAddress(t), address)
+	startWith(t, lookupd).await("/api/activity", "what was done before", has("an anonymous user created topic t"))
 }

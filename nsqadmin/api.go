@@ -12,6 +12,8 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/format"
 )
 
 // maxBody limits the JSON body of a request, in bytes. A publish request contains a message,
@@ -71,7 +73,7 @@ func daemonWarnings(v *clusterinfo.View) (warnings []string, answered bool) {
 		if l.State == clusterinfo.Up {
 			answered = true
 		} else if l.Err != nil {
-			warnings = append(warnings, "nsqlookupd "+l.Address+": "+Cause(l.Err))
+			warnings = append(warnings, "nsqlookupd "+l.Address+": "+format.Cause(l.Err))
 		}
 	}
 	for _, n := range v.Nodes {
@@ -87,10 +89,10 @@ func daemonWarnings(v *clusterinfo.View) (warnings []string, answered bool) {
 // staleNode returns a warning with the error of n and the age of its statistics.
 func staleNode(n *clusterinfo.Node, now time.Time) string {
 	if n.StatsAt.IsZero() {
-		return "nsqd " + n.Address + ": " + Cause(n.Err)
+		return "nsqd " + n.Address + ": " + format.Cause(n.Err)
 	}
 	age := now.Sub(n.StatsAt).Round(time.Second)
-	return "nsqd " + n.Address + " (statistics are " + age.String() + " old): " + Cause(n.Err)
+	return "nsqd " + n.Address + " (statistics are " + age.String() + " old): " + format.Cause(n.Err)
 }
 
 // maxWarnings limits the number of warnings in one message.
@@ -126,7 +128,7 @@ func actionResponse(results []clusterinfo.Result, err error) (any, error) {
 	}
 	for _, r := range results {
 		if r.Err != nil {
-			failed = append(failed, r.Kind+" "+r.Address+": "+Cause(r.Err))
+			failed = append(failed, r.Kind+" "+r.Address+": "+format.Cause(r.Err))
 		}
 	}
 	if len(results) > 0 && len(failed) == len(results) {
@@ -158,7 +160,7 @@ func readJSON(r *http.Request, v any) error {
 // requireOperator requires the operator role. As in upstream nsqadmin, handlers call it before they
 // parse the body. do then checks the role for the specific action.
 func requireOperator(r *http.Request) error {
-	if _, role := UserOf(r); role < Operator {
+	if _, role := auth.UserOf(r); role < auth.Operator {
 		return errForbidden
 	}
 	return nil

@@ -16,6 +16,9 @@ import (
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/wire"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 // extensionRoutes adds nsqraft's extensions to the upstream API.
@@ -79,8 +82,8 @@ func (h *api) overview(r *http.Request) (any, error) {
 	}{
 		At:        v.At,
 		Topics:    len(v.Topics),
-		Published: h.rate(Key{}, Published),
-		Finished:  h.rate(Key{}, Finished),
+		Published: h.rate(series.Key{}, series.Published),
+		Finished:  h.rate(series.Key{}, series.Finished),
 		Nodes:     make(map[clusterinfo.State]int),
 		Lookupds:  make(map[clusterinfo.State]int),
 		Verdict:   verdict.json(),
@@ -88,7 +91,7 @@ func (h *api) overview(r *http.Request) (any, error) {
 	}
 	for _, t := range v.Topics {
 		answer.Channels += len(t.Channels)
-		answer.Depth += Backlog(t)
+		answer.Depth += series.Backlog(t)
 		answer.InFlight += t.InFlight
 		answer.Deferred += t.Deferred
 		answer.Consumers += t.Clients
@@ -105,7 +108,7 @@ func (h *api) overview(r *http.Request) (any, error) {
 }
 
 // rate returns the newest value of a metric, nil if it is not known.
-func (h *api) rate(k Key, m Metric) *float64 {
+func (h *api) rate(k series.Key, m series.Metric) *float64 {
 	value, ok := h.recorder.latest(k, m)
 	if !ok {
 		return nil
@@ -164,7 +167,7 @@ func (h *api) cluster(r *http.Request) (any, error) {
 		}
 		answer.Reigns = append(answer.Reigns, row)
 	}
-	if a, b, _ := DivergentMembers(v); a != "" {
+	if a, b, _ := audit.DivergentMembers(v); a != "" {
 		answer.Differ = []string{a, b}
 	}
 	return answer, nil
@@ -183,7 +186,7 @@ func newLookupd(l *clusterinfo.Lookupd) *lookupdJSON {
 		Topics:     len(l.Channels),
 	}
 	if l.Err != nil {
-		row.Error = Cause(l.Err)
+		row.Error = format.Cause(l.Err)
 	}
 	if l.Cluster != nil {
 		row.NodeID = l.Cluster.NodeID
@@ -240,12 +243,12 @@ func (h *api) listActivity(r *http.Request) (any, error) {
 		return nil, err
 	}
 	matches := func(name, value string) bool { return !params.Has(name) || params.Get(name) == value }
-	events := h.recorder.events(limit, func(e *Event) bool {
+	events := h.recorder.events(limit, func(e *audit.Event) bool {
 		return matches("kind", e.Kind) && matches("topic", e.Topic) && matches("channel", e.Channel) && matches("node", e.Node)
 	})
 	return struct {
-		Events []*Event `json:"events"`
-	}{append([]*Event{}, events...)}, nil
+		Events []*audit.Event `json:"events"`
+	}{append([]*audit.Event{}, events...)}, nil
 }
 
 // showHistory answers with points of one metric. Parameters: metric (depth, published,
@@ -272,7 +275,7 @@ func (h *api) showHistory(r *http.Request) (any, error) {
 	answer := struct {
 		Points []pointJSON `json:"points"`
 	}{[]pointJSON{}}
-	for _, p := range h.recorder.series(Key{params.Get("topic"), params.Get("channel")}, Metric(m), span) {
+	for _, p := range h.recorder.series(series.Key{Topic: params.Get("topic"), Channel: params.Get("channel")}, series.Metric(m), span) {
 		row := pointJSON{At: p.At.UTC()}
 		if p.Value == p.Value { // not NaN, which JSON does not have
 			row.Value = &p.Value
@@ -306,17 +309,17 @@ type topicDetail struct {
 // topicSorts maps each sort parameter of the topic list to the value to sort by. The default
 // order is descending.
 var topicSorts = map[string]func(rec *recorder, t *clusterinfo.Topic) float64{
-	"backlog":   func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(Backlog(t)) },
+	"backlog":   func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(series.Backlog(t)) },
 	"in_flight": func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(t.InFlight) },
 	"clients":   func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(t.Clients) },
 	"channels":  func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(len(t.Channels)) },
 	"messages":  func(_ *recorder, t *clusterinfo.Topic) float64 { return float64(t.MessageCount) },
 	"published": func(rec *recorder, t *clusterinfo.Topic) float64 {
-		value, _ := rec.latest(Key{Topic: t.Name}, Published)
+		value, _ := rec.latest(series.Key{Topic: t.Name}, series.Published)
 		return value
 	},
 	"finished": func(rec *recorder, t *clusterinfo.Topic) float64 {
-		value, _ := rec.latest(Key{Topic: t.Name}, Finished)
+		value, _ := rec.latest(series.Key{Topic: t.Name}, series.Finished)
 		return value
 	},
 }
@@ -435,7 +438,7 @@ func (h *api) topicDetail(t *clusterinfo.Topic) *topicDetail {
 	return &topicDetail{
 		TopicName:  t.Name,
 		Depth:      t.Depth,
-		Backlog:    Backlog(t),
+		Backlog:    series.Backlog(t),
 		InFlight:   t.InFlight,
 		Deferred:   t.Deferred,
 		Requeued:   t.Requeued,
@@ -448,7 +451,7 @@ func (h *api) topicDetail(t *clusterinfo.Topic) *topicDetail {
 		Paused:     t.Paused,
 		PausedOn:   t.PausedOn,
 		Inactive:   t.Inactive(),
-		Published:  h.rate(Key{Topic: t.Name}, Published),
-		Finished:   h.rate(Key{Topic: t.Name}, Finished),
+		Published:  h.rate(series.Key{Topic: t.Name}, series.Published),
+		Finished:   h.rate(series.Key{Topic: t.Name}, series.Finished),
 	}
 }

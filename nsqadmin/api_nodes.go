@@ -11,6 +11,7 @@ import (
 	"golang.org/x/mod/semver"
 
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/nsqadmin/internal/format"
 )
 
 // A nodeJSON is an nsqd in the node list of the upstream API.
@@ -100,7 +101,7 @@ func (h *api) newNode(n *clusterinfo.Node) *nodeJSON {
 		row.Published, row.Finished = &f.Published, &f.Finished
 	}
 	if n.Err != nil {
-		row.Error = Cause(n.Err)
+		row.Error = format.Cause(n.Err)
 	}
 	return row
 }

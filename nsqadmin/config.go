@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/logline"
+	"nsqraft/nsqadmin/internal/auth"
 )
 
 // maxConfigValue bounds the body of a PUT /config.
@@ -57,7 +58,7 @@ func (c *configAPI) putConfig(r *http.Request) (any, error) {
 	if err := c.mayConfigure(r); err != nil {
 		return nil, err
 	}
-	if _, role := UserOf(r); c.opts.AuthFile != "" && role < Admin {
+	if _, role := auth.UserOf(r); c.opts.AuthFile != "" && role < auth.Admin {
 		return nil, errForbidden
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxConfigValue+1))

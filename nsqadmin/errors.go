@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"nsqraft/internal/httpapi"
+	"nsqraft/nsqadmin/internal/auth"
 )
 
 // An errorWriter sends the error responses that neither the API router nor a page produces.
@@ -49,9 +50,9 @@ func (ew errorWriter) page(r *http.Request, e *httpapi.Error) []byte {
 	switch e {
 	case errCrossOrigin:
 		f.Advice = originAdvice(r)
-	case ErrUnauthorized:
+	case auth.ErrUnauthorized:
 		login = ew.base + "/login?" + url.Values{"back": {r.URL.RequestURI()}}.Encode()
-	case ErrLoggedOut:
+	case auth.ErrLoggedOut:
 		login = ew.base + "/login"
 	}
 	if e.Status == http.StatusNotFound {

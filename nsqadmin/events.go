@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"nsqraft/internal/httpapi"
+	"nsqraft/nsqadmin/internal/audit"
 )
 
 const (
@@ -31,7 +32,7 @@ var errTooManyStreams = &httpapi.Error{Status: http.StatusServiceUnavailable, Te
 // eventStreams is the handler of /api/events.
 type eventStreams struct {
 	monitor  *monitor
-	activity *Log
+	activity *audit.Log
 	errors   errorWriter
 	slots    chan struct{}   // semaphore for streams
 	stopping context.Context // ends all streams

@@ -15,6 +15,9 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/judge"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 // now is when the tests of pages take place.
@@ -24,10 +27,10 @@ var now = time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC)
 // are the same each time.
 type fake struct {
 	v        *clusterinfo.View
-	leaders  []LeaderPeriod
-	happened []*Event
+	leaders  []series.LeaderPeriod
+	happened []*audit.Event
 	user     string
-	role     Role
+	role     auth.Role
 	options  *pageConfig
 	consume  map[string]*clusterinfo.NodeStats
 	missing  []string
@@ -45,16 +48,16 @@ func (f *fake) view() *clusterinfo.View { return f.v }
 
 func (f *fake) firstView(context.Context) *clusterinfo.View { return f.v }
 
-func (f *fake) base(k Key, m Metric) float64 {
+func (f *fake) base(k series.Key, m series.Metric) float64 {
 	seed := 7
 	for _, r := range k.Topic + k.Channel {
 		seed = seed*31%9973 + int(r)
 	}
-	if k == (Key{}) {
+	if k == (series.Key{}) {
 		seed = 4000
 	}
 	switch m {
-	case Depth:
+	case series.Depth:
 		if t := f.v.Topic(k.Topic); t != nil {
 			if c := t.Channel(k.Channel); c != nil {
 				return float64(c.Depth)
@@ -62,51 +65,51 @@ func (f *fake) base(k Key, m Metric) float64 {
 			return float64((&topicHealth{Topic: t}).Total())
 		}
 		return 21000
-	case InFlight:
+	case series.InFlight:
 		return float64(seed % 50)
 	}
 	return float64(seed%900) / 3
 }
 
-func (f *fake) series(k Key, m Metric, length time.Duration) []Point {
+func (f *fake) series(k series.Key, m series.Metric, length time.Duration) []series.Point {
 	const n = 150
-	points := make([]Point, n)
+	points := make([]series.Point, n)
 	top := f.base(k, m)
 	for i := range points {
 		at := now.Add(-length + time.Duration(i)*length/(n-1))
 		x := float64(i) / n
 		wave := 0.87 + 0.12*math.Sin(x*9+top) + 0.07*math.Sin(x*37) + 0.06*math.Sin(x*83+1)
-		if m == Depth {
+		if m == series.Depth {
 			wave = 0.4 + 0.6*x*x + 0.05*math.Sin(x*20)
 		}
-		points[i] = Point{at, math.Max(0, top*wave)}
+		points[i] = series.Point{At: at, Value: math.Max(0, top*wave)}
 	}
 	return points
 }
 
-func (f *fake) latest(k Key, m Metric) (float64, bool) {
+func (f *fake) latest(k series.Key, m series.Metric) (float64, bool) {
 	if t := f.v.Topic(k.Topic); k.Topic != "" && (t == nil || t.Inactive()) {
 		return 0, false
 	}
 	return f.base(k, m), true
 }
 
-func (f *fake) growth(k Key, _ time.Duration) (float64, bool) {
+func (f *fake) growth(k series.Key, _ time.Duration) (float64, bool) {
 	if strings.Contains(k.Topic, "slow") {
 		return 31.5, true
 	}
 	return 0.2, k.Topic != "new"
 }
 
-func (f *fake) nodeRates(address string) (Rates, bool) {
+func (f *fake) nodeRates(address string) (series.Rates, bool) {
 	n := f.v.Node(address)
-	return Rates{Published: 120.5, Finished: 119}, n != nil && !n.Stale()
+	return series.Rates{Published: 120.5, Finished: 119}, n != nil && !n.Stale()
 }
 
-func (f *fake) leaderPeriods(time.Duration) []LeaderPeriod { return f.leaders }
+func (f *fake) leaderPeriods(time.Duration) []series.LeaderPeriod { return f.leaders }
 
-func (f *fake) events(limit int, keep func(*Event) bool) []*Event {
-	var out []*Event
+func (f *fake) events(limit int, keep func(*audit.Event) bool) []*audit.Event {
+	var out []*audit.Event
 	for _, e := range f.happened {
 		if len(out) < limit && (keep == nil || keep(e)) {
 			out = append(out, e)
@@ -119,12 +122,12 @@ func (f *fake) clients(_ context.Context, topic, channel, node string) (map[stri
 	return f.consume, f.missing
 }
 
-func (f *fake) identity(*http.Request) (string, Role) { return f.user, f.role }
+func (f *fake) identity(*http.Request) (string, auth.Role) { return f.user, f.role }
 
 func (f *fake) execute(_ *http.Request, a action) ([]clusterinfo.Result, error) {
-	needs := map[string]Role{"publish": Operator, "create_topic": Operator, "create_channel": Operator, "pause_topic": Operator,
-		"unpause_topic": Operator, "pause_channel": Operator, "unpause_channel": Operator}
-	if want, ok := needs[a.name]; !ok && f.role < Admin || f.role < want {
+	needs := map[string]auth.Role{"publish": auth.Operator, "create_topic": auth.Operator, "create_channel": auth.Operator, "pause_topic": auth.Operator,
+		"unpause_topic": auth.Operator, "pause_channel": auth.Operator, "unpause_channel": auth.Operator}
+	if want, ok := needs[a.name]; !ok && f.role < auth.Admin || f.role < want {
 		return nil, httpapi.NewError(http.StatusForbidden, "FORBIDDEN")
 	}
 	f.mu.Lock()
@@ -266,7 +269,7 @@ func healthyFake() *fake {
 	v.Topics[3].Channels[0].E2ELatency = v.Topics[3].E2ELatency
 	v.Topics[3].Channels[0].Nodes[0].Stats.E2ELatency = v.Topics[3].E2ELatency
 	put(v, "presence#ephemeral", v.Nodes[:1], map[string][2]int64{"web": {0, 6}})
-	f := &fake{v: v, user: "ann", role: Admin, consume: map[string]*clusterinfo.NodeStats{}}
+	f := &fake{v: v, user: "ann", role: auth.Admin, consume: map[string]*clusterinfo.NodeStats{}}
 	for i, n := range v.Nodes {
 		f.consume[n.Address] = &clusterinfo.NodeStats{
 			Memory: &clusterinfo.MemoryStats{HeapInUseBytes: 61 << 20, GCPauseUsec99: 310, GCTotalRuns: 918},
@@ -274,14 +277,14 @@ func healthyFake() *fake {
 				{ClientID: "billing-1", Hostname: "billing-1", RemoteAddress: "10.0.3.4:51234", UserAgent: "go-nsq/1.1.0", ReadyCount: int64(i % 2 * 25), InFlightCount: 12, FinishCount: 401022, RequeueCount: 31, MessageCount: 401065, ConnectTime: now.Add(-3 * time.Hour).Unix(), TLS: true, TLSVersion: "TLS1.3", TopologyZone: "b1"},
 			}}}}}}
 	}
-	f.leaders = []LeaderPeriod{
-		{"n1", 5, now.Add(-3 * time.Hour), now.Add(-41 * time.Minute)},
-		{"", 5, now.Add(-41 * time.Minute), now.Add(-41*time.Minute + 400*time.Millisecond)},
-		{"n3", 6, now.Add(-41*time.Minute + 400*time.Millisecond), now.Add(-22 * time.Minute)},
-		{"", 6, now.Add(-22 * time.Minute), now.Add(-21 * time.Minute)},
-		{"n2", 7, now.Add(-21 * time.Minute), time.Time{}},
+	f.leaders = []series.LeaderPeriod{
+		{Node: "n1", Term: 5, From: now.Add(-3 * time.Hour), To: now.Add(-41 * time.Minute)},
+		{Node: "", Term: 5, From: now.Add(-41 * time.Minute), To: now.Add(-41*time.Minute + 400*time.Millisecond)},
+		{Node: "n3", Term: 6, From: now.Add(-41*time.Minute + 400*time.Millisecond), To: now.Add(-22 * time.Minute)},
+		{Node: "", Term: 6, From: now.Add(-22 * time.Minute), To: now.Add(-21 * time.Minute)},
+		{Node: "n2", Term: 7, From: now.Add(-21 * time.Minute), To: time.Time{}},
 	}
-	f.happened = []*Event{
+	f.happened = []*audit.Event{
 		{Event: cluster.Event{ID: 5, At: now.Add(-4 * time.Minute), Kind: "action", Action: "pause_channel", Topic: "orders", Channel: "search", User: "ann", Remote: "10.0.9.1", Text: "ann paused channel search of topic orders",
 			Results: []resultJSON{{Address: "10.0.0.1:4151", Kind: "nsqd", TookMS: 3}, {Address: "10.0.0.2:4151", Kind: "nsqd", Error: "answers 500 INTERNAL_ERROR", TookMS: 4}}}},
 		{Event: cluster.Event{ID: 4, At: now.Add(-21 * time.Minute), Kind: "leader", Text: "n2 leads, term 7, after 1m without a leader."}},
@@ -332,7 +335,7 @@ func leaderlessFake() *fake {
 		}
 	}
 	f.leaders[4].To = now.Add(-67 * time.Second)
-	f.leaders = append(f.leaders, LeaderPeriod{"", 7, now.Add(-67 * time.Second), time.Time{}})
+	f.leaders = append(f.leaders, series.LeaderPeriod{Node: "", Term: 7, From: now.Add(-67 * time.Second), To: time.Time{}})
 	return f
 }
 
@@ -407,7 +410,7 @@ func nsqdsFake() *fake {
 }
 
 // emptyFake has been started a moment ago.
-func emptyFake() *fake { return &fake{v: &clusterinfo.View{}, role: Admin} }
+func emptyFake() *fake { return &fake{v: &clusterinfo.View{}, role: auth.Admin} }
 
 var fakes = map[string]func() *fake{
 	"healthy": healthyFake, "hung": hungFake, "leaderless": leaderlessFake, "stock": stockFake, "dead": deadFake, "empty": emptyFake, "nsqds": nsqdsFake,

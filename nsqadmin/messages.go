@@ -16,6 +16,8 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/format"
 )
 
 const (
@@ -72,7 +74,7 @@ func (mr *messageReader) peekWithWarnings(r *http.Request, topic string, n int, 
 	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" {
 		return nil, nil, errCrossOrigin
 	}
-	if _, role := UserOf(r); role < Operator {
+	if _, role := auth.UserOf(r); role < auth.Operator {
 		return nil, nil, errForbidden
 	}
 	v, _, err := mr.monitor.viewWith(r, topic, "")
@@ -238,7 +240,7 @@ func (mr *messageReader) skipReason(ctx context.Context, on *clusterinfo.TopicOn
 	stats, err := mr.client.Stats(ctx, on.Node.Address, clusterinfo.StatsFilter{Topic: topic})
 	switch {
 	case err != nil:
-		return Cause(err)
+		return format.Cause(err)
 	case !hasChannel(stats, topic):
 		return "the topic has no channel on this nsqd, so peeking would consume its queued messages"
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/format"
 )
 
 // maxQueuedShown is the maximum number of queued messages shown for each nsqd.
@@ -29,7 +31,7 @@ func (mr *messageReader) queuedMessages(r *http.Request, topic, channel string) 
 	if mr.disabled {
 		return nil, nil, errMessagesHidden
 	}
-	if _, role := UserOf(r); role < Operator {
+	if _, role := auth.UserOf(r); role < auth.Operator {
 		return nil, nil, errForbidden
 	}
 	v, _, err := mr.monitor.viewWith(r, topic, channel)
@@ -48,7 +50,7 @@ func (mr *messageReader) queuedMessages(r *http.Request, topic, channel string) 
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				left = append(left, "nsqd "+on.Node.Address+": "+Cause(err))
+				left = append(left, "nsqd "+on.Node.Address+": "+format.Cause(err))
 			}
 			for _, m := range found {
 				messages = append(messages, newQueuedMessage(on.Node.Address, m))

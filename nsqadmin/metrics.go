@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/typed"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 // metricSet holds the metrics of /metrics in a separate registry.
@@ -116,7 +117,7 @@ func (v viewCollector) Collect(ch chan<- prometheus.Metric) {
 	var channels, waiting, inFlight, consumers int64
 	for _, t := range view.Topics {
 		channels += int64(len(t.Channels))
-		waiting += Backlog(t)
+		waiting += series.Backlog(t)
 		inFlight += t.InFlight
 		consumers += t.Clients
 	}

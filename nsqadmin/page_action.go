@@ -11,6 +11,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/format"
 )
 
 // A confirmation is the page that asks the user to confirm an irreversible action. With
@@ -63,17 +65,17 @@ var (
 // A formAction describes the action of a button on a topic, a channel or an nsqd.
 type formAction struct {
 	verb, done string // "Empty", "Emptied"
-	needs      Role
+	needs      auth.Role
 	confirm    bool
 	typed      bool // the name must be typed
 }
 
 var formActions = map[string]formAction{
-	"pause":     {verb: "Pause", done: "Paused", needs: Operator},
-	"unpause":   {verb: "Unpause", done: "Unpaused", needs: Operator},
-	"empty":     {verb: "Empty", done: "Emptied", needs: Admin, confirm: true},
-	"delete":    {verb: "Delete", done: "Deleted", needs: Admin, confirm: true, typed: true},
-	"tombstone": {verb: "Tombstone", done: "Tombstoned", needs: Admin, confirm: true},
+	"pause":     {verb: "Pause", done: "Paused", needs: auth.Operator},
+	"unpause":   {verb: "Unpause", done: "Unpaused", needs: auth.Operator},
+	"empty":     {verb: "Empty", done: "Emptied", needs: auth.Admin, confirm: true},
+	"delete":    {verb: "Delete", done: "Deleted", needs: auth.Admin, confirm: true, typed: true},
+	"tombstone": {verb: "Tombstone", done: "Tombstoned", needs: auth.Admin, confirm: true},
 }
 
 // button returns the label of the button for the object what.
@@ -206,7 +208,7 @@ func drops(hs []holding, rest string) string {
 	}
 	parts := make([]string, len(hs))
 	for i, h := range hs {
-		parts[i] = h.node.Address + " (" + Integer(h.depth) + ")"
+		parts[i] = h.node.Address + " (" + format.Integer(h.depth) + ")"
 	}
 	return fmt.Sprintf("Drops %s on %s: %s.%s", phrase.Count(total(hs), "message"), phrase.Count(len(hs), "nsqd"), phrase.List(parts), rest)
 }
@@ -391,7 +393,7 @@ func (p *pages) create(r *http.Request, topic, channel, back string) (*page, err
 	}
 	to := p.base + link(trim("topics", topic, channel)...)
 	t := p.src.view().Topic(topic)
-	if _, role := p.src.identity(r); role >= Operator && t != nil && (channel == "" || t.Channel(channel) != nil) {
+	if _, role := p.src.identity(r); role >= auth.Operator && t != nil && (channel == "" || t.Channel(channel) != nil) {
 		return &page{redirect: to, flash: "Nothing to create: " + titleOf(topic, channel) + " already exists."}, nil
 	}
 	results, err := p.src.execute(r, a)

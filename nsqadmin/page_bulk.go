@@ -12,6 +12,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/format"
 )
 
 // maxBulk bounds the topics of one bulk action.
@@ -73,13 +75,13 @@ func (p *pages) previewBulk(r *http.Request, name string, rows []*topicHealth, w
 	if !hasSelection(r) && len(rows) > 0 {
 		c := &confirmation{
 			Title: "No topic is selected.", Effects: []string{"Select topics in the list, or apply the action to all topics that match the filter."},
-			Button: "All " + Integer(len(rows)), Ask: name, To: p.base + "/topics", Back: back,
+			Button: "All " + format.Integer(len(rows)), Ask: name, To: p.base + "/topics", Back: back,
 			Fields: []field{{"action", name}, {"all", "1"}, {"q", r.FormValue("q")}, {"f", r.FormValue("f")}},
 		}
 		return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Data: c}, nil
 	}
 	c := &confirmation{
-		Title: d.verb + " " + phrase.Count(len(rows), "topic") + "?", Button: d.button(phrase.Count(len(rows), "topic")), Danger: d.needs == Admin, Err: wrong,
+		Title: d.verb + " " + phrase.Count(len(rows), "topic") + "?", Button: d.button(phrase.Count(len(rows), "topic")), Danger: d.needs == auth.Admin, Err: wrong,
 		To: p.base + "/topics", Back: back,
 		Fields: []field{{"action", name}, {"confirmed", "1"}, {"q", r.FormValue("q")}, {"f", r.FormValue("f")}, {"expect", fingerprint(rows)}},
 	}
@@ -114,7 +116,7 @@ func (p *pages) previewBulk(r *http.Request, name string, rows []*topicHealth, w
 	case len(rows) == 0:
 		c.Title, c.Effects, c.Button, c.Type = "The selection is empty.", []string{"No topic matches the filter."}, "", ""
 	case len(rows) > maxBulk:
-		c.Effects = append(c.Effects, fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", Integer(maxBulk)))
+		c.Effects = append(c.Effects, fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", format.Integer(maxBulk)))
 		c.Button, c.Type = "", ""
 	}
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil

@@ -13,6 +13,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/chart"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 type channelPage struct {
@@ -26,7 +28,7 @@ type channelPage struct {
 	P99         float64
 	Drain       string // estimated time until it is empty; "": already empty, or unknown
 	DrainWhy    string
-	Plots       []*Plot
+	Plots       []*chart.Plot
 	Nodes       []channelNode
 	NodeHeads   []heading
 	Stale       []*clusterinfo.Node // nsqds with stale statistics
@@ -94,12 +96,12 @@ func (p *pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 		return p.confirmPage(r, v, name, t.Name, c.Name, r.Form["node"], "")
 	}
 	verdict := p.verdicts.evaluate(p.src, v)
-	k, q := Key{t.Name, c.Name}, r.URL.Query()
+	k, q := series.Key{Topic: t.Name, Channel: c.Name}, r.URL.Query()
 	data := &channelPage{
-		Channel: c, Spans: chartSpans, Pub: rateOf(p.src, k, Published), Fin: rateOf(p.src, k, Finished),
+		Channel: c, Spans: chartSpans, Pub: rateOf(p.src, k, series.Published), Fin: rateOf(p.src, k, series.Finished),
 		Growth: growthOf(p.src, k), P99: p99(c.E2ELatency), Last: len(t.Channels) == 1, ClientCount: c.Clients,
 		Latency:  newLatencies(c.E2ELatency, channelLatencies(c)),
-		Delivery: StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
+		Delivery: chart.StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
 	}
 	data.State = verdict.channel(t.Name, c.Name)
 	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused, verdict.pausedAt(t.Name, c.Name))

@@ -9,6 +9,10 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/chart"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 type clusterPage struct {
@@ -23,10 +27,10 @@ type clusterPage struct {
 	Lead                 *clusterinfo.Member // the leader; nil: none
 	LeaderSince          time.Time
 	Changes              int // leader changes within the hour
-	Lanes                []Lane
+	Lanes                []chart.Lane
 	Watched              *time.Time // start of the leader history, if it covers less than the hour
 	From1h, To           time.Time
-	Events               []*Event
+	Events               []*audit.Event
 	Lost                 *lostLeader
 	Asked                int
 }
@@ -144,15 +148,15 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 
 // setLeaderHistory fills in the leaders and events of the last hour. Each of nodes gets a lane, even if
 // it was never the leader.
-func (d *clusterPage) setLeaderHistory(p *pages, reigns []LeaderPeriod, nodes []string) {
+func (d *clusterPage) setLeaderHistory(p *pages, reigns []series.LeaderPeriod, nodes []string) {
 	if len(reigns) > 0 && reigns[0].From.After(d.From1h) {
 		d.Watched = &reigns[0].From
 	}
-	d.Lanes = Lanes(reigns, nodes, d.From1h, d.To)
-	d.Events = p.src.events(12, func(e *Event) bool { return e.Kind == "leader" || e.Kind == "nsqlookupd" || e.Kind == "registry" })
+	d.Lanes = chart.Lanes(reigns, nodes, d.From1h, d.To)
+	d.Events = p.src.events(12, func(e *audit.Event) bool { return e.Kind == "leader" || e.Kind == "nsqlookupd" || e.Kind == "registry" })
 }
 
-func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cluster, reigns []LeaderPeriod) {
+func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cluster, reigns []series.LeaderPeriod) {
 	healthy := 0
 	for _, m := range c.Members {
 		if m.Voter && m.Healthy {
@@ -213,7 +217,7 @@ func findMember(c *clusterinfo.Cluster, id string) *clusterinfo.Member {
 // confirmMember returns the confirmation for an action on a member. Without a member,
 // "transfer" passes leadership to the member with the most recent log.
 func (p *pages) confirmMember(r *http.Request, v *clusterinfo.View, name, node, wrong string) (*page, error) {
-	if _, role := p.src.identity(r); role < Admin {
+	if _, role := p.src.identity(r); role < auth.Admin {
 		return nil, errForbidden
 	}
 	c, _ := v.Cluster()

@@ -11,6 +11,7 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/format"
 )
 
 // foundShown is the number of results of each kind in a combined search.
@@ -116,7 +117,7 @@ func foundConsumers(consumers []clientRow, match func(string) bool) (rows []foun
 	for _, c := range consumers {
 		if match(c.Name) || match(c.RemoteAddress) || match(c.UserAgent) || match(c.ClientID) {
 			rows = append(rows, foundRow{Path: []string{"topics", c.Topic, c.Channel}, Name: c.Name, Where: c.Topic + " / " + c.Channel + " on " + c.NSQD,
-				State: consumerState(c), Facts: fmt.Sprintf("RDY %d, %d in flight, %s finished, %s requeued", c.ReadyCount, c.InFlightCount, Integer(c.FinishCount), Integer(c.RequeueCount))})
+				State: consumerState(c), Facts: fmt.Sprintf("RDY %d, %d in flight, %s finished, %s requeued", c.ReadyCount, c.InFlightCount, format.Integer(c.FinishCount), format.Integer(c.RequeueCount))})
 		}
 	}
 	return rows

@@ -8,6 +8,9 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 // wideFake has an nsqd with 10,000 topics; the first has 3,000 channels, of which one
@@ -99,12 +102,12 @@ func TestTheDepthOfATopicOnANodeHasItsChannels(t *testing.T) {
 	for _, n := range topic.Nodes {
 		sum += newTopicNode(n, v.At).Depth
 	}
-	if total := Backlog(topic); sum != total {
+	if total := series.Backlog(topic); sum != total {
 		t.Errorf("the rows have %d, the topic %d", sum, total)
 	}
 	row := newTopicNode(topic.Nodes[0], time.Time{})
-	s := newSite(t, &fake{v: v, role: Admin}, "")
-	s.get("/topics/orders").want(t, 200, "up "+Integer(row.Depth)+" 126 1.20M")
+	s := newSite(t, &fake{v: v, role: auth.Admin}, "")
+	s.get("/topics/orders").want(t, 200, "up "+format.Integer(row.Depth)+" 126 1.20M")
 	s.get("/topics/orders?confirm=tombstone&node="+row.Node.Address).want(t, 200, "Drops "+phrase.Count(row.Depth+3*12, "message")+", including in-flight")
 }
 

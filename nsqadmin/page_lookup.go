@@ -7,6 +7,10 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 type lookupPage struct {
@@ -74,7 +78,7 @@ func (p *pages) counter(w http.ResponseWriter, r *http.Request) (*page, error) {
 	for _, t := range v.Topics {
 		for _, c := range t.Channels {
 			data.Total += c.MessageCount
-			if x := rateOf(p.src, Key{t.Name, c.Name}, Published); x == x {
+			if x := rateOf(p.src, series.Key{Topic: t.Name, Channel: c.Name}, series.Published); x == x {
 				data.Rate += x
 			}
 		}
@@ -84,14 +88,14 @@ func (p *pages) counter(w http.ResponseWriter, r *http.Request) (*page, error) {
 			data.Stale++
 		}
 	}
-	data.Digits = strings.Split(Integer(data.Total), "")
+	data.Digits = strings.Split(format.Integer(data.Total), "")
 	return &page{Template: "counter", Title: "Counter", Nav: "counter", JSON: "/api/counter", Data: data}, nil
 }
 
 type activityPage struct {
 	Kind, Filter string
 	Kinds        []kindCount
-	Events       []*Event
+	Events       []*audit.Event
 	More         bool
 }
 
@@ -104,7 +108,7 @@ func (p *pages) activity(w http.ResponseWriter, r *http.Request) (*page, error) 
 	q := r.URL.Query()
 	data := &activityPage{Kind: q.Get("kind"), Filter: cutText(200, q.Get("q")), Kinds: eventKinds}
 	want := strings.ToLower(data.Filter)
-	data.Events = p.src.events(most+1, func(e *Event) bool {
+	data.Events = p.src.events(most+1, func(e *audit.Event) bool {
 		if data.Kind != "" && e.Kind != data.Kind {
 			return false
 		}
@@ -123,7 +127,7 @@ func (p *pages) activity(w http.ResponseWriter, r *http.Request) (*page, error) 
 type configPage struct{ Settings []setting }
 
 func (p *pages) config(w http.ResponseWriter, r *http.Request) (*page, error) {
-	if _, role := p.src.identity(r); role < Operator {
+	if _, role := p.src.identity(r); role < auth.Operator {
 		return nil, errForbidden
 	}
 	return &page{Template: "config", Title: "Configuration", Nav: "config", Frozen: true, Data: &configPage{Settings: p.src.config().settings}}, nil

@@ -13,6 +13,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 type nodesPage struct {
@@ -164,7 +166,7 @@ func (p *pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 		topics, data.Memory = n.Stats.Topics, n.Stats.Memory
 	}
 	data.List, topics = partOf(r.URL.Query(), topics, func(t *clusterinfo.TopicStats) []string { return []string{t.Name} })
-	consumers := map[Key][]*clusterinfo.ClientStats{}
+	consumers := map[series.Key][]*clusterinfo.ClientStats{}
 	if data.Many = data.List.All > rowsPerPage; !data.Many {
 		stats, missing := p.clients(r.Context(), "", "", n.Address)
 		data.Unknown = len(missing) > 0
@@ -172,7 +174,7 @@ func (p *pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 			data.Memory = cmp.Or(s.Memory, data.Memory)
 			for _, t := range s.Topics {
 				for _, c := range t.Channels {
-					consumers[Key{t.Name, c.Name}] = c.Clients
+					consumers[series.Key{Topic: t.Name, Channel: c.Name}] = c.Clients
 				}
 			}
 		}
@@ -186,7 +188,7 @@ func (p *pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 	}, nil
 }
 
-func newNodeTopic(n *clusterinfo.Node, t *clusterinfo.TopicStats, consumers map[Key][]*clusterinfo.ClientStats) nodeTopic {
+func newNodeTopic(n *clusterinfo.Node, t *clusterinfo.TopicStats, consumers map[series.Key][]*clusterinfo.ClientStats) nodeTopic {
 	row := nodeTopic{TopicStats: t, Total: t.Depth}
 	for _, c := range t.Channels {
 		row.Total += c.Depth
@@ -196,7 +198,7 @@ func newNodeTopic(n *clusterinfo.Node, t *clusterinfo.TopicStats, consumers map[
 		return pt.Topic == t.Name && pt.Tombstoned
 	})
 	for _, c := range t.Channels[:min(len(t.Channels), maxNestedRows)] {
-		clients := consumers[Key{t.Name, c.Name}]
+		clients := consumers[series.Key{Topic: t.Name, Channel: c.Name}]
 		shown := nodeChannel{ChannelStats: c, More: max(0, len(clients)-maxNestedRows)}
 		for _, one := range clients[:len(clients)-shown.More] {
 			shown.Consumers = append(shown.Consumers, newClientRow(one, t.Name, c.Name, n.Address))
@@ -226,7 +228,7 @@ func (p *pages) nodeAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 }
 
 func (p *pages) confirmDrain(r *http.Request, n *clusterinfo.Node) (*page, error) {
-	if _, role := p.src.identity(r); role < Admin {
+	if _, role := p.src.identity(r); role < auth.Admin {
 		return nil, errForbidden
 	}
 	self := p.base + link("nodes", n.Address)

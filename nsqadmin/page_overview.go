@@ -11,6 +11,10 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/chart"
+	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 type overview struct {
@@ -21,8 +25,8 @@ type overview struct {
 	Least  float64           // minimum growth per second of the topics in Top
 	Top    []ranked          // by growth
 	Busy   []ranked          // by messages published
-	Plots  []*Plot
-	Events []*Event
+	Plots  []*chart.Plot
+	Events []*audit.Event
 	Empty  bool          // there is no topic yet
 	First  string        // the nsqd to publish a first message to
 	Over   time.Duration // period over which growth is measured
@@ -66,7 +70,7 @@ func (p *pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) 
 	verdict := p.verdicts.evaluate(p.src, v)
 	o := &overview{
 		Cards: p.cards(v, verdict.NSQDs), Events: p.src.events(10, nil), Empty: len(v.Topics) == 0,
-		Plots: p.plots(Key{}, 10*time.Minute), Needs: verdict.Problems, Over: p.recordedSpan(growthSpan), Least: leastGrowth,
+		Plots: p.plots(series.Key{}, 10*time.Minute), Needs: verdict.Problems, Over: p.recordedSpan(growthSpan), Least: leastGrowth,
 	}
 	o.First = "127.0.0.1:4151"
 	if i := slices.IndexFunc(v.Nodes, func(n *clusterinfo.Node) bool { return n.State == clusterinfo.Up }); i >= 0 {
@@ -77,8 +81,8 @@ func (p *pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) 
 		o.All = problemLocations(o.Needs)
 		o.Needs, o.Hidden = o.Needs[:most], len(o.Needs)-most
 	}
-	o.Top = p.rank(verdict, 10, leastGrowth, Depth, "depth", func(t *topicHealth) float64 { return t.growth })
-	o.Busy = p.rank(verdict, 8, 0.005, Published, "pub", func(t *topicHealth) float64 { return t.pub })
+	o.Top = p.rank(verdict, 10, leastGrowth, series.Depth, "depth", func(t *topicHealth) float64 { return t.growth })
+	o.Busy = p.rank(verdict, 8, 0.005, series.Published, "pub", func(t *topicHealth) float64 { return t.pub })
 	return &page{Template: "overview", Title: "Overview", Nav: "overview", JSON: "/api/overview", Data: o}, nil
 }
 
@@ -86,25 +90,25 @@ func (p *pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) 
 func (r ranked) State() status { return topicStatus(r.topicHealth) }
 
 // plots returns the charts of a topic, a channel, or the cluster-wide totals.
-func (p *pages) plots(k Key, span time.Duration) []*Plot {
+func (p *pages) plots(k series.Key, span time.Duration) []*chart.Plot {
 	to := p.now()
 	from := to.Add(-span)
-	plots := []*Plot{
-		NewPlot("Published", "/s", "pub", p.src.series(k, Published, span), from, to),
-		NewPlot("Finished", "/s", "fin", p.src.series(k, Finished, span), from, to),
-		NewPlot("Depth", "", "depth", p.src.series(k, Depth, span), from, to),
+	plots := []*chart.Plot{
+		chart.NewPlot("Published", "/s", "pub", p.src.series(k, series.Published, span), from, to),
+		chart.NewPlot("Finished", "/s", "fin", p.src.series(k, series.Finished, span), from, to),
+		chart.NewPlot("Depth", "", "depth", p.src.series(k, series.Depth, span), from, to),
 	}
 	if k.Topic == "" {
 		return plots
 	}
 	return append(plots,
-		NewPlot("Requeued", "/s", "failed", p.src.series(k, Requeued, span), from, to),
-		NewPlot("Timed out", "/s", "failed", p.src.series(k, TimedOut, span), from, to))
+		chart.NewPlot("Requeued", "/s", "failed", p.src.series(k, series.Requeued, span), from, to),
+		chart.NewPlot("Timed out", "/s", "failed", p.src.series(k, series.TimedOut, span), from, to))
 }
 
 // rank returns up to n topics with the highest value, each with a sparkline of m. It omits
 // topics whose value is below least.
-func (p *pages) rank(w *verdict, n int, least float64, m Metric, class string, value func(*topicHealth) float64) []ranked {
+func (p *pages) rank(w *verdict, n int, least float64, m series.Metric, class string, value func(*topicHealth) float64) []ranked {
 	var top []*topicHealth
 	for i := range w.topics {
 		if t := &w.topics[i]; value(t) >= least {
@@ -115,14 +119,14 @@ func (p *pages) rank(w *verdict, n int, least float64, m Metric, class string, v
 	top = top[:min(len(top), n)]
 	out := make([]ranked, len(top))
 	for i, t := range top {
-		out[i] = ranked{t, t.growth, t.pub, t.fin, Sparkline(class, p.src.series(Key{Topic: t.Name}, m, 10*time.Minute))}
+		out[i] = ranked{t, t.growth, t.pub, t.fin, chart.Sparkline(class, p.src.series(series.Key{Topic: t.Name}, m, 10*time.Minute))}
 	}
 	return out
 }
 
 // recordedSpan returns how much of the last length the history covers.
 func (p *pages) recordedSpan(length time.Duration) time.Duration {
-	if points := TrimLeadingUnknown(p.src.series(Key{}, Depth, length)); len(points) > 0 {
+	if points := chart.TrimLeadingUnknown(p.src.series(series.Key{}, series.Depth, length)); len(points) > 0 {
 		return min(length, p.now().Sub(points[0].At).Round(time.Second))
 	}
 	return length
@@ -144,32 +148,32 @@ func (p *pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node) []card {
 	if stale > 0 {
 		of = fmt.Sprintf("%d of %d nsqds reporting", nodes-stale, nodes)
 	}
-	rateOf := func(m Metric) string {
-		if x, ok := p.src.latest(Key{}, m); ok {
-			return Rate(x)
+	rateOf := func(m series.Metric) string {
+		if x, ok := p.src.latest(series.Key{}, m); ok {
+			return format.Rate(x)
 		}
-		return Unknown
+		return format.Unknown
 	}
 	grown := ""
-	if g, ok := p.src.growth(Key{}, growthSpan); ok && math.Abs(g) >= 0.005 {
-		grown = SignedRate(g) + "/s over " + phrase.Span(p.recordedSpan(growthSpan))
+	if g, ok := p.src.growth(series.Key{}, growthSpan); ok && math.Abs(g) >= 0.005 {
+		grown = format.SignedRate(g) + "/s over " + phrase.Span(p.recordedSpan(growthSpan))
 	}
 	if of != "" {
 		grown = of
 	}
 	cards := []card{
-		{Label: "Published", Value: rateOf(Published), Unit: "/s", Note: of},
-		{Label: "Finished", Value: rateOf(Finished), Unit: "/s", Note: of},
-		{Label: "Depth", Value: Short(float64(deep)), Note: grown, Path: []string{"topics"}},
-		{Label: "In flight", Value: Short(float64(flying)), Note: of},
-		{Label: "Consumers", Value: Short(float64(consumers)), Note: of},
+		{Label: "Published", Value: rateOf(series.Published), Unit: "/s", Note: of},
+		{Label: "Finished", Value: rateOf(series.Finished), Unit: "/s", Note: of},
+		{Label: "Depth", Value: format.Short(float64(deep)), Note: grown, Path: []string{"topics"}},
+		{Label: "In flight", Value: format.Short(float64(flying)), Note: of},
+		{Label: "Consumers", Value: format.Short(float64(consumers)), Note: of},
 		nodeCard(by, nodes),
 	}
 	return append(cards, lookupCard(v))
 }
 
 func nodeCard(by map[clusterinfo.State]int, nodes int) card {
-	c := card{Label: "nsqds up", Value: Integer(by[clusterinfo.Up]), Unit: " of " + Integer(nodes), Level: good, Path: []string{"nodes"}}
+	c := card{Label: "nsqds up", Value: format.Integer(by[clusterinfo.Up]), Unit: " of " + format.Integer(nodes), Level: good, Path: []string{"nodes"}}
 	var notes []string
 	for _, s := range []clusterinfo.State{clusterinfo.Down, clusterinfo.Suspect, clusterinfo.Draining, clusterinfo.Unknown} {
 		if by[s] > 0 {
@@ -190,7 +194,7 @@ func nodeCard(by map[clusterinfo.State]int, nodes int) card {
 
 func lookupCard(v *clusterinfo.View) card {
 	if c, _ := v.Cluster(); c != nil && c.Role != "alone" {
-		out := card{Label: "Can lose", Value: Integer(max(0, c.FailureTolerance)), Unit: " more", Level: good, Path: []string{"cluster"}}
+		out := card{Label: "Can lose", Value: format.Integer(max(0, c.FailureTolerance)), Unit: " more", Level: good, Path: []string{"cluster"}}
 		healthy := 0
 		for _, m := range c.Members {
 			if m.Voter && m.Healthy {
@@ -214,7 +218,7 @@ func lookupCard(v *clusterinfo.View) card {
 			up++
 		}
 	}
-	out := card{Label: "nsqlookupds up", Value: Integer(up), Unit: " of " + Integer(len(v.Lookupds)), Level: good, Path: []string{"lookup"}}
+	out := card{Label: "nsqlookupds up", Value: format.Integer(up), Unit: " of " + format.Integer(len(v.Lookupds)), Level: good, Path: []string{"lookup"}}
 	switch {
 	case len(v.Lookupds) == 0:
 		out.Level, out.Note = neutral, "none configured"

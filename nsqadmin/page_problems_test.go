@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
+	"nsqraft/nsqadmin/internal/audit"
 )
 
 // everyProblem returns one problem of each kind that the judge tells of in its situations,
@@ -147,7 +148,7 @@ func TestHandoversAreNoTrouble(t *testing.T) {
 				l.Cluster.Term = uint64(100 + i) // they may share it
 			}
 			if wanted {
-				f.happened = append(f.happened, &Event{Event: cluster.Event{Kind: "action", Action: "transfer_leadership", At: v.At.Add(-time.Second)}})
+				f.happened = append(f.happened, &audit.Event{Event: cluster.Event{Kind: "action", Action: "transfer_leadership", At: v.At.Add(-time.Second)}})
 			}
 			told := slices.ContainsFunc(j.evaluate(f, &v).Problems, func(p problem) bool { return p.Kind == "elections" })
 			if told != (!wanted && i >= 5) {

@@ -8,6 +8,7 @@ import (
 
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/auth"
 )
 
 // silencePage is the form that silences one problem (?id=) or all problems of a kind (?kind=).
@@ -37,7 +38,7 @@ func (p *pages) problemsOf(id, kind string) []problem {
 }
 
 func (p *pages) silence(w http.ResponseWriter, r *http.Request) (*page, error) {
-	if _, role := p.src.identity(r); role < Operator {
+	if _, role := p.src.identity(r); role < auth.Operator {
 		return nil, errForbidden
 	}
 	data := &silencePage{ID: r.FormValue("id"), Kind: r.FormValue("kind")}

@@ -23,6 +23,10 @@ import (
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
 	"nsqraft/internal/wire"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/chart"
+	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 type topicPage struct {
@@ -33,7 +37,7 @@ type topicPage struct {
 	Pub, Fin     float64
 	Growth       float64
 	P99          float64
-	Plots        []*Plot
+	Plots        []*chart.Plot
 	Nodes        []topicNode
 	NodeHeads    []heading
 	Stale        []*clusterinfo.Node // nsqds with stale statistics
@@ -216,14 +220,14 @@ func (p *pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		var length time.Duration
 		data.Tab = ""
 		data.Span, length = chartSpan(r)
-		data.Plots = p.plots(Key{Topic: t.Name}, length)
+		data.Plots = p.plots(series.Key{Topic: t.Name}, length)
 		data.NodeHeads = sortTable(q, "nsort", "node", topicNodeColumns, data.Nodes)
 		data.Latency = newLatencies(t.E2ELatency, topicLatencies(t))
 		for _, c := range t.Channels {
-			k := Key{t.Name, c.Name}
+			k := series.Key{Topic: t.Name, Channel: c.Name}
 			data.Channels = append(data.Channels, channelRow{
 				Channel: c, State: verdict.channel(t.Name, c.Name), Growth: growthOf(p.src, k),
-				Pub: rateOf(p.src, k, Published), Fin: rateOf(p.src, k, Finished), P99: p99(c.E2ELatency),
+				Pub: rateOf(p.src, k, series.Published), Fin: rateOf(p.src, k, series.Finished), P99: p99(c.E2ELatency),
 			})
 		}
 		data.ChannelHeads = sortTable(q, "sort", "name", channelColumns, data.Channels)
@@ -250,7 +254,7 @@ func (p *pages) pauseOf(topic, channel string, paused bool, at time.Time) *pause
 	}
 	out := &pause{Since: at}
 	pausing := actionName("pause", channel)
-	last := p.src.events(1, func(e *Event) bool {
+	last := p.src.events(1, func(e *audit.Event) bool {
 		return (e.Action == pausing || e.Action == "un"+pausing) && e.Topic == topic && e.Channel == channel &&
 			slices.ContainsFunc(e.Results, func(r resultJSON) bool { return r.Error == "" })
 	})
@@ -459,7 +463,7 @@ func show(m *peekedMessage, topic string) shownMessage {
 	}
 	if out.Form != "hex" && len(m.Body) <= maxCopied && len(m.Body) == m.Size {
 		to := url.URL{Scheme: "http", Host: m.Node, Path: "/pub", RawQuery: url.Values{"topic": {topic}}.Encode()}
-		out.Command = "curl --data-binary " + ShellQuote(string(m.Body)) + " " + ShellQuote(to.String())
+		out.Command = "curl --data-binary " + format.ShellQuote(string(m.Body)) + " " + format.ShellQuote(to.String())
 	}
 	return out
 }

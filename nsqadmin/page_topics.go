@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/nsqadmin/internal/chart"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 type topics struct {
@@ -68,7 +70,7 @@ func topicStatus(t *topicHealth) status {
 }
 
 // Total returns the number of queued messages in the topic and its channels.
-func (t *topicHealth) Total() int64 { return Backlog(t.Topic) }
+func (t *topicHealth) Total() int64 { return series.Backlog(t.Topic) }
 
 func p99(l *clusterinfo.LatencyStats) float64 {
 	if l == nil {
@@ -146,11 +148,11 @@ func (p *pages) topics(w http.ResponseWriter, r *http.Request) (*page, error) {
 	}
 	rows, data.Pages = onPage(rows, topicsPerPage, q.Get("page"))
 	for _, t := range rows {
-		k := Key{Topic: t.Name}
+		k := series.Key{Topic: t.Name}
 		data.Rows = append(data.Rows, topicLine{
 			topicHealth: t, Pub: t.pub, Fin: t.fin, P99: p99(t.E2ELatency),
-			DepthLine: Sparkline("depth", p.src.series(k, Depth, 10*time.Minute)),
-			PubLine:   Sparkline("pub", p.src.series(k, Published, 10*time.Minute)),
+			DepthLine: chart.Sparkline("depth", p.src.series(k, series.Depth, 10*time.Minute)),
+			PubLine:   chart.Sparkline("pub", p.src.series(k, series.Published, 10*time.Minute)),
 		})
 	}
 	api := url.Values{"detail": {"1"}}

@@ -28,6 +28,9 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 // A source provides the data of pages and performs the actions of their forms. pageSource
@@ -36,10 +39,10 @@ type source interface {
 	healthSource
 	view() *clusterinfo.View
 	firstView(ctx context.Context) *clusterinfo.View // like view, but waits for the first poll or for ctx to end
-	series(k Key, m Metric, span time.Duration) []Point
-	nodeRates(address string) (f Rates, ok bool)
+	series(k series.Key, m series.Metric, span time.Duration) []series.Point
+	nodeRates(address string) (f series.Rates, ok bool)
 	clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string)
-	identity(r *http.Request) (user string, role Role)
+	identity(r *http.Request) (user string, role auth.Role)
 	execute(r *http.Request, a action) ([]clusterinfo.Result, error)
 	peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peekedMessage, error)
 	queuedMessages(r *http.Request, topic, channel string) (messages []*queuedMessage, left []string, err error)
@@ -56,8 +59,8 @@ type pageSource struct {
 	settings *pageConfig
 }
 
-func (pageSource) identity(r *http.Request) (string, Role) { return UserOf(r) }
-func (s pageSource) config() *pageConfig                   { return s.settings }
+func (pageSource) identity(r *http.Request) (string, auth.Role) { return auth.UserOf(r) }
+func (s pageSource) config() *pageConfig                        { return s.settings }
 
 //go:embed assets templates
 var embedded embed.FS
@@ -133,7 +136,7 @@ type frame struct {
 	Base, Version, Theme, User, Flash, Curl, Path string
 	Assets                                        string // version of the assets
 	Operator, Admin                               bool
-	Role                                          Role
+	Role                                          auth.Role
 	LogIn, LogOut                                 string // link targets; "": not offered
 	Verdict                                       *verdict
 	At, Now                                       time.Time
@@ -187,7 +190,7 @@ func (p *pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 	user, role := p.src.identity(r)
 	f := &frame{
 		page: pg, Base: p.base, Version: p.src.config().version, User: user, Path: r.URL.Path, Assets: assetVersion,
-		Role: role, Operator: role >= Operator, Admin: role >= Admin,
+		Role: role, Operator: role >= auth.Operator, Admin: role >= auth.Admin,
 		Verdict: p.verdicts.evaluate(p.src, v), At: v.At, Now: p.now(), Query: r.URL.Query(),
 	}
 	if user == "" && p.src.config().loginEnabled {
@@ -204,7 +207,7 @@ func (p *pages) render(w http.ResponseWriter, r *http.Request, pg *page) {
 		http.SetCookie(w, p.cookie("flash", "", -1))
 	}
 	if pg.JSON != "" {
-		f.Curl = "curl -s " + ShellQuote(origin(r)+p.base+pg.JSON)
+		f.Curl = "curl -s " + format.ShellQuote(origin(r)+p.base+pg.JSON)
 	}
 	var b bytes.Buffer
 	if err := templates[pg.Template].ExecuteTemplate(&b, "layout", p.with(f)); err != nil {
@@ -401,12 +404,12 @@ func (p *pages) asset(w http.ResponseWriter, r *http.Request, name string) {
 var functions = template.FuncMap{
 	"int":      formatInteger,
 	"num":      number,
-	"rate":     Rate,
-	"signed":   SignedRate,
+	"rate":     format.Rate,
+	"signed":   format.SignedRate,
 	"size":     formatSize,
 	"span":     phrase.Span,
-	"latency":  Latency,
-	"quantile": Quantile,
+	"latency":  format.Latency,
+	"quantile": format.Quantile,
 	"unit":     withUnit,
 	"count":    formatCount,
 	"list":     phrase.List,
@@ -414,7 +417,7 @@ var functions = template.FuncMap{
 	"day":      func(t time.Time) string { return t.UTC().Format("Monday 2 January 15:04 UTC") },
 	"ms":       func(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond },
 	"micro":    func(us uint64) time.Duration { return time.Duration(us) * time.Microsecond },
-	"msfloat":  func(ms float64) string { return Latency(ms * 1e6) },
+	"msfloat":  func(ms float64) string { return format.Latency(ms * 1e6) },
 	"hash":     func(h string) string { return h[:min(len(h), 8)] },
 	"args":     func(values ...any) []any { return values },
 	"icon":     icon,
@@ -439,7 +442,7 @@ func icon(name any) template.HTML {
 
 // withUnit formats a number with its unit in smaller type. An unknown number gets no unit.
 func withUnit(number, unit string) template.HTML {
-	if number == Unknown || unit == "" {
+	if number == format.Unknown || unit == "" {
 		return template.HTML(template.HTMLEscapeString(number))
 	}
 	return template.HTML(template.HTMLEscapeString(number) + "<small>" + template.HTMLEscapeString(unit) + "</small>")
@@ -463,16 +466,16 @@ func toInt64(v any) int64 {
 
 func formatInteger(v any) string {
 	if n, ok := v.(uint64); ok {
-		return Integer(n)
+		return format.Integer(n)
 	}
-	return Integer(toInt64(v))
+	return format.Integer(toInt64(v))
 }
 
 func formatSize(v any) string {
 	if n, ok := v.(uint64); ok {
-		return Bytes(n)
+		return format.Bytes(n)
 	}
-	return Bytes(toInt64(v))
+	return format.Bytes(toInt64(v))
 }
 
 func formatCount(v any, noun string) string { return phrase.Count(toInt64(v), noun) }
@@ -482,15 +485,15 @@ func formatCount(v any, noun string) string { return phrase.Count(toInt64(v), no
 func number(v any) template.HTML {
 	n := toInt64(v)
 	if abs(n) < 1e6 {
-		return template.HTML(Integer(n))
+		return template.HTML(format.Integer(n))
 	}
-	return template.HTML(`<span title="` + Integer(n) + `">` + Short(float64(n)) + `</span>`)
+	return template.HTML(`<span title="` + format.Integer(n) + `">` + format.Short(float64(n)) + `</span>`)
 }
 
 // when formats a time of day in UTC. The script converts it to local time.
 func when(t time.Time) template.HTML {
 	if t.IsZero() {
-		return Unknown
+		return format.Unknown
 	}
 	u := t.UTC()
 	return template.HTML(fmt.Sprintf(`<time datetime="%s" title="%s UTC">%s</time>`,

@@ -24,6 +24,8 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/auth"
 )
 
 // A site is the pages over a fake.
@@ -216,7 +218,7 @@ func TestEveryPageOfEveryCluster(t *testing.T) {
 	for name, fresh := range fakes {
 		for _, base := range []string{"", "/admin"} {
 			s := newSite(t, fresh(), base)
-			roles := []Role{Viewer, Operator, Admin}
+			roles := []auth.Role{auth.Viewer, auth.Operator, auth.Admin}
 			if base != "" {
 				roles = roles[2:]
 			}
@@ -229,7 +231,7 @@ func TestEveryPageOfEveryCluster(t *testing.T) {
 					if n := strings.Count(got.body, "<h1"); n != 1 {
 						t.Errorf("%s, role %d, %s: %d first headings", name, s.role, path, n)
 					}
-					if got.status != 200 && got.status != 404 && !(got.status == 403 && s.role < Admin) && !(got.status == 503 && name == "empty") {
+					if got.status != 200 && got.status != 404 && !(got.status == 403 && s.role < auth.Admin) && !(got.status == 503 && name == "empty") {
 						t.Errorf("%s, role %d, %s: %d", name, s.role, path, got.status)
 					}
 					if strings.Contains(got.body, "ZgotmplZ") || strings.Contains(got.body, "NaN") || strings.Contains(got.body, "&lt;nil") || strings.Contains(got.body, "%!") {
@@ -324,7 +326,7 @@ func TestHostileNamesAreHarmless(t *testing.T) {
 	for _, name := range names {
 		topic := put(f.v, name, f.v.Nodes, map[string][2]int64{name: {5000, 0}})
 		topic.Nodes[0].Tombstoned = true
-		f.happened = append(f.happened, &Event{Event: cluster.Event{Kind: name, Text: name, User: name, Remote: name, Results: []resultJSON{{Address: name, Error: name}}}})
+		f.happened = append(f.happened, &audit.Event{Event: cluster.Event{Kind: name, Text: name, User: name, Remote: name, Results: []resultJSON{{Address: name, Error: name}}}})
 	}
 	slices.SortFunc(f.v.Topics, func(a, b *clusterinfo.Topic) int { return strings.Compare(a.Name, b.Name) })
 	client := f.consume["10.0.0.1:4151"].Topics[0].Channels[0].Clients[0]
@@ -406,7 +408,7 @@ func TestWhatIsPausedSaysSoBesideItsName(t *testing.T) {
 	s.get("/topics/orders").want(t, 200, "search paused")
 	s.get("/topics/stuck").want(t, 200, "stuck paused no answer")
 	s.get("/topics").want(t, 200, "stuck paused no answer")
-	s.happened = append([]*Event{{Event: cluster.Event{At: now, Kind: "action", Action: "unpause_channel", Topic: "orders", Channel: "search", User: "bob", Results: []resultJSON{{Outcome: "done"}}}}}, s.happened...)
+	s.happened = append([]*audit.Event{{Event: cluster.Event{At: now, Kind: "action", Action: "unpause_channel", Topic: "orders", Channel: "search", User: "bob", Results: []resultJSON{{Outcome: "done"}}}}}, s.happened...)
 	later := *s.v
 	later.At = later.At.Add(time.Second)
 	s.v = &later
@@ -488,7 +490,7 @@ func TestMembersAreRemovedOnlyIfAMajorityIsLeft(t *testing.T) {
 
 func TestNonAdminsSeeNoButtons(t *testing.T) {
 	s := newSite(t, hungFake(), "")
-	s.role = Viewer
+	s.role = auth.Viewer
 	for _, path := range allPaths(s.fake) {
 		if strings.Contains(path, "confirm=") {
 			s.get(path).want(t, 403, "Permission denied.")
@@ -502,7 +504,7 @@ func TestNonAdminsSeeNoButtons(t *testing.T) {
 			t.Errorf("%s leads to what a viewer may not do", path)
 		}
 	}
-	s.role = Operator
+	s.role = auth.Operator
 	for _, path := range []string{"/topics/orders", "/topics/orders/billing", "/topics", "/cluster", "/lookup", "/nodes/10.0.0.1:4151"} {
 		if got := s.get(path); strings.Contains(got.body, "confirm=") || strings.Contains(got.body, `value="delete"`) {
 			t.Errorf("%s leads to what an operator may not do", path)

@@ -6,6 +6,8 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 // recordEvery is the minimum interval between two samples of the history.
@@ -14,17 +16,17 @@ const recordEvery = time.Second
 // A recorder holds what nsqadmin derives from successive Views: the time series, the leader
 // history, the observed events and the health verdict. It implements healthSource.
 type recorder struct {
-	history  *History
-	leaders  LeaderLog
+	history  *series.History
+	leaders  series.LeaderLog
 	verdicts verdictCache
-	activity *Log
+	activity *audit.Log
 	silences *silences
 }
 
 // run adds the Views of m to the history, the leader log and the audit log until ctx ends. It
 // adds daemon events only once j is loaded, so that it does not repeat recorded events.
-func (rec *recorder) run(ctx context.Context, m *monitor, j *JournalSync) {
-	watchman := NewObserver(rec.activity)
+func (rec *recorder) run(ctx context.Context, m *monitor, j *audit.JournalSync) {
+	watchman := audit.NewObserver(rec.activity)
 	tick := time.NewTicker(recordEvery)
 	defer tick.Stop()
 	for {
@@ -59,36 +61,36 @@ func (rec *recorder) run(ctx context.Context, m *monitor, j *JournalSync) {
 
 // series returns up to 300 evenly spaced points of a metric for the last span, oldest first. It
 // returns nil if k has no history.
-func (rec *recorder) series(k Key, m Metric, span time.Duration) []Point {
+func (rec *recorder) series(k series.Key, m series.Metric, span time.Duration) []series.Point {
 	return rec.history.Series(k, m, span)
 }
 
 // latest returns the newest value of a metric; ok is false if it is not known (the first
 // second of a rate, or an nsqd that restarted).
-func (rec *recorder) latest(k Key, m Metric) (value float64, ok bool) {
+func (rec *recorder) latest(k series.Key, m series.Metric) (value float64, ok bool) {
 	return rec.history.Latest(k, m)
 }
 
 // growth returns the rate of change of the depth over the last span, in messages/s. It is
 // negative if the depth shrank. ok is false if the history is shorter than a tenth of span. It
 // must be cheap, because it is called for every topic and channel of each View.
-func (rec *recorder) growth(k Key, span time.Duration) (perSecond float64, ok bool) {
+func (rec *recorder) growth(k series.Key, span time.Duration) (perSecond float64, ok bool) {
 	return rec.history.Growth(k, span)
 }
 
 // nodeRates returns the total rates of the nsqd at address. ok is false if they are unknown.
-func (rec *recorder) nodeRates(address string) (f Rates, ok bool) {
+func (rec *recorder) nodeRates(address string) (f series.Rates, ok bool) {
 	return rec.history.NodeRates(address)
 }
 
 // leaderPeriods returns the leadership periods of the last span, oldest first.
-func (rec *recorder) leaderPeriods(span time.Duration) []LeaderPeriod {
+func (rec *recorder) leaderPeriods(span time.Duration) []series.LeaderPeriod {
 	return rec.leaders.Within(span, time.Now())
 }
 
 // events returns up to limit events for which keep returns true, newest first. A nil keep
 // selects all events.
-func (rec *recorder) events(limit int, keep func(*Event) bool) []*Event {
+func (rec *recorder) events(limit int, keep func(*audit.Event) bool) []*audit.Event {
 	return rec.activity.Newest(limit, keep)
 }
 

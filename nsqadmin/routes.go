@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/gzhttp"
 
 	"nsqraft/internal/httpapi"
+	"nsqraft/nsqadmin/internal/auth"
 )
 
 // contentPolicy lets a page load only nsqadmin's own assets. Even a name that evaded the
@@ -35,7 +36,7 @@ var (
 type router struct {
 	base           string // the base path without a trailing slash
 	trustedOrigins []string
-	auth           *Authenticator
+	auth           *auth.Authenticator
 	api            http.Handler // everything other than pages and assets
 	pages          *pages
 	errors         errorWriter
@@ -159,7 +160,7 @@ func (rt *router) authenticated(next http.Handler) http.Handler {
 			return
 		}
 		if r.URL.Path == rt.base+"/logout" {
-			rt.errors.write(w, r, ErrLoggedOut)
+			rt.errors.write(w, r, auth.ErrLoggedOut)
 			return
 		}
 		id, err := rt.auth.Identify(r)
@@ -171,17 +172,17 @@ func (rt *router) authenticated(next http.Handler) http.Handler {
 			rt.login(w, r, id)
 			return
 		}
-		next.ServeHTTP(w, WithIdentity(r, id))
+		next.ServeHTTP(w, auth.WithIdentity(r, id))
 	})
 }
 
 // login makes a browser prompt for a name and password. Browsers prompt only after a 401, which
 // no other page returns when anonymous access is allowed. Once the user is known, login
 // redirects to the original page.
-func (rt *router) login(w http.ResponseWriter, r *http.Request, id Identity) {
+func (rt *router) login(w http.ResponseWriter, r *http.Request, id auth.Identity) {
 	w.Header().Set("Cache-Control", "no-store")
 	if id.User == "" && rt.auth.HasUsers() {
-		rt.errors.write(w, r, ErrUnauthorized)
+		rt.errors.write(w, r, auth.ErrUnauthorized)
 		return
 	}
 	http.Redirect(w, r, localRedirect(rt.base, r.FormValue("back")), http.StatusSeeOther)

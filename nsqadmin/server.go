@@ -19,6 +19,9 @@ import (
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/typed"
 	"nsqraft/internal/version"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 // Version is the version that the pages and --version show. It is the upstream nsqadmin release
@@ -48,13 +51,13 @@ type Server struct {
 	listener   net.Listener
 	serverCert *certificate // nil: plain HTTP
 	clientCert *certificate // client certificate for daemons; nil: none
-	auth       *Authenticator
+	auth       *auth.Authenticator
 	client     *clusterinfo.Client
 	metrics    *metricSet
 	monitor    *monitor
 	recorder   *recorder
 	silences   *silences
-	journal    *JournalSync
+	journal    *audit.JournalSync
 	notifier   *notifier
 	lists      *clientLists
 	streams    *eventStreams
@@ -93,7 +96,7 @@ func (s *Server) Open() (err error) {
 	if err != nil {
 		return err
 	}
-	s.auth, err = NewAuthenticator(Config{
+	s.auth, err = auth.NewAuthenticator(auth.Config{
 		ACLHTTPHeader:     s.opts.ACLHTTPHeader,
 		AdminUsers:        s.opts.AdminUsers,
 		TrustedProxyCIDRs: s.opts.TrustedProxyCIDRs,
@@ -129,12 +132,12 @@ func (s *Server) Open() (err error) {
 
 // newComponents creates the components that hold state. It starts no goroutine.
 func (s *Server) newComponents() {
-	activity := NewLog(time.Now())
+	activity := audit.NewLog(time.Now())
 	s.metrics = newMetricSet()
 	s.monitor = newMonitor(s.client, s.opts, s.log)
 	s.silences = &silences{client: s.client, lookupds: s.monitor.lookupds}
-	s.recorder = &recorder{history: NewHistory(), activity: activity, silences: s.silences}
-	s.journal = NewJournalSync(activity, s.client, s.monitor.lookupds, s.log)
+	s.recorder = &recorder{history: series.NewHistory(), activity: activity, silences: s.silences}
+	s.journal = audit.NewJournalSync(activity, s.client, s.monitor.lookupds, s.log)
 	s.notifier = newNotifier(s.opts, s.metrics.notifications, s.log)
 	s.lists = newClientLists(s.client, s.monitor.view, s.opts.RequestTimeout)
 	s.streams = &eventStreams{

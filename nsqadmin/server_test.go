@@ -22,6 +22,7 @@ import (
 	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/nsqtest/lookupdtest"
 	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/nsqadmin/internal/audit"
 )
 
 // An instance is an nsqadmin of a test.
@@ -196,7 +197,7 @@ func TestWhatWasDoneIsSeenAtOnce(t *testing.T) {
 		}
 	}
 	var done []string
-	for _, e := range in.recorder.events(100, func(e *Event) bool { return e.Kind == "action" }) {
+	for _, e := range in.recorder.events(100, func(e *audit.Event) bool { return e.Kind == "action" }) {
 		done = append(done, e.Action)
 	}
 	want := "delete_topic delete_channel tombstone_topic_producer publish empty_channel unpause_channel pause_channel unpause_topic pause_topic delete_channel create_channel create_channel"
@@ -333,7 +334,7 @@ func TestBadRequests(t *testing.T) {
 			t.Errorf("%s %s: not in the V1 form: %v", tt.method, tt.path, got.header)
 		}
 	}
-	if in.monitor.view().Topic("t") == nil || len(in.recorder.events(10, func(e *Event) bool { return e.Kind == "action" })) != 0 {
+	if in.monitor.view().Topic("t") == nil || len(in.recorder.events(10, func(e *audit.Event) bool { return e.Kind == "action" })) != 0 {
 		t.Error("one of them did something")
 	}
 }

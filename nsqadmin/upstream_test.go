@@ -11,6 +11,7 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 // liar returns the address of a server that answers what answers has for a path, and
@@ -208,7 +209,7 @@ func TestAChannelCalledPeek(t *testing.T) {
 }
 
 func TestListsOfTopics(t *testing.T) {
-	s := &api{recorder: &recorder{history: NewHistory()}}
+	s := &api{recorder: &recorder{history: series.NewHistory()}}
 	view := &clusterinfo.View{Topics: []*clusterinfo.Topic{
 		{Name: "alpha", Depth: 1001, MessageCount: 10, Nodes: make([]*clusterinfo.TopicOnNode, 1)},
 		{Name: "Beta", Depth: 1000, MessageCount: 30, Clients: 2, Nodes: make([]*clusterinfo.TopicOnNode, 2)},

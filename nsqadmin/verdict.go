@@ -15,6 +15,8 @@ import (
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
 	"nsqraft/internal/wire"
+	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 // A level is a severity. It is also the name of a colour and an icon.
@@ -100,11 +102,11 @@ const growthSpan = 5 * time.Minute
 
 // A healthSource provides the recorded data that the health check needs in addition to a View.
 type healthSource interface {
-	latest(k Key, m Metric) (value float64, ok bool)
-	growth(k Key, span time.Duration) (perSecond float64, ok bool)
-	leaderPeriods(span time.Duration) []LeaderPeriod
+	latest(k series.Key, m series.Metric) (value float64, ok bool)
+	growth(k series.Key, span time.Duration) (perSecond float64, ok bool)
+	leaderPeriods(span time.Duration) []series.LeaderPeriod
 	activeSilences() map[string]judge.Notice
-	events(limit int, keep func(*Event) bool) []*Event
+	events(limit int, keep func(*audit.Event) bool) []*audit.Event
 }
 
 // verdictCache runs the health check once for each View and caches the result. The zero value is
@@ -134,7 +136,7 @@ func (j *verdictCache) evaluate(src healthSource, v *clusterinfo.View) *verdict 
 
 // leadershipTransfers returns the times of recent manual leadership transfers.
 func leadershipTransfers(src healthSource) (at []time.Time) {
-	for _, e := range src.events(100, func(e *Event) bool { return e.Action == "transfer_leadership" }) {
+	for _, e := range src.events(100, func(e *audit.Event) bool { return e.Action == "transfer_leadership" }) {
 		at = append(at, e.At)
 	}
 	return at
@@ -142,7 +144,7 @@ func leadershipTransfers(src healthSource) (at []time.Time) {
 
 // pauses returns the pause and unpause actions in the audit log.
 func pauses(src healthSource) (done []cluster.Event) {
-	for _, e := range src.events(MaxEvents, func(e *Event) bool { return strings.Contains(e.Action, "pause_") }) {
+	for _, e := range src.events(audit.MaxEvents, func(e *audit.Event) bool { return strings.Contains(e.Action, "pause_") }) {
 		done = append(done, e.Event)
 	}
 	return done
@@ -151,8 +153,8 @@ func pauses(src healthSource) (done []cluster.Event) {
 func newVerdict(src healthSource, v *clusterinfo.View, found *judge.Verdict, notices map[string]judge.Notice) *verdict {
 	w := &verdict{At: found.At, NSQDs: found.NSQDs, topics: make([]topicHealth, len(found.Topics))}
 	for i, t := range found.Topics {
-		k := Key{Topic: v.Topics[i].Name}
-		w.topics[i] = topicHealth{Topic: v.Topics[i], status: statusOf(t.State), pub: rateOf(src, k, Published), fin: rateOf(src, k, Finished),
+		k := series.Key{Topic: v.Topics[i].Name}
+		w.topics[i] = topicHealth{Topic: v.Topics[i], status: statusOf(t.State), pub: rateOf(src, k, series.Published), fin: rateOf(src, k, series.Finished),
 			growth: growthOf(src, k), noConsumer: t.NoConsumer, backlog: t.Backlog, paused: t.SomePaused, pausedAt: t.PausedAt, channels: t.Channels}
 	}
 	open, aside := found.Aside(notices)
@@ -212,14 +214,14 @@ func newProblem(src healthSource, v *clusterinfo.View, g judge.Group) problem {
 	return p
 }
 
-func rateOf(src healthSource, k Key, m Metric) float64 {
+func rateOf(src healthSource, k series.Key, m series.Metric) float64 {
 	if v, ok := src.latest(k, m); ok {
 		return v
 	}
 	return math.NaN()
 }
 
-func growthOf(src healthSource, k Key) float64 {
+func growthOf(src healthSource, k series.Key) float64 {
 	if v, ok := src.growth(k, growthSpan); ok {
 		return v
 	}

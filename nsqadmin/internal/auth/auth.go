@@ -1,4 +1,4 @@
-package nsqadmin
+package auth
 
 import (
 	"context"

@@ -1,6 +1,7 @@
-package nsqadmin
+package format
 
 import (
+	"errors"
 	"math"
 	"math/big"
 	"strconv"
@@ -8,6 +9,8 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+
+	"nsqraft/internal/clusterinfo"
 )
 
 // Unknown is the placeholder for an unknown number.
@@ -110,4 +113,13 @@ func Quantile(q float64) string {
 // ShellQuote quotes text for a POSIX shell.
 func ShellQuote(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// Cause returns the text of err without the daemon's address, for messages that already
+// include the address.
+func Cause(err error) string {
+	if e, ok := errors.AsType[*clusterinfo.DaemonError](err); ok {
+		err = e.Err
+	}
+	return err.Error()
 }

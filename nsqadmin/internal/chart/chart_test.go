@@ -1,4 +1,4 @@
-package nsqadmin
+package chart
 
 import (
 	"encoding/xml"
@@ -11,9 +11,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/nsqadmin/internal/series"
 )
 
 var update = flag.Bool("update", false, "write testdata anew")
+
+// now is the time at which the charts end.
+var now = time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC)
 
 // golden compares got with a file of testdata.
 func golden(t *testing.T, name, got string) {
@@ -37,10 +43,10 @@ func golden(t *testing.T, name, got string) {
 }
 
 // steps are points a second apart; NaN is a gap.
-func steps(values ...float64) []Point {
-	points := make([]Point, len(values))
+func steps(values ...float64) []series.Point {
+	points := make([]series.Point, len(values))
 	for i, v := range values {
-		points[i] = Point{now.Add(time.Duration(i-len(values)+1) * time.Second), v}
+		points[i] = series.Point{At: now.Add(time.Duration(i-len(values)+1) * time.Second), Value: v}
 	}
 	return points
 }
@@ -54,8 +60,8 @@ func TestPlotsHaveGapsAndStayInTheirBox(t *testing.T) {
 	if want := "Published over the last 5 s: now 12/s, at most 20/s"; p.Describe != want {
 		t.Errorf("described as %q, want %q", p.Describe, want)
 	}
-	for _, points := range [][]Point{nil, steps(math.NaN(), math.NaN())} {
-		if p := NewPlot("x", "", "pub", points, now.Add(-time.Minute), now); !p.Nothing || p.Now != Unknown {
+	for _, points := range [][]series.Point{nil, steps(math.NaN(), math.NaN())} {
+		if p := NewPlot("x", "", "pub", points, now.Add(-time.Minute), now); !p.Nothing || p.Now != format.Unknown {
 			t.Errorf("of %v: nothing %v, now %s", points, p.Nothing, p.Now)
 		}
 	}
@@ -76,10 +82,10 @@ func TestSparks(t *testing.T) {
 
 func TestLanes(t *testing.T) {
 	from := now.Add(-time.Hour)
-	got := Lanes([]LeaderPeriod{
-		{"n1", 5, now.Add(-2 * time.Hour), now.Add(-30 * time.Minute)},
-		{"", 5, now.Add(-30 * time.Minute), now.Add(-30*time.Minute + 200*time.Millisecond)},
-		{"n2<", 6, now.Add(-30*time.Minute + 200*time.Millisecond), time.Time{}},
+	got := Lanes([]series.LeaderPeriod{
+		{Node: "n1", Term: 5, From: now.Add(-2 * time.Hour), To: now.Add(-30 * time.Minute)},
+		{Node: "", Term: 5, From: now.Add(-30 * time.Minute), To: now.Add(-30*time.Minute + 200*time.Millisecond)},
+		{Node: "n2<", Term: 6, From: now.Add(-30*time.Minute + 200*time.Millisecond), To: time.Time{}},
 	}, []string{"n3", "n1"}, from, now)
 	var b strings.Builder
 	for _, l := range got {
@@ -106,7 +112,7 @@ func TestRoundUp(t *testing.T) {
 func TestChartsAreXML(t *testing.T) {
 	for _, svg := range []string{
 		string(NewPlot("a", "", "pub", steps(1, math.NaN(), 2), now.Add(-time.Minute), now).SVG), string(Sparkline("pub", steps(1, 2, 3))),
-		string(Lanes([]LeaderPeriod{{"<&>", 1, now.Add(-time.Minute), now}}, nil, now.Add(-time.Hour), now)[0].SVG),
+		string(Lanes([]series.LeaderPeriod{{Node: "<&>", Term: 1, From: now.Add(-time.Minute), To: now}}, nil, now.Add(-time.Hour), now)[0].SVG),
 	} {
 		d := xml.NewDecoder(strings.NewReader(svg))
 		for {

@@ -1,20 +1,18 @@
-package nsqadmin
+package chart
 
 import (
 	"fmt"
 	"html/template"
 	"math"
-	"nsqraft/internal/phrase"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-)
 
-// Charts are SVG without style attributes, because the Content-Security-Policy forbids
-// those. Colours come from classes. The stylesheet sets the size, and the viewBox is
-// stretched to it. The words of a chart are HTML around it, so that they are not
-// stretched too.
+	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/nsqadmin/internal/series"
+)
 
 // A Plot is a chart with its labels.
 type Plot struct {
@@ -40,7 +38,7 @@ const (
 
 // NewPlot draws points as an area chart that spans from and to. If the start of that span has
 // no data, the chart starts later.
-func NewPlot(title, unit, class string, points []Point, from, to time.Time) *Plot {
+func NewPlot(title, unit, class string, points []series.Point, from, to time.Time) *Plot {
 	const least = 30 * time.Second
 	points = TrimLeadingUnknown(points)
 	if n := len(points); n > 0 && to.Sub(points[n-1].At) < to.Sub(from)/10 {
@@ -55,14 +53,14 @@ func NewPlot(title, unit, class string, points []Point, from, to time.Time) *Plo
 	p := &Plot{Title: title, Unit: unit, Class: class, From: from, To: to, LongAgo: "−" + phrase.Span(to.Sub(from).Round(time.Second))}
 	top, known := maxValue(points)
 	p.Nothing = !known
-	p.Now = Unknown
+	p.Now = format.Unknown
 	if n := len(points); n > 0 {
-		p.Now = Rate(points[n-1].Value)
+		p.Now = format.Rate(points[n-1].Value)
 	}
 	top = roundUp(top)
-	p.Top = Short(top)
+	p.Top = format.Short(top)
 	if top < 10 {
-		p.Top = Rate(top)
+		p.Top = format.Rate(top)
 	}
 	p.Describe = fmt.Sprintf("%s over the last %s: now %s%s, at most %s%s", title, phrase.Span(to.Sub(from).Round(time.Second)), p.Now, unit, p.Top, unit)
 	p.Values = values(points, from, to)
@@ -74,7 +72,7 @@ func NewPlot(title, unit, class string, points []Point, from, to time.Time) *Plo
 }
 
 // Sparkline draws points as a sparkline.
-func Sparkline(class string, points []Point) template.HTML {
+func Sparkline(class string, points []series.Point) template.HTML {
 	points = TrimLeadingUnknown(points)
 	if len(points) < 2 {
 		return ""
@@ -89,7 +87,7 @@ func Sparkline(class string, points []Point) template.HTML {
 
 // paths returns a line through the known points and the area below it. Unknown
 // points leave a gap.
-func paths(points []Point, from, to time.Time, top float64, width, height int) (line, area string) {
+func paths(points []series.Point, from, to time.Time, top float64, width, height int) (line, area string) {
 	total := to.Sub(from)
 	if total <= 0 || top <= 0 {
 		return "", ""
@@ -131,7 +129,7 @@ func coordinate(v float64) string {
 
 // values formats points as at most 300 comma-separated values, evenly spaced between from and
 // to.
-func values(points []Point, from, to time.Time) string {
+func values(points []series.Point, from, to time.Time) string {
 	if len(points) == 0 || !to.After(from) {
 		return ""
 	}
@@ -151,11 +149,11 @@ func values(points []Point, from, to time.Time) string {
 
 // downsample downsamples points to at most n. Each result is the maximum of the points that it
 // replaces, because users look for peaks.
-func downsample(points []Point, n int) []Point {
+func downsample(points []series.Point, n int) []series.Point {
 	if len(points) <= n {
 		return points
 	}
-	out := make([]Point, 0, n)
+	out := make([]series.Point, 0, n)
 	for i := range n {
 		part := points[i*len(points)/n : (i+1)*len(points)/n]
 		top := part[len(part)-1]
@@ -172,7 +170,7 @@ func downsample(points []Point, n int) []Point {
 }
 
 // TrimLeadingUnknown returns points without the leading points of unknown value.
-func TrimLeadingUnknown(points []Point) []Point {
+func TrimLeadingUnknown(points []series.Point) []series.Point {
 	for i, p := range points {
 		if !math.IsNaN(p.Value) {
 			return points[i:]
@@ -181,7 +179,7 @@ func TrimLeadingUnknown(points []Point) []Point {
 	return nil
 }
 
-func maxValue(points []Point) (top float64, known bool) {
+func maxValue(points []series.Point) (top float64, known bool) {
 	for _, p := range points {
 		if !math.IsNaN(p.Value) {
 			top, known = max(top, p.Value), true
@@ -214,7 +212,7 @@ type Lane struct {
 
 // Lanes draws a lane for each of nodes and for every other leader in reigns. If there was a
 // time without a leader, it adds a final lane for that.
-func Lanes(reigns []LeaderPeriod, nodes []string, from, to time.Time) []Lane {
+func Lanes(reigns []series.LeaderPeriod, nodes []string, from, to time.Time) []Lane {
 	nodes = slices.Clone(nodes)
 	for _, r := range reigns {
 		if !slices.Contains(nodes, r.Node) {
@@ -268,7 +266,7 @@ func periodClass(node string) string {
 	return "reign"
 }
 
-func periodText(r LeaderPeriod, now time.Time) string {
+func periodText(r series.LeaderPeriod, now time.Time) string {
 	end, until := r.To, ""
 	if end.IsZero() {
 		end, until = now, ", until now"

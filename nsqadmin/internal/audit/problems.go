@@ -1,4 +1,4 @@
-package nsqadmin
+package audit
 
 import (
 	"fmt"

@@ -1,12 +1,10 @@
-package nsqadmin
+package audit
 
 import (
 	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -17,9 +15,6 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
 )
 
 // texts returns what events say, the newest first.
@@ -116,7 +111,7 @@ func TestActivityKeepsTheNewestOfTheJournal(t *testing.T) {
 func TestEventsFitIntoTheJournal(t *testing.T) {
 	e := &Event{Event: cluster.Event{ID: 1, Kind: "action", Text: "somebody paused topic t, which failed on 2 of 200 daemons"}}
 	for i := range 200 {
-		r := resultJSON{Address: fmt.Sprintf("10.0.0.%d:4151", i), Kind: "nsqd", Outcome: "done"}
+		r := cluster.EventResult{Address: fmt.Sprintf("10.0.0.%d:4151", i), Kind: "nsqd", Outcome: "done"}
 		if i >= 198 {
 			r.Outcome, r.Error = "failed", "connection refused"
 		}
@@ -174,69 +169,9 @@ func TestWhatAllSeeIsToldOnce(t *testing.T) {
 	}
 }
 
-// What is done in one nsqadmin is in all, and still is after a restart.
-func TestActivityOfSeveral(t *testing.T) {
-	members := lookupdtest.StartCluster(t, 3)
-	lookupds := []*lookupdtest.Lookupd{members[0].Lookupd, members[1].Lookupd, members[2].Lookupd}
-	a, b := startWith(t, lookupds...), startWith(t, lookupds[2])
-	lines := b.listen("")
-	a.do200("POST", "/api/topics", `{"topic":"t"}`)
-	for !strings.Contains(next(t, lines, "data"), `"create_topic"`) {
-	}
-	b.await("/api/topics/t", "the topic", func(r reply) bool { return r.status == http.StatusOK })
-	b.do200("DELETE", "/api/topics/t", "")
-	const actions = "/api/activity?kind=action"
-	a.await(actions, "what was done in the other", has(`"delete_topic"`))
-	same := func(r reply) bool { return r.body == a.get(actions).body && strings.Count(r.body, `"action":`) == 2 }
-	b.await(actions, "the same as the other", same)
-
-	// What is done just before the end is written too.
-	a.do200("POST", "/api/topics", `{"topic":"last"}`)
-	if err := errors.Join(a.Close(), b.Close()); err != nil {
-		t.Fatal(err)
-	}
-	c := startWith(t, lookupds[1])
-	got := c.await(actions, "what was done before its start", func(r reply) bool { return strings.Count(r.body, `"action":`) == 3 })
-	if !strings.Contains(got.body, "an anonymous user created topic last") {
-		t.Errorf("after a restart the activity is %s", got.body)
-	}
-}
-
-// Without a journal, and while none can be written, the activity is what this process knows.
-func TestActivityWithoutAJournal(t *testing.T) {
-	node := nsqdtest.Start(t)
-	stock := liar(t, map[string]string{"/topics": `{"topics":[]}`, "/nodes": `{"producers":[]}`, "/info": `{"version":"1.3.0"}`, "/topic/create": "", "/ping": "OK"})
-	for name, change := range map[string]func(o *Options){
-		"stock": func(o *Options) { o.LookupdHTTPAddresses = []string{stock} },
-		"nsqds": func(o *Options) { o.NSQDHTTPAddresses = []string{node.HTTP} },
-	} {
-		in := start(t, change)
-		in.do200("POST", "/api/topics", `{"topic":"t"}`)
-		if got := in.get("/api/activity?kind=action"); !strings.Contains(got.body, "an anonymous user created topic t") {
-			t.Errorf("%s: %s", name, got.body)
-		}
-	}
-}
-
-// Events of before an nsqlookupd was upgraded are in its journal.
-func TestEventsWaitForAJournal(t *testing.T) {
-	stock := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/topic/create" {
-			http.NotFound(w, r)
-		}
-	}))
-	address := stock.Listener.Addr().String()
-	in := start(t, func(o *Options) { o.LookupdHTTPAddresses = []string{address} })
-	in.do200("POST", "/api/topics", `{"topic":"t"}`)
-	stock.CloseClientConnections()
-	stock.Close()
-	lookupd := lookupdtest.StartAt(t, nsqtest.FreeAddress(t), address)
-	startWith(t, lookupd).await("/api/activity", "what was done before", has("an anonymous user created topic t"))
-}
-
 func TestActionsAreLogged(t *testing.T) {
 	var out bytes.Buffer
-	e := &Event{Event: cluster.Event{Action: "delete_topic", Topic: "t", User: "ann", Remote: "10.0.0.1:5000", Results: []resultJSON{
+	e := &Event{Event: cluster.Event{Action: "delete_topic", Topic: "t", User: "ann", Remote: "10.0.0.1:5000", Results: []cluster.EventResult{
 		{Address: "n1:4161", Outcome: "done"}, {Address: "q1:4151", Outcome: "failed", Error: "connection refused"}}}}
 	e.LogAction(hclog.New(&hclog.LoggerOptions{Output: &out}))
 	for _, want := range []string{"[INFO]", "action=delete_topic", "topic=t", "user=ann", "remote=10.0.0.1:5000", `"n1:4161 done", "q1:4151 failed: connection refused"`} {

@@ -1,4 +1,4 @@
-package nsqadmin
+package series
 
 import (
 	"cmp"

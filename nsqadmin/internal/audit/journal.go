@@ -1,4 +1,4 @@
-package nsqadmin
+package audit
 
 import (
 	"context"
@@ -98,7 +98,7 @@ func (e *Event) entry() []byte {
 	}
 	short := *e
 	short.Results = slices.Clone(e.Results)
-	slices.SortStableFunc(short.Results, func(a, b resultJSON) int {
+	slices.SortStableFunc(short.Results, func(a, b cluster.EventResult) int {
 		return strings.Compare(b.Outcome, a.Outcome) // unknown, failed, done
 	})
 	for len(body) > maxEntry && len(short.Results) > 0 {

@@ -1,4 +1,4 @@
-package nsqadmin
+package auth
 
 import (
 	"crypto/sha256"

@@ -1,0 +1,146 @@
+package audit
+
+import (
+	"cmp"
+	"crypto/rand"
+	"slices"
+	"sync"
+	"time"
+
+	"nsqraft/internal/cluster"
+)
+
+// An Event is an entry of the audit log: an administrative action or an observed change.
+type Event struct {
+	cluster.Event
+
+	key    string // its ID in the journal; all nsqadmins give the same observation the same key
+	seq    uint64 // position in the order in which this process learned of events
+	stored bool   // this is the version stored in the journal
+
+	extra any // extra journal data for nsqlookupds, a cluster.Absence or Loss; nil: none
+}
+
+// Position returns the place of e in the order in which this process learned of events.
+func (e *Event) Position() uint64 { return e.seq }
+
+// MaxEvents limits the number of events, here and in the journal. The oldest are dropped first.
+const MaxEvents = 2000
+
+// An Log is the in-memory audit log. It merges the events of this process with the journal
+// that the nsqlookupds store (see journal.go). Events are immutable once added.
+type Log struct {
+	mu        sync.RWMutex
+	events    []*Event          // by id
+	byKey     map[string]*Event // by key
+	unwritten []*Event          // events that may be missing from the journal, oldest first
+	firstID   uint64            // the first id
+	next      uint64            // place of the next event
+	changed   chan struct{}     // closed when the next event is added
+}
+
+// NewLog returns an empty activity. IDs start at the current Unix time in milliseconds. A
+// process that starts later therefore uses higher IDs, because the event rate never stays at
+// one per millisecond for long.
+func NewLog(now time.Time) *Log {
+	begun := uint64(now.UnixMilli())
+	return &Log{byKey: make(map[string]*Event), firstID: begun, next: begun, changed: make(chan struct{})}
+}
+
+// Add takes ownership of e and assigns its ID. It drops an event whose key is already known.
+func (a *Log) Add(e *Event) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if e.key == "" {
+		e.key = rand.Text()
+	}
+	if a.byKey[e.key] != nil {
+		return
+	}
+	// Keep IDs in step with the clock, so that all nsqadmins order events in the same way.
+	a.next = uint64(max(int64(a.next), e.At.UnixMilli()))
+	e.ID, e.seq = a.next, a.next
+	a.next++
+	a.insert(e)
+	a.unwritten = append(a.unwritten, e)
+	a.unwritten = a.unwritten[max(0, len(a.unwritten)-MaxEvents):]
+	a.signal()
+}
+
+// insert adds e in ID order. If the log is full, it drops the oldest event, which may be e. The
+// caller must hold mu.
+func (a *Log) insert(e *Event) {
+	i := len(a.events)
+	for i > 0 && a.events[i-1].ID > e.ID {
+		i--
+	}
+	if len(a.events) == MaxEvents {
+		if i == 0 {
+			return
+		}
+		delete(a.byKey, a.events[0].key)
+		a.events = slices.Delete(a.events, 0, 1)
+		i--
+	}
+	a.events = slices.Insert(a.events, i, e)
+	a.byKey[e.key] = e
+}
+
+// signal wakes the goroutines that wait for an event. The caller must hold mu.
+func (a *Log) signal() {
+	close(a.changed)
+	a.changed = make(chan struct{})
+}
+
+// Newest returns up to limit events for which keep returns true, newest first. A nil keep
+// selects all events.
+func (a *Log) Newest(limit int, keep func(*Event) bool) []*Event {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	var list []*Event
+	for i := len(a.events) - 1; i >= 0 && len(list) < limit; i-- {
+		if keep == nil || keep(a.events[i]) {
+			list = append(list, a.events[i])
+		}
+	}
+	return list
+}
+
+// After returns the events that follow place, ordered by place, and a channel that is closed
+// when the next event is added.
+func (a *Log) After(place uint64) ([]*Event, <-chan struct{}) {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	if place+1 >= a.next {
+		return nil, a.changed
+	}
+	var list []*Event
+	for _, e := range a.events {
+		if e.seq > place {
+			list = append(list, e)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b *Event) int { return cmp.Compare(a.seq, b.seq) })
+	return list, a.changed
+}
+
+// LastPosition returns the place of the newest event. If there is none, the result is lower than the
+// place of any future event.
+func (a *Log) LastPosition() uint64 {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.next - 1
+}
+
+// PositionOf returns the place of the event with the given ID. For an unknown ID, such as one from
+// another process, it returns a place that precedes all later events.
+func (a *Log) PositionOf(id uint64) uint64 {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	for _, e := range a.events {
+		if e.ID == id {
+			return e.seq
+		}
+	}
+	return min(id, a.next-1)
+}

@@ -1,0 +1,2 @@
+// Package format converts numbers, sizes, durations and errors to the text that nsqadmin shows.
+package format
