@@ -334,11 +334,11 @@ func TestNotificationsToNobody(t *testing.T) {
 			o.RequestTimeout = time.Minute
 		})
 		r := httptest.NewRequest("POST", "/", nil)
-		begun := time.Now()
+		started := time.Now()
 		for range 4 * maxNotifications {
 			in.notifier.notify(r, "", &action{name: "pause_topic"}, nil, time.Now())
 		}
-		if took := time.Since(begun); took > 20*time.Second {
+		if took := time.Since(started); took > 20*time.Second {
 			t.Errorf("%s: it took %v", endpoint, took)
 		}
 		if err := in.Close(); err != nil {

@@ -160,10 +160,10 @@ func (h *api) cluster(r *http.Request) (any, error) {
 	for _, l := range v.Lookupds {
 		answer.Lookupds = append(answer.Lookupds, newLookupd(l))
 	}
-	for _, reign := range h.recorder.leaderPeriods(time.Hour) {
-		row := leaderPeriodJSON{Node: reign.Node, Term: reign.Term, From: reign.From}
-		if !reign.To.IsZero() {
-			row.To = &reign.To
+	for _, period := range h.recorder.leaderPeriods(time.Hour) {
+		row := leaderPeriodJSON{Node: period.Node, Term: period.Term, From: period.From}
+		if !period.To.IsZero() {
+			row.To = &period.To
 		}
 		answer.Reigns = append(answer.Reigns, row)
 	}

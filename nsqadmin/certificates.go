@@ -55,10 +55,10 @@ func (c *certificate) clientCertificate(asked *tls.CertificateRequestInfo) (*tls
 
 // clientTLS returns the TLS configuration for connections to daemons. It uses shown, which may
 // be nil, as the client certificate, and reads the CA file that o names.
-func clientTLS(o *Options, shown *certificate, log hclog.Logger) (*tls.Config, error) {
+func clientTLS(o *Options, clientCert *certificate, log hclog.Logger) (*tls.Config, error) {
 	config := &tls.Config{InsecureSkipVerify: o.TLSInsecureSkipVerify}
-	if shown != nil {
-		config.GetClientCertificate = shown.clientCertificate
+	if clientCert != nil {
+		config.GetClientCertificate = clientCert.clientCertificate
 	}
 	if o.ClientTLSRootCAFile != "" {
 		trust, err := typed.Bundle(o.ClientTLSRootCAFile)

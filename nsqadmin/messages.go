@@ -103,8 +103,8 @@ func (mr *messageReader) readEphemeral(ctx context.Context, t *clusterinfo.Topic
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		wg.Go(func() {
-			peep := &peekConn{node: node.Address, seen: seen, ctx: ctx, closed: make(chan struct{})}
-			if err := peep.run(node.TCPAddress(), t.Name, channel, n, mr.connectTimeout); err != nil {
+			pc := &peekConn{node: node.Address, seen: seen, ctx: ctx, closed: make(chan struct{})}
+			if err := pc.run(node.TCPAddress(), t.Name, channel, n, mr.connectTimeout); err != nil {
 				select {
 				case failed <- "nsqd " + node.Address + ": " + err.Error():
 				case <-ctx.Done():

@@ -102,8 +102,8 @@ func (p *pages) cluster(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if c != nil {
 		data.Cluster, data.From = c, from.Address
 		data.describe(p, v, c)
-	} else if reigns := p.src.leaderPeriods(time.Hour); len(reigns) > 0 {
-		data.setLeaderHistory(p, reigns, nil) // recorded while an nsqlookupd still responded
+	} else if periods := p.src.leaderPeriods(time.Hour); len(periods) > 0 {
+		data.setLeaderHistory(p, periods, nil) // recorded while an nsqlookupd still responded
 	}
 	pg := &page{Template: "cluster", Title: "Cluster", Nav: "cluster", JSON: "/api/cluster", Data: data}
 	pg.Problems = verdict.ofCluster()
@@ -126,8 +126,8 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 			}
 		}
 	}
-	reigns := p.src.leaderPeriods(time.Hour)
-	for i, r := range reigns {
+	periods := p.src.leaderPeriods(time.Hour)
+	for i, r := range periods {
 		if i > 0 && r.Node != "" {
 			d.Changes++
 		}
@@ -135,7 +135,7 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 			d.LeaderSince = r.From
 		}
 	}
-	d.setLeaderHistory(p, reigns, nodes)
+	d.setLeaderHistory(p, periods, nodes)
 	for i := range d.Lanes {
 		d.Lanes[i].Now = c.Leader != "" && d.Lanes[i].Node == c.Leader
 	}
@@ -143,20 +143,20 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 	if d.Same, d.SameLevel = same, good; differ {
 		d.SameLevel = bad
 	}
-	d.summarize(p, v, c, reigns)
+	d.summarize(p, v, c, periods)
 }
 
 // setLeaderHistory fills in the leaders and events of the last hour. Each of nodes gets a lane, even if
 // it was never the leader.
-func (d *clusterPage) setLeaderHistory(p *pages, reigns []series.LeaderPeriod, nodes []string) {
-	if len(reigns) > 0 && reigns[0].From.After(d.From1h) {
-		d.Watched = &reigns[0].From
+func (d *clusterPage) setLeaderHistory(p *pages, periods []series.LeaderPeriod, nodes []string) {
+	if len(periods) > 0 && periods[0].From.After(d.From1h) {
+		d.Watched = &periods[0].From
 	}
-	d.Lanes = chart.Lanes(reigns, nodes, d.From1h, d.To)
+	d.Lanes = chart.Lanes(periods, nodes, d.From1h, d.To)
 	d.Events = p.src.events(12, func(e *audit.Event) bool { return e.Kind == "leader" || e.Kind == "nsqlookupd" || e.Kind == "registry" })
 }
 
-func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cluster, reigns []series.LeaderPeriod) {
+func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cluster, periods []series.LeaderPeriod) {
 	healthy := 0
 	for _, m := range c.Members {
 		if m.Voter && m.Healthy {
@@ -171,7 +171,7 @@ func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cl
 	case c.Leader == "":
 		d.Level = bad
 		d.Lost = &lostLeader{Since: v.At, Stale: staleness(v), Quorum: c.Voters/2 + 1, Uncommitted: c.ServesUncommitted}
-		for _, r := range reigns {
+		for _, r := range periods {
 			if r.Node == "" && r.To.IsZero() {
 				d.Lost.Since = r.From
 			}

@@ -20,7 +20,7 @@ func TestDrainTime(t *testing.T) {
 	}
 }
 
-func TestAlike(t *testing.T) {
+func TestSimilarNames(t *testing.T) {
 	names := []string{"orders", "orders.dead", "clicks", "audit", "presence#ephemeral"}
 	for _, tt := range []struct{ name, want string }{
 		{"order", "orders"}, {"ordres", "orders"}, {"ORDERS", "orders"}, {"click", "clicks"}, {"presence", "presence#ephemeral"}, {"zzzzzz", ""}, {"", ""},

@@ -26,7 +26,7 @@ type recorder struct {
 // run adds the Views of m to the history, the leader log and the audit log until ctx ends. It
 // adds daemon events only once j is loaded, so that it does not repeat recorded events.
 func (rec *recorder) run(ctx context.Context, m *monitor, j *audit.JournalSync) {
-	watchman := audit.NewObserver(rec.activity)
+	observer := audit.NewObserver(rec.activity)
 	tick := time.NewTicker(recordEvery)
 	defer tick.Stop()
 	for {
@@ -35,15 +35,15 @@ func (rec *recorder) run(ctx context.Context, m *monitor, j *audit.JournalSync) 
 		if !v.At.IsZero() {
 			rec.history.Observe(v, now)
 			if j.Loaded() {
-				watchman.Observe(v, now)
+				observer.Observe(v, now)
 			}
 			verdict := rec.verdicts.evaluate(rec, v)
 			if j.Loaded() {
-				watchman.RecordProblems(verdict.findings(), v, now)
+				observer.RecordProblems(verdict.findings(), v, now)
 			}
 			c, _ := v.Cluster()
-			if begun := rec.leaders.Observe(c, now); begun != nil {
-				watchman.RecordLeader(begun.Node, begun.Term, now)
+			if started := rec.leaders.Observe(c, now); started != nil {
+				observer.RecordLeader(started.Node, started.Term, now)
 			}
 		}
 		select {

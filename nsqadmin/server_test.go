@@ -413,7 +413,7 @@ func TestAHungNsqdHoldsUpNobody(t *testing.T) {
 		o.NSQDHTTPAddresses = []string{node.HTTP, hung.Addr().String()}
 		o.RequestTimeout = time.Minute
 	})
-	begun := time.Now()
+	started := time.Now()
 	in.await("/api/topics/t/c", "the channel", func(a reply) bool { return a.status == 200 })
 	for _, path := range []string{"/api/topics", "/api/topics/t", "/api/topics/t/c", "/api/nodes", "/api/nodes/" + hung.Addr().String(),
 		"/api/counter", "/api/overview", "/topics", "/topics/t", "/topics/t/c", "/nodes", "/nodes/" + hung.Addr().String(), "/"} {
@@ -421,7 +421,7 @@ func TestAHungNsqdHoldsUpNobody(t *testing.T) {
 			t.Errorf("%s: %d %s", path, got.status, got.body)
 		}
 	}
-	if took := time.Since(begun); took > 30*time.Second {
+	if took := time.Since(started); took > 30*time.Second {
 		t.Errorf("it took %v", took)
 	}
 	in.await("/api/topics/t", "a warning about the one that hangs", has("WARNING: nsqd "+hung.Addr().String()))

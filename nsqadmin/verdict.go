@@ -207,8 +207,8 @@ func newProblem(src healthSource, v *clusterinfo.View, g judge.Group) problem {
 		p.Path, p.Query = p.Path[:1], map[string]string{"topics": "?f=attention", "nodes": "?sort=state"}[p.Path[0]]
 	}
 	if one.Kind == "no-leader" { // the leader log has a more exact start time
-		if reigns := src.leaderPeriods(time.Hour); len(reigns) > 0 && reigns[len(reigns)-1].Node == "" {
-			p.Since = reigns[len(reigns)-1].From
+		if periods := src.leaderPeriods(time.Hour); len(periods) > 0 && periods[len(periods)-1].Node == "" {
+			p.Since = periods[len(periods)-1].From
 		}
 	}
 	return p

@@ -128,13 +128,13 @@ func TestEventsFitIntoTheJournal(t *testing.T) {
 
 // Two nsqadmins see the same, one a moment after the other, and it is told once; also when
 // one of them was started anew.
-func TestWhatAllSeeIsToldOnce(t *testing.T) {
+func TestSharedObservationIsRecordedOnce(t *testing.T) {
 	const up, down = clusterinfo.Up, clusterinfo.Down
 	var j journal
 	a, b := NewLog(time.UnixMilli(0)), NewLog(time.UnixMilli(0))
 	seeing, alsoSeeing := NewObserver(a), NewObserver(b)
-	see := func(second int, state clusterinfo.State, watchmen ...*Observer) {
-		for i, w := range watchmen {
+	see := func(second int, state clusterinfo.State, observers ...*Observer) {
+		for i, w := range observers {
 			at := time.Unix(int64(second), int64(i)*int64(time.Millisecond))
 			w.Observe(&clusterinfo.View{Nodes: []*clusterinfo.Node{{Address: "x:1", State: state, Err: errors.New("refused")}}}, at)
 			if second%2 == 0 { // else all have seen it before anybody hears of it
@@ -182,7 +182,7 @@ func TestActionsAreLogged(t *testing.T) {
 }
 
 // What is remembered of an nsqd is told once, also by who was started later, and after the journal has it anew.
-func TestWhatIsRememberedIsToldOnce(t *testing.T) {
+func TestProblemIsRecordedOnce(t *testing.T) {
 	now := time.Unix(1000, 0)
 	since := now.Add(-time.Minute)
 	found := []judge.Problem{
@@ -217,7 +217,7 @@ func TestWhatIsRememberedIsToldOnce(t *testing.T) {
 }
 
 // Whether an nsqd of ours is missed its last word says; how many messages are on it is told after that.
-func TestOursIsMissedByTheNSQLookupds(t *testing.T) {
+func TestAbsenceWaitsForTheNSQLookupds(t *testing.T) {
 	now := time.Unix(1000, 0)
 	p := judge.Problem{Severity: judge.Down, Kind: "nsqd-gone", NSQD: "x:1", Size: 9}
 	n := &clusterinfo.Node{Address: "x:1", Producer: clusterinfo.Producer{Version: "1.3.0+raft.1"}}

@@ -43,8 +43,8 @@ type Log struct {
 // process that starts later therefore uses higher IDs, because the event rate never stays at
 // one per millisecond for long.
 func NewLog(now time.Time) *Log {
-	begun := uint64(now.UnixMilli())
-	return &Log{byKey: make(map[string]*Event), firstID: begun, next: begun, changed: make(chan struct{})}
+	started := uint64(now.UnixMilli())
+	return &Log{byKey: make(map[string]*Event), firstID: started, next: started, changed: make(chan struct{})}
 }
 
 // Add takes ownership of e and assigns its ID. It drops an event whose key is already known.
@@ -108,15 +108,15 @@ func (a *Log) Newest(limit int, keep func(*Event) bool) []*Event {
 
 // After returns the events that follow place, ordered by place, and a channel that is closed
 // when the next event is added.
-func (a *Log) After(place uint64) ([]*Event, <-chan struct{}) {
+func (a *Log) After(position uint64) ([]*Event, <-chan struct{}) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
-	if place+1 >= a.next {
+	if position+1 >= a.next {
 		return nil, a.changed
 	}
 	var list []*Event
 	for _, e := range a.events {
-		if e.seq > place {
+		if e.seq > position {
 			list = append(list, e)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-func TestWhatTheWatchmanSees(t *testing.T) {
+func TestObserverRecordsStateChanges(t *testing.T) {
 	const up, suspect, down, draining = clusterinfo.Up, clusterinfo.Suspect, clusterinfo.Down, clusterinfo.Draining
 	node := func(address string, state clusterinfo.State) *clusterinfo.Node {
 		n := &clusterinfo.Node{Address: address, State: state}

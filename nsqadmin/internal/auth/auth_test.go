@@ -35,7 +35,7 @@ func usersFile(t *testing.T, more string) string {
 	return file
 }
 
-func TestWhoMayDoWhat(t *testing.T) {
+func TestIdentify(t *testing.T) {
 	const near, far = "127.0.0.1:5000", "192.0.2.1:5000"
 	header := func(user string) func(*http.Request) {
 		return func(r *http.Request) { r.Header.Set("X-Forwarded-User", user) }

@@ -212,9 +212,9 @@ type Lane struct {
 
 // Lanes draws a lane for each of nodes and for every other leader in reigns. If there was a
 // time without a leader, it adds a final lane for that.
-func Lanes(reigns []series.LeaderPeriod, nodes []string, from, to time.Time) []Lane {
+func Lanes(periods []series.LeaderPeriod, nodes []string, from, to time.Time) []Lane {
 	nodes = slices.Clone(nodes)
-	for _, r := range reigns {
+	for _, r := range periods {
 		if !slices.Contains(nodes, r.Node) {
 			nodes = append(nodes, r.Node)
 		}
@@ -230,7 +230,7 @@ func Lanes(reigns []series.LeaderPeriod, nodes []string, from, to time.Time) []L
 		var led time.Duration
 		var b strings.Builder
 		fmt.Fprintf(&b, `<svg class="lane" viewBox="0 0 %d 14" preserveAspectRatio="none" aria-hidden="true"><rect class="bed" width="%[1]d" height="14"/>`, plotWidth)
-		for _, r := range reigns {
+		for _, r := range periods {
 			if r.Node != node {
 				continue
 			}

@@ -28,7 +28,7 @@ type LeaderLog struct {
 
 // Observe records the leader that c reports at now. c is nil if no nsqlookupd reports the
 // cluster state. It returns the reign that starts, or nil if none starts or it is the first.
-func (l *LeaderLog) Observe(c *clusterinfo.Cluster, now time.Time) (begun *LeaderPeriod) {
+func (l *LeaderLog) Observe(c *clusterinfo.Cluster, now time.Time) (started *LeaderPeriod) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	seenAt := l.seenAt
@@ -98,11 +98,11 @@ func leaderSince(c *clusterinfo.Cluster) time.Time {
 func (l *LeaderLog) Within(span time.Duration, now time.Time) []LeaderPeriod {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	var reigns []LeaderPeriod
+	var periods []LeaderPeriod
 	for _, r := range l.periods {
 		if r.To.IsZero() || r.To.After(now.Add(-span)) {
-			reigns = append(reigns, r)
+			periods = append(periods, r)
 		}
 	}
-	return reigns
+	return periods
 }

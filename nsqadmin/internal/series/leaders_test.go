@@ -9,7 +9,7 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-func TestReigns(t *testing.T) {
+func TestLeaderPeriods(t *testing.T) {
 	start := time.Unix(1_700_000_000, 0)
 	at := func(second int) time.Time { return start.Add(time.Duration(second) * time.Second) }
 	led := func(node string, term uint64, since int) *clusterinfo.Cluster {
@@ -20,10 +20,10 @@ func TestReigns(t *testing.T) {
 		return c
 	}
 	tests := []struct {
-		name  string
-		seen  []*clusterinfo.Cluster // one a second; nil: nobody says anything
-		want  []string               // node term from-to
-		begun []string               // the reigns that are news
+		name    string
+		seen    []*clusterinfo.Cluster // one a second; nil: nobody says anything
+		want    []string               // node term from-to
+		started []string               // the reigns that are news
 	}{
 		{"one leader who says nothing", []*clusterinfo.Cluster{led("a", 1, 0), led("a", 1, 0)}, []string{"a 1 0-"}, nil},
 		{"who led before we came", []*clusterinfo.Cluster{led("a", 1, -100)}, []string{"a 1 -100-"}, nil},
@@ -42,10 +42,10 @@ func TestReigns(t *testing.T) {
 	}
 	for _, tt := range tests {
 		var l LeaderLog
-		var begun []string
+		var started []string
 		for i, c := range tt.seen {
 			if r := l.Observe(c, at(i)); r != nil {
-				begun = append(begun, fmt.Sprintf("%s %d", r.Node, r.Term))
+				started = append(started, fmt.Sprintf("%s %d", r.Node, r.Term))
 			}
 		}
 		var got []string
@@ -56,27 +56,27 @@ func TestReigns(t *testing.T) {
 			}
 			got = append(got, text)
 		}
-		if !slices.Equal(got, tt.want) || !slices.Equal(begun, tt.begun) {
-			t.Errorf("%s: reigns %q, of which are news %q, want %q and %q", tt.name, got, begun, tt.want, tt.begun)
+		if !slices.Equal(got, tt.want) || !slices.Equal(started, tt.started) {
+			t.Errorf("%s: reigns %q, of which are news %q, want %q and %q", tt.name, got, started, tt.want, tt.started)
 		}
 	}
 }
 
 // A leader that says since when it leads makes the time without one exact.
-func TestReignsAreAsExactAsTheLeaderIs(t *testing.T) {
+func TestLeaderPeriodStartsAtTheReportedTime(t *testing.T) {
 	start := time.Unix(1_700_000_000, 0)
 	var l LeaderLog
 	l.Observe(&clusterinfo.Cluster{Leader: "a", Term: 1}, start)
 	l.Observe(&clusterinfo.Cluster{Leader: "b", Term: 2, Members: []*clusterinfo.Member{
 		{ID: "b", LeaderSinceMS: start.Add(400 * time.Millisecond).UnixMilli()},
 	}}, start.Add(time.Second))
-	reigns := l.Within(time.Hour, start.Add(time.Second))
-	if len(reigns) != 3 || reigns[2].From.Sub(start) != 400*time.Millisecond || reigns[1].Node != "" {
-		t.Errorf("reigns %+v, want b to lead from 400 ms on, and nobody before", reigns)
+	periods := l.Within(time.Hour, start.Add(time.Second))
+	if len(periods) != 3 || periods[2].From.Sub(start) != 400*time.Millisecond || periods[1].Node != "" {
+		t.Errorf("reigns %+v, want b to lead from 400 ms on, and nobody before", periods)
 	}
 }
 
-func TestReignsAreBounded(t *testing.T) {
+func TestLeaderPeriodsAreBounded(t *testing.T) {
 	var l LeaderLog
 	start := time.Unix(1_700_000_000, 0)
 	for i := range 2 * maxLeaderPeriods {
