@@ -169,7 +169,7 @@ func (x *executor) execute(r *http.Request, a action) ([]clusterinfo.Result, err
 }
 
 // resolve validates a, checks that its object exists, and returns the newest View. If the View
-// lacks the object, findFor polls the daemons, because it may have been created since.
+// lacks the object, resolve polls the daemons, because it may have been created since.
 func (x *executor) resolve(ctx context.Context, a *action, about object) (*clusterinfo.View, error) {
 	if about == makesTopic || about == makesChannel {
 		if !wire.ValidTopic(a.topic) {

@@ -59,15 +59,15 @@ func (h *api) upstreamRoutes(rt *httpapi.Router) {
 	rt.V1Body("DELETE", h.base+"/api/nodes/{node}", h.deleteNode)
 }
 
-// A actionResponseJSON is the response to an action.
+// An actionResponseJSON is the response to an action.
 type actionResponseJSON struct {
 	Message string       `json:"message"`
 	Results []resultJSON `json:"results,omitempty"`
 }
 
-// daemonWarnings returns a warning for each daemon that does not respond. answered reports whether any
-// source of the topic and node lists responds: an nsqlookupd, or an nsqd if no nsqlookupds are
-// configured.
+// daemonWarnings returns a warning for each daemon that does not respond. answered reports
+// whether any source of the topic and node lists responds: an nsqlookupd, or an nsqd if no
+// nsqlookupds are configured.
 func daemonWarnings(v *clusterinfo.View) (warnings []string, answered bool) {
 	for _, l := range v.Lookupds {
 		if l.State == clusterinfo.Up {
@@ -158,7 +158,7 @@ func readJSON(r *http.Request, v any) error {
 }
 
 // requireOperator requires the operator role. As in upstream nsqadmin, handlers call it before they
-// parse the body. do then checks the role for the specific action.
+// parse the body. execute then checks the role for the specific action.
 func requireOperator(r *http.Request) error {
 	if _, role := auth.UserOf(r); role < auth.Operator {
 		return errForbidden

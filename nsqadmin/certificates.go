@@ -44,8 +44,8 @@ func (c *certificate) config() *tls.Config {
 	}
 }
 
-// clientCertificate implements tls.Config.GetClientCertificate. It presents no certificate to a server
-// that would not accept this one.
+// clientCertificate implements tls.Config.GetClientCertificate. It presents no certificate to a
+// server that would not accept this one.
 func (c *certificate) clientCertificate(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	if pair := c.current.Load(); asked.SupportsCertificate(pair) == nil {
 		return pair, nil
@@ -53,7 +53,7 @@ func (c *certificate) clientCertificate(asked *tls.CertificateRequestInfo) (*tls
 	return new(tls.Certificate), nil
 }
 
-// clientTLS returns the TLS configuration for connections to daemons. It uses shown, which may
+// clientTLS returns the TLS configuration for connections to daemons. It uses clientCert, which may
 // be nil, as the client certificate, and reads the CA file that o names.
 func clientTLS(o *Options, clientCert *certificate, log hclog.Logger) (*tls.Config, error) {
 	config := &tls.Config{InsecureSkipVerify: o.TLSInsecureSkipVerify}

@@ -8,34 +8,37 @@
 // The script then fetches the page again and replaces its live parts.
 //
 //	options.go       Options, with one field for each flag, and their validation
-//	server.go        Server: New, Open, Close, and its goroutines
-//	routes.go        middleware, and dispatch to the API or the pages
+//	server.go        Server: creates, connects and stops the components
 //	certificates.go  TLS for browsers and for daemons
-//	auth.go          authentication and roles
-//	record.go        records each View in the history, the leader log and the audit log
-//	history.go       time series of depth, messages, finishes and in-flight messages
-//	rates.go         rates computed from counters
-//	reigns.go        the leaders of the nsqlookupd cluster over time
-//	activity.go      the audit log: actions, elections and daemon state changes
-//	journal.go       sharing the audit log through the nsqlookupds' journal
-//	actions.go       administrative actions: validate, perform, record, notify
-//	notify.go        the webhook of --notification-http-endpoint
-//	clients.go       client lists, fetched on demand
-//	messages.go      publishing, and peeking at new messages
-//	api.go           upstream nsqadmin's JSON API; api_views.go, api_nodes.go: its responses
-//	api_more.go      API extensions: overview, cluster, activity, history, topic lists
-//	events.go        server-sent events
-//	graphite.go      /render and /api/graphite
-//	config.go        the /config API; setup.go: the options as pages show them
-//	metrics.go       /metrics and the probes
-//	pages.go         page routing and rendering; page_*.go: the individual pages
+//	monitor.go       monitor: the newest View and the nsqlookupd addresses
+//	recorder.go      recorder: adds each View to the history, the leader log and the audit log
 //	verdict.go       the health banner and the list of problems with their remedies
-//	chart.go         sparklines, charts and leader lanes as SVG
-//	format.go        formatting of numbers, sizes and times
+//	silences.go      silences: the cache of silenced problems
+//	actions.go       executor: validates, performs and records actions; results.go: their results
+//	notify.go        notifier: the webhook of --notification-http-endpoint
+//	clients.go       clientLists: client lists, fetched on demand
+//	messages*.go     messageReader: peeks at new messages and lists queued messages
+//	routes.go        router: middleware, and dispatch to the API or the pages
+//	errors.go        errorWriter: error responses of the middleware
+//	api*.go          api: upstream nsqadmin's JSON API and nsqraft's extensions
+//	events.go        eventStreams: server-sent events
+//	graphite.go      graphite: /render and /api/graphite
+//	config.go        configAPI: /config/{opt}
+//	probes.go        probes: the health probes and /metrics; metrics.go: the metrics
+//	pages.go         pages: page routing and rendering; page_*.go: the individual pages
+//	versions.go      the order of nsqd versions
+//	internal/series  time series, rates and the leader log
+//	internal/audit   the audit log, shared through the nsqlookupds' journal
+//	internal/auth    authentication and roles
+//	internal/chart   sparklines, charts and leader lanes as SVG
+//	internal/format  formatting of numbers, sizes and durations
 //	templates/       html/template files: layout.html, parts.html, and one for each page
 //	assets/          one stylesheet, one script and one icon
 //
-// Goroutines: Open starts those of the Poller, record, the journal, the notifier and the HTTP
-// server, and Close waits for them. Each client list request has one until the nsqd responds. A
-// peek starts one for each nsqd and waits for them.
+// Routes and metrics must be declared in this directory, because the surface and reference tests
+// in interop scan it for them.
+//
+// Goroutines: Open starts those of the Poller, the recorder, the journal, the silences, the
+// notifier and the HTTP server, and Close waits for them. Each client list request has one until
+// the nsqd responds. A peek starts one for each nsqd and waits for them.
 package nsqadmin

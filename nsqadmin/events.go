@@ -72,7 +72,7 @@ func (es *eventStreams) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	es.stream(r, stream, seen)
 }
 
-// stream sends new events until the request ends or the server stops. seen is the place of the
+// stream sends new events until the request ends or the server stops. seen is the position of the
 // last audit log event that the client has.
 func (es *eventStreams) stream(r *http.Request, stream *stream, seen uint64) {
 	tick := time.NewTicker(heartbeat)

@@ -56,16 +56,16 @@ type messageReader struct {
 
 // peek returns up to count (1 to 100) messages that are published to topic after the call, and
 // waits at most wait (up to 30 s). It reads from its own ephemeral channel, so other channels
-// lose no messages. It checks the topic and the role like do, and fails with 403
+// lose no messages. It checks the topic and the role like execute, and fails with 403
 // MESSAGE_VIEW_DISABLED if --disable-message-view is set.
 func (mr *messageReader) peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peekedMessage, error) {
 	messages, _, err := mr.peekWithWarnings(r, topic, min(max(count, 1), maxPeeked), min(wait, maxPeekWait))
 	return messages, err
 }
 
-// peekWithWarnings implements peek, and also returns a reason for each skipped nsqd. It skips nsqds on
-// which the topic has no channel. The ephemeral channel would be the first one there, so it
-// would receive the topic's queued messages and lose them.
+// peekWithWarnings implements peek, and also returns a reason for each skipped nsqd. It skips
+// nsqds on which the topic has no channel. The ephemeral channel would be the first one there, so
+// it would receive the topic's queued messages and lose them.
 func (mr *messageReader) peekWithWarnings(r *http.Request, topic string, n int, wait time.Duration) (messages []*peekedMessage, left []string, err error) {
 	if mr.disabled {
 		return nil, nil, errMessagesHidden

@@ -24,9 +24,10 @@ type queuedMessage struct {
 	Due   time.Time // when a deferred message becomes deliverable, or an in-flight one times out
 }
 
-// queuedMessages returns the unfinished messages of a channel, or of a topic without channels, oldest
-// first and up to waitingShown per nsqd. left has a reason for each skipped nsqd. It consumes
-// no messages and queries only responsive nsqds. It requires the same permissions as peek.
+// queuedMessages returns the unfinished messages of a channel, or of a topic without channels,
+// oldest first and up to maxQueuedShown per nsqd. left has a reason for each skipped nsqd. It
+// consumes no messages and queries only responsive nsqds. It requires the same permissions as
+// peek.
 func (mr *messageReader) queuedMessages(r *http.Request, topic, channel string) (messages []*queuedMessage, left []string, err error) {
 	if mr.disabled {
 		return nil, nil, errMessagesHidden

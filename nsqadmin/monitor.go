@@ -24,7 +24,7 @@ type monitor struct {
 	opened time.Time
 
 	addresses   atomic.Pointer[[]string] // of the nsqlookupds; may be set over HTTP
-	refreshedAt atomic.Int64             // when maySeek last returned true, in Unix nanoseconds
+	refreshedAt atomic.Int64             // when mayRefresh last returned true, in Unix nanoseconds
 }
 
 // newMonitor returns a monitor for the daemons that o names. The caller runs its poller.

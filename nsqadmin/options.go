@@ -146,8 +146,8 @@ func completeEndpoints(flag string, addresses []string) ([]string, error) {
 	return complete, nil
 }
 
-// disableUnusableIntegrations disables Graphite and notifications if their options are unusable. The rest
-// of nsqadmin works without them.
+// disableUnusableIntegrations disables Graphite and notifications if their options are unusable.
+// The rest of nsqadmin works without them.
 func (o *Options) disableUnusableIntegrations(w *typed.Warnings) {
 	if o.GraphiteURL != "" && !isHTTPURL(o.GraphiteURL) {
 		w.Addf("--graphite-url is not an http or https URL; Graphite is disabled")

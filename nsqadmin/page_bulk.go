@@ -19,8 +19,8 @@ import (
 // maxBulk bounds the topics of one bulk action.
 const maxBulk = 1000
 
-// hasSelection reports whether the user has selected topics, either individually or as all that match
-// the filter.
+// hasSelection reports whether the user has selected topics, either individually or as all that
+// match the filter.
 func hasSelection(r *http.Request) bool { return r.Form.Has("name") || r.Form.Has("all") }
 
 // selected returns the rows whose checkboxes were ticked, or all rows if none was.
@@ -36,8 +36,8 @@ func selected(r *http.Request, rows []*topicHealth) []*topicHealth {
 	return filter(rows, func(t *topicHealth) bool { return set[t.Name] })
 }
 
-// confirmationPhrase returns the text that confirms a bulk action: the number of topics, or the name if
-// there is only one.
+// confirmationPhrase returns the text that confirms a bulk action: the number of topics, or the
+// name if there is only one.
 func confirmationPhrase(rows []*topicHealth) string {
 	if len(rows) == 1 {
 		return rows[0].Name

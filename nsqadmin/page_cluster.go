@@ -146,8 +146,8 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 	d.summarize(p, v, c, periods)
 }
 
-// setLeaderHistory fills in the leaders and events of the last hour. Each of nodes gets a lane, even if
-// it was never the leader.
+// setLeaderHistory fills in the leaders and events of the last hour. Each of nodes gets a lane,
+// even if it was never the leader.
 func (d *clusterPage) setLeaderHistory(p *pages, periods []series.LeaderPeriod, nodes []string) {
 	if len(periods) > 0 && periods[0].From.After(d.From1h) {
 		d.Watched = &periods[0].From

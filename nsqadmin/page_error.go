@@ -14,7 +14,7 @@ import (
 	"nsqraft/internal/httpapi"
 )
 
-// A errorPage is the content of an error page.
+// An errorPage is the content of an error page.
 type errorPage struct {
 	Text   string // what failed, in plain words
 	Do     string

@@ -111,12 +111,12 @@ type nodeTopic struct {
 	Tombstoned bool
 	Total      int64
 	Clients    int64
-	Shown      []nodeChannel // of Channels, at most mostFolded
+	Shown      []nodeChannel // of Channels, at most maxNestedRows
 }
 
 type nodeChannel struct {
 	*clusterinfo.ChannelStats
-	Consumers []clientRow // at most mostFolded
+	Consumers []clientRow // at most maxNestedRows
 	More      int         // number of consumers omitted from Consumers
 }
 

@@ -342,8 +342,8 @@ var assets = map[string]string{
 	"icon.svg": "image/svg+xml",
 }
 
-// commentsAndIndent matches the comments and indentation of the script and the stylesheet. In those files,
-// two slashes surrounded by spaces always start a comment.
+// commentsAndIndent matches the comments and indentation of the script and the stylesheet. In
+// those files, two slashes surrounded by spaces always start a comment.
 var commentsAndIndent = regexp.MustCompile(`(?m)(^|[ \t]+)// .*$|/\*[^*]*\*/|^\s+`)
 
 // cssSpaces removes insignificant spaces from a stylesheet.

@@ -147,8 +147,8 @@ func (rt *router) secureAndRecover(next http.Handler) http.Handler {
 	})
 }
 
-// publicPaths lists the paths that need no authentication: the probes, so that a users file does not
-// break health checks, and the assets of the error page for rejected requests.
+// publicPaths lists the paths that need no authentication: the probes, so that a users file does
+// not break health checks, and the assets of the error page for rejected requests.
 var publicPaths = []string{"/ping", "/livez", "/readyz", "/static/app.css", "/static/icon.svg"}
 
 // authenticated is middleware that adds the identity to a request's context, or rejects the
@@ -188,8 +188,8 @@ func (rt *router) login(w http.ResponseWriter, r *http.Request, id auth.Identity
 	http.Redirect(w, r, localRedirect(rt.base, r.FormValue("back")), http.StatusSeeOther)
 }
 
-// localRedirect turns the requested redirect target wanted into a path below base, so that a request
-// cannot redirect to another site.
+// localRedirect turns the requested redirect target wanted into a path below base, so that a
+// request cannot redirect to another site.
 func localRedirect(base, wanted string) string {
 	return base + "/" + strings.TrimLeft(strings.TrimPrefix(wanted, base), "/\\")
 }

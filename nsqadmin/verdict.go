@@ -58,7 +58,7 @@ type problem struct {
 	Query string   // query string for that page, such as "?f=attention"
 }
 
-// An silencedProblem is a silenced problem.
+// A silencedProblem is a silenced problem.
 type silencedProblem struct {
 	problem
 	Notice judge.Notice

@@ -36,7 +36,7 @@ const (
 	flushTimeout = time.Second
 )
 
-// merge merges journal entries into the activity. Entries may arrive in any order and more than
+// merge adds journal entries to the Log. Entries may arrive in any order and more than
 // once. The journal's version of an event replaces a local event with the same key.
 func (a *Log) merge(entries []clusterinfo.JournalEntry) {
 	a.mu.Lock()
@@ -127,7 +127,7 @@ func (e *Event) LogAction(log hclog.Logger) {
 }
 
 // A JournalSync keeps an audit log in step with the journal of the nsqlookupds. Its owner runs
-// followJournal and writeJournal concurrently, and calls writeRest after both have returned.
+// Follow and WritePending concurrently, and calls Flush after both have returned.
 type JournalSync struct {
 	activity *Log
 	client   *clusterinfo.Client
@@ -139,7 +139,7 @@ type JournalSync struct {
 	loaded    atomic.Bool   // the journal has been loaded, or is unavailable
 }
 
-// NewJournalSync returns a journalSync for a. lookupds returns the current HTTP addresses of
+// NewJournalSync returns a JournalSync for a. lookupds returns the current HTTP addresses of
 // the nsqlookupds, and must be safe for concurrent use.
 func NewJournalSync(a *Log, client *clusterinfo.Client, lookupds func() []string, log hclog.Logger) *JournalSync {
 	return &JournalSync{activity: a, client: client, lookupds: lookupds, log: log, reconnect: make(chan struct{}, 1)}
@@ -148,7 +148,7 @@ func NewJournalSync(a *Log, client *clusterinfo.Client, lookupds func() []string
 // Loaded reports whether the journal has been read once, or has been found to be unavailable.
 func (j *JournalSync) Loaded() bool { return j.loaded.Load() }
 
-// Follow merges the nsqlookupds' journal into the activity until ctx ends.
+// Follow merges the nsqlookupds' journal into the Log until ctx ends.
 func (j *JournalSync) Follow(ctx context.Context) {
 	for ctx.Err() == nil {
 		watch, cancel := context.WithCancel(ctx)
@@ -161,7 +161,7 @@ func (j *JournalSync) Follow(ctx context.Context) {
 		go func() {
 			defer close(done)
 			j.client.WatchJournal(watch, lookupds, journalInterval, func(entries []clusterinfo.JournalEntry) {
-				j.available.Store(true) // before hear wakes writeJournal
+				j.available.Store(true) // before merge wakes WritePending
 				j.activity.merge(entries)
 				j.loaded.Store(true)
 			}, func(error) { j.loaded.Store(true) })
@@ -175,7 +175,7 @@ func (j *JournalSync) Follow(ctx context.Context) {
 	}
 }
 
-// Reconnect makes followJournal reconnect, using the current nsqlookupd addresses.
+// Reconnect makes Follow reconnect, using the current nsqlookupd addresses.
 func (j *JournalSync) Reconnect() {
 	select {
 	case j.reconnect <- struct{}{}:
@@ -228,7 +228,7 @@ func (j *JournalSync) write(ctx context.Context, e *Event) error {
 	return nil
 }
 
-// Flush writes the remaining events at shutdown, for at most restTimeout.
+// Flush writes the remaining events at shutdown, for at most flushTimeout.
 func (j *JournalSync) Flush() {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()

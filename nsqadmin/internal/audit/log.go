@@ -21,13 +21,13 @@ type Event struct {
 	extra any // extra journal data for nsqlookupds, a cluster.Absence or Loss; nil: none
 }
 
-// Position returns the place of e in the order in which this process learned of events.
+// Position returns the position of e in the order in which this process learned of events.
 func (e *Event) Position() uint64 { return e.seq }
 
 // MaxEvents limits the number of events, here and in the journal. The oldest are dropped first.
 const MaxEvents = 2000
 
-// An Log is the in-memory audit log. It merges the events of this process with the journal
+// A Log is the in-memory audit log. It merges the events of this process with the journal
 // that the nsqlookupds store (see journal.go). Events are immutable once added.
 type Log struct {
 	mu        sync.RWMutex
@@ -35,11 +35,11 @@ type Log struct {
 	byKey     map[string]*Event // by key
 	unwritten []*Event          // events that may be missing from the journal, oldest first
 	firstID   uint64            // the first id
-	next      uint64            // place of the next event
+	next      uint64            // position of the next event
 	changed   chan struct{}     // closed when the next event is added
 }
 
-// NewLog returns an empty activity. IDs start at the current Unix time in milliseconds. A
+// NewLog returns an empty Log. IDs start at the current Unix time in milliseconds. A
 // process that starts later therefore uses higher IDs, because the event rate never stays at
 // one per millisecond for long.
 func NewLog(now time.Time) *Log {
@@ -106,7 +106,7 @@ func (a *Log) Newest(limit int, keep func(*Event) bool) []*Event {
 	return list
 }
 
-// After returns the events that follow place, ordered by place, and a channel that is closed
+// After returns the events that follow position, ordered by position, and a channel that is closed
 // when the next event is added.
 func (a *Log) After(position uint64) ([]*Event, <-chan struct{}) {
 	a.mu.RLock()
@@ -124,16 +124,16 @@ func (a *Log) After(position uint64) ([]*Event, <-chan struct{}) {
 	return list, a.changed
 }
 
-// LastPosition returns the place of the newest event. If there is none, the result is lower than the
-// place of any future event.
+// LastPosition returns the position of the newest event. If there is none, the result is lower
+// than the position of any future event.
 func (a *Log) LastPosition() uint64 {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	return a.next - 1
 }
 
-// PositionOf returns the place of the event with the given ID. For an unknown ID, such as one from
-// another process, it returns a place that precedes all later events.
+// PositionOf returns the position of the event with the given ID. For an unknown ID, such as one
+// from another process, it returns a position that precedes all later events.
 func (a *Log) PositionOf(id uint64) uint64 {
 	a.mu.RLock()
 	defer a.mu.RUnlock()

@@ -11,17 +11,18 @@ import (
 	"nsqraft/nsqadmin/internal/format"
 )
 
-// A Observer compares each View with the previous one and records the changes as events.
+// An Observer compares each View with the previous one and records the changes as events.
 type Observer struct {
 	activity *Log
 
-	// Owned by the goroutine that calls observe.
+	// Owned by the goroutine that calls Observe.
 	nodes, lookupds map[string]clusterinfo.State // last definite state, by address
 	sawNSQDs        bool
 	differing       int                  // consecutive Views in which the members' registries differed
-	recorded        map[string]time.Time // start time of each problem that remember has recorded, by ID
+	recorded        map[string]time.Time // start time of each problem that RecordProblems has recorded, by ID
 }
 
+// NewObserver returns an Observer that adds events to a. It is not safe for concurrent use.
 func NewObserver(a *Log) *Observer {
 	return &Observer{activity: a, nodes: make(map[string]clusterinfo.State), lookupds: make(map[string]clusterinfo.State), recorded: make(map[string]time.Time)}
 }
@@ -86,8 +87,8 @@ func (w *Observer) observeRegistries(v *clusterinfo.View, now time.Time) {
 	}
 }
 
-// DivergentMembers returns two members that have different registry hashes at the same applied index.
-// a and b are empty if there are none.
+// DivergentMembers returns two members that have different registry hashes at the same applied
+// index. a and b are empty if there are none.
 func DivergentMembers(v *clusterinfo.View) (a, b string, index uint64) {
 	type copied struct{ id, hash string }
 	first := make(map[uint64]copied) // by applied index
@@ -126,8 +127,8 @@ func (w *Observer) RecordLeader(node string, term uint64, now time.Time) {
 	w.activity.Add(&Event{Event: cluster.Event{At: now, Kind: "leader", Node: node, Text: text}, key: fmt.Sprintf("leader %s %d", node, term)})
 }
 
-// recordDaemonEvent records an event about a daemon, unless an nsqadmin has just recorded the same one. what
-// is a one-word type, and text is the message. If two nsqadmins record the event
+// recordDaemonEvent records an event about a daemon, unless an nsqadmin has just recorded the
+// same one. what is a one-word type, and text is the message. If two nsqadmins record the event
 // simultaneously, they give it the same key.
 func (w *Observer) recordDaemonEvent(now time.Time, kind, node, what, text string) {
 	if last := w.lastDaemonEvent(kind, node); last.hasType(what) && now.Sub(last.At).Abs() < time.Minute {
@@ -138,7 +139,7 @@ func (w *Observer) recordDaemonEvent(now time.Time, kind, node, what, text strin
 	w.activity.Add(&Event{Event: cluster.Event{At: now, Kind: kind, Node: node, Text: text}, key: key + strconv.Itoa(len(again))})
 }
 
-// lastDaemonEvent returns the newest event that note recorded about a daemon, or nil.
+// lastDaemonEvent returns the newest event that recordDaemonEvent recorded about a daemon, or nil.
 func (w *Observer) lastDaemonEvent(kind, node string) *Event {
 	for _, e := range w.activity.Newest(1, func(e *Event) bool { return strings.HasPrefix(e.key, kind+" "+node+" ") }) {
 		return e
@@ -146,7 +147,7 @@ func (w *Observer) lastDaemonEvent(kind, node string) *Event {
 	return nil
 }
 
-// hasType reports whether note recorded e with the type what. e may be nil.
+// hasType reports whether recordDaemonEvent recorded e with the type what. e may be nil.
 func (e *Event) hasType(what string) bool {
 	return e != nil && strings.HasPrefix(e.key, e.Kind+" "+e.Node+" "+what+" ")
 }

@@ -16,8 +16,8 @@ import (
 // nsqd. nsqadmin writes its own record after that, so that its record takes precedence.
 const absenceDelay = 10 * time.Second
 
-// RecordProblems stores in the registry how many messages an unreachable nsqd holds, or how many were
-// missing when it returned. Clients that never saw the nsqd, such as nsqctl, can then report
+// RecordProblems stores in the registry how many messages an unreachable nsqd holds, or how many
+// were missing when it returned. Clients that never saw the nsqd, such as nsqctl, can then report
 // the number too.
 func (w *Observer) RecordProblems(found []judge.Problem, v *clusterinfo.View, now time.Time) {
 	c, _ := v.Cluster()

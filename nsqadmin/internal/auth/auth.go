@@ -23,6 +23,7 @@ import (
 // A Role is a permission level. Each role includes the permissions of the preceding ones.
 type Role int
 
+// The roles, in ascending order of permissions.
 const (
 	Viewer   Role = iota // read-only
 	Operator             // publishes, creates, pauses
@@ -31,6 +32,7 @@ const (
 
 var roleNames = []string{"viewer", "operator", "admin"}
 
+// String returns the name of the role, as in the users file.
 func (r Role) String() string { return roleNames[r] }
 
 // UnmarshalText parses the name of a role.
@@ -49,7 +51,7 @@ const (
 	loginLifetime = 5 * time.Minute
 	maxLogins     = 1024
 
-	// At most bcryptPlaces passwords are checked concurrently. Up to bcryptQueue requests are
+	// At most bcryptSlots passwords are checked concurrently. Up to bcryptQueue requests are
 	// admitted, and each waits at most bcryptWait. This limits the CPU and memory that password
 	// guessing can consume.
 	bcryptSlots = 2
@@ -92,7 +94,7 @@ type Identity struct {
 //
 // Otherwise, the request is anonymous.
 type Authenticator struct {
-	// Read-only after newAuthenticator.
+	// Read-only after NewAuthenticator.
 	log     hclog.Logger
 	header  string
 	admins  []string
@@ -108,7 +110,7 @@ type Authenticator struct {
 	logins map[[sha256.Size]byte]time.Time // expiry of each verified name and password
 }
 
-// Config configures an authenticator.
+// Config configures an Authenticator.
 type Config struct {
 	ACLHTTPHeader     string   // header in which a trusted proxy passes the user name; "": none
 	AdminUsers        []string // users from that header who have the admin role
@@ -116,7 +118,7 @@ type Config struct {
 	AuthFile          string   // the users file; "": none
 }
 
-// NewAuthenticator returns an authenticator for o. It reads the users file, if there is one.
+// NewAuthenticator returns an Authenticator for o. It reads the users file, if there is one.
 func NewAuthenticator(o Config, log hclog.Logger) (*Authenticator, error) {
 	a := &Authenticator{
 		log:    log,
@@ -158,6 +160,7 @@ func (a *Authenticator) Reload() error {
 }
 
 var (
+	// ErrUnauthorized is the response to credentials that are wrong, or required and missing.
 	ErrUnauthorized = &httpapi.Error{
 		Status: http.StatusUnauthorized,
 		Text:   "UNAUTHORIZED",

@@ -71,7 +71,8 @@ func NewPlot(title, unit, class string, points []series.Point, from, to time.Tim
 	return p
 }
 
-// Sparkline draws points as a sparkline.
+// Sparkline draws points as a small chart without labels. class selects the colour. The result
+// is empty for fewer than two points.
 func Sparkline(class string, points []series.Point) template.HTML {
 	points = TrimLeadingUnknown(points)
 	if len(points) < 2 {
@@ -210,7 +211,7 @@ type Lane struct {
 	SVG   template.HTML
 }
 
-// Lanes draws a lane for each of nodes and for every other leader in reigns. If there was a
+// Lanes draws a lane for each of nodes and for every other leader in periods. If there was a
 // time without a leader, it adds a final lane for that.
 func Lanes(periods []series.LeaderPeriod, nodes []string, from, to time.Time) []Lane {
 	nodes = slices.Clone(nodes)

@@ -24,7 +24,7 @@ func Integer[T int | int32 | int64 | uint32 | uint64](n T) string {
 	return humanize.Comma(int64(n))
 }
 
-// Short formats a number in at most five characters: 9,999, 12.3k, 4.56M. It returns unknown
+// Short formats a number in at most five characters: 9,999, 12.3k, 4.56M. It returns Unknown
 // for NaN and infinities.
 func Short(v float64) string {
 	a := math.Abs(v)
@@ -64,7 +64,7 @@ func Rate(v float64) string {
 	return Short(v)
 }
 
-// SignedRate formats a rate of change like perSecond, with a sign. It uses the Unicode minus, which
+// SignedRate formats a rate of change like Rate, with a sign. It uses the Unicode minus, which
 // is as wide as the plus.
 func SignedRate(v float64) string {
 	text := Rate(math.Abs(v))
@@ -77,7 +77,7 @@ func SignedRate(v float64) string {
 	return "+" + text
 }
 
-// Bytes formats a byte count, such as 1.9 MiB. It returns unknown for a negative n.
+// Bytes formats a byte count, such as 1.9 MiB. It returns Unknown for a negative n.
 func Bytes[T int | int64 | uint64](n T) string {
 	if n < 0 {
 		return Unknown

@@ -64,11 +64,11 @@ const (
 
 // A History stores time series of topics and channels, sampled from Views.
 //
-// If more than maxMoving keys change, those that have been constant longest lose their history.
-// If none has been constant for restBeforeFall, new keys get no history until one has. Topics
+// If more than maxSeries keys change, those that have been constant longest lose their history.
+// If none has been constant for minIdleToEvict, new keys get no history until one has. Topics
 // take priority over channels.
 type History struct {
-	nodes map[string]*rateTracker // by address; owned by the goroutine that calls observe
+	nodes map[string]*rateTracker // by address; owned by the goroutine that calls Observe
 
 	mu           sync.RWMutex
 	tracks       map[Key]*track
@@ -76,7 +76,7 @@ type History struct {
 	nodeTotals   map[string]Rates // of each nsqd whose rate is known, by address
 	allocated    int              // tracks with rings
 	lastSweep    time.Time
-	lastEviction time.Time         // when makeRoom last searched
+	lastEviction time.Time         // when evict last searched
 	emptiedAt    map[Key]time.Time // when each channel was emptied through this nsqadmin
 }
 
@@ -88,6 +88,7 @@ type track struct {
 	rings                *[len(tiers)]ring
 }
 
+// NewHistory returns an empty History.
 func NewHistory() *History {
 	return &History{
 		tracks:    make(map[Key]*track),
@@ -173,7 +174,7 @@ func (h *History) put(k Key, v sample) {
 }
 
 // allocate allocates rings for t and fills them with its constant past values. It allocates
-// nothing if maxMoving is reached and no track can be evicted.
+// nothing if maxSeries is reached and no track can be evicted.
 func (h *History) allocate(t *track) {
 	if h.allocated >= maxSeries && !h.evict() {
 		t.since = h.at // the earlier values are lost
@@ -191,7 +192,7 @@ func (h *History) allocate(t *track) {
 	}
 }
 
-// evict evicts the rings of up to a tenth of maxMoving tracks, starting with those that have
+// evict frees the rings of up to a tenth of maxSeries tracks, starting with those that have
 // been constant longest. It reports whether it evicted any.
 func (h *History) evict() bool {
 	if h.lastEviction.Equal(h.at) {
@@ -374,7 +375,7 @@ func (r *ring) fill(since, now time.Time, v sample) {
 func (r *ring) index(slot int64) int64 { return slot % int64(len(r.values[0])) }
 
 // put adds v to the mean of its slot. Skipped slots repeat the previous value if the gap is at
-// most hold, and are otherwise unknown.
+// most maxGap, and are otherwise unknown.
 func (r *ring) put(at time.Time, v sample) {
 	slot := slotOf(at, r.step)
 	if slot < r.newest {

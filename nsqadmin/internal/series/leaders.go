@@ -7,19 +7,19 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A LeaderPeriod is one member's period as leader. to is zero while it is ongoing, and node is empty
-// for a period without a leader.
+// A LeaderPeriod is one member's period as leader. To is zero while it is ongoing, and Node is
+// empty for a period without a leader.
 type LeaderPeriod struct {
 	Node     string
 	Term     uint64
 	From, To time.Time
 }
 
-// maxLeaderPeriods limits the number of stored reigns. The oldest are dropped first.
+// maxLeaderPeriods limits the number of stored periods. The oldest are dropped first.
 const maxLeaderPeriods = 1000
 
-// LeaderLog records the most recent observed reigns. Times at which no nsqlookupd reported the
-// cluster state belong to no reign.
+// A LeaderLog records the most recent leader periods. The zero value is ready to use. Times at
+// which no nsqlookupd reported the cluster state belong to no period.
 type LeaderLog struct {
 	mu      sync.RWMutex
 	periods []LeaderPeriod // oldest first; the last one may be ongoing
@@ -27,7 +27,7 @@ type LeaderLog struct {
 }
 
 // Observe records the leader that c reports at now. c is nil if no nsqlookupd reports the
-// cluster state. It returns the reign that starts, or nil if none starts or it is the first.
+// cluster state. It returns the period that starts, or nil if none starts or it is the first.
 func (l *LeaderLog) Observe(c *clusterinfo.Cluster, now time.Time) (started *LeaderPeriod) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,7 +94,7 @@ func leaderSince(c *clusterinfo.Cluster) time.Time {
 	return time.Time{}
 }
 
-// Within returns the reigns of the last span before now, oldest first.
+// Within returns the periods of the last span before now, oldest first.
 func (l *LeaderLog) Within(span time.Duration, now time.Time) []LeaderPeriod {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -23,7 +23,7 @@ func TestLeaderPeriods(t *testing.T) {
 		name    string
 		seen    []*clusterinfo.Cluster // one a second; nil: nobody says anything
 		want    []string               // node term from-to
-		started []string               // the reigns that are news
+		started []string               // the periods that are news
 	}{
 		{"one leader who says nothing", []*clusterinfo.Cluster{led("a", 1, 0), led("a", 1, 0)}, []string{"a 1 0-"}, nil},
 		{"who led before we came", []*clusterinfo.Cluster{led("a", 1, -100)}, []string{"a 1 -100-"}, nil},

@@ -12,7 +12,7 @@ import (
 // a shorter interval, a few messages would look like a high rate.
 const minRateInterval = 250 * time.Millisecond
 
-// A Rates holds the rates of a topic or channel, in messages/s.
+// Rates holds the rates of a topic or channel, in messages/s.
 type Rates struct{ Published, Finished, Requeued, TimedOut float64 }
 
 func (f Rates) plus(g Rates) Rates {
@@ -38,7 +38,7 @@ type rateTracker struct {
 //
 // An nsqd's rate is the increase of its counters between its last two responses, however far
 // apart they are. An nsqd that was silent for a minute returns with the mean of that minute.
-// Until then, its last rate is used for up to hold.
+// Until then, its last rate is used for up to maxGap.
 func (h *History) rates(v *clusterinfo.View, now time.Time, emptied map[Key]time.Time) (sums map[Key]Rates, nodes map[string]Rates) {
 	sums, nodes = make(map[Key]Rates), make(map[string]Rates)
 	listed := make(map[string]bool, len(v.Nodes))
@@ -150,8 +150,8 @@ func increase(before, now int64) float64 {
 	return float64(now - before)
 }
 
-// finderByName returns a function that finds an element of list by name. It is fastest when names are
-// requested in sorted order, which is the order in which nsqds send them.
+// finderByName returns a function that finds an element of list by name. It is fastest when names
+// are requested in sorted order, which is the order in which nsqds send them.
 func finderByName[T any](list []*T, name func(*T) string) func(string) *T {
 	byName := func(a, b *T) int { return strings.Compare(name(a), name(b)) }
 	if !slices.IsSortedFunc(list, byName) {
