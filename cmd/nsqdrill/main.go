@@ -11,9 +11,9 @@
 // Progress goes to stderr, and the verdict to stdout. The exit codes are:
 //
 //	0    all invariants hold
-//	1    violated: data was lost or wrong, a running member failed all lookups for more
-//	     than 1 s, or the cluster did not recover
-//	2    safe, but a time bound was missed
+//	1    violated: data was lost or wrong (safety), or a daemon refused requests, exited
+//	     or did not recover (availability)
+//	2    safe, but a time bound was missed or requests timed out
 //	3    inconclusive: a drill was not completed, a fault had no effect, there was too
 //	     little evidence, a checker timed out, or the run itself failed
 //	4    no drill was run: invalid usage, or the cluster did not become ready

@@ -43,6 +43,7 @@ func Check(run *Run, l Limits) []Claim {
 		checkEnded,
 		checkMessages,
 		checkPublishing,
+		checkRefusals,
 		checkProbes,
 		checkBounds,
 	}
@@ -67,14 +68,24 @@ const most = 20
 // into a Claim.
 type finding struct {
 	Claim
-	violations int
+	violations int    // number of failures, including missed bounds
+	missed     int    // number of violations that a slow machine can explain
+	required   bool   // a violation that is not a missed bound makes the invariant Violated
 	seen       int    // number of observations that could have revealed a violation
 	doubt      string // reason for an inconclusive result despite the observations; "": none
 	untested   string // reason why the invariant could not be tested
 }
 
+// newFinding returns the finding of a safety invariant or, if safety is false, of a bound whose
+// failure is Missed.
 func newFinding(id string, safety bool, title string) *finding {
-	return &finding{Claim: Claim{ID: id, Title: title, Safety: safety}}
+	return &finding{Claim: Claim{ID: id, Title: title, Safety: safety}, required: safety}
+}
+
+// newAvailabilityFinding returns the finding of an invariant whose failure is Violated, although
+// no data is lost or wrong.
+func newAvailabilityFinding(id, title string) *finding {
+	return &finding{Claim: Claim{ID: id, Title: title}, required: true}
 }
 
 // violate records a violation. The report package parses the text to find related calls: "at"
@@ -83,6 +94,15 @@ func (f *finding) violate(format string, args ...any) {
 	if f.violations++; f.violations <= most {
 		f.Violations = append(f.Violations, fmt.Sprintf(format, args...))
 	}
+}
+
+// exceed records that a time bound was exceeded. If slow is true, a slow machine can explain
+// this, and it makes the invariant at most Missed.
+func (f *finding) exceed(slow bool, format string, args ...any) {
+	if slow {
+		f.missed++
+	}
+	f.violate(format, args...)
 }
 
 func (f *finding) doubtful(format string, args ...any) {
@@ -99,7 +119,7 @@ func (f *finding) saw(format string, args ...any) { f.Evidence = fmt.Sprintf(for
 func (f *finding) claim() Claim {
 	c := f.Claim
 	switch {
-	case f.violations > 0 && c.Safety:
+	case f.violations > f.missed && f.required:
 		c.Status = Violated
 	case f.violations > 0:
 		c.Status = Missed
@@ -160,7 +180,7 @@ func checkRecord(e *evidence) []*finding {
 		made.doubtful("a drill did not complete: %s", why)
 	}
 	made.saw("%s", numbered(len(e.run.Header.Failed), "drill")+" did not complete")
-	healed := newFinding("faults/healed", true, "The cluster recovers after every fault.")
+	healed := newAvailabilityFinding("faults/healed", "The cluster recovers after every fault.")
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
 		healed.seen++

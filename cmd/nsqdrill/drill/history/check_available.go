@@ -15,9 +15,10 @@ func (e *evidence) reachable(node string, a, b time.Duration) bool {
 func checkAvailable(e *evidence) []*finding {
 	answered := newFinding("available/lookups", false, "Lookups on surviving, reachable members never fail.")
 	answered.Bound = "0 failures"
-	serves := newFinding("available/serves", true, "No surviving, reachable member fails all lookups for more than 1 s.")
+	serves := newAvailabilityFinding("available/serves", "No surviving, reachable member fails all lookups for more than 1 s.")
 	serves.Bound = "≤ " + seconds(outage)
 	var longest failures
+	lastSlow := make(map[string]*Op) // by member: the last failed lookup that slowness explains
 	failed := 0
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
@@ -31,8 +32,12 @@ func checkAvailable(e *evidence) []*finding {
 			continue
 		}
 		failed++
+		if e.lookupCause(op) == tolerated {
+			lastSlow[op.Node] = op
+		}
 		if since, out := longest.on(op); out {
-			serves.violate("outage: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(outage), op.Error, during(e.run, since, op.Return))
+			slow := lastSlow[op.Node] != nil && lastSlow[op.Node].Call >= since
+			serves.exceed(slow, "outage: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(outage), op.Error, during(e.run, since, op.Return))
 		}
 		answered.violate("failed: a lookup of %s at %s, started at %s, failed at %s: %s%s", op.Topic, op.Node, seconds(op.Call), seconds(op.Return), op.Error, during(e.run, op.Call, op.Return))
 	}
@@ -46,9 +51,8 @@ func checkAvailable(e *evidence) []*finding {
 	return []*finding{answered, serves, e.neverLoses()}
 }
 
-// outage is how long a member's lookups may fail before this counts as an outage rather than
-// slowness. A busy machine can make one lookup, or several concurrent ones, time out. It does
-// not explain failures of lookups that start this much later with no success in between.
+// outage is how long all of a member's lookups may fail. A longer streak is a violation if every
+// lookup was refused, and otherwise a missed bound.
 const outage = time.Second
 
 // failures tracks streaks of failed lookups on each member, and the longest streak.

@@ -13,7 +13,7 @@ var mayEndOver = map[string]bool{
 
 // checkEnded checks that no process exits unexpectedly.
 func checkEnded(e *evidence) []*finding {
-	stays := newFinding("cluster/no-process-ends-by-itself", true, "No process exits unexpectedly, except during a fault of its disk.")
+	stays := newAvailabilityFinding("cluster/no-process-ends-by-itself", "No process exits unexpectedly, except during a fault of its disk.")
 	h := &e.run.Header
 	stays.seen = len(h.Nodes) + len(h.NSQDs)
 	if !h.Watched {

@@ -15,19 +15,7 @@ const reconnected = 3 * time.Second
 func checkPublishing(e *evidence) []*finding {
 	goes := newFinding("messages/publishing-goes-on", false, "Publishing to an nsqd never fails, except during a fault of that nsqd or of a possible replica, or during a reconnect storm.")
 	goes.Bound = "0 failures"
-	var storms []interval
-	for i := range e.run.Faults {
-		if f := &e.run.Faults[i]; f.Kind == storm {
-			storms = append(storms, f.lasted())
-		}
-	}
-	stormy := merge(storms)
-	needs := func(nsqd string) []string {
-		if e.run.Header.Copies {
-			return e.run.Header.NSQDs
-		}
-		return []string{nsqd}
-	}
+	storms := e.storms()
 	published := 0
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
@@ -35,8 +23,7 @@ func checkPublishing(e *evidence) []*finding {
 			continue
 		}
 		published++
-		hit := slices.ContainsFunc(needs(op.Node), func(nsqd string) bool { return e.hit[nsqd].overlap(op.Call-reconnected, op.Return) })
-		if hit || stormy.overlap(op.Call, op.Return) {
+		if e.publishExempt(op) || storms.overlap(op.Call, op.Return) {
 			continue
 		}
 		goes.seen++
@@ -55,4 +42,25 @@ func checkPublishing(e *evidence) []*finding {
 	goes.saw("%d messages published to nsqds without an active fault", goes.seen)
 	goes.Observed = numbered(goes.violations, "failure")
 	return []*finding{goes}
+}
+
+// storms returns the intervals of the reconnect storms.
+func (e *evidence) storms() intervals {
+	var all []interval
+	for i := range e.run.Faults {
+		if f := &e.run.Faults[i]; f.Kind == storm {
+			all = append(all, f.lasted())
+		}
+	}
+	return merge(all)
+}
+
+// publishExempt reports whether the publish op may fail because of a fault of its nsqd or of a
+// possible replica.
+func (e *evidence) publishExempt(op *Op) bool {
+	needed := []string{op.Node}
+	if e.run.Header.Copies {
+		needed = e.run.Header.NSQDs
+	}
+	return slices.ContainsFunc(needed, func(nsqd string) bool { return e.hit[nsqd].overlap(op.Call-reconnected, op.Return) })
 }

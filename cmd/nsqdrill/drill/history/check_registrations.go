@@ -21,9 +21,10 @@ const (
 var mild = map[string]bool{"clock_jump": true, "delay": true, "reorder": true, "cramped": true}
 
 // checkRegistrations checks that a member does not reject nsqds for long while it can take part
-// in the cluster and the leader does not change.
+// in the cluster and the leader does not change. A streak that includes a timeout or a PENDING
+// response is a missed bound rather than a violation.
 func checkRegistrations(e *evidence) []*finding {
-	in := newFinding("available/registrations", true, "While there is a quorum, a member that is up and not partitioned accepts connections and registrations from nsqds, except during a reconnect storm.")
+	in := newAvailabilityFinding("available/registrations", "While there is a quorum, a member that is up and not partitioned accepts connections and registrations from nsqds, except during a reconnect storm.")
 	in.Bound = seconds(getsIn) + " of consecutive failures"
 	e.admits(in, e.closedDoors())
 	return []*finding{in}
@@ -62,6 +63,7 @@ func (e *evidence) closedDoors() map[string]intervals {
 type refusal struct {
 	first, last *Op
 	tries       int
+	slow        bool // an attempt timed out or received PENDING
 }
 
 // goesOn reports whether the failed op continues the streak: since its start, the leader has
@@ -103,17 +105,22 @@ func (e *evidence) admits(f *finding, closed map[string]intervals) {
 				delete(rows, key)
 				continue
 			case row == nil || !row.goesOn(e, op, closed[op.Node], who == ""):
-				rows[key] = &refusal{first: op, last: op, tries: 1}
+				rows[key] = &refusal{first: op, last: op, tries: 1, slow: !op.failedFast()}
 				continue
 			}
 			row.last = op
 			row.tries++
+			row.slow = row.slow || !op.failedFast()
 			lasted := op.Return - row.first.Call
 			longest = max(longest, lasted)
 			if lasted <= getsIn || row.tries < fewestTries {
 				continue
 			}
-			f.violate("registrations rejected: %s rejected %s in %d consecutive attempts from %s to %s; the last was %s: %s%s", op.Node, cmp.Or(who, "every nsqd"), row.tries, seconds(row.first.Call), seconds(op.Return), op, op.Error, during(e.run, row.first.Call, op.Return))
+			what := "registrations rejected: " + op.Node + " rejected"
+			if row.slow {
+				what = "slow: " + op.Node + " did not acknowledge"
+			}
+			f.exceed(row.slow, "%s %s in %d consecutive attempts from %s to %s; the last was %s: %s%s", what, cmp.Or(who, "every nsqd"), row.tries, seconds(row.first.Call), seconds(op.Return), op, op.Error, during(e.run, row.first.Call, op.Return))
 			delete(rows, key) // a streak that continues is reported again
 		}
 	}

@@ -113,7 +113,7 @@ func TestSmallHistories(t *testing.T) {
 	finished := Op{Kind: Finish, Node: "nsqd1", Topic: "m", Channel: "c", Message: "a-1"}
 	channel := Op{Kind: CreateChannel, Node: "nsqd1", Topic: "m", Channel: "c"}
 	made, parted := Op{Kind: CreateTopic, Node: "nsqd1", Topic: "t"}, Op{Kind: DeleteTopic, Node: "nsqd1", Topic: "t"}
-	tests := slices.Concat(overlayHistories(), probeHistories(), []smallHistory{
+	tests := slices.Concat(overlayHistories(), probeHistories(), refusalHistories(), []smallHistory{
 		// Registry.
 		{"registered and there", registered(), "registry/no-lost-registration", Holds, ""},
 		{"not there in the end", quietRun().session(Register, 1, 10, 20, Done).see("n2", true, 30, 40, "p1:1").see("n3", true, 100_000, 100_010),

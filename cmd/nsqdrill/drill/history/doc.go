@@ -38,6 +38,7 @@
 //	check_ended.go          no process exits unexpectedly
 //	check_messages.go       at-least-once delivery to each channel
 //	check_publishing.go     publishing depends only on the nsqd
+//	check_refusals.go       daemons without a fault refuse no request
 //	probe.go                Probe: discovery and delivery times, and their bounds
 //	check_bounds.go         each drill's measurements against its bounds
 //	bounds.go               the bounds of each drill

@@ -27,6 +27,7 @@ type evidence struct {
 	out      map[string]intervals       // by node: when it could not take part in the cluster
 	hampered map[string]intervals       // by node: when its packets were dropped or delayed, or its disk was slow
 	hidden   map[string]intervals       // by node: when it may have missed the closing of a connection
+	current  map[string]intervals       // by node: when it was known to be ready and not lagging
 	leaders  []leaderChange
 	turns    []turn
 	loses    intervals            // when the leader's packets were dropped
@@ -133,6 +134,7 @@ func readRun(run *Run) *evidence {
 	e.standstill = merge(slices.Concat(stalls(run), e.noQuorum))
 	e.loses, e.slowed = e.leaderHampered()
 	e.apart = e.cutFromLeader()
+	e.current = currentMembers(run)
 	return e
 }
 

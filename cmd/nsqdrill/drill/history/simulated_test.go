@@ -419,8 +419,8 @@ func TestRightRegistryPasses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		run := simulate(rapid.Uint64().Draw(t, "seed"), rapid.IntRange(100, 1500).Draw(t, "calls"), "")
 		for _, c := range Check(run, Limits{Time: 30 * time.Second}) {
-			if c.ID == "messages/publishing-goes-on" {
-				continue // of the registry: to its nsqd a publish in 20 fails
+			if c.ID == "messages/publishing-goes-on" || c.ID == "available/no-refusals" {
+				continue // the simulation fails one publish in 20 and refuses one write in 50
 			}
 			if c.Status == Violated || c.Status == Missed {
 				t.Fatalf("%s: %s\n%s", c.ID, c.Status, strings.Join(c.Violations, "\n"))

@@ -18,7 +18,7 @@ func (r *Report) markdown() ([]byte, error) {
 	j := r.document()
 	var b strings.Builder
 	say := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
-	say("# %s\n\n%s\n", verdictMark(j.Verdict.ExitCode).Word, md(j.Verdict.Sentence))
+	say("# %s\n\n%s\n", r.verdictMark().Word, md(j.Verdict.Sentence))
 	if r.Broken != "" {
 		say("The run did not finish normally: %s\n", md(r.Broken))
 	}

@@ -90,7 +90,7 @@ func (r *Report) page() *page {
 	scene := newScene(r.Run, j.Episodes)
 	p := &page{
 		Style: template.CSS(pageStyle), Title: "nsqdrill " + oneLine(j.Run.ID), Run: j.Run,
-		Verdict: verdictMark(j.Verdict.ExitCode), Ruling: ruling(r), Facts: facts(r, j), Broken: plain(r.Broken),
+		Verdict: r.verdictMark(), Ruling: ruling(r), Facts: facts(r, j), Broken: plain(r.Broken),
 		Cards: cards(j), Violations: r.violations(scene),
 		Timeline: scene.timeline(window{0, r.Run.Header.Length}), Legend: legend(scene.led), Files: r.files,
 		Closeups: closeups(scene), Drills: drillRows(j), Groups: groups(j),
@@ -118,13 +118,14 @@ func (r *Report) page() *page {
 	return p
 }
 
-func verdictMark(exit int) mark {
+// verdictMark returns the style and heading of the verdict.
+func (r *Report) verdictMark() mark {
 	return [...]mark{
 		exitHolds:        {"ok", "All invariants hold"},
-		exitViolated:     {"bad", "Safety violated"},
+		exitViolated:     {"bad", r.violatedProperty() + " violated"},
 		exitMissed:       {"warn", "Availability bound missed"},
 		exitInconclusive: {"info", "Inconclusive"},
-	}[exit]
+	}[r.ExitCode()]
 }
 
 func statusMark(s history.Status) mark {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
@@ -31,18 +32,18 @@ const (
 	exitInconclusive = 3
 )
 
-// ExitCode returns the verdict: 0 if all invariants hold, 1 if safety is violated, 2 if the
-// cluster was safe but missed a bound, and 3 if the run is inconclusive.
+// ExitCode returns the verdict: 0 if all invariants hold, 1 if a safety or availability
+// invariant is violated, 2 if the cluster only missed a bound, and 3 if the run is inconclusive.
 //
 // A violation takes precedence over everything else, such as a checker that ran out of time. A
 // missed bound yields 2 only if safety is established. A run is inconclusive if it did not
 // finish normally, a safety invariant could not be verified, or no invariant was tested.
 func (r *Report) ExitCode() int {
 	count := make(map[history.Status]int)
-	undecided := false // a safety invariant is inconclusive
+	undecided := false // a safety invariant, or the recovery from a fault, is inconclusive
 	for _, c := range r.Claims {
 		count[c.Status]++
-		undecided = undecided || c.Safety && c.Status == history.Inconclusive
+		undecided = undecided || (c.Safety || c.ID == "faults/healed") && c.Status == history.Inconclusive
 	}
 	switch {
 	case count[history.Violated] > 0:
@@ -55,6 +56,15 @@ func (r *Report) ExitCode() int {
 		return exitInconclusive
 	}
 	return exitHolds
+}
+
+// violatedProperty returns "Safety" if a safety invariant is violated, and otherwise
+// "Availability". The exit code must be exitViolated.
+func (r *Report) violatedProperty() string {
+	if slices.ContainsFunc(r.Claims, func(c history.Claim) bool { return c.Safety && c.Status == history.Violated }) {
+		return "Safety"
+	}
+	return "Availability"
 }
 
 // Write writes report.html, report.json, report.md and junit.xml into dir, which must exist. If

@@ -34,8 +34,8 @@ func ruling(r *Report) string {
 	switch r.ExitCode() {
 	case exitViolated:
 		n := len(byStatus[history.Violated])
-		return fmt.Sprintf("Safety is violated: of %d tested invariants, %s, including “%s”.",
-			tested, plural(n, "does not hold", "do not hold"), byStatus[history.Violated][0])
+		return fmt.Sprintf("%s is violated: of %d tested invariants, %s, including “%s”.",
+			r.violatedProperty(), tested, plural(n, "does not hold", "do not hold"), byStatus[history.Violated][0])
 	case exitMissed:
 		return fmt.Sprintf("No safety invariant is violated, but %s.", missed(byStatus[history.Missed]))
 	case exitInconclusive:

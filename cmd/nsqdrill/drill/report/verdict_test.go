@@ -16,6 +16,60 @@ func claim(status history.Status) history.Claim {
 // unsafe is the status of a safety claim that is inconclusive.
 const unsafe = "unsafe"
 
+// An availability failure is not called a safety violation in any format. Refusals yield exit
+// code 1, and timeouts exit code 2.
+func TestAvailabilityVerdicts(t *testing.T) {
+	tests := []struct {
+		name  string
+		op    history.Op // repeated for 6 s
+		took  time.Duration
+		code  int
+		title string
+	}{
+		{"refused publishes", history.Op{Kind: history.Publish, Node: "nsqd1", Error: "E_PUB_FAILED"}, ms, 1, "Availability violated"},
+		{"refused lookups", history.Op{Kind: history.Lookup, Node: "n1", Status: 500}, ms, 1, "Availability violated"},
+		{"refused sessions", history.Op{Kind: history.Connect, Node: "n1", Error: "EOF"}, ms, 1, "Availability violated"},
+		{"publish timeouts", history.Op{Kind: history.Publish, Node: "nsqd1", Error: "i/o timeout"}, 2 * time.Second, 2, "Availability bound missed"},
+		{"lookup timeouts", history.Op{Kind: history.Lookup, Node: "n1", Error: "i/o timeout"}, 2 * time.Second, 2, "Availability bound missed"},
+		{"session timeouts", history.Op{Kind: history.Connect, Node: "n1", Error: "i/o timeout"}, time.Second, 2, "Availability bound missed"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			run := &history.Run{Header: history.Header{Length: 10 * time.Second, Nodes: []string{"n1"}, NSQDs: []string{"nsqd1"}}}
+			for at := time.Duration(0); at <= 6*time.Second; at += 500 * ms {
+				op := tt.op
+				op.Call, op.Return, op.Outcome = at, at+tt.took, history.Unknown
+				run.Ops = append(run.Ops, op)
+			}
+			// The history is too short to decide the other invariants.
+			claims := slices.DeleteFunc(history.Check(run, history.Limits{}), func(c history.Claim) bool { return c.Status == history.Inconclusive })
+			r := &Report{Run: run, Claims: claims}
+			if got := r.ExitCode(); got != tt.code {
+				t.Errorf("exit code %d, want %d", got, tt.code)
+			}
+			var terminal strings.Builder
+			r.Print(&terminal)
+			formats := written(t, r)
+			formats["terminal"] = terminal.String()
+			for name, text := range formats {
+				if strings.Contains(text, "Safety is violated") || strings.Contains(text, "Safety violated") {
+					t.Errorf("%s reports a safety violation", name)
+				}
+			}
+			for _, name := range []string{"report.html", "report.md"} {
+				if !strings.Contains(formats[name], tt.title) {
+					t.Errorf("%s lacks the heading %q", name, tt.title)
+				}
+			}
+			for _, c := range claims {
+				if c.Safety && len(c.Violations) > 0 {
+					t.Errorf("%s failed and is marked as a safety invariant", c.ID)
+				}
+			}
+		})
+	}
+}
+
 func TestExitCode(t *testing.T) {
 	tests := []struct {
 		name     string
@@ -70,7 +124,7 @@ func TestSentence(t *testing.T) {
 		}
 		return run
 	}
-	kept := history.Claim{ID: "registry/no-lost-registration", Title: "No acknowledged registration is lost.", Status: history.Holds}
+	kept := history.Claim{ID: "registry/no-lost-registration", Title: "No acknowledged registration is lost.", Safety: true, Status: history.Holds}
 	lost := kept
 	lost.Status = history.Violated
 	published := leaderKill(1)
