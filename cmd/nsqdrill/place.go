@@ -22,16 +22,16 @@ import (
 // Expiry settings for the members that nsqdrill starts. They are shorter than the defaults,
 // except for the session grace, because an upstream nsqd takes up to 31 s to reconnect.
 const (
-	usualGrace     = 45 * time.Second
-	usualInactive  = 60 * time.Second
-	usualTombstone = 45 * time.Second
+	defaultGrace     = 45 * time.Second
+	defaultInactive  = 60 * time.Second
+	defaultTombstone = 45 * time.Second
 	// stockInactive is nsqlookupd's default --inactive-producer-timeout. It is assumed for
 	// members that nsqdrill does not configure.
 	stockInactive = 5 * time.Minute
 )
 
-// A place holds the flags that select and configure the cluster under test.
-type place struct {
+// A clusterFlags holds the flags that select and configure the cluster under test.
+type clusterFlags struct {
 	env         string // auto, processes, netns
 	binDir      string
 	stockBinDir string
@@ -57,7 +57,7 @@ type place struct {
 	say func(string) // prints a notice to the user
 }
 
-func (pl *place) flags(cmd *cobra.Command) {
+func (pl *clusterFlags) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&pl.env, "env", "auto", "how to run the temporary cluster: processes (on loopback; needs no privileges), netns (one network namespace per process) or auto (netns if permitted, otherwise processes)")
 	f.StringVar(&pl.binDir, "bin-dir", "", "directory that contains nsqlookupd, nsqd and nsqctl (default: the directory of nsqdrill, then PATH)")
@@ -73,28 +73,30 @@ func (pl *place) flags(cmd *cobra.Command) {
 	f.StringArrayVar(&pl.begin, "exec-begin", nil, "KIND=COMMAND: shell command that injects a fault of this kind into the running cluster, such as 'kill=ssh {node} systemctl kill -s KILL nsqlookupd' (repeatable)")
 	f.StringArrayVar(&pl.end, "exec-end", nil, "KIND=COMMAND: shell command that undoes a fault of this kind (repeatable)")
 	pl.shows.Register(f)
-	f.DurationVar(&pl.grace, "session-grace", usualGrace, "the members' --session-grace; if nsqdrill does not start the members, give the value that they use")
-	f.DurationVar(&pl.inactive, "inactive-producer-timeout", usualInactive, "the members' --inactive-producer-timeout")
-	f.DurationVar(&pl.tombstone, "tombstone-lifetime", usualTombstone, "the members' --tombstone-lifetime")
+	f.DurationVar(&pl.grace, "session-grace", defaultGrace, "the members' --session-grace; if nsqdrill does not start the members, give the value that they use")
+	f.DurationVar(&pl.inactive, "inactive-producer-timeout", defaultInactive, "the members' --inactive-producer-timeout")
+	f.DurationVar(&pl.tombstone, "tombstone-lifetime", defaultTombstone, "the members' --tombstone-lifetime")
 }
 
 // running reports whether the cluster was given by --lookupd-http-address.
-func (pl *place) running() bool { return len(pl.lookupds) > 0 }
+func (pl *clusterFlags) running() bool { return len(pl.lookupds) > 0 }
 
-// goesOn reports whether the cluster runs before and after nsqdrill, managed by someone else.
-func (pl *place) goesOn() bool { return pl.running() || pl.composeProject != "" }
+// external reports whether the cluster runs before and after nsqdrill, managed by someone else.
+func (pl *clusterFlags) external() bool { return pl.running() || pl.composeProject != "" }
 
-// own reports whether nsqdrill starts the cluster as local processes.
-func (pl *place) own() bool { return !pl.running() && pl.compose == "" && pl.composeProject == "" }
+// local reports whether nsqdrill starts the cluster as local processes.
+func (pl *clusterFlags) local() bool {
+	return !pl.running() && pl.compose == "" && pl.composeProject == ""
+}
 
-// fewestCopying is the minimum number of nsqds in a replication drill. After one is lost, the
+// minReplicationNSQDs is the minimum number of nsqds in a replication drill. After one is lost, the
 // other two can still replicate to each other.
-const fewestCopying = 3
+const minReplicationNSQDs = 3
 
 // open starts the cluster, with its data and logs in dir, or connects to the running one.
-func (pl *place) open(ctx context.Context, dir string, stock bool, seed uint64) (env.Env, error) {
+func (pl *clusterFlags) open(ctx context.Context, dir string, stock bool, seed uint64) (env.Env, error) {
 	if stock {
-		if err := pl.stockable(); err != nil {
+		if err := pl.validateUpstream(); err != nil {
 			return nil, err
 		}
 	}
@@ -126,7 +128,7 @@ func (pl *place) open(ctx context.Context, dir string, stock bool, seed uint64) 
 		}
 		opts.Programs["nsqlookupd"] = program
 		if pl.copies {
-			opts.NSQDs = max(opts.NSQDs, fewestCopying)
+			opts.NSQDs = max(opts.NSQDs, minReplicationNSQDs)
 			opts.Programs["nsqd"] = localcluster.Program{Args: []string{"--copies=2", "--copies-required=2", "--takeover-after=" + drill.TakeoverAfter.String()}}
 		}
 	}
@@ -146,8 +148,8 @@ func (pl *place) open(ctx context.Context, dir string, stock bool, seed uint64) 
 	return nil, fmt.Errorf("--env=%s: must be auto, processes or netns", pl.env)
 }
 
-// stockable returns an error if the flags do not allow starting an upstream NSQ cluster.
-func (pl *place) stockable() error {
+// validateUpstream returns an error if the flags do not allow starting an upstream NSQ cluster.
+func (pl *clusterFlags) validateUpstream() error {
 	switch {
 	case pl.running():
 		return errors.New("--against=stock requires a cluster that nsqdrill starts; remove --lookupd-http-address")
@@ -164,7 +166,7 @@ func (pl *place) stockable() error {
 	return nil
 }
 
-func (pl *place) openRunning(ctx context.Context, dir string) (env.Env, error) {
+func (pl *clusterFlags) openRunning(ctx context.Context, dir string) (env.Env, error) {
 	begin, err := commands("--exec-begin", pl.begin)
 	if err != nil {
 		return nil, err
@@ -192,17 +194,17 @@ func commands(flag string, words []string) (map[env.Kind]string, error) {
 	return out, nil
 }
 
-// assume uses nsqlookupd's default for --inactive-producer-timeout if the flag was not given
+// applyDefaults uses nsqlookupd's default for --inactive-producer-timeout if the flag was not given
 // and nsqdrill does not configure the members.
-func (pl *place) assume(cmd *cobra.Command) {
-	if (pl.goesOn() || pl.compose != "") && !cmd.Flags().Changed("inactive-producer-timeout") {
+func (pl *clusterFlags) applyDefaults(cmd *cobra.Command) {
+	if (pl.external() || pl.compose != "") && !cmd.Flags().Changed("inactive-producer-timeout") {
 		pl.inactive = stockInactive
 	}
 }
 
 // missing returns a function that gives the reason why a fault kind is unavailable, or "". It
 // opens and closes the cluster to find out.
-func (pl *place) missing(ctx context.Context) (func(env.Kind) string, error) {
+func (pl *clusterFlags) missing(ctx context.Context) (func(env.Kind) string, error) {
 	dir, err := os.MkdirTemp("", "nsqdrill-")
 	if err != nil {
 		return nil, err

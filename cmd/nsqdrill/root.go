@@ -76,7 +76,7 @@ clients received against a set of invariants. A drill is one fault scenario.`,
 }
 
 func (p *program) listCommand() *cobra.Command {
-	where := place{say: p.say}
+	where := clusterFlags{say: p.say}
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the drills and show which are unavailable",
@@ -91,7 +91,7 @@ connects to the one that the flags name. It injects no faults.`,
 			if err != nil {
 				return err
 			}
-			p.doctor(missing)
+			p.printAvailability(missing)
 			return nil
 		},
 	}
@@ -99,8 +99,8 @@ connects to the one that the flags name. It injects no faults.`,
 	return cmd
 }
 
-// doctor prints the drills and fault kinds, with the reason for each unavailable one.
-func (p *program) doctor(missing func(env.Kind) string) {
+// printAvailability prints the drills and fault kinds, with the reason for each unavailable one.
+func (p *program) printAvailability(missing func(env.Kind) string) {
 	table := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	for _, d := range drill.Catalogue {
 		why := d.Explain
@@ -183,15 +183,15 @@ invariants, and write the report again. No cluster is needed.`,
 			if err := os.MkdirAll(out, 0o755); err != nil {
 				return err
 			}
-			return p.conclude(judged(run, args[0], history.Limits{Dir: out}, nil), out)
+			return p.writeVerdict(checkRun(run, args[0], history.Limits{Dir: out}, nil), out)
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", "", "directory to write the report to (default: DIRECTORY)")
 	return cmd
 }
 
-// conclude writes the report to dir, prints the verdict and sets the exit code.
-func (p *program) conclude(r *report.Report, dir string) error {
+// writeVerdict writes the report to dir, prints the verdict and sets the exit code.
+func (p *program) writeVerdict(r *report.Report, dir string) error {
 	if err := r.Write(dir); err != nil {
 		return err
 	}

@@ -23,16 +23,16 @@ import (
 	"nsqraft/internal/version"
 )
 
-// A task holds the arguments and flags of nsqdrill run.
-type task struct {
-	place   place
+// A runFlags holds the arguments and flags of nsqdrill run.
+type runFlags struct {
+	place   clusterFlags
 	against string // ours, stock, both
 	out     string
 	opts    drill.Options
 }
 
 func (p *program) runCommand() *cobra.Command {
-	t := &task{place: place{say: p.say}}
+	t := &runFlags{place: clusterFlags{say: p.say}}
 	cmd := &cobra.Command{
 		Use:   "run [DRILL...]",
 		Short: "Run drills against a cluster and write a report",
@@ -69,7 +69,7 @@ missed, 3 inconclusive, 4 no drill was run, 130 interrupted.`,
 	return cmd
 }
 
-func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *task) error {
+func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *runFlags) error {
 	if t.opts.Seed == 0 {
 		t.opts.Seed = rand.Uint64N(1_000_000) + 1
 	}
@@ -79,35 +79,35 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *task) error 
 	if err := t.check(); err != nil {
 		return err
 	}
-	t.place.assume(cmd)
+	t.place.applyDefaults(cmd)
 	if t.against != "ours" && t.against != "stock" && t.against != "both" {
 		return fmt.Errorf("--against=%s: must be ours, stock or both", t.against)
 	}
 	if t.against == "both" {
-		if err := t.place.stockable(); err != nil { // fail before the nsqraft run takes minutes
+		if err := t.place.validateUpstream(); err != nil { // fail before the nsqraft run takes minutes
 			return err
 		}
 	}
 	previous := report.ReadPrevious(t.out)
-	r, err := p.one(ctx, cmd, t, t.out, t.against == "stock", nil)
+	r, err := p.runOnCluster(ctx, cmd, t, t.out, t.against == "stock", nil)
 	if err != nil {
 		return err
 	}
 	r.Previous = previous
 	if t.against == "both" && ctx.Err() == nil {
 		if r.Baseline, err = p.baseline(ctx, cmd, t, r.Run.Faults); err != nil {
-			return errors.Join(err, p.conclude(r, t.out))
+			return errors.Join(err, p.writeVerdict(r, t.out))
 		}
 	}
-	return p.conclude(r, t.out)
+	return p.writeVerdict(r, t.out)
 }
 
 // baseline runs the same drills against upstream NSQ, and writes that report to the stock
 // subdirectory.
-func (p *program) baseline(ctx context.Context, cmd *cobra.Command, t *task, like []history.Fault) (*report.Report, error) {
+func (p *program) baseline(ctx context.Context, cmd *cobra.Command, t *runFlags, like []history.Fault) (*report.Report, error) {
 	fmt.Fprintln(p.stderr, "running the same drills against upstream NSQ")
 	dir := filepath.Join(t.out, "stock")
-	r, err := p.one(ctx, cmd, t, dir, true, like)
+	r, err := p.runOnCluster(ctx, cmd, t, dir, true, like)
 	if err == nil {
 		err = r.Write(dir)
 	}
@@ -117,9 +117,9 @@ func (p *program) baseline(ctx context.Context, cmd *cobra.Command, t *task, lik
 	return r, nil
 }
 
-// one runs the drills against one cluster, with its files in dir, and returns the report
+// runOnCluster runs the drills against one cluster, with its files in dir, and returns the report
 // without writing it. The faults reuse the targets in like, which may be nil.
-func (p *program) one(ctx context.Context, cmd *cobra.Command, t *task, dir string, stock bool, like []history.Fault) (*report.Report, error) {
+func (p *program) runOnCluster(ctx context.Context, cmd *cobra.Command, t *runFlags, dir string, stock bool, like []history.Fault) (*report.Report, error) {
 	_, err := os.Stat(dir)
 	fresh := errors.Is(err, fs.ErrNotExist)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -134,8 +134,8 @@ func (p *program) one(ctx context.Context, cmd *cobra.Command, t *task, dir stri
 		return nil, err
 	}
 	opts := t.opts
-	opts.Copies = t.place.copies && t.place.own()
-	opts.Dir, opts.Stock, opts.GoesOn, opts.Screen = dir, stock, t.place.goesOn(), p.stderr
+	opts.Copies = t.place.copies && t.place.local()
+	opts.Dir, opts.Stock, opts.GoesOn, opts.Screen = dir, stock, t.place.external(), p.stderr
 	if f, ok := p.stderr.(*os.File); ok {
 		opts.Terminal = term.IsTerminal(int(f.Fd()))
 	}
@@ -155,21 +155,21 @@ func (p *program) one(ctx context.Context, cmd *cobra.Command, t *task, dir stri
 			err = nil // the error only reports the interrupt
 		}
 		p.interrupted(err)
-		limits.Time, limits.Total = hurried, hurriedTotal
+		limits.Time, limits.Total = interruptedSearchLimit, interruptedTotalLimit
 	}
 	fmt.Fprintln(p.stderr, "checking the recorded history")
-	return judged(run, dir, limits, err), nil
+	return checkRun(run, dir, limits, err), nil
 }
 
 const (
 	// Time limits for checking the history after an interrupt.
-	hurried      = 5 * time.Second
-	hurriedTotal = 20 * time.Second
+	interruptedSearchLimit = 5 * time.Second
+	interruptedTotalLimit  = 20 * time.Second
 )
 
-// judged checks run, whose files are in dir, and returns its report. err is a failure of the
+// checkRun checks run, whose files are in dir, and returns its report. err is a failure of the
 // run that its header may not record.
-func judged(run *history.Run, dir string, limits history.Limits, err error) *report.Report {
+func checkRun(run *history.Run, dir string, limits history.Limits, err error) *report.Report {
 	limits.Memory = memory()
 	r := &report.Report{Run: run, Dir: dir, Claims: history.Check(run, limits), Broken: run.Header.Ended}
 	switch {
@@ -181,12 +181,12 @@ func judged(run *history.Run, dir string, limits history.Limits, err error) *rep
 	return r
 }
 
-func (p *program) header(cmd *cobra.Command, t *task, dir string, versions map[string]string) history.Header {
+func (p *program) header(cmd *cobra.Command, t *runFlags, dir string, versions map[string]string) history.Header {
 	versions["nsqdrill"] = version.Version
 	return history.Header{
 		ID:        fmt.Sprintf("%s-%d", time.Now().UTC().Format("20060102T150405Z"), t.opts.Seed),
 		Started:   time.Now(),
-		Command:   t.again(cmd),
+		Command:   t.repeatCommand(cmd),
 		Versions:  versions,
 		Machine:   machine(dir),
 		TimeScale: max(1, t.opts.Load.TimeScale),
@@ -197,7 +197,7 @@ func (p *program) header(cmd *cobra.Command, t *task, dir string, versions map[s
 }
 
 // check validates the drill names and flag values.
-func (t *task) check() error {
+func (t *runFlags) check() error {
 	for _, name := range t.opts.Drills {
 		if drill.Named(name) == nil {
 			return fmt.Errorf("unknown drill %q; to list the drills, run: nsqdrill list", name)
@@ -224,8 +224,8 @@ func (t *task) check() error {
 // maxTimeScale keeps the scaled PING interval longer than an upstream nsqd's 1 s timeout.
 const maxTimeScale = 10
 
-// again returns a command line that repeats the same plan.
-func (t *task) again(cmd *cobra.Command) string {
+// repeatCommand returns a command line that repeats the same plan.
+func (t *runFlags) repeatCommand(cmd *cobra.Command) string {
 	words := append([]string{"nsqdrill", "run"}, t.opts.Drills...)
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}

@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	// healWithin is the timeout for the cluster to become healthy after a drill's last fault
+	// recoveryTimeout is the timeout for the cluster to become healthy after a drill's last fault
 	// ends, and for a leader to appear. It only ends the wait; the checkers apply tighter
 	// bounds.
-	healWithin = 60 * time.Second
-	// electWithin is how long to wait for a new leader after a fault targets the old one.
-	electWithin = 5 * time.Second
+	recoveryTimeout = 60 * time.Second
+	// electionTimeout is how long to wait for a new leader after a fault targets the old one.
+	electionTimeout = 5 * time.Second
 )
 
 // errNoLeader is returned when a script targets the leader and the cluster has none.
 var errNoLeader = errors.New("the drill requires a leader, and the cluster has none")
 
-// A breaker injects and records the faults of a drill script. After the first error, or once
+// An injector injects and records the faults of a drill script. After the first error, or once
 // the run is canceled, it stores the error and its methods do nothing, so scripts need not
 // check for errors.
-type breaker struct {
+type injector struct {
 	ctx    context.Context
 	env    env.Env
 	health *health
@@ -40,23 +40,23 @@ type breaker struct {
 
 	err   error // first error of the current drill
 	drill string
-	like  *victims // targets of an earlier run to reuse; may be nil
-	id    int      // ID of the most recent fault
-	open  []*broken
-	done  []*broken // ended, but the cluster has not recovered yet
+	like  *faultTargets // targets of an earlier run to reuse; may be nil
+	id    int           // ID of the most recent fault
+	open  []*injectedFault
+	done  []*injectedFault // ended, but the cluster has not recovered yet
 
 	failed []string // failed drills, in the format of history.Header.Failed
 }
 
-// A broken is an injected fault and its history record.
-type broken struct {
+// An injectedFault is an injected fault and its history record.
+type injectedFault struct {
 	fault  env.Fault
 	record history.Fault
 	pids   map[string]int // PID of each target at injection; 0 if unknown
 }
 
 // stopped reports whether the drill has failed or the run was canceled.
-func (b *breaker) stopped() bool {
+func (b *injector) stopped() bool {
 	if b.err == nil {
 		b.err = b.ctx.Err()
 	}
@@ -64,18 +64,18 @@ func (b *breaker) stopped() bool {
 }
 
 // do runs a script step that is not a fault, and stores its error. It does nothing if the
-// breaker has stopped.
-func (b *breaker) do(f func(context.Context) error) {
+// injector has stopped.
+func (b *injector) do(f func(context.Context) error) {
 	if !b.stopped() {
 		b.err = f(b.ctx)
 	}
 }
 
 // nodes returns the names of all members.
-func (b *breaker) nodes() []string { return names(b.env.Nodes()) }
+func (b *injector) nodes() []string { return names(b.env.Nodes()) }
 
 // nsqd returns the name of a random nsqd. The cluster must have at least one.
-func (b *breaker) nsqd() string {
+func (b *injector) nsqd() string {
 	all := names(b.env.NSQDs())
 	return all[b.rng.IntN(len(all))]
 }
@@ -88,23 +88,23 @@ func names(nodes []env.Node) []string {
 	return out
 }
 
-// leader returns the leader's name, waiting up to healWithin for an election. Upstream NSQ has
+// leader returns the leader's name, waiting up to recoveryTimeout for an election. Upstream NSQ has
 // no leader, so there it returns a random nsqlookupd.
-func (b *breaker) leader() string {
+func (b *injector) leader() string {
 	if b.health.stock {
 		all := b.nodes()
 		return all[b.rng.IntN(len(all))]
 	}
-	name := b.health.awaitLeader(b.ctx, healWithin, "")
+	name := b.health.awaitLeader(b.ctx, recoveryTimeout, "")
 	if name == "" && !b.stopped() {
 		b.err = errNoLeader
 	}
 	return name
 }
 
-// sides returns the leader, and the other members in random order. others is padded to at
+// leaderAndOthers returns the leader, and the other members in random order. others is padded to at
 // least two entries with "", which no fault accepts as a target.
-func (b *breaker) sides() (leader string, others []string) {
+func (b *injector) leaderAndOthers() (leader string, others []string) {
 	leader = b.leader()
 	others = slices.DeleteFunc(b.nodes(), func(name string) bool { return name == leader })
 	b.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -112,21 +112,21 @@ func (b *breaker) sides() (leader string, others []string) {
 }
 
 // follower returns the name of a random follower.
-func (b *breaker) follower() string {
-	_, others := b.sides()
+func (b *injector) follower() string {
+	_, others := b.leaderAndOthers()
 	return others[0]
 }
 
 // begin injects f into targets and records it. If the leader is a target, the record names it
 // as OldLeader.
-func (b *breaker) begin(f env.Fault, targets ...string) *broken {
+func (b *injector) begin(f env.Fault, targets ...string) *injectedFault {
 	if b.stopped() {
-		return new(broken)
+		return new(injectedFault)
 	}
 	b.id++
 	f.Targets = targets
-	f.Targets = b.like.instead(b.drill, f)
-	x := &broken{fault: f, record: history.Fault{
+	f.Targets = b.like.targetsFor(b.drill, f)
+	x := &injectedFault{fault: f, record: history.Fault{
 		ID: b.id, Drill: b.drill, Kind: string(f.Kind), Target: strings.Join(f.Targets, ","), Detail: detail(f),
 	}}
 	if !b.health.stock {
@@ -135,7 +135,7 @@ func (b *breaker) begin(f env.Fault, targets ...string) *broken {
 		}
 	}
 	x.pids = b.pids(f.Targets)
-	x.record.Held, x.record.Note = b.held(f)
+	x.record.Held, x.record.Note = b.memoryBacklog(f)
 	x.record.Begin = b.rec.Now()
 	b.rec.Fault(x.record)
 	b.open = append(b.open, x)
@@ -150,9 +150,9 @@ func (b *breaker) begin(f env.Fault, targets ...string) *broken {
 	return x
 }
 
-// held returns the in-memory message counts of the nsqds among f's targets, if f destroys
+// memoryBacklog returns the in-memory message counts of the nsqds among f's targets, if f destroys
 // their memory. If an nsqd does not respond, its counts are omitted and why gives the reason.
-func (b *breaker) held(f env.Fault) (all []history.Held, why string) {
+func (b *injector) memoryBacklog(f env.Fault) (all []history.Held, why string) {
 	if f.Kind != env.Kill && f.Kind != env.Wipe && f.Kind != env.PowerCut {
 		return nil, ""
 	}
@@ -170,7 +170,7 @@ func (b *breaker) held(f env.Fault) (all []history.Held, why string) {
 }
 
 // pids returns the PID of each target, by name.
-func (b *breaker) pids(targets []string) map[string]int {
+func (b *injector) pids(targets []string) map[string]int {
 	all := make(map[string]int)
 	for _, n := range slices.Concat(b.env.Nodes(), b.env.NSQDs()) {
 		if slices.Contains(targets, n.Name) {
@@ -186,7 +186,7 @@ var mayEnd = []env.Kind{env.DiskFull, env.DiskHang, env.SlowFsync}
 
 // ended returns the comma-separated targets of x that exited on their own because of the
 // fault. Call it after the fault has ended; it detects restarts by their new PID.
-func (b *breaker) ended(x *broken) string {
+func (b *injector) ended(x *injectedFault) string {
 	var all []string
 	now := b.pids(x.fault.Targets)
 	for _, name := range x.fault.Targets {
@@ -214,9 +214,9 @@ func detail(f env.Fault) string {
 	return strings.Join(parts, " ")
 }
 
-// succeeded waits up to limit for a new leader and records it in x. It does nothing unless x
+// awaitNewLeader waits up to limit for a new leader and records it in x. It does nothing unless x
 // targeted the leader.
-func (b *breaker) succeeded(x *broken, limit time.Duration) {
+func (b *injector) awaitNewLeader(x *injectedFault, limit time.Duration) {
 	if x.record.OldLeader == "" || b.stopped() {
 		return
 	}
@@ -229,9 +229,9 @@ func (b *breaker) succeeded(x *broken, limit time.Duration) {
 }
 
 // loadBegins records a fault that consists of client behaviour and leaves the environment alone.
-func (b *breaker) loadBegins(kind, target, detail string) *broken {
+func (b *injector) loadBegins(kind, target, detail string) *injectedFault {
 	b.id++
-	x := &broken{record: history.Fault{
+	x := &injectedFault{record: history.Fault{
 		ID: b.id, Drill: b.drill, Kind: kind, Target: target, Detail: detail, Begin: b.rec.Now(),
 	}}
 	x.record.Began = x.record.Begin
@@ -242,7 +242,7 @@ func (b *breaker) loadBegins(kind, target, detail string) *broken {
 }
 
 // hold sleeps for d, or until the run is canceled.
-func (b *breaker) hold(d time.Duration) {
+func (b *injector) hold(d time.Duration) {
 	if b.stopped() {
 		return
 	}
@@ -252,9 +252,9 @@ func (b *breaker) hold(d time.Duration) {
 	}
 }
 
-// steady waits until one member has been the leader for d without interruption. It gives up
+// awaitStableLeader waits until one member has been the leader for d without interruption. It gives up
 // after a minute.
-func (b *breaker) steady(d time.Duration) {
+func (b *injector) awaitStableLeader(d time.Duration) {
 	begun, since, term := time.Now(), time.Now(), uint64(0)
 	for time.Since(since) < d && time.Since(begun) < time.Minute && !b.stopped() {
 		if _, now := b.health.leads(b.ctx); now != term || now == 0 {
@@ -265,12 +265,12 @@ func (b *breaker) steady(d time.Duration) {
 }
 
 // end undoes a fault.
-func (b *breaker) end(x *broken) {
+func (b *injector) end(x *injectedFault) {
 	if b.stopped() {
 		return
 	}
 	x.record.End = b.rec.Now()
-	b.open = slices.DeleteFunc(b.open, func(other *broken) bool { return other == x })
+	b.open = slices.DeleteFunc(b.open, func(other *injectedFault) bool { return other == x })
 	b.done = append(b.done, x)
 	err := b.env.End(b.ctx, x.fault)
 	x.record.Ended = b.ended(x)
@@ -283,21 +283,21 @@ func (b *breaker) end(x *broken) {
 }
 
 // endAll ends the faults in order without pausing, and waits until the cluster is healthy.
-func (b *breaker) endAll(all ...*broken) {
+func (b *injector) endAll(all ...*injectedFault) {
 	for _, x := range all {
 		b.end(x)
 	}
-	b.healed()
+	b.awaitRecovery()
 }
 
-// healed waits until the cluster is healthy, and records that time in the ended faults.
-func (b *breaker) healed() { b.healedWithin(healWithin) }
+// awaitRecovery waits until the cluster is healthy, and records that time in the ended faults.
+func (b *injector) awaitRecovery() { b.awaitRecoveryWithin(recoveryTimeout) }
 
-func (b *breaker) healedWithin(limit time.Duration) {
+func (b *injector) awaitRecoveryWithin(limit time.Duration) {
 	if b.stopped() {
 		return
 	}
-	ok := await(b.ctx, limit, b.health.well)
+	ok := await(b.ctx, limit, b.health.healthy)
 	if b.stopped() {
 		return
 	}
@@ -316,26 +316,26 @@ func (b *breaker) healedWithin(limit time.Duration) {
 	}
 }
 
-// settle waits until the upstream nsqlookupds list all nsqds again, so that the effect of one
+// awaitUpstreamListing waits until the upstream nsqlookupds list all nsqds again, so that the effect of one
 // drill is not attributed to the next. It does nothing for nsqraft, which keeps its
 // registrations.
-func (b *breaker) settle() {
-	if b.health.stock && !b.stopped() && !await(b.ctx, healWithin, b.load.Complete) {
-		b.screen.say("  some nsqds are still missing from lookups %s after %s ended", healWithin, b.drill)
+func (b *injector) awaitUpstreamListing() {
+	if b.health.stock && !b.stopped() && !await(b.ctx, recoveryTimeout, b.load.Complete) {
+		b.screen.say("  some nsqds are still missing from lookups %s after %s ended", recoveryTimeout, b.drill)
 	}
 }
 
-// one injects f into targets for d, and then waits until the cluster is healthy.
-func (b *breaker) one(f env.Fault, d time.Duration, targets ...string) {
+// injectFor injects f into targets for d, and then waits until the cluster is healthy.
+func (b *injector) injectFor(f env.Fault, d time.Duration, targets ...string) {
 	x := b.begin(f, targets...)
 	begun := time.Now()
-	b.succeeded(x, min(d, electWithin))
+	b.awaitNewLeader(x, min(d, electionTimeout))
 	b.hold(d - time.Since(begun))
 	b.endAll(x)
 }
 
 // undo ends the faults that a failed script left active.
-func (b *breaker) undo(ctx context.Context) error {
+func (b *injector) undo(ctx context.Context) error {
 	now := b.rec.Now()
 	err := b.env.Heal(ctx)
 	for _, x := range b.open {

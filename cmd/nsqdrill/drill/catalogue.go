@@ -18,7 +18,7 @@ type Drill struct {
 	NSQD    bool       // requires at least one real nsqd
 	Copies  bool       // requires message replication
 	Clients int        // number of concurrent extra clients
-	script  func(b *breaker)
+	script  func(b *injector)
 }
 
 // Fault durations. An upstream nsqd checks its connections only every 15 s, but failover
@@ -81,10 +81,10 @@ var Catalogue = []*Drill{
 		script:  oneSurvivor(env.Kill, true)},
 	{Name: "flapping-follower", Needs: kinds(env.Isolate),
 		Explain: "disconnect and reconnect a follower's link at intervals of 500 ms",
-		script:  func(b *breaker) { b.flap(b.follower()) }},
+		script:  func(b *injector) { b.flap(b.follower()) }},
 	{Name: "flapping-leader", Needs: kinds(env.Isolate),
 		Explain: "disconnect and reconnect the leader's link at intervals of 500 ms",
-		script:  func(b *breaker) { b.flap(b.leader()) }},
+		script:  func(b *injector) { b.flap(b.leader()) }},
 	{Name: "swizzle-clog", Needs: kinds(env.Isolate),
 		Explain: "disconnect the members one at a time, then reconnect them in random order",
 		script:  swizzle},
@@ -93,10 +93,10 @@ var Catalogue = []*Drill{
 		script:  onAll(env.Fault{Kind: env.Delay, Amount: 50 * time.Millisecond, Jitter: 30 * time.Millisecond}, long)},
 	{Name: "thin-link", Needs: kinds(env.Thin, env.Wipe),
 		Explain: "restart a follower with an empty disk on a 1 Mbit/s link; it fetches 30,000 topics without affecting the other members",
-		script:  backBehind(env.Fault{Kind: env.Thin, Rate: 1_000_000})},
+		script:  slowCatchUp(env.Fault{Kind: env.Thin, Rate: 1_000_000})},
 	{Name: "far-node", Needs: kinds(env.Delay, env.Wipe),
 		Explain: "restart a follower with an empty disk and a 250 ms round trip; it fetches 30,000 topics without affecting the other members",
-		script:  backBehind(env.Fault{Kind: env.Delay, Amount: 125 * time.Millisecond})},
+		script:  slowCatchUp(env.Fault{Kind: env.Delay, Amount: 125 * time.Millisecond})},
 	{Name: "lossy-link", Needs: kinds(env.Loss),
 		Explain: "drop 30 % of the packets that the leader sends to the other members",
 		script:  onLeader(env.Fault{Kind: env.Loss, Percent: 30}, long)},
@@ -153,7 +153,7 @@ var Catalogue = []*Drill{
 		script:  onLeader(env.Fault{Kind: env.SlowFsync, Amount: 100 * time.Millisecond}, long)},
 	{Name: "slow-disk", Needs: kinds(env.SlowFsync, env.Wipe),
 		Explain: "restart a follower with an empty disk that takes 500 ms per fsync; it fetches 30,000 topics without affecting the other members",
-		script:  backBehind(env.Fault{Kind: env.SlowFsync, Amount: 500 * time.Millisecond})},
+		script:  slowCatchUp(env.Fault{Kind: env.SlowFsync, Amount: 500 * time.Millisecond})},
 	{Name: "disk-turns-slow", Needs: kinds(env.SlowFsync, env.Kill), Stock: true,
 		Explain: "delay each fsync of a running follower by 150 ms, then kill -9 the leader; the others commit within 5 s",
 		script:  slowElection(1, 150*time.Millisecond)},
@@ -192,7 +192,7 @@ var Catalogue = []*Drill{
 		script:  onNSQD(env.Fault{Kind: env.Stop}, brief)},
 	{Name: "nsqd-drain", Needs: kinds(env.Drain), NSQD: true,
 		Explain: "drain an nsqd whose consumers are slow, and kill it after 10 s, as Docker does; it loses no message",
-		script:  drainCutShort},
+		script:  interruptedDrain},
 	{Name: "poison-message", Stock: true, NSQD: true,
 		Explain: "a consumer with RDY 1 always requeues one message; the backlog in memory and on disk is still delivered",
 		script:  poisonMessage},
@@ -217,7 +217,7 @@ var Catalogue = []*Drill{
 	{Name: "nsqd-rolling-restart", Needs: kinds(env.Stop), Copies: true,
 		Explain: "restart all nsqds with --copies=2 one at a time, as in an upgrade; no failover occurs",
 		script:  rollingNSQDs},
-	{Name: "soup", Needs: ingredients,
+	{Name: "soup", Needs: soupFaults,
 		Explain: "inject random faults into two members at once; the cluster recovers after both faults end",
 		script:  soup},
 	{Name: "reconnect-storm", Stock: true, Clients: stormClients,
@@ -225,8 +225,8 @@ var Catalogue = []*Drill{
 		script:  reconnect},
 }
 
-// ingredients are the fault kinds from which the soup drill chooses.
-var ingredients = kinds(env.Kill, env.Stop, env.Pause, env.Isolate, env.Deaf, env.Mute)
+// soupFaults are the fault kinds from which the soup drill chooses.
+var soupFaults = kinds(env.Kill, env.Stop, env.Pause, env.Isolate, env.Deaf, env.Mute)
 
 func kinds(all ...env.Kind) []env.Kind { return all }
 
@@ -268,24 +268,24 @@ func Named(name string) *Drill {
 }
 
 // onLeader returns a script that injects f into the leader for d.
-func onLeader(f env.Fault, d time.Duration) func(*breaker) {
-	return func(b *breaker) { b.one(f, d, b.leader()) }
+func onLeader(f env.Fault, d time.Duration) func(*injector) {
+	return func(b *injector) { b.injectFor(f, d, b.leader()) }
 }
 
-func onFollower(f env.Fault, d time.Duration) func(*breaker) {
-	return func(b *breaker) { b.one(f, d, b.follower()) }
+func onFollower(f env.Fault, d time.Duration) func(*injector) {
+	return func(b *injector) { b.injectFor(f, d, b.follower()) }
 }
 
-func onAll(f env.Fault, d time.Duration) func(*breaker) {
-	return func(b *breaker) { b.one(f, d, b.nodes()...) }
+func onAll(f env.Fault, d time.Duration) func(*injector) {
+	return func(b *injector) { b.injectFor(f, d, b.nodes()...) }
 }
 
-func onNSQD(f env.Fault, d time.Duration) func(*breaker) {
-	return func(b *breaker) { b.one(f, d, b.nsqd()) }
+func onNSQD(f env.Fault, d time.Duration) func(*injector) {
+	return func(b *injector) { b.injectFor(f, d, b.nsqd()) }
 }
 
-func bridge(b *breaker) {
-	leader, others := b.sides()
+func bridge(b *injector) {
+	leader, others := b.leaderAndOthers()
 	there := b.begin(env.Fault{Kind: env.Cut}, leader, others[0])
 	back := b.begin(env.Fault{Kind: env.Cut}, others[0], leader)
 	b.hold(long)
@@ -293,7 +293,7 @@ func bridge(b *breaker) {
 }
 
 // eachOf injects a fault of kind k into each named node in turn, pausing after each.
-func (b *breaker) eachOf(names []string, k env.Kind, pause time.Duration) (all []*broken) {
+func (b *injector) eachOf(names []string, k env.Kind, pause time.Duration) (all []*injectedFault) {
 	for _, name := range names {
 		all = append(all, b.begin(env.Fault{Kind: k}, name))
 		b.hold(pause)
@@ -301,66 +301,66 @@ func (b *breaker) eachOf(names []string, k env.Kind, pause time.Duration) (all [
 	return all
 }
 
-func noQuorum(b *breaker) {
+func noQuorum(b *injector) {
 	all := b.eachOf(b.nodes(), env.Isolate, 0)
 	b.hold(long)
 	b.endAll(all...)
 }
 
-func (b *breaker) flap(node string) {
+func (b *injector) flap(node string) {
 	for range 8 {
 		x := b.begin(env.Fault{Kind: env.Isolate}, node)
 		b.hold(500 * time.Millisecond)
 		b.end(x)
 		b.hold(500 * time.Millisecond)
 	}
-	b.healed()
+	b.awaitRecovery()
 }
 
-func swizzle(b *breaker) {
+func swizzle(b *injector) {
 	nodes := b.nodes()
 	b.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	b.endByChance(b.eachOf(nodes, env.Isolate, time.Second), time.Second)
+	b.endInRandomOrder(b.eachOf(nodes, env.Isolate, time.Second), time.Second)
 }
 
-func coldStart(b *breaker) {
-	b.endByChance(b.eachOf(b.nodes(), env.Kill, 0), brief)
+func coldStart(b *injector) {
+	b.endInRandomOrder(b.eachOf(b.nodes(), env.Kill, 0), brief)
 }
 
-// endByChance ends the faults in random order, pausing after each, and waits until the cluster
+// endInRandomOrder ends the faults in random order, pausing after each, and waits until the cluster
 // is healthy.
-func (b *breaker) endByChance(all []*broken, pause time.Duration) {
+func (b *injector) endInRandomOrder(all []*injectedFault, pause time.Duration) {
 	b.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	for _, x := range all {
 		b.end(x)
 		b.hold(pause)
 	}
-	b.healed()
+	b.awaitRecovery()
 }
 
 // rolling returns a script that injects and ends a fault of kind k on one member at a time,
 // waiting for the cluster to recover in between.
-func rolling(k env.Kind) func(*breaker) {
-	return func(b *breaker) {
+func rolling(k env.Kind) func(*injector) {
+	return func(b *injector) {
 		for _, name := range b.nodes() {
 			x := b.begin(env.Fault{Kind: k}, name)
-			b.succeeded(x, electWithin)
+			b.awaitNewLeader(x, electionTimeout)
 			b.endAll(x)
-			b.hold(between)
+			b.hold(pauseBetweenDrills)
 		}
 	}
 }
 
-func lostMajority(b *breaker) {
-	leader, others := b.sides()
-	b.one(env.Fault{Kind: env.Recover}, brief, leader, others[0])
+func lostMajority(b *injector) {
+	leader, others := b.leaderAndOthers()
+	b.injectFor(env.Fault{Kind: env.Recover}, brief, leader, others[0])
 }
 
 // wipedMajority leaves two of three members without the latest acknowledged writes: one was
 // partitioned, and the other was wiped. They must not elect a leader. The old leader restarts
 // only after they have had enough time to do so.
-func wipedMajority(b *breaker) {
-	leader, others := b.sides()
+func wipedMajority(b *injector) {
+	leader, others := b.leaderAndOthers()
 	behind := b.begin(env.Fault{Kind: env.Isolate}, others[0])
 	b.hold(brief)
 	dead := b.begin(env.Fault{Kind: env.Kill}, leader)
@@ -381,7 +381,7 @@ const (
 
 // reconnect connects stormClients simulated nsqds, keeps them briefly, and disconnects them
 // all at once.
-func reconnect(b *breaker) {
+func reconnect(b *injector) {
 	b.do(func(ctx context.Context) error {
 		x := b.loadBegins("storm", strings.Join(b.nodes(), ","), fmt.Sprintf("%d nsqds with %d topics each", stormClients, stormTopics))
 		ctx, cancel := context.WithTimeout(ctx, stormWithin)
@@ -396,25 +396,25 @@ func reconnect(b *breaker) {
 		}
 		return err
 	})
-	b.healed()
+	b.awaitRecovery()
 }
 
 // soup injects overlapping random faults into two members, and ends them one at a time.
-func soup(b *breaker) {
+func soup(b *injector) {
 	nodes := append(b.nodes(), "") // padding; "" is never a valid target
 	b.rng.Shuffle(len(nodes)-1, func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	var both []*broken
+	var both []*injectedFault
 	for _, node := range nodes[:2] {
-		both = append(both, b.begin(env.Fault{Kind: ingredients[b.rng.IntN(len(ingredients))]}, node))
-		b.someTime()
+		both = append(both, b.begin(env.Fault{Kind: soupFaults[b.rng.IntN(len(soupFaults))]}, node))
+		b.sleepRandom()
 	}
 	b.rng.Shuffle(len(both), func(i, j int) { both[i], both[j] = both[j], both[i] })
 	b.end(both[0])
-	b.someTime()
+	b.sleepRandom()
 	b.endAll(both[1])
 }
 
-// someTime sleeps for a random duration between down and brief.
-func (b *breaker) someTime() {
+// sleepRandom sleeps for a random duration between down and brief.
+func (b *injector) sleepRandom() {
 	b.hold(down + time.Duration(b.rng.Int64N(int64(brief-down))))
 }

@@ -23,13 +23,13 @@ const (
 	readyWithin = 60 * time.Second
 	// warmUp is how long the workload runs before the first fault, to provide a baseline.
 	warmUp = 2 * time.Second
-	// between is the fault-free pause between two drills.
-	between = time.Second
+	// pauseBetweenDrills is the fault-free pause between two drills.
+	pauseBetweenDrills = time.Second
 	// watchFor is the duration of an observe-only run (Options.Watch).
 	watchFor = 20 * time.Second
-	// quiet is the fault-free period before the workload ends. All recovery guarantees must be
+	// quietPeriod is the fault-free period before the workload ends. All recovery guarantees must be
 	// met within it.
-	quiet = 6 * time.Second
+	quietPeriod = 6 * time.Second
 	// lastReadsWithin is the timeout for the final lookups and for delivering the remaining
 	// messages.
 	lastReadsWithin = 30 * time.Second
@@ -78,7 +78,7 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 	}
 	shown := e.Nodes()[0].Shown
 	client := clusterinfo.NewClient(clusterinfo.Options{
-		ConnectTimeout: askWithin, RequestTimeout: askWithin, UserAgent: "nsqdrill", TLS: shown.TLS, LookupdToken: shown.LookupdToken,
+		ConnectTimeout: statusTimeout, RequestTimeout: statusTimeout, UserAgent: "nsqdrill", TLS: shown.TLS, LookupdToken: shown.LookupdToken,
 	})
 	return run(ctx, e, o, client, func(r *history.Recorder) load { return workload.New(e, r, o.Load) })
 }
@@ -135,7 +135,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 			return nil, fmt.Errorf("the preflight check failed, and the cluster was not changed: %w", err)
 		}
 	}
-	if !await(ctx, readyWithin, h.well) {
+	if !await(ctx, readyWithin, h.healthy) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -148,7 +148,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	load := newLoad(rec)
 	scr := newScreen(o.Screen, o.Terminal, rec, load, h)
 	announce(ctx, o, p, h, scr)
-	b := &breaker{env: breakable, health: h, rec: rec, screen: scr, load: load, like: victimsOf(o.Like), crowd: cmp.Or(o.Crowd, usualCrowd)}
+	b := &injector{env: breakable, health: h, rec: rec, screen: scr, load: load, like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd)}
 
 	head := o.Header
 	runErr := underLoad(ctx, load, scr, func(ctx context.Context) error {
@@ -157,7 +157,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 			b.hold(watchFor)
 			return ctx.Err()
 		}
-		if err := breakThings(ctx, p, rng, b, func() { watch(e, rec, &head) }); err != nil {
+		if err := runDrills(ctx, p, rng, b, func() { watch(e, rec, &head) }); err != nil {
 			return err
 		}
 		head.Quiet = rec.Now()
@@ -258,12 +258,12 @@ func underLoad(ctx context.Context, load load, scr *screen, f func(context.Conte
 	return errors.Join(fmt.Errorf("run the workload: %w", loadErr), err)
 }
 
-// breakThings runs the drills of p and calls after when each one ends. A failed drill is
+// runDrills runs the drills of p and calls after when each one ends. A failed drill is
 // recorded and undone, and the run continues. The run stops if the cluster does not recover.
 //
 // Each drill has its own random source, so events in one drill do not change the choices of
 // the next, and the same seed selects the same targets.
-func breakThings(ctx context.Context, p *plan, rng *rand.Rand, b *breaker, after func()) error {
+func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after func()) error {
 	b.hold(warmUp)
 	for d := p.next(); d != nil && !b.stopped(); d = p.next() {
 		b.drill, b.rng = d.Name, rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
@@ -284,16 +284,16 @@ func breakThings(ctx context.Context, p *plan, rng *rand.Rand, b *breaker, after
 			b.screen.failed(d, err)
 		}
 		after()
-		b.settle()
-		b.hold(between)
+		b.awaitUpstreamListing()
+		b.hold(pauseBetweenDrills)
 	}
-	b.hold(quiet)
+	b.hold(quietPeriod)
 	return ctx.Err()
 }
 
 // clean clears the error of a failed drill, undoes all faults and waits until the cluster is
 // healthy. If ctx is canceled, it still undoes the faults but does not wait.
-func (b *breaker) clean(ctx context.Context) error {
+func (b *injector) clean(ctx context.Context) error {
 	b.err = nil
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
@@ -304,7 +304,7 @@ func (b *breaker) clean(ctx context.Context) error {
 	if err := b.undo(ctx); err != nil {
 		return err
 	}
-	b.healed()
+	b.awaitRecovery()
 	return b.err
 }
 

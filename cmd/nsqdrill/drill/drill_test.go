@@ -32,7 +32,7 @@ type madeUp struct {
 	illAfter env.Kind            // after which the cluster is not well any more
 	stuck    error               // of Heal
 	loadErr  error               // of the clients, at once
-	leaves   time.Time           // from when on nobody leads for twice healWithin
+	leaves   time.Time           // from when on nobody leads for twice recoveryTimeout
 	noNSQDs  bool
 	onBegin  func(env.Fault)
 
@@ -127,7 +127,7 @@ func (m *madeUp) Cluster(_ context.Context, node string) (*clusterinfo.Cluster, 
 	for _, n := range m.Nodes() {
 		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: !m.hit(n.Name)})
 	}
-	if away := time.Since(m.leaves); !time.Now().Before(m.since) && (away < 0 || away > 2*healWithin) {
+	if away := time.Since(m.leaves); !time.Now().Before(m.since) && (away < 0 || away > 2*recoveryTimeout) {
 		if c.Leader = m.leader; node == m.leader {
 			c.Role = "leader"
 		}

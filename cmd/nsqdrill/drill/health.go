@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// askWithin is the timeout of a health request. A slower member counts as unhealthy.
-	askWithin = 700 * time.Millisecond
-	// askEvery is the polling interval of await.
-	askEvery = 20 * time.Millisecond
+	// statusTimeout is the timeout of a health request. A slower member counts as unhealthy.
+	statusTimeout = 700 * time.Millisecond
+	// statusInterval is the polling interval of await.
+	statusInterval = 20 * time.Millisecond
 )
 
 // A health queries the health of an environment's nodes.
@@ -103,7 +103,7 @@ func await(ctx context.Context, limit time.Duration, ok func(context.Context) bo
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(askEvery):
+		case <-time.After(statusInterval):
 		}
 	}
 }
@@ -121,10 +121,10 @@ func (h *health) awaitLeader(ctx context.Context, limit time.Duration, not strin
 	return name
 }
 
-// well reports whether the cluster is healthy: all members respond, follow the same leader and
+// healthy reports whether the cluster is healthy: all members respond, follow the same leader and
 // are voters. With message replication, all replicas must also be in sync. Upstream
 // nsqlookupds only have to respond.
-func (h *health) well(ctx context.Context) bool {
+func (h *health) healthy(ctx context.Context) bool {
 	if h.stock {
 		return h.answering(ctx)
 	}
@@ -138,12 +138,12 @@ func (h *health) well(ctx context.Context) bool {
 		}
 		leader = c.Leader
 	}
-	return !h.copies || h.copied(ctx, "")
+	return !h.copies || h.replicasInSync(ctx, "")
 }
 
-// copied reports whether every nsqd except gone has a replica in sync, and no failover is
+// replicasInSync reports whether every nsqd except gone has a replica in sync, and no failover is
 // outstanding, either for gone or for a disconnected primary. gone may be "".
-func (h *health) copied(ctx context.Context, gone string) bool {
+func (h *health) replicasInSync(ctx context.Context, gone string) bool {
 	address := ""
 	all := slices.DeleteFunc(h.env.NSQDs(), func(n env.Node) bool {
 		if n.Name == gone {
@@ -167,8 +167,8 @@ func (h *health) copied(ctx context.Context, gone string) bool {
 	return true
 }
 
-// keeperOf returns the name of owner's replica, or "" if it has none.
-func (h *health) keeperOf(ctx context.Context, owner string) string {
+// replicaOf returns the name of owner's replica, or "" if it has none.
+func (h *health) replicaOf(ctx context.Context, owner string) string {
 	all := h.env.NSQDs()
 	of := slices.IndexFunc(all, func(n env.Node) bool { return n.Name == owner })
 	if of < 0 {

@@ -5,23 +5,23 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// victims holds the fault targets of one run, so that a second run can use the same ones.
+// faultTargets holds the fault targets of one run, so that a second run can use the same ones.
 // Upstream NSQ has no leader, so its run cannot choose targets by role.
-type victims struct {
+type faultTargets struct {
 	left map[string][]history.Fault // faults not yet replayed, in order, by drill
 }
 
-func victimsOf(faults []history.Fault) *victims {
-	v := &victims{left: make(map[string][]history.Fault)}
+func faultTargetsOf(faults []history.Fault) *faultTargets {
+	v := &faultTargets{left: make(map[string][]history.Fault)}
 	for _, f := range faults {
 		v.left[f.Drill] = append(v.left[f.Drill], f)
 	}
 	return v
 }
 
-// instead returns the targets for f. They are the targets of the drill's next fault in the
+// targetsFor returns the targets for f. They are the targets of the drill's next fault in the
 // other run if that fault has the same kind, and f.Targets otherwise. v may be nil.
-func (v *victims) instead(drill string, f env.Fault) []string {
+func (v *faultTargets) targetsFor(drill string, f env.Fault) []string {
 	if v == nil || len(v.left[drill]) == 0 {
 		return f.Targets
 	}

@@ -11,8 +11,8 @@ import (
 
 // lateClock starts two followers with wrong clocks, corrects the clocks, and then creates
 // tombstones through every member.
-func lateClock(b *breaker) {
-	_, others := b.sides()
+func lateClock(b *injector) {
+	_, others := b.leaderAndOthers()
 	for i, off := range []time.Duration{-time.Hour, time.Hour} {
 		b.endAll(b.begin(env.Fault{Kind: env.LateClock, Amount: off}, others[i]))
 	}
@@ -21,7 +21,7 @@ func lateClock(b *breaker) {
 
 // deletedTopics removes an nsqd's topics while one of its members is down. It deletes one
 // topic immediately and one later; the rest are unregistered when the nsqd stops.
-func deletedTopics(b *breaker) {
+func deletedTopics(b *injector) {
 	node, nsqd := b.follower(), b.nsqd()
 	var topics []string
 	b.do(func(ctx context.Context) (err error) {
@@ -46,9 +46,9 @@ func deletedTopics(b *breaker) {
 // stopTimeout is Docker's default timeout for stopping a container.
 const stopTimeout = 10 * time.Second
 
-// drainCutShort builds a backlog with slow consumers and then drains the nsqd, killing it
+// interruptedDrain builds a backlog with slow consumers and then drains the nsqd, killing it
 // after stopTimeout.
-func drainCutShort(b *breaker) {
+func interruptedDrain(b *injector) {
 	nsqd := b.nsqd()
 	hurry := b.load.Slow()
 	defer hurry()
@@ -60,41 +60,41 @@ func drainCutShort(b *breaker) {
 
 // replaceAll replaces the members one at a time, the leader last. It fails instead of
 // continuing if the next replacement could lose the quorum.
-func replaceAll(b *breaker) {
-	leader, others := b.sides()
+func replaceAll(b *injector) {
+	leader, others := b.leaderAndOthers()
 	for _, name := range append(others, leader) {
 		x := b.begin(env.Fault{Kind: env.Replace}, name)
-		b.succeeded(x, electWithin)
+		b.awaitNewLeader(x, electionTimeout)
 		b.end(x)
 		if b.stopped() {
 			return
 		}
 		x.record.Voters = b.health.voters(b.ctx)
 		b.rec.Fault(x.record)
-		b.healed()
+		b.awaitRecovery()
 		if n := len(b.nodes()); !b.stopped() && x.record.Voters < n {
 			b.err = fmt.Errorf("nsqctl cluster wait succeeded although only %d of %d members were voters", x.record.Voters, n)
 		}
 	}
 }
 
-// noticed is how long the leader must be stable for a removed member to detect its removal and
+// removalObservation is how long the leader must be stable for a removed member to detect its removal and
 // then be observed for several seconds.
-const noticed = 10 * time.Second
+const removalObservation = 10 * time.Second
 
 // removeNode removes a follower, and lets it rejoin after it has had time to detect the
 // removal.
-func removeNode(b *breaker) {
+func removeNode(b *injector) {
 	x := b.begin(env.Fault{Kind: env.Remove}, b.follower())
-	b.steady(noticed)
+	b.awaitStableLeader(removalObservation)
 	b.endAll(x)
 }
 
-// usualCrowd is a number of topics that produces a snapshot larger than 2 MB.
-const usualCrowd = 30_000
+// defaultCrowd is a number of topics that produces a snapshot larger than 2 MB.
+const defaultCrowd = 30_000
 
-// crowded registers the given number of extra topics, which remain until leave is called.
-func (b *breaker) crowded(topics int) (leave func()) {
+// registerExtraTopics registers the given number of extra topics, which remain until leave is called.
+func (b *injector) registerExtraTopics(topics int) (leave func()) {
 	leave = func() {}
 	b.do(func(ctx context.Context) (err error) {
 		leave, err = b.load.Crowd(ctx, topics)
@@ -103,14 +103,14 @@ func (b *breaker) crowded(topics int) (leave func()) {
 	return leave
 }
 
-// backBehind returns a script that wipes a follower and makes it fetch a large registry under
+// slowCatchUp returns a script that wipes a follower and makes it fetch a large registry under
 // the fault slow.
-func backBehind(slow env.Fault) func(*breaker) {
-	return func(b *breaker) {
+func slowCatchUp(slow env.Fault) func(*injector) {
+	return func(b *injector) {
 		node := b.follower()
-		defer b.crowded(b.crowd)()
+		defer b.registerExtraTopics(b.crowd)()
 		empty := b.begin(env.Fault{Kind: env.Wipe}, node)
-		var x *broken
+		var x *injectedFault
 		if slow.Kind == env.SlowFsync { // strace needs a running process
 			b.end(empty)
 			x = b.begin(slow, node)
@@ -118,16 +118,16 @@ func backBehind(slow env.Fault) func(*breaker) {
 			x = b.begin(slow, node)
 			b.end(empty)
 		}
-		b.healedWithin(healWithin * time.Duration(1+b.crowd/usualCrowd))
+		b.awaitRecoveryWithin(recoveryTimeout * time.Duration(1+b.crowd/defaultCrowd))
 		b.endAll(x)
 	}
 }
 
 // snapshotRoom requests a snapshot of a large registry when the leader's disk has too little
 // space for it.
-func snapshotRoom(b *breaker) {
+func snapshotRoom(b *injector) {
 	leader := b.leader()
-	defer b.crowded(usualCrowd)()
+	defer b.registerExtraTopics(defaultCrowd)()
 	x := b.begin(env.Fault{Kind: env.Cramped}, leader)
 	b.hold(long)
 	if disks, ok := b.env.(interface{ Unfinished(node string) int64 }); ok && !b.stopped() {
@@ -138,8 +138,8 @@ func snapshotRoom(b *breaker) {
 
 // oldCopies restores each member from a data copy of a different age. The member with the
 // newest copy starts last, so it has applied entries that the others have since replaced.
-func oldCopies(b *breaker) {
-	leader, others := b.sides()
+func oldCopies(b *injector) {
+	leader, others := b.leaderAndOthers()
 	order := append(others, leader)
 	for _, name := range order {
 		b.endAll(b.begin(env.Fault{Kind: env.Copy}, name))
@@ -154,19 +154,19 @@ func oldCopies(b *breaker) {
 	b.end(back[last])
 	for range order { // a member may exit only after another has restarted
 		b.hold(brief)
-		b.emptied(order)
+		b.wipeExitedMembers(order)
 	}
 }
 
-// emptied follows the recovery advice that exiting members log, and waits until the cluster is
+// wipeExitedMembers follows the recovery advice that exiting members log, and waits until the cluster is
 // healthy. If a minority of nodes has exited, it wipes and restarts them. If a majority has
 // exited, it restarts them with their data and wipes the members that kept running.
-func (b *breaker) emptied(nodes []string) {
+func (b *injector) wipeExitedMembers(nodes []string) {
 	var ended, run []string
 	var pids map[string]int
-	await(b.ctx, healWithin, func(ctx context.Context) bool { // on a busy machine, members take a while to detect divergence
+	await(b.ctx, recoveryTimeout, func(ctx context.Context) bool { // on a busy machine, members take a while to detect divergence
 		pids = b.pids(nodes)
-		return slices.ContainsFunc(nodes, func(name string) bool { return pids[name] == 0 }) || b.health.well(ctx)
+		return slices.ContainsFunc(nodes, func(name string) bool { return pids[name] == 0 }) || b.health.healthy(ctx)
 	})
 	for _, name := range nodes {
 		if pids[name] == 0 {

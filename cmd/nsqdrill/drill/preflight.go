@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	// fewestVoters is the minimum number of voters in a cluster that is in use.
-	fewestVoters = 3
-	// farthestBehind is the maximum lag of a member, in log entries.
-	farthestBehind = 1000
-	// longestSilence is the maximum time since a member's last contact with the leader.
-	longestSilence = time.Second
+	// minVoters is the minimum number of voters in a cluster that is in use.
+	minVoters = 3
+	// maxLag is the maximum lag of a member, in log entries.
+	maxLag = 1000
+	// maxSilence is the maximum time since a member's last contact with the leader.
+	maxSilence = time.Second
 )
 
 // preflight returns an error if it is not safe to inject faults into a cluster that is in use.
@@ -38,37 +38,37 @@ func (h *health) preflight(ctx context.Context) error {
 		if c.ClusterID != of {
 			errs = append(errs, fmt.Errorf("%s belongs to another cluster: its cluster ID is %s, not %s", n.Name, c.ClusterID, of))
 		}
-		errs = append(errs, h.fit(n.Name, c))
+		errs = append(errs, h.checkPreconditions(n.Name, c))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	return h.alone(ctx, addrs)
+	return h.checkNoOtherDrill(ctx, addrs)
 }
 
-// fit returns an error if c, the named member's view of the cluster, fails a preflight
+// checkPreconditions returns an error if c, the named member's view of the cluster, fails a preflight
 // condition.
-func (h *health) fit(name string, c *clusterinfo.Cluster) error {
+func (h *health) checkPreconditions(name string, c *clusterinfo.Cluster) error {
 	switch nodes := len(h.env.Nodes()); {
 	case !c.Ready || c.Leader == "":
 		return fmt.Errorf("%s is not ready: its role is %s, and its leader is %q", name, c.Role, c.Leader)
-	case c.Voters < fewestVoters:
-		return fmt.Errorf("%s reports %d voters; at least %d are required to tolerate a failure", name, c.Voters, fewestVoters)
+	case c.Voters < minVoters:
+		return fmt.Errorf("%s reports %d voters; at least %d are required to tolerate a failure", name, c.Voters, minVoters)
 	case c.Voters != nodes:
 		return fmt.Errorf("%s reports %d voters, but %d members were given; pass --lookupd-http-address for every voter", name, c.Voters, nodes)
 	case c.FailureTolerance < (c.Voters-1)/2:
 		return fmt.Errorf("%s reports that the cluster tolerates %d member failures instead of %d: a member is unhealthy", name, c.FailureTolerance, (c.Voters-1)/2)
 	}
 	for _, m := range c.Members {
-		if m.Lag > farthestBehind || time.Duration(m.LastContactMS)*time.Millisecond > longestSilence {
+		if m.Lag > maxLag || time.Duration(m.LastContactMS)*time.Millisecond > maxSilence {
 			return fmt.Errorf("%s is lagging: it is %d log entries behind, and its last contact with the leader was %d ms ago", m.ID, m.Lag, m.LastContactMS)
 		}
 	}
 	return nil
 }
 
-// alone returns an error if another nsqdrill is testing the same cluster.
-func (h *health) alone(ctx context.Context, addrs []string) error {
+// checkNoOtherDrill returns an error if another nsqdrill is testing the same cluster.
+func (h *health) checkNoOtherDrill(ctx context.Context, addrs []string) error {
 	producers, err := h.nodes.Producers(ctx, addrs)
 	if err != nil {
 		return fmt.Errorf("list the registered nsqds: %w", err)

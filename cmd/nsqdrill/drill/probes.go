@@ -23,8 +23,8 @@ const (
 
 // A prober measures how soon one member shows changes, and records that with a fault.
 type prober struct {
-	*breaker
-	fault  *broken
+	*injector
+	fault  *injectedFault
 	member string
 }
 
@@ -58,11 +58,11 @@ func (p prober) newProducer(name, topic string) (stop func()) {
 	return stop
 }
 
-// spared returns a member that none of the faults hit, or "". A drill against upstream NSQ
+// unaffectedMember returns a member that none of the faults hit, or "". A drill against upstream NSQ
 // must ask this after the faults have begun, because begin may replace their targets.
-func (b *breaker) spared(faults ...*broken) string {
+func (b *injector) unaffectedMember(faults ...*injectedFault) string {
 	for _, name := range b.nodes() {
-		if !slices.ContainsFunc(faults, func(x *broken) bool { return slices.Contains(x.fault.Targets, name) }) {
+		if !slices.ContainsFunc(faults, func(x *injectedFault) bool { return slices.Contains(x.fault.Targets, name) }) {
 			return name
 		}
 	}
@@ -71,8 +71,8 @@ func (b *breaker) spared(faults ...*broken) string {
 
 // oneSurvivor hits all members but one with a fault of the given kind, optionally restarts
 // the survivor, and probes discovery there. The new nsqds stay while the quorum returns.
-func oneSurvivor(kind env.Kind, restart bool) func(*breaker) {
-	return func(b *breaker) {
+func oneSurvivor(kind env.Kind, restart bool) func(*injector) {
+	return func(b *injector) {
 		nsqd := b.env.NSQDs()[0].Name // the same one in a run against upstream NSQ
 		known, moving := b.load.NewTopic(), b.load.NewTopic()
 		b.do(func(ctx context.Context) error { return b.load.CreateTopic(ctx, nsqd, known) })
@@ -81,11 +81,11 @@ func oneSurvivor(kind env.Kind, restart bool) func(*breaker) {
 		b.hold(reconnectWithin) // the previous drill may have restarted the survivor
 		b.listedEverywhere(known, moving)
 
-		leader, members := b.sides()
+		leader, members := b.leaderAndOthers()
 		members = append(members, leader)
 		b.rng.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
 		faults := b.eachOf(members[1:], kind, 0)
-		p := prober{b, faults[0], b.spared(faults...)}
+		p := prober{b, faults[0], b.unaffectedMember(faults...)}
 		if restart {
 			x := b.begin(env.Fault{Kind: env.Kill}, p.member)
 			b.end(x)
@@ -110,7 +110,7 @@ func oneSurvivor(kind env.Kind, restart bool) func(*breaker) {
 			b.end(x)
 		}
 		b.do(func(ctx context.Context) error { return b.load.Look(ctx, []string{added, moving}, down) })
-		b.healed()
+		b.awaitRecovery()
 		b.hold(brief) // the deadline of overlay/committed passes
 		for _, topic := range []string{known, fresh} {
 			b.do(func(ctx context.Context) error { return b.load.DeleteTopic(ctx, nsqd, topic) })
@@ -119,8 +119,8 @@ func oneSurvivor(kind env.Kind, restart bool) func(*breaker) {
 }
 
 // listedEverywhere waits until every member lists a producer for each topic.
-func (b *breaker) listedEverywhere(topics ...string) {
-	ctx, cancel := context.WithTimeout(b.ctx, healWithin)
+func (b *injector) listedEverywhere(topics ...string) {
+	ctx, cancel := context.WithTimeout(b.ctx, recoveryTimeout)
 	defer cancel()
 	for _, member := range b.nodes() {
 		for _, topic := range topics {
@@ -130,22 +130,22 @@ func (b *breaker) listedEverywhere(topics ...string) {
 }
 
 // slowElection delays each fsync of n running followers, and then kills the leader.
-func slowElection(n int, delay time.Duration) func(*breaker) {
-	return func(b *breaker) {
-		leader, others := b.sides()
+func slowElection(n int, delay time.Duration) func(*injector) {
+	return func(b *injector) {
+		leader, others := b.leaderAndOthers()
 		slow := b.begin(env.Fault{Kind: env.SlowFsync, Amount: delay}, others[:n]...)
 		b.hold(down)
 		dead := b.begin(env.Fault{Kind: env.Kill}, leader)
 		over := time.Now().Add(long)
-		defer prober{b, dead, b.spared(dead)}.newProducer("new nsqd listed", b.load.NewTopic())()
-		b.succeeded(dead, time.Until(over))
+		defer prober{b, dead, b.unaffectedMember(dead)}.newProducer("new nsqd listed", b.load.NewTopic())()
+		b.awaitNewLeader(dead, time.Until(over))
 		b.hold(time.Until(over))
 		b.endAll(dead, slow)
 	}
 }
 
 // poisonMessage consumes a backlog behind a message that always fails.
-func poisonMessage(b *breaker) {
+func poisonMessage(b *injector) {
 	b.do(func(ctx context.Context) error {
 		nsqd := b.env.NSQDs()[0].Name
 		x := b.loadBegins("poison", nsqd, "one message is always requeued")
@@ -156,5 +156,5 @@ func poisonMessage(b *breaker) {
 		b.rec.Fault(x.record)
 		return err
 	})
-	b.healed()
+	b.awaitRecovery()
 }

@@ -84,8 +84,8 @@ func answered(p workload.Progress) string {
 	return fmt.Sprintf(", %.1f %% answered", 100*p.LookupsPerSecond/(p.LookupsPerSecond+failed))
 }
 
-// is sets the description of the active fault.
-func (s *screen) is(broken string) {
+// setActiveFault sets the description of the active fault.
+func (s *screen) setActiveFault(broken string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.broken = broken
@@ -114,7 +114,7 @@ func (s *screen) say(format string, args ...any) { s.write(fmt.Sprintf(format, a
 func (s *screen) drill(d *Drill) { s.say("%s: %s", d.Name, d.Explain) }
 
 func (s *screen) begins(f history.Fault) {
-	s.is(f.Kind + " " + f.Target)
+	s.setActiveFault(f.Kind + " " + f.Target)
 	s.say("  %s %s %s", f.Kind, f.Target, f.Detail)
 }
 
@@ -123,7 +123,7 @@ func (s *screen) succeeds(f history.Fault, after time.Duration) {
 }
 
 func (s *screen) ends(f history.Fault) {
-	s.is("")
+	s.setActiveFault("")
 	s.say("  end of %s %s", f.Kind, f.Target)
 }
 

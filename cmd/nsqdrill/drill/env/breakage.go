@@ -13,20 +13,20 @@ import (
 // longer in effect.
 type undo func(context.Context) error
 
-// A breakage is an active fault.
-type breakage struct {
+// An activeFault is an active fault.
+type activeFault struct {
 	fault Fault
 	undo  undo // nil for a network fault, which ends when it is removed from the list
 }
 
-// breakages holds the active faults in the order of injection.
-type breakages struct{ list []breakage }
+// activeFaults holds the active faults in the order of injection.
+type activeFaults struct{ list []activeFault }
 
-func (b *breakages) add(f Fault, u undo) { b.list = append(b.list, breakage{f, u}) }
+func (b *activeFaults) add(f Fault, u undo) { b.list = append(b.list, activeFault{f, u}) }
 
 // begun converts the results of injecting f into the results of Env.Begin. It adds f to the
 // list if the injection succeeded or left something to undo.
-func (b *breakages) begun(f Fault, u undo, verified bool, err error) (bool, error) {
+func (b *activeFaults) begun(f Fault, u undo, verified bool, err error) (bool, error) {
 	if err == nil || u != nil {
 		b.add(f, u)
 	}
@@ -37,18 +37,18 @@ func (b *breakages) begun(f Fault, u undo, verified bool, err error) (bool, erro
 }
 
 // take removes and returns the newest active fault with f's kind and targets.
-func (b *breakages) take(f Fault) (breakage, bool) {
+func (b *activeFaults) take(f Fault) (activeFault, bool) {
 	for i := len(b.list) - 1; i >= 0; i-- {
 		if l := b.list[i]; l.fault.Kind == f.Kind && slices.Equal(l.fault.Targets, f.Targets) {
 			b.list = slices.Delete(b.list, i, i+1)
 			return l, true
 		}
 	}
-	return breakage{}, false
+	return activeFault{}, false
 }
 
 // faults returns the active faults.
-func (b *breakages) faults() []Fault {
+func (b *activeFaults) faults() []Fault {
 	var all []Fault
 	for _, l := range b.list {
 		all = append(all, l.fault)
@@ -57,7 +57,7 @@ func (b *breakages) faults() []Fault {
 }
 
 // end undoes f. If that fails, f stays in the list so that Heal can retry.
-func (b *breakages) end(ctx context.Context, f Fault) error {
+func (b *activeFaults) end(ctx context.Context, f Fault) error {
 	l, ok := b.take(f)
 	if !ok {
 		return fmt.Errorf("end %s: the fault is not active", f)
@@ -73,10 +73,10 @@ func (b *breakages) end(ctx context.Context, f Fault) error {
 }
 
 // endAll undoes all active faults, newest first.
-func (b *breakages) endAll(ctx context.Context) error { return b.endKinds(ctx, Kinds()...) }
+func (b *activeFaults) endAll(ctx context.Context) error { return b.endKinds(ctx, Kinds()...) }
 
 // endKinds undoes the active faults of the given kinds, newest first.
-func (b *breakages) endKinds(ctx context.Context, kinds ...Kind) error {
+func (b *activeFaults) endKinds(ctx context.Context, kinds ...Kind) error {
 	var errs []error
 	for _, f := range slices.Backward(b.faults()) {
 		if slices.Contains(kinds, f.Kind) {

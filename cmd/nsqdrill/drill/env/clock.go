@@ -23,9 +23,9 @@ func clockOf(ctx context.Context, n Node) (time.Duration, error) {
 	return time.Until(date), nil
 }
 
-// isOff reports whether n's clock is ahead of the local clock by about d. It waits up to
+// clockIsOffset reports whether n's clock is ahead of the local clock by about d. It waits up to
 // answersWithin for n to start.
-func isOff(ctx context.Context, n Node, d time.Duration) bool {
+func clockIsOffset(ctx context.Context, n Node, d time.Duration) bool {
 	for begun := time.Now(); time.Since(begun) < answersWithin && ctx.Err() == nil; time.Sleep(readyPause) {
 		if off, err := clockOf(ctx, n); err == nil {
 			return (off - d).Abs() < 5*time.Second

@@ -67,13 +67,13 @@ func moveClock(ctx context.Context, p *localcluster.Process, d time.Duration) (u
 		return nil, false, fmt.Errorf("patch the vDSO of %s: %w", p.Name, err)
 	}
 	off, err := clockOf(ctx, nodeOf(p))
-	return setRight(p, function), err == nil && (off-d).Abs() < 5*time.Second, nil
+	return resetClock(p, function), err == nil && (off-d).Abs() < 5*time.Second, nil
 }
 
-// setRight returns an undo that resets p's clock offset to zero. It does not restore the
+// resetClock returns an undo that resets p's clock offset to zero. It does not restore the
 // original function, because a thread interrupted in the replacement would resume in the
 // middle of the original.
-func setRight(p *localcluster.Process, function span) undo {
+func resetClock(p *localcluster.Process, function span) undo {
 	pid := p.PID()
 	return func(context.Context) error {
 		if p.PID() != pid {
@@ -102,7 +102,7 @@ func (e *Processes) startLate(ctx context.Context, p *localcluster.Process, d ti
 	}
 	var function span
 	err := p.StartBy(func(cmd *exec.Cmd) error {
-		return beforeItRuns(cmd, p.Begin, func(pid int) (err error) {
+		return startStopped(cmd, p.Begin, func(pid int) (err error) {
 			if function, err = clockFunction(pid); err == nil {
 				err = replace(pid, function.from, skew(d))
 			}
@@ -112,12 +112,12 @@ func (e *Processes) startLate(ctx context.Context, p *localcluster.Process, d ti
 	if err != nil {
 		return start(p), false, fmt.Errorf("start %s with a clock offset: %w", p.Name, err)
 	}
-	return setRight(p, function), isOff(ctx, nodeOf(p), d), nil
+	return resetClock(p, function), clockIsOffset(ctx, nodeOf(p), d), nil
 }
 
-// beforeItRuns starts cmd with begin, and calls do after exec but before the first instruction
+// startStopped starts cmd with begin, and calls do after exec but before the first instruction
 // runs. A traced process stops at that point.
-func beforeItRuns(cmd *exec.Cmd, begin func(*exec.Cmd) error, do func(pid int) error) error {
+func startStopped(cmd *exec.Cmd, begin func(*exec.Cmd) error, do func(pid int) error) error {
 	runtime.LockOSThread() // only the tracing thread can detach
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr.Ptrace = true

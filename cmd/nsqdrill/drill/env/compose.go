@@ -55,7 +55,7 @@ type Compose struct {
 	net       network // between containers
 	guard     *guardian
 	down      string // guardian command that removes an own project
-	breakages breakages
+	breakages activeFaults
 	closed    bool
 }
 
@@ -190,7 +190,7 @@ func (e *Compose) find(ctx context.Context) error {
 		return err
 	}
 	for _, c := range all {
-		if err := e.take(c); err != nil {
+		if err := e.addContainer(c); err != nil {
 			return fmt.Errorf("service %s: %w", c.service(), err)
 		}
 	}
@@ -200,8 +200,8 @@ func (e *Compose) find(ctx context.Context) error {
 	return nil
 }
 
-// take adds c as a node if it runs an nsqlookupd or nsqd, and ignores it otherwise.
-func (e *Compose) take(c container) error {
+// addContainer adds c as a node if it runs an nsqlookupd or nsqd, and ignores it otherwise.
+func (e *Compose) addContainer(c container) error {
 	command := slices.Concat(c.Config.Entrypoint, c.Config.Cmd)
 	if len(command) == 0 {
 		return nil

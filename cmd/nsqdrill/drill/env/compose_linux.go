@@ -14,12 +14,12 @@ import (
 // each.
 type containerNetwork struct {
 	whereIs func(node string) (pid int, ip net.IP, err error)
-	guard   *guardian                 // nil if the containers are removed when this process exits
-	walls   map[string]*containerWall // by receiving node
-	past    map[path]uint64           // packets dropped by firewalls that no longer exist
+	guard   *guardian                     // nil if the containers are removed when this process exits
+	walls   map[string]*containerFirewall // by receiving node
+	past    map[path]uint64               // packets dropped by firewalls that no longer exist
 }
 
-type containerWall struct {
+type containerFirewall struct {
 	*firewall
 	pid  int
 	ns   netns.NsHandle
@@ -27,7 +27,7 @@ type containerWall struct {
 }
 
 func newContainerNetwork(whereIs func(string) (int, net.IP, error), guard *guardian) network {
-	return &containerNetwork{whereIs, guard, make(map[string]*containerWall), make(map[path]uint64)}
+	return &containerNetwork{whereIs, guard, make(map[string]*containerFirewall), make(map[path]uint64)}
 }
 
 func (n *containerNetwork) missing(k Kind) string {
@@ -107,12 +107,12 @@ func (n *containerNetwork) cut(to string, from []string) error {
 	return wall.set(addrs)
 }
 
-func (n *containerNetwork) raise(pid int) (*containerWall, error) {
+func (n *containerNetwork) raise(pid int) (*containerFirewall, error) {
 	ns, err := netns.GetFromPid(pid)
 	if err != nil {
 		return nil, err
 	}
-	w := &containerWall{pid: pid, ns: ns}
+	w := &containerFirewall{pid: pid, ns: ns}
 	if n.guard != nil {
 		at := fmt.Sprintf("/proc/%d/ns/net", pid)
 		w.undo = fmt.Sprintf("[ ! -e %s ] || nsenter --net=%s nft delete table ip %s", at, at, tableName)
@@ -128,7 +128,7 @@ func (n *containerNetwork) raise(pid int) (*containerWall, error) {
 }
 
 // forget tells the guardian that w no longer needs to be removed.
-func (n *containerNetwork) forget(w *containerWall) error {
+func (n *containerNetwork) forget(w *containerFirewall) error {
 	if n.guard == nil {
 		return nil
 	}

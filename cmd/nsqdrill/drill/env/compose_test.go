@@ -66,7 +66,7 @@ func TestClosedContainer(t *testing.T) {
 		var c container
 		text := `{"Config": {"Cmd": ["` + strings.ReplaceAll(command, " ", `", "`) + `"]}, "NetworkSettings": {"Ports": {"4160/tcp": [{"HostPort": "4160"}], "4161/tcp": [{"HostPort": "4161"}]}}}`
 		must(t, json.Unmarshal([]byte(text), &c))
-		must(t, e.take(c))
+		must(t, e.addContainer(c))
 		if n := e.Nodes()[0]; n.HTTP != want || n.Shown.LookupdToken != "TOKEN" {
 			t.Errorf("%s: %+v, want %s", command, n, want)
 		}

@@ -12,21 +12,21 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// leastSnapshot is the minimum snapshot size in bytes. Half of it must be enough free space
+// minSnapshot is the minimum snapshot size in bytes. Half of it must be enough free space
 // for the log to keep growing.
-const leastSnapshot = 2 << 20
+const minSnapshot = 2 << 20
 
-// cramp leaves free space for half a snapshot on p's disk, and then requests a snapshot.
-func cramp(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bool, error) {
+// limitDiskSpace leaves free space for half a snapshot on p's disk, and then requests a snapshot.
+func limitDiskSpace(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bool, error) {
 	if err := send(ctx, http.MethodPost, nodeOf(p), "/cluster/snapshot"); err != nil {
 		return nil, false, err
 	}
 	size := newestSnapshot(p.Data)
-	if size < leastSnapshot {
+	if size < minSnapshot {
 		return nil, false, fmt.Errorf("the snapshot has only %d bytes, too few to test running out of disk space", size)
 	}
 	free := func(context.Context) error { return disk.free() }
-	if err := disk.fillBut(size / 2); err != nil {
+	if err := disk.fillLeaving(size / 2); err != nil {
 		return free, false, err
 	}
 	// The fault is verified if the snapshot is rejected or fails.

@@ -12,7 +12,7 @@ import (
 // instead.
 func fillDisk(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bool, error) {
 	if disk == nil {
-		return meddleWithLog(ctx, p, logFull)
+		return injectLogFault(ctx, p, logFull)
 	}
 	free := func(context.Context) error { return disk.free() }
 	if err := disk.fill(); err != nil {
@@ -24,7 +24,7 @@ func fillDisk(ctx context.Context, p *localcluster.Process, disk *volume) (undo,
 // hangDisk blocks all writes to p's disk. If p has no volume, it blocks only p's log writes.
 func hangDisk(ctx context.Context, p *localcluster.Process, disk *volume) (undo, bool, error) {
 	if disk == nil {
-		return meddleWithLog(ctx, p, logHung)
+		return injectLogFault(ctx, p, logHung)
 	}
 	thaw := func(context.Context) error { return disk.thaw() }
 	if err := disk.freeze(); err != nil {
@@ -33,11 +33,11 @@ func hangDisk(ctx context.Context, p *localcluster.Process, disk *volume) (undo,
 	return thaw, disk.frozen(), nil
 }
 
-func meddleWithLog(ctx context.Context, p *localcluster.Process, m meddling) (undo, bool, error) {
+func injectLogFault(ctx context.Context, p *localcluster.Process, m syscallFault) (undo, bool, error) {
 	if p.Role != localcluster.Lookupd {
 		return nil, false, fmt.Errorf("this fault requires a separate file system for %s, which requires root", p.Name)
 	}
-	return meddle(ctx, p.PID(), m)
+	return injectSyscallFault(ctx, p.PID(), m)
 }
 
 // cutPower discards the unsynced data on disk and then kills p. Killing p first would give the
@@ -51,7 +51,7 @@ func (e *Processes) cutPower(p *localcluster.Process, disk *volume) (undo, bool,
 		return nil, false, errors.Join(err, p.Resume())
 	}
 	on := func(ctx context.Context) error {
-		if err := disk.givePower(); err != nil {
+		if err := disk.restorePower(); err != nil {
 			return err
 		}
 		return start(p)(ctx)

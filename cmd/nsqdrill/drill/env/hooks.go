@@ -48,7 +48,7 @@ type Hooks struct {
 	nodes     []Node
 	nsqds     []Node
 	guard     *guardian
-	breakages breakages
+	breakages activeFaults
 }
 
 // OpenHooks validates the commands and queries the members' names. It does not change the
@@ -87,7 +87,7 @@ func (e *Hooks) find(ctx context.Context) error {
 		if name == "" {
 			name = fmt.Sprintf("n%d", i+1)
 		}
-		if !harmless.MatchString(name) {
+		if !safeName.MatchString(name) {
 			return fmt.Errorf("%s reports the node ID %q, which is unsafe in a shell command: an ID must start with a letter or digit and contain only letters, digits, '.', '-' and '_'", addr, name)
 		}
 		if err := e.add(&e.nodes, name, addr, o.Shown); err != nil {
@@ -124,8 +124,8 @@ func (e *Hooks) add(list *[]Node, name, addr string, shown credentials.Credentia
 	return nil
 }
 
-// harmless matches names that a command cannot mistake for an option.
-var harmless = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
+// safeName matches names that a command cannot mistake for an option.
+var safeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 // nameOf returns an nsqlookupd's node ID, or "" for upstream NSQ.
 func nameOf(ctx context.Context, n Node) (string, error) {

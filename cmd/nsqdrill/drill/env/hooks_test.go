@@ -74,7 +74,7 @@ func TestHooksThatCannotUndo(t *testing.T) {
 
 func TestHarmlessNames(t *testing.T) {
 	for name, ok := range map[string]bool{"n1": true, "a.b-c_D9": true, "": false, "-oProxyCommand=x": false, "n 1": false, "n1;": false, ".n": false} {
-		if harmless.MatchString(name) != ok {
+		if safeName.MatchString(name) != ok {
 			t.Errorf("%q: want %v", name, ok)
 		}
 	}

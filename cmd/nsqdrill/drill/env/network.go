@@ -29,7 +29,7 @@ const (
 	// leader.
 	leaderlessWithin = 3 * time.Second
 	quietFor         = 20 * time.Millisecond  // a cut path must carry nothing for this long
-	unreached        = 250 * time.Millisecond // a local node responds within this time
+	unreachableAfter = 250 * time.Millisecond // a local node responds within this time
 )
 
 // seen waits up to seenWithin for the effect of f to appear in the counters of its paths, and
@@ -121,7 +121,7 @@ func becomes(ctx context.Context, d time.Duration, so func() bool) bool {
 
 // gone reports whether connecting to addr fails.
 func gone(ctx context.Context, addr string) bool {
-	d := net.Dialer{Timeout: unreached}
+	d := net.Dialer{Timeout: unreachableAfter}
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err == nil {
 		conn.Close()
@@ -131,6 +131,6 @@ func gone(ctx context.Context, addr string) bool {
 
 // ping requests /ping from n. Any HTTP response is a success.
 func ping(ctx context.Context, n Node) error {
-	_, err := statusOf(ctx, n, "/ping", unreached)
+	_, err := statusOf(ctx, n, "/ping", unreachableAfter)
 	return err
 }

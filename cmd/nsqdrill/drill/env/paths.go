@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// overtakenAfter is the default delay of a reordered packet. It is long enough because busy
+// reorderDelay is the default delay of a reordered packet. It is long enough because busy
 // members send a packet every few milliseconds.
-const overtakenAfter = 15 * time.Millisecond
+const reorderDelay = 15 * time.Millisecond
 
 // clients is the path endpoint that represents everything except the members.
 const clients = "clients"
@@ -54,7 +54,7 @@ func (e effect) and(f Fault) effect {
 		e.Loss = max(e.Loss, f.Percent)
 	case Reorder:
 		e.Reorder = max(e.Reorder, f.Percent)
-		e.Behind = max(e.Behind, cmp.Or(f.Amount, overtakenAfter))
+		e.Behind = max(e.Behind, cmp.Or(f.Amount, reorderDelay))
 	default:
 		e.Cut = true
 	}

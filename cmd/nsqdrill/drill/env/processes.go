@@ -48,7 +48,7 @@ type Processes struct {
 	noStrace  string    // why strace is unavailable
 	nodes     []string
 	nsqds     []string
-	breakages breakages
+	breakages activeFaults
 	rng       *rand.Rand
 }
 
@@ -294,13 +294,13 @@ func (e *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
 		case DiskFull:
 			return supervised(p)(fillDisk(ctx, p, disk))
 		case Cramped:
-			return supervised(p)(cramp(ctx, p, disk))
+			return supervised(p)(limitDiskSpace(ctx, p, disk))
 		case DiskHang:
 			return supervised(p)(hangDisk(ctx, p, disk))
 		case PowerCut:
 			return e.cutPower(p, disk)
 		case SlowFsync:
-			return supervised(p)(meddle(ctx, p.PID(), slowSync(f.Amount)))
+			return supervised(p)(injectSyscallFault(ctx, p.PID(), slowSync(f.Amount)))
 		case ClockJump:
 			return moveClock(ctx, p, f.Amount)
 		case LateClock:

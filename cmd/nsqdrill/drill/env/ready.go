@@ -110,7 +110,7 @@ func ask(ctx context.Context, dial time.Duration, method string, n Node, target 
 func statusOf(ctx context.Context, n Node, target string, d time.Duration) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	a, err := ask(ctx, unreached, http.MethodGet, n, target)
+	a, err := ask(ctx, unreachableAfter, http.MethodGet, n, target)
 	return a.status, err
 }
 

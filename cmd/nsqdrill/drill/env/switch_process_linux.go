@@ -65,16 +65,16 @@ func init() {
 	if os.Args[0] != switchName {
 		return
 	}
-	if err := beSwitch(os.Getenv(switchPorts)); err != nil {
+	if err := runSwitch(os.Getenv(switchPorts)); err != nil {
 		fmt.Fprintln(os.Stderr, switchName+":", err)
 		os.Exit(4)
 	}
 	os.Exit(0)
 }
 
-// beSwitch is the main function of the switch process. described is the JSON list of ports. It
+// runSwitch is the main function of the switch process. described is the JSON list of ports. It
 // returns when the control socket closes.
-func beSwitch(described string) error {
+func runSwitch(described string) error {
 	var ports []switchPort
 	if err := json.Unmarshal([]byte(described), &ports); err != nil {
 		return err
@@ -140,7 +140,7 @@ func (s *switchProcess) start() error {
 	if _, err := s.ask(switchOrder{}); err != nil { // wait until it is forwarding
 		return err
 	}
-	hurry(s.cmd.Process.Pid)
+	raisePriority(s.cmd.Process.Pid)
 	return nil
 }
 
@@ -160,9 +160,9 @@ func controlPair() (own net.Conn, theirs *os.File, err error) {
 	return own, theirs, nil
 }
 
-// hurry raises the scheduling priority of all threads of a process. Without the privilege, it
+// raisePriority raises the scheduling priority of all threads of a process. Without the privilege, it
 // has no effect.
-func hurry(pid int) {
+func raisePriority(pid int) {
 	tasks, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 	if err != nil {
 		return

@@ -26,29 +26,29 @@ func straceMissing() string {
 	return ""
 }
 
-// A meddling is a fault that strace injects into some system calls of a process.
-type meddling struct {
+// A syscallFault is a fault that strace injects into some system calls of a process.
+type syscallFault struct {
 	calls []string
 	how   string   // strace's inject action
 	shows []string // strace output that confirms the injection; any one suffices
 }
 
-// slowSync returns a meddling that delays each fsync by d.
-func slowSync(d time.Duration) meddling {
-	return meddling{[]string{"fsync", "fdatasync"}, fmt.Sprintf("delay_enter=%d", d.Microseconds()), []string{"(DELAYED)"}}
+// slowSync returns a syscallFault that delays each fsync by d.
+func slowSync(d time.Duration) syscallFault {
+	return syscallFault{[]string{"fsync", "fdatasync"}, fmt.Sprintf("delay_enter=%d", d.Microseconds()), []string{"(DELAYED)"}}
 }
 
 // These affect only the Raft log, because a member uses pwrite64 for nothing else.
 var (
-	logFull = meddling{[]string{"pwrite64", "ftruncate", "fallocate"}, "error=ENOSPC", []string{"(INJECTED)"}}
-	logHung = meddling{[]string{"pwrite64", "fsync", "fdatasync"}, "delay_enter=86400000000", []string{"pwrite64(", "sync("}}
+	logFull = syscallFault{[]string{"pwrite64", "ftruncate", "fallocate"}, "error=ENOSPC", []string{"(INJECTED)"}}
+	logHung = syscallFault{[]string{"pwrite64", "fsync", "fdatasync"}, "delay_enter=86400000000", []string{"pwrite64(", "sync("}}
 )
 
-const maxSaid = 4 << 10 // bytes of strace output to keep
+const maxStraceOutput = 4 << 10 // bytes of strace output to keep
 
-// meddle attaches strace to a process to inject m. The undo stops strace, which detaches from
+// injectSyscallFault attaches strace to a process to inject m. The undo stops strace, which detaches from
 // the process.
-func meddle(ctx context.Context, pid int, m meddling) (undo, bool, error) {
+func injectSyscallFault(ctx context.Context, pid int, m syscallFault) (undo, bool, error) {
 	if pid == 0 {
 		return nil, false, errors.New("the process is not running")
 	}
@@ -89,10 +89,10 @@ func meddle(ctx context.Context, pid int, m meddling) (undo, bool, error) {
 	return end, false, nil
 }
 
-// listen reads strace's output until EOF and returns its last maxSaid bytes. It closes shown
+// listen reads strace's output until EOF and returns its last maxStraceOutput bytes. It closes shown
 // when the output confirms the injection.
-func (m meddling) listen(out io.Reader, shown chan<- struct{}) (said string) {
-	buf := make([]byte, maxSaid)
+func (m syscallFault) listen(out io.Reader, shown chan<- struct{}) (said string) {
+	buf := make([]byte, maxStraceOutput)
 	for {
 		n, err := out.Read(buf)
 		said += string(buf[:n])
@@ -100,7 +100,7 @@ func (m meddling) listen(out io.Reader, shown chan<- struct{}) (said string) {
 			close(shown)
 			shown = nil
 		}
-		said = said[max(0, len(said)-maxSaid):]
+		said = said[max(0, len(said)-maxStraceOutput):]
 		if err != nil {
 			return said
 		}

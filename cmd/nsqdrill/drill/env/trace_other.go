@@ -10,13 +10,13 @@ import (
 
 func straceMissing() string { return "system call faults require Linux and strace" }
 
-// A meddling is a system call fault. This platform supports none.
-type meddling struct{}
+// A syscallFault is a system call fault. This platform supports none.
+type syscallFault struct{}
 
-var logFull, logHung meddling
+var logFull, logHung syscallFault
 
-func slowSync(time.Duration) meddling { return meddling{} }
+func slowSync(time.Duration) syscallFault { return syscallFault{} }
 
-func meddle(context.Context, int, meddling) (undo, bool, error) {
+func injectSyscallFault(context.Context, int, syscallFault) (undo, bool, error) {
 	return nil, false, errors.New(straceMissing())
 }

@@ -134,8 +134,8 @@ func (v *volume) fill() error {
 	return nil
 }
 
-// fillBut fills the volume until only room bytes are free.
-func (v *volume) fillBut(room int64) error {
+// fillLeaving fills the volume until only room bytes are free.
+func (v *volume) fillLeaving(room int64) error {
 	if err := v.fill(); err != nil {
 		return err
 	}
@@ -249,10 +249,10 @@ func (v *volume) cutPower() error {
 	return nil
 }
 
-// givePower remounts the volume after cutPower and detach. It mounts a copy of the image,
+// restorePower remounts the volume after cutPower and detach. It mounts a copy of the image,
 // because the shut-down file system stays alive while any mount namespace refers to it, such
 // as that of a service started in the meantime. Mounting the same image would reuse it.
-func (v *volume) givePower() error {
+func (v *volume) restorePower() error {
 	if v.attached {
 		return nil
 	}

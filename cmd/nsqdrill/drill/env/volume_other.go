@@ -14,7 +14,7 @@ func (v *volume) attach() error                            { return errNoVolume 
 func (v *volume) detach() error                            { return errNoVolume }
 func (v *volume) close() error                             { return errNoVolume }
 func (v *volume) fill() error                              { return errNoVolume }
-func (v *volume) fillBut(int64) error                      { return errNoVolume }
+func (v *volume) fillLeaving(int64) error                  { return errNoVolume }
 func (v *volume) free() error                              { return errNoVolume }
 func (v *volume) full() bool                               { return false }
 func (v *volume) writable() bool                           { return false }
@@ -22,4 +22,4 @@ func (v *volume) freeze() error                            { return errNoVolume 
 func (v *volume) thaw() error                              { return errNoVolume }
 func (v *volume) frozen() bool                             { return false }
 func (v *volume) cutPower() error                          { return errNoVolume }
-func (v *volume) givePower() error                         { return errNoVolume }
+func (v *volume) restorePower() error                      { return errNoVolume }

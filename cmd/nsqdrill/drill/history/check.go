@@ -40,7 +40,7 @@ func Check(run *Run, l Limits) []Claim {
 		checkDeadline,
 		checkCluster,
 		checkMembers,
-		checkEnded,
+		checkExits,
 		checkMessages,
 		checkPublishing,
 		checkRefusals,
@@ -61,8 +61,8 @@ func Check(run *Run, l Limits) []Claim {
 	return claims
 }
 
-// most is the maximum number of violations that a Claim lists.
-const most = 20
+// maxViolations is the maximum number of violations that a Claim lists.
+const maxViolations = 20
 
 // A finding accumulates a checker's observations for one invariant. Its claim method turns them
 // into a Claim.
@@ -91,7 +91,7 @@ func newAvailabilityFinding(id, title string) *finding {
 // violate records a violation. The report package parses the text to find related calls: "at"
 // or "since" before a time, "fault N", "session N" and "consistent lookup".
 func (f *finding) violate(format string, args ...any) {
-	if f.violations++; f.violations <= most {
+	if f.violations++; f.violations <= maxViolations {
 		f.Violations = append(f.Violations, fmt.Sprintf(format, args...))
 	}
 }
@@ -105,14 +105,14 @@ func (f *finding) exceed(slow bool, format string, args ...any) {
 	f.violate(format, args...)
 }
 
-func (f *finding) doubtful(format string, args ...any) {
+func (f *finding) markInconclusive(format string, args ...any) {
 	if f.doubt == "" {
 		f.doubt = fmt.Sprintf(format, args...)
 	}
 }
 
-// saw sets the evidence, which describes the observations that were checked.
-func (f *finding) saw(format string, args ...any) { f.Evidence = fmt.Sprintf(format, args...) }
+// setEvidence sets the evidence, which describes the observations that were checked.
+func (f *finding) setEvidence(format string, args ...any) { f.Evidence = fmt.Sprintf(format, args...) }
 
 // claim determines the status and returns the Claim. A violation takes precedence over any
 // reason for an inconclusive result.
@@ -139,8 +139,8 @@ func (f *finding) claim() Claim {
 		}
 		c.Evidence += "inconclusive: " + f.doubt
 	}
-	if f.violations > most {
-		c.Evidence += fmt.Sprintf("; %d violations, of which the first %d are listed", f.violations, most)
+	if f.violations > maxViolations {
+		c.Evidence += fmt.Sprintf("; %d violations, of which the first %d are listed", f.violations, maxViolations)
 	}
 	return c
 }
@@ -150,9 +150,9 @@ func (f *finding) claim() Claim {
 func checkRecord(e *evidence) []*finding {
 	whole := newFinding("record/complete", true, "The recorded history is complete.")
 	whole.seen = len(e.run.Ops)
-	whole.saw("%d ops, %d samples, %d faults", len(e.run.Ops), len(e.run.Samples), len(e.run.Faults))
+	whole.setEvidence("%d ops, %d samples, %d faults", len(e.run.Ops), len(e.run.Samples), len(e.run.Faults))
 	if n := e.run.Header.Dropped; n > 0 {
-		whole.doubtful("%d operations exceeded the recording limit and were dropped", n)
+		whole.markInconclusive("%d operations exceeded the recording limit and were dropped", n)
 	}
 	busy := make(map[int]*Op)
 	for i := range e.run.Ops {
@@ -171,15 +171,15 @@ func checkRecord(e *evidence) []*finding {
 		f := &e.run.Faults[i]
 		effective.seen++
 		if !f.Verified {
-			effective.doubtful("fault %d, %s of %s, had no observable effect", f.ID, f.Kind, f.Target)
+			effective.markInconclusive("fault %d, %s of %s, had no observable effect", f.ID, f.Kind, f.Target)
 		}
 	}
 	made := newFinding("faults/made", true, "Every drill ran to completion.")
 	made.seen = len(e.run.Faults)
 	for _, why := range e.run.Header.Failed {
-		made.doubtful("a drill did not complete: %s", why)
+		made.markInconclusive("a drill did not complete: %s", why)
 	}
-	made.saw("%s", numbered(len(e.run.Header.Failed), "drill")+" did not complete")
+	made.setEvidence("%s", numbered(len(e.run.Header.Failed), "drill")+" did not complete")
 	healed := newAvailabilityFinding("faults/healed", "The cluster recovers after every fault.")
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
@@ -187,17 +187,17 @@ func checkRecord(e *evidence) []*finding {
 		switch {
 		case f.Healed > 0:
 		case f.End == 0:
-			healed.doubtful("fault %d, %s of %s, was never undone: %s", f.ID, f.Kind, f.Target, f.Note)
+			healed.markInconclusive("fault %d, %s of %s, was never undone: %s", f.ID, f.Kind, f.Target, f.Note)
 		case e.run.Header.Interrupted:
-			healed.doubtful("fault %d, %s of %s, was undone when the run was interrupted, so recovery was not checked", f.ID, f.Kind, f.Target)
+			healed.markInconclusive("fault %d, %s of %s, was undone when the run was interrupted, so recovery was not checked", f.ID, f.Kind, f.Target)
 		case e.run.Header.Ended != "" && !strings.HasPrefix(f.Note, NotWell):
-			healed.doubtful("fault %d, %s of %s, was undone when the run ended early, so recovery was not checked", f.ID, f.Kind, f.Target)
+			healed.markInconclusive("fault %d, %s of %s, was undone when the run ended early, so recovery was not checked", f.ID, f.Kind, f.Target)
 		default:
 			healed.violate("no recovery: fault %d, %s of %s, ended at %s, but the cluster did not become healthy again: %s", f.ID, f.Kind, f.Target, seconds(f.End), f.Note)
 		}
 	}
 	for _, f := range []*finding{effective, healed} {
-		f.saw("%d faults", len(e.run.Faults))
+		f.setEvidence("%d faults", len(e.run.Faults))
 	}
 	for _, f := range []*finding{made, effective, healed} {
 		if len(e.run.Faults) == 0 && f.doubt == "" {

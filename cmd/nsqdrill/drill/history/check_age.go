@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// ageKnown is the longest time for which a member may report an unknown data age while no fault
+// maxUnknownAge is the longest time for which a member may report an unknown data age while no fault
 // is active. It is also the highest data age that counts as fresh.
-const ageKnown = 3 * time.Second
+const maxUnknownAge = 3 * time.Second
 
-// looksAgain is the longest gap between two lookups of one streak. After a longer gap, the
+// maxLookupGap is the longest gap between two lookups of one streak. After a longer gap, the
 // whole machine may have been paused.
-const looksAgain = time.Second
+const maxLookupGap = time.Second
 
 // checkAge checks that members report their data age. Otherwise a member could evade
 // reads/honest-age by always reporting an unknown age.
 func checkAge(e *evidence) []*finding {
 	known := newFinding("reads/age-known", false, "While no fault is active, no member reports an unknown data age, a data age above 3 s or a loss of leader contact for more than 3 s.")
-	known.Bound = seconds(ageKnown)
+	known.Bound = seconds(maxUnknownAge)
 	if !e.ours {
 		known.untested = "upstream NSQ does not report the age of its responses"
 		return []*finding{known}
 	}
-	calm := e.calm()
+	calm := e.faultFreeIntervals()
 	byNode := make(map[string][]*Op)
 	for i := range e.run.Ops {
 		if op := &e.run.Ops[i]; op.Kind == Lookup && !op.Consistent && op.Outcome == Done && op.Answer != nil {
@@ -35,20 +35,20 @@ func checkAge(e *evidence) []*finding {
 	var counts []string
 	longest := time.Duration(0)
 	for _, node := range e.run.Header.Nodes {
-		seen, most := ageless(node, byNode[node], calm, known)
+		seen, most := checkAgeStreaks(node, byNode[node], calm, known)
 		longest = max(longest, most)
 		counts = append(counts, fmt.Sprintf("%d on %s", seen, node))
 		if known.seen += seen; seen == 0 {
-			known.doubtful("no lookup at %s was made 3 s or more after a fault had healed", node)
+			known.markInconclusive("no lookup at %s was made 3 s or more after a fault had healed", node)
 		}
 	}
-	known.saw("default lookups made 3 s or more after a fault had healed: %s", strings.Join(counts, ", "))
+	known.setEvidence("default lookups made 3 s or more after a fault had healed: %s", strings.Join(counts, ", "))
 	known.Observed = "at most " + seconds(longest) + " with an unknown or excessive data age"
 	return []*finding{known}
 }
 
-// calm returns the intervals without an active fault or reconnect storm.
-func (e *evidence) calm() intervals {
+// faultFreeIntervals returns the intervals without an active fault or reconnect storm.
+func (e *evidence) faultFreeIntervals() intervals {
 	var broken []interval
 	for i := range e.run.Faults {
 		broken = append(broken, e.run.Faults[i].lasted())
@@ -67,10 +67,10 @@ func (e *evidence) calm() intervals {
 	return calm
 }
 
-// ageless records a violation in f for each streak of node's responses without a fresh age that
-// lasts longer than ageKnown within one calm interval. seen counts the lookups that were late
+// checkAgeStreaks records a violation in f for each streak of node's responses without a fresh age that
+// lasts longer than maxUnknownAge within one calm interval. seen counts the lookups that were late
 // enough in their interval to reveal such a streak. most is the length of the longest streak.
-func ageless(node string, lookups []*Op, calm intervals, f *finding) (seen int, most time.Duration) {
+func checkAgeStreaks(node string, lookups []*Op, calm intervals, f *finding) (seen int, most time.Duration) {
 	lookups = slices.SortedStableFunc(slices.Values(lookups), func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
 	var row interval // the current streak; to is 0 if the last response had a fresh age
 	told := false    // the current streak has been reported
@@ -80,7 +80,7 @@ func ageless(node string, lookups []*Op, calm intervals, f *finding) (seen int, 
 			row = interval{}
 			continue
 		}
-		late := l.Call-now.from > ageKnown
+		late := l.Call-now.from > maxUnknownAge
 		if late {
 			seen++
 		}
@@ -88,12 +88,12 @@ func ageless(node string, lookups []*Op, calm intervals, f *finding) (seen int, 
 			row, told = interval{}, false
 			continue
 		}
-		if row.to == 0 || row.from < now.from || l.Call-row.to > looksAgain {
+		if row.to == 0 || row.from < now.from || l.Call-row.to > maxLookupGap {
 			row, told = interval{from: l.Call}, false
 		}
 		row.to = l.Call
 		most = max(most, l.Call-row.from)
-		if l.Call-row.from > ageKnown && !told {
+		if l.Call-row.from > maxUnknownAge && !told {
 			f.violate("unknown or excessive age: %s has not reported fresh data since %s: at %s it reported a data age of %d ms and its last leader contact %d ms earlier (-1 means unknown)", node, seconds(row.from), seconds(l.Call), l.Answer.StaleMS, l.Answer.ContactMS)
 			told = true
 		}
@@ -102,8 +102,8 @@ func ageless(node string, lookups []*Op, calm intervals, f *finding) (seen int, 
 }
 
 // hasAge reports whether the response has a known leader, and a data age and last leader
-// contact of at most ageKnown.
+// contact of at most maxUnknownAge.
 func (a *Answer) hasAge() bool {
-	young := func(ms int64) bool { return ms >= 0 && time.Duration(ms)*time.Millisecond <= ageKnown }
+	young := func(ms int64) bool { return ms >= 0 && time.Duration(ms)*time.Millisecond <= maxUnknownAge }
 	return a.KnownLeader && young(a.StaleMS) && young(a.ContactMS)
 }

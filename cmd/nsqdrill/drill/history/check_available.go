@@ -16,8 +16,8 @@ func checkAvailable(e *evidence) []*finding {
 	answered := newFinding("available/lookups", false, "Lookups on surviving, reachable members never fail.")
 	answered.Bound = "0 failures"
 	serves := newAvailabilityFinding("available/serves", "No surviving, reachable member fails all lookups for more than 1 s.")
-	serves.Bound = "≤ " + seconds(outage)
-	var longest failures
+	serves.Bound = "≤ " + seconds(maxLookupOutage)
+	var longest lookupStreaks
 	lastSlow := make(map[string]*Op) // by member: the last failed lookup that slowness explains
 	failed := 0
 	for i := range e.run.Ops {
@@ -28,46 +28,46 @@ func checkAvailable(e *evidence) []*finding {
 		answered.seen++
 		serves.seen++
 		if op.Outcome == Done {
-			longest.over(op)
+			longest.addSuccess(op)
 			continue
 		}
 		failed++
 		if e.lookupCause(op) == tolerated {
 			lastSlow[op.Node] = op
 		}
-		if since, out := longest.on(op); out {
+		if since, out := longest.addFailure(op); out {
 			slow := lastSlow[op.Node] != nil && lastSlow[op.Node].Call >= since
-			serves.exceed(slow, "outage: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(outage), op.Error, during(e.run, since, op.Return))
+			serves.exceed(slow, "outage: all lookups at %s failed from %s on, for more than %s: %s%s", op.Node, seconds(since), seconds(maxLookupOutage), op.Error, during(e.run, since, op.Return))
 		}
 		answered.violate("failed: a lookup of %s at %s, started at %s, failed at %s: %s%s", op.Topic, op.Node, seconds(op.Call), seconds(op.Return), op.Error, during(e.run, op.Call, op.Return))
 	}
-	answered.saw("%d default lookups on members that were up", answered.seen)
+	answered.setEvidence("%d default lookups on members that were up", answered.seen)
 	answered.Observed = fmt.Sprintf("%d failures", failed)
 	if failed > 0 {
 		answered.Observed += fmt.Sprintf(", longest outage %s at %s", seconds(longest.gap), longest.node)
 	}
-	serves.saw("%d default lookups on members that were up", serves.seen)
+	serves.setEvidence("%d default lookups on members that were up", serves.seen)
 	serves.Observed = answered.Observed
-	return []*finding{answered, serves, e.neverLoses()}
+	return []*finding{answered, serves, e.checkLiveNSQDsListed()}
 }
 
-// outage is how long all of a member's lookups may fail. A longer streak is a violation if every
+// maxLookupOutage is how long all of a member's lookups may fail. A longer streak is a violation if every
 // lookup was refused, and otherwise a missed bound.
-const outage = time.Second
+const maxLookupOutage = time.Second
 
-// failures tracks streaks of failed lookups on each member, and the longest streak.
-type failures struct {
-	since map[string]time.Duration // by member: start of the first failed lookup of the current streak
-	told  map[string]bool          // members whose current streak has been reported as an outage
-	gap   time.Duration
-	node  string
+// lookupStreaks tracks streaks of failed lookups on each member, and the longest streak.
+type lookupStreaks struct {
+	since    map[string]time.Duration // by member: start of the first failed lookup of the current streak
+	reported map[string]bool          // members whose current streak has been reported as an outage
+	gap      time.Duration
+	node     string
 }
 
-// on records a failed lookup and returns the start of its member's streak. out is true once for
-// each streak, when the streak first exceeds outage.
-func (f *failures) on(op *Op) (since time.Duration, out bool) {
+// addFailure records a failed lookup and returns the start of its member's streak. out is true once for
+// each streak, when the streak first exceeds maxLookupOutage.
+func (f *lookupStreaks) addFailure(op *Op) (since time.Duration, out bool) {
 	if f.since == nil {
-		f.since, f.told = make(map[string]time.Duration), make(map[string]bool)
+		f.since, f.reported = make(map[string]time.Duration), make(map[string]bool)
 	}
 	since, ok := f.since[op.Node]
 	if !ok {
@@ -77,20 +77,20 @@ func (f *failures) on(op *Op) (since time.Duration, out bool) {
 	if gap := op.Return - since; gap > f.gap {
 		f.gap, f.node = gap, op.Node
 	}
-	out = op.Call-since > outage && !f.told[op.Node]
-	f.told[op.Node] = f.told[op.Node] || out
+	out = op.Call-since > maxLookupOutage && !f.reported[op.Node]
+	f.reported[op.Node] = f.reported[op.Node] || out
 	return since, out
 }
 
-// over records a successful lookup, which ends its member's streak unless the lookup started
+// addSuccess records a successful lookup, which ends its member's streak unless the lookup started
 // before the streak.
-func (f *failures) over(op *Op) {
+func (f *lookupStreaks) addSuccess(op *Op) {
 	if since, ok := f.since[op.Node]; ok && op.Call >= since {
 		if gap := op.Return - since; gap > f.gap {
 			f.gap, f.node = gap, op.Node
 		}
 		delete(f.since, op.Node)
-		delete(f.told, op.Node)
+		delete(f.reported, op.Node)
 	}
 }
 
@@ -106,10 +106,10 @@ func during(run *Run, a, b time.Duration) string {
 	return s
 }
 
-// neverLoses checks that a member that has listed an nsqd keeps listing it while the nsqd is
+// checkLiveNSQDsListed checks that a member that has listed an nsqd keeps listing it while the nsqd is
 // live. An upstream nsqlookupd knows only its own sessions and forgets them when it stops, so
 // its omissions are only counted, for comparison.
-func (e *evidence) neverLoses() *finding {
+func (e *evidence) checkLiveNSQDsListed() *finding {
 	kept := newFinding("available/never-loses-live-nsqd", true, "Once a surviving, reachable member has listed an nsqd, it keeps listing that nsqd until the session ends.")
 	for _, t := range e.topics {
 		present := t.present
@@ -126,24 +126,24 @@ func (e *evidence) neverLoses() *finding {
 					if !e.ours && node != p.session.node {
 						continue
 					}
-					e.keeps(t, producer, p, p == ps[0], node, lookups, kept)
+					e.checkStaysListed(t, producer, p, p == ps[0], node, lookups, kept)
 				}
 			}
 		}
 	}
 	kept.Observed = fmt.Sprintf("%d lookups omitted a live nsqd", kept.violations)
-	kept.saw("%d lookups checked for a live, previously listed nsqd", kept.seen)
+	kept.setEvidence("%d lookups checked for a live, previously listed nsqd", kept.seen)
 	if !e.ours {
 		kept.Observed = fmt.Sprintf("%d of %d lookups omitted a live, previously listed nsqd", kept.violations, kept.seen)
-		e.promise(kept, true, "")
+		e.setBound(kept, true, "")
 	}
 	return kept
 }
 
-// keeps checks that once a lookup on node has listed p's producer, all later lookups during p
+// checkStaysListed checks that once a lookup on node has listed p's producer, all later lookups during p
 // list it too. If p is not the producer's first presence, a stale response may list the
 // producer because of an earlier one, and such a response does not count.
-func (e *evidence) keeps(t *topic, producer string, p *presence, first bool, node string, lookups []*Op, kept *finding) {
+func (e *evidence) checkStaysListed(t *topic, producer string, p *presence, first bool, node string, lookups []*Op, kept *finding) {
 	shownBy := never // return time of the first lookup that listed the producer
 	for _, l := range after(lookups, p.from) {
 		if l.Call >= p.until {

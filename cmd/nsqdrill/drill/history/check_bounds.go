@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// fewestWrites is the minimum number of write attempts on surviving members during a fault for
+// minWrites is the minimum number of write attempts on surviving members during a fault for
 // its write outage to be meaningful.
-const fewestWrites = 5
+const minWrites = 5
 
 // checkBounds checks the measured effects of each episode against the bounds of its drill.
 func checkBounds(e *evidence) []*finding {
@@ -44,21 +44,21 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		what, fig := episodes[i], &figures[i]
 		if !what.verified {
 			for _, claim := range []*finding{gap, recovery, changes, lookups} {
-				claim.doubtful("%s had no observable effect", what)
+				claim.markInconclusive("%s had no observable effect", what)
 			}
 			continue
 		}
 		gap.seen++
 		gaps.add(fig.WriteGap)
-		if fig.Writes < fewestWrites {
-			gap.doubtful("%s: only %d writes were attempted on surviving members", what, fig.Writes)
+		if fig.Writes < minWrites {
+			gap.markInconclusive("%s: only %d writes were attempted on surviving members", what, fig.Writes)
 		}
 		if b.WriteGap > 0 && fig.WriteGap > b.WriteGap {
 			gap.violate("slow: %s: no write was acknowledged for %s", what, seconds(fig.WriteGap))
 		}
 		recovery.seen++
-		if fig.Writes < fewestWrites {
-			recovery.doubtful("%s: only %d writes were attempted on surviving members", what, fig.Writes)
+		if fig.Writes < minWrites {
+			recovery.markInconclusive("%s: only %d writes were attempted on surviving members", what, fig.Writes)
 		}
 		if fig.Recovery > 0 {
 			recoveries.add(fig.Recovery)
@@ -68,7 +68,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		}
 		changes.seen++
 		if !e.sampled(what) {
-			changes.doubtful("%s: no member reported its leader during the fault", what)
+			changes.markInconclusive("%s: no member reported its leader during the fault", what)
 		}
 		mostChanges = max(mostChanges, fig.LeaderChanges)
 		if fig.NewLeader > 0 {
@@ -84,19 +84,19 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		}
 	}
 	if len(recoveries.values) == 0 {
-		recovery.doubtful("writes did not stop long enough during the fault to measure their recovery")
+		recovery.markInconclusive("writes did not stop long enough during the fault to measure their recovery")
 	}
 	lookups.seen = made
 	gap.Observed, recovery.Observed = gaps.String(), recoveries.String()
 	changes.Observed = fmt.Sprintf("at most %d; time to a new leader: %s", mostChanges, &leaders)
 	lookups.Observed = fmt.Sprintf("%d of %d failed", failed, made)
 	for _, claim := range []*finding{gap, recovery, changes, lookups} {
-		claim.saw("ran %s%s", numbered(len(times), "time"), e.froze())
+		claim.setEvidence("ran %s%s", numbered(len(times), "time"), e.pauseNote())
 	}
-	e.promise(gap, b.WriteGap > 0, bound(b.WriteGap))
-	e.promise(recovery, b.Recovery > 0, bound(b.Recovery))
-	e.promise(changes, promised && b.LeaderChanges >= 0, fmt.Sprintf("≤ %d", b.LeaderChanges))
-	e.promise(lookups, true, "0 failures")
+	e.setBound(gap, b.WriteGap > 0, bound(b.WriteGap))
+	e.setBound(recovery, b.Recovery > 0, bound(b.Recovery))
+	e.setBound(changes, promised && b.LeaderChanges >= 0, fmt.Sprintf("≤ %d", b.LeaderChanges))
+	e.setBound(lookups, true, "0 failures")
 	all := []*finding{gap, recovery, changes, lookups}
 	if b.Registered > 0 {
 		all = append(all, e.registered(name, b.Registered, times, episodes))
@@ -113,19 +113,19 @@ func (e *evidence) registered(name string, within time.Duration, times []int, ep
 	for _, i := range times {
 		what := episodes[i]
 		if !what.verified {
-			in.doubtful("%s: not all nsqds were registered", what)
+			in.markInconclusive("%s: not all nsqds were registered", what)
 			continue
 		}
 		in.seen++
-		d := e.counted(what.faults[0].Begin, what.faults[0].End)
+		d := e.elapsedWithoutPauses(what.faults[0].Begin, what.faults[0].End)
 		took.add(d)
 		if d > within {
 			in.violate("slow: %s: registering all nsqds took %s", what, seconds(d))
 		}
 	}
 	in.Observed = took.String()
-	in.saw("ran %s%s", numbered(len(times), "time"), e.froze())
-	e.promise(in, true, bound(within))
+	in.setEvidence("ran %s%s", numbered(len(times), "time"), e.pauseNote())
+	e.setBound(in, true, bound(within))
 	return in
 }
 
@@ -144,10 +144,10 @@ func numbered(n int, what string) string {
 
 func bound(d time.Duration) string { return "≤ " + seconds(d) }
 
-// promise sets the bound of f. If promised is false, or the run is against upstream NSQ, it
+// setBound sets the bound of f. If promised is false, or the run is against upstream NSQ, it
 // marks f as not tested instead and keeps the measurements. For upstream NSQ it also discards
 // the violations.
-func (e *evidence) promise(f *finding, promised bool, bound string) {
+func (e *evidence) setBound(f *finding, promised bool, bound string) {
 	switch {
 	case !e.ours:
 		f.untested, f.violations, f.Violations = "upstream NSQ does not guarantee this; the measurements are for comparison", 0, nil

@@ -17,15 +17,15 @@ func checkCluster(e *evidence) []*finding {
 	for _, s := range e.run.Samples {
 		committed = max(committed, s.Committed)
 	}
-	leader := make(map[since]Sample)
-	at := make(map[since]Sample)
+	leader := make(map[epochNumber]Sample)
+	at := make(map[epochNumber]Sample)
 	term := make(map[string]Sample)
 	pairs := 0
 	for _, s := range e.run.Samples {
-		if _, settled := age(e.turns, s.At); !s.Answered || !settled {
+		if _, settled := rollbackCount(e.rollbacks, s.At); !s.Answered || !settled {
 			continue
 		}
-		inTerm, atIndex := asOf(e.turns, s.At, s.Term), asOf(e.turns, s.At, s.Applied)
+		inTerm, atIndex := asOf(e.rollbacks, s.At, s.Term), asOf(e.rollbacks, s.At, s.Applied)
 		if s.Role == "leader" {
 			one.seen++
 			if other, ok := leader[inTerm]; ok && other.Node != s.Node {
@@ -62,21 +62,21 @@ func checkCluster(e *evidence) []*finding {
 		term[s.Node] = s
 	}
 	hash.seen = pairs
-	one.saw("%d samples of leaders in %d terms", one.seen, len(leader))
-	hash.saw("%d pairs of samples at the same index", pairs)
-	applied.saw("%d samples", applied.seen)
-	forward.saw("%d pairs of samples", forward.seen)
+	one.setEvidence("%d samples of leaders in %d terms", one.seen, len(leader))
+	hash.setEvidence("%d pairs of samples at the same index", pairs)
+	applied.setEvidence("%d samples", applied.seen)
+	forward.setEvidence("%d pairs of samples", forward.seen)
 	return all
 }
 
-// beginsAnew contains the fault kinds after which a member may have lost all its state.
-var beginsAnew = map[string]bool{"wipe": true, "torn_log": true, "flip_bit": true, "replace": true, "remove": true, "restore": true, "recover": true, "rebuild": true}
+// losesState contains the fault kinds after which a member may have lost all its state.
+var losesState = map[string]bool{"wipe": true, "torn_log": true, "flip_bit": true, "replace": true, "remove": true, "restore": true, "recover": true, "rebuild": true}
 
 // wiped reports whether node may have lost its state between samples a and b.
 func (e *evidence) wiped(node string, a, b Sample) bool {
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
-		if beginsAnew[f.Kind] && f.Begin <= b.At && f.lasted().to >= a.At && f.hits(node) {
+		if losesState[f.Kind] && f.Begin <= b.At && f.lasted().to >= a.At && f.hits(node) {
 			return true
 		}
 	}

@@ -8,8 +8,8 @@ import (
 // deadline is how long an upstream nsqd waits for a connection or for the response to a command
 // before it gives up the connection. late is the allowance for scheduling delays in the client.
 const (
-	deadline = time.Second
-	late     = 50 * time.Millisecond
+	deadline            = time.Second
+	schedulingAllowance = 50 * time.Millisecond
 
 	// closesAfter is the shortest write outage that can make a member close connections. A
 	// member lets a command wait for 800 ms, but part of that wait may be spent behind other
@@ -38,11 +38,11 @@ func checkDeadline(e *evidence) []*finding {
 			inTime.seen++
 			d := e.waited(op)
 			took.add(d)
-			if d > deadline+late {
+			if d > deadline+schedulingAllowance {
 				inTime.violate("late: %s took %s%s", op, seconds(d), during(e.run, op.Call, op.Return))
 			}
 		case Lost:
-			if e.excuses(e.sessions[op.Session], op.Return) {
+			if e.sessionLossTolerated(e.sessions[op.Session], op.Return) {
 				excused++
 				continue
 			}
@@ -50,9 +50,9 @@ func checkDeadline(e *evidence) []*finding {
 		}
 	}
 	stays.seen = len(sessions)
-	inTime.saw("%d commands%s", inTime.seen, e.froze())
+	inTime.setEvidence("%d commands%s", inTime.seen, e.pauseNote())
 	inTime.Observed = took.String()
-	stays.saw("%d sessions; %d session losses were tolerated because the member was down, partitioned from the leader or without a quorum, or because a write outage, slow link or slow disk delayed a command%s", len(sessions), excused, e.froze())
+	stays.setEvidence("%d sessions; %d session losses were tolerated because the member was down, partitioned from the leader or without a quorum, or because a write outage, slow link or slow disk delayed a command%s", len(sessions), excused, e.pauseNote())
 	stays.Observed = numbered(stays.violations, "session") + " lost"
 	return []*finding{inTime, stays}
 }
@@ -61,16 +61,16 @@ func checkDeadline(e *evidence) []*finding {
 // machine pauses. An upstream nsqd applies its deadline to each wait separately.
 func (e *evidence) waited(op *Op) time.Duration {
 	if op.Dialed == 0 {
-		return e.counted(op.Call, op.Return)
+		return e.elapsedWithoutPauses(op.Call, op.Return)
 	}
-	return max(e.counted(op.Call, op.Dialed), e.counted(op.Dialed, op.Return))
+	return max(e.elapsedWithoutPauses(op.Call, op.Dialed), e.elapsedWithoutPauses(op.Dialed, op.Return))
 }
 
-// excuses reports whether the loss of s by time b is tolerated. It is tolerated if the member
+// sessionLossTolerated reports whether the loss of s by time b is tolerated. It is tolerated if the member
 // could not commit, because it was down, isolated, partitioned from the leader or without a
 // quorum, or if a fault delayed a command (see delays). Like an upstream nsqd, a client may
 // ping only every 15 s, so the loss may have happened at any time since the last response.
-func (e *evidence) excuses(s *session, b time.Duration) bool {
+func (e *evidence) sessionLossTolerated(s *session, b time.Duration) bool {
 	a := min(s.lastDone, max(0, b-2*deadline))
 	if e.out[s.node].overlap(a, b) || e.apart[s.node].overlap(a, b) || e.down[s.node].overlap(a, b) || e.noQuorum.overlap(a, b) {
 		return true
@@ -95,12 +95,12 @@ func (e *evidence) excuses(s *session, b time.Duration) bool {
 // The machine was paused, or writes had stopped (see stopped). Packet reordering and clock
 // jumps do not count.
 func (e *evidence) delays(node string, a, b time.Duration) bool {
-	return e.hampered[node].overlap(a, b) || e.loses.overlap(a, b) || e.slowed.overlap(a, b) || e.elections(a, b) > 0 || e.stopped(a, b)
+	return e.hampered[node].overlap(a, b) || e.loses.overlap(a, b) || e.slowed.overlap(a, b) || e.elections(a, b) > 0 || e.writesStopped(a, b)
 }
 
-// stopped reports whether the time from a to b overlaps a write outage that lasted at least
+// writesStopped reports whether the time from a to b overlaps a write outage that lasted at least
 // closesAfter and occurred during a fault or its Aftermath.
-func (e *evidence) stopped(a, b time.Duration) bool {
+func (e *evidence) writesStopped(a, b time.Duration) bool {
 	broken := func(i interval) bool {
 		return slices.ContainsFunc(e.run.Faults, func(f Fault) bool {
 			l := f.lasted()

@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// mayEndOver contains the fault kinds during which a process may exit by itself, because it
+// mayExitDuring contains the fault kinds during which a process may exit by itself, because it
 // cannot guarantee durability or detects that it has lost data.
-var mayEndOver = map[string]bool{
+var mayExitDuring = map[string]bool{
 	"disk_full": true, "disk_hang": true, "slow_fsync": true, "torn_log": true, "restore": true, "flip_bit": true, "power_cut": true,
 }
 
-// checkEnded checks that no process exits unexpectedly.
-func checkEnded(e *evidence) []*finding {
+// checkExits checks that no process exits unexpectedly.
+func checkExits(e *evidence) []*finding {
 	stays := newAvailabilityFinding("cluster/no-process-ends-by-itself", "No process exits unexpectedly, except during a fault of its disk.")
 	h := &e.run.Header
 	stays.seen = len(h.Nodes) + len(h.NSQDs)
@@ -22,20 +22,20 @@ func checkEnded(e *evidence) []*finding {
 	allowed := 0
 	for i := range h.Exits {
 		x := &h.Exits[i]
-		if e.mayEnd(x) {
+		if e.mayExit(x) {
 			allowed++
 			continue
 		}
 		stays.violate("unexpected exit: %s exited at %s with %s%s; its log ends with: %s", x.Node, seconds(x.At), x.How, during(e.run, x.At, x.At), x.last())
 	}
-	stays.saw("%d processes; %d exits during a disk fault were tolerated", stays.seen, allowed)
+	stays.setEvidence("%d processes; %d exits during a disk fault were tolerated", stays.seen, allowed)
 	stays.Observed = numbered(stays.violations, "unexpected exit")
 	return []*finding{stays}
 }
 
-// mayEnd reports whether x occurred during a disk fault of the same process.
-func (e *evidence) mayEnd(x *Exit) bool {
-	return slices.ContainsFunc(e.run.Faults, func(f Fault) bool { return mayEndOver[f.Kind] && f.hits(x.Node) && f.lasts(x.At) })
+// mayExit reports whether x occurred during a disk fault of the same process.
+func (e *evidence) mayExit(x *Exit) bool {
+	return slices.ContainsFunc(e.run.Faults, func(f Fault) bool { return mayExitDuring[f.Kind] && f.hits(x.Node) && f.lasts(x.At) })
 }
 
 // last returns the most informative part of LogEnd: a panic or fatal error from its first line

@@ -68,7 +68,7 @@ func checkLinear(e *evidence) []*finding {
 			continue // checkRegistry covers this topic
 		}
 		for _, f := range both {
-			f.doubtful("a topic was not checked for linearizability, and no other invariant covers all its operations: %s", h.tooWide)
+			f.markInconclusive("a topic was not checked for linearizability, and no other invariant covers all its operations: %s", h.tooWide)
 		}
 	}
 	if len(wide) > 0 {
@@ -88,7 +88,7 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 		if len(t.consistent) == 0 || len(t.ops) == 0 {
 			continue
 		}
-		h := e.linearHistory(e.beforeTurn(t))
+		h := e.linearHistory(e.beforeRollback(t))
 		single := len(h.producers.all) <= maxSessions && h.sessions <= maxSessions && len(h.model.tombstoneOf) <= maxTombstones
 		switch {
 		case !single:
@@ -106,7 +106,7 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 			continue // checkRegistry covers producers that register once
 		}
 		for producer, name := range h.producers.all {
-			if h.comesAgain(producer) {
+			if h.registersAgain(producer) {
 				tasks = append(tasks, &task{what: "producer " + name + " of topic " + t.name, file: "producer-" + name + "-" + t.name,
 					model: h.model.heldModel(producer), calls: h.of(producer)})
 			}
@@ -115,9 +115,9 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 	return tasks, wide, unsearched
 }
 
-// comesAgain reports whether a producer registers more than once. checkRegistry checks the
+// registersAgain reports whether a producer registers more than once. checkRegistry checks the
 // other producers equally well, at lower cost.
-func (h *linearHistory) comesAgain(producer int) bool {
+func (h *linearHistory) registersAgain(producer int) bool {
 	times := 0
 	for _, in := range h.steps {
 		if in.kind == Register && !in.implied && h.model.producerOf[in.session] == producer {
@@ -145,7 +145,7 @@ func (h *linearHistory) onlySets() bool {
 		return false
 	}
 	for producer := range h.producers.all {
-		if h.comesAgain(producer) {
+		if h.registersAgain(producer) {
 			return false
 		}
 	}
@@ -203,15 +203,15 @@ func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string)
 		case t.sets && (t.result == tooLong || t.result == tooBig):
 			left = append(left, fmt.Sprintf("%s, in which each producer registers once, has %d calls, too many for the linearizability checker", t.what, len(t.calls)))
 		case t.skipped:
-			f.doubtful("%s: skipped because the total time limit for linearizability checks was reached", t.what)
+			f.markInconclusive("%s: skipped because the total time limit for linearizability checks was reached", t.what)
 		case t.result == tooLong:
-			f.doubtful("%s: checking %d calls, %d with unknown outcome, exceeded the time limit of %v", t.what, len(t.calls), unknowns(t.calls), e.limits.Time)
+			f.markInconclusive("%s: checking %d calls, %d with unknown outcome, exceeded the time limit of %v", t.what, len(t.calls), unknowns(t.calls), e.limits.Time)
 		case t.result == tooBig:
-			f.doubtful("%s: checking %d calls, %d with unknown outcome, exceeded the memory limit of %d MB", t.what, len(t.calls), unknowns(t.calls), e.limits.Memory>>20)
+			f.markInconclusive("%s: checking %d calls, %d with unknown outcome, exceeded the memory limit of %d MB", t.what, len(t.calls), unknowns(t.calls), e.limits.Memory>>20)
 		case t.result == notLinear:
 			f.seen++
 			e.shorten(t)
-			f.violate("not linearizable: %s: %s", t.what, stuck(t.calls, t.info))
+			f.violate("not linearizable: %s: %s", t.what, describeFailure(t.calls, t.info))
 			if pictures++; pictures <= maxPictures {
 				e.draw(t, f)
 			}
@@ -219,8 +219,8 @@ func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string)
 			f.seen++
 		}
 	}
-	whole.saw("%d topics, %d calls, %d with unknown outcome", whole.seen, calls[0], unknown[0])
-	each.saw("%d producers, %d calls, %d with unknown outcome", each.seen, calls[1], unknown[1])
+	whole.setEvidence("%d topics, %d calls, %d with unknown outcome", whole.seen, calls[0], unknown[0])
+	each.setEvidence("%d producers, %d calls, %d with unknown outcome", each.seen, calls[1], unknown[1])
 	if slowest != nil {
 		whole.Observed = fmt.Sprintf("slowest successful check: %s for %s", seconds(slowest.took), slowest.what)
 		if e.limits.Dir != "" {

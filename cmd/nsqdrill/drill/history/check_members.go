@@ -2,9 +2,9 @@ package history
 
 import "time"
 
-// learns is the time within which a member must learn that it was removed from the cluster.
+// removalDeadline is the time within which a member must learn that it was removed from the cluster.
 // Only a stable leader can notify it.
-const learns = 5 * time.Second
+const removalDeadline = 5 * time.Second
 
 // checkMembers checks the guarantees that operators rely on when they replace a member, remove
 // a member, or run a member on a small disk.
@@ -29,12 +29,12 @@ func checkMembers(e *evidence) []*finding {
 			}
 		case f.Kind == "remove" && f.Began > 0 && f.End > 0:
 			removed++
-			e.isOut(f, knows)
+			e.checkRemovedMember(f, knows)
 		}
 	}
-	votes.saw("%s replaced", numbered(replaced, "member"))
-	knows.saw("%s removed, %d client calls to removed members after the 5 s limit", numbered(removed, "member"), knows.seen)
-	room.saw("%s without enough disk space", numbered(room.seen, "snapshot"))
+	votes.setEvidence("%s replaced", numbered(replaced, "member"))
+	knows.setEvidence("%s removed, %d client calls to removed members after the 5 s limit", numbered(removed, "member"), knows.seen)
+	room.setEvidence("%s without enough disk space", numbered(room.seen, "snapshot"))
 	if room.seen == 0 {
 		room.untested = "no disk was too small for a snapshot"
 	}
@@ -47,13 +47,13 @@ func checkMembers(e *evidence) []*finding {
 	return []*finding{votes, knows, room}
 }
 
-// isOut checks that the member removed by f accepts no calls once it has had time to learn of
+// checkRemovedMember checks that the member removed by f accepts no calls once it has had time to learn of
 // its removal. A leader change restarts that time.
-func (e *evidence) isOut(f *Fault, knows *finding) {
-	by := e.afterStalls(f.Began, learns)
+func (e *evidence) checkRemovedMember(f *Fault, knows *finding) {
+	by := e.afterStalls(f.Began, removalDeadline)
 	for _, c := range e.leaders {
 		if c.at > f.Began && c.at < by {
-			by = e.afterStalls(c.at, learns)
+			by = e.afterStalls(c.at, removalDeadline)
 		}
 	}
 	for i := range e.run.Ops {

@@ -40,7 +40,7 @@ func checkMessages(e *evidence) []*finding {
 		times += n
 		again += n - 1
 	}
-	twice.saw("%d deliveries", times)
+	twice.setEvidence("%d deliveries", times)
 	twice.Observed = fmt.Sprintf("%d duplicates", again)
 	if times > 0 {
 		twice.Observed += fmt.Sprintf(", %.4f %%", 100*float64(again)/float64(times))
@@ -66,11 +66,11 @@ func (m *messages) read(e *evidence) (acknowledged int) {
 			}
 		case CreateChannel:
 			if op.Outcome == Done && slices.Contains(e.run.Header.NSQDs, op.Node) {
-				m.knows(op, e.life(op.Node, op.Return))
+				m.knows(op, e.wipeCount(op.Node, op.Return))
 			}
 		case Receive:
 			if from := m.published[op.Message]; from != nil {
-				m.knows(op, e.life(op.Node, from.Call))
+				m.knows(op, e.wipeCount(op.Node, from.Call))
 			}
 			m.received[[2]string{op.Topic + "/" + op.Channel, op.Message}]++
 		}
@@ -78,8 +78,8 @@ func (m *messages) read(e *evidence) (acknowledged int) {
 	return acknowledged
 }
 
-// life returns how many times the disk of an nsqd had been wiped by time t.
-func (e *evidence) life(nsqd string, t time.Duration) (n int) {
+// wipeCount returns how many times the disk of an nsqd had been wiped by time t.
+func (e *evidence) wipeCount(nsqd string, t time.Duration) (n int) {
 	for i := range e.run.Faults {
 		if f := &e.run.Faults[i]; f.Kind == "wipe" && f.hits(nsqd) && max(f.Begin, f.Began) <= t {
 			n++
@@ -119,7 +119,7 @@ func (m *messages) fromNowhere(e *evidence, f *finding) {
 			f.violate("unexpected message: %s, before it was published at %s", op, seconds(from.Call))
 		}
 	}
-	f.saw("%d deliveries", f.seen)
+	f.setEvidence("%d deliveries", f.seen)
 }
 
 // losesMemory contains the fault kinds that make an nsqd lose the messages in its memory.
@@ -129,10 +129,10 @@ var losesMemory = map[string]bool{"kill": true, "power_cut": true, "wipe": true}
 // it moves from the topic's queue to the channels' queues.
 const inTransit = 250 * time.Millisecond
 
-// untold applies if an nsqd did not report its in-memory backlog before it was killed. Messages
+// unreportedBacklogWindow applies if an nsqd did not report its in-memory backlog before it was killed. Messages
 // acknowledged within this time before the kill may be lost. Older messages have reached a
 // consumer or are queued, and the number of queued messages is unknown.
-const untold = time.Second
+const unreportedBacklogWindow = time.Second
 
 // losses attributes missing deliveries to faults that lost the memory of an nsqd.
 type losses struct {
@@ -167,7 +167,7 @@ func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
 			l.left[held]--
 		case held == nil && told:
 			continue // the nsqd did not have the channel
-		case held == nil && op.Return < f.Begin-untold:
+		case held == nil && op.Return < f.Begin-unreportedBacklogWindow:
 			open = name
 			continue
 		}
@@ -213,7 +213,7 @@ func (m *messages) lost(e *evidence, f *finding) {
 		if op.Outcome != Done {
 			continue
 		}
-		key := channelAt{node: op.Node, topic: op.Topic, life: e.life(op.Node, op.Call)}
+		key := channelAt{node: op.Node, topic: op.Topic, life: e.wipeCount(op.Node, op.Call)}
 		if len(channels[key]) == 0 {
 			nobody[key]++
 		}
@@ -232,17 +232,17 @@ func (m *messages) lost(e *evidence, f *finding) {
 		}
 	}
 	if n := len(missing); n > 0 && e.run.Header.Quiet == 0 {
-		f.doubtful("%d deliveries were still outstanding when the run ended", n)
+		f.markInconclusive("%d deliveries were still outstanding when the run ended", n)
 		missing = nil
 	}
 	for _, m := range slices.Backward(missing) {
 		f.violate("lost: %s", m)
 	}
 	for name, n := range taken.open {
-		f.doubtful("%d missing deliveries may have been in the memory of %s, which did not report its in-memory backlog before the fault", n, name)
+		f.markInconclusive("%d missing deliveries may have been in the memory of %s, which did not report its in-memory backlog before the fault", n, name)
 	}
 	stated := taken.stated
-	f.saw("%d deliveries were expected", f.seen)
+	f.setEvidence("%d deliveries were expected", f.seen)
 	f.Observed = fmt.Sprintf("%d lost", f.violations)
 	if len(stated) > 0 {
 		var names []string
@@ -256,7 +256,7 @@ func (m *messages) lost(e *evidence, f *finding) {
 		f.Observed += fmt.Sprintf("; %d tolerated losses from the memory of a killed nsqd (%s)", total, strings.Join(names, ", "))
 	}
 	for key, n := range nobody {
-		f.doubtful("%d messages of topic %s at %s had no known channel", n, key.topic, key.node)
+		f.markInconclusive("%d messages of topic %s at %s had no known channel", n, key.topic, key.node)
 	}
 }
 
@@ -292,11 +292,11 @@ func (m *messages) returned(e *evidence, f *finding) {
 	// Count the messages that could have been redelivered.
 	for key, fin := range finished {
 		node := m.published[key[1]].at()
-		if since := fin.Return + synced; e.restarted(node, since, e.spoilt(node, since)) {
+		if since := fin.Return + synced; e.restarted(node, since, e.nextUngracefulFault(node, since)) {
 			f.seen++
 		}
 	}
-	f.saw("%d messages were finished before a graceful restart of their nsqd", f.seen)
+	f.setEvidence("%d messages were finished before a graceful restart of their nsqd", f.seen)
 	f.Observed = fmt.Sprintf("%d redelivered", f.violations)
 	if f.seen == 0 && f.violations == 0 {
 		f.untested = "no nsqd was restarted gracefully after a message was finished"
@@ -328,9 +328,9 @@ func (e *evidence) restarted(node string, a, b time.Duration) bool {
 	return stopped
 }
 
-// spoilt returns the time just before the first fault on node after a that is not a graceful
+// nextUngracefulFault returns the time just before the first fault on node after a that is not a graceful
 // restart, or never if there is none.
-func (e *evidence) spoilt(node string, a time.Duration) time.Duration {
+func (e *evidence) nextUngracefulFault(node string, a time.Duration) time.Duration {
 	for i := range e.run.Faults {
 		if f := &e.run.Faults[i]; f.hits(node) && f.Kind != "stop" && f.lasted().to >= a-synced {
 			return f.Begin - 1

@@ -42,7 +42,7 @@ func checkOverlay(e *evidence) []*finding {
 	}
 	e.marks(unmarked, committed)
 	for _, f := range all {
-		if f.saw("%d lookups", f.seen); f.seen == 0 {
+		if f.setEvidence("%d lookups", f.seen); f.seen == 0 {
 			f.untested = "no lookup involved an uncommitted change"
 		}
 	}
@@ -96,7 +96,7 @@ func (e *evidence) listedWhileConnected(t *topic, p *presence, visible, kept *fi
 
 // pendingRemoval checks a PENDING UNREGISTER of a topic until the producer registers again.
 func (e *evidence) pendingRemoval(t *topic, op *Op, visible, committed *finding) {
-	until := min(e.sessions[op.Session].openUntil(), e.nextTurn(op.Call))
+	until := min(e.sessions[op.Session].openUntil(), e.nextRollback(op.Call))
 	for _, p := range t.present[op.Producer] {
 		if p.begin > op.Call || p.session.id != op.Session {
 			until = min(until, p.begin)
@@ -128,7 +128,7 @@ func nothingInvented(t *topic, f *finding) {
 		}
 		for _, producer := range l.Answer.Producers {
 			if ps := t.present[producer]; !ps.allowed(0, l.Return) {
-				f.violate("invented: %s", showsWrongly(t, l, producer, ps))
+				f.violate("invented: %s", phantomMessage(t, l, producer, ps))
 			}
 		}
 	}
@@ -155,7 +155,7 @@ func (e *evidence) marks(unmarked, committed *finding) {
 		}
 	}
 	for _, node := range e.run.Header.Nodes {
-		if !emptied[node] && last[node] > e.afterStalls(healed, promptly) {
+		if !emptied[node] && last[node] > e.afterStalls(healed, sessionEndDeadline) {
 			committed.violate("overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
 		}
 	}

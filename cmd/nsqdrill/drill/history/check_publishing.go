@@ -31,7 +31,7 @@ func checkPublishing(e *evidence) []*finding {
 			continue
 		}
 		if e.run.Header.Interrupted && op.Return >= e.run.Header.Length-reconnected {
-			goes.doubtful("publishes failed when the run was interrupted")
+			goes.markInconclusive("publishes failed when the run was interrupted")
 			continue
 		}
 		goes.violate("failed: %s: %s%s", op, op.Error, during(e.run, op.Call, op.Return))
@@ -39,7 +39,7 @@ func checkPublishing(e *evidence) []*finding {
 	if published == 0 {
 		goes.untested = "nothing was published"
 	}
-	goes.saw("%d messages published to nsqds without an active fault", goes.seen)
+	goes.setEvidence("%d messages published to nsqds without an active fault", goes.seen)
 	goes.Observed = numbered(goes.violations, "failure")
 	return []*finding{goes}
 }

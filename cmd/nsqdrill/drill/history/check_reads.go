@@ -48,12 +48,12 @@ func checkReads(e *evidence) []*finding {
 			}
 		}
 		for _, l := range t.local {
-			outlived(t, l, present, honest)
+			checkProducerAges(t, l, present, honest)
 		}
 		e.sameIndex(t, equal)
 	}
-	honest.saw("%d default lookups", reads)
-	fresh.saw("%d default lookups", reads)
+	honest.setEvidence("%d default lookups", reads)
+	fresh.setEvidence("%d default lookups", reads)
 	fresh.Observed = "age of omitted registrations: " + oldest.String()
 	if len(oldest.values) == 0 {
 		fresh.Observed = "no response was too stale"
@@ -93,9 +93,9 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 	}
 }
 
-// outlived checks that every producer in l could have been present at some time within the data
+// checkProducerAges checks that every producer in l could have been present at some time within the data
 // age that l reports.
-func outlived(t *topic, l *Op, present map[string]presences, honest *finding) {
+func checkProducerAges(t *topic, l *Op, present map[string]presences, honest *finding) {
 	oldest := time.Duration(0)
 	if l.Answer.StaleMS >= 0 {
 		oldest = max(0, l.Call-time.Duration(l.Answer.StaleMS)*time.Millisecond-tolerance)
@@ -103,7 +103,7 @@ func outlived(t *topic, l *Op, present map[string]presences, honest *finding) {
 	for _, producer := range l.Answer.Producers {
 		honest.seen++
 		if ps := present[producer]; !ps.allowed(oldest, l.Return) {
-			honest.violate("staler than reported: the reported age was %d ms, but %s", l.Answer.StaleMS, showsWrongly(t, l, producer, ps))
+			honest.violate("staler than reported: the reported age was %d ms, but %s", l.Answer.StaleMS, phantomMessage(t, l, producer, ps))
 		}
 	}
 }
@@ -115,13 +115,13 @@ func (e *evidence) sameIndex(t *topic, equal *finding) {
 	if t.tombstoned {
 		return
 	}
-	first := make(map[since]*Op)
+	first := make(map[epochNumber]*Op)
 	for _, lookups := range [][]*Op{t.consistent, t.local} {
 		for _, l := range lookups {
 			if l.Answer.Index == 0 || l.Answer.Uncommitted {
 				continue
 			}
-			now := asOf(e.turns, l.Call, l.Answer.Index)
+			now := asOf(e.rollbacks, l.Call, l.Answer.Index)
 			other := first[now]
 			if other == nil {
 				first[now] = l
@@ -133,7 +133,7 @@ func (e *evidence) sameIndex(t *topic, equal *finding) {
 			}
 		}
 	}
-	equal.saw("%d pairs of responses", equal.seen)
+	equal.setEvidence("%d pairs of responses", equal.seen)
 }
 
 func (a *Answer) same(b *Answer) bool {
@@ -158,16 +158,16 @@ func (e *evidence) monotonic(f *finding) {
 		over := 0
 		for _, l := range calls {
 			for ; returns[over].Return < l.Call; over++ {
-				if newest == nil || returns[over].Answer.Index > newest.Answer.Index || e.nextTurn(newest.Call) <= returns[over].Call {
+				if newest == nil || returns[over].Answer.Index > newest.Answer.Index || e.nextRollback(newest.Call) <= returns[over].Call {
 					newest = returns[over]
 				}
 			}
 			f.seen++
-			if newest != nil && l.Answer.Index < newest.Answer.Index && e.nextTurn(newest.Call) > l.Return {
+			if newest != nil && l.Answer.Index < newest.Answer.Index && e.nextRollback(newest.Call) > l.Return {
 				f.violate("index decreased: %s responded with index %d at %s, after index %d at %s", node, l.Answer.Index, seconds(l.Call), newest.Answer.Index, seconds(newest.Call))
 			}
 		}
 		total += len(calls)
 	}
-	f.saw("%s", fmt.Sprintf("%d responses from %d members", total, len(byNode)))
+	f.setEvidence("%s", fmt.Sprintf("%d responses from %d members", total, len(byNode)))
 }

@@ -10,10 +10,10 @@ import (
 
 const (
 	// A busy machine can close an idle connection just as the client uses it. Connection
-	// failures therefore count as refusals only if fewestDrops of them occur on one daemon
+	// failures therefore count as refusals only if minDrops of them occur on one daemon
 	// within dropWindow.
-	fewestDrops = 3
-	dropWindow  = 10 * time.Second
+	minDrops   = 3
+	dropWindow = 10 * time.Second
 
 	// currentFor is how long a member cannot be lagging after it was known to be up to date. A
 	// member returns 503 for an unknown topic only after it has lagged for 2 s.
@@ -43,7 +43,7 @@ func (op *Op) failedFast() bool { return !op.accepted() && op.Return-op.Call < c
 func checkRefusals(e *evidence) []*finding {
 	f := newAvailabilityFinding("available/no-refusals", "A daemon that no fault affects never refuses a publish, a default lookup or an nsqd's session: only timeouts are tolerated.")
 	f.Bound = "0 refusals"
-	exempt, storms := e.closedDoors(), e.storms()
+	exempt, storms := e.rejectionAllowed(), e.storms()
 	h := &e.run.Header
 	drops := make(map[string][]*Op) // by daemon
 	refuse := func(op *Op) {
@@ -74,7 +74,7 @@ func checkRefusals(e *evidence) []*finding {
 	if f.seen == 0 {
 		f.untested = "no request was sent to a daemon without a fault"
 	}
-	f.saw("%d requests to daemons without a fault", f.seen)
+	f.setEvidence("%d requests to daemons without a fault", f.seen)
 	f.Observed = numbered(f.violations, "refusal")
 	return []*finding{f}
 }
@@ -95,7 +95,7 @@ func (e *evidence) classify(op *Op, exempt intervals) (c cause, checked bool) {
 		return c, !exempt.overlap(op.Call, op.Return)
 	case Lost:
 		s := e.sessions[op.Session]
-		return e.lossCause(s, op.Return), !exempt.overlap(s.first, op.Return) && !e.excuses(s, op.Return)
+		return e.lossCause(s, op.Return), !exempt.overlap(s.first, op.Return) && !e.sessionLossTolerated(s, op.Return)
 	}
 	return tolerated, false
 }
@@ -159,12 +159,12 @@ func currentMembers(run *Run) map[string]intervals {
 }
 
 // repeatedDrops returns the connection failures of one daemon that complete a series of
-// fewestDrops within dropWindow. The messages of a batch count as one failure. It modifies drops.
+// minDrops within dropWindow. The messages of a batch count as one failure. It modifies drops.
 func repeatedDrops(drops []*Op) (repeated []*Op) {
 	slices.SortStableFunc(drops, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
 	drops = slices.CompactFunc(drops, func(a, b *Op) bool { return a.Kind == Publish && a.Call == b.Call })
-	for i := fewestDrops - 1; i < len(drops); i++ {
-		if drops[i].Return-drops[i-(fewestDrops-1)].Return <= dropWindow {
+	for i := minDrops - 1; i < len(drops); i++ {
+		if drops[i].Return-drops[i-(minDrops-1)].Return <= dropWindow {
 			repeated = append(repeated, drops[i])
 		}
 	}

@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	// getsIn is the longest time for which a member may reject nsqds continuously.
-	getsIn = 5 * time.Second
-	// fewestTries is the minimum number of consecutive failures for a violation. Two attempts
+	// maxRejectionTime is the longest time for which a member may reject nsqds continuously.
+	maxRejectionTime = 5 * time.Second
+	// minAttempts is the minimum number of consecutive failures for a violation. Two attempts
 	// may both have coincided with an election.
-	fewestTries = 3
-	// triesAgain is the longest gap between two failures of one streak on a member.
-	triesAgain = 2 * time.Second
+	minAttempts = 3
+	// maxAttemptGap is the longest gap between two failures of one streak on a member.
+	maxAttemptGap = 2 * time.Second
 )
 
 // mild contains the fault kinds that at most slow a member down. It must still accept nsqds
@@ -25,14 +25,14 @@ var mild = map[string]bool{"clock_jump": true, "delay": true, "reorder": true, "
 // response is a missed bound rather than a violation.
 func checkRegistrations(e *evidence) []*finding {
 	in := newAvailabilityFinding("available/registrations", "While there is a quorum, a member that is up and not partitioned accepts connections and registrations from nsqds, except during a reconnect storm.")
-	in.Bound = seconds(getsIn) + " of consecutive failures"
-	e.admits(in, e.closedDoors())
+	in.Bound = seconds(maxRejectionTime) + " of consecutive failures"
+	e.checkFailureStreaks(in, e.rejectionAllowed())
 	return []*finding{in}
 }
 
-// closedDoors returns, for each member, the intervals in which it may reject nsqds without
+// rejectionAllowed returns, for each member, the intervals in which it may reject nsqds without
 // limit.
-func (e *evidence) closedDoors() map[string]intervals {
+func (e *evidence) rejectionAllowed() map[string]intervals {
 	all := make(map[string][]interval)
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
@@ -59,25 +59,25 @@ func (e *evidence) closedDoors() map[string]intervals {
 	return closed
 }
 
-// A refusal is a streak of failed connections or registrations.
-type refusal struct {
+// A failureStreak is a streak of failed connections or registrations.
+type failureStreak struct {
 	first, last *Op
 	tries       int
 	slow        bool // an attempt timed out or received PENDING
 }
 
-// goesOn reports whether the failed op continues the streak: since its start, the leader has
+// continues reports whether the failed op continues the streak: since its start, the leader has
 // not changed and no interval of closed has occurred. If all is set, the streak covers all
-// nsqds of a member, and a gap above triesAgain also ends it. Some nsqd always retries sooner,
+// nsqds of a member, and a gap above maxAttemptGap also ends it. Some nsqd always retries sooner,
 // unless the whole machine was paused.
-func (r *refusal) goesOn(e *evidence, op *Op, closed intervals, all bool) bool {
+func (r *failureStreak) continues(e *evidence, op *Op, closed intervals, all bool) bool {
 	from := r.first.Call
-	return !closed.overlap(from, op.Return) && !e.changedLeader(from, op.Return) && (!all || op.Call-r.last.Return <= triesAgain)
+	return !closed.overlap(from, op.Return) && !e.changedLeader(from, op.Return) && (!all || op.Call-r.last.Return <= maxAttemptGap)
 }
 
-// admits checks the streaks of failures on each member, both across all nsqds and for each
+// checkFailureStreaks checks the streaks of failures on each member, both across all nsqds and for each
 // nsqd.
-func (e *evidence) admits(f *finding, closed map[string]intervals) {
+func (e *evidence) checkFailureStreaks(f *finding, closed map[string]intervals) {
 	var tries []*Op
 	for i := range e.run.Ops {
 		if op := &e.run.Ops[i]; op.Kind == Connect || op.Kind == Register {
@@ -85,7 +85,7 @@ func (e *evidence) admits(f *finding, closed map[string]intervals) {
 		}
 	}
 	slices.SortStableFunc(tries, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
-	rows := make(map[[2]string]*refusal) // by member and producer; "": all producers
+	rows := make(map[[2]string]*failureStreak) // by member and producer; "": all producers
 	failed, longest := 0, time.Duration(0)
 	for _, op := range tries {
 		if closed[op.Node].overlap(op.Call, op.Return) {
@@ -104,8 +104,8 @@ func (e *evidence) admits(f *finding, closed map[string]intervals) {
 			case op.Outcome == Done:
 				delete(rows, key)
 				continue
-			case row == nil || !row.goesOn(e, op, closed[op.Node], who == ""):
-				rows[key] = &refusal{first: op, last: op, tries: 1, slow: !op.failedFast()}
+			case row == nil || !row.continues(e, op, closed[op.Node], who == ""):
+				rows[key] = &failureStreak{first: op, last: op, tries: 1, slow: !op.failedFast()}
 				continue
 			}
 			row.last = op
@@ -113,7 +113,7 @@ func (e *evidence) admits(f *finding, closed map[string]intervals) {
 			row.slow = row.slow || !op.failedFast()
 			lasted := op.Return - row.first.Call
 			longest = max(longest, lasted)
-			if lasted <= getsIn || row.tries < fewestTries {
+			if lasted <= maxRejectionTime || row.tries < minAttempts {
 				continue
 			}
 			what := "registrations rejected: " + op.Node + " rejected"
@@ -124,7 +124,7 @@ func (e *evidence) admits(f *finding, closed map[string]intervals) {
 			delete(rows, key) // a streak that continues is reported again
 		}
 	}
-	f.saw("%d connections and registrations, of which %d failed", f.seen, failed)
+	f.setEvidence("%d connections and registrations, of which %d failed", f.seen, failed)
 	f.Observed = "at most " + seconds(longest) + " of consecutive failures"
 }
 

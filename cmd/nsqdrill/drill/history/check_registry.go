@@ -40,7 +40,7 @@ func checkRegistry(e *evidence) []*finding {
 					continue
 				}
 				registrations++
-				e.lookFor(t, producer, p, lost, stale, &unread)
+				e.checkListed(t, producer, p, lost, stale, &unread)
 			}
 		}
 		for _, l := range t.consistent {
@@ -53,17 +53,17 @@ func checkRegistry(e *evidence) []*finding {
 		hideTombstoned(e, t, present, hidden)
 	}
 	for _, f := range []*finding{lost, stale} {
-		f.saw("%d acknowledged registrations, %d consistent lookups, %d registrations that ended before any lookup", registrations, reads, unread)
+		f.setEvidence("%d acknowledged registrations, %d consistent lookups, %d registrations that ended before any lookup", registrations, reads, unread)
 	}
-	phantom.saw("%d producers in %d consistent lookups; %d lookups after a producer's removal deadline", shown, reads, phantom.seen)
+	phantom.setEvidence("%d producers in %d consistent lookups; %d lookups after a producer's removal deadline", shown, reads, phantom.seen)
 	if phantom.seen == 0 {
-		phantom.doubtful("no lookup was made after a producer's removal deadline")
+		phantom.markInconclusive("no lookup was made after a producer's removal deadline")
 	}
-	hidden.saw("%d consistent lookups while a tombstone was active", hidden.seen)
+	hidden.setEvidence("%d consistent lookups while a tombstone was active", hidden.seen)
 	if hidden.seen == 0 {
 		hidden.untested = "no lookup was made while a tombstone was active"
 	}
-	back.saw("%d consistent lookups after a tombstone expired", back.seen)
+	back.setEvidence("%d consistent lookups after a tombstone expired", back.seen)
 	if back.seen == 0 {
 		back.untested = "no lookup was made for a live producer after its tombstone expired"
 	}
@@ -81,9 +81,9 @@ func after(lookups []*Op, t time.Duration) []*Op {
 	return lookups[i:]
 }
 
-// lookFor checks that every consistent lookup during p lists the producer. It increments unread
+// checkListed checks that every consistent lookup during p lists the producer. It increments unread
 // if p ended before any lookup.
-func (e *evidence) lookFor(t *topic, producer string, p *presence, lost, stale *finding, unread *int) {
+func (e *evidence) checkListed(t *topic, producer string, p *presence, lost, stale *finding, unread *int) {
 	quiet := e.run.Header.Quiet
 	read, last := false, false
 	for _, l := range after(t.consistent, p.from) {
@@ -110,7 +110,7 @@ func (e *evidence) lookFor(t *topic, producer string, p *presence, lost, stale *
 	}
 	switch {
 	case p.until == never && !last && p.register.Outcome == Done:
-		lost.doubtful("no final lookup checked %s of topic %s", producer, t.name)
+		lost.markInconclusive("no final lookup checked %s of topic %s", producer, t.name)
 	case !read:
 		*unread++
 	}
@@ -123,12 +123,12 @@ func (e *evidence) phantoms(t *topic, l *Op, present map[string]presences, phant
 		if ps.allowed(l.Call, l.Return) {
 			continue
 		}
-		phantom.violate("phantom: %s", showsWrongly(t, l, producer, ps))
+		phantom.violate("phantom: %s", phantomMessage(t, l, producer, ps))
 	}
 }
 
-// showsWrongly returns a message that explains why l must not list producer.
-func showsWrongly(t *topic, l *Op, producer string, ps presences) string {
+// phantomMessage returns a message that explains why l must not list producer.
+func phantomMessage(t *topic, l *Op, producer string, ps presences) string {
 	where := l.Node + " listed " + producer + " for topic " + t.name + " at " + seconds(l.Call) + ", "
 	var gone *presence
 	for _, p := range ps {
@@ -158,7 +158,7 @@ func hideTombstoned(e *evidence, t *topic, present map[string]presences, hidden 
 			continue
 		}
 		ps := present[op.Producer]
-		until := min(op.Call+e.run.Header.Tombstone-time.Second, e.nextTurn(op.Call))
+		until := min(op.Call+e.run.Header.Tombstone-time.Second, e.nextRollback(op.Call))
 		for _, p := range ps {
 			if !p.again && (p.begin > op.Call || p.from > op.Call) {
 				until = min(until, max(p.begin, op.Call))

@@ -27,27 +27,27 @@ func checkRealTopics(e *evidence) []*finding {
 	}
 	for topic, nsqd := range made {
 		if op := deleted[topic]; op != nil {
-			e.namesNobody(gone, topic, "although the topic was deleted at "+seconds(op.Return), lookups[topic], interval{op.Return, never})
+			e.checkNoProducers(gone, topic, "although the topic was deleted at "+seconds(op.Return), lookups[topic], interval{op.Return, never})
 		}
 		for i := range e.run.Faults {
 			if f := &e.run.Faults[i]; f.Kind == "stop" && f.hits(nsqd) && f.Began > 0 && f.End > 0 {
-				e.namesNobody(gone, topic, "although the nsqd was stopped at "+seconds(f.Began), lookups[topic], interval{f.Began, f.End})
+				e.checkNoProducers(gone, topic, "although the nsqd was stopped at "+seconds(f.Began), lookups[topic], interval{f.Began, f.End})
 			}
 		}
 	}
-	gone.saw("%d topics created on nsqds, %d deleted, %d lookups 2 s or more after the deletion or the nsqd's stop", len(made), len(deleted), gone.seen)
+	gone.setEvidence("%d topics created on nsqds, %d deleted, %d lookups 2 s or more after the deletion or the nsqd's stop", len(made), len(deleted), gone.seen)
 	if gone.seen == 0 {
 		gone.untested = "no topic was deleted on an nsqd"
 	}
-	e.promise(gone, e.ours, "")
+	e.setBound(gone, e.ours, "")
 	return []*finding{gone}
 }
 
-// namesNobody checks that lookups of topic list no nsqd if their data is from within span. It
+// checkNoProducers checks that lookups of topic list no nsqd if their data is from within span. It
 // exempts the first 2 s of span in which commits were possible.
-func (e *evidence) namesNobody(f *finding, topic, why string, lookups []*Op, span interval) {
-	from := e.afterStalls(span.from, promptly)
-	span.to = min(span.to, e.nextTurn(span.from))
+func (e *evidence) checkNoProducers(f *finding, topic, why string, lookups []*Op, span interval) {
+	from := e.afterStalls(span.from, sessionEndDeadline)
+	span.to = min(span.to, e.nextRollback(span.from))
 	for _, l := range after(lookups, from) {
 		if l.Return >= span.to {
 			return

@@ -18,23 +18,23 @@ type evidence struct {
 	limits Limits
 	ours   bool // the run is against nsqraft, which has consistent reads and an index
 
-	topics   []*topic // sorted by name; excludes the topics of real nsqds
-	sessions map[int64]*session
-	nsqds    map[string][]*session      // by producer
-	down     map[string]intervals       // by node: when it was stopped or unreachable for clients
-	hit      map[string]intervals       // by node: when it was the target of any fault
-	deaths   map[string][]time.Duration // by node: when its process ended, in order
-	out      map[string]intervals       // by node: when it could not take part in the cluster
-	hampered map[string]intervals       // by node: when its packets were dropped or delayed, or its disk was slow
-	hidden   map[string]intervals       // by node: when it may have missed the closing of a connection
-	current  map[string]intervals       // by node: when it was known to be ready and not lagging
-	leaders  []leaderChange
-	turns    []turn
-	loses    intervals            // when the leader's packets were dropped
-	slowed   intervals            // when the leader's disk had just become slow
-	apart    map[string]intervals // by node: when its link to the leader was cut
-	noQuorum intervals
-	frozen   intervals // machine pauses; see freezes
+	topics    []*topic // sorted by name; excludes the topics of real nsqds
+	sessions  map[int64]*session
+	nsqds     map[string][]*session      // by producer
+	down      map[string]intervals       // by node: when it was stopped or unreachable for clients
+	hit       map[string]intervals       // by node: when it was the target of any fault
+	deaths    map[string][]time.Duration // by node: when its process ended, in order
+	out       map[string]intervals       // by node: when it could not take part in the cluster
+	hampered  map[string]intervals       // by node: when its packets were dropped or delayed, or its disk was slow
+	hidden    map[string]intervals       // by node: when it may have missed the closing of a connection
+	current   map[string]intervals       // by node: when it was known to be ready and not lagging
+	leaders   []leaderChange
+	rollbacks []rollback
+	loses     intervals            // when the leader's packets were dropped
+	slowed    intervals            // when the leader's disk had just become slow
+	apart     map[string]intervals // by node: when its link to the leader was cut
+	noQuorum  intervals
+	frozen    intervals // machine pauses; see freezes
 	// standstill covers the write outages (see stalls) and the times without a quorum.
 	standstill intervals
 }
@@ -125,10 +125,10 @@ func newEvidence(run *Run, l Limits) *evidence {
 // readRun indexes run, except for the presences of producers, which newEvidence adds.
 func readRun(run *Run) *evidence {
 	e := &evidence{
-		run: run, ours: run.Header.Against != "stock", frozen: freezes(run), turns: turnsOf(run),
+		run: run, ours: run.Header.Against != "stock", frozen: freezes(run), rollbacks: rollbacksOf(run),
 		sessions: make(map[int64]*session), nsqds: make(map[string][]*session),
 	}
-	e.leaders = leaderChanges(run.Samples, e.turns)
+	e.leaders = leaderChanges(run.Samples, e.rollbacks)
 	e.readFaults()
 	e.readOps()
 	e.standstill = merge(slices.Concat(stalls(run), e.noQuorum))
@@ -198,7 +198,7 @@ func (e *evidence) readFaults() {
 		}
 	}
 	e.down, e.hit, e.out, e.hampered, e.hidden = mergeEach(down), mergeEach(hit), mergeEach(out), mergeEach(hampered), mergeEach(hidden)
-	e.noQuorum = e.tooFew(out)
+	e.noQuorum = e.withoutQuorum(out)
 }
 
 // cutOff returns the nodes that f excludes from the cluster. For a split, this is the smaller
@@ -221,8 +221,8 @@ func (e *evidence) cutOff(f *Fault) []string {
 	return rest
 }
 
-// tooFew returns the intervals without a quorum, given when each member was out of the cluster.
-func (e *evidence) tooFew(out map[string][]interval) intervals {
+// withoutQuorum returns the intervals without a quorum, given when each member was out of the cluster.
+func (e *evidence) withoutQuorum(out map[string][]interval) intervals {
 	type edge struct {
 		at   time.Duration
 		more int
@@ -358,9 +358,9 @@ func (a *Answer) shows(producer string) bool {
 	return ok
 }
 
-// handsOver is the time within which a leader with a slow disk transfers leadership and the
+// leadershipTransferTime is the time within which a leader with a slow disk transfers leadership and the
 // delayed commands complete.
-const handsOver = 2 * time.Second
+const leadershipTransferTime = 2 * time.Second
 
 // leaderHampered returns the intervals in which the leader's packets were dropped, and those in
 // which its disk had just become slow.
@@ -375,7 +375,7 @@ func (e *evidence) leaderHampered() (loses, slowed intervals) {
 		case "loss":
 			dropped = append(dropped, f.lasted())
 		case "slow_fsync":
-			slow = append(slow, interval{f.Begin, min(f.lasted().to, max(f.Begin, f.Began)+handsOver)})
+			slow = append(slow, interval{f.Begin, min(f.lasted().to, max(f.Begin, f.Began)+leadershipTransferTime)})
 		}
 	}
 	return merge(dropped), merge(slow)
@@ -419,9 +419,9 @@ type leaderChange struct {
 	term uint64
 }
 
-func leaderChanges(samples []Sample, turns []turn) []leaderChange {
+func leaderChanges(samples []Sample, turns []rollback) []leaderChange {
 	var changes []leaderChange
-	seen := make(map[since]bool)
+	seen := make(map[epochNumber]bool)
 	for _, s := range samples {
 		if now := asOf(turns, s.At, s.Term); s.Answered && s.Role == "leader" && !seen[now] {
 			seen[now] = true

@@ -70,7 +70,7 @@ func (e *evidence) episodes() []*episode {
 		}
 	}
 	for i, ep := range all {
-		ep.end, ep.over = e.over(ep), ep.healed
+		ep.end, ep.over = e.episodeEnd(ep), ep.healed
 		if ep.over < never {
 			ep.over += Aftermath
 		}
@@ -82,9 +82,9 @@ func (e *evidence) episodes() []*episode {
 	return all
 }
 
-// over returns when a quorum was possible again if ep removed the quorum, and otherwise when
+// episodeEnd returns when a quorum was possible again if ep removed the quorum, and otherwise when
 // its last fault was undone. It returns 0 if a fault was never undone.
-func (e *evidence) over(ep *episode) time.Duration {
+func (e *evidence) episodeEnd(ep *episode) time.Duration {
 	out := make(map[string][]interval)
 	last := time.Duration(0)
 	for _, f := range ep.faults {
@@ -98,7 +98,7 @@ func (e *evidence) over(ep *episode) time.Duration {
 			}
 		}
 	}
-	if none := e.tooFew(out); len(none) > 0 {
+	if none := e.withoutQuorum(out); len(none) > 0 {
 		return none[len(none)-1].to
 	}
 	return last
@@ -178,22 +178,22 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 			fig.NewLeader = l.at - ep.begin
 		}
 	}
-	var failing failures
+	var failing lookupStreaks
 	for _, op := range within(c.lookups, ep.begin, over) {
 		if !survives[op.Node] || !e.reachable(op.Node, op.Call, op.Return) {
 			continue
 		}
 		fig.Lookups++
 		if op.Outcome == Done {
-			failing.over(op)
+			failing.addSuccess(op)
 		} else {
 			fig.LookupsFailed++
-			failing.on(op)
+			failing.addFailure(op)
 		}
 	}
 	fig.LookupGap = failing.gap
 	for _, op := range c.lost {
-		if survives[op.Node] && ep.begin <= op.Return && op.Return <= over && !e.excuses(e.sessions[op.Session], op.Return) {
+		if survives[op.Node] && ep.begin <= op.Return && op.Return <= over && !e.sessionLossTolerated(e.sessions[op.Session], op.Return) {
 			fig.SessionsLost++
 		}
 	}
@@ -254,9 +254,9 @@ func (c *calls) writeGap(e *evidence, fig *Figure, ep *episode, survives map[str
 			if until == never {
 				until = tried[len(tried)-1].Return // the history ends here
 			}
-			fig.WriteGap = max(fig.WriteGap, e.counted(max(since, ep.begin), min(until, ep.next)))
+			fig.WriteGap = max(fig.WriteGap, e.elapsedWithoutPauses(max(since, ep.begin), min(until, ep.next)))
 			if ep.end > 0 && since < ep.end && until > ep.end && ep.end-since > time.Second {
-				fig.Recovery = e.counted(ep.end, until)
+				fig.Recovery = e.elapsedWithoutPauses(ep.end, until)
 			}
 		}
 		last = next

@@ -11,10 +11,10 @@ const (
 	// pause. Normally, hundreds of calls complete each second.
 	shortestFreeze = 100 * time.Millisecond
 	// aliveWithin is the window before and after a pause from which the rate of calls to nsqds
-	// is estimated. nsqds do not depend on the nsqlookupd cluster. If fewer than fewestDue of
+	// is estimated. nsqds do not depend on the nsqlookupd cluster. If fewer than minExpectedCalls of
 	// their calls were expected during the pause, the silence may be chance.
-	aliveWithin = time.Second
-	fewestDue   = 10
+	aliveWithin      = time.Second
+	minExpectedCalls = 10
 	// electionBy is the shortest pause that can cost a leader its lease. electedWithin is the
 	// time within which a new leader is then elected.
 	electionBy    = 150 * time.Millisecond
@@ -41,7 +41,7 @@ func freezes(run *Run) intervals {
 	due := func(d, from, to time.Duration) bool {
 		first, _ := slices.BinarySearch(nsqds, from)
 		last, _ := slices.BinarySearch(nsqds, to+1)
-		return float64(last-first)*d.Seconds() >= fewestDue*aliveWithin.Seconds()
+		return float64(last-first)*d.Seconds() >= minExpectedCalls*aliveWithin.Seconds()
 	}
 	var found intervals
 	for i := 1; i < len(all); i++ {
@@ -73,8 +73,8 @@ func (s intervals) sum() (d time.Duration) {
 	return d
 }
 
-// counted returns the time from a to b, excluding machine pauses.
-func (e *evidence) counted(a, b time.Duration) time.Duration {
+// elapsedWithoutPauses returns the time from a to b, excluding machine pauses.
+func (e *evidence) elapsedWithoutPauses(a, b time.Duration) time.Duration {
 	return b - a - e.frozen.during(a, b).sum()
 }
 
@@ -89,8 +89,8 @@ func (e *evidence) elections(a, b time.Duration) (n int) {
 	return n
 }
 
-// froze returns an evidence suffix that describes the machine pauses, or "" if there were none.
-func (e *evidence) froze() string {
+// pauseNote returns an evidence suffix that describes the machine pauses, or "" if there were none.
+func (e *evidence) pauseNote() string {
 	if len(e.frozen) == 0 {
 		return ""
 	}

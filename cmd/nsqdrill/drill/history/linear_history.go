@@ -245,12 +245,12 @@ func (h *linearHistory) of(producer int) []porcupine.Operation {
 			calls = append(calls, h.calls[i])
 		}
 	}
-	return thin(calls, producer)
+	return dropRedundantLookups(calls, producer)
 }
 
-// thin drops lookups that add no information about producer. A lookup is redundant if it agrees
+// dropRedundantLookups drops lookups that add no information about producer. A lookup is redundant if it agrees
 // with both neighbouring lookups and no write starts or returns during the three.
-func thin(calls []porcupine.Operation, producer int) []porcupine.Operation {
+func dropRedundantLookups(calls []porcupine.Operation, producer int) []porcupine.Operation {
 	var edges []int64
 	var lookups []int
 	for i, c := range calls {
@@ -378,9 +378,9 @@ func until(calls []porcupine.Operation, t int64) []porcupine.Operation {
 	return known
 }
 
-// stuck describes the end of the longest valid order that Porcupine found, and the calls that
+// describeFailure describes the end of the longest valid order that Porcupine found, and the calls that
 // could not follow it.
-func stuck(calls []porcupine.Operation, info porcupine.LinearizationInfo) string {
+func describeFailure(calls []porcupine.Operation, info porcupine.LinearizationInfo) string {
 	var longest []porcupine.Operation
 	for _, orders := range info.PartialLinearizationsOperations() {
 		for _, order := range orders {

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// promptly is the time within which the end of a session must be visible on all members
+	// sessionEndDeadline is the time within which the end of a session must be visible on all members
 	// while no fault is active.
-	promptly = 2 * time.Second
+	sessionEndDeadline = 2 * time.Second
 
 	// earlyGrace and lateGrace are how much earlier or later than the session grace period the
 	// sessions of a lost member may expire.
@@ -90,10 +90,10 @@ func (e *evidence) presences(t *topic) map[string]presences {
 				end = e.end(p.session)
 				ends[p.session.id] = end
 			}
-			p.held = min(p.until, p.session.openUntil(), e.nextTurn(p.begin))
+			p.held = min(p.until, p.session.openUntil(), e.nextRollback(p.begin))
 			p.until, p.gone = min(p.until, end.from), min(p.gone, end.to)
 			p.until = min(p.until, e.replaced(p, ps))
-			e.turned(p)
+			e.adjustForRollbacks(p)
 		}
 	}
 	for producer, ps := range all {
@@ -296,7 +296,7 @@ const succession = 3 * time.Second
 // the deadline, and faults of other members do not. Time without a quorum or during a write
 // outage does not count.
 func (e *evidence) goneAfter(s *session, left, wait time.Duration) time.Duration {
-	by := e.afterStalls(left, wait+promptly)
+	by := e.afterStalls(left, wait+sessionEndDeadline)
 	died := false
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
@@ -315,17 +315,17 @@ func (e *evidence) goneAfter(s *session, left, wait time.Duration) time.Duration
 		case f.hits(s.node) && hides[f.Kind] && !died:
 			// The client's kernel retransmits the close with exponential backoff. After the
 			// fault heals, the next attempt can take as long again as the close went unheard.
-			again := promptly
+			again := sessionEndDeadline
 			if left < span.to && span.to < never {
 				again += span.to - left
 			}
 			by = max(by, e.afterStalls(span.to, again))
 		case f.hits(s.node) && !died:
-			by = max(by, e.afterStalls(span.to, promptly))
+			by = max(by, e.afterStalls(span.to, sessionEndDeadline))
 		case e.hitsLeader(f) && f.stopsPart():
-			by = max(by, e.afterStalls(max(f.Begin, f.Began), promptly+succession))
+			by = max(by, e.afterStalls(max(f.Begin, f.Began), sessionEndDeadline+succession))
 		case e.hitsLeader(f):
-			by = max(by, e.afterStalls(span.to, promptly)) // it remains leader, but is slow
+			by = max(by, e.afterStalls(span.to, sessionEndDeadline)) // it remains leader, but is slow
 		}
 	}
 	return by

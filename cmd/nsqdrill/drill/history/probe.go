@@ -26,7 +26,7 @@ func checkProbes(e *evidence) []*finding {
 				f = delivery
 			}
 			f.seen++
-			took := e.counted(p.Begin, p.End)
+			took := e.elapsedWithoutPauses(p.Begin, p.End)
 			waits[f].add(took)
 			switch {
 			case p.Error != "":
@@ -41,9 +41,9 @@ func checkProbes(e *evidence) []*finding {
 			f.untested = "no drill of this run measures it"
 			continue
 		}
-		f.saw("%s%s", numbered(f.seen, "probe"), e.froze())
+		f.setEvidence("%s%s", numbered(f.seen, "probe"), e.pauseNote())
 		f.Observed = took.String()
-		e.promise(f, true, "")
+		e.setBound(f, true, "")
 	}
 	return []*finding{discovery, delivery}
 }

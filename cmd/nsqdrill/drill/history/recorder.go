@@ -37,8 +37,8 @@ type Recorder struct {
 	closed   bool
 	clients  int
 	sessions int64
-	ops      pile[Op]
-	samples  pile[Sample]
+	ops      chunkedList[Op]
+	samples  chunkedList[Sample]
 	faults   []Fault
 	dropped  int64
 	names    lists
@@ -176,29 +176,29 @@ func (r *Recorder) Close(h Header) (*Run, error) {
 	return run, err
 }
 
-// A pile is an append-only list that grows without copying its elements. append occasionally
+// A chunkedList is an append-only list that grows without copying its elements. append occasionally
 // copies a whole slice, which takes a second for several hundred MB and would block all
 // clients.
-type pile[T any] struct {
+type chunkedList[T any] struct {
 	full [][]T
 	last []T // the chunk being filled
 	n    int // total number of elements
 }
 
-// pileChunk is the number of elements in one chunk of a pile.
-const pileChunk = 4096
+// listChunk is the number of elements in one chunk of a chunkedList.
+const listChunk = 4096
 
-func (p *pile[T]) add(v T) {
+func (p *chunkedList[T]) add(v T) {
 	if len(p.last) == cap(p.last) {
 		p.full = append(p.full, p.last)
-		p.last = make([]T, 0, pileChunk)
+		p.last = make([]T, 0, listChunk)
 	}
 	p.last = append(p.last, v)
 	p.n++
 }
 
 // all returns the elements in insertion order.
-func (p *pile[T]) all() []T { return slices.Concat(append(p.full, p.last)...) }
+func (p *chunkedList[T]) all() []T { return slices.Concat(append(p.full, p.last)...) }
 
 // Sort sorts the operations, samples and faults by time. Runs from a Recorder or from Read are
 // already sorted.

@@ -152,17 +152,17 @@ func TestReadRefuses(t *testing.T) {
 
 // A pile has everything in the order in which it came, and moves nothing.
 func TestPile(t *testing.T) {
-	var p pile[int]
+	var p chunkedList[int]
 	p.add(0)
 	first := &p.last[0]
-	for i := 1; i < 3*pileChunk+1; i++ {
+	for i := 1; i < 3*listChunk+1; i++ {
 		p.add(i)
 	}
 	if &p.full[1][0] != first {
 		t.Error("the first has moved")
 	}
 	all := p.all()
-	if len(all) != 3*pileChunk+1 || p.n != len(all) {
+	if len(all) != 3*listChunk+1 || p.n != len(all) {
 		t.Fatalf("%d in all, %d counted", len(all), p.n)
 	}
 	for i, v := range all {

@@ -12,21 +12,21 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// againTimes is the number of repetitions in the command that reproduces a violation. A
+// reproduceTimes is the number of repetitions in the command that reproduces a violation. A
 // violation may not occur in every repetition.
-const againTimes = 10
+const reproduceTimes = 10
 
 // shellWords matches the words of a shell command, including their single quotes.
 var shellWords = regexp.MustCompile(`(?:[^\s']|'[^']*')+`)
 
-// again returns a command that repeats one drill of run againTimes times in the same
+// reproduceCommand returns a command that repeats one drill of run reproduceTimes times in the same
 // environment. It returns "" if drill is empty or the run has no recorded command.
-func again(run *history.Run, drill string) string {
+func reproduceCommand(run *history.Run, drill string) string {
 	words := shellWords.FindAllString(oneLine(run.Header.Command), -1)
 	if len(words) < 2 || drill == "" {
 		return ""
 	}
-	command := append(words[:2:2], oneLine(drill), fmt.Sprintf("--times=%d", againTimes))
+	command := append(words[:2:2], oneLine(drill), fmt.Sprintf("--times=%d", reproduceTimes))
 	for _, w := range words[2:] {
 		name, _, _ := strings.Cut(strings.TrimPrefix(w, "'"), "=")
 		if strings.HasPrefix(name, "-") && !slices.Contains([]string{"--profile", "--times", "--duration", "--against"}, name) {

@@ -20,12 +20,12 @@ const (
 	failing              // a call failed at a node that was up
 )
 
-// finest is the minimum width of a column. mostColumn and mostPoints limit the number of
+// finest is the minimum width of a column. maxColumn and maxPoints limit the number of
 // columns in a strip and of points in a curve.
 const (
-	finest     = 100 * time.Millisecond
-	mostColumn = 1200
-	mostPoints = 300
+	finest    = 100 * time.Millisecond
+	maxColumn = 1200
+	maxPoints = 300
 )
 
 // columns holds the calls in a window of a run, aggregated into columns of equal width.
@@ -53,8 +53,8 @@ func divide(w window, most int) (n int, width time.Duration) {
 // columns aggregates the calls in w.
 func (s *scene) columns(w window) *columns {
 	run := s.run
-	n, width := divide(w, mostColumn)
-	points, point := divide(w, mostPoints)
+	n, width := divide(w, maxColumn)
+	points, point := divide(w, maxPoints)
 	c := &columns{window: w, nodes: make(map[string]*nodeColumns),
 		published: make([]float64, points), received: make([]float64, points)}
 	took := make(map[string]*[2][][]time.Duration)

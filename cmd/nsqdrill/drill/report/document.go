@@ -24,18 +24,18 @@ func (r *Report) document() *JSON {
 	}
 	run := r.Run
 	down := newOutages(run)
-	stretches := stretchesOf(run, down)
+	stretches := rolePeriodsOf(run, down)
 	j := &JSON{
 		Schema: schema, Run: conditions(&run.Header), Claims: r.Claims,
 		Episodes: []Episode{}, Faults: []Fault{},
-		Leaders: reignsOf(stretches), Calls: callsOf(run, down),
+		Leaders: leadershipsOf(stretches), Calls: callsOf(run, down),
 	}
-	c := &costs{run: run, none: leaderless(run, stretches), samples: run.Samples}
+	c := &episodeEffects{run: run, none: leaderless(run, stretches), samples: run.Samples}
 	c.lacking, j.Missing = missing(run, down)
 	for _, fig := range history.Figures(run) {
 		j.Episodes = append(j.Episodes, c.episode(fig))
 	}
-	c.lack(j.Episodes)
+	c.attributeOmissions(j.Episodes)
 	for _, f := range run.Faults {
 		j.Faults = append(j.Faults, Fault{ID: f.ID, Drill: f.Drill, Kind: f.Kind, Target: f.Target, Detail: f.Detail,
 			Begin: sec(f.Begin), Began: sec(f.Began), End: sec(f.End), Healed: sec(f.Healed), Verified: f.Verified, Note: f.Note})
@@ -77,7 +77,7 @@ func changes(before, after *JSON) []Change {
 	var all []Change
 	for _, c := range after.Claims {
 		if old, ok := was[c.ID]; ok && old != c.Status && !strings.HasPrefix(c.ID, "drill/") {
-			all = append(all, Change{Subject: c.ID, Before: oneLine(string(old)), After: oneLine(string(c.Status)), Worse: gravity(c.Status) > gravity(old)})
+			all = append(all, Change{Subject: c.ID, Before: oneLine(string(old)), After: oneLine(string(c.Status)), Worse: severity(c.Status) > severity(old)})
 		}
 	}
 	gaps := make(map[string]Drill)
@@ -95,8 +95,8 @@ func changes(before, after *JSON) []Change {
 	return all
 }
 
-// gravity ranks statuses by severity. Higher is worse.
-func gravity(s history.Status) int {
+// severity ranks statuses by severity. Higher is worse.
+func severity(s history.Status) int {
 	switch s {
 	case history.Violated:
 		return 4

@@ -59,8 +59,8 @@ func runs[T comparable](all []T, f func(from, to int, value T)) {
 	}
 }
 
-// leastWidth is the minimum width, in pixels, that keeps a very short event visible.
-const leastWidth = 1.6
+// minWidth is the minimum width, in pixels, that keeps a very short event visible.
+const minWidth = 1.6
 
 // A part is a vertical section of a strip, in fractions of its height from the top.
 type part struct{ from, height float64 }
@@ -92,7 +92,7 @@ func strips(all []state, x, y, width, height float64) map[state]string {
 		}
 		w := step * float64(to-from)
 		if s != fine {
-			w = max(w, leastWidth)
+			w = max(w, minWidth)
 		}
 		left := min(x+step*float64(from), x+width-w)
 		for _, p := range forms[s] {

@@ -192,12 +192,12 @@ func TestColumnsOfLongCalls(t *testing.T) {
 
 func TestLeaderless(t *testing.T) {
 	run := small()
-	stretches := stretchesOf(run, newOutages(run))
+	stretches := rolePeriodsOf(run, newOutages(run))
 	none := leaderless(run, stretches)
 	if len(none) != 1 || none[0] != (window{500 * ms, 900 * ms}) {
 		t.Errorf("without a leader: %v", none)
 	}
-	reigns := reignsOf(stretches)
+	reigns := leadershipsOf(stretches)
 	if want := []Reign{{"n1", 1, 0, 0.5}, {hostile, 2, 0.9, 2}}; !slices.Equal(reigns, want) {
 		t.Errorf("reigns %v, want %v", reigns, want)
 	}

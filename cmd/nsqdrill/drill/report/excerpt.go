@@ -26,14 +26,14 @@ type line struct {
 }
 
 const (
-	// mostOfAKind limits the lines of each kind: writes, lookups and samples. Lookups that are
+	// maxOfAKind limits the lines of each kind: writes, lookups and samples. Lookups that are
 	// more than far from every time in the violation are shown only to reach a total of
-	// mostFar.
-	mostOfAKind = 12
-	mostFar     = 3
-	far         = 10 * time.Second
-	// mostNamed limits the number of names that are shown in a list.
-	mostNamed = 8
+	// maxFar.
+	maxOfAKind = 12
+	maxFar     = 3
+	far        = 10 * time.Second
+	// maxNamed limits the number of names that are shown in a list.
+	maxNamed = 8
 )
 
 // moments matches the points in time in a violation. Durations do not follow "at", "since" or
@@ -182,20 +182,20 @@ func (m *mentions) distance(op *history.Op) time.Duration {
 	return best
 }
 
-// nearest returns up to mostOfAKind of ops, sorted by distance. It reorders ops.
+// nearest returns up to maxOfAKind of ops, sorted by distance. It reorders ops.
 func (m *mentions) nearest(ops []*history.Op) []*history.Op {
 	slices.SortStableFunc(ops, func(a, b *history.Op) int { return cmp.Compare(m.distance(a), m.distance(b)) })
-	return ops[:min(len(ops), mostOfAKind)]
+	return ops[:min(len(ops), maxOfAKind)]
 }
 
-// near is like nearest, but omits distant ops except to reach a total of mostFar.
+// near is like nearest, but omits distant ops except to reach a total of maxFar.
 func (m *mentions) near(ops []*history.Op) []*history.Op {
 	ops = m.nearest(ops)
 	n := 0
 	for n < len(ops) && m.distance(ops[n]) <= far {
 		n++
 	}
-	return ops[:min(len(ops), max(n, mostFar))]
+	return ops[:min(len(ops), max(n, maxFar))]
 }
 
 // samples returns the status samples of the mentioned nodes near the mentioned times.
@@ -206,7 +206,7 @@ func (f *finder) samples(m mentions) []line {
 	}
 	for i := range f.run.Samples {
 		s := &f.run.Samples[i]
-		if len(lines) < 2*mostOfAKind && slices.Contains(m.nodes, s.Node) && near(s.At) {
+		if len(lines) < 2*maxOfAKind && slices.Contains(m.nodes, s.Node) && near(s.At) {
 			l := line{time: s.At, At: at(sec(s.At)), Node: oneLine(s.Node), What: "status sample", Outcome: "no response", Class: "failing"}
 			if s.Answered {
 				l.Class = "fine"
@@ -287,13 +287,13 @@ func outcomeText(op *history.Op) string {
 	return s
 }
 
-// listed joins up to mostNamed names with commas, and counts the rest.
+// listed joins up to maxNamed names with commas, and counts the rest.
 func listed(names []string) string {
 	switch n := len(names); {
 	case n == 0:
 		return "none"
-	case n > mostNamed:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:mostNamed], ", "), n-mostNamed)
+	case n > maxNamed:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), n-maxNamed)
 	}
 	return strings.Join(names, ", ")
 }

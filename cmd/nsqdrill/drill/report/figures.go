@@ -9,8 +9,8 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// A costs computes the effects of episodes that package history does not measure.
-type costs struct {
+// An episodeEffects computes the effects of episodes that package history does not measure.
+type episodeEffects struct {
 	run     *history.Run
 	none    []window // without a leader
 	samples []history.Sample
@@ -18,7 +18,7 @@ type costs struct {
 }
 
 // episode builds an Episode from fig, its faults and further measurements.
-func (c *costs) episode(fig history.Figure) Episode {
+func (c *episodeEffects) episode(fig history.Figure) Episode {
 	ep := Episode{
 		Fault: fig.Fault, Faults: fig.Faults, Drill: fig.Drill, Verified: true,
 		NewLeader: sec(fig.NewLeader), LeaderChanges: fig.LeaderChanges,
@@ -64,10 +64,10 @@ func (c *costs) episode(fig history.Figure) Episode {
 	return ep
 }
 
-// lack attributes each lookup that omitted a live nsqd to the latest episode that started
+// attributeOmissions attributes each lookup that omitted a live nsqd to the latest episode that started
 // before it. A member that has lost registrations may omit them long after it is otherwise
 // healthy.
-func (c *costs) lack(episodes []Episode) {
+func (c *episodeEffects) attributeOmissions(episodes []Episode) {
 	next := 0
 	for i, d := range c.lacking {
 		for next < len(episodes) && dur(episodes[next].Begin) <= c.run.Ops[i].Call {
@@ -87,7 +87,7 @@ func (c *costs) lack(episodes []Episode) {
 
 // detected returns the time from the start of lasted until a surviving member stopped reporting
 // old as its leader. It returns 0 if none did.
-func (c *costs) detected(old string, lasted window, survives func(string) bool) time.Duration {
+func (c *episodeEffects) detected(old string, lasted window, survives func(string) bool) time.Duration {
 	if old == "" {
 		return 0
 	}
@@ -104,7 +104,7 @@ func (c *costs) detected(old string, lasted window, survives func(string) bool) 
 }
 
 // count counts the failed writes and stale lookups on surviving members.
-func (c *costs) count(ep *Episode, lasted window, survives func(string) bool) {
+func (c *episodeEffects) count(ep *Episode, lasted window, survives func(string) bool) {
 	i, _ := slices.BinarySearchFunc(c.run.Ops, lasted.from, byCall)
 	for ; i < len(c.run.Ops) && c.run.Ops[i].Call <= lasted.to; i++ {
 		op := &c.run.Ops[i]

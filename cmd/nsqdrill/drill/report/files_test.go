@@ -123,7 +123,7 @@ func TestPage(t *testing.T) {
 	page := written(t, r)["report.html"]
 	harmless(t, page)
 	for _, want := range []string{
-		"Safety violated", ruling(r), facts(r, r.document()), "The run did not finish normally", "Upstream NSQ, same drills and seed",
+		"Safety violated", verdictText(r), facts(r, r.document()), "The run did not finish normally", "Upstream NSQ, same drills and seed",
 		"porcupine-topic-orders.html", "Related calls and log lines: topic orders, producer 10.0.0.2:4150", "E_NO_LEADER", "candidate in term",
 		"Inconclusive invariants", "Timeline of upstream NSQ", "no effect observed", "leader-kill", "reads/honest-age",
 		"needs CAP_NET_ADMIN", "nsqdrill run --profile=standard --seed=7", "Changes since the last run", "1.2 ms", "n2 was leader in term 2 for",
@@ -335,12 +335,12 @@ func TestExcerpt(t *testing.T) {
 	for _, l := range got.Lines {
 		calls = append(calls, l.What)
 	}
-	for what, n := range map[string]int{"connect of 10.0.0.1:4150": 1, "register a of 10.0.0.1:4150": 1, "create channel a": 1, "lookup a": mostOfAKind} {
+	for what, n := range map[string]int{"connect of 10.0.0.1:4150": 1, "register a of 10.0.0.1:4150": 1, "create channel a": 1, "lookup a": maxOfAKind} {
 		if c := len(slices.DeleteFunc(slices.Clone(calls), func(s string) bool { return s != what })); c != n {
 			t.Errorf("%q is there %d times, want %d: %q", what, c, n, calls)
 		}
 	}
-	if len(calls) != 3+mostOfAKind {
+	if len(calls) != 3+maxOfAKind {
 		t.Errorf("%d calls: %q", len(calls), calls)
 	}
 	if !slices.ContainsFunc(got.Lines, func(l line) bool { return l.At == "4.000 s" }) {
@@ -414,7 +414,7 @@ func TestAgain(t *testing.T) {
 		{history.Claim{ID: "registry/no-phantom", Violations: []string{"phantom: n2 shows a at 20.000s"}}, "nsqdrill run follower-pause" + rest},
 		{history.Claim{ID: "registry/no-phantom", Violations: []string{"phantom: n2 shows a at 1.000s"}}, ""},
 	} {
-		if got := again(run, drillOf(run, c.claim)); got != c.want {
+		if got := reproduceCommand(run, drillOf(run, c.claim)); got != c.want {
 			t.Errorf("%s %q: %q, want %q", c.claim.ID, c.claim.Violations, got, c.want)
 		}
 	}
@@ -423,11 +423,11 @@ func TestAgain(t *testing.T) {
 // What package history measures reads as everything else does.
 func TestMeasured(t *testing.T) {
 	for got, want := range map[string]string{
-		measured("≤ 0.250s"):                                                                 "≤ 0.25 s",
-		measured("p50 0.478s, p99 0.516s, max 1.516s of 12345"):                              "p50 0.48 s, p99 0.52 s, max 1.52 s of 12,345",
-		measured("at most 1; time to a new leader: p50 0.862s, p99 0.862s, max 0.862s of 1"): "at most 1; time to a new leader: 0.86 s",
-		measured("longest 0.003s for topic drill-12345-s13"):                                 "longest 3 ms for topic drill-12345-s13",
-		counted("158546 producers in 33183 lookups of 12345-a"):                              "158,546 producers in 33,183 lookups of 12,345-a",
+		formatMeasurement("≤ 0.250s"):                                                                 "≤ 0.25 s",
+		formatMeasurement("p50 0.478s, p99 0.516s, max 1.516s of 12345"):                              "p50 0.48 s, p99 0.52 s, max 1.52 s of 12,345",
+		formatMeasurement("at most 1; time to a new leader: p50 0.862s, p99 0.862s, max 0.862s of 1"): "at most 1; time to a new leader: 0.86 s",
+		formatMeasurement("longest 0.003s for topic drill-12345-s13"):                                 "longest 3 ms for topic drill-12345-s13",
+		formatCounts("158546 producers in 33183 lookups of 12345-a"):                                  "158,546 producers in 33,183 lookups of 12,345-a",
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -8,20 +8,20 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// A stretch is a period in which a member reported the same role and, as leader, the same term.
-type stretch struct {
+// A rolePeriod is a period in which a member reported the same role and, as leader, the same term.
+type rolePeriod struct {
 	window
 	state string // leader, follower, candidate; "" if it did not answer
 	term  uint64 // set only for a leader
 }
 
-// stretchesOf returns each member's stretches, in order and without gaps from its first sample
-// on. A stretch lasts until a sample differs or a fault takes the member down.
-func stretchesOf(run *history.Run, down outages) map[string][]stretch {
-	all := make(map[string][]stretch)
+// rolePeriodsOf returns each member's stretches, in order and without gaps from its first sample
+// on. A period lasts until a sample differs or a fault takes the member down.
+func rolePeriodsOf(run *history.Run, down outages) map[string][]rolePeriod {
+	all := make(map[string][]rolePeriod)
 	for i := range run.Samples {
 		s := &run.Samples[i]
-		now := stretch{window: window{s.At, run.Header.Length}}
+		now := rolePeriod{window: window{s.At, run.Header.Length}}
 		if s.Answered {
 			now.state = s.Role
 			if s.Role == "leader" {
@@ -56,8 +56,8 @@ func firstIn(windows []window, w window) time.Duration {
 	return w.to
 }
 
-// reignsOf returns the periods of leadership, sorted by start time.
-func reignsOf(stretches map[string][]stretch) []Reign {
+// leadershipsOf returns the periods of leadership, sorted by start time.
+func leadershipsOf(stretches map[string][]rolePeriod) []Reign {
 	reigns := []Reign{}
 	for node, list := range stretches {
 		for _, s := range list {
@@ -72,7 +72,7 @@ func reignsOf(stretches map[string][]stretch) []Reign {
 
 // leaderless returns the periods, between the first sample and the end of the run, in which no
 // member reported being leader. It returns nil for upstream NSQ, which has no leader.
-func leaderless(run *history.Run, stretches map[string][]stretch) []window {
+func leaderless(run *history.Run, stretches map[string][]rolePeriod) []window {
 	var led []window
 	for _, list := range stretches {
 		for _, s := range list {

@@ -18,10 +18,10 @@ const (
 	logsDir = "nodes"
 	// logStamp is the layout of the timestamp that follows the program name in a log line.
 	logStamp = "2006/01/02 15:04:05.000000"
-	// A log line that contains a mentioned name is included if it is within logOfIt of a
-	// mentioned time. Any other line that is not about a client is included within logNearby.
-	logOfIt   = 5 * time.Second
-	logNearby = time.Second
+	// A log line that contains a mentioned name is included if it is within mentionedLogWindow of a
+	// mentioned time. Any other line that is not about a client is included within otherLogWindow.
+	mentionedLogWindow = 5 * time.Second
+	otherLogWindow     = time.Second
 )
 
 // nodeLogs reads the daemon logs of a run.
@@ -97,7 +97,7 @@ func (l *nodeLogs) seconds(node string) []logSecond {
 // registration.
 var ofClients = [][]byte{[]byte("lient("), []byte("CLIENT("), []byte("PROTOCOL("), []byte("DB: ")}
 
-// about returns up to mostOfAKind lines of a node's log that are nearest to one of times. It
+// about returns up to maxOfAKind lines of a node's log that are nearest to one of times. It
 // selects lines that contain one of names, and very close lines that are not about a client.
 func (l *nodeLogs) about(node string, times []time.Duration, names []string) []line {
 	f, err := os.Open(l.file(node))
@@ -118,7 +118,7 @@ func (l *nodeLogs) about(node string, times []time.Duration, names []string) []l
 	}
 	var all []found
 	for _, s := range l.seconds(node) {
-		if distance(s.at) > logOfIt+2*time.Second {
+		if distance(s.at) > mentionedLogWindow+2*time.Second {
 			continue
 		}
 		content := make([]byte, s.to-s.from)
@@ -130,7 +130,7 @@ func (l *nodeLogs) about(node string, times []time.Duration, names []string) []l
 			d := distance(t)
 			names := slices.ContainsFunc(names, func(name string) bool { return bytes.Contains(text, []byte(name)) })
 			client := slices.ContainsFunc(ofClients, func(word []byte) bool { return bytes.Contains(text, word) })
-			if !ok || d > logOfIt || !names && (client || d > logNearby) {
+			if !ok || d > mentionedLogWindow || !names && (client || d > otherLogWindow) {
 				continue
 			}
 			_, rest, _ := strings.Cut(string(text), "] ")
@@ -139,7 +139,7 @@ func (l *nodeLogs) about(node string, times []time.Duration, names []string) []l
 	}
 	slices.SortStableFunc(all, func(a, b found) int { return cmp.Compare(a.distance, b.distance) })
 	var lines []line
-	for _, x := range all[:min(len(all), mostOfAKind)] {
+	for _, x := range all[:min(len(all), maxOfAKind)] {
 		lines = append(lines, x.line)
 	}
 	return lines

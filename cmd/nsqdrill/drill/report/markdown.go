@@ -33,7 +33,7 @@ func (r *Report) markdown() ([]byte, error) {
 		if strings.HasPrefix(c.ID, "drill/") && c.Status != history.Violated && c.Status != history.Missed && c.Status != history.Inconclusive {
 			continue // shown in the table of drills
 		}
-		say("| %s | %s | %s | %s | %s |", md(statusMark(c.Status).Word), md(title(c)), md(measured(c.Observed)), md(measured(c.Bound)), md(counted(c.Evidence)))
+		say("| %s | %s | %s | %s | %s |", md(statusMark(c.Status).Word), md(title(c)), md(formatMeasurement(c.Observed)), md(formatMeasurement(c.Bound)), md(formatCounts(c.Evidence)))
 	}
 	for _, v := range r.violations(nil) {
 		if len(v.Told) == 0 {

@@ -7,29 +7,29 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// settled is how long an nsqd has been registered before a lookup is expected to list it.
-const settled = time.Second
+// listingDelay is how long an nsqd has been registered before a lookup is expected to list it.
+const listingDelay = time.Second
 
-// A spot is one producer's registration of a topic on one member.
-type spot struct{ topic, producer, node string }
+// A registrationKey is one producer's registration of a topic on one member.
+type registrationKey struct{ topic, producer, node string }
 
 // presence collects the periods in which simulated nsqds should be listed: from an acknowledged
 // registration until the nsqd unregisters or leaves. An nsqd that loses its session should
 // still be listed if it reconnects later. Otherwise its period ends when it noticed the loss. A
 // tombstoned nsqd is not expected again, because registering does not remove a tombstone.
 type presence struct {
-	open      map[spot]time.Duration
-	lost      map[spot]time.Duration // for open spots whose session was lost: when the client noticed
-	closed    map[spot][]window
-	bySession map[int64][]spot
-	byHost    map[[2]string][]spot     // producer, node
-	tombs     map[[2]string]bool       // topic, producer
-	deleted   map[string]time.Duration // by topic: when its last deletion returned
+	open      map[registrationKey]time.Duration
+	lost      map[registrationKey]time.Duration // for open spots whose session was lost: when the client noticed
+	closed    map[registrationKey][]window
+	bySession map[int64][]registrationKey
+	byHost    map[[2]string][]registrationKey // producer, node
+	tombs     map[[2]string]bool              // topic, producer
+	deleted   map[string]time.Duration        // by topic: when its last deletion returned
 }
 
 func presences(run *history.Run) *presence {
-	p := &presence{open: make(map[spot]time.Duration), lost: make(map[spot]time.Duration), closed: make(map[spot][]window),
-		bySession: make(map[int64][]spot), byHost: make(map[[2]string][]spot), tombs: make(map[[2]string]bool),
+	p := &presence{open: make(map[registrationKey]time.Duration), lost: make(map[registrationKey]time.Duration), closed: make(map[registrationKey][]window),
+		bySession: make(map[int64][]registrationKey), byHost: make(map[[2]string][]registrationKey), tombs: make(map[[2]string]bool),
 		deleted: make(map[string]time.Duration)}
 	for i := range run.Ops {
 		p.take(&run.Ops[i])
@@ -59,7 +59,7 @@ func (p *presence) take(op *history.Op) {
 		if op.Outcome != history.Done && !op.Pending || p.tombs[[2]string{op.Topic, op.Producer}] {
 			return
 		}
-		s := spot{op.Topic, op.Producer, op.Node}
+		s := registrationKey{op.Topic, op.Producer, op.Node}
 		// A PENDING registration only continues an earlier one. A concurrent deletion of the
 		// topic may be applied after the registration.
 		if _, ok := p.open[s]; !ok && !op.Pending && op.Call >= p.deleted[op.Topic] {
@@ -72,7 +72,7 @@ func (p *presence) take(op *history.Op) {
 		}
 	case history.Unregister:
 		if op.Channel == "" {
-			p.close(spot{op.Topic, op.Producer, op.Node}, op.Call)
+			p.close(registrationKey{op.Topic, op.Producer, op.Node}, op.Call)
 		}
 	case history.Disconnect, history.Vanish:
 		for _, s := range p.bySession[op.Session] {
@@ -96,7 +96,7 @@ func (p *presence) take(op *history.Op) {
 	}
 }
 
-func (p *presence) close(s spot, until time.Duration) {
+func (p *presence) close(s registrationKey, until time.Duration) {
 	from, ok := p.open[s]
 	if !ok {
 		return
@@ -168,7 +168,7 @@ func lacks(op *history.Op, wanted map[string][]window) bool {
 			continue
 		}
 		for _, w := range windows {
-			if w.from+settled <= op.Call && op.Return < w.to {
+			if w.from+listingDelay <= op.Call && op.Return < w.to {
 				return true
 			}
 		}

@@ -22,10 +22,10 @@ var pageStyle string
 var pageTemplate = template.Must(template.New("report").Parse(pageText))
 
 const (
-	// mostEpisodes limits the rows of the episode table. mostCloseups limits the number of
+	// maxEpisodes limits the rows of the episode table. maxCloseups limits the number of
 	// drills that get a detailed timeline.
-	mostEpisodes = 250
-	mostCloseups = 40
+	maxEpisodes = 250
+	maxCloseups = 40
 )
 
 // A page is the template data of report.html.
@@ -90,7 +90,7 @@ func (r *Report) page() *page {
 	scene := newScene(r.Run, j.Episodes)
 	p := &page{
 		Style: template.CSS(pageStyle), Title: "nsqdrill " + oneLine(j.Run.ID), Run: j.Run,
-		Verdict: r.verdictMark(), Ruling: ruling(r), Facts: facts(r, j), Broken: plain(r.Broken),
+		Verdict: r.verdictMark(), Ruling: verdictText(r), Facts: facts(r, j), Broken: plain(r.Broken),
 		Cards: cards(j), Violations: r.violations(scene),
 		Timeline: scene.timeline(window{0, r.Run.Header.Length}), Legend: legend(scene.led), Files: r.files,
 		Closeups: closeups(scene), Drills: drillRows(j), Groups: groups(j),
@@ -152,7 +152,7 @@ func closeups(s *scene) []closeup {
 	}
 	names := slices.Sorted(maps.Keys(worst))
 	var all []closeup
-	for _, name := range names[:min(len(names), mostCloseups)] {
+	for _, name := range names[:min(len(names), maxCloseups)] {
 		ep := worst[name]
 		what := fmt.Sprintf("%s %s at %s: write outage of %s", oneLine(ep.Kind), oneLine(ep.Target), at(ep.Begin), short(ep.WriteGap))
 		if ep.LookupsFailed > 0 {
@@ -229,7 +229,7 @@ func cards(j *JSON) []card {
 					card.Value += " +"
 				}
 			case history.Inconclusive, history.NotTested:
-				card.Value, card.Note = nothing, oneLine(string(c.Status))
+				card.Value, card.Note = noValue, oneLine(string(c.Status))
 			}
 			cards = append(cards, card)
 		}

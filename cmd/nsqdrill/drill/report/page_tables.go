@@ -39,7 +39,7 @@ func drillRows(j *JSON) []drillRow {
 			if !ok {
 				return statusMark(history.NotTested), ""
 			}
-			return statusMark(c.Status), measured(c.Bound)
+			return statusMark(c.Status), formatMeasurement(c.Bound)
 		}
 		row := drillRow{Name: oneLine(d.Name), Times: d.Times, NoLeader: d.NoLeader, Healing: d.Healing, StaleLookups: count(d.StaleLookups), LookupsLacking: count(d.LookupsLacking), SessionsLost: count(d.SessionsLost)}
 		row.Writes = durations(d.WriteGap)
@@ -60,7 +60,7 @@ func drillRows(j *JSON) []drillRow {
 func durations(s Spread) cell {
 	switch s.Count {
 	case 0:
-		return cell{Value: nothing}
+		return cell{Value: noValue}
 	case 1:
 		return cell{Value: short(s.Max)}
 	}
@@ -122,11 +122,11 @@ func groups(j *JSON) []group {
 			i = len(all)
 			all = append(all, group{Name: name})
 		}
-		row := claimRow{mark: statusMark(c.Status), ID: oneLine(c.ID), Title: oneLine(c.Title), Bound: measured(c.Bound),
-			Observed: measured(c.Observed), Evidence: counted(c.Evidence), Picture: c.Picture, Safety: c.Safety}
+		row := claimRow{mark: statusMark(c.Status), ID: oneLine(c.ID), Title: oneLine(c.Title), Bound: formatMeasurement(c.Bound),
+			Observed: formatMeasurement(c.Observed), Evidence: formatCounts(c.Evidence), Picture: c.Picture, Safety: c.Safety}
 		if s, ok := stock[c.ID]; ok {
 			m := statusMark(s.Status)
-			row.Stock, row.StockNote = &m, measured(s.Observed)
+			row.Stock, row.StockNote = &m, formatMeasurement(s.Observed)
 			if n := len(s.Violations); n > 0 && s.Observed == "" {
 				row.StockNote = plural(n, "violation listed", "violations listed")
 			}
@@ -146,14 +146,14 @@ type episodeRow struct {
 	Note                                                   string
 }
 
-// episodeRows returns up to mostEpisodes rows in time order. It omits the least disruptive
+// episodeRows returns up to maxEpisodes rows in time order. It omits the least disruptive
 // episodes, and returns their number.
 func episodeRows(all []Episode) (rows []episodeRow, leftOut int) {
-	if len(all) > mostEpisodes {
-		leftOut = len(all) - mostEpisodes
+	if len(all) > maxEpisodes {
+		leftOut = len(all) - maxEpisodes
 		all = slices.Clone(all)
 		slices.SortStableFunc(all, func(a, b Episode) int { return cmp.Compare(cost(b), cost(a)) })
-		all = all[:mostEpisodes]
+		all = all[:maxEpisodes]
 		slices.SortStableFunc(all, func(a, b Episode) int { return cmp.Compare(a.Begin, b.Begin) })
 	}
 	for _, ep := range all {

@@ -12,23 +12,23 @@ import (
 )
 
 const (
-	// mostTold limits the violations shown for each invariant. mostExcerpts limits the excerpts
+	// maxShownViolations limits the violations shown for each invariant. maxExcerpts limits the excerpts
 	// and timelines shown for violations in the whole report.
-	mostTold     = 5
-	mostExcerpts = 12
+	maxShownViolations = 5
+	maxExcerpts        = 12
 )
 
 // A violation is a failed or inconclusive invariant, with its evidence.
 type violation struct {
 	mark
 	ID, Title, Bound, Observed, Evidence, Picture string
-	Told                                          []told
+	Told                                          []shownViolation
 	More                                          int    // number of violations omitted from Told
 	Again                                         string // the command that may reproduce it; "": unknown
 }
 
-// A told is one displayed violation, with its related calls or else a timeline of its episode.
-type told struct {
+// A shownViolation is one displayed violation, with its related calls or else a timeline of its episode.
+type shownViolation struct {
 	Text    string
 	Excerpt *excerpt
 	Open    bool // the excerpt is initially expanded
@@ -36,21 +36,21 @@ type told struct {
 }
 
 // violations returns the failed and inconclusive invariants, most severe first. If s is not
-// nil, it adds up to mostExcerpts excerpts and timelines.
+// nil, it adds up to maxExcerpts excerpts and timelines.
 func (r *Report) violations(s *scene) []violation {
-	claims := slices.DeleteFunc(slices.Clone(r.Claims), func(c history.Claim) bool { return gravity(c.Status) < gravity(history.Inconclusive) })
-	slices.SortStableFunc(claims, func(a, b history.Claim) int { return cmp.Compare(gravity(b.Status), gravity(a.Status)) })
-	show := &shower{scene: s, dir: r.Dir}
+	claims := slices.DeleteFunc(slices.Clone(r.Claims), func(c history.Claim) bool { return severity(c.Status) < severity(history.Inconclusive) })
+	slices.SortStableFunc(claims, func(a, b history.Claim) int { return cmp.Compare(severity(b.Status), severity(a.Status)) })
+	show := &violationRenderer{scene: s, dir: r.Dir}
 	var all []violation
 	for _, c := range claims {
-		v := violation{mark: statusMark(c.Status), ID: oneLine(c.ID), Title: title(c), Bound: measured(c.Bound),
-			Observed: measured(c.Observed), Evidence: counted(c.Evidence), Picture: c.Picture, Again: again(r.Run, drillOf(r.Run, c))}
+		v := violation{mark: statusMark(c.Status), ID: oneLine(c.ID), Title: title(c), Bound: formatMeasurement(c.Bound),
+			Observed: formatMeasurement(c.Observed), Evidence: formatCounts(c.Evidence), Picture: c.Picture, Again: reproduceCommand(r.Run, drillOf(r.Run, c))}
 		for i, text := range c.Violations {
-			if i == mostTold {
-				v.More = len(c.Violations) - mostTold
+			if i == maxShownViolations {
+				v.More = len(c.Violations) - maxShownViolations
 				break
 			}
-			t := told{Text: plain(text)}
+			t := shownViolation{Text: plain(text)}
 			if s != nil && i < 2 {
 				show.what(&t, text, strings.HasPrefix(c.ID, "cluster/"))
 				t.Open = i == 0 && c.Status == history.Violated
@@ -62,8 +62,8 @@ func (r *Report) violations(s *scene) []violation {
 	return all
 }
 
-// A shower adds excerpts and timelines to violations.
-type shower struct {
+// A violationRenderer adds excerpts and timelines to violations.
+type violationRenderer struct {
 	*scene
 	dir    string // of the run
 	finder *finder
@@ -76,8 +76,8 @@ var faultNumber = regexp.MustCompile(`\bfault (\d+)`)
 
 // what adds to t the calls related to text or, if there are none, a timeline of the episode
 // that text names. It draws each episode only once.
-func (s *shower) what(t *told, text string, cluster bool) {
-	if s.shown >= mostExcerpts {
+func (s *violationRenderer) what(t *shownViolation, text string, cluster bool) {
+	if s.shown >= maxExcerpts {
 		return
 	}
 	if s.finder == nil {

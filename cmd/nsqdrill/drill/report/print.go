@@ -16,12 +16,12 @@ func (r *Report) Print(w io.Writer) {
 	j := r.document()
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, c := range r.Claims {
-		text := measured(cmp.Or(c.Observed, c.Evidence))
+		text := formatMeasurement(cmp.Or(c.Observed, c.Evidence))
 		if c.Status == history.NotTested || c.Status == history.Inconclusive {
-			text = counted(c.Evidence)
+			text = formatCounts(c.Evidence)
 		}
 		if c.Bound != "" {
-			text += " (" + measured(c.Bound) + ")"
+			text += " (" + formatMeasurement(c.Bound) + ")"
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\n", statusMark(c.Status).Word, oneLine(c.ID), cut(oneLine(text), 100))
 	}

@@ -12,15 +12,15 @@ import (
 // sentence returns the verdict as quotable text: the result and the most important
 // measurements.
 func sentence(r *Report, j *JSON) string {
-	parts := []string{ruling(r)}
+	parts := []string{verdictText(r)}
 	if facts := facts(r, j); facts != "" {
 		parts = append(parts, facts)
 	}
 	return strings.Join(parts, " ")
 }
 
-// ruling states the verdict and names the first invariant that caused it.
-func ruling(r *Report) string {
+// verdictText states the verdict and names the first invariant that caused it.
+func verdictText(r *Report) string {
 	byStatus := make(map[history.Status][]string)
 	tested := 0
 	bySafety := slices.Clone(r.Claims) // safety invariants first, because they decide the verdict
@@ -113,7 +113,7 @@ func facts(r *Report, j *JSON) string {
 	}
 	seen = append(seen, lost(r, "registry/no-lost-registration", acknowledged(j, history.Register), "acknowledged registrations")...)
 	seen = append(seen, lost(r, "messages/delivered", acknowledged(j, history.Publish), "acknowledged messages")...)
-	seen = append(seen, twice(r)...)
+	seen = append(seen, duplicatesPhrase(r)...)
 	what := fmt.Sprintf("%s injected faults %s in %s", plural(len(j.Drills), "drill", "drills"), plural(len(j.Episodes), "time", "times"), short(j.Run.Length))
 	if len(j.Drills) == 1 {
 		what = fmt.Sprintf("%s, %s", oneLine(j.Drills[0].Name), plural(j.Drills[0].Times, "time", "times"))
@@ -174,14 +174,14 @@ func acknowledged(j *JSON, kind history.Kind) (n int) {
 	return n
 }
 
-// twice returns a phrase about duplicate deliveries if the run used message replication, and
+// duplicatesPhrase returns a phrase about duplicate deliveries if the run used message replication, and
 // nil otherwise.
-func twice(r *Report) []string {
+func duplicatesPhrase(r *Report) []string {
 	i := slices.IndexFunc(r.Claims, func(c history.Claim) bool { return c.ID == "messages/duplicates" && c.Observed != "" })
 	if i < 0 || !r.Run.Header.Copies {
 		return nil
 	}
-	return []string{measured(r.Claims[i].Observed) + " of the deliveries"}
+	return []string{formatMeasurement(r.Claims[i].Observed) + " of the deliveries"}
 }
 
 // lost returns a phrase that says whether any of n things was lost, according to invariant id.

@@ -19,7 +19,7 @@ const (
 	plotRight    = 1170
 	plotWidth    = plotRight - plotLeft
 
-	mostRows    = 6 // rows of drill labels
+	maxRows     = 6 // rows of drill labels
 	labelHeight = 14
 	laneHeight  = 12
 	stripHeight = 12
@@ -28,7 +28,7 @@ const (
 	blockGap    = 14
 	letter      = 6.3 // approximate width of a character
 
-	mostTitled = 150 // a timeline with more faults has no labels and tooltips
+	maxTitled = 150 // a timeline with more faults has no labels and tooltips
 )
 
 // A scene holds the data that all timelines of a run share.
@@ -36,7 +36,7 @@ type scene struct {
 	run       *history.Run
 	episodes  []Episode
 	down      outages
-	stretches map[string][]stretch
+	stretches map[string][]rolePeriod
 	none      []window        // without a leader
 	lacking   []time.Duration // by op: positive for a lookup that omitted a live nsqd
 	led       bool            // some member was leader at some time; false for upstream NSQ
@@ -44,11 +44,11 @@ type scene struct {
 
 func newScene(run *history.Run, episodes []Episode) *scene {
 	s := &scene{run: run, episodes: episodes, down: newOutages(run)}
-	s.stretches = stretchesOf(run, s.down)
+	s.stretches = rolePeriodsOf(run, s.down)
 	s.none = leaderless(run, s.stretches)
 	s.lacking, _ = missing(run, s.down)
 	for _, list := range s.stretches {
-		s.led = s.led || slices.ContainsFunc(list, func(s stretch) bool { return s.state == "leader" })
+		s.led = s.led || slices.ContainsFunc(list, func(s rolePeriod) bool { return s.state == "leader" })
 	}
 	return s
 }
@@ -79,7 +79,7 @@ func (t *timeline) draw() template.HTML {
 			shown++
 		}
 	}
-	t.terse = shown > mostTitled
+	t.terse = shown > maxTitled
 	rows := 0
 	if !t.terse {
 		t.labels, rows = t.named()
@@ -126,7 +126,7 @@ func (t *timeline) faults(bottom float64) {
 	shade := func(class string, all []window) {
 		for _, w := range joined(all) {
 			if w.to >= t.from && w.from <= t.to {
-				t.rect(class, t.x(w.from), t.top, max(t.x(w.to)-t.x(w.from), leastWidth), bottom-t.top, t.during(w))
+				t.rect(class, t.x(w.from), t.top, max(t.x(w.to)-t.x(w.from), minWidth), bottom-t.top, t.during(w))
 			}
 		}
 	}
@@ -161,8 +161,8 @@ func (t *timeline) during(w window) string {
 			all = append(all, oneLine(fmt.Sprintf("fault %d, %s: %s of %s at %s", f.ID, f.Drill, f.Kind, f.Target, at(sec(f.Begin)))))
 		}
 	}
-	if len(all) > mostNamed {
-		all = append(all[:mostNamed], fmt.Sprintf("and %d more", len(all)-mostNamed))
+	if len(all) > maxNamed {
+		all = append(all[:maxNamed], fmt.Sprintf("and %d more", len(all)-maxNamed))
 	}
 	return strings.Join(all, "\n")
 }
@@ -176,9 +176,9 @@ type label struct {
 
 // named lays out the episode labels in as few rows as possible, and returns them with the
 // number of rows. Consecutive repetitions of a drill share one label. An episode that does not
-// fit in mostRows is named only in its tooltip and in the tables.
+// fit in maxRows is named only in its tooltip and in the tables.
 func (t *timeline) named() (all []label, rows int) {
-	var free [mostRows]float64
+	var free [maxRows]float64
 	last := ""
 	for _, ep := range t.episodes {
 		begin := dur(ep.Begin)
@@ -189,10 +189,10 @@ func (t *timeline) named() (all []label, rows int) {
 		l := label{name: oneLine(ep.Drill), at: t.x(begin)}
 		width := letter*float64(utf8.RuneCountInString(l.name)) + 8
 		l.x = min(l.at, plotRight-width)
-		for l.row < mostRows && free[l.row] > l.x {
+		for l.row < maxRows && free[l.row] > l.x {
 			l.row++
 		}
-		if l.row == mostRows {
+		if l.row == maxRows {
 			continue
 		}
 		free[l.row] = l.x + width
@@ -215,7 +215,7 @@ func (t *timeline) leaderless() {
 		if w.to < t.from || w.from > t.to {
 			continue
 		}
-		t.rect("void", t.x(w.from), t.y, max(t.x(w.to)-t.x(w.from), leastWidth), laneHeight,
+		t.rect("void", t.x(w.from), t.y, max(t.x(w.to)-t.x(w.from), minWidth), laneHeight,
 			fmt.Sprintf("no leader for %s, starting at %s", short(sec(w.to-w.from)), at(sec(w.from))))
 	}
 	t.y += laneHeight + blockGap
@@ -241,11 +241,11 @@ func (t *timeline) node(name string) {
 }
 
 // stretch draws one period of a member's role. It draws nothing for a follower.
-func (t *timeline) stretch(name string, s stretch) {
+func (t *timeline) stretch(name string, s rolePeriod) {
 	if s.to < t.from || s.from > t.to || s.state == "follower" || s.to == s.from {
 		return
 	}
-	x, width := t.x(s.from), max(t.x(s.to)-t.x(s.from), leastWidth)
+	x, width := t.x(s.from), max(t.x(s.to)-t.x(s.from), minWidth)
 	from := fmt.Sprintf(" for %s, starting at %s", short(sec(s.to-s.from)), at(sec(s.from)))
 	title := func(format string, args ...any) string {
 		if t.terse {

@@ -47,7 +47,7 @@ func versus(r *Report, j *JSON) (all []Result) {
 		i := slices.IndexFunc(j.Baseline.Claims, func(s history.Claim) bool { return s.ID == c.ID })
 		if i >= 0 && slices.Contains(comparedClaims, c.ID) {
 			stock := j.Baseline.Claims[i].Status
-			worse := gravity(c.Status) >= gravity(history.Missed) && gravity(c.Status) > gravity(stock)
+			worse := severity(c.Status) >= severity(history.Missed) && severity(c.Status) > severity(stock)
 			all = append(all, Result{"all drills", c.ID, string(c.Status), string(stock), worse})
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// nothing is the placeholder for a missing number.
-const nothing = "–"
+// noValue is the placeholder for a missing number.
+const noValue = "–"
 
 // count writes 10206 as "10,206".
 func count(n int) string { return humanize.Comma(int64(n)) }
@@ -53,10 +53,10 @@ func short(seconds float64) string {
 	}
 }
 
-// known is like short, but returns the placeholder nothing for 0.
+// known is like short, but returns the placeholder noValue for 0.
 func known(seconds float64) string {
 	if seconds == 0 {
-		return nothing
+		return noValue
 	}
 	return short(seconds)
 }
@@ -100,11 +100,11 @@ var (
 	single = regexp.MustCompile(`p50 \S+ p99 \S+ max (\S+) of 1\b`)
 )
 
-// measured reformats the durations and numbers in text from package history for display: "≤
+// formatMeasurement reformats the durations and numbers in text from package history for display: "≤
 // 0.250s" becomes "≤ 0.25 s".
-func measured(s string) string {
+func formatMeasurement(s string) string {
 	s = single.ReplaceAllString(oneLine(s), "$1")
-	return counted(seconds.ReplaceAllStringFunc(s, func(d string) string {
+	return formatCounts(seconds.ReplaceAllStringFunc(s, func(d string) string {
 		v, err := strconv.ParseFloat(strings.TrimSuffix(d, "s"), 64)
 		if err != nil {
 			return d
@@ -113,9 +113,9 @@ func measured(s string) string {
 	}))
 }
 
-// counted adds thousands separators to the numbers in text from package history: 10206 becomes
+// formatCounts adds thousands separators to the numbers in text from package history: 10206 becomes
 // "10,206".
-func counted(s string) string {
+func formatCounts(s string) string {
 	return many.ReplaceAllStringFunc(oneLine(s), func(n string) string {
 		digits := strings.TrimLeft(n, " ")
 		v, err := strconv.Atoi(digits)

@@ -41,7 +41,7 @@ func TestSettle(t *testing.T) {
 			r = &response{status: tt.status, body: []byte("why\n")}
 		}
 		var op history.Op
-		settle(&op, r, tt.err)
+		setOutcome(&op, r, tt.err)
 		if op.Outcome != tt.want || op.Status != tt.status || (op.Error == "") != (op.Outcome == history.Done) {
 			t.Errorf("status %d, error %v: %+v, want %s", tt.status, tt.err, op, tt.want)
 		}

@@ -77,10 +77,10 @@ func (a *api) do(ctx context.Context, method, path, body string) (*response, err
 	return r, err
 }
 
-// settle sets op's status and outcome from the results of api.do. Statuses 200 and 404
+// setOutcome sets op's status and outcome from the results of api.do. Statuses 200 and 404
 // (nothing to do) are Done. Status 503, other 4xx statuses and a failed connection attempt are
 // Refused. Everything else is Unknown: the operation may have taken effect, or may still.
-func settle(op *history.Op, r *response, err error) {
+func setOutcome(op *history.Op, r *response, err error) {
 	if r != nil {
 		op.Status = r.status
 	}

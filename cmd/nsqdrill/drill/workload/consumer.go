@@ -28,10 +28,10 @@ const (
 	maxInFlight  = 50
 	// stopTimeout is how long the go-nsq consumer may take to stop gracefully.
 	stopTimeout = 500 * time.Millisecond
-	// slowness is a slow consumer's processing time per message. It is short enough to finish
+	// slowConsumerDelay is a slow consumer's processing time per message. It is short enough to finish
 	// ownInFlight messages before any of them times out.
-	slowness    = 200 * time.Millisecond
-	ownInFlight = 10
+	slowConsumerDelay = 200 * time.Millisecond
+	ownInFlight       = 10
 )
 
 // Slow slows the consumers of one of the two channels, so that a backlog builds on every nsqd.
@@ -74,15 +74,15 @@ func (w *Workload) find(n *daemon) []string {
 	return w.reach.at(answer.Producers)
 }
 
-// A reach maps the addresses that nsqds advertise to addresses reachable from this machine.
+// An addressMap maps the addresses that nsqds advertise to addresses reachable from this machine.
 // They differ for nsqds in containers.
-type reach struct {
+type addressMap struct {
 	mu sync.Mutex
 	to map[string]string // reachable TCP address by advertised address
 }
 
 // at translates advertised addresses to reachable ones. Unknown addresses are unchanged.
-func (r *reach) at(addrs []string) []string {
+func (r *addressMap) at(addrs []string) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := make([]string, len(addrs))
@@ -94,7 +94,7 @@ func (r *reach) at(addrs []string) []string {
 
 // learn reads n's advertised address from /info and adds its mapping. If the response has no
 // address, consumers use the address from nsqlookupd unchanged.
-func (r *reach) learn(ctx context.Context, n *daemon) error {
+func (r *addressMap) learn(ctx context.Context, n *daemon) error {
 	answer, err := n.api.do(ctx, http.MethodGet, "/info", "")
 	if err != nil {
 		return err
@@ -116,7 +116,7 @@ func (r *reach) learn(ctx context.Context, n *daemon) error {
 func (w *Workload) consumeFrom(addr string) {
 	client := w.rec.Client()
 	for w.run.Err() == nil {
-		if q, err := dialQueue(w.run, addr, true, w.shown().TLS); err == nil {
+		if q, err := dialQueue(w.run, addr, true, w.credentials().TLS); err == nil {
 			w.consumeOver(q, client)
 			q.close()
 		}
@@ -139,7 +139,7 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 		}
 		op := w.received(client, ownChannel, m)
 		if w.slow.Load() {
-			sleep(w.run, slowness)
+			sleep(w.run, slowConsumerDelay)
 		}
 		op.Kind, op.Error, op.Call, op.Return = history.Finish, "", w.rec.Now(), 0
 		if err = q.send(nsq.Finish(m.ID)); err != nil {
@@ -183,14 +183,14 @@ func (w *Workload) consumeWithGoNSQ() {
 	config.LookupdPollInterval, config.LookupdPollTimeout = findInterval, requestTimeout
 	config.HeartbeatInterval, config.ReadTimeout, config.WriteTimeout = heartbeat, heartbeat*3/2, heartbeat
 	config.MsgTimeout, config.MaxAttempts = messageTimeout, 0
-	config.TlsConfig = w.shown().TLS
+	config.TlsConfig = w.credentials().TLS
 	config.TlsV1 = config.TlsConfig != nil
 	c, err := nsq.NewConsumer(w.names.messages(), gonsqChannel, config)
 	if err != nil {
 		panic(err) // the names and configuration are fixed and valid
 	}
 	c.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelMax)
-	found := finds{reach: &w.reach}
+	found := discoveredNSQDs{reach: &w.reach}
 	c.SetBehaviorDelegate(&found)
 	c.SetLookupdHttpClient(w.untilEnd())
 	client := w.rec.Client()
@@ -208,7 +208,7 @@ func (w *Workload) consumeWithGoNSQ() {
 }
 
 // stopGoNSQ stops a consumer promptly. Stop alone blocks while an nsqd hangs.
-func stopGoNSQ(c *nsq.Consumer, found *finds) {
+func stopGoNSQ(c *nsq.Consumer, found *discoveredNSQDs) {
 	// A connection established after this point must not deliver a message, because go-nsq
 	// panics on a message after Stop.
 	c.ChangeMaxInFlight(0)
@@ -222,15 +222,15 @@ func stopGoNSQ(c *nsq.Consumer, found *finds) {
 	found.disconnect(c) // connections established in the meantime
 }
 
-// finds records the nsqd addresses that a go-nsq consumer has discovered.
-type finds struct {
-	reach *reach
+// discoveredNSQDs records the nsqd addresses that a go-nsq consumer has discovered.
+type discoveredNSQDs struct {
+	reach *addressMap
 	mu    sync.Mutex
 	addrs map[string]bool
 }
 
 // Filter implements nsq.DiscoveryFilter.
-func (f *finds) Filter(addrs []string) []string {
+func (f *discoveredNSQDs) Filter(addrs []string) []string {
 	addrs = f.reach.at(addrs)
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -243,7 +243,7 @@ func (f *finds) Filter(addrs []string) []string {
 	return addrs
 }
 
-func (f *finds) disconnect(c *nsq.Consumer) {
+func (f *discoveredNSQDs) disconnect(c *nsq.Consumer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for addr := range f.addrs {
@@ -255,9 +255,9 @@ func (f *finds) disconnect(c *nsq.Consumer) {
 // requests without a context.
 func (w *Workload) untilEnd() *http.Client {
 	dialer := net.Dialer{Timeout: time.Second}
-	return &http.Client{Timeout: requestTimeout, Transport: authorized{w.shown(), &http.Transport{
+	return &http.Client{Timeout: requestTimeout, Transport: authorized{w.credentials(), &http.Transport{
 		DisableKeepAlives: true,
-		TLSClientConfig:   w.shown().TLS.Clone(),
+		TLSClientConfig:   w.credentials().TLS.Clone(),
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := dialer.DialContext(ctx, network, addr)
 			if err != nil {
@@ -268,9 +268,9 @@ func (w *Workload) untilEnd() *http.Client {
 	}}}
 }
 
-// shown returns the clients' credentials for nsqlookupds. Its TLS configuration is also used
+// credentials returns the clients' credentials for nsqlookupds. Its TLS configuration is also used
 // for nsqds.
-func (w *Workload) shown() credentials.Credentials { return w.nodes[0].Shown }
+func (w *Workload) credentials() credentials.Credentials { return w.nodes[0].Shown }
 
 // An authorized transport adds the token to each request.
 type authorized struct {

@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	// crowdHas is the number of topics per nsqd in Crowd. It is small so that little work is
+	// crowdTopicsPerNSQD is the number of topics per nsqd in Crowd. It is small so that little work is
 	// repeated after a lost connection. crowdTries is the number of attempts per nsqd, and
 	// crowdComing is how many nsqds register concurrently.
-	crowdHas    = 500
-	crowdTries  = 10
-	crowdComing = 6
-	// crowdLeaving is the pause between two disconnects. Removing an nsqd's topics occupies
+	crowdTopicsPerNSQD = 500
+	crowdTries         = 10
+	crowdComing        = 6
+	// crowdDisconnectPause is the pause between two disconnects. Removing an nsqd's topics occupies
 	// every member for several milliseconds, and other clients must still be able to register.
-	crowdLeaving = 10 * time.Millisecond
-	// crowdAhead is how many REGISTERs are sent before their answers are read.
-	crowdAhead = 100
+	crowdDisconnectPause = 10 * time.Millisecond
+	// crowdPipelineDepth is how many REGISTERs are sent before their answers are read.
+	crowdPipelineDepth = 100
 	// crowdLetters is the alphabet of the topic names. The names are random so that snapshots
 	// do not compress.
 	crowdLetters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
@@ -33,14 +33,14 @@ const (
 // simulated nsqds. Calling leave disconnects the nsqds, which removes the topics. Only the
 // connections are recorded in the history. leave is never nil.
 func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err error) {
-	all := make([]*session, (topics+crowdHas-1)/crowdHas)
+	all := make([]*session, (topics+crowdTopicsPerNSQD-1)/crowdTopicsPerNSQD)
 	errs := make([]error, len(all))
 	var coming sync.WaitGroup
 	places := make(chan struct{}, crowdComing)
 	for i := range all {
 		coming.Go(func() {
 			places <- struct{}{}
-			all[i], errs[i] = w.crowded(ctx, min(topics-i*crowdHas, crowdHas))
+			all[i], errs[i] = w.connectWithTopics(ctx, min(topics-i*crowdTopicsPerNSQD, crowdTopicsPerNSQD))
 			<-places
 		})
 	}
@@ -49,15 +49,15 @@ func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err err
 		for _, s := range all {
 			if s != nil {
 				s.close()
-				sleep(ctx, crowdLeaving)
+				sleep(ctx, crowdDisconnectPause)
 			}
 		}
 	}, errors.Join(errs...)
 }
 
-// crowded connects a new simulated nsqd, registers the given number of topics, and returns its
+// connectWithTopics connects a new simulated nsqd, registers the given number of topics, and returns its
 // session.
-func (w *Workload) crowded(ctx context.Context, topics int) (*session, error) {
+func (w *Workload) connectWithTopics(ctx context.Context, topics int) (*session, error) {
 	var last error
 	for range crowdTries {
 		s := w.connect(ctx, w.rec.Client(), w.nodes[0], w.names.producer("c", int(w.made.Add(1))), ourTimeout)
@@ -76,16 +76,16 @@ func (w *Workload) crowded(ctx context.Context, topics int) (*session, error) {
 
 // crowd registers the given number of topics with random names.
 func (s *session) crowd(ctx context.Context, topics int) error {
-	for ; topics > 0; topics -= crowdAhead {
+	for ; topics > 0; topics -= crowdPipelineDepth {
 		var lines []byte
-		for range min(topics, crowdAhead) {
+		for range min(topics, crowdPipelineDepth) {
 			lines = append(lines, "REGISTER "...)
 			for range crowdName {
 				lines = append(lines, crowdLetters[rand.IntN(len(crowdLetters))])
 			}
 			lines = append(lines, "#ephemeral\n"...)
 		}
-		if err := s.commitBatch(ctx, lines, min(topics, crowdAhead)); err != nil {
+		if err := s.commitBatch(ctx, lines, min(topics, crowdPipelineDepth)); err != nil {
 			return err
 		}
 	}

@@ -91,7 +91,7 @@ func (o *oddNode) serve(conn net.Conn) {
 	}
 }
 
-// hangUp closes all connections there are.
+// disconnect closes all connections there are.
 func (o *oddNode) hangUp() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -175,17 +175,17 @@ func TestKilledConnections(t *testing.T) {
 	opts.Sessions, opts.TimeScale = 2, 10 // the first is as stock, the second as ours
 	w := newWorkload(o.env(t), l, opts)
 	run(t, w)
-	l.await(t, 2*eachHas, ofKind(history.Register))
+	l.await(t, 2*topicsPerNSQD, ofKind(history.Register))
 	s := w.connect(w.run, l.Client(), w.nodes[0], "once", stockTimeout)
 	stayed := make(chan bool)
-	go func() { stayed <- s.stay(w.run, time.Time{}) }()
+	go func() { stayed <- s.keepAlive(w.run, time.Time{}) }()
 	l.await(t, 1, ofKind(history.Ping)) // from the first tick, or from ours
 	cut := l.Now()
 	o.hangUp()
 	if <-stayed {
 		t.Error("a session has outlived its connection")
 	}
-	l.await(t, 4*eachHas, ofKind(history.Register))
+	l.await(t, 4*topicsPerNSQD, ofKind(history.Register))
 	connects := make(map[string]int)
 	for _, op := range l.those(ofKind(history.Connect)) {
 		connects[op.Producer]++
@@ -211,7 +211,7 @@ func TestVanish(t *testing.T) {
 	end := run(t, w)
 	s := w.connect(w.run, l.Client(), w.nodes[0], "a", stockTimeout)
 	s.vanish()
-	if s.register("t", "") || s.stay(w.run, time.Time{}) || o.closed() != 0 {
+	if s.register("t", "") || s.keepAlive(w.run, time.Time{}) || o.closed() != 0 {
 		t.Error("it is still there, or has said goodbye")
 	}
 	end()

@@ -95,8 +95,8 @@ func remove(ctx context.Context, daemons []*daemon, topic string) error {
 	return errors.Join(errs...)
 }
 
-// A question is one of the final lookups.
-type question struct {
+// A finalLookup is one of the final lookups.
+type finalLookup struct {
 	topic      string
 	consistent bool
 }
@@ -106,7 +106,7 @@ func (w *Workload) lookUpAll(ctx context.Context) error {
 	missed := make([]int, len(w.nodes))
 	var readers sync.WaitGroup
 	for i, n := range w.nodes {
-		questions := make(chan question)
+		questions := make(chan finalLookup)
 		var mu sync.Mutex
 		for range lastReaders {
 			readers.Go(func() {
@@ -124,9 +124,9 @@ func (w *Workload) lookUpAll(ctx context.Context) error {
 			defer close(questions)
 			for _, topic := range topics {
 				if !w.opts.Stock {
-					questions <- question{topic, true}
+					questions <- finalLookup{topic, true}
 				}
-				questions <- question{topic, false}
+				questions <- finalLookup{topic, false}
 			}
 		})
 	}
@@ -142,7 +142,7 @@ func (w *Workload) lookUpAll(ctx context.Context) error {
 
 // lookUpLast makes a final lookup and reports whether it was answered. It retries, because an
 // unanswered lookup gives the checkers no evidence.
-func (w *Workload) lookUpLast(ctx context.Context, client int, n *daemon, q question) bool {
+func (w *Workload) lookUpLast(ctx context.Context, client int, n *daemon, q finalLookup) bool {
 	for range lastTries {
 		if ctx.Err() != nil {
 			return false
@@ -174,7 +174,7 @@ func (w *Workload) drain(ctx context.Context) error {
 
 func (w *Workload) awaitEmpty(ctx context.Context, n *daemon) error {
 	for {
-		left, err := w.waiting(ctx, n)
+		left, err := w.backlog(ctx, n)
 		if err == nil && left == 0 {
 			return nil
 		}
@@ -187,9 +187,9 @@ func (w *Workload) awaitEmpty(ctx context.Context, n *daemon) error {
 	}
 }
 
-// waiting returns the number of queued, in-flight and deferred messages in n's message topic
+// backlog returns the number of queued, in-flight and deferred messages in n's message topic
 // and its channels.
-func (w *Workload) waiting(ctx context.Context, n *daemon) (int, error) {
+func (w *Workload) backlog(ctx context.Context, n *daemon) (int, error) {
 	topics, err := statsOf(ctx, n, w.names.messages())
 	left := 0
 	for _, t := range topics {

@@ -42,7 +42,7 @@ func (w *Workload) mutate(number int) {
 	}
 	if m.session != nil { // keep its registrations for the final reads
 		w.goRun(func() {
-			m.session.stay(w.run, time.Time{})
+			m.session.keepAlive(w.run, time.Time{})
 			m.session.close()
 		})
 	}
@@ -122,7 +122,7 @@ func (w *Workload) post(ctx context.Context, n *daemon, path string, op history.
 	op.Node, op.Call = n.Name, w.rec.Now()
 	r, err := n.api.do(ctx, http.MethodPost, path+more, "")
 	op.Return = w.rec.Now()
-	settle(&op, r, err)
+	setOutcome(&op, r, err)
 	w.record(op)
 	return op
 }

@@ -15,8 +15,8 @@ const (
 
 	// perTopic is the number of long-lived nsqds that share a topic.
 	perTopic = 4
-	// eachHas is the number of topics per long-lived nsqd.
-	eachHas = 2
+	// topicsPerNSQD is the number of topics per long-lived nsqd.
+	topicsPerNSQD = 2
 )
 
 // A simulated is a long-lived nsqd with fixed registrations. It implements only the protocol
@@ -40,10 +40,10 @@ type registration struct{ topic, channel string }
 // startNSQDs starts the long-lived simulated nsqds. They cycle through four variants: upstream
 // or nsqraft behaviour, connected to all members or to one.
 func (w *Workload) startNSQDs() {
-	topics := max(1, w.opts.Sessions*eachHas/perTopic)
+	topics := max(1, w.opts.Sessions*topicsPerNSQD/perTopic)
 	for i := range w.opts.Sessions {
-		n := &simulated{w: w, here: w.run, host: w.names.producer("s", i), nodes: w.homeOf(i), rng: w.rng(kindNSQD, i)}
-		for k := range eachHas {
+		n := &simulated{w: w, here: w.run, host: w.names.producer("s", i), nodes: w.membersOf(i), rng: w.rng(kindNSQD, i)}
+		for k := range topicsPerNSQD {
 			n.names = append(n.names, registration{topic: w.names.stay((i + k*(topics/2)) % topics)})
 		}
 		n.names[0].channel = "c"
@@ -55,8 +55,8 @@ func (w *Workload) startNSQDs() {
 	}
 }
 
-// homeOf returns the members to which simulated nsqd i connects: all of them, or one.
-func (w *Workload) homeOf(i int) []*daemon {
+// membersOf returns the members to which simulated nsqd i connects: all of them, or one.
+func (w *Workload) membersOf(i int) []*daemon {
 	if i%4 < 2 {
 		return w.nodes
 	}
@@ -102,7 +102,7 @@ func (n *simulated) asStock() {
 				}
 				s = sessions[i]
 			}
-			if !s.beat() {
+			if !s.sendPing() {
 				sessions[i] = nil
 			}
 		}
@@ -133,7 +133,7 @@ func (n *simulated) asOurs(at *daemon, rng *rand.Rand) {
 				n.reportReady(s)
 				n.once(&n.tried)
 				backoff = minBackoff
-				s.stay(n.here, time.Time{})
+				s.keepAlive(n.here, time.Time{})
 			}
 			s.close()
 		}
@@ -201,7 +201,7 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 		}
 		select {
 		case let <- struct{}{}:
-			s, stock := w.arrival(here, storm, i, topics), i%2 == 0
+			s, stock := w.stormNSQD(here, storm, i, topics), i%2 == 0
 			s.tried, s.ready = func() { <-window }, func() { registered <- struct{}{} }
 			guests.Add(1)
 			if !w.goRun(func() { defer guests.Done(); s.start(stock) }) {
@@ -220,8 +220,8 @@ func (w *Workload) Storm(ctx context.Context, n, topics int) (leave func(), err 
 	return leave, nil
 }
 
-// arrival returns nsqd i of a storm, which stays connected until ctx is done.
-func (w *Workload) arrival(ctx context.Context, storm, i, topics int) *simulated {
+// stormNSQD returns nsqd i of a storm, which stays connected until ctx is done.
+func (w *Workload) stormNSQD(ctx context.Context, storm, i, topics int) *simulated {
 	at := i % len(w.nodes)
 	s := &simulated{w: w, here: ctx, host: w.names.producer(fmt.Sprintf("w%d.", storm), i), nodes: w.nodes[at : at+1], rng: w.rng(kindStorm, storm<<20|i)}
 	for k := range topics {

@@ -120,7 +120,7 @@ type publisher struct {
 
 // run publishes at the publisher's share of the rate, by TCP or HTTP.
 func (p *publisher) run(tcp bool) {
-	defer p.hangUp()
+	defer p.disconnect()
 	// A round consists of two calls: a single publish and a batch.
 	interval := time.Second * publishers * perRound / time.Duration(2*p.w.opts.Messages)
 	if !sleep(p.w.load, time.Duration(p.rng.Int64N(int64(interval)))) {
@@ -140,7 +140,7 @@ func (p *publisher) run(tcp bool) {
 	})
 }
 
-func (p *publisher) hangUp() {
+func (p *publisher) disconnect() {
 	if p.queue != nil {
 		p.queue.close()
 		p.queue = nil
@@ -180,7 +180,7 @@ func (p *publisher) byTCP(op *history.Op, bodies [][]byte) {
 	}
 	if err != nil {
 		op.Outcome, op.Error = history.Unknown, err.Error()
-		p.hangUp()
+		p.disconnect()
 	}
 }
 
@@ -201,7 +201,7 @@ func (p *publisher) byHTTP(op *history.Op, bodies [][]byte) {
 		}
 	}
 	r, err := p.nsqd.api.do(p.w.run, http.MethodPost, path+url.QueryEscape(op.Topic), body)
-	settle(op, r, err)
+	setOutcome(op, r, err)
 	switch {
 	case op.Outcome == history.Done && op.Status != http.StatusOK:
 		op.Outcome = history.Refused // 404 is not a success for a publish

@@ -19,9 +19,9 @@ import (
 const (
 	// readInterval is the interval between a reader's lookups.
 	readInterval = 40 * time.Millisecond
-	// maxLate is the maximum number of outstanding lookups per reader. It allows for a hung
+	// maxOutstandingLookups is the maximum number of outstanding lookups per reader. It allows for a hung
 	// member, where each lookup takes requestTimeout.
-	maxLate = int(requestTimeout/readInterval) + 5
+	maxOutstandingLookups = int(requestTimeout/readInterval) + 5
 )
 
 // startReaders starts the readers for each member and read mode, staggered evenly in time.
@@ -47,8 +47,8 @@ func (w *Workload) startReaders() {
 
 // read sends lookups to n at a fixed rate, without waiting for earlier responses.
 func (w *Workload) read(n *daemon, consistent bool, topic func() string) {
-	idle := make(chan int, maxLate) // client IDs without an outstanding call
-	for range maxLate {
+	idle := make(chan int, maxOutstandingLookups) // client IDs without an outstanding call
+	for range maxOutstandingLookups {
 		idle <- w.rec.Client()
 	}
 	every(w.load, readInterval, func() {
@@ -59,7 +59,7 @@ func (w *Workload) read(n *daemon, consistent bool, topic func() string) {
 				w.lookup(w.run, client, n, asked, consistent)
 				idle <- client
 			})
-		default: // maxLate lookups are outstanding
+		default: // maxOutstandingLookups lookups are outstanding
 		}
 	})
 }
@@ -81,7 +81,7 @@ func (w *Workload) lookup(ctx context.Context, client int, n *daemon, topic stri
 	if err == nil && (r.status == http.StatusOK || r.status == http.StatusNotFound) {
 		answer, err = readAnswer(r)
 	}
-	settle(&op, r, err)
+	setOutcome(&op, r, err)
 	if op.Outcome == history.Done {
 		op.Answer = answer
 	}

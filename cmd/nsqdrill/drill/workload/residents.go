@@ -11,12 +11,12 @@ import (
 	"nsqraft/internal/cluster"
 )
 
-// residents returns the hosts of the long-lived simulated nsqds of each member, by member
+// longLivedHosts returns the hosts of the long-lived simulated nsqds of each member, by member
 // name.
-func (w *Workload) residents() map[string][]string {
+func (w *Workload) longLivedHosts() map[string][]string {
 	at := make(map[string][]string)
 	for i := range w.opts.Sessions {
-		for _, node := range w.homeOf(i) {
+		for _, node := range w.membersOf(i) {
 			at[node.Name] = append(at[node.Name], w.names.producer("s", i))
 		}
 	}
@@ -26,7 +26,7 @@ func (w *Workload) residents() map[string][]string {
 // Complete reports whether every member lists all real nsqds and its own long-lived simulated
 // nsqds. After an upstream nsqlookupd restarts, this is false until the nsqds reconnect.
 func (w *Workload) Complete(ctx context.Context) bool {
-	at := w.residents()
+	at := w.longLivedHosts()
 	for _, n := range w.nodes {
 		known, real, err := w.producers(ctx, n)
 		if err != nil || real < len(w.nsqds) {

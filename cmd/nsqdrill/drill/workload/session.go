@@ -201,8 +201,8 @@ func (s *session) confirm(ctx context.Context, r registration) bool {
 	return true
 }
 
-// beat sends a PING.
-func (s *session) beat() bool {
+// sendPing sends a PING.
+func (s *session) sendPing() bool {
 	s.ping = time.Now().Add(s.w.tick())
 	return s.do(ping)
 }
@@ -225,7 +225,7 @@ func (s *session) pipeline(commands []command, clients []int) bool {
 	s.conn.SetDeadline(time.Now().Add(s.timeout))
 	_, err := s.conn.Write(lines)
 	for i, c := range commands {
-		err = s.take(&ops[i], c, err)
+		err = s.readResponse(&ops[i], c, err)
 		s.w.record(ops[i])
 	}
 	if err != nil {
@@ -234,9 +234,9 @@ func (s *session) pipeline(commands []command, clients []int) bool {
 	return err == nil
 }
 
-// take reads the response to c and stores the outcome in op. If err is not nil, the connection
+// readResponse reads the response to c and stores the outcome in op. If err is not nil, the connection
 // has already failed and nothing is read. A returned error ends the session.
-func (s *session) take(op *history.Op, c command, err error) error {
+func (s *session) readResponse(op *history.Op, c command, err error) error {
 	var answer []byte
 	if err == nil {
 		s.conn.SetReadDeadline(time.Now().Add(s.timeout))
@@ -264,9 +264,9 @@ func (s *session) take(op *history.Op, c command, err error) error {
 	return err
 }
 
-// stay sends PINGs until the given time, or indefinitely if it is zero, or until ctx is done.
+// keepAlive sends PINGs until the given time, or indefinitely if it is zero, or until ctx is done.
 // It returns false if the session has ended, and detects a closed connection immediately.
-func (s *session) stay(ctx context.Context, until time.Time) bool {
+func (s *session) keepAlive(ctx context.Context, until time.Time) bool {
 	for !s.ended && ctx.Err() == nil {
 		next := s.ping
 		last := !until.IsZero() && until.Before(next)
@@ -281,7 +281,7 @@ func (s *session) stay(ctx context.Context, until time.Time) bool {
 			return true
 		}
 		if ctx.Err() == nil && !time.Now().Before(next) {
-			s.beat()
+			s.sendPing()
 		}
 	}
 	return !s.ended

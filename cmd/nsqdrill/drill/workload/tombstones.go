@@ -16,8 +16,8 @@ import (
 const (
 	// lookInterval is the interval between lookups in Tombstones.
 	lookInterval = 500 * time.Millisecond
-	// lookOn is how long those lookups continue after the tombstones expire.
-	lookOn = 4 * time.Second
+	// lookupsAfterExpiry is how long those lookups continue after the tombstones expire.
+	lookupsAfterExpiry = 4 * time.Second
 )
 
 // tombstone hides producer from topic through n, as nsqadmin does.
@@ -42,16 +42,16 @@ func (w *Workload) Tombstones(ctx context.Context) error {
 	for i, through := range w.nodes {
 		all.Go(func() {
 			name := fmt.Sprintf("h%d.%d", number, i)
-			errs[i] = w.hide(ctx, name, w.nodes[(i+1)%len(w.nodes)], through)
+			errs[i] = w.runTombstoneScenario(ctx, name, w.nodes[(i+1)%len(w.nodes)], through)
 		})
 	}
 	all.Wait()
 	return errors.Join(errs...)
 }
 
-// hide runs the Tombstones scenario for one nsqd, which registers with home and is tombstoned
+// runTombstoneScenario runs the Tombstones scenario for one nsqd, which registers with home and is tombstoned
 // through another member.
-func (w *Workload) hide(ctx context.Context, name string, home, through *daemon) error {
+func (w *Workload) runTombstoneScenario(ctx context.Context, name string, home, through *daemon) error {
 	client := w.rec.Client()
 	s := w.connect(ctx, client, home, w.names.tag+name, stockTimeout)
 	if s == nil {
@@ -63,12 +63,12 @@ func (w *Workload) hide(ctx context.Context, name string, home, through *daemon)
 		return fmt.Errorf("a simulated nsqd could not register with %s", home.Name)
 	}
 	w.tombstone(ctx, client, through, topic, s.producer)
-	for end := time.Now().Add(w.opts.Tombstone + lookOn); time.Now().Before(end); {
+	for end := time.Now().Add(w.opts.Tombstone + lookupsAfterExpiry); time.Now().Before(end); {
 		for _, n := range w.nodes {
 			w.lookup(ctx, client, n, topic, true)
 			w.lookup(ctx, client, n, topic, false)
 		}
-		if !s.stay(ctx, time.Now().Add(lookInterval)) {
+		if !s.keepAlive(ctx, time.Now().Add(lookInterval)) {
 			return errors.Join(ctx.Err(), fmt.Errorf("a tombstoned simulated nsqd lost its connection to %s", home.Name))
 		}
 	}

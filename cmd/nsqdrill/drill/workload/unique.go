@@ -7,17 +7,17 @@ import (
 )
 
 const (
-	maxGuests   = 500 // maximum concurrent unique producers
-	maxLodgers  = 60  // maximum unique producers that stay connected; the oldest is evicted
-	maxVanished = 10
-	longestStay = 4 * time.Second // maximum lifetime of those that leave
+	maxUniqueProducers = 500 // maximum concurrent unique producers
+	maxLingering       = 60  // maximum unique producers that stay connected; the oldest is evicted
+	maxVanished        = 10
+	maxLifetime        = 4 * time.Second // maximum lifetime of those that leave
 )
 
-// comeAndGo starts unique producers at a constant rate.
-func (w *Workload) comeAndGo() {
+// startUniqueProducers starts unique producers at a constant rate.
+func (w *Workload) startUniqueProducers() {
 	number := 0
 	every(w.load, time.Second/time.Duration(w.opts.Unique), func() {
-		if w.guests.Load() >= maxGuests {
+		if w.guests.Load() >= maxUniqueProducers {
 			return
 		}
 		w.guests.Add(1)
@@ -28,16 +28,16 @@ func (w *Workload) comeAndGo() {
 		if !w.goRun(func() {
 			defer w.guests.Add(-1)
 			defer arrived()
-			w.guest(i, arrived)
+			w.runUniqueProducer(i, arrived)
 		}) {
 			arrived()
 		}
 	})
 }
 
-// guest runs one unique producer. It connects, registers one topic and calls arrived. It then
+// runUniqueProducer runs one unique producer. It connects, registers one topic and calls arrived. It then
 // randomly unregisters, disconnects, goes silent or stays connected.
-func (w *Workload) guest(i int, arrived func()) {
+func (w *Workload) runUniqueProducer(i int, arrived func()) {
 	rng := w.rng(kindUnique, i)
 	n := w.nodes[rng.IntN(len(w.nodes))]
 	client := w.rec.Client()
@@ -57,48 +57,48 @@ func (w *Workload) guest(i int, arrived func()) {
 		w.lookup(w.run, client, n, topic, false) // check read-your-writes on the same member
 	}
 	arrived()
-	going := time.Now().Add(time.Duration(rng.Int64N(int64(longestStay))))
+	going := time.Now().Add(time.Duration(rng.Int64N(int64(maxLifetime))))
 	switch dice := rng.IntN(100); {
 	case dice < 25:
-		if s.stay(w.load, going) && w.load.Err() == nil && s.unregister(topic, "") {
-			s.stay(w.load, time.Now().Add(time.Second))
+		if s.keepAlive(w.load, going) && w.load.Err() == nil && s.unregister(topic, "") {
+			s.keepAlive(w.load, time.Now().Add(time.Second))
 		}
 	case dice < 65:
-		s.stay(w.load, going)
+		s.keepAlive(w.load, going)
 	case dice < 67 && w.vanished.Add(1) <= maxVanished:
-		if s.stay(w.load, going) && w.load.Err() == nil {
+		if s.keepAlive(w.load, going) && w.load.Err() == nil {
 			s.vanish()
 			<-w.run.Done()
 			return
 		}
 	default:
-		w.lodge(s)
+		w.linger(s)
 		return
 	}
 	// A producer that is connected when the load stops stays for the final reads.
 	if w.load.Err() != nil {
-		s.stay(w.run, time.Time{})
+		s.keepAlive(w.run, time.Time{})
 	}
 }
 
-// lodge keeps s alive until a newer producer evicts it or Run ends.
-func (w *Workload) lodge(s *session) {
+// linger keeps s alive until a newer producer evicts it or Run ends.
+func (w *Workload) linger(s *session) {
 	ctx, leave := context.WithCancel(w.run)
 	defer leave()
 	w.lodgers.add(leave)
-	s.stay(ctx, time.Time{})
+	s.keepAlive(ctx, time.Time{})
 }
 
-// lodgers holds the unique producers that stay connected, oldest first.
-type lodgers struct {
+// lingeringProducers holds the unique producers that stay connected, oldest first.
+type lingeringProducers struct {
 	mu    sync.Mutex
 	leave []context.CancelFunc
 }
 
-func (l *lodgers) add(leave context.CancelFunc) {
+func (l *lingeringProducers) add(leave context.CancelFunc) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.leave = append(l.leave, leave); len(l.leave) > maxLodgers {
+	if l.leave = append(l.leave, leave); len(l.leave) > maxLingering {
 		l.leave[0]()
 		l.leave = l.leave[1:]
 	}

@@ -84,9 +84,9 @@ type Workload struct {
 	started  chan struct{}  // closed when all clients have started
 	loading  sync.WaitGroup // clients that stop with load
 	progress progress
-	guests   atomic.Int64 // current number of unique producers
-	lodgers  lodgers      // unique producers that stay connected
-	reach    reach
+	guests   atomic.Int64       // current number of unique producers
+	lodgers  lingeringProducers // unique producers that stay connected
+	reach    addressMap
 	vanished atomic.Int64
 	storms   atomic.Int64
 	slow     atomic.Bool  // set by Slow
@@ -198,7 +198,7 @@ func (w *Workload) validate() error {
 func (w *Workload) startClients() {
 	w.startNSQDs()
 	if w.opts.Unique > 0 {
-		w.goLoad(w.comeAndGo)
+		w.goLoad(w.startUniqueProducers)
 	}
 	for i := range w.opts.Mutators {
 		w.goLoad(func() { w.mutate(i) })
