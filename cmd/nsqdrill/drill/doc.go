@@ -7,13 +7,13 @@
 //	drill.go       Options, Run: workload, drills, quiet period, final reads
 //	catalogue.go   the drills and their descriptions
 //	profile.go     selecting and repeating drills: profiles, seeded random order
-//	breaker.go     the operations of a script: begin, hold, end, wait for recovery
+//	injector.go    the operations of a script: begin, hold, end, wait for recovery
 //	operations.go  drills of operator procedures, slow catch-up and clocks
 //	copies.go      message replication drills
 //	probes.go      drills that measure discovery and delivery beside upstream NSQ
 //	stock.go       faults that cannot affect upstream NSQ
-//	ended.go       recording unexpected process exits
-//	likewise.go    reusing the fault targets of another run
+//	exits.go       recording unexpected process exits
+//	targets.go     reusing the fault targets of another run
 //	preflight.go   safety checks for a cluster that is in use
 //	health.go      finding the leader and checking cluster health
 //	files_*.go     the open file limit, which reconnect-storm depends on

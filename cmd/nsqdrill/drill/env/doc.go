@@ -21,7 +21,7 @@
 //
 //	env.go         Kind, Fault, Node, Env
 //	ready.go       Started, which waits for readiness; HTTP helpers
-//	breakage.go    the active faults and their undo functions
+//	faults.go      the active faults and their undo functions
 //	paths.go       the combined effect of the active network faults
 //	processes.go   Processes: startup, Missing, Begin, End, Heal, Close
 //	process.go     kill, stop, drain, pause, wipe
@@ -32,7 +32,7 @@
 //	damage.go      torn_log, flip_bit
 //	clock_*.go     clock_jump, late_clock
 //	disk.go        disk_full, disk_hang, power_cut
-//	cramped.go     cramped
+//	diskspace.go   cramped
 //	volume_*.go    per-process file systems
 //	trace_*.go     strace injection: slow_fsync, and disk_full and disk_hang without volumes
 //	netns_*.go     Netns: the namespaces and links

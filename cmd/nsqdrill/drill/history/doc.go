@@ -18,7 +18,7 @@
 //	evidence.go             a run indexed for the checkers: sessions, topics, downtimes
 //	presence.go             when a producer must be listed, and when it may be
 //	freezes.go              machine pauses, which are excluded from measured times
-//	turns.go                rollbacks of the registry to older data
+//	rollbacks.go            rollbacks of the registry to older data
 //	stalls.go               write outages, which extend deadlines
 //	check_registry.go       no lost registrations and no phantom producers
 //	check_topics.go         topics of real nsqds disappear after a deletion or a stop
@@ -35,7 +35,7 @@
 //	check_deadline.go       nsqd's 1 s deadline
 //	check_cluster.go        leaders, terms, hashes, indexes
 //	check_members.go        replaced and removed members
-//	check_ended.go          no process exits unexpectedly
+//	check_exits.go          no process exits unexpectedly
 //	check_messages.go       at-least-once delivery to each channel
 //	check_publishing.go     publishing depends only on the nsqd
 //	check_refusals.go       daemons without a fault refuse no request

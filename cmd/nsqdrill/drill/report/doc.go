@@ -26,12 +26,12 @@
 //	page_tables.go      tables of invariants, drills, episodes and calls
 //	page_violations.go  violations with their evidence
 //	legend.go           the legend of the timeline
-//	again.go            the command that repeats a drill
+//	reproduce.go        the command that repeats a drill
 //	baseline.go         the comparison table for upstream NSQ
 //	versus.go           whether any result is worse than upstream NSQ's
 //	logs.go             log lines around a violation
 //	files.go            the files of a run
-//	words.go            formatting of numbers and names
+//	format.go           formatting of numbers and names
 //	markdown.go         report.md
 //	junit.go            junit.xml
 //	print.go            the verdict for a terminal

@@ -13,7 +13,7 @@
 //	session.go    an nsqd's connection to an nsqlookupd
 //	nsqd.go       long-lived simulated nsqds, upstream and nsqraft; reconnect storms
 //	unique.go     unique producers
-//	residents.go  checking that all long-lived nsqds are listed
+//	listed.go     checking that all long-lived nsqds are listed
 //	mutator.go    clients that concurrently change a few topics, over TCP and HTTP
 //	crowd.go      topics that enlarge the registry
 //	tombstones.go tombstoning live nsqds
@@ -26,7 +26,7 @@
 //	queue.go      a connection to an nsqd
 //	publisher.go  publishing messages
 //	consumer.go   consuming messages
-//	last.go       final reads and cleanup
+//	final.go      final reads and cleanup
 //	progress.go   statistics for the progress output
 //
 // A caller starts Run in a goroutine, optionally calls Storm, calls LastReads while the
