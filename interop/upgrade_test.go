@@ -77,7 +77,7 @@ func wantSafe(t *testing.T, said string, code int) {
 	t.Helper()
 	violated := regexp.MustCompile(`(?m)^ *violated +([a-z][\w-]*/\S+)`).FindAllStringSubmatch(said, -1)
 	violated = slices.DeleteFunc(violated, func(claim []string) bool {
-		return strings.HasPrefix(claim[1], "available/") || claim[1] == "faults/healed"
+		return claim[1] == "faults/healed"
 	})
 	if len(violated) > 0 || code < 0 || code > 2 || !strings.Contains(said, "holds  ") {
 		t.Errorf("a drill ends with %d:\n%s", code, said)
