@@ -45,7 +45,12 @@ func newClusterRecoverCommand(p *program) *cobra.Command {
 			}
 			others := othersThan(c, survivor)
 			p.note("%s will form a new single-member cluster with %s and all other data up to log entry %d", survivor.ID, plural(int(survivor.Topics), "topic"), survivor.LastLogIndex)
-			p.note("%s must not restart with the old --data-path: start each with an empty directory and --join=%s instead of --initial-cluster; members already waiting with an empty directory join automatically", others, survivor.Address)
+			own, err := p.client.Cluster(ctx, survivor.HTTPAddress)
+			if err != nil {
+				return clusterFailure("read the status of "+survivor.ID, err)
+			}
+			join := joinFlag(own, survivor)
+			p.note("%s must not restart with the old --data-path: start each with an empty directory and %s instead of --initial-cluster; members already waiting with an empty directory join automatically", others, join)
 			if dry {
 				p.note("nothing was changed (--dry-run)")
 				return nil
@@ -56,7 +61,14 @@ func newClusterRecoverCommand(p *program) *cobra.Command {
 			if err := p.client.RecoverMember(ctx, survivor.HTTPAddress); err != nil {
 				return clusterFailure("recover "+survivor.ID, err)
 			}
-			return p.awaitAlone(ctx, survivor)
+			recovered, err := p.awaitAlone(ctx, survivor)
+			if err != nil {
+				return err
+			}
+			if m, err := memberOf(recovered, survivor.ID); err == nil && join != "--join="+m.Address {
+				p.note("%s has a new Raft address: start %s with an empty --data-path and --join=%s", survivor.ID, others, m.Address)
+			}
+			return nil
 		},
 	}
 	addConsent(cmd, &yes, &dry)
@@ -132,15 +144,26 @@ func othersThan(c *clusterinfo.Cluster, survivor *clusterinfo.Member) string {
 	return strings.Join(ids, "")
 }
 
-// awaitAlone waits until survivor is the leader of a single-member cluster.
-func (p *program) awaitAlone(ctx context.Context, survivor *clusterinfo.Member) error {
+// joinFlag describes the --join flag with which other members join survivor after a recovery.
+// own is the status that survivor reports. If survivor has moved, the status has only its old
+// address until the recovery is complete.
+func joinFlag(own *clusterinfo.Cluster, survivor *clusterinfo.Member) string {
+	if own.Moving != "" {
+		return "--join set to the new --raft-advertise address of " + survivor.ID
+	}
+	return "--join=" + survivor.Address
+}
+
+// awaitAlone waits until survivor is the leader of a single-member cluster, and returns the
+// status of that cluster.
+func (p *program) awaitAlone(ctx context.Context, survivor *clusterinfo.Member) (*clusterinfo.Cluster, error) {
 	waiting, cancel := context.WithTimeout(ctx, recoverWait)
 	defer cancel()
 	for {
 		c, err := p.client.Cluster(waiting, survivor.HTTPAddress)
 		if err == nil && c.Leader == survivor.ID && c.Voters == 1 {
 			p.note("%s is the leader and accepts registrations again", survivor.ID)
-			return nil
+			return c, nil
 		}
 		select {
 		case <-waiting.Done():
@@ -148,7 +171,7 @@ func (p *program) awaitAlone(ctx context.Context, survivor *clusterinfo.Member) 
 			if err != nil {
 				problem = fmt.Errorf("%w: %w", problem, err)
 			}
-			return &failure{exitFailed, problem, "check that member's log"}
+			return nil, &failure{exitFailed, problem, "check that member's log"}
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
