@@ -61,7 +61,13 @@ func adviceOnMembers(o *operator) {
 	n2.data = filepath.Join(memoryDir(o.t), "n2")
 	o.restarts(n2.process, "--data-path="+n2.data, "--initial-cluster=", "--join="+n1.raft)
 	o.lookupds = all
-	o.sees("nsqlookupd "+n3.http+" has outdated data from a cluster that was recovered without it. It serves lookups from that data", anew)
+	o.sees("nsqlookupd "+n3.http+" has outdated data from a cluster that was recovered without it. It rejects lookups and registrations. The recovered cluster is at "+n1.raft+".", anew)
+	if a, err := request("GET", n3.http, "/topics", ""); err != nil || a.status != 503 {
+		o.t.Fatalf("lookup on the member that was left behind: %v, %v; want 503", a, err)
+	}
+	o.lookupds = []string{n3.http}
+	o.sees("member n3 is running, but rejects lookups", "the cluster was recovered without n3 and now runs at "+n1.raft+". "+anew)
+	o.lookupds = all
 	o.restarts(n3.process, "--data-path="+filepath.Join(memoryDir(o.t), "n3"), "--initial-cluster=", "--join="+n1.raft)
 	o.well()
 

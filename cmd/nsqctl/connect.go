@@ -18,6 +18,7 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/command"
+	"nsqraft/internal/judge"
 	"nsqraft/internal/version"
 )
 
@@ -136,6 +137,10 @@ func unreachable(answers []answer) error {
 			hint = "the nsqlookupd retries automatically until the cause is resolved"
 		} else if ok {
 			hint = "the nsqlookupd starts serving once all members in its configuration have started; if it runs with --join=wait, add it with nsqctl cluster add ADDRESS"
+		}
+		if notReady, ok := errors.AsType[*clusterinfo.NotReadyError](a.err); ok {
+			why, do := judge.NotReady(notReady.Cluster)
+			hint = why + ". " + do
 		}
 		if errors.As(a.err, new(*tls.CertificateVerificationError)) {
 			hint = "pass the CA that signed the server's certificate to --tls-root-ca-file, and connect with a host name listed in the certificate; nsqctl tls show FILE checks a certificate"

@@ -154,3 +154,20 @@ func TestPasswordsOfAddressesAreNotShown(t *testing.T) {
 		}
 	}
 }
+
+// Members that run but reject lookups are named, and the hint gives the cause.
+func TestNotReadyMembers(t *testing.T) {
+	c := members("n1 candidate", "n2 candidate", "n3 candidate")
+	c.NodeID = "n1"
+	for _, m := range c.Members {
+		m.DiskFreeBytes = 1
+	}
+	err := &clusterinfo.NotReadyError{Cluster: c, Err: &clusterinfo.StatusError{Status: 503}}
+	const hint = "hint: the disk of each of the members n1, n2 and n3 is full or nearly full. Free up space on the disk that holds its --data-path."
+	if got := said(unreachable([]answer{{lookupd: "n1:4161", err: err}})); !strings.HasSuffix(got, hint) {
+		t.Errorf("got %q, want %q", got, hint)
+	}
+	if row := newLookupdRow(&clusterinfo.Lookupd{State: clusterinfo.Suspect, Err: err}); row.Node != "n1" {
+		t.Errorf("status shows %+v, want member n1", row)
+	}
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -110,8 +111,8 @@ func newLookupdRow(l *clusterinfo.Lookupd) lookupdRow {
 	if l.Err != nil {
 		r.Error = l.Err.Error()
 	}
-	if l.Cluster != nil {
-		r.Node, r.Role = l.Cluster.NodeID, l.Cluster.Role
+	if c := cmp.Or(l.Status(), l.Cluster); c != nil {
+		r.Node, r.Role = c.NodeID, c.Role
 	}
 	return r
 }

@@ -151,6 +151,20 @@ func (e *WaitingError) Error() string {
 // obstacle. It relies on nsqlookupd beginning every other reason with "waiting ".
 func (e *WaitingError) Tries() bool { return e.Why != "" && !strings.HasPrefix(e.Why, "waiting ") }
 
+// A NotReadyError reports that a cluster member is running and reports its status, but rejects lookups
+// with 503.
+type NotReadyError struct {
+	Cluster *Cluster // the status that the member reports; never nil
+	Err     error    // the error of the rejected lookup
+}
+
+func (e *NotReadyError) Error() string {
+	return fmt.Sprintf("member %s is running, but rejects lookups: %v", e.Cluster.NodeID, e.Err)
+}
+
+// Unwrap returns the error of the rejected lookup.
+func (e *NotReadyError) Unwrap() error { return e.Err }
+
 // ErrRemoved reports that an nsqlookupd serves no requests because it was removed from its cluster.
 var ErrRemoved = errors.New("it was removed from its cluster")
 

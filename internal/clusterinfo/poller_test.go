@@ -621,3 +621,23 @@ func TestOldNumbersOfOneThatIsUpAreLate(t *testing.T) {
 		}
 	})
 }
+
+// A member that rejects lookups is still identified by its cluster status.
+func TestStatusOfNotReadyMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := newFakeNet()
+		net.set("l:4161", "/topics", `503 {"message":"NOT_READY"}`)
+		net.set("l:4161", "/cluster", `{"node_id":"n3","voters":3,"members":[],"recovered_by":"n1:4162"}`)
+		p := poll(t, net, PollerOptions{Lookupds: []string{"l:4161"}})
+		time.Sleep(2 * time.Second)
+		l := p.View().Lookupds[0]
+		if c := l.Status(); l.State == Up || c == nil || c.NodeID != "n3" || c.RecoveredBy != "n1:4162" {
+			t.Errorf("state %s, status %+v, error %v", l.State, c, l.Err)
+		}
+		net.remove("l:4161")
+		time.Sleep(2 * time.Second)
+		if c := p.View().Lookupds[0].Status(); c != nil {
+			t.Errorf("status of a stopped member: %+v", c)
+		}
+	})
+}

@@ -141,6 +141,8 @@ func (p *Poller) askLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dura
 			return a, 0, ErrRemoved
 		case c.Voters == 0:
 			return a, 0, &WaitingError{c.Waits}
+		default:
+			return a, 0, &NotReadyError{c, err}
 		}
 	}
 	if err != nil {

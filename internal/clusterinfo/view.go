@@ -1,6 +1,7 @@
 package clusterinfo
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -104,6 +105,18 @@ type Lookupd struct {
 
 	ChannelsUnread []string // keys of Channels whose channels were not read yet
 	Paused         []string // in its registry: "topic" or "topic/channel"
+}
+
+// Status returns the cluster status that l reported in the last poll, even if l rejected lookups. It
+// returns nil if l did not respond or is not replicated.
+func (l *Lookupd) Status() *Cluster {
+	if l.State == Up {
+		return l.Cluster
+	}
+	if e, ok := errors.AsType[*NotReadyError](l.Err); ok {
+		return e.Cluster
+	}
+	return nil
 }
 
 // A Node is one nsqd.

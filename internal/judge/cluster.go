@@ -128,7 +128,7 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 	case !led && answer >= need:
 		l.add(Problem{Kind: "no-leader", Severity: Down,
 			What: "The nsqlookupds have no leader.", Why: fmt.Sprintf("%d of %d voters respond. %s", answer, c.Voters, l.waits()),
-			Do: "A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs."})
+			Do: awaitElection})
 		if len(missing) > 0 {
 			l.add(Problem{Kind: "member-down", Severity: Degraded, What: notAnswering(missing),
 				Why: "With more members running, an election depends less on a slow one.",
@@ -137,7 +137,7 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 	case !led:
 		l.add(Problem{Kind: "no-leader", Severity: Down,
 			What: "The nsqlookupd cluster has lost its quorum.", Why: fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, l.waits()),
-			Do: "Start " + phrase.List(missing) + " again. If " + phrase.Verb(len(missing), "its disk is", "their disks are") + " lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path."})
+			Do: restartOrRecover(missing)})
 	case len(missing) > 0:
 		var unheard time.Duration // longest time since the leader's last contact with a missing member
 		for _, m := range c.Members {
@@ -207,7 +207,8 @@ func (l *look) waits() string {
 func (l *look) missing(c *clusterinfo.Cluster) (down, apart []string) {
 	for _, m := range c.Members {
 		runs := slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool {
-			return u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.ClusterID == c.ClusterID && u.Cluster.NodeID == m.ID
+			own := u.Status()
+			return own != nil && own.ClusterID == c.ClusterID && own.NodeID == m.ID
 		})
 		switch {
 		case m.Role != "unreachable":
@@ -230,7 +231,7 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 	case st.Severity != Fine:
 		l.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
 			What: fmt.Sprintf("Member %s is not up to date.", m.ID), Why: sentence(st.Why),
-			Do: "The member catches up automatically once it can reach the leader. If it does not, check its log."})
+			Do: awaitCatchUp})
 	}
 	disk := diskState(m)
 	if c.Leader == "" && (disk.Severity != Fine || m.SlowWriteMS > 0) {
@@ -249,11 +250,54 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 			Why:  fmt.Sprintf("It is off by %s. This does not affect the cluster, but makes logs of different hosts hard to compare.", phrase.Span(skew.Abs())),
 			Do:   "Synchronize the clocks with NTP."})
 	}
-	little := int64(littleDisk)
+	l.disk(Problem{Lookupd: m.ID}, "member "+m.ID, cmp.Or(m.DiskFreeBytes, -1), lowDiskLimit(m))
+}
+
+// lowDiskLimit returns the free space, in bytes, below which the disk of m is nearly full.
+func lowDiskLimit(m *clusterinfo.Member) int64 {
 	if m.DataBytes > 0 {
-		little = min(little, memberDisk*max(m.DataBytes, leastData))
+		return min(littleDisk, memberDisk*max(m.DataBytes, leastData))
 	}
-	l.disk(Problem{Lookupd: m.ID}, "member "+m.ID, cmp.Or(m.DiskFreeBytes, -1), little)
+	return littleDisk
+}
+
+// Advice that several checks give.
+const (
+	freeDiskSpace = "Free up space on the disk that holds its --data-path."
+	awaitCatchUp  = "The member catches up automatically once it can reach the leader. If it does not, check its log."
+	awaitElection = "A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs."
+)
+
+// restartOrRecover returns the advice for a cluster that has lost its quorum with the missing members.
+func restartOrRecover(missing []string) string {
+	return "Start " + phrase.List(missing) + " again. If " + phrase.Verb(len(missing), "its disk is", "their disks are") + " lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path."
+}
+
+// NotReady explains why the member that reported c rejects lookups. why is a clause, and do is the
+// suggested fix.
+func NotReady(c *clusterinfo.Cluster) (why, do string) {
+	var full, missing []string
+	for _, m := range c.Members {
+		switch {
+		case m.Role == "unreachable" && m.Voter:
+			missing = append(missing, m.ID)
+		case m.DiskFreeBytes > 0 && m.DiskFreeBytes < lowDiskLimit(m)/10 && (c.Leader == "" || m.ID == c.NodeID || m.ID == c.Leader):
+			full = append(full, m.ID)
+		}
+	}
+	switch {
+	case c.RecoveredBy != "" && c.Leader == "":
+		return "the cluster was recovered without " + c.NodeID + " and now runs at " + c.RecoveredBy, joinRecovered
+	case len(full) == 1:
+		return "the disk of member " + full[0] + " is full or nearly full", freeDiskSpace
+	case len(full) > 1:
+		return "the disk of each of the members " + phrase.List(full) + " is full or nearly full", freeDiskSpace
+	case c.Leader != "":
+		return "member " + c.NodeID + " has not caught up with the leader since it was started", awaitCatchUp
+	case len(missing) > 0 && Answering(c) < Quorum(c.Voters):
+		return "member " + c.NodeID + " cannot reach a quorum", restartOrRecover(missing)
+	}
+	return "the cluster has no leader", awaitElection
 }
 
 // disk reports a problem if fewer than little bytes are free. p identifies the daemon, and of names it
@@ -265,7 +309,7 @@ func (l *look) disk(p Problem, of string, free, little int64) {
 	p.Kind, p.Severity = "little-disk", Degraded
 	p.What = fmt.Sprintf("The disk of %s is nearly full.", of)
 	p.Why = phrase.Size(free) + " are free. When the disk is full, writes are rejected."
-	p.Do = "Free up space on the disk that holds its --data-path."
+	p.Do = freeDiskSpace
 	if free < little/10 {
 		p.Severity = Down
 	}

@@ -28,6 +28,9 @@ func LookupdState(u *clusterinfo.Lookupd, at time.Time) State {
 		return State{Fine, false, "up", "responds in " + phrase.Span(u.RoundTrip)}
 	case u.State == clusterinfo.Unknown:
 		return State{Fine, true, "unknown", "not polled yet"}
+	case u.Status() != nil:
+		why, _ := NotReady(u.Status())
+		return State{Degraded, false, "not ready", "it rejects lookups: " + why}
 	case u.AnsweredAt.IsZero():
 		return State{Down, false, "down", "has never responded"}
 	case u.State == clusterinfo.Suspect:
@@ -61,29 +64,34 @@ func (l *look) lookupds() {
 	var silent []*clusterinfo.Lookupd
 	clusters := make(map[string][]string) // addresses by cluster ID
 	for _, u := range l.view.Lookupds {
-		switch {
-		case u.State == clusterinfo.Suspect, u.State == clusterinfo.Down:
+		c := u.Status()
+		if u.State == clusterinfo.Suspect || u.State == clusterinfo.Down {
 			silent = append(silent, u)
-		case u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.RecoveredBy != "":
+		}
+		switch {
+		case c != nil && c.RecoveredBy != "":
 			p := Problem{Kind: "left-behind", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("nsqlookupd %s has outdated data from a cluster that was recovered without it.", u.Address),
-				Why:  "It serves lookups from that data and rejects registrations. The recovered cluster is at " + u.Cluster.RecoveredBy + ".",
+				Why:  "It serves lookups from that data and rejects registrations. The recovered cluster is at " + c.RecoveredBy + ".",
 				Do:   joinRecovered}
-			if u.Cluster.Leader != "" {
-				p.Why = "There are now two clusters, and they do not share registrations. The recovered cluster is at " + u.Cluster.RecoveredBy + "."
+			switch {
+			case c.Leader != "":
+				p.Why = "There are now two clusters, and they do not share registrations. The recovered cluster is at " + c.RecoveredBy + "."
 				p.Do = joinOneOfTwo
+			case u.State != clusterinfo.Up:
+				p.Why = "It rejects lookups and registrations. The recovered cluster is at " + c.RecoveredBy + "."
 			}
 			l.add(p)
-		case u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.ClusterID != "":
-			clusters[u.Cluster.ClusterID] = append(clusters[u.Cluster.ClusterID], u.Address)
+		case c != nil && c.ClusterID != "":
+			clusters[c.ClusterID] = append(clusters[c.ClusterID], u.Address)
 		}
-		if u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.Moving != "" {
+		if c != nil && c.Moving != "" {
 			l.add(Problem{Kind: "member-moving", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The cluster has not accepted the new Raft address of nsqlookupd %s.", u.Address),
-				Why:  capital(strings.TrimSuffix(u.Cluster.Moving, ".")) + ".",
+				Why:  capital(strings.TrimSuffix(c.Moving, ".")) + ".",
 				Do:   "Start the other members, and check that they can reach its --raft-advertise address."})
 		}
-		if u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.DataPathLost {
+		if c != nil && c.DataPathLost {
 			l.add(Problem{Kind: "data-path-lost", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The --data-path of nsqlookupd %s was deleted or replaced while it was running.", u.Address),
 				Why:  "All of its data will be lost when it exits.",
@@ -92,8 +100,12 @@ func (l *look) lookupds() {
 	}
 	l.leftBehind()
 	if len(silent) > 0 && len(silent) == len(l.view.Lookupds) {
-		why, do := unreached(silent[0].Err, "Start an nsqlookupd.")
-		l.add(Problem{Kind: "no-lookupd", Severity: Down, What: "No nsqlookupd responds.",
+		what, cause := "No nsqlookupd responds.", silent[0].Err
+		if i := slices.IndexFunc(silent, func(u *clusterinfo.Lookupd) bool { return u.Status() != nil }); i >= 0 {
+			what, cause = "No nsqlookupd serves lookups.", silent[i].Err
+		}
+		why, do := unreached(cause, "Start an nsqlookupd.")
+		l.add(Problem{Kind: "no-lookupd", Severity: Down, What: what,
 			Why: sentence(why) + "Running consumers keep using the nsqds that they have discovered, but new consumers cannot discover any.", Do: do})
 		return
 	}
@@ -125,8 +137,8 @@ const (
 func (l *look) leftBehind() {
 	told := make(map[string]bool)
 	for _, u := range l.view.Lookupds {
-		if u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.RecoveredBy != "" {
-			told[u.Cluster.NodeID] = true
+		if c := u.Status(); c != nil && c.RecoveredBy != "" {
+			told[c.NodeID] = true
 		}
 	}
 	for _, u := range l.view.Lookupds {
@@ -156,7 +168,14 @@ func (l *look) silentLookupd(u *clusterinfo.Lookupd) {
 	m := memberAt(l.cluster, u.Address)
 	why, do := unreached(u.Err, "Start it, or remove its address from the configuration.")
 	p := Problem{Kind: "lookupd-silent", Severity: Degraded, Lookupd: u.Address, What: fmt.Sprintf("nsqlookupd %s does not respond.", u.Address), Why: sentence(why), Do: do}
+	own := u.Status()
 	switch {
+	case own != nil && own.RecoveredBy != "":
+		return // reported as left behind
+	case own != nil && l.unhealthyMember(own):
+		return // reported by the cluster checks
+	case own != nil:
+		p.What = fmt.Sprintf("nsqlookupd %s is running, but rejects lookups.", u.Address)
 	case errors.Is(u.Err, clusterinfo.ErrRemoved):
 		p.Kind, p.What = "removed", fmt.Sprintf("nsqlookupd %s was removed from its cluster, but is still running.", u.Address)
 		p.Why, p.Do = "It rejects nsqd connections and lookups.", "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path and --join."
@@ -170,6 +189,12 @@ func (l *look) silentLookupd(u *clusterinfo.Lookupd) {
 		return // probably that member: the HTTP address of an unreachable member is unknown
 	}
 	l.add(p)
+}
+
+// unhealthyMember reports whether the checked cluster lists the member that reported own as unhealthy.
+func (l *look) unhealthyMember(own *clusterinfo.Cluster) bool {
+	return l.cluster != nil && l.cluster.ClusterID == own.ClusterID &&
+		slices.ContainsFunc(l.cluster.Members, func(m *clusterinfo.Member) bool { return m.ID == own.NodeID && !m.Healthy })
 }
 
 // memberAt returns the member with the given HTTP address, or nil.
@@ -189,6 +214,7 @@ func unreached(err error, otherwise string) (why, do string) {
 	var dns *net.DNSError
 	var certificate *tls.CertificateVerificationError
 	var waiting *clusterinfo.WaitingError
+	var notReady *clusterinfo.NotReadyError
 	switch {
 	case err == nil:
 		return "", otherwise
@@ -202,6 +228,8 @@ func unreached(err error, otherwise string) (why, do string) {
 		return waiting.Error(), "It retries automatically, and joins the cluster once the cause is fixed."
 	case errors.As(err, &waiting):
 		return waiting.Error(), "The cluster forms once all members in its --initial-cluster have started. If it runs with --join=wait, add it with `nsqctl cluster add`."
+	case errors.As(err, &notReady):
+		return NotReady(notReady.Cluster)
 	case errors.As(err, &dns):
 		return "the host name " + dns.Name + " cannot be resolved", "Correct the host name in the configuration, or make it resolvable from this host."
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -327,6 +327,12 @@ func (w *world) lookupd(address string, what []string) error {
 		l.State, l.Err = clusterinfo.Down, &clusterinfo.WaitingError{Why: "waiting to be taken in"}
 	case "left-behind":
 		l.Cluster = &clusterinfo.Cluster{ClusterID: "c0", NodeID: "n4", Role: "follower", Voters: 3, RecoveredBy: "n1:4162"}
+	case "left-behind-and-rejecting":
+		l.State, l.Err = clusterinfo.Suspect, &clusterinfo.NotReadyError{Cluster: &clusterinfo.Cluster{ClusterID: "c0", NodeID: "n4", Role: "follower", Voters: 3, RecoveredBy: "n1:4162"}}
+	case "not-ready":
+		own := *w.cluster
+		own.NodeID, _, _ = strings.Cut(address, ":")
+		l.State, l.Err = clusterinfo.Suspect, &clusterinfo.NotReadyError{Cluster: &own}
 	case "left-behind-and-led":
 		l.Cluster = &clusterinfo.Cluster{ClusterID: "c0", NodeID: "n4", Role: "follower", Leader: "n5", Voters: 3, RecoveredBy: "n1:4162"}
 	case "recovered-too":
