@@ -175,7 +175,8 @@ func (n *nodePoll) node() *Node {
 		Messages:  n.sums.messages,
 		Finished:  n.sums.finished,
 
-		DiskFreeBytes: n.gauges.diskFree, CertificateExpires: n.gauges.expiry, Full: n.gauges.full == 1, Deaf: n.gauges.deaf, Alone: n.gauges.copied == 0, Copies: n.gauges.copies,
+		DiskFreeBytes: n.gauges.diskFree, CertificateExpires: n.gauges.expiry, Full: n.gauges.full == 1, Alone: n.gauges.copied == 0, Copies: n.gauges.copies,
+		Deaf: n.gauges.refusedAt != "" && n.gauges.refusedAt == n.tcpAddress(),
 	}
 	switch {
 	case n.listed != nil:

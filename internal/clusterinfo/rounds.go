@@ -294,6 +294,7 @@ type nodePoll struct {
 	stockAt  time.Time // when it was last identified as upstream nsqd; zero if it is nsqraft or not yet known
 	infoAt   time.Time // time of the last /info request; zero: due now; static nsqds only
 	gaugesAt time.Time
+	probed   string // the TCP address that was checked at gaugesAt
 
 	// Guarded by Poller.mu.
 	self      *Producer       // from its /info; static nsqds only
@@ -318,18 +319,26 @@ type nodeAnswer struct {
 
 // startNode starts polling n. p.mu must be held.
 func (p *Poller) startNode(n *nodePoll) {
-	consumers := "" // the TCP address advertised to consumers
-	if n.listed != nil && n.listed.producer.TCPPort > 0 {
-		consumers = n.listed.producer.TCPAddress()
-	}
 	p.start(&n.subject, func(ctx context.Context) (func(), time.Duration, error) {
 		var cost time.Duration
+		p.mu.Lock()
+		consumers := n.tcpAddress()
+		p.mu.Unlock()
 		a, err := p.askNode(ctx, n, consumers, &cost)
 		if err != nil {
 			n.stockAt, n.infoAt, n.gaugesAt = time.Time{}, time.Time{}, time.Time{}
 		}
 		return func() { n.apply(a) }, cost, err
 	})
+}
+
+// tcpAddress returns the TCP address that the nsqd currently advertises to consumers, or "" if it is
+// unknown. Poller.mu must be held.
+func (n *nodePoll) tcpAddress() string {
+	if n.listed == nil || n.listed.producer.TCPPort == 0 {
+		return ""
+	}
+	return n.listed.producer.TCPAddress()
 }
 
 // apply stores the results of a round. Poller.mu must be held.
@@ -378,10 +387,12 @@ func (p *Poller) askNode(ctx context.Context, n *nodePoll, consumers string, cos
 		a.gauges = &unknownGauges
 		return a, nil
 	}
-	if time.Since(n.gaugesAt) >= gaugesEvery {
-		n.gaugesAt = time.Now()
+	if time.Since(n.gaugesAt) >= gaugesEvery || consumers != n.probed {
+		n.gaugesAt, n.probed = time.Now(), consumers
 		a.gauges = p.client.gaugesOf(ctx, n.address)
-		a.gauges.deaf = consumers != "" && nobodyAt(ctx, consumers)
+		if consumers != "" && nobodyAt(ctx, consumers) {
+			a.gauges.refusedAt = consumers
+		}
 	}
 	return a, nil
 }
@@ -410,8 +421,8 @@ type gauges struct {
 	full     int64 // 1: the connection limit is reached
 	copied   int64 // 0: replication is enabled but incomplete; -1: disabled or unknown
 
-	deaf   bool            // its advertised TCP address refuses connections
-	copies *cluster.Copies // nil if unknown, or if its version has no message replication
+	refusedAt string          // the advertised TCP address, if it refused a connection
+	copies    *cluster.Copies // nil if unknown, or if its version has no message replication
 }
 
 var unknownGauges = gauges{diskFree: -1, copied: -1}
