@@ -11,7 +11,8 @@ import (
 const (
 	// stallLimit is how long one StoreLogs may take before the server gives up leadership. It is
 	// long for a working disk, and about as long as an election. On a consistently slow disk, the
-	// limit is stallUsual times the usual write latency.
+	// limit is stallUsual times the usual write latency. The limit applies to each sync of the
+	// write; see syncsPerWrite.
 	stallLimit = 250 * time.Millisecond
 	stallUsual = 4
 
@@ -71,9 +72,17 @@ func (g *stallGate) check() error {
 	return fmt.Errorf("a raft log write has been stalled for %v", now.Sub(began).Round(time.Millisecond))
 }
 
+// syncsPerWrite returns the number of sequential syncs in one StoreLogs of backend.
+func syncsPerWrite(backend Backend) int {
+	if b, ok := backend.(interface{ SyncsPerWrite() int }); ok {
+		return max(1, b.SyncsPerWrite())
+	}
+	return 1
+}
+
 // limitLocked returns the time limit for the StoreLogs that started at began.
 func (g *stallGate) limitLocked(began time.Time) time.Duration {
-	limit := stallLimit
+	limit := stallLimit * time.Duration(syncsPerWrite(g.store.backend))
 	if g.again > 0 {
 		limit = stallAgain << min(g.again-1, 6) // capped at about a minute
 	}

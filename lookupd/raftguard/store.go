@@ -17,6 +17,9 @@ import (
 // Backend stores the log and the stable values of one server, in files or in memory, and fails as
 // a unit. Each write must be atomic. The log may have gaps, so it is not a
 // raft.MonotonicLogStore.
+//
+// A Backend whose StoreLogs syncs more than once reports that with a method SyncsPerWrite() int.
+// A write may then take that many times longer before it counts as stalled.
 type Backend interface {
 	raft.LogStore
 	raft.StableStore

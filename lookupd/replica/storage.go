@@ -167,7 +167,7 @@ func OpenStorageWith(store LogStore, dir, node string, fail func(error), took pr
 	}
 	s := &Storage{
 		identity:  id,
-		log:       raftguard.NewStore(timedBackend{splitLog{entries, values}, took}, dir, onFailure),
+		log:       raftguard.NewStore(timedBackend{splitLog{entries, values}, took, inUse}, dir, onFailure),
 		wholeFrom: wholeFrom,
 		Close:     closeAll,
 	}
@@ -223,7 +223,17 @@ func (s *Storage) watch(dir string, store LogStore, snapshots *snapshotStore, lo
 // timedBackend measures the appends to the log.
 type timedBackend struct {
 	raftguard.Backend
-	took prometheus.Observer
+	took  prometheus.Observer
+	store LogStore
+}
+
+// SyncsPerWrite is described at raftguard.Backend. bbolt syncs the data pages and then the meta
+// page.
+func (b timedBackend) SyncsPerWrite() int {
+	if b.store == LogStoreBoltDB {
+		return 2
+	}
+	return 1
 }
 
 func (b timedBackend) StoreLogs(logs []*raft.Log) error {

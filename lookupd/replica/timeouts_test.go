@@ -177,3 +177,34 @@ func TestFullDiskWhileSavingTheTerm(t *testing.T) {
 		})
 	}
 }
+
+// A bbolt append takes two syncs. When they turn slow, that must not count as a stalled disk.
+func TestSlowBoltAppendKeepsTheLeader(t *testing.T) {
+	c := newTestCluster(t, 3)
+	var disks []*testDisk
+	c.disk = func(id string) *Storage {
+		s, d := MemoryStorage(id), &testDisk{InmemStore: raft.NewInmemStore()}
+		disks = append(disks, d)
+		s.log = raftguard.NewStore(twoSyncs{d}, id, func(error) {})
+		return s
+	}
+	c.inBubble(func() {
+		for _, id := range c.ids {
+			c.start(id)
+		}
+		c.eventually(10*time.Second, "the cluster is healthy", func() bool { return c.leader().whole(3) })
+		time.Sleep(3 * time.Second)
+		n := c.followers()[0]
+		term := n.raft.CurrentTerm()
+		for _, d := range disks {
+			d.slow.Store(int64(2 * 220 * time.Millisecond))
+		}
+		if took := c.created(n.id, "first"); took > 2*time.Second || n.raft.CurrentTerm() != term {
+			c.t.Errorf("committed after %v in term %d, want at most 2s in term %d", took, n.raft.CurrentTerm(), term)
+		}
+	})
+}
+
+type twoSyncs struct{ raftguard.Backend }
+
+func (twoSyncs) SyncsPerWrite() int { return 2 }
