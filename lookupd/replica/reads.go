@@ -39,6 +39,7 @@ type reads struct {
 
 	ready    atomic.Bool   // to answer lookups; see becomeReady
 	readTerm atomic.Uint64 // term whose first entry the leader has applied; 0: does not lead
+	renewals atomic.Uint64 // number of lease renewals that a leader has answered
 	fresh    freshnessClock
 	rounds   readRounds
 	settling settling

@@ -56,18 +56,23 @@ func (r *reads) endTerm(term uint64) {
 // leader's applied index, and age is its leadershipAge.
 func (r *reads) answered(asked time.Time, applied uint64, age time.Duration) {
 	r.fresh.answered(asked.Add(-age), applied, r.shown())
+	r.renewals.Add(1)
 }
 
 // becomeReady enables reads once the local registry includes every write that the cluster had
-// acknowledged when the member started. After --serve-stale-after without a leader, it enables
-// reads of the stored state instead. A member that has never been ready keeps waiting, because
-// its stored state may be an arbitrary part of the registry.
+// acknowledged when the member started. After --serve-stale-after without a working leader, it
+// enables reads of the stored state instead. A member that has never been ready keeps waiting,
+// because its stored state may be an arbitrary part of the registry.
+//
+// A leader works once it has committed an entry, and only then answers renewals. Members with
+// full disks can elect one leader after another that never does.
 func (r *reads) becomeReady(ctx context.Context) {
 	patience := time.NewTimer(r.patience)
 	defer patience.Stop()
 	tick := time.NewTicker(renewEvery)
 	defer tick.Stop()
 	var caughtUp time.Time
+	var renewals uint64
 	for {
 		applied, leading := r.copy.moved.wait(), r.quorum.leading.wait()
 		reported := r.settling.changed.wait()
@@ -84,7 +89,10 @@ func (r *reads) becomeReady(ctx context.Context) {
 				r.open()
 				return
 			}
-			patience.Reset(r.patience)
+			if n := r.renewals.Load(); current || n != renewals {
+				renewals = n
+				patience.Reset(r.patience)
+			}
 		}
 		select {
 		case <-applied:

@@ -114,3 +114,24 @@ func TestWhatTheDiskHoldsIsServedAfterAWhileWithoutALeader(t *testing.T) {
 		})
 	}
 }
+
+func TestStaleReadsWaitOnlyForAWorkingLeader(t *testing.T) {
+	for _, working := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeRaft()
+			f.state, f.leader = 0, "n2/b"
+			r := f.reads()
+			r.store.identity.WasReady = true
+			go r.becomeReady(t.Context())
+			for range 11 {
+				if working {
+					r.answered(time.Now(), 42, 0)
+				}
+				time.Sleep(time.Second)
+			}
+			if r.ready.Load() == working {
+				t.Errorf("leader answers renewals: %t; serves its stored state: %t", working, r.ready.Load())
+			}
+		})
+	}
+}
