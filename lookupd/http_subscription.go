@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"io"
@@ -31,13 +32,22 @@ const (
 	confirmTimeout = 250 * time.Millisecond
 	// subscriberTimeout is how long a subscriber may stay silent.
 	subscriberTimeout = 3 * wire.SubscriptionHeartbeat
+	// readyPoll is how often a subscription to a starting member checks whether it is ready.
+	readyPoll = 50 * time.Millisecond
 )
+
+// errBecameReady ends a subscription to a starting member. The nsqd then subscribes again.
+var errBecameReady = errors.New("the member has become ready")
 
 var errUpgradeRequired = &httpapi.Error{
 	Status: http.StatusUpgradeRequired, Text: "UPGRADE_REQUIRED", Header: http.Header{"Upgrade": {wire.SubscriptionProtocol}},
 }
 
 // subscribe serves wire.SubscriptionPath until the connection ends or the member stops.
+//
+// A member that is still starting serves its stored state, because a new topic would otherwise
+// start without the channels on this member's disk. It sets X-Nsq-Starting in the response, and
+// ends the subscription when it becomes ready.
 func (a *httpAPI) subscribe(w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodGet || r.ContentLength != 0 || !strings.EqualFold(r.Header.Get("Upgrade"), wire.SubscriptionProtocol) {
 		return errUpgradeRequired
@@ -47,7 +57,11 @@ func (a *httpAPI) subscribe(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer a.subscribers.RUnlock()
 	s := &subscriber{api: a, request: r, sent: make(map[string]uint64), seed: maphash.MakeSeed()}
-	if err := s.load(r.Context()); err != nil {
+	_, err := a.reg.Readable(r.Context())
+	s.starting = err != nil
+	if err := s.load(r.Context()); errors.Is(err, errBecameReady) {
+		return errNodeNotReady
+	} else if err != nil {
 		return err
 	}
 	conn, buffered, err := http.NewResponseController(w).Hijack()
@@ -75,6 +89,8 @@ type subscriber struct {
 	seed    maphash.Seed
 	sent    map[string]uint64 // by followed topic: hash of the settings last sent
 
+	starting bool // the member was not ready when the subscription began
+
 	committed, merged       *fsm.View       // merged includes pending registrations
 	changed, overlayChanged <-chan struct{} // closed when the views are outdated
 }
@@ -101,7 +117,11 @@ func (s *subscriber) serve(conn net.Conn, in io.Reader) error {
 			}
 		}))
 	})
-	fmt.Fprintf(s.out, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", wire.SubscriptionProtocol)
+	fmt.Fprintf(s.out, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n", wire.SubscriptionProtocol)
+	if s.starting {
+		s.out.WriteString("X-Nsq-Starting: true\r\n")
+	}
+	s.out.WriteString("\r\n")
 	err := s.run(ctx, requests)
 	s.write(wire.SubscriptionEvent{Error: err.Error()})
 	s.out.Flush()
@@ -110,7 +130,10 @@ func (s *subscriber) serve(conn net.Conn, in io.Reader) error {
 
 // run answers requests and pushes changes. It never returns nil.
 func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionRequest) (err error) {
-	var resting <-chan time.Time
+	var resting, recheck <-chan time.Time
+	if s.starting {
+		recheck = time.Tick(readyPoll)
+	}
 	for err == nil {
 		if err := s.out.Flush(); err != nil {
 			return err
@@ -128,6 +151,8 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 		case <-overlayChanged:
 			err = s.push(ctx)
 			resting = time.After(pushInterval)
+		case <-recheck:
+			err = s.checkReadiness(ctx)
 		case <-resting:
 			resting = nil
 		case <-ctx.Done():
@@ -137,10 +162,21 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 	return err
 }
 
+// checkReadiness returns an error unless the member is as ready as s.starting announces.
+func (s *subscriber) checkReadiness(ctx context.Context) error {
+	switch stored, err := s.api.reg.Readable(ctx); {
+	case err == nil && s.starting:
+		return errBecameReady
+	case err != nil && (stored == nil || !s.starting):
+		return errNodeNotReady
+	}
+	return nil
+}
+
 // load takes the current views.
 func (s *subscriber) load(ctx context.Context) error {
-	if _, err := s.api.reg.Readable(ctx); err != nil {
-		return errNodeNotReady
+	if err := s.checkReadiness(ctx); err != nil {
+		return err
 	}
 	s.overlayChanged = s.api.overlayChanged()
 	state := s.api.stateFor(&query{merged: true})
@@ -186,7 +222,7 @@ func (s *subscriber) answer(ctx context.Context, r wire.SubscriptionRequest) err
 	if len(s.sent)+len(r.Add) > maxFollowed {
 		return fmt.Errorf("a subscription may follow at most %d topics", maxFollowed)
 	}
-	consistent := len(r.Add) > 0 && s.confirm(ctx)
+	consistent := len(r.Add) > 0 && !s.starting && s.confirm(ctx)
 	if err := s.push(ctx); err != nil {
 		return err
 	}

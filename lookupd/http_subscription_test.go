@@ -5,19 +5,23 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/fsm"
 	"nsqraft/internal/wire"
 )
 
-// A subscriptionConn is an nsqd's end of a subscription over TLS.
+// A subscriptionConn is an nsqd's end of a subscription.
 type subscriptionConn struct {
 	t    *testing.T
-	conn *tls.Conn
+	conn net.Conn
 	in   *json.Decoder
 }
 
@@ -104,4 +108,43 @@ func TestSubscriptionRefusals(t *testing.T) {
 	}
 	c.send(`{"add":["t"]}`)
 	c.want("FORBIDDEN")
+}
+
+func TestRestartedMemberServesSubscribersBeforeItIsReady(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *members) {
+		n := c.leader()
+		if _, err := n.Submit(t.Context(), fsm.CreateChannel("t", "b")).Wait(); err != nil {
+			t.Fatal(err)
+		}
+		for _, id := range c.ids {
+			c.kill(id)
+		}
+		c.start(n.id)
+		n = c.all[n.id]
+		api := newHTTPAPI(t.Context(), n.Member, n.Member, n.v1.sessions, n.v1.metrics, hclog.NewNullLogger(), time.Minute)
+		api.clusterID = n.ClusterID
+		ln, err := c.net.Listen("api:4161")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := &http.Server{Handler: api.routes(nil)}
+		go server.Serve(ln)
+		defer server.Close()
+		conn, err := c.net.Dial(t.Context(), "nsqd", "api:4161")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+
+		io.WriteString(conn, "GET /subscription HTTP/1.1\r\nHost: api\r\nConnection: Upgrade\r\nUpgrade: nsq-subscription/1\r\n\r\n")
+		in := bufio.NewReader(conn)
+		if resp, err := http.ReadResponse(in, nil); err != nil || resp.Header.Get("X-Nsq-Starting") != "true" {
+			t.Fatalf("upgrade: %v, %v", resp, err)
+		}
+		s := &subscriptionConn{t, conn, json.NewDecoder(in)}
+		s.send(`{"add":["t"]}`)
+		s.want(`"requested":true,"topic":{"name":"t","exists":true,"channels":[{"name":"b"`, `"ack":true`)
+		n.discovery(t).want("t", "503")
+		s.want(errBecameReady.Error())
+	})
 }

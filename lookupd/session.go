@@ -360,6 +360,9 @@ func (s *session) give(a answer) error {
 	if a.proposal != nil || a.mutation != nil {
 		committed, err := s.settle(a)
 		if err != nil {
+			if a.identify && errors.Is(err, errNotCommitted) && !s.sessions.left() {
+				s.announceBeforeClose()
+			}
 			return err
 		}
 		if !committed {

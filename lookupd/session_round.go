@@ -112,6 +112,14 @@ func (s *session) pendingAnswer(a answer) []byte {
 	return pendingText
 }
 
+// announceBeforeClose answers an IDENTIFY that was neither committed nor deferred. The nsqd needs
+// the HTTP address in the response to ask for the channels of a new topic. Write errors are
+// ignored, because the connection closes next.
+func (s *session) announceBeforeClose() {
+	wire.WriteFrame(s.w, fmt.Appendf(nil, `%s,"pending":true,"closing":true}`, s.welcome[:len(s.welcome)-1]))
+	s.w.Flush()
+}
+
 // background commits a mutation that no answer waits for.
 func (s *session) background(m *fsmpb.Mutation) *replica.Proposal {
 	if !s.deferring() {

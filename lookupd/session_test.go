@@ -256,8 +256,8 @@ func TestIdentifyOpensASession(t *testing.T) {
 	})
 }
 
-// OK comes only after the commit; without one in 800 ms nothing comes, not
-// even the answers to what was pipelined behind.
+// OK comes only after the commit. Without one in 800 ms, the connection closes and the pipelined
+// commands get no answer. Only IDENTIFY is answered, so that the nsqd learns the HTTP address.
 func TestSilentCloseWithoutCommit(t *testing.T) {
 	for name, command := range map[string]string{
 		"IDENTIFY":   identifyAs(1),
@@ -282,7 +282,11 @@ func TestSilentCloseWithoutCommit(t *testing.T) {
 					t.Fatal("closed before the time was over")
 				}
 				time.Sleep(time.Millisecond)
-				c.want(c.replies())
+				if name == "IDENTIFY" {
+					c.want(c.replies(), strings.TrimSuffix(welcomeText, "}")+`,"pending":true,"closing":true}`)
+				} else {
+					c.want(c.replies())
+				}
 				if !c.closed() {
 					t.Fatal("not closed when the time was over")
 				}

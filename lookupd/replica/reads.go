@@ -48,7 +48,10 @@ type reads struct {
 // readable implements Registry.Readable.
 func (r *reads) readable(ctx context.Context) (*fsm.View, error) {
 	if !r.ready.Load() && !(defect.Seeded && defect.On(defect.ServeUnready)) {
-		return nil, ErrNotReady
+		if r.departed() != "" || r.store.cluster() == "" {
+			return nil, ErrNotReady
+		}
+		return r.copy.view(), ErrNotReady
 	}
 	acked := r.acked()
 	if r.shown() >= acked {

@@ -135,3 +135,18 @@ func TestStaleReadsWaitOnlyForAWorkingLeader(t *testing.T) {
 		})
 	}
 }
+
+func TestStartingMemberReturnsItsStoredState(t *testing.T) {
+	r := newFakeRaft().reads()
+	want := func(state string, stored bool) {
+		t.Helper()
+		if v, err := r.readable(t.Context()); !errors.Is(err, ErrNotReady) || (v != nil) != stored {
+			t.Errorf("%s: has view %t, %v", state, v != nil, err)
+		}
+	}
+	want("not joined", false)
+	r.store.setCluster("c")
+	want("starting", true)
+	r.departed = func() string { return removedByRequest }
+	want("removed", false)
+}

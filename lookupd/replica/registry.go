@@ -16,7 +16,8 @@ type Registry interface {
 
 	// Readable waits briefly, within ctx, until the local state includes every write that this
 	// member has acknowledged, and then returns View. It returns ErrNotReady if the member may
-	// not serve reads.
+	// not serve reads. A member that is still starting returns its stored state together with
+	// that error. The state may be incomplete or outdated.
 	Readable(ctx context.Context) (*fsm.View, error)
 
 	// Consistent performs a linearizable read: the view includes every write that any member

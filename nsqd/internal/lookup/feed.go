@@ -87,32 +87,33 @@ func (k *link) receive() error {
 	}
 }
 
-// upgrade opens a subscription connection.
-func (k *link) upgrade(timeout time.Duration) (io.ReadWriteCloser, error) {
+// upgrade opens a subscription connection. starting reports that the member is not ready, and
+// answers from its stored state for as long as the connection lasts.
+func (k *link) upgrade(timeout time.Duration) (conn io.ReadWriteCloser, starting bool, err error) {
 	ctx, cancel := context.WithTimeout(k.ctx, timeout)
 	defer cancel() // does not affect an upgraded connection
 	req := k.newRequest(ctx, http.MethodGet, wire.SubscriptionPath, nil)
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", wire.SubscriptionProtocol)
-	body, err := k.do(k.client.HTTP.Transport.RoundTrip, req, http.StatusSwitchingProtocols)
+	resp, err := k.do(k.client.HTTP.Transport.RoundTrip, req, http.StatusSwitchingProtocols)
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status != http.StatusServiceUnavailable {
-		return nil, errNoSubscriptions // an older version, or a proxy that refuses upgrades
+		return nil, false, errNoSubscriptions // an older version, or a proxy that refuses upgrades
 	}
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	conn, ok := body.(io.ReadWriteCloser)
+	conn, ok := resp.Body.(io.ReadWriteCloser)
 	if !ok {
-		body.Close()
-		return nil, errNoSubscriptions
+		resp.Body.Close()
+		return nil, false, errNoSubscriptions
 	}
-	return conn, nil
+	return conn, resp.Header.Get("X-Nsq-Starting") == "true", nil
 }
 
 // stream follows all topics over one connection, and returns why that ended.
 func (k *link) stream() error {
 	timeout := max(k.client.config.RequestTimeout, answerTimeout)
-	conn, err := k.upgrade(timeout)
+	conn, starting, err := k.upgrade(timeout)
 	if err != nil {
 		return err
 	}
@@ -126,7 +127,7 @@ func (k *link) stream() error {
 		conn.Close()
 	})
 	others.Go(func() { end(s.read(ctx, conn)) })
-	s.topics.streaming(s.source)
+	s.topics.streaming(s.source, starting)
 	end(s.run(ctx))
 	others.Wait()
 	return context.Cause(ctx)

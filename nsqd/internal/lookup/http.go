@@ -117,8 +117,8 @@ func (k *link) newRequest(ctx context.Context, method, path string, query url.Va
 	return req.WithContext(ctx)
 }
 
-// do sends req and returns the body of the response, which must have the wanted status.
-func (k *link) do(send func(*http.Request) (*http.Response, error), req *http.Request, wanted int) (io.ReadCloser, error) {
+// do sends req and returns the response, which must have the wanted status.
+func (k *link) do(send func(*http.Request) (*http.Response, error), req *http.Request, wanted int) (*http.Response, error) {
 	resp, err := send(req)
 	if err != nil {
 		if _, ok := errors.AsType[dialError](err); ok {
@@ -131,18 +131,18 @@ func (k *link) do(send func(*http.Request) (*http.Response, error), req *http.Re
 		why, _ := io.ReadAll(io.LimitReader(resp.Body, 200))
 		return nil, &StatusError{req.URL.Host, resp.StatusCode, resp.Status + " " + string(why)}
 	}
-	return resp.Body, nil
+	return resp, nil
 }
 
 // ask decodes the nsqlookupd's JSON response into v.
 func (k *link) ask(method, path string, query url.Values, v any) error {
 	req := k.newRequest(k.ctx, method, path, query)
-	body, err := k.do(k.client.HTTP.Do, req, http.StatusOK)
+	resp, err := k.do(k.client.HTTP.Do, req, http.StatusOK)
 	if err != nil {
 		return err
 	}
-	defer body.Close()
-	if err := json.NewDecoder(io.LimitReader(body, MaxAnswerBody)).Decode(v); err != nil {
+	defer resp.Body.Close()
+	if err := json.NewDecoder(io.LimitReader(resp.Body, MaxAnswerBody)).Decode(v); err != nil {
 		return fmt.Errorf("decode the response of nsqlookupd at %s: %w", req.URL.Host, err)
 	}
 	return nil

@@ -589,21 +589,34 @@ func (c *conversation) check(cmd command, body []byte) error {
 	var welcome struct {
 		peerInfo
 		Pending bool `json:"pending"`
+		Closing bool `json:"closing"` // the nsqlookupd has not registered this nsqd
 	}
 	if err := json.Unmarshal(body, &welcome); err != nil {
 		return &stepError{"parsing response", errors.New(shortened(body))}
 	}
 	k, peer := c.link, welcome.peerInfo
+	if welcome.Closing {
+		k.setPeer(peer, false)
+		return &stepError{cmd.line, errors.New("nsqlookupd cannot commit the registration; its cluster may have no quorum")}
+	}
 	k.setPending(welcome.Pending)
 	k.log.Info(fmt.Sprintf("LOOKUPD(%s): peer info %+v", k.addr, peer))
 	if peer.BroadcastAddress == "" {
 		k.log.Error("LOOKUPD(" + k.addr + "): no broadcast address")
 	}
-	k.mu.Lock()
-	k.peer, k.fallback = peer, false
-	k.mu.Unlock()
-	signal(k.identified)
+	k.setPeer(peer, true)
 	return nil
+}
+
+// setPeer records an IDENTIFY response and wakes subscribe. Rejections repeat rapidly, so an
+// unchanged one is ignored.
+func (k *link) setPeer(peer peerInfo, accepted bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if accepted || peer != k.peer {
+		k.peer, k.fallback = peer, false
+		signal(k.identified)
+	}
 }
 
 // shortened returns a response, truncated for the log.

@@ -28,6 +28,7 @@ type Subscription struct {
 	rules   *reconciler
 	heard   map[*source]bool                   // sources that have answered a question
 	answers map[*source]wire.SubscriptionEvent // the newest of each, not applied yet
+	stored  map[*source]wire.SubscriptionEvent // as answers, from starting members; see useStored
 	since   time.Time                          // start of the wait for the first answers
 	held    bool                               // Release is still to be called
 	timer   *time.Timer                        // for the next step of the wait, or a retry

@@ -80,6 +80,8 @@ type registry struct {
 	cluster   string // "": no subscriptions
 	released  bool   // an older version of this project
 	stale     bool   // has no quorum
+	starting  bool   // answers from its stored state
+	closing   bool   // cannot commit, and has no overlay
 	index     uint64
 	announces string        // instead of its host
 	body      string        // instead of a valid response
@@ -132,6 +134,9 @@ func (f *fakeRegistry) serveLink(conn net.Conn) {
 				peer.Version += "+raft"
 			}
 			answer, _ = json.Marshal(peer)
+			if f.closing {
+				answer = append(answer[:len(answer)-1], `,"pending":true,"closing":true}`...)
+			}
 		}
 		conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(answer))), answer...))
 	}
@@ -150,13 +155,13 @@ func (f *fakeRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		conn, in, _ := http.NewResponseController(w).Hijack()
 		defer conn.Close()
-		fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", wire.SubscriptionProtocol)
+		fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\nX-Nsq-Starting: %t\r\n\r\n", wire.SubscriptionProtocol, f.starting)
 		out := json.NewEncoder(conn)
 		wire.ReadJSONLines(in, wire.MaxSubscriptionRequest, func(r wire.SubscriptionRequest) error {
 			f.removed.Add(int32(len(r.Remove)))
 			for _, name := range r.Add {
 				e := event(f.cluster, f.index, f.names()...)
-				e.Topic.Name, e.Requested, e.Consistent = name, true, !f.stale
+				e.Topic.Name, e.Requested, e.Consistent = name, true, !f.stale && !f.starting
 				out.Encode(e)
 			}
 			return out.Encode(wire.SubscriptionEvent{Cluster: f.cluster, Ack: true})
@@ -219,6 +224,10 @@ func TestHoldOfANewTopic(t *testing.T) {
 		{"frozen member", []registry{{channels: "a", cluster: "x"}, {cluster: "x", stalled: never}}, "a", 0, 0},
 		{"frozen member, no quorum", []registry{{channels: "a", cluster: "x", stale: true}, {cluster: "x", stalled: never}}, "a", shortHold, shortHold},
 		{"lagging member answers first", []registry{{channels: "old", cluster: "x", stale: true, index: 1}, {channels: "a", cluster: "x", index: 2, stalled: s / 2}}, "a", s / 2, s / 2},
+		{"only a starting member", []registry{{channels: "a b", cluster: "x", starting: true}, {down: true}}, "a b", minHold, minHold},
+		{"starting and ready members", []registry{{channels: "old", cluster: "y", starting: true}, {channels: "a", cluster: "x", stalled: s / 2}}, "a", s / 2, s / 2},
+		{"starting member and upstream", []registry{{channels: "b", cluster: "x", starting: true}, {channels: "a"}}, "a b", 0, 0},
+		{"committed reads only", []registry{{channels: "a b", cluster: "x", stale: true, closing: true}}, "a b", 0, 0},
 		{"all down", []registry{{down: true}}, "", minHold, minHold},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -228,6 +237,14 @@ func TestHoldOfANewTopic(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRejectedIdentifyDoesNotCountAsListed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if l, _ := openWith(t, registry{cluster: "x", closing: true}); l.Listed() || l.Committed() {
+			t.Errorf("listed: %t, committed: %t", l.Listed(), l.Committed())
+		}
+	})
 }
 
 func TestEphemeralTopicDoesNotWaitForRetries(t *testing.T) {

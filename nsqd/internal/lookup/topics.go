@@ -31,6 +31,7 @@ type source struct {
 
 	identified bool   // it has answered IDENTIFY at least once
 	failing    bool   // its last attempt failed
+	starting   bool   // its stream is that of a member that is not ready
 	cluster    string // "": unknown
 }
 
@@ -114,6 +115,7 @@ func (t *topics) setSources(sources []*source) {
 		if !slices.Contains(sources, src) {
 			for _, s := range t.all {
 				delete(s.heard, src)
+				delete(s.stored, src)
 			}
 		}
 	}
@@ -138,10 +140,10 @@ func (t *topics) identified(src *source) {
 }
 
 // streaming records that src has a new connection, which follows no topic yet.
-func (t *topics) streaming(src *source) {
+func (t *topics) streaming(src *source, starting bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	src.followed = make(map[string]bool)
+	src.followed, src.starting = make(map[string]bool), starting
 	t.askAll(src)
 }
 
@@ -149,7 +151,7 @@ func (t *topics) streaming(src *source) {
 func (t *topics) failed(src *source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	src.followed = nil
+	src.followed, src.starting = nil, false
 	if !src.failing {
 		src.failing = true
 		t.scheduleWaiting()
@@ -233,9 +235,21 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question) {
 		return
 	}
 	s := t.all[e.Topic.Name]
-	if s == nil || s != q.sub && !s.heard[src] {
+	if s == nil || s != q.sub && !s.heard[src] && !src.starting {
 		return // meant for a deleted topic of the same name
 	}
+	e.Topic.Channels = slices.DeleteFunc(e.Topic.Channels, func(c wire.ChannelSettings) bool {
+		return !wire.ValidChannel(c.Name) || wire.Ephemeral(c.Name)
+	})
+	if src.starting {
+		if s.stored == nil {
+			s.stored = make(map[*source]wire.SubscriptionEvent)
+		}
+		s.stored[src] = e
+		t.schedule(s)
+		return
+	}
+	delete(s.stored, src)
 	s.heard[src] = true
 	if s == q.sub {
 		s.rules.answered(q.mark)
@@ -243,9 +257,6 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question) {
 	if e.Consistent {
 		s.rules.confirmed(e.Cluster, e.Index, q.mark)
 	}
-	e.Topic.Channels = slices.DeleteFunc(e.Topic.Channels, func(c wire.ChannelSettings) bool {
-		return !wire.ValidChannel(c.Name) || wire.Ephemeral(c.Name)
-	})
 	e.Consistent = e.Consistent || !e.Requested && s.answers[src].Consistent // it is newer still
 	if s.answers == nil {
 		s.answers = make(map[*source]wire.SubscriptionEvent)
@@ -314,7 +325,23 @@ func (t *topics) ready(s *Subscription) bool {
 		}
 		delete(t.waiting, s)
 	}
+	t.useStored(s)
 	return t.all[s.name] == s
+}
+
+// useStored adds the answers of starting members to those that are applied next. It discards
+// them if a ready member serves the topic, because a starting member may have been offline for
+// long, or may belong to a replaced cluster. mu is held.
+func (t *topics) useStored(s *Subscription) {
+	stored := s.stored
+	s.stored = nil
+	if len(stored) == 0 || slices.ContainsFunc(t.sources, func(src *source) bool {
+		return s.heard[src] && src.followed != nil && !src.starting
+	}) {
+		return
+	}
+	maps.Copy(stored, s.answers)
+	s.answers = stored
 }
 
 // waitLimit returns how long s waits for its first answers, given those it has. mu is held.
@@ -330,8 +357,9 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration) {
 				represented, consistent = true, consistent || a.Consistent
 			}
 		}
+		_, stored := s.stored[src] // does not shorten minHold: the member may soon know more
 		switch {
-		case s.heard[src] || src.failing || consistent:
+		case s.heard[src] || stored || src.failing || consistent:
 		case represented || !src.identified || s.rules.phase == phaseFollowing:
 			limit = max(limit, shortHold)
 		default:
