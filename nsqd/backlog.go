@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 )
 
 // A backlog holds the queued messages of a topic or channel: in memory up to a limit, and the rest
@@ -32,14 +33,16 @@ type backlog struct {
 	volatileBytes int64 // diskSize of the memory-only messages, including deferred and in-flight ones
 	reservedBytes int64 // share of the disk reserve; see account
 
-	// known indexes a channel's unfinished messages that were delivered or read from disk, and the
-	// messages that have an unread copy on disk (see copiesOf). It is nil in a topic, which writes
-	// no such copies.
+	// known indexes a channel's unfinished messages that were delivered, borrowed or read from disk,
+	// and the messages that have an unread copy on disk (see copiesOf). It is nil in a topic, which
+	// writes no such copies.
 	known     map[MessageID]*Message
 	knownPeak int // see shrunk
 	told      copied
 	copies    int // unread copies on disk
 	useless   int // unread copies whose messages are finished
+
+	borrowed borrowed // empty in a topic
 
 	aside map[MessageID]struct{} // messages that the replica took over: see Server.learn
 }
@@ -228,6 +231,7 @@ func (b *backlog) evicted(batch []parcel) {
 	for _, p := range batch {
 		if m := p.single; m != nil {
 			delete(b.known, m.ID)
+			b.borrowed.repay(m)
 			b.releasable += b.held.finish(m.ticket)
 		}
 	}
@@ -262,12 +266,13 @@ func (b *backlog) volatile() (only []parcel) {
 	return only
 }
 
-// unreserve is called before a message is finished or marked as stored. letGo passes the change
-// on to the disk reserve. mu is held.
+// unreserve is called before a message is finished or marked as stored. It ends the message's loan
+// or its share of the disk reserve; letGo passes the latter on. mu is held.
 func (b *backlog) unreserve(m *Message) {
 	if !m.stored() {
 		b.volatileBytes -= m.diskSize()
 	}
+	b.borrowed.repay(m)
 }
 
 // done marks a message as finished or dropped. Its disk record is released by the next letGo. mu is
@@ -386,6 +391,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	}
 	b.held.forget() // emptying the disk queue drops its held records too
 	clear(b.known)
+	b.borrowed.repayAll()
 	b.volatileBytes = 0
 	b.letGo()
 	b.copies, b.useless = 0, 0
@@ -410,6 +416,7 @@ func (b *backlog) close(messages []parcel) error {
 		switch {
 		case !p.stored():
 			volatile = append(volatile, p)
+		case p.single.borrowed: // the topic keeps it
 		case p.single.copied:
 			unmoved = append(unmoved, p.single)
 		default:
@@ -424,7 +431,7 @@ func (b *backlog) close(messages []parcel) error {
 		if release := b.held.forget(); release > 0 {
 			b.store.queue.Release(release)
 		}
-	} else if errors.Is(err, errReserved) {
+	} else if errors.Is(err, syscall.ENOSPC) {
 		err = nil
 	}
 	for _, p := range left {

@@ -73,6 +73,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 		}
 	}
 	c.backlog.init(&c.mu, s, t.server.memoryFor(s))
+	c.backlog.borrowed.lender = t
 	c.backlog.known = make(map[MessageID]*Message)
 	if s != nil {
 		c.backlog.told = copied{sender: t.server.sender, queue: s.name}
@@ -408,7 +409,7 @@ func (c *Channel) arm(due int64) {
 }
 
 // fallDue is the timer's callback. It requeues the in-flight messages that have timed out and the
-// deferred messages that are due, and runs compaction.
+// deferred messages that are due, runs compaction and stores borrowed messages.
 func (c *Channel) fallDue() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -437,6 +438,7 @@ func (c *Channel) fallDue() {
 	}
 	c.rouseForAll()
 	c.compactOnTimer()
+	c.storeBorrowedOnTimer()
 }
 
 // subscribe adds a consumer. It fails if the channel already has limit consumers; 0 means no limit.
@@ -569,6 +571,7 @@ func (c *Channel) flush() error {
 	defer c.mu.Unlock()
 	b.lockDisk()
 	defer b.unlockDisk()
+	c.storeBorrowed()
 	waiting := b.volatile()
 	var rest deferred
 	for _, m := range c.deferred {

@@ -34,6 +34,7 @@ type Message struct {
 	Attempts   uint16
 	over       bool      // finished or dropped
 	copied     bool      // an unread copy exists on disk
+	borrowed   bool      // the topic keeps the message on behalf of the channel; see loans.go
 	ownsBody   bool      // Body shares its allocation with no other body
 	ticket     int64     // identifies its disk record in held; 0 if it has none, or only an unread copy
 	due        int64     // if in flight or deferred: the deadline, by Server.clock
@@ -63,8 +64,14 @@ func (m *Message) moveOut() {
 	}
 }
 
-// stored reports whether the message has a record or an unread copy on disk.
-func (m *Message) stored() bool { return m.ticket != 0 || m.copied }
+// stored reports whether the message survives a shutdown without being written: it has a record or
+// an unread copy on disk, or it is borrowed.
+func (m *Message) stored() bool { return m.ticket != 0 || m.copied || m.borrowed }
+
+// forChannel returns a copy of a topic's message without the state of the topic's backlog.
+func (m *Message) forChannel() *Message {
+	return &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: m.notBefore}
+}
 
 // appendHeader appends the message header to b.
 func (m *Message) appendHeader(b []byte) []byte {

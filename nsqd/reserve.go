@@ -174,15 +174,6 @@ func (t *Topic) admitQueued(channels []*Channel, batch []parcel) (claim int64, e
 	return t.claimSpace(channels, diskSize(batch), reserved, rewriteMargin)
 }
 
-// pumpBatch returns how many messages a topic moves to its channels at a time. On a nearly full
-// disk they move singly, because a whole batch might never fit.
-func (r *reserve) pumpBatch(channels int) int {
-	if r.has(2 * readSizeLimit * int64(channels)) {
-		return readMessages
-	}
-	return 1
-}
-
 // claimSpace claims size bytes for each destination, less the bytes that are already reserved.
 func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64) (int64, error) {
 	s := t.server
@@ -200,6 +191,9 @@ func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64) (i
 			s.giveBack()
 		} else {
 			t.eachDestination(channels, func(st *store) { st.queue.GiveBack() })
+			if channels != nil && !t.ephemeral {
+				t.backlog.store.queue.GiveBack()
+			}
 		}
 		if !s.reserve.claim(claim, margin) {
 			s.health.failed(reserveName, errReserved)

@@ -160,3 +160,105 @@ func TestReplicationLeavesTheReserveIntact(t *testing.T) {
 		})
 	}
 }
+
+// queueInTopic publishes n distinct 1,000-byte messages to the paused topic t, and returns a
+// consumer for each of the channels.
+func (l *lab) queueInTopic(n int, channels ...string) (*Topic, []*deliveryRig) {
+	topic, err := l.Topic("t")
+	r := &deliveryRig{lab: l}
+	r.check(err)
+	topic.SetPaused(true) // takes effect even if nsqd.dat cannot be written
+	var rigs []*deliveryRig
+	for _, name := range channels {
+		r := &deliveryRig{lab: l, co: &consumer{timeout: int64(time.Hour), wake: make(chan struct{}, 1)}}
+		r.c, err = topic.Channel(name)
+		r.check(err)
+		r.check(r.c.subscribe(r.co, 0))
+		r.c.setReady(r.co, 100)
+		rigs = append(rigs, r)
+	}
+	for range n {
+		r.check(topic.Publish([][]byte{make([]byte, 1000)}, 0))
+	}
+	return topic, rigs
+}
+
+// finishUpTo finishes about limit messages in each channel without letting time pass, and adds
+// their IDs to seen. It returns the number of deliveries.
+func finishUpTo(limit int, rigs []*deliveryRig, seen map[string]bool) (deliveries int) {
+	for before := -1; before < deliveries && deliveries < limit*len(rigs); {
+		before = deliveries
+		for _, r := range rigs {
+			r.sleep(0)
+			r.consume(1, func(d delivery) {
+				seen[r.c.name+d.id.String()] = true
+				deliveries++
+				r.fin(d)
+			})
+		}
+	}
+	return deliveries
+}
+
+func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
+	const n = 3600
+	for name, tt := range map[string]struct {
+		memQueueSize int64
+		channels     []string
+		filler       bool // another process takes all free space
+	}{
+		"on disk":                   {0, []string{"a"}, true},
+		"on disk, three channels":   {0, []string{"a", "b", "c"}, true},
+		"half in memory":            {n / 2, []string{"a"}, true},
+		"overflow, three channels":  {500, []string{"a", "b", "c"}, false},
+		"in memory, three channels": {n, []string{"a", "b", "c"}, false},
+	} {
+		for _, event := range []string{"none", "restart", "drain", "space returns"} {
+			if tt.filler && tt.memQueueSize > 0 && event == "drain" {
+				continue // the other process has taken the reserve
+			}
+			t.Run(name+"/"+event, func(t *testing.T) {
+				options := onTmpfs(t, smallVolumeSize, tt.memQueueSize)
+				inLab(t, options, func(l *lab) {
+					topic, rigs := l.queueInTopic(n, tt.channels...)
+					r, filler := rigs[0], filepath.Join(l.opts.DataPath, "filler")
+					r.check(topic.SetPaused(true))
+					r.sleep(2 * l.opts.SyncTimeout)
+					if tt.filler {
+						os.WriteFile(filler, make([]byte, smallVolumeSize), 0o600) // fails when the disk is full
+						r.sleep(2 * watchInterval)
+					}
+					topic.SetPaused(false) // takes effect even if nsqd.dat cannot be written
+					seen, want := make(map[string]bool), n*len(rigs)
+					deliveries := finishUpTo(2000, rigs, seen)
+					switch event {
+					case "drain":
+						l.Drain()
+						fallthrough
+					case "restart":
+						if err := l.Close(); tt.filler && errors.Is(err, syscall.ENOSPC) {
+							l.closeErr = nil // nsqd.dat and the read position do not fit
+						}
+						l = newLab(l.t, options)
+						topic, rigs = l.queueInTopic(0, tt.channels...)
+						topic.SetPaused(false)
+					case "space returns": // the first channel no longer waits for the others
+						r.check(syscall.Mount("", l.opts.DataPath, "", syscall.MS_REMOUNT, "size=64m"))
+						r.sleep(3 * readRetry)
+						if depth := l.Stats(StatsFilter{}).Topics[0].Depth; depth != 0 {
+							l.t.Errorf("%d messages are still in the topic", depth)
+						}
+					}
+					deliveries += finishUpTo(2*n, rigs, seen)
+					if len(seen) != want || (event == "none" || event == "space returns") && deliveries != want {
+						l.t.Errorf("%d deliveries of %d distinct messages, want %d", deliveries, len(seen), want)
+					}
+					r.sleep(3 * probeInterval)
+					if err, left := l.Health(), l.left(); err != nil || left != 0 {
+						l.t.Errorf("after the backlog was consumed: health %v, %d messages left", err, left)
+					}
+				})
+			})
+		}
+	}
+}

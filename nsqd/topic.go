@@ -36,6 +36,7 @@ type Topic struct {
 
 	mu       sync.Mutex
 	backlog  backlog
+	loans    loans
 	channels map[string]*Channel
 	open     []*Channel          // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
 	busy     map[string]struct{} // channels that are being created or deleted
@@ -148,7 +149,7 @@ func (t *Topic) store(s *shipment, delay time.Duration) (*copies.Receipt, error)
 	if channels == nil {
 		return kept, t.keep(batch, false)
 	}
-	return kept, t.fanOut(channels, batch, false)
+	return kept, t.fanOut(channels, batch)
 }
 
 // begin starts a publish and returns its destination channels, or nil for the topic itself. After
@@ -164,14 +165,14 @@ func (t *Topic) begin(s *shipment) ([]*Channel, error) {
 	return t.open, nil
 }
 
-// fanOut queues the messages in each of the channels. For stored, see Channel.put.
-func (t *Topic) fanOut(channels []*Channel, batch []parcel, stored bool) error {
+// fanOut queues newly published messages in each of the channels.
+func (t *Topic) fanOut(channels []*Channel, batch []parcel) error {
 	if len(channels) == 1 {
-		return channels[0].put(batch, stored)
+		return channels[0].put(batch, false)
 	}
 	errs := make([]error, len(channels))
 	t.server.opts.durability().toEach(len(channels), func(i int) {
-		errs[i] = channels[i].put(copiesFor(batch), stored)
+		errs[i] = channels[i].put(copiesFor(batch), false)
 	})
 	return errors.Join(errs...)
 }
@@ -245,7 +246,7 @@ func (t *Topic) runPump() {
 	for t.open != nil && !t.closing && b.depth() > 0 {
 		var err error
 		switch room := roomIn(t.open); {
-		case room == 0:
+		case room == 0 || !t.mayLend():
 			t.mu.Unlock()
 			<-t.room
 			t.mu.Lock()
@@ -258,14 +259,12 @@ func (t *Topic) runPump() {
 			b.unlockDisk()
 			b.memory.pushAll(singles(b.hold(messages)))
 		default:
-			batch, channels := t.head(room), t.open
+			batch, channels := b.memory.popSome(min(room, readMessages)), t.open
 			t.mu.Unlock()
 			err = t.give(channels, batch)
 			t.mu.Lock()
 			if err != nil {
 				b.memory.pushAll(batch)
-			} else {
-				b.finished(batch)
 			}
 		}
 		if err != nil { // the next publish or retryPumps restarts the pump
@@ -276,24 +275,49 @@ func (t *Topic) runPump() {
 	}
 }
 
-// give queues a copy of a batch from the topic's backlog in each of the channels.
+// give queues a copy of a batch from the topic's backlog in each of the channels, and finishes the
+// batch in the topic. If a channel lacks disk space, give lends it the batch instead. After an
+// error, the caller still owns the batch. mu is not held.
 func (t *Topic) give(channels []*Channel, batch []parcel) error {
-	claim, err := t.admitQueued(channels, batch)
-	if err != nil {
-		return err
-	}
+	claim, refused := t.admitQueued(channels, batch)
 	defer t.server.reserve.release(claim)
 	given, stored := slices.Clone(batch), false
 	for i := range given {
 		if m := given[i].single; m != nil {
 			stored = stored || m.ticket != 0
-			given[i].single = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: m.notBefore}
+			given[i].single = m.forChannel()
 		}
 	}
 	t.copying.RLock()
 	defer t.copying.RUnlock()
 	t.copyOut(channels, given)
-	return t.fanOut(channels, given, stored)
+	errs := make([]error, len(channels))
+	t.server.opts.durability().toEach(len(channels), func(i int) {
+		switch c := channels[i]; {
+		case refused != nil && !c.ephemeral:
+			errs[i] = refused
+		case len(channels) == 1:
+			errs[i] = c.put(given, stored)
+		default:
+			errs[i] = c.put(copiesFor(given), stored)
+		}
+	})
+	var borrowers []*Channel
+	for i, err := range errs {
+		if scarce(err) {
+			borrowers = append(borrowers, channels[i])
+		} else if err != nil {
+			return errors.Join(errs...)
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if borrowers != nil {
+		t.lend(borrowers, batch)
+	} else {
+		t.backlog.finished(batch)
+	}
+	return nil
 }
 
 // handOver writes nsqd.dat and syncs the channels' disk queues. The topic's disk queue calls it
@@ -308,11 +332,6 @@ func (t *Topic) handOver() {
 			c.backlog.store.queue.Sync()
 		}
 	}
-}
-
-// head removes and returns the next batch from the memory queue, up to the limit most. mu is held.
-func (t *Topic) head(most int) []parcel {
-	return t.backlog.memory.popSome(min(most, t.server.reserve.pumpBatch(len(t.open))))
 }
 
 // Channel returns the named channel, and creates it if necessary. name must be valid.
@@ -475,7 +494,7 @@ func (t *Topic) SetPaused(paused bool) error {
 }
 
 // Empty drops the messages queued in the topic itself. Its channels keep their messages.
-func (t *Topic) Empty() error { return t.backlog.empty(nil) }
+func (t *Topic) Empty() error { return t.backlog.empty(t.cancelLoans) }
 
 // start releases one hold counted in t.starting. After the last, messages flow to the channels.
 func (t *Topic) start() {
@@ -528,7 +547,7 @@ func (t *Topic) remove() error {
 		errs = append(errs, c.remove())
 		t.server.changed(t.name, c.name, false)
 	}
-	errs = append(errs, t.backlog.empty(nil))
+	errs = append(errs, t.backlog.empty(t.cancelLoans))
 	t.mu.Lock()
 	t.backlog.told.deleted()
 	t.mu.Unlock()
@@ -558,6 +577,7 @@ func (t *Topic) flush() error {
 	defer t.mu.Unlock()
 	if b := &t.backlog; b.store != nil {
 		b.lockDisk()
+		t.recallLoans(false)
 		waiting := b.volatile()
 		t.mu.Unlock()
 		left, err := b.write(waiting)
@@ -578,6 +598,7 @@ func (t *Topic) close() error {
 		return c.close()
 	})
 	t.mu.Lock()
+	t.recallLoans(true)
 	left := t.backlog.memory.take()
 	t.mu.Unlock()
 	return errors.Join(err, t.backlog.close(left))
