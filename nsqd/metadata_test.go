@@ -24,3 +24,31 @@ func TestMetadataOfALaterVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletionIsSavedBeforeItReturns(t *testing.T) {
+	opts := DefaultOptions()
+	opts.DataPath = t.TempDir()
+	s := New(opts, testLog(t)) // not opened, so nothing is saved in the background
+	defer s.Close()
+	topic, err := s.Topic("orders")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := topic.Channel("audit"); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.persist(); err != nil {
+		t.Fatal(err)
+	}
+	deleted := func(name string, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if b, err := os.ReadFile(s.metadataPath()); err != nil || strings.Contains(string(b), `"name":"`+name+`"`) {
+			t.Errorf("after the deletion of %s, nsqd.dat is %s (%v)", name, b, err)
+		}
+	}
+	deleted("audit", topic.DeleteChannel("audit"))
+	deleted("orders", s.DeleteTopic("orders"))
+}

@@ -488,7 +488,8 @@ func (s *Server) isBusy(name string) bool {
 }
 
 // DeleteTopic deletes the topic, its channels and all their messages, and disconnects their
-// consumers. It returns ErrTopicNotFound if the topic does not exist.
+// consumers. The deletion is saved in nsqd.dat before DeleteTopic returns; a failed write is
+// retried in the background. It returns ErrTopicNotFound if the topic does not exist.
 func (s *Server) DeleteTopic(name string) error {
 	s.mu.Lock()
 	t, ok := s.topics[name]
@@ -499,6 +500,9 @@ func (s *Server) DeleteTopic(name string) error {
 	s.mu.Unlock()
 	if !ok {
 		return ErrTopicNotFound
+	}
+	if !t.ephemeral {
+		defer s.persist()
 	}
 	return s.discard(t)
 }

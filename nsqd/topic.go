@@ -408,8 +408,9 @@ func (t *Topic) FindChannel(name string) *Channel {
 }
 
 // DeleteChannel deletes the channel with its messages and disconnects its consumers. An ephemeral
-// topic is deleted with its last channel. It returns ErrChannelNotFound if the channel does not
-// exist.
+// topic is deleted with its last channel. The deletion is saved in nsqd.dat before DeleteChannel
+// returns; a failed write is retried in the background. It returns ErrChannelNotFound if the
+// channel does not exist.
 func (t *Topic) DeleteChannel(name string) error {
 	t.mu.Lock()
 	for t.isBusy(name) {
@@ -419,6 +420,9 @@ func (t *Topic) DeleteChannel(name string) error {
 	t.subscription.ChannelDeleted(name)
 	c, ok := t.channels[name]
 	ok = ok && !t.closing
+	if !t.closing && !t.ephemeral {
+		defer t.server.persist()
+	}
 	if ok {
 		t.detach(c)
 	}
