@@ -135,9 +135,17 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	}
 	var welcome struct {
 		Pending bool `json:"pending"`
+		Closing bool `json:"closing"`
 	}
 	if json.Unmarshal(answer, &welcome) != nil {
 		return fmt.Errorf("%w: %s", errRefused, answer)
+	}
+	if welcome.Closing { // the member has not accepted the session; the outcome is that of the close
+		_, err := wire.ReadBody(s.in, maxAnswer)
+		if err == nil {
+			err = fmt.Errorf("%w: the connection stays open after %s", errRefused, answer)
+		}
+		return err
 	}
 	op.Pending = welcome.Pending
 	return nil
