@@ -13,6 +13,9 @@ const (
 	// clientsWait limits the total time that a page waits for client lists, regardless of the
 	// number of nsqds. A later response is cached for the next request.
 	clientsWait = 150 * time.Millisecond
+	// apiClientsWait is the same limit for the API, whose clients ask only once. It still keeps
+	// a hung nsqd from delaying a response for the whole request timeout.
+	apiClientsWait = time.Second
 	// clientsFresh is how long a response is cached.
 	clientsFresh = time.Second
 	// maxClientLists limits the number of cached and pending responses.
@@ -107,7 +110,7 @@ func (l *clientLists) close() {
 
 // clients returns statistics with client lists, keyed by nsqd address. It covers one channel if
 // topic and channel are given, one nsqd if node is given, and everything if none is given. It
-// queries only nsqds that are up, waits until ctx is done or they time out, and reuses responses from
+// queries only nsqds that are up, waits until ctx is done or for apiClientsWait, and reuses responses from
 // the last second. missing lists the nsqds that are absent from the result.
 func (l *clientLists) clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
 	v := l.newestView()
@@ -131,6 +134,8 @@ func (l *clientLists) clients(ctx context.Context, topic, channel, node string) 
 			}
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, apiClientsWait)
+	defer cancel()
 	stats = make(map[string]*clusterinfo.NodeStats)
 	for _, n := range nodes {
 		list := lists[n.Address]
@@ -166,7 +171,7 @@ func (l *clientList) response() *clusterinfo.NodeStats {
 }
 
 // clients is clientLists.clients limited to clientsWait. A page refreshes itself and shows a late
-// answer then. An API client asks once, so the API waits for the request timeout.
+// response then.
 func (p *pages) clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, clientsWait)
 	defer cancel()
