@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"nsqraft/nsqd/internal/auth"
 )
 
 // Frame types of protocol V2.
@@ -102,7 +104,7 @@ type about struct {
 	sampleRate          int32
 	snappy, deflate     bool
 	tls                 *tls.ConnectionState // nil without TLS
-	auth                *authState
+	auth                *auth.State
 	channel             *Channel // nil until SUB
 	consumer            *consumer
 	published           map[string]uint64 // by topic

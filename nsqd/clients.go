@@ -103,7 +103,7 @@ func (c *client) stats() ClientStats {
 	}
 	if a.auth != nil {
 		stats.Authed = true
-		stats.AuthIdentity, stats.AuthIdentityURL = a.auth.identity, a.auth.identityURL
+		stats.AuthIdentity, stats.AuthIdentityURL = a.auth.Identity, a.auth.IdentityURL
 	}
 	for _, topic := range slices.Sorted(maps.Keys(a.published)) {
 		stats.PubCounts = append(stats.PubCounts, PubCount{topic, a.published[topic]})

@@ -110,7 +110,7 @@ func FuzzIdentify(f *testing.F) {
 	if s.certs, err = loadCertificates(o); err != nil {
 		f.Fatal(err)
 	}
-	s.auth = newAuthServers(o, s.certs)
+	s.auth = newAuthClient(o, s.certs)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		asked, err := decodeFeatures(body)
 		if err != nil || asked.validate(o) != nil {

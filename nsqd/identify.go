@@ -189,7 +189,7 @@ func (c *client) negotiate(f *features) negotiated {
 		MaxDeflateLevel:     o.MaxDeflateLevel,
 		Snappy:              f.Snappy && o.SnappyEnabled,
 		SampleRate:          f.SampleRate,
-		AuthRequired:        c.srv.auth.enabled(),
+		AuthRequired:        c.srv.auth.Enabled(),
 		OutputBufferSize:    size,
 		OutputBufferTimeout: timeout,
 		TopologyRegion:      o.TopologyRegion,

@@ -23,6 +23,7 @@ import (
 	"nsqraft/internal/durable"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/lineage"
 	"nsqraft/nsqd/internal/lookup"
 )
@@ -58,7 +59,7 @@ type Server struct {
 	// Set by Open, read-only afterwards.
 	lock    io.Closer // of the data path
 	certs   *certificates
-	auth    *authServers
+	auth    *auth.Client
 	tcp     *wire.Server
 	tcpAddr net.Addr
 	http    httpServers
@@ -177,7 +178,7 @@ func (s *Server) takeOver() (err error) {
 		return err
 	}
 	s.certs.warn(s.log)
-	s.auth = newAuthServers(s.opts, s.certs)
+	s.auth = newAuthClient(s.opts, s.certs)
 	if s.sender, err = s.newSender(); err != nil {
 		return err
 	}
@@ -269,7 +270,7 @@ func (s *Server) close() error {
 		errs = append(errs, s.keeper.Close())
 	}
 	s.log.Info("NSQ: stopping subsystems")
-	s.auth.close()
+	s.auth.Close()
 	s.background.Wait()
 	s.dialer.Close()
 	if s.lock != nil {
