@@ -205,7 +205,7 @@ func TestPanicInAConnection(t *testing.T) {
 		l := newLabLogging(t, log, nil)
 		other := l.consumer("t", "c", 1)
 		victim := l.consumer("u", "c", 1)
-		for c := range l.clients.all {
+		for c := range l.tcp.clients.all {
 			if c.channel.topic.name == "u" {
 				c.srv = nil // it panics with the next publish
 			}
@@ -217,7 +217,7 @@ func TestPanicInAConnection(t *testing.T) {
 		if c := l.channel("u", "c"); c.ClientCount != 0 {
 			t.Errorf("%d clients of the channel, want none", c.ClientCount)
 		}
-		if n := l.clients.len(); n != 1 {
+		if n := l.tcp.clients.len(); n != 1 {
 			t.Errorf("%d clients, want 1", n)
 		}
 		if !strings.Contains(lines.String(), "panic in connection") {
@@ -247,7 +247,7 @@ func TestConnectionsThatBreak(t *testing.T) {
 			p.conn.Close()
 		}
 		synctest.Wait()
-		if n := l.clients.len(); n != 0 {
+		if n := l.tcp.clients.len(); n != 0 {
 			t.Errorf("%d clients are left", n)
 		}
 		if topic := l.FindTopic("t#ephemeral"); topic != nil && len(topic.sorted()) > 0 {

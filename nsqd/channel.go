@@ -27,7 +27,7 @@ type Channel struct {
 	// Read-only.
 	name      string
 	topic     *Topic
-	server    *Server
+	env       *queueEnv
 	ephemeral bool
 
 	mu        sync.Mutex
@@ -41,12 +41,12 @@ type Channel struct {
 	closing   bool
 	deleted   bool
 	timer     *time.Timer
-	armed     int64 // when the timer fires, by Server.clock; 0 if it is not armed
+	armed     int64 // when the timer fires, by queueEnv.clock; 0 if it is not armed
 	latency   *latency
 
 	round        int   // deliveries left in the current round; see rounds.go
-	readAfter    int64 // earliest retry of a failed disk read, by Server.clock
-	rewriteAfter int64 // earliest retry of a failed rewrite, by Server.clock
+	readAfter    int64 // earliest retry of a failed disk read, by queueEnv.clock
+	rewriteAfter int64 // earliest retry of a failed rewrite, by queueEnv.clock
 
 	messages, finished              uint64
 	requeues, timeouts              uint64
@@ -60,23 +60,23 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	c := &Channel{
 		name:      name,
 		topic:     t,
-		server:    t.server,
+		env:       t.env,
 		ephemeral: wire.Ephemeral(name),
 		paused:    paused,
-		latency:   newLatency(t.server.opts),
+		latency:   newLatency(t.env.opts),
 	}
 	var s *store
 	if !c.ephemeral {
 		var err error
-		if s, err = t.server.openStore(t.name+":"+name, nil); err != nil {
+		if s, err = t.env.openStore(t.name+":"+name, nil); err != nil {
 			return nil, err
 		}
 	}
-	c.backlog.init(&c.mu, s, t.server.memoryFor(s))
+	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
 	c.backlog.borrowed.lender = t
 	c.backlog.known = make(map[MessageID]*Message)
 	if s != nil {
-		c.backlog.told = copied{sender: t.server.sender, queue: s.name}
+		c.backlog.told = copied{sender: t.env.sender, queue: s.name}
 	}
 	return c, nil
 }
@@ -87,7 +87,7 @@ func (c *Channel) put(batch []parcel, stored bool) error {
 	if !stored && c.putInMemory(batch) {
 		return nil
 	}
-	now, wall := c.server.clock(), time.Now().UnixNano()
+	now, wall := c.env.clock(), time.Now().UnixNano()
 	var later []parcel
 	if !c.backlog.bypassed(stored) { // otherwise they go to disk, and are deferred when they are read
 		batch, later = splitDeferred(batch, wall)
@@ -160,7 +160,7 @@ func splitDeferred(batch []parcel, wall int64) (now, later []parcel) {
 	return now, later
 }
 
-// postpone defers the message until due, by Server.clock. mu is held.
+// postpone defers the message until due, by queueEnv.clock. mu is held.
 func (c *Channel) postpone(m *Message, due int64) {
 	m.moveOut()
 	m.due = due
@@ -186,7 +186,7 @@ func (c *Channel) take(co *consumer, batch []delivery) []delivery {
 	defer c.mu.Unlock()
 	co.sending = 0
 	for {
-		if c.closing || c.paused || co.gone || c.server.learning.Load() {
+		if c.closing || c.paused || co.gone || c.env.learning.Load() {
 			c.waitForMessages(co)
 			return batch
 		}
@@ -228,7 +228,7 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 		n = min(n, c.round)
 		c.round -= n
 	}
-	now := c.server.clock()
+	now := c.env.clock()
 	due := now + co.timeout
 	for range n {
 		m := memory.pop()
@@ -252,7 +252,7 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 		co.delivered += uint64(len(batch))
 		c.countLocality(co, uint64(len(batch)))
 		c.arm(due)
-		if c.server.zoneAware && memory.len() > 0 {
+		if c.env.zoneAware && memory.len() > 0 {
 			c.arm(now + int64(sendPatience)) // more distant consumers may take the rest then
 		}
 	}
@@ -368,7 +368,7 @@ func (c *Channel) requeue(co *consumer, id MessageID, delay time.Duration) error
 	c.requeues++
 	if delay > 0 {
 		c.backlog.told.returned(m, time.Now().Add(delay).UnixNano())
-		c.postpone(m, c.server.clock()+int64(delay))
+		c.postpone(m, c.env.clock()+int64(delay))
 		return nil
 	}
 	c.backlog.told.returned(m, 0)
@@ -388,19 +388,19 @@ func (c *Channel) touch(co *consumer, id MessageID, max time.Duration) error {
 	}
 	c.flights.remove(m)
 	m.moveOut()
-	m.due = min(c.server.clock()+co.timeout, m.sent+int64(max))
+	m.due = min(c.env.clock()+co.timeout, m.sent+int64(max))
 	c.flights.add(m)
 	c.arm(m.due)
 	return nil
 }
 
-// arm makes the timer fire at due, by Server.clock, unless it already fires earlier. mu is held.
+// arm makes the timer fire at due, by queueEnv.clock, unless it already fires earlier. mu is held.
 func (c *Channel) arm(due int64) {
 	if c.closing || c.armed != 0 && c.armed <= due {
 		return
 	}
 	c.armed = due
-	d := time.Duration(max(0, due-c.server.clock()))
+	d := time.Duration(max(0, due-c.env.clock()))
 	if c.timer == nil {
 		c.timer = time.AfterFunc(d, c.fallDue)
 		return
@@ -417,7 +417,7 @@ func (c *Channel) fallDue() {
 		return
 	}
 	c.armed = 0
-	now := c.server.clock()
+	now := c.env.clock()
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && m.due <= now; m = l.first {
 			c.ended(m)
@@ -453,7 +453,7 @@ func (c *Channel) subscribe(co *consumer, limit int) error {
 	}
 	c.consumers = append(c.consumers, co)
 	co.flying = c.flights.join(co.timeout)
-	co.distance = c.server.distance(co)
+	co.distance = c.env.distance(co)
 	return nil
 }
 
@@ -509,8 +509,8 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.paused = paused
 	c.rouseForAll()
 	c.mu.Unlock()
-	c.server.metadata.version.Add(1)
-	return c.server.persist()
+	c.env.metadata.version.Add(1)
+	return c.env.metadata.persist()
 }
 
 // Empty drops all queued, deferred and in-flight messages.
@@ -608,7 +608,7 @@ func (c *Channel) flush() error {
 // until returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not deferred. mu
 // is held.
 func (c *Channel) until(m *Message) int64 {
-	if now := c.server.clock(); m.consumer == nil && m.due > now {
+	if now := c.env.clock(); m.consumer == nil && m.due > now {
 		return time.Now().UnixNano() + m.due - now
 	}
 	return 0

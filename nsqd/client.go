@@ -55,7 +55,7 @@ const (
 // After SUB, a second goroutine, in deliver, sends it messages.
 type client struct {
 	// Read-only.
-	srv       *Server
+	srv       *tcpServer
 	conn      net.Conn
 	connected time.Time
 
@@ -108,38 +108,6 @@ type about struct {
 	channel             *Channel // nil until SUB
 	consumer            *consumer
 	published           map[string]uint64 // by topic
-}
-
-// serveTCP serves one connection. The caller closes the connection when it returns.
-func (s *Server) serveTCP(conn net.Conn) {
-	remote := conn.RemoteAddr().String()
-	s.log.Info("TCP: new client(" + remote + ")")
-	c := &client{
-		srv:         s,
-		conn:        conn,
-		connected:   time.Now(),
-		lastCommand: time.Now(),
-		timeout:     s.opts.MsgTimeout,
-		done:        make(chan struct{}),
-	}
-	host := hostOf(remote)
-	c.about = about{id: host, hostname: host}
-	c.layer = layered{c}
-	c.out = c.layer
-	c.setHeartbeat(s.opts.ClientTimeout / 2)
-	c.in = bufio.NewReaderSize(c.layer, readBuffer)
-	s.clients.add(c)
-	defer s.clients.remove(c)
-	defer c.end()
-
-	err := c.serve()
-	c.flushResponses() // a failure means that the client has already disconnected
-	switch {
-	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
-		s.log.Info("PROTOCOL(V2): [" + remote + "] exiting ioloop")
-	default:
-		s.log.Error("PROTOCOL(V2): ["+remote+"] exiting ioloop", "err", err)
-	}
 }
 
 // A lastRead holds the reason for disconnecting a client and the deadline for reading its remaining

@@ -111,15 +111,15 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	case "SUB":
 		return c.subscribe(params)
 	case "KEEP":
-		return c.keep(params)
+		return c.srv.replication.keep(c, params)
 	case "LINEAGE":
-		return c.lineage(params)
+		return c.srv.replication.lineage(c, params)
 	case "LOAD":
-		return c.load()
+		return c.srv.replication.load(c)
 	case "TAKE":
-		return c.take(params)
+		return c.srv.replication.take(c, params)
 	case "TAKEN":
-		return c.taken(params)
+		return c.srv.replication.taken(c, params)
 	case "CLS":
 		return c.startClose()
 	case "AUTH":
@@ -157,7 +157,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	if err := c.authorize("SUB", topic, channel); err != nil {
 		return nil, err
 	}
-	if c.srv.Draining() {
+	if c.srv.drain.started() {
 		return nil, refusal("E_SUB_FAILED", "SUB failed %v", ErrClosing)
 	}
 	consumer := &consumer{
@@ -169,7 +169,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 		describe:   c.stats,
 		wake:       make(chan struct{}, 1),
 	}
-	ch, err := c.srv.subscribe(topic, channel, consumer)
+	ch, err := c.srv.topics.subscribe(topic, channel, consumer)
 	if err != nil {
 		return nil, refusal("E_SUB_FAILED", "SUB failed %v", err)
 	}
@@ -184,35 +184,6 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	c.idle = make(chan struct{})
 	c.delivering.Go(c.deliver)
 	return nil, nil
-}
-
-// subscribeTries bounds how often SUB recreates a topic or channel that is deleted concurrently. An
-// ephemeral one is deleted whenever its last consumer leaves.
-const subscribeTries = 10
-
-func (s *Server) subscribe(topic, channel string, co *consumer) (*Channel, error) {
-	err := errors.New("to deleted topic/channel")
-	for range subscribeTries {
-		t, terr := s.Topic(topic)
-		if terr != nil {
-			return nil, terr
-		}
-		ch, cerr := t.Channel(channel)
-		if errors.Is(cerr, ErrClosing) {
-			continue
-		}
-		if cerr != nil {
-			return nil, cerr
-		}
-		serr := ch.subscribe(co, s.opts.MaxChannelConsumers)
-		switch {
-		case serr == nil:
-			return ch, nil
-		case errors.Is(serr, errTooMany):
-			return nil, fmt.Errorf("consumers for %s:%s exceeds limit of %d", topic, channel, s.opts.MaxChannelConsumers)
-		}
-	}
-	return nil, err
 }
 
 func (c *client) ready(params [][]byte) error {

@@ -28,7 +28,7 @@ func (c *Channel) compact() {
 // rounds. mu is held.
 func (c *Channel) compactLater() {
 	if b := &c.backlog; b.held.wasteful(b.pins) {
-		c.arm(max(c.server.clock()+int64(compactDelay), c.rewriteAfter))
+		c.arm(max(c.env.clock()+int64(compactDelay), c.rewriteAfter))
 	}
 }
 
@@ -45,7 +45,7 @@ func (c *Channel) compactOnTimer() {
 }
 
 // mayRewrite reports whether the retry delay after a failed rewrite has passed. mu is held.
-func (c *Channel) mayRewrite() bool { return c.server.clock() >= c.rewriteAfter }
+func (c *Channel) mayRewrite() bool { return c.env.clock() >= c.rewriteAfter }
 
 // rewrite appends messages that the channel already owns to its disk queue and returns the number
 // of parcels written. A failure loses nothing, and the store reports disk errors to the server's
@@ -55,7 +55,7 @@ func (c *Channel) rewrite(batch []parcel) int {
 	left, err := c.backlog.writeUnreserved(c.backlog.store.accept, batch)
 	c.mu.Lock()
 	if err != nil {
-		c.rewriteAfter = c.server.clock() + int64(readRetry)
+		c.rewriteAfter = c.env.clock() + int64(readRetry)
 	}
 	return len(batch) - len(left)
 }

@@ -20,7 +20,7 @@ type consumer struct {
 	inFlight int64
 	flying   *flightList // holds the in-flight messages; shared by consumers with the same timeout
 	waits    wait
-	sending  int64 // when it began writing its last batch, by Server.clock; 0 if it is not writing
+	sending  int64 // when it began writing its last batch, by queueEnv.clock; 0 if it is not writing
 	gone     bool  // unsubscribed; only its in-flight messages still refer to it
 
 	delivered, finished, requeued uint64

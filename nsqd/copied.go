@@ -201,12 +201,10 @@ func (p *picture) send(put func(copies.Batch) error) (damaged bool, err error) {
 
 // unfinished passes all unfinished messages to put. It implements copies.SenderOptions.All.
 func (s *Server) unfinished(epoch uint64, put func(copies.Batch) error) error {
-	s.mu.Lock()
-	s.copyEpoch = epoch // for topics that are created from now on
-	s.mu.Unlock()
+	s.topics.setCopyEpoch(epoch)
 	// All snapshots come first: the replica hears of a queue's finishes only after its snapshot.
 	var pictures []picture
-	for _, t := range s.sorted() {
+	for _, t := range s.topics.sorted() {
 		if !t.ephemeral {
 			pictures = append(pictures, t.pictures(epoch)...)
 		}
@@ -234,7 +232,7 @@ func (s *Server) unfinished(epoch uint64, put func(copies.Batch) error) error {
 
 // queueNames returns the names of the replicated queues: all durable topics and channels.
 func (s *Server) queueNames() (names []string) {
-	for _, t := range s.sorted() {
+	for _, t := range s.topics.sorted() {
 		if t.ephemeral {
 			continue
 		}

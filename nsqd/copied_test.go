@@ -241,7 +241,7 @@ func leave(t *testing.T, end func(owner *Server)) {
 	p.eventually("the owner is gone", func() bool { return !p.keeper.keeper.List()[0].Connected })
 	p.keeper.HandOver()
 	p.eventually("the keeper drains", p.keeper.Draining)
-	if got := p.keeper.left(); got != 100 {
+	if got := p.keeper.topics.left(); got != 100 {
 		t.Errorf("%d messages are handed over, want 100", got)
 	}
 	select {
@@ -299,7 +299,7 @@ func TestOwnerGoesBackToOneCopy(t *testing.T) {
 	if err := p.keeper.dropOutdated(kept); err != nil || len(p.keeper.keeper.List()) > 0 {
 		t.Errorf("the copies are still there: %v", err)
 	}
-	if got := again.left(); got != 100 {
+	if got := again.topics.left(); got != 100 {
 		t.Errorf("%d messages are left, want 100", got)
 	}
 }
@@ -377,7 +377,7 @@ func TestKeeperGetsWhatWasThereBefore(t *testing.T) {
 	p.keeper = p.start(nil)
 	p.owner = p.start(func(o *Options) { o.Copies, o.MemQueueSize = 2, 500 })
 	p.whole()
-	p.keeper.tcp.Close() // gone
+	p.keeper.tcp.conns.Close() // gone
 	p.eventually("the owner has noticed", func() bool { return p.owner.sender.Epoch() == 0 })
 	topic, c := p.queue(p.owner, "t", "c")
 	p.publish(topic, 0, 2000, 0)
@@ -415,10 +415,10 @@ func TestPublisherLearnsThatThereIsNoCopy(t *testing.T) {
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != nil {
 		t.Error(err)
 	}
-	p.keeper.tcp.Close()
+	p.keeper.tcp.conns.Close()
 	p.eventually("a publish fails", func() bool { return topic.Publish([][]byte{[]byte("m")}, 0) == errNotCopied })
 	// The word of an unknown outcome: it is delivered all the same.
-	if err := (&httpAPI{srv: p.owner}).publishError(errNotCopied); !strings.Contains(err.Error(), "WRITE_FAILED") {
+	if err := apiOf(t, p.owner).publishError(errNotCopied); !strings.Contains(err.Error(), "WRITE_FAILED") {
 		t.Errorf("over HTTP the publisher reads %v", err)
 	}
 }
@@ -495,7 +495,7 @@ func comeBack(t *testing.T, takeoverAfter time.Duration, deaf bool) {
 	}
 	p.owner = p.start(func(o *Options) { o.DataPath, o.Copies = folder, 2 })
 	p.whole()
-	if n := p.owner.left(); n != 0 {
+	if n := p.owner.topics.left(); n != 0 {
 		t.Errorf("%d messages wait at the owner, of which all were taken", n)
 	}
 	if err := p.owner.Close(); err != nil {

@@ -14,7 +14,7 @@ import (
 // It must run before any queue is opened.
 func (s *Server) openHistory() {
 	s.history = lineage.Open(filepath.Join(s.opts.DataPath, "copies.history"), s.fingerprint())
-	if _, err := os.Stat(s.metadataPath()); err != nil || s.powerCut.Load() {
+	if _, err := os.Stat(s.metadata.path()); err != nil || s.powerCut.Load() {
 		s.history.Reset()
 	}
 }
@@ -22,7 +22,7 @@ func (s *Server) openHistory() {
 // closeHistory records a graceful exit. All queues are closed.
 func (s *Server) closeHistory() {
 	intact := func(b *backlog) bool { return b.store == nil || b.store.queue.Intact() }
-	for _, t := range s.sorted() {
+	for _, t := range s.topics.sorted() {
 		ok := intact(&t.backlog)
 		for _, c := range t.sorted() {
 			ok = ok && intact(&c.backlog)

@@ -97,7 +97,7 @@ func (s trio) wantBacklog(want int) {
 	time.Sleep(3 * time.Second)
 	got := 0
 	for _, h := range s.hosts {
-		got += h.server.left()
+		got += h.server.topics.left()
 	}
 	if got != want {
 		s.t.Errorf("%d messages are queued in the cluster, want %d", got, want)
@@ -170,7 +170,7 @@ func TestReplicaOutlivesPrimaryMetadata(t *testing.T) {
 			return os.Rename(p.owner.opts.DataPath, filepath.Join(p.t.TempDir(), "gone"))
 		},
 		"nsqd.dat": func(p *pair) error {
-			err := errors.Join(p.owner.Close(), os.Remove(p.owner.metadataPath()))
+			err := errors.Join(p.owner.Close(), os.Remove(p.owner.metadata.path()))
 			p.owner = p.start(func(o *Options) { o.DataPath, o.Copies = p.owner.opts.DataPath, 2 })
 			p.queue(p.owner, "other", "c")
 			return err
@@ -213,7 +213,7 @@ func TestRestartsDoNotGrowTheBacklog(t *testing.T) {
 		s.stop(s.c)
 		s.stop(s.b)
 		s.consume(s.a, "t:one")
-		left := s.a.server.left()
+		left := s.a.server.topics.left()
 		s.start(s.b)
 		s.start(s.c)
 		s.wantBacklog(left)
@@ -271,7 +271,7 @@ func TestPrimaryLeavesAFailedReplica(t *testing.T) {
 		if failed == nil {
 			s.t.Fatal("the replica store does not report failures")
 		}
-		time.Sleep(time.Until(s.b.server.started.Add(21 * time.Second))) // just after a probe
+		time.Sleep(time.Until(s.b.server.StartTime().Add(21 * time.Second))) // just after a probe
 		failed(syscall.EIO)
 		time.Sleep(20 * time.Second)
 		if err := s.b.server.Health(); s.replica() != s.c.name || err != nil {

@@ -246,7 +246,7 @@ func (s *story) start(h *modelHost) {
 	s.mu.Lock()
 	h.server, h.dead, h.consumers = server, false, make(map[string]*consumer)
 	s.mu.Unlock()
-	server.accept(listener)
+	server.tcp.accept(listener)
 	server.openCopies()
 	s.lives.Go(func() { s.register(h, server) })
 	for _, c := range []string{"t:one", "t:two", "late:"} {
@@ -324,7 +324,7 @@ func (s *story) copiesAt(ctx context.Context, h *modelHost, name string) (any, e
 	defer s.mu.Unlock()
 	for _, other := range s.hosts {
 		if other.name == name && other.server != nil && !other.dead {
-			return (&httpAPI{srv: other.server}).copies(nil)
+			return replicationAPI{other.server}.copies(nil)
 		}
 	}
 	return nil, syscall.ECONNREFUSED
@@ -704,7 +704,7 @@ func (s *story) operate() {
 	for _, h := range s.hosts {
 		for _, k := range h.server.keeper.List() {
 			if k.Left && slices.Contains(s.lost, k.ID) {
-				api := httpAPI{srv: h.server, log: h.server.log}
+				api := replicationAPI{h.server}
 				_, err := api.takeCopies(httptest.NewRequest("POST", "/copies/take?id="+k.ID, nil))
 				s.say("%s is told to deliver what %s had: %v", h.name, k.Owner, err)
 			}

@@ -127,7 +127,7 @@ func (s *Server) askLineage(last cluster.Copy, spans lineage.Spans) (known linea
 }
 
 // lineage handles LINEAGE ID, with which a replica asks whether its copy has been replaced.
-func (c *client) lineage(params [][]byte) ([]byte, error) {
+func (a replicationAPI) lineage(c *client, params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("LINEAGE insufficient number of parameters")
 	}
@@ -135,10 +135,10 @@ func (c *client) lineage(params [][]byte) ([]byte, error) {
 		return nil, err
 	}
 	id := string(params[1])
-	if c.srv.sender != nil {
-		if report := c.srv.sender.Report(id); report.Primary {
+	if a.srv.sender != nil {
+		if report := a.srv.sender.Report(id); report.Primary {
 			return json.Marshal(report)
 		}
 	}
-	return json.Marshal(lineage.Report{Replaced: c.srv.keeper.Replaced(id)})
+	return json.Marshal(lineage.Report{Replaced: a.srv.keeper.Replaced(id)})
 }

@@ -121,7 +121,7 @@ func TestFileWithTheOwnersID(t *testing.T) {
 func (p *pair) says(want string) {
 	p.t.Helper()
 	p.eventually("the owner says "+want, func() bool {
-		text, err := (&httpAPI{srv: p.owner}).readyz(nil)
+		text, err := apiOf(p.t, p.owner).readyz(nil)
 		ready := p.owner.opts.CopiesRequired == 1
 		return (err == nil) == ready && !p.owner.ownCopies().Complete && strings.Contains(fmt.Sprint(text, err), want)
 	})

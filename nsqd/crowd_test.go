@@ -278,7 +278,7 @@ func TestEphemeralCrowd(t *testing.T) {
 			t.Error(err)
 		}
 		time.Sleep(time.Second)
-		if topics := l.sorted(); len(topics) != 0 {
+		if topics := l.topics.sorted(); len(topics) != 0 {
 			t.Errorf("%d topics are left", len(topics))
 		}
 	})

@@ -22,7 +22,7 @@ func TestAcknowledgedMeansNamedInMetadata(t *testing.T) {
 	o := DefaultOptions()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
 	s := New(o, hclog.NewNullLogger()) // whose keepMetadata does not run
-	topic, _, err := s.topic("t", false, false)
+	topic, _, err := s.topics.open("t", false, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func TestAcknowledgedMeansNamedInMetadata(t *testing.T) {
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != nil {
 		t.Fatal(err)
 	}
-	b, err := os.ReadFile(s.metadataPath())
+	b, err := os.ReadFile(s.metadata.path())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestAcknowledgedMeansNamedInMetadata(t *testing.T) {
 	if err != nil || len(saved.Topics) != 1 || len(saved.Topics[0].Channels) != 1 {
 		t.Errorf("nsqd.dat is %s, %v", b, err)
 	}
-	if err := s.closeTopics(); err != nil {
+	if err := s.topics.close(); err != nil {
 		t.Error(err)
 	}
 }
@@ -51,11 +51,11 @@ func TestMetadataThatCannotBeWritten(t *testing.T) {
 	o := DefaultOptions()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
 	s := New(o, hclog.NewNullLogger())
-	topic, _, err := s.topic("t", false, false)
+	topic, _, err := s.topics.open("t", false, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(s.metadataPath(), 0o700); err != nil { // no file can take its name
+	if err := os.Mkdir(s.metadata.path(), 0o700); err != nil { // no file can take its name
 		t.Fatal(err)
 	}
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err == nil {
@@ -64,7 +64,7 @@ func TestMetadataThatCannotBeWritten(t *testing.T) {
 	if s.Health() == nil {
 		t.Error("health is OK")
 	}
-	if err := os.Remove(s.metadataPath()); err != nil {
+	if err := os.Remove(s.metadata.path()); err != nil {
 		t.Fatal(err)
 	}
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != nil {
@@ -73,7 +73,7 @@ func TestMetadataThatCannotBeWritten(t *testing.T) {
 	if err := s.Health(); err != nil {
 		t.Errorf("health is %v", err)
 	}
-	if err := s.closeTopics(); err != nil {
+	if err := s.topics.close(); err != nil {
 		t.Error(err)
 	}
 }
@@ -87,10 +87,10 @@ func TestMetadataThatIsNone(t *testing.T) {
 		o := DefaultOptions()
 		o.DataPath = t.TempDir()
 		s := New(o, hclog.NewNullLogger())
-		if err := os.WriteFile(s.metadataPath(), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(s.metadata.path(), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.load(); err == nil || !strings.Contains(err.Error(), want) {
+		if err := s.topics.load(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want %q in it", content, err, want)
 		}
 	}
@@ -112,7 +112,7 @@ func TestHealthEndsWithTheWant(t *testing.T) {
 		o := DefaultOptions()
 		o.DataPath = filepath.Join(t.TempDir(), "not there yet")
 		s := New(o, hclog.NewNullLogger())
-		s.background.Go(s.watchHealth)
+		s.background.Go(func() { s.disk.watchHealth(s.stopping) })
 		s.health.failed("idle", &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC})
 		time.Sleep(time.Minute)
 		if s.Health() == nil {
@@ -144,7 +144,7 @@ func holdsUpNobody(t *testing.T) {
 	o := DefaultOptions()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
 	s := New(o, hclog.NewNullLogger())
-	topic, _, err := s.topic("t", false, false)
+	topic, _, err := s.topics.open("t", false, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,20 +192,20 @@ func holdsUpNobody(t *testing.T) {
 	if err := os.CopyFS(crashed, os.DirFS(o.DataPath)); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.closeTopics(); err != nil {
+	if err := s.topics.close(); err != nil {
 		t.Error(err)
 	}
 	again := *o
 	again.DataPath = crashed
 	r := New(&again, hclog.NewNullLogger())
-	if err := r.load(); err != nil {
+	if err := r.topics.load(); err != nil {
 		t.Fatal(err)
 	}
 	// What was read since the positions were written comes again, but not all of it.
 	if depth := r.FindTopic("t").FindChannel("c").stats(StatsFilter{}, newStream(o)).Depth; depth < 1 || depth > 2*pinned {
 		t.Errorf("after a crash %d messages come again, of %d", depth, finished)
 	}
-	if err := r.closeTopics(); err != nil {
+	if err := r.topics.close(); err != nil {
 		t.Error(err)
 	}
 }
@@ -216,7 +216,7 @@ func TestDeletedChannelIsNotIll(t *testing.T) {
 	o := DefaultOptions()
 	o.DataPath, o.MemQueueSize = t.TempDir(), 0
 	s := New(o, hclog.NewNullLogger())
-	topic, _, err := s.topic("t", false, false)
+	topic, _, err := s.topics.open("t", false, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +233,7 @@ func TestDeletedChannelIsNotIll(t *testing.T) {
 	if err := s.Health(); err != nil {
 		t.Errorf("health is %v", err)
 	}
-	if err := s.closeTopics(); err != nil {
+	if err := s.topics.close(); err != nil {
 		t.Error(err)
 	}
 }
@@ -262,10 +262,10 @@ func deferredOverCrashes(t *testing.T, pins int) {
 			}
 			opts := *o
 			s := New(&opts, hclog.NewNullLogger())
-			if err := s.load(); err != nil {
+			if err := s.topics.load(); err != nil {
 				t.Fatal(err)
 			}
-			topic, _, err := s.topic("t", false, false)
+			topic, _, err := s.topics.open("t", false, false)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -279,7 +279,7 @@ func deferredOverCrashes(t *testing.T, pins int) {
 				t.Fatal(err)
 			}
 			c.setReady(co, 2500)
-			t.Cleanup(func() { s.closeTopics() })
+			t.Cleanup(func() { s.topics.close() })
 			return s, topic, c, co
 		}
 		publish := func(topic *Topic, n int, body string, delay time.Duration) {
@@ -530,7 +530,7 @@ func TestEphemeralWithoutMemory(t *testing.T) {
 // those channels too.
 func TestEphemeralTopicThatStarts(t *testing.T) {
 	inLab(t, func(o *Options) { o.MemQueueSize = 0 }, func(l *lab) {
-		topic, _, err := l.topic("t#ephemeral", false, true)
+		topic, _, err := l.topics.open("t#ephemeral", false, true)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -55,13 +55,13 @@ func FuzzCommands(f *testing.F) {
 			got, _ := io.ReadAll(there)
 			answers <- got
 		}()
-		s.serveTCP(&recited{Conn: here, say: say})
+		s.tcp.serve(&recited{Conn: here, say: say})
 		here.Close()
 		got := <-answers
 		if most := 1000*len(say) + 10_000; len(got) > most {
 			t.Errorf("%d bytes are answered with %d", len(say), len(got))
 		}
-		if n := s.clients.len(); n != 0 {
+		if n := s.tcp.clients.len(); n != 0 {
 			t.Errorf("%d clients are left", n)
 		}
 		folded := bytes.Contains(got, []byte(`"snappy":true`)) || bytes.Contains(got, []byte(`"deflate":true`))
@@ -75,7 +75,7 @@ func FuzzCommands(f *testing.F) {
 			}
 			got = got[4+size:]
 		}
-		for _, topic := range s.sorted() {
+		for _, topic := range s.topics.sorted() {
 			if err := s.DeleteTopic(topic.name); err != nil {
 				t.Errorf("delete %q: %v", topic.name, err)
 			}
@@ -110,13 +110,13 @@ func FuzzIdentify(f *testing.F) {
 	if s.certs, err = loadCertificates(o); err != nil {
 		f.Fatal(err)
 	}
-	s.auth = newAuthClient(o, s.certs)
+	s.tcp.certs, s.tcp.auth = s.certs, newAuthClient(o, s.certs)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		asked, err := decodeFeatures(body)
 		if err != nil || asked.validate(o) != nil {
 			return
 		}
-		c := &client{srv: s, timeout: o.MsgTimeout}
+		c := &client{srv: s.tcp, timeout: o.MsgTimeout}
 		c.setHeartbeat(o.ClientTimeout / 2)
 		c.adopt(asked)
 		if d := time.Duration(c.heartbeat.Load()); d != 0 && (d < time.Second || d > o.MaxHeartbeatInterval) {
@@ -158,13 +158,13 @@ func FuzzMetadata(f *testing.F) {
 		var contents [2]string
 		for i := range contents {
 			s := New(o, hclog.NewNullLogger())
-			if err := s.load(); err != nil {
+			if err := s.topics.load(); err != nil {
 				if now, err := os.ReadFile(path); i > 0 || err != nil || !bytes.Equal(now, content) {
 					t.Fatalf("what cannot be read has become %q, %v", now, err)
 				}
 				return
 			}
-			if err := s.closeTopics(); err != nil {
+			if err := s.topics.close(); err != nil {
 				t.Fatal(err)
 			}
 			b, err := os.ReadFile(path)

@@ -43,6 +43,20 @@ func (s *Server) HandOver() {
 	})
 }
 
+// placed reports whether a drain may end. During a hand-over, that requires the replica to have all
+// remaining messages.
+func (s *Server) placed() bool {
+	if !s.handOver.Load() {
+		return true
+	}
+	if s.sender != nil {
+		if _, complete := s.sender.Keeper(); complete {
+			return true
+		}
+	}
+	return s.topics.left() == 0
+}
+
 // inherit waits until this nsqd has taken over or deleted the copies of all absent primaries. After
 // inheritTimeout, it takes them over without the registry's authorization.
 func (s *Server) inherit() {

@@ -2,21 +2,14 @@ package nsqd
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
-
-	"nsqraft/internal/diskspace"
-	"nsqraft/internal/durable"
 )
 
 // health tracks the server's current failures: of disk queues, of nsqd.dat and of the data
@@ -114,122 +107,17 @@ func (h *health) wanting() (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, err := range h.ill {
-		if scarce(err) && name != metadataName { // keepMetadata retries nsqd.dat itself
+		if scarce(err) && name != metadataName { // metadataFile.run retries nsqd.dat itself
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-const (
-	// probeInterval is the interval between test writes to a full disk.
-	probeInterval = 2 * time.Second
-
-	// probeSize is the number of bytes that must fit for the disk not to count as full.
-	probeSize = 256 << 10
-)
-
-// watchHealth clears the failures caused by a shortage of disk space or file descriptors once a
-// test write succeeds. Without it, a failed topic that receives no further publish would keep the
-// server unhealthy forever.
-func (s *Server) watchHealth() {
-	for {
-		select {
-		case <-s.health.wake:
-		case <-s.stopping.Done():
-			return
-		}
-		for names := s.health.wanting(); len(names) > 0; names = s.health.wanting() {
-			select {
-			case <-time.After(probeInterval):
-			case <-s.stopping.Done():
-				return
-			}
-			if !s.writable() {
-				s.giveBack()
-				continue
-			}
-			for _, name := range names {
-				s.health.succeeded(name)
-			}
-			s.log.Info("disk writes succeed again")
-		}
+// text returns the health in the format of /stats.
+func (h *health) text() string {
+	if err := h.err(); err != nil {
+		return "NOK - " + err.Error()
 	}
-}
-
-// writable reports whether a probe file can be written without using the disk reserve.
-func (s *Server) writable() bool {
-	if !s.reserve.claim(probeSize, rewriteMargin) {
-		return false
-	}
-	defer s.reserve.release(probeSize)
-	return probe(s.opts.DataPath) == nil
-}
-
-// diskIsFull reports whether the last measurement found less than probeSize bytes free.
-func (s *Server) diskIsFull() bool {
-	free := s.diskFree.Load()
-	return free != nil && *free < probeSize
-}
-
-// giveBack removes the consumed segments of all disk queues, including idle ones.
-func (s *Server) giveBack() {
-	for _, t := range s.sorted() {
-		if t.backlog.store != nil {
-			t.backlog.store.queue.GiveBack()
-		}
-		for _, c := range t.sorted() {
-			if c.backlog.store != nil {
-				c.backlog.store.queue.GiveBack()
-			}
-		}
-	}
-}
-
-// watchInterval is the interval between checks of the data directory. Messages acknowledged between
-// its loss and the next check are lost too.
-const watchInterval = time.Second
-
-// watchDisk periodically checks that the data directory still exists, measures its free space, and
-// reports changes of this nsqd's state to the nsqlookupds. It runs in its own goroutine, because a
-// hung disk blocks the caller of these checks.
-func (s *Server) watchDisk(folder *durable.Folder) {
-	told := ""
-	for {
-		if state := s.state(); state != told {
-			told = state
-			s.links.StateChanged()
-		}
-		err := folder.Check()
-		switch known := s.health.lost() != nil; {
-		case errors.Is(err, durable.ErrLost) && !known:
-			s.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
-			s.metadata.written.Store(false) // a replacement directory needs nsqd.dat too
-		case err == nil && known:
-			s.health.found()
-			s.log.Info("the data directory is available again", "path", s.opts.DataPath)
-		}
-		s.reserve.measure()
-		if free, err := diskspace.Free(filepath.Clean(s.opts.DataPath)); err == nil {
-			s.diskFree.Store(&free)
-		} else {
-			s.diskFree.Store(nil)
-		}
-		select {
-		case <-time.After(watchInterval):
-		case <-s.stopping.Done():
-			return
-		}
-	}
-}
-
-// probe writes, syncs and removes a test file in dir, or in the working directory if dir is empty.
-func probe(dir string) error {
-	f, err := os.CreateTemp(filepath.Clean(dir), "nsqd.probe.*.tmp")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(make([]byte, probeSize))
-	return errors.Join(err, f.Sync(), f.Close())
+	return "OK"
 }

@@ -3,30 +3,19 @@ package nsqd
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
 	"os"
-	"sync"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/cluster"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/internal/lookup"
-)
-
-const (
-	// maxHTTPConns bounds the concurrent connections of each HTTP listener. Further connections
-	// wait to be accepted.
-	maxHTTPConns = 32768
-	// httpDrain is how long Close waits for HTTP requests in progress.
-	httpDrain = 2 * time.Second
 )
 
 var (
@@ -43,131 +32,49 @@ var (
 	errInvalidArgChannel = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_CHANNEL")
 )
 
-// httpServers holds a Server's HTTP listeners and servers. The zero value is closed.
-type httpServers struct {
-	// Set by openHTTP.
-	plain, secure net.Listener // nil if disabled
-	servers       []*http.Server
-
-	wg sync.WaitGroup // of the goroutines in Serve
-}
-
-// openHTTP opens the configured HTTP and HTTPS listeners and starts serving. Everything that the
-// handlers use must already be initialized. After an error, nothing is left open.
-func (s *Server) openHTTP() (err error) {
-	h := &s.http
-	defer func() {
-		if err != nil {
-			s.closeHTTP()
-		}
-	}()
-	api, err := newHTTPAPI(s)
-	if err != nil {
-		return err
-	}
-	if s.opts.HTTPAddress != "" {
-		if h.plain, err = listen(s.opts.HTTPAddress); err != nil {
-			return fmt.Errorf("listen for HTTP: %w", err)
-		}
-	}
-	config := s.tlsConfig()
-	if config != nil && s.opts.HTTPSAddress != "" {
-		if h.secure, err = net.Listen("tcp", s.opts.HTTPSAddress); err != nil {
-			return fmt.Errorf("listen for HTTPS: %w", err)
-		}
-	}
-	handler := api.routes()
-	if h.plain != nil {
-		plain := handler
-		if s.opts.TLSRequired == tlsRequired {
-			plain = refusePlain(portOf(h.secureAddr()))
-		}
-		s.serveHTTP("HTTP", h.plain.Addr(), httpapi.Listener(h.plain, maxHTTPConns), plain)
-	}
-	if h.secure != nil {
-		// TLS must be the outermost layer, because net/http recognizes a TLS connection by its
-		// type.
-		s.serveHTTP("HTTPS", h.secure.Addr(), tls.NewListener(httpapi.Listener(h.secure, maxHTTPConns), config), handler)
-	}
-	return nil
-}
-
-func (s *Server) serveHTTP(proto string, addr net.Addr, ln net.Listener, handler http.Handler) {
-	srv := httpapi.NewServer(handler, s.log, httpapi.ServerOptions{})
-	s.http.servers = append(s.http.servers, srv)
-	s.log.Info(proto + ": listening on " + addr.String())
-	s.http.wg.Go(func() {
-		if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			s.fail(fmt.Errorf("serve %s: %w", proto, err))
-		}
-		s.log.Info(proto + ": closing " + addr.String())
-	})
-}
-
-// closeHTTP stops the HTTP servers, and gives requests in progress httpDrain to finish. It may be
-// called twice, and on a Server that was not opened.
-func (s *Server) closeHTTP() {
-	h := &s.http
-	ctx, cancel := context.WithTimeout(context.Background(), httpDrain)
-	defer cancel()
-	for _, srv := range h.servers {
-		if srv.Shutdown(ctx) != nil {
-			srv.Close()
-		}
-	}
-	// Close the listeners that are not being served yet.
-	for _, ln := range []net.Listener{h.plain, h.secure} {
-		if ln != nil {
-			ln.Close()
-		}
-	}
-	h.wg.Wait()
-}
-
-// plainAddr and secureAddr return the listening address, or nil if the listener is disabled.
-func (h *httpServers) plainAddr() net.Addr  { return addrOf(h.plain) }
-func (h *httpServers) secureAddr() net.Addr { return addrOf(h.secure) }
-
-func addrOf(ln net.Listener) net.Addr {
-	if ln == nil {
-		return nil
-	}
-	return ln.Addr()
-}
-
-// refusePlain returns a handler that rejects every request, as upstream nsqd does for plain HTTP
-// with --tls-required. nsqadmin reads the port from the response and retries over HTTPS.
-func refusePlain(httpsPort int) http.Handler {
-	body := fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, max(httpsPort, 0))
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
-		w.Header().Set("Content-Type", "application/json; charset=utf-8")
-		w.Header().Set("Connection", "close") // the request body is not read
-		w.WriteHeader(http.StatusForbidden)
-		io.WriteString(w, body)
-	})
-}
-
 // httpAPI serves the HTTP ports: upstream nsqd's endpoints, health probes and metrics.
 type httpAPI struct {
-	// Read-only after newHTTPAPI.
-	srv     *Server
-	opts    *Options
-	log     hclog.Logger
-	metrics *metrics
-	admins  *net.IPNet // --allow-config-from-cidr; nil denies all clients
+	// Read-only.
+	opts        *Options
+	log         hclog.Logger
+	topics      *topicTable
+	statistics  *statsSource
+	health      *health
+	drain       *drainer
+	links       *lookup.Client
+	tcp         *tcpServer
+	listeners   *httpServers
+	replication replicationEndpoints
+	metrics     *metrics
+	stopping    context.Context // cancelled when the server begins to close
+	admins      *net.IPNet      // --allow-config-from-cidr; nil denies all clients
 }
 
-func newHTTPAPI(s *Server) (*httpAPI, error) {
-	a := &httpAPI{srv: s, opts: s.opts, log: s.log, metrics: newMetrics(s)}
-	if s.opts.AllowConfigFromCIDR != "" {
-		_, admins, err := net.ParseCIDR(s.opts.AllowConfigFromCIDR)
-		if err != nil {
-			return nil, fmt.Errorf("--allow-config-from-cidr: %w", err)
-		}
-		a.admins = admins
+// replicationEndpoints is the part of message replication that the HTTP API exposes.
+type replicationEndpoints interface {
+	// status returns the state of this nsqd's own messages, or nil with --copies=1.
+	status() *cluster.OwnCopies
+	// stored lists the copies that this nsqd stores for other nsqds.
+	stored() []cluster.Kept
+	// handOver is Server.HandOver.
+	handOver()
+
+	// The handlers of /copies, /copies/take and /copies/taken.
+	copies(*http.Request) (any, error)
+	takeCopies(*http.Request) (any, error)
+	takenCopies(http.ResponseWriter, *http.Request)
+}
+
+// adminNetwork parses --allow-config-from-cidr. It returns nil if the option is empty.
+func adminNetwork(o *Options) (*net.IPNet, error) {
+	if o.AllowConfigFromCIDR == "" {
+		return nil, nil
 	}
-	return a, nil
+	_, admins, err := net.ParseCIDR(o.AllowConfigFromCIDR)
+	if err != nil {
+		return nil, fmt.Errorf("--allow-config-from-cidr: %w", err)
+	}
+	return admins, nil
 }
 
 // routes returns the handler of the HTTP ports.
@@ -202,9 +109,9 @@ func (a *httpAPI) routes() http.Handler {
 	v1("POST", "/messages/hurry", a.changeMessages((*Channel).HurryMessages))
 	v1("POST", "/messages/move", a.moveMessages)
 
-	v1("GET", "/copies", a.copies)
-	v1("POST", "/copies/take", a.takeCopies)
-	rt.Handle("GET", "/copies/taken", http.HandlerFunc(a.takenCopies))
+	v1("GET", "/copies", a.replication.copies)
+	v1("POST", "/copies/take", a.replication.takeCopies)
+	rt.Handle("GET", "/copies/taken", http.HandlerFunc(a.replication.takenCopies))
 
 	v1("GET", "/config/{opt}", a.getConfig)
 	v1Body("PUT", "/config/{opt}", a.putConfig)
@@ -218,7 +125,7 @@ func (a *httpAPI) routes() http.Handler {
 
 // ping handles upstream's health check, which fails while Server.Health returns an error.
 func (a *httpAPI) ping(*http.Request) (any, error) {
-	if err := a.srv.Health(); err != nil {
+	if err := a.health.err(); err != nil {
 		return nil, httpapi.NewError(http.StatusInternalServerError, "NOK - "+err.Error())
 	}
 	return "OK", nil
@@ -231,26 +138,26 @@ func (a *httpAPI) livez(*http.Request) (any, error) { return "OK", nil }
 func (a *httpAPI) readyz(*http.Request) (any, error) {
 	reason := ""
 	switch {
-	case a.srv.stopping.Err() != nil:
+	case a.stopping.Err() != nil:
 		reason = "closing"
-	case a.srv.Draining():
+	case a.drain.started():
 		reason = "draining"
 	default:
-		if err := a.srv.Health(); err != nil {
+		if err := a.health.err(); err != nil {
 			reason = "disk: " + err.Error()
-		} else if !a.srv.links.Listed() {
+		} else if !a.links.Listed() {
 			reason = lookup.Unlisted
-		} else if own := a.srv.ownCopies(); own != nil && !own.Complete && a.srv.opts.CopiesRequired > 1 {
+		} else if own := a.replication.status(); own != nil && !own.Complete && a.opts.CopiesRequired > 1 {
 			reason = "publishes are rejected (--copies-required): " + cmp.Or(own.Problem, "no replica has all messages yet")
 		}
 	}
 	if reason != "" {
 		return nil, httpapi.NewError(http.StatusServiceUnavailable, "NOK - "+reason)
 	}
-	if own := a.srv.ownCopies(); own != nil && !own.Complete {
+	if own := a.replication.status(); own != nil && !own.Complete {
 		return "OK - replication is incomplete: " + cmp.Or(own.Problem, "no replica has all messages yet"), nil
 	}
-	if a.srv.tcp.Full() { // still ready, because HTTP publishers are not affected
+	if a.tcp.conns.Full() { // still ready, because HTTP publishers are not affected
 		return "OK - the --max-connections limit is reached; new TCP connections wait to be accepted", nil
 	}
 	return "OK", nil
@@ -265,9 +172,9 @@ func (a *httpAPI) info(*http.Request) (any, error) {
 		Version:                Version,
 		BroadcastAddress:       a.opts.BroadcastAddress,
 		Hostname:               hostname,
-		HTTPPort:               portOf(a.srv.HTTPAddr()),
-		TCPPort:                portOf(a.srv.TCPAddr()),
-		StartTime:              a.srv.StartTime().Unix(),
+		HTTPPort:               portOf(a.listeners.plainAddr()),
+		TCPPort:                portOf(a.tcp.addr),
+		StartTime:              a.statistics.started.Unix(),
 		MaxHeartbeatInterval:   a.opts.MaxHeartbeatInterval,
 		MaxOutputBufferSize:    a.opts.MaxOutputBufferSize,
 		MaxOutputBufferTimeout: a.opts.MaxOutputBufferTimeout,
@@ -294,7 +201,7 @@ func (a *httpAPI) deleteTopic(r *http.Request) (any, error) {
 	if !params.Has("topic") {
 		return nil, errMissingTopic
 	}
-	return nil, httpError(a.srv.DeleteTopic(params.Get("topic")))
+	return nil, httpError(a.topics.delete(params.Get("topic")))
 }
 
 func (a *httpAPI) emptyTopic(r *http.Request) (any, error) {
@@ -306,7 +213,7 @@ func (a *httpAPI) emptyTopic(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	topic := a.srv.FindTopic(name)
+	topic := a.topics.find(name)
 	if topic == nil {
 		return nil, errTopicNotFound
 	}
@@ -324,7 +231,7 @@ func (a *httpAPI) pauseTopic(paused bool) httpapi.Handler {
 		if !params.Has("topic") {
 			return nil, errMissingTopic
 		}
-		topic := a.srv.FindTopic(params.Get("topic"))
+		topic := a.topics.find(params.Get("topic"))
 		if topic == nil {
 			return nil, errTopicNotFound
 		}
@@ -379,7 +286,7 @@ func (a *httpAPI) topic(params url.Values) (*Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	topic, err := a.srv.Topic(name)
+	topic, err := a.topics.getOrCreate(name)
 	return topic, httpError(err)
 }
 
@@ -400,7 +307,7 @@ func (a *httpAPI) topicAndChannel(r *http.Request) (*Topic, string, error) {
 	case !wire.ValidChannel(params.Get("channel")):
 		return nil, "", errInvalidArgChannel
 	}
-	topic := a.srv.FindTopic(params.Get("topic"))
+	topic := a.topics.find(params.Get("topic"))
 	if topic == nil {
 		return nil, "", errTopicNotFound
 	}

@@ -65,17 +65,17 @@ func (a *httpAPI) putConfig(r *http.Request) (any, error) {
 		if json.Unmarshal(body, &addresses) != nil || validLookupds(addresses) != nil {
 			return nil, errInvalidValue
 		}
-		a.srv.links.SetAddresses(addresses)
+		a.links.SetAddresses(addresses)
 	case "drain":
 		// A drain cannot be cancelled: consumers have been notified and may have left.
-		drain := a.srv.Drain
+		drain := a.drain.start
 		switch string(body) {
 		case "", "true", "1":
 		case "hand-over":
-			if a.srv.sender == nil {
+			if a.replication.status() == nil {
 				return nil, errNoCopies
 			}
-			drain = a.srv.HandOver
+			drain = a.replication.handOver
 		default:
 			return nil, errInvalidValue
 		}
@@ -126,15 +126,15 @@ func (a *httpAPI) option(key string) (value any, ok bool) {
 	case "log_level":
 		return httpapi.LogLevel(a.log.GetLevel()), true
 	case "nsqlookupd_tcp_addresses":
-		return httpapi.OptionValue(a.srv.links.Addresses()), true
+		return httpapi.OptionValue(a.links.Addresses()), true
 	case "broadcast_tcp_port":
-		return broadcastPort(a.opts.BroadcastTCPPort, a.srv.TCPAddr()), true
+		return broadcastPort(a.opts.BroadcastTCPPort, a.tcp.addr), true
 	case "broadcast_http_port":
-		return broadcastPort(a.opts.BroadcastHTTPPort, a.srv.HTTPAddr()), true
+		return broadcastPort(a.opts.BroadcastHTTPPort, a.listeners.plainAddr()), true
 	case "statsd_prefix":
-		return statsdPrefix(a.opts, a.srv.HTTPAddr()), true
+		return statsdPrefix(a.opts, a.listeners.plainAddr()), true
 	case "drain":
-		return a.srv.Draining(), true
+		return a.drain.started(), true
 	}
 	return httpapi.Option(a.opts, key)
 }

@@ -99,10 +99,7 @@ func TestMayConfigure(t *testing.T) {
 	}
 	for _, tt := range tests {
 		opts := &Options{AllowConfigFromCIDR: tt.cidr}
-		a, err := newHTTPAPI(&Server{opts: opts, log: hclog.NewNullLogger()})
-		if err != nil {
-			t.Fatal(err)
-		}
+		a := apiOf(t, New(opts, nil))
 		r := httptest.NewRequest("PUT", "/config/log_level", nil)
 		r.RemoteAddr = tt.remote
 		var local net.Addr = &net.TCPAddr{Port: 4151}
@@ -114,7 +111,7 @@ func TestMayConfigure(t *testing.T) {
 			t.Errorf("%+v: got %v", tt, got)
 		}
 	}
-	if _, err := newHTTPAPI(&Server{opts: &Options{AllowConfigFromCIDR: "127.0.0.1"}}); err == nil || !strings.Contains(err.Error(), "--allow-config-from-cidr") {
+	if _, err := New(&Options{AllowConfigFromCIDR: "127.0.0.1"}, nil).newHTTPAPI(); err == nil || !strings.Contains(err.Error(), "--allow-config-from-cidr") {
 		t.Errorf("no network: got %v", err)
 	}
 }

@@ -80,7 +80,7 @@ func (a *httpAPI) look(r *http.Request, params url.Values, most int, fetch bool)
 	if err != nil {
 		return nil, 0, err
 	}
-	topic := a.srv.FindTopic(name)
+	topic := a.topics.find(name)
 	if topic == nil {
 		return nil, 0, errTopicNotFound
 	}
@@ -153,7 +153,7 @@ func (a *httpAPI) moveMessages(r *http.Request) (any, error) {
 	if !wire.ValidTopic(name) {
 		return nil, errInvalidArgTopic
 	}
-	to, err := a.srv.Topic(name)
+	to, err := a.topics.getOrCreate(name)
 	if err != nil {
 		return nil, httpError(err)
 	}

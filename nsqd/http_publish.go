@@ -120,7 +120,7 @@ func (a *httpAPI) publishError(err error) error {
 	if errors.Is(err, errNotCopied) {
 		return errOneCopy
 	}
-	if a.srv.health.lost() == nil && !errors.Is(err, errReserved) { // those are logged once, by health
+	if a.health.lost() == nil && !errors.Is(err, errReserved) { // those are logged once, by health
 		a.log.Error("publish failed", "err", err)
 	}
 	return errNotWritten

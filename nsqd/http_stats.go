@@ -22,7 +22,7 @@ func (a *httpAPI) stats(r *http.Request) (any, error) {
 		value, known := boolArg(params, name)
 		return value || !known
 	}
-	s := a.srv.Stats(StatsFilter{
+	s := a.statistics.snapshot(StatsFilter{
 		Topic:   params.Get("topic"),
 		Channel: params.Get("channel"),
 		Clients: yes("include_clients"),
@@ -35,7 +35,7 @@ func (a *httpAPI) stats(r *http.Request) (any, error) {
 	if params.Get("format") == "json" {
 		return s, nil
 	}
-	return s.text(a.srv.StartTime(), time.Now()), nil
+	return s.text(a.statistics.started, time.Now()), nil
 }
 
 // text returns s in the layout of upstream's /stats, which scripts also parse.

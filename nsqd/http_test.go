@@ -414,7 +414,7 @@ func TestHTTPFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	for deadline := time.Now().Add(10 * time.Second); !s.tcp.Full(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); !s.tcp.conns.Full(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("not full with the one client that it may have")
 		}
@@ -447,7 +447,7 @@ func TestHTTPMetrics(t *testing.T) {
 	c.ask("POST /topic/create?topic=x%23ephemeral", nil)
 	c.ask("POST /pub?topic=", strings.NewReader("x"))
 	if _, err := diskspace.Free(s.opts.DataPath); err == nil {
-		for s.diskFree.Load() == nil {
+		for s.disk.free.Load() == nil {
 			time.Sleep(time.Millisecond)
 		}
 		if got := c.ask("GET /metrics?name[]=nsqd_disk_free_bytes", nil); !strings.Contains(got, "\nnsqd_disk_free_bytes ") || strings.Contains(got, "nsqd_topics") {

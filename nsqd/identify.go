@@ -183,7 +183,7 @@ func (c *client) negotiate(f *features) negotiated {
 		Version:             Version,
 		MaxMsgTimeout:       o.MaxMsgTimeout.Milliseconds(),
 		MsgTimeout:          c.timeout.Milliseconds(),
-		TLSv1:               f.TLSv1 && c.srv.tlsConfig() != nil,
+		TLSv1:               f.TLSv1 && c.srv.certs.server() != nil,
 		Deflate:             f.Deflate && o.DeflateEnabled,
 		DeflateLevel:        min(level, o.MaxDeflateLevel),
 		MaxDeflateLevel:     o.MaxDeflateLevel,
@@ -233,7 +233,7 @@ func (c *client) upgradeTLS() error {
 	if err := c.conn.SetReadDeadline(deadline); err != nil {
 		return err
 	}
-	conn := tls.Server(layered{c}, c.srv.tlsConfig())
+	conn := tls.Server(layered{c}, c.srv.certs.server())
 	if err := conn.Handshake(); err != nil {
 		return err
 	}

@@ -81,9 +81,9 @@ func TestIdleConnections(t *testing.T) {
 				c.Close()
 			}
 		}
-		eventually(t, "they are gone", func() bool { return s.clients.len() <= 1 })
+		eventually(t, "they are gone", func() bool { return s.tcp.clients.len() <= 1 })
 	}()
-	eventually(t, "all are connected", func() bool { return s.clients.len() == n })
+	eventually(t, "all are connected", func() bool { return s.tcp.clients.len() == n })
 	// What is resident is for the reader: it depends on what was there before, and on
 	// the race detector.
 	per := (heap() - heapBefore) / int64(n)

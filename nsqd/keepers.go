@@ -134,12 +134,12 @@ func (s *Server) weigh(ctx context.Context, all []candidate) {
 
 // load handles LOAD, with which a primary that is selecting a replica asks for this nsqd's load.
 // The load includes its own messages and those it stores for other nsqds.
-func (c *client) load() ([]byte, error) {
+func (a replicationAPI) load(c *client) ([]byte, error) {
 	if err := c.authorize("LOAD", "", ""); err != nil {
 		return nil, err
 	}
-	load := c.srv.left()
-	for _, k := range c.srv.keeper.List() {
+	load := a.srv.topics.left()
+	for _, k := range a.srv.keeper.List() {
 		load += ownerLoad + k.Messages
 	}
 	return strconv.AppendInt(nil, int64(load), 10), nil

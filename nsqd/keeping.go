@@ -68,13 +68,13 @@ func (s *Server) probeReplicaStore() {
 	s.health.mu.Lock()
 	_, failed := s.health.ill[replicaStoreName]
 	s.health.mu.Unlock()
-	if failed && s.writable() {
+	if failed && s.disk.writable() {
 		s.health.succeeded(replicaStoreName)
 	}
 }
 
 // keep handles KEEP ID, with which a primary sends replication records.
-func (c *client) keep(params [][]byte) ([]byte, error) {
+func (a replicationAPI) keep(c *client, params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("KEEP insufficient number of parameters")
 	}
@@ -90,28 +90,28 @@ func (c *client) keep(params [][]byte) ([]byte, error) {
 	if err := c.authorizeCopies("KEEP"); err != nil {
 		return nil, err
 	}
-	if c.srv.Draining() {
+	if a.srv.Draining() {
 		return nil, refusal("E_KEEP_FAILED", "KEEP failed %v", ErrClosing)
 	}
-	if err := c.srv.Health(); err != nil {
+	if err := a.srv.Health(); err != nil {
 		return nil, refusal("E_KEEP_FAILED", "KEEP failed: this nsqd is unhealthy: %v", err)
 	}
 	if c.keeping == nil {
 		select { // this nsqd's address is known only once its listeners are open
-		case <-c.srv.opened:
-		case <-c.srv.stopping.Done():
+		case <-a.srv.opened:
+		case <-a.srv.stopping.Done():
 			return nil, refusal("E_KEEP_FAILED", "KEEP failed %v", ErrClosing)
 		}
 		allowed := func(topic string) error { return c.authorize("KEEP", topic, "") }
-		if c.keeping, c.kept, err = c.srv.keeper.Connect(id, allowed); err != nil {
+		if c.keeping, c.kept, err = a.srv.keeper.Connect(id, allowed); err != nil {
 			return nil, refusal("E_KEEP_FAILED", "KEEP failed %v", err)
 		}
-		c.srv.keeper.Named(id, c.srv.httpAddress())
+		a.srv.keeper.Named(id, a.srv.httpAddress())
 	} else if defect.Seeded && defect.OneIn(5, defect.ForgetCopies) {
 		return okText, nil
 	}
 	if err := c.keeping(records); err != nil {
-		c.srv.log.Error("failed to store messages replicated from another nsqd", "err", err)
+		a.srv.log.Error("failed to store messages replicated from another nsqd", "err", err)
 		if _, ok := errors.AsType[*wire.Error](err); !ok {
 			err = refusal("E_KEEP_FAILED", "KEEP failed %v", err)
 		}
@@ -135,15 +135,15 @@ func (c *client) readRecords(n int) (records []byte, err error) {
 
 // taken handles TAKEN ID, with which a returning primary asks which of its messages this nsqd took
 // over.
-func (c *client) taken(params [][]byte) ([]byte, error) {
+func (a replicationAPI) taken(c *client, params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("TAKEN insufficient number of parameters")
 	}
 	if err := c.authorizeCopies("TAKEN"); err != nil {
 		return nil, err
 	}
-	taken, err := c.srv.keeper.Taken(string(params[1]))
-	if own := c.srv.ownCopies(); err == nil && len(taken) > 0 && own != nil && !own.Complete {
+	taken, err := a.srv.keeper.Taken(string(params[1]))
+	if own := a.srv.ownCopies(); err == nil && len(taken) > 0 && own != nil && !own.Complete {
 		err = errors.New("the messages taken over in the failover are not replicated yet") // the only other copy is the one that the primary would discard
 	}
 	if err != nil {
@@ -185,7 +185,7 @@ func (s *Server) deliverFor(queue string, messages []copies.Message) error {
 		err = s.syncQueue(queue)
 	}
 	if err == nil {
-		err = s.persist()
+		err = s.metadata.persist()
 	}
 	kept.Wait()
 	return err
@@ -214,10 +214,10 @@ func (s *Server) storeFor(queue string, messages []copies.Message) (*copies.Rece
 	if err != nil {
 		return nil, err
 	}
-	number := s.ids.take(time.Now(), len(messages))
+	number := s.queues.ids.take(time.Now(), len(messages))
 	own := make([]*Message, len(messages))
 	for i, m := range messages {
-		own[i] = &Message{ID: s.ids.id(number + uint64(i)), Timestamp: m.Timestamp, Attempts: m.Attempts, Body: m.Body, notBefore: m.Until}
+		own[i] = &Message{ID: s.queues.ids.id(number + uint64(i)), Timestamp: m.Timestamp, Attempts: m.Attempts, Body: m.Body, notBefore: m.Until}
 	}
 	size := diskSize(singles(own))
 	if !s.reserve.claim(size, rewriteMargin) {
@@ -448,7 +448,7 @@ func (s *Server) deliverAll(id string) (messages int, err error) {
 	return messages, err
 }
 
-func (a *httpAPI) copies(*http.Request) (any, error) {
+func (a replicationAPI) copies(*http.Request) (any, error) {
 	return cluster.Copies{Own: a.srv.ownCopies(), Kept: a.srv.keeper.List()}, nil
 }
 
@@ -463,7 +463,7 @@ func (s *Server) ownCopies() *cluster.OwnCopies {
 
 // takenCopies handles GET /copies/taken, which returns the IDs of a primary's messages that this
 // nsqd took over.
-func (a *httpAPI) takenCopies(w http.ResponseWriter, r *http.Request) {
+func (a replicationAPI) takenCopies(w http.ResponseWriter, r *http.Request) {
 	taken, err := a.srv.keeper.Taken(r.URL.Query().Get("id"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusNotFound)
@@ -488,7 +488,7 @@ func (s *Server) takeUnasked(id string) (messages int, err error) {
 }
 
 // takeCopies handles POST /copies/take, the manual failover of a permanently lost primary.
-func (a *httpAPI) takeCopies(r *http.Request) (any, error) {
+func (a replicationAPI) takeCopies(r *http.Request) (any, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return nil, err
@@ -501,7 +501,7 @@ func (a *httpAPI) takeCopies(r *http.Request) (any, error) {
 	case errors.Is(err, copies.ErrConnected):
 		return nil, httpapi.NewError(http.StatusConflict, "OWNER_CONNECTED")
 	case err != nil:
-		a.log.Error("failover failed", "id", id, "taken", taken, "err", err)
+		a.srv.log.Error("failover failed", "id", id, "taken", taken, "err", err)
 		return nil, httpapi.NewError(http.StatusInternalServerError, "TAKE_FAILED")
 	}
 	return struct {

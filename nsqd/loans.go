@@ -28,7 +28,7 @@ type loans struct {
 
 // mayLend reports whether fewer messages are lent than may be kept in memory. mu is held.
 func (t *Topic) mayLend() bool {
-	return int64(len(t.loans.open)) < max(t.server.opts.MemQueueSize, readMessages)
+	return int64(len(t.loans.open)) < max(t.env.opts.MemQueueSize, readMessages)
 }
 
 // lend queues a batch from the topic's backlog in the memory of the channels. mu is held.
@@ -58,7 +58,7 @@ func (t *Topic) repay(l *loan) {
 		return
 	}
 	if t.loans.repaid = append(t.loans.repaid, l); len(t.loans.repaid) == 1 {
-		t.server.background.Go(func() {
+		t.env.background.Go(func() {
 			t.mu.Lock()
 			defer t.mu.Unlock()
 			t.settleLoans()
@@ -153,7 +153,7 @@ func (c *Channel) borrow(lent []*loan) {
 		return
 	}
 	b := &c.backlog
-	now, wall := c.server.clock(), time.Now().UnixNano()
+	now, wall := c.env.clock(), time.Now().UnixNano()
 	for _, l := range lent {
 		// After a restart or a drain, the channel may already have the message.
 		switch m := b.known[l.message.ID]; {
@@ -202,6 +202,6 @@ func (c *Channel) storeBorrowedOnTimer() {
 		c.rouse(1) // a consumer may have found the disk locked
 	}
 	if len(b.borrowed.loans) > 0 {
-		c.arm(c.server.clock() + int64(readRetry))
+		c.arm(c.env.clock() + int64(readRetry))
 	}
 }

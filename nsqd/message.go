@@ -37,8 +37,8 @@ type Message struct {
 	borrowed   bool      // the topic keeps the message on behalf of the channel; see loans.go
 	ownsBody   bool      // Body shares its allocation with no other body
 	ticket     int64     // identifies its disk record in held; 0 if it has none, or only an unread copy
-	due        int64     // if in flight or deferred: the deadline, by Server.clock
-	sent       int64     // if in flight: the delivery time, by Server.clock
+	due        int64     // if in flight or deferred: the deadline, by queueEnv.clock
+	sent       int64     // if in flight: the delivery time, by queueEnv.clock
 	consumer   *consumer // if in flight: the recipient
 	prev, next *Message  // if in flight: its neighbours in a flightList
 }

@@ -2,6 +2,7 @@ package nsqd
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,13 +13,20 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/wire"
+	"github.com/hashicorp/go-hclog"
+
 	"nsqraft/nsqd/internal/lookup"
 )
 
-// metadata is the state needed to maintain nsqd.dat, which stores the topics and channels across
-// restarts.
-type metadata struct {
+// A metadataFile maintains nsqd.dat, which stores the topics and channels across restarts.
+type metadataFile struct {
+	// Read-only.
+	opts   *Options
+	log    hclog.Logger
+	health *health
+	topics func() []savedTopic // returns the content to write
+	notify func(event)         // called for each event after an attempt to write it
+
 	found   bool         // the file existed when the server was opened; read-only afterwards
 	loaded  atomic.Bool  // the file was loaded or is absent, so it may be overwritten
 	version atomic.Int64 // incremented for each change, as soon as the change is visible
@@ -77,37 +85,30 @@ func formatOf(b []byte) int {
 // maxMetadata is the maximum size of nsqd.dat in bytes, enough for a million channels.
 const maxMetadata = 256 << 20
 
-func (s *Server) metadataPath() string { return filepath.Join(s.opts.DataPath, "nsqd.dat") }
+func (f *metadataFile) path() string { return filepath.Join(f.opts.DataPath, "nsqd.dat") }
 
-// load creates the topics and channels listed in nsqd.dat.
-func (s *Server) load() error {
-	path := s.metadataPath()
+// read returns the topics listed in nsqd.dat, or none if the file does not exist.
+func (f *metadataFile) read() ([]savedTopic, error) {
+	path := f.path()
 	if info, err := os.Stat(path); err == nil && info.Size() > maxMetadata {
-		return fmt.Errorf("failed to load metadata - %s is %d bytes long; the maximum is %d", path, info.Size(), maxMetadata)
+		return nil, fmt.Errorf("failed to load metadata - %s is %d bytes long; the maximum is %d", path, info.Size(), maxMetadata)
 	}
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.metadata.loaded.Store(true)
-		return nil
+		return nil, nil
 	}
 	if err != nil {
-		return fmt.Errorf("failed to load metadata - %w", err)
+		return nil, fmt.Errorf("failed to load metadata - %w", err)
 	}
 	if format := formatOf(b); format > dataFormat {
-		return fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, format, dataFormat)
+		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, format, dataFormat)
 	}
 	saved, err := decodeMetadata(b)
 	if err != nil {
-		return fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
+		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
 	}
-	s.metadata.found = true
-	for _, st := range saved.Topics {
-		if err := s.loadTopic(st); err != nil {
-			return err
-		}
-	}
-	s.metadata.loaded.Store(true)
-	return nil
+	f.found = true
+	return saved.Topics, nil
 }
 
 // decodeMetadata decodes the content of an nsqd.dat. An empty file is an error, as in upstream
@@ -120,44 +121,19 @@ func decodeMetadata(b []byte) (saved savedMetadata, err error) {
 	return saved, err
 }
 
-func (s *Server) loadTopic(saved savedTopic) error {
-	if !wire.ValidTopic(saved.Name) {
-		s.log.Warn("skipping creation of invalid topic " + saved.Name)
-		return nil
-	}
-	t, made, err := s.topic(saved.Name, saved.Paused, true)
-	if err != nil {
-		return err
-	}
-	if made { // the file may name a topic twice
-		t.subscribe(&saved)
-		defer t.start()
-	}
-	for _, sc := range saved.Channels {
-		if !wire.ValidChannel(sc.Name) {
-			s.log.Warn("skipping creation of invalid channel " + sc.Name)
-			continue
-		}
-		if _, _, err := t.channel(sc.Name, sc.Paused, byRequest); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // persist writes nsqd.dat if it is out of date. A failure is logged, makes the server unhealthy,
 // and is retried in the background.
-func (s *Server) persist() error {
-	if s.metadata.saved.Load() >= s.metadata.version.Load() && s.metadata.written.Load() {
+func (f *metadataFile) persist() error {
+	if f.saved.Load() >= f.version.Load() && f.written.Load() {
 		return nil
 	}
-	err := s.save()
+	err := f.save()
 	if err != nil {
-		if s.health.lost() == nil { // a lost directory was already logged, and this repeats every second
-			s.log.Error("failed to persist metadata - " + err.Error())
+		if f.health.lost() == nil { // a lost directory was already logged, and this repeats every second
+			f.log.Error("failed to persist metadata - " + err.Error())
 		}
-		s.health.failed(metadataName, err)
-		s.wakeMetadata()
+		f.health.failed(metadataName, err)
+		f.schedule()
 	}
 	return err
 }
@@ -167,33 +143,26 @@ const metadataName = "nsqd.dat"
 
 // save writes the durable topics and channels to nsqd.dat. A call that arrives during another write
 // does nothing if that write included all earlier changes.
-func (s *Server) save() error {
-	wanted := s.metadata.version.Load()
-	s.metadata.writing.Lock()
-	defer s.metadata.writing.Unlock()
-	if s.metadata.written.Load() && s.metadata.saved.Load() >= wanted {
+func (f *metadataFile) save() error {
+	wanted := f.version.Load()
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	if f.written.Load() && f.saved.Load() >= wanted {
 		return nil
 	}
-	version := s.metadata.version.Load()
-	path := s.metadataPath()
-	s.log.Debug("NSQ: persisting topic/channel metadata to " + path)
-	saved := savedMetadata{Topics: []savedTopic{}, Version: Version}
-	for _, t := range s.sorted() {
-		if t.ephemeral {
-			continue
-		}
-		saved.Topics = append(saved.Topics, t.saved())
-	}
-	b, err := json.Marshal(saved)
+	version := f.version.Load()
+	path := f.path()
+	f.log.Debug("NSQ: persisting topic/channel metadata to " + path)
+	b, err := json.Marshal(savedMetadata{Topics: f.topics(), Version: Version})
 	if err != nil {
 		return err
 	}
 	if err := writeFile(path, b); err != nil {
 		return err
 	}
-	s.metadata.saved.Store(version)
-	s.metadata.written.Store(true)
-	s.health.succeeded(metadataName)
+	f.saved.Store(version)
+	f.written.Store(true)
+	f.health.succeeded(metadataName)
 	return nil
 }
 
@@ -215,22 +184,23 @@ func (t *Topic) saved() savedTopic {
 
 // changed schedules the creation or deletion of a topic or channel to be written to nsqd.dat and
 // then reported to the nsqlookupds, in this order. It does not block.
-func (s *Server) changed(topic, channel string, exists bool) {
-	s.metadata.mu.Lock()
-	s.metadata.events = append(s.metadata.events, event{topic, channel, exists})
-	s.metadata.mu.Unlock()
-	s.wakeMetadata()
+func (f *metadataFile) changed(topic, channel string, exists bool) {
+	f.mu.Lock()
+	f.events = append(f.events, event{topic, channel, exists})
+	f.mu.Unlock()
+	f.schedule()
 }
 
 // saveSoon schedules a write of nsqd.dat in the background.
-func (s *Server) saveSoon() {
-	s.metadata.version.Add(1)
-	s.wakeMetadata()
+func (f *metadataFile) saveSoon() {
+	f.version.Add(1)
+	f.schedule()
 }
 
-func (s *Server) wakeMetadata() {
+// schedule wakes run.
+func (f *metadataFile) schedule() {
 	select {
-	case s.metadata.wake <- struct{}{}:
+	case f.wake <- struct{}{}:
 	default:
 	}
 }
@@ -238,31 +208,29 @@ func (s *Server) wakeMetadata() {
 // metadataRetry is the delay before a failed write of nsqd.dat is retried.
 const metadataRetry = time.Second
 
-// keepMetadata writes changes to nsqd.dat and reports them to the nsqlookupds until the server
-// closes. Changes that arrive during a write are batched into the next one.
-func (s *Server) keepMetadata() {
+// run writes changes to nsqd.dat and passes their events to notify until ctx is done.
+// Changes that arrive during a write are batched into the next one.
+func (f *metadataFile) run(ctx context.Context) {
 	for {
 		select {
-		case <-s.metadata.wake:
-		case <-s.stopping.Done():
+		case <-f.wake:
+		case <-ctx.Done():
 			return // Close does the final write
 		}
-		s.metadata.mu.Lock()
-		events := s.metadata.events
-		s.metadata.events = nil
-		s.metadata.mu.Unlock()
-		err := s.persist()
+		f.mu.Lock()
+		events := f.events
+		f.events = nil
+		f.mu.Unlock()
+		err := f.persist()
 		for _, e := range events { // even after an error, because the topic or channel exists regardless
-			if !e.exists || !s.Draining() { // a draining nsqd must not be listed again
-				s.links.Notify(e.topic, e.channel, e.exists)
-			}
+			f.notify(e)
 		}
 		if err == nil {
 			continue
 		}
 		select {
 		case <-time.After(metadataRetry): // persist has already signalled the retry
-		case <-s.stopping.Done():
+		case <-ctx.Done():
 			return
 		}
 	}

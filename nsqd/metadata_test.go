@@ -16,10 +16,10 @@ func TestMetadataOfALaterVersion(t *testing.T) {
 		opts := DefaultOptions()
 		opts.DataPath = t.TempDir()
 		s := New(opts, testLog(t))
-		if err := os.WriteFile(s.metadataPath(), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(s.metadata.path(), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.load(); (err != nil) != refused || refused && !strings.Contains(err.Error(), "later version") {
+		if err := s.topics.load(); (err != nil) != refused || refused && !strings.Contains(err.Error(), "later version") {
 			t.Errorf("nsqd.dat is %s: %v, want it refused: %v", content, err, refused)
 		}
 	}
@@ -37,7 +37,7 @@ func TestDeletionIsSavedBeforeItReturns(t *testing.T) {
 	if _, err := topic.Channel("audit"); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.persist(); err != nil {
+	if err := s.metadata.persist(); err != nil {
 		t.Fatal(err)
 	}
 	deleted := func(name string, err error) {
@@ -45,7 +45,7 @@ func TestDeletionIsSavedBeforeItReturns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b, err := os.ReadFile(s.metadataPath()); err != nil || strings.Contains(string(b), `"name":"`+name+`"`) {
+		if b, err := os.ReadFile(s.metadata.path()); err != nil || strings.Contains(string(b), `"name":"`+name+`"`) {
 			t.Errorf("after the deletion of %s, nsqd.dat is %s (%v)", name, b, err)
 		}
 	}

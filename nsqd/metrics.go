@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/internal/typed"
 	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // maxMetricQueues bounds the cardinality of /metrics. Only this many topics and channels in total,
@@ -27,7 +28,7 @@ type metrics struct {
 	requests *prometheus.HistogramVec // route, method, code
 }
 
-func newMetrics(s *Server) *metrics {
+func newMetrics(s *scraper) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -42,7 +43,7 @@ func newMetrics(s *Server) *metrics {
 		ConstLabels: prometheus.Labels{"version": Version, "goversion": runtime.Version()},
 	})
 	build.Set(1)
-	m.registry.MustRegister(m.requests, build, &scraper{s},
+	m.registry.MustRegister(m.requests, build, s,
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
@@ -55,7 +56,16 @@ func (m *metrics) handler() http.Handler {
 }
 
 // A scraper collects the metrics that are read from the server's state at scrape time.
-type scraper struct{ srv *Server }
+type scraper struct {
+	stats       *statsSource
+	health      *health
+	disk        *diskMonitor
+	drain       *drainer
+	links       *lookup.Client
+	tcp         *tcpServer
+	certs       *certificates
+	replication replicationEndpoints
+}
 
 func describe(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("nsqd_"+name, help, labels, nil)
@@ -113,26 +123,26 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	g := gatherer(ch)
-	g.gauge(descStart, float64(s.srv.StartTime().UnixNano())/1e9)
-	g.gauge(descHealthy, number(s.srv.Health() == nil))
-	g.gauge(descListed, number(s.srv.links.Listed()))
-	g.gauge(descDraining, number(s.srv.Draining()))
-	g.gauge(descFull, number(s.srv.tcp.Full()))
-	if free := s.srv.diskFree.Load(); free != nil {
+	g.gauge(descStart, float64(s.stats.started.UnixNano())/1e9)
+	g.gauge(descHealthy, number(s.health.err() == nil))
+	g.gauge(descListed, number(s.links.Listed()))
+	g.gauge(descDraining, number(s.drain.started()))
+	g.gauge(descFull, number(s.tcp.conns.Full()))
+	if free := s.disk.free.Load(); free != nil {
 		g.gauge(descDiskFree, float64(*free))
 	}
-	if own := s.srv.ownCopies(); own != nil {
+	if own := s.replication.status(); own != nil {
 		g.gauge(descCopied, number(own.Complete))
 	}
 	kept := 0
-	for _, k := range s.srv.keeper.List() {
+	for _, k := range s.replication.stored() {
 		kept += k.Messages
 	}
 	g.gauge(descKept, float64(kept))
-	if expires := typed.Expiry(s.srv.certs.current.Load().own...); expires > 0 {
+	if expires := typed.Expiry(s.certs.current.Load().own...); expires > 0 {
 		g.gauge(descExpiry, float64(expires))
 	}
-	g.queues(s.srv.Stats(StatsFilter{}).Topics, maxMetricQueues)
+	g.queues(s.stats.snapshot(StatsFilter{}).Topics, maxMetricQueues)
 }
 
 // A gatherer receives the metrics of one scrape.

@@ -121,10 +121,10 @@ func playModel(t *testing.T, rt *rapid.T) error {
 // start opens the server on what an earlier one has left.
 func (m *model) start() error {
 	m.server = New(m.opts, testLog(m.rt))
-	if err := m.server.load(); err != nil {
+	if err := m.server.topics.load(); err != nil {
 		return err
 	}
-	topic, _, err := m.server.topic("t", false, false)
+	topic, _, err := m.server.topics.open("t", false, false)
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (m *model) stop() error {
 	for len(m.consumers) > 0 {
 		m.leave(0)
 	}
-	err := errors.Join(m.server.save(), m.server.closeTopics())
+	err := errors.Join(m.server.metadata.save(), m.server.topics.close())
 	m.server.stop()
 	m.server.background.Wait() // what it still writes is not to meet the end of its folder
 	return err
@@ -181,8 +181,8 @@ func (m *model) step() error {
 		return m.kill()
 	case "drain":
 		if rapid.IntRange(0, 2).Draw(m.rt, "rarely") == 0 {
-			m.server.draining.Store(true)
-			return m.server.flush()
+			m.server.queues.draining.Store(true)
+			return m.server.topics.flush()
 		}
 	}
 	return nil

@@ -49,6 +49,16 @@ func startServer(t testing.TB, change func(*Options)) *Server {
 	return s
 }
 
+// apiOf returns the server's HTTP handlers, to be called without a listener.
+func apiOf(t testing.TB, s *Server) *httpAPI {
+	t.Helper()
+	api, err := s.newHTTPAPI()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return api
+}
+
 // A lab is a server on a network in memory, without HTTP: with synctest its time is
 // the test's. Its heartbeats are rare unless a client asks for others.
 type lab struct {
@@ -96,7 +106,7 @@ func newLabLogging(t testing.TB, log hclog.Logger, change func(*Options)) *lab {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.accept(ln)
+	l.tcp.accept(ln)
 	l.links.Open()
 	return l
 }

@@ -105,7 +105,7 @@ func (s *Server) giveUp(ctx context.Context, last *cluster.Copy) error {
 
 // take handles TAKE ID, with which a primary that may have lost messages asks this replica to
 // deliver its whole copy.
-func (c *client) take(params [][]byte) ([]byte, error) {
+func (a replicationAPI) take(c *client, params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("TAKE insufficient number of parameters")
 	}
@@ -114,11 +114,11 @@ func (c *client) take(params [][]byte) ([]byte, error) {
 	}
 	id := string(params[1])
 	err := copies.ErrNotKept // the copy may be on an nsqd that previously had this address
-	if slices.ContainsFunc(c.srv.keeper.List(), func(k cluster.Kept) bool { return k.ID == id }) {
-		err = c.srv.decide(id, nil, true)
+	if slices.ContainsFunc(a.srv.keeper.List(), func(k cluster.Kept) bool { return k.ID == id }) {
+		err = a.srv.decide(id, nil, true)
 	}
 	if err == nil {
-		_, err = c.srv.deliverAll(id)
+		_, err = a.srv.deliverAll(id)
 	}
 	if err != nil {
 		return nil, refusal("E_KEEP_FAILED", "TAKE failed %v", err)

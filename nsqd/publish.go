@@ -80,7 +80,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 // put publishes to the named topic, and creates it if necessary.
 func (c *client) put(name string, s *shipment, delay time.Duration) error {
 	if c.topic == nil || c.topic.name != name {
-		t, err := c.srv.Topic(name)
+		t, err := c.srv.topics.getOrCreate(name)
 		if err != nil {
 			return err
 		}
@@ -88,7 +88,7 @@ func (c *client) put(name string, s *shipment, delay time.Duration) error {
 	}
 	err := c.topic.publish(s, delay)
 	if errors.Is(err, ErrClosing) { // the topic was deleted: recreate it, unless the server is closing
-		if c.topic, err = c.srv.Topic(name); err != nil {
+		if c.topic, err = c.srv.topics.getOrCreate(name); err != nil {
 			return err
 		}
 		err = c.topic.publish(s, delay)
@@ -112,7 +112,7 @@ func (c *client) publishMany(params [][]byte) ([]byte, error) {
 	if err := c.authorize("MPUB", name, ""); err != nil {
 		return nil, err
 	}
-	if _, err := c.srv.Topic(name); err != nil {
+	if _, err := c.srv.topics.getOrCreate(name); err != nil {
 		return nil, refusal("E_MPUB_FAILED", "MPUB failed %v", err)
 	}
 	size, err := readSize(c.in)

@@ -176,31 +176,31 @@ func (t *Topic) admitQueued(channels []*Channel, batch []parcel) (claim int64, e
 
 // claimSpace claims size bytes for each destination, less the bytes that are already reserved.
 func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64) (int64, error) {
-	s := t.server
+	env := t.env
 	var queues int64
 	t.eachDestination(channels, func(*store) { queues++ })
 	claim := queues*size - reserved
-	if claim <= 0 || s.reserve == nil {
+	if claim <= 0 || env.reserve == nil {
 		return 0, nil
 	}
 	margin += queues * queueOverhead
-	if !s.reserve.claim(claim, margin) {
+	if !env.reserve.claim(claim, margin) {
 		// Consumed segments may occupy the space. After the first refusal, watchHealth takes
 		// over the search through all queues.
-		if s.Health() == nil {
-			s.giveBack()
+		if env.health.err() == nil {
+			t.table.giveBack()
 		} else {
 			t.eachDestination(channels, func(st *store) { st.queue.GiveBack() })
 			if channels != nil && !t.ephemeral {
 				t.backlog.store.queue.GiveBack()
 			}
 		}
-		if !s.reserve.claim(claim, margin) {
-			s.health.failed(reserveName, errReserved)
+		if !env.reserve.claim(claim, margin) {
+			env.health.failed(reserveName, errReserved)
 			return 0, errReserved
 		}
 	}
-	s.health.succeeded(reserveName)
+	env.health.succeeded(reserveName)
 	return claim, nil
 }
 

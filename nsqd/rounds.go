@@ -21,7 +21,7 @@ func (c *Channel) roundDue() bool {
 	if c.round > 0 && b.memory.len() > 0 || b.diskInUse || b.onDisk() == 0 {
 		return false
 	}
-	if c.server.clock() < c.readAfter {
+	if c.env.clock() < c.readAfter {
 		c.arm(c.readAfter)
 		return false
 	}
@@ -39,9 +39,9 @@ func (c *Channel) startRound() {
 	ready, read, err := c.readBatch()
 	if err != nil {
 		if !c.closing {
-			c.server.log.Error(err.Error(), "topic", c.topic.name, "channel", c.name)
+			c.env.log.Error(err.Error(), "topic", c.topic.name, "channel", c.name)
 		}
-		c.readAfter = c.server.clock() + int64(readRetry)
+		c.readAfter = c.env.clock() + int64(readRetry)
 		return
 	}
 	share := read
@@ -74,7 +74,7 @@ func (c *Channel) readBatch() (ready []*Message, read int, err error) {
 	ready = messages[:0]
 	for _, m := range c.backlog.hold(messages) {
 		if m.notBefore > wall {
-			c.postpone(m, c.server.clock()+m.notBefore-wall)
+			c.postpone(m, c.env.clock()+m.notBefore-wall)
 		} else {
 			ready = append(ready, m)
 		}
@@ -97,7 +97,7 @@ func (c *Channel) schedule(messages []*Message, ahead int) {
 // backlog into memory. The caller holds the disk lock and mu, which is released during I/O.
 func (c *Channel) spill() {
 	b := &c.backlog
-	excess := int64(b.memory.len()) - max(0, c.server.opts.MemQueueSize)
+	excess := int64(b.memory.len()) - max(0, c.env.opts.MemQueueSize)
 	if excess <= 0 || b.backendDepth() == 0 || !c.mayRewrite() {
 		return
 	}

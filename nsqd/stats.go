@@ -119,33 +119,47 @@ type StatsFilter struct {
 	Unready        bool   // with ChannelStats.UnreadyCount
 }
 
-// Stats returns the statistics that f selects, with topics and channels sorted by name. It leaves
-// Memory nil.
-func (s *Server) Stats(f StatsFilter) Stats {
-	stats := Stats{Version: Version, Health: s.healthText(), StartTime: s.started.Unix(), Copies: s.ownCopies()}
-	if f.Topic == "" {
-		stats.Topics = []TopicStats{} // stays null in JSON if a requested topic does not exist
-	}
-	for _, t := range s.sorted() {
-		if f.Topic != "" && f.Topic != t.name {
-			continue
-		}
-		if f.Channel != "" && t.FindChannel(f.Channel) == nil {
-			if stats.Topics == nil {
-				stats.Topics = []TopicStats{} // as in upstream nsqd
-			}
-			continue
-		}
-		stats.Topics = append(stats.Topics, t.stats(f))
-	}
+// A statsSource assembles the statistics for /stats, /metrics and statsd. Its fields are read-only.
+type statsSource struct {
+	started     time.Time
+	health      *health
+	topics      *topicTable
+	clients     *clients
+	replication func() *cluster.OwnCopies // returns nil with --copies=1
+}
+
+// snapshot implements Server.Stats.
+func (s *statsSource) snapshot(f StatsFilter) Stats {
+	stats := Stats{Version: Version, Health: s.health.text(), StartTime: s.started.Unix(), Copies: s.replication()}
+	stats.Topics = s.topics.stats(f)
 	if f.Clients {
 		stats.Producers = s.clients.producers()
 	}
 	return stats
 }
 
+// stats returns the statistics of the topics that f selects, sorted by name.
+func (tt *topicTable) stats(f StatsFilter) (topics []TopicStats) {
+	if f.Topic == "" {
+		topics = []TopicStats{} // stays null in JSON if a requested topic does not exist
+	}
+	for _, t := range tt.sorted() {
+		if f.Topic != "" && f.Topic != t.name {
+			continue
+		}
+		if f.Channel != "" && t.FindChannel(f.Channel) == nil {
+			if topics == nil {
+				topics = []TopicStats{} // as in upstream nsqd
+			}
+			continue
+		}
+		topics = append(topics, t.stats(f))
+	}
+	return topics
+}
+
 func (t *Topic) stats(f StatsFilter) TopicStats {
-	all := newStream(t.server.opts)
+	all := newStream(t.env.opts)
 	channels := []ChannelStats{}
 	for _, c := range t.sorted() {
 		stats := c.stats(f, all)
@@ -153,7 +167,7 @@ func (t *Topic) stats(f StatsFilter) TopicStats {
 			channels = append(channels, stats)
 		}
 	}
-	latency := latencyStats(t.server.opts, all)
+	latency := latencyStats(t.env.opts, all)
 	if len(channels) == 0 {
 		latency = LatencyStats{} // without channels, there are no samples
 	}
@@ -173,7 +187,7 @@ func (t *Topic) stats(f StatsFilter) TopicStats {
 
 // stats returns the channel's statistics, and merges its latency samples into topic.
 func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
-	own := newStream(c.server.opts)
+	own := newStream(c.env.opts)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.latency.mergeInto(own)
@@ -191,7 +205,7 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 		FinishCount:      c.finished,
 		ClientCount:      len(c.consumers),
 		Paused:           c.paused,
-		E2ELatency:       latencyStats(c.server.opts, own),
+		E2ELatency:       latencyStats(c.env.opts, own),
 		ZoneLocalCount:   c.zoneLocal,
 		RegionLocalCount: c.regionLocal,
 		GlobalCount:      c.further,

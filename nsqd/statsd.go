@@ -20,7 +20,7 @@ const statsdDial = time.Second
 // A statsd pushes statistics to a statsd daemon over UDP once per interval, using upstream's keys.
 // The zero value is closed.
 type statsd struct {
-	// Set by openStatsd.
+	// Set by open.
 	opts   *Options
 	log    hclog.Logger
 	prefix string
@@ -35,27 +35,25 @@ type statsd struct {
 	lastCount uint32 // of garbage collections
 }
 
-// openStatsd starts pushing if --statsd-address is set. The HTTP listener must be open, because its
-// port is part of the keys.
-func (s *Server) openStatsd() {
-	if s.opts.StatsdAddress == "" {
+// open starts pushing if --statsd-address is set. The port of httpAddr is part of the keys.
+func (p *statsd) open(opts *Options, log hclog.Logger, source *statsSource, httpAddr net.Addr) {
+	if opts.StatsdAddress == "" {
 		return
 	}
-	p := &s.statsd
-	p.opts, p.log, p.prefix = s.opts, s.log, statsdPrefix(s.opts, s.HTTPAddr())
-	p.stats, p.memory = func() Stats { return s.Stats(StatsFilter{}) }, readMemory
+	p.opts, p.log, p.prefix = opts, log, statsdPrefix(opts, httpAddr)
+	p.stats, p.memory = func() Stats { return source.snapshot(StatsFilter{}) }, readMemory
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel = cancel
 	p.wg.Go(func() { p.run(ctx) })
 }
 
-// closeStatsd stops pushing. A push in progress sends its remaining packets immediately. It may be
-// called twice, and on a Server that was not opened.
-func (s *Server) closeStatsd() {
-	if s.statsd.cancel != nil {
-		s.statsd.cancel()
+// close stops pushing. A push in progress sends its remaining packets immediately. It may be called
+// twice, and without open.
+func (p *statsd) close() {
+	if p.cancel != nil {
+		p.cancel()
 	}
-	s.statsd.wg.Wait()
+	p.wg.Wait()
 }
 
 // run pushes until ctx ends.

@@ -563,7 +563,7 @@ func TestEphemeral(t *testing.T) {
 // saved returns what nsqd.dat would hold.
 func (l *lab) saved() string {
 	var names []string
-	for _, t := range l.sorted() {
+	for _, t := range l.topics.sorted() {
 		if t.ephemeral {
 			continue
 		}

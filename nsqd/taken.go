@@ -34,8 +34,8 @@ const (
 // enables delivery of the other messages.
 func (s *Server) learn() {
 	defer func() {
-		s.learning.Store(false)
-		for _, t := range s.sorted() {
+		s.queues.learning.Store(false)
+		for _, t := range s.topics.sorted() {
 			for _, c := range t.sorted() {
 				c.mu.Lock()
 				c.rouseForAll()
@@ -143,7 +143,7 @@ func (s *Server) recall() error {
 	if err != nil {
 		return err
 	}
-	if s.left() == 0 {
+	if s.topics.left() == 0 {
 		return os.Remove(s.takenPath())
 	}
 	taken, err := readTaken(bufio.NewReader(bytes.NewReader(b)))

@@ -20,7 +20,8 @@ import (
 type Topic struct {
 	// Read-only.
 	name         string
-	server       *Server
+	env          *queueEnv
+	table        *topicTable
 	ephemeral    bool
 	subscription *lookup.Subscription // changes of channels are reported to it under mu
 
@@ -50,10 +51,12 @@ type Topic struct {
 	room     chan struct{} // signals the pump to check the channels' capacity again
 }
 
-func newTopic(s *Server, name string, paused, starting bool) (*Topic, error) {
+func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, error) {
+	env := table.env
 	t := &Topic{
 		name:      name,
-		server:    s,
+		env:       env,
+		table:     table,
 		ephemeral: wire.Ephemeral(name),
 		channels:  make(map[string]*Channel),
 		busy:      make(map[string]struct{}),
@@ -64,13 +67,13 @@ func newTopic(s *Server, name string, paused, starting bool) (*Topic, error) {
 	var st *store
 	if !t.ephemeral {
 		var err error
-		if st, err = s.openStore(name, t.handOver); err != nil {
+		if st, err = env.openStore(name, t.handOver); err != nil {
 			return nil, err
 		}
 	}
-	t.backlog.init(&t.mu, st, s.memoryFor(st))
+	t.backlog.init(&t.mu, st, env.memoryFor(st))
 	if st != nil {
-		t.backlog.told = copied{sender: s.sender, queue: name}
+		t.backlog.told = copied{sender: env.sender, queue: name}
 	}
 	if starting {
 		t.starting, t.backlog.wanted = 1, startingRoom
@@ -111,14 +114,14 @@ func (t *Topic) publish(s *shipment, delay time.Duration) error {
 	}
 	kept, err := t.store(s, delay)
 	if err == nil && !t.ephemeral {
-		err = t.server.opts.durability().names(t.server.persist)
+		err = t.env.opts.durability().names(t.env.metadata.persist)
 	}
 	if err != nil {
 		return err
 	}
 	t.messages.Add(uint64(s.count))
 	t.bytes.Add(uint64(s.size))
-	if !kept.Wait() && t.server.opts.CopiesRequired > 1 && !t.ephemeral {
+	if !kept.Wait() && t.env.opts.CopiesRequired > 1 && !t.ephemeral {
 		return errNotCopied
 	}
 	return nil
@@ -138,9 +141,9 @@ func (t *Topic) store(s *shipment, delay time.Duration) (*copies.Receipt, error)
 	if err != nil {
 		return nil, err
 	}
-	defer t.server.reserve.release(claim)
+	defer t.env.reserve.release(claim)
 	now := time.Now()
-	s.stamp(&t.server.ids, now)
+	s.stamp(&t.env.ids, now)
 	batch := s.parcels
 	if delay > 0 {
 		batch = s.deferred(now.Add(delay).UnixNano())
@@ -157,7 +160,7 @@ func (t *Topic) store(s *shipment, delay time.Duration) (*copies.Receipt, error)
 func (t *Topic) begin(s *shipment) ([]*Channel, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.closing || t.server.draining.Load() {
+	if t.closing || t.env.draining.Load() {
 		return nil, ErrClosing
 	}
 	t.publishing.Add(1)
@@ -171,7 +174,7 @@ func (t *Topic) fanOut(channels []*Channel, batch []parcel) error {
 		return channels[0].put(batch, false)
 	}
 	errs := make([]error, len(channels))
-	t.server.opts.durability().toEach(len(channels), func(i int) {
+	t.env.opts.durability().toEach(len(channels), func(i int) {
 		errs[i] = channels[i].put(copiesFor(batch), false)
 	})
 	return errors.Join(errs...)
@@ -229,7 +232,7 @@ func (t *Topic) pump() {
 		return
 	}
 	t.pumping = true
-	t.server.background.Go(t.runPump)
+	t.env.background.Go(t.runPump)
 }
 
 // runPump moves the topic's queued messages to its channels, until the topic is empty or has no
@@ -268,8 +271,8 @@ func (t *Topic) runPump() {
 			}
 		}
 		if err != nil { // the next publish or retryPumps restarts the pump
-			t.server.log.Error(err.Error(), "topic", t.name)
-			t.server.retryPumps()
+			t.env.log.Error(err.Error(), "topic", t.name)
+			t.table.retryPumps()
 			return
 		}
 	}
@@ -280,7 +283,7 @@ func (t *Topic) runPump() {
 // error, the caller still owns the batch. mu is not held.
 func (t *Topic) give(channels []*Channel, batch []parcel) error {
 	claim, refused := t.admitQueued(channels, batch)
-	defer t.server.reserve.release(claim)
+	defer t.env.reserve.release(claim)
 	given, stored := slices.Clone(batch), false
 	for i := range given {
 		if m := given[i].single; m != nil {
@@ -292,7 +295,7 @@ func (t *Topic) give(channels []*Channel, batch []parcel) error {
 	defer t.copying.RUnlock()
 	t.copyOut(channels, given)
 	errs := make([]error, len(channels))
-	t.server.opts.durability().toEach(len(channels), func(i int) {
+	t.env.opts.durability().toEach(len(channels), func(i int) {
 		switch c := channels[i]; {
 		case refused != nil && !c.ephemeral:
 			errs[i] = refused
@@ -324,8 +327,8 @@ func (t *Topic) give(channels []*Channel, batch []parcel) error {
 // before releasing messages that were moved to the channels. A channel reports its own sync
 // failure.
 func (t *Topic) handOver() {
-	if t.server.metadata.loaded.Load() {
-		t.server.persist()
+	if t.env.metadata.loaded.Load() {
+		t.env.metadata.persist()
 	}
 	for _, c := range t.sorted() {
 		if c.backlog.store != nil {
@@ -345,8 +348,8 @@ func (t *Topic) Channel(name string) (*Channel, error) {
 
 // announce logs, stores and registers a new channel.
 func (t *Topic) announce(channel string) {
-	t.server.log.Info("TOPIC(" + t.name + "): new channel(" + channel + ")")
-	t.server.changed(t.name, channel, true)
+	t.env.log.Info("TOPIC(" + t.name + "): new channel(" + channel + ")")
+	t.env.metadata.changed(t.name, channel, true)
 }
 
 // A channelOrigin is the reason for creating a channel.
@@ -382,7 +385,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if err != nil {
 		return nil, false, err
 	}
-	t.server.metadata.version.Add(1)
+	t.env.metadata.version.Add(1)
 	if !c.ephemeral {
 		c.backlog.told.epoch = t.backlog.told.epoch
 		c.backlog.told.created()
@@ -421,14 +424,14 @@ func (t *Topic) DeleteChannel(name string) error {
 	c, ok := t.channels[name]
 	ok = ok && !t.closing
 	if !t.closing && !t.ephemeral {
-		defer t.server.persist()
+		defer t.env.metadata.persist()
 	}
 	if ok {
 		t.detach(c)
 	}
 	t.mu.Unlock()
 	if !ok {
-		t.server.saveSoon()
+		t.env.metadata.saveSoon()
 		return ErrChannelNotFound
 	}
 	return t.discard(c)
@@ -446,14 +449,14 @@ func (t *Topic) forsake(c *Channel) {
 		return
 	}
 	if err := t.discard(c); err != nil {
-		t.server.log.Error(err.Error(), "topic", t.name, "channel", c.name)
+		t.env.log.Error(err.Error(), "topic", t.name, "channel", c.name)
 	}
 }
 
 // detach removes the channel from the topic's map. Its name stays reserved until discard finishes.
 // mu is held.
 func (t *Topic) detach(c *Channel) {
-	t.server.metadata.version.Add(1)
+	t.env.metadata.version.Add(1)
 	delete(t.channels, c.name)
 	t.busy[c.name] = struct{}{}
 	t.route()
@@ -461,15 +464,15 @@ func (t *Topic) detach(c *Channel) {
 
 // discard deletes the messages of a detached channel, disconnects its consumers and frees its name.
 func (t *Topic) discard(c *Channel) error {
-	t.server.log.Info("CHANNEL(" + c.name + "): deleting")
+	t.env.log.Info("CHANNEL(" + c.name + "): deleting")
 	err := c.remove()
 	t.mu.Lock()
 	delete(t.busy, c.name)
 	t.free.Broadcast()
 	t.mu.Unlock()
-	t.server.changed(t.name, c.name, false)
+	t.env.metadata.changed(t.name, c.name, false)
 	if t.ephemeral {
-		err = errors.Join(err, t.server.forsake(t))
+		err = errors.Join(err, t.table.forsake(t))
 	}
 	return err
 }
@@ -493,8 +496,8 @@ func (t *Topic) SetPaused(paused bool) error {
 	t.paused = paused
 	t.route()
 	t.mu.Unlock()
-	t.server.metadata.version.Add(1)
-	return t.server.persist()
+	t.env.metadata.version.Add(1)
+	return t.env.metadata.persist()
 }
 
 // Empty drops the messages queued in the topic itself. Its channels keep their messages.
@@ -549,7 +552,7 @@ func (t *Topic) remove() error {
 	var errs []error
 	for _, c := range t.shut() {
 		errs = append(errs, c.remove())
-		t.server.changed(t.name, c.name, false)
+		t.env.metadata.changed(t.name, c.name, false)
 	}
 	errs = append(errs, t.backlog.empty(t.cancelLoans))
 	t.mu.Lock()
@@ -598,7 +601,7 @@ func (t *Topic) flush() error {
 // close closes the topic and its channels, and writes all their messages to disk.
 func (t *Topic) close() error {
 	err := together(t.shut(), func(c *Channel) error {
-		t.server.log.Info("CHANNEL(" + c.name + "): closing")
+		t.env.log.Info("CHANNEL(" + c.name + "): closing")
 		return c.close()
 	})
 	t.mu.Lock()

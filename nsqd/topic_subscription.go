@@ -14,9 +14,9 @@ func (t *Topic) subscribe(saved *savedTopic) {
 	defer t.mu.Unlock()
 	var held bool
 	if saved == nil {
-		t.subscription, held = t.server.links.Subscribe(t.name, follower{t})
+		t.subscription, held = t.env.links.Subscribe(t.name, follower{t})
 	} else {
-		t.subscription, held = t.server.links.Resume(t.name, follower{t}, saved.Subscription)
+		t.subscription, held = t.env.links.Resume(t.name, follower{t}, saved.Subscription)
 	}
 	if held {
 		t.starting++
@@ -50,7 +50,7 @@ func (f follower) Apply(next func() lookup.Update) error {
 		t.logPause(name, paused)
 	}
 	if len(u.Skipped) > 0 {
-		t.server.log.Warn("TOPIC("+t.name+"): the registry lists channels that may have been deleted on this nsqd; create them here if they are needed",
+		t.env.log.Warn("TOPIC("+t.name+"): the registry lists channels that may have been deleted on this nsqd; create them here if they are needed",
 			"channels", strings.Join(u.Skipped, ","))
 	}
 	var errs []error
@@ -66,7 +66,7 @@ func (f follower) Apply(next func() lookup.Update) error {
 		}
 	}
 	if !t.ephemeral && (u.Save || len(u.Paused) > 0) {
-		t.server.saveSoon()
+		t.env.metadata.saveSoon()
 	}
 	return errors.Join(errs...)
 }
@@ -89,9 +89,9 @@ func (t *Topic) followPause(channel string, paused bool) (changed bool) {
 func (t *Topic) logPause(channel string, paused bool) {
 	subject, fix := t.describePause(channel)
 	if paused {
-		t.server.log.Warn(subject + " is paused because the registry has a pause for it; to resume, run: " + fix)
+		t.env.log.Warn(subject + " is paused because the registry has a pause for it; to resume, run: " + fix)
 	} else {
-		t.server.log.Info(subject + " is unpaused because it was unpaused in the registry")
+		t.env.log.Info(subject + " is unpaused because it was unpaused in the registry")
 	}
 }
 
@@ -99,7 +99,7 @@ func (t *Topic) logPause(channel string, paused bool) {
 func (t *Topic) logLocalUnpause(channel string) {
 	if t.subscription.Paused(channel) {
 		subject, fix := t.describePause(channel)
-		t.server.log.Info(subject + " is unpaused on this nsqd; while the registry has a pause for it, new nsqds start it paused. To clear that pause, run: " + fix)
+		t.env.log.Info(subject + " is unpaused on this nsqd; while the registry has a pause for it, new nsqds start it paused. To clear that pause, run: " + fix)
 	}
 }
 

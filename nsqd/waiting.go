@@ -62,7 +62,7 @@ func (c *Channel) list(most int, fetch bool) ([]WaitingMessage, error) {
 			return nil, err
 		}
 	}
-	now, wall := c.server.clock(), time.Now()
+	now, wall := c.env.clock(), time.Now()
 	var seen []WaitingMessage
 	add := func(m *Message, state string) {
 		w := lookAt(m, state)

@@ -25,11 +25,11 @@ func wakeFew(t *testing.T, change func(*Options)) {
 	o.DataPath = t.TempDir()
 	change(o)
 	s := New(o, testLog(t))
-	topic, _, err := s.topic("t", false, false)
+	topic, _, err := s.topics.open("t", false, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.closeTopics()
+	defer s.topics.close()
 	c, err := topic.Channel("c")
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func wakeFew(t *testing.T, change func(*Options)) {
 		if n != 1 {
 			t.Fatalf("%s: %d of %d consumers were woken for one message", what, n, len(consumers))
 		}
-		if s.zoneAware && one.zone != "here" {
+		if s.queues.zoneAware && one.zone != "here" {
 			t.Fatalf("%s: one that is far was woken", what)
 		}
 		batch := c.take(one, nil)

@@ -5,6 +5,9 @@ import "time"
 // With --enable-experiment=topology-aware-consumption, a message goes to a ready consumer in the
 // nsqd's zone, or else to one in its region, or else to any consumer.
 
+// experimentTopology is a value of --enable-experiment.
+const experimentTopology = "topology-aware-consumption"
+
 // distance is the topological distance of a consumer from the server.
 type distance int
 
@@ -15,13 +18,13 @@ const (
 )
 
 // distance returns the consumer's distance. It is always sameZone if the experiment is disabled.
-func (s *Server) distance(co *consumer) distance {
+func (e *queueEnv) distance(co *consumer) distance {
 	switch {
-	case !s.zoneAware:
+	case !e.zoneAware:
 		return sameZone
-	case s.opts.TopologyZone != "" && co.zone == s.opts.TopologyZone:
+	case e.opts.TopologyZone != "" && co.zone == e.opts.TopologyZone:
 		return sameZone
-	case s.opts.TopologyRegion != "" && co.region == s.opts.TopologyRegion:
+	case e.opts.TopologyRegion != "" && co.region == e.opts.TopologyRegion:
 		return sameRegion
 	default:
 		return elsewhere
@@ -42,7 +45,7 @@ func (c *Channel) mayTake(co *consumer) bool {
 	if nearer == 0 {
 		return true
 	}
-	now := c.server.clock()
+	now := c.env.clock()
 	for _, other := range c.consumers {
 		if other.room() == 0 || other.distance >= co.distance {
 			continue
@@ -59,7 +62,7 @@ func (c *Channel) mayTake(co *consumer) bool {
 
 // countLocality counts n messages delivered to the consumer. mu is held.
 func (c *Channel) countLocality(co *consumer, n uint64) {
-	if !c.server.zoneAware {
+	if !c.env.zoneAware {
 		return
 	}
 	switch co.distance {

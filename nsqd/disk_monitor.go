@@ -1,0 +1,124 @@
+package nsqd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/diskspace"
+	"nsqraft/internal/durable"
+)
+
+// A diskMonitor checks the data directory and its free space, and updates the server's health.
+type diskMonitor struct {
+	// Read-only.
+	opts     *Options
+	log      hclog.Logger
+	health   *health
+	reserve  *reserve // may be nil
+	metadata *metadataFile
+	giveBack func() // removes the consumed segments of all disk queues
+
+	free atomic.Pointer[int64] // bytes at the last check; nil if unknown
+}
+
+const (
+	// probeInterval is the interval between test writes to a full disk.
+	probeInterval = 2 * time.Second
+
+	// probeSize is the number of bytes that must fit for the disk not to count as full.
+	probeSize = 256 << 10
+)
+
+// watchHealth clears the failures caused by a shortage of disk space or file descriptors once a
+// test write succeeds. Without it, a failed topic that receives no further publish would keep the
+// server unhealthy forever.
+func (d *diskMonitor) watchHealth(ctx context.Context) {
+	for {
+		select {
+		case <-d.health.wake:
+		case <-ctx.Done():
+			return
+		}
+		for names := d.health.wanting(); len(names) > 0; names = d.health.wanting() {
+			select {
+			case <-time.After(probeInterval):
+			case <-ctx.Done():
+				return
+			}
+			if !d.writable() {
+				d.giveBack()
+				continue
+			}
+			for _, name := range names {
+				d.health.succeeded(name)
+			}
+			d.log.Info("disk writes succeed again")
+		}
+	}
+}
+
+// writable reports whether a probe file can be written without using the disk reserve.
+func (d *diskMonitor) writable() bool {
+	if !d.reserve.claim(probeSize, rewriteMargin) {
+		return false
+	}
+	defer d.reserve.release(probeSize)
+	return probe(d.opts.DataPath) == nil
+}
+
+// full reports whether the last measurement found less than probeSize bytes free.
+func (d *diskMonitor) full() bool {
+	free := d.free.Load()
+	return free != nil && *free < probeSize
+}
+
+// watchInterval is the interval between checks of the data directory. Messages acknowledged between
+// its loss and the next check are lost too.
+const watchInterval = time.Second
+
+// watchDisk periodically checks that the data directory still exists, measures its free space, and
+// calls reportState before each check. It runs in its own goroutine, because a
+// hung disk blocks the caller of these checks.
+func (d *diskMonitor) watchDisk(ctx context.Context, folder *durable.Folder, reportState func()) {
+	for {
+		reportState()
+		err := folder.Check()
+		switch known := d.health.lost() != nil; {
+		case errors.Is(err, durable.ErrLost) && !known:
+			d.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
+			d.metadata.written.Store(false) // a replacement directory needs nsqd.dat too
+		case err == nil && known:
+			d.health.found()
+			d.log.Info("the data directory is available again", "path", d.opts.DataPath)
+		}
+		d.reserve.measure()
+		if free, err := diskspace.Free(filepath.Clean(d.opts.DataPath)); err == nil {
+			d.free.Store(&free)
+		} else {
+			d.free.Store(nil)
+		}
+		select {
+		case <-time.After(watchInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// probe writes, syncs and removes a test file in dir, or in the working directory if dir is empty.
+func probe(dir string) error {
+	f, err := os.CreateTemp(filepath.Clean(dir), "nsqd.probe.*.tmp")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	_, err = f.Write(make([]byte, probeSize))
+	return errors.Join(err, f.Sync(), f.Close())
+}

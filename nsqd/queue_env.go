@@ -1,0 +1,54 @@
+package nsqd
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/internal/lookup"
+)
+
+// A queueEnv holds the settings and services that all topics and channels of a server share. They
+// have no other access to the server.
+type queueEnv struct {
+	// Read-only once a topic exists.
+	opts       *Options
+	log        hclog.Logger
+	started    time.Time
+	zoneAware  bool
+	health     *health
+	reserve    *reserve // nil if no message is kept in memory only
+	metadata   *metadataFile
+	links      *lookup.Client
+	sender     *copies.Sender  // nil without --copies=2
+	background *sync.WaitGroup // Server.Close waits for it
+	stopping   context.Context // cancelled when Server.Close begins
+
+	ids      ids
+	draining atomic.Bool // new topics and messages are rejected
+	learning atomic.Bool // delivery is suspended: see Server.learn
+}
+
+// clock returns the monotonic time since the server was created, in nanoseconds.
+func (e *queueEnv) clock() int64 { return int64(time.Since(e.started)) }
+
+// memoryFor returns the limit on memory-only messages for a topic or channel with the given store,
+// which is nil for an ephemeral queue.
+func (e *queueEnv) memoryFor(store *store) int64 {
+	switch {
+	case store == nil:
+		return e.opts.MemQueueSize
+	case e.draining.Load():
+		return 0
+	}
+	return e.opts.durability().inMemory(e.opts.MemQueueSize)
+}
+
+// openStore opens the store of the named topic or channel. For letGo, see the function openStore.
+func (e *queueEnv) openStore(name string, letGo func()) (*store, error) {
+	return openStore(e.opts, name, letGo, e.health, e.reserve, e.log)
+}
