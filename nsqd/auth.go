@@ -32,18 +32,18 @@ func (c *client) authenticate(params [][]byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.about.auth != nil && c.about.auth.Grants() > 0 {
+	if c.info.auth != nil && c.info.auth.Grants() > 0 {
 		return nil, invalid("AUTH already set")
 	}
 	if !c.srv.auth.Enabled() {
-		return nil, refusal("E_AUTH_DISABLED", "AUTH disabled")
+		return nil, protocolError("E_AUTH_DISABLED", "AUTH disabled")
 	}
 	state, err := c.queryAuth(string(secret))
 	if err != nil {
-		return nil, refusal("E_AUTH_FAILED", "AUTH failed")
+		return nil, protocolError("E_AUTH_FAILED", "AUTH failed")
 	}
 	if state.Grants() == 0 {
-		return nil, refusal("E_UNAUTHORIZED", "AUTH no authorizations found")
+		return nil, protocolError("E_UNAUTHORIZED", "AUTH no authorizations found")
 	}
 	answer, err := json.Marshal(struct {
 		Identity        string `json:"identity"`
@@ -51,7 +51,7 @@ func (c *client) authenticate(params [][]byte) ([]byte, error) {
 		PermissionCount int    `json:"permission_count"`
 	}{state.Identity, state.IdentityURL, state.Grants()})
 	if err != nil {
-		return nil, refusal("E_AUTH_ERROR", "AUTH error %v", err)
+		return nil, protocolError("E_AUTH_ERROR", "AUTH error %v", err)
 	}
 	return answer, nil
 }
@@ -61,7 +61,7 @@ func (c *client) authenticate(params [][]byte) ([]byte, error) {
 func (c *client) queryAuth(secret string) (*auth.State, error) {
 	state, err := c.srv.auth.Query(c.srv.stopping, auth.Request{
 		RemoteIP:   hostOf(c.conn.RemoteAddr().String()),
-		TLS:        c.about.tls != nil,
+		TLS:        c.info.tls != nil,
 		Secret:     secret,
 		CommonName: c.commonName(),
 	})
@@ -70,17 +70,17 @@ func (c *client) queryAuth(secret string) (*auth.State, error) {
 		return nil, err
 	}
 	c.mu.Lock()
-	c.about.auth = state
+	c.info.auth = state
 	c.mu.Unlock()
 	return state, nil
 }
 
 // commonName returns the common name of the client's certificate, or "" if it presented none.
 func (c *client) commonName() string {
-	if c.about.tls == nil || len(c.about.tls.PeerCertificates) == 0 {
+	if c.info.tls == nil || len(c.info.tls.PeerCertificates) == 0 {
 		return ""
 	}
-	return c.about.tls.PeerCertificates[0].Subject.CommonName
+	return c.info.tls.PeerCertificates[0].Subject.CommonName
 }
 
 // authorize returns an error unless the client may use command on the topic and channel. channel is
@@ -89,26 +89,26 @@ func (c *client) authorize(command, topic, channel string) error {
 	if !c.srv.auth.Enabled() {
 		return nil
 	}
-	state, err := c.granted(command)
+	state, err := c.permissions(command)
 	if err == nil && !state.Allows(topic, channel) {
-		err = refusal("E_UNAUTHORIZED", "AUTH failed for %s on %q %q", command, topic, channel)
+		err = protocolError("E_UNAUTHORIZED", "AUTH failed for %s on %q %q", command, topic, channel)
 	}
 	return err
 }
 
-// granted returns the client's permissions, and refreshes them if they have expired. An auth server
+// permissions returns the client's permissions, and refreshes them if they have expired. An auth server
 // must be configured.
-func (c *client) granted(command string) (*auth.State, error) {
-	state := c.about.auth
+func (c *client) permissions(command string) (*auth.State, error) {
+	state := c.info.auth
 	if state == nil || state.Grants() == 0 {
-		return nil, refusal("E_AUTH_FIRST", "AUTH required before %s", command)
+		return nil, protocolError("E_AUTH_FIRST", "AUTH required before %s", command)
 	}
 	if time.Now().Before(state.Expires) {
 		return state, nil
 	}
 	state, err := c.queryAuth(state.Secret)
 	if err != nil {
-		return nil, refusal("E_AUTH_FAILED", "AUTH failed")
+		return nil, protocolError("E_AUTH_FAILED", "AUTH failed")
 	}
 	return state, nil
 }
@@ -120,6 +120,6 @@ func (c *client) authorizeCopies(command string) error {
 	if !c.srv.auth.Enabled() {
 		return nil
 	}
-	_, err := c.granted(command)
+	_, err := c.permissions(command)
 	return err
 }

@@ -16,13 +16,13 @@ import (
 // during that time.
 type backlog struct {
 	// Read-only.
-	mu    *sync.Mutex // the owner's
-	store *store      // nil if ephemeral: messages that do not fit in memory are dropped
-	pins  int         // see held.wasteful
+	mu               *sync.Mutex // the owner's
+	store            *store      // nil if ephemeral: messages that do not fit in memory are dropped
+	compactThreshold int         // see held.wasteful
 
 	// Guarded by mu.
 	limit      int   // maximum of memory-only messages; 0 with a store: even deferred messages go to disk
-	wanted     int64 // messages that consumers are ready for; raises the limit if there is no store
+	readyCount int64 // messages that consumers are ready for; raises the limit if there is no store
 	memory     ring
 	reserved   int        // memory slots reserved by calls of put in progress
 	diskInUse  bool       // see lockDisk
@@ -36,25 +36,25 @@ type backlog struct {
 	// known indexes a channel's unfinished messages that were delivered, borrowed or read from disk,
 	// and the messages that have an unread copy on disk (see copiesOf). It is nil in a topic, which
 	// writes no such copies.
-	known     map[MessageID]*Message
-	knownPeak int // see shrunk
-	told      copied
-	copies    int // unread copies on disk
-	useless   int // unread copies whose messages are finished
+	known          map[MessageID]*Message
+	knownPeak      int // see shrunk
+	replication    copied
+	unreadCopies   int // unread copies on disk
+	obsoleteCopies int // unread copies whose messages are finished
 
 	borrowed borrowed // empty in a topic
 
-	aside map[MessageID]struct{} // messages that the replica took over: see Server.learn
+	suppressed map[MessageID]struct{} // messages that the replica took over: see Server.learn
 }
 
 func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
-	b.mu, b.store, b.limit, b.pins = mu, s, int(limit), pinned
+	b.mu, b.store, b.limit, b.compactThreshold = mu, s, int(limit), compactThreshold
 	b.diskFree = sync.NewCond(mu)
 }
 
-// bypassed reports whether put would write all messages to disk and keep none in memory. mu is not
+// bypassesMemory reports whether put would write all messages to disk and keep none in memory. mu is not
 // held.
-func (b *backlog) bypassed(stored bool) bool {
+func (b *backlog) bypassesMemory(stored bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.store != nil && (stored || b.limit == 0)
@@ -66,10 +66,10 @@ func (b *backlog) bypassed(stored bool) bool {
 //
 // stored means that the messages come from a disk queue; they then all go to the store, if there is
 // one. mu is not held.
-func (b *backlog) put(batch []parcel, stored bool) (inMemory []parcel, err error) {
+func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) {
 	n := countOf(batch)
 	b.mu.Lock()
-	room := min(n, b.room())
+	room := min(n, b.freeSlots())
 	if stored && b.store != nil {
 		room = 0
 	}
@@ -92,25 +92,25 @@ func (b *backlog) put(batch []parcel, stored bool) (inMemory []parcel, err error
 	return inMemory, nil
 }
 
-// room returns how many more messages fit in memory. mu is held.
-func (b *backlog) room() int {
+// freeSlots returns how many more messages fit in memory. mu is held.
+func (b *backlog) freeSlots() int {
 	room := b.limit - b.memory.len() - b.reserved
 	if b.store == nil {
-		room += int(b.wanted)
+		room += int(b.readyCount)
 	}
 	return max(0, room)
 }
 
-// arrived adds the messages returned by put to the memory queue and ends their reservation. mu is
+// commitPut adds the messages returned by put to the memory queue and ends their reservation. mu is
 // held.
-func (b *backlog) arrived(inMemory []parcel) {
+func (b *backlog) commitPut(inMemory []chunk) {
 	b.reserved -= countOf(inMemory)
 	b.memory.pushAll(inMemory)
 	b.account(diskSize(inMemory))
 }
 
-// wait appends a message that was already read or delivered to the memory queue. mu is held.
-func (b *backlog) wait(m *Message) { b.memory.push(parcel{count: 1, single: m}) }
+// pushBack appends a message that was already read or delivered to the memory queue. mu is held.
+func (b *backlog) pushBack(m *Message) { b.memory.push(chunk{count: 1, single: m}) }
 
 // onDisk returns the number of unread records in the disk queue, including copies. mu need not be
 // held.
@@ -122,16 +122,16 @@ func (b *backlog) onDisk() int64 {
 }
 
 // backendDepth returns the number of messages queued on disk, excluding copies. mu is held.
-func (b *backlog) backendDepth() int64 { return max(0, b.onDisk()-int64(b.copies)) }
+func (b *backlog) backendDepth() int64 { return max(0, b.onDisk()-int64(b.unreadCopies)) }
 
-// later returns how many messages queued on disk are deferred beyond now, in Unix nanoseconds. It
+// deferredOnDisk returns how many messages queued on disk are deferred beyond now, in Unix nanoseconds. It
 // is not known which copies are deferred, so all copies are subtracted and the result may be too
 // low. mu is held.
-func (b *backlog) later(now int64) int64 {
+func (b *backlog) deferredOnDisk(now int64) int64 {
 	if b.store == nil {
 		return 0
 	}
-	return min(b.backendDepth(), max(0, b.store.until.later(now)-int64(b.copies)))
+	return min(b.backendDepth(), max(0, b.store.deadlines.countAfter(now)-int64(b.unreadCopies)))
 }
 
 // depth returns the number of queued messages, in memory and on disk. mu is held.
@@ -158,8 +158,8 @@ func (b *backlog) unlockDisk() {
 func (b *backlog) hold(messages []*Message) []*Message {
 	fresh := messages[:0]
 	for _, m := range messages {
-		if _, aside := b.aside[m.ID]; aside {
-			delete(b.aside, m.ID)
+		if _, aside := b.suppressed[m.ID]; aside {
+			delete(b.suppressed, m.ID)
 			m.ticket = b.held.add(m)
 			b.done(m)
 			continue
@@ -175,28 +175,28 @@ func (b *backlog) hold(messages []*Message) []*Message {
 		}
 		b.releasable += b.held.finish(known.ticket)
 		b.unreserve(known)
-		if known.over {
+		if known.finished {
 			known.Body = m.Body // gives the record its weight
 		}
 		known.ticket = b.held.add(known)
-		if known.copied {
-			known.copied = false
-			b.copies--
-			if known.over {
-				b.useless--
+		if known.hasUnreadCopy {
+			known.hasUnreadCopy = false
+			b.unreadCopies--
+			if known.finished {
+				b.obsoleteCopies--
 				b.done(known)
 			}
 		}
 	}
-	b.letGo()
+	b.releaseFinished()
 	return fresh
 }
 
-// copiesOf returns copies of messages that stay in memory. The caller appends the copies to the
+// cloneForDisk returns copies of messages that stay in memory. The caller appends the copies to the
 // disk queue and then calls copied, which releases the earlier records, if there are any. hold
 // recognizes a copy by its ID when it is read. until returns a message's deferral deadline, or 0.
 // mu is held.
-func copiesOf(messages []*Message, until func(*Message) int64) []*Message {
+func cloneForDisk(messages []*Message, until func(*Message) int64) []*Message {
 	copies := make([]*Message, len(messages))
 	for i, m := range messages {
 		copies[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: until(m), ticket: m.ticket}
@@ -204,29 +204,29 @@ func copiesOf(messages []*Message, until func(*Message) int64) []*Message {
 	return copies
 }
 
-// copied records that copies[i], a copy of messages[i], was written to disk. The caller holds mu,
+// markRewritten records that copies[i], a copy of messages[i], was written to disk. The caller holds mu,
 // and has held the disk lock since copiesOf.
-func (b *backlog) copied(messages, copies []*Message) {
+func (b *backlog) markRewritten(messages, copies []*Message) {
 	for i, m := range messages[:len(copies)] {
 		if until := copies[i].notBefore; until != 0 {
 			m.notBefore = until // now recorded in the deadlines file
 		}
-		if m.over { // finished during the write
-			b.useless++
+		if m.finished { // finished during the write
+			b.obsoleteCopies++
 		} else {
 			b.unreserve(m)
 			b.releasable += b.held.finish(m.ticket)
 		}
-		m.ticket, m.copied = 0, true
-		b.copies++
+		m.ticket, m.hasUnreadCopy = 0, true
+		b.unreadCopies++
 		b.known[m.ID] = m
 	}
-	b.letGo()
+	b.releaseFinished()
 }
 
 // evicted forgets messages that left memory for the tail of the disk queue, and releases their
 // earlier records. The caller has held the disk lock since the write, and holds mu.
-func (b *backlog) evicted(batch []parcel) {
+func (b *backlog) evicted(batch []chunk) {
 	b.volatileBytes -= volatileSize(batch)
 	for _, p := range batch {
 		if m := p.single; m != nil {
@@ -235,13 +235,13 @@ func (b *backlog) evicted(batch []parcel) {
 			b.releasable += b.held.finish(m.ticket)
 		}
 	}
-	b.letGo()
+	b.releaseFinished()
 }
 
 // forgetKnown prepares queued or deferred messages for being moved from memory to the tail of the
 // disk queue. It removes them from the index, so that hold does not mistake them for copies. For
 // until, see copiesOf. mu is held.
-func (b *backlog) forgetKnown(batch []parcel, until func(*Message) int64) {
+func (b *backlog) forgetKnown(batch []chunk, until func(*Message) int64) {
 	for _, p := range batch {
 		if m := p.single; m != nil {
 			m.notBefore = until(m)
@@ -250,9 +250,9 @@ func (b *backlog) forgetKnown(batch []parcel, until func(*Message) int64) {
 	}
 }
 
-// volatile removes the memory-only messages from the memory queue and returns them. It also sets
+// takeVolatile removes the memory-only messages from the memory queue and returns them. It also sets
 // the memory limit to 0, so that all later messages go to disk. mu is held.
-func (b *backlog) volatile() (only []parcel) {
+func (b *backlog) takeVolatile() (only []chunk) {
 	b.limit = 0
 	var stored ring
 	for _, p := range b.memory.take() {
@@ -279,10 +279,10 @@ func (b *backlog) unreserve(m *Message) {
 // held.
 func (b *backlog) done(m *Message) {
 	b.unreserve(m)
-	m.over = true
-	b.told.finished(m.ID)
-	if m.copied {
-		b.useless++
+	m.finished = true
+	b.replication.finished(m.ID)
+	if m.hasUnreadCopy {
+		b.obsoleteCopies++
 		m.Body = nil // the ID suffices to recognize the copy
 		return
 	}
@@ -292,21 +292,21 @@ func (b *backlog) done(m *Message) {
 	}
 	b.releasable += b.held.finish(m.ticket)
 	if m.notBefore != 0 {
-		b.store.until.take(m.ID)
+		b.store.deadlines.take(m.ID)
 	}
 }
 
 // recycle makes a finished message available for reuse, unless a copy of it is unread or may be
 // being written. mu is held.
 func (b *backlog) recycle(m *Message) {
-	if !m.copied && !b.diskInUse {
+	if !m.hasUnreadCopy && !b.diskInUse {
 		m.recycle()
 	}
 }
 
 // finished calls done for every message of the batch, and then letGo. The caller must not use the
 // messages afterwards. mu is held.
-func (b *backlog) finished(batch []parcel) {
+func (b *backlog) finished(batch []chunk) {
 	for _, p := range batch {
 		if p.single != nil {
 			b.done(p.single)
@@ -314,18 +314,18 @@ func (b *backlog) finished(batch []parcel) {
 			continue
 		}
 		b.volatileBytes -= p.diskSize()
-		if b.told.sender != nil {
+		if b.replication.sender != nil {
 			for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
-				b.told.finished(MessageID(rest[frameHeader-len(MessageID{}):]))
+				b.replication.finished(MessageID(rest[frameHeader-len(MessageID{}):]))
 			}
 		}
 	}
-	b.letGo()
+	b.releaseFinished()
 }
 
-// letGo releases the disk records, the disk reserve and the index space of finished messages. mu
+// releaseFinished releases the disk records, the disk reserve and the index space of finished messages. mu
 // is held.
-func (b *backlog) letGo() {
+func (b *backlog) releaseFinished() {
 	b.account(0)
 	b.known = shrunk(b.known, &b.knownPeak)
 	if b.releasable > 0 {
@@ -340,7 +340,7 @@ const writeSizeLimit = 4 << 20
 
 // write moves messages that the caller took from memory to disk, using the space reserved for
 // them. It returns the parcels that were not written. mu is not held.
-func (b *backlog) write(batch []parcel) (left []parcel, err error) {
+func (b *backlog) write(batch []chunk) (left []chunk, err error) {
 	left, err = b.writeWith(b.store.put, batch)
 	written := volatileSize(batch[:len(batch)-len(left)])
 	b.mu.Lock()
@@ -350,7 +350,7 @@ func (b *backlog) write(batch []parcel) (left []parcel, err error) {
 }
 
 // writeUnreserved is writeWith for optional writes, which must leave the disk reserve intact.
-func (b *backlog) writeUnreserved(put func([]parcel) error, batch []parcel) (left []parcel, err error) {
+func (b *backlog) writeUnreserved(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
 	size := diskSize(batch)
 	if size > 0 && !b.store.reserve.claim(size, rewriteMargin) {
 		return batch, errReserved
@@ -361,7 +361,7 @@ func (b *backlog) writeUnreserved(put func([]parcel) error, batch []parcel) (lef
 
 // writeWith passes the batch to put in parts and returns the parcels that were not written. mu is
 // not held.
-func (b *backlog) writeWith(put func([]parcel) error, batch []parcel) (left []parcel, err error) {
+func (b *backlog) writeWith(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
 	for len(batch) > 0 {
 		n, size := 0, 0
 		for n < len(batch) && size < writeSizeLimit {
@@ -385,7 +385,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.lockDisk()
 	defer b.unlockDisk()
 	b.memory.clear()
-	b.told.emptied()
+	b.replication.emptied()
 	if meanwhile != nil {
 		meanwhile()
 	}
@@ -393,8 +393,8 @@ func (b *backlog) empty(meanwhile func()) error {
 	clear(b.known)
 	b.borrowed.repayAll()
 	b.volatileBytes = 0
-	b.letGo()
-	b.copies, b.useless = 0, 0
+	b.releaseFinished()
+	b.unreadCopies, b.obsoleteCopies = 0, 0
 	if b.store == nil {
 		return nil
 	}
@@ -406,18 +406,18 @@ func (b *backlog) empty(meanwhile func()) error {
 
 // close writes the remaining messages to disk and closes the store. The backlog must no longer be
 // in use.
-func (b *backlog) close(messages []parcel) error {
+func (b *backlog) close(messages []chunk) error {
 	if b.store == nil {
 		return nil
 	}
-	var volatile, read []parcel
+	var volatile, read []chunk
 	var unmoved []*Message // only their deadlines are updated
 	for _, p := range messages {
 		switch {
 		case !p.stored():
 			volatile = append(volatile, p)
 		case p.single.borrowed: // the topic keeps it
-		case p.single.copied:
+		case p.single.hasUnreadCopy:
 			unmoved = append(unmoved, p.single)
 		default:
 			read = append(read, p)
@@ -437,12 +437,12 @@ func (b *backlog) close(messages []parcel) error {
 	for _, p := range left {
 		unmoved = append(unmoved, p.single)
 	}
-	return errors.Join(lost, err, b.store.until.replace(unmoved), b.store.close())
+	return errors.Join(lost, err, b.store.deadlines.replace(unmoved), b.store.close())
 }
 
 // salvage is the last attempt to write memory-only messages. If they do not all fit, it writes as
 // many as possible, without their deadlines. The error reports the number lost. mu is not held.
-func (b *backlog) salvage(batch []parcel) error {
+func (b *backlog) salvage(batch []chunk) error {
 	left, _ := b.write(batch) // a lasting error recurs below
 	for i, p := range left {
 		if p.single != nil {

@@ -30,27 +30,27 @@ type Channel struct {
 	env       *queueEnv
 	ephemeral bool
 
-	mu        sync.Mutex
-	backlog   backlog
-	flights   flights
-	deferred  deferred
-	consumers []*consumer                // subscribed
-	idle      [elsewhere + 1][]*consumer // consumers waiting for messages, by distance, longest wait first
-	roomy     [elsewhere + 1]int         // number of consumers that can accept a message, by distance
-	paused    bool
-	closing   bool
-	deleted   bool
-	timer     *time.Timer
-	armed     int64 // when the timer fires, by queueEnv.clock; 0 if it is not armed
-	latency   *latency
+	mu             sync.Mutex
+	backlog        backlog
+	flights        flights
+	deferred       deferred
+	consumers      []*consumer                // subscribed
+	idle           [elsewhere + 1][]*consumer // consumers waiting for messages, by distance, longest wait first
+	readyConsumers [elsewhere + 1]int         // number of consumers that can accept a message, by distance
+	paused         bool
+	closing        bool
+	deleted        bool
+	timer          *time.Timer
+	armed          int64 // when the timer fires, by queueEnv.clock; 0 if it is not armed
+	latency        *latency
 
 	round        int   // deliveries left in the current round; see rounds.go
 	readAfter    int64 // earliest retry of a failed disk read, by queueEnv.clock
 	rewriteAfter int64 // earliest retry of a failed rewrite, by queueEnv.clock
 
-	messages, finished              uint64
-	requeues, timeouts              uint64
-	zoneLocal, regionLocal, further uint64
+	messages, finished             uint64
+	requeues, timeouts             uint64
+	zoneLocal, regionLocal, global uint64
 }
 
 // takeMessages is the maximum number of messages that a consumer takes at a time.
@@ -76,20 +76,20 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	c.backlog.borrowed.lender = t
 	c.backlog.known = make(map[MessageID]*Message)
 	if s != nil {
-		c.backlog.told = copied{sender: t.env.sender, queue: s.name}
+		c.backlog.replication = copied{sender: t.env.sender, queue: s.name}
 	}
 	return c, nil
 }
 
 // put queues a batch. stored means that the messages come from a disk queue; a durable channel then
 // writes them all to disk. After an error, none of the batch is queued.
-func (c *Channel) put(batch []parcel, stored bool) error {
+func (c *Channel) put(batch []chunk, stored bool) error {
 	if !stored && c.putInMemory(batch) {
 		return nil
 	}
 	now, wall := c.env.clock(), time.Now().UnixNano()
-	var later []parcel
-	if !c.backlog.bypassed(stored) { // otherwise they go to disk, and are deferred when they are read
+	var later []chunk
+	if !c.backlog.bypassesMemory(stored) { // otherwise they go to disk, and are deferred when they are read
 		batch, later = splitDeferred(batch, wall)
 	}
 	inMemory, err := c.backlog.put(batch, stored)
@@ -103,19 +103,19 @@ func (c *Channel) put(batch []parcel, stored bool) error {
 	}
 	c.messages += uint64(len(later))
 	if !c.deleted {
-		c.backlog.arrived(inMemory)
+		c.backlog.commitPut(inMemory)
 		c.backlog.account(diskSize(later))
 		for _, p := range later {
-			c.postpone(p.single, now+p.single.notBefore-wall)
+			c.deferUntil(p.single, now+p.single.notBefore-wall)
 		}
 	}
-	c.took(countOf(batch))
+	c.countQueued(countOf(batch))
 	return nil
 }
 
 // putInMemory is the fast path of put, for a batch of packed, and therefore not deferred, messages
 // that all fit in memory. It reports whether it queued the batch.
-func (c *Channel) putInMemory(batch []parcel) bool {
+func (c *Channel) putInMemory(batch []chunk) bool {
 	n := 0
 	for i := range batch {
 		if batch[i].single != nil {
@@ -125,28 +125,28 @@ func (c *Channel) putInMemory(batch []parcel) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.deleted || c.backlog.room() < n {
+	if c.deleted || c.backlog.freeSlots() < n {
 		return false
 	}
 	c.backlog.memory.pushAll(batch)
 	c.backlog.account(diskSize(batch))
-	c.took(n)
+	c.countQueued(n)
 	return true
 }
 
-// took counts n newly queued messages and wakes consumers for them. mu is held.
-func (c *Channel) took(n int) {
+// countQueued counts n newly queued messages and wakes consumers for them. mu is held.
+func (c *Channel) countQueued(n int) {
 	c.messages += uint64(n)
-	if c.backlog.memory.parcels > packAfter && !c.topic.packer.crowded.Load() {
-		c.topic.packer.crowded.Store(true)
+	if c.backlog.memory.chunks > packAfter && !c.topic.packer.backlogged.Load() {
+		c.topic.packer.backlogged.Store(true)
 	}
-	c.rouse(n)
+	c.wakeConsumers(n)
 }
 
 // splitDeferred separates the messages that are deferred beyond wall, in Unix nanoseconds, from the
 // others.
-func splitDeferred(batch []parcel, wall int64) (now, later []parcel) {
-	isLater := func(p parcel) bool { return p.single != nil && p.single.notBefore > wall }
+func splitDeferred(batch []chunk, wall int64) (now, later []chunk) {
+	isLater := func(p chunk) bool { return p.single != nil && p.single.notBefore > wall }
 	if !slices.ContainsFunc(batch, isLater) {
 		return batch, nil
 	}
@@ -160,9 +160,9 @@ func splitDeferred(batch []parcel, wall int64) (now, later []parcel) {
 	return now, later
 }
 
-// postpone defers the message until due, by queueEnv.clock. mu is held.
-func (c *Channel) postpone(m *Message, due int64) {
-	m.moveOut()
+// deferUntil defers the message until due, by queueEnv.clock. mu is held.
+func (c *Channel) deferUntil(m *Message, due int64) {
+	m.detachBody()
 	m.due = due
 	c.deferred.push(m)
 	c.arm(due)
@@ -186,14 +186,14 @@ func (c *Channel) take(co *consumer, batch []delivery) []delivery {
 	defer c.mu.Unlock()
 	co.sending = 0
 	for {
-		if c.closing || c.paused || co.gone || c.env.learning.Load() {
+		if c.closing || c.paused || co.unsubscribed || c.env.learning.Load() {
 			c.waitForMessages(co)
 			return batch
 		}
 		if co.inFlight >= co.ready {
 			co.waits = waitReady
 			if len(c.consumers) > 1 {
-				c.rouseForAll() // another consumer may have capacity
+				c.wakeForBacklog() // another consumer may have capacity
 			}
 			return batch
 		}
@@ -234,7 +234,7 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 		m := memory.pop()
 		if co.sampleRate > 0 && rand.Int32N(100) >= co.sampleRate {
 			c.backlog.done(m)
-			c.topic.roomCame()
+			c.topic.wakePump()
 			continue
 		}
 		m.Attempts++
@@ -245,22 +245,22 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 		c.flights.add(m)
 		batch = append(batch, delivery{m.ID, m.Timestamp, m.Attempts, m.Body})
 	}
-	c.backlog.letGo()
-	c.resize(co, co.ready, co.inFlight+int64(len(batch)))
+	c.backlog.releaseFinished()
+	c.setCounts(co, co.ready, co.inFlight+int64(len(batch)))
 	if len(batch) > 0 {
 		co.sending = now
 		co.delivered += uint64(len(batch))
 		c.countLocality(co, uint64(len(batch)))
 		c.arm(due)
 		if c.env.zoneAware && memory.len() > 0 {
-			c.arm(now + int64(sendPatience)) // more distant consumers may take the rest then
+			c.arm(now + int64(blockedSendTimeout)) // more distant consumers may take the rest then
 		}
 	}
 	return batch
 }
 
-// rouse wakes up to n idle consumers, the nearest first. mu is held.
-func (c *Channel) rouse(n int) {
+// wakeConsumers wakes up to n idle consumers, the nearest first. mu is held.
+func (c *Channel) wakeConsumers(n int) {
 	if c.paused || c.closing {
 		return
 	}
@@ -270,7 +270,7 @@ func (c *Channel) rouse(n int) {
 			continue
 		}
 		for i, co := range idle[:woken] {
-			co.rouse()
+			co.wakeUp()
 			idle[i] = nil
 		}
 		n -= woken
@@ -280,36 +280,36 @@ func (c *Channel) rouse(n int) {
 	}
 }
 
-// rouseForAll wakes one idle consumer for each queued message. mu is held.
-func (c *Channel) rouseForAll() { c.rouse(int(min(c.backlog.depth(), math.MaxInt32))) }
+// wakeForBacklog wakes one idle consumer for each queued message. mu is held.
+func (c *Channel) wakeForBacklog() { c.wakeConsumers(int(min(c.backlog.depth(), math.MaxInt32))) }
 
-// resize sets the consumer's RDY count and in-flight count, and updates the totals that depend on
+// setCounts sets the consumer's RDY count and in-flight count, and updates the totals that depend on
 // them. mu is held.
-func (c *Channel) resize(co *consumer, ready, inFlight int64) {
-	before := co.room()
+func (c *Channel) setCounts(co *consumer, ready, inFlight int64) {
+	before := co.freeSlots()
 	co.ready, co.inFlight = ready, inFlight
-	after := co.room()
-	c.backlog.wanted += after - before
+	after := co.freeSlots()
+	c.backlog.readyCount += after - before
 	if c.ephemeral && after > before {
-		c.topic.roomCame()
+		c.topic.wakePump()
 	}
 	switch {
 	case before == 0 && after > 0:
-		c.roomy[co.distance]++
+		c.readyConsumers[co.distance]++
 	case before > 0 && after == 0:
-		c.roomy[co.distance]--
+		c.readyConsumers[co.distance]--
 	}
 }
 
-// ended removes the message from the in-flight set, and wakes its consumer if that was at its RDY
+// endFlight removes the message from the in-flight set, and wakes its consumer if that was at its RDY
 // limit. mu is held.
-func (c *Channel) ended(m *Message) {
+func (c *Channel) endFlight(m *Message) {
 	co := m.consumer
 	c.flights.remove(m)
 	m.consumer, m.due = nil, 0
-	c.resize(co, co.ready, co.inFlight-1)
+	c.setCounts(co, co.ready, co.inFlight-1)
 	if co.waits == waitReady {
-		co.rouse()
+		co.wakeUp()
 	}
 }
 
@@ -341,7 +341,7 @@ func (c *Channel) finish(co *consumer, ids []MessageID, failed func(MessageID, e
 			failed(id, err)
 			continue
 		}
-		c.ended(m)
+		c.endFlight(m)
 		c.backlog.done(m)
 		co.finished++
 		c.finished++
@@ -350,7 +350,7 @@ func (c *Channel) finish(co *consumer, ids []MessageID, failed func(MessageID, e
 		}
 		c.backlog.recycle(m)
 	}
-	c.backlog.letGo()
+	c.backlog.releaseFinished()
 	c.compactLater()
 }
 
@@ -362,18 +362,18 @@ func (c *Channel) requeue(co *consumer, id MessageID, delay time.Duration) error
 	if err != nil {
 		return err
 	}
-	c.ended(m)
-	m.moveOut()
+	c.endFlight(m)
+	m.detachBody()
 	co.requeued++
 	c.requeues++
 	if delay > 0 {
-		c.backlog.told.returned(m, time.Now().Add(delay).UnixNano())
-		c.postpone(m, c.env.clock()+int64(delay))
+		c.backlog.replication.returned(m, time.Now().Add(delay).UnixNano())
+		c.deferUntil(m, c.env.clock()+int64(delay))
 		return nil
 	}
-	c.backlog.told.returned(m, 0)
-	c.backlog.wait(m)
-	c.rouse(1)
+	c.backlog.replication.returned(m, 0)
+	c.backlog.pushBack(m)
+	c.wakeConsumers(1)
 	return nil
 }
 
@@ -387,7 +387,7 @@ func (c *Channel) touch(co *consumer, id MessageID, max time.Duration) error {
 		return err
 	}
 	c.flights.remove(m)
-	m.moveOut()
+	m.detachBody()
 	m.due = min(c.env.clock()+co.timeout, m.sent+int64(max))
 	c.flights.add(m)
 	c.arm(m.due)
@@ -402,15 +402,15 @@ func (c *Channel) arm(due int64) {
 	c.armed = due
 	d := time.Duration(max(0, due-c.env.clock()))
 	if c.timer == nil {
-		c.timer = time.AfterFunc(d, c.fallDue)
+		c.timer = time.AfterFunc(d, c.onTimer)
 		return
 	}
 	c.timer.Reset(d)
 }
 
-// fallDue is the timer's callback. It requeues the in-flight messages that have timed out and the
+// onTimer is the timer's callback. It requeues the in-flight messages that have timed out and the
 // deferred messages that are due, runs compaction and stores borrowed messages.
-func (c *Channel) fallDue() {
+func (c *Channel) onTimer() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closing {
@@ -420,23 +420,23 @@ func (c *Channel) fallDue() {
 	now := c.env.clock()
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && m.due <= now; m = l.first {
-			c.ended(m)
-			m.moveOut()
-			c.backlog.told.returned(m, 0)
+			c.endFlight(m)
+			m.detachBody()
+			c.backlog.replication.returned(m, 0)
 			c.timeouts++
-			c.backlog.wait(m)
+			c.backlog.pushBack(m)
 		}
 		if l.first != nil {
 			c.arm(l.first.due)
 		}
 	}
 	for m := c.deferred.popDue(now); m != nil; m = c.deferred.popDue(now) {
-		c.backlog.wait(m)
+		c.backlog.pushBack(m)
 	}
 	if len(c.deferred) > 0 {
 		c.arm(c.deferred[0].due)
 	}
-	c.rouseForAll()
+	c.wakeForBacklog()
 	c.compactOnTimer()
 	c.storeBorrowedOnTimer()
 }
@@ -452,7 +452,7 @@ func (c *Channel) subscribe(co *consumer, limit int) error {
 		return fmt.Errorf("%w: %d", errTooMany, limit)
 	}
 	c.consumers = append(c.consumers, co)
-	co.flying = c.flights.join(co.timeout)
+	co.flightList = c.flights.join(co.timeout)
 	co.distance = c.env.distance(co)
 	return nil
 }
@@ -468,14 +468,14 @@ func (c *Channel) unsubscribe(co *consumer) {
 	}
 	c.consumers = slices.Delete(c.consumers, i, i+1)
 	c.idle[co.distance] = slices.DeleteFunc(c.idle[co.distance], func(other *consumer) bool { return other == co })
-	co.gone = true
-	c.resize(co, 0, co.inFlight)
-	c.flights.leave(co.flying)
-	c.rouseForAll() // this consumer may have been woken for a message that another must now take
+	co.unsubscribed = true
+	c.setCounts(co, 0, co.inFlight)
+	c.flights.leave(co.flightList)
+	c.wakeForBacklog() // this consumer may have been woken for a message that another must now take
 	last := c.ephemeral && len(c.consumers) == 0 && !c.closing
 	c.mu.Unlock()
 	if last {
-		c.topic.forsake(c)
+		c.topic.deleteIfUnused(c)
 	}
 }
 
@@ -494,9 +494,9 @@ func (c *Channel) closeUnused() bool {
 func (c *Channel) setReady(co *consumer, n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.resize(co, n, co.inFlight)
+	c.setCounts(co, n, co.inFlight)
 	if co.waits == waitReady {
-		co.rouse()
+		co.wakeUp()
 	}
 }
 
@@ -507,7 +507,7 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.topic.mu.Unlock()
 	c.mu.Lock()
 	c.paused = paused
-	c.rouseForAll()
+	c.wakeForBacklog()
 	c.mu.Unlock()
 	c.env.metadata.version.Add(1)
 	return c.env.metadata.persist()
@@ -515,25 +515,25 @@ func (c *Channel) SetPaused(paused bool) error {
 
 // Empty drops all queued, deferred and in-flight messages.
 func (c *Channel) Empty() error {
-	err := c.backlog.empty(c.forget)
+	err := c.backlog.empty(c.dropUnqueued)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rouseForAll() // a consumer may have found the disk locked
-	c.topic.roomCame()
+	c.wakeForBacklog() // a consumer may have found the disk locked
+	c.topic.wakePump()
 	return err
 }
 
-// forget drops the deferred and in-flight messages. mu is held.
-func (c *Channel) forget() {
+// dropUnqueued drops the deferred and in-flight messages. mu is held.
+func (c *Channel) dropUnqueued() {
 	c.deferred, c.round = nil, 0
 	for _, m := range c.flights.all() {
-		c.ended(m)
+		c.endFlight(m)
 	}
 }
 
-// shut marks the channel as closing, which stops deliveries and subscriptions, and returns its
+// beginClose marks the channel as closing, which stops deliveries and subscriptions, and returns its
 // consumers.
-func (c *Channel) shut(deleted bool) []*consumer {
+func (c *Channel) beginClose(deleted bool) []*consumer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closing = true
@@ -546,12 +546,12 @@ func (c *Channel) shut(deleted bool) []*consumer {
 
 // remove deletes the channel with its messages and disconnects its consumers.
 func (c *Channel) remove() error {
-	for _, co := range c.shut(true) {
+	for _, co := range c.beginClose(true) {
 		co.evict()
 	}
 	err := c.Empty()
 	c.mu.Lock()
-	c.backlog.told.deleted()
+	c.backlog.replication.deleted()
 	c.mu.Unlock()
 	if c.backlog.store != nil {
 		err = errors.Join(err, c.backlog.store.remove())
@@ -572,19 +572,19 @@ func (c *Channel) flush() error {
 	b.lockDisk()
 	defer b.unlockDisk()
 	c.storeBorrowed()
-	waiting := b.volatile()
+	waiting := b.takeVolatile()
 	var rest deferred
 	for _, m := range c.deferred {
 		if m.stored() {
 			rest.push(m)
 		} else {
-			waiting = append(waiting, parcel{count: 1, single: m})
+			waiting = append(waiting, chunk{count: 1, single: m})
 		}
 	}
 	c.deferred = rest
 	flying := slices.DeleteFunc(c.flights.all(), (*Message).stored)
-	copies := copiesOf(flying, c.until)
-	b.forgetKnown(waiting, c.until)
+	copies := cloneForDisk(flying, c.deferralDeadline)
+	b.forgetKnown(waiting, c.deferralDeadline)
 	c.mu.Unlock()
 	// Write the copies of in-flight messages first, so that they are soon read and recognized.
 	left, err := b.writeWith(b.store.put, singles(copies))
@@ -592,22 +592,22 @@ func (c *Channel) flush() error {
 		waiting, err = b.write(waiting)
 	}
 	c.mu.Lock()
-	b.copied(flying, copies[:len(copies)-len(left)])
+	b.markRewritten(flying, copies[:len(copies)-len(left)])
 	for _, p := range waiting {
 		if p.single != nil && p.single.due != 0 {
-			c.postpone(p.single, p.single.due)
+			c.deferUntil(p.single, p.single.due)
 		} else {
 			b.memory.push(p)
 		}
 	}
-	c.rouseForAll() // a consumer may have found the disk locked
-	c.topic.roomCame()
+	c.wakeForBacklog() // a consumer may have found the disk locked
+	c.topic.wakePump()
 	return err
 }
 
-// until returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not deferred. mu
+// deferralDeadline returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not deferred. mu
 // is held.
-func (c *Channel) until(m *Message) int64 {
+func (c *Channel) deferralDeadline(m *Message) int64 {
 	if now := c.env.clock(); m.consumer == nil && m.due > now {
 		return time.Now().UnixNano() + m.due - now
 	}
@@ -617,14 +617,14 @@ func (c *Channel) until(m *Message) int64 {
 // close writes all messages to disk and closes the store. All publishes to the channel must have
 // finished.
 func (c *Channel) close() error {
-	c.shut(false)
+	c.beginClose(false)
 	b := &c.backlog
 	c.mu.Lock()
 	b.lockDisk() // waits for a read in progress
 	b.unlockDisk()
 	// Read past the copies of finished messages, so that a restart does not deliver them again.
 	// With a long backlog on disk, this would take too long and is skipped.
-	for b.useless > 0 && b.onDisk() > 0 && b.onDisk() <= pinned {
+	for b.obsoleteCopies > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold {
 		if c.readAhead() != nil {
 			break // the unread copies cause duplicates, not loss
 		}
@@ -632,7 +632,7 @@ func (c *Channel) close() error {
 	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred))
 	for _, p := range left {
 		if p.single != nil {
-			p.single.notBefore = c.until(p.single)
+			p.single.notBefore = c.deferralDeadline(p.single)
 		}
 	}
 	c.mu.Unlock()

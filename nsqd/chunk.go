@@ -1,56 +1,211 @@
 package nsqd
 
 import (
-	"sync/atomic"
-	"weak"
+	"bufio"
+	"encoding/binary"
+	"io"
+	"slices"
+	"time"
 )
 
-// packAfter is the number of parcels in a channel's memory queue above which singly published
-// messages are packed into chunks too.
-const packAfter = 64
+// frameHeader is the number of bytes before a body in a disk queue or a parcel.
+const frameHeader = 4 + headerSize
 
-// A chunk is a buffer shared by singly published messages.
+// A chunk holds messages that are queued or about to be queued. Messages that were never delivered
+// are packed in the disk queue format, which costs 30 bytes each and lets all channels share them.
+// Packed bytes are immutable.
 type chunk struct {
-	used  int
-	bytes [16<<10 - 8]byte
+	count  int      // number of messages
+	frames []byte   // the packed messages
+	single *Message // set instead of frames: one message, which belongs to one topic or channel
 }
 
-// A packer stores singly published messages contiguously while a channel has a backlog. Otherwise
-// each message needs its own parcel in every channel, which is larger than the message header. The
-// zero value is ready to use.
-type packer struct {
-	crowded atomic.Bool // a channel has more than packAfter parcels
-
-	// Guarded by the topic's mutex. The pointer is weak, so that only its messages keep a chunk
-	// alive.
-	chunk weak.Pointer[chunk]
+// singles returns one parcel for each message.
+func singles(messages []*Message) []chunk {
+	batch := make([]chunk, len(messages))
+	for i, m := range messages {
+		batch[i] = chunk{count: 1, single: m}
+	}
+	return batch
 }
 
-// gather copies a single small message into the current chunk, directly after the previous one. It
-// does nothing unless a channel is crowded. The topic's mutex is held.
-func (k *packer) gather(s *shipment) {
-	if s.count != 1 || !k.crowded.Load() || len(s.parcels[0].frames) > len(chunk{}.bytes)/8 {
-		return
+// countOf returns how many messages the parcels hold.
+func countOf(batch []chunk) (n int) {
+	for i := range batch {
+		n += batch[i].count
 	}
-	frame := s.parcels[0].frames
-	c := k.chunk.Value()
-	if c == nil || len(c.bytes)-c.used < len(frame) {
-		k.crowded.Store(false) // a channel that is still crowded sets it again
-		c = new(chunk)
-		k.chunk = weak.Make(c)
-	}
-	from := c.used
-	c.used += copy(c.bytes[from:], frame)
-	s.parcels[0].frames = c.bytes[from:c.used]
+	return n
 }
 
-// join extends p by next if their messages are adjacent in memory, and reports whether it did.
-func (p *parcel) join(next *parcel) bool {
-	n := len(p.frames)
-	if n == 0 || len(next.frames) == 0 || cap(p.frames) == n || &p.frames[:n+1][n] != &next.frames[0] {
-		return false
+// split divides the batch after its first n messages.
+func split(batch []chunk, n int) (first, rest []chunk) {
+	for i, p := range batch {
+		if n < p.count {
+			head, tail := p.cut(n)
+			first, rest = batch[:i:i], batch[i:]
+			if n > 0 {
+				first, rest = append(first, head), slices.Concat([]chunk{tail}, batch[i+1:])
+			}
+			return first, rest
+		}
+		n -= p.count
 	}
-	p.frames = p.frames[:n+len(next.frames)]
-	p.count += next.count
-	return true
+	return batch, nil
+}
+
+// cut divides the parcel after its first n messages. n must be less than p.count.
+func (p chunk) cut(n int) (head, tail chunk) {
+	at := 0
+	for range n {
+		at += frameSize(p.frames[at:])
+	}
+	return chunk{count: n, frames: p.frames[:at:at]}, chunk{count: p.count - n, frames: p.frames[at:]}
+}
+
+// frameSize returns the size of the first frame, including its header.
+func frameSize(frames []byte) int { return 4 + int(binary.BigEndian.Uint32(frames)) }
+
+// unpack decodes the first frame into m and returns the remaining frames.
+func (m *Message) unpack(frames []byte) (rest []byte) {
+	n := frameSize(frames)
+	m.decode(frames[4:n]) // cannot fail, because this process packed the frame
+	return frames[n:]
+}
+
+// appendTo appends the parcel to b in the disk queue format.
+func (p *chunk) appendTo(b []byte) []byte {
+	if p.single != nil {
+		return p.single.appendFrame(b)
+	}
+	return append(b, p.frames...)
+}
+
+// stored reports whether the parcel's messages have a record on disk.
+func (p *chunk) stored() bool { return p.single != nil && p.single.stored() }
+
+// size returns the number of bytes that appendTo appends.
+func (p *chunk) size() int {
+	if p.single != nil {
+		return frameHeader + len(p.single.Body)
+	}
+	return len(p.frames)
+}
+
+// unpacked returns the parcel's messages. It creates a new Message for each packed one.
+func (p chunk) unpacked() []*Message {
+	if p.single != nil {
+		return []*Message{p.single}
+	}
+	messages, rest := make([]*Message, p.count), p.frames
+	for i := range messages {
+		messages[i] = newMessage()
+		rest = messages[i].unpack(rest)
+	}
+	return messages
+}
+
+// holds reports whether the parcel contains any of the IDs in w.
+func (p chunk) holds(w idSelection) bool {
+	if p.single != nil {
+		_, ok := w[p.single.ID]
+		return ok
+	}
+	for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
+		if _, ok := w[MessageID(rest[frameHeader-len(MessageID{}):])]; ok {
+			return true
+		}
+	}
+	return false
+}
+
+// cloneForChannel returns the batch for one more channel. Packed messages are shared, and the others are
+// copied.
+func cloneForChannel(batch []chunk) []chunk {
+	if !slices.ContainsFunc(batch, func(p chunk) bool { return p.single != nil }) {
+		return batch
+	}
+	batch = slices.Clone(batch)
+	for i := range batch {
+		if m := batch[i].single; m != nil {
+			one := *m
+			batch[i].single = &one
+		}
+	}
+	return batch
+}
+
+// A publishBatch is the batch of one publish. Its bodies are packed as they arrive. The zero value is
+// empty.
+type publishBatch struct {
+	chunks []chunk
+	count  int
+	size   int64 // total bytes of the bodies
+}
+
+// reserve appends a message and returns the n bytes into which the caller copies its body. others is
+// the number of similar messages expected to follow; space for them is allocated too, up to
+// bodyChunk.
+func (s *publishBatch) reserve(n, others int) []byte {
+	need := frameHeader + n
+	last := len(s.chunks) - 1
+	if last < 0 || cap(s.chunks[last].frames)-len(s.chunks[last].frames) < need {
+		size := need
+		if need <= bodyChunk/8 { // larger ones would leave much of a chunk empty
+			size = min(need*(1+others), bodyChunk)
+		}
+		s.chunks = append(s.chunks, chunk{frames: make([]byte, 0, size)})
+		last++
+	}
+	p := &s.chunks[last]
+	at := len(p.frames)
+	p.frames = p.frames[:at+need]
+	binary.BigEndian.PutUint32(p.frames[at:], uint32(headerSize+n))
+	p.count++
+	s.count++
+	s.size += int64(n)
+	return p.frames[at+frameHeader:]
+}
+
+// read appends a message with a body of n bytes from r. For others, see room.
+func (s *publishBatch) read(r *bufio.Reader, n, others int) error {
+	if frameHeader+n <= bodyChunk {
+		_, err := io.ReadFull(r, s.reserve(n, others))
+		return err
+	}
+	frame, err := readWithHeader(r, frameHeader, n)
+	if err != nil {
+		return err
+	}
+	binary.BigEndian.PutUint32(frame, uint32(headerSize+n))
+	s.chunks = append(s.chunks, chunk{count: 1, frames: frame})
+	s.count++
+	s.size += int64(n)
+	return nil
+}
+
+// assignIDs assigns the messages their IDs and their publish time.
+func (s *publishBatch) assignIDs(g *idGenerator, now time.Time) {
+	number, timestamp := g.take(now, s.count), uint64(now.UnixNano())
+	for _, p := range s.chunks {
+		for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
+			binary.BigEndian.PutUint64(rest[4:], timestamp)
+			id := g.id(number)
+			copy(rest[frameHeader-len(id):], id[:])
+			number++
+		}
+	}
+}
+
+// deferred returns one parcel for each message, deferred until the given time in Unix nanoseconds.
+func (s *publishBatch) deferred(until int64) []chunk {
+	batch := make([]chunk, 0, s.count)
+	for _, p := range s.chunks {
+		for _, m := range p.unpacked() {
+			m.notBefore = until
+			m.ownsBody = p.count == 1 && len(p.frames) == cap(p.frames)
+			m.detachBody() // before the fan-out, so that all channels share one copy
+			batch = append(batch, chunk{count: 1, single: m})
+		}
+	}
+	return batch
 }

@@ -34,9 +34,9 @@ const (
 	// maxWrite is the approximate number of message bytes per write.
 	maxWrite = 64 << 10
 
-	// lastCommands bounds the time for processing the remaining commands of a client that is being
+	// disconnectTimeout bounds the time for processing the remaining commands of a client that is being
 	// disconnected.
-	lastCommands = time.Second
+	disconnectTimeout = time.Second
 
 	// unlimitedWrite is the write timeout for a client that has disabled heartbeats.
 	unlimitedWrite = time.Minute
@@ -60,44 +60,44 @@ type client struct {
 	connected time.Time
 
 	// Owned by the goroutine in serve.
-	layer       io.ReadWriter // the connection, or TLS over it
-	in          *bufio.Reader // reads from layer, through a decompressor if one was negotiated
-	responses   []byte        // buffered, see read
-	lastCommand time.Time
-	nextBeat    time.Time
-	deadline    time.Time // conn's current read deadline
-	upgrading   bool      // a TLS handshake is in progress, so heartbeats must not be sent
-	topic       *Topic    // the topic of the last publish
-	consumer    *consumer // nil until SUB
-	channel     *Channel
-	delivering  sync.WaitGroup
-	fins        []MessageID
-	refusals    int       // see complain
-	complained  time.Time // when complain last logged
-	sampled     int32
-	timeout     time.Duration      // message timeout
-	keeping     func([]byte) error // stores replication records; nil until KEEP; kept closes the session
-	kept        func()
-	records     []byte // buffer reused for the records of each KEEP
+	layer          io.ReadWriter // the connection, or TLS over it
+	in             *bufio.Reader // reads from layer, through a decompressor if one was negotiated
+	responses      []byte        // buffered, see read
+	lastCommand    time.Time
+	nextBeat       time.Time
+	deadline       time.Time // conn's current read deadline
+	upgrading      bool      // a TLS handshake is in progress, so heartbeats must not be sent
+	topic          *Topic    // the topic of the last publish
+	consumer       *consumer // nil until SUB
+	channel        *Channel
+	delivering     sync.WaitGroup
+	fins           []MessageID
+	unloggedErrors int       // see complain
+	lastErrorLog   time.Time // when complain last logged
+	sampleRate     int32
+	timeout        time.Duration      // message timeout
+	keeping        func([]byte) error // stores replication records; nil until KEEP; kept closes the session
+	kept           func()
+	records        []byte // buffer reused for the records of each KEEP
 
-	heartbeat atomic.Int64             // interval in nanoseconds; 0 if disabled
-	ending    atomic.Pointer[lastRead] // nil until hangUp
-	done      chan struct{}
-	idle      chan struct{} // created by SUB; deliver sends on it while it is idle, and closes it on exit
+	heartbeat     atomic.Int64                  // interval in nanoseconds; 0 if disabled
+	disconnecting atomic.Pointer[disconnection] // nil until hangUp
+	done          chan struct{}
+	idle          chan struct{} // created by SUB; deliver sends on it while it is idle, and closes it on exit
 
 	// writing is held while a frame is written, so that frames do not interleave. Each write times
 	// out after the heartbeat interval.
-	writing sync.Mutex
-	out     io.Writer
-	flush   func() error // flushes the compressor after a write; nil without compression
-	unheard bool         // a write has failed, so further writes are skipped
+	writing     sync.Mutex
+	out         io.Writer
+	flush       func() error // flushes the compressor after a write; nil without compression
+	writeFailed bool         // a write has failed, so further writes are skipped
 
-	mu    sync.Mutex // guards about, which other goroutines read: see stats
-	about about
+	mu   sync.Mutex // guards about, which other goroutines read: see stats
+	info clientInfo
 }
 
-// about holds the client's metadata and the state that /stats reports.
-type about struct {
+// clientInfo holds the client's metadata and the state that /stats reports.
+type clientInfo struct {
 	id, hostname, agent string
 	zone, region        string
 	state               clientState
@@ -110,18 +110,18 @@ type about struct {
 	published           map[string]uint64 // by topic
 }
 
-// A lastRead holds the reason for disconnecting a client and the deadline for reading its remaining
+// A disconnection holds the reason for disconnecting a client and the deadline for reading its remaining
 // commands.
-type lastRead struct {
-	why   error
-	until time.Time
+type disconnection struct {
+	reason error
+	until  time.Time
 }
 
-// hangUp closes the connection after the commands already received have been processed, because
+// disconnect closes the connection after the commands already received have been processed, because
 // discarding a FIN would cause a duplicate delivery. It does not block.
-func (c *client) hangUp(why error) {
-	last := &lastRead{why, time.Now().Add(lastCommands)}
-	if !c.ending.CompareAndSwap(nil, last) {
+func (c *client) disconnect(why error) {
+	last := &disconnection{why, time.Now().Add(disconnectTimeout)}
+	if !c.disconnecting.CompareAndSwap(nil, last) {
 		return
 	}
 	c.conn.SetWriteDeadline(last.until)
@@ -175,8 +175,8 @@ func (c *client) read(p []byte) (int, error) {
 		if n > 0 || err == nil {
 			return n, err
 		}
-		if last := c.ending.Load(); last != nil {
-			return 0, last.why
+		if last := c.disconnecting.Load(); last != nil {
+			return 0, last.reason
 		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) || c.upgrading {
 			return 0, err
@@ -188,7 +188,7 @@ func (c *client) read(p []byte) (int, error) {
 			c.nextBeat = now.Add(interval)
 		}
 		if now.Sub(c.lastCommand) >= 2*interval {
-			c.hangUp(fmt.Errorf("the client sent no command for two heartbeat intervals of %v: %w", interval, err))
+			c.disconnect(fmt.Errorf("the client sent no command for two heartbeat intervals of %v: %w", interval, err))
 		}
 	}
 }
@@ -200,7 +200,7 @@ func (c *client) armRead() error {
 	if c.upgrading {
 		return nil // upgradeTLS has set the deadline
 	}
-	if last := c.ending.Load(); last != nil {
+	if last := c.disconnecting.Load(); last != nil {
 		return c.conn.SetReadDeadline(last.until)
 	}
 	interval := time.Duration(c.heartbeat.Load())
@@ -230,23 +230,23 @@ func (c *client) write(p []byte) {
 
 // writePart writes part of a frame, and disconnects the client if that fails. c.writing is held.
 func (c *client) writePart(p []byte) {
-	if c.unheard {
+	if c.writeFailed {
 		return
 	}
 	if _, err := c.out.Write(p); err != nil {
-		c.unheard = true
-		c.hangUp(err)
+		c.writeFailed = true
+		c.disconnect(err)
 	}
 }
 
 // flushWritten flushes the compressor after a series of writePart calls. c.writing is held.
 func (c *client) flushWritten() {
-	if c.unheard || c.flush == nil {
+	if c.writeFailed || c.flush == nil {
 		return
 	}
 	if err := c.flush(); err != nil {
-		c.unheard = true
-		c.hangUp(err)
+		c.writeFailed = true
+		c.disconnect(err)
 	}
 }
 
@@ -281,7 +281,7 @@ func (c *client) flushResponses() {
 func (c *client) deliver() {
 	defer close(c.idle)
 	batch := make([]delivery, 0, takeMessages)
-	for c.ending.Load() == nil {
+	for c.disconnecting.Load() == nil {
 		batch = c.channel.take(c.consumer, batch[:0])
 		if len(batch) == 0 {
 			select {

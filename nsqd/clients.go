@@ -30,16 +30,16 @@ func (cs *clients) remove(c *client) {
 	delete(cs.all, c)
 }
 
-// hangUp disconnects all clients. It returns when the commands already received have been
+// disconnectAll disconnects all clients. It returns when the commands already received have been
 // processed, or after lastCommands.
-func (cs *clients) hangUp(why error) {
+func (cs *clients) disconnectAll(why error) {
 	cs.mu.Lock()
 	all := slices.Collect(maps.Keys(cs.all))
 	cs.mu.Unlock()
 	for _, c := range all {
-		c.hangUp(why)
+		c.disconnect(why)
 	}
-	late := time.After(lastCommands)
+	late := time.After(disconnectTimeout)
 	for _, c := range all {
 		select {
 		case <-c.done:
@@ -59,7 +59,7 @@ func (cs *clients) producers() []ClientStats {
 	for _, c := range all {
 		if stats := c.stats(); len(stats.PubCounts) > 0 {
 			c.mu.Lock()
-			channel, consumer := c.about.channel, c.about.consumer
+			channel, consumer := c.info.channel, c.info.consumer
 			c.mu.Unlock()
 			if consumer != nil {
 				channel.count(consumer, &stats)
@@ -75,10 +75,10 @@ func (cs *clients) producers() []ClientStats {
 func (c *client) countPublished(topic string, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.about.published == nil {
-		c.about.published = make(map[string]uint64)
+	if c.info.published == nil {
+		c.info.published = make(map[string]uint64)
 	}
-	c.about.published[topic] += uint64(n)
+	c.info.published[topic] += uint64(n)
 }
 
 // stats returns the client's statistics without the consumer's message counts, which Channel.count
@@ -86,7 +86,7 @@ func (c *client) countPublished(topic string, n int) {
 func (c *client) stats() ClientStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	a := &c.about
+	a := &c.info
 	stats := ClientStats{
 		ClientID:       a.id,
 		Hostname:       a.hostname,

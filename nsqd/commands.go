@@ -22,14 +22,14 @@ func invalid(format string, args ...any) error {
 	return &wire.Error{Code: "E_INVALID", Text: fmt.Sprintf(format, args...)}
 }
 
-// refusal returns a protocol error with the given code, to be sent to the client.
-func refusal(code, format string, args ...any) error {
+// protocolError returns a protocol error with the given code, to be sent to the client.
+func protocolError(code, format string, args ...any) error {
 	return &wire.Error{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// survivable reports whether the connection stays open after an error with this code. These errors
+// isNonFatal reports whether the connection stays open after an error with this code. These errors
 // occur when a message has timed out, which is not a protocol violation.
-func survivable(code string) bool {
+func isNonFatal(code string) bool {
 	return code == "E_FIN_FAILED" || code == "E_REQ_FAILED" || code == "E_TOUCH_FAILED"
 }
 
@@ -55,8 +55,8 @@ func (c *client) serve() error {
 		c.lastCommand = time.Now()
 		if refused, ok := errors.AsType[*wire.Error](err); ok {
 			c.respond(frameError, []byte(refused.Error()))
-			if survivable(refused.Code) {
-				c.complain(refused)
+			if isNonFatal(refused.Code) {
+				c.logProtocolError(refused)
 				continue
 			}
 		}
@@ -69,16 +69,16 @@ func (c *client) serve() error {
 	}
 }
 
-// complainEvery is the minimum interval between log lines about one client's non-fatal errors. A
+// errorLogInterval is the minimum interval between log lines about one client's non-fatal errors. A
 // slow consumer can cause thousands of failed FINs in a row.
-const complainEvery = time.Second
+const errorLogInterval = time.Second
 
-// complain logs a non-fatal protocol error, because consumers seldom report these themselves.
-func (c *client) complain(refused *wire.Error) {
-	c.refusals++
-	if now := time.Now(); now.Sub(c.complained) >= complainEvery {
-		c.srv.log.Error("PROTOCOL(V2): ["+c.conn.RemoteAddr().String()+"] "+refused.Error(), "refused", c.refusals)
-		c.complained = now
+// logProtocolError logs a non-fatal protocol error, because consumers seldom report these themselves.
+func (c *client) logProtocolError(refused *wire.Error) {
+	c.unloggedErrors++
+	if now := time.Now(); now.Sub(c.lastErrorLog) >= errorLogInterval {
+		c.srv.log.Error("PROTOCOL(V2): ["+c.conn.RemoteAddr().String()+"] "+refused.Error(), "refused", c.unloggedErrors)
+		c.lastErrorLog = now
 	}
 }
 
@@ -88,7 +88,7 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	if command == "IDENTIFY" {
 		return c.identify()
 	}
-	if c.srv.opts.TLSRequired != tlsNotRequired && c.about.tls == nil {
+	if c.srv.opts.TLSRequired != tlsNotRequired && c.info.tls == nil {
 		return nil, invalid("cannot %s in current state (TLS required)", command)
 	}
 	switch command {
@@ -128,12 +128,12 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	return nil, invalid("invalid command %s", params[0])
 }
 
-func (c *client) state() clientState { return c.about.state } // only serve's goroutine sets it
+func (c *client) state() clientState { return c.info.state } // only serve's goroutine sets it
 
 func (c *client) setState(s clientState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.about.state = s
+	c.info.state = s
 }
 
 // subscribe handles SUB, which makes the client a consumer.
@@ -149,33 +149,33 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	}
 	topic, channel := string(params[1]), string(params[2])
 	if !wire.ValidTopic(topic) {
-		return nil, refusal("E_BAD_TOPIC", "SUB topic name %q is not valid", topic)
+		return nil, protocolError("E_BAD_TOPIC", "SUB topic name %q is not valid", topic)
 	}
 	if !wire.ValidChannel(channel) {
-		return nil, refusal("E_BAD_CHANNEL", "SUB channel name %q is not valid", channel)
+		return nil, protocolError("E_BAD_CHANNEL", "SUB channel name %q is not valid", channel)
 	}
 	if err := c.authorize("SUB", topic, channel); err != nil {
 		return nil, err
 	}
 	if c.srv.drain.started() {
-		return nil, refusal("E_SUB_FAILED", "SUB failed %v", ErrClosing)
+		return nil, protocolError("E_SUB_FAILED", "SUB failed %v", ErrClosing)
 	}
 	consumer := &consumer{
 		timeout:    int64(c.timeout),
-		sampleRate: c.sampled,
-		zone:       c.about.zone,
-		region:     c.about.region,
-		evict:      func() { c.hangUp(ErrChannelNotFound) },
+		sampleRate: c.sampleRate,
+		zone:       c.info.zone,
+		region:     c.info.region,
+		evict:      func() { c.disconnect(ErrChannelNotFound) },
 		describe:   c.stats,
 		wake:       make(chan struct{}, 1),
 	}
 	ch, err := c.srv.topics.subscribe(topic, channel, consumer)
 	if err != nil {
-		return nil, refusal("E_SUB_FAILED", "SUB failed %v", err)
+		return nil, protocolError("E_SUB_FAILED", "SUB failed %v", err)
 	}
 	c.channel, c.consumer = ch, consumer
 	c.mu.Lock()
-	c.about.channel, c.about.consumer = ch, consumer
+	c.info.channel, c.info.consumer = ch, consumer
 	c.mu.Unlock()
 	c.setState(stateSubscribed)
 	// The response must precede the first message.
@@ -227,9 +227,9 @@ func parseDelay(digits []byte) (time.Duration, error) {
 	return time.Duration(min(ms, longest)) * time.Millisecond, err
 }
 
-// mine validates a FIN, REQ or TOUCH command and returns its message ID. least is the minimum
+// messageIDParam validates a FIN, REQ or TOUCH command and returns its message ID. least is the minimum
 // length of params, including the command name.
-func (c *client) mine(command string, params [][]byte, least int) (id MessageID, err error) {
+func (c *client) messageIDParam(command string, params [][]byte, least int) (id MessageID, err error) {
 	if c.state() != stateSubscribed && c.state() != stateClosing {
 		return id, invalid("cannot %s in current state", command)
 	}
@@ -247,7 +247,7 @@ func (c *client) mine(command string, params [][]byte, least int) (id MessageID,
 const finLine = len("FIN ") + len(MessageID{}) + len("\n")
 
 func (c *client) finish(params [][]byte) error {
-	id, err := c.mine("FIN", params, 2)
+	id, err := c.messageIDParam("FIN", params, 2)
 	if err != nil {
 		return err
 	}
@@ -262,7 +262,7 @@ func (c *client) finish(params [][]byte) error {
 	}
 	var refused []error
 	c.channel.finish(c.consumer, c.fins, func(id MessageID, err error) {
-		refused = append(refused, refusal("E_FIN_FAILED", "FIN %s failed %v", id, err))
+		refused = append(refused, protocolError("E_FIN_FAILED", "FIN %s failed %v", id, err))
 	})
 	for i, r := range refused {
 		if i == len(refused)-1 {
@@ -274,7 +274,7 @@ func (c *client) finish(params [][]byte) error {
 }
 
 func (c *client) requeue(params [][]byte) error {
-	id, err := c.mine("REQ", params, 3)
+	id, err := c.messageIDParam("REQ", params, 3)
 	if err != nil {
 		return err
 	}
@@ -283,18 +283,18 @@ func (c *client) requeue(params [][]byte) error {
 		return invalid("REQ could not parse timeout %s", params[2])
 	}
 	if err := c.channel.requeue(c.consumer, id, min(delay, c.srv.opts.MaxReqTimeout)); err != nil {
-		return refusal("E_REQ_FAILED", "REQ %s failed %v", id, err)
+		return protocolError("E_REQ_FAILED", "REQ %s failed %v", id, err)
 	}
 	return nil
 }
 
 func (c *client) touch(params [][]byte) error {
-	id, err := c.mine("TOUCH", params, 2)
+	id, err := c.messageIDParam("TOUCH", params, 2)
 	if err != nil {
 		return err
 	}
 	if err := c.channel.touch(c.consumer, id, c.srv.opts.MaxMsgTimeout); err != nil {
-		return refusal("E_TOUCH_FAILED", "TOUCH %s failed %v", id, err)
+		return protocolError("E_TOUCH_FAILED", "TOUCH %s failed %v", id, err)
 	}
 	return nil
 }

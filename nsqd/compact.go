@@ -13,21 +13,21 @@ const compactDelay = 100 * time.Millisecond
 // is released during I/O.
 func (c *Channel) compact() {
 	b := &c.backlog
-	if !b.held.wasteful(b.pins) || !c.mayRewrite() {
+	if !b.held.needsCompaction(b.compactThreshold) || !c.mayRewrite() {
 		return
 	}
-	stuck := b.held.stuck(b.pins)
+	stuck := b.held.oldestUnfinished(b.compactThreshold)
 	for _, m := range stuck {
-		m.moveOut()
+		m.detachBody()
 	}
-	copies := copiesOf(stuck, c.until)
-	b.copied(stuck, copies[:c.rewrite(singles(copies))])
+	copies := cloneForDisk(stuck, c.deferralDeadline)
+	b.markRewritten(stuck, copies[:c.rewrite(singles(copies))])
 }
 
 // compactLater arms the timer if compaction is necessary, because an idle channel starts no
 // rounds. mu is held.
 func (c *Channel) compactLater() {
-	if b := &c.backlog; b.held.wasteful(b.pins) {
+	if b := &c.backlog; b.held.needsCompaction(b.compactThreshold) {
 		c.arm(max(c.env.clock()+int64(compactDelay), c.rewriteAfter))
 	}
 }
@@ -35,11 +35,11 @@ func (c *Channel) compactLater() {
 // compactOnTimer moves one batch and schedules the next. Closing the channel waits for it by
 // taking the disk lock. mu is held, and released during I/O.
 func (c *Channel) compactOnTimer() {
-	if b := &c.backlog; b.held.wasteful(b.pins) && !b.diskInUse {
+	if b := &c.backlog; b.held.needsCompaction(b.compactThreshold) && !b.diskInUse {
 		b.lockDisk()
 		c.compact()
 		b.unlockDisk()
-		c.rouse(1) // a consumer may have found the disk locked
+		c.wakeConsumers(1) // a consumer may have found the disk locked
 	}
 	c.compactLater()
 }
@@ -50,7 +50,7 @@ func (c *Channel) mayRewrite() bool { return c.env.clock() >= c.rewriteAfter }
 // rewrite appends messages that the channel already owns to its disk queue and returns the number
 // of parcels written. A failure loses nothing, and the store reports disk errors to the server's
 // health. The caller holds the disk lock and mu, which is released during I/O.
-func (c *Channel) rewrite(batch []parcel) int {
+func (c *Channel) rewrite(batch []chunk) int {
 	c.mu.Unlock()
 	left, err := c.backlog.writeUnreserved(c.backlog.store.accept, batch)
 	c.mu.Lock()

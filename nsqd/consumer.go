@@ -16,12 +16,12 @@ type consumer struct {
 	wake chan struct{}
 
 	// Guarded by the channel's mutex.
-	ready    int64 // RDY count
-	inFlight int64
-	flying   *flightList // holds the in-flight messages; shared by consumers with the same timeout
-	waits    wait
-	sending  int64 // when it began writing its last batch, by queueEnv.clock; 0 if it is not writing
-	gone     bool  // unsubscribed; only its in-flight messages still refer to it
+	ready        int64 // RDY count
+	inFlight     int64
+	flightList   *flightList // holds the in-flight messages; shared by consumers with the same timeout
+	waits        wait
+	sending      int64 // when it began writing its last batch, by queueEnv.clock; 0 if it is not writing
+	unsubscribed bool  // unsubscribed; only its in-flight messages still refer to it
 
 	delivered, finished, requeued uint64
 }
@@ -35,11 +35,11 @@ const (
 	waitReady         // at its RDY limit, until a message leaves flight or RDY is raised
 )
 
-// room returns how many more messages the consumer may be sent.
-func (co *consumer) room() int64 { return max(0, co.ready-co.inFlight) }
+// freeSlots returns how many more messages the consumer may be sent.
+func (co *consumer) freeSlots() int64 { return max(0, co.ready-co.inFlight) }
 
-// rouse wakes the consumer, so that it calls Channel.take again.
-func (co *consumer) rouse() {
+// wakeUp wakes the consumer, so that it calls Channel.take again.
+func (co *consumer) wakeUp() {
 	co.waits = waitNone
 	select {
 	case co.wake <- struct{}{}:

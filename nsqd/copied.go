@@ -69,25 +69,25 @@ var errNotCopied = errors.New("the message is queued, but it was not replicated 
 
 // copyOut replicates messages that are about to be queued in the channels, or in the topic itself
 // if channels is nil. The caller must hold t.copying for reading until it has queued them locally.
-func (t *Topic) copyOut(channels []*Channel, batch []parcel) *copies.Receipt {
-	sender := t.backlog.told.sender
+func (t *Topic) copyOut(channels []*Channel, batch []chunk) *copies.Receipt {
+	sender := t.backlog.replication.sender
 	if sender == nil {
 		return nil
 	}
 	t.mu.Lock()
-	epoch := t.backlog.told.epoch
+	epoch := t.backlog.replication.epoch
 	t.mu.Unlock()
 	var queues []string
 	for _, c := range channels {
 		if !c.ephemeral {
-			queues = append(queues, c.backlog.told.queue)
+			queues = append(queues, c.backlog.replication.queue)
 		}
 	}
 	switch {
 	case epoch == 0:
 		return nil
 	case channels == nil:
-		queues = []string{t.backlog.told.queue}
+		queues = []string{t.backlog.replication.queue}
 	case queues == nil:
 		return nil
 	}
@@ -99,7 +99,7 @@ func (t *Topic) copyOut(channels []*Channel, batch []parcel) *copies.Receipt {
 }
 
 // batches converts parcels to replication batches. Each deferred message gets a batch of its own.
-func batches(queues []string, batch []parcel) []copies.Batch {
+func batches(queues []string, batch []chunk) []copies.Batch {
 	var all []copies.Batch
 	packed := copies.Batch{Queues: queues}
 	for _, p := range batch {
@@ -122,7 +122,7 @@ func batches(queues []string, batch []parcel) []copies.Batch {
 // A picture is a snapshot of the unfinished messages of a topic or channel.
 type picture struct {
 	queue  string
-	memory []parcel
+	memory []chunk
 	unread *diskqueue.Snapshot // on disk
 	until  *deadlines
 	aside  map[MessageID]struct{} // messages that must not be delivered: see Server.learn
@@ -134,7 +134,7 @@ type picture struct {
 func (b *backlog) picture(epoch uint64, others func() []*Message) picture {
 	b.lockDisk()
 	defer b.unlockDisk()
-	b.told.epoch = epoch
+	b.replication.epoch = epoch
 	memory := slices.Concat(b.memory.all(), singles(others()))
 	for i, p := range memory {
 		if p.single != nil { // copy it, because a concurrent delivery increments its attempts
@@ -142,7 +142,7 @@ func (b *backlog) picture(epoch uint64, others func() []*Message) picture {
 			memory[i].single = &m
 		}
 	}
-	return picture{b.told.queue, memory, b.store.queue.Snapshot(), b.store.until, maps.Clone(b.aside)}
+	return picture{b.replication.queue, memory, b.store.queue.Snapshot(), b.store.deadlines, maps.Clone(b.suppressed)}
 }
 
 // pictures returns snapshots of the topic and its durable channels.
@@ -158,9 +158,9 @@ func (t *Topic) pictures(epoch uint64) []picture {
 		}
 		c.mu.Lock()
 		all = append(all, c.backlog.picture(epoch, func() []*Message {
-			return copiesOf(slices.Concat(c.flights.all(), c.deferred), c.until)
+			return cloneForDisk(slices.Concat(c.flights.all(), c.deferred), c.deferralDeadline)
 		}))
-		c.backlog.told.created()
+		c.backlog.replication.created()
 		c.mu.Unlock()
 	}
 	return all
@@ -184,7 +184,7 @@ func (p *picture) send(put func(copies.Batch) error) (damaged bool, err error) {
 			return put(copies.Batch{Queues: queues, Frames: [][]byte{frames}, Count: n})
 		}
 		var messages []*Message
-		for _, m := range (parcel{count: n, frames: frames}).unpacked() {
+		for _, m := range (chunk{count: n, frames: frames}).unpacked() {
 			if _, aside := p.aside[m.ID]; !aside {
 				m.notBefore = p.until.of(m.ID)
 				messages = append(messages, m)
@@ -239,7 +239,7 @@ func (s *Server) queueNames() (names []string) {
 		names = append(names, t.name)
 		for _, c := range t.sorted() {
 			if !c.ephemeral {
-				names = append(names, c.backlog.told.queue)
+				names = append(names, c.backlog.replication.queue)
 			}
 		}
 	}
@@ -311,7 +311,7 @@ func ownerID(path, fresh string) (string, error) {
 // request.
 func (s *Server) askRegistry(method, path string, query url.Values, v any) error {
 	err := errors.New("no nsqlookupd is reachable")
-	for err = range s.links.Ask(method, path, query, v) {
+	for err = range s.lookupd.Ask(method, path, query, v) {
 		refused, ok := errors.AsType[*lookup.StatusError](err)
 		switch {
 		case ok && strings.Contains(refused.Text, "NOT_FOUND"):

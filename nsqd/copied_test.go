@@ -241,7 +241,7 @@ func leave(t *testing.T, end func(owner *Server)) {
 	p.eventually("the owner is gone", func() bool { return !p.keeper.keeper.List()[0].Connected })
 	p.keeper.HandOver()
 	p.eventually("the keeper drains", p.keeper.Draining)
-	if got := p.keeper.topics.left(); got != 100 {
+	if got := p.keeper.topics.unfinishedCount(); got != 100 {
 		t.Errorf("%d messages are handed over, want 100", got)
 	}
 	select {
@@ -299,7 +299,7 @@ func TestOwnerGoesBackToOneCopy(t *testing.T) {
 	if err := p.keeper.dropOutdated(kept); err != nil || len(p.keeper.keeper.List()) > 0 {
 		t.Errorf("the copies are still there: %v", err)
 	}
-	if got := again.topics.left(); got != 100 {
+	if got := again.topics.unfinishedCount(); got != 100 {
 		t.Errorf("%d messages are left, want 100", got)
 	}
 }
@@ -495,7 +495,7 @@ func comeBack(t *testing.T, takeoverAfter time.Duration, deaf bool) {
 	}
 	p.owner = p.start(func(o *Options) { o.DataPath, o.Copies = folder, 2 })
 	p.whole()
-	if n := p.owner.topics.left(); n != 0 {
+	if n := p.owner.topics.unfinishedCount(); n != 0 {
 		t.Errorf("%d messages wait at the owner, of which all were taken", n)
 	}
 	if err := p.owner.Close(); err != nil {

@@ -51,7 +51,7 @@ func (s *Server) fingerprint() uint64 {
 
 // salvage delivers the messages that other nsqds have lost and this replica still has.
 func (s *Server) salvage() {
-	if s.Draining() || s.health.lost() != nil {
+	if s.Draining() || s.health.dataPathError() != nil {
 		return
 	}
 	messages, err := s.keeper.Salvage(s.deliverFor)

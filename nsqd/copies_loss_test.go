@@ -97,7 +97,7 @@ func (s trio) wantBacklog(want int) {
 	time.Sleep(3 * time.Second)
 	got := 0
 	for _, h := range s.hosts {
-		got += h.server.topics.left()
+		got += h.server.topics.unfinishedCount()
 	}
 	if got != want {
 		s.t.Errorf("%d messages are queued in the cluster, want %d", got, want)
@@ -213,7 +213,7 @@ func TestRestartsDoNotGrowTheBacklog(t *testing.T) {
 		s.stop(s.c)
 		s.stop(s.b)
 		s.consume(s.a, "t:one")
-		left := s.a.server.topics.left()
+		left := s.a.server.topics.unfinishedCount()
 		s.start(s.b)
 		s.start(s.c)
 		s.wantBacklog(left)
@@ -299,7 +299,7 @@ func TestResendIncludesMessagesThatConsumersOvertake(t *testing.T) {
 				return len(left) == 0
 			})
 		}
-		for _, m := range (parcel{count: b.Count, frames: slices.Concat(b.Frames...)}).unpacked() {
+		for _, m := range (chunk{count: b.Count, frames: slices.Concat(b.Frames...)}).unpacked() {
 			sent[b.Queues[0]+" "+string(m.Body)] = true
 		}
 		return nil

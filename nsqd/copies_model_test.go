@@ -239,10 +239,10 @@ func (s *story) start(h *modelHost) {
 	server.registry = func(method, path string, query url.Values, answer any) error {
 		return s.ask(h, server, path, query, answer)
 	}
-	if err := server.takeOver(); err != nil {
+	if err := server.openDataPath(); err != nil {
 		s.t.Fatal(err)
 	}
-	server.links.HTTP.Transport = bubbleHTTP(func(r *http.Request) (any, error) { return s.copiesAt(r.Context(), h, hostOf(r.URL.Host)) })
+	server.lookupd.HTTP.Transport = bubbleHTTP(func(r *http.Request) (any, error) { return s.copiesAt(r.Context(), h, hostOf(r.URL.Host)) })
 	s.mu.Lock()
 	h.server, h.dead, h.consumers = server, false, make(map[string]*consumer)
 	s.mu.Unlock()

@@ -34,8 +34,8 @@ type deadlines struct {
 
 const deadlineSize = len(MessageID{}) + 8
 
-// slack is the number of obsolete records that the file may hold before it is rewritten.
-const slack = 4096
+// maxObsoleteDeadlines is the number of obsolete records that the file may hold before it is rewritten.
+const maxObsoleteDeadlines = 4096
 
 func openDeadlines(path string, durability durability) (*deadlines, error) {
 	d := &deadlines{path: path, durability: durability, byID: make(map[MessageID]int64), unread: make(map[int64]int64)}
@@ -57,7 +57,7 @@ func openDeadlines(path string, durability durability) (*deadlines, error) {
 }
 
 // add records the deadlines of the batch's deferred messages, in memory and in the file.
-func (d *deadlines) add(batch []parcel) error {
+func (d *deadlines) add(batch []chunk) error {
 	var records []byte
 	for _, p := range batch {
 		if m := p.single; m != nil && m.notBefore != 0 {
@@ -97,7 +97,7 @@ func appendDeadline(b []byte, id MessageID, until int64) []byte {
 // append appends records to the file, or rewrites the file if it is not open or has too many
 // obsolete records. d.writing is held.
 func (d *deadlines) append(records []byte) error {
-	if d.file == nil || d.records > 2*d.len()+slack {
+	if d.file == nil || d.records > 2*d.len()+maxObsoleteDeadlines {
 		if err := d.rewrite(); err != nil { // includes these records, which are already in byID
 			return err
 		}
@@ -169,9 +169,9 @@ func (d *deadlines) read(id MessageID) int64 {
 	return until
 }
 
-// later returns how many unread messages are deferred beyond now, in Unix nanoseconds, with a
+// countAfter returns how many unread messages are deferred beyond now, in Unix nanoseconds, with a
 // resolution of one second.
-func (d *deadlines) later(now int64) (n int64) {
+func (d *deadlines) countAfter(now int64) (n int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for second, messages := range d.unread {

@@ -183,10 +183,10 @@ func TestDiskUsageFollowsUnfinishedMessages(t *testing.T) {
 		delay                    time.Duration // of the finished messages
 		duplicates, bytes        int64         // upper bounds
 	}{
-		"600 deferred":        {600, 40_000, 100, 0, pinned, 3 << 20},
+		"600 deferred":        {600, 40_000, 100, 0, compactThreshold, 3 << 20},
 		"10000 deferred":      {10_000, 60_000, 100, 0, 10_000, 4 << 20},
 		"large messages":      {1, 50, 512 << 10, 0, 32, 18 << 20},
-		"finished while idle": {1, 30_000, 100, time.Second, pinned, 3 << 20},
+		"finished while idle": {1, 30_000, 100, time.Second, compactThreshold, 3 << 20},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, withoutMemoryQueue, func(l *lab) {

@@ -18,12 +18,12 @@ import (
 // A diskMonitor checks the data directory and its free space, and updates the server's health.
 type diskMonitor struct {
 	// Read-only.
-	opts     *Options
-	log      hclog.Logger
-	health   *health
-	reserve  *reserve // may be nil
-	metadata *metadataFile
-	giveBack func() // removes the consumed segments of all disk queues
+	opts         *Options
+	log          hclog.Logger
+	health       *health
+	reserve      *reserve // may be nil
+	metadata     *metadataFile
+	reclaimSpace func() // removes the consumed segments of all disk queues
 
 	free atomic.Pointer[int64] // bytes at the last check; nil if unknown
 }
@@ -46,14 +46,14 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for names := d.health.wanting(); len(names) > 0; names = d.health.wanting() {
+		for names := d.health.shortages(); len(names) > 0; names = d.health.shortages() {
 			select {
 			case <-time.After(probeInterval):
 			case <-ctx.Done():
 				return
 			}
 			if !d.writable() {
-				d.giveBack()
+				d.reclaimSpace()
 				continue
 			}
 			for _, name := range names {
@@ -90,12 +90,12 @@ func (d *diskMonitor) watchDisk(ctx context.Context, folder *durable.Folder, rep
 	for {
 		reportState()
 		err := folder.Check()
-		switch known := d.health.lost() != nil; {
+		switch known := d.health.dataPathError() != nil; {
 		case errors.Is(err, durable.ErrLost) && !known:
 			d.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
 			d.metadata.written.Store(false) // a replacement directory needs nsqd.dat too
 		case err == nil && known:
-			d.health.found()
+			d.health.dataPathRestored()
 			d.log.Info("the data directory is available again", "path", d.opts.DataPath)
 		}
 		d.reserve.measure()

@@ -22,22 +22,22 @@ func (d *drainer) start() {
 	if err := d.topics.flush(); err != nil {
 		d.env.log.Error("failed to write in-memory messages to disk; the drain continues with those messages only in memory", "err", err)
 	}
-	d.env.links.Reconnect()
-	d.env.background.Go(d.awaitQuiet)
+	d.env.lookupd.Reconnect()
+	d.env.background.Go(d.awaitIdle)
 }
 
 // started reports whether start was called.
 func (d *drainer) started() bool { return d.env.draining.Load() }
 
-// awaitQuiet closes d.done when the drain has completed or timed out.
-func (d *drainer) awaitQuiet() {
+// awaitIdle closes d.done when the drain has completed or timed out.
+func (d *drainer) awaitIdle() {
 	var over <-chan time.Time // nil, and so never ready, without a timeout
 	if d.env.opts.DrainTimeout > 0 {
 		over = time.After(d.env.opts.DrainTimeout)
 	}
 	tick := time.NewTicker(drainTick)
 	defer tick.Stop()
-	for !d.quiet() || !d.placed() {
+	for !d.idle() || !d.placed() {
 		select {
 		case <-tick.C:
 		case <-over:
@@ -52,8 +52,8 @@ func (d *drainer) awaitQuiet() {
 	close(d.done)
 }
 
-// quiet reports whether no message is in flight or queued for a connected consumer.
-func (d *drainer) quiet() bool {
+// idle reports whether no message is in flight or queued for a connected consumer.
+func (d *drainer) idle() bool {
 	for _, t := range d.topics.sorted() {
 		for _, c := range t.sorted() {
 			if c.active() {

@@ -12,11 +12,11 @@ type durability interface {
 	inMemory(most int64) int64
 	// write appends b to an auxiliary file of a queue, such as its deadlines.
 	write(f *os.File, b []byte) error
-	// toEach calls put for each of the n channels that receive a batch, and waits for all calls.
-	toEach(n int, put func(i int))
-	// names makes the list of topics and channels as durable as their messages. persist writes
+	// forEachChannel calls put for each of the n channels that receive a batch, and waits for all calls.
+	forEachChannel(n int, put func(i int))
+	// syncMetadata makes the list of topics and channels as durable as their messages. persist writes
 	// nsqd.dat if it is out of date.
-	names(persist func() error) error
+	syncMetadata(persist func() error) error
 }
 
 // durability returns the mode selected by --sync-every and --copies.
@@ -25,7 +25,7 @@ func (o *Options) durability() durability {
 	case o.SyncEvery == 1:
 		return synced{}
 	case o.Copies > 1:
-		return copiedAside{}
+		return replicated{}
 	}
 	return buffered{}
 }
@@ -40,21 +40,21 @@ func (buffered) write(f *os.File, b []byte) error {
 	return err
 }
 
-func (buffered) toEach(n int, put func(i int)) {
+func (buffered) forEachChannel(n int, put func(i int)) {
 	for i := range n {
 		put(i)
 	}
 }
 
-func (buffered) names(func() error) error { return nil }
+func (buffered) syncMetadata(func() error) error { return nil }
 
-// copiedAside is the mode of --copies=2. After a primary restarts from a crash, its resend replaces
+// replicated is the mode of --copies=2. After a primary restarts from a crash, its resend replaces
 // the replica's copy, so no message may be in memory only.
-type copiedAside struct{ buffered }
+type replicated struct{ buffered }
 
-func (copiedAside) inMemory(int64) int64 { return 0 }
+func (replicated) inMemory(int64) int64 { return 0 }
 
-func (copiedAside) names(persist func() error) error { return persist() }
+func (replicated) syncMetadata(persist func() error) error { return persist() }
 
 // synced is the mode of --sync-every=1. Deadlines and nsqd.dat are synced before a publish is
 // acknowledged. The disk queue receives the same option and syncs the messages itself.
@@ -69,8 +69,8 @@ func (synced) write(f *os.File, b []byte) error {
 	return f.Sync()
 }
 
-// toEach calls put concurrently, so that the channels wait for their fsyncs in parallel.
-func (synced) toEach(n int, put func(i int)) {
+// forEachChannel calls put concurrently, so that the channels wait for their fsyncs in parallel.
+func (synced) forEachChannel(n int, put func(i int)) {
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() { put(i) })
@@ -78,4 +78,4 @@ func (synced) toEach(n int, put func(i int)) {
 	wg.Wait()
 }
 
-func (synced) names(persist func() error) error { return persist() }
+func (synced) syncMetadata(persist func() error) error { return persist() }

@@ -152,7 +152,7 @@ func holdsUpNobody(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const finished = 3 * pinned
+	const finished = 3 * compactThreshold
 	bodies := make([][]byte, finished+1)
 	for i := range bodies {
 		bodies[i] = []byte("m")
@@ -202,7 +202,7 @@ func holdsUpNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	// What was read since the positions were written comes again, but not all of it.
-	if depth := r.FindTopic("t").FindChannel("c").stats(StatsFilter{}, newStream(o)).Depth; depth < 1 || depth > 2*pinned {
+	if depth := r.FindTopic("t").FindChannel("c").stats(StatsFilter{}, newStream(o)).Depth; depth < 1 || depth > 2*compactThreshold {
 		t.Errorf("after a crash %d messages come again, of %d", depth, finished)
 	}
 	if err := r.topics.close(); err != nil {
@@ -241,7 +241,7 @@ func TestDeletedChannelIsNotIll(t *testing.T) {
 // A deferred message keeps its time over crashes at any moment: after it was moved
 // and before the positions say so, and after other deadlines have been written.
 func TestDeferredMessageOverCrashes(t *testing.T) {
-	for name, pins := range map[string]int{"moved": 20, "in its place": pinned} {
+	for name, pins := range map[string]int{"moved": 20, "in its place": compactThreshold} {
 		t.Run(name, func(t *testing.T) { deferredOverCrashes(t, pins) })
 	}
 }
@@ -273,7 +273,7 @@ func deferredOverCrashes(t *testing.T, pins int) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c.backlog.pins = pins
+			c.backlog.compactThreshold = pins
 			co := &consumer{timeout: int64(time.Minute), wake: make(chan struct{}, 1)}
 			if err := c.subscribe(co, 0); err != nil {
 				t.Fatal(err)
@@ -337,7 +337,7 @@ func TestDeadlineThatIsNotWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	message := func(id string) []parcel {
+	message := func(id string) []chunk {
 		return singles([]*Message{{ID: MessageID([]byte(id)), notBefore: 7}})
 	}
 	if err := d.add(message("0000000000000001")); err != nil {
@@ -351,7 +351,7 @@ func TestDeadlineThatIsNotWritten(t *testing.T) {
 	if err := d.add(message("0000000000000002")); err == nil {
 		t.Fatal("a write to a closed file is no error")
 	}
-	(&store{until: d}).forget(message("0000000000000002"))
+	(&store{deadlines: d}).forget(message("0000000000000002"))
 	if err := d.add(message("0000000000000003")); err != nil {
 		t.Fatal(err)
 	}

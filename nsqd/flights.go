@@ -23,23 +23,23 @@ func (f *flights) join(timeout int64) *flightList {
 
 func (f *flights) leave(l *flightList) {
 	l.consumers--
-	f.tidy(l)
+	f.dropIfUnused(l)
 }
 
 // add records the message as in flight to m.consumer.
 func (f *flights) add(m *Message) {
-	m.consumer.flying.insert(m)
+	m.consumer.flightList.insert(m)
 	f.count++
 }
 
 func (f *flights) remove(m *Message) {
-	m.consumer.flying.remove(m)
+	m.consumer.flightList.remove(m)
 	f.count--
-	f.tidy(m.consumer.flying)
+	f.dropIfUnused(m.consumer.flightList)
 }
 
-// tidy drops the list if it has neither consumers nor messages.
-func (f *flights) tidy(l *flightList) {
+// dropIfUnused drops the list if it has neither consumers nor messages.
+func (f *flights) dropIfUnused(l *flightList) {
 	if l.consumers == 0 && l.first == nil {
 		delete(f.lists, l.timeout)
 	}

@@ -45,11 +45,11 @@ func readMPUB(r *bufio.Reader, _, maxBody, maxMessage int) ([][]byte, error) {
 	return bodies(s), err
 }
 
-func bodies(s *shipment) (all [][]byte) {
+func bodies(s *publishBatch) (all [][]byte) {
 	if s == nil {
 		return nil
 	}
-	for _, p := range s.parcels {
+	for _, p := range s.chunks {
 		for _, m := range p.unpacked() {
 			all = append(all, m.Body)
 		}

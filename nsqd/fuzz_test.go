@@ -40,7 +40,7 @@ func FuzzCommands(f *testing.F) {
 		f.Fatal(err)
 	}
 	s := New(o, hclog.NewNullLogger())
-	if err := s.takeOver(); err != nil {
+	if err := s.openDataPath(); err != nil {
 		f.Fatal(err)
 	}
 	f.Cleanup(func() {
@@ -118,15 +118,15 @@ func FuzzIdentify(f *testing.F) {
 		}
 		c := &client{srv: s.tcp, timeout: o.MsgTimeout}
 		c.setHeartbeat(o.ClientTimeout / 2)
-		c.adopt(asked)
+		c.applyIdentify(asked)
 		if d := time.Duration(c.heartbeat.Load()); d != 0 && (d < time.Second || d > o.MaxHeartbeatInterval) {
 			t.Errorf("a heartbeat interval of %v", d)
 		}
 		if c.timeout < time.Second || c.timeout > o.MaxMsgTimeout {
 			t.Errorf("a message time-out of %v", c.timeout)
 		}
-		if c.sampled < 0 || c.sampled > 99 {
-			t.Errorf("a sample rate of %d", c.sampled)
+		if c.sampleRate < 0 || c.sampleRate > 99 {
+			t.Errorf("a sample rate of %d", c.sampleRate)
 		}
 		n := c.negotiate(asked)
 		if n.DeflateLevel < 1 || n.DeflateLevel > o.MaxDeflateLevel || n.TLSv1 {

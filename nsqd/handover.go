@@ -54,7 +54,7 @@ func (s *Server) placed() bool {
 			return true
 		}
 	}
-	return s.topics.left() == 0
+	return s.topics.unfinishedCount() == 0
 }
 
 // inherit waits until this nsqd has taken over or deleted the copies of all absent primaries. After

@@ -22,20 +22,20 @@ type health struct {
 	// damaged, if not nil, is called when a disk queue has lost messages. It is set before any queue is opened.
 	damaged func()
 
-	mu    sync.Mutex
-	ill   map[string]error
-	count atomic.Int32 // len(ill), so that the hot path needs no lock
+	mu       sync.Mutex
+	failures map[string]error
+	count    atomic.Int32 // len(ill), so that the hot path needs no lock
 }
 
 func (h *health) failed(name string, err error) {
 	h.mu.Lock()
-	_, known := h.ill[name]
-	_, lost := h.ill[dataPathName] // explains all later failures, so they are not logged
-	if h.ill == nil {
-		h.ill = make(map[string]error)
+	_, known := h.failures[name]
+	_, lost := h.failures[dataPathName] // explains all later failures, so they are not logged
+	if h.failures == nil {
+		h.failures = make(map[string]error)
 	}
-	h.ill[name] = err
-	h.count.Store(int32(len(h.ill)))
+	h.failures[name] = err
+	h.count.Store(int32(len(h.failures)))
 	h.mu.Unlock()
 	if !known && !lost && h.log != nil {
 		h.log.Error("health is NOK", "err", err)
@@ -52,48 +52,48 @@ func (h *health) succeeded(name string) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.ill, name)
-	h.count.Store(int32(len(h.ill)))
+	delete(h.failures, name)
+	h.count.Store(int32(len(h.failures)))
 }
 
 // dataPathName is the data directory's key in health. It sorts before all queue names, so err
 // reports it first.
 const dataPathName = ""
 
-// lost returns an error while the data directory is deleted or replaced. In that state, writes to
+// dataPathError returns an error while the data directory is deleted or replaced. In that state, writes to
 // open files succeed, but their data is lost when the process exits.
-func (h *health) lost() error {
+func (h *health) dataPathError() error {
 	if h.count.Load() == 0 {
 		return nil
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.ill[dataPathName]
+	return h.failures[dataPathName]
 }
 
-// found clears the loss of the data directory and all failures caused by missing files.
-func (h *health) found() {
+// dataPathRestored clears the loss of the data directory and all failures caused by missing files.
+func (h *health) dataPathRestored() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	maps.DeleteFunc(h.ill, func(name string, err error) bool {
+	maps.DeleteFunc(h.failures, func(name string, err error) bool {
 		return name == dataPathName || errors.Is(err, fs.ErrNotExist)
 	})
-	h.count.Store(int32(len(h.ill)))
+	h.count.Store(int32(len(h.failures)))
 }
 
 // err returns the failure whose name sorts first, or nil if the server is healthy.
 func (h *health) err() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.ill) == 0 {
+	if len(h.failures) == 0 {
 		return nil
 	}
-	return h.ill[slices.Min(slices.Collect(maps.Keys(h.ill)))]
+	return h.failures[slices.Min(slices.Collect(maps.Keys(h.failures)))]
 }
 
-// scarce reports whether err is a shortage that may be temporary: of disk space or of file
+// isShortage reports whether err is a shortage that may be temporary: of disk space or of file
 // descriptors.
-func scarce(err error) bool {
+func isShortage(err error) bool {
 	for _, want := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE} {
 		if errors.Is(err, want) {
 			return true
@@ -102,12 +102,12 @@ func scarce(err error) bool {
 	return false
 }
 
-// wanting returns the names of the failures that were caused by such a shortage.
-func (h *health) wanting() (names []string) {
+// shortages returns the names of the failures that were caused by such a shortage.
+func (h *health) shortages() (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for name, err := range h.ill {
-		if scarce(err) && name != metadataName { // metadataFile.run retries nsqd.dat itself
+	for name, err := range h.failures {
+		if isShortage(err) && name != metadataName { // metadataFile.run retries nsqd.dat itself
 			names = append(names, name)
 		}
 	}

@@ -20,9 +20,9 @@ const (
 	// weight therefore bounds both the number of messages and their bytes.
 	weightUnit = 2 << 10
 
-	// pinned is the weight of finished records that a queue may retain without compaction:
+	// compactThreshold is the weight of finished records that a queue may retain without compaction:
 	// 8,192 small messages, or 16 MiB of large ones.
-	pinned = 8192
+	compactThreshold = 8192
 
 	// compactWeight bounds the weight that one step of compaction moves.
 	compactWeight = 4096
@@ -61,13 +61,13 @@ func (h *held) finish(ticket int64) (release int64) {
 	return release
 }
 
-// wasteful reports whether the finished records weigh at least pins and more than the unfinished
+// needsCompaction reports whether the finished records weigh at least pins and more than the unfinished
 // ones. The second condition keeps the cost of compaction proportional to the space it frees.
-func (h *held) wasteful(pins int) bool { return h.finished >= pins && h.finished > h.unfinished }
+func (h *held) needsCompaction(pins int) bool { return h.finished >= pins && h.finished > h.unfinished }
 
-// stuck returns the oldest unfinished messages: as many as must move to reduce the finished
+// oldestUnfinished returns the oldest unfinished messages: as many as must move to reduce the finished
 // records to half of pins, up to compactWeight.
-func (h *held) stuck(pins int) (list []*Message) {
+func (h *held) oldestUnfinished(pins int) (list []*Message) {
 	retained, moved := h.finished, 0
 	for _, r := range h.records {
 		switch {

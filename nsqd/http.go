@@ -41,7 +41,7 @@ type httpAPI struct {
 	statistics  *statsSource
 	health      *health
 	drain       *drainer
-	links       *lookup.Client
+	lookupd     *lookup.Client
 	tcp         *tcpServer
 	listeners   *httpServers
 	replication replicationEndpoints
@@ -145,7 +145,7 @@ func (a *httpAPI) readyz(*http.Request) (any, error) {
 	default:
 		if err := a.health.err(); err != nil {
 			reason = "disk: " + err.Error()
-		} else if !a.links.Listed() {
+		} else if !a.lookupd.Listed() {
 			reason = lookup.Unlisted
 		} else if own := a.replication.status(); own != nil && !own.Complete && a.opts.CopiesRequired > 1 {
 			reason = "publishes are rejected (--copies-required): " + cmp.Or(own.Problem, "no replica has all messages yet")

@@ -65,7 +65,7 @@ func (a *httpAPI) putConfig(r *http.Request) (any, error) {
 		if json.Unmarshal(body, &addresses) != nil || validLookupds(addresses) != nil {
 			return nil, errInvalidValue
 		}
-		a.links.SetAddresses(addresses)
+		a.lookupd.SetAddresses(addresses)
 	case "drain":
 		// A drain cannot be cancelled: consumers have been notified and may have left.
 		drain := a.drain.start
@@ -126,7 +126,7 @@ func (a *httpAPI) option(key string) (value any, ok bool) {
 	case "log_level":
 		return httpapi.LogLevel(a.log.GetLevel()), true
 	case "nsqlookupd_tcp_addresses":
-		return httpapi.OptionValue(a.links.Addresses()), true
+		return httpapi.OptionValue(a.lookupd.Addresses()), true
 	case "broadcast_tcp_port":
 		return broadcastPort(a.opts.BroadcastTCPPort, a.tcp.addr), true
 	case "broadcast_http_port":

@@ -39,11 +39,11 @@ func (a *httpAPI) messages(r *http.Request) (any, error) {
 		}
 	}
 	if one != "" {
-		most = mostLookedAt
+		most = maxListed
 	}
-	seen, depth, err := a.look(r, params, most, one == "")
+	seen, depth, err := a.listMessages(r, params, most, one == "")
 	if err == nil && one != "" && !slices.ContainsFunc(seen, func(m WaitingMessage) bool { return m.ID.String() == one }) {
-		seen, depth, err = a.look(r, params, most, true)
+		seen, depth, err = a.listMessages(r, params, most, true)
 	}
 	if err != nil {
 		return nil, err
@@ -65,9 +65,9 @@ func (a *httpAPI) messages(r *http.Request) (any, error) {
 	return answer, nil
 }
 
-// look returns the messages and the depth of the channel, or of the topic if no channel is named.
+// listMessages returns the messages and the depth of the channel, or of the topic if no channel is named.
 // It reads from disk only if fetch is set.
-func (a *httpAPI) look(r *http.Request, params url.Values, most int, fetch bool) (seen []WaitingMessage, depth int64, err error) {
+func (a *httpAPI) listMessages(r *http.Request, params url.Values, most int, fetch bool) (seen []WaitingMessage, depth int64, err error) {
 	if params.Has("channel") {
 		channel, err := a.channel(r)
 		if err != nil {
@@ -106,7 +106,7 @@ func messageIDs(r *http.Request) ([]MessageID, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n := len(params["id"]); n == 0 || n > mostLookedAt {
+	if n := len(params["id"]); n == 0 || n > maxListed {
 		return nil, errInvalidID
 	}
 	var ids []MessageID

@@ -42,8 +42,8 @@ func (a *httpAPI) publish(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var one shipment
-	copy(one.room(len(body), 0), body)
+	var one publishBatch
+	copy(one.reserve(len(body), 0), body)
 	return a.put(params, &one)
 }
 
@@ -61,7 +61,7 @@ func (a *httpAPI) publishMany(r *http.Request) (any, error) {
 	if _, err := topicArg(params); err != nil {
 		return nil, err
 	}
-	var many *shipment
+	var many *publishBatch
 	if a.binary(params) {
 		many, err = readBinary(r, a.opts)
 	} else {
@@ -75,7 +75,7 @@ func (a *httpAPI) publishMany(r *http.Request) (any, error) {
 
 // readBinary reads the messages from a request body in MPUB format. Trailing bytes are ignored, as
 // in upstream nsqd.
-func readBinary(r *http.Request, o *Options) (*shipment, error) {
+func readBinary(r *http.Request, o *Options) (*publishBatch, error) {
 	many, err := readBatch(bufio.NewReaderSize(r.Body, readBuffer), o)
 	if e, ok := errors.AsType[*wire.Error](err); ok {
 		return nil, httpapi.NewError(http.StatusRequestEntityTooLarge, strings.TrimPrefix(e.Code, "E_")) // upstream's status
@@ -84,7 +84,7 @@ func readBinary(r *http.Request, o *Options) (*shipment, error) {
 }
 
 // readLines returns the non-empty lines of the request body as messages.
-func readLines(r *http.Request, o *Options) (*shipment, error) {
+func readLines(r *http.Request, o *Options) (*publishBatch, error) {
 	body, err := readBody(r, o.MaxBodySize, errBodyTooBig)
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func readLines(r *http.Request, o *Options) (*shipment, error) {
 }
 
 // put publishes the messages, of which there may be none, with the topic and delay given in params.
-func (a *httpAPI) put(params url.Values, s *shipment) (any, error) {
+func (a *httpAPI) put(params url.Values, s *publishBatch) (any, error) {
 	if _, err := topicArg(params); err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (a *httpAPI) publishError(err error) error {
 	if errors.Is(err, errNotCopied) {
 		return errOneCopy
 	}
-	if a.health.lost() == nil && !errors.Is(err, errReserved) { // those are logged once, by health
+	if a.health.dataPathError() == nil && !errors.Is(err, errReserved) { // those are logged once, by health
 		a.log.Error("publish failed", "err", err)
 	}
 	return errNotWritten
@@ -213,15 +213,15 @@ func clip(buf []byte) []byte {
 }
 
 // splitLines returns the non-empty lines of body as messages. The last line needs no newline.
-func splitLines(body []byte, maxMsgSize int64) (*shipment, error) {
-	s := new(shipment)
+func splitLines(body []byte, maxMsgSize int64) (*publishBatch, error) {
+	s := new(publishBatch)
 	for len(body) > 0 {
 		line, rest, _ := bytes.Cut(body, newline)
 		if int64(len(line)) > maxMsgSize {
 			return nil, errMessageTooBig
 		}
 		if len(line) > 0 {
-			copy(s.room(len(line), len(rest)/(len(line)+1)), line)
+			copy(s.reserve(len(line), len(rest)/(len(line)+1)), line)
 		}
 		body = rest
 	}

@@ -149,7 +149,7 @@ func TestLinesShareChunks(t *testing.T) {
 		if err != nil || !slices.Equal(texts(bodies(got)), want) {
 			t.Errorf("lines of %d bytes: got %d, %v, want %d", line, got.count, err, len(want))
 		}
-		for _, p := range got.parcels {
+		for _, p := range got.chunks {
 			if size := cap(p.frames); size > max(bodyChunk, frameHeader+line) || len(p.frames) < size*7/8 && len(p.frames) < size-frameHeader-line {
 				t.Errorf("lines of %d bytes: %d bytes in %d", line, len(p.frames), size)
 			}

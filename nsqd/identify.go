@@ -70,22 +70,22 @@ func (c *client) identify() ([]byte, error) {
 	}
 	f, err := decodeFeatures(body)
 	if err != nil {
-		return nil, refusal("E_BAD_BODY", "IDENTIFY failed to decode JSON body")
+		return nil, protocolError("E_BAD_BODY", "IDENTIFY failed to decode JSON body")
 	}
 	if err := f.validate(c.srv.opts); err != nil {
-		return nil, refusal("E_BAD_BODY", "IDENTIFY %v", err)
+		return nil, protocolError("E_BAD_BODY", "IDENTIFY %v", err)
 	}
-	c.adopt(f)
+	c.applyIdentify(f)
 	if !f.FeatureNegotiation {
 		return okText, nil
 	}
 	n := c.negotiate(f)
 	if n.Deflate && n.Snappy {
-		return nil, refusal("E_IDENTIFY_FAILED", "cannot enable both deflate and snappy compression")
+		return nil, protocolError("E_IDENTIFY_FAILED", "cannot enable both deflate and snappy compression")
 	}
 	answer, err := json.Marshal(n)
 	if err != nil {
-		return nil, refusal("E_IDENTIFY_FAILED", "IDENTIFY failed %v", err)
+		return nil, protocolError("E_IDENTIFY_FAILED", "IDENTIFY failed %v", err)
 	}
 	c.respond(frameResponse, answer)
 	return nil, c.upgrade(n)
@@ -95,17 +95,17 @@ func (c *client) identify() ([]byte, error) {
 func (c *client) readCommandBody(command string) ([]byte, error) {
 	size, err := readSize(c.in)
 	if err != nil {
-		return nil, refusal("E_BAD_BODY", "%s failed to read body size", command)
+		return nil, protocolError("E_BAD_BODY", "%s failed to read body size", command)
 	}
 	if most := c.srv.opts.MaxBodySize; int64(size) > most {
-		return nil, refusal("E_BAD_BODY", "%s body too big %d > %d", command, size, most)
+		return nil, protocolError("E_BAD_BODY", "%s body too big %d > %d", command, size, most)
 	}
 	if size <= 0 {
-		return nil, refusal("E_BAD_BODY", "%s invalid body size %d", command, size)
+		return nil, protocolError("E_BAD_BODY", "%s invalid body size %d", command, size)
 	}
 	body, err := readBytes(c.in, int(size))
 	if err != nil {
-		return nil, refusal("E_BAD_BODY", "%s failed to read body", command)
+		return nil, protocolError("E_BAD_BODY", "%s failed to read body", command)
 	}
 	return body, nil
 }
@@ -138,8 +138,8 @@ func (f *features) validate(o *Options) error {
 	return nil
 }
 
-// adopt applies the client's metadata and the settings that need no negotiation.
-func (c *client) adopt(f *features) {
+// applyIdentify applies the client's metadata and the settings that need no negotiation.
+func (c *client) applyIdentify(f *features) {
 	switch f.HeartbeatInterval {
 	case -1:
 		c.setHeartbeat(0)
@@ -150,12 +150,12 @@ func (c *client) adopt(f *features) {
 	if f.MsgTimeout != 0 {
 		c.timeout = time.Duration(f.MsgTimeout) * time.Millisecond
 	}
-	c.sampled = f.SampleRate
+	c.sampleRate = f.SampleRate
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.about.id, c.about.hostname, c.about.agent = f.ClientID, f.Hostname, f.UserAgent
-	c.about.zone, c.about.region = f.TopologyZone, f.TopologyRegion
-	c.about.sampleRate = f.SampleRate
+	c.info.id, c.info.hostname, c.info.agent = f.ClientID, f.Hostname, f.UserAgent
+	c.info.zone, c.info.region = f.TopologyZone, f.TopologyRegion
+	c.info.sampleRate = f.SampleRate
 }
 
 // negotiate returns the settings that the server grants.
@@ -206,7 +206,7 @@ func (c *client) upgrade(n negotiated) error {
 	c.flushResponses()
 	if n.TLSv1 {
 		if err := c.upgradeTLS(); err != nil {
-			return refusal("E_IDENTIFY_FAILED", "IDENTIFY failed %v", err)
+			return protocolError("E_IDENTIFY_FAILED", "IDENTIFY failed %v", err)
 		}
 		c.writeFrame(frameResponse, okText)
 	}
@@ -216,7 +216,7 @@ func (c *client) upgrade(n negotiated) error {
 	}
 	if n.Deflate {
 		if err := c.upgradeDeflate(n.DeflateLevel); err != nil {
-			return refusal("E_IDENTIFY_FAILED", "IDENTIFY failed %v", err)
+			return protocolError("E_IDENTIFY_FAILED", "IDENTIFY failed %v", err)
 		}
 		c.writeFrame(frameResponse, okText)
 	}
@@ -233,13 +233,13 @@ func (c *client) upgradeTLS() error {
 	if err := c.conn.SetReadDeadline(deadline); err != nil {
 		return err
 	}
-	conn := tls.Server(layered{c}, c.srv.certs.server())
+	conn := tls.Server(baseConn{c}, c.srv.certs.server())
 	if err := conn.Handshake(); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	state := conn.ConnectionState()
-	c.about.tls = &state
+	c.info.tls = &state
 	c.mu.Unlock()
 	c.layer = conn
 	c.stack(conn, conn, nil)
@@ -253,7 +253,7 @@ func (c *client) upgradeSnappy() {
 	w := s2.NewWriter(c.layer, s2.WriterSnappyCompat(), s2.WriterConcurrency(1), s2.WriterBlockSize(snappyBlock))
 	c.stack(s2.NewReader(c.layer, s2.ReaderMaxBlockSize(snappyBlock), s2.ReaderAllocBlock(1<<10)), w, w.Flush)
 	c.mu.Lock()
-	c.about.snappy = true
+	c.info.snappy = true
 	c.mu.Unlock()
 }
 
@@ -264,7 +264,7 @@ func (c *client) upgradeDeflate(level int) error {
 	}
 	c.stack(flate.NewReader(c.layer), w, w.Flush)
 	c.mu.Lock()
-	c.about.deflate = true
+	c.info.deflate = true
 	c.mu.Unlock()
 	return nil
 }
@@ -278,14 +278,14 @@ func (c *client) stack(in io.Reader, out io.Writer, flush func() error) {
 	c.out, c.flush = out, flush
 }
 
-// layered is the client's connection as seen by the TLS and compression layers. Read sends
+// baseConn is the client's connection as seen by the TLS and compression layers. Read sends
 // heartbeats: see client.read. Write times out after one heartbeat interval, which disconnects a
 // client that has stopped reading.
-type layered struct{ c *client }
+type baseConn struct{ c *client }
 
-func (l layered) Read(p []byte) (int, error) { return l.c.read(p) }
+func (l baseConn) Read(p []byte) (int, error) { return l.c.read(p) }
 
-func (l layered) Write(p []byte) (int, error) {
+func (l baseConn) Write(p []byte) (int, error) {
 	patience := time.Duration(l.c.heartbeat.Load())
 	if patience == 0 {
 		patience = unlimitedWrite
@@ -293,15 +293,15 @@ func (l layered) Write(p []byte) (int, error) {
 	if err := l.c.conn.SetWriteDeadline(time.Now().Add(patience)); err != nil {
 		return 0, err
 	}
-	if last := l.c.ending.Load(); last != nil {
+	if last := l.c.disconnecting.Load(); last != nil {
 		l.c.conn.SetWriteDeadline(last.until)
 	}
 	return l.c.conn.Write(p)
 }
 
-func (l layered) Close() error                       { return l.c.conn.Close() }
-func (l layered) LocalAddr() net.Addr                { return l.c.conn.LocalAddr() }
-func (l layered) RemoteAddr() net.Addr               { return l.c.conn.RemoteAddr() }
-func (l layered) SetDeadline(t time.Time) error      { return l.c.conn.SetDeadline(t) }
-func (l layered) SetReadDeadline(t time.Time) error  { return l.c.conn.SetReadDeadline(t) }
-func (l layered) SetWriteDeadline(t time.Time) error { return l.c.conn.SetWriteDeadline(t) }
+func (l baseConn) Close() error                       { return l.c.conn.Close() }
+func (l baseConn) LocalAddr() net.Addr                { return l.c.conn.LocalAddr() }
+func (l baseConn) RemoteAddr() net.Addr               { return l.c.conn.RemoteAddr() }
+func (l baseConn) SetDeadline(t time.Time) error      { return l.c.conn.SetDeadline(t) }
+func (l baseConn) SetReadDeadline(t time.Time) error  { return l.c.conn.SetReadDeadline(t) }
+func (l baseConn) SetWriteDeadline(t time.Time) error { return l.c.conn.SetWriteDeadline(t) }

@@ -138,7 +138,7 @@ func (a replicationAPI) load(c *client) ([]byte, error) {
 	if err := c.authorize("LOAD", "", ""); err != nil {
 		return nil, err
 	}
-	load := a.srv.topics.left()
+	load := a.srv.topics.unfinishedCount()
 	for _, k := range a.srv.keeper.List() {
 		load += ownerLoad + k.Messages
 	}

@@ -161,7 +161,7 @@ func TestOutdatedCopiesGo(t *testing.T) {
 	p.owner = p.start(func(o *Options) { o.DataPath, o.Copies = p.owner.opts.DataPath, 2 })
 	p.whole()
 	p.keeper.dropOutdated(p.keeper.keeper.List()[0])
-	if kept := p.keeper.keeper.List(); len(kept) != 0 || p.keeper.topics.left() != 0 {
+	if kept := p.keeper.keeper.List(); len(kept) != 0 || p.keeper.topics.unfinishedCount() != 0 {
 		t.Fatalf("%+v, though another has newer ones", kept)
 	}
 }
@@ -212,7 +212,7 @@ func TestKeeperWithAnotherAddress(t *testing.T) {
 			if err := moved.takeOverFrom(kept); err != nil && !tt.complete {
 				t.Fatal(err)
 			}
-			if got := moved.topics.left(); got != tt.want {
+			if got := moved.topics.unfinishedCount(); got != tt.want {
 				t.Errorf("it delivers %d messages, want %d", got, tt.want)
 			}
 		})
@@ -236,7 +236,7 @@ func TestCopiesOfAReplacedDiskAreDelivered(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := p.keeper.topics.left(); got != step.want {
+		if got := p.keeper.topics.unfinishedCount(); got != step.want {
 			t.Errorf("while the registry says that the owner is %s, %d messages are delivered, want %d", step.owner, got, step.want)
 		}
 	}
@@ -294,7 +294,7 @@ func TestCopiesOfAnOwnerThatWasLostWhileItSentThem(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := p.keeper.topics.left(); got != tt.want {
+		if got := p.keeper.topics.unfinishedCount(); got != tt.want {
 			t.Errorf("owner %q, and the other's copies are from %v later: %d messages are delivered, want %d", tt.owner, tt.since, got, tt.want)
 		}
 	}

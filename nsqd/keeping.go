@@ -66,7 +66,7 @@ const probeRounds = 10
 // write would clear it, because an unhealthy replica accepts none.
 func (s *Server) probeReplicaStore() {
 	s.health.mu.Lock()
-	_, failed := s.health.ill[replicaStoreName]
+	_, failed := s.health.failures[replicaStoreName]
 	s.health.mu.Unlock()
 	if failed && s.disk.writable() {
 		s.health.succeeded(replicaStoreName)
@@ -81,7 +81,7 @@ func (a replicationAPI) keep(c *client, params [][]byte) ([]byte, error) {
 	id := string(params[1]) // copied before the next read overwrites params
 	size, err := readSize(c.in)
 	if err != nil || size < 0 || int64(size) > maxRecords+maxStoredBody {
-		return nil, refusal("E_BAD_BODY", "KEEP invalid body size %d", size)
+		return nil, protocolError("E_BAD_BODY", "KEEP invalid body size %d", size)
 	}
 	records, err := c.readRecords(int(size))
 	if err != nil {
@@ -91,20 +91,20 @@ func (a replicationAPI) keep(c *client, params [][]byte) ([]byte, error) {
 		return nil, err
 	}
 	if a.srv.Draining() {
-		return nil, refusal("E_KEEP_FAILED", "KEEP failed %v", ErrClosing)
+		return nil, protocolError("E_KEEP_FAILED", "KEEP failed %v", ErrClosing)
 	}
 	if err := a.srv.Health(); err != nil {
-		return nil, refusal("E_KEEP_FAILED", "KEEP failed: this nsqd is unhealthy: %v", err)
+		return nil, protocolError("E_KEEP_FAILED", "KEEP failed: this nsqd is unhealthy: %v", err)
 	}
 	if c.keeping == nil {
 		select { // this nsqd's address is known only once its listeners are open
 		case <-a.srv.opened:
 		case <-a.srv.stopping.Done():
-			return nil, refusal("E_KEEP_FAILED", "KEEP failed %v", ErrClosing)
+			return nil, protocolError("E_KEEP_FAILED", "KEEP failed %v", ErrClosing)
 		}
 		allowed := func(topic string) error { return c.authorize("KEEP", topic, "") }
 		if c.keeping, c.kept, err = a.srv.keeper.Connect(id, allowed); err != nil {
-			return nil, refusal("E_KEEP_FAILED", "KEEP failed %v", err)
+			return nil, protocolError("E_KEEP_FAILED", "KEEP failed %v", err)
 		}
 		a.srv.keeper.Named(id, a.srv.httpAddress())
 	} else if defect.Seeded && defect.OneIn(5, defect.ForgetCopies) {
@@ -113,7 +113,7 @@ func (a replicationAPI) keep(c *client, params [][]byte) ([]byte, error) {
 	if err := c.keeping(records); err != nil {
 		a.srv.log.Error("failed to store messages replicated from another nsqd", "err", err)
 		if _, ok := errors.AsType[*wire.Error](err); !ok {
-			err = refusal("E_KEEP_FAILED", "KEEP failed %v", err)
+			err = protocolError("E_KEEP_FAILED", "KEEP failed %v", err)
 		}
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func (a replicationAPI) taken(c *client, params [][]byte) ([]byte, error) {
 		err = errors.New("the messages taken over in the failover are not replicated yet") // the only other copy is the one that the primary would discard
 	}
 	if err != nil {
-		return nil, refusal("E_KEEP_FAILED", "TAKEN failed %v", err)
+		return nil, protocolError("E_KEEP_FAILED", "TAKEN failed %v", err)
 	}
 	return append([]byte{}, taken...), nil // nil would send no response
 }
@@ -177,7 +177,7 @@ func (s *Server) beginFor(queues []string) error {
 // nsqd is a primary itself, they are replicated in turn. They are synced when it returns, because
 // the caller deletes its own copy next.
 func (s *Server) deliverFor(queue string, messages []copies.Message) error {
-	if err := s.health.lost(); err != nil {
+	if err := s.health.dataPathError(); err != nil {
 		return err
 	}
 	kept, err := s.storeFor(queue, messages)
@@ -227,7 +227,7 @@ func (s *Server) storeFor(queue string, messages []copies.Message) (*copies.Rece
 	t.copying.RLock()
 	defer t.copying.RUnlock()
 	if !inChannel {
-		return t.copyOut(nil, singles(own)), t.keep(singles(own), true)
+		return t.copyOut(nil, singles(own)), t.enqueue(singles(own), true)
 	}
 	c, err := t.Channel(channelName)
 	if err != nil {
@@ -272,7 +272,7 @@ func (s *Server) mindCopies() {
 		case <-s.stopping.Done():
 			return
 		}
-		lost := s.health.lost() != nil
+		lost := s.health.dataPathError() != nil
 		if lost && !wasLost && s.sender != nil {
 			s.sender.Damaged()
 		}
@@ -334,7 +334,7 @@ func (s *Server) keptAt(address, id string) (kept cluster.Kept, err error) {
 	if !slices.ContainsFunc(nodes.Producers, func(p cluster.ListedNSQD) bool { return addressOf(p).HTTP == address }) {
 		return kept, nil
 	}
-	resp, err := s.links.HTTP.Get("http://" + address + "/copies")
+	resp, err := s.lookupd.HTTP.Get("http://" + address + "/copies")
 	if err != nil {
 		return kept, err
 	}

@@ -34,12 +34,12 @@ func newStream(o *Options) *quantile.Stream {
 
 // add adds one sample, in nanoseconds.
 func (l *latency) add(ns int64) {
-	l.turn()
+	l.rotate()
 	l.halves[0].Insert(float64(ns))
 }
 
-// turn starts a new half window if the current one has expired.
-func (l *latency) turn() {
+// rotate starts a new half window if the current one has expired.
+func (l *latency) rotate() {
 	half := l.opts.E2EWindow / 2
 	for range 2 {
 		if time.Since(l.begun) < half {
@@ -56,7 +56,7 @@ func (l *latency) mergeInto(s *quantile.Stream) {
 	if l == nil {
 		return
 	}
-	l.turn()
+	l.rotate()
 	for _, half := range l.halves {
 		s.Merge(half.Samples())
 	}

@@ -32,7 +32,7 @@ func (t *Topic) mayLend() bool {
 }
 
 // lend queues a batch from the topic's backlog in the memory of the channels. mu is held.
-func (t *Topic) lend(channels []*Channel, batch []parcel) {
+func (t *Topic) lend(channels []*Channel, batch []chunk) {
 	if t.loans.open == nil {
 		t.loans.open = make(map[*loan]struct{})
 	}
@@ -85,7 +85,7 @@ func (t *Topic) settleLoans() {
 	}
 	if len(finished) > 0 {
 		t.backlog.finished(singles(finished))
-		t.roomCame()
+		t.wakePump()
 	}
 }
 
@@ -96,7 +96,7 @@ func (t *Topic) recallLoans(all bool) {
 	for l := range t.loans.open {
 		if all || !l.message.stored() {
 			delete(t.loans.open, l)
-			t.backlog.wait(l.message)
+			t.backlog.pushBack(l.message)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func (t *Topic) recallLoans(all bool) {
 // cancelLoans forgets all loans, because the topic is being emptied. mu is held.
 func (t *Topic) cancelLoans() {
 	t.loans.open = nil
-	t.roomCame()
+	t.wakePump()
 }
 
 // borrowed maps a channel's copies of lent messages to their loans. It is guarded by the channel's
@@ -162,9 +162,9 @@ func (c *Channel) borrow(lent []*loan) {
 			b.borrowed.add(m, l)
 			b.known[m.ID] = m
 			if m.notBefore > wall {
-				c.postpone(m, now+m.notBefore-wall)
+				c.deferUntil(m, now+m.notBefore-wall)
 			} else {
-				b.wait(m)
+				b.pushBack(m)
 			}
 		case m.borrowed:
 			b.borrowed.repay(m)
@@ -173,7 +173,7 @@ func (c *Channel) borrow(lent []*loan) {
 			c.topic.repay(l)
 		}
 	}
-	c.took(len(lent))
+	c.countQueued(len(lent))
 	c.arm(now + int64(readRetry))
 }
 
@@ -187,8 +187,8 @@ func (c *Channel) storeBorrowed() {
 	messages := slices.SortedFunc(maps.Keys(b.borrowed.loans), func(x, y *Message) int {
 		return slices.Compare(x.ID[:], y.ID[:])
 	})
-	copies := copiesOf(messages, c.until)
-	b.copied(messages, copies[:c.rewrite(singles(copies))])
+	copies := cloneForDisk(messages, c.deferralDeadline)
+	b.markRewritten(messages, copies[:c.rewrite(singles(copies))])
 }
 
 // storeBorrowedOnTimer calls storeBorrowed, and schedules a retry while loans remain. mu is held,
@@ -199,7 +199,7 @@ func (c *Channel) storeBorrowedOnTimer() {
 		b.lockDisk()
 		c.storeBorrowed()
 		b.unlockDisk()
-		c.rouse(1) // a consumer may have found the disk locked
+		c.wakeConsumers(1) // a consumer may have found the disk locked
 	}
 	if len(b.borrowed.loans) > 0 {
 		c.arm(c.env.clock() + int64(readRetry))

@@ -31,34 +31,34 @@ type Message struct {
 	notBefore int64 // deferral deadline, in Unix nanoseconds; 0 if not deferred
 
 	// Guarded by the mutex of the channel that holds the message.
-	Attempts   uint16
-	over       bool      // finished or dropped
-	copied     bool      // an unread copy exists on disk
-	borrowed   bool      // the topic keeps the message on behalf of the channel; see loans.go
-	ownsBody   bool      // Body shares its allocation with no other body
-	ticket     int64     // identifies its disk record in held; 0 if it has none, or only an unread copy
-	due        int64     // if in flight or deferred: the deadline, by queueEnv.clock
-	sent       int64     // if in flight: the delivery time, by queueEnv.clock
-	consumer   *consumer // if in flight: the recipient
-	prev, next *Message  // if in flight: its neighbours in a flightList
+	Attempts      uint16
+	finished      bool      // finished or dropped
+	hasUnreadCopy bool      // an unread copy exists on disk
+	borrowed      bool      // the topic keeps the message on behalf of the channel; see loans.go
+	ownsBody      bool      // Body shares its allocation with no other body
+	ticket        int64     // identifies its disk record in held; 0 if it has none, or only an unread copy
+	due           int64     // if in flight or deferred: the deadline, by queueEnv.clock
+	sent          int64     // if in flight: the delivery time, by queueEnv.clock
+	consumer      *consumer // if in flight: the recipient
+	prev, next    *Message  // if in flight: its neighbours in a flightList
 }
 
-// spare is a pool of finished Messages for reuse.
-var spare = sync.Pool{New: func() any { return new(Message) }}
+// messagePool is a pool of finished Messages for reuse.
+var messagePool = sync.Pool{New: func() any { return new(Message) }}
 
 // newMessage returns a zero Message. Messages are never allocated as an array, because one
 // long-lived element would retain the others and their bodies.
-func newMessage() *Message { return spare.Get().(*Message) }
+func newMessage() *Message { return messagePool.Get().(*Message) }
 
 // recycle returns the message to the pool. No reference to it may remain.
 func (m *Message) recycle() {
 	*m = Message{}
-	spare.Put(m)
+	messagePool.Put(m)
 }
 
-// moveOut copies the body of a potentially long-lived message out of the buffer that it shares
+// detachBody copies the body of a potentially long-lived message out of the buffer that it shares
 // with other messages. A body that fills at least half of the largest such buffer stays in place.
-func (m *Message) moveOut() {
+func (m *Message) detachBody() {
 	if !m.ownsBody && len(m.Body) < readSizeLimit/2 {
 		m.Body, m.ownsBody = bytes.Clone(m.Body), true
 	}
@@ -66,7 +66,7 @@ func (m *Message) moveOut() {
 
 // stored reports whether the message survives a shutdown without being written: it has a record or
 // an unread copy on disk, or it is borrowed.
-func (m *Message) stored() bool { return m.ticket != 0 || m.copied || m.borrowed }
+func (m *Message) stored() bool { return m.ticket != 0 || m.hasUnreadCopy || m.borrowed }
 
 // forChannel returns a copy of a topic's message without the state of the topic's backlog.
 func (m *Message) forChannel() *Message {
@@ -112,9 +112,9 @@ func plausible(b []byte) bool {
 	return true
 }
 
-// ids generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node ID and a
+// idGenerator generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node ID and a
 // counter, so the IDs of one nsqd sort by time.
-type ids struct {
+type idGenerator struct {
 	node uint64
 	last atomic.Uint64 // timestamp and counter of the last ID
 }
@@ -129,7 +129,7 @@ const (
 // take reserves n consecutive sequence numbers and returns the first; id converts them to IDs. If
 // the clock goes backwards, or more than 4 million IDs per second are needed, their timestamps run
 // ahead of the clock.
-func (g *ids) take(now time.Time, n int) uint64 {
+func (g *idGenerator) take(now time.Time, n int) uint64 {
 	floor := uint64(now.UnixNano()>>20-idEpoch) << idCountBits
 	for {
 		last := g.last.Load()
@@ -141,7 +141,7 @@ func (g *ids) take(now time.Time, n int) uint64 {
 }
 
 // id returns the message ID for a sequence number reserved by take.
-func (g *ids) id(number uint64) (id MessageID) {
+func (g *idGenerator) id(number uint64) (id MessageID) {
 	const digits = "0123456789abcdef"
 	n := number>>idCountBits<<(idCountBits+nodeIDBits) | g.node<<idCountBits | number&(1<<idCountBits-1)
 	for i := len(id) - 1; i >= 0; i-- {

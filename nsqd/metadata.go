@@ -129,7 +129,7 @@ func (f *metadataFile) persist() error {
 	}
 	err := f.save()
 	if err != nil {
-		if f.health.lost() == nil { // a lost directory was already logged, and this repeats every second
+		if f.health.dataPathError() == nil { // a lost directory was already logged, and this repeats every second
 			f.log.Error("failed to persist metadata - " + err.Error())
 		}
 		f.health.failed(metadataName, err)

@@ -61,7 +61,7 @@ type scraper struct {
 	health      *health
 	disk        *diskMonitor
 	drain       *drainer
-	links       *lookup.Client
+	lookupd     *lookup.Client
 	tcp         *tcpServer
 	certs       *certificates
 	replication replicationEndpoints
@@ -124,15 +124,15 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	g := gatherer(ch)
 	g.gauge(descStart, float64(s.stats.started.UnixNano())/1e9)
-	g.gauge(descHealthy, number(s.health.err() == nil))
-	g.gauge(descListed, number(s.links.Listed()))
-	g.gauge(descDraining, number(s.drain.started()))
-	g.gauge(descFull, number(s.tcp.conns.Full()))
+	g.gauge(descHealthy, boolValue(s.health.err() == nil))
+	g.gauge(descListed, boolValue(s.lookupd.Listed()))
+	g.gauge(descDraining, boolValue(s.drain.started()))
+	g.gauge(descFull, boolValue(s.tcp.conns.Full()))
 	if free := s.disk.free.Load(); free != nil {
 		g.gauge(descDiskFree, float64(*free))
 	}
 	if own := s.replication.status(); own != nil {
-		g.gauge(descCopied, number(own.Complete))
+		g.gauge(descCopied, boolValue(own.Complete))
 	}
 	kept := 0
 	for _, k := range s.replication.stored() {
@@ -203,7 +203,7 @@ func (g gatherer) topic(t *TopicStats) {
 	g.gauge(descTopicDisk, float64(t.BackendDepth), t.Name)
 	g.counter(descTopicMessages, t.MessageCount, t.Name)
 	g.counter(descTopicBytes, t.MessageBytes, t.Name)
-	g.gauge(descTopicPaused, number(t.Paused), t.Name)
+	g.gauge(descTopicPaused, boolValue(t.Paused), t.Name)
 }
 
 func (g gatherer) channel(topic string, c *ChannelStats) {
@@ -216,14 +216,14 @@ func (g gatherer) channel(topic string, c *ChannelStats) {
 	g.counter(descChannelRequeues, c.RequeueCount, topic, c.Name)
 	g.counter(descChannelTimeouts, c.TimeoutCount, topic, c.Name)
 	g.gauge(descChannelClients, float64(c.ClientCount), topic, c.Name)
-	g.gauge(descChannelPaused, number(c.Paused), topic, c.Name)
+	g.gauge(descChannelPaused, boolValue(c.Paused), topic, c.Name)
 	for _, p := range c.E2ELatency.Percentiles {
 		quantile := strconv.FormatFloat(p["quantile"], 'g', -1, 64)
 		g.gauge(descChannelLatency, p["value"]/1e9, topic, c.Name, quantile)
 	}
 }
 
-func number(yes bool) float64 {
+func boolValue(yes bool) float64 {
 	if yes {
 		return 1
 	}

@@ -96,11 +96,11 @@ func (m *model) checkResources() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	loaded := slices.Concat(b.memory.all(), singles(c.flights.all()), singles(c.deferred))
-	if len(b.known) > countOf(loaded)+b.useless {
+	if len(b.known) > countOf(loaded)+b.obsoleteCopies {
 		return fmt.Errorf("%d messages are indexed, but only %d are in memory", len(b.known), countOf(loaded))
 	}
 	var need int64
-	for _, batch := range [][]parcel{loaded, c.topic.backlog.memory.all()} {
+	for _, batch := range [][]chunk{loaded, c.topic.backlog.memory.all()} {
 		if size := volatileSize(batch); size > 0 {
 			need += size + queueOverhead
 		}

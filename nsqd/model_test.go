@@ -87,7 +87,7 @@ func playModel(t *testing.T, rt *rapid.T) error {
 	m.opts.MemQueueSize = rapid.SampledFrom([]int64{0, 3, 1000}).Draw(rt, "mem-queue-size")
 	m.opts.MaxBytesPerFile = rapid.SampledFrom([]int64{200, 1 << 20}).Draw(rt, "max-bytes-per-file")
 	m.opts.SyncEvery = rapid.SampledFrom([]int64{1, 5, 2500}).Draw(rt, "sync-every")
-	m.pins = rapid.SampledFrom([]int{3, pinned}).Draw(rt, "pins")
+	m.pins = rapid.SampledFrom([]int{3, compactThreshold}).Draw(rt, "pins")
 	if err := m.start(); err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (m *model) start() error {
 	}
 	m.channel.mu.Lock()
 	defer m.channel.mu.Unlock()
-	m.channel.backlog.pins = m.pins
+	m.channel.backlog.compactThreshold = m.pins
 	return nil
 }
 

@@ -98,16 +98,16 @@ func newLabLogging(t testing.TB, log hclog.Logger, change func(*Options)) *lab {
 			t.Error(err)
 		}
 	})
-	if err := l.takeOver(); err != nil {
+	if err := l.openDataPath(); err != nil {
 		t.Fatal(err)
 	}
-	l.links.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return l.network.Dial(ctx, "nsqd", addr) }
+	l.lookupd.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return l.network.Dial(ctx, "nsqd", addr) }
 	ln, err := l.network.Listen("nsqd:4150")
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.tcp.accept(ln)
-	l.links.Open()
+	l.lookupd.Open()
 	return l
 }
 

@@ -121,7 +121,7 @@ func (a replicationAPI) take(c *client, params [][]byte) ([]byte, error) {
 		_, err = a.srv.deliverAll(id)
 	}
 	if err != nil {
-		return nil, refusal("E_KEEP_FAILED", "TAKE failed %v", err)
+		return nil, protocolError("E_KEEP_FAILED", "TAKE failed %v", err)
 	}
 	return okText, nil
 }

@@ -43,7 +43,7 @@ func TestPowerCutOfAnOwner(t *testing.T) {
 			if got, _ := p.consume(c, len(want), all); !slices.Equal(got, want) {
 				t.Errorf("%d messages are delivered, want %d", len(got), len(want))
 			}
-			if n := other.topics.left(); n != 0 {
+			if n := other.topics.unfinishedCount(); n != 0 {
 				t.Errorf("%d wait at the other nsqd", n)
 			}
 			if err := p.owner.Close(); err != nil {

@@ -29,7 +29,7 @@ func (c *client) publishDeferred(params [][]byte) ([]byte, error) {
 		return nil, invalid("DPUB insufficient number of parameters")
 	}
 	if !wire.ValidTopic(string(params[1])) {
-		return nil, refusal("E_BAD_TOPIC", "DPUB topic name %q is not valid", params[1])
+		return nil, protocolError("E_BAD_TOPIC", "DPUB topic name %q is not valid", params[1])
 	}
 	delay, err := parseDelay(params[2])
 	if err != nil {
@@ -51,34 +51,34 @@ func (o *Options) maxDefer() time.Duration {
 
 func (c *client) publishOne(command string, topic []byte, delay time.Duration) ([]byte, error) {
 	if !wire.ValidTopic(string(topic)) {
-		return nil, refusal("E_BAD_TOPIC", "%s topic name %q is not valid", command, topic)
+		return nil, protocolError("E_BAD_TOPIC", "%s topic name %q is not valid", command, topic)
 	}
 	name := string(topic)
 	size, err := readSize(c.in)
 	if err != nil {
-		return nil, refusal("E_BAD_MESSAGE", "%s failed to read message body size", command)
+		return nil, protocolError("E_BAD_MESSAGE", "%s failed to read message body size", command)
 	}
 	if size <= 0 {
-		return nil, refusal("E_BAD_MESSAGE", "%s invalid message body size %d", command, size)
+		return nil, protocolError("E_BAD_MESSAGE", "%s invalid message body size %d", command, size)
 	}
 	if most := c.srv.opts.MaxMsgSize; int64(size) > most {
-		return nil, refusal("E_BAD_MESSAGE", "%s message too big %d > %d", command, size, most)
+		return nil, protocolError("E_BAD_MESSAGE", "%s message too big %d > %d", command, size, most)
 	}
-	var one shipment
+	var one publishBatch
 	if err := one.read(c.in, int(size), 0); err != nil {
-		return nil, refusal("E_BAD_MESSAGE", "%s failed to read message body", command)
+		return nil, protocolError("E_BAD_MESSAGE", "%s failed to read message body", command)
 	}
 	if err := c.authorize(command, name, ""); err != nil {
 		return nil, err
 	}
 	if err := c.put(name, &one, delay); err != nil {
-		return nil, refusal("E_"+command+"_FAILED", "%s failed %v", command, err)
+		return nil, protocolError("E_"+command+"_FAILED", "%s failed %v", command, err)
 	}
 	return okText, nil
 }
 
 // put publishes to the named topic, and creates it if necessary.
-func (c *client) put(name string, s *shipment, delay time.Duration) error {
+func (c *client) put(name string, s *publishBatch, delay time.Duration) error {
 	if c.topic == nil || c.topic.name != name {
 		t, err := c.srv.topics.getOrCreate(name)
 		if err != nil {
@@ -107,30 +107,30 @@ func (c *client) publishMany(params [][]byte) ([]byte, error) {
 	name := string(params[1])
 	if !wire.ValidTopic(name) {
 		// The code is repeated, as in upstream's text, which clients may match.
-		return nil, refusal("E_BAD_TOPIC", "E_BAD_TOPIC MPUB topic name %q is not valid", name)
+		return nil, protocolError("E_BAD_TOPIC", "E_BAD_TOPIC MPUB topic name %q is not valid", name)
 	}
 	if err := c.authorize("MPUB", name, ""); err != nil {
 		return nil, err
 	}
 	if _, err := c.srv.topics.getOrCreate(name); err != nil {
-		return nil, refusal("E_MPUB_FAILED", "MPUB failed %v", err)
+		return nil, protocolError("E_MPUB_FAILED", "MPUB failed %v", err)
 	}
 	size, err := readSize(c.in)
 	if err != nil {
-		return nil, refusal("E_BAD_BODY", "MPUB failed to read body size")
+		return nil, protocolError("E_BAD_BODY", "MPUB failed to read body size")
 	}
 	if size <= 0 {
-		return nil, refusal("E_BAD_BODY", "MPUB invalid body size %d", size)
+		return nil, protocolError("E_BAD_BODY", "MPUB invalid body size %d", size)
 	}
 	if most := c.srv.opts.MaxBodySize; int64(size) > most {
-		return nil, refusal("E_BAD_BODY", "MPUB body too big %d > %d", size, most)
+		return nil, protocolError("E_BAD_BODY", "MPUB body too big %d > %d", size, most)
 	}
 	many, err := readBatch(c.in, c.srv.opts)
 	if err != nil {
 		return nil, err
 	}
 	if err := c.put(name, many, 0); err != nil {
-		return nil, refusal("E_MPUB_FAILED", "MPUB failed %v", err)
+		return nil, protocolError("E_MPUB_FAILED", "MPUB failed %v", err)
 	}
 	return okText, nil
 }
@@ -139,30 +139,30 @@ func (c *client) publishMany(params [][]byte) ([]byte, error) {
 // size-prefixed messages. As in upstream nsqd, the count and the message sizes determine where the
 // body ends. The total size is not used, because existing clients compute it in three different
 // ways. Every *wire.Error indicates a client error.
-func readBatch(r *bufio.Reader, o *Options) (*shipment, error) {
+func readBatch(r *bufio.Reader, o *Options) (*publishBatch, error) {
 	count, err := readSize(r)
 	if err != nil {
-		return nil, refusal("E_BAD_BODY", "MPUB failed to read message count")
+		return nil, protocolError("E_BAD_BODY", "MPUB failed to read message count")
 	}
 	if most := (o.MaxBodySize - 4) / 5; count <= 0 || int64(count) > most { // 4 bytes of size and 1 of body at least
-		return nil, refusal("E_BAD_BODY", "MPUB invalid message count %d", count)
+		return nil, protocolError("E_BAD_BODY", "MPUB invalid message count %d", count)
 	}
-	s := new(shipment)
+	s := new(publishBatch)
 	for i := range int(count) {
 		size, err := readSize(r)
 		if err != nil {
-			return nil, refusal("E_BAD_MESSAGE", "MPUB failed to read message(%d) body size", i)
+			return nil, protocolError("E_BAD_MESSAGE", "MPUB failed to read message(%d) body size", i)
 		}
 		switch all := s.size + int64(size); {
 		case size <= 0:
-			return nil, refusal("E_BAD_MESSAGE", "MPUB invalid message(%d) body size %d", i, size)
+			return nil, protocolError("E_BAD_MESSAGE", "MPUB invalid message(%d) body size %d", i, size)
 		case int64(size) > o.MaxMsgSize:
-			return nil, refusal("E_BAD_MESSAGE", "MPUB message too big %d > %d", size, o.MaxMsgSize)
+			return nil, protocolError("E_BAD_MESSAGE", "MPUB message too big %d > %d", size, o.MaxMsgSize)
 		case all > o.MaxBodySize:
-			return nil, refusal("E_BAD_BODY", "MPUB body too big %d > %d", all, o.MaxBodySize)
+			return nil, protocolError("E_BAD_BODY", "MPUB body too big %d > %d", all, o.MaxBodySize)
 		}
 		if err := s.read(r, int(size), int(count)-i-1); err != nil {
-			return nil, refusal("E_BAD_MESSAGE", "MPUB failed to read message body")
+			return nil, protocolError("E_BAD_MESSAGE", "MPUB failed to read message body")
 		}
 	}
 	return s, nil
@@ -180,10 +180,10 @@ func readSize(r *bufio.Reader) (int32, error) {
 }
 
 // readBytes reads n bytes, and allocates memory only as the data arrives.
-func readBytes(r *bufio.Reader, n int) ([]byte, error) { return readBehind(r, 0, n) }
+func readBytes(r *bufio.Reader, n int) ([]byte, error) { return readWithHeader(r, 0, n) }
 
-// readBehind is like readBytes, but precedes the data with header zero bytes.
-func readBehind(r *bufio.Reader, header, n int) ([]byte, error) {
+// readWithHeader is like readBytes, but precedes the data with header zero bytes.
+func readWithHeader(r *bufio.Reader, header, n int) ([]byte, error) {
 	n += header
 	body := make([]byte, min(n, bodyChunk))
 	for have := header; ; {

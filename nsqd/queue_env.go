@@ -23,12 +23,12 @@ type queueEnv struct {
 	health     *health
 	reserve    *reserve // nil if no message is kept in memory only
 	metadata   *metadataFile
-	links      *lookup.Client
+	lookupd    *lookup.Client
 	sender     *copies.Sender  // nil without --copies=2
 	background *sync.WaitGroup // Server.Close waits for it
 	stopping   context.Context // cancelled when Server.Close begins
 
-	ids      ids
+	ids      idGenerator
 	draining atomic.Bool // new topics and messages are rejected
 	learning atomic.Bool // delivery is suspended: see Server.learn
 }

@@ -99,7 +99,7 @@ func (r *reserve) add(n int64) {
 func (r *reserve) release(n int64) { r.add(-n) }
 
 // wrote records that the batch was appended to a disk queue.
-func (r *reserve) wrote(batch []parcel) {
+func (r *reserve) wrote(batch []chunk) {
 	if r != nil {
 		r.written.Add(diskSize(batch) + queueOverhead)
 	}
@@ -124,10 +124,10 @@ func (r *reserve) admitWrite(size int64) (done func(), err error) {
 func (m *Message) diskSize() int64 { return int64(frameHeader + len(m.Body) + deadlineSize) }
 
 // diskSize returns the sum of Message.diskSize over the parcel.
-func (p *parcel) diskSize() int64 { return int64(p.size() + p.count*deadlineSize) }
+func (p *chunk) diskSize() int64 { return int64(p.size() + p.count*deadlineSize) }
 
 // diskSize returns the sum of Message.diskSize over the batch.
-func diskSize(batch []parcel) (n int64) {
+func diskSize(batch []chunk) (n int64) {
 	for i := range batch {
 		n += batch[i].diskSize()
 	}
@@ -135,7 +135,7 @@ func diskSize(batch []parcel) (n int64) {
 }
 
 // volatileSize is diskSize for the memory-only messages of the batch.
-func volatileSize(batch []parcel) (n int64) {
+func volatileSize(batch []chunk) (n int64) {
 	for i := range batch {
 		if !batch[i].stored() {
 			n += batch[i].diskSize()
@@ -161,12 +161,12 @@ func (b *backlog) account(delta int64) {
 
 // admit claims disk space for a published batch in each durable channel, or in the topic if
 // channels is nil. The caller releases the claim when the batch is stored. mu is not held.
-func (t *Topic) admit(channels []*Channel, batch []parcel) (claim int64, err error) {
+func (t *Topic) admit(channels []*Channel, batch []chunk) (claim int64, err error) {
 	return t.claimSpace(channels, diskSize(batch), 0, publishMargin)
 }
 
 // admitQueued is admit for a batch that moves from the topic's backlog to its channels.
-func (t *Topic) admitQueued(channels []*Channel, batch []parcel) (claim int64, err error) {
+func (t *Topic) admitQueued(channels []*Channel, batch []chunk) (claim int64, err error) {
 	var reserved int64
 	if !t.ephemeral {
 		reserved = volatileSize(batch)
@@ -188,7 +188,7 @@ func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64) (i
 		// Consumed segments may occupy the space. After the first refusal, watchHealth takes
 		// over the search through all queues.
 		if env.health.err() == nil {
-			t.table.giveBack()
+			t.table.reclaimSpace()
 		} else {
 			t.eachDestination(channels, func(st *store) { st.queue.GiveBack() })
 			if channels != nil && !t.ephemeral {

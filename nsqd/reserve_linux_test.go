@@ -126,7 +126,7 @@ func TestShutdownSavesWhatFitsWhenAnotherProcessFillsTheDisk(t *testing.T) {
 	if err := os.Remove(other); err != nil {
 		t.Fatal(err)
 	}
-	if saved := openServer(t, o).topics.left(); saved < 900 {
+	if saved := openServer(t, o).topics.unfinishedCount(); saved < 900 {
 		t.Errorf("%d messages were saved in 1 MiB, want at least 900", saved)
 	}
 }
@@ -254,7 +254,7 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 						l.t.Errorf("%d deliveries of %d distinct messages, want %d", deliveries, len(seen), want)
 					}
 					r.sleep(3 * probeInterval)
-					if err, left := l.Health(), l.topics.left(); err != nil || left != 0 {
+					if err, left := l.Health(), l.topics.unfinishedCount(); err != nil || left != 0 {
 						l.t.Errorf("after the backlog was consumed: health %v, %d messages left", err, left)
 					}
 				})

@@ -8,10 +8,10 @@ import (
 // A ring is an in-memory FIFO queue of messages. Its buffer grows and shrinks with the number of
 // parcels that it holds. The zero value is empty.
 type ring struct {
-	buf     []parcel // its length is a power of two, or 0
-	head    int      // index of the first parcel
-	parcels int
-	count   int // of messages
+	buf    []chunk // its length is a power of two, or 0
+	head   int     // index of the first parcel
+	chunks int
+	count  int // of messages
 }
 
 const minRing = 16
@@ -19,19 +19,19 @@ const minRing = 16
 func (r *ring) len() int { return r.count }
 
 // push appends a parcel, which must hold at least one message.
-func (r *ring) push(p parcel) {
+func (r *ring) push(p chunk) {
 	r.count += p.count
-	if r.parcels > 0 && r.buf[(r.head+r.parcels-1)&(len(r.buf)-1)].join(&p) {
+	if r.chunks > 0 && r.buf[(r.head+r.chunks-1)&(len(r.buf)-1)].join(&p) {
 		return
 	}
-	if r.parcels == len(r.buf) {
+	if r.chunks == len(r.buf) {
 		r.resize(max(minRing, 2*len(r.buf)))
 	}
-	r.buf[(r.head+r.parcels)&(len(r.buf)-1)] = p
-	r.parcels++
+	r.buf[(r.head+r.chunks)&(len(r.buf)-1)] = p
+	r.chunks++
 }
 
-func (r *ring) pushAll(batch []parcel) {
+func (r *ring) pushAll(batch []chunk) {
 	for _, p := range batch {
 		r.push(p)
 	}
@@ -40,17 +40,17 @@ func (r *ring) pushAll(batch []parcel) {
 // insert queues messages after the first n.
 func (r *ring) insert(n int, messages []*Message) {
 	ahead := r.popSome(n)
-	if need := r.parcels + len(ahead) + len(messages); need > len(r.buf) {
+	if need := r.chunks + len(ahead) + len(messages); need > len(r.buf) {
 		r.resize(max(minRing, 1<<bits.Len(uint(need-1))))
 	}
-	prepend := func(p parcel) {
+	prepend := func(p chunk) {
 		r.head = (r.head - 1) & (len(r.buf) - 1)
 		r.buf[r.head] = p
-		r.parcels++
+		r.chunks++
 		r.count += p.count
 	}
 	for _, m := range slices.Backward(messages) {
-		prepend(parcel{count: 1, single: m})
+		prepend(chunk{count: 1, single: m})
 	}
 	for _, p := range slices.Backward(ahead) {
 		prepend(p)
@@ -58,15 +58,15 @@ func (r *ring) insert(n int, messages []*Message) {
 }
 
 // popLast removes up to n messages from the tail and returns them in order.
-func (r *ring) popLast(n int) (batch []parcel) {
+func (r *ring) popLast(n int) (batch []chunk) {
 	for n > 0 && r.count > 0 {
-		last := &r.buf[(r.head+r.parcels-1)&(len(r.buf)-1)]
+		last := &r.buf[(r.head+r.chunks-1)&(len(r.buf)-1)]
 		p := *last
 		if p.count > n {
 			*last, p = p.cut(p.count - n)
 		} else {
-			*last = parcel{}
-			r.parcels--
+			*last = chunk{}
+			r.chunks--
 			r.shrink()
 		}
 		r.count -= p.count
@@ -96,7 +96,7 @@ func (r *ring) pop() *Message {
 }
 
 // popSome removes and returns up to n messages from the head.
-func (r *ring) popSome(n int) (batch []parcel) {
+func (r *ring) popSome(n int) (batch []chunk) {
 	for n > 0 && r.count > 0 {
 		p := r.buf[r.head]
 		if p.count > n {
@@ -114,30 +114,30 @@ func (r *ring) popSome(n int) (batch []parcel) {
 
 // drop removes the first parcel.
 func (r *ring) drop() {
-	r.buf[r.head] = parcel{}
+	r.buf[r.head] = chunk{}
 	r.head = (r.head + 1) & (len(r.buf) - 1)
-	r.parcels--
+	r.chunks--
 	r.shrink()
 }
 
 // shrink frees most of a buffer that is nearly empty.
 func (r *ring) shrink() {
-	if len(r.buf) > minRing && r.parcels <= len(r.buf)/8 {
+	if len(r.buf) > minRing && r.chunks <= len(r.buf)/8 {
 		r.resize(len(r.buf) / 4)
 	}
 }
 
 // take removes and returns all messages, in order.
-func (r *ring) take() []parcel {
+func (r *ring) take() []chunk {
 	batch := r.all()
 	*r = ring{}
 	return batch
 }
 
 // all returns all messages in order, without removing them.
-func (r *ring) all() []parcel {
-	batch := make([]parcel, r.parcels)
-	n := copy(batch, r.buf[r.head:min(len(r.buf), r.head+r.parcels)])
+func (r *ring) all() []chunk {
+	batch := make([]chunk, r.chunks)
+	n := copy(batch, r.buf[r.head:min(len(r.buf), r.head+r.chunks)])
 	copy(batch[n:], r.buf)
 	return batch
 }
@@ -153,7 +153,7 @@ func (r *ring) first(n int) []*Message {
 }
 
 func (r *ring) resize(size int) {
-	buf := make([]parcel, size)
+	buf := make([]chunk, size)
 	copy(buf, r.all())
 	r.buf, r.head = buf, 0
 }

@@ -59,7 +59,7 @@ func (c *Channel) readAhead() error {
 	defer b.unlockDisk()
 	ready, _, err := c.readBatch()
 	c.schedule(ready, b.memory.len())
-	c.rouse(1) // a consumer may have found the disk locked
+	c.wakeConsumers(1) // a consumer may have found the disk locked
 	return err
 }
 
@@ -74,7 +74,7 @@ func (c *Channel) readBatch() (ready []*Message, read int, err error) {
 	ready = messages[:0]
 	for _, m := range c.backlog.hold(messages) {
 		if m.notBefore > wall {
-			c.postpone(m, c.env.clock()+m.notBefore-wall)
+			c.deferUntil(m, c.env.clock()+m.notBefore-wall)
 		} else {
 			ready = append(ready, m)
 		}
@@ -89,7 +89,7 @@ func (c *Channel) schedule(messages []*Message, ahead int) {
 	ahead = min(ahead, memory.len())
 	memory.insert(ahead, messages)
 	c.round = ahead + len(messages)
-	c.rouse(memory.len())
+	c.wakeConsumers(memory.len())
 }
 
 // spill moves messages in excess of --mem-queue-size from the tail of the memory queue to the
@@ -101,15 +101,15 @@ func (c *Channel) spill() {
 	if excess <= 0 || b.backendDepth() == 0 || !c.mayRewrite() {
 		return
 	}
-	var batch []parcel
+	var batch []chunk
 	for _, p := range b.memory.popLast(int(min(excess, spillMessages))) {
 		m := p.single
-		if m != nil && m.copied { // a second record would be delivered twice
+		if m != nil && m.hasUnreadCopy { // a second record would be delivered twice
 			b.memory.push(p)
 			continue
 		}
 		if m != nil && m.notBefore != 0 { // expired, or cancelled by HurryMessages
-			b.store.until.take(m.ID)
+			b.store.deadlines.take(m.ID)
 			m.notBefore = 0
 		}
 		batch = append(batch, p)
@@ -117,5 +117,5 @@ func (c *Channel) spill() {
 	written := c.rewrite(batch)
 	b.evicted(batch[:written])
 	b.memory.pushAll(batch[written:])
-	c.rouse(countOf(batch[written:]))
+	c.wakeConsumers(countOf(batch[written:]))
 }

@@ -54,7 +54,7 @@ type Server struct {
 	disk     *diskMonitor
 	drain    *drainer
 	stats    *statsSource
-	links    *lookup.Client
+	lookupd  *lookup.Client
 	tcp      *tcpServer
 	http     *httpServers
 	statsd   statsd
@@ -102,17 +102,17 @@ func New(opts *Options, log hclog.Logger) *Server {
 	s.queues = &queueEnv{
 		opts: opts, log: log, started: time.Now(), health: &s.health, reserve: s.reserve,
 		zoneAware:  slices.Contains(opts.EnableExperiments, experimentTopology),
-		ids:        ids{node: uint64(opts.NodeID)},
+		ids:        idGenerator{node: uint64(opts.NodeID)},
 		background: &s.background, stopping: s.stopping,
 	}
 	s.topics = newTopicTable(s.queues)
-	s.links = s.newLinks()
+	s.lookupd = s.newLookupClient()
 	s.metadata = &metadataFile{
 		opts: opts, log: log, health: &s.health, topics: s.topics.saved, notify: s.register,
 		wake: make(chan struct{}, 1),
 	}
-	s.queues.links, s.queues.metadata = s.links, s.metadata
-	s.disk = &diskMonitor{opts: opts, log: log, health: &s.health, reserve: s.reserve, metadata: s.metadata, giveBack: s.topics.giveBack}
+	s.queues.lookupd, s.queues.metadata = s.lookupd, s.metadata
+	s.disk = &diskMonitor{opts: opts, log: log, health: &s.health, reserve: s.reserve, metadata: s.metadata, reclaimSpace: s.topics.reclaimSpace}
 	s.drain = &drainer{env: s.queues, topics: s.topics, placed: s.placed, done: make(chan struct{})}
 	s.tcp = &tcpServer{opts: opts, log: log, topics: s.topics, drain: s.drain, replication: replicationAPI{s}, stopping: s.stopping, fail: s.fail}
 	s.http = &httpServers{opts: opts, log: log, fail: s.fail}
@@ -133,10 +133,10 @@ func (s *Server) newHTTPAPI() (*httpAPI, error) {
 	replication := replicationAPI{s}
 	return &httpAPI{
 		opts: s.opts, log: s.log, topics: s.topics, statistics: s.stats, health: &s.health, drain: s.drain,
-		links: s.links, tcp: s.tcp, listeners: s.http, replication: replication, stopping: s.stopping, admins: admins,
+		lookupd: s.lookupd, tcp: s.tcp, listeners: s.http, replication: replication, stopping: s.stopping, admins: admins,
 		metrics: newMetrics(&scraper{
 			stats: s.stats, health: &s.health, disk: s.disk, drain: s.drain,
-			links: s.links, tcp: s.tcp, certs: s.certs, replication: replication,
+			lookupd: s.lookupd, tcp: s.tcp, certs: s.certs, replication: replication,
 		}),
 	}, nil
 }
@@ -149,7 +149,7 @@ func (s *Server) Open() (err error) {
 			s.Close()
 		}
 	}()
-	if err := s.takeOver(); err != nil {
+	if err := s.openDataPath(); err != nil {
 		return err
 	}
 	if err := s.tcp.open(); err != nil {
@@ -163,13 +163,13 @@ func (s *Server) Open() (err error) {
 		return err
 	}
 	s.statsd.open(s.opts, s.log, s.stats, s.HTTPAddr())
-	s.links.Open()
+	s.lookupd.Open()
 	s.openCopies()
 	return nil
 }
 
-// takeOver locks and loads the data directory, and starts the goroutines that maintain it.
-func (s *Server) takeOver() (err error) {
+// openDataPath locks and loads the data directory, and starts the goroutines that maintain it.
+func (s *Server) openDataPath() (err error) {
 	if s.opts.DataPath == "" {
 		if s.opts.DataPath, err = os.Getwd(); err != nil {
 			return err
@@ -230,17 +230,17 @@ func (s *Server) Close() error {
 
 func (s *Server) close() error {
 	var errs []error
-	if s.sender != nil && !s.sender.Leave(s.handOver.Load()) && s.handOver.Load() && s.topics.left() > 0 {
+	if s.sender != nil && !s.sender.Leave(s.handOver.Load()) && s.handOver.Load() && s.topics.unfinishedCount() > 0 {
 		errs = append(errs, errors.New("hand-over failed: no replica confirmed that it has the remaining messages"))
 	}
 	s.stop()
 	s.statsd.close()
 	// Unregister first, so that no new clients are directed here.
-	s.links.Close()
+	s.lookupd.Close()
 	errs = append(errs, s.tcp.close())
 	s.http.close()
-	if s.lock != nil && s.topics.left() == 0 {
-		s.links.Farewell()
+	if s.lock != nil && s.topics.unfinishedCount() == 0 {
+		s.lookupd.Farewell()
 	}
 	if s.lock != nil {
 		err := s.topics.close()

@@ -192,7 +192,7 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 	defer c.mu.Unlock()
 	c.latency.mergeInto(own)
 	c.latency.mergeInto(topic)
-	later := c.backlog.later(time.Now().UnixNano()) // deferred messages on disk count as deferred, not as depth
+	later := c.backlog.deferredOnDisk(time.Now().UnixNano()) // deferred messages on disk count as deferred, not as depth
 	stats := ChannelStats{
 		Name:             c.name,
 		Depth:            c.backlog.depth() - later,
@@ -208,7 +208,7 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 		E2ELatency:       latencyStats(c.env.opts, own),
 		ZoneLocalCount:   c.zoneLocal,
 		RegionLocalCount: c.regionLocal,
-		GlobalCount:      c.further,
+		GlobalCount:      c.global,
 	}
 	for _, co := range c.consumers {
 		if f.Unready && co.ready == 0 {

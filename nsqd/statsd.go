@@ -162,8 +162,8 @@ func (l *statsdLines) queues(topics, last []TopicStats, excludeEphemeral bool) {
 			was = new(TopicStats)
 		}
 		key := "topic." + t.Name + "."
-		l.count(key+"message_count", grown(t.MessageCount, was.MessageCount))
-		l.count(key+"message_bytes", grown(t.MessageBytes, was.MessageBytes))
+		l.count(key+"message_count", counterDelta(t.MessageCount, was.MessageCount))
+		l.count(key+"message_bytes", counterDelta(t.MessageBytes, was.MessageBytes))
 		l.gauge(key+"depth", t.Depth)
 		l.gauge(key+"backend_depth", t.BackendDepth)
 		l.latency(key, &t.E2ELatency)
@@ -186,13 +186,13 @@ func (l *statsdLines) channels(prefix string, channels, last []ChannelStats, exc
 			was = new(ChannelStats)
 		}
 		key := prefix + c.Name + "."
-		l.count(key+"message_count", grown(c.MessageCount, was.MessageCount))
+		l.count(key+"message_count", counterDelta(c.MessageCount, was.MessageCount))
 		l.gauge(key+"depth", c.Depth)
 		l.gauge(key+"backend_depth", c.BackendDepth)
 		l.gauge(key+"in_flight_count", int64(c.InFlightCount))
 		l.gauge(key+"deferred_count", int64(c.DeferredCount))
-		l.count(key+"requeue_count", grown(c.RequeueCount, was.RequeueCount))
-		l.count(key+"timeout_count", grown(c.TimeoutCount, was.TimeoutCount))
+		l.count(key+"requeue_count", counterDelta(c.RequeueCount, was.RequeueCount))
+		l.count(key+"timeout_count", counterDelta(c.TimeoutCount, was.TimeoutCount))
 		l.gauge(key+"clients", int64(c.ClientCount))
 		l.latency(key, &c.E2ELatency)
 	}
@@ -216,9 +216,9 @@ func (l *statsdLines) memory(m *MemoryStats, lastCount uint32) {
 	l.count("mem.gc_runs", uint64(m.GCTotalRuns-lastCount))
 }
 
-// grown returns the increase of a counter from last to now. A counter that has decreased was reset,
+// counterDelta returns the increase of a counter from last to now. A counter that has decreased was reset,
 // because its topic or channel was deleted and recreated.
-func grown(now, last uint64) uint64 {
+func counterDelta(now, last uint64) uint64 {
 	if now < last {
 		return now
 	}

@@ -24,11 +24,11 @@ const maxStoredBody = 64 << 20
 // A store holds the on-disk messages of one topic or channel. It consists of a disk queue in
 // upstream's format and a file with the deadlines of the deferred messages.
 type store struct {
-	name    string
-	queue   *diskqueue.Queue
-	until   *deadlines
-	health  *health
-	reserve *reserve // may be nil
+	name      string
+	queue     *diskqueue.Queue
+	deadlines *deadlines
+	health    *health
+	reserve   *reserve // may be nil
 }
 
 // openStore opens the named store in the data directory. If letGo is not nil, it is called before
@@ -36,7 +36,7 @@ type store struct {
 func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log hclog.Logger) (*store, error) {
 	s := &store{name: name, health: h, reserve: r}
 	var err error
-	if s.until, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), o.durability()); err != nil {
+	if s.deadlines, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), o.durability()); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
 	s.queue, err = diskqueue.Open(o.DataPath, name, diskqueue.Options{
@@ -59,7 +59,7 @@ func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log
 		},
 	})
 	if err != nil {
-		s.until.close()
+		s.deadlines.close()
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
 	}
 	return s, nil
@@ -72,7 +72,7 @@ const maxPooled = 1 << 20
 
 // put appends all of the messages or none. A failure makes the server unhealthy until a put to the
 // same store succeeds.
-func (s *store) put(batch []parcel) (err error) {
+func (s *store) put(batch []chunk) (err error) {
 	defer func() {
 		if err != nil {
 			closed := errors.Is(err, diskqueue.ErrClosed) // deleted concurrently, which is not a health problem
@@ -85,7 +85,7 @@ func (s *store) put(batch []parcel) (err error) {
 		s.reserve.wrote(batch)
 		s.health.succeeded(s.name)
 	}()
-	if err := s.until.add(batch); err != nil {
+	if err := s.deadlines.add(batch); err != nil {
 		return err
 	}
 	if len(batch) == 1 && batch[0].single == nil { // already in the disk format
@@ -107,8 +107,8 @@ func (s *store) put(batch []parcel) (err error) {
 
 // accept is put for messages that are not on disk yet. It fails while the data directory is lost,
 // because the written messages would vanish when the process exits.
-func (s *store) accept(batch []parcel) error {
-	if err := s.health.lost(); err != nil {
+func (s *store) accept(batch []chunk) error {
+	if err := s.health.dataPathError(); err != nil {
 		return fmt.Errorf("write to the disk queue of %s: %w", s.name, err)
 	}
 	return s.put(batch)
@@ -116,12 +116,12 @@ func (s *store) accept(batch []parcel) error {
 
 // forget drops the deadlines of messages that put failed to write, unless they already have a
 // record on disk.
-func (s *store) forget(batch []parcel) {
+func (s *store) forget(batch []chunk) {
 	for _, p := range batch {
 		if m := p.single; m != nil && m.notBefore != 0 {
-			s.until.read(m.ID)
+			s.deadlines.read(m.ID)
 			if m.ticket == 0 {
-				s.until.take(m.ID)
+				s.deadlines.take(m.ID)
 			}
 		}
 	}
@@ -140,14 +140,14 @@ func (s *store) next() ([]*Message, error) {
 		return nil, err
 	}
 	batch := make([]*Message, len(bodies))
-	anyDeferred := s.until.len() > 0 // a deadline is recorded before its message is written
+	anyDeferred := s.deadlines.len() > 0 // a deadline is recorded before its message is written
 	for i, b := range bodies {
 		m := newMessage()
 		if err := m.decode(b); err != nil {
 			return nil, err // not expected: the queue enforces a minimum length
 		}
 		if anyDeferred {
-			m.notBefore = s.until.read(m.ID) // the deadline stays stored as long as the message does
+			m.notBefore = s.deadlines.read(m.ID) // the deadline stays stored as long as the message does
 		}
 		batch[i] = m
 	}
@@ -156,7 +156,7 @@ func (s *store) next() ([]*Message, error) {
 
 // empty drops all messages.
 func (s *store) empty() error {
-	s.until.clear()
+	s.deadlines.clear()
 	return s.queue.Empty()
 }
 
@@ -164,8 +164,8 @@ func (s *store) empty() error {
 func (s *store) remove() error {
 	s.health.succeeded(s.name) // a deleted store must not keep the server unhealthy
 	err := s.queue.Delete()
-	s.until.clear()
-	if closed := s.until.close(); err == nil {
+	s.deadlines.clear()
+	if closed := s.deadlines.close(); err == nil {
 		err = closed
 	}
 	return err
@@ -173,7 +173,7 @@ func (s *store) remove() error {
 
 func (s *store) close() error {
 	err := s.queue.Close()
-	if closed := s.until.close(); err == nil {
+	if closed := s.deadlines.close(); err == nil {
 		err = closed
 	}
 	return err

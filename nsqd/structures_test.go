@@ -19,13 +19,13 @@ import (
 // The structures that messages are kept in do what plain slices do.
 
 // packed returns messages of which nobody has had any yet.
-func packed(bodies ...string) []parcel {
-	var s shipment
+func packed(bodies ...string) []chunk {
+	var s publishBatch
 	for i, b := range bodies {
-		copy(s.room(len(b), len(bodies)-i-1), b)
+		copy(s.reserve(len(b), len(bodies)-i-1), b)
 	}
-	s.stamp(new(ids), time.Now())
-	return s.parcels
+	s.assignIDs(new(idGenerator), time.Now())
+	return s.chunks
 }
 
 // What goes into a ring alone or packed with others comes out of it in order, whichever way
@@ -36,7 +36,7 @@ func TestRingIsAQueue(t *testing.T) {
 		var twin []string
 		next := 0
 		number := func() string { next++; return fmt.Sprint(next) }
-		bodiesOf := func(batch []parcel) (all []string) {
+		bodiesOf := func(batch []chunk) (all []string) {
 			for _, p := range batch {
 				for _, m := range p.unpacked() {
 					all = append(all, string(m.Body))
@@ -50,7 +50,7 @@ func TestRingIsAQueue(t *testing.T) {
 			case "single":
 				for range n {
 					twin = append(twin, number())
-					r.push(parcel{count: 1, single: &Message{Body: []byte(twin[len(twin)-1])}})
+					r.push(chunk{count: 1, single: &Message{Body: []byte(twin[len(twin)-1])}})
 				}
 			case "packed":
 				var bodies []string
@@ -90,11 +90,11 @@ func TestRingIsAQueue(t *testing.T) {
 			if r.len() != len(twin) || !slices.Equal(bodiesOf(r.all()), twin) {
 				t.Fatalf("length %d, %q, want %d, %q", r.len(), bodiesOf(r.all()), len(twin), twin)
 			}
-			if most := max(minRing, 8*r.parcels); len(r.buf) > most {
-				t.Fatalf("%d parcels take %d places", r.parcels, len(r.buf))
+			if most := max(minRing, 8*r.chunks); len(r.buf) > most {
+				t.Fatalf("%d chunks take %d places", r.chunks, len(r.buf))
 			}
-			for i := range len(r.buf) - r.parcels { // nothing is kept alive
-				if p := r.buf[(r.head+r.parcels+i)&(len(r.buf)-1)]; p.frames != nil || p.single != nil {
+			for i := range len(r.buf) - r.chunks { // nothing is kept alive
+				if p := r.buf[(r.head+r.chunks+i)&(len(r.buf)-1)]; p.frames != nil || p.single != nil {
 					t.Fatal("a place that is free holds messages")
 				}
 			}
@@ -248,7 +248,7 @@ func TestMessageRoundTrip(t *testing.T) {
 			Timestamp: rapid.Int64().Draw(t, "timestamp"),
 			Attempts:  rapid.Uint16().Draw(t, "attempts"),
 			Body:      rapid.SliceOfN(rapid.Byte(), 1, 100).Draw(t, "body"),
-			ID:        (&ids{node: 7}).id(rapid.Uint64().Draw(t, "id")),
+			ID:        (&idGenerator{node: 7}).id(rapid.Uint64().Draw(t, "id")),
 		}
 		frame := m.appendFrame(nil)
 		if n := binary.BigEndian.Uint32(frame); int(n) != len(frame)-4 || !plausible(frame[4:]) {
@@ -294,7 +294,7 @@ func singlesInACrowd(l *lab) {
 		}
 	}
 	for _, c := range channels {
-		if places := c.backlog.memory.parcels; places > 200 {
+		if places := c.backlog.memory.chunks; places > 200 {
 			t.Errorf("%d messages are in %d places", messages, places)
 		}
 		var got []string
@@ -309,7 +309,7 @@ func singlesInACrowd(l *lab) {
 		}
 	}
 	runtime.GC()
-	if topic.packer.chunk.Value() != nil {
+	if topic.packer.buffer.Value() != nil {
 		t.Error("memory of messages is kept that are gone")
 	}
 }

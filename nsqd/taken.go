@@ -38,7 +38,7 @@ func (s *Server) learn() {
 		for _, t := range s.topics.sorted() {
 			for _, c := range t.sorted() {
 				c.mu.Lock()
-				c.rouseForAll()
+				c.wakeForBacklog()
 				c.mu.Unlock()
 			}
 		}
@@ -67,7 +67,7 @@ func (s *Server) learn() {
 }
 
 func (s *Server) learnFrom(ctx context.Context) error {
-	if !s.links.Committed() { // until then, the replica could still take over after the query
+	if !s.lookupd.Committed() { // until then, the replica could still take over after the query
 		return errors.New("no nsqlookupd has committed this nsqd's registration yet")
 	}
 	var last cluster.Copy
@@ -143,7 +143,7 @@ func (s *Server) recall() error {
 	if err != nil {
 		return err
 	}
-	if s.topics.left() == 0 {
+	if s.topics.unfinishedCount() == 0 {
 		return os.Remove(s.takenPath())
 	}
 	taken, err := readTaken(bufio.NewReader(bytes.NewReader(b)))
@@ -222,10 +222,10 @@ func (s *Server) setAside(taken map[string][]MessageID) {
 
 // setAside marks messages to be discarded when they are read from disk. mu is held.
 func (b *backlog) setAside(ids []MessageID) {
-	if b.aside == nil {
-		b.aside = make(map[MessageID]struct{}, len(ids))
+	if b.suppressed == nil {
+		b.suppressed = make(map[MessageID]struct{}, len(ids))
 	}
 	for _, id := range ids {
-		b.aside[id] = struct{}{}
+		b.suppressed[id] = struct{}{}
 	}
 }

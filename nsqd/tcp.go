@@ -77,7 +77,7 @@ func (s *tcpServer) close() error {
 	}
 	s.log.Info("TCP: closing " + s.addr.String())
 	err := s.conns.StopAccepting()
-	s.clients.hangUp(ErrClosing)
+	s.clients.disconnectAll(ErrClosing)
 	s.conns.Close()
 	s.accepting.Wait()
 	return err
@@ -96,8 +96,8 @@ func (s *tcpServer) serve(conn net.Conn) {
 		done:        make(chan struct{}),
 	}
 	host := hostOf(remote)
-	c.about = about{id: host, hostname: host}
-	c.layer = layered{c}
+	c.info = clientInfo{id: host, hostname: host}
+	c.layer = baseConn{c}
 	c.out = c.layer
 	c.setHeartbeat(s.opts.ClientTimeout / 2)
 	c.in = bufio.NewReaderSize(c.layer, readBuffer)

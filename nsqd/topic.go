@@ -35,20 +35,20 @@ type Topic struct {
 	// queued in the topic or its channels. pictures write-locks it to take a consistent snapshot.
 	copying sync.RWMutex
 
-	mu       sync.Mutex
-	backlog  backlog
-	loans    loans
-	channels map[string]*Channel
-	open     []*Channel          // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
-	busy     map[string]struct{} // channels that are being created or deleted
-	free     *sync.Cond          // broadcast when busy changes
-	paused   bool
-	starting int  // holds that keep messages in the topic until its channels are created
-	flushing bool // see flush
-	closing  bool
-	pumping  bool // runPump is running
-	pumped   *sync.Cond
-	room     chan struct{} // signals the pump to check the channels' capacity again
+	mu           sync.Mutex
+	backlog      backlog
+	loans        loans
+	channels     map[string]*Channel
+	destinations []*Channel          // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
+	busy         map[string]struct{} // channels that are being created or deleted
+	busyChanged  *sync.Cond          // broadcast when busy changes
+	paused       bool
+	starting     int  // holds that keep messages in the topic until its channels are created
+	flushing     bool // see flush
+	closing      bool
+	pumping      bool // runPump is running
+	pumpStopped  *sync.Cond
+	pumpWake     chan struct{} // signals the pump to check the channels' capacity again
 }
 
 func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, error) {
@@ -61,29 +61,29 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 		channels:  make(map[string]*Channel),
 		busy:      make(map[string]struct{}),
 		paused:    paused,
-		room:      make(chan struct{}, 1),
+		pumpWake:  make(chan struct{}, 1),
 	}
-	t.free, t.pumped = sync.NewCond(&t.mu), sync.NewCond(&t.mu)
+	t.busyChanged, t.pumpStopped = sync.NewCond(&t.mu), sync.NewCond(&t.mu)
 	var st *store
 	if !t.ephemeral {
 		var err error
-		if st, err = env.openStore(name, t.handOver); err != nil {
+		if st, err = env.openStore(name, t.syncChannels); err != nil {
 			return nil, err
 		}
 	}
 	t.backlog.init(&t.mu, st, env.memoryFor(st))
 	if st != nil {
-		t.backlog.told = copied{sender: env.sender, queue: name}
+		t.backlog.replication = copied{sender: env.sender, queue: name}
 	}
 	if starting {
-		t.starting, t.backlog.wanted = 1, startingRoom
+		t.starting, t.backlog.readyCount = 1, startingCapacity
 	}
 	return t, nil
 }
 
-// startingRoom is how many messages an ephemeral topic holds beyond --mem-queue-size while it waits
+// startingCapacity is how many messages an ephemeral topic holds beyond --mem-queue-size while it waits
 // for its channels, which might otherwise miss them.
-const startingRoom = 10_000
+const startingCapacity = 10_000
 
 // Publish creates a message from each body and queues it in every channel, to be delivered after
 // delay.
@@ -91,18 +91,18 @@ const startingRoom = 10_000
 // After ErrClosing, nothing was published. The same holds after a disk error, unless the topic has
 // several channels: some of them may then have the messages.
 func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
-	var s shipment
+	var s publishBatch
 	for i, b := range bodies {
 		if len(b) == 0 {
 			return errEmptyBody
 		}
-		copy(s.room(len(b), len(bodies)-i-1), b)
+		copy(s.reserve(len(b), len(bodies)-i-1), b)
 	}
 	return t.publish(&s, delay)
 }
 
 // publish is Publish for messages that are already packed.
-func (t *Topic) publish(s *shipment, delay time.Duration) error {
+func (t *Topic) publish(s *publishBatch, delay time.Duration) error {
 	if s.count == 0 {
 		return nil
 	}
@@ -110,11 +110,11 @@ func (t *Topic) publish(s *shipment, delay time.Duration) error {
 		return nil
 	}
 	if defect.Seeded && defect.OneIn(100, defect.CorruptMessages) {
-		s.parcels[0].frames[frameHeader] ^= 1
+		s.chunks[0].frames[frameHeader] ^= 1
 	}
 	kept, err := t.store(s, delay)
 	if err == nil && !t.ephemeral {
-		err = t.env.opts.durability().names(t.env.metadata.persist)
+		err = t.env.opts.durability().syncMetadata(t.env.metadata.persist)
 	}
 	if err != nil {
 		return err
@@ -129,106 +129,106 @@ func (t *Topic) publish(s *shipment, delay time.Duration) error {
 
 // store queues the messages locally and sends them to the replica, if there is one. The caller
 // waits on the receipt for the replica's acknowledgement.
-func (t *Topic) store(s *shipment, delay time.Duration) (*copies.Receipt, error) {
+func (t *Topic) store(s *publishBatch, delay time.Duration) (*copies.Receipt, error) {
 	t.copying.RLock()
 	defer t.copying.RUnlock()
-	channels, err := t.begin(s)
+	channels, err := t.beginPublish(s)
 	if err != nil {
 		return nil, err
 	}
 	defer t.publishing.Done()
-	claim, err := t.admit(channels, s.parcels)
+	claim, err := t.admit(channels, s.chunks)
 	if err != nil {
 		return nil, err
 	}
 	defer t.env.reserve.release(claim)
 	now := time.Now()
-	s.stamp(&t.env.ids, now)
-	batch := s.parcels
+	s.assignIDs(&t.env.ids, now)
+	batch := s.chunks
 	if delay > 0 {
 		batch = s.deferred(now.Add(delay).UnixNano())
 	}
 	kept := t.copyOut(channels, batch) // before a consumer can finish them
 	if channels == nil {
-		return kept, t.keep(batch, false)
+		return kept, t.enqueue(batch, false)
 	}
 	return kept, t.fanOut(channels, batch)
 }
 
-// begin starts a publish and returns its destination channels, or nil for the topic itself. After
+// beginPublish starts a publish and returns its destination channels, or nil for the topic itself. After
 // success, the caller must call t.publishing.Done.
-func (t *Topic) begin(s *shipment) ([]*Channel, error) {
+func (t *Topic) beginPublish(s *publishBatch) ([]*Channel, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closing || t.env.draining.Load() {
 		return nil, ErrClosing
 	}
 	t.publishing.Add(1)
-	t.packer.gather(s)
-	return t.open, nil
+	t.packer.pack(s)
+	return t.destinations, nil
 }
 
 // fanOut queues newly published messages in each of the channels.
-func (t *Topic) fanOut(channels []*Channel, batch []parcel) error {
+func (t *Topic) fanOut(channels []*Channel, batch []chunk) error {
 	if len(channels) == 1 {
 		return channels[0].put(batch, false)
 	}
 	errs := make([]error, len(channels))
-	t.env.opts.durability().toEach(len(channels), func(i int) {
-		errs[i] = channels[i].put(copiesFor(batch), false)
+	t.env.opts.durability().forEachChannel(len(channels), func(i int) {
+		errs[i] = channels[i].put(cloneForChannel(batch), false)
 	})
 	return errors.Join(errs...)
 }
 
-// keep queues messages in the topic itself. For stored, see Channel.put.
-func (t *Topic) keep(batch []parcel, stored bool) error {
+// enqueue queues messages in the topic itself. For stored, see Channel.put.
+func (t *Topic) enqueue(batch []chunk, stored bool) error {
 	inMemory, err := t.backlog.put(batch, stored)
 	if err != nil {
 		return err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.backlog.arrived(inMemory)
-	t.pump() // the first channel may have been created in the meantime
+	t.backlog.commitPut(inMemory)
+	t.startPump() // the first channel may have been created in the meantime
 	return nil
 }
 
-// route recomputes t.open after a change of the topic's channels or state, and starts the pump if
+// updateDestinations recomputes t.open after a change of the topic's channels or state, and starts the pump if
 // possible. mu is held.
-func (t *Topic) route() {
-	t.open = nil
+func (t *Topic) updateDestinations() {
+	t.destinations = nil
 	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && len(t.channels) > 0 {
-		t.open = slices.Collect(maps.Values(t.channels))
-		t.pump()
+		t.destinations = slices.Collect(maps.Values(t.channels))
+		t.startPump()
 	}
-	t.roomCame()
+	t.wakePump()
 }
 
-// roomCame wakes a pump that is waiting for capacity in the channels.
-func (t *Topic) roomCame() {
+// wakePump wakes a pump that is waiting for capacity in the channels.
+func (t *Topic) wakePump() {
 	select {
-	case t.room <- struct{}{}:
+	case t.pumpWake <- struct{}{}:
 	default:
 	}
 }
 
-// roomIn returns how many messages can move to the channels without being dropped by all of them.
+// capacityOf returns how many messages can move to the channels without being dropped by all of them.
 // That is unlimited if any channel is durable, and otherwise the largest free capacity.
-func roomIn(channels []*Channel) (most int) {
+func capacityOf(channels []*Channel) (most int) {
 	for _, c := range channels {
 		if !c.ephemeral {
 			return math.MaxInt
 		}
 		c.mu.Lock()
-		most = max(most, c.backlog.room())
+		most = max(most, c.backlog.freeSlots())
 		c.mu.Unlock()
 	}
 	return most
 }
 
-// pump starts runPump if the topic has queued messages and channels to receive them. mu is held.
-func (t *Topic) pump() {
-	if t.pumping || t.open == nil || t.backlog.depth() == 0 {
+// startPump starts runPump if the topic has queued messages and channels to receive them. mu is held.
+func (t *Topic) startPump() {
+	if t.pumping || t.destinations == nil || t.backlog.depth() == 0 {
 		return
 	}
 	t.pumping = true
@@ -243,15 +243,15 @@ func (t *Topic) runPump() {
 	defer t.mu.Unlock()
 	defer func() {
 		t.pumping = false
-		t.pumped.Broadcast()
+		t.pumpStopped.Broadcast()
 	}()
 	b := &t.backlog
-	for t.open != nil && !t.closing && b.depth() > 0 {
+	for t.destinations != nil && !t.closing && b.depth() > 0 {
 		var err error
-		switch room := roomIn(t.open); {
+		switch room := capacityOf(t.destinations); {
 		case room == 0 || !t.mayLend():
 			t.mu.Unlock()
-			<-t.room
+			<-t.pumpWake
 			t.mu.Lock()
 		case b.memory.len() == 0:
 			b.lockDisk()
@@ -262,9 +262,9 @@ func (t *Topic) runPump() {
 			b.unlockDisk()
 			b.memory.pushAll(singles(b.hold(messages)))
 		default:
-			batch, channels := b.memory.popSome(min(room, readMessages)), t.open
+			batch, channels := b.memory.popSome(min(room, readMessages)), t.destinations
 			t.mu.Unlock()
-			err = t.give(channels, batch)
+			err = t.moveToChannels(channels, batch)
 			t.mu.Lock()
 			if err != nil {
 				b.memory.pushAll(batch)
@@ -278,10 +278,10 @@ func (t *Topic) runPump() {
 	}
 }
 
-// give queues a copy of a batch from the topic's backlog in each of the channels, and finishes the
+// moveToChannels queues a copy of a batch from the topic's backlog in each of the channels, and finishes the
 // batch in the topic. If a channel lacks disk space, give lends it the batch instead. After an
 // error, the caller still owns the batch. mu is not held.
-func (t *Topic) give(channels []*Channel, batch []parcel) error {
+func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
 	claim, refused := t.admitQueued(channels, batch)
 	defer t.env.reserve.release(claim)
 	given, stored := slices.Clone(batch), false
@@ -295,19 +295,19 @@ func (t *Topic) give(channels []*Channel, batch []parcel) error {
 	defer t.copying.RUnlock()
 	t.copyOut(channels, given)
 	errs := make([]error, len(channels))
-	t.env.opts.durability().toEach(len(channels), func(i int) {
+	t.env.opts.durability().forEachChannel(len(channels), func(i int) {
 		switch c := channels[i]; {
 		case refused != nil && !c.ephemeral:
 			errs[i] = refused
 		case len(channels) == 1:
 			errs[i] = c.put(given, stored)
 		default:
-			errs[i] = c.put(copiesFor(given), stored)
+			errs[i] = c.put(cloneForChannel(given), stored)
 		}
 	})
 	var borrowers []*Channel
 	for i, err := range errs {
-		if scarce(err) {
+		if isShortage(err) {
 			borrowers = append(borrowers, channels[i])
 		} else if err != nil {
 			return errors.Join(errs...)
@@ -323,10 +323,10 @@ func (t *Topic) give(channels []*Channel, batch []parcel) error {
 	return nil
 }
 
-// handOver writes nsqd.dat and syncs the channels' disk queues. The topic's disk queue calls it
+// syncChannels writes nsqd.dat and syncs the channels' disk queues. The topic's disk queue calls it
 // before releasing messages that were moved to the channels. A channel reports its own sync
 // failure.
-func (t *Topic) handOver() {
+func (t *Topic) syncChannels() {
 	if t.env.metadata.loaded.Load() {
 		t.env.metadata.persist()
 	}
@@ -365,7 +365,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for t.isBusy(name) {
-		t.free.Wait()
+		t.busyChanged.Wait()
 	}
 	if t.closing {
 		return nil, false, ErrClosing
@@ -381,20 +381,20 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	c, err = newChannel(t, name, paused)
 	t.mu.Lock()
 	delete(t.busy, name)
-	t.free.Broadcast()
+	t.busyChanged.Broadcast()
 	if err != nil {
 		return nil, false, err
 	}
 	t.env.metadata.version.Add(1)
 	if !c.ephemeral {
-		c.backlog.told.epoch = t.backlog.told.epoch
-		c.backlog.told.created()
+		c.backlog.replication.epoch = t.backlog.replication.epoch
+		c.backlog.replication.created()
 	}
 	t.channels[name] = c
 	if t.subscription.ChannelCreated(name) {
 		t.followPause(name, true)
 	}
-	t.route()
+	t.updateDestinations()
 	return c, true, nil
 }
 
@@ -417,7 +417,7 @@ func (t *Topic) FindChannel(name string) *Channel {
 func (t *Topic) DeleteChannel(name string) error {
 	t.mu.Lock()
 	for t.isBusy(name) {
-		t.free.Wait()
+		t.busyChanged.Wait()
 	}
 	// Also if there is no such channel: the subscription may be about to create it.
 	t.subscription.ChannelDeleted(name)
@@ -437,8 +437,8 @@ func (t *Topic) DeleteChannel(name string) error {
 	return t.discard(c)
 }
 
-// forsake deletes an ephemeral channel, unless it has a consumer again or was already deleted.
-func (t *Topic) forsake(c *Channel) {
+// deleteIfUnused deletes an ephemeral channel, unless it has a consumer again or was already deleted.
+func (t *Topic) deleteIfUnused(c *Channel) {
 	t.mu.Lock()
 	unused := !t.closing && t.channels[c.name] == c && c.closeUnused()
 	if unused {
@@ -459,7 +459,7 @@ func (t *Topic) detach(c *Channel) {
 	t.env.metadata.version.Add(1)
 	delete(t.channels, c.name)
 	t.busy[c.name] = struct{}{}
-	t.route()
+	t.updateDestinations()
 }
 
 // discard deletes the messages of a detached channel, disconnects its consumers and frees its name.
@@ -468,11 +468,11 @@ func (t *Topic) discard(c *Channel) error {
 	err := c.remove()
 	t.mu.Lock()
 	delete(t.busy, c.name)
-	t.free.Broadcast()
+	t.busyChanged.Broadcast()
 	t.mu.Unlock()
 	t.env.metadata.changed(t.name, c.name, false)
 	if t.ephemeral {
-		err = errors.Join(err, t.table.forsake(t))
+		err = errors.Join(err, t.table.deleteIfUnused(t))
 	}
 	return err
 }
@@ -494,7 +494,7 @@ func (t *Topic) SetPaused(paused bool) error {
 	t.mu.Lock()
 	t.subscription.PauseChanging("")
 	t.paused = paused
-	t.route()
+	t.updateDestinations()
 	t.mu.Unlock()
 	t.env.metadata.version.Add(1)
 	return t.env.metadata.persist()
@@ -508,9 +508,9 @@ func (t *Topic) start() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.starting--; t.starting == 0 {
-		t.backlog.wanted = 0
+		t.backlog.readyCount = 0
 	}
-	t.route()
+	t.updateDestinations()
 }
 
 // addChannels creates the named channels if necessary. It holds the topic's queued messages until
@@ -518,7 +518,7 @@ func (t *Topic) start() {
 func (t *Topic) addChannels(names []string) error {
 	t.mu.Lock()
 	t.starting++
-	t.route()
+	t.updateDestinations()
 	t.mu.Unlock()
 	defer t.start()
 	for _, name := range names {
@@ -529,17 +529,17 @@ func (t *Topic) addChannels(names []string) error {
 	return nil
 }
 
-// shut rejects new publishes, waits for those in progress and for the pump, and returns the
+// beginClose rejects new publishes, waits for those in progress and for the pump, and returns the
 // remaining channels.
-func (t *Topic) shut() []*Channel {
+func (t *Topic) beginClose() []*Channel {
 	t.mu.Lock()
 	t.closing = true
-	t.route()
+	t.updateDestinations()
 	for len(t.busy) > 0 {
-		t.free.Wait()
+		t.busyChanged.Wait()
 	}
 	for t.pumping {
-		t.pumped.Wait()
+		t.pumpStopped.Wait()
 	}
 	channels := slices.Collect(maps.Values(t.channels))
 	t.mu.Unlock()
@@ -550,13 +550,13 @@ func (t *Topic) shut() []*Channel {
 // remove deletes the topic, its channels and all their messages.
 func (t *Topic) remove() error {
 	var errs []error
-	for _, c := range t.shut() {
+	for _, c := range t.beginClose() {
 		errs = append(errs, c.remove())
 		t.env.metadata.changed(t.name, c.name, false)
 	}
 	errs = append(errs, t.backlog.empty(t.cancelLoans))
 	t.mu.Lock()
-	t.backlog.told.deleted()
+	t.backlog.replication.deleted()
 	t.mu.Unlock()
 	if t.backlog.store != nil {
 		errs = append(errs, t.backlog.store.remove())
@@ -569,9 +569,9 @@ func (t *Topic) remove() error {
 func (t *Topic) flush() error {
 	t.mu.Lock()
 	t.flushing = true
-	t.route()
+	t.updateDestinations()
 	for t.pumping {
-		t.pumped.Wait()
+		t.pumpStopped.Wait()
 	}
 	channels := slices.Collect(maps.Values(t.channels))
 	t.mu.Unlock()
@@ -585,7 +585,7 @@ func (t *Topic) flush() error {
 	if b := &t.backlog; b.store != nil {
 		b.lockDisk()
 		t.recallLoans(false)
-		waiting := b.volatile()
+		waiting := b.takeVolatile()
 		t.mu.Unlock()
 		left, err := b.write(waiting)
 		t.mu.Lock()
@@ -594,13 +594,13 @@ func (t *Topic) flush() error {
 		errs = append(errs, err)
 	}
 	t.flushing = false
-	t.route()
+	t.updateDestinations()
 	return errors.Join(errs...)
 }
 
 // close closes the topic and its channels, and writes all their messages to disk.
 func (t *Topic) close() error {
-	err := together(t.shut(), func(c *Channel) error {
+	err := forEachConcurrently(t.beginClose(), func(c *Channel) error {
 		t.env.log.Info("CHANNEL(" + c.name + "): closing")
 		return c.close()
 	})

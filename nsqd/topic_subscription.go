@@ -14,13 +14,13 @@ func (t *Topic) subscribe(saved *savedTopic) {
 	defer t.mu.Unlock()
 	var held bool
 	if saved == nil {
-		t.subscription, held = t.env.links.Subscribe(t.name, follower{t})
+		t.subscription, held = t.env.lookupd.Subscribe(t.name, follower{t})
 	} else {
-		t.subscription, held = t.env.links.Resume(t.name, follower{t}, saved.Subscription)
+		t.subscription, held = t.env.lookupd.Resume(t.name, follower{t}, saved.Subscription)
 	}
 	if held {
 		t.starting++
-		t.backlog.wanted = startingRoom
+		t.backlog.readyCount = startingCapacity
 	}
 }
 
@@ -35,7 +35,7 @@ func (f follower) Apply(next func() lookup.Update) error {
 	t := f.topic
 	t.mu.Lock()
 	u := next()
-	if t.open == nil { // the topic's backlog must reach all of the new channels
+	if t.destinations == nil { // the topic's backlog must reach all of the new channels
 		t.starting++
 		defer t.start()
 	}
@@ -76,12 +76,12 @@ func (f follower) Apply(next func() lookup.Update) error {
 func (t *Topic) followPause(channel string, paused bool) (changed bool) {
 	if channel == "" {
 		changed, t.paused = t.paused != paused, paused
-		t.route()
+		t.updateDestinations()
 	} else if c := t.channels[channel]; c != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		changed, c.paused = c.paused != paused, paused
-		c.rouseForAll()
+		c.wakeForBacklog()
 	}
 	return changed
 }

@@ -18,26 +18,26 @@ type topicTable struct {
 	env      *queueEnv
 	retrying atomic.Bool // see retryPumps
 
-	mu        sync.RWMutex
-	topics    map[string]*Topic
-	busy      map[string]struct{} // topics that are being created or deleted
-	free      *sync.Cond          // uses mu; broadcast when busy changes
-	shut      bool                // no more topics may be created
-	copyEpoch uint64              // see setCopyEpoch
+	mu          sync.RWMutex
+	topics      map[string]*Topic
+	busy        map[string]struct{} // topics that are being created or deleted
+	busyChanged *sync.Cond          // uses mu; broadcast when busy changes
+	closing     bool                // no more topics may be created
+	copyEpoch   uint64              // see setCopyEpoch
 }
 
 func newTopicTable(env *queueEnv) *topicTable {
 	tt := &topicTable{env: env, topics: make(map[string]*Topic), busy: make(map[string]struct{})}
-	tt.free = sync.NewCond(&tt.mu)
+	tt.busyChanged = sync.NewCond(&tt.mu)
 	return tt
 }
 
 // close writes nsqd.dat and all messages to disk, and closes the topics.
 func (tt *topicTable) close() error {
 	tt.mu.Lock()
-	tt.shut = true
+	tt.closing = true
 	for len(tt.busy) > 0 {
-		tt.free.Wait()
+		tt.busyChanged.Wait()
 	}
 	topics := slices.Collect(maps.Values(tt.topics))
 	tt.mu.Unlock()
@@ -47,22 +47,22 @@ func (tt *topicTable) close() error {
 	}
 	tt.env.log.Info("NSQ: closing topics")
 	// Write all messages before syncing any, so that a kill during the slow fsyncs loses nothing.
-	errs = append(errs, together(topics, func(t *Topic) error {
-		t.shut()
+	errs = append(errs, forEachConcurrently(topics, func(t *Topic) error {
+		t.beginClose()
 		return t.flush()
 	}))
-	errs = append(errs, together(topics, (*Topic).close))
+	errs = append(errs, forEachConcurrently(topics, (*Topic).close))
 	return errors.Join(errs...)
 }
 
-// closers bounds how many topics, and how many channels of each topic, are closed concurrently.
+// closeConcurrency bounds how many topics, and how many channels of each topic, are closed concurrently.
 // Closing syncs files, and concurrent fsyncs cost little more than one.
-const closers = 16
+const closeConcurrency = 16
 
-// together calls f for each element of list, up to closers at a time, and joins the errors.
-func together[T any](list []T, f func(T) error) error {
+// forEachConcurrently calls f for each element of list, up to closers at a time, and joins the errors.
+func forEachConcurrently[T any](list []T, f func(T) error) error {
 	errs := make([]error, len(list))
-	slots := make(chan struct{}, closers)
+	slots := make(chan struct{}, closeConcurrency)
 	var wg sync.WaitGroup
 	for i, element := range list {
 		slots <- struct{}{}
@@ -140,9 +140,9 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	for tt.isBusy(name) {
-		tt.free.Wait()
+		tt.busyChanged.Wait()
 	}
-	if tt.shut || tt.env.draining.Load() {
+	if tt.closing || tt.env.draining.Load() {
 		return nil, false, ErrClosing
 	}
 	if t, ok := tt.topics[name]; ok {
@@ -153,13 +153,13 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 	t, err = newTopic(tt, name, paused, loading)
 	tt.mu.Lock()
 	delete(tt.busy, name)
-	tt.free.Broadcast()
+	tt.busyChanged.Broadcast()
 	if err != nil {
 		return nil, false, err
 	}
 	tt.env.metadata.version.Add(1)
 	if !t.ephemeral {
-		t.backlog.told.epoch = tt.copyEpoch
+		t.backlog.replication.epoch = tt.copyEpoch
 	}
 	if !loading {
 		t.subscribe(nil)
@@ -177,7 +177,7 @@ func (tt *topicTable) isBusy(name string) bool {
 func (tt *topicTable) delete(name string) error {
 	tt.mu.Lock()
 	t, ok := tt.topics[name]
-	ok = ok && !tt.shut
+	ok = ok && !tt.closing
 	if ok {
 		tt.detach(t)
 	}
@@ -191,10 +191,10 @@ func (tt *topicTable) delete(name string) error {
 	return tt.discard(t)
 }
 
-// forsake deletes an ephemeral topic, unless it has a channel again or was already deleted.
-func (tt *topicTable) forsake(t *Topic) error {
+// deleteIfUnused deletes an ephemeral topic, unless it has a channel again or was already deleted.
+func (tt *topicTable) deleteIfUnused(t *Topic) error {
 	tt.mu.Lock()
-	unused := !tt.shut && tt.topics[t.name] == t && t.closeUnused()
+	unused := !tt.closing && tt.topics[t.name] == t && t.closeUnused()
 	if unused {
 		tt.detach(t)
 	}
@@ -220,7 +220,7 @@ func (tt *topicTable) discard(t *Topic) error {
 	t.subscription.Close()
 	tt.mu.Lock()
 	delete(tt.busy, t.name)
-	tt.free.Broadcast()
+	tt.busyChanged.Broadcast()
 	tt.mu.Unlock()
 	tt.env.metadata.changed(t.name, "", false)
 	return err
@@ -241,14 +241,14 @@ func (tt *topicTable) retryPumps() {
 		tt.retrying.Store(false) // first, so that a pump that fails at once is retried too
 		for _, t := range tt.sorted() {
 			t.mu.Lock()
-			t.pump()
+			t.startPump()
 			t.mu.Unlock()
 		}
 	})
 }
 
-// giveBack removes the consumed segments of all disk queues, including idle ones.
-func (tt *topicTable) giveBack() {
+// reclaimSpace removes the consumed segments of all disk queues, including idle ones.
+func (tt *topicTable) reclaimSpace() {
 	for _, t := range tt.sorted() {
 		if t.backlog.store != nil {
 			t.backlog.store.queue.GiveBack()
@@ -262,10 +262,10 @@ func (tt *topicTable) giveBack() {
 }
 
 // flush writes all memory-only messages to disk. New publishes must already be rejected.
-func (tt *topicTable) flush() error { return together(tt.sorted(), (*Topic).flush) }
+func (tt *topicTable) flush() error { return forEachConcurrently(tt.sorted(), (*Topic).flush) }
 
-// left returns the number of unfinished messages, summed over all durable topics and channels.
-func (tt *topicTable) left() (messages int) {
+// unfinishedCount returns the number of unfinished messages, summed over all durable topics and channels.
+func (tt *topicTable) unfinishedCount() (messages int) {
 	for _, t := range tt.stats(StatsFilter{}) {
 		if !wire.Ephemeral(t.Name) {
 			messages += int(t.Depth)

@@ -147,9 +147,9 @@ func (o *Options) Check() (warnings []string, err error) {
 		return nil, err
 	}
 	var w typed.Warnings
-	o.fitLimits(&w)
+	o.clampLimits(&w)
 	for _, check := range []func(*typed.Warnings) error{
-		o.validateListeners, o.validateBroadcastAddress, o.validatePeers, o.validateWords, o.validateTLS, o.validatePercentiles,
+		o.validateListeners, o.validateBroadcastAddress, o.validatePeers, o.validateStrings, o.validateTLS, o.validatePercentiles,
 	} {
 		if err := check(&w); err != nil {
 			return nil, err
@@ -161,8 +161,8 @@ func (o *Options) Check() (warnings []string, err error) {
 	return w, nil
 }
 
-// shortestTakeover is the minimum of --takeover-after. Any restart of an nsqd takes longer.
-const shortestTakeover = 100 * time.Millisecond
+// minTakeoverAfter is the minimum of --takeover-after. Any restart of an nsqd takes longer.
+const minTakeoverAfter = 100 * time.Millisecond
 
 func (o *Options) validateListeners(w *typed.Warnings) (err error) {
 	if o.TCPAddress == "" {
@@ -256,7 +256,7 @@ func validText(flag, value string) error {
 	return nil
 }
 
-func (o *Options) validateWords(w *typed.Warnings) error {
+func (o *Options) validateStrings(w *typed.Warnings) error {
 	if err := validText("statsd-prefix", o.StatsdPrefix); err != nil {
 		w.Addf("%v; statsd may reject the metrics", err)
 	}
@@ -274,7 +274,7 @@ func (o *Options) validateWords(w *typed.Warnings) error {
 		return errors.New("--copies=2 requires --lookupd-tcp-address, because replicas are discovered through nsqlookupd")
 	case o.CopiesRequired > o.Copies:
 		return errors.New("--copies-required=2 requires --copies=2")
-	case o.TakeoverAfter > 0 && o.TakeoverAfter < shortestTakeover:
+	case o.TakeoverAfter > 0 && o.TakeoverAfter < minTakeoverAfter:
 		return fmt.Errorf("--takeover-after %v is shorter than any nsqd restart; a number without a unit is in milliseconds, so write 5s for five seconds", o.TakeoverAfter)
 	}
 	for _, e := range o.EnableExperiments {

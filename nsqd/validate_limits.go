@@ -48,8 +48,8 @@ func (o *Options) validateLimits() error {
 	)
 }
 
-// fitLimits replaces the out-of-range numbers and durations with which upstream nsqd works.
-func (o *Options) fitLimits(w *typed.Warnings) {
+// clampLimits replaces the out-of-range numbers and durations with which upstream nsqd works.
+func (o *Options) clampLimits(w *typed.Warnings) {
 	const ms, day = time.Millisecond, 24 * time.Hour
 	defaults := DefaultOptions()
 	if o.SyncEvery < 1 {
@@ -81,11 +81,11 @@ func (o *Options) fitLimits(w *typed.Warnings) {
 
 	typed.FitHTTPTimeout(w, "http-client-connect-timeout", &o.HTTPConnectTimeout)
 	typed.FitHTTPTimeout(w, "http-client-request-timeout", &o.HTTPRequestTimeout)
-	fitBroadcastPort(w, "broadcast-tcp-port", &o.BroadcastTCPPort)
-	fitBroadcastPort(w, "broadcast-http-port", &o.BroadcastHTTPPort)
+	clampBroadcastPort(w, "broadcast-tcp-port", &o.BroadcastTCPPort)
+	clampBroadcastPort(w, "broadcast-http-port", &o.BroadcastHTTPPort)
 }
 
-func fitBroadcastPort(w *typed.Warnings, flag string, port *int) {
+func clampBroadcastPort(w *typed.Warnings, flag string, port *int) {
 	if *port < 0 || *port > math.MaxUint16 {
 		w.Addf("--%s=%d is not a port number; using the listening port", flag, *port)
 		*port = 0

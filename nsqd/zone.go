@@ -31,15 +31,15 @@ func (e *queueEnv) distance(co *consumer) distance {
 	}
 }
 
-// sendPatience is how long distant consumers defer to a nearer consumer that is blocked writing to
+// blockedSendTimeout is how long distant consumers defer to a nearer consumer that is blocked writing to
 // its client.
-const sendPatience = 50 * time.Millisecond
+const blockedSendTimeout = 50 * time.Millisecond
 
 // mayTake reports whether no nearer consumer is ready for messages. A nearer consumer wakes the
 // others when it reaches its RDY limit. mu is held.
 func (c *Channel) mayTake(co *consumer) bool {
 	nearer := 0
-	for _, n := range c.roomy[:co.distance] {
+	for _, n := range c.readyConsumers[:co.distance] {
 		nearer += n
 	}
 	if nearer == 0 {
@@ -47,10 +47,10 @@ func (c *Channel) mayTake(co *consumer) bool {
 	}
 	now := c.env.clock()
 	for _, other := range c.consumers {
-		if other.room() == 0 || other.distance >= co.distance {
+		if other.freeSlots() == 0 || other.distance >= co.distance {
 			continue
 		}
-		if patience := other.sending + int64(sendPatience); other.sending == 0 || now < patience {
+		if patience := other.sending + int64(blockedSendTimeout); other.sending == 0 || now < patience {
 			if other.sending != 0 {
 				c.arm(patience)
 			}
@@ -71,6 +71,6 @@ func (c *Channel) countLocality(co *consumer, n uint64) {
 	case sameRegion:
 		c.regionLocal += n
 	default:
-		c.further += n
+		c.global += n
 	}
 }

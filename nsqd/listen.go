@@ -20,7 +20,7 @@ func listen(address string) (net.Listener, error) {
 		network = "unix"
 	}
 	ln, err := net.Listen(network, address)
-	if err != nil && network == "unix" && errors.Is(err, syscall.EADDRINUSE) && abandoned(address) {
+	if err != nil && network == "unix" && errors.Is(err, syscall.EADDRINUSE) && isStaleSocket(address) {
 		if err := os.Remove(address); err != nil {
 			return nil, fmt.Errorf("remove stale unix socket: %w", err)
 		}
@@ -29,8 +29,8 @@ func listen(address string) (net.Listener, error) {
 	return ln, err
 }
 
-// abandoned reports whether path is a unix socket without a listener.
-func abandoned(path string) bool {
+// isStaleSocket reports whether path is a unix socket without a listener.
+func isStaleSocket(path string) bool {
 	if info, err := os.Lstat(path); err != nil || info.Mode()&os.ModeSocket == 0 {
 		return false
 	}

@@ -697,7 +697,7 @@ func TestDeafConsumerInTheZone(t *testing.T) {
 		for m := far.message(); string(m.Body) != "m"; m = far.message() {
 			far.fin(m)
 		}
-		elapsed(t, begun, sendPatience, "delivered far away")
+		elapsed(t, begun, blockedSendTimeout, "delivered far away")
 		if err := l.FindTopic("t").FindChannel("c").Empty(); err != nil {
 			t.Fatal(err)
 		}
@@ -920,7 +920,7 @@ func TestStatsOfClients(t *testing.T) {
 func TestPrecreatedChannels(t *testing.T) {
 	inLab(t, func(o *Options) { o.LookupdTCPAddresses = []string{"lookupd:4160"} }, func(l *lab) {
 		answers := make(chan string)
-		l.links.HTTP.Transport = roundTrip(func(r *http.Request) (*http.Response, error) {
+		l.lookupd.HTTP.Transport = roundTrip(func(r *http.Request) (*http.Response, error) {
 			select {
 			case names := <-answers:
 				return respond(200, names)

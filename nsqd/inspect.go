@@ -25,24 +25,24 @@ type WaitingMessage struct {
 }
 
 const (
-	// mostLookedAt is the maximum number of messages in one listing.
-	mostLookedAt = 500
-	// mostFetched bounds the memory that listings use: while this many messages are in memory, a
+	// maxListed is the maximum number of messages in one listing.
+	maxListed = 500
+	// maxFetched bounds the memory that listings use: while this many messages are in memory, a
 	// listing reads no more from disk.
-	mostFetched = 4 * mostLookedAt
-	// mostFetchedBytes is the same bound in bytes. It admits the default listing of 20 messages
+	maxFetched = 4 * maxListed
+	// maxFetchedBytes is the same bound in bytes. It admits the default listing of 20 messages
 	// of the default maximum size.
-	mostFetchedBytes = 24 << 20
+	maxFetchedBytes = 24 << 20
 )
 
 // mayFetch reports whether a listing of most messages should read another batch from disk. later
 // are the owner's deferred messages. mu is held.
 func (b *backlog) mayFetch(most int, later []*Message) bool {
-	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later) >= mostFetched {
+	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later) >= maxFetched {
 		return false
 	}
 	loaded := append(b.memory.all(), singles(later)...)
-	return diskSize(loaded)-volatileSize(loaded) < mostFetchedBytes
+	return diskSize(loaded)-volatileSize(loaded) < maxFetchedBytes
 }
 
 // Messages returns up to most of the channel's messages, and never more than 500. Queued messages
@@ -53,7 +53,7 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) { return c.list(m
 
 // list is Messages; it reads from disk only if fetch is set.
 func (c *Channel) list(most int, fetch bool) ([]WaitingMessage, error) {
-	most = min(most, mostLookedAt)
+	most = min(most, maxListed)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := &c.backlog
@@ -65,14 +65,14 @@ func (c *Channel) list(most int, fetch bool) ([]WaitingMessage, error) {
 	now, wall := c.env.clock(), time.Now()
 	var seen []WaitingMessage
 	add := func(m *Message, state string) {
-		w := lookAt(m, state)
+		w := viewOf(m, state)
 		if m.due != 0 {
 			w.Due = wall.Add(time.Duration(m.due - now))
 		}
 		seen = append(seen, w)
 	}
 	for _, m := range b.memory.first(most) {
-		seen = append(seen, lookAt(m, stateWaiting))
+		seen = append(seen, viewOf(m, stateWaiting))
 	}
 	for later := slices.Clone(c.deferred); len(later) > 0 && len(seen) < most; {
 		add(later.popDue(math.MaxInt64), stateDeferred)
@@ -85,7 +85,7 @@ func (c *Channel) list(most int, fetch bool) ([]WaitingMessage, error) {
 	return seen, nil
 }
 
-func lookAt(m *Message, state string) WaitingMessage {
+func viewOf(m *Message, state string) WaitingMessage {
 	return WaitingMessage{ID: m.ID, Time: time.Unix(0, m.Timestamp), Attempts: m.Attempts, State: state, Body: m.Body}
 }
 
@@ -95,11 +95,11 @@ func (t *Topic) Messages(most int) ([]WaitingMessage, error) { return t.list(mos
 
 // list is Messages; it reads from disk only if fetch is set.
 func (t *Topic) list(most int, fetch bool) ([]WaitingMessage, error) {
-	most = min(most, mostLookedAt)
+	most = min(most, maxListed)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := &t.backlog
-	for fetch && t.open == nil && !t.closing && b.mayFetch(most, nil) {
+	for fetch && t.destinations == nil && !t.closing && b.mayFetch(most, nil) {
 		b.lockDisk()
 		t.mu.Unlock()
 		messages, err := b.store.next()
@@ -112,24 +112,24 @@ func (t *Topic) list(most int, fetch bool) ([]WaitingMessage, error) {
 	}
 	var seen []WaitingMessage
 	for _, m := range b.memory.first(most) {
-		seen = append(seen, lookAt(m, stateWaiting))
+		seen = append(seen, viewOf(m, stateWaiting))
 	}
 	return seen, nil
 }
 
-// wanted maps requested IDs to their messages. The value is nil until the message is found.
-type wanted map[MessageID]*Message
+// idSelection maps requested IDs to their messages. The value is nil until the message is found.
+type idSelection map[MessageID]*Message
 
-func want(ids []MessageID) wanted {
-	w := make(wanted, len(ids))
+func selectIDs(ids []MessageID) idSelection {
+	w := make(idSelection, len(ids))
 	for _, id := range ids {
 		w[id] = nil
 	}
 	return w
 }
 
-// sift stores the batch's requested messages in w and returns the others.
-func (w wanted) sift(batch []parcel) (rest []parcel) {
+// extract stores the batch's requested messages in w and returns the others.
+func (w idSelection) extract(batch []chunk) (rest []chunk) {
 	for _, p := range batch {
 		if !p.holds(w) {
 			rest = append(rest, p)
@@ -139,7 +139,7 @@ func (w wanted) sift(batch []parcel) (rest []parcel) {
 			if _, ok := w[m.ID]; ok {
 				w[m.ID] = m
 			} else {
-				rest = append(rest, parcel{count: 1, single: m})
+				rest = append(rest, chunk{count: 1, single: m})
 			}
 		}
 	}
@@ -147,7 +147,7 @@ func (w wanted) sift(batch []parcel) (rest []parcel) {
 }
 
 // found returns the messages that were found, in the order of ids and without duplicates.
-func (w wanted) found(ids []MessageID) (found []*Message) {
+func (w idSelection) found(ids []MessageID) (found []*Message) {
 	for _, id := range ids {
 		if m := w[id]; m != nil {
 			found = append(found, m)
@@ -157,16 +157,16 @@ func (w wanted) found(ids []MessageID) (found []*Message) {
 	return found
 }
 
-// withdraw removes the queued or deferred messages with the given IDs from memory and returns them.
+// removeByID removes the queued or deferred messages with the given IDs from memory and returns them.
 // It skips messages that are in flight or only on disk. mu is held.
-func (c *Channel) withdraw(ids []MessageID) []*Message {
-	w := want(ids)
+func (c *Channel) removeByID(ids []MessageID) []*Message {
+	w := selectIDs(ids)
 	later := c.deferred
 	c.deferred = nil
-	for _, p := range w.sift(singles(later)) {
+	for _, p := range w.extract(singles(later)) {
 		c.deferred.push(p.single)
 	}
-	waiting := w.sift(c.backlog.memory.take())
+	waiting := w.extract(c.backlog.memory.take())
 	c.backlog.memory.pushAll(waiting)
 	return w.found(ids)
 }
@@ -176,10 +176,10 @@ func (c *Channel) withdraw(ids []MessageID) []*Message {
 func (c *Channel) DeleteMessages(ids []MessageID) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	found := c.withdraw(ids)
+	found := c.removeByID(ids)
 	c.backlog.finished(singles(found))
 	c.compactLater()
-	c.topic.roomCame()
+	c.topic.wakePump()
 	return len(found)
 }
 
@@ -188,14 +188,14 @@ func (c *Channel) DeleteMessages(ids []MessageID) int {
 func (c *Channel) HurryMessages(ids []MessageID) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	found := c.withdraw(ids)
+	found := c.removeByID(ids)
 	waiting := c.backlog.memory.take()
 	c.backlog.memory.pushAll(slices.Concat(singles(found), waiting))
 	for _, m := range found {
 		m.due = 0
 	}
 	c.round += len(found)
-	c.rouse(len(found))
+	c.wakeConsumers(len(found))
 	return len(found)
 }
 
@@ -210,8 +210,8 @@ func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 		return 0, errSameTopic
 	}
 	c.mu.Lock()
-	w := want(ids)
-	w.sift(slices.Concat(singles(c.deferred), c.backlog.memory.all()))
+	w := selectIDs(ids)
+	w.extract(slices.Concat(singles(c.deferred), c.backlog.memory.all()))
 	found := w.found(ids)
 	bodies := make([][]byte, len(found))
 	moved := make([]MessageID, len(found))

@@ -9,8 +9,8 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 )
 
-// newLinks returns the client of the configured nsqlookupds.
-func (s *Server) newLinks() *lookup.Client {
+// newLookupClient returns the client of the configured nsqlookupds.
+func (s *Server) newLookupClient() *lookup.Client {
 	config := lookup.Config{
 		Addresses:      s.opts.LookupdTCPAddresses,
 		Follow:         s.opts.LookupdFollow,
@@ -67,7 +67,7 @@ func (s *Server) stateReporter() func() {
 	return func() {
 		if state := s.state(); state != reported {
 			reported = state
-			s.links.StateChanged()
+			s.lookupd.StateChanged()
 		}
 	}
 }
@@ -75,6 +75,6 @@ func (s *Server) stateReporter() func() {
 // register reports the creation or deletion of a topic or channel to the nsqlookupds.
 func (s *Server) register(e event) {
 	if !e.exists || !s.Draining() { // a draining nsqd must not be listed again
-		s.links.Notify(e.topic, e.channel, e.exists)
+		s.lookupd.Notify(e.topic, e.channel, e.exists)
 	}
 }
