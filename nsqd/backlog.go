@@ -18,7 +18,7 @@ type backlog struct {
 	// Read-only.
 	mu               *sync.Mutex // the owner's
 	store            *store      // nil if ephemeral: messages that do not fit in memory are dropped
-	compactThreshold int         // see held.wasteful
+	compactThreshold int         // see held.needsCompaction
 
 	// Guarded by mu.
 	limit      int   // maximum of memory-only messages; 0 with a store: even deferred messages go to disk
@@ -28,13 +28,13 @@ type backlog struct {
 	diskInUse  bool       // see lockDisk
 	diskFree   *sync.Cond // broadcast when diskInUse becomes false
 	held       held       // records that were read from disk and not yet released
-	releasable int64      // records that the next letGo releases
+	releasable int64      // records that the next releaseFinished releases
 
 	volatileBytes int64 // diskSize of the memory-only messages, including deferred and in-flight ones
 	reservedBytes int64 // share of the disk reserve; see account
 
 	// known indexes a channel's unfinished messages that were delivered, borrowed or read from disk,
-	// and the messages that have an unread copy on disk (see copiesOf). It is nil in a topic, which
+	// and the messages that have an unread copy on disk (see cloneForDisk). It is nil in a topic, which
 	// writes no such copies.
 	known          map[MessageID]*Message
 	knownPeak      int // see shrunk
@@ -52,8 +52,8 @@ func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
 	b.diskFree = sync.NewCond(mu)
 }
 
-// bypassesMemory reports whether put would write all messages to disk and keep none in memory. mu is not
-// held.
+// bypassesMemory reports whether put would write all messages to disk and keep none in memory. mu
+// is not held.
 func (b *backlog) bypassesMemory(stored bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -61,7 +61,7 @@ func (b *backlog) bypassesMemory(stored bool) bool {
 }
 
 // put queues a batch. It reserves memory for as many messages as fit and returns them; the caller
-// must pass them to b.arrived with mu held. The remaining messages are written to disk, or dropped
+// must pass them to b.commitPut with mu held. The remaining messages are written to disk, or dropped
 // if there is no store. After an error, none of the batch is queued.
 //
 // stored means that the messages come from a disk queue; they then all go to the store, if there is
@@ -124,9 +124,9 @@ func (b *backlog) onDisk() int64 {
 // backendDepth returns the number of messages queued on disk, excluding copies. mu is held.
 func (b *backlog) backendDepth() int64 { return max(0, b.onDisk()-int64(b.unreadCopies)) }
 
-// deferredOnDisk returns how many messages queued on disk are deferred beyond now, in Unix nanoseconds. It
-// is not known which copies are deferred, so all copies are subtracted and the result may be too
-// low. mu is held.
+// deferredOnDisk returns how many messages queued on disk are deferred beyond now, in Unix
+// nanoseconds. It is not known which copies are deferred, so all copies are subtracted and the
+// result may be too low. mu is held.
 func (b *backlog) deferredOnDisk(now int64) int64 {
 	if b.store == nil {
 		return 0
@@ -153,7 +153,7 @@ func (b *backlog) unlockDisk() {
 }
 
 // hold records that messages were read from disk, and returns those that the backlog does not
-// already have. A message can have two records on disk, because of copiesOf or after a crash. mu is
+// already have. A message can have two records on disk, because of cloneForDisk or after a crash. mu is
 // held.
 func (b *backlog) hold(messages []*Message) []*Message {
 	fresh := messages[:0]
@@ -193,7 +193,7 @@ func (b *backlog) hold(messages []*Message) []*Message {
 }
 
 // cloneForDisk returns copies of messages that stay in memory. The caller appends the copies to the
-// disk queue and then calls copied, which releases the earlier records, if there are any. hold
+// disk queue and then calls markRewritten, which releases the earlier records, if there are any. hold
 // recognizes a copy by its ID when it is read. until returns a message's deferral deadline, or 0.
 // mu is held.
 func cloneForDisk(messages []*Message, until func(*Message) int64) []*Message {
@@ -204,8 +204,8 @@ func cloneForDisk(messages []*Message, until func(*Message) int64) []*Message {
 	return copies
 }
 
-// markRewritten records that copies[i], a copy of messages[i], was written to disk. The caller holds mu,
-// and has held the disk lock since copiesOf.
+// markRewritten records that copies[i], a copy of messages[i], was written to disk. The caller
+// holds mu, and has held the disk lock since cloneForDisk.
 func (b *backlog) markRewritten(messages, copies []*Message) {
 	for i, m := range messages[:len(copies)] {
 		if until := copies[i].notBefore; until != 0 {
@@ -240,7 +240,7 @@ func (b *backlog) evicted(batch []chunk) {
 
 // forgetKnown prepares queued or deferred messages for being moved from memory to the tail of the
 // disk queue. It removes them from the index, so that hold does not mistake them for copies. For
-// until, see copiesOf. mu is held.
+// until, see cloneForDisk. mu is held.
 func (b *backlog) forgetKnown(batch []chunk, until func(*Message) int64) {
 	for _, p := range batch {
 		if m := p.single; m != nil {
@@ -267,7 +267,7 @@ func (b *backlog) takeVolatile() (only []chunk) {
 }
 
 // unreserve is called before a message is finished or marked as stored. It ends the message's loan
-// or its share of the disk reserve; letGo passes the latter on. mu is held.
+// or its share of the disk reserve; releaseFinished passes the latter on. mu is held.
 func (b *backlog) unreserve(m *Message) {
 	if !m.stored() {
 		b.volatileBytes -= m.diskSize()
@@ -275,8 +275,8 @@ func (b *backlog) unreserve(m *Message) {
 	b.borrowed.repay(m)
 }
 
-// done marks a message as finished or dropped. Its disk record is released by the next letGo. mu is
-// held.
+// done marks a message as finished or dropped. Its disk record is released by the next
+// releaseFinished. mu is held.
 func (b *backlog) done(m *Message) {
 	b.unreserve(m)
 	m.finished = true
@@ -304,8 +304,8 @@ func (b *backlog) recycle(m *Message) {
 	}
 }
 
-// finished calls done for every message of the batch, and then letGo. The caller must not use the
-// messages afterwards. mu is held.
+// finished calls done for every message of the batch, and then releaseFinished. The caller must not
+// use the messages afterwards. mu is held.
 func (b *backlog) finished(batch []chunk) {
 	for _, p := range batch {
 		if p.single != nil {
@@ -323,8 +323,8 @@ func (b *backlog) finished(batch []chunk) {
 	b.releaseFinished()
 }
 
-// releaseFinished releases the disk records, the disk reserve and the index space of finished messages. mu
-// is held.
+// releaseFinished releases the disk records, the disk reserve and the index space of finished
+// messages. mu is held.
 func (b *backlog) releaseFinished() {
 	b.account(0)
 	b.known = shrunk(b.known, &b.knownPeak)
@@ -339,7 +339,7 @@ func (b *backlog) releaseFinished() {
 const writeSizeLimit = 4 << 20
 
 // write moves messages that the caller took from memory to disk, using the space reserved for
-// them. It returns the parcels that were not written. mu is not held.
+// them. It returns the chunks that were not written. mu is not held.
 func (b *backlog) write(batch []chunk) (left []chunk, err error) {
 	left, err = b.writeWith(b.store.put, batch)
 	written := volatileSize(batch[:len(batch)-len(left)])
@@ -359,7 +359,7 @@ func (b *backlog) writeUnreserved(put func([]chunk) error, batch []chunk) (left 
 	return b.writeWith(put, batch)
 }
 
-// writeWith passes the batch to put in parts and returns the parcels that were not written. mu is
+// writeWith passes the batch to put in parts and returns the chunks that were not written. mu is
 // not held.
 func (b *backlog) writeWith(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
 	for len(batch) > 0 {

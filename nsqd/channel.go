@@ -605,8 +605,8 @@ func (c *Channel) flush() error {
 	return err
 }
 
-// deferralDeadline returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not deferred. mu
-// is held.
+// deferralDeadline returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not
+// deferred. mu is held.
 func (c *Channel) deferralDeadline(m *Message) int64 {
 	if now := c.env.clock(); m.consumer == nil && m.due > now {
 		return time.Now().UnixNano() + m.due - now

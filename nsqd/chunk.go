@@ -29,7 +29,7 @@ func singles(messages []*Message) []chunk {
 	return batch
 }
 
-// countOf returns how many messages the parcels hold.
+// countOf returns how many messages the chunks hold.
 func countOf(batch []chunk) (n int) {
 	for i := range batch {
 		n += batch[i].count
@@ -118,8 +118,8 @@ func (p chunk) holds(w idSelection) bool {
 	return false
 }
 
-// cloneForChannel returns the batch for one more channel. Packed messages are shared, and the others are
-// copied.
+// cloneForChannel returns the batch for one more channel. Packed messages are shared, and the
+// others are copied.
 func cloneForChannel(batch []chunk) []chunk {
 	if !slices.ContainsFunc(batch, func(p chunk) bool { return p.single != nil }) {
 		return batch
@@ -166,7 +166,7 @@ func (s *publishBatch) reserve(n, others int) []byte {
 	return p.frames[at+frameHeader:]
 }
 
-// read appends a message with a body of n bytes from r. For others, see room.
+// read appends a message with a body of n bytes from r. For others, see reserve.
 func (s *publishBatch) read(r *bufio.Reader, n, others int) error {
 	if frameHeader+n <= bodyChunk {
 		_, err := io.ReadFull(r, s.reserve(n, others))

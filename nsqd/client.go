@@ -72,8 +72,8 @@ type client struct {
 	channel        *Channel
 	delivering     sync.WaitGroup
 	fins           []MessageID
-	unloggedErrors int       // see complain
-	lastErrorLog   time.Time // when complain last logged
+	unloggedErrors int       // see logProtocolError
+	lastErrorLog   time.Time // when logProtocolError last logged
 	sampleRate     int32
 	timeout        time.Duration      // message timeout
 	keeping        func([]byte) error // stores replication records; nil until KEEP; kept closes the session
@@ -81,7 +81,7 @@ type client struct {
 	records        []byte // buffer reused for the records of each KEEP
 
 	heartbeat     atomic.Int64                  // interval in nanoseconds; 0 if disabled
-	disconnecting atomic.Pointer[disconnection] // nil until hangUp
+	disconnecting atomic.Pointer[disconnection] // nil until disconnect
 	done          chan struct{}
 	idle          chan struct{} // created by SUB; deliver sends on it while it is idle, and closes it on exit
 
@@ -92,7 +92,7 @@ type client struct {
 	flush       func() error // flushes the compressor after a write; nil without compression
 	writeFailed bool         // a write has failed, so further writes are skipped
 
-	mu   sync.Mutex // guards about, which other goroutines read: see stats
+	mu   sync.Mutex // guards info, which other goroutines read: see stats
 	info clientInfo
 }
 
@@ -110,8 +110,8 @@ type clientInfo struct {
 	published           map[string]uint64 // by topic
 }
 
-// A disconnection holds the reason for disconnecting a client and the deadline for reading its remaining
-// commands.
+// A disconnection holds the reason for disconnecting a client and the deadline for reading its
+// remaining commands.
 type disconnection struct {
 	reason error
 	until  time.Time
@@ -276,7 +276,7 @@ func (c *client) flushResponses() {
 	}
 }
 
-// deliver sends the channel's messages to the client until the client disconnects or hangUp is
+// deliver sends the channel's messages to the client until the client disconnects or c.disconnect is
 // called.
 func (c *client) deliver() {
 	defer close(c.idle)

@@ -31,7 +31,7 @@ func (cs *clients) remove(c *client) {
 }
 
 // disconnectAll disconnects all clients. It returns when the commands already received have been
-// processed, or after lastCommands.
+// processed, or after disconnectTimeout.
 func (cs *clients) disconnectAll(why error) {
 	cs.mu.Lock()
 	all := slices.Collect(maps.Keys(cs.all))

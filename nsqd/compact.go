@@ -48,7 +48,7 @@ func (c *Channel) compactOnTimer() {
 func (c *Channel) mayRewrite() bool { return c.env.clock() >= c.rewriteAfter }
 
 // rewrite appends messages that the channel already owns to its disk queue and returns the number
-// of parcels written. A failure loses nothing, and the store reports disk errors to the server's
+// of chunks written. A failure loses nothing, and the store reports disk errors to the server's
 // health. The caller holds the disk lock and mu, which is released during I/O.
 func (c *Channel) rewrite(batch []chunk) int {
 	c.mu.Unlock()

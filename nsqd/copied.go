@@ -98,7 +98,7 @@ func (t *Topic) copyOut(channels []*Channel, batch []chunk) *copies.Receipt {
 	return last
 }
 
-// batches converts parcels to replication batches. Each deferred message gets a batch of its own.
+// batches converts chunks to replication batches. Each deferred message gets a batch of its own.
 func batches(queues []string, batch []chunk) []copies.Batch {
 	var all []copies.Batch
 	packed := copies.Batch{Queues: queues}
@@ -166,7 +166,7 @@ func (t *Topic) pictures(epoch uint64) []picture {
 	return all
 }
 
-// picturePart is the number of in-memory parcels that are sent at a time.
+// picturePart is the number of in-memory chunks that are sent at a time.
 const picturePart = 256
 
 // send passes the messages to put. damaged reports that some could not be read from disk.

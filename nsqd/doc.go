@@ -42,9 +42,26 @@
 // consumers or for fsyncs. After a restart, these messages keep their attempt counts and
 // deferral deadlines.
 //
+// # Components
+//
+// Server creates these components, gives each its dependencies, and starts and stops them:
+//
+//	topicTable     the topics; they and their channels share a queueEnv
+//	metadataFile   nsqd.dat
+//	diskMonitor    checks of the data directory, whose results go to health
+//	drainer        the drain before a shutdown
+//	tcpServer      protocol V2; a client is one connection
+//	httpServers    the HTTP listeners; httpAPI has the handlers
+//	statsSource    the data behind /stats, /metrics and statsd
+//	auth.Client    queries of the auth servers (internal/auth)
+//	lookup.Client  registration with the nsqlookupds (internal/lookup)
+//
+// The state of message replication is part of Server. The TCP and HTTP servers reach it through
+// replicationAPI.
+//
 // # Locks
 //
-// Server.mu guards the map of topics, Topic.mu the channels of a topic, and Channel.mu the
+// topicTable.mu guards the map of topics, Topic.mu the channels of a topic, and Channel.mu the
 // messages of a channel. They are acquired in this order. None is held during file or socket
 // I/O; backlog.lockDisk gives exclusive access to a backlog's disk queue instead.
 // client.writing is held while a frame is written, and its holder blocks only on that client.
@@ -53,46 +70,49 @@
 //
 //	TCP accept, one per client     exit with wire.Server.Close
 //	client.deliver                 one per consumer; client.end waits for it
-//	Topic.runPump                  exits when the topic is empty or closing; Topic.shut waits
-//	Server.keepMetadata, watchHealth, watchDisk
-//	                               exit when Close begins
+//	Topic.runPump                  exits when the topic is empty or closing; beginClose waits
+//	Topic.settleLoans              started by repay; Close waits
+//	metadataFile.run, diskMonitor  exit when Close begins
 //	lookup.Client                  registration and subscription; its Close waits
-//	HTTP, statsd                   closeHTTP and closeStatsd wait
-//	Channel.fallDue                run by a timer that is armed while a message is in
+//	HTTP, statsd                   their close methods wait
+//	Channel.onTimer                run by a timer that is armed while a message is in
 //	                               flight or deferred, or compaction is due; closing the
 //	                               channel waits for its disk lock
 //
 // # Files
 //
-//	server.go      Server: Open, Close, topics
-//	durability.go  the guarantee behind an acknowledged publish
-//	topic.go       Topic: publish, channels, pause
-//	channel.go     Channel: put, take, finish, timeouts
-//	consumer.go    a client's subscription to a channel
-//	flights.go     in-flight messages
-//	backlog.go     queued messages; ring.go in memory, store.go on disk
-//	rounds.go      fair delivery from memory and disk
-//	compact.go     compaction of a channel's disk queue
-//	reserve.go     disk space reserved for in-memory messages
-//	held.go        records that were read from disk and not yet released
-//	waiting.go     inspecting, deleting and moving queued messages
-//	deferred.go    deferred messages; deadlines.go persists their deadlines
-//	message.go     Message, its encoding and its ID; parcel.go packed, undelivered messages
-//	zone.go        topology-aware consumption
-//	latency.go     end-to-end latency percentiles
-//	client.go      a TCP connection: reading, heartbeats, frames
-//	commands.go    the commands of protocol V2; also publish.go, identify.go, auth.go
-//	clients.go     the set of connected clients
-//	links.go       the nsqlookupd client: see internal/lookup
+//	server.go         Server: Open, Close and the exported methods
+//	topic_table.go    creating, finding and deleting topics; queue_env.go what they share
+//	topic.go          Topic: publish, channels, pause
+//	channel.go        Channel: put, take, finish, timeouts
+//	consumer.go       a client's subscription to a channel
+//	flights.go        in-flight messages
+//	backlog.go        queued messages; ring.go in memory, store.go on disk
+//	durability.go     the guarantee behind an acknowledged publish
+//	rounds.go         fair delivery from memory and disk
+//	compact.go        compaction of a channel's disk queue
+//	reserve.go        disk space reserved for in-memory messages
+//	loans.go          delivery of a topic's backlog on a full disk
+//	held.go           records that were read from disk and not yet released
+//	inspect.go        inspecting, deleting and moving queued messages
+//	deferred.go       deferred messages; deadlines.go persists their deadlines
+//	message.go        Message, its encoding and its ID
+//	chunk.go          packed, undelivered messages; packer.go packs single publishes
+//	zone.go           topology-aware consumption
+//	latency.go        end-to-end latency percentiles
+//	tcp.go            the TCP server; clients.go the set of connected clients
+//	client.go         a TCP connection: reading, heartbeats, frames
+//	commands.go       the commands of protocol V2; also publish.go, identify.go, auth.go
+//	registration.go   what this nsqd reports to the nsqlookupds
 //	topic_subscription.go  applies the registry's channels and pauses
-//	metadata.go    nsqd.dat; atomicfile.go; datapath_lock*.go locks the data directory
-//	http.go        the HTTP API, with http_*.go
-//	stats.go       the data behind /stats, metrics.go and statsd.go; memory.go
-//	copied.go      message replication, the primary's side: see package copies
-//	keepers.go     replica selection
-//	keeping.go     the replica's side and failover; taken.go a primary's return after failover
-//	drain.go       draining before shutdown
-//	health.go      disk health
-//	options.go     the options; validate.go checks them
-//	certificates.go  TLS
+//	metadata.go       nsqd.dat; atomicfile.go; datapath_lock*.go locks the data directory
+//	http.go           the HTTP API, with http_*.go
+//	stats.go          statistics; metrics.go, statsd.go and http_stats.go format them
+//	copied.go         message replication, the primary's side: see package copies
+//	keepers.go        replica selection
+//	keeping.go        the replica's side and failover; taken.go a primary's return after failover
+//	drain.go          draining before shutdown
+//	health.go         current failures; disk_monitor.go checks the disk
+//	options.go        the options; validate.go checks them
+//	certificates.go   TLS
 package nsqd

@@ -12,7 +12,8 @@ type durability interface {
 	inMemory(most int64) int64
 	// write appends b to an auxiliary file of a queue, such as its deadlines.
 	write(f *os.File, b []byte) error
-	// forEachChannel calls put for each of the n channels that receive a batch, and waits for all calls.
+	// forEachChannel calls put for each of the n channels that receive a batch, and waits for all
+	// calls.
 	forEachChannel(n int, put func(i int))
 	// syncMetadata makes the list of topics and channels as durable as their messages. persist writes
 	// nsqd.dat if it is out of date.

@@ -21,7 +21,7 @@ import (
 func TestAcknowledgedMeansNamedInMetadata(t *testing.T) {
 	o := DefaultOptions()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
-	s := New(o, hclog.NewNullLogger()) // whose keepMetadata does not run
+	s := New(o, hclog.NewNullLogger()) // whose metadataFile.run does not run
 	topic, _, err := s.topics.open("t", false, false)
 	if err != nil {
 		t.Fatal(err)

@@ -60,8 +60,8 @@ func (h *health) succeeded(name string) {
 // reports it first.
 const dataPathName = ""
 
-// dataPathError returns an error while the data directory is deleted or replaced. In that state, writes to
-// open files succeed, but their data is lost when the process exits.
+// dataPathError returns an error while the data directory is deleted or replaced. In that state,
+// writes to open files succeed, but their data is lost when the process exits.
 func (h *health) dataPathError() error {
 	if h.count.Load() == 0 {
 		return nil

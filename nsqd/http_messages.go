@@ -65,8 +65,8 @@ func (a *httpAPI) messages(r *http.Request) (any, error) {
 	return answer, nil
 }
 
-// listMessages returns the messages and the depth of the channel, or of the topic if no channel is named.
-// It reads from disk only if fetch is set.
+// listMessages returns the messages and the depth of the channel, or of the topic if no channel is
+// named. It reads from disk only if fetch is set.
 func (a *httpAPI) listMessages(r *http.Request, params url.Values, most int, fetch bool) (seen []WaitingMessage, depth int64, err error) {
 	if params.Has("channel") {
 		channel, err := a.channel(r)
@@ -100,7 +100,7 @@ func (t *Topic) depth() int64 {
 	return t.backlog.depth()
 }
 
-// messageIDs returns the message IDs in r. There must be between 1 and mostLookedAt of them.
+// messageIDs returns the message IDs in r. There must be between 1 and maxListed of them.
 func messageIDs(r *http.Request) ([]MessageID, error) {
 	params, err := httpapi.Query(r)
 	if err != nil {

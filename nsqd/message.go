@@ -23,7 +23,7 @@ const headerSize = 8 + 2 + len(MessageID{})
 // A Message belongs to one channel, or to a topic that has not passed it to its channels yet. The
 // copies of a message in different channels share one body.
 type Message struct {
-	// Read-only once it is published, but see moveOut. Body may be a part of a larger
+	// Read-only once it is published, but see detachBody. Body may be a part of a larger
 	// buffer and must not be appended to.
 	ID        MessageID
 	Timestamp int64 // publish time, in Unix nanoseconds
@@ -112,8 +112,8 @@ func plausible(b []byte) bool {
 	return true
 }
 
-// idGenerator generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node ID and a
-// counter, so the IDs of one nsqd sort by time.
+// idGenerator generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node
+// ID and a counter, so the IDs of one nsqd sort by time.
 type idGenerator struct {
 	node uint64
 	last atomic.Uint64 // timestamp and counter of the last ID

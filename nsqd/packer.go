@@ -5,8 +5,8 @@ import (
 	"weak"
 )
 
-// packAfter is the number of parcels in a channel's memory queue above which singly published
-// messages are packed into chunks too.
+// packAfter is the number of chunks in a channel's memory queue above which singly published
+// messages are packed into shared buffers too.
 const packAfter = 64
 
 // A packBuffer is a buffer shared by singly published messages.
@@ -19,15 +19,15 @@ type packBuffer struct {
 // each message needs its own parcel in every channel, which is larger than the message header. The
 // zero value is ready to use.
 type packer struct {
-	backlogged atomic.Bool // a channel has more than packAfter parcels
+	backlogged atomic.Bool // a channel has more than packAfter chunks
 
-	// Guarded by the topic's mutex. The pointer is weak, so that only its messages keep a chunk
+	// Guarded by the topic's mutex. The pointer is weak, so that only its messages keep a buffer
 	// alive.
 	buffer weak.Pointer[packBuffer]
 }
 
-// pack copies a single small message into the current chunk, directly after the previous one. It
-// does nothing unless a channel is crowded. The topic's mutex is held.
+// pack copies a single small message into the current buffer, directly after the previous one. It
+// does nothing unless a channel is backlogged. The topic's mutex is held.
 func (k *packer) pack(s *publishBatch) {
 	if s.count != 1 || !k.backlogged.Load() || len(s.chunks[0].frames) > len(packBuffer{}.bytes)/8 {
 		return
@@ -35,7 +35,7 @@ func (k *packer) pack(s *publishBatch) {
 	frame := s.chunks[0].frames
 	c := k.buffer.Value()
 	if c == nil || len(c.bytes)-c.used < len(frame) {
-		k.backlogged.Store(false) // a channel that is still crowded sets it again
+		k.backlogged.Store(false) // a channel that is still backlogged sets it again
 		c = new(packBuffer)
 		k.buffer = weak.Make(c)
 	}

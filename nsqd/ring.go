@@ -6,7 +6,7 @@ import (
 )
 
 // A ring is an in-memory FIFO queue of messages. Its buffer grows and shrinks with the number of
-// parcels that it holds. The zero value is empty.
+// chunks that it holds. The zero value is empty.
 type ring struct {
 	buf    []chunk // its length is a power of two, or 0
 	head   int     // index of the first parcel

@@ -216,8 +216,8 @@ func (l *statsdLines) memory(m *MemoryStats, lastCount uint32) {
 	l.count("mem.gc_runs", uint64(m.GCTotalRuns-lastCount))
 }
 
-// counterDelta returns the increase of a counter from last to now. A counter that has decreased was reset,
-// because its topic or channel was deleted and recreated.
+// counterDelta returns the increase of a counter from last to now. A counter that has decreased was
+// reset, because its topic or channel was deleted and recreated.
 func counterDelta(now, last uint64) uint64 {
 	if now < last {
 		return now

@@ -31,8 +31,8 @@ type store struct {
 	reserve   *reserve // may be nil
 }
 
-// openStore opens the named store in the data directory. If letGo is not nil, it is called before
-// the disk queue permanently releases finished messages.
+// openStore opens the named store in the data directory. If letGo is not nil, it is
+// called before the disk queue permanently releases finished messages.
 func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log hclog.Logger) (*store, error) {
 	s := &store{name: name, health: h, reserve: r}
 	var err error

@@ -155,8 +155,8 @@ func (t *Topic) store(s *publishBatch, delay time.Duration) (*copies.Receipt, er
 	return kept, t.fanOut(channels, batch)
 }
 
-// beginPublish starts a publish and returns its destination channels, or nil for the topic itself. After
-// success, the caller must call t.publishing.Done.
+// beginPublish starts a publish and returns its destination channels, or nil for the topic itself.
+// After success, the caller must call t.publishing.Done.
 func (t *Topic) beginPublish(s *publishBatch) ([]*Channel, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -193,8 +193,8 @@ func (t *Topic) enqueue(batch []chunk, stored bool) error {
 	return nil
 }
 
-// updateDestinations recomputes t.open after a change of the topic's channels or state, and starts the pump if
-// possible. mu is held.
+// updateDestinations recomputes t.destinations after a change of the topic's channels or state, and
+// starts the pump if possible. mu is held.
 func (t *Topic) updateDestinations() {
 	t.destinations = nil
 	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && len(t.channels) > 0 {
@@ -278,9 +278,9 @@ func (t *Topic) runPump() {
 	}
 }
 
-// moveToChannels queues a copy of a batch from the topic's backlog in each of the channels, and finishes the
-// batch in the topic. If a channel lacks disk space, give lends it the batch instead. After an
-// error, the caller still owns the batch. mu is not held.
+// moveToChannels queues a copy of a batch from the topic's backlog in each of the channels, and
+// finishes the batch in the topic. If a channel lacks disk space, the topic lends it the batch instead.
+// After an error, the caller still owns the batch. mu is not held.
 func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
 	claim, refused := t.admitQueued(channels, batch)
 	defer t.env.reserve.release(claim)

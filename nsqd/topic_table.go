@@ -55,11 +55,12 @@ func (tt *topicTable) close() error {
 	return errors.Join(errs...)
 }
 
-// closeConcurrency bounds how many topics, and how many channels of each topic, are closed concurrently.
-// Closing syncs files, and concurrent fsyncs cost little more than one.
+// closeConcurrency bounds how many topics, and how many channels of each topic, are closed
+// concurrently. Closing syncs files, and concurrent fsyncs cost little more than one.
 const closeConcurrency = 16
 
-// forEachConcurrently calls f for each element of list, up to closers at a time, and joins the errors.
+// forEachConcurrently calls f for each element of list, up to closeConcurrency at a time, and joins
+// the errors.
 func forEachConcurrently[T any](list []T, f func(T) error) error {
 	errs := make([]error, len(list))
 	slots := make(chan struct{}, closeConcurrency)
@@ -264,7 +265,8 @@ func (tt *topicTable) reclaimSpace() {
 // flush writes all memory-only messages to disk. New publishes must already be rejected.
 func (tt *topicTable) flush() error { return forEachConcurrently(tt.sorted(), (*Topic).flush) }
 
-// unfinishedCount returns the number of unfinished messages, summed over all durable topics and channels.
+// unfinishedCount returns the number of unfinished messages, summed over all durable topics and
+// channels.
 func (tt *topicTable) unfinishedCount() (messages int) {
 	for _, t := range tt.stats(StatsFilter{}) {
 		if !wire.Ephemeral(t.Name) {

@@ -31,8 +31,8 @@ func (e *queueEnv) distance(co *consumer) distance {
 	}
 }
 
-// blockedSendTimeout is how long distant consumers defer to a nearer consumer that is blocked writing to
-// its client.
+// blockedSendTimeout is how long distant consumers defer to a nearer consumer that is blocked
+// writing to its client.
 const blockedSendTimeout = 50 * time.Millisecond
 
 // mayTake reports whether no nearer consumer is ready for messages. A nearer consumer wakes the
