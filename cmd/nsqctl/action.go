@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/suggest"
 	"nsqraft/internal/wire"
@@ -73,13 +74,13 @@ type object struct {
 	stale    int
 }
 
-var objectColumns = []column[object]{
-	{name: "WOULD", cell: func(o object) cell { return cell{text: o.Action} }},
-	{name: "TOPIC", cell: func(o object) cell { return cell{text: o.Topic} }},
-	{name: "CHANNEL", cell: func(o object) cell { return cell{text: dash(o.Channel)} }},
-	{name: "MESSAGES", right: true, cell: number(func(o object) int64 { return o.Messages })},
-	{name: "CLIENTS", right: true, cell: number(func(o object) int64 { return o.Clients })},
-	{name: "NSQDS", cell: func(o object) cell { return nsqdsCell(len(o.Nodes), o.stale) }},
+var objectColumns = []render.Column[object]{
+	{Name: "WOULD", Cell: func(o object) render.Cell { return render.Cell{Text: o.Action} }},
+	{Name: "TOPIC", Cell: func(o object) render.Cell { return render.Cell{Text: o.Topic} }},
+	{Name: "CHANNEL", Cell: func(o object) render.Cell { return render.Cell{Text: render.OrDash(o.Channel)} }},
+	{Name: "MESSAGES", Right: true, Cell: number(func(o object) int64 { return o.Messages })},
+	{Name: "CLIENTS", Right: true, Cell: number(func(o object) int64 { return o.Clients })},
+	{Name: "NSQDS", Cell: func(o object) render.Cell { return nsqdsCell(len(o.Nodes), o.stale) }},
 }
 
 func topicObject(a action, t *clusterinfo.Topic) object {
@@ -236,7 +237,7 @@ func channelObjects(v *clusterinfo.View, a action, match pattern, args []string)
 func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo.View, objects []object) error {
 	if s.dry {
 		p.note("nothing was changed (--dry-run)")
-		return p.write(&page{value: objects, text: func(t *text) { writeTable(t, objectColumns, objects) }})
+		return p.write(&render.Page{Value: objects, Text: func(t *render.Writer) { render.Table(t, objectColumns, objects) }})
 	}
 	if len(objects) == 0 {
 		p.note("nothing matches --match; nothing was changed")
@@ -277,9 +278,9 @@ func consequences(a action, objects []object) string {
 	if len(names) > 5 {
 		what = fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), len(names)-5)
 	}
-	cost := fmt.Sprintf("This discards %s on %s", plural(int(messages), "message"), plural(len(nsqds), "nsqd"))
+	cost := fmt.Sprintf("This discards %s on %s", render.Plural(int(messages), "message"), render.Plural(len(nsqds), "nsqd"))
 	if clients > 0 && a.name == deleteAction.name {
-		cost += fmt.Sprintf(" and disconnects %s", plural(int(clients), "consumer"))
+		cost += fmt.Sprintf(" and disconnects %s", render.Plural(int(clients), "consumer"))
 	}
 	return fmt.Sprintf("%s%s %s? %s.", strings.ToUpper(a.name[:1]), a.name[1:], what, cost)
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/config"
 	"nsqraft/internal/mask"
@@ -87,10 +88,10 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 		if err := file.Close(); err != nil {
 			return fmt.Errorf("write the bundle: %w", err)
 		}
-		p.note("%s: %s, %s", name, plural(len(b.manifest.Files), "file"), size(b.written))
+		p.note("%s: %s, %s", name, render.Plural(len(b.manifest.Files), "file"), render.Size(b.written))
 	}
 	if n := b.failures(); n > 0 {
-		return &failure{exitPartial, fmt.Errorf("%d of %s could not be collected", n, plural(len(b.manifest.Files), "file")), "manifest.json in the bundle lists the missing files and the errors"}
+		return &failure{exitPartial, fmt.Errorf("%d of %s could not be collected", n, render.Plural(len(b.manifest.Files), "file")), "manifest.json in the bundle lists the missing files and the errors"}
 	}
 	return nil
 }
@@ -158,7 +159,7 @@ func (b *bundle) add(name string, body []byte, err error) {
 		f.Cut, err = true, nil
 	}
 	if err == nil && b.written+int64(len(body)) > bundleTotal {
-		err = fmt.Errorf("the bundle reached its size limit of %s", size(bundleTotal))
+		err = fmt.Errorf("the bundle reached its size limit of %s", render.Size(bundleTotal))
 	}
 	switch {
 	case errors.Is(err, errAbsent):
@@ -215,9 +216,9 @@ const patientFor = 4
 func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Duration) {
 	status := b.p.statusPage(v)
 	var out bytes.Buffer
-	status.text(&text{w: &out})
+	status.Text(&render.Writer{Out: &out})
 	b.add("status.txt", []byte(mask.Text(out.String())), nil)
-	body, err := json.MarshalIndent(status.value, "", "  ")
+	body, err := json.MarshalIndent(status.Value, "", "  ")
 	b.add("status.json", []byte(mask.Text(string(body))), err)
 
 	type visit struct {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/wire"
@@ -22,7 +23,7 @@ func newChannelCommand(p *program) *cobra.Command {
 			Example: examples("nsqctl channel describe orders billing"),
 			Args:    exactly("TOPIC", "CHANNEL"), ValidArgsFunction: p.completeChannels,
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) { return p.channelPage(ctx, args[0], args[1]) })
+				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.channelPage(ctx, args[0], args[1]) })
 			},
 		},
 		&cobra.Command{
@@ -55,7 +56,7 @@ func newChannelListCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl channel ls", "nsqctl channel ls orders -o wide"),
 		Args:    between(0, "TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
+			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 				v, err := p.channelView(ctx, args...)
 				if err != nil {
 					return nil, err
@@ -77,7 +78,7 @@ func newChannelListCommand(p *program) *cobra.Command {
 				if len(rows) == 0 {
 					p.note("no channels")
 				}
-				return &page{value: rows, text: func(t *text) { writeTable(t, channelColumns, rows) }, err: missing(v)}, nil
+				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, channelColumns, rows) }, Err: missing(v)}, nil
 			})
 		},
 	}
@@ -119,26 +120,26 @@ func newChannelRow(c *clusterinfo.Channel, judged judge.Channel) channelRow {
 	return r
 }
 
-var channelColumns = []column[channelRow]{
-	{name: "TOPIC", cell: func(r channelRow) cell { return cell{text: r.Topic} }},
-	{name: "CHANNEL", cell: func(r channelRow) cell { return cell{text: r.Channel} }},
-	{name: "STATE", cell: func(r channelRow) cell { return conditionCell(r.Condition, r.State, r.pausedInRegistry) }},
-	{name: "DEPTH", right: true, cell: number(func(r channelRow) int64 { return r.Depth })},
-	{name: "MEMORY", right: true, wide: true, cell: number(func(r channelRow) int64 { return r.MemoryDepth })},
-	{name: "ON DISK", right: true, wide: true, cell: number(func(r channelRow) int64 { return r.BackendDepth })},
-	{name: "IN FLIGHT", right: true, cell: number(func(r channelRow) int64 { return r.InFlight })},
-	{name: "DEFERRED", right: true, cell: number(func(r channelRow) int64 { return r.Deferred })},
-	{name: "REQUEUED", right: true, cell: number(func(r channelRow) int64 { return r.Requeued })},
-	{name: "TIMED OUT", right: true, cell: number(func(r channelRow) int64 { return r.TimedOut })},
-	{name: "MESSAGES", right: true, cell: number(func(r channelRow) int64 { return r.Messages })},
-	{name: "FINISHED", right: true, wide: true, cell: number(func(r channelRow) int64 { return r.Finished })},
-	{name: "CLIENTS", right: true, cell: func(r channelRow) cell {
+var channelColumns = []render.Column[channelRow]{
+	{Name: "TOPIC", Cell: func(r channelRow) render.Cell { return render.Cell{Text: r.Topic} }},
+	{Name: "CHANNEL", Cell: func(r channelRow) render.Cell { return render.Cell{Text: r.Channel} }},
+	{Name: "STATE", Cell: func(r channelRow) render.Cell { return conditionCell(r.Condition, r.State, r.pausedInRegistry) }},
+	{Name: "DEPTH", Right: true, Cell: number(func(r channelRow) int64 { return r.Depth })},
+	{Name: "MEMORY", Right: true, Wide: true, Cell: number(func(r channelRow) int64 { return r.MemoryDepth })},
+	{Name: "ON DISK", Right: true, Wide: true, Cell: number(func(r channelRow) int64 { return r.BackendDepth })},
+	{Name: "IN FLIGHT", Right: true, Cell: number(func(r channelRow) int64 { return r.InFlight })},
+	{Name: "DEFERRED", Right: true, Cell: number(func(r channelRow) int64 { return r.Deferred })},
+	{Name: "REQUEUED", Right: true, Cell: number(func(r channelRow) int64 { return r.Requeued })},
+	{Name: "TIMED OUT", Right: true, Cell: number(func(r channelRow) int64 { return r.TimedOut })},
+	{Name: "MESSAGES", Right: true, Cell: number(func(r channelRow) int64 { return r.Messages })},
+	{Name: "FINISHED", Right: true, Wide: true, Cell: number(func(r channelRow) int64 { return r.Finished })},
+	{Name: "CLIENTS", Right: true, Cell: func(r channelRow) render.Cell {
 		if r.Clients == 0 && r.Depth > 0 {
-			return cell{"0", warning}
+			return render.Cell{Text: "0", Tone: render.Warning}
 		}
-		return cell{text: count(r.Clients)}
+		return render.Cell{Text: render.Count(r.Clients)}
 	}},
-	{name: "NSQDS", cell: func(r channelRow) cell { return nsqdsCell(r.Nodes, r.StaleNodes) }},
+	{Name: "NSQDS", Cell: func(r channelRow) render.Cell { return nsqdsCell(r.Nodes, r.StaleNodes) }},
 }
 
 // A channelNSQDRow is a channel on one nsqd.
@@ -169,18 +170,18 @@ func newChannelNSQDRow(n *clusterinfo.ChannelOnNode) channelNSQDRow {
 
 func channelNSQDKnown(r channelNSQDRow) bool { return r.Known }
 
-var channelNSQDColumns = []column[channelNSQDRow]{
-	{name: "NSQD", cell: func(r channelNSQDRow) cell { return cell{text: r.Node} }},
-	{name: "STATE", cell: func(r channelNSQDRow) cell { return daemonState(clusterinfo.State(r.State)) }},
-	{name: "PAUSED", cell: func(r channelNSQDRow) cell { return pausedCell(r.Paused) }},
-	{name: "DEPTH", right: true, cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Depth })},
-	{name: "ON DISK", right: true, wide: true, cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.BackendDepth })},
-	{name: "IN FLIGHT", right: true, cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.InFlight })},
-	{name: "DEFERRED", right: true, cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Deferred })},
-	{name: "REQUEUED", right: true, cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Requeued })},
-	{name: "TIMED OUT", right: true, cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.TimedOut })},
-	{name: "MESSAGES", right: true, cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Messages })},
-	{name: "CLIENTS", right: true, cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Clients })},
+var channelNSQDColumns = []render.Column[channelNSQDRow]{
+	{Name: "NSQD", Cell: func(r channelNSQDRow) render.Cell { return render.Cell{Text: r.Node} }},
+	{Name: "STATE", Cell: func(r channelNSQDRow) render.Cell { return daemonState(clusterinfo.State(r.State)) }},
+	{Name: "PAUSED", Cell: func(r channelNSQDRow) render.Cell { return pausedCell(r.Paused) }},
+	{Name: "DEPTH", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Depth })},
+	{Name: "ON DISK", Right: true, Wide: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.BackendDepth })},
+	{Name: "IN FLIGHT", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.InFlight })},
+	{Name: "DEFERRED", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Deferred })},
+	{Name: "REQUEUED", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Requeued })},
+	{Name: "TIMED OUT", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.TimedOut })},
+	{Name: "MESSAGES", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Messages })},
+	{Name: "CLIENTS", Right: true, Cell: ifKnown(channelNSQDKnown, func(r channelNSQDRow) int64 { return r.Clients })},
 }
 
 // A clientRow is a consumer of a channel on one nsqd.
@@ -224,23 +225,25 @@ func newClientRow(topic, channel, nsqd string, c *clusterinfo.ClientStats) clien
 	return r
 }
 
-var clientColumns = []column[clientRow]{
-	{name: "CLIENT", cell: func(r clientRow) cell { return cell{text: dash(r.Client)} }},
-	{name: "HOST", wide: true, cell: func(r clientRow) cell { return cell{text: dash(r.Hostname)} }},
-	{name: "REMOTE", cell: func(r clientRow) cell { return cell{text: dash(r.Remote)} }},
-	{name: "NSQD", cell: func(r clientRow) cell { return cell{text: r.Node} }},
-	{name: "RDY", right: true, cell: number(func(r clientRow) int64 { return r.Ready })},
-	{name: "IN FLIGHT", right: true, cell: number(func(r clientRow) int64 { return r.InFlight })},
-	{name: "FINISHED", right: true, cell: number(func(r clientRow) int64 { return r.Finished })},
-	{name: "REQUEUED", right: true, cell: number(func(r clientRow) int64 { return r.Requeued })},
-	{name: "MESSAGES", right: true, wide: true, cell: number(func(r clientRow) int64 { return r.Messages })},
-	{name: "CONNECTED", right: true, cell: func(r clientRow) cell { return cell{text: span(time.Since(time.Unix(r.Connected, 0)))} }},
-	{name: "TRAITS", wide: true, cell: func(r clientRow) cell { return cell{text: dash(strings.Join(r.Traits, " "))} }},
-	{name: "USER AGENT", wide: true, cell: func(r clientRow) cell { return cell{text: dash(r.UserAgent)} }},
+var clientColumns = []render.Column[clientRow]{
+	{Name: "CLIENT", Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(r.Client)} }},
+	{Name: "HOST", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(r.Hostname)} }},
+	{Name: "REMOTE", Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(r.Remote)} }},
+	{Name: "NSQD", Cell: func(r clientRow) render.Cell { return render.Cell{Text: r.Node} }},
+	{Name: "RDY", Right: true, Cell: number(func(r clientRow) int64 { return r.Ready })},
+	{Name: "IN FLIGHT", Right: true, Cell: number(func(r clientRow) int64 { return r.InFlight })},
+	{Name: "FINISHED", Right: true, Cell: number(func(r clientRow) int64 { return r.Finished })},
+	{Name: "REQUEUED", Right: true, Cell: number(func(r clientRow) int64 { return r.Requeued })},
+	{Name: "MESSAGES", Right: true, Wide: true, Cell: number(func(r clientRow) int64 { return r.Messages })},
+	{Name: "CONNECTED", Right: true, Cell: func(r clientRow) render.Cell {
+		return render.Cell{Text: render.Duration(time.Since(time.Unix(r.Connected, 0)))}
+	}},
+	{Name: "TRAITS", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(strings.Join(r.Traits, " "))} }},
+	{Name: "USER AGENT", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(r.UserAgent)} }},
 }
 
 // channelPage returns the output of channel describe.
-func (p *program) channelPage(ctx context.Context, topic, name string) (*page, error) {
+func (p *program) channelPage(ctx context.Context, topic, name string) (*render.Page, error) {
 	v, err := p.channelView(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -264,18 +267,18 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*page, e
 		nsqds = append(nsqds, n.Node)
 	}
 	value.Clients = append(value.Clients, p.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
-	return &page{value: value, rows: value.Nodes, err: missing(v), text: func(out *text) {
-		out.line(head, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, count(c.Depth), count(c.InFlight), plural(int(c.Clients), "consumer"))
+	return &render.Page{Value: value, Rows: value.Nodes, Err: missing(v), Text: func(out *render.Writer) {
+		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, render.Count(c.Depth), render.Count(c.InFlight), render.Plural(int(c.Clients), "consumer"))
 		writeRegistryPause(out, c.PausedInRegistry, c.Paused)
-		if out.blank(); len(value.Nodes) > 0 {
-			writeTable(out, channelNSQDColumns, value.Nodes)
-			out.blank()
+		if out.Blank(); len(value.Nodes) > 0 {
+			render.Table(out, channelNSQDColumns, value.Nodes)
+			out.Blank()
 		}
 		if len(value.Clients) == 0 {
-			out.line(faint, "no consumers")
+			out.Line(render.Faint, "no consumers")
 			return
 		}
-		writeTable(out, clientColumns, value.Clients)
+		render.Table(out, clientColumns, value.Clients)
 	}}, nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
@@ -24,7 +25,7 @@ func newClusterCommand(p *program) *cobra.Command {
 			Example: examples("nsqctl cluster status", "nsqctl cluster status -o wide --watch"),
 			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
+				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 					c, at, err := p.cluster(ctx)
 					if err != nil {
 						return nil, err
@@ -38,12 +39,12 @@ func newClusterCommand(p *program) *cobra.Command {
 			Example: examples("nsqctl cluster members"),
 			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
+				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 					c, _, err := p.cluster(ctx)
 					if err != nil {
 						return nil, err
 					}
-					return &page{value: c.Members, text: func(t *text) { writeTable(t, identityColumns, c.Members) }}, nil
+					return &render.Page{Value: c.Members, Text: func(t *render.Writer) { render.Table(t, identityColumns, c.Members) }}, nil
 				})
 			},
 		},
@@ -122,7 +123,7 @@ func (p *program) transfer(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	p.note("%s is now the leader (term %d); previous leader: %s; took %d ms", after.Leader, after.Term, dash(before.Leader), time.Since(start).Milliseconds())
+	p.note("%s is now the leader (term %d); previous leader: %s; took %d ms", after.Leader, after.Term, render.OrDash(before.Leader), time.Since(start).Milliseconds())
 	return p.showTransfer(transferred{after.Leader, before.Leader, after.Term, time.Since(start).Milliseconds()})
 }
 
@@ -140,7 +141,7 @@ func (p *program) showTransfer(t transferred) error {
 	if p.output == "table" || p.output == "wide" {
 		return nil
 	}
-	return p.write(&page{value: t, rows: []transferred{t}})
+	return p.write(&render.Page{Value: t, Rows: []transferred{t}})
 }
 
 func (p *program) addMember(ctx context.Context, address string) error {
@@ -253,7 +254,7 @@ func (p *program) dependents(ctx context.Context, at, member string) string {
 		return fmt.Sprintf("no nsqd is registered only through %s", member)
 	}
 	return fmt.Sprintf("%s registered only through %s will not be discoverable after the removal: %s; first add other members to their --lookupd-tcp-address",
-		plural(len(nsqds), "nsqd"), member, strings.Join(nsqds, ", "))
+		render.Plural(len(nsqds), "nsqd"), member, strings.Join(nsqds, ", "))
 }
 
 // planRemoval checks that member can be removed. It returns a description of the remaining
@@ -340,7 +341,7 @@ func removal(c *clusterinfo.Cluster, member string) (string, error) {
 		}
 	}
 	spare := healthy - judge.Quorum(voters)
-	plan := fmt.Sprintf("without %s: %s, %d of them healthy, %d needed; %s", member, plural(voters, "voter"), healthy, judge.Quorum(voters), tolerance(spare))
+	plan := fmt.Sprintf("without %s: %s, %d of them healthy, %d needed; %s", member, render.Plural(voters, "voter"), healthy, judge.Quorum(voters), tolerance(spare))
 	if gone.Voter && voters == 0 {
 		return plan, &failure{exitFailed, fmt.Errorf("cannot remove %s: it is the last voter", member), "add another member first, or stop this member instead of removing it"}
 	}
@@ -385,17 +386,17 @@ func (p *program) snapshot(ctx context.Context, ids []string) error {
 		results = append(results, r)
 	}
 	d := newDone("snapshot", "", "", results)
-	return p.showDoneIn([]done{d}, func(t *text) { writeTable(t, snapshotColumns, d.Results) })
+	return p.showDoneIn([]done{d}, func(t *render.Writer) { render.Table(t, snapshotColumns, d.Results) })
 }
 
-var snapshotColumns = []column[outcome]{
-	{name: "ACTION", cell: func(outcome) cell { return cell{text: "snapshot"} }},
-	{name: "MEMBER", cell: func(o outcome) cell { return cell{text: o.Address} }},
-	{name: "RESULT", cell: func(o outcome) cell {
+var snapshotColumns = []render.Column[outcome]{
+	{Name: "ACTION", Cell: func(outcome) render.Cell { return render.Cell{Text: "snapshot"} }},
+	{Name: "MEMBER", Cell: func(o outcome) render.Cell { return render.Cell{Text: o.Address} }},
+	{Name: "RESULT", Cell: func(o outcome) render.Cell {
 		if o.Error != "" {
-			return cell{"FAILED", bad}
+			return render.Cell{Text: "FAILED", Tone: render.Bad}
 		}
-		return cell{"done", good}
+		return render.Cell{Text: "done", Tone: render.Good}
 	}},
 }
 
@@ -454,12 +455,12 @@ func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
 	switch {
 	case c.Voters < members:
 		return fmt.Sprintf("%d of %d voters", c.Voters, members)
-	case mood == bad, state == "healthy" && mood == warning:
+	case mood == render.Bad, state == "healthy" && mood == render.Warning:
 		return verdict
 	case c.Leader == "" && c.Role != "alone":
 		return "no leader"
-	case state == "healthy" && c.Role != "alone" && registryVerdict(c).tone != good:
-		return "cannot confirm that all registries match: " + registryVerdict(c).text
+	case state == "healthy" && c.Role != "alone" && registryVerdict(c).Tone != render.Good:
+		return "cannot confirm that all registries match: " + registryVerdict(c).Text
 	}
 	return ""
 }

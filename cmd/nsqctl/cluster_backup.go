@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/command"
@@ -124,7 +125,7 @@ func (p *program) writeBackup(ctx context.Context, from []string, name string, w
 	if err != nil {
 		return clusterFailure("back up the registry", err)
 	}
-	p.note("%s: %s, %s, as of log entry %d, from %s", name, plural(about.Topics, "topic"), plural(about.Channels, "channel"), about.Index, about.NodeID)
+	p.note("%s: %s, %s, as of log entry %d, from %s", name, render.Plural(about.Topics, "topic"), render.Plural(about.Channels, "channel"), about.Index, about.NodeID)
 	if !about.Consistent {
 		p.note("the cluster has no leader, so the latest registrations may be missing from the backup")
 	}
@@ -158,7 +159,7 @@ func newClusterRestoreCommand(p *program) *cobra.Command {
 			if err != nil {
 				return restoreFailure(err)
 			}
-			p.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), span(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
+			p.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), render.Duration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
 			p.note("to restore: %s", broughtBack(plan))
 			p.noteSkipped(plan.Skipped)
 			if dry {
@@ -220,7 +221,7 @@ func broughtBack(r *cluster.Restored) string {
 		word  string
 	}{{r.Topics, "topic"}, {r.Channels, "channel"}, {r.Paused, "pause"}} {
 		if n := len(of.names); n > 0 {
-			part := plural(n, of.word) + " (" + strings.Join(of.names[:min(n, 5)], ", ")
+			part := render.Plural(n, of.word) + " (" + strings.Join(of.names[:min(n, 5)], ", ")
 			if n > 5 {
 				part += ", ..."
 			}
@@ -228,10 +229,10 @@ func broughtBack(r *cluster.Restored) string {
 		}
 	}
 	if r.Journal > 0 {
-		parts = append(parts, plural(r.Journal, "audit log record"))
+		parts = append(parts, render.Plural(r.Journal, "audit log record"))
 	}
 	if r.Notices > 0 {
-		parts = append(parts, plural(r.Notices, "silence"))
+		parts = append(parts, render.Plural(r.Notices, "silence"))
 	}
 	if len(parts) == 0 && r.Skipped != (cluster.Skipped{}) {
 		return "nothing"
@@ -254,7 +255,7 @@ func (p *program) noteSkipped(s cluster.Skipped) {
 		{s.Copies, "replica assignment", "running nsqds report their replicas again; for a lost nsqd, use nsqctl nsqd takeover"},
 	} {
 		if kind.count > 0 {
-			p.note("skipping %s: %s", plural(kind.count, kind.noun), kind.reason)
+			p.note("skipping %s: %s", render.Plural(kind.count, kind.noun), kind.reason)
 		}
 	}
 }
@@ -265,7 +266,7 @@ func (p *program) showRestored(r *cluster.Restored) error {
 	if p.output == "table" || p.output == "wide" {
 		return nil
 	}
-	return p.write(&page{value: r, rows: []cluster.Restored{*r}})
+	return p.write(&render.Page{Value: r, Rows: []cluster.Restored{*r}})
 }
 
 func restoreFailure(err error) error {

@@ -6,13 +6,14 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
 )
 
 // clusterVerdict returns a one-line summary of the cluster's health, and its tone.
-func clusterVerdict(c *clusterinfo.Cluster) (tone, string) {
+func clusterVerdict(c *clusterinfo.Cluster) (render.Tone, string) {
 	up := 0
 	for _, m := range c.Members {
 		if m.Voter && m.Healthy {
@@ -26,23 +27,23 @@ func clusterVerdict(c *clusterinfo.Cluster) (tone, string) {
 	}
 	switch {
 	case c.Role == "removed":
-		return bad, fmt.Sprintf("Removed: %s is no longer a member of its cluster.", c.NodeID)
+		return render.Bad, fmt.Sprintf("Removed: %s is no longer a member of its cluster.", c.NodeID)
 	case c.Role == "alone":
-		return plain, fmt.Sprintf("One nsqlookupd without a cluster (%s): its registry is lost when it exits. %s", c.NodeID, registry.text)
+		return render.Plain, fmt.Sprintf("One nsqlookupd without a cluster (%s): its registry is lost when it exits. %s", c.NodeID, registry.Text)
 	case c.Voters == 0 && c.Waits != "":
-		return bad, "No cluster yet: " + c.Waits + "."
+		return render.Bad, "No cluster yet: " + c.Waits + "."
 	case c.Voters == 0:
-		return bad, "No cluster: this nsqlookupd reports no voters."
+		return render.Bad, "No cluster: this nsqlookupd reports no voters."
 	case c.RecoveredBy != "" && c.Leader == "":
-		return bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. Start it with an empty --data-path and --join=%s.", c.NodeID, c.RecoveredBy)
+		return render.Bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. Start it with an empty --data-path and --join=%s.", c.NodeID, c.RecoveredBy)
 	case c.Leader == "":
-		return bad, fmt.Sprintf("No leader: %d of %s reachable, %d needed. %s %s",
-			judge.Answering(c), plural(c.Voters, "voter"), judge.Quorum(c.Voters), service, registry.text)
+		return render.Bad, fmt.Sprintf("No leader: %d of %s reachable, %d needed. %s %s",
+			judge.Answering(c), render.Plural(c.Voters, "voter"), judge.Quorum(c.Voters), service, registry.Text)
 	case c.FailureTolerance < 0:
-		return bad, fmt.Sprintf("No quorum: %d of %d voters healthy, %d needed. %s %s",
-			up, c.Voters, judge.Quorum(c.Voters), service, registry.text)
+		return render.Bad, fmt.Sprintf("No quorum: %d of %d voters healthy, %d needed. %s %s",
+			up, c.Voters, judge.Quorum(c.Voters), service, registry.Text)
 	}
-	state, mood, silent := "Healthy", good, ""
+	state, mood, silent := "Healthy", render.Good, ""
 	if joining := newcomers(c); len(joining) > 0 {
 		silent = fmt.Sprintf(" (%s not voting yet)", strings.Join(joining, ", "))
 	}
@@ -55,17 +56,17 @@ func clusterVerdict(c *clusterinfo.Cluster) (tone, string) {
 	}
 	switch {
 	case split != "":
-		state, mood = "Split", warning
-	case up < c.Voters, registry.tone == bad:
-		state, mood = "Degraded", warning
+		state, mood = "Split", render.Warning
+	case up < c.Voters, registry.Tone == render.Bad:
+		state, mood = "Degraded", render.Warning
 	case !c.Whole():
-		state, mood = "Joining", warning
+		state, mood = "Joining", render.Warning
 	case len(laggards(c)) > 0:
-		state, mood = "Catching up", warning
+		state, mood = "Catching up", render.Warning
 		silent = fmt.Sprintf(" (%s behind)", strings.Join(laggards(c), ", "))
 	}
 	return mood, fmt.Sprintf("%s: %d of %s%s, leader %s (%s), %s. %s",
-		state, up, plural(c.Voters, "voter"), silent, c.Leader, reign(c), tolerance(c.FailureTolerance), registry.text) + split
+		state, up, render.Plural(c.Voters, "voter"), silent, c.Leader, reign(c), tolerance(c.FailureTolerance), registry.Text) + split
 }
 
 // newcomers returns the members that will vote once they have caught up.
@@ -82,7 +83,7 @@ func newcomers(c *clusterinfo.Cluster) (ids []string) {
 // long.
 func laggards(c *clusterinfo.Cluster) (ids []string) {
 	for _, m := range c.Members {
-		if memberHealth(m).text == "behind" {
+		if memberHealth(m).Text == "behind" {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -115,7 +116,7 @@ func (f *finish) missing(c *clusterinfo.Cluster) (late []*clusterinfo.Member) {
 func reign(c *clusterinfo.Cluster) string {
 	for _, m := range c.Members {
 		if m.ID == c.Leader && m.LeaderSinceMS > 0 {
-			return fmt.Sprintf("term %d, %s", c.Term, span(time.Since(time.UnixMilli(m.LeaderSinceMS))))
+			return fmt.Sprintf("term %d, %s", c.Term, render.Duration(time.Since(time.UnixMilli(m.LeaderSinceMS))))
 		}
 	}
 	return fmt.Sprintf("term %d", c.Term)
@@ -130,122 +131,122 @@ func tolerance(n int) string {
 
 // registryVerdict reports whether the members' registries match. The tone is good only if all
 // are known to match.
-func registryVerdict(c *clusterinfo.Cluster) cell {
+func registryVerdict(c *clusterinfo.Cluster) render.Cell {
 	text, differ, whole := judge.Registry(c)
 	switch {
 	case differ:
-		return cell{text, bad}
+		return render.Cell{Text: text, Tone: render.Bad}
 	case whole:
-		return cell{text, good}
+		return render.Cell{Text: text, Tone: render.Good}
 	}
-	return cell{text, plain}
+	return render.Cell{Text: text, Tone: render.Plain}
 }
 
 // memberHealth is the member's state in a word or two.
-func memberHealth(m *clusterinfo.Member) cell {
+func memberHealth(m *clusterinfo.Member) render.Cell {
 	st := judge.MemberState(m)
 	switch {
 	case st.Word == "down":
-		return cell{st.Word, bad}
+		return render.Cell{Text: st.Word, Tone: render.Bad}
 	case st.Severity != judge.Fine:
-		return cell{st.Word, warning}
+		return render.Cell{Text: st.Word, Tone: render.Warning}
 	}
-	return cell{st.Word, good}
+	return render.Cell{Text: st.Word, Tone: render.Good}
 }
 
 // ofFollower returns a cell function that applies f to reachable followers and shows a dash
 // for other members.
-func ofFollower(leader string, f func(m *clusterinfo.Member) string) func(*clusterinfo.Member) cell {
-	return func(m *clusterinfo.Member) cell {
+func ofFollower(leader string, f func(m *clusterinfo.Member) string) func(*clusterinfo.Member) render.Cell {
+	return func(m *clusterinfo.Member) render.Cell {
 		if m.ID == leader || m.Role == "unreachable" {
-			return cell{text: "-"}
+			return render.Cell{Text: "-"}
 		}
-		return cell{text: f(m)}
+		return render.Cell{Text: f(m)}
 	}
 }
 
 // statusColumns returns the table columns of cluster status.
-func statusColumns(leader string) []column[*clusterinfo.Member] {
-	index := func(f func(m *clusterinfo.Member) uint64) func(*clusterinfo.Member) cell {
-		return func(m *clusterinfo.Member) cell {
+func statusColumns(leader string) []render.Column[*clusterinfo.Member] {
+	index := func(f func(m *clusterinfo.Member) uint64) func(*clusterinfo.Member) render.Cell {
+		return func(m *clusterinfo.Member) render.Cell {
 			if m.Role == "unreachable" {
-				return cell{text: "-"}
+				return render.Cell{Text: "-"}
 			}
-			return cell{text: fmt.Sprint(f(m))}
+			return render.Cell{Text: fmt.Sprint(f(m))}
 		}
 	}
-	words := func(f func(m *clusterinfo.Member) string) func(*clusterinfo.Member) cell {
-		return func(m *clusterinfo.Member) cell { return cell{text: dash(f(m))} }
+	words := func(f func(m *clusterinfo.Member) string) func(*clusterinfo.Member) render.Cell {
+		return func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(f(m))} }
 	}
 	type member = *clusterinfo.Member
-	return []column[member]{
-		{name: "MEMBER", cell: words(func(m member) string { return m.ID })},
-		{name: "ROLE", cell: func(m member) cell {
+	return []render.Column[member]{
+		{Name: "MEMBER", Cell: words(func(m member) string { return m.ID })},
+		{Name: "ROLE", Cell: func(m member) render.Cell {
 			if m.ID == leader {
-				return cell{m.Role + " *", head}
+				return render.Cell{Text: m.Role + " *", Tone: render.Heading}
 			}
-			return cell{text: m.Role}
+			return render.Cell{Text: m.Role}
 		}},
-		{name: "HEALTH", cell: memberHealth},
-		{name: "TERM", wide: true, cell: index(func(m member) uint64 { return m.Term })},
-		{name: "LAST LOG", wide: true, cell: index(func(m member) uint64 { return m.LastLogIndex })},
-		{name: "APPLIED", cell: index(func(m member) uint64 { return m.AppliedIndex })},
-		{name: "LAG", cell: ofFollower(leader, func(m member) string { return fmt.Sprint(m.Lag) })},
-		{name: "CONTACT", cell: ofFollower(leader, func(m member) string {
+		{Name: "HEALTH", Cell: memberHealth},
+		{Name: "TERM", Wide: true, Cell: index(func(m member) uint64 { return m.Term })},
+		{Name: "LAST LOG", Wide: true, Cell: index(func(m member) uint64 { return m.LastLogIndex })},
+		{Name: "APPLIED", Cell: index(func(m member) uint64 { return m.AppliedIndex })},
+		{Name: "LAG", Cell: ofFollower(leader, func(m member) string { return fmt.Sprint(m.Lag) })},
+		{Name: "CONTACT", Cell: ofFollower(leader, func(m member) string {
 			if m.LastContactMS < 0 {
 				return "-"
 			}
-			return span(time.Duration(m.LastContactMS) * time.Millisecond)
+			return render.Duration(time.Duration(m.LastContactMS) * time.Millisecond)
 		})},
-		{name: "RTT", cell: ofFollower(leader, func(m member) string { return millis(m.RoundTripMS) })},
-		{name: "SKEW", wide: true, cell: ofFollower(leader, func(m member) string { return fmt.Sprintf("%dms", m.ClockSkewMS) })},
-		{name: "SNAPSHOT", cell: words(func(m member) string {
+		{Name: "RTT", Cell: ofFollower(leader, func(m member) string { return render.Millis(m.RoundTripMS) })},
+		{Name: "SKEW", Wide: true, Cell: ofFollower(leader, func(m member) string { return fmt.Sprintf("%dms", m.ClockSkewMS) })},
+		{Name: "SNAPSHOT", Cell: words(func(m member) string {
 			if m.SnapshotIndex == 0 {
 				return ""
 			}
 			return fmt.Sprint(m.SnapshotIndex)
 		})},
-		{name: "DISK", cell: words(func(m member) string { return size(m.DataBytes) })},
-		{name: "FREE", wide: true, cell: words(func(m member) string { return size(m.DiskFreeBytes) })},
-		{name: "FSYNC P99", wide: true, cell: words(func(m member) string { return millis(m.FsyncP99MS) })},
-		{name: "COMMIT P99", wide: true, cell: words(func(m member) string { return millis(m.CommitP99MS) })},
-		{name: "UPTIME", cell: words(func(m member) string { return seconds(m.UptimeSeconds) })},
-		{name: "REGISTRY", wide: true, cell: words(func(m member) string { return m.RegistryHash[:min(8, len(m.RegistryHash))] })},
-		{name: "VERSION", cell: words(func(m member) string { return m.Version })},
+		{Name: "DISK", Cell: words(func(m member) string { return render.Size(m.DataBytes) })},
+		{Name: "FREE", Wide: true, Cell: words(func(m member) string { return render.Size(m.DiskFreeBytes) })},
+		{Name: "FSYNC P99", Wide: true, Cell: words(func(m member) string { return render.Millis(m.FsyncP99MS) })},
+		{Name: "COMMIT P99", Wide: true, Cell: words(func(m member) string { return render.Millis(m.CommitP99MS) })},
+		{Name: "UPTIME", Cell: words(func(m member) string { return render.Seconds(m.UptimeSeconds) })},
+		{Name: "REGISTRY", Wide: true, Cell: words(func(m member) string { return m.RegistryHash[:min(8, len(m.RegistryHash))] })},
+		{Name: "VERSION", Cell: words(func(m member) string { return m.Version })},
 	}
 }
 
 // identityColumns are the table columns of cluster members.
-var identityColumns = []column[*clusterinfo.Member]{
-	{name: "MEMBER", cell: func(m *clusterinfo.Member) cell { return cell{text: m.ID} }},
-	{name: "VOTER", cell: func(m *clusterinfo.Member) cell {
+var identityColumns = []render.Column[*clusterinfo.Member]{
+	{Name: "MEMBER", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: m.ID} }},
+	{Name: "VOTER", Cell: func(m *clusterinfo.Member) render.Cell {
 		if m.Voter {
-			return cell{text: "yes"}
+			return render.Cell{Text: "yes"}
 		}
-		return cell{"no", warning}
+		return render.Cell{Text: "no", Tone: render.Warning}
 	}},
-	{name: "ROLE", cell: func(m *clusterinfo.Member) cell {
+	{Name: "ROLE", Cell: func(m *clusterinfo.Member) render.Cell {
 		if m.Role == "unreachable" {
-			return cell{m.Role, bad}
+			return render.Cell{Text: m.Role, Tone: render.Bad}
 		}
-		return cell{text: m.Role}
+		return render.Cell{Text: m.Role}
 	}},
-	{name: "ADDRESS", cell: func(m *clusterinfo.Member) cell { return cell{text: dash(m.Address)} }},
-	{name: "HTTP", cell: func(m *clusterinfo.Member) cell { return cell{text: dash(m.HTTPAddress)} }},
-	{name: "INSTANCE", cell: func(m *clusterinfo.Member) cell { return cell{text: dash(m.Instance)} }},
-	{name: "VERSION", cell: func(m *clusterinfo.Member) cell { return cell{text: dash(m.Version)} }},
+	{Name: "ADDRESS", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(m.Address)} }},
+	{Name: "HTTP", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(m.HTTPAddress)} }},
+	{Name: "INSTANCE", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(m.Instance)} }},
+	{Name: "VERSION", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(m.Version)} }},
 }
 
 // clusterPage returns the output of cluster status.
-func clusterPage(c *clusterinfo.Cluster) *page {
+func clusterPage(c *clusterinfo.Cluster) *render.Page {
 	mood, verdict := clusterVerdict(c)
-	pg := &page{value: c, rows: c.Members, text: func(t *text) {
-		t.line(mood, "%s", strings.TrimSpace(verdict))
-		writeTable(t, statusColumns(c.Leader), c.Members)
+	pg := &render.Page{Value: c, Rows: c.Members, Text: func(t *render.Writer) {
+		t.Line(mood, "%s", strings.TrimSpace(verdict))
+		render.Table(t, statusColumns(c.Leader), c.Members)
 	}}
-	if mood == warning || mood == bad {
+	if mood == render.Warning || mood == render.Bad {
 		// The summary already describes the problem, so only set the exit code.
-		pg.err = &failure{code: exitFailed}
+		pg.Err = &failure{code: exitFailed}
 	}
 	return pg
 }

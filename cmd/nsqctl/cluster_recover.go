@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 )
@@ -44,7 +45,7 @@ func newClusterRecoverCommand(p *program) *cobra.Command {
 				return err
 			}
 			others := othersThan(c, survivor)
-			p.note("%s will form a new single-member cluster with %s and all other data up to log entry %d", survivor.ID, plural(int(survivor.Topics), "topic"), survivor.LastLogIndex)
+			p.note("%s will form a new single-member cluster with %s and all other data up to log entry %d", survivor.ID, render.Plural(int(survivor.Topics), "topic"), survivor.LastLogIndex)
 			own, err := p.client.Cluster(ctx, survivor.HTTPAddress)
 			if err != nil {
 				return clusterFailure("read the status of "+survivor.ID, err)
@@ -100,10 +101,10 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 	case c.Voters == 1 && len(alive) == 1:
 		return nil, &failure{exitFailed, fmt.Errorf("%s is the only voter and is reachable: there is nothing to recover", alive[0].ID), "see nsqctl cluster status"}
 	case c.Leader != "" || len(alive) >= judge.Quorum(c.Voters):
-		return nil, &failure{exitFailed, fmt.Errorf("%d of %s reachable, and the quorum is %d: there is nothing to recover", len(alive), plural(c.Voters, "voter"), judge.Quorum(c.Voters)),
+		return nil, &failure{exitFailed, fmt.Errorf("%d of %s reachable, and the quorum is %d: there is nothing to recover", len(alive), render.Plural(c.Voters, "voter"), judge.Quorum(c.Voters)),
 			"see nsqctl cluster status"}
 	case len(alive) == 0:
-		return nil, &failure{exitFailed, fmt.Errorf("cannot recover: none of %s is reachable, and only a voter can form the new cluster", plural(c.Voters, "voter")),
+		return nil, &failure{exitFailed, fmt.Errorf("cannot recover: none of %s is reachable, and only a voter can form the new cluster", render.Plural(c.Voters, "voter")),
 			"start a voter that still has its data; if there is none, start all members with an empty --data-path and run nsqctl cluster restore FILE"}
 	}
 	best := slices.MaxFunc(alive, func(a, b *clusterinfo.Member) int {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/config"
 	"nsqraft/internal/mask"
 	"nsqraft/lookupd"
@@ -65,7 +66,7 @@ func newConfigCommand(p *program) *cobra.Command {
 			"unless --show-secrets is set.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return p.show(cmd.Context(), func(context.Context) (*page, error) { return p.configPage(args[0], name, secrets) })
+			return p.show(cmd.Context(), func(context.Context) (*render.Page, error) { return p.configPage(args[0], name, secrets) })
 		},
 	}
 	for _, cmd := range []*cobra.Command{check, show} {
@@ -201,43 +202,43 @@ func (p *program) checkConfig(file, name string) error {
 			set++
 		}
 	}
-	pg := &page{value: s, rows: s.Settings, text: func(t *text) {
+	pg := &render.Page{Value: s, Rows: s.Settings, Text: func(t *render.Writer) {
 		for _, problem := range s.Problems {
-			t.line(bad, "%s", problem)
+			t.Line(render.Bad, "%s", problem)
 		}
 		if len(s.Problems) == 0 {
-			t.line(good, "%s is valid for %s: %s, %s", file, s.App, plural(set, "option")+" set", plural(len(s.Settings)-set, "default"))
+			t.Line(render.Good, "%s is valid for %s: %s, %s", file, s.App, render.Plural(set, "option")+" set", render.Plural(len(s.Settings)-set, "default"))
 		}
 	}}
 	if err := p.write(pg); err != nil {
 		return err
 	}
 	if n := len(s.Problems); n > 0 {
-		return &failure{exitFailed, fmt.Errorf("%s has %s for %s", file, plural(n, "problem"), s.App), "nsqctl config show FILE lists the valid keys"}
+		return &failure{exitFailed, fmt.Errorf("%s has %s for %s", file, render.Plural(n, "problem"), s.App), "nsqctl config show FILE lists the valid keys"}
 	}
 	return nil
 }
 
-var settingColumns = []column[config.Setting]{
-	{name: "KEY", cell: func(s config.Setting) cell { return cell{text: dash(s.Key)} }},
-	{name: "VALUE", cell: func(s config.Setting) cell {
+var settingColumns = []render.Column[config.Setting]{
+	{Name: "KEY", Cell: func(s config.Setting) render.Cell { return render.Cell{Text: render.OrDash(s.Key)} }},
+	{Name: "VALUE", Cell: func(s config.Setting) render.Cell {
 		if s.Value == "" {
-			return cell{`""`, faint}
+			return render.Cell{Text: `""`, Tone: render.Faint}
 		}
-		return cell{text: s.Value}
+		return render.Cell{Text: s.Value}
 	}},
-	{name: "SOURCE", cell: func(s config.Setting) cell {
+	{Name: "SOURCE", Cell: func(s config.Setting) render.Cell {
 		if s.Source == config.FromDefault {
-			return cell{string(s.Source), faint}
+			return render.Cell{Text: string(s.Source), Tone: render.Faint}
 		}
-		return cell{string(s.Source), head}
+		return render.Cell{Text: string(s.Source), Tone: render.Heading}
 	}},
-	{name: "FLAG", wide: true, cell: func(s config.Setting) cell { return cell{text: "--" + s.Flag} }},
-	{name: "VARIABLE", wide: true, cell: func(s config.Setting) cell { return cell{text: s.Env} }},
-	{name: "MEANING", wide: true, cell: func(s config.Setting) cell { return cell{text: s.Usage} }},
+	{Name: "FLAG", Wide: true, Cell: func(s config.Setting) render.Cell { return render.Cell{Text: "--" + s.Flag} }},
+	{Name: "VARIABLE", Wide: true, Cell: func(s config.Setting) render.Cell { return render.Cell{Text: s.Env} }},
+	{Name: "MEANING", Wide: true, Cell: func(s config.Setting) render.Cell { return render.Cell{Text: s.Usage} }},
 }
 
-func (p *program) configPage(file, name string, secrets bool) (*page, error) {
+func (p *program) configPage(file, name string, secrets bool) (*render.Page, error) {
 	s, err := p.readConfig(file, name)
 	if err != nil {
 		return nil, err
@@ -245,9 +246,9 @@ func (p *program) configPage(file, name string, secrets bool) (*page, error) {
 	if !secrets {
 		s.hideSecrets()
 	}
-	pg := &page{value: s, rows: s.Settings, text: func(t *text) { writeTable(t, settingColumns, s.Settings) }}
+	pg := &render.Page{Value: s, Rows: s.Settings, Text: func(t *render.Writer) { render.Table(t, settingColumns, s.Settings) }}
 	if len(s.Problems) > 0 {
-		pg.err = &failure{exitFailed, errors.New(strings.Join(s.Problems, "; ")), ""}
+		pg.Err = &failure{exitFailed, errors.New(strings.Join(s.Problems, "; ")), ""}
 	}
 	return pg, nil
 }

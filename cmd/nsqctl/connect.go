@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/command"
 	"nsqraft/internal/judge"
@@ -208,7 +209,7 @@ func (p *program) noteUnread(v *clusterinfo.View) {
 		unread = max(unread, len(l.ChannelsUnread))
 	}
 	if unread > 0 {
-		p.note("the channels of %s are not counted; nsqctl channel ls lists all", plural(unread, "inactive topic"))
+		p.note("the channels of %s are not counted; nsqctl channel ls lists all", render.Plural(unread, "inactive topic"))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/command"
 )
 
@@ -29,7 +30,7 @@ func (p *program) confirm(ctx context.Context, yes bool, question string) error 
 	if !p.interactive() {
 		return &failure{exitUsage, errors.New("cannot ask for confirmation without a terminal"), "add --yes to confirm, or --dry-run to preview the change"}
 	}
-	fmt.Fprintf(p.stderr, "%s Type yes to continue: ", visible(question))
+	fmt.Fprintf(p.stderr, "%s Type yes to continue: ", render.Escape(question))
 	if !saysYes(ctx, p.stdin) {
 		if ctx.Err() != nil {
 			fmt.Fprintln(p.stderr) // end the prompt's line

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/mask"
@@ -36,7 +37,7 @@ func newDoctorCommand(p *program) *cobra.Command {
 			"Exits with code 1 if a check fails, and with code 3 if no nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) { return p.examine(ctx, folder, nsqds) })
+			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.examine(ctx, folder, nsqds) })
 		},
 	}
 	cmd.Flags().StringVar(&folder, "data-path", "", "also measure the fsync latency in this local `directory`")
@@ -63,7 +64,7 @@ func (d *doctor) fail(check, subject, hint, format string, args ...any) {
 }
 
 // examine runs all checks and returns the output of doctor.
-func (p *program) examine(ctx context.Context, folder string, nsqds []string) (*page, error) {
+func (p *program) examine(ctx context.Context, folder string, nsqds []string) (*render.Page, error) {
 	d := &doctor{p: p, findings: []finding{}}
 	if folder != "" {
 		d.folder(folder)
@@ -78,7 +79,7 @@ func (p *program) examine(ctx context.Context, folder string, nsqds []string) (*
 		if errors.Is(err, errDenied) {
 			problem = errDenied
 		}
-		pg.err = &failure{exitUnreachable, problem, ""}
+		pg.Err = &failure{exitUnreachable, problem, ""}
 		return pg, nil
 	case err != nil:
 		return nil, err
@@ -93,16 +94,16 @@ func (p *program) examine(ctx context.Context, folder string, nsqds []string) (*
 	return d.page(), nil
 }
 
-var findingColumns = []column[finding]{
-	{name: "RESULT", cell: func(f finding) cell {
-		return cell{f.Result, map[string]tone{"ok": good, "warn": warning, "fail": bad}[f.Result]}
+var findingColumns = []render.Column[finding]{
+	{Name: "RESULT", Cell: func(f finding) render.Cell {
+		return render.Cell{Text: f.Result, Tone: map[string]render.Tone{"ok": render.Good, "warn": render.Warning, "fail": render.Bad}[f.Result]}
 	}},
-	{name: "CHECK", cell: func(f finding) cell { return cell{text: f.Check} }},
-	{name: "SUBJECT", cell: func(f finding) cell { return cell{text: f.Subject} }},
-	{name: "FINDING", cell: func(f finding) cell { return cell{text: f.Text} }},
+	{Name: "CHECK", Cell: func(f finding) render.Cell { return render.Cell{Text: f.Check} }},
+	{Name: "SUBJECT", Cell: func(f finding) render.Cell { return render.Cell{Text: f.Subject} }},
+	{Name: "FINDING", Cell: func(f finding) render.Cell { return render.Cell{Text: f.Text} }},
 }
 
-func (d *doctor) page() *page {
+func (d *doctor) page() *render.Page {
 	for i := range d.findings { // the address of a daemon may have a password
 		f := &d.findings[i]
 		f.Subject, f.Text, f.Hint = mask.Text(f.Subject), mask.Text(f.Text), mask.Text(f.Hint)
@@ -113,23 +114,23 @@ func (d *doctor) page() *page {
 	for _, f := range d.findings {
 		counts[f.Result]++
 	}
-	pg := &page{value: d.findings, text: func(t *text) {
-		writeTable(t, findingColumns, d.findings)
+	pg := &render.Page{Value: d.findings, Text: func(t *render.Writer) {
+		render.Table(t, findingColumns, d.findings)
 		hints := make(map[string]bool)
 		for _, f := range d.findings {
 			if f.Hint == "" || hints[f.Hint] {
 				continue
 			}
 			if len(hints) == 0 {
-				t.blank()
-				t.line(head, "What to do")
+				t.Blank()
+				t.Line(render.Heading, "What to do")
 			}
 			hints[f.Hint] = true
-			t.line(plain, "%s, %s: %s", f.Check, f.Subject, f.Hint)
+			t.Line(render.Plain, "%s, %s: %s", f.Check, f.Subject, f.Hint)
 		}
 	}}
 	if counts["fail"] > 0 {
-		pg.err = &failure{exitFailed, fmt.Errorf("%d of %s failed", counts["fail"], plural(len(d.findings), "check")), ""}
+		pg.Err = &failure{exitFailed, fmt.Errorf("%d of %s failed", counts["fail"], render.Plural(len(d.findings), "check")), ""}
 	}
 	return pg
 }
@@ -175,9 +176,9 @@ func (d *doctor) well(v *clusterinfo.View) {
 		switch {
 		case l.State != clusterinfo.Up:
 		case l.Cluster == nil:
-			ok("reach", "nsqlookupd "+l.Address, "answers in %s; it is not replicated", millis(ms(l.RoundTrip)))
+			ok("reach", "nsqlookupd "+l.Address, "answers in %s; it is not replicated", render.Millis(ms(l.RoundTrip)))
 		default:
-			ok("reach", "nsqlookupd "+l.Address, "answers in %s as %s", millis(ms(l.RoundTrip)), l.Cluster.NodeID)
+			ok("reach", "nsqlookupd "+l.Address, "answers in %s as %s", render.Millis(ms(l.RoundTrip)), l.Cluster.NodeID)
 		}
 	}
 	if c, _ := v.Cluster(); c != nil {
@@ -189,14 +190,14 @@ func (d *doctor) well(v *clusterinfo.View) {
 		if n.Stale() {
 			continue
 		}
-		ok("reach", "nsqd "+n.Address, "answers in %s", millis(ms(n.RoundTrip)))
-		ok("registered", "nsqd "+n.Address, "with %s", plural(len(n.Lookupds), "nsqlookupd"))
+		ok("reach", "nsqd "+n.Address, "answers in %s", render.Millis(ms(n.RoundTrip)))
+		ok("registered", "nsqd "+n.Address, "with %s", render.Plural(len(n.Lookupds), "nsqlookupd"))
 		if n.DiskFreeBytes > 0 {
-			ok("disk", "nsqd "+n.Address, "%s free", size(n.DiskFreeBytes))
+			ok("disk", "nsqd "+n.Address, "%s free", render.Size(n.DiskFreeBytes))
 		}
 	}
 	if !found["versions"] && len(v.Nodes) > 0 {
-		d.ok("versions", "nsqds", "%s", dash(v.Nodes[0].Version))
+		d.ok("versions", "nsqds", "%s", render.OrDash(v.Nodes[0].Version))
 	}
 }
 
@@ -219,10 +220,10 @@ func (d *doctor) cluster(c *clusterinfo.Cluster, found map[string]bool, ok func(
 		subject := "nsqlookupd " + m.ID
 		ok("member", subject, "%s, lag %d", m.Role, m.Lag)
 		if m.FsyncP99MS > 0 {
-			ok("fsync", subject, "%s (p99)", millis(m.FsyncP99MS))
+			ok("fsync", subject, "%s (p99)", render.Millis(m.FsyncP99MS))
 		}
 		if m.DiskFreeBytes > 0 {
-			ok("disk", subject, "%s free", size(m.DiskFreeBytes))
+			ok("disk", subject, "%s free", render.Size(m.DiskFreeBytes))
 		}
 	}
 }

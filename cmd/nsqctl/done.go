@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 )
 
@@ -58,35 +59,35 @@ func (d done) noted() bool {
 		!slices.ContainsFunc(d.Results, func(o outcome) bool { return o.Kind != "nsqlookupd" })
 }
 
-var doneColumns = []column[done]{
-	{name: "ACTION", cell: func(d done) cell { return cell{text: d.Action} }},
-	{name: "TOPIC", cell: func(d done) cell { return cell{text: dash(d.Topic)} }},
-	{name: "CHANNEL", cell: func(d done) cell { return cell{text: dash(d.Channel)} }},
-	{name: "RESULT", cell: func(d done) cell {
+var doneColumns = []render.Column[done]{
+	{Name: "ACTION", Cell: func(d done) render.Cell { return render.Cell{Text: d.Action} }},
+	{Name: "TOPIC", Cell: func(d done) render.Cell { return render.Cell{Text: render.OrDash(d.Topic)} }},
+	{Name: "CHANNEL", Cell: func(d done) render.Cell { return render.Cell{Text: render.OrDash(d.Channel)} }},
+	{Name: "RESULT", Cell: func(d done) render.Cell {
 		switch {
 		case len(d.Results) == 0:
-			return cell{"nothing changed: no nsqd has it", warning}
+			return render.Cell{Text: "nothing changed: no nsqd has it", Tone: render.Warning}
 		case d.noted():
-			return cell{"saved in the registry: no nsqd has it yet; applies when an nsqd creates it", good}
+			return render.Cell{Text: "saved in the registry: no nsqd has it yet; applies when an nsqd creates it", Tone: render.Good}
 		case d.Failed+d.Unknown == 0:
-			return cell{"done on " + plural(len(d.Results), "daemon"), good}
+			return render.Cell{Text: "done on " + render.Plural(len(d.Results), "daemon"), Tone: render.Good}
 		case d.Failed == 0:
-			return cell{fmt.Sprintf("UNKNOWN on %d of %s", d.Unknown, plural(len(d.Results), "daemon")), warning}
+			return render.Cell{Text: fmt.Sprintf("UNKNOWN on %d of %s", d.Unknown, render.Plural(len(d.Results), "daemon")), Tone: render.Warning}
 		case d.Unknown > 0:
-			return cell{fmt.Sprintf("FAILED on %d, UNKNOWN on %d of %s", d.Failed, d.Unknown, plural(len(d.Results), "daemon")), bad}
+			return render.Cell{Text: fmt.Sprintf("FAILED on %d, UNKNOWN on %d of %s", d.Failed, d.Unknown, render.Plural(len(d.Results), "daemon")), Tone: render.Bad}
 		}
-		return cell{fmt.Sprintf("FAILED on %d of %s", d.Failed, plural(len(d.Results), "daemon")), bad}
+		return render.Cell{Text: fmt.Sprintf("FAILED on %d of %s", d.Failed, render.Plural(len(d.Results), "daemon")), Tone: render.Bad}
 	}},
 }
 
 // showDone prints the results of actions. It returns a failure if any request failed or has an
 // unknown outcome.
 func (p *program) showDone(all []done) error {
-	return p.showDoneIn(all, func(t *text) { writeTable(t, doneColumns, all) })
+	return p.showDoneIn(all, func(t *render.Writer) { render.Table(t, doneColumns, all) })
 }
 
 // showDoneIn is like showDone with a custom table.
-func (p *program) showDoneIn(all []done, table func(t *text)) error {
+func (p *program) showDoneIn(all []done, table func(t *render.Writer)) error {
 	asked, failed, unknown := 0, 0, 0
 	var first error
 	for _, d := range all {
@@ -102,7 +103,7 @@ func (p *program) showDoneIn(all []done, table func(t *text)) error {
 			}
 		}
 	}
-	err := p.write(&page{value: all, text: table})
+	err := p.write(&render.Page{Value: all, Text: table})
 	switch {
 	case err != nil:
 		return err

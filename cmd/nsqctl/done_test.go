@@ -14,7 +14,7 @@ import (
 func TestNoted(t *testing.T) {
 	noted := []clusterinfo.Result{{Address: "a:4161", Kind: "nsqlookupd"}}
 	for action, want := range map[string]string{"pause": "saved in the registry: no nsqd has it", "unpause": "saved in the registry: no nsqd has it", "create": "done on 1 daemon"} {
-		if got := doneColumns[3].cell(newDone(action, "t", "", noted)).text; !strings.HasPrefix(got, want) {
+		if got := doneColumns[3].Cell(newDone(action, "t", "", noted)).Text; !strings.HasPrefix(got, want) {
 			t.Errorf("%s: shows %q, want %q", action, got, want)
 		}
 	}
@@ -47,7 +47,7 @@ func TestUnknownOutcomesAreNoFailures(t *testing.T) {
 		if code != tt.code || !strings.Contains(says, tt.says) || (says == "") != (tt.says == "") {
 			t.Errorf("%v: ends with %d %q, want %d %q", tt.results, code, says, tt.code, tt.says)
 		}
-		if got := doneColumns[3].cell(d).text; got != tt.cell {
+		if got := doneColumns[3].Cell(d).Text; got != tt.cell {
 			t.Errorf("%v: shows %q, want %q", tt.results, got, tt.cell)
 		}
 		if d.Unknown > 0 && !strings.Contains(out.String(), `"outcome": "unknown"`) {

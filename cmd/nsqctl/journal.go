@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 )
@@ -78,7 +79,7 @@ func (p *program) recordDone(ctx context.Context, v *clusterinfo.View, all []don
 		if all[0].Channel != "" {
 			kind = "channel"
 		}
-		record(ctx, lookupds, cluster.Event{Action: all[0].Action + "_" + kind}, doneTo[all[0].Action]+" "+plural(len(all), kind))
+		record(ctx, lookupds, cluster.Event{Action: all[0].Action + "_" + kind}, doneTo[all[0].Action]+" "+render.Plural(len(all), kind))
 		return
 	}
 	for _, d := range all {

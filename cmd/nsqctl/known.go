@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
@@ -65,7 +66,7 @@ func (p *program) problems(ctx context.Context) (open []judge.Problem, known []j
 	return open, known, v, nil
 }
 
-func (p *program) knownPage(ctx context.Context) (*page, error) {
+func (p *program) knownPage(ctx context.Context) (*render.Page, error) {
 	_, known, _, err := p.problems(ctx)
 	if err != nil {
 		return nil, err
@@ -74,20 +75,20 @@ func (p *program) knownPage(ctx context.Context) (*page, error) {
 	if len(rows) == 0 {
 		p.note("no problems are silenced")
 	}
-	return &page{value: rows, text: func(t *text) { writeTable(t, knownColumns, rows) }}, nil
+	return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, knownColumns, rows) }}, nil
 }
 
-var knownColumns = []column[knownProblem]{
-	{name: "SUBJECT", cell: func(k knownProblem) cell { return cell{text: k.Subject} }},
-	{name: "UNTIL", cell: func(k knownProblem) cell {
+var knownColumns = []render.Column[knownProblem]{
+	{Name: "SUBJECT", Cell: func(k knownProblem) render.Cell { return render.Cell{Text: k.Subject} }},
+	{Name: "UNTIL", Cell: func(k knownProblem) render.Cell {
 		if k.Until.IsZero() {
-			return cell{text: "indefinitely"}
+			return render.Cell{Text: "indefinitely"}
 		}
-		return cell{text: k.Until.UTC().Format("2006-01-02 15:04 MST")}
+		return render.Cell{Text: k.Until.UTC().Format("2006-01-02 15:04 MST")}
 	}},
-	{name: "BY", cell: func(k knownProblem) cell { return cell{text: dash(k.By)} }},
-	{name: "WHY", cell: func(k knownProblem) cell { return cell{text: dash(k.Why)} }},
-	{name: "PROBLEM", cell: func(k knownProblem) cell { return cell{text: k.Text} }},
+	{Name: "BY", Cell: func(k knownProblem) render.Cell { return render.Cell{Text: render.OrDash(k.By)} }},
+	{Name: "WHY", Cell: func(k knownProblem) render.Cell { return render.Cell{Text: render.OrDash(k.Why)} }},
+	{Name: "PROBLEM", Cell: func(k knownProblem) render.Cell { return render.Cell{Text: k.Text} }},
 }
 
 // setAside applies the silence n to all current problems of subject, or removes their silences
@@ -130,7 +131,7 @@ func (p *program) setAside(ctx context.Context, subject string, n judge.Notice, 
 	if withdraw {
 		e.Action, did = "withdraw_notice", "removed the silence on "
 	}
-	what := fmt.Sprintf("%s of %s", plural(len(all), "problem"), subject)
+	what := fmt.Sprintf("%s of %s", render.Plural(len(all), "problem"), subject)
 	p.record(ctx, targets(v), e, did+what)
 	p.note("%s: %s", map[bool]string{false: "silenced", true: "no longer silenced"}[withdraw], what)
 	return nil

@@ -16,14 +16,18 @@
 //	root.go          global flags, exit codes, errors and hints
 //	connect.go       daemon discovery and polling
 //	fetch.go         raw GET requests for endpoints that package clusterinfo does not cover
-//	render.go        table, JSON, YAML and CSV output; format.go: number formatting
 //	consent.go       --yes, --dry-run and the confirmation prompt
 //	action.go        actions shared by topics and channels; done.go: their results
 //	cluster_page.go  the cluster's health summary and member table
 //	problems.go      problems reported by package judge, with suggested fixes
 //	doctor_nsqds.go  doctor's checks of broadcast addresses, clocks and fsync latency
 //	top_rates.go     message rates; top_rows.go: the lists; top_screen.go: the terminal UI
-//	dev*.go          the local development cluster
+//
+// The packages under internal are:
+//
+//	render      table, JSON, YAML and CSV output, and number formatting
+//	ca          the certificate authority of nsqctl tls
+//	devcluster  the local development cluster of nsqctl dev
 package main
 
 import (

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
@@ -25,7 +26,7 @@ func newNSQDCommand(p *program, name, short string) *cobra.Command {
 			Example: examples("nsqctl nsqd ls", "nsqctl nsqd ls -o wide"),
 			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
+				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 					v, err := p.nsqdView(ctx)
 					if err != nil {
 						return nil, err
@@ -34,7 +35,7 @@ func newNSQDCommand(p *program, name, short string) *cobra.Command {
 					if len(rows) == 0 {
 						p.note("no nsqds")
 					}
-					return &page{value: rows, text: func(t *text) { writeTable(t, nsqdColumns, rows) }, err: missing(v)}, nil
+					return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, nsqdColumns, rows) }, Err: missing(v)}, nil
 				})
 			},
 		},
@@ -43,7 +44,7 @@ func newNSQDCommand(p *program, name, short string) *cobra.Command {
 			Example: examples("nsqctl nsqd describe queue1:4151"),
 			Args:    exactly("NSQD"), ValidArgsFunction: p.completeNSQDs,
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) { return p.nsqdPage(ctx, args[0]) })
+				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.nsqdPage(ctx, args[0]) })
 			},
 		},
 		newDrainCommand(p), newCopiesCommand(p), newTakeoverCommand(p),
@@ -109,47 +110,47 @@ func newNSQDRow(n *clusterinfo.Node, at time.Time) nsqdRow {
 }
 
 // daemonState returns the table cell for a daemon's state.
-func daemonState(s clusterinfo.State) cell {
+func daemonState(s clusterinfo.State) render.Cell {
 	switch s {
 	case clusterinfo.Up:
-		return cell{string(s), good}
+		return render.Cell{Text: string(s), Tone: render.Good}
 	case clusterinfo.Down:
-		return cell{string(s), bad}
+		return render.Cell{Text: string(s), Tone: render.Bad}
 	}
-	return cell{string(s), warning}
+	return render.Cell{Text: string(s), Tone: render.Warning}
 }
 
 func nsqdKnown(r nsqdRow) bool { return r.AgeSeconds >= 0 }
 
-var nsqdColumns = []column[nsqdRow]{
-	{name: "NSQD", cell: func(r nsqdRow) cell { return cell{text: r.Node} }},
-	{name: "HOST", cell: func(r nsqdRow) cell { return cell{text: dash(r.Hostname)} }},
-	{name: "STATE", cell: func(r nsqdRow) cell { return daemonState(clusterinfo.State(r.State)) }},
-	{name: "TOPICS", right: true, cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return int64(r.Topics) })},
-	{name: "CHANNELS", right: true, wide: true, cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return int64(r.Channels) })},
-	{name: "DEPTH", right: true, cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return r.Depth })},
-	{name: "IN FLIGHT", right: true, cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return r.InFlight })},
-	{name: "CLIENTS", right: true, cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return r.Clients })},
-	{name: "MESSAGES", right: true, wide: true, cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return r.Messages })},
-	{name: "FREE", right: true, cell: func(r nsqdRow) cell {
+var nsqdColumns = []render.Column[nsqdRow]{
+	{Name: "NSQD", Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: r.Node} }},
+	{Name: "HOST", Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Hostname)} }},
+	{Name: "STATE", Cell: func(r nsqdRow) render.Cell { return daemonState(clusterinfo.State(r.State)) }},
+	{Name: "TOPICS", Right: true, Cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return int64(r.Topics) })},
+	{Name: "CHANNELS", Right: true, Wide: true, Cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return int64(r.Channels) })},
+	{Name: "DEPTH", Right: true, Cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return r.Depth })},
+	{Name: "IN FLIGHT", Right: true, Cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return r.InFlight })},
+	{Name: "CLIENTS", Right: true, Cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return r.Clients })},
+	{Name: "MESSAGES", Right: true, Wide: true, Cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return r.Messages })},
+	{Name: "FREE", Right: true, Cell: func(r nsqdRow) render.Cell {
 		if r.DiskFreeBytes == 0 {
-			return cell{"none", bad}
+			return render.Cell{Text: "none", Tone: render.Bad}
 		}
-		return cell{text: size(r.DiskFreeBytes)}
+		return render.Cell{Text: render.Size(r.DiskFreeBytes)}
 	}},
-	{name: "UPTIME", right: true, cell: func(r nsqdRow) cell {
+	{Name: "UPTIME", Right: true, Cell: func(r nsqdRow) render.Cell {
 		if r.StartTime <= 0 {
-			return cell{text: "-"}
+			return render.Cell{Text: "-"}
 		}
-		return cell{text: span(time.Since(time.Unix(r.StartTime, 0)))}
+		return render.Cell{Text: render.Duration(time.Since(time.Unix(r.StartTime, 0)))}
 	}},
-	{name: "RTT", right: true, wide: true, cell: func(r nsqdRow) cell { return cell{text: millis(r.RoundTripMS)} }},
-	{name: "TCP", right: true, wide: true, cell: func(r nsqdRow) cell { return cell{text: fmt.Sprint(r.TCPPort)} }},
-	{name: "ZONE", wide: true, cell: func(r nsqdRow) cell {
-		return cell{text: dash(strings.Trim(r.Region+"/"+r.Zone, "/"))}
+	{Name: "RTT", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: render.Millis(r.RoundTripMS)} }},
+	{Name: "TCP", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: fmt.Sprint(r.TCPPort)} }},
+	{Name: "ZONE", Wide: true, Cell: func(r nsqdRow) render.Cell {
+		return render.Cell{Text: render.OrDash(strings.Trim(r.Region+"/"+r.Zone, "/"))}
 	}},
-	{name: "NSQLOOKUPDS", right: true, wide: true, cell: func(r nsqdRow) cell { return cell{text: fmt.Sprint(len(r.Lookupds))} }},
-	{name: "VERSION", cell: func(r nsqdRow) cell { return cell{text: dash(r.Version)} }},
+	{Name: "NSQLOOKUPDS", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: fmt.Sprint(len(r.Lookupds))} }},
+	{Name: "VERSION", Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Version)} }},
 }
 
 // nsqdView returns the View for the nsqd commands. It queries every nsqlookupd only for the
@@ -162,7 +163,7 @@ func (p *program) nsqdView(ctx context.Context) (*clusterinfo.View, error) {
 }
 
 // nsqdPage returns the output of nsqd describe.
-func (p *program) nsqdPage(ctx context.Context, name string) (*page, error) {
+func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, error) {
 	v, err := p.nsqdView(ctx)
 	if err != nil {
 		return nil, err
@@ -189,22 +190,22 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*page, error) {
 			value.ChannelRows = append(value.ChannelRows, newChannelRow(c, judged[i].Channels[j]))
 		}
 	}
-	pg := &page{value: value, rows: value.ChannelRows, text: func(out *text) {
-		writeTable(out, nsqdColumns, []nsqdRow{value.nsqdRow})
+	pg := &render.Page{Value: value, Rows: value.ChannelRows, Text: func(out *render.Writer) {
+		render.Table(out, nsqdColumns, []nsqdRow{value.nsqdRow})
 		if value.Error != "" {
-			out.line(bad, "%s", value.Error)
+			out.Line(render.Bad, "%s", value.Error)
 		}
 		if len(value.TopicRows) > 0 {
-			out.blank()
-			writeTable(out, topicColumns[:len(topicColumns)-1], value.TopicRows)
+			out.Blank()
+			render.Table(out, topicColumns[:len(topicColumns)-1], value.TopicRows)
 		}
 		if len(value.ChannelRows) > 0 {
-			out.blank()
-			writeTable(out, channelColumns[:len(channelColumns)-1], value.ChannelRows)
+			out.Blank()
+			render.Table(out, channelColumns[:len(channelColumns)-1], value.ChannelRows)
 		}
 	}}
 	if n.Stale() {
-		pg.err = &failure{exitUnreachable, fmt.Errorf("%s is %s: %w", n.Address, n.State, n.Err), "run nsqctl doctor for details"}
+		pg.Err = &failure{exitUnreachable, fmt.Errorf("%s is %s: %w", n.Address, n.State, n.Err), "run nsqctl doctor for details"}
 	}
 	return pg, nil
 }
@@ -305,7 +306,7 @@ func newDrainCommand(p *program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.", n.Address, plural(int(n.Depth), "message"), count(n.InFlight), plural(int(n.Clients), "consumer"))
+			plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.", n.Address, render.Plural(int(n.Depth), "message"), render.Count(n.InFlight), render.Plural(int(n.Clients), "consumer"))
 			if dry {
 				p.note("%s", plan)
 				p.note("nothing was changed (--dry-run)")
@@ -367,7 +368,7 @@ func (p *program) awaitDrained(ctx context.Context, address string) error {
 				}
 			}
 			if left != last {
-				p.note("%s: %s left in channels", address, plural(int(left), "message"))
+				p.note("%s: %s left in channels", address, render.Plural(int(left), "message"))
 			}
 			last = left
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 )
@@ -27,7 +28,7 @@ func newCopiesCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl nsqd copies"),
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
+			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 				rows, v, err := p.copies(ctx)
 				if err != nil {
 					return nil, err
@@ -36,41 +37,41 @@ func newCopiesCommand(p *program) *cobra.Command {
 				if len(rows) == 0 && unasked == nil {
 					p.note("no nsqd holds a replica; start nsqd with --copies=2 to enable message replication")
 				}
-				return &page{value: rows, text: func(t *text) { writeTable(t, copyColumns, rows) }, err: unasked}, nil
+				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, copyColumns, rows) }, Err: unasked}, nil
 			})
 		},
 	}
 }
 
-var copyColumns = []column[copyRow]{
-	{name: "NSQD", cell: func(r copyRow) cell { return cell{text: r.Owner} }},
-	{name: "REPLICA", cell: func(r copyRow) cell { return cell{text: cmp.Or(r.Keeper, "-")} }},
-	{name: "MESSAGES", right: true, cell: func(r copyRow) cell {
+var copyColumns = []render.Column[copyRow]{
+	{Name: "NSQD", Cell: func(r copyRow) render.Cell { return render.Cell{Text: r.Owner} }},
+	{Name: "REPLICA", Cell: func(r copyRow) render.Cell { return render.Cell{Text: cmp.Or(r.Keeper, "-")} }},
+	{Name: "MESSAGES", Right: true, Cell: func(r copyRow) render.Cell {
 		if r.Messages == 0 && !r.Complete {
-			return cell{text: "-"}
+			return render.Cell{Text: "-"}
 		}
-		return cell{text: count(int64(r.Messages))}
+		return render.Cell{Text: render.Count(int64(r.Messages))}
 	}},
-	{name: "STATE", cell: copyState},
+	{Name: "STATE", Cell: copyState},
 }
 
-func copyState(r copyRow) (state cell) {
+func copyState(r copyRow) (state render.Cell) {
 	switch {
 	case r.Keeper == "":
-		state = cell{"no replica", bad}
+		state = render.Cell{Text: "no replica", Tone: render.Bad}
 	case r.Connected && r.Complete && r.Problem != "": // complete, but a failover would not happen
-		return cell{r.Problem, bad}
+		return render.Cell{Text: r.Problem, Tone: render.Bad}
 	case r.Connected && r.Complete:
-		state = cell{"complete", good}
+		state = render.Cell{Text: "complete", Tone: render.Good}
 	case r.Connected:
-		state = cell{"syncing", warning}
+		state = render.Cell{Text: "syncing", Tone: render.Warning}
 	case r.Left:
-		state = cell{text: "primary stopped gracefully " + span(time.Since(r.Heard)) + " ago"}
+		state = render.Cell{Text: "primary stopped gracefully " + render.Duration(time.Since(r.Heard)) + " ago"}
 	default:
-		state = cell{"primary disconnected for " + span(time.Since(r.Heard)), bad}
+		state = render.Cell{Text: "primary disconnected for " + render.Duration(time.Since(r.Heard)), Tone: render.Bad}
 	}
 	if r.Problem != "" {
-		state.text += ": " + r.Problem
+		state.Text += ": " + r.Problem
 	}
 	return state
 }
@@ -143,7 +144,7 @@ func newTakeoverCommand(p *program) *cobra.Command {
 			if r.Connected {
 				return &failure{exitFailed, fmt.Errorf("cannot fail over %s: it is running and still delivers its own messages", r.Owner), "to stop it and hand over its remaining messages, run: nsqctl nsqd drain --hand-over " + r.Owner}
 			}
-			plan := fmt.Sprintf("Make %s deliver the messages of %s, which was last seen %s ago?", r.Keeper, r.Owner, span(time.Since(r.Heard)))
+			plan := fmt.Sprintf("Make %s deliver the messages of %s, which was last seen %s ago?", r.Keeper, r.Owner, render.Duration(time.Since(r.Heard)))
 			if dry {
 				p.note("%s", plan)
 				p.note("nothing was changed (--dry-run)")
@@ -163,7 +164,7 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				return f
 			}
 			p.record(ctx, targets(v), cluster.Event{Action: "take_over", Node: r.Owner}, "failed over the messages of nsqd "+r.Owner+" to "+r.Keeper)
-			p.note("%s now delivers %s from %s", r.Keeper, plural(n, "message"), r.Owner)
+			p.note("%s now delivers %s from %s", r.Keeper, render.Plural(n, "message"), r.Owner)
 			return nil
 		},
 	}

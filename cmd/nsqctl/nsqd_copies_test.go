@@ -17,7 +17,7 @@ func TestCopyState(t *testing.T) {
 		"primary disconnected for 1m30s: another cluster": {Keeper: "k", Kept: cluster.Kept{Heard: before, Problem: "another cluster"}},
 		"no replica: there is no other nsqd":              {Kept: cluster.Kept{Problem: "there is no other nsqd"}},
 	} {
-		if got := copyState(row).text; got != want {
+		if got := copyState(row).Text; got != want {
 			t.Errorf("%+v is %q, want %q", row, got, want)
 		}
 	}

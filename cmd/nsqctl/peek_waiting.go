@@ -10,6 +10,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/wire"
 )
@@ -33,7 +34,7 @@ func (p *program) peekWaiting(ctx context.Context, l *look, channel string) erro
 	}
 	found, errs := p.messagesOf(ctx, t, channel, l.most)
 	slices.SortFunc(found, func(a, b *nsq.Message) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
-	show := &shower{l: l, json: p.output == "json", terminal: isTerminal(p.stdout), text: &text{coloured: p.coloured()}, out: p.stdout, end: func() {}}
+	show := &shower{l: l, json: p.output == "json", terminal: render.IsTerminal(p.stdout), text: &render.Writer{Coloured: p.coloured()}, out: p.stdout, end: func() {}}
 	for _, m := range found[:min(len(found), l.most)] {
 		show.HandleMessage(m)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/command"
 	"nsqraft/internal/typed"
@@ -97,7 +98,7 @@ func messagesOf(in io.Reader, whole bool, send func([]byte) error) error {
 		case err != nil:
 			return fmt.Errorf("read the message: %w", err)
 		case len(body) > maxLine:
-			return fmt.Errorf("the message is longer than %s", size(maxLine))
+			return fmt.Errorf("the message is longer than %s", render.Size(maxLine))
 		}
 		return send(body)
 	}
@@ -136,7 +137,7 @@ func (p *program) publish(ctx context.Context, o *publishing, messages func(send
 		}
 		return nil
 	})
-	p.note("published %s to %s in %s", plural(pub.sent, "message"), o.topic, span(time.Since(pub.start)))
+	p.note("published %s to %s in %s", render.Plural(pub.sent, "message"), o.topic, render.Duration(time.Since(pub.start)))
 	return interrupted(ctx, err)
 }
 

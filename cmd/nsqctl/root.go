@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,8 +15,8 @@ import (
 	"unicode"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/command"
 	"nsqraft/internal/credentials"
@@ -327,30 +326,64 @@ func (p *program) tell(err error) int {
 		f = &failure{code: exitFailed, err: err}
 	}
 	if f.err != nil {
-		fmt.Fprintf(p.stderr, "%s: %s\n", p.command, visible(mask.Text(err.Error())))
+		fmt.Fprintf(p.stderr, "%s: %s\n", p.command, render.Escape(mask.Text(err.Error())))
 	}
 	if f.hint != "" {
-		fmt.Fprintf(p.stderr, "hint: %s\n", visible(f.hint))
+		fmt.Fprintf(p.stderr, "hint: %s\n", render.Escape(f.hint))
 	}
 	return f.code
 }
 
 // note writes a human-readable line to stderr, with control characters escaped.
 func (p *program) note(format string, args ...any) {
-	fmt.Fprintln(p.stderr, visible(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(p.stderr, render.Escape(fmt.Sprintf(format, args...)))
 }
 
 // coloured reports whether output to stdout should use colours.
 func (p *program) coloured() bool {
 	none, _ := p.env("NO_COLOR")
-	return !p.noColor && none == "" && isTerminal(p.stdout)
+	return !p.noColor && none == "" && render.IsTerminal(p.stdout)
 }
 
 // interactive reports whether stdin and stderr are terminals, so that the user can be
 // prompted.
-func (p *program) interactive() bool { return isTerminal(p.stdin) && isTerminal(p.stderr) }
+func (p *program) interactive() bool {
+	return render.IsTerminal(p.stdin) && render.IsTerminal(p.stderr)
+}
 
-func isTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
+// show prints the page that next returns. With --watch, it repeats until ctx is cancelled, and
+// reports errors without stopping.
+func (p *program) show(ctx context.Context, next func(context.Context) (*render.Page, error)) error {
+	for {
+		pg, err := next(ctx)
+		if err == nil {
+			if p.watch > 0 && render.IsTerminal(p.stdout) {
+				io.WriteString(p.stdout, "\x1b[H\x1b[2J")
+			}
+			if err := p.write(pg); err != nil {
+				return err
+			}
+			err = pg.Err
+		}
+		if p.watch == 0 || ctx.Err() != nil {
+			return err
+		}
+		if err != nil {
+			p.tell(err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(p.watch):
+		}
+	}
+}
+
+// write prints pg to stdout in the selected output format.
+func (p *program) write(pg *render.Page) error {
+	err := pg.Write(p.stdout, p.output, p.coloured())
+	if errors.Is(err, render.ErrNoCSV) {
+		return usageError("use -o json", "%w", err)
+	}
+	return err
 }

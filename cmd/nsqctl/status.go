@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 )
@@ -23,7 +24,7 @@ func newStatusCommand(p *program) *cobra.Command {
 			"nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
+			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 				v, err := p.settledView(ctx, nsqds)
 				if err != nil {
 					return nil, err
@@ -117,18 +118,18 @@ func newLookupdRow(l *clusterinfo.Lookupd) lookupdRow {
 	return r
 }
 
-var lookupdColumns = []column[lookupdRow]{
-	{name: "NSQLOOKUPD", cell: func(r lookupdRow) cell { return cell{text: r.Address} }},
-	{name: "MEMBER", cell: func(r lookupdRow) cell { return cell{text: dash(r.Node)} }},
-	{name: "STATE", cell: func(r lookupdRow) cell { return daemonState(clusterinfo.State(r.State)) }},
-	{name: "ROLE", cell: func(r lookupdRow) cell { return cell{text: dash(r.Role)} }},
-	{name: "NSQDS", right: true, cell: func(r lookupdRow) cell { return cell{text: fmt.Sprint(r.Producers)} }},
-	{name: "RTT", right: true, cell: func(r lookupdRow) cell { return cell{text: millis(r.RoundTripMS)} }},
-	{name: "VERSION", cell: func(r lookupdRow) cell { return cell{text: dash(r.Version)} }},
+var lookupdColumns = []render.Column[lookupdRow]{
+	{Name: "NSQLOOKUPD", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: r.Address} }},
+	{Name: "MEMBER", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Node)} }},
+	{Name: "STATE", Cell: func(r lookupdRow) render.Cell { return daemonState(clusterinfo.State(r.State)) }},
+	{Name: "ROLE", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Role)} }},
+	{Name: "NSQDS", Right: true, Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: fmt.Sprint(r.Producers)} }},
+	{Name: "RTT", Right: true, Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.Millis(r.RoundTripMS)} }},
+	{Name: "VERSION", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Version)} }},
 }
 
 // statusPage returns the output of status.
-func (p *program) statusPage(v *clusterinfo.View) *page {
+func (p *program) statusPage(v *clusterinfo.View) *render.Page {
 	r := statusReport{State: "ok", Lookupds: []lookupdRow{}, Nodes: nsqdRows(v), Totals: p.totals(v)}
 	open, known := p.judge.Look(v).Aside(p.notices)
 	r.Problems, r.Known = told(open), toldKnown(known)
@@ -138,15 +139,15 @@ func (p *program) statusPage(v *clusterinfo.View) *page {
 	}
 	r.Cluster, _ = v.Cluster()
 	r.independent = !judge.Replicated(v) && judge.Standalone(v) > 1
-	pg := &page{value: r, rows: r.Problems}
+	pg := &render.Page{Value: r, Rows: r.Problems}
 	// Problems are sorted with the most severe first.
 	if len(r.Problems) > 0 {
 		if worst := r.Problems[0].Severity; worst != judge.Note {
-			r.State, pg.err = string(worst), &failure{code: exitFailed}
+			r.State, pg.Err = string(worst), &failure{code: exitFailed}
 		}
-		pg.value = r
+		pg.Value = r
 	}
-	pg.text = func(t *text) { writeStatus(t, &r) }
+	pg.Text = func(t *render.Writer) { writeStatus(t, &r) }
 	return pg
 }
 
@@ -156,48 +157,48 @@ func firstSentence(text string) string {
 	return strings.TrimSuffix(first, ".")
 }
 
-func writeStatus(t *text, r *statusReport) {
+func writeStatus(t *render.Writer, r *statusReport) {
 	switch r.State {
 	case "ok":
-		t.line(map[bool]tone{true: good, false: plain}[r.well], "%s", r.calm)
+		t.Line(map[bool]render.Tone{true: render.Good, false: render.Plain}[r.well], "%s", r.calm)
 	case "degraded":
-		t.line(warning, "Degraded: %s", firstSentence(r.Problems[0].Text))
+		t.Line(render.Warning, "Degraded: %s", firstSentence(r.Problems[0].Text))
 	default:
-		t.line(bad, "DOWN: %s", firstSentence(r.Problems[0].Text))
+		t.Line(render.Bad, "DOWN: %s", firstSentence(r.Problems[0].Text))
 	}
 	if r.Cluster != nil && !r.independent {
 		_, verdict := clusterVerdict(r.Cluster)
-		t.line(plain, "%s", strings.TrimSpace(verdict))
+		t.Line(render.Plain, "%s", strings.TrimSpace(verdict))
 	} else {
-		t.line(plain, "The nsqlookupds are not replicated: each has only its own registrations")
+		t.Line(render.Plain, "The nsqlookupds are not replicated: each has only its own registrations")
 	}
 	sum := r.Totals
-	numbers := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", plural(sum.Topics, "topic"), plural(sum.Channels, "channel"),
-		count(sum.Depth), count(sum.InFlight), plural(int(sum.Clients), "consumer"))
+	numbers := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", render.Plural(sum.Topics, "topic"), render.Plural(sum.Channels, "channel"),
+		render.Count(sum.Depth), render.Count(sum.InFlight), render.Plural(int(sum.Clients), "consumer"))
 	if sum.Stale > 0 {
-		numbers += fmt.Sprintf(" (statistics of %d of %s are missing or stale)", sum.Stale, plural(sum.Nodes, "nsqd"))
+		numbers += fmt.Sprintf(" (statistics of %d of %s are missing or stale)", sum.Stale, render.Plural(sum.Nodes, "nsqd"))
 	}
-	t.line(plain, "%s", numbers)
-	t.blank()
-	writeTable(t, lookupdColumns, r.Lookupds)
+	t.Line(render.Plain, "%s", numbers)
+	t.Blank()
+	render.Table(t, lookupdColumns, r.Lookupds)
 	if len(r.Nodes) > 0 {
-		t.blank()
-		writeTable(t, nsqdColumns, r.Nodes)
+		t.Blank()
+		render.Table(t, nsqdColumns, r.Nodes)
 	}
 	for i, problem := range r.Problems {
 		if i == 0 {
-			t.blank()
+			t.Blank()
 		}
-		mood := map[judge.Severity]tone{judge.Down: bad, judge.Degraded: warning, judge.Note: plain}[problem.Severity]
-		t.line(mood, "%s%s: %s", problem.Severity, problem.lasting(time.Now()), problem.Text)
+		mood := map[judge.Severity]render.Tone{judge.Down: render.Bad, judge.Degraded: render.Warning, judge.Note: render.Plain}[problem.Severity]
+		t.Line(mood, "%s%s: %s", problem.Severity, problem.lasting(time.Now()), problem.Text)
 		if problem.Hint != "" {
-			t.line(faint, "  -> %s", problem.Hint)
+			t.Line(render.Faint, "  -> %s", problem.Hint)
 		}
 	}
 	for i, k := range r.Known {
 		if i == 0 {
-			t.blank()
+			t.Blank()
 		}
-		t.line(faint, "silenced%s: %s", k.notice(), k.Text)
+		t.Line(render.Faint, "silenced%s: %s", k.notice(), k.Text)
 	}
 }

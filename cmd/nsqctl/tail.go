@@ -18,6 +18,7 @@ import (
 	"github.com/nsqio/go-nsq"
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/consume"
 	"nsqraft/internal/wire"
@@ -111,7 +112,7 @@ func (p *program) look(ctx context.Context, l *look) error {
 	options.Config.MaxInFlight = 200
 	// Use a unique channel: two commands that shared one would each see half of the messages.
 	channel := fmt.Sprintf("nsqctl-%08x#ephemeral", rand.Uint32())
-	show := &shower{l: l, json: p.output == "json", terminal: isTerminal(p.stdout), text: &text{coloured: p.coloured()}, out: p.stdout, end: cancel}
+	show := &shower{l: l, json: p.output == "json", terminal: render.IsTerminal(p.stdout), text: &render.Writer{Coloured: p.coloured()}, out: p.stdout, end: cancel}
 	consumer, err := options.Start(l.topic, channel, show, 1)
 	if err != nil {
 		return fmt.Errorf("consume %s: %w", l.topic, err)
@@ -123,7 +124,7 @@ func (p *program) look(ctx context.Context, l *look) error {
 		return fmt.Errorf("write to stdout: %w", err)
 	}
 	if l.during > 0 && shown < l.most {
-		p.note("received %s in %s; only messages published during that time are shown", plural(shown, "message"), l.during)
+		p.note("received %s in %s; only messages published during that time are shown", render.Plural(shown, "message"), l.during)
 	}
 	return nil
 }
@@ -149,13 +150,13 @@ func (p *program) mayLook(ctx context.Context, l *look) ([]string, error) {
 	switch {
 	case waiting > 0 && !l.force:
 		return nil, &failure{exitFailed,
-			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s", l.topic, plural(int(waiting), "message")),
+			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s", l.topic, render.Plural(int(waiting), "message")),
 			fmt.Sprintf("view the backlog with nsqctl peek %s --waiting, keep it with nsqctl channel create %s NAME, or consume it with --force", l.topic, l.topic)}
 	case first:
 		p.note("%s has no channel: messages published while this command runs are not kept for other consumers", l.topic)
 	}
 	if t.Paused {
-		p.note("%s is paused on %s: no messages will arrive from there", l.topic, plural(t.PausedOn, "nsqd"))
+		p.note("%s is paused on %s: no messages will arrive from there", l.topic, render.Plural(t.PausedOn, "nsqd"))
 	}
 	return lookupds, nil
 }
@@ -177,7 +178,7 @@ type shower struct {
 	l        *look
 	json     bool
 	terminal bool // out is a terminal, so escape control characters
-	text     *text
+	text     *render.Writer
 	out      io.Writer
 	end      func() // stops the command
 
@@ -243,15 +244,15 @@ func (s *shower) render(m *nsq.Message) []byte {
 		return b.Bytes()
 	}
 	if s.l.head {
-		about := fmt.Sprintf("-- %s %s from %s, %s, attempt %d", time.Unix(0, m.Timestamp).Format("15:04:05.000"), m.ID, m.NSQDAddress, plural(len(m.Body), "byte"), m.Attempts)
-		b.WriteString(s.text.paint(faint, visible(about)) + "\n")
+		about := fmt.Sprintf("-- %s %s from %s, %s, attempt %d", time.Unix(0, m.Timestamp).Format("15:04:05.000"), m.ID, m.NSQDAddress, render.Plural(len(m.Body), "byte"), m.Attempts)
+		b.WriteString(s.text.Paint(render.Faint, render.Escape(about)) + "\n")
 	}
 	if s.terminal {
 		for i, line := range strings.Split(string(m.Body), "\n") {
 			if i > 0 {
 				b.WriteByte('\n')
 			}
-			b.WriteString(visible(strings.ReplaceAll(line, "\t", "    ")))
+			b.WriteString(render.Escape(strings.ReplaceAll(line, "\t", "    ")))
 		}
 	} else {
 		b.Write(m.Body)

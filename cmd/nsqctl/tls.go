@@ -3,10 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,7 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/internal/typed"
+	"nsqraft/cmd/nsqctl/internal/ca"
+	"nsqraft/cmd/nsqctl/internal/render"
 )
 
 const day = 24 * time.Hour
@@ -26,11 +24,11 @@ func newTLSCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl tls init --dir=./tls"),
 		Args:    exactly(),
 		RunE: func(*cobra.Command, []string) error {
-			a, err := newAuthority(dir, time.Duration(years)*365*day)
+			a, err := ca.Create(dir, time.Duration(years)*365*day)
 			if err != nil {
-				return err
+				return caFailure(err)
 			}
-			p.note("created %s, valid until %s; do not copy %s to the cluster's hosts", a.path("ca.pem"), a.cert.NotAfter.Format(time.DateOnly), a.path("ca.key"))
+			p.note("created %s, valid until %s; do not copy %s to the cluster's hosts", a.Path("ca.pem"), a.Expiry().Format(time.DateOnly), a.Path("ca.key"))
 			return nil
 		},
 	}
@@ -42,15 +40,15 @@ func newTLSCommand(p *program) *cobra.Command {
 			"address. The certificate is valid for both server and client authentication.",
 		Args: oneOrMore("NAME", "ADDRESS"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			a, err := openAuthority(dir)
+			a, err := ca.Open(dir)
 			if err != nil {
-				return err
+				return caFailure(err)
 			}
-			cert, err := a.issue(args[0], args, time.Duration(days)*day)
+			cert, err := a.Issue(args[0], args, time.Duration(days)*day)
 			if err != nil {
-				return err
+				return caFailure(err)
 			}
-			p.note("issued %s for %s, valid until %s", a.path(args[0]+".pem"), strings.Join(args, ", "), cert.NotAfter.Format(time.DateOnly))
+			p.note("issued %s for %s, valid until %s", a.Path(args[0]+".pem"), strings.Join(args, ", "), cert.NotAfter.Format(time.DateOnly))
 			return nil
 		},
 	}
@@ -64,16 +62,16 @@ func newTLSCommand(p *program) *cobra.Command {
 			"stay open.",
 		Args: oneOrMore("FILE", "FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			a, err := openAuthority(dir)
+			a, err := ca.Open(dir)
 			if err != nil {
-				return err
+				return caFailure(err)
 			}
 			for _, file := range args {
-				name, err := a.revoke(file)
+				name, err := a.Revoke(file)
 				if err != nil {
-					return err
+					return caFailure(err)
 				}
-				p.note("revoked the certificate of %s; copy %s to the hosts and reload the daemons", name, a.path("ca.pem"))
+				p.note("revoked the certificate of %s; copy %s to the hosts and reload the daemons", name, a.Path("ca.pem"))
 			}
 			return nil
 		},
@@ -87,11 +85,32 @@ func newTLSCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl tls show ./tls/lookup1.pem", "nsqctl tls show lookup1.pem --ca=./tls/ca.pem"),
 		Args:    exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return p.show(cmd.Context(), func(context.Context) (*page, error) { return certificatePage(args[0], authority, time.Now()) })
+			return p.show(cmd.Context(), func(context.Context) (*render.Page, error) { return certificatePage(args[0], authority, time.Now()) })
 		},
 	}
 	show.Flags().StringVar(&authority, "ca", "", "`file` with the CA certificates to verify against (default: ca.pem in the directory of FILE, if it exists)")
 	return group("tls", "Create, inspect and revoke TLS certificates for the daemons", begin, issue, revoke, show)
+}
+
+// caFailure adds the exit code and the hint to an error of package ca.
+func caFailure(err error) error {
+	e, ok := errors.AsType[*ca.Error](err)
+	if !ok {
+		return err
+	}
+	switch e.Reason {
+	case ca.NoAuthority:
+		return &failure{exitFailed, err, "create a CA with nsqctl tls init, or specify its directory with --dir"}
+	case ca.FileExists:
+		return &failure{exitFailed, err, "move or delete the file to create a new one"}
+	case ca.OtherIssuer:
+		return &failure{exitFailed, err, "specify the directory of the issuing CA with --dir"}
+	case ca.InvalidHost:
+		return &failure{exitUsage, err, "specify host names and IP addresses without a port"}
+	case ca.InvalidArgument:
+		return &failure{exitUsage, err, ""}
+	}
+	return err
 }
 
 // A shownCertificate is the output of tls show.
@@ -106,8 +125,8 @@ type shownCertificate struct {
 	Problems  []string  `json:"problems"`
 }
 
-func certificatePage(file, authority string, now time.Time) (*page, error) {
-	chain, err := readChain(file)
+func certificatePage(file, authority string, now time.Time) (*render.Page, error) {
+	chain, err := ca.ReadChain(file)
 	if err != nil {
 		return nil, &failure{exitFailed, err, ""}
 	}
@@ -117,87 +136,21 @@ func certificatePage(file, authority string, now time.Time) (*page, error) {
 		}
 	}
 	c := chain[0]
-	s := shownCertificate{File: file, Subject: c.Subject.CommonName, Names: namesOf(c), Issuer: cmp.Or(c.Issuer.CommonName, c.Issuer.String()),
+	s := shownCertificate{File: file, Subject: c.Subject.CommonName, Names: ca.Names(c), Issuer: cmp.Or(c.Issuer.CommonName, c.Issuer.String()),
 		NotBefore: c.NotBefore, NotAfter: c.NotAfter, Authority: c.IsCA, Problems: []string{}}
-	for _, wrong := range certificateProblems(chain, authority, now) {
+	for _, wrong := range ca.Check(chain, authority, now) {
 		s.Problems = append(s.Problems, wrong.Error())
 	}
-	pg := &page{value: s, rows: []shownCertificate{s}, text: func(t *text) {
-		t.line(plain, "%s, signed by %s", s.Subject, s.Issuer)
-		t.line(plain, "names  %s", dash(strings.Join(s.Names, ", ")))
-		t.line(plain, "valid  %s to %s", s.NotBefore.Format(time.DateOnly), s.NotAfter.Format(time.DateOnly))
+	pg := &render.Page{Value: s, Rows: []shownCertificate{s}, Text: func(t *render.Writer) {
+		t.Line(render.Plain, "%s, signed by %s", s.Subject, s.Issuer)
+		t.Line(render.Plain, "names  %s", render.OrDash(strings.Join(s.Names, ", ")))
+		t.Line(render.Plain, "valid  %s to %s", s.NotBefore.Format(time.DateOnly), s.NotAfter.Format(time.DateOnly))
 		for _, wrong := range s.Problems {
-			t.line(bad, "problem: %s", wrong)
+			t.Line(render.Bad, "problem: %s", wrong)
 		}
 	}}
 	if len(s.Problems) > 0 {
-		pg.err = &failure{code: exitFailed}
+		pg.Err = &failure{code: exitFailed}
 	}
 	return pg, nil
-}
-
-func namesOf(c *x509.Certificate) []string {
-	names := append([]string{}, c.DNSNames...)
-	for _, ip := range c.IPAddresses {
-		names = append(names, ip.String())
-	}
-	return names
-}
-
-// certificateProblems returns the reasons why peers reject the first certificate of chain, or
-// soon will. authority is the CA file to verify against; "" skips that verification.
-func certificateProblems(chain []*x509.Certificate, authority string, now time.Time) (wrong []error) {
-	c := chain[0]
-	switch left := c.NotAfter.Sub(now); {
-	case now.Before(c.NotBefore):
-		wrong = append(wrong, fmt.Errorf("the certificate is not valid before %s; check the clock", c.NotBefore.Format(time.DateTime+" MST")))
-	case left <= 0:
-		wrong = append(wrong, fmt.Errorf("the certificate expired %s ago", span(-left)))
-	case left < expiresSoon:
-		wrong = append(wrong, fmt.Errorf("the certificate expires in %s", span(left)))
-	}
-	if c.IsCA {
-		return wrong
-	}
-	if len(c.DNSNames)+len(c.IPAddresses) == 0 {
-		wrong = append(wrong, errors.New("the certificate is not valid for any host: it has no subjectAltName, and the common name is ignored"))
-	}
-	for usage, side := range map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "servers", x509.ExtKeyUsageClientAuth: "clients"} {
-		if !mayServe(c, usage) {
-			wrong = append(wrong, fmt.Errorf("the certificate is not valid for %s: members and nsqds act as both servers and clients", side))
-		}
-	}
-	if authority == "" {
-		return wrong
-	}
-	trust, err := typed.Authorities(authority)
-	if err != nil {
-		return append(wrong, err)
-	}
-	if err := trust.Verify(tls.ConnectionState{PeerCertificates: chain[:1]}); err != nil {
-		wrong = append(wrong, err)
-	}
-	between := x509.NewCertPool()
-	for _, other := range chain[1:] {
-		between.AddCert(other)
-	}
-	if _, err := c.Verify(x509.VerifyOptions{Roots: trust.Pool, Intermediates: between, CurrentTime: c.NotBefore.Add(time.Second), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
-		wrong = append(wrong, fmt.Errorf("the certificate is not signed by a CA in %s", authority))
-	}
-	return wrong
-}
-
-// expiresSoon is how long before its expiry a certificate is reported as a problem.
-const expiresSoon = 30 * day
-
-func mayServe(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
-	if len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0 {
-		return true // no restriction
-	}
-	for _, u := range c.ExtKeyUsage {
-		if u == usage || u == x509.ExtKeyUsageAny {
-			return true
-		}
-	}
-	return false
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 )
 
@@ -51,7 +52,7 @@ func newTopCommand(p *program) *cobra.Command {
 				return err
 			}
 			defer stop()
-			if p.output == "table" && o.pages == 0 && isTerminal(p.stdout) && isTerminal(p.stdin) {
+			if p.output == "table" && o.pages == 0 && render.IsTerminal(p.stdout) && render.IsTerminal(p.stdin) {
 				return p.screen(ctx, poller, &o)
 			}
 			return p.topPages(ctx, poller, &o)
@@ -87,7 +88,7 @@ func (o *viewing) set(list, sort string) error {
 	}
 	var names []string
 	for _, c := range columns {
-		names = append(names, strings.ToLower(strings.ReplaceAll(c.name, " ", "-")))
+		names = append(names, strings.ToLower(strings.ReplaceAll(c.Name, " ", "-")))
 	}
 	if o.sort = slices.Index(names, strings.ToLower(strings.ReplaceAll(sort, " ", "-"))); o.sort < 0 {
 		return usageError("", "--sort must be one of %s, not %q", strings.Join(names, ", "), sort)
@@ -96,8 +97,8 @@ func (o *viewing) set(list, sort string) error {
 }
 
 // defaultSort returns the index of the first numeric column.
-func defaultSort(columns []column[topRow]) int {
-	return max(0, slices.IndexFunc(columns, func(c column[topRow]) bool { return c.right }))
+func defaultSort(columns []render.Column[topRow]) int {
+	return max(0, slices.IndexFunc(columns, func(c render.Column[topRow]) bool { return c.Right }))
 }
 
 func (o *viewing) keep(r *topRow) bool {
@@ -136,23 +137,23 @@ func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *v
 	}
 }
 
-func (p *program) topPage(v *clusterinfo.View, list listing, rows []topRow) *page {
-	return &page{value: rows, text: func(t *text) {
-		t.line(head, "%s %s", v.At.Format("15:04:05"), p.summary(v))
-		writeTable(t, list.columns, rows)
-		t.blank()
+func (p *program) topPage(v *clusterinfo.View, list listing, rows []topRow) *render.Page {
+	return &render.Page{Value: rows, Text: func(t *render.Writer) {
+		t.Line(render.Heading, "%s %s", v.At.Format("15:04:05"), p.summary(v))
+		render.Table(t, list.columns, rows)
+		t.Blank()
 	}}
 }
 
 // summary returns a one-line summary of the cluster.
 func (p *program) summary(v *clusterinfo.View) string {
 	sum := p.totals(v)
-	s := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", plural(sum.Nodes, "nsqd"), plural(sum.Topics, "topic"), count(sum.Depth), count(sum.InFlight), plural(int(sum.Clients), "consumer"))
+	s := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", render.Plural(sum.Nodes, "nsqd"), render.Plural(sum.Topics, "topic"), render.Count(sum.Depth), render.Count(sum.InFlight), render.Plural(int(sum.Clients), "consumer"))
 	if sum.Stale > 0 {
 		s += fmt.Sprintf("; %d not responding", sum.Stale)
 	}
 	if c, _ := v.Cluster(); c != nil && c.Role != "alone" {
-		s += fmt.Sprintf("; leader %s, term %d, %s", dash(c.Leader), c.Term, tolerance(c.FailureTolerance))
+		s += fmt.Sprintf("; leader %s, term %d, %s", render.OrDash(c.Leader), c.Term, tolerance(c.FailureTolerance))
 	}
 	return s
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 )
 
@@ -47,7 +48,7 @@ func (r *topRow) names() string {
 // A listing is one of the lists that top shows.
 type listing struct {
 	name    string
-	columns []column[topRow]
+	columns []render.Column[topRow]
 	rows    func(ctx context.Context, p *program, v *clusterinfo.View, r *rates) []topRow
 }
 
@@ -59,40 +60,40 @@ var listings = []listing{
 }
 
 // topColumns returns the named columns.
-func topColumns(names ...string) []column[topRow] {
-	var columns []column[topRow]
+func topColumns(names ...string) []render.Column[topRow] {
+	var columns []render.Column[topRow]
 	for _, name := range names {
 		columns = append(columns, topColumn(name))
 	}
 	return columns
 }
 
-func topColumn(name string) column[topRow] {
-	word := func(f func(topRow) string) column[topRow] {
-		return column[topRow]{name: name,
-			cell:  func(r topRow) cell { return cell{text: dash(f(r))} },
-			order: func(a, b topRow) int { return strings.Compare(f(a), f(b)) }}
+func topColumn(name string) render.Column[topRow] {
+	word := func(f func(topRow) string) render.Column[topRow] {
+		return render.Column[topRow]{Name: name,
+			Cell:  func(r topRow) render.Cell { return render.Cell{Text: render.OrDash(f(r))} },
+			Order: func(a, b topRow) int { return strings.Compare(f(a), f(b)) }}
 	}
-	amount := func(f func(topRow) int64) column[topRow] {
-		return column[topRow]{name: name, right: true,
-			cell:  number(f),
-			order: func(a, b topRow) int { return cmp.Compare(f(b), f(a)) }} // descending
+	amount := func(f func(topRow) int64) render.Column[topRow] {
+		return render.Column[topRow]{Name: name, Right: true,
+			Cell:  number(f),
+			Order: func(a, b topRow) int { return cmp.Compare(f(b), f(a)) }} // descending
 	}
-	rate := func(f func(topRow) *float64) column[topRow] {
+	rate := func(f func(topRow) *float64) render.Column[topRow] {
 		value := func(r topRow) float64 {
 			if v := f(r); v != nil {
 				return *v
 			}
 			return -1
 		}
-		return column[topRow]{name: name, right: true,
-			cell: func(r topRow) cell {
+		return render.Column[topRow]{Name: name, Right: true,
+			Cell: func(r topRow) render.Cell {
 				if v := f(r); v != nil {
-					return cell{text: humanize.CommafWithDigits(*v, 1)}
+					return render.Cell{Text: humanize.CommafWithDigits(*v, 1)}
 				}
-				return cell{"-", faint}
+				return render.Cell{Text: "-", Tone: render.Faint}
 			},
-			order: func(a, b topRow) int { return cmp.Compare(value(b), value(a)) }}
+			Order: func(a, b topRow) int { return cmp.Compare(value(b), value(a)) }}
 	}
 	switch name {
 	case "TOPIC":
@@ -107,7 +108,7 @@ func topColumn(name string) column[topRow] {
 		return word(func(r topRow) string { return r.Remote })
 	case "STATE":
 		c := word(func(r topRow) string { return r.State })
-		c.cell = func(r topRow) cell {
+		c.Cell = func(r topRow) render.Cell {
 			switch r.State {
 			case "ok", "inactive":
 				return stateCell(r.State)
@@ -215,7 +216,7 @@ func topClients(ctx context.Context, p *program, v *clusterinfo.View, _ *rates) 
 }
 
 // arrange returns the rows that satisfy keep, sorted by the column by and then by name.
-func arrange(rows []topRow, by column[topRow], reverse bool, keep func(*topRow) bool) []topRow {
+func arrange(rows []topRow, by render.Column[topRow], reverse bool, keep func(*topRow) bool) []topRow {
 	kept := []topRow{}
 	for i := range rows {
 		if keep(&rows[i]) {
@@ -223,7 +224,7 @@ func arrange(rows []topRow, by column[topRow], reverse bool, keep func(*topRow) 
 		}
 	}
 	slices.SortFunc(kept, func(a, b topRow) int {
-		order := by.order(a, b)
+		order := by.Order(a, b)
 		if reverse {
 			order = -order
 		}

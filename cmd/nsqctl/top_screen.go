@@ -11,6 +11,7 @@ import (
 	tea "charm.land/bubbletea/v2"
 	"github.com/charmbracelet/x/ansi"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 )
 
@@ -229,21 +230,21 @@ func (s *screen) scroll(by int) {
 // View implements tea.Model.
 func (s *screen) View() tea.View {
 	var b bytes.Buffer
-	t := &text{w: &b, coloured: s.p.coloured()}
+	t := &render.Writer{Out: &b, Coloured: s.p.coloured()}
 	list := s.list()
 	state := ""
 	if s.frozen {
 		state = " (paused)"
 	}
-	t.line(head, "nsqctl top %s%s  %s", s.view.At.Format("15:04:05"), state, s.p.summary(s.view))
-	t.line(plain, "%s", s.tabs())
-	columns := append([]column[topRow]{}, list.columns...)
+	t.Line(render.Heading, "nsqctl top %s%s  %s", s.view.At.Format("15:04:05"), state, s.p.summary(s.view))
+	t.Line(render.Plain, "%s", s.tabs())
+	columns := append([]render.Column[topRow]{}, list.columns...)
 	arrow := "v"
 	if s.opts.reverse {
 		arrow = "^"
 	}
-	columns[s.opts.sort].name += arrow
-	writeTable(t, columns, s.shown[s.top:min(len(s.shown), s.top+s.room())])
+	columns[s.opts.sort].Name += arrow
+	render.Table(t, columns, s.shown[s.top:min(len(s.shown), s.top+s.room())])
 	foot := "q quit  tab list  s sort  r reverse  / filter  space pause"
 	switch {
 	case s.filtering:
@@ -255,7 +256,7 @@ func (s *screen) View() tea.View {
 	for len(lines) < s.height-1 {
 		lines = append(lines, "")
 	}
-	lines = append(lines, t.paint(faint, visible(foot)))
+	lines = append(lines, t.Paint(render.Faint, render.Escape(foot)))
 	for i, line := range lines {
 		lines[i] = ansi.Truncate(line, s.width, "")
 	}
@@ -270,7 +271,7 @@ func (s *screen) tabs() string {
 	for i, l := range listings {
 		name := fmt.Sprintf("%d %s", i+1, l.name)
 		if i == s.opts.listing {
-			name = fmt.Sprintf("[%s: %s]", name, count(int64(len(s.shown))))
+			name = fmt.Sprintf("[%s: %s]", name, render.Count(int64(len(s.shown))))
 		}
 		names = append(names, name)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/wire"
@@ -22,7 +23,7 @@ func newTopicCommand(p *program) *cobra.Command {
 			Example: examples("nsqctl topic describe orders"),
 			Args:    exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*page, error) { return p.topicPage(ctx, args[0]) })
+				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.topicPage(ctx, args[0]) })
 			},
 		},
 		&cobra.Command{
@@ -57,7 +58,7 @@ func newTopicListCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl topic ls", "nsqctl topic ls --match 'orders.*' -o json"),
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*page, error) {
+			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 				v, err := p.view(ctx)
 				if err != nil {
 					return nil, err
@@ -73,7 +74,7 @@ func newTopicListCommand(p *program) *cobra.Command {
 				if len(rows) == 0 {
 					p.note("no topics")
 				}
-				return &page{value: rows, text: func(t *text) { writeTable(t, topicColumns, rows) }, err: missing(v)}, nil
+				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, topicColumns, rows) }, Err: missing(v)}, nil
 			})
 		},
 	}
@@ -149,7 +150,7 @@ func pauseState(pausedOn, nsqds int) string {
 }
 
 // conditionCell shows condition, and a registry pause that no nsqd shares. pause is a pauseState.
-func conditionCell(condition, pause string, inRegistry bool) cell {
+func conditionCell(condition, pause string, inRegistry bool) render.Cell {
 	if inRegistry && (pause == "ok" || pause == "inactive") {
 		condition += ", paused in registry"
 	}
@@ -157,54 +158,54 @@ func conditionCell(condition, pause string, inRegistry bool) cell {
 }
 
 // writeRegistryPause writes a line if a topic or channel is paused in the registry.
-func writeRegistryPause(out *text, inRegistry, onNSQD bool) {
+func writeRegistryPause(out *render.Writer, inRegistry, onNSQD bool) {
 	switch {
 	case inRegistry && onNSQD:
-		out.line(faint, "paused in the registry: the next nsqd that creates it starts it paused")
+		out.Line(render.Faint, "paused in the registry: the next nsqd that creates it starts it paused")
 	case inRegistry:
-		out.line(warning, "paused in the registry, but on no nsqd: the next nsqd that creates it starts it paused")
+		out.Line(render.Warning, "paused in the registry, but on no nsqd: the next nsqd that creates it starts it paused")
 	}
 }
 
-func stateCell(state string) cell {
+func stateCell(state string) render.Cell {
 	switch state {
 	case "ok":
-		return cell{state, good}
+		return render.Cell{Text: state, Tone: render.Good}
 	case "inactive", "idle":
-		return cell{state, faint}
+		return render.Cell{Text: state, Tone: render.Faint}
 	}
-	return cell{state, warning}
+	return render.Cell{Text: state, Tone: render.Warning}
 }
 
 // nsqdsCell shows a number of nsqds and how many of them have stale statistics.
-func nsqdsCell(nsqds, stale int) cell {
+func nsqdsCell(nsqds, stale int) render.Cell {
 	if stale > 0 {
-		return cell{fmt.Sprintf("%d (%d stale)", nsqds, stale), warning}
+		return render.Cell{Text: fmt.Sprintf("%d (%d stale)", nsqds, stale), Tone: render.Warning}
 	}
-	return cell{text: fmt.Sprint(nsqds)}
+	return render.Cell{Text: fmt.Sprint(nsqds)}
 }
 
 // number returns a cell function that formats a count.
-func number[T any](f func(T) int64) func(T) cell {
-	return func(row T) cell { return cell{text: count(f(row))} }
+func number[T any](f func(T) int64) func(T) render.Cell {
+	return func(row T) render.Cell { return render.Cell{Text: render.Count(f(row))} }
 }
 
-var topicColumns = []column[topicRow]{
-	{name: "TOPIC", cell: func(r topicRow) cell { return cell{text: r.Topic} }},
-	{name: "STATE", cell: func(r topicRow) cell { return conditionCell(r.Condition, r.State, r.pausedInRegistry) }},
-	{name: "DEPTH", right: true, cell: number(func(r topicRow) int64 { return r.Depth })},
-	{name: "MEMORY", right: true, wide: true, cell: number(func(r topicRow) int64 { return r.MemoryDepth })},
-	{name: "ON DISK", right: true, wide: true, cell: number(func(r topicRow) int64 { return r.BackendDepth })},
-	{name: "CH DEPTH", right: true, cell: number(func(r topicRow) int64 { return r.ChannelsDepth })},
-	{name: "IN FLIGHT", right: true, cell: number(func(r topicRow) int64 { return r.InFlight })},
-	{name: "DEFERRED", right: true, cell: number(func(r topicRow) int64 { return r.Deferred })},
-	{name: "REQUEUED", right: true, wide: true, cell: number(func(r topicRow) int64 { return r.Requeued })},
-	{name: "TIMED OUT", right: true, wide: true, cell: number(func(r topicRow) int64 { return r.TimedOut })},
-	{name: "MESSAGES", right: true, cell: number(func(r topicRow) int64 { return r.Messages })},
-	{name: "BYTES", right: true, wide: true, cell: func(r topicRow) cell { return cell{text: size(r.Bytes)} }},
-	{name: "CHANNELS", right: true, cell: number(func(r topicRow) int64 { return int64(r.Channels) })},
-	{name: "CLIENTS", right: true, cell: number(func(r topicRow) int64 { return r.Clients })},
-	{name: "NSQDS", cell: func(r topicRow) cell { return nsqdsCell(r.Nodes, r.StaleNodes) }},
+var topicColumns = []render.Column[topicRow]{
+	{Name: "TOPIC", Cell: func(r topicRow) render.Cell { return render.Cell{Text: r.Topic} }},
+	{Name: "STATE", Cell: func(r topicRow) render.Cell { return conditionCell(r.Condition, r.State, r.pausedInRegistry) }},
+	{Name: "DEPTH", Right: true, Cell: number(func(r topicRow) int64 { return r.Depth })},
+	{Name: "MEMORY", Right: true, Wide: true, Cell: number(func(r topicRow) int64 { return r.MemoryDepth })},
+	{Name: "ON DISK", Right: true, Wide: true, Cell: number(func(r topicRow) int64 { return r.BackendDepth })},
+	{Name: "CH DEPTH", Right: true, Cell: number(func(r topicRow) int64 { return r.ChannelsDepth })},
+	{Name: "IN FLIGHT", Right: true, Cell: number(func(r topicRow) int64 { return r.InFlight })},
+	{Name: "DEFERRED", Right: true, Cell: number(func(r topicRow) int64 { return r.Deferred })},
+	{Name: "REQUEUED", Right: true, Wide: true, Cell: number(func(r topicRow) int64 { return r.Requeued })},
+	{Name: "TIMED OUT", Right: true, Wide: true, Cell: number(func(r topicRow) int64 { return r.TimedOut })},
+	{Name: "MESSAGES", Right: true, Cell: number(func(r topicRow) int64 { return r.Messages })},
+	{Name: "BYTES", Right: true, Wide: true, Cell: func(r topicRow) render.Cell { return render.Cell{Text: render.Size(r.Bytes)} }},
+	{Name: "CHANNELS", Right: true, Cell: number(func(r topicRow) int64 { return int64(r.Channels) })},
+	{Name: "CLIENTS", Right: true, Cell: number(func(r topicRow) int64 { return r.Clients })},
+	{Name: "NSQDS", Cell: func(r topicRow) render.Cell { return nsqdsCell(r.Nodes, r.StaleNodes) }},
 }
 
 // A topicNSQDRow is a topic on one nsqd.
@@ -229,42 +230,42 @@ func newTopicNSQDRow(n *clusterinfo.TopicOnNode) topicNSQDRow {
 }
 
 // ifKnown returns a cell function that formats a count, or shows "?" if it is unknown.
-func ifKnown[T any](known func(T) bool, f func(T) int64) func(T) cell {
-	return func(row T) cell {
+func ifKnown[T any](known func(T) bool, f func(T) int64) func(T) render.Cell {
+	return func(row T) render.Cell {
 		if !known(row) {
-			return cell{"?", warning}
+			return render.Cell{Text: "?", Tone: render.Warning}
 		}
-		return cell{text: count(f(row))}
+		return render.Cell{Text: render.Count(f(row))}
 	}
 }
 
 func topicNSQDKnown(r topicNSQDRow) bool { return r.Known }
 
-var topicNSQDColumns = []column[topicNSQDRow]{
-	{name: "NSQD", cell: func(r topicNSQDRow) cell { return cell{text: r.Node} }},
-	{name: "STATE", cell: func(r topicNSQDRow) cell {
+var topicNSQDColumns = []render.Column[topicNSQDRow]{
+	{Name: "NSQD", Cell: func(r topicNSQDRow) render.Cell { return render.Cell{Text: r.Node} }},
+	{Name: "STATE", Cell: func(r topicNSQDRow) render.Cell {
 		c := daemonState(clusterinfo.State(r.State))
 		if r.Tombstoned {
-			c = cell{c.text + ", tombstoned", warning}
+			c = render.Cell{Text: c.Text + ", tombstoned", Tone: render.Warning}
 		}
 		return c
 	}},
-	{name: "PAUSED", cell: func(r topicNSQDRow) cell { return pausedCell(r.Paused) }},
-	{name: "DEPTH", right: true, cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.Depth })},
-	{name: "ON DISK", right: true, cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.BackendDepth })},
-	{name: "MESSAGES", right: true, cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.Messages })},
-	{name: "BYTES", right: true, wide: true, cell: func(r topicNSQDRow) cell { return cell{text: size(r.Bytes)} }},
+	{Name: "PAUSED", Cell: func(r topicNSQDRow) render.Cell { return pausedCell(r.Paused) }},
+	{Name: "DEPTH", Right: true, Cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.Depth })},
+	{Name: "ON DISK", Right: true, Cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.BackendDepth })},
+	{Name: "MESSAGES", Right: true, Cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.Messages })},
+	{Name: "BYTES", Right: true, Wide: true, Cell: func(r topicNSQDRow) render.Cell { return render.Cell{Text: render.Size(r.Bytes)} }},
 }
 
-func pausedCell(paused bool) cell {
+func pausedCell(paused bool) render.Cell {
 	if paused {
-		return cell{"yes", warning}
+		return render.Cell{Text: "yes", Tone: render.Warning}
 	}
-	return cell{text: "no"}
+	return render.Cell{Text: "no"}
 }
 
 // topicPage returns the output of topic describe.
-func (p *program) topicPage(ctx context.Context, name string) (*page, error) {
+func (p *program) topicPage(ctx context.Context, name string) (*render.Page, error) {
 	v, err := p.channelView(ctx, name)
 	if err != nil {
 		return nil, err
@@ -287,20 +288,20 @@ func (p *program) topicPage(ctx context.Context, name string) (*page, error) {
 	for i, c := range t.Channels {
 		value.Channels = append(value.Channels, newChannelRow(c, judged.Channels[i]))
 	}
-	return &page{value: value, rows: value.Nodes, err: missing(v), text: func(out *text) {
-		out.line(head, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, count(t.Depth), count(t.MessageCount), size(t.MessageBytes))
+	return &render.Page{Value: value, Rows: value.Nodes, Err: missing(v), Text: func(out *render.Writer) {
+		out.Line(render.Heading, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, render.Count(t.Depth), render.Count(t.MessageCount), render.Size(t.MessageBytes))
 		writeRegistryPause(out, t.PausedInRegistry, t.Paused)
 		if t.Inactive() {
-			out.line(faint, "no nsqd has this topic: nothing was published to it, or the nsqds that had it are gone")
+			out.Line(render.Faint, "no nsqd has this topic: nothing was published to it, or the nsqds that had it are gone")
 		}
-		out.blank()
-		writeTable(out, topicNSQDColumns, value.Nodes)
-		out.blank()
+		out.Blank()
+		render.Table(out, topicNSQDColumns, value.Nodes)
+		out.Blank()
 		if len(value.Channels) == 0 {
-			out.line(faint, "no channels: messages stay in the topic until the first channel is created")
+			out.Line(render.Faint, "no channels: messages stay in the topic until the first channel is created")
 			return
 		}
-		writeTable(out, channelColumns[1:], value.Channels)
+		render.Table(out, channelColumns[1:], value.Channels)
 	}}, nil
 }
 

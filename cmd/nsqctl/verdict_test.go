@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/judge"
 )
@@ -48,60 +49,60 @@ func TestClusterVerdict(t *testing.T) {
 	tests := []struct {
 		name    string
 		cluster *clusterinfo.Cluster
-		tone    tone
+		tone    render.Tone
 		want    string
 	}{
 		{"healthy", three(func(c *clusterinfo.Cluster) {
 			c.Members[1].LeaderSinceMS = time.Now().Add(-2*time.Hour - 14*time.Minute - 10*time.Second).UnixMilli()
-		}), good, "Healthy: 3 of 3 voters, leader n2 (term 7, 2h14m), can lose 1 more. Registry identical at index 100 (b3f19c02)."},
-		{"one lags", three(func(c *clusterinfo.Cluster) { c.Members[2].AppliedIndex, c.Members[2].RegistryHash = 98, "ff" }), good,
+		}), render.Good, "Healthy: 3 of 3 voters, leader n2 (term 7, 2h14m), can lose 1 more. Registry identical at index 100 (b3f19c02)."},
+		{"one lags", three(func(c *clusterinfo.Cluster) { c.Members[2].AppliedIndex, c.Members[2].RegistryHash = 98, "ff" }), render.Good,
 			"Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical on 2 of 3 at index 100 (b3f19c02)."},
 		{"one lags, and was the same there", three(func(c *clusterinfo.Cluster) {
 			c.Members[2].AppliedIndex, c.Members[2].RegistryHash = 98, "ff"
 			for _, m := range c.Members {
 				m.Registry = "same"
 			}
-		}), good, "Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 98 (ff)."},
+		}), render.Good, "Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 98 (ff)."},
 		{"one lags, and was not", three(func(c *clusterinfo.Cluster) {
 			c.Members[2].AppliedIndex, c.Members[2].RegistryHash, c.Members[2].Registry = 98, "ff", "differs"
-		}), warning, "Degraded: 3 of 3 voters, leader n2 (term 7), can lose 1 more. REGISTRIES DIFFER: member n3 diverges at index 98."},
+		}), render.Warning, "Degraded: 3 of 3 voters, leader n2 (term 7), can lose 1 more. REGISTRIES DIFFER: member n3 diverges at index 98."},
 		{"one lags for long", three(func(c *clusterinfo.Cluster) {
 			c.Members[2].AppliedIndex, c.Members[2].Behind = 98, true
 			for _, m := range c.Members {
 				m.Registry = "same"
 			}
-		}), warning, "Catching up: 3 of 3 voters (n3 behind), leader n2 (term 7), can lose 1 more. Registry identical on 2 of 3 at index 100 (b3f19c02)."},
+		}), render.Warning, "Catching up: 3 of 3 voters (n3 behind), leader n2 (term 7), can lose 1 more. Registry identical on 2 of 3 at index 100 (b3f19c02)."},
 		{"one is being replaced", func() *clusterinfo.Cluster {
 			c := members("n1 leader up", "n2 follower up", "n3 nonvoter")
 			c.Members[2].Voter, c.Voters = true, 3
 			return c
-		}(), warning, "Degraded: 2 of 3 voters (n3 not voting yet), leader n1 (term 7), can lose none. Registry identical at index 100 (b3f19c02)."},
-		{"recovered, and lost members are back", three(func(c *clusterinfo.Cluster) { c.LeftBehind = []string{"n4", "n5"} }), warning,
+		}(), render.Warning, "Degraded: 2 of 3 voters (n3 not voting yet), leader n1 (term 7), can lose none. Registry identical at index 100 (b3f19c02)."},
+		{"recovered, and lost members are back", three(func(c *clusterinfo.Cluster) { c.LeftBehind = []string{"n4", "n5"} }), render.Warning,
 			"Split: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02). This cluster was recovered, and n4 and n5 still run with the old data. Run nsqctl status for instructions."},
-		{"the lost members, with a leader", three(func(c *clusterinfo.Cluster) { c.RecoveredBy = "n4:4162" }), warning,
+		{"the lost members, with a leader", three(func(c *clusterinfo.Cluster) { c.RecoveredBy = "n4:4162" }), render.Warning,
 			"Split: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02). There are two clusters: the one at n4:4162 was recovered from this one. Run nsqctl status for instructions."},
 		{"removed", func() *clusterinfo.Cluster {
 			c := members("n1 follower")
 			c.NodeID, c.Role = "n1", "removed"
 			return c
-		}(), bad, "Removed: n1 is no longer a member of its cluster."},
-		{"all differ in index", three(func(c *clusterinfo.Cluster) { c.Members[0].AppliedIndex, c.Members[2].AppliedIndex = 99, 98 }), good,
+		}(), render.Bad, "Removed: n1 is no longer a member of its cluster."},
+		{"all differ in index", three(func(c *clusterinfo.Cluster) { c.Members[0].AppliedIndex, c.Members[2].AppliedIndex = 99, 98 }), render.Good,
 			"Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registries at index 98 to 100."},
-		{"registries differ", three(func(c *clusterinfo.Cluster) { c.Members[2].RegistryHash = "ff" }), warning,
+		{"registries differ", three(func(c *clusterinfo.Cluster) { c.Members[2].RegistryHash = "ff" }), render.Warning,
 			"Degraded: 3 of 3 voters, leader n2 (term 7), can lose 1 more. REGISTRIES DIFFER at index 100."},
-		{"one down", members("n1 leader up", "n2 follower up", "n3 unreachable"), warning,
+		{"one down", members("n1 leader up", "n2 follower up", "n3 unreachable"), render.Warning,
 			"Degraded: 2 of 3 voters, leader n1 (term 7), can lose none. Registry identical on 2 of 3 at index 100 (b3f19c02)."},
-		{"five, one down", members("n1 leader up", "n2 follower up", "n3 unreachable", "n4 follower up", "n5 follower up"), warning,
+		{"five, one down", members("n1 leader up", "n2 follower up", "n3 unreachable", "n4 follower up", "n5 follower up"), render.Warning,
 			"Degraded: 4 of 5 voters, leader n1 (term 7), can lose 1 more. Registry identical on 4 of 5 at index 100 (b3f19c02)."},
-		{"a joiner is no voter", members("n1 leader up", "n2 nonvoter up"), warning,
+		{"a joiner is no voter", members("n1 leader up", "n2 nonvoter up"), render.Warning,
 			"Joining: 1 of 1 voter (n2 not voting yet), leader n1 (term 7), can lose none. Registry identical at index 100 (b3f19c02)."},
-		{"no leader", members("n1 candidate", "n2 unreachable", "n3 unreachable"), bad,
+		{"no leader", members("n1 candidate", "n2 unreachable", "n3 unreachable"), render.Bad,
 			"No leader: 1 of 3 voters reachable, 2 needed. Lookups are served from the stored registry; new registrations wait for a leader. Registry at index 100 (b3f19c02)."},
-		{"a leader who lost them", members("n1 leader up", "n2 unreachable", "n3 unreachable"), bad,
+		{"a leader who lost them", members("n1 leader up", "n2 unreachable", "n3 unreachable"), render.Bad,
 			"No quorum: 1 of 3 voters healthy, 2 needed. Lookups are served from the stored registry; new registrations wait for a leader. Registry at index 100 (b3f19c02)."},
-		{"alone", func() *clusterinfo.Cluster { c := members("n1 leader up"); c.Role = "alone"; return c }(), plain,
+		{"alone", func() *clusterinfo.Cluster { c := members("n1 leader up"); c.Role = "alone"; return c }(), render.Plain,
 			"One nsqlookupd without a cluster (n1): its registry is lost when it exits. Registry at index 100 (b3f19c02)."},
-		{"nothing", &clusterinfo.Cluster{}, bad, "No cluster: this nsqlookupd reports no voters."},
+		{"nothing", &clusterinfo.Cluster{}, render.Bad, "No cluster: this nsqlookupd reports no voters."},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -128,7 +129,7 @@ func TestMemberHealth(t *testing.T) {
 	for _, tt := range tests {
 		m := up
 		tt.change(&m)
-		if got := memberHealth(&m).text; got != tt.want {
+		if got := memberHealth(&m).Text; got != tt.want {
 			t.Errorf("%+v is %q, want %q", m, got, tt.want)
 		}
 	}
@@ -302,10 +303,10 @@ func TestStatus(t *testing.T) {
 			v := healthy()
 			tt.change(v)
 			pg := new(program).statusPage(v)
-			report := pg.value.(statusReport)
+			report := pg.Value.(statusReport)
 			code := 0
 			var f *failure
-			if errors.As(pg.err, &f) {
+			if errors.As(pg.Err, &f) {
 				code = f.code
 			}
 			if report.State != tt.state || code != tt.code {
@@ -334,9 +335,9 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
 	p := &program{notices: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down, By: "ann", Why: "a new disk comes"}}}
 	pg := p.statusPage(v)
-	report := pg.value.(statusReport)
-	if pg.err != nil || report.State != "ok" || len(report.Problems) != 0 || len(report.Known) != 1 {
-		t.Fatalf("%v, %+v", pg.err, report)
+	report := pg.Value.(statusReport)
+	if pg.Err != nil || report.State != "ok" || len(report.Problems) != 0 || len(report.Known) != 1 {
+		t.Fatalf("%v, %+v", pg.Err, report)
 	}
 	if k := report.Known[0]; k.Kind != "nsqd-gone" || k.By != "ann" || !k.Since.Equal(gone.GoneSince) {
 		t.Errorf("known is %+v", k)
@@ -350,7 +351,7 @@ func TestStatusOfKnownProblems(t *testing.T) {
 		t.Errorf("doctor finds %+v", f)
 	}
 	var out strings.Builder
-	pg.text(&text{w: &out})
+	pg.Text(&render.Writer{Out: &out})
 	for _, want := range []string{"Nothing new is wrong, and 1 problem is silenced: nsqd a:4151 is down\n", "\nsilenced by ann (a new disk comes): nsqd a:4151 is down and holds undelivered messages. 100 messages"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())
@@ -364,7 +365,7 @@ func TestStatusSaysForHowLong(t *testing.T) {
 	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, time.Now().Add(-2*time.Hour), errors.New("connection refused"), nil
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
 	var out strings.Builder
-	new(program).statusPage(v).text(&text{w: &out})
+	new(program).statusPage(v).Text(&render.Writer{Out: &out})
 	if want := "\ndown for 2h: nsqd a:4151 is down"; !strings.Contains(out.String(), want) {
 		t.Errorf("no %q in\n%s", want, out.String())
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/daemon"
 	"nsqraft/internal/version"
 )
@@ -26,9 +27,9 @@ func newVersionCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl version", "nsqctl version -o json"),
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(context.Context) (*page, error) {
+			return p.show(cmd.Context(), func(context.Context) (*render.Page, error) {
 				b := thisBuild()
-				return &page{value: b, rows: []build{b}, text: func(t *text) { t.line(plain, "%s", daemon.Version("nsqctl", b.Version)) }}, nil
+				return &render.Page{Value: b, Rows: []build{b}, Text: func(t *render.Writer) { t.Line(render.Plain, "%s", daemon.Version("nsqctl", b.Version)) }}, nil
 			})
 		},
 	}

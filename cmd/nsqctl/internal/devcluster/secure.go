@@ -1,4 +1,4 @@
-package main
+package devcluster
 
 import (
 	"crypto/rand"
@@ -7,15 +7,17 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/crypto/bcrypt"
 
+	"nsqraft/cmd/nsqctl/internal/ca"
 	"nsqraft/internal/localcluster"
 )
 
 // certificateLife is the validity of all development certificates. It is as long as a CA's, so
 // that a kept data directory remains usable.
-const certificateLife = 10 * 365 * day
+const certificateLife = 10 * 365 * 24 * time.Hour
 
 // devUsers is the template of nsqlookupd's --auth-file in a secured development cluster.
 const devUsers = `[users.%[1]s]
@@ -51,12 +53,12 @@ func closedBy(dir string) (string, error) {
 	if err := os.RemoveAll(dir); err != nil {
 		return "", err
 	}
-	a, err := newAuthority(dir, certificateLife)
+	a, err := ca.Create(dir, certificateLife)
 	if err != nil {
 		return "", err
 	}
 	for _, name := range []string{localcluster.MemberName, localcluster.NSQDName, localcluster.OperatorName} {
-		if _, err := a.issue(name, []string{name, "localhost", "127.0.0.1"}, certificateLife); err != nil {
+		if _, err := a.Issue(name, []string{name, "localhost", "127.0.0.1"}, certificateLife); err != nil {
 			return "", err
 		}
 	}

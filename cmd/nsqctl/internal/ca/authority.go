@@ -1,4 +1,8 @@
-package main
+// Package ca implements the certificate authority (CA) of nsqctl tls and nsqctl dev --secure.
+//
+// An Authority issues and revokes certificates, which it stores as PEM files in one directory.
+// Check reports why peers would reject a certificate.
+package ca
 
 import (
 	"crypto"
@@ -22,18 +26,22 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// An authority is a certificate authority (CA), stored as ca.pem and ca.key in dir.
-type authority struct {
+// An Authority is a certificate authority (CA), stored as ca.pem and ca.key in dir.
+type Authority struct {
 	dir  string
 	cert *x509.Certificate
 	key  crypto.Signer
 }
 
-func (a *authority) path(name string) string { return filepath.Join(a.dir, name) }
+// Expiry returns the time at which the CA certificate expires.
+func (a *Authority) Expiry() time.Time { return a.cert.NotAfter }
 
-// newAuthority creates a CA in dir. It fails if dir already has one.
-func newAuthority(dir string, lifetime time.Duration) (*authority, error) {
-	a := &authority{dir: dir}
+// Path returns the path of the file name in the CA's directory.
+func (a *Authority) Path(name string) string { return filepath.Join(a.dir, name) }
+
+// Create creates a CA in dir. It fails if dir already has one.
+func Create(dir string, lifetime time.Duration) (*Authority, error) {
+	a := &Authority{dir: dir}
 	host, _ := os.Hostname()
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "NSQ authority of " + host}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -44,28 +52,28 @@ func newAuthority(dir string, lifetime time.Duration) (*authority, error) {
 	return a, a.write("ca", template, lifetime)
 }
 
-// openAuthority loads the CA in dir.
-func openAuthority(dir string) (*authority, error) {
-	a := &authority{dir: dir}
-	if _, err := os.Stat(a.path("ca.key")); errors.Is(err, fs.ErrNotExist) {
-		return nil, &failure{exitFailed, fmt.Errorf("no CA found in %s", dir), "create a CA with nsqctl tls init, or specify its directory with --dir"}
+// Open loads the CA in dir.
+func Open(dir string) (*Authority, error) {
+	a := &Authority{dir: dir}
+	if _, err := os.Stat(a.Path("ca.key")); errors.Is(err, fs.ErrNotExist) {
+		return nil, &Error{NoAuthority, fmt.Errorf("no CA found in %s", dir)}
 	}
-	pair, err := typed.KeyPair(a.path("ca.pem"), a.path("ca.key"))
+	pair, err := typed.KeyPair(a.Path("ca.pem"), a.Path("ca.key"))
 	if err != nil {
 		return nil, err
 	}
 	a.cert, a.key = pair.Leaf, pair.PrivateKey.(crypto.Signer) // guaranteed by tls.X509KeyPair
 	if !a.cert.IsCA {
-		return nil, fmt.Errorf("%s is a host certificate, not a CA certificate", a.path("ca.pem"))
+		return nil, fmt.Errorf("%s is a host certificate, not a CA certificate", a.Path("ca.pem"))
 	}
 	return a, nil
 }
 
-// issue signs a certificate for hosts, which are DNS names or IP addresses, and writes it to
+// Issue signs a certificate for hosts, which are DNS names or IP addresses, and writes it to
 // name.pem and its key to name.key.
-func (a *authority) issue(name string, hosts []string, lifetime time.Duration) (*x509.Certificate, error) {
+func (a *Authority) Issue(name string, hosts []string, lifetime time.Duration) (*x509.Certificate, error) {
 	if name == "ca" || strings.ContainsAny(name, `/\`) {
-		return nil, usageError("", "invalid certificate name %q: it must not be \"ca\" or contain a slash or backslash", name)
+		return nil, &Error{InvalidArgument, fmt.Errorf("invalid certificate name %q: it must not be \"ca\" or contain a slash or backslash", name)}
 	}
 	cert := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: name},
@@ -75,7 +83,7 @@ func (a *authority) issue(name string, hosts []string, lifetime time.Duration) (
 	for _, host := range hosts {
 		host, err := typed.Host(host)
 		if err != nil {
-			return nil, usageError("specify host names and IP addresses without a port", "%v", err)
+			return nil, &Error{InvalidHost, err}
 		}
 		if ip := net.ParseIP(host); ip != nil {
 			cert.IPAddresses = append(cert.IPAddresses, ip)
@@ -88,9 +96,9 @@ func (a *authority) issue(name string, hosts []string, lifetime time.Duration) (
 
 // write generates a key, signs cert and writes name.pem and name.key, which must not exist. If
 // a has no certificate yet, cert is self-signed and becomes the CA certificate.
-func (a *authority) write(name string, cert *x509.Certificate, lifetime time.Duration) error {
+func (a *Authority) write(name string, cert *x509.Certificate, lifetime time.Duration) error {
 	if lifetime <= 0 {
-		return usageError("", "the validity period must be at least one day")
+		return &Error{InvalidArgument, errors.New("the validity period must be at least one day")}
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -115,41 +123,19 @@ func (a *authority) write(name string, cert *x509.Certificate, lifetime time.Dur
 	if err != nil {
 		return err
 	}
-	if err := writeNew(a.path(name+".key"), 0o600, &pem.Block{Type: "PRIVATE KEY", Bytes: private}); err != nil {
+	if err := writeNew(a.Path(name+".key"), 0o600, &pem.Block{Type: "PRIVATE KEY", Bytes: private}); err != nil {
 		return err
 	}
-	return writeNew(a.path(name+".pem"), 0o644, &pem.Block{Type: "CERTIFICATE", Bytes: der})
+	return writeNew(a.Path(name+".pem"), 0o644, &pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
 func writeNew(path string, mode os.FileMode, block *pem.Block) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if errors.Is(err, fs.ErrExist) {
-		return &failure{exitFailed, fmt.Errorf("%s already exists", path), "move or delete the file to create a new one"}
+		return &Error{FileExists, fmt.Errorf("%s already exists", path)}
 	}
 	if err != nil {
 		return err
 	}
 	return errors.Join(pem.Encode(f, block), f.Close())
-}
-
-// readChain returns the certificates in a PEM file. It fails if there are none.
-func readChain(file string) (chain []*x509.Certificate, err error) {
-	text, err := typed.ReadPEM(file)
-	if err != nil {
-		return nil, err
-	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
-		}
-		chain = append(chain, c)
-	}
-	if len(chain) == 0 {
-		return nil, fmt.Errorf("there is no certificate in %s", file)
-	}
-	return chain, nil
 }

@@ -1,4 +1,4 @@
-package main
+package devcluster
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 
 	"charm.land/lipgloss/v2"
 
+	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/localcluster"
 	"nsqraft/internal/phrase"
 )
@@ -105,7 +106,7 @@ func ownName() string {
 	return self
 }
 
-func (s *devSession) help() { fmt.Fprintf(s.out, "%s\n\n", devCommands) }
+func (s *devSession) help() { fmt.Fprintf(s.out, "%s\n\n", Commands) }
 
 // say prints a line with a timestamp.
 func (s *devSession) say(format string, args ...any) {
@@ -437,7 +438,7 @@ func (s *devSession) logs(p *localcluster.Process) {
 func indent(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		lines[i] = "    " + visible(strings.ReplaceAll(line, "\t", "    "))
+		lines[i] = "    " + render.Escape(strings.ReplaceAll(line, "\t", "    "))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -1,7 +1,8 @@
-package main
+package render
 
 import (
 	"bytes"
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -23,21 +24,21 @@ var fruits = []fruit{
 	{Name: "a,\"b\"\n\x1b[31m#: yes", Weight: 1234567, Tags: []string{}},
 }
 
-var fruitColumns = []column[fruit]{
-	{name: "FRUIT", cell: func(f fruit) cell { return cell{text: f.Name} }},
-	{name: "GRAMS", right: true, cell: number(func(f fruit) int64 { return f.Weight })},
-	{name: "SHARE", wide: true, cell: func(fruit) cell { return cell{text: "x"} }},
-	{name: "RIPE", cell: func(f fruit) cell {
+var fruitColumns = []Column[fruit]{
+	{Name: "FRUIT", Cell: func(f fruit) Cell { return Cell{Text: f.Name} }},
+	{Name: "GRAMS", Right: true, Cell: func(f fruit) Cell { return Cell{Text: Count(f.Weight)} }},
+	{Name: "SHARE", Wide: true, Cell: func(fruit) Cell { return Cell{Text: "x"} }},
+	{Name: "RIPE", Cell: func(f fruit) Cell {
 		if f.Ripe {
-			return cell{"yes", good}
+			return Cell{Text: "yes", Tone: Good}
 		}
-		return cell{}
+		return Cell{}
 	}},
 }
 
 func table(wide, coloured bool) string {
 	var b bytes.Buffer
-	writeTable(&text{w: &b, wide: wide, coloured: coloured}, fruitColumns, fruits)
+	Table(&Writer{Out: &b, Wide: wide, Coloured: coloured}, fruitColumns, fruits)
 	return b.String()
 }
 
@@ -74,7 +75,6 @@ func TestColours(t *testing.T) {
 }
 
 func TestForms(t *testing.T) {
-	p := &program{}
 	tests := []struct{ output, want string }{
 		{"csv", "name,weight_g,ripe,share,tags\n" +
 			"apple,182,true,0.25,red round\n" +
@@ -85,8 +85,7 @@ func TestForms(t *testing.T) {
 	}
 	for _, tt := range tests {
 		var b bytes.Buffer
-		p.output, p.stdout = tt.output, &b
-		if err := p.write(&page{value: fruits}); err != nil {
+		if err := (&Page{Value: fruits}).Write(&b, tt.output, false); err != nil {
 			t.Fatal(err)
 		}
 		if got := b.String(); got != tt.want {
@@ -109,13 +108,12 @@ func TestYAMLStrings(t *testing.T) {
 
 func TestCSVOfWhatIsNoList(t *testing.T) {
 	var b bytes.Buffer
-	p := &program{output: "csv", stdout: &b}
-	if err := p.write(&page{value: fruits[0]}); err == nil {
-		t.Errorf("no error, but %q", b.String())
+	if err := (&Page{Value: fruits[0]}).Write(&b, "csv", false); !errors.Is(err, ErrNoCSV) {
+		t.Errorf("error %v, output %q", err, b.String())
 	}
 }
 
-func TestVisible(t *testing.T) {
+func TestEscape(t *testing.T) {
 	tests := []struct{ s, want string }{
 		{"orders", "orders"},
 		{"größe 数", "größe 数"},
@@ -125,8 +123,8 @@ func TestVisible(t *testing.T) {
 		{"\xff", "\ufffd"},
 	}
 	for _, tt := range tests {
-		if got := visible(tt.s); got != tt.want {
-			t.Errorf("visible(%q) = %q, want %q", tt.s, got, tt.want)
+		if got := Escape(tt.s); got != tt.want {
+			t.Errorf("Escape(%q) = %q, want %q", tt.s, got, tt.want)
 		}
 	}
 }
@@ -140,15 +138,15 @@ func TestFormats(t *testing.T) {
 		{14*time.Minute + 3*time.Second, "14m3s"}, {2*time.Hour + 14*time.Minute + 59*time.Second, "2h14m"},
 		{3*24*time.Hour + 2*time.Hour, "3d2h"}, {3*24*time.Hour + 5*time.Minute, "3d"},
 	} {
-		if got := span(tt.d); got != tt.want {
-			t.Errorf("span(%v) = %s, want %s", tt.d, got, tt.want)
+		if got := Duration(tt.d); got != tt.want {
+			t.Errorf("Duration(%v) = %s, want %s", tt.d, got, tt.want)
 		}
 	}
 	for _, tt := range []struct{ got, want string }{
-		{millis(0), "-"}, {millis(0.42), "0.4ms"}, {millis(34.4), "34ms"}, {millis(60333), "1m"},
-		{size(0), "-"}, {size(-1), "-"}, {size(1 << 20), "1.0MiB"}, {size(512), "512B"},
-		{plural(1, "topic"), "1 topic"}, {plural(0, "topic"), "0 topics"}, {plural(1234, "topic"), "1,234 topics"},
-		{seconds(0), "-"}, {seconds(90), "1m30s"}, {count(-1234), "-1,234"},
+		{Millis(0), "-"}, {Millis(0.42), "0.4ms"}, {Millis(34.4), "34ms"}, {Millis(60333), "1m"},
+		{Size(0), "-"}, {Size(-1), "-"}, {Size(1 << 20), "1.0MiB"}, {Size(512), "512B"},
+		{Plural(1, "topic"), "1 topic"}, {Plural(0, "topic"), "0 topics"}, {Plural(1234, "topic"), "1,234 topics"},
+		{Seconds(0), "-"}, {Seconds(90), "1m30s"}, {Count(-1234), "-1,234"},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("got %s, want %s", tt.got, tt.want)

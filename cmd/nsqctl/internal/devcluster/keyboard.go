@@ -1,4 +1,4 @@
-package main
+package devcluster
 
 import (
 	"bufio"
@@ -8,6 +8,8 @@ import (
 
 	"github.com/muesli/cancelreader"
 	"golang.org/x/term"
+
+	"nsqraft/cmd/nsqctl/internal/render"
 )
 
 // A keyboard reads the commands for nsqctl dev: single keys on a terminal, otherwise lines.
@@ -35,7 +37,7 @@ const maxSaid = 1024
 func openKeyboard(stdin io.Reader, stdout io.Writer, quit func()) (*keyboard, error) {
 	said := make(chan string)
 	k := &keyboard{said: said, out: stdout, done: make(chan struct{}), quit: make(chan struct{}), reset: func() {}}
-	if f, ok := stdin.(*os.File); ok && isTerminal(stdin) && isTerminal(stdout) {
+	if f, ok := stdin.(*os.File); ok && render.IsTerminal(stdin) && render.IsTerminal(stdout) {
 		before, err := term.MakeRaw(int(f.Fd()))
 		if err != nil {
 			return nil, err

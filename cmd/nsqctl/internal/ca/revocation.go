@@ -1,4 +1,4 @@
-package main
+package ca
 
 import (
 	"crypto/rand"
@@ -14,18 +14,18 @@ import (
 	"nsqraft/internal/typed"
 )
 
-// revoke adds the certificate in file to the revocation list in ca.pem and returns its common
+// Revoke adds the certificate in file to the revocation list in ca.pem and returns its common
 // name. Revoking a certificate twice is not an error.
-func (a *authority) revoke(file string) (string, error) {
-	chain, err := readChain(file)
+func (a *Authority) Revoke(file string) (string, error) {
+	chain, err := ReadChain(file)
 	if err != nil {
-		return "", &failure{exitFailed, err, ""}
+		return "", err
 	}
 	c := chain[0]
 	if c.IsCA || c.CheckSignatureFrom(a.cert) != nil {
-		return "", &failure{exitFailed, fmt.Errorf("the CA %s did not issue %s", a.path("ca.pem"), file), "specify the directory of the issuing CA with --dir"}
+		return "", &Error{OtherIssuer, fmt.Errorf("the CA %s did not issue %s", a.Path("ca.pem"), file)}
 	}
-	text, err := typed.ReadPEM(a.path("ca.pem"))
+	text, err := typed.ReadPEM(a.Path("ca.pem"))
 	if err != nil {
 		return "", err
 	}
@@ -47,8 +47,8 @@ func (a *authority) revoke(file string) (string, error) {
 		return "", fmt.Errorf("sign the certificate revocation list: %w", err)
 	}
 	kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: typed.RevocationBlock, Bytes: der})...)
-	if err := durable.WriteFile(a.path("ca.pem"), kept); err != nil {
+	if err := durable.WriteFile(a.Path("ca.pem"), kept); err != nil {
 		return "", err
 	}
-	return c.Subject.CommonName, os.Chmod(a.path("ca.pem"), 0o644)
+	return c.Subject.CommonName, os.Chmod(a.Path("ca.pem"), 0o644)
 }

@@ -1,4 +1,4 @@
-package main
+package render
 
 import (
 	"fmt"
@@ -9,19 +9,19 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// count formats n with thousands separators.
-func count(n int64) string { return humanize.Comma(n) }
+// Count formats n with thousands separators.
+func Count(n int64) string { return humanize.Comma(n) }
 
-// size formats a number of bytes. It returns "-" if n is not positive.
-func size(n int64) string {
+// Size formats a number of bytes. It returns "-" if n is not positive.
+func Size(n int64) string {
 	if n <= 0 {
 		return "-"
 	}
 	return strings.ReplaceAll(humanize.IBytes(uint64(n)), " ", "")
 }
 
-// span formats d in its two largest units, such as 3d2h, 14m or 41s.
-func span(d time.Duration) string {
+// Duration formats d in its two largest units, such as 3d2h, 14m or 41s.
+func Duration(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%dms", max(0, d.Milliseconds()))
 	}
@@ -44,16 +44,16 @@ func span(d time.Duration) string {
 	return "0s"
 }
 
-// seconds formats n seconds like span. It returns "-" if n is not positive.
-func seconds(n int64) string {
+// Seconds formats n seconds like Duration. It returns "-" if n is not positive.
+func Seconds(n int64) string {
 	if n <= 0 {
 		return "-"
 	}
-	return span(time.Duration(n) * time.Second)
+	return Duration(time.Duration(n) * time.Second)
 }
 
-// millis formats a duration given in milliseconds. It returns "-" if ms is not positive.
-func millis(ms float64) string {
+// Millis formats a duration given in milliseconds. It returns "-" if ms is not positive.
+func Millis(ms float64) string {
 	switch {
 	case ms <= 0:
 		return "-"
@@ -62,19 +62,19 @@ func millis(ms float64) string {
 	case ms < 1000:
 		return strconv.FormatFloat(ms, 'f', 0, 64) + "ms"
 	}
-	return span(time.Duration(ms * float64(time.Millisecond)))
+	return Duration(time.Duration(ms * float64(time.Millisecond)))
 }
 
-// dash returns s, or "-" if s is empty.
-func dash(s string) string {
+// OrDash returns s, or "-" if s is empty.
+func OrDash(s string) string {
 	if s == "" {
 		return "-"
 	}
 	return s
 }
 
-// plural formats a count with its noun, as in "1 topic" or "2 topics".
-func plural(n int, noun string) string {
+// Plural formats a count with its noun, as in "1 topic" or "2 topics".
+func Plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

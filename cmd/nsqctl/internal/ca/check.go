@@ -1,0 +1,102 @@
+package ca
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"time"
+
+	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/typed"
+)
+
+// ReadChain returns the certificates in a PEM file. It fails if there are none.
+func ReadChain(file string) (chain []*x509.Certificate, err error) {
+	text, err := typed.ReadPEM(file)
+	if err != nil {
+		return nil, err
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+		chain = append(chain, c)
+	}
+	if len(chain) == 0 {
+		return nil, fmt.Errorf("there is no certificate in %s", file)
+	}
+	return chain, nil
+}
+
+// Names returns the DNS names and IP addresses that c is valid for. The result is never nil.
+func Names(c *x509.Certificate) []string {
+	names := append([]string{}, c.DNSNames...)
+	for _, ip := range c.IPAddresses {
+		names = append(names, ip.String())
+	}
+	return names
+}
+
+// Check returns the reasons why peers reject the first certificate of chain, or
+// soon will. authority is the CA file to verify against; "" skips that verification.
+func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []error) {
+	c := chain[0]
+	switch left := c.NotAfter.Sub(now); {
+	case now.Before(c.NotBefore):
+		wrong = append(wrong, fmt.Errorf("the certificate is not valid before %s; check the clock", c.NotBefore.Format(time.DateTime+" MST")))
+	case left <= 0:
+		wrong = append(wrong, fmt.Errorf("the certificate expired %s ago", render.Duration(-left)))
+	case left < expiresSoon:
+		wrong = append(wrong, fmt.Errorf("the certificate expires in %s", render.Duration(left)))
+	}
+	if c.IsCA {
+		return wrong
+	}
+	if len(c.DNSNames)+len(c.IPAddresses) == 0 {
+		wrong = append(wrong, errors.New("the certificate is not valid for any host: it has no subjectAltName, and the common name is ignored"))
+	}
+	for usage, side := range map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "servers", x509.ExtKeyUsageClientAuth: "clients"} {
+		if !mayServe(c, usage) {
+			wrong = append(wrong, fmt.Errorf("the certificate is not valid for %s: members and nsqds act as both servers and clients", side))
+		}
+	}
+	if authority == "" {
+		return wrong
+	}
+	trust, err := typed.Authorities(authority)
+	if err != nil {
+		return append(wrong, err)
+	}
+	if err := trust.Verify(tls.ConnectionState{PeerCertificates: chain[:1]}); err != nil {
+		wrong = append(wrong, err)
+	}
+	between := x509.NewCertPool()
+	for _, other := range chain[1:] {
+		between.AddCert(other)
+	}
+	if _, err := c.Verify(x509.VerifyOptions{Roots: trust.Pool, Intermediates: between, CurrentTime: c.NotBefore.Add(time.Second), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
+		wrong = append(wrong, fmt.Errorf("the certificate is not signed by a CA in %s", authority))
+	}
+	return wrong
+}
+
+// expiresSoon is how long before its expiry a certificate is reported as a problem.
+const expiresSoon = 30 * 24 * time.Hour
+
+func mayServe(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
+	if len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0 {
+		return true // no restriction
+	}
+	for _, u := range c.ExtKeyUsage {
+		if u == usage || u == x509.ExtKeyUsageAny {
+			return true
+		}
+	}
+	return false
+}

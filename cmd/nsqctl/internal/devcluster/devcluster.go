@@ -1,0 +1,147 @@
+// Package devcluster implements nsqctl dev: a local cluster with an interactive session that
+// injects failures and reports their effect on clients. Package localcluster manages the
+// processes.
+package devcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/localcluster"
+)
+
+// readyWithin is the minimum time that nsqctl dev waits for the cluster to become ready. It is
+// long enough that a slow machine is not mistaken for a failure.
+const readyWithin = 30 * time.Second
+
+// sayWaiting is the delay before nsqctl dev first reports what it is waiting for. The delay
+// doubles after each report, because a slow machine may take long.
+const sayWaiting = 3 * time.Second
+
+// Options configures a development cluster. Its fields are the flags of nsqctl dev.
+type Options struct {
+	Lookupds  int
+	NSQDs     int
+	NoAdmin   bool   // do not start nsqadmin
+	DataDir   string // kept after exit; if empty, a temporary directory is used
+	BinDir    string // directory of the daemons' binaries; if empty, they are searched for
+	FreePorts bool   // do not use the standard NSQ ports
+	Secure    bool   // require client certificates and a password
+}
+
+// Validate returns an error if the number of daemons is out of range.
+func (o Options) Validate() error {
+	cfg := o.config()
+	return cfg.Validate()
+}
+
+func (o Options) config() localcluster.Config {
+	cfg := localcluster.Config{
+		Dir: o.DataDir, Lookupds: o.Lookupds, NSQDs: o.NSQDs, Admin: !o.NoAdmin, BinDir: o.BinDir, FreePorts: o.FreePorts,
+	}
+	if o.NSQDs > 1 { // enable message replication, which wipe demonstrates
+		cfg.Programs = map[string]localcluster.Program{"nsqd": {Args: []string{"--copies=2", "--takeover-after=8s"}}}
+	}
+	return cfg
+}
+
+// Commands is the help text for the interactive commands.
+const Commands = `  k, kill [NAME]        kill -9 the leader, or the named process
+  p, partition [NAME]   partition the leader, or another member; repeat to heal
+  w, wipe [NAME]        kill -9 an nsqd and delete its data, as if its host were lost
+  s, stop NAME          stop a process gracefully with SIGTERM
+  r, restart [NAME]     start all stopped processes, or the named process
+  l, logs [NAME]        show the last lines of the logs
+  q, quit               stop the cluster and exit
+  ?, help               show this list`
+
+// Run starts a cluster and runs the interactive session until ctx is cancelled or the user
+// quits. o must be valid. Startup progress is written to stderr.
+func Run(ctx context.Context, o Options, stdin io.Reader, stdout, stderr io.Writer) (err error) {
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // sent when the terminal closes
+	defer stop()
+	cfg := o.config()
+	if cfg.Dir == "" {
+		if cfg.Dir, err = os.MkdirTemp("", "nsqctl-dev-"); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(cfg.Dir)) }()
+	}
+	if o.Secure {
+		if cfg.Secure, err = closedBy(cfg.Dir); err != nil {
+			return err
+		}
+	}
+	cluster := localcluster.New(cfg)
+	begun := time.Now()
+	if err := cluster.Open(); err != nil {
+		return err
+	}
+	// A graceful stop is unnecessary if the data is deleted afterwards.
+	end := func() error { cluster.Kill(); return nil }
+	if o.DataDir != "" {
+		end = cluster.Close
+	}
+	defer func() { err = errors.Join(err, end()) }()
+
+	if err := awaitReady(ctx, stderr, cluster); err != nil {
+		if ctx.Err() != nil {
+			return nil // interrupted by the user
+		}
+		return err
+	}
+	took := time.Since(begun)
+
+	ctx, quit := context.WithCancel(ctx)
+	defer quit()
+	in, err := openKeyboard(stdin, stdout, quit)
+	if err != nil {
+		return err
+	}
+	defer in.close()
+	s := &devSession{cluster: cluster, out: in.out, keys: in.keys, secrets: cfg.Secure}
+	s.greet(took, filepath.Clean(cfg.Dir), o.DataDir != "")
+	s.run(ctx, in.said)
+	return nil
+}
+
+// awaitReady waits until cluster is ready, and reports progress if that takes long.
+func awaitReady(ctx context.Context, stderr io.Writer, cluster *localcluster.Cluster) error {
+	begun := time.Now()
+	for patience := sayWaiting; ; patience *= 2 {
+		readying, cancel := context.WithTimeout(ctx, patience)
+		err := cluster.Ready(readying)
+		cancel()
+		var ended *localcluster.EndedError
+		switch {
+		case err == nil || ctx.Err() != nil:
+			return err
+		case errors.As(err, &ended):
+			fmt.Fprintf(stderr, "Last log lines of %s:\n%s\n", ended.Name, indent(ended.LogEnd))
+			return fmt.Errorf("%s exited before the cluster was ready", ended.Name)
+		case time.Since(begun) > readyWithin:
+			return err
+		}
+		fmt.Fprintln(stderr, "waiting: "+render.Escape(err.Error()))
+	}
+}
+
+// devNote returns the text of the banner.
+func devNote(dir string, kept, secure bool) string {
+	access := "without authentication"
+	if secure {
+		access = "nsqlookupds require certificates, nsqadmin requires a password, nsqds are unauthenticated"
+	}
+	if kept {
+		return fmt.Sprintf("For development only: on loopback, %s. The data is kept in %s.", access, dir)
+	}
+	return fmt.Sprintf("For development only: on loopback, %s. The data is deleted on exit.", access)
+}

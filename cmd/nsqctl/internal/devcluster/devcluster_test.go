@@ -1,0 +1,83 @@
+package devcluster
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"nsqraft/internal/localcluster"
+)
+
+func TestOptions(t *testing.T) {
+	for _, tt := range []struct {
+		o                 Options
+		valid, replicated bool
+	}{
+		{Options{Lookupds: 3, NSQDs: 2}, true, true},
+		{Options{Lookupds: 1, NSQDs: 1}, true, false},
+		{Options{Lookupds: 0}, false, false},
+		{Options{Lookupds: 3, NSQDs: -1}, false, false},
+	} {
+		if err := tt.o.Validate(); (err == nil) != tt.valid {
+			t.Errorf("%+v: %v", tt.o, err)
+		}
+		if got := slices.Contains(tt.o.config().Programs["nsqd"].Args, "--copies=2"); got != tt.replicated {
+			t.Errorf("%+v: message replication is %v", tt.o, got)
+		}
+	}
+}
+
+// Complete credentials are reused, and incomplete ones are regenerated.
+func TestCredentials(t *testing.T) {
+	data := t.TempDir()
+	password := func() string {
+		t.Helper()
+		dir, err := closedBy(data)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := os.ReadFile(filepath.Join(dir, passwordFile))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	first := password()
+	if password() != first {
+		t.Error("complete credentials were replaced")
+	}
+	if err := os.Remove(filepath.Join(data, "tls", localcluster.AdminUsersFile)); err != nil {
+		t.Fatal(err)
+	}
+	if password() == first {
+		t.Error("incomplete credentials were reused")
+	}
+}
+
+// Piped input is read by line, and its end does not stop the cluster.
+func TestPipedCommands(t *testing.T) {
+	k, err := openKeyboard(strings.NewReader("kill n1\nrestart\n"), io.Discard, func() { t.Error("the end of the input quit the session") })
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer k.close()
+	for _, want := range []string{"kill n1", "restart"} {
+		if got := <-k.said; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	<-k.done
+}
+
+func TestCommandsWithoutEffect(t *testing.T) {
+	for line, want := range map[string]string{"dance": `unknown command "dance"`, "?": Commands, "HELP": Commands, " ": "", "q": ""} {
+		var out strings.Builder
+		s := &devSession{out: &out}
+		if quit := s.do(t.Context(), line); quit != (line == "q") || !strings.Contains(out.String(), want) {
+			t.Errorf("%q: quit %v, output %q", line, quit, out.String())
+		}
+	}
+}
