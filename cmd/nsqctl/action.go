@@ -236,28 +236,28 @@ func channelObjects(v *clusterinfo.View, a action, match pattern, args []string)
 // With --dry-run, it only lists the objects.
 func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo.View, objects []object) error {
 	if s.dry {
-		p.note("nothing was changed (--dry-run)")
-		return p.write(&render.Page{Value: objects, Text: func(t *render.Writer) { render.Table(t, objectColumns, objects) }})
+		p.console.note("nothing was changed (--dry-run)")
+		return p.console.write(&render.Page{Value: objects, Text: func(t *render.Writer) { render.Table(t, objectColumns, objects) }})
 	}
 	if len(objects) == 0 {
-		p.note("nothing matches --match; nothing was changed")
-		return p.showDone([]done{})
+		p.console.note("nothing matches --match; nothing was changed")
+		return p.console.showDone([]done{})
 	}
 	if a.takes {
-		if err := p.confirm(ctx, s.yes, consequences(a, objects)); err != nil {
+		if err := p.console.confirm(ctx, s.yes, consequences(a, objects)); err != nil {
 			return err
 		}
 	}
 	var all []done
 	for _, o := range objects {
 		to := clusterinfo.Targets{Lookupds: targets(v), NSQDs: o.Nodes}
-		all = append(all, newDone(a.name, o.Topic, o.Channel, a.do(ctx, p.client, to, o.Topic, o.Channel)))
+		all = append(all, newDone(a.name, o.Topic, o.Channel, a.do(ctx, p.daemons.client, to, o.Topic, o.Channel)))
 		if ctx.Err() != nil {
 			break
 		}
 	}
-	p.recordDone(ctx, v, all)
-	return p.showDone(all)
+	p.audit.recordDone(ctx, v, all)
+	return p.console.showDone(all)
 }
 
 // consequences returns the confirmation prompt for a, including the number of affected

@@ -66,7 +66,7 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 	}
 	now := time.Now().UTC()
 	folder := "nsqctl-bundle-" + now.Format("20060102T150405Z")
-	out := p.stdout
+	out := p.console.stdout
 	if name == "" {
 		name = folder + ".tar.gz"
 	}
@@ -88,7 +88,7 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 		if err := file.Close(); err != nil {
 			return fmt.Errorf("write the bundle: %w", err)
 		}
-		p.note("%s: %s, %s", name, render.Plural(len(b.manifest.Files), "file"), render.Size(b.written))
+		p.console.note("%s: %s, %s", name, render.Plural(len(b.manifest.Files), "file"), render.Size(b.written))
 	}
 	if n := b.failures(); n > 0 {
 		return &failure{exitPartial, fmt.Errorf("%d of %s could not be collected", n, render.Plural(len(b.manifest.Files), "file")), "manifest.json in the bundle lists the missing files and the errors"}
@@ -214,7 +214,7 @@ const patientFor = 4
 
 // collect adds the status report and the files of each daemon in v.
 func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Duration) {
-	status := b.p.statusPage(v)
+	status := b.p.health.statusPage(v)
 	var out bytes.Buffer
 	status.Text(&render.Writer{Out: &out})
 	b.add("status.txt", []byte(mask.Text(out.String())), nil)
@@ -235,7 +235,7 @@ func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Dura
 	each(len(visits), func(i int) {
 		o := visits[i]
 		// Use one deadline per daemon, so that a hung daemon does not cost a timeout per file.
-		ctx, cancel := context.WithTimeout(ctx, patientFor*b.p.timeout+cpu)
+		ctx, cancel := context.WithTimeout(ctx, patientFor*b.p.daemons.timeout+cpu)
 		defer cancel()
 		folder := o.kind + "/" + fileName(o.address) + "/"
 		for _, paper := range o.papers {
@@ -265,9 +265,9 @@ var errAbsent = errors.New("this daemon does not support the endpoint")
 // ask returns the body of a GET response. An HTTP error status is an error, except from
 // /readyz, where the failure response is the wanted data. A 404 returns errAbsent.
 func (b *bundle) ask(ctx context.Context, address, path string, more time.Duration) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, b.p.timeout+more)
+	ctx, cancel := context.WithTimeout(ctx, b.p.daemons.timeout+more)
 	defer cancel()
-	f, err := b.p.fetch(ctx, address, path, bundleFile)
+	f, err := b.p.daemons.fetch(ctx, address, path, bundleFile)
 	switch {
 	case f == nil:
 		return nil, err

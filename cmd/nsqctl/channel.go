@@ -23,7 +23,7 @@ func newChannelCommand(p *program) *cobra.Command {
 			Example: examples("nsqctl channel describe orders billing"),
 			Args:    exactly("TOPIC", "CHANNEL"), ValidArgsFunction: p.completeChannels,
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.channelPage(ctx, args[0], args[1]) })
+				return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.channelPage(ctx, args[0], args[1]) })
 			},
 		},
 		&cobra.Command{
@@ -56,7 +56,7 @@ func newChannelListCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl channel ls", "nsqctl channel ls orders -o wide"),
 		Args:    between(0, "TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 				v, err := p.channelView(ctx, args...)
 				if err != nil {
 					return nil, err
@@ -67,7 +67,7 @@ func newChannelListCommand(p *program) *cobra.Command {
 					}
 				}
 				rows := []channelRow{}
-				judged := p.judge.Look(v).Topics
+				judged := p.health.judge.Look(v).Topics
 				for i, t := range v.Topics {
 					for j, c := range t.Channels {
 						if match.ok(c.Name) && (len(args) == 0 || t.Name == args[0]) {
@@ -76,7 +76,7 @@ func newChannelListCommand(p *program) *cobra.Command {
 					}
 				}
 				if len(rows) == 0 {
-					p.note("no channels")
+					p.console.note("no channels")
 				}
 				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, channelColumns, rows) }, Err: missing(v)}, nil
 			})
@@ -253,7 +253,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 		return nil, err
 	}
 	t := v.Topic(topic)
-	judged := p.judgedTopic(v, t).Channels[slices.Index(t.Channels, c)]
+	judged := p.health.judgedTopic(v, t).Channels[slices.Index(t.Channels, c)]
 	value := struct {
 		channelRow
 		Nodes   []channelNSQDRow `json:"nodes"`
@@ -266,7 +266,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 		value.Nodes = append(value.Nodes, newChannelNSQDRow(n))
 		nsqds = append(nsqds, n.Node)
 	}
-	value.Clients = append(value.Clients, p.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
+	value.Clients = append(value.Clients, p.daemons.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
 	return &render.Page{Value: value, Rows: value.Nodes, Err: missing(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, render.Count(c.Depth), render.Count(c.InFlight), render.Plural(int(c.Clients), "consumer"))
 		writeRegistryPause(out, c.PausedInRegistry, c.Paused)
@@ -283,14 +283,14 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 }
 
 // clients returns the consumers that match f on the reachable nsqds.
-func (p *program) clients(ctx context.Context, nsqds []*clusterinfo.Node, f clusterinfo.StatsFilter) []clientRow {
+func (dc *daemonClient) clients(ctx context.Context, nsqds []*clusterinfo.Node, f clusterinfo.StatsFilter) []clientRow {
 	rows := make([][]clientRow, len(nsqds))
 	each(len(nsqds), func(i int) {
 		n := nsqds[i]
 		if n.Stale() {
 			return
 		}
-		stats, err := p.client.Stats(ctx, n.Address, f)
+		stats, err := dc.client.Stats(ctx, n.Address, f)
 		if err != nil {
 			return // the View already reports unreachable nsqds
 		}
@@ -343,10 +343,10 @@ func (p *program) createChannels(ctx context.Context, topic string, names []stri
 	}
 	var all []done
 	for _, name := range names {
-		all = append(all, newDone("create", topic, name, p.client.CreateChannel(ctx, to, topic, name)))
+		all = append(all, newDone("create", topic, name, p.daemons.client.CreateChannel(ctx, to, topic, name)))
 	}
-	p.recordDone(ctx, v, all)
-	return p.showDone(all)
+	p.audit.recordDone(ctx, v, all)
+	return p.console.showDone(all)
 }
 
 // completeChannels provides shell completion: a topic first, then that topic's channels.
@@ -355,7 +355,7 @@ func (p *program) completeChannels(cmd *cobra.Command, args []string, word strin
 		return p.completeTopics(cmd, args, word)
 	}
 	return p.complete(cmd, func(ctx context.Context) []string {
-		names, _ := p.client.Channels(ctx, p.lookupds, args[0])
+		names, _ := p.daemons.client.Channels(ctx, p.daemons.lookupds, args[0])
 		return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(args[1:], name) })
 	})
 }

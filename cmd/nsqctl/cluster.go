@@ -18,19 +18,27 @@ import (
 	"nsqraft/internal/judge"
 )
 
-func newClusterCommand(p *program) *cobra.Command {
+// clusterCommands implements the subcommands of nsqctl cluster.
+type clusterCommands struct {
+	console         *console
+	daemons         *daemonClient
+	audit           *auditLog
+	completeMembers cobra.CompletionFunc
+}
+
+func newClusterCommand(cc *clusterCommands) *cobra.Command {
 	return group("cluster", "Manage the nsqlookupd cluster: members, leadership, backup and recovery",
 		&cobra.Command{
 			Use: "status", Short: "Show the cluster's health; exit with code 1 if it is not healthy",
 			Example: examples("nsqctl cluster status", "nsqctl cluster status -o wide --watch"),
 			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-					c, at, err := p.cluster(ctx)
+				return cc.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+					c, at, err := cc.daemons.cluster(ctx)
 					if err != nil {
 						return nil, err
 					}
-					return clusterPage(p.settled(ctx, at, c)), nil
+					return clusterPage(cc.daemons.settled(ctx, at, c)), nil
 				})
 			},
 		},
@@ -39,8 +47,8 @@ func newClusterCommand(p *program) *cobra.Command {
 			Example: examples("nsqctl cluster members"),
 			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-					c, _, err := p.cluster(ctx)
+				return cc.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+					c, _, err := cc.daemons.cluster(ctx)
 					if err != nil {
 						return nil, err
 					}
@@ -52,20 +60,20 @@ func newClusterCommand(p *program) *cobra.Command {
 			Use: "transfer [MEMBER]", Short: "Transfer leadership to MEMBER, or to the most up-to-date follower",
 			Example:           examples("nsqctl cluster transfer n2"),
 			Args:              between(0, "MEMBER"),
-			ValidArgsFunction: p.completeMembers,
+			ValidArgsFunction: cc.completeMembers,
 			RunE: func(cmd *cobra.Command, args []string) error {
 				to := ""
 				if len(args) > 0 {
 					to = args[0]
 				}
-				return p.transfer(cmd.Context(), to)
+				return cc.transfer(cmd.Context(), to)
 			},
 		},
 		&cobra.Command{
 			Use: "stepdown", Short: "Transfer leadership to the most up-to-date follower",
 			Example: examples("nsqctl cluster stepdown"),
 			Args:    exactly(),
-			RunE:    func(cmd *cobra.Command, _ []string) error { return p.transfer(cmd.Context(), "") },
+			RunE:    func(cmd *cobra.Command, _ []string) error { return cc.transfer(cmd.Context(), "") },
 		},
 		&cobra.Command{
 			Use: "add ADDRESS", Short: "Add an nsqlookupd that is waiting to join",
@@ -74,26 +82,26 @@ func newClusterCommand(p *program) *cobra.Command {
 				"default).",
 			Example: examples("nsqctl cluster add lookup4:4162"),
 			Args:    exactly("ADDRESS"),
-			RunE:    func(cmd *cobra.Command, args []string) error { return p.addMember(cmd.Context(), args[0]) },
+			RunE:    func(cmd *cobra.Command, args []string) error { return cc.addMember(cmd.Context(), args[0]) },
 		},
-		newClusterRemoveCommand(p),
+		newClusterRemoveCommand(cc),
 		&cobra.Command{
 			Use: "snapshot [MEMBER...]", Short: "Write a registry snapshot now, on all members or on the named members",
 			Example:           examples("nsqctl cluster snapshot", "nsqctl cluster snapshot n1 n2"),
-			ValidArgsFunction: p.completeMembers,
-			RunE:              func(cmd *cobra.Command, args []string) error { return p.snapshot(cmd.Context(), args) },
+			ValidArgsFunction: cc.completeMembers,
+			RunE:              func(cmd *cobra.Command, args []string) error { return cc.snapshot(cmd.Context(), args) },
 		},
-		newClusterWaitCommand(p),
-		newClusterBackupCommand(p),
-		newClusterRestoreCommand(p),
-		newClusterRecoverCommand(p),
+		newClusterWaitCommand(cc),
+		newClusterBackupCommand(cc),
+		newClusterRestoreCommand(cc),
+		newClusterRecoverCommand(cc),
 	)
 }
 
 // transfer transfers leadership to the member to, or to the most up-to-date follower if to is
 // empty. It waits for the new leader and reports it.
-func (p *program) transfer(ctx context.Context, to string) error {
-	before, at, err := p.cluster(ctx)
+func (cc *clusterCommands) transfer(ctx context.Context, to string) error {
+	before, at, err := cc.daemons.cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -102,16 +110,16 @@ func (p *program) transfer(ctx context.Context, to string) error {
 			return err
 		}
 		if before.Leader == to {
-			p.note("%s is already the leader", to)
-			return p.showTransfer(transferred{Leader: to, Before: to, Term: before.Term})
+			cc.console.note("%s is already the leader", to)
+			return cc.showTransfer(transferred{Leader: to, Before: to, Term: before.Term})
 		}
 	}
 	start := time.Now()
-	if err := p.client.TransferLeadership(ctx, at, to); err != nil {
+	if err := cc.daemons.client.TransferLeadership(ctx, at, to); err != nil {
 		return clusterFailure("transfer leadership", err)
 	}
-	defer p.record(ctx, []string{at}, cluster.Event{Action: "transfer_leadership", Node: to}, "transferred the leadership to "+cmp.Or(to, "the most up-to-date member"))
-	after, err := p.clusterWhen(ctx, p.timeout, func(c *clusterinfo.Cluster) string {
+	defer cc.audit.record(ctx, []string{at}, cluster.Event{Action: "transfer_leadership", Node: to}, "transferred the leadership to "+cmp.Or(to, "the most up-to-date member"))
+	after, err := cc.daemons.clusterWhen(ctx, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
 		switch {
 		case c.Leader == "" || c.Leader == before.Leader || to != "" && c.Leader != to:
 			return "leadership has not been transferred: the old leader is still in place, or there is no leader"
@@ -123,8 +131,8 @@ func (p *program) transfer(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	p.note("%s is now the leader (term %d); previous leader: %s; took %d ms", after.Leader, after.Term, render.OrDash(before.Leader), time.Since(start).Milliseconds())
-	return p.showTransfer(transferred{after.Leader, before.Leader, after.Term, time.Since(start).Milliseconds()})
+	cc.console.note("%s is now the leader (term %d); previous leader: %s; took %d ms", after.Leader, after.Term, render.OrDash(before.Leader), time.Since(start).Milliseconds())
+	return cc.showTransfer(transferred{after.Leader, before.Leader, after.Term, time.Since(start).Milliseconds()})
 }
 
 // A transferred is the result of a leadership transfer.
@@ -137,29 +145,29 @@ type transferred struct {
 
 // showTransfer prints t in the machine-readable formats. For tables, the note on stderr is
 // sufficient.
-func (p *program) showTransfer(t transferred) error {
-	if p.output == "table" || p.output == "wide" {
+func (cc *clusterCommands) showTransfer(t transferred) error {
+	if cc.console.output == "table" || cc.console.output == "wide" {
 		return nil
 	}
-	return p.write(&render.Page{Value: t, Rows: []transferred{t}})
+	return cc.console.write(&render.Page{Value: t, Rows: []transferred{t}})
 }
 
-func (p *program) addMember(ctx context.Context, address string) error {
+func (cc *clusterCommands) addMember(ctx context.Context, address string) error {
 	if host, port, err := net.SplitHostPort(address); err != nil || host == "" || port == "" || port == "0" {
 		return usageError("ADDRESS is the <host>:<port> at which the other members can reach the new member's --raft-address, such as 10.0.0.4:4162", "%q is not a valid address", address)
 	}
-	c, at, err := p.cluster(ctx)
+	c, at, err := cc.daemons.cluster(ctx)
 	if err != nil {
 		return err
 	}
 	if err := addressTaken(c, address); err != nil {
 		return err
 	}
-	if err := p.client.AddMember(ctx, at, address); err != nil {
+	if err := cc.daemons.client.AddMember(ctx, at, address); err != nil {
 		return additionFailure(address, err)
 	}
-	p.record(ctx, []string{at}, cluster.Event{Action: "add_member", Node: address}, "added member "+address)
-	p.note("added %s; it becomes a voter once it has caught up. See nsqctl cluster status", address)
+	cc.audit.record(ctx, []string{at}, cluster.Event{Action: "add_member", Node: address}, "added member "+address)
+	cc.console.note("added %s; it becomes a voter once it has caught up. See nsqctl cluster status", address)
 	return nil
 }
 
@@ -188,7 +196,7 @@ func additionFailure(address string, err error) error {
 	return clusterFailure(what, err)
 }
 
-func newClusterRemoveCommand(p *program) *cobra.Command {
+func newClusterRemoveCommand(cc *clusterCommands) *cobra.Command {
 	var yes, dry, force bool
 	cmd := &cobra.Command{
 		Use: "remove MEMBER", Short: "Remove a member from the cluster",
@@ -199,27 +207,27 @@ func newClusterRemoveCommand(p *program) *cobra.Command {
 			"The command first lists the nsqds that are registered only through this member.\n" +
 			"Consumers cannot discover those nsqds after the removal.",
 		Args:              exactly("MEMBER"),
-		ValidArgsFunction: p.completeMembers,
+		ValidArgsFunction: cc.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			plan, c, at, err := p.planRemoval(ctx, args[0], force)
+			plan, c, at, err := cc.planRemoval(ctx, args[0], force)
 			if err != nil {
 				return err
 			}
-			p.note("%s", plan)
-			p.note("%s", p.dependents(ctx, at, args[0]))
+			cc.console.note("%s", plan)
+			cc.console.note("%s", cc.dependents(ctx, at, args[0]))
 			if dry {
-				p.note("nothing was changed (--dry-run)")
+				cc.console.note("nothing was changed (--dry-run)")
 				return nil
 			}
-			if err := p.confirm(ctx, yes, "Remove "+args[0]+"?"); err != nil {
+			if err := cc.console.confirm(ctx, yes, "Remove "+args[0]+"?"); err != nil {
 				return err
 			}
-			if err := p.client.RemoveMember(ctx, at, args[0]); err != nil {
+			if err := cc.daemons.client.RemoveMember(ctx, at, args[0]); err != nil {
 				return clusterFailure("remove "+args[0], err)
 			}
-			p.record(ctx, staying(c, at, args[0]), cluster.Event{Action: "remove_member", Node: args[0]}, "removed member "+args[0])
-			p.note("removed %s", args[0])
+			cc.audit.record(ctx, staying(c, at, args[0]), cluster.Event{Action: "remove_member", Node: args[0]}, "removed member "+args[0])
+			cc.console.note("removed %s", args[0])
 			return nil
 		},
 	}
@@ -243,8 +251,8 @@ func staying(c *clusterinfo.Cluster, at, gone string) (addresses []string) {
 }
 
 // dependents returns a message that lists the nsqds that are registered only through member.
-func (p *program) dependents(ctx context.Context, at, member string) string {
-	nsqds, err := p.client.Dependents(ctx, at, member)
+func (cc *clusterCommands) dependents(ctx context.Context, at, member string) string {
+	nsqds, err := cc.daemons.client.Dependents(ctx, at, member)
 	switch {
 	case errors.Is(err, clusterinfo.ErrNotClustered):
 		return fmt.Sprintf("%s is too old to report which nsqds are registered only through %s; check the --lookupd-tcp-address of each nsqd", at, member)
@@ -260,9 +268,9 @@ func (p *program) dependents(ctx context.Context, at, member string) string {
 // planRemoval checks that member can be removed. It returns a description of the remaining
 // cluster, the current status, and the address to send the request to. It retries for
 // settleTime, because members may not yet follow a newly elected leader.
-func (p *program) planRemoval(ctx context.Context, member string, force bool) (plan string, c *clusterinfo.Cluster, at string, err error) {
+func (cc *clusterCommands) planRemoval(ctx context.Context, member string, force bool) (plan string, c *clusterinfo.Cluster, at string, err error) {
 	for start := time.Now(); ; {
-		c, at, err := p.cluster(ctx)
+		c, at, err := cc.daemons.cluster(ctx)
 		if err != nil {
 			return "", nil, "", err
 		}
@@ -295,7 +303,7 @@ const settleTime = time.Second
 // settled waits until all members reach the highest applied index in c, and returns the status
 // that the member at address then reports. After settleTime, it stops waiting and marks the
 // lagging members as Behind.
-func (p *program) settled(ctx context.Context, address string, c *clusterinfo.Cluster) *clusterinfo.Cluster {
+func (dc *daemonClient) settled(ctx context.Context, address string, c *clusterinfo.Cluster) *clusterinfo.Cluster {
 	var f finish
 	for start := time.Now(); ; {
 		late := f.missing(c)
@@ -313,7 +321,7 @@ func (p *program) settled(ctx context.Context, address string, c *clusterinfo.Cl
 			return c
 		case <-time.After(100 * time.Millisecond):
 		}
-		next, err := p.client.Cluster(ctx, address)
+		next, err := dc.client.Cluster(ctx, address)
 		if err != nil {
 			return c
 		}
@@ -357,8 +365,8 @@ func removal(c *clusterinfo.Cluster, member string) (string, error) {
 
 // snapshot asks the members with the given IDs, or all members if ids is empty, to write a
 // snapshot.
-func (p *program) snapshot(ctx context.Context, ids []string) error {
-	c, _, err := p.cluster(ctx)
+func (cc *clusterCommands) snapshot(ctx context.Context, ids []string) error {
+	c, _, err := cc.daemons.cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -380,13 +388,13 @@ func (p *program) snapshot(ctx context.Context, ids []string) error {
 		if m.HTTPAddress == "" {
 			r.Err = errors.New("the member is unreachable and its HTTP address is unknown")
 		} else {
-			r.Err = p.client.SnapshotMember(ctx, m.HTTPAddress)
+			r.Err = cc.daemons.client.SnapshotMember(ctx, m.HTTPAddress)
 		}
 		r.Took = time.Since(start)
 		results = append(results, r)
 	}
 	d := newDone("snapshot", "", "", results)
-	return p.showDoneIn([]done{d}, func(t *render.Writer) { render.Table(t, snapshotColumns, d.Results) })
+	return cc.console.showDoneIn([]done{d}, func(t *render.Writer) { render.Table(t, snapshotColumns, d.Results) })
 }
 
 var snapshotColumns = []render.Column[outcome]{
@@ -400,7 +408,7 @@ var snapshotColumns = []render.Column[outcome]{
 	}},
 }
 
-func newClusterWaitCommand(p *program) *cobra.Command {
+func newClusterWaitCommand(cc *clusterCommands) *cobra.Command {
 	state, members := "healthy", 0
 	cmd := &cobra.Command{
 		Use: "wait", Short: "Wait until the cluster is healthy or has a leader",
@@ -418,14 +426,14 @@ func newClusterWaitCommand(p *program) *cobra.Command {
 			}
 			limit := time.Minute
 			if cmd.Flags().Changed("timeout") {
-				limit = p.timeout
+				limit = cc.daemons.timeout
 			}
-			p.timeout = min(p.timeout, 5*time.Second)
+			cc.daemons.timeout = min(cc.daemons.timeout, 5*time.Second)
 			// An older leader removes a lost instance shortly before it adds the replacement,
 			// so remember the highest number of voters.
 			most := members
 			var f finish
-			c, err := p.clusterWhen(cmd.Context(), limit, func(c *clusterinfo.Cluster) string {
+			c, err := cc.daemons.clusterWhen(cmd.Context(), limit, func(c *clusterinfo.Cluster) string {
 				if state == "healthy" {
 					most = max(most, c.Voters)
 				}
@@ -440,7 +448,7 @@ func newClusterWaitCommand(p *program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.write(clusterPage(c))
+			return cc.console.write(clusterPage(c))
 		},
 	}
 	cmd.Flags().StringVar(&state, "for", state, "`state` to wait for: healthy (all members are voters and their registries match) or leader (a leader has a quorum)")
@@ -467,13 +475,13 @@ func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
 
 // clusterWhen polls the cluster's status until lacking returns "", for at most limit. lacking
 // returns the condition that is not yet met.
-func (p *program) clusterWhen(ctx context.Context, limit time.Duration, lacking func(*clusterinfo.Cluster) string) (*clusterinfo.Cluster, error) {
+func (dc *daemonClient) clusterWhen(ctx context.Context, limit time.Duration, lacking func(*clusterinfo.Cluster) string) (*clusterinfo.Cluster, error) {
 	waiting, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var why error // latest error that was not caused by the deadline
 	lacks := ""
 	for {
-		c, _, err := p.cluster(waiting)
+		c, _, err := dc.cluster(waiting)
 		if err == nil {
 			lacks = lacking(c)
 			if lacks == "" {
@@ -545,7 +553,7 @@ func clusterFailure(what string, err error) error {
 // completeMembers provides shell completion of member IDs.
 func (p *program) completeMembers(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return p.complete(cmd, func(ctx context.Context) []string {
-		c, _, err := p.cluster(ctx)
+		c, _, err := p.daemons.cluster(ctx)
 		if err != nil {
 			return nil
 		}

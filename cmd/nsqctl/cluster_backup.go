@@ -21,7 +21,7 @@ import (
 	"nsqraft/internal/durable"
 )
 
-func newClusterBackupCommand(p *program) *cobra.Command {
+func newClusterBackupCommand(cc *clusterCommands) *cobra.Command {
 	return &cobra.Command{
 		Use: "backup FILE", Short: "Back up the registry to a new FILE, or to stdout if FILE is -",
 		Example: examples("nsqctl cluster backup nsq-$(date +%F).backup"),
@@ -31,17 +31,17 @@ func newClusterBackupCommand(p *program) *cobra.Command {
 			"Otherwise it contains the state of the most up-to-date member, and the command\n" +
 			"prints a warning.",
 		Args: exactly("FILE"),
-		RunE: func(cmd *cobra.Command, args []string) error { return p.backup(cmd.Context(), args[0]) },
+		RunE: func(cmd *cobra.Command, args []string) error { return cc.backup(cmd.Context(), args[0]) },
 	}
 }
 
 // backup writes a registry backup to the file name, or to stdout for "-". The file appears
 // atomically and must not exist.
-func (p *program) backup(ctx context.Context, name string) error {
+func (cc *clusterCommands) backup(ctx context.Context, name string) error {
 	if name == "" {
 		return usageError("specify a file name such as nsq-$(date +%F).backup, or - for stdout", "FILE must not be empty")
 	}
-	c, at, err := p.cluster(ctx)
+	c, at, err := cc.daemons.cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (p *program) backup(ctx context.Context, name string) error {
 		}
 	}
 	if name == "-" {
-		return p.writeBackup(ctx, from, name, p.stdout)
+		return cc.writeBackup(ctx, from, name, cc.console.stdout)
 	}
 	if _, err := os.Lstat(name); err == nil {
 		return &failure{exitFailed, fmt.Errorf("%s already exists", name), "choose a new file name, such as nsq-$(date +%F).backup"}
@@ -63,7 +63,7 @@ func (p *program) backup(ctx context.Context, name string) error {
 	}
 	defer os.Remove(unfinished.Name())
 	defer unfinished.Close()
-	if err := p.writeBackup(ctx, from, name, unfinished); err != nil {
+	if err := cc.writeBackup(ctx, from, name, unfinished); err != nil {
 		return err
 	}
 	if err := errors.Join(unfinished.Sync(), unfinished.Close()); err != nil {
@@ -99,7 +99,7 @@ func (t *target) Write(p []byte) (n int, err error) {
 
 // writeBackup streams a backup to w from the first member in from that supports backups. It
 // verifies the stream and reports a summary.
-func (p *program) writeBackup(ctx context.Context, from []string, name string, w io.Writer) error {
+func (cc *clusterCommands) writeBackup(ctx context.Context, from []string, name string, w io.Writer) error {
 	copied, checked := io.Pipe()
 	about, damaged := new(cluster.Backup), make(chan error, 1)
 	go func() {
@@ -113,7 +113,7 @@ func (p *program) writeBackup(ctx context.Context, from []string, name string, w
 	}()
 	file, err := &target{Writer: w}, error(clusterinfo.ErrNotClustered)
 	for i := 0; i < len(from) && errors.Is(err, clusterinfo.ErrNotClustered); i++ {
-		err = p.client.Backup(ctx, from[i], io.MultiWriter(file, checked))
+		err = cc.daemons.client.Backup(ctx, from[i], io.MultiWriter(file, checked))
 	}
 	checked.CloseWithError(err)
 	if wrong := <-damaged; err == nil {
@@ -125,14 +125,14 @@ func (p *program) writeBackup(ctx context.Context, from []string, name string, w
 	if err != nil {
 		return clusterFailure("back up the registry", err)
 	}
-	p.note("%s: %s, %s, as of log entry %d, from %s", name, render.Plural(about.Topics, "topic"), render.Plural(about.Channels, "channel"), about.Index, about.NodeID)
+	cc.console.note("%s: %s, %s, as of log entry %d, from %s", name, render.Plural(about.Topics, "topic"), render.Plural(about.Channels, "channel"), about.Index, about.NodeID)
 	if !about.Consistent {
-		p.note("the cluster has no leader, so the latest registrations may be missing from the backup")
+		cc.console.note("the cluster has no leader, so the latest registrations may be missing from the backup")
 	}
 	return nil
 }
 
-func newClusterRestoreCommand(p *program) *cobra.Command {
+func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 	var yes, dry, foreign bool
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Restore missing registry entries from FILE, or from stdin if FILE is -",
@@ -147,38 +147,38 @@ func newClusterRestoreCommand(p *program) *cobra.Command {
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			backup, err := p.readBackup(ctx, args[0])
+			backup, err := cc.readBackup(ctx, args[0])
 			if err != nil {
 				return err
 			}
-			_, at, err := p.cluster(ctx)
+			_, at, err := cc.daemons.cluster(ctx)
 			if err != nil {
 				return err
 			}
-			plan, err := p.client.Restore(ctx, at, backup, true, foreign)
+			plan, err := cc.daemons.client.Restore(ctx, at, backup, true, foreign)
 			if err != nil {
 				return restoreFailure(err)
 			}
-			p.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), render.Duration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
-			p.note("to restore: %s", broughtBack(plan))
-			p.noteSkipped(plan.Skipped)
+			cc.console.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), render.Duration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
+			cc.console.note("to restore: %s", broughtBack(plan))
+			cc.noteSkipped(plan.Skipped)
 			if dry {
-				p.note("nothing was changed (--dry-run)")
-				return p.showRestored(plan)
+				cc.console.note("nothing was changed (--dry-run)")
+				return cc.showRestored(plan)
 			}
 			if len(plan.Topics)+len(plan.Channels)+len(plan.Paused)+plan.Journal+plan.Notices == 0 {
-				return p.showRestored(plan)
+				return cc.showRestored(plan)
 			}
-			if err := p.confirm(ctx, yes, "Restore the backup?"); err != nil {
+			if err := cc.console.confirm(ctx, yes, "Restore the backup?"); err != nil {
 				return err
 			}
-			done, err := p.client.Restore(ctx, at, backup, false, foreign)
+			done, err := cc.daemons.client.Restore(ctx, at, backup, false, foreign)
 			if err != nil {
 				return restoreFailure(err)
 			}
-			p.record(ctx, []string{at}, cluster.Event{Action: "restore_registry"}, "restored "+broughtBack(done)+" from a backup")
-			p.note("done")
-			return p.showRestored(done)
+			cc.audit.record(ctx, []string{at}, cluster.Event{Action: "restore_registry"}, "restored "+broughtBack(done)+" from a backup")
+			cc.console.note("done")
+			return cc.showRestored(done)
 		},
 	}
 	addConsent(cmd, &yes, &dry)
@@ -188,12 +188,12 @@ func newClusterRestoreCommand(p *program) *cobra.Command {
 
 // readBackup reads a backup from the file name, or from stdin for "-". It verifies the backup
 // locally, before any request or prompt.
-func (p *program) readBackup(ctx context.Context, name string) (content []byte, err error) {
+func (cc *clusterCommands) readBackup(ctx context.Context, name string) (content []byte, err error) {
 	switch name {
 	case "":
 		return nil, usageError("specify a file written by nsqctl cluster backup, or - for stdin", "FILE must not be empty")
 	case "-":
-		in := command.NewInput(ctx, p.stdin)
+		in := command.NewInput(ctx, cc.console.stdin)
 		defer in.Close()
 		name = "stdin"
 		content, err = io.ReadAll(in)
@@ -244,7 +244,7 @@ func broughtBack(r *cluster.Restored) string {
 }
 
 // noteSkipped reports the records that a restore leaves out, with the reasons.
-func (p *program) noteSkipped(s cluster.Skipped) {
+func (cc *clusterCommands) noteSkipped(s cluster.Skipped) {
 	for _, kind := range []struct {
 		count        int
 		noun, reason string
@@ -255,18 +255,18 @@ func (p *program) noteSkipped(s cluster.Skipped) {
 		{s.Copies, "replica assignment", "running nsqds report their replicas again; for a lost nsqd, use nsqctl nsqd takeover"},
 	} {
 		if kind.count > 0 {
-			p.note("skipping %s: %s", render.Plural(kind.count, kind.noun), kind.reason)
+			cc.console.note("skipping %s: %s", render.Plural(kind.count, kind.noun), kind.reason)
 		}
 	}
 }
 
 // showRestored prints r in the machine-readable formats. For tables, the notes on stderr are
 // sufficient.
-func (p *program) showRestored(r *cluster.Restored) error {
-	if p.output == "table" || p.output == "wide" {
+func (cc *clusterCommands) showRestored(r *cluster.Restored) error {
+	if cc.console.output == "table" || cc.console.output == "wide" {
 		return nil
 	}
-	return p.write(&render.Page{Value: r, Rows: []cluster.Restored{*r}})
+	return cc.console.write(&render.Page{Value: r, Rows: []cluster.Restored{*r}})
 }
 
 func restoreFailure(err error) error {

@@ -15,7 +15,7 @@ import (
 	"nsqraft/internal/judge"
 )
 
-func newClusterRecoverCommand(p *program) *cobra.Command {
+func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 	var yes, dry bool
 	cmd := &cobra.Command{
 		Use: "recover [MEMBER]", Short: "Force a new cluster from a surviving member after a permanent loss of quorum",
@@ -27,11 +27,11 @@ func newClusterRecoverCommand(p *program) *cobra.Command {
 			"Afterwards, start the other members with an empty --data-path so that they join.\n" +
 			"Add --join=ADDRESS if their --initial-cluster does not list the survivor.",
 		Args:              between(0, "MEMBER"),
-		ValidArgsFunction: p.completeMembers,
+		ValidArgsFunction: cc.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
 			// A leader that has just lost its quorum takes a moment to step down.
-			c, err := p.clusterWhen(ctx, p.timeout, func(c *clusterinfo.Cluster) string {
+			c, err := cc.daemons.clusterWhen(ctx, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
 				if c.Leader != "" && judge.Answering(c) < judge.Quorum(c.Voters) {
 					return c.Leader + " still reports itself as the leader, although no quorum is reachable"
 				}
@@ -45,29 +45,29 @@ func newClusterRecoverCommand(p *program) *cobra.Command {
 				return err
 			}
 			others := othersThan(c, survivor)
-			p.note("%s will form a new single-member cluster with %s and all other data up to log entry %d", survivor.ID, render.Plural(int(survivor.Topics), "topic"), survivor.LastLogIndex)
-			own, err := p.client.Cluster(ctx, survivor.HTTPAddress)
+			cc.console.note("%s will form a new single-member cluster with %s and all other data up to log entry %d", survivor.ID, render.Plural(int(survivor.Topics), "topic"), survivor.LastLogIndex)
+			own, err := cc.daemons.client.Cluster(ctx, survivor.HTTPAddress)
 			if err != nil {
 				return clusterFailure("read the status of "+survivor.ID, err)
 			}
 			join := joinFlag(own, survivor)
-			p.note("%s must not restart with the old --data-path: start each with an empty directory and %s instead of --initial-cluster; members already waiting with an empty directory join automatically", others, join)
+			cc.console.note("%s must not restart with the old --data-path: start each with an empty directory and %s instead of --initial-cluster; members already waiting with an empty directory join automatically", others, join)
 			if dry {
-				p.note("nothing was changed (--dry-run)")
+				cc.console.note("nothing was changed (--dry-run)")
 				return nil
 			}
-			if err := p.confirm(ctx, yes, "Discard any changes that are stored only on "+others+"?"); err != nil {
+			if err := cc.console.confirm(ctx, yes, "Discard any changes that are stored only on "+others+"?"); err != nil {
 				return err
 			}
-			if err := p.client.RecoverMember(ctx, survivor.HTTPAddress); err != nil {
+			if err := cc.daemons.client.RecoverMember(ctx, survivor.HTTPAddress); err != nil {
 				return clusterFailure("recover "+survivor.ID, err)
 			}
-			recovered, err := p.awaitAlone(ctx, survivor)
+			recovered, err := cc.awaitAlone(ctx, survivor)
 			if err != nil {
 				return err
 			}
 			if m, err := memberOf(recovered, survivor.ID); err == nil && join != "--join="+m.Address {
-				p.note("%s has a new Raft address: start %s with an empty --data-path and --join=%s", survivor.ID, others, m.Address)
+				cc.console.note("%s has a new Raft address: start %s with an empty --data-path and --join=%s", survivor.ID, others, m.Address)
 			}
 			return nil
 		},
@@ -157,13 +157,13 @@ func joinFlag(own *clusterinfo.Cluster, survivor *clusterinfo.Member) string {
 
 // awaitAlone waits until survivor is the leader of a single-member cluster, and returns the
 // status of that cluster.
-func (p *program) awaitAlone(ctx context.Context, survivor *clusterinfo.Member) (*clusterinfo.Cluster, error) {
+func (cc *clusterCommands) awaitAlone(ctx context.Context, survivor *clusterinfo.Member) (*clusterinfo.Cluster, error) {
 	waiting, cancel := context.WithTimeout(ctx, recoverWait)
 	defer cancel()
 	for {
-		c, err := p.client.Cluster(waiting, survivor.HTTPAddress)
+		c, err := cc.daemons.client.Cluster(waiting, survivor.HTTPAddress)
 		if err == nil && c.Leader == survivor.ID && c.Voters == 1 {
-			p.note("%s is the leader and accepts registrations again", survivor.ID)
+			cc.console.note("%s is the leader and accepts registrations again", survivor.ID)
 			return c, nil
 		}
 		select {

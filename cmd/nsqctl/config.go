@@ -47,7 +47,10 @@ func appNames() string {
 	return strings.Join(names, ", ")
 }
 
-func newConfigCommand(p *program) *cobra.Command {
+// configCommands implements the subcommands of nsqctl config, which contact no daemon.
+type configCommands struct{ console *console }
+
+func newConfigCommand(cc *configCommands) *cobra.Command {
 	name, secrets := "", false
 	check := &cobra.Command{
 		Use: "check FILE", Short: "Validate a daemon's configuration file",
@@ -56,7 +59,7 @@ func newConfigCommand(p *program) *cobra.Command {
 			"with the environment variables. Unknown keys are errors here, although the\n" +
 			"daemons only warn about them. Exits with code 1 if there is a problem.",
 		Args: exactly("FILE"),
-		RunE: func(cmd *cobra.Command, args []string) error { return p.checkConfig(args[0], name) },
+		RunE: func(cmd *cobra.Command, args []string) error { return cc.checkConfig(args[0], name) },
 	}
 	show := &cobra.Command{
 		Use: "show FILE", Short: "Show the effective value and the source of each option",
@@ -66,7 +69,7 @@ func newConfigCommand(p *program) *cobra.Command {
 			"unless --show-secrets is set.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return p.show(cmd.Context(), func(context.Context) (*render.Page, error) { return p.configPage(args[0], name, secrets) })
+			return cc.console.show(cmd.Context(), func(context.Context) (*render.Page, error) { return cc.configPage(args[0], name, secrets) })
 		},
 	}
 	for _, cmd := range []*cobra.Command{check, show} {
@@ -77,19 +80,19 @@ func newConfigCommand(p *program) *cobra.Command {
 		Use: "example DAEMON", Short: "Print a configuration file with all options and their defaults commented out",
 		Example: examples("nsqctl config example nsqd > nsqd.cfg"),
 		Args:    exactly("DAEMON"), ValidArgs: strings.Split(appNames(), ", "),
-		RunE: func(_ *cobra.Command, args []string) error { return p.exampleConfig(args[0]) },
+		RunE: func(_ *cobra.Command, args []string) error { return cc.exampleConfig(args[0]) },
 	}
 	return group("config", "Validate, inspect and generate configuration files", check, show, example)
 }
 
 // exampleConfig prints a configuration file for the daemon name, with every option commented
 // out.
-func (p *program) exampleConfig(name string) error {
+func (cc *configCommands) exampleConfig(name string) error {
 	i := slices.IndexFunc(apps, func(a app) bool { return a.name == name })
 	if i < 0 {
 		return usageError("", "DAEMON must be one of %s, not %q", appNames(), name)
 	}
-	fmt.Fprintf(p.stdout, "# Options of %s. Flags and environment variables override this file.\n", name)
+	fmt.Fprintf(cc.console.stdout, "# Options of %s. Flags and environment variables override this file.\n", name)
 	for _, s := range apps[i].settings() {
 		if s.Key == "" {
 			continue
@@ -98,7 +101,7 @@ func (p *program) exampleConfig(name string) error {
 		if _, err := strconv.ParseFloat(value, 64); err != nil && value != "true" && value != "false" {
 			value = strconv.Quote(value)
 		}
-		fmt.Fprintf(p.stdout, "\n# %s\n#%s = %s\n", strings.ReplaceAll(s.Usage, "\n", "\n# "), s.Key, value)
+		fmt.Fprintf(cc.console.stdout, "\n# %s\n#%s = %s\n", strings.ReplaceAll(s.Usage, "\n", "\n# "), s.Key, value)
 	}
 	return nil
 }
@@ -124,7 +127,7 @@ type settled struct {
 }
 
 // readConfig evaluates file for the daemon name. If name is empty, the daemon is detected.
-func (p *program) readConfig(file, name string) (*settled, error) {
+func (cc *configCommands) readConfig(file, name string) (*settled, error) {
 	// Reject pipes: the file is read more than once, and a pipe without a writer would block.
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
 		return nil, usageError("", "%s is not a regular file", file)
@@ -134,7 +137,7 @@ func (p *program) readConfig(file, name string) (*settled, error) {
 		return nil, err
 	}
 	opts := a.options()
-	settings, warnings, err := config.Describe(a.name, opts, file, p.env)
+	settings, warnings, err := config.Describe(a.name, opts, file, cc.console.env)
 	if settings == nil {
 		return nil, err
 	}
@@ -190,8 +193,8 @@ func (s *settled) hideSecrets() {
 	}
 }
 
-func (p *program) checkConfig(file, name string) error {
-	s, err := p.readConfig(file, name)
+func (cc *configCommands) checkConfig(file, name string) error {
+	s, err := cc.readConfig(file, name)
 	if err != nil {
 		return err
 	}
@@ -210,7 +213,7 @@ func (p *program) checkConfig(file, name string) error {
 			t.Line(render.Good, "%s is valid for %s: %s, %s", file, s.App, render.Plural(set, "option")+" set", render.Plural(len(s.Settings)-set, "default"))
 		}
 	}}
-	if err := p.write(pg); err != nil {
+	if err := cc.console.write(pg); err != nil {
 		return err
 	}
 	if n := len(s.Problems); n > 0 {
@@ -238,8 +241,8 @@ var settingColumns = []render.Column[config.Setting]{
 	{Name: "MEANING", Wide: true, Cell: func(s config.Setting) render.Cell { return render.Cell{Text: s.Usage} }},
 }
 
-func (p *program) configPage(file, name string, secrets bool) (*render.Page, error) {
-	s, err := p.readConfig(file, name)
+func (cc *configCommands) configPage(file, name string, secrets bool) (*render.Page, error) {
+	s, err := cc.readConfig(file, name)
 	if err != nil {
 		return nil, err
 	}

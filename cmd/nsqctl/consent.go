@@ -23,17 +23,17 @@ func addConsent(cmd *cobra.Command, yes, dry *bool) {
 
 // confirm returns nil if yes is set, or if the user answers question with "yes" before ctx is
 // cancelled. Without yes, it requires a terminal.
-func (p *program) confirm(ctx context.Context, yes bool, question string) error {
+func (con *console) confirm(ctx context.Context, yes bool, question string) error {
 	if yes {
 		return nil
 	}
-	if !p.interactive() {
+	if !con.interactive() {
 		return &failure{exitUsage, errors.New("cannot ask for confirmation without a terminal"), "add --yes to confirm, or --dry-run to preview the change"}
 	}
-	fmt.Fprintf(p.stderr, "%s Type yes to continue: ", render.Escape(question))
-	if !saysYes(ctx, p.stdin) {
+	fmt.Fprintf(con.stderr, "%s Type yes to continue: ", render.Escape(question))
+	if !saysYes(ctx, con.stdin) {
 		if ctx.Err() != nil {
-			fmt.Fprintln(p.stderr) // end the prompt's line
+			fmt.Fprintln(con.stderr) // end the prompt's line
 		}
 		return &failure{exitFailed, errors.New("nothing was changed"), ""}
 	}
@@ -57,7 +57,7 @@ func (p *program) complete(cmd *cobra.Command, words func(context.Context) []str
 	if p.settle(cmd) != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	p.timeout = min(p.timeout, completeTimeout)
+	p.daemons.timeout = min(p.daemons.timeout, completeTimeout)
 	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 	defer cancel()
 	return words(ctx), cobra.ShellCompDirectiveNoFileComp

@@ -6,7 +6,7 @@ import (
 	"nsqraft/cmd/nsqctl/internal/devcluster"
 )
 
-func newDevCommand(p *program) *cobra.Command {
+func newDevCommand(con *console) *cobra.Command {
 	var o devcluster.Options
 	cmd := &cobra.Command{
 		Use:   "dev",
@@ -31,7 +31,7 @@ leader, the time until the next committed write, and the number of failed lookup
 			if err := o.Validate(); err != nil {
 				return usageError("", "%w", err)
 			}
-			return devcluster.Run(cmd.Context(), o, p.stdin, p.stdout, p.stderr)
+			return devcluster.Run(cmd.Context(), o, con.stdin, con.stdout, con.stderr)
 		},
 	}
 	flags := cmd.Flags()

@@ -37,7 +37,7 @@ func newDoctorCommand(p *program) *cobra.Command {
 			"Exits with code 1 if a check fails, and with code 3 if no nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.examine(ctx, folder, nsqds) })
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.examine(ctx, folder, nsqds) })
 		},
 	}
 	cmd.Flags().StringVar(&folder, "data-path", "", "also measure the fsync latency in this local `directory`")
@@ -47,7 +47,8 @@ func newDoctorCommand(p *program) *cobra.Command {
 
 // A doctor collects findings.
 type doctor struct {
-	p        *program
+	daemons  *daemonClient
+	health   *healthChecker
 	findings []finding
 }
 
@@ -65,7 +66,7 @@ func (d *doctor) fail(check, subject, hint, format string, args ...any) {
 
 // examine runs all checks and returns the output of doctor.
 func (p *program) examine(ctx context.Context, folder string, nsqds []string) (*render.Page, error) {
-	d := &doctor{p: p, findings: []finding{}}
+	d := &doctor{daemons: p.daemons, health: p.health, findings: []finding{}}
 	if folder != "" {
 		d.folder(folder)
 	}
@@ -84,8 +85,8 @@ func (p *program) examine(ctx context.Context, folder string, nsqds []string) (*
 	case err != nil:
 		return nil, err
 	default:
-		p.hearNotices(ctx)
-		p.hearPast(ctx, v)
+		p.health.hearNotices(ctx)
+		p.health.hearPast(ctx, v)
 		d.judged(v)
 		d.broadcast(ctx, v)
 		d.clocks(ctx, v)
@@ -148,7 +149,7 @@ var checks = map[string]string{
 // judged adds the judge's problems as findings. Notes and silenced problems are warnings, and
 // all others are failures. Silenced problems have no hint.
 func (d *doctor) judged(v *clusterinfo.View) {
-	open, known := d.p.judge.Look(v).Aside(d.p.notices)
+	open, known := d.health.judge.Look(v).Aside(d.health.notices)
 	for _, p := range open {
 		add := d.fail
 		if p.Severity == judge.Note {

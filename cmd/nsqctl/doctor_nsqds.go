@@ -18,7 +18,7 @@ import (
 // broadcast checks that each nsqd's advertised TCP address is reachable.
 func (d *doctor) broadcast(ctx context.Context, v *clusterinfo.View) {
 	dialled := make([]error, len(v.Nodes))
-	each(len(v.Nodes), func(i int) { dialled[i] = d.p.dial(ctx, v.Nodes[i].TCPAddress()) })
+	each(len(v.Nodes), func(i int) { dialled[i] = d.daemons.dial(ctx, v.Nodes[i].TCPAddress()) })
 	for i, n := range v.Nodes {
 		if n.GoneSince.IsZero() || !n.Stale() {
 			d.address(v, n, dialled[i])
@@ -27,8 +27,8 @@ func (d *doctor) broadcast(ctx context.Context, v *clusterinfo.View) {
 }
 
 // dial returns nil if address accepts a TCP connection.
-func (p *program) dial(ctx context.Context, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, p.timeout))
+func (dc *daemonClient) dial(ctx context.Context, address string) error {
+	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, dc.timeout))
 	defer cancel()
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "tcp", address)
@@ -43,7 +43,7 @@ func (p *program) dial(ctx context.Context, address string) error {
 func (d *doctor) address(v *clusterinfo.View, n *clusterinfo.Node, err error) {
 	subject := "nsqd " + n.Address
 	const hint = "set the nsqd's --broadcast-address to a name or address that consumers can reach, and --broadcast-tcp-port if the port differs; nsqlookupd returns these values to consumers"
-	at := hostOf(d.p.client.Asked(n.Address))
+	at := hostOf(d.daemons.client.Asked(n.Address))
 	switch {
 	case errors.As(err, new(*net.DNSError)) && at != hostOf(n.Address):
 		d.warn("broadcast", subject, fmt.Sprintf("no action is needed unless consumers run on this host; they must be able to resolve the name, for example through the line \"%s %s\" in /etc/hosts", at, n.BroadcastAddress),
@@ -94,7 +94,7 @@ func (d *doctor) clocks(ctx context.Context, v *clusterinfo.View) {
 	}
 	skews := make([]time.Duration, len(addresses))
 	known := make([]bool, len(addresses))
-	each(len(addresses), func(i int) { skews[i], known[i] = d.p.skew(ctx, addresses[i]) })
+	each(len(addresses), func(i int) { skews[i], known[i] = d.daemons.skew(ctx, addresses[i]) })
 	wrong := false
 	for i, subject := range subjects {
 		if known[i] && skews[i].Abs() > judge.DateSkew {
@@ -113,10 +113,10 @@ func (d *doctor) clocks(ctx context.Context, v *clusterinfo.View) {
 }
 
 // skew returns how far a daemon's clock is ahead of the local clock, to within about a second.
-func (p *program) skew(ctx context.Context, address string) (skew time.Duration, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, p.timeout))
+func (dc *daemonClient) skew(ctx context.Context, address string) (skew time.Duration, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, dc.timeout))
 	defer cancel()
-	f, err := p.fetch(ctx, address, "/ping", 1<<10)
+	f, err := dc.fetch(ctx, address, "/ping", 1<<10)
 	if err != nil || f.date.IsZero() {
 		return 0, false
 	}

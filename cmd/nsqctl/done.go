@@ -82,12 +82,12 @@ var doneColumns = []render.Column[done]{
 
 // showDone prints the results of actions. It returns a failure if any request failed or has an
 // unknown outcome.
-func (p *program) showDone(all []done) error {
-	return p.showDoneIn(all, func(t *render.Writer) { render.Table(t, doneColumns, all) })
+func (con *console) showDone(all []done) error {
+	return con.showDoneIn(all, func(t *render.Writer) { render.Table(t, doneColumns, all) })
 }
 
 // showDoneIn is like showDone with a custom table.
-func (p *program) showDoneIn(all []done, table func(t *render.Writer)) error {
+func (con *console) showDoneIn(all []done, table func(t *render.Writer)) error {
 	asked, failed, unknown := 0, 0, 0
 	var first error
 	for _, d := range all {
@@ -99,11 +99,11 @@ func (p *program) showDoneIn(all []done, table func(t *render.Writer)) error {
 		}
 		for _, o := range d.Results {
 			if o.Error != "" {
-				p.note("%s: %s %s: %s", d.Action, o.Kind, o.Address, o.Error)
+				con.note("%s: %s %s: %s", d.Action, o.Kind, o.Address, o.Error)
 			}
 		}
 	}
-	err := p.write(&render.Page{Value: all, Text: table})
+	err := con.write(&render.Page{Value: all, Text: table})
 	switch {
 	case err != nil:
 		return err

@@ -37,9 +37,9 @@ func TestUnknownOutcomesAreNoFailures(t *testing.T) {
 		{[]clusterinfo.Result{well, failed, unknown}, exitPartial, "FAILED on 1, UNKNOWN on 1 of 3 daemons", "the outcome of 1 of 3 requests is unknown"},
 	} {
 		var out strings.Builder
-		p := &program{output: "json", stdout: &out, stderr: io.Discard}
+		con := &console{output: "json", stdout: &out, stderr: io.Discard}
 		d := newDone("empty_channel", "t", "c", tt.results)
-		err := p.showDone([]done{d})
+		err := con.showDone([]done{d})
 		code, says := exitOK, ""
 		if f, ok := errors.AsType[*failure](err); ok {
 			code, says = f.code, f.Error()

@@ -26,8 +26,8 @@ type fetched struct {
 
 // fetch sends a GET request for a path that package clusterinfo does not cover. If the body
 // exceeds most bytes, it returns the truncated response and errCut.
-func (p *program) fetch(ctx context.Context, address, path string, most int64) (*fetched, error) {
-	address = p.client.Asked(address)
+func (dc *daemonClient) fetch(ctx context.Context, address, path string, most int64) (*fetched, error) {
+	address = dc.client.Asked(address)
 	if !strings.Contains(address, "://") {
 		address = "http://" + address
 	}
@@ -37,7 +37,7 @@ func (p *program) fetch(ctx context.Context, address, path string, most int64) (
 	}
 	req.Header.Set("User-Agent", "nsqctl/"+version.Version)
 	start := time.Now()
-	resp, err := p.http.Do(req)
+	resp, err := dc.http.Do(req)
 	if err != nil {
 		return nil, err
 	}

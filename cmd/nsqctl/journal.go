@@ -24,24 +24,30 @@ const (
 	mostRecorded = 20
 )
 
+// An auditLog records the user's actions in the cluster's audit log.
+type auditLog struct {
+	console *console // receives the warning if an action cannot be recorded
+	daemons *daemonClient
+}
+
 // record writes an action to the cluster's audit log, which every nsqadmin displays. text is a
 // sentence without its subject, which is the user. A failure is only reported on stderr.
 // Upstream nsqlookupds have no audit log and are ignored.
-func (p *program) record(ctx context.Context, lookupds []string, e cluster.Event, text string) {
-	if err := p.enter(ctx, lookupds, e, text); err != nil {
-		p.note("the action was performed but could not be recorded in the audit log: %v", err)
+func (al *auditLog) record(ctx context.Context, lookupds []string, e cluster.Event, text string) {
+	if err := al.enter(ctx, lookupds, e, text); err != nil {
+		al.console.note("the action was performed but could not be recorded in the audit log: %v", err)
 	}
 }
 
 // enter is like record but returns the error instead of printing it.
-func (p *program) enter(ctx context.Context, lookupds []string, e cluster.Event, text string) error {
+func (al *auditLog) enter(ctx context.Context, lookupds []string, e cluster.Event, text string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), journalTimeout)
 	defer cancel()
 	e.At, e.Kind, e.User = time.Now(), "action", operatorName()
 	e.ID, e.Text = uint64(e.At.UnixMilli()), e.User+" "+text
 	entry, err := json.Marshal(e)
 	if err == nil {
-		err = p.client.Record(ctx, lookupds, rand.Text(), entry)
+		err = al.daemons.client.Record(ctx, lookupds, rand.Text(), entry)
 	}
 	if errors.Is(err, clusterinfo.ErrNoJournal) {
 		return nil
@@ -65,13 +71,13 @@ func operatorName() string {
 var doneTo = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
 
 // recordDone writes the results of topic or channel actions to the audit log.
-func (p *program) recordDone(ctx context.Context, v *clusterinfo.View, all []done) {
-	lookupds, record := targets(v), p.record
+func (al *auditLog) recordDone(ctx context.Context, v *clusterinfo.View, all []done) {
+	lookupds, record := targets(v), al.record
 	if !slices.ContainsFunc(all, func(d done) bool { return len(d.Results) == 0 || d.Failed < len(d.Results) }) {
 		// Every request failed and is reported as such, so do not also report an audit log
 		// error.
 		record = func(ctx context.Context, lookupds []string, e cluster.Event, text string) {
-			p.enter(ctx, lookupds, e, text)
+			al.enter(ctx, lookupds, e, text)
 		}
 	}
 	if len(all) > mostRecorded {

@@ -37,7 +37,7 @@ func newKnownCommand(p *program) *cobra.Command {
 		Args: between(0, "KIND", "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return p.show(cmd.Context(), p.knownPage)
+				return p.console.show(cmd.Context(), p.knownPage)
 			}
 			if span < 0 {
 				return usageError("use --for=0 for a silence that never expires", "--for must be 0 or greater, not %v", span)
@@ -60,9 +60,9 @@ func (p *program) problems(ctx context.Context) (open []judge.Problem, known []j
 	if v, err = p.settledView(ctx, nil); err != nil {
 		return nil, nil, nil, err
 	}
-	p.hearNotices(ctx)
-	p.hearPast(ctx, v)
-	open, known = p.judge.Look(v).Aside(p.notices)
+	p.health.hearNotices(ctx)
+	p.health.hearPast(ctx, v)
+	open, known = p.health.judge.Look(v).Aside(p.health.notices)
 	return open, known, v, nil
 }
 
@@ -73,7 +73,7 @@ func (p *program) knownPage(ctx context.Context) (*render.Page, error) {
 	}
 	rows := toldKnown(known)
 	if len(rows) == 0 {
-		p.note("no problems are silenced")
+		p.console.note("no problems are silenced")
 	}
 	return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, knownColumns, rows) }}, nil
 }
@@ -116,9 +116,9 @@ func (p *program) setAside(ctx context.Context, subject string, n judge.Notice, 
 	}
 	for _, x := range all {
 		if withdraw {
-			err = errors.Join(err, p.client.WithdrawNotice(ctx, targets(v), x.ID()))
+			err = errors.Join(err, p.daemons.client.WithdrawNotice(ctx, targets(v), x.ID()))
 		} else {
-			err = errors.Join(err, p.client.Acknowledge(ctx, targets(v), x.ID(), text))
+			err = errors.Join(err, p.daemons.client.Acknowledge(ctx, targets(v), x.ID(), text))
 		}
 	}
 	if errors.Is(err, clusterinfo.ErrNoJournal) {
@@ -132,7 +132,7 @@ func (p *program) setAside(ctx context.Context, subject string, n judge.Notice, 
 		e.Action, did = "withdraw_notice", "removed the silence on "
 	}
 	what := fmt.Sprintf("%s of %s", render.Plural(len(all), "problem"), subject)
-	p.record(ctx, targets(v), e, did+what)
-	p.note("%s: %s", map[bool]string{false: "silenced", true: "no longer silenced"}[withdraw], what)
+	p.audit.record(ctx, targets(v), e, did+what)
+	p.console.note("%s: %s", map[bool]string{false: "silenced", true: "no longer silenced"}[withdraw], what)
 	return nil
 }

@@ -13,8 +13,9 @@
 //
 // Each command group is in the file of the same name. The other main files are:
 //
-//	root.go          global flags, exit codes, errors and hints
-//	connect.go       daemon discovery and polling
+//	root.go          the program, global flags and exit codes
+//	console.go       pages on stdout; notes, errors and hints on stderr
+//	connect.go       daemon discovery; view.go: polling the daemons
 //	fetch.go         raw GET requests for endpoints that package clusterinfo does not cover
 //	consent.go       --yes, --dry-run and the confirmation prompt
 //	action.go        actions shared by topics and channels; done.go: their results

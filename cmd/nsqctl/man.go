@@ -11,7 +11,7 @@ import (
 	"nsqraft/internal/version"
 )
 
-func newManCommand(p *program) *cobra.Command {
+func newManCommand(con *console) *cobra.Command {
 	return &cobra.Command{
 		Use: "man DIR", Short: "Write the man pages for nsqctl and the daemons to a directory",
 		Example: examples("nsqctl man ./man"),
@@ -30,7 +30,7 @@ func newManCommand(p *program) *cobra.Command {
 					return fmt.Errorf("write the man pages: %w", err)
 				}
 			}
-			p.note("to read the main page, run: man -l %s/nsqctl.1", args[0])
+			con.note("to read the main page, run: man -l %s/nsqctl.1", args[0])
 			return nil
 		},
 	}

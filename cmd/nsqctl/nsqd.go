@@ -26,14 +26,14 @@ func newNSQDCommand(p *program, name, short string) *cobra.Command {
 			Example: examples("nsqctl nsqd ls", "nsqctl nsqd ls -o wide"),
 			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+				return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 					v, err := p.nsqdView(ctx)
 					if err != nil {
 						return nil, err
 					}
 					rows := nsqdRows(v)
 					if len(rows) == 0 {
-						p.note("no nsqds")
+						p.console.note("no nsqds")
 					}
 					return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, nsqdColumns, rows) }, Err: missing(v)}, nil
 				})
@@ -44,7 +44,7 @@ func newNSQDCommand(p *program, name, short string) *cobra.Command {
 			Example: examples("nsqctl nsqd describe queue1:4151"),
 			Args:    exactly("NSQD"), ValidArgsFunction: p.completeNSQDs,
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.nsqdPage(ctx, args[0]) })
+				return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.nsqdPage(ctx, args[0]) })
 			},
 		},
 		newDrainCommand(p), newCopiesCommand(p), newTakeoverCommand(p),
@@ -156,7 +156,7 @@ var nsqdColumns = []render.Column[nsqdRow]{
 // nsqdView returns the View for the nsqd commands. It queries every nsqlookupd only for the
 // output formats that show which of them list an nsqd.
 func (p *program) nsqdView(ctx context.Context) (*clusterinfo.View, error) {
-	if p.output == "table" {
+	if p.console.output == "table" {
 		return p.view(ctx)
 	}
 	return p.viewAll(ctx)
@@ -291,9 +291,9 @@ func newDrainCommand(p *program) *cobra.Command {
 		Args: exactly("NSQD"), ValidArgsFunction: p.completeNSQDs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			drain := p.client.Drain
+			drain := p.daemons.client.Drain
 			if handOver {
-				drain = p.client.HandOver
+				drain = p.daemons.client.HandOver
 			}
 			if scaledIn {
 				return p.leavePod(ctx, args[0], drain)
@@ -308,18 +308,18 @@ func newDrainCommand(p *program) *cobra.Command {
 			}
 			plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.", n.Address, render.Plural(int(n.Depth), "message"), render.Count(n.InFlight), render.Plural(int(n.Clients), "consumer"))
 			if dry {
-				p.note("%s", plan)
-				p.note("nothing was changed (--dry-run)")
+				p.console.note("%s", plan)
+				p.console.note("nothing was changed (--dry-run)")
 				return nil
 			}
-			if err := p.confirm(ctx, yes, plan); err != nil {
+			if err := p.console.confirm(ctx, yes, plan); err != nil {
 				return err
 			}
 			if err := drain(ctx, n.Address); err != nil {
 				return drainFailure(err)
 			}
-			p.record(ctx, targets(v), cluster.Event{Action: "drain_nsqd", Node: n.Address}, "began to drain nsqd "+n.Address)
-			p.note("%s is draining", n.Address)
+			p.audit.record(ctx, targets(v), cluster.Event{Action: "drain_nsqd", Node: n.Address}, "began to drain nsqd "+n.Address)
+			p.console.note("%s is draining", n.Address)
 			if wait {
 				return p.awaitDrained(ctx, n.Address)
 			}
@@ -355,9 +355,9 @@ func drainFailure(err error) error {
 // remaining messages meanwhile.
 func (p *program) awaitDrained(ctx context.Context, address string) error {
 	for last := int64(-1); ; {
-		stats, err := p.client.Stats(ctx, address, clusterinfo.StatsFilter{})
+		stats, err := p.daemons.client.Stats(ctx, address, clusterinfo.StatsFilter{})
 		if notReached(err) {
-			p.note("%s has exited", address)
+			p.console.note("%s has exited", address)
 			return nil
 		}
 		if err == nil {
@@ -368,7 +368,7 @@ func (p *program) awaitDrained(ctx context.Context, address string) error {
 				}
 			}
 			if left != last {
-				p.note("%s: %s left in channels", address, render.Plural(int(left), "message"))
+				p.console.note("%s: %s left in channels", address, render.Plural(int(left), "message"))
 			}
 			last = left
 		}
@@ -386,7 +386,7 @@ func (p *program) completeNSQDs(cmd *cobra.Command, args []string, _ string) ([]
 		if len(args) > 0 {
 			return nil
 		}
-		producers, _ := p.client.Producers(ctx, p.lookupds)
+		producers, _ := p.daemons.client.Producers(ctx, p.daemons.lookupds)
 		var addresses []string
 		for _, n := range producers {
 			addresses = append(addresses, n.HTTPAddress())

@@ -28,14 +28,14 @@ func newCopiesCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl nsqd copies"),
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 				rows, v, err := p.copies(ctx)
 				if err != nil {
 					return nil, err
 				}
 				unasked := missing(v)
 				if len(rows) == 0 && unasked == nil {
-					p.note("no nsqd holds a replica; start nsqd with --copies=2 to enable message replication")
+					p.console.note("no nsqd holds a replica; start nsqd with --copies=2 to enable message replication")
 				}
 				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, copyColumns, rows) }, Err: unasked}, nil
 			})
@@ -85,7 +85,7 @@ func (p *program) copies(ctx context.Context) ([]copyRow, *clusterinfo.View, err
 	answers := make([]*cluster.Copies, len(v.Nodes))
 	each(len(v.Nodes), func(i int) {
 		if !v.Nodes[i].Stale() {
-			answers[i], _ = p.client.Copies(ctx, v.Nodes[i].Address) // fails on upstream nsqd, which has no replicas
+			answers[i], _ = p.daemons.client.Copies(ctx, v.Nodes[i].Address) // fails on upstream nsqd, which has no replicas
 		}
 	})
 	rows := []copyRow{}
@@ -146,14 +146,14 @@ func newTakeoverCommand(p *program) *cobra.Command {
 			}
 			plan := fmt.Sprintf("Make %s deliver the messages of %s, which was last seen %s ago?", r.Keeper, r.Owner, render.Duration(time.Since(r.Heard)))
 			if dry {
-				p.note("%s", plan)
-				p.note("nothing was changed (--dry-run)")
+				p.console.note("%s", plan)
+				p.console.note("nothing was changed (--dry-run)")
 				return nil
 			}
-			if err := p.confirm(ctx, yes, plan); err != nil {
+			if err := p.console.confirm(ctx, yes, plan); err != nil {
 				return err
 			}
-			n, err := p.client.TakeCopies(ctx, r.Keeper, r.ID)
+			n, err := p.daemons.client.TakeCopies(ctx, r.Keeper, r.ID)
 			if err != nil {
 				f := &failure{exitFailed, fmt.Errorf("fail over: %w", err), "it is safe to run the command again; messages that have already failed over are kept"}
 				if notReached(err) {
@@ -163,8 +163,8 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				}
 				return f
 			}
-			p.record(ctx, targets(v), cluster.Event{Action: "take_over", Node: r.Owner}, "failed over the messages of nsqd "+r.Owner+" to "+r.Keeper)
-			p.note("%s now delivers %s from %s", r.Keeper, render.Plural(n, "message"), r.Owner)
+			p.audit.record(ctx, targets(v), cluster.Event{Action: "take_over", Node: r.Owner}, "failed over the messages of nsqd "+r.Owner+" to "+r.Keeper)
+			p.console.note("%s now delivers %s from %s", r.Keeper, render.Plural(n, "message"), r.Owner)
 			return nil
 		},
 	}

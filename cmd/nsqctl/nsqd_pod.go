@@ -35,14 +35,14 @@ func (p *program) leavePod(ctx context.Context, address string, drain func(conte
 	if err != nil {
 		return err
 	}
-	asked, cancel := context.WithTimeout(ctx, p.timeout)
+	asked, cancel := context.WithTimeout(ctx, p.daemons.timeout)
 	defer cancel()
 	scaledIn, err := p.scaledIn(asked, accountFolder, name)
 	if err != nil {
 		return fmt.Errorf("ask Kubernetes whether the StatefulSet was scaled down: %w", err)
 	}
 	if !scaledIn {
-		p.note("not draining: the pod is not being removed by a scale-down")
+		p.console.note("not draining: the pod is not being removed by a scale-down")
 		return nil
 	}
 	if err := drain(asked, address); err != nil {
@@ -69,8 +69,8 @@ func (p *program) scaledIn(ctx context.Context, account, pod string) (bool, erro
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(files["ca.crt"]))
-	host, _ := p.env("KUBERNETES_SERVICE_HOST")
-	port, _ := p.env("KUBERNETES_SERVICE_PORT")
+	host, _ := p.console.env("KUBERNETES_SERVICE_HOST")
+	port, _ := p.console.env("KUBERNETES_SERVICE_PORT")
 	url := fmt.Sprintf("https://%s/apis/apps/v1/namespaces/%s/statefulsets/%s", net.JoinHostPort(host, port), files["namespace"], pod[:dash])
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

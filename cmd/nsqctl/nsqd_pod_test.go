@@ -37,10 +37,10 @@ func TestScaledIn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &program{env: func(name string) (string, bool) {
+	p := newProgram(&console{env: func(name string) (string, bool) {
 		value, ok := map[string]string{"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}[name]
 		return value, ok
-	}}
+	}})
 	give := func(token string) {
 		t.Helper()
 		ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})

@@ -14,22 +14,22 @@ import (
 // hearPast tells the judge when the current conditions began. nsqadmin knows this from
 // continuous polling, but a single View does not show it. Call hearPast before the judge
 // examines v.
-func (p *program) hearPast(ctx context.Context, v *clusterinfo.View) {
-	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, p.timeout))
+func (hc *healthChecker) hearPast(ctx context.Context, v *clusterinfo.View) {
+	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, hc.daemons.timeout))
 	defer cancel()
-	p.hearPauses(ctx, v)
-	p.hearUnfound(ctx, v)
+	hc.hearPauses(ctx, v)
+	hc.hearUnfound(ctx, v)
 }
 
 // hearPauses reads from the audit log when the paused topics and channels in v were paused.
-func (p *program) hearPauses(ctx context.Context, v *clusterinfo.View) {
+func (hc *healthChecker) hearPauses(ctx context.Context, v *clusterinfo.View) {
 	paused := func(t *clusterinfo.Topic) bool {
 		return t.Paused || slices.ContainsFunc(t.Channels, func(c *clusterinfo.Channel) bool { return c.Paused })
 	}
 	if !slices.ContainsFunc(v.Topics, paused) {
 		return
 	}
-	entries, _ := p.client.Journal(ctx, p.lookupds) // without an audit log, the times stay unknown
+	entries, _ := hc.daemons.client.Journal(ctx, hc.daemons.lookupds) // without an audit log, the times stay unknown
 	var done []cluster.Event
 	for _, entry := range entries {
 		var e cluster.Event
@@ -37,7 +37,7 @@ func (p *program) hearPauses(ctx context.Context, v *clusterinfo.View) {
 			done = append(done, e)
 		}
 	}
-	p.judge.PausedBy(done)
+	hc.judge.PausedBy(done)
 }
 
 // mostUnfound is the maximum number of problems that hearUnfound investigates.
@@ -45,7 +45,7 @@ const mostUnfound = 10
 
 // hearUnfound determines how long messages have been queued on nsqds that their consumers have
 // not discovered.
-func (p *program) hearUnfound(ctx context.Context, v *clusterinfo.View) {
+func (hc *healthChecker) hearUnfound(ctx context.Context, v *clusterinfo.View) {
 	unfound := slices.DeleteFunc(slices.Clone(new(judge.Judge).Look(v).Problems), func(q judge.Problem) bool {
 		return q.Kind != "consumers-elsewhere" && q.Kind != "channel-elsewhere"
 	})
@@ -53,8 +53,8 @@ func (p *program) hearUnfound(ctx context.Context, v *clusterinfo.View) {
 	each(len(unfound), func(i int) {
 		q := &unfound[i]
 		t := v.Topic(q.Topic)
-		if since := p.unfoundSince(ctx, t, q.Channel); !since.IsZero() {
-			p.judge.Remember(q.ID(), since)
+		if since := hc.unfoundSince(ctx, t, q.Channel); !since.IsZero() {
+			hc.judge.Remember(q.ID(), since)
 		}
 	})
 }
@@ -63,13 +63,13 @@ func (p *program) hearUnfound(ctx context.Context, v *clusterinfo.View) {
 // with unconsumed messages of channel, or of t itself if channel is empty. At that time the
 // nsqd was running and held a message, and a consumer was connected elsewhere. It returns zero
 // if the time is unknown.
-func (p *program) unfoundSince(ctx context.Context, t *clusterinfo.Topic, channel string) (since time.Time) {
+func (hc *healthChecker) unfoundSince(ctx context.Context, t *clusterinfo.Topic, channel string) (since time.Time) {
 	var nsqds []*clusterinfo.Node
 	for _, on := range t.Nodes {
 		nsqds = append(nsqds, on.Node)
 	}
 	var consumer time.Time // earliest connection time
-	for _, c := range p.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: t.Name, Channel: channel, Clients: true}) {
+	for _, c := range hc.daemons.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: t.Name, Channel: channel, Clients: true}) {
 		if at := time.Unix(c.Connected, 0); consumer.IsZero() || at.Before(consumer) {
 			consumer = at
 		}
@@ -78,7 +78,7 @@ func (p *program) unfoundSince(ctx context.Context, t *clusterinfo.Topic, channe
 		if consumer.IsZero() || on.Node.Stale() || !unserved(on.Stats, channel) {
 			continue
 		}
-		messages, _ := p.client.Messages(ctx, on.Node.Address, t.Name, channel, 1) // upstream nsqd cannot list messages
+		messages, _ := hc.daemons.client.Messages(ctx, on.Node.Address, t.Name, channel, 1) // upstream nsqd cannot list messages
 		for _, m := range messages {
 			at := latest(consumer, time.Unix(on.Node.Stats.StartTime, 0), time.Unix(0, m.Timestamp))
 			if since.IsZero() || at.Before(since) {

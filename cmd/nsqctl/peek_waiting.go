@@ -34,7 +34,7 @@ func (p *program) peekWaiting(ctx context.Context, l *look, channel string) erro
 	}
 	found, errs := p.messagesOf(ctx, t, channel, l.most)
 	slices.SortFunc(found, func(a, b *nsq.Message) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
-	show := &shower{l: l, json: p.output == "json", terminal: render.IsTerminal(p.stdout), text: &render.Writer{Coloured: p.coloured()}, out: p.stdout, end: func() {}}
+	show := &shower{l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout), text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: func() {}}
 	for _, m := range found[:min(len(found), l.most)] {
 		show.HandleMessage(m)
 	}
@@ -46,7 +46,7 @@ func (p *program) peekWaiting(ctx context.Context, l *look, channel string) erro
 		if channel != "" {
 			where += "/" + channel
 		}
-		p.note("no messages are queued in %s", where)
+		p.console.note("no messages are queued in %s", where)
 	}
 	if errs != nil {
 		return &failure{exitPartial, fmt.Errorf("the output is incomplete: %w", errs), ""}
@@ -59,7 +59,7 @@ func (p *program) messagesOf(ctx context.Context, t *clusterinfo.Topic, channel 
 	var mu sync.Mutex
 	each(len(t.Nodes), func(i int) {
 		n := t.Nodes[i].Node
-		messages, err := p.client.Messages(ctx, n.Address, t.Name, channel, most)
+		messages, err := p.daemons.client.Messages(ctx, n.Address, t.Name, channel, most)
 		mu.Lock()
 		defer mu.Unlock()
 		failed = errors.Join(failed, err)

@@ -9,6 +9,14 @@ import (
 	"nsqraft/internal/phrase"
 )
 
+// A healthChecker runs the health checks of package judge. It loads the silences and the
+// history that the checks need from the daemons.
+type healthChecker struct {
+	daemons *daemonClient
+	judge   judge.Judge             // keeps its history across --watch refreshes
+	notices map[string]judge.Notice // silences, by problem ID
+}
+
 // A problem is the output form of a problem that the judge found.
 type problem struct {
 	Severity judge.Severity `json:"severity"` // note, degraded or down
@@ -62,10 +70,10 @@ func newProblem(g judge.Group) problem {
 
 // hearNotices loads the silences and passes them to the judge. It ignores errors, because
 // upstream nsqlookupd has no silences.
-func (p *program) hearNotices(ctx context.Context) {
-	if kept, err := p.client.Notices(ctx, p.lookupds); err == nil {
-		p.notices = judge.Notices(kept)
-		p.judge.Noticed(p.notices)
+func (hc *healthChecker) hearNotices(ctx context.Context) {
+	if kept, err := hc.daemons.client.Notices(ctx, hc.daemons.lookupds); err == nil {
+		hc.notices = judge.Notices(kept)
+		hc.judge.Noticed(hc.notices)
 	}
 }
 

@@ -64,7 +64,7 @@ func newPubCommand(p *program) *cobra.Command {
 			if given {
 				return p.publish(cmd.Context(), &o, func(send func([]byte) error) error { return send([]byte(o.message)) })
 			}
-			in := p.stdin
+			in := p.console.stdin
 			if len(args) == 2 && args[1] != "-" {
 				f, err := command.Open(cmd.Context(), args[1])
 				if err != nil {
@@ -128,7 +128,7 @@ func (p *program) publish(ctx context.Context, o *publishing, messages func(send
 			return err
 		}
 	}
-	pub := &publisher{p: p, o: o, nsqds: nsqds, start: time.Now()}
+	pub := &publisher{daemons: p.daemons, o: o, nsqds: nsqds, start: time.Now()}
 	err := messages(func(body []byte) error {
 		for range o.count {
 			if err := pub.send(ctx, body); err != nil {
@@ -137,7 +137,7 @@ func (p *program) publish(ctx context.Context, o *publishing, messages func(send
 		}
 		return nil
 	})
-	p.note("published %s to %s in %s", render.Plural(pub.sent, "message"), o.topic, render.Duration(time.Since(pub.start)))
+	p.console.note("published %s to %s in %s", render.Plural(pub.sent, "message"), o.topic, render.Duration(time.Since(pub.start)))
 	return interrupted(ctx, err)
 }
 
@@ -186,12 +186,12 @@ func (p *program) publishAt(ctx context.Context, topic string) ([]string, error)
 
 // A publisher sends messages to nsqds round-robin.
 type publisher struct {
-	p     *program
-	o     *publishing
-	nsqds []string
-	next  int // round-robin position in nsqds
-	start time.Time
-	sent  int
+	daemons *daemonClient
+	o       *publishing
+	nsqds   []string
+	next    int // round-robin position in nsqds
+	start   time.Time
+	sent    int
 }
 
 // send publishes one message to the next nsqd that accepts it. It does not retry after an
@@ -212,7 +212,7 @@ func (b *publisher) send(ctx context.Context, body []byte) error {
 	for range b.nsqds {
 		nsqd := b.nsqds[b.next%len(b.nsqds)]
 		b.next++
-		err := b.p.client.Publish(ctx, nsqd, b.o.topic, body, b.o.delay)
+		err := b.daemons.client.Publish(ctx, nsqd, b.o.topic, body, b.o.delay)
 		var status *clusterinfo.StatusError
 		switch {
 		case err == nil:

@@ -6,23 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 	"unicode"
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/command"
 	"nsqraft/internal/credentials"
 	"nsqraft/internal/daemon"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/mask"
 	"nsqraft/internal/suggest"
 	"nsqraft/internal/typed"
 	"nsqraft/internal/version"
@@ -52,37 +46,30 @@ func usageError(hint, format string, args ...any) error {
 	return &failure{exitUsage, fmt.Errorf(format, args...), hint}
 }
 
-// A program holds the state of one nsqctl run: its streams, global flags and clients.
+// A program connects the components of one nsqctl run.
 type program struct {
-	stdin          io.Reader
-	stdout, stderr io.Writer
-	env            func(string) (string, bool)
+	console *console
+	daemons *daemonClient
+	audit   *auditLog
+	health  *healthChecker
 
-	command  string   // command path, such as "nsqctl topic ls"
-	lookupds []string // addresses from the flag or the environment
-	output   string   // table, wide, json, yaml or csv
-	noColor  bool
-	timeout  time.Duration // limit for requests to the daemons
-	watch    time.Duration // refresh interval; 0 prints one page
-	shows    credentials.Flags
+	shows credentials.Flags
+}
 
-	judge   judge.Judge // keeps its history across --watch refreshes
-	notices map[string]judge.Notice
-
-	// Set by settle.
-	shown  credentials.Credentials
-	client *clusterinfo.Client
-	http   *http.Client
+// newProgram returns a program that uses con. Its daemonClient is usable after settle.
+func newProgram(con *console) *program {
+	dc := new(daemonClient)
+	return &program{console: con, daemons: dc, audit: &auditLog{console: con, daemons: dc}, health: &healthChecker{daemons: dc}}
 }
 
 // run executes nsqctl and returns its exit code. It stops gracefully when ctx is cancelled.
 // env is os.LookupEnv or a replacement for tests.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env func(string) (string, bool)) int {
-	p := &program{stdin: stdin, stdout: stdout, stderr: stderr, env: env}
+	p := newProgram(&console{stdin: stdin, stdout: stdout, stderr: stderr, env: env})
 	root := newRootCommand(p)
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
-	return p.finish(cmd, err)
+	return p.console.finish(cmd, err)
 }
 
 // newRootCommand returns nsqctl with all its commands.
@@ -102,9 +89,9 @@ func newRootCommand(p *program) *cobra.Command {
 			return p.settle(cmd)
 		},
 	}
-	root.SetIn(p.stdin)
-	root.SetOut(p.stdout)
-	root.SetErr(p.stderr)
+	root.SetIn(p.console.stdin)
+	root.SetOut(p.console.stdout)
+	root.SetErr(p.console.stderr)
 	root.SetVersionTemplate(daemon.Version("nsqctl", version.Version) + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if wrong, ok := errors.AsType[*strconv.NumError](err); ok {
@@ -114,11 +101,11 @@ func newRootCommand(p *program) *cobra.Command {
 		return &failure{exitUsage, err, cmp.Or(command.Meant(cmd.Flags(), err), fmt.Sprintf("see %s --help", cmd.CommandPath()))}
 	})
 	flags := root.PersistentFlags()
-	flags.StringArrayVar(&p.lookupds, "lookupd-http-address", nil, "`<addr>:<port>` of an nsqlookupd; may be repeated or comma-separated (default 127.0.0.1:4161, or $NSQ_LOOKUPD_HTTP_ADDRESSES, with commas)")
-	flags.StringVarP(&p.output, "output", "o", "table", "output `format`: table, wide, json, yaml or csv")
-	flags.BoolVar(&p.noColor, "no-color", false, "disable colours (also disabled if stdout is not a terminal or NO_COLOR is set)")
-	flags.DurationVar(&p.timeout, "timeout", 5*time.Second, "how long to wait for responses from the daemons")
-	flags.DurationVar(&p.watch, "watch", 0, "refresh the output at this `interval` (2s if no value is given)")
+	flags.StringArrayVar(&p.daemons.lookupds, "lookupd-http-address", nil, "`<addr>:<port>` of an nsqlookupd; may be repeated or comma-separated (default 127.0.0.1:4161, or $NSQ_LOOKUPD_HTTP_ADDRESSES, with commas)")
+	flags.StringVarP(&p.console.output, "output", "o", "table", "output `format`: table, wide, json, yaml or csv")
+	flags.BoolVar(&p.console.noColor, "no-color", false, "disable colours (also disabled if stdout is not a terminal or NO_COLOR is set)")
+	flags.DurationVar(&p.daemons.timeout, "timeout", 5*time.Second, "how long to wait for responses from the daemons")
+	flags.DurationVar(&p.console.watch, "watch", 0, "refresh the output at this `interval` (2s if no value is given)")
 	flags.Lookup("watch").NoOptDefVal = "2s"
 	p.shows.Register(flags)
 	root.AddCommand(commands(p)...)
@@ -160,11 +147,11 @@ func tidy(cmd *cobra.Command) {
 // commands returns the top-level commands.
 func commands(p *program) []*cobra.Command {
 	return []*cobra.Command{
-		newDevCommand(p),
+		newDevCommand(p.console),
 		newStatusCommand(p),
 		newKnownCommand(p),
 		newTopCommand(p),
-		newClusterCommand(p),
+		newClusterCommand(&clusterCommands{console: p.console, daemons: p.daemons, audit: p.audit, completeMembers: p.completeMembers}),
 		newTopicCommand(p),
 		newChannelCommand(p),
 		newNSQDCommand(p, "nsqd", "Inspect, drain and fail over nsqds"),
@@ -174,10 +161,10 @@ func commands(p *program) []*cobra.Command {
 		newPeekCommand(p),
 		newDoctorCommand(p),
 		newDebugCommand(p),
-		newConfigCommand(p),
-		newTLSCommand(p),
-		newManCommand(p),
-		newVersionCommand(p),
+		newConfigCommand(&configCommands{console: p.console}),
+		newTLSCommand(p.console),
+		newManCommand(p.console),
+		newVersionCommand(p.console),
 	}
 }
 
@@ -250,34 +237,34 @@ var outputs = []string{"table", "wide", "json", "yaml", "csv"}
 // settle validates the global flags, applies defaults from the environment and creates the
 // clients.
 func (p *program) settle(cmd *cobra.Command) (err error) {
-	p.command = cmd.CommandPath()
-	if !slices.Contains(outputs, p.output) {
-		return usageError("", "--output must be one of %s, not %q", strings.Join(outputs, ", "), p.output)
+	p.console.command = cmd.CommandPath()
+	if !slices.Contains(outputs, p.console.output) {
+		return usageError("", "--output must be one of %s, not %q", strings.Join(outputs, ", "), p.console.output)
 	}
-	if p.timeout <= 0 {
-		return usageError("", "--timeout must be greater than 0, not %v", p.timeout)
+	if p.daemons.timeout <= 0 {
+		return usageError("", "--timeout must be greater than 0, not %v", p.daemons.timeout)
 	}
-	if p.watch < 0 || cmd.Flags().Changed("watch") && p.watch < 100*time.Millisecond {
-		return usageError("", "--watch must be at least 100ms, not %v", p.watch)
+	if p.console.watch < 0 || cmd.Flags().Changed("watch") && p.console.watch < 100*time.Millisecond {
+		return usageError("", "--watch must be at least 100ms, not %v", p.console.watch)
 	}
-	p.output = typed.Trim(p.output)
-	p.lookupds = split(p.lookupds)
+	p.console.output = typed.Trim(p.console.output)
+	p.daemons.lookupds = split(p.daemons.lookupds)
 	from := "--lookupd-http-address"
-	if len(p.lookupds) == 0 {
+	if len(p.daemons.lookupds) == 0 {
 		from = "environment variable NSQ_LOOKUPD_HTTP_ADDRESSES"
-		list, _ := p.env("NSQ_LOOKUPD_HTTP_ADDRESSES")
-		p.lookupds = addressesIn(typed.Unquote(typed.Trim(list)))
+		list, _ := p.console.env("NSQ_LOOKUPD_HTTP_ADDRESSES")
+		p.daemons.lookupds = addressesIn(typed.Unquote(typed.Trim(list)))
 	}
-	if len(p.lookupds) == 0 {
-		p.lookupds = []string{"127.0.0.1:4161"}
+	if len(p.daemons.lookupds) == 0 {
+		p.daemons.lookupds = []string{"127.0.0.1:4161"}
 	}
-	if err := validAddresses(from, p.lookupds); err != nil {
+	if err := validAddresses(from, p.daemons.lookupds); err != nil {
 		return err
 	}
-	if p.shown, err = p.shows.Read(p.env); err != nil {
+	if p.daemons.shown, err = p.shows.Read(p.console.env); err != nil {
 		return usageError("", "%w", err)
 	}
-	p.client, p.http = p.newClient(), newHTTP(p.shown.TLS)
+	p.daemons.client, p.daemons.http = p.daemons.newClient(), newHTTP(p.daemons.shown.TLS)
 	return nil
 }
 
@@ -308,82 +295,4 @@ func validAddresses(daemon string, addresses []string) error {
 		}
 	}
 	return nil
-}
-
-// finish reports err, if any, and returns the exit code.
-func (p *program) finish(cmd *cobra.Command, err error) int {
-	if err == nil || errors.Is(err, syscall.EPIPE) {
-		return exitOK // a closed pipe means that the reader needs no more output
-	}
-	p.command = cmd.CommandPath()
-	return p.tell(err)
-}
-
-// tell writes an error and its hint to stderr and returns its exit code.
-func (p *program) tell(err error) int {
-	var f *failure
-	if !errors.As(err, &f) {
-		f = &failure{code: exitFailed, err: err}
-	}
-	if f.err != nil {
-		fmt.Fprintf(p.stderr, "%s: %s\n", p.command, render.Escape(mask.Text(err.Error())))
-	}
-	if f.hint != "" {
-		fmt.Fprintf(p.stderr, "hint: %s\n", render.Escape(f.hint))
-	}
-	return f.code
-}
-
-// note writes a human-readable line to stderr, with control characters escaped.
-func (p *program) note(format string, args ...any) {
-	fmt.Fprintln(p.stderr, render.Escape(fmt.Sprintf(format, args...)))
-}
-
-// coloured reports whether output to stdout should use colours.
-func (p *program) coloured() bool {
-	none, _ := p.env("NO_COLOR")
-	return !p.noColor && none == "" && render.IsTerminal(p.stdout)
-}
-
-// interactive reports whether stdin and stderr are terminals, so that the user can be
-// prompted.
-func (p *program) interactive() bool {
-	return render.IsTerminal(p.stdin) && render.IsTerminal(p.stderr)
-}
-
-// show prints the page that next returns. With --watch, it repeats until ctx is cancelled, and
-// reports errors without stopping.
-func (p *program) show(ctx context.Context, next func(context.Context) (*render.Page, error)) error {
-	for {
-		pg, err := next(ctx)
-		if err == nil {
-			if p.watch > 0 && render.IsTerminal(p.stdout) {
-				io.WriteString(p.stdout, "\x1b[H\x1b[2J")
-			}
-			if err := p.write(pg); err != nil {
-				return err
-			}
-			err = pg.Err
-		}
-		if p.watch == 0 || ctx.Err() != nil {
-			return err
-		}
-		if err != nil {
-			p.tell(err)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(p.watch):
-		}
-	}
-}
-
-// write prints pg to stdout in the selected output format.
-func (p *program) write(pg *render.Page) error {
-	err := pg.Write(p.stdout, p.output, p.coloured())
-	if errors.Is(err, render.ErrNoCSV) {
-		return usageError("use -o json", "%w", err)
-	}
-	return err
 }

@@ -34,13 +34,13 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 			look(c)
 		}
 	}
-	look(newRootCommand(&program{}))
+	look(newRootCommand(newProgram(&console{})))
 }
 
 // What may be left out is not left out if it is empty, as that of an unset variable of a script.
 func TestEmptyIsNotLeftOut(t *testing.T) {
 	for _, line := range []string{"cluster recover", "cluster transfer", "channel ls", "known", "known nsqd", "pub orders", "tls issue queue1"} {
-		root := newRootCommand(&program{})
+		root := newRootCommand(newProgram(&console{}))
 		cmd, args, err := root.Find(strings.Fields(line))
 		if err != nil {
 			t.Fatal(err)
@@ -64,12 +64,12 @@ func TestConfirm(t *testing.T) {
 			t.Errorf("%q means yes: %v, want %v", tt.typed, got, tt.ok)
 		}
 	}
-	p := &program{stdin: strings.NewReader("yes\n"), stderr: io.Discard}
+	con := &console{stdin: strings.NewReader("yes\n"), stderr: io.Discard}
 	var f *failure
-	if err := p.confirm(t.Context(), false, "Really?"); !errors.As(err, &f) || f.code != exitUsage {
+	if err := con.confirm(t.Context(), false, "Really?"); !errors.As(err, &f) || f.code != exitUsage {
 		t.Errorf("without a terminal: %v, want a refusal with code %d", err, exitUsage)
 	}
-	if err := p.confirm(t.Context(), true, "Really?"); err != nil {
+	if err := con.confirm(t.Context(), true, "Really?"); err != nil {
 		t.Errorf("with --yes: %v", err)
 	}
 }
@@ -147,7 +147,7 @@ func TestBundleToStdout(t *testing.T) {
 // The bound of all files holds, and what is left out is named.
 func TestBundleIsBounded(t *testing.T) {
 	var out bytes.Buffer
-	b := newBundle(&program{}, &out, "folder", time.Unix(0, 0))
+	b := newBundle(newProgram(&console{}), &out, "folder", time.Unix(0, 0))
 	b.written = bundleTotal - 10
 	b.add("fits", make([]byte, 10), nil)
 	b.add("does not", make([]byte, 1), nil)

@@ -24,15 +24,15 @@ func newStatusCommand(p *program) *cobra.Command {
 			"nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 				v, err := p.settledView(ctx, nsqds)
 				if err != nil {
 					return nil, err
 				}
-				p.hearNotices(cmd.Context())
-				p.hearPast(cmd.Context(), v)
-				p.noteUnread(v)
-				return p.statusPage(v), nil
+				p.health.hearNotices(cmd.Context())
+				p.health.hearPast(cmd.Context(), v)
+				p.console.noteUnread(v)
+				return p.health.statusPage(v), nil
 			})
 		},
 	}
@@ -69,8 +69,8 @@ type totals struct {
 	Stale    int   `json:"stale_nodes"` // nsqds with stale or missing statistics
 }
 
-func (p *program) totals(v *clusterinfo.View) totals {
-	nsqds := p.judge.Look(v).NSQDs
+func (hc *healthChecker) totals(v *clusterinfo.View) totals {
+	nsqds := hc.judge.Look(v).NSQDs
 	sum := totals{Topics: len(v.Topics), Nodes: len(nsqds)}
 	for _, t := range v.Topics {
 		sum.Channels += len(t.Channels)
@@ -129,9 +129,9 @@ var lookupdColumns = []render.Column[lookupdRow]{
 }
 
 // statusPage returns the output of status.
-func (p *program) statusPage(v *clusterinfo.View) *render.Page {
-	r := statusReport{State: "ok", Lookupds: []lookupdRow{}, Nodes: nsqdRows(v), Totals: p.totals(v)}
-	open, known := p.judge.Look(v).Aside(p.notices)
+func (hc *healthChecker) statusPage(v *clusterinfo.View) *render.Page {
+	r := statusReport{State: "ok", Lookupds: []lookupdRow{}, Nodes: nsqdRows(v), Totals: hc.totals(v)}
+	open, known := hc.judge.Look(v).Aside(hc.notices)
 	r.Problems, r.Known = told(open), toldKnown(known)
 	r.calm, r.well = judge.Calm(known)
 	for _, l := range v.Lookupds {

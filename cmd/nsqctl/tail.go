@@ -48,7 +48,7 @@ func newTailCommand(p *program) *cobra.Command {
 		Long:    "Prints message bodies as they are published, until interrupted. -o wide adds a\nheader line before each message, and -o json prints each as a JSON object.\n\n" + lookLong,
 		Args:    exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			l.topic, l.head = args[0], p.output == "wide"
+			l.topic, l.head = args[0], p.console.output == "wide"
 			return p.look(cmd.Context(), &l)
 		},
 	}
@@ -93,8 +93,8 @@ func (p *program) look(ctx context.Context, l *look) error {
 		return invalidName("topic", l.topic)
 	case l.most < 0 || l.during < 0:
 		return usageError("", "--number and --for must not be negative")
-	case p.output == "yaml" || p.output == "csv":
-		return usageError("use -o json", "%s output is not supported for a stream of messages", strings.ToUpper(p.output))
+	case p.console.output == "yaml" || p.console.output == "csv":
+		return usageError("use -o json", "%s output is not supported for a stream of messages", strings.ToUpper(p.console.output))
 	}
 	lookupds, err := p.mayLook(ctx, l)
 	if err != nil {
@@ -107,12 +107,12 @@ func (p *program) look(ctx context.Context, l *look) error {
 		defer cancel()
 	}
 	options := consume.NewOptions("nsqctl", log.New(io.Discard, "", 0))
-	options.Lookupds, options.Asker = lookupds, p.client
-	options.Config.TlsConfig, options.Config.TlsV1 = p.shown.TLS, p.shown.TLS != nil // use TLS if the nsqd supports it
+	options.Lookupds, options.Asker = lookupds, p.daemons.client
+	options.Config.TlsConfig, options.Config.TlsV1 = p.daemons.shown.TLS, p.daemons.shown.TLS != nil // use TLS if the nsqd supports it
 	options.Config.MaxInFlight = 200
 	// Use a unique channel: two commands that shared one would each see half of the messages.
 	channel := fmt.Sprintf("nsqctl-%08x#ephemeral", rand.Uint32())
-	show := &shower{l: l, json: p.output == "json", terminal: render.IsTerminal(p.stdout), text: &render.Writer{Coloured: p.coloured()}, out: p.stdout, end: cancel}
+	show := &shower{l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout), text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: cancel}
 	consumer, err := options.Start(l.topic, channel, show, 1)
 	if err != nil {
 		return fmt.Errorf("consume %s: %w", l.topic, err)
@@ -124,7 +124,7 @@ func (p *program) look(ctx context.Context, l *look) error {
 		return fmt.Errorf("write to stdout: %w", err)
 	}
 	if l.during > 0 && shown < l.most {
-		p.note("received %s in %s; only messages published during that time are shown", render.Plural(shown, "message"), l.during)
+		p.console.note("received %s in %s; only messages published during that time are shown", render.Plural(shown, "message"), l.during)
 	}
 	return nil
 }
@@ -133,7 +133,7 @@ func (p *program) look(ctx context.Context, l *look) error {
 // if the ephemeral channel would be the topic's first and so consume its backlog.
 func (p *program) mayLook(ctx context.Context, l *look) ([]string, error) {
 	// Return all nsqlookupds, because one may exit while the command runs.
-	lookupds, answers, err := p.findLeader(ctx)
+	lookupds, answers, err := p.daemons.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (p *program) mayLook(ctx context.Context, l *look) ([]string, error) {
 	}
 	t := v.Topic(l.topic)
 	if t == nil {
-		p.note("there is no topic %s yet", l.topic)
+		p.console.note("there is no topic %s yet", l.topic)
 		return lookupds, nil
 	}
 	waiting, first := firstOn(t)
@@ -153,10 +153,10 @@ func (p *program) mayLook(ctx context.Context, l *look) ([]string, error) {
 			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s", l.topic, render.Plural(int(waiting), "message")),
 			fmt.Sprintf("view the backlog with nsqctl peek %s --waiting, keep it with nsqctl channel create %s NAME, or consume it with --force", l.topic, l.topic)}
 	case first:
-		p.note("%s has no channel: messages published while this command runs are not kept for other consumers", l.topic)
+		p.console.note("%s has no channel: messages published while this command runs are not kept for other consumers", l.topic)
 	}
 	if t.Paused {
-		p.note("%s is paused on %s: no messages will arrive from there", l.topic, render.Plural(t.PausedOn, "nsqd"))
+		p.console.note("%s is paused on %s: no messages will arrive from there", l.topic, render.Plural(t.PausedOn, "nsqd"))
 	}
 	return lookupds, nil
 }

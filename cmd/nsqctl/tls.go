@@ -17,7 +17,7 @@ import (
 
 const day = 24 * time.Hour
 
-func newTLSCommand(p *program) *cobra.Command {
+func newTLSCommand(con *console) *cobra.Command {
 	dir, days, years := "", 0, 0
 	begin := &cobra.Command{
 		Use: "init", Short: "Create a certificate authority (CA): ca.pem and its private key ca.key",
@@ -28,7 +28,7 @@ func newTLSCommand(p *program) *cobra.Command {
 			if err != nil {
 				return caFailure(err)
 			}
-			p.note("created %s, valid until %s; do not copy %s to the cluster's hosts", a.Path("ca.pem"), a.Expiry().Format(time.DateOnly), a.Path("ca.key"))
+			con.note("created %s, valid until %s; do not copy %s to the cluster's hosts", a.Path("ca.pem"), a.Expiry().Format(time.DateOnly), a.Path("ca.key"))
 			return nil
 		},
 	}
@@ -48,7 +48,7 @@ func newTLSCommand(p *program) *cobra.Command {
 			if err != nil {
 				return caFailure(err)
 			}
-			p.note("issued %s for %s, valid until %s", a.Path(args[0]+".pem"), strings.Join(args, ", "), cert.NotAfter.Format(time.DateOnly))
+			con.note("issued %s for %s, valid until %s", a.Path(args[0]+".pem"), strings.Join(args, ", "), cert.NotAfter.Format(time.DateOnly))
 			return nil
 		},
 	}
@@ -71,7 +71,7 @@ func newTLSCommand(p *program) *cobra.Command {
 				if err != nil {
 					return caFailure(err)
 				}
-				p.note("revoked the certificate of %s; copy %s to the hosts and reload the daemons", name, a.Path("ca.pem"))
+				con.note("revoked the certificate of %s; copy %s to the hosts and reload the daemons", name, a.Path("ca.pem"))
 			}
 			return nil
 		},
@@ -85,7 +85,7 @@ func newTLSCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl tls show ./tls/lookup1.pem", "nsqctl tls show lookup1.pem --ca=./tls/ca.pem"),
 		Args:    exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return p.show(cmd.Context(), func(context.Context) (*render.Page, error) { return certificatePage(args[0], authority, time.Now()) })
+			return con.show(cmd.Context(), func(context.Context) (*render.Page, error) { return certificatePage(args[0], authority, time.Now()) })
 		},
 	}
 	show.Flags().StringVar(&authority, "ca", "", "`file` with the CA certificates to verify against (default: ca.pem in the directory of FILE, if it exists)")

@@ -39,11 +39,11 @@ func newTopCommand(p *program) *cobra.Command {
 			if o.most < 0 || o.pages < 0 {
 				return usageError("", "--limit and --count must not be negative")
 			}
-			if o.every = p.watch; o.every == 0 {
+			if o.every = p.console.watch; o.every == 0 {
 				o.every = time.Second
 			}
 			ctx := cmd.Context()
-			addresses, _, err := p.find(ctx)
+			addresses, _, err := p.daemons.find(ctx)
 			if err != nil {
 				return err
 			}
@@ -52,7 +52,7 @@ func newTopCommand(p *program) *cobra.Command {
 				return err
 			}
 			defer stop()
-			if p.output == "table" && o.pages == 0 && render.IsTerminal(p.stdout) && render.IsTerminal(p.stdin) {
+			if p.console.output == "table" && o.pages == 0 && render.IsTerminal(p.console.stdout) && render.IsTerminal(p.console.stdin) {
 				return p.screen(ctx, poller, &o)
 			}
 			return p.topPages(ctx, poller, &o)
@@ -116,7 +116,7 @@ func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *v
 			return nil
 		case <-time.After(o.every):
 		}
-		asking, cancel := context.WithTimeout(ctx, p.timeout)
+		asking, cancel := context.WithTimeout(ctx, p.daemons.timeout)
 		poller.Refresh(asking) // daemons that time out keep their previous statistics
 		cancel()
 		if ctx.Err() != nil {
@@ -128,7 +128,7 @@ func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *v
 		if o.most > 0 {
 			rows = rows[:min(o.most, len(rows))]
 		}
-		if err := p.write(p.topPage(v, list, rows)); err != nil {
+		if err := p.console.write(p.topPage(v, list, rows)); err != nil {
 			return err
 		}
 		if page == o.pages {
@@ -139,15 +139,15 @@ func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *v
 
 func (p *program) topPage(v *clusterinfo.View, list listing, rows []topRow) *render.Page {
 	return &render.Page{Value: rows, Text: func(t *render.Writer) {
-		t.Line(render.Heading, "%s %s", v.At.Format("15:04:05"), p.summary(v))
+		t.Line(render.Heading, "%s %s", v.At.Format("15:04:05"), p.health.summary(v))
 		render.Table(t, list.columns, rows)
 		t.Blank()
 	}}
 }
 
 // summary returns a one-line summary of the cluster.
-func (p *program) summary(v *clusterinfo.View) string {
-	sum := p.totals(v)
+func (hc *healthChecker) summary(v *clusterinfo.View) string {
+	sum := hc.totals(v)
 	s := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", render.Plural(sum.Nodes, "nsqd"), render.Plural(sum.Topics, "topic"), render.Count(sum.Depth), render.Count(sum.InFlight), render.Plural(int(sum.Clients), "consumer"))
 	if sum.Stale > 0 {
 		s += fmt.Sprintf("; %d not responding", sum.Stale)

@@ -144,7 +144,7 @@ func topColumn(name string) render.Column[topRow] {
 
 func topTopics(_ context.Context, p *program, v *clusterinfo.View, r *rates) []topRow {
 	var rows []topRow
-	judged := p.judge.Look(v).Topics
+	judged := p.health.judge.Look(v).Topics
 	for i, t := range v.Topics {
 		row := topRow{Topic: t.Name, State: judged[i].Word, Depth: t.Depth, InFlight: t.InFlight, Deferred: t.Deferred,
 			Requeued: t.Requeued, TimedOut: t.TimedOut, Clients: t.Clients, Count: len(t.Channels), Finished: t.Finished}
@@ -166,7 +166,7 @@ func topTopics(_ context.Context, p *program, v *clusterinfo.View, r *rates) []t
 
 func topChannels(_ context.Context, p *program, v *clusterinfo.View, r *rates) []topRow {
 	var rows []topRow
-	judged := p.judge.Look(v).Topics
+	judged := p.health.judge.Look(v).Topics
 	for i, t := range v.Topics {
 		for j, c := range t.Channels {
 			row := topRow{Topic: t.Name, Channel: c.Name, State: judged[i].Channels[j].Word, Depth: c.Depth, InFlight: c.InFlight,
@@ -208,7 +208,7 @@ func topNSQDs(_ context.Context, _ *program, v *clusterinfo.View, r *rates) []to
 
 func topClients(ctx context.Context, p *program, v *clusterinfo.View, _ *rates) []topRow {
 	var rows []topRow
-	for _, c := range p.clients(ctx, v.Nodes, clusterinfo.StatsFilter{Clients: true}) {
+	for _, c := range p.daemons.clients(ctx, v.Nodes, clusterinfo.StatsFilter{Clients: true}) {
 		rows = append(rows, topRow{Topic: c.Topic, Channel: c.Channel, Node: c.Node, Client: c.Client, Remote: c.Remote, State: "ok",
 			Ready: c.Ready, InFlight: c.InFlight, Finished: c.Finished, Requeued: c.Requeued})
 	}

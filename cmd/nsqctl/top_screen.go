@@ -63,7 +63,7 @@ func (p *program) screen(ctx context.Context, poller *clusterinfo.Poller, o *vie
 			}
 		}
 	}
-	_, err := tea.NewProgram(s, tea.WithContext(ctx), tea.WithInput(p.stdin), tea.WithOutput(p.stdout)).Run()
+	_, err := tea.NewProgram(s, tea.WithContext(ctx), tea.WithInput(p.console.stdin), tea.WithOutput(p.console.stdout)).Run()
 	if errors.Is(err, tea.ErrInterrupted) || ctx.Err() != nil {
 		return nil
 	}
@@ -230,13 +230,13 @@ func (s *screen) scroll(by int) {
 // View implements tea.Model.
 func (s *screen) View() tea.View {
 	var b bytes.Buffer
-	t := &render.Writer{Out: &b, Coloured: s.p.coloured()}
+	t := &render.Writer{Out: &b, Coloured: s.p.console.coloured()}
 	list := s.list()
 	state := ""
 	if s.frozen {
 		state = " (paused)"
 	}
-	t.Line(render.Heading, "nsqctl top %s%s  %s", s.view.At.Format("15:04:05"), state, s.p.summary(s.view))
+	t.Line(render.Heading, "nsqctl top %s%s  %s", s.view.At.Format("15:04:05"), state, s.p.health.summary(s.view))
 	t.Line(render.Plain, "%s", s.tabs())
 	columns := append([]render.Column[topRow]{}, list.columns...)
 	arrow := "v"

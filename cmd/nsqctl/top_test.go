@@ -113,7 +113,7 @@ func newTestScreen(t *testing.T, v *clusterinfo.View) *screen {
 	if err := o.set("topics", ""); err != nil {
 		t.Fatal(err)
 	}
-	p := &program{env: func(string) (string, bool) { return "", false }, stdout: io.Discard}
+	p := newProgram(&console{env: func(string) (string, bool) { return "", false }, stdout: io.Discard})
 	s := newScreen(t.Context(), p, o, v)
 	s.Update(tea.WindowSizeMsg{Width: 60, Height: 10})
 	return s

@@ -23,7 +23,7 @@ func newTopicCommand(p *program) *cobra.Command {
 			Example: examples("nsqctl topic describe orders"),
 			Args:    exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.topicPage(ctx, args[0]) })
+				return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.topicPage(ctx, args[0]) })
 			},
 		},
 		&cobra.Command{
@@ -58,21 +58,21 @@ func newTopicListCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl topic ls", "nsqctl topic ls --match 'orders.*' -o json"),
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 				v, err := p.view(ctx)
 				if err != nil {
 					return nil, err
 				}
-				p.noteUnread(v)
+				p.console.noteUnread(v)
 				rows := []topicRow{}
-				judged := p.judge.Look(v).Topics
+				judged := p.health.judge.Look(v).Topics
 				for i, t := range v.Topics {
 					if match.ok(t.Name) {
 						rows = append(rows, newTopicRow(t, judged[i]))
 					}
 				}
 				if len(rows) == 0 {
-					p.note("no topics")
+					p.console.note("no topics")
 				}
 				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, topicColumns, rows) }, Err: missing(v)}, nil
 			})
@@ -120,8 +120,8 @@ func newTopicRow(t *clusterinfo.Topic, judged judge.Topic) topicRow {
 }
 
 // judgedTopic returns the judge's assessment of t, which must be in v.Topics.
-func (p *program) judgedTopic(v *clusterinfo.View, t *clusterinfo.Topic) judge.Topic {
-	return p.judge.Look(v).Topics[slices.Index(v.Topics, t)]
+func (hc *healthChecker) judgedTopic(v *clusterinfo.View, t *clusterinfo.Topic) judge.Topic {
+	return hc.judge.Look(v).Topics[slices.Index(v.Topics, t)]
 }
 
 // condition combines the pause state of a topic or channel with its health.
@@ -274,7 +274,7 @@ func (p *program) topicPage(ctx context.Context, name string) (*render.Page, err
 	if err != nil {
 		return nil, err
 	}
-	judged := p.judgedTopic(v, t)
+	judged := p.health.judgedTopic(v, t)
 	value := struct {
 		topicRow
 		Nodes    []topicNSQDRow `json:"nodes"`
@@ -332,17 +332,17 @@ func (p *program) createTopics(ctx context.Context, names []string) error {
 		if slices.Contains(names[:i], name) {
 			continue
 		}
-		results := p.client.CreateTopic(ctx, clusterinfo.Targets{Lookupds: targets(v)}, name)
+		results := p.daemons.client.CreateTopic(ctx, clusterinfo.Targets{Lookupds: targets(v)}, name)
 		all = append(all, newDone("create", name, "", results))
 	}
-	p.recordDone(ctx, v, all)
-	return p.showDone(all)
+	p.audit.recordDone(ctx, v, all)
+	return p.console.showDone(all)
 }
 
 // completeTopics provides shell completion of topic names.
 func (p *program) completeTopics(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return p.complete(cmd, func(ctx context.Context) []string {
-		names, _ := p.client.Topics(ctx, p.lookupds)
+		names, _ := p.daemons.client.Topics(ctx, p.daemons.lookupds)
 		return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(args, name) })
 	})
 }

@@ -302,7 +302,7 @@ func TestStatus(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			v := healthy()
 			tt.change(v)
-			pg := new(program).statusPage(v)
+			pg := new(healthChecker).statusPage(v)
 			report := pg.Value.(statusReport)
 			code := 0
 			var f *failure
@@ -333,8 +333,8 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	gone := v.Nodes[0]
 	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, v.At.Add(-time.Hour), errors.New("connection refused"), nil
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
-	p := &program{notices: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down, By: "ann", Why: "a new disk comes"}}}
-	pg := p.statusPage(v)
+	hc := &healthChecker{notices: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down, By: "ann", Why: "a new disk comes"}}}
+	pg := hc.statusPage(v)
 	report := pg.Value.(statusReport)
 	if pg.Err != nil || report.State != "ok" || len(report.Problems) != 0 || len(report.Known) != 1 {
 		t.Fatalf("%v, %+v", pg.Err, report)
@@ -345,7 +345,7 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	if report.Totals.Nodes != 2 || report.Totals.Stale != 1 {
 		t.Errorf("%+v", report.Totals)
 	}
-	d := &doctor{p: p}
+	d := &doctor{health: hc}
 	d.judged(v)
 	if f := d.findings; len(f) != 1 || f[0].Result != "warn" || f[0].Hint != "" || !strings.HasSuffix(f[0].Text, "This problem is silenced.") {
 		t.Errorf("doctor finds %+v", f)
@@ -365,7 +365,7 @@ func TestStatusSaysForHowLong(t *testing.T) {
 	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, time.Now().Add(-2*time.Hour), errors.New("connection refused"), nil
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
 	var out strings.Builder
-	new(program).statusPage(v).Text(&render.Writer{Out: &out})
+	new(healthChecker).statusPage(v).Text(&render.Writer{Out: &out})
 	if want := "\ndown for 2h: nsqd a:4151 is down"; !strings.Contains(out.String(), want) {
 		t.Errorf("no %q in\n%s", want, out.String())
 	}
@@ -398,7 +398,7 @@ func TestCondition(t *testing.T) {
 			}
 			tt.change(top, c)
 			v.Topics = []*clusterinfo.Topic{top}
-			judged := new(program).judgedTopic(v, top)
+			judged := new(healthChecker).judgedTopic(v, top)
 			row, below := newTopicRow(top, judged), newChannelRow(c, judged.Channels[0])
 			if row.Condition != tt.topic || row.State != tt.paused || below.Condition != tt.channel {
 				t.Errorf("the topic is %q (%s), its channel %q; want %q (%s), %q", row.Condition, row.State, below.Condition, tt.topic, tt.paused, tt.channel)

@@ -21,13 +21,13 @@ type build struct {
 	Modified  bool   `json:"modified"`
 }
 
-func newVersionCommand(p *program) *cobra.Command {
+func newVersionCommand(con *console) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version; -o json adds the commit",
 		Example: examples("nsqctl version", "nsqctl version -o json"),
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.show(cmd.Context(), func(context.Context) (*render.Page, error) {
+			return con.show(cmd.Context(), func(context.Context) (*render.Page, error) {
 				b := thisBuild()
 				return &render.Page{Value: b, Rows: []build{b}, Text: func(t *render.Writer) { t.Line(render.Plain, "%s", daemon.Version("nsqctl", b.Version)) }}, nil
 			})
