@@ -241,28 +241,28 @@ func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo
 	}
 	if len(objects) == 0 {
 		p.console.note("nothing matches --match; nothing was changed")
-		return p.console.showDone([]done{})
+		return p.console.showResults([]actionResult{})
 	}
 	if a.takes {
-		if err := p.console.confirm(ctx, s.yes, consequences(a, objects)); err != nil {
+		if err := p.console.confirm(ctx, s.yes, confirmationPrompt(a, objects)); err != nil {
 			return err
 		}
 	}
-	var all []done
+	var all []actionResult
 	for _, o := range objects {
 		to := clusterinfo.Targets{Lookupds: targets(v), NSQDs: o.Nodes}
-		all = append(all, newDone(a.name, o.Topic, o.Channel, a.do(ctx, p.daemons.client, to, o.Topic, o.Channel)))
+		all = append(all, newActionResult(a.name, o.Topic, o.Channel, a.do(ctx, p.daemons.client, to, o.Topic, o.Channel)))
 		if ctx.Err() != nil {
 			break
 		}
 	}
-	p.audit.recordDone(ctx, v, all)
-	return p.console.showDone(all)
+	p.audit.recordResults(ctx, v, all)
+	return p.console.showResults(all)
 }
 
-// consequences returns the confirmation prompt for a, including the number of affected
+// confirmationPrompt returns the confirmation prompt for a, including the number of affected
 // messages and consumers.
-func consequences(a action, objects []object) string {
+func confirmationPrompt(a action, objects []object) string {
 	var messages, clients int64
 	nsqds := make(map[string]bool)
 	var names []string
@@ -290,9 +290,9 @@ func invalidName(kind, name string) error {
 	return usageError("names have 1 to 64 letters, digits, '.', '_' or '-', and may end in #ephemeral", "%q is not a valid %s name", name, kind)
 }
 
-// unknown returns the error for a topic or channel that does not exist. Its hint suggests the
+// notFoundError returns the error for a topic or channel that does not exist. Its hint suggests the
 // most similar of names.
-func unknown(kind, name string, names []string) error {
+func notFoundError(kind, name string, names []string) error {
 	if !wire.ValidChannel(name) { // the rule for topics is the same
 		kind, _, _ = strings.Cut(kind, " ")
 		return invalidName(kind, name)

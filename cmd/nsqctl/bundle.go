@@ -155,7 +155,7 @@ func (b *bundle) add(name string, body []byte, err error) {
 	f := manifestFile{Name: name}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if errors.Is(err, errCut) {
+	if errors.Is(err, errTruncated) {
 		f.Cut, err = true, nil
 	}
 	if err == nil && b.written+int64(len(body)) > bundleTotal {
@@ -184,14 +184,14 @@ func (b *bundle) write(name string, body []byte) {
 	}
 }
 
-// A paper is a file in the bundle and the HTTP path that provides it.
-type paper struct {
+// A bundleSource is a file in the bundle and the HTTP path that provides it.
+type bundleSource struct {
 	name, path string
 	binary     bool // stored without masking secrets
 }
 
 var (
-	profiles = []paper{
+	profiles = []bundleSource{
 		{"heap.pb.gz", "/debug/pprof/heap", true},
 		{"goroutines.txt", "/debug/pprof/goroutine?debug=1", false},
 		{"threads.txt", "/debug/pprof/threadcreate?debug=1", false},
@@ -200,17 +200,17 @@ var (
 		{"info.json", "/info", false},
 	}
 	lookupdPapers = append(slices.Clone(profiles),
-		paper{"cluster.json", "/cluster", false},
-		paper{"nodes.json", "/nodes", false},
-		paper{"topics.json", "/topics", false},
-		paper{"registrations.json", "/debug", false})
+		bundleSource{"cluster.json", "/cluster", false},
+		bundleSource{"nodes.json", "/nodes", false},
+		bundleSource{"topics.json", "/topics", false},
+		bundleSource{"registrations.json", "/debug", false})
 	nsqdPapers = append(slices.Clone(profiles),
-		paper{"ping.txt", "/ping", false},
-		paper{"stats.json", "/stats?format=json", false})
+		bundleSource{"ping.txt", "/ping", false},
+		bundleSource{"stats.json", "/stats?format=json", false})
 )
 
-// patientFor is the time limit for all requests to one daemon, as a multiple of --timeout.
-const patientFor = 4
+// bundleTimeoutFactor is the time limit for all requests to one daemon, as a multiple of --timeout.
+const bundleTimeoutFactor = 4
 
 // collect adds the status report and the files of each daemon in v.
 func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Duration) {
@@ -223,7 +223,7 @@ func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Dura
 
 	type visit struct {
 		kind, address string
-		papers        []paper
+		papers        []bundleSource
 	}
 	var visits []visit
 	for _, l := range v.Lookupds[:min(len(v.Lookupds), bundleDaemons)] {
@@ -232,10 +232,10 @@ func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Dura
 	for _, n := range v.Nodes[:min(len(v.Nodes), bundleDaemons)] {
 		visits = append(visits, visit{"nsqd", n.Address, nsqdPapers})
 	}
-	each(len(visits), func(i int) {
+	forEachConcurrently(len(visits), func(i int) {
 		o := visits[i]
 		// Use one deadline per daemon, so that a hung daemon does not cost a timeout per file.
-		ctx, cancel := context.WithTimeout(ctx, patientFor*b.p.daemons.timeout+cpu)
+		ctx, cancel := context.WithTimeout(ctx, bundleTimeoutFactor*b.p.daemons.timeout+cpu)
 		defer cancel()
 		folder := o.kind + "/" + fileName(o.address) + "/"
 		for _, paper := range o.papers {
@@ -246,14 +246,14 @@ func (b *bundle) collect(ctx context.Context, v *clusterinfo.View, cpu time.Dura
 			b.options(ctx, o.address, folder)
 		}
 		if cpu > 0 {
-			b.fetch(ctx, o.address, folder, paper{"cpu.pb.gz", fmt.Sprintf("/debug/pprof/profile?seconds=%d", max(1, int(cpu.Seconds()))), true}, cpu)
+			b.fetch(ctx, o.address, folder, bundleSource{"cpu.pb.gz", fmt.Sprintf("/debug/pprof/profile?seconds=%d", max(1, int(cpu.Seconds()))), true}, cpu)
 		}
 	})
 }
 
 // fetch adds a daemon's response for o. more extends the timeout for a slow endpoint.
-func (b *bundle) fetch(ctx context.Context, address, folder string, o paper, more time.Duration) {
-	body, err := b.ask(ctx, address, o.path, more)
+func (b *bundle) fetch(ctx context.Context, address, folder string, o bundleSource, more time.Duration) {
+	body, err := b.get(ctx, address, o.path, more)
 	if !o.binary {
 		body = []byte(mask.Text(string(body)))
 	}
@@ -262,9 +262,9 @@ func (b *bundle) fetch(ctx context.Context, address, folder string, o paper, mor
 
 var errAbsent = errors.New("this daemon does not support the endpoint")
 
-// ask returns the body of a GET response. An HTTP error status is an error, except from
+// get returns the body of a GET response. An HTTP error status is an error, except from
 // /readyz, where the failure response is the wanted data. A 404 returns errAbsent.
-func (b *bundle) ask(ctx context.Context, address, path string, more time.Duration) ([]byte, error) {
+func (b *bundle) get(ctx context.Context, address, path string, more time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.p.daemons.timeout+more)
 	defer cancel()
 	f, err := b.p.daemons.fetch(ctx, address, path, bundleFile)
@@ -281,7 +281,7 @@ func (b *bundle) ask(ctx context.Context, address, path string, more time.Durati
 
 // commandLine adds the arguments that a daemon was started with.
 func (b *bundle) commandLine(ctx context.Context, address, folder string) {
-	body, err := b.ask(ctx, address, "/debug/pprof/cmdline", 0)
+	body, err := b.get(ctx, address, "/debug/pprof/cmdline", 0)
 	args := mask.Arguments(strings.Split(string(body), "\x00"))
 	b.add(folder+"arguments.txt", []byte(strings.Join(args, "\n")+"\n"), err)
 }
@@ -291,7 +291,7 @@ func (b *bundle) options(ctx context.Context, address, folder string) {
 	options := make(map[string]string)
 	var failed error
 	for _, key := range config.Keys(nsqd.DefaultOptions()) {
-		body, err := b.ask(ctx, address, "/config/"+url.PathEscape(key), 0)
+		body, err := b.get(ctx, address, "/config/"+url.PathEscape(key), 0)
 		if err != nil {
 			failed = err // upstream nsqd has fewer options; this matters only if all fail
 			continue

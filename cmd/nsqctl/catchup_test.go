@@ -13,8 +13,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// clusterAt serves what the leader of a cluster says at each look, the first being 1.
-func clusterAt(t *testing.T, say func(look uint64) *clusterinfo.Cluster) (address string) {
+// serveClusterStatus serves what the leader of a cluster says at each look, the first being 1.
+func serveClusterStatus(t *testing.T, say func(look uint64) *clusterinfo.Cluster) (address string) {
 	var looks atomic.Uint64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/cluster" {
@@ -62,7 +62,7 @@ func TestMemberThatLags(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.command+" "+tt.name, func(t *testing.T) {
 			var out bytes.Buffer
-			args := append(strings.Fields(tt.command), "--lookupd-http-address", clusterAt(t, tt.say))
+			args := append(strings.Fields(tt.command), "--lookupd-http-address", serveClusterStatus(t, tt.say))
 			code := run(t.Context(), args, strings.NewReader(""), &out, &out, noEnvironment)
 			if code != tt.code || !strings.Contains(out.String(), tt.want) {
 				t.Errorf("code %d, want %d with %q:\n%s", code, tt.code, tt.want, &out)
@@ -74,7 +74,7 @@ func TestMemberThatLags(t *testing.T) {
 func TestWaitEndsWithASignal(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	defer end()
-	address := clusterAt(t, func(look uint64) *clusterinfo.Cluster {
+	address := serveClusterStatus(t, func(look uint64) *clusterinfo.Cluster {
 		if look == 3 {
 			end()
 		}

@@ -78,7 +78,7 @@ func newChannelListCommand(p *program) *cobra.Command {
 				if len(rows) == 0 {
 					p.console.note("no channels")
 				}
-				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, channelColumns, rows) }, Err: missing(v)}, nil
+				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, channelColumns, rows) }, Err: incompleteError(v)}, nil
 			})
 		},
 	}
@@ -253,7 +253,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 		return nil, err
 	}
 	t := v.Topic(topic)
-	judged := p.health.judgedTopic(v, t).Channels[slices.Index(t.Channels, c)]
+	judged := p.health.topicHealth(v, t).Channels[slices.Index(t.Channels, c)]
 	value := struct {
 		channelRow
 		Nodes   []channelNSQDRow `json:"nodes"`
@@ -267,7 +267,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 		nsqds = append(nsqds, n.Node)
 	}
 	value.Clients = append(value.Clients, p.daemons.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
-	return &render.Page{Value: value, Rows: value.Nodes, Err: missing(v), Text: func(out *render.Writer) {
+	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, render.Count(c.Depth), render.Count(c.InFlight), render.Plural(int(c.Clients), "consumer"))
 		writeRegistryPause(out, c.PausedInRegistry, c.Paused)
 		if out.Blank(); len(value.Nodes) > 0 {
@@ -285,7 +285,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 // clients returns the consumers that match f on the reachable nsqds.
 func (dc *daemonClient) clients(ctx context.Context, nsqds []*clusterinfo.Node, f clusterinfo.StatsFilter) []clientRow {
 	rows := make([][]clientRow, len(nsqds))
-	each(len(nsqds), func(i int) {
+	forEachConcurrently(len(nsqds), func(i int) {
 		n := nsqds[i]
 		if n.Stale() {
 			return
@@ -319,7 +319,7 @@ func channelOf(v *clusterinfo.View, topic, name string) (*clusterinfo.Channel, e
 	for _, c := range t.Channels {
 		names = append(names, c.Name)
 	}
-	return nil, unknown("channel of "+topic, name, names)
+	return nil, notFoundError("channel of "+topic, name, names)
 }
 
 func (p *program) createChannels(ctx context.Context, topic string, names []string) error {
@@ -341,12 +341,12 @@ func (p *program) createChannels(ctx context.Context, topic string, names []stri
 			to.NSQDs = append(to.NSQDs, n.Node.Address)
 		}
 	}
-	var all []done
+	var all []actionResult
 	for _, name := range names {
-		all = append(all, newDone("create", topic, name, p.daemons.client.CreateChannel(ctx, to, topic, name)))
+		all = append(all, newActionResult("create", topic, name, p.daemons.client.CreateChannel(ctx, to, topic, name)))
 	}
-	p.audit.recordDone(ctx, v, all)
-	return p.console.showDone(all)
+	p.audit.recordResults(ctx, v, all)
+	return p.console.showResults(all)
 }
 
 // completeChannels provides shell completion: a topic first, then that topic's channels.

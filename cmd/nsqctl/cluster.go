@@ -38,7 +38,7 @@ func newClusterCommand(cc *clusterCommands) *cobra.Command {
 					if err != nil {
 						return nil, err
 					}
-					return clusterPage(cc.daemons.settled(ctx, at, c)), nil
+					return clusterPage(cc.daemons.awaitCatchUp(ctx, at, c)), nil
 				})
 			},
 		},
@@ -111,7 +111,7 @@ func (cc *clusterCommands) transfer(ctx context.Context, to string) error {
 		}
 		if before.Leader == to {
 			cc.console.note("%s is already the leader", to)
-			return cc.showTransfer(transferred{Leader: to, Before: to, Term: before.Term})
+			return cc.showTransfer(transferResult{Leader: to, Before: to, Term: before.Term})
 		}
 	}
 	start := time.Now()
@@ -132,11 +132,11 @@ func (cc *clusterCommands) transfer(ctx context.Context, to string) error {
 		return err
 	}
 	cc.console.note("%s is now the leader (term %d); previous leader: %s; took %d ms", after.Leader, after.Term, render.OrDash(before.Leader), time.Since(start).Milliseconds())
-	return cc.showTransfer(transferred{after.Leader, before.Leader, after.Term, time.Since(start).Milliseconds()})
+	return cc.showTransfer(transferResult{after.Leader, before.Leader, after.Term, time.Since(start).Milliseconds()})
 }
 
-// A transferred is the result of a leadership transfer.
-type transferred struct {
+// A transferResult is the result of a leadership transfer.
+type transferResult struct {
 	Leader string `json:"leader"`
 	Before string `json:"led_before"` // empty if there was no leader
 	Term   uint64 `json:"term"`
@@ -145,11 +145,11 @@ type transferred struct {
 
 // showTransfer prints t in the machine-readable formats. For tables, the note on stderr is
 // sufficient.
-func (cc *clusterCommands) showTransfer(t transferred) error {
+func (cc *clusterCommands) showTransfer(t transferResult) error {
 	if cc.console.output == "table" || cc.console.output == "wide" {
 		return nil
 	}
-	return cc.console.write(&render.Page{Value: t, Rows: []transferred{t}})
+	return cc.console.write(&render.Page{Value: t, Rows: []transferResult{t}})
 }
 
 func (cc *clusterCommands) addMember(ctx context.Context, address string) error {
@@ -226,19 +226,19 @@ func newClusterRemoveCommand(cc *clusterCommands) *cobra.Command {
 			if err := cc.daemons.client.RemoveMember(ctx, at, args[0]); err != nil {
 				return clusterFailure("remove "+args[0], err)
 			}
-			cc.audit.record(ctx, staying(c, at, args[0]), cluster.Event{Action: "remove_member", Node: args[0]}, "removed member "+args[0])
+			cc.audit.record(ctx, remainingMembers(c, at, args[0]), cluster.Event{Action: "remove_member", Node: args[0]}, "removed member "+args[0])
 			cc.console.note("removed %s", args[0])
 			return nil
 		},
 	}
-	addConsent(cmd, &yes, &dry)
+	addConfirmFlags(cmd, &yes, &dry)
 	cmd.Flags().BoolVar(&force, "force", false, "request the removal even if the cluster appears to lose its quorum; the leader can still refuse")
 	return cmd
 }
 
-// staying returns the HTTP addresses of members that remain after the member gone is removed.
+// remainingMembers returns the HTTP addresses of members that remain after the member gone is removed.
 // c is the status read from at, which is returned alone unless it belongs to gone.
-func staying(c *clusterinfo.Cluster, at, gone string) (addresses []string) {
+func remainingMembers(c *clusterinfo.Cluster, at, gone string) (addresses []string) {
 	if c.NodeID != gone {
 		return []string{at}
 	}
@@ -267,7 +267,7 @@ func (cc *clusterCommands) dependents(ctx context.Context, at, member string) st
 
 // planRemoval checks that member can be removed. It returns a description of the remaining
 // cluster, the current status, and the address to send the request to. It retries for
-// settleTime, because members may not yet follow a newly elected leader.
+// catchUpTimeout, because members may not yet follow a newly elected leader.
 func (cc *clusterCommands) planRemoval(ctx context.Context, member string, force bool) (plan string, c *clusterinfo.Cluster, at string, err error) {
 	for start := time.Now(); ; {
 		c, at, err := cc.daemons.cluster(ctx)
@@ -286,7 +286,7 @@ func (cc *clusterCommands) planRemoval(ctx context.Context, member string, force
 		case err == nil || force:
 			return plan, c, at, nil
 		}
-		if time.Since(start) > settleTime {
+		if time.Since(start) > catchUpTimeout {
 			return "", nil, "", err
 		}
 		select {
@@ -297,20 +297,20 @@ func (cc *clusterCommands) planRemoval(ctx context.Context, member string, force
 	}
 }
 
-// settleTime is how long nsqctl waits for members to follow a leader and catch up.
-const settleTime = time.Second
+// catchUpTimeout is how long nsqctl waits for members to follow a leader and catch up.
+const catchUpTimeout = time.Second
 
-// settled waits until all members reach the highest applied index in c, and returns the status
-// that the member at address then reports. After settleTime, it stops waiting and marks the
+// awaitCatchUp waits until all members reach the highest applied index in c, and returns the status
+// that the member at address then reports. After catchUpTimeout, it stops waiting and marks the
 // lagging members as Behind.
-func (dc *daemonClient) settled(ctx context.Context, address string, c *clusterinfo.Cluster) *clusterinfo.Cluster {
-	var f finish
+func (dc *daemonClient) awaitCatchUp(ctx context.Context, address string, c *clusterinfo.Cluster) *clusterinfo.Cluster {
+	var f catchUpIndex
 	for start := time.Now(); ; {
 		late := f.missing(c)
 		if len(late) == 0 || c.Leader == "" {
 			return c
 		}
-		if time.Since(start) > settleTime {
+		if time.Since(start) > catchUpTimeout {
 			for _, m := range late {
 				m.Behind = true
 			}
@@ -393,8 +393,8 @@ func (cc *clusterCommands) snapshot(ctx context.Context, ids []string) error {
 		r.Took = time.Since(start)
 		results = append(results, r)
 	}
-	d := newDone("snapshot", "", "", results)
-	return cc.console.showDoneIn([]done{d}, func(t *render.Writer) { render.Table(t, snapshotColumns, d.Results) })
+	d := newActionResult("snapshot", "", "", results)
+	return cc.console.showResultsTable([]actionResult{d}, func(t *render.Writer) { render.Table(t, snapshotColumns, d.Results) })
 }
 
 var snapshotColumns = []render.Column[outcome]{
@@ -432,7 +432,7 @@ func newClusterWaitCommand(cc *clusterCommands) *cobra.Command {
 			// An older leader removes a lost instance shortly before it adds the replacement,
 			// so remember the highest number of voters.
 			most := members
-			var f finish
+			var f catchUpIndex
 			c, err := cc.daemons.clusterWhen(cmd.Context(), limit, func(c *clusterinfo.Cluster) string {
 				if state == "healthy" {
 					most = max(most, c.Voters)
@@ -459,7 +459,7 @@ func newClusterWaitCommand(cc *clusterCommands) *cobra.Command {
 // waitingFor returns the reason why c is not in state with at least members voters, or "" if
 // it is.
 func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
-	mood, verdict := clusterVerdict(c)
+	mood, verdict := clusterSummary(c)
 	switch {
 	case c.Voters < members:
 		return fmt.Sprintf("%d of %d voters", c.Voters, members)
@@ -467,8 +467,8 @@ func waitingFor(c *clusterinfo.Cluster, state string, members int) string {
 		return verdict
 	case c.Leader == "" && c.Role != "alone":
 		return "no leader"
-	case state == "healthy" && c.Role != "alone" && registryVerdict(c).Tone != render.Good:
-		return "cannot confirm that all registries match: " + registryVerdict(c).Text
+	case state == "healthy" && c.Role != "alone" && registrySummary(c).Tone != render.Good:
+		return "cannot confirm that all registries match: " + registrySummary(c).Text
 	}
 	return ""
 }

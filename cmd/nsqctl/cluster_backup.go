@@ -59,7 +59,7 @@ func (cc *clusterCommands) backup(ctx context.Context, name string) error {
 	}
 	unfinished, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.part")
 	if err != nil {
-		return &failure{exitFailed, unwritten(name, err), "the directory of FILE must exist and be writable"}
+		return &failure{exitFailed, backupWriteError(name, err), "the directory of FILE must exist and be writable"}
 	}
 	defer os.Remove(unfinished.Name())
 	defer unfinished.Close()
@@ -67,7 +67,7 @@ func (cc *clusterCommands) backup(ctx context.Context, name string) error {
 		return err
 	}
 	if err := errors.Join(unfinished.Sync(), unfinished.Close()); err != nil {
-		return unwritten(name, err)
+		return backupWriteError(name, err)
 	}
 	if err := os.Rename(unfinished.Name(), name); err != nil {
 		return err
@@ -75,23 +75,23 @@ func (cc *clusterCommands) backup(ctx context.Context, name string) error {
 	return durable.SyncDir(filepath.Dir(name))
 }
 
-// unwritten returns the error for a failed write of the backup name. It drops the path from
+// backupWriteError returns the error for a failed write of the backup name. It drops the path from
 // err, which may refer to a deleted temporary file.
-func unwritten(name string, err error) error {
+func backupWriteError(name string, err error) error {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		err = path.Err
 	}
 	return fmt.Errorf("write %s: %w", name, err)
 }
 
-// A target is a writer that records its last error, to distinguish write errors from request
+// An errorTrackingWriter is a writer that records its last error, to distinguish write errors from request
 // errors.
-type target struct {
+type errorTrackingWriter struct {
 	io.Writer
 	err error
 }
 
-func (t *target) Write(p []byte) (n int, err error) {
+func (t *errorTrackingWriter) Write(p []byte) (n int, err error) {
 	n, err = t.Writer.Write(p)
 	t.err = err
 	return n, err
@@ -111,7 +111,7 @@ func (cc *clusterCommands) writeBackup(ctx context.Context, from []string, name 
 		copied.CloseWithError(err)
 		damaged <- err
 	}()
-	file, err := &target{Writer: w}, error(clusterinfo.ErrNotClustered)
+	file, err := &errorTrackingWriter{Writer: w}, error(clusterinfo.ErrNotClustered)
 	for i := 0; i < len(from) && errors.Is(err, clusterinfo.ErrNotClustered); i++ {
 		err = cc.daemons.client.Backup(ctx, from[i], io.MultiWriter(file, checked))
 	}
@@ -120,7 +120,7 @@ func (cc *clusterCommands) writeBackup(ctx context.Context, from []string, name 
 		err = wrong
 	}
 	if file.err != nil {
-		return unwritten(name, file.err)
+		return backupWriteError(name, file.err)
 	}
 	if err != nil {
 		return clusterFailure("back up the registry", err)
@@ -160,7 +160,7 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 				return restoreFailure(err)
 			}
 			cc.console.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), render.Duration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
-			cc.console.note("to restore: %s", broughtBack(plan))
+			cc.console.note("to restore: %s", summarizeRestored(plan))
 			cc.noteSkipped(plan.Skipped)
 			if dry {
 				cc.console.note("nothing was changed (--dry-run)")
@@ -176,12 +176,12 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 			if err != nil {
 				return restoreFailure(err)
 			}
-			cc.audit.record(ctx, []string{at}, cluster.Event{Action: "restore_registry"}, "restored "+broughtBack(done)+" from a backup")
+			cc.audit.record(ctx, []string{at}, cluster.Event{Action: "restore_registry"}, "restored "+summarizeRestored(done)+" from a backup")
 			cc.console.note("done")
 			return cc.showRestored(done)
 		},
 	}
-	addConsent(cmd, &yes, &dry)
+	addConfirmFlags(cmd, &yes, &dry)
 	cmd.Flags().BoolVar(&foreign, "other-cluster", false, "allow a backup that was taken from a different cluster")
 	return cmd
 }
@@ -213,8 +213,8 @@ func (cc *clusterCommands) readBackup(ctx context.Context, name string) (content
 	return content, nil
 }
 
-// broughtBack summarizes the restored records, with up to five names of each kind.
-func broughtBack(r *cluster.Restored) string {
+// summarizeRestored summarizes the restored records, with up to five names of each kind.
+func summarizeRestored(r *cluster.Restored) string {
 	var parts []string
 	for _, of := range []struct {
 		names []string

@@ -12,15 +12,15 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// clusterVerdict returns a one-line summary of the cluster's health, and its tone.
-func clusterVerdict(c *clusterinfo.Cluster) (render.Tone, string) {
+// clusterSummary returns a one-line summary of the cluster's health, and its tone.
+func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 	up := 0
 	for _, m := range c.Members {
 		if m.Voter && m.Healthy {
 			up++
 		}
 	}
-	registry := registryVerdict(c)
+	registry := registrySummary(c)
 	service := "Lookups are served from the stored registry; new registrations wait for a leader."
 	if c.ServesUncommitted {
 		service = judge.Uncommitted
@@ -44,7 +44,7 @@ func clusterVerdict(c *clusterinfo.Cluster) (render.Tone, string) {
 			up, c.Voters, judge.Quorum(c.Voters), service, registry.Text)
 	}
 	state, mood, silent := "Healthy", render.Good, ""
-	if joining := newcomers(c); len(joining) > 0 {
+	if joining := joiningMembers(c); len(joining) > 0 {
 		silent = fmt.Sprintf(" (%s not voting yet)", strings.Join(joining, ", "))
 	}
 	split := ""
@@ -61,16 +61,16 @@ func clusterVerdict(c *clusterinfo.Cluster) (render.Tone, string) {
 		state, mood = "Degraded", render.Warning
 	case !c.Whole():
 		state, mood = "Joining", render.Warning
-	case len(laggards(c)) > 0:
+	case len(laggingMembers(c)) > 0:
 		state, mood = "Catching up", render.Warning
-		silent = fmt.Sprintf(" (%s behind)", strings.Join(laggards(c), ", "))
+		silent = fmt.Sprintf(" (%s behind)", strings.Join(laggingMembers(c), ", "))
 	}
 	return mood, fmt.Sprintf("%s: %d of %s%s, leader %s (%s), %s. %s",
-		state, up, render.Plural(c.Voters, "voter"), silent, c.Leader, reign(c), tolerance(c.FailureTolerance), registry.Text) + split
+		state, up, render.Plural(c.Voters, "voter"), silent, c.Leader, leaderTerm(c), tolerance(c.FailureTolerance), registry.Text) + split
 }
 
-// newcomers returns the members that will vote once they have caught up.
-func newcomers(c *clusterinfo.Cluster) (ids []string) {
+// joiningMembers returns the members that will vote once they have caught up.
+func joiningMembers(c *clusterinfo.Cluster) (ids []string) {
 	for _, m := range c.Members {
 		if m.Role == "nonvoter" {
 			ids = append(ids, m.ID)
@@ -79,9 +79,9 @@ func newcomers(c *clusterinfo.Cluster) (ids []string) {
 	return ids
 }
 
-// laggards returns the members that lag too far behind the leader, or have lagged for too
+// laggingMembers returns the members that lag too far behind the leader, or have lagged for too
 // long.
-func laggards(c *clusterinfo.Cluster) (ids []string) {
+func laggingMembers(c *clusterinfo.Cluster) (ids []string) {
 	for _, m := range c.Members {
 		if memberHealth(m).Text == "behind" {
 			ids = append(ids, m.ID)
@@ -90,14 +90,14 @@ func laggards(c *clusterinfo.Cluster) (ids []string) {
 	return ids
 }
 
-// A finish is the log index that all members must reach to count as caught up: the highest
+// A catchUpIndex is the log index that all members must reach to count as caught up: the highest
 // applied index in the first status. The target is fixed because in a busy cluster some member
 // lags in every status, although each soon reaches a given index.
-type finish uint64
+type catchUpIndex uint64
 
 // missing returns the healthy voters that have not applied f. If f is zero, it is first set
 // from c.
-func (f *finish) missing(c *clusterinfo.Cluster) (late []*clusterinfo.Member) {
+func (f *catchUpIndex) missing(c *clusterinfo.Cluster) (late []*clusterinfo.Member) {
 	var well []*clusterinfo.Member
 	for _, m := range c.Members {
 		if m.Voter && m.Healthy {
@@ -106,14 +106,14 @@ func (f *finish) missing(c *clusterinfo.Cluster) (late []*clusterinfo.Member) {
 	}
 	if *f == 0 {
 		for _, m := range well {
-			*f = max(*f, finish(m.AppliedIndex))
+			*f = max(*f, catchUpIndex(m.AppliedIndex))
 		}
 	}
-	return slices.DeleteFunc(well, func(m *clusterinfo.Member) bool { return finish(m.AppliedIndex) >= *f })
+	return slices.DeleteFunc(well, func(m *clusterinfo.Member) bool { return catchUpIndex(m.AppliedIndex) >= *f })
 }
 
-// reign formats the leader's term and, if known, how long it has been the leader.
-func reign(c *clusterinfo.Cluster) string {
+// leaderTerm formats the leader's term and, if known, how long it has been the leader.
+func leaderTerm(c *clusterinfo.Cluster) string {
 	for _, m := range c.Members {
 		if m.ID == c.Leader && m.LeaderSinceMS > 0 {
 			return fmt.Sprintf("term %d, %s", c.Term, render.Duration(time.Since(time.UnixMilli(m.LeaderSinceMS))))
@@ -129,9 +129,9 @@ func tolerance(n int) string {
 	return fmt.Sprintf("can lose %d more", n)
 }
 
-// registryVerdict reports whether the members' registries match. The tone is good only if all
+// registrySummary reports whether the members' registries match. The tone is good only if all
 // are known to match.
-func registryVerdict(c *clusterinfo.Cluster) render.Cell {
+func registrySummary(c *clusterinfo.Cluster) render.Cell {
 	text, differ, whole := judge.Registry(c)
 	switch {
 	case differ:
@@ -239,7 +239,7 @@ var identityColumns = []render.Column[*clusterinfo.Member]{
 
 // clusterPage returns the output of cluster status.
 func clusterPage(c *clusterinfo.Cluster) *render.Page {
-	mood, verdict := clusterVerdict(c)
+	mood, verdict := clusterSummary(c)
 	pg := &render.Page{Value: c, Rows: c.Members, Text: func(t *render.Writer) {
 		t.Line(mood, "%s", strings.TrimSpace(verdict))
 		render.Table(t, statusColumns(c.Leader), c.Members)

@@ -62,7 +62,7 @@ func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 			if err := cc.daemons.client.RecoverMember(ctx, survivor.HTTPAddress); err != nil {
 				return clusterFailure("recover "+survivor.ID, err)
 			}
-			recovered, err := cc.awaitAlone(ctx, survivor)
+			recovered, err := cc.awaitRecovery(ctx, survivor)
 			if err != nil {
 				return err
 			}
@@ -72,7 +72,7 @@ func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 			return nil
 		},
 	}
-	addConsent(cmd, &yes, &dry)
+	addConfirmFlags(cmd, &yes, &dry)
 	return cmd
 }
 
@@ -155,9 +155,9 @@ func joinFlag(own *clusterinfo.Cluster, survivor *clusterinfo.Member) string {
 	return "--join=" + survivor.Address
 }
 
-// awaitAlone waits until survivor is the leader of a single-member cluster, and returns the
+// awaitRecovery waits until survivor is the leader of a single-member cluster, and returns the
 // status of that cluster.
-func (cc *clusterCommands) awaitAlone(ctx context.Context, survivor *clusterinfo.Member) (*clusterinfo.Cluster, error) {
+func (cc *clusterCommands) awaitRecovery(ctx context.Context, survivor *clusterinfo.Member) (*clusterinfo.Cluster, error) {
 	waiting, cancel := context.WithTimeout(ctx, recoverWait)
 	defer cancel()
 	for {

@@ -11,8 +11,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// said is what a user reads of err.
-func said(err error) string {
+// errorText is what a user reads of err.
+func errorText(err error) string {
 	if f, ok := err.(*failure); ok {
 		return fmt.Sprintf("%v; hint: %s", f.err, f.hint)
 	}
@@ -33,7 +33,7 @@ func TestAddressTaken(t *testing.T) {
 func TestStaying(t *testing.T) {
 	c := members("n1 leader up", "n2 follower up", "n3 unreachable", "n4 follower up")
 	for gone, want := range map[string][]string{"n1": {"n2:4161", "n4:4161"}, "n2": {"asked:4161"}} {
-		if got := staying(c, "asked:4161", gone); !slices.Equal(got, want) {
+		if got := remainingMembers(c, "asked:4161", gone); !slices.Equal(got, want) {
 			t.Errorf("without %s: %v, want %v", gone, got, want)
 		}
 	}
@@ -65,7 +65,7 @@ func TestSurvivor(t *testing.T) {
 	for _, tt := range tests {
 		got := ""
 		if m, err := survivorOf(tt.cluster, tt.wanted); err != nil {
-			got = said(err)
+			got = errorText(err)
 		} else {
 			got = m.ID
 		}
@@ -89,15 +89,15 @@ func TestRefusedRemovals(t *testing.T) {
 		"n2": {members("n1 leader up", "n2 follower up", "n3 unreachable"), "the remaining members would have no quorum; hint: start n3 first"},
 		"n3": {&clusterinfo.Cluster{NodeID: "n3"}, "n3 has not joined a cluster yet; hint: see nsqctl cluster status"},
 	} {
-		if _, err := removal(tt.cluster, node); !strings.Contains(said(err), tt.want) {
-			t.Errorf("remove %s: %s, want %s", node, said(err), tt.want)
+		if _, err := removal(tt.cluster, node); !strings.Contains(errorText(err), tt.want) {
+			t.Errorf("remove %s: %s, want %s", node, errorText(err), tt.want)
 		}
 	}
 }
 
 // A full disk is named as the cause, and the file that was given, not the one that is gone again.
 func TestUnwritten(t *testing.T) {
-	err := unwritten("nsq.backup", &fs.PathError{Op: "write", Path: "nsq.backup.7.part", Err: syscall.ENOSPC})
+	err := backupWriteError("nsq.backup", &fs.PathError{Op: "write", Path: "nsq.backup.7.part", Err: syscall.ENOSPC})
 	if want := "write nsq.backup: no space left on device"; err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}

@@ -118,8 +118,8 @@ func (a *app) settings() []config.Setting {
 	return settings
 }
 
-// A settled is the result of evaluating a configuration file.
-type settled struct {
+// An evaluatedConfig is the result of evaluating a configuration file.
+type evaluatedConfig struct {
 	File     string           `json:"file"`
 	App      string           `json:"app"`
 	Problems []string         `json:"problems"`
@@ -127,7 +127,7 @@ type settled struct {
 }
 
 // readConfig evaluates file for the daemon name. If name is empty, the daemon is detected.
-func (cc *configCommands) readConfig(file, name string) (*settled, error) {
+func (cc *configCommands) readConfig(file, name string) (*evaluatedConfig, error) {
 	// Reject pipes: the file is read more than once, and a pipe without a writer would block.
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
 		return nil, usageError("", "%s is not a regular file", file)
@@ -141,7 +141,7 @@ func (cc *configCommands) readConfig(file, name string) (*settled, error) {
 	if settings == nil {
 		return nil, err
 	}
-	s := &settled{File: file, App: a.name, Problems: slices.Concat([]string{}, warnings), Settings: settings}
+	s := &evaluatedConfig{File: file, App: a.name, Problems: slices.Concat([]string{}, warnings), Settings: settings}
 	if err != nil {
 		s.Problems = append(s.Problems, strings.Split(err.Error(), "\n")...)
 	} else if err := opts.Validate(); err != nil {
@@ -184,7 +184,7 @@ func appOf(file, name string) (*app, error) {
 func noEnvironment(string) (string, bool) { return "", false }
 
 // hideSecrets masks what looks like a password or a token.
-func (s *settled) hideSecrets() {
+func (s *evaluatedConfig) hideSecrets() {
 	for i := range s.Settings {
 		s.Settings[i].Value = mask.Option(s.Settings[i].Flag, s.Settings[i].Value)
 	}

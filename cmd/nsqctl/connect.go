@@ -18,13 +18,13 @@ import (
 	"nsqraft/internal/version"
 )
 
-// findGrace is how long find waits for the other nsqlookupds after the first has responded. It
+// discoveryGrace is how long find waits for the other nsqlookupds after the first has responded. It
 // limits the delay that a dead address causes.
-const findGrace = 250 * time.Millisecond
+const discoveryGrace = 250 * time.Millisecond
 
-// askTimeout is the time limit for each request that builds a View, unless --timeout is
+// pollTimeout is the time limit for each request that builds a View, unless --timeout is
 // shorter.
-const askTimeout = 2 * time.Second
+const pollTimeout = 2 * time.Second
 
 // A daemonClient discovers the daemons and sends requests to them.
 type daemonClient struct {
@@ -32,19 +32,19 @@ type daemonClient struct {
 	timeout  time.Duration // limit for requests to the daemons
 
 	// Set by program.settle.
-	shown  credentials.Credentials
-	client *clusterinfo.Client
-	http   *http.Client
+	credentials credentials.Credentials
+	client      *clusterinfo.Client
+	http        *http.Client
 }
 
 // newClient returns the client for requests to the daemons.
 func (dc *daemonClient) newClient() *clusterinfo.Client {
 	return clusterinfo.NewClient(clusterinfo.Options{
-		ConnectTimeout: min(askTimeout, dc.timeout),
+		ConnectTimeout: min(pollTimeout, dc.timeout),
 		RequestTimeout: dc.timeout,
-		TLS:            dc.shown.TLS,
+		TLS:            dc.credentials.TLS,
 		UserAgent:      "nsqctl/" + version.Version,
-		LookupdToken:   dc.shown.LookupdToken,
+		LookupdToken:   dc.credentials.LookupdToken,
 		Hosts:          dc.hosts(),
 	})
 }
@@ -61,19 +61,19 @@ func (dc *daemonClient) hosts() []string {
 	return slices.Compact(hosts)
 }
 
-// An answer is one nsqlookupd's response to a cluster status request.
-type answer struct {
+// A statusResponse is one nsqlookupd's response to a cluster status request.
+type statusResponse struct {
 	lookupd string // address as given
 	cluster *clusterinfo.Cluster
 	err     error
 }
 
-// find returns the addresses of the configured nsqlookupds, followed by those of the other
+// discover returns the addresses of the configured nsqlookupds, followed by those of the other
 // members of their clusters. answers holds the responses of the configured nsqlookupds. find
 // fails if none of them responds.
-func (dc *daemonClient) find(ctx context.Context) (addresses []string, answers []answer, err error) {
+func (dc *daemonClient) discover(ctx context.Context) (addresses []string, answers []statusResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, dc.timeout)
-	answers = dc.askClusters(ctx, cancel, dc.lookupds)
+	answers = dc.fetchStatuses(ctx, cancel, dc.lookupds)
 	cancel()
 	known := make(map[string]bool) // members that are already in addresses
 	reached := false
@@ -84,7 +84,7 @@ func (dc *daemonClient) find(ctx context.Context) (addresses []string, answers [
 		reached = reached || a.cluster != nil || errors.Is(a.err, clusterinfo.ErrNotClustered)
 	}
 	if !reached {
-		return nil, nil, unreachable(answers)
+		return nil, nil, unreachableError(answers)
 	}
 	addresses = append(addresses, dc.lookupds...)
 	for _, a := range answers {
@@ -102,19 +102,19 @@ func (dc *daemonClient) find(ctx context.Context) (addresses []string, answers [
 	return addresses, answers, nil
 }
 
-// askClusters requests the cluster status from all lookupds concurrently and returns the
-// answers in the same order. It calls cancel, which must cancel ctx, findGrace after the first
+// fetchStatuses requests the cluster status from all lookupds concurrently and returns the
+// answers in the same order. It calls cancel, which must cancel ctx, discoveryGrace after the first
 // success.
-func (dc *daemonClient) askClusters(ctx context.Context, cancel func(), lookupds []string) []answer {
-	answers := make([]answer, len(lookupds))
+func (dc *daemonClient) fetchStatuses(ctx context.Context, cancel func(), lookupds []string) []statusResponse {
+	answers := make([]statusResponse, len(lookupds))
 	var wg sync.WaitGroup
 	var first sync.Once
 	for i, address := range lookupds {
 		wg.Go(func() {
 			c, err := dc.client.Cluster(ctx, address)
-			answers[i] = answer{address, c, err}
+			answers[i] = statusResponse{address, c, err}
 			if err == nil {
-				first.Do(func() { time.AfterFunc(findGrace, cancel) })
+				first.Do(func() { time.AfterFunc(discoveryGrace, cancel) })
 			}
 		})
 	}
@@ -124,15 +124,15 @@ func (dc *daemonClient) askClusters(ctx context.Context, cancel func(), lookupds
 
 // The error that unreachable returns wraps one of these.
 var (
-	errSilent = errors.New("no nsqlookupd answers")
-	errDenied = errors.New("nsqlookupd denied access") // other credentials are required
+	errNoLookupd = errors.New("no nsqlookupd answers")
+	errDenied    = errors.New("nsqlookupd denied access") // other credentials are required
 )
 
-// unreachable returns the failure for answers that all failed, with a hint that matches the
+// unreachableError returns the failure for answers that all failed, with a hint that matches the
 // cause.
-func unreachable(answers []answer) error {
+func unreachableError(answers []statusResponse) error {
 	hint := "start an nsqlookupd, or specify a running one with --lookupd-http-address or NSQ_LOOKUPD_HTTP_ADDRESSES; the default HTTP port is 4161"
-	problem := errSilent
+	problem := errNoLookupd
 	var texts []string
 	for _, a := range answers {
 		text := fmt.Sprint(a.err)
@@ -183,11 +183,11 @@ func refusesCertificate(err error) bool {
 // cluster returns the leader's view of the cluster and the leader's address. Without a leader,
 // it uses the most up-to-date member.
 func (dc *daemonClient) cluster(ctx context.Context) (*clusterinfo.Cluster, string, error) {
-	_, answers, err := dc.findLeader(ctx)
+	_, answers, err := dc.discoverLeader(ctx)
 	if err != nil {
 		return nil, "", err
 	}
-	best := bestOf(answers)
+	best := bestResponse(answers)
 	if best.cluster == nil {
 		return nil, "", &failure{exitFailed, fmt.Errorf("%s: %w", dc.lookupds[0], clusterinfo.ErrNotClustered),
 			"nsqctl status and the topic, channel and nsqd commands work without a cluster"}
@@ -195,26 +195,26 @@ func (dc *daemonClient) cluster(ctx context.Context) (*clusterinfo.Cluster, stri
 	return best.cluster, best.lookupd, nil
 }
 
-// findLeader is like find, but if no configured nsqlookupd is the leader, answers also
+// discoverLeader is like find, but if no configured nsqlookupd is the leader, answers also
 // includes the responses of the other members.
-func (dc *daemonClient) findLeader(ctx context.Context) (addresses []string, answers []answer, err error) {
-	addresses, answers, err = dc.find(ctx)
+func (dc *daemonClient) discoverLeader(ctx context.Context) (addresses []string, answers []statusResponse, err error) {
+	addresses, answers, err = dc.discover(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	best := bestOf(answers)
+	best := bestResponse(answers)
 	if best.cluster == nil || best.cluster.Role == "leader" || best.cluster.Role == "alone" {
 		return addresses, answers, nil
 	}
 	asking, cancel := context.WithTimeout(ctx, dc.timeout)
 	defer cancel()
-	return addresses, append(answers, dc.askClusters(asking, cancel, addresses[len(dc.lookupds):])...), nil
+	return addresses, append(answers, dc.fetchStatuses(asking, cancel, addresses[len(dc.lookupds):])...), nil
 }
 
-// bestOf returns the leader's answer or, without a leader, the answer with the highest term
+// bestResponse returns the leader's answer or, without a leader, the answer with the highest term
 // and applied index.
-func bestOf(answers []answer) answer {
-	var best answer
+func bestResponse(answers []statusResponse) statusResponse {
+	var best statusResponse
 	for _, a := range answers {
 		switch c := a.cluster; {
 		case c == nil:

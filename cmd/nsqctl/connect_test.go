@@ -164,7 +164,7 @@ func TestNotReadyMembers(t *testing.T) {
 	}
 	err := &clusterinfo.NotReadyError{Cluster: c, Err: &clusterinfo.StatusError{Status: 503}}
 	const hint = "hint: the disk of each of the members n1, n2 and n3 is full or nearly full. Free up space on the disk that holds its --data-path."
-	if got := said(unreachable([]answer{{lookupd: "n1:4161", err: err}})); !strings.HasSuffix(got, hint) {
+	if got := errorText(unreachableError([]statusResponse{{lookupd: "n1:4161", err: err}})); !strings.HasSuffix(got, hint) {
 		t.Errorf("got %q, want %q", got, hint)
 	}
 	if row := newLookupdRow(&clusterinfo.Lookupd{State: clusterinfo.Suspect, Err: err}); row.Node != "n1" {

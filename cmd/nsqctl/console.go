@@ -44,7 +44,7 @@ func (con *console) show(ctx context.Context, next func(context.Context) (*rende
 			return err
 		}
 		if err != nil {
-			con.tell(err)
+			con.reportError(err)
 		}
 		select {
 		case <-ctx.Done():
@@ -69,11 +69,11 @@ func (con *console) finish(cmd *cobra.Command, err error) int {
 		return exitOK // a closed pipe means that the reader needs no more output
 	}
 	con.command = cmd.CommandPath()
-	return con.tell(err)
+	return con.reportError(err)
 }
 
-// tell writes an error and its hint to stderr and returns its exit code.
-func (con *console) tell(err error) int {
+// reportError writes an error and its hint to stderr and returns its exit code.
+func (con *console) reportError(err error) int {
 	var f *failure
 	if !errors.As(err, &f) {
 		f = &failure{code: exitFailed, err: err}

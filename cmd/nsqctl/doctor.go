@@ -37,7 +37,7 @@ func newDoctorCommand(p *program) *cobra.Command {
 			"Exits with code 1 if a check fails, and with code 3 if no nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.examine(ctx, folder, nsqds) })
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.runDoctor(ctx, folder, nsqds) })
 		},
 	}
 	cmd.Flags().StringVar(&folder, "data-path", "", "also measure the fsync latency in this local `directory`")
@@ -64,19 +64,19 @@ func (d *doctor) fail(check, subject, hint, format string, args ...any) {
 	d.findings = append(d.findings, finding{"fail", check, subject, fmt.Sprintf(format, args...), hint})
 }
 
-// examine runs all checks and returns the output of doctor.
-func (p *program) examine(ctx context.Context, folder string, nsqds []string) (*render.Page, error) {
+// runDoctor runs all checks and returns the output of doctor.
+func (p *program) runDoctor(ctx context.Context, folder string, nsqds []string) (*render.Page, error) {
 	d := &doctor{daemons: p.daemons, health: p.health, findings: []finding{}}
 	if folder != "" {
-		d.folder(folder)
+		d.checkFsync(folder)
 	}
-	v, err := p.settledView(ctx, nsqds)
+	v, err := p.healthView(ctx, nsqds)
 	var f *failure
 	switch {
 	case errors.As(err, &f) && f.code == exitUnreachable:
 		d.fail("reach", "nsqlookupd", f.hint, "%v", f.err)
 		pg := d.page()
-		problem := errSilent
+		problem := errNoLookupd
 		if errors.Is(err, errDenied) {
 			problem = errDenied
 		}
@@ -85,12 +85,12 @@ func (p *program) examine(ctx context.Context, folder string, nsqds []string) (*
 	case err != nil:
 		return nil, err
 	default:
-		p.health.hearNotices(ctx)
-		p.health.hearPast(ctx, v)
-		d.judged(v)
-		d.broadcast(ctx, v)
-		d.clocks(ctx, v)
-		d.well(v)
+		p.health.loadSilences(ctx)
+		p.health.loadHistory(ctx, v)
+		d.addProblems(v)
+		d.checkBroadcast(ctx, v)
+		d.checkClocks(ctx, v)
+		d.addPassed(v)
 	}
 	return d.page(), nil
 }
@@ -146,10 +146,10 @@ var checks = map[string]string{
 	"namesakes": "broadcast", "nsqd-ill": "health", "nsqd-full": "health",
 }
 
-// judged adds the judge's problems as findings. Notes and silenced problems are warnings, and
+// addProblems adds the judge's problems as findings. Notes and silenced problems are warnings, and
 // all others are failures. Silenced problems have no hint.
-func (d *doctor) judged(v *clusterinfo.View) {
-	open, known := d.health.judge.Look(v).Aside(d.health.notices)
+func (d *doctor) addProblems(v *clusterinfo.View) {
+	open, known := d.health.judge.Look(v).Aside(d.health.silences)
 	for _, p := range open {
 		add := d.fail
 		if p.Severity == judge.Note {
@@ -162,8 +162,8 @@ func (d *doctor) judged(v *clusterinfo.View) {
 	}
 }
 
-// well adds an ok finding for each check and subject that has no finding yet.
-func (d *doctor) well(v *clusterinfo.View) {
+// addPassed adds an ok finding for each check and subject that has no finding yet.
+func (d *doctor) addPassed(v *clusterinfo.View) {
 	found := make(map[string]bool)
 	for _, f := range d.findings {
 		found[f.Check], found[f.Check+" "+f.Subject] = true, true
@@ -205,7 +205,7 @@ func (d *doctor) well(v *clusterinfo.View) {
 // cluster adds the ok findings for the cluster and its members, on behalf of well.
 func (d *doctor) cluster(c *clusterinfo.Cluster, found map[string]bool, ok func(check, subject, format string, args ...any)) {
 	if c.Role != "alone" && !found["quorum"] && !found["member"] && !found["registry"] {
-		_, sum := clusterVerdict(c)
+		_, sum := clusterSummary(c)
 		d.ok("quorum", "cluster", "%s", strings.TrimSuffix(sum, "."))
 	}
 	switch {

@@ -15,10 +15,10 @@ import (
 	"nsqraft/internal/judge"
 )
 
-// broadcast checks that each nsqd's advertised TCP address is reachable.
-func (d *doctor) broadcast(ctx context.Context, v *clusterinfo.View) {
+// checkBroadcast checks that each nsqd's advertised TCP address is reachable.
+func (d *doctor) checkBroadcast(ctx context.Context, v *clusterinfo.View) {
 	dialled := make([]error, len(v.Nodes))
-	each(len(v.Nodes), func(i int) { dialled[i] = d.daemons.dial(ctx, v.Nodes[i].TCPAddress()) })
+	forEachConcurrently(len(v.Nodes), func(i int) { dialled[i] = d.daemons.dial(ctx, v.Nodes[i].TCPAddress()) })
 	for i, n := range v.Nodes {
 		if n.GoneSince.IsZero() || !n.Stale() {
 			d.address(v, n, dialled[i])
@@ -28,7 +28,7 @@ func (d *doctor) broadcast(ctx context.Context, v *clusterinfo.View) {
 
 // dial returns nil if address accepts a TCP connection.
 func (dc *daemonClient) dial(ctx context.Context, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, dc.timeout))
+	ctx, cancel := context.WithTimeout(ctx, min(pollTimeout, dc.timeout))
 	defer cancel()
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "tcp", address)
@@ -79,8 +79,8 @@ func hostOf(address string) string {
 	return host
 }
 
-// clocks compares each daemon's clock with the local clock.
-func (d *doctor) clocks(ctx context.Context, v *clusterinfo.View) {
+// checkClocks compares each daemon's clock with the local clock.
+func (d *doctor) checkClocks(ctx context.Context, v *clusterinfo.View) {
 	var subjects, addresses []string
 	for _, l := range v.Lookupds {
 		if l.State == clusterinfo.Up {
@@ -94,7 +94,7 @@ func (d *doctor) clocks(ctx context.Context, v *clusterinfo.View) {
 	}
 	skews := make([]time.Duration, len(addresses))
 	known := make([]bool, len(addresses))
-	each(len(addresses), func(i int) { skews[i], known[i] = d.daemons.skew(ctx, addresses[i]) })
+	forEachConcurrently(len(addresses), func(i int) { skews[i], known[i] = d.daemons.skew(ctx, addresses[i]) })
 	wrong := false
 	for i, subject := range subjects {
 		if known[i] && skews[i].Abs() > judge.DateSkew {
@@ -114,7 +114,7 @@ func (d *doctor) clocks(ctx context.Context, v *clusterinfo.View) {
 
 // skew returns how far a daemon's clock is ahead of the local clock, to within about a second.
 func (dc *daemonClient) skew(ctx context.Context, address string) (skew time.Duration, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, dc.timeout))
+	ctx, cancel := context.WithTimeout(ctx, min(pollTimeout, dc.timeout))
 	defer cancel()
 	f, err := dc.fetch(ctx, address, "/ping", 1<<10)
 	if err != nil || f.date.IsZero() {
@@ -133,9 +133,9 @@ const (
 	fsyncBytes = 4 << 10
 )
 
-// folder measures the fsync latency in the local directory name.
-func (d *doctor) folder(name string) {
-	costs, err := fsyncCosts(name)
+// checkFsync measures the fsync latency in the local directory name.
+func (d *doctor) checkFsync(name string) {
+	costs, err := measureFsync(name)
 	subject := "directory " + name
 	if err != nil {
 		d.fail("fsync", subject, "nsqd and nsqlookupd need write access to their --data-path", "%v", err)
@@ -152,7 +152,7 @@ func (d *doctor) folder(name string) {
 	}
 }
 
-func fsyncCosts(folder string) (costs []time.Duration, err error) {
+func measureFsync(folder string) (costs []time.Duration, err error) {
 	f, err := os.CreateTemp(folder, ".nsqctl-doctor-*")
 	if err != nil {
 		return nil, err

@@ -13,8 +13,8 @@ import (
 	"nsqraft/internal/version"
 )
 
-// errCut reports that a response exceeded the size limit.
-var errCut = errors.New("response truncated")
+// errTruncated reports that a response exceeded the size limit.
+var errTruncated = errors.New("response truncated")
 
 // A fetched is a daemon's response to a GET request.
 type fetched struct {
@@ -25,7 +25,7 @@ type fetched struct {
 }
 
 // fetch sends a GET request for a path that package clusterinfo does not cover. If the body
-// exceeds most bytes, it returns the truncated response and errCut.
+// exceeds most bytes, it returns the truncated response and errTruncated.
 func (dc *daemonClient) fetch(ctx context.Context, address, path string, most int64) (*fetched, error) {
 	address = dc.client.Asked(address)
 	if !strings.Contains(address, "://") {
@@ -50,7 +50,7 @@ func (dc *daemonClient) fetch(ctx context.Context, address, path string, most in
 		return nil, fmt.Errorf("read the response: %w", err)
 	case int64(len(f.body)) > most:
 		f.body = f.body[:most]
-		return f, errCut
+		return f, errTruncated
 	}
 	return f, nil
 }

@@ -37,7 +37,7 @@ func newKnownCommand(p *program) *cobra.Command {
 		Args: between(0, "KIND", "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return p.console.show(cmd.Context(), p.knownPage)
+				return p.console.show(cmd.Context(), p.silencesPage)
 			}
 			if span < 0 {
 				return usageError("use --for=0 for a silence that never expires", "--for must be 0 or greater, not %v", span)
@@ -46,7 +46,7 @@ func newKnownCommand(p *program) *cobra.Command {
 				n.Until = time.Now().Add(span).UTC().Truncate(time.Second)
 			}
 			n.By, n.Why = operatorName(), strings.TrimSpace(n.Why)
-			return p.setAside(cmd.Context(), strings.Join(args, " "), n, withdraw)
+			return p.silence(cmd.Context(), strings.Join(args, " "), n, withdraw)
 		},
 	}
 	cmd.Flags().DurationVar(&span, "for", 24*time.Hour, "how long the silence lasts; 0 means that it never expires")
@@ -57,43 +57,43 @@ func newKnownCommand(p *program) *cobra.Command {
 
 // problems returns the current problems, split into unsilenced and silenced ones.
 func (p *program) problems(ctx context.Context) (open []judge.Problem, known []judge.Known, v *clusterinfo.View, err error) {
-	if v, err = p.settledView(ctx, nil); err != nil {
+	if v, err = p.healthView(ctx, nil); err != nil {
 		return nil, nil, nil, err
 	}
-	p.health.hearNotices(ctx)
-	p.health.hearPast(ctx, v)
-	open, known = p.health.judge.Look(v).Aside(p.health.notices)
+	p.health.loadSilences(ctx)
+	p.health.loadHistory(ctx, v)
+	open, known = p.health.judge.Look(v).Aside(p.health.silences)
 	return open, known, v, nil
 }
 
-func (p *program) knownPage(ctx context.Context) (*render.Page, error) {
+func (p *program) silencesPage(ctx context.Context) (*render.Page, error) {
 	_, known, _, err := p.problems(ctx)
 	if err != nil {
 		return nil, err
 	}
-	rows := toldKnown(known)
+	rows := silencedProblems(known)
 	if len(rows) == 0 {
 		p.console.note("no problems are silenced")
 	}
-	return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, knownColumns, rows) }}, nil
+	return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, silenceColumns, rows) }}, nil
 }
 
-var knownColumns = []render.Column[knownProblem]{
-	{Name: "SUBJECT", Cell: func(k knownProblem) render.Cell { return render.Cell{Text: k.Subject} }},
-	{Name: "UNTIL", Cell: func(k knownProblem) render.Cell {
+var silenceColumns = []render.Column[silencedProblem]{
+	{Name: "SUBJECT", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: k.Subject} }},
+	{Name: "UNTIL", Cell: func(k silencedProblem) render.Cell {
 		if k.Until.IsZero() {
 			return render.Cell{Text: "indefinitely"}
 		}
 		return render.Cell{Text: k.Until.UTC().Format("2006-01-02 15:04 MST")}
 	}},
-	{Name: "BY", Cell: func(k knownProblem) render.Cell { return render.Cell{Text: render.OrDash(k.By)} }},
-	{Name: "WHY", Cell: func(k knownProblem) render.Cell { return render.Cell{Text: render.OrDash(k.Why)} }},
-	{Name: "PROBLEM", Cell: func(k knownProblem) render.Cell { return render.Cell{Text: k.Text} }},
+	{Name: "BY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: render.OrDash(k.By)} }},
+	{Name: "WHY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: render.OrDash(k.Why)} }},
+	{Name: "PROBLEM", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: k.Text} }},
 }
 
-// setAside applies the silence n to all current problems of subject, or removes their silences
+// silence applies the silence n to all current problems of subject, or removes their silences
 // if withdraw is set.
-func (p *program) setAside(ctx context.Context, subject string, n judge.Notice, withdraw bool) error {
+func (p *program) silence(ctx context.Context, subject string, n judge.Notice, withdraw bool) error {
 	open, known, v, err := p.problems(ctx)
 	if err != nil {
 		return err

@@ -17,8 +17,8 @@
 //	console.go       pages on stdout; notes, errors and hints on stderr
 //	connect.go       daemon discovery; view.go: polling the daemons
 //	fetch.go         raw GET requests for endpoints that package clusterinfo does not cover
-//	consent.go       --yes, --dry-run and the confirmation prompt
-//	action.go        actions shared by topics and channels; done.go: their results
+//	confirm.go       --yes, --dry-run and the confirmation prompt
+//	action.go        actions shared by topics and channels; results.go: their results
 //	cluster_page.go  the cluster's health summary and member table
 //	problems.go      problems reported by package judge, with suggested fixes
 //	doctor_nsqds.go  doctor's checks of broadcast addresses, clocks and fsync latency

@@ -35,7 +35,7 @@ func newNSQDCommand(p *program, name, short string) *cobra.Command {
 					if len(rows) == 0 {
 						p.console.note("no nsqds")
 					}
-					return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, nsqdColumns, rows) }, Err: missing(v)}, nil
+					return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, nsqdColumns, rows) }, Err: incompleteError(v)}, nil
 				})
 			},
 		},
@@ -179,7 +179,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 	}{newNSQDRow(n, v.At), []topicRow{}, []channelRow{}}
 	here := &clusterinfo.View{At: v.At, Nodes: []*clusterinfo.Node{n}}
 	for _, t := range v.Topics {
-		if t = only(t, n); t != nil {
+		if t = topicOnNSQD(t, n); t != nil {
 			here.Topics = append(here.Topics, t)
 		}
 	}
@@ -210,8 +210,8 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 	return pg, nil
 }
 
-// only returns t restricted to the statistics of node, or nil if node has reported none for t.
-func only(t *clusterinfo.Topic, node *clusterinfo.Node) *clusterinfo.Topic {
+// topicOnNSQD returns t restricted to the statistics of node, or nil if node has reported none for t.
+func topicOnNSQD(t *clusterinfo.Topic, node *clusterinfo.Node) *clusterinfo.Topic {
 	for _, n := range t.Nodes {
 		if n.Node != node || node.Stats == nil {
 			continue
@@ -296,7 +296,7 @@ func newDrainCommand(p *program) *cobra.Command {
 				drain = p.daemons.client.HandOver
 			}
 			if scaledIn {
-				return p.leavePod(ctx, args[0], drain)
+				return p.preStop(ctx, args[0], drain)
 			}
 			v, err := p.view(ctx)
 			if err != nil {
@@ -326,7 +326,7 @@ func newDrainCommand(p *program) *cobra.Command {
 			return nil
 		},
 	}
-	addConsent(cmd, &yes, &dry)
+	addConfirmFlags(cmd, &yes, &dry)
 	cmd.Flags().BoolVar(&handOver, "hand-over", false, "hand the remaining messages over to the replica; use this if the nsqd will not return")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the nsqd has exited")
 	cmd.Flags().BoolVar(&scaledIn, "if-scaled-in", false, "for the preStop hook of a StatefulSet pod: after 5s, drain and wait for the exit if a scale-down removes this pod, otherwise do nothing; NSQD must be an HTTP address")
@@ -395,13 +395,13 @@ func (p *program) completeNSQDs(cmd *cobra.Command, args []string, _ string) ([]
 	})
 }
 
-// atOnce is the maximum number of concurrent calls in each.
-const atOnce = 16
+// maxConcurrent is the maximum number of concurrent calls in each.
+const maxConcurrent = 16
 
-// each calls f for 0 to n-1, up to atOnce at a time, and waits for all calls to return.
-func each(n int, f func(i int)) {
+// forEachConcurrently calls f for 0 to n-1, up to maxConcurrent at a time, and waits for all calls to return.
+func forEachConcurrently(n int, f func(i int)) {
 	var wg sync.WaitGroup
-	turns := make(chan struct{}, atOnce)
+	turns := make(chan struct{}, maxConcurrent)
 	for i := range n {
 		turns <- struct{}{}
 		wg.Go(func() {

@@ -22,10 +22,10 @@ const (
 	leavePause = 5 * time.Second
 )
 
-// leavePod implements the preStop hook of an nsqd in a StatefulSet. If a scale-down removes
+// preStop implements the preStop hook of an nsqd in a StatefulSet. If a scale-down removes
 // the pod, it drains the nsqd and waits for it to exit. Otherwise it does nothing, because the
 // pod will restart with its volume.
-func (p *program) leavePod(ctx context.Context, address string, drain func(context.Context, string) error) error {
+func (p *program) preStop(ctx context.Context, address string, drain func(context.Context, string) error) error {
 	select {
 	case <-time.After(leavePause):
 	case <-ctx.Done():

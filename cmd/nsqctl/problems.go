@@ -12,9 +12,9 @@ import (
 // A healthChecker runs the health checks of package judge. It loads the silences and the
 // history that the checks need from the daemons.
 type healthChecker struct {
-	daemons *daemonClient
-	judge   judge.Judge             // keeps its history across --watch refreshes
-	notices map[string]judge.Notice // silences, by problem ID
+	daemons  *daemonClient
+	judge    judge.Judge             // keeps its history across --watch refreshes
+	silences map[string]judge.Notice // silences, by problem ID
 }
 
 // A problem is the output form of a problem that the judge found.
@@ -27,25 +27,25 @@ type problem struct {
 	Since    time.Time      `json:"since"` // start time or, if that is unknown, when it was first seen
 }
 
-// lasting formats the problem's age, as in " for 2h". It returns "" if the age is unknown or
+// age formats the problem's age, as in " for 2h". It returns "" if the age is unknown or
 // under a minute.
-func (p *problem) lasting(now time.Time) string {
+func (p *problem) age(now time.Time) string {
 	if d := now.Sub(p.Since); !p.Since.IsZero() && d >= time.Minute {
 		return " for " + phrase.Span(d)
 	}
 	return ""
 }
 
-// A knownProblem is a silenced problem.
-type knownProblem struct {
+// A silencedProblem is a silenced problem.
+type silencedProblem struct {
 	problem
 	Until time.Time `json:"until,omitzero"` // absent if the silence never expires
 	By    string    `json:"by,omitempty"`
 	Why   string    `json:"why,omitempty"`
 }
 
-// notice formats the silence's author, expiry and reason.
-func (k *knownProblem) notice() string {
+// describeSilence formats the silence's author, expiry and reason.
+func (k *silencedProblem) describeSilence() string {
 	text := ""
 	if k.By != "" {
 		text += " by " + k.By
@@ -68,18 +68,18 @@ func newProblem(g judge.Group) problem {
 	return problem{g.Severity, subject, strings.TrimSpace(g.What + " " + g.Why), g.Do, g.Kind, g.Since}
 }
 
-// hearNotices loads the silences and passes them to the judge. It ignores errors, because
+// loadSilences loads the silences and passes them to the judge. It ignores errors, because
 // upstream nsqlookupd has no silences.
-func (hc *healthChecker) hearNotices(ctx context.Context) {
+func (hc *healthChecker) loadSilences(ctx context.Context) {
 	if kept, err := hc.daemons.client.Notices(ctx, hc.daemons.lookupds); err == nil {
-		hc.notices = judge.Notices(kept)
-		hc.judge.Noticed(hc.notices)
+		hc.silences = judge.Notices(kept)
+		hc.judge.Noticed(hc.silences)
 	}
 }
 
-// told converts unsilenced problems for output, merging many problems of one kind into one
+// reportedProblems converts unsilenced problems for output, merging many problems of one kind into one
 // entry.
-func told(open []judge.Problem) []problem {
+func reportedProblems(open []judge.Problem) []problem {
 	list := []problem{}
 	for _, g := range judge.Grouped(open) {
 		list = append(list, newProblem(g))
@@ -87,10 +87,10 @@ func told(open []judge.Problem) []problem {
 	return list
 }
 
-func toldKnown(known []judge.Known) []knownProblem {
-	list := []knownProblem{}
+func silencedProblems(known []judge.Known) []silencedProblem {
+	list := []silencedProblem{}
 	for _, k := range known {
-		list = append(list, knownProblem{newProblem(judge.Group{Problem: k.Problem}), k.Notice.Until, k.Notice.By, k.Notice.Why})
+		list = append(list, silencedProblem{newProblem(judge.Group{Problem: k.Problem}), k.Notice.Until, k.Notice.By, k.Notice.Why})
 	}
 	return list
 }

@@ -22,8 +22,8 @@ import (
 // lower.
 const maxLine = 64 << 20
 
-// publishing holds the flags and arguments of pub.
-type publishing struct {
+// pubOptions holds the flags and arguments of pub.
+type pubOptions struct {
 	topic   string
 	message string  // published instead of the input
 	whole   bool    // the input is one message
@@ -34,7 +34,7 @@ type publishing struct {
 }
 
 func newPubCommand(p *program) *cobra.Command {
-	var o publishing
+	var o pubOptions
 	cmd := &cobra.Command{
 		Use: "pub TOPIC [-|FILE]", Short: "Publish each line of a file or of stdin as a message",
 		Example: examples("nsqctl pub orders -m hello", "nsqctl pub orders orders.txt --rate=100", "seq 1 1000 | nsqctl pub orders"),
@@ -76,7 +76,7 @@ func newPubCommand(p *program) *cobra.Command {
 			return p.publish(cmd.Context(), &o, func(send func([]byte) error) error {
 				in := command.NewInput(cmd.Context(), in)
 				defer in.Close()
-				return messagesOf(in, o.whole, send)
+				return readMessages(in, o.whole, send)
 			})
 		},
 	}
@@ -90,8 +90,8 @@ func newPubCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// messagesOf calls send for each message of in.
-func messagesOf(in io.Reader, whole bool, send func([]byte) error) error {
+// readMessages calls send for each message of in.
+func readMessages(in io.Reader, whole bool, send func([]byte) error) error {
 	if whole {
 		body, err := io.ReadAll(io.LimitReader(in, maxLine+1))
 		switch {
@@ -120,11 +120,11 @@ func messagesOf(in io.Reader, whole bool, send func([]byte) error) error {
 
 // publish publishes each body that messages passes to send, as configured by o, and reports
 // the count.
-func (p *program) publish(ctx context.Context, o *publishing, messages func(send func([]byte) error) error) error {
+func (p *program) publish(ctx context.Context, o *pubOptions, messages func(send func([]byte) error) error) error {
 	nsqds := o.nsqds
 	if len(nsqds) == 0 {
 		var err error
-		if nsqds, err = p.publishAt(ctx, o.topic); err != nil {
+		if nsqds, err = p.publishTargets(ctx, o.topic); err != nil {
 			return err
 		}
 	}
@@ -153,9 +153,9 @@ func interrupted(ctx context.Context, err error) error {
 	return err
 }
 
-// publishAt returns the HTTP addresses of the available nsqds that have topic or, if there are
+// publishTargets returns the HTTP addresses of the available nsqds that have topic or, if there are
 // none, of all available nsqds.
-func (p *program) publishAt(ctx context.Context, topic string) ([]string, error) {
+func (p *program) publishTargets(ctx context.Context, topic string) ([]string, error) {
 	v, err := p.view(ctx)
 	if err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func (p *program) publishAt(ctx context.Context, topic string) ([]string, error)
 // A publisher sends messages to nsqds round-robin.
 type publisher struct {
 	daemons *daemonClient
-	o       *publishing
+	o       *pubOptions
 	nsqds   []string
 	next    int // round-robin position in nsqds
 	start   time.Time

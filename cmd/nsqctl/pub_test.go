@@ -13,7 +13,7 @@ func TestMessagesAsTheyAreSaved(t *testing.T) {
 		"\xff\xfeo\x00n\x00e\x00\n\x00t\x00w\x00o\x00": {"one", "two"},
 	} {
 		var got []string
-		err := messagesOf(strings.NewReader(input), false, func(body []byte) error {
+		err := readMessages(strings.NewReader(input), false, func(body []byte) error {
 			got = append(got, string(body))
 			return nil
 		})
@@ -21,7 +21,7 @@ func TestMessagesAsTheyAreSaved(t *testing.T) {
 			t.Errorf("%q: got %q, %v; want %q", input, got, err, want)
 		}
 		got = nil
-		if messagesOf(strings.NewReader(input), true, func(body []byte) error { got = append(got, string(body)); return nil }); !slices.Equal(got, []string{input}) {
+		if readMessages(strings.NewReader(input), true, func(body []byte) error { got = append(got, string(body)); return nil }); !slices.Equal(got, []string{input}) {
 			t.Errorf("%q as one message: got %q", input, got)
 		}
 	}

@@ -53,7 +53,7 @@ type program struct {
 	audit   *auditLog
 	health  *healthChecker
 
-	shows credentials.Flags
+	credentialFlags credentials.Flags
 }
 
 // newProgram returns a program that uses con. Its daemonClient is usable after settle.
@@ -86,7 +86,7 @@ func newRootCommand(p *program) *cobra.Command {
 		Args:          noSuchCommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			return p.settle(cmd)
+			return p.configure(cmd)
 		},
 	}
 	root.SetIn(p.console.stdin)
@@ -107,7 +107,7 @@ func newRootCommand(p *program) *cobra.Command {
 	flags.DurationVar(&p.daemons.timeout, "timeout", 5*time.Second, "how long to wait for responses from the daemons")
 	flags.DurationVar(&p.console.watch, "watch", 0, "refresh the output at this `interval` (2s if no value is given)")
 	flags.Lookup("watch").NoOptDefVal = "2s"
-	p.shows.Register(flags)
+	p.credentialFlags.Register(flags)
 	root.AddCommand(commands(p)...)
 	tidy(root)
 	addBuiltinCommands(root)
@@ -234,9 +234,9 @@ func between(least int, names ...string) cobra.PositionalArgs {
 
 var outputs = []string{"table", "wide", "json", "yaml", "csv"}
 
-// settle validates the global flags, applies defaults from the environment and creates the
+// configure validates the global flags, applies defaults from the environment and creates the
 // clients.
-func (p *program) settle(cmd *cobra.Command) (err error) {
+func (p *program) configure(cmd *cobra.Command) (err error) {
 	p.console.command = cmd.CommandPath()
 	if !slices.Contains(outputs, p.console.output) {
 		return usageError("", "--output must be one of %s, not %q", strings.Join(outputs, ", "), p.console.output)
@@ -261,10 +261,10 @@ func (p *program) settle(cmd *cobra.Command) (err error) {
 	if err := validAddresses(from, p.daemons.lookupds); err != nil {
 		return err
 	}
-	if p.daemons.shown, err = p.shows.Read(p.console.env); err != nil {
+	if p.daemons.credentials, err = p.credentialFlags.Read(p.console.env); err != nil {
 		return usageError("", "%w", err)
 	}
-	p.daemons.client, p.daemons.http = p.daemons.newClient(), newHTTP(p.daemons.shown.TLS)
+	p.daemons.client, p.daemons.http = p.daemons.newClient(), newHTTP(p.daemons.credentials.TLS)
 	return nil
 }
 

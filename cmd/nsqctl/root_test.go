@@ -101,7 +101,7 @@ func TestConsequences(t *testing.T) {
 		{Topic: "audit", Channel: "eyes", Nodes: []string{"b"}},
 	}
 	want := "Delete orders, audit/eyes? This discards 10,206 messages on 2 nsqds and disconnects 2 consumers."
-	if got := consequences(deleteAction, objects); got != want {
+	if got := confirmationPrompt(deleteAction, objects); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	many := make([]object, 7)
@@ -109,7 +109,7 @@ func TestConsequences(t *testing.T) {
 		many[i] = object{Topic: string(rune('a' + i)), Nodes: []string{"a"}}
 	}
 	want = "Empty a, b, c, d, e and 2 more? This discards 0 messages on 1 nsqd."
-	if got := consequences(emptyAction, many); got != want {
+	if got := confirmationPrompt(emptyAction, many); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -151,7 +151,7 @@ func TestBundleIsBounded(t *testing.T) {
 	b.written = bundleTotal - 10
 	b.add("fits", make([]byte, 10), nil)
 	b.add("does not", make([]byte, 1), nil)
-	b.add("cut", nil, errCut)
+	b.add("cut", nil, errTruncated)
 	b.add("failed", nil, errors.New("http://u:p@h says no"))
 	if err := b.close(); err != nil {
 		t.Fatal(err)

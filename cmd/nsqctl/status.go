@@ -25,12 +25,12 @@ func newStatusCommand(p *program) *cobra.Command {
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-				v, err := p.settledView(ctx, nsqds)
+				v, err := p.healthView(ctx, nsqds)
 				if err != nil {
 					return nil, err
 				}
-				p.health.hearNotices(cmd.Context())
-				p.health.hearPast(cmd.Context(), v)
+				p.health.loadSilences(cmd.Context())
+				p.health.loadHistory(cmd.Context(), v)
 				p.console.noteUnread(v)
 				return p.health.statusPage(v), nil
 			})
@@ -44,14 +44,14 @@ func newStatusCommand(p *program) *cobra.Command {
 type statusReport struct {
 	State    string               `json:"state"` // ok, degraded or down, derived from Problems
 	Problems []problem            `json:"problems"`
-	Known    []knownProblem       `json:"known"`   // silenced problems
+	Known    []silencedProblem    `json:"known"`   // silenced problems
 	Cluster  *clusterinfo.Cluster `json:"cluster"` // null: not replicated
 	Lookupds []lookupdRow         `json:"lookupds"`
 	Nodes    []nsqdRow            `json:"nodes"`
 	Totals   totals               `json:"totals"`
 
-	calm string // summary line if State is ok
-	well bool   // whether calm reports full health
+	summary string // summary line if State is ok
+	healthy bool   // whether calm reports full health
 
 	independent bool // several nsqlookupds run, none of them in a cluster
 }
@@ -131,9 +131,9 @@ var lookupdColumns = []render.Column[lookupdRow]{
 // statusPage returns the output of status.
 func (hc *healthChecker) statusPage(v *clusterinfo.View) *render.Page {
 	r := statusReport{State: "ok", Lookupds: []lookupdRow{}, Nodes: nsqdRows(v), Totals: hc.totals(v)}
-	open, known := hc.judge.Look(v).Aside(hc.notices)
-	r.Problems, r.Known = told(open), toldKnown(known)
-	r.calm, r.well = judge.Calm(known)
+	open, known := hc.judge.Look(v).Aside(hc.silences)
+	r.Problems, r.Known = reportedProblems(open), silencedProblems(known)
+	r.summary, r.healthy = judge.Calm(known)
 	for _, l := range v.Lookupds {
 		r.Lookupds = append(r.Lookupds, newLookupdRow(l))
 	}
@@ -160,14 +160,14 @@ func firstSentence(text string) string {
 func writeStatus(t *render.Writer, r *statusReport) {
 	switch r.State {
 	case "ok":
-		t.Line(map[bool]render.Tone{true: render.Good, false: render.Plain}[r.well], "%s", r.calm)
+		t.Line(map[bool]render.Tone{true: render.Good, false: render.Plain}[r.healthy], "%s", r.summary)
 	case "degraded":
 		t.Line(render.Warning, "Degraded: %s", firstSentence(r.Problems[0].Text))
 	default:
 		t.Line(render.Bad, "DOWN: %s", firstSentence(r.Problems[0].Text))
 	}
 	if r.Cluster != nil && !r.independent {
-		_, verdict := clusterVerdict(r.Cluster)
+		_, verdict := clusterSummary(r.Cluster)
 		t.Line(render.Plain, "%s", strings.TrimSpace(verdict))
 	} else {
 		t.Line(render.Plain, "The nsqlookupds are not replicated: each has only its own registrations")
@@ -190,7 +190,7 @@ func writeStatus(t *render.Writer, r *statusReport) {
 			t.Blank()
 		}
 		mood := map[judge.Severity]render.Tone{judge.Down: render.Bad, judge.Degraded: render.Warning, judge.Note: render.Plain}[problem.Severity]
-		t.Line(mood, "%s%s: %s", problem.Severity, problem.lasting(time.Now()), problem.Text)
+		t.Line(mood, "%s%s: %s", problem.Severity, problem.age(time.Now()), problem.Text)
 		if problem.Hint != "" {
 			t.Line(render.Faint, "  -> %s", problem.Hint)
 		}
@@ -199,6 +199,6 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		if i == 0 {
 			t.Blank()
 		}
-		t.Line(render.Faint, "silenced%s: %s", k.notice(), k.Text)
+		t.Line(render.Faint, "silenced%s: %s", k.describeSilence(), k.Text)
 	}
 }

@@ -24,15 +24,15 @@ import (
 	"nsqraft/internal/wire"
 )
 
-const lookLong = "The command subscribes with an ephemeral channel, so other channels are not\n" +
+const tailHelp = "The command subscribes with an ephemeral channel, so other channels are not\n" +
 	"affected. It shows only new messages, not those already queued in other\n" +
 	"channels.\n\n" +
 	"A topic without channels keeps its backlog for the first channel. If such a\n" +
 	"backlog exists, the command fails instead of consuming it, unless --force is\n" +
 	"set."
 
-// A look holds the flags and arguments of tail and peek.
-type look struct {
+// A tailOptions holds the flags and arguments of tail and peek.
+type tailOptions struct {
 	topic  string
 	most   int           // messages to show; 0 is unlimited
 	during time.Duration // time limit; 0 runs until interrupted
@@ -41,15 +41,15 @@ type look struct {
 }
 
 func newTailCommand(p *program) *cobra.Command {
-	var l look
+	var l tailOptions
 	cmd := &cobra.Command{
 		Use: "tail TOPIC", Short: "Print messages as they are published",
 		Example: examples("nsqctl tail orders", "nsqctl tail orders -n 5 -o json"),
-		Long:    "Prints message bodies as they are published, until interrupted. -o wide adds a\nheader line before each message, and -o json prints each as a JSON object.\n\n" + lookLong,
+		Long:    "Prints message bodies as they are published, until interrupted. -o wide adds a\nheader line before each message, and -o json prints each as a JSON object.\n\n" + tailHelp,
 		Args:    exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			l.topic, l.head = args[0], p.console.output == "wide"
-			return p.look(cmd.Context(), &l)
+			return p.tail(cmd.Context(), &l)
 		},
 	}
 	cmd.Flags().IntVarP(&l.most, "number", "n", 0, "exit after this many messages (default: no limit)")
@@ -58,12 +58,12 @@ func newTailCommand(p *program) *cobra.Command {
 }
 
 func newPeekCommand(p *program) *cobra.Command {
-	var l look
+	var l tailOptions
 	waiting, channel := false, ""
 	cmd := &cobra.Command{
 		Use: "peek TOPIC", Short: "Show a sample of a topic's new or queued messages",
 		Example: examples("nsqctl peek orders", "nsqctl peek orders --waiting --channel=billing -n 3"),
-		Long: "Shows the next few messages of a topic, each with a header line.\n\n" + lookLong +
+		Long: "Shows the next few messages of a topic, each with a header line.\n\n" + tailHelp +
 			"\n\nWith --waiting, the command shows queued messages without consuming them. It reads\nthem from --channel, or from the topic itself if the topic has no channel.",
 		Args: exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -72,9 +72,9 @@ func newPeekCommand(p *program) *cobra.Command {
 			}
 			l.topic, l.head = args[0], true
 			if waiting || channel != "" {
-				return p.peekWaiting(cmd.Context(), &l, channel)
+				return p.peekQueued(cmd.Context(), &l, channel)
 			}
-			return p.look(cmd.Context(), &l)
+			return p.tail(cmd.Context(), &l)
 		},
 	}
 	cmd.Flags().IntVarP(&l.most, "number", "n", 10, "number of messages to show")
@@ -85,9 +85,9 @@ func newPeekCommand(p *program) *cobra.Command {
 	return cmd
 }
 
-// look subscribes to the topic with an ephemeral channel and prints messages, as configured by
+// tail subscribes to the topic with an ephemeral channel and prints messages, as configured by
 // l.
-func (p *program) look(ctx context.Context, l *look) error {
+func (p *program) tail(ctx context.Context, l *tailOptions) error {
 	switch {
 	case !wire.ValidTopic(l.topic):
 		return invalidName("topic", l.topic)
@@ -96,7 +96,7 @@ func (p *program) look(ctx context.Context, l *look) error {
 	case p.console.output == "yaml" || p.console.output == "csv":
 		return usageError("use -o json", "%s output is not supported for a stream of messages", strings.ToUpper(p.console.output))
 	}
-	lookupds, err := p.mayLook(ctx, l)
+	lookupds, err := p.prepareTail(ctx, l)
 	if err != nil {
 		return err
 	}
@@ -108,11 +108,11 @@ func (p *program) look(ctx context.Context, l *look) error {
 	}
 	options := consume.NewOptions("nsqctl", log.New(io.Discard, "", 0))
 	options.Lookupds, options.Asker = lookupds, p.daemons.client
-	options.Config.TlsConfig, options.Config.TlsV1 = p.daemons.shown.TLS, p.daemons.shown.TLS != nil // use TLS if the nsqd supports it
+	options.Config.TlsConfig, options.Config.TlsV1 = p.daemons.credentials.TLS, p.daemons.credentials.TLS != nil // use TLS if the nsqd supports it
 	options.Config.MaxInFlight = 200
 	// Use a unique channel: two commands that shared one would each see half of the messages.
 	channel := fmt.Sprintf("nsqctl-%08x#ephemeral", rand.Uint32())
-	show := &shower{l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout), text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: cancel}
+	show := &messagePrinter{l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout), text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: cancel}
 	consumer, err := options.Start(l.topic, channel, show, 1)
 	if err != nil {
 		return fmt.Errorf("consume %s: %w", l.topic, err)
@@ -129,11 +129,11 @@ func (p *program) look(ctx context.Context, l *look) error {
 	return nil
 }
 
-// mayLook returns the nsqlookupds to discover the topic with. Unless l.force is set, it fails
+// prepareTail returns the nsqlookupds to discover the topic with. Unless l.force is set, it fails
 // if the ephemeral channel would be the topic's first and so consume its backlog.
-func (p *program) mayLook(ctx context.Context, l *look) ([]string, error) {
+func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, error) {
 	// Return all nsqlookupds, because one may exit while the command runs.
-	lookupds, answers, err := p.daemons.findLeader(ctx)
+	lookupds, answers, err := p.daemons.discoverLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -173,9 +173,9 @@ func firstOn(t *clusterinfo.Topic) (waiting int64, first bool) {
 	return waiting, first
 }
 
-// A shower is an nsq.Handler that prints messages.
-type shower struct {
-	l        *look
+// A messagePrinter is an nsq.Handler that prints messages.
+type messagePrinter struct {
+	l        *tailOptions
 	json     bool
 	terminal bool // out is a terminal, so escape control characters
 	text     *render.Writer
@@ -189,7 +189,7 @@ type shower struct {
 
 // result returns the number of messages printed and the first write error. A closed pipe is
 // not an error.
-func (s *shower) result() (shown int, err error) {
+func (s *messagePrinter) result() (shown int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if errors.Is(s.err, syscall.EPIPE) {
@@ -199,7 +199,7 @@ func (s *shower) result() (shown int, err error) {
 }
 
 // HandleMessage implements nsq.Handler.
-func (s *shower) HandleMessage(m *nsq.Message) error {
+func (s *messagePrinter) HandleMessage(m *nsq.Message) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err != nil || s.l.most > 0 && s.shown == s.l.most {
@@ -215,8 +215,8 @@ func (s *shower) HandleMessage(m *nsq.Message) error {
 	return nil
 }
 
-// A seen is the JSON form of a message.
-type seen struct {
+// A messageJSON is the JSON form of a message.
+type messageJSON struct {
 	Topic     string  `json:"topic"`
 	ID        string  `json:"id"`
 	Timestamp int64   `json:"timestamp"` // publish time, in Unix nanoseconds
@@ -226,10 +226,10 @@ type seen struct {
 	Base64    []byte  `json:"body_base64,omitempty"` // instead of body, if that is not UTF-8
 }
 
-func (s *shower) render(m *nsq.Message) []byte {
+func (s *messagePrinter) render(m *nsq.Message) []byte {
 	var b bytes.Buffer
 	if s.json {
-		r := seen{Topic: s.l.topic, ID: string(m.ID[:]), Timestamp: m.Timestamp, Attempts: m.Attempts, NSQD: m.NSQDAddress}
+		r := messageJSON{Topic: s.l.topic, ID: string(m.ID[:]), Timestamp: m.Timestamp, Attempts: m.Attempts, NSQD: m.NSQDAddress}
 		if utf8.Valid(m.Body) {
 			body := string(m.Body)
 			r.Body = &body

@@ -113,8 +113,8 @@ func caFailure(err error) error {
 	return err
 }
 
-// A shownCertificate is the output of tls show.
-type shownCertificate struct {
+// A certificateReport is the output of tls show.
+type certificateReport struct {
 	File      string    `json:"file"`
 	Subject   string    `json:"subject"`
 	Names     []string  `json:"names"` // DNS names and IP addresses
@@ -136,12 +136,12 @@ func certificatePage(file, authority string, now time.Time) (*render.Page, error
 		}
 	}
 	c := chain[0]
-	s := shownCertificate{File: file, Subject: c.Subject.CommonName, Names: ca.Names(c), Issuer: cmp.Or(c.Issuer.CommonName, c.Issuer.String()),
+	s := certificateReport{File: file, Subject: c.Subject.CommonName, Names: ca.Names(c), Issuer: cmp.Or(c.Issuer.CommonName, c.Issuer.String()),
 		NotBefore: c.NotBefore, NotAfter: c.NotAfter, Authority: c.IsCA, Problems: []string{}}
 	for _, wrong := range ca.Check(chain, authority, now) {
 		s.Problems = append(s.Problems, wrong.Error())
 	}
-	pg := &render.Page{Value: s, Rows: []shownCertificate{s}, Text: func(t *render.Writer) {
+	pg := &render.Page{Value: s, Rows: []certificateReport{s}, Text: func(t *render.Writer) {
 		t.Line(render.Plain, "%s, signed by %s", s.Subject, s.Issuer)
 		t.Line(render.Plain, "names  %s", render.OrDash(strings.Join(s.Names, ", ")))
 		t.Line(render.Plain, "valid  %s to %s", s.NotBefore.Format(time.DateOnly), s.NotAfter.Format(time.DateOnly))

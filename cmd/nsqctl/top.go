@@ -13,8 +13,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// viewing holds the flags of top.
-type viewing struct {
+// topOptions holds the flags of top.
+type topOptions struct {
 	listing int // index into listings
 	sort    int // index of the sort column
 	reverse bool
@@ -25,7 +25,7 @@ type viewing struct {
 }
 
 func newTopCommand(p *program) *cobra.Command {
-	var o viewing
+	var o topOptions
 	list, sort := listings[0].name, ""
 	cmd := &cobra.Command{
 		Use: "top", Short: "Show live statistics of topics, channels, nsqds or clients",
@@ -43,7 +43,7 @@ func newTopCommand(p *program) *cobra.Command {
 				o.every = time.Second
 			}
 			ctx := cmd.Context()
-			addresses, _, err := p.daemons.find(ctx)
+			addresses, _, err := p.daemons.discover(ctx)
 			if err != nil {
 				return err
 			}
@@ -77,7 +77,7 @@ func listingNames() string {
 }
 
 // set selects the list and the sort column by name. An empty sort selects the default column.
-func (o *viewing) set(list, sort string) error {
+func (o *topOptions) set(list, sort string) error {
 	if o.listing = slices.IndexFunc(listings, func(l listing) bool { return l.name == list }); o.listing < 0 {
 		return usageError("", "--by must be one of %s, not %q", listingNames(), list)
 	}
@@ -101,12 +101,12 @@ func defaultSort(columns []render.Column[topRow]) int {
 	return max(0, slices.IndexFunc(columns, func(c render.Column[topRow]) bool { return c.Right }))
 }
 
-func (o *viewing) keep(r *topRow) bool {
+func (o *topOptions) keep(r *topRow) bool {
 	return !o.match.given() || slices.ContainsFunc(strings.Split(r.names(), "\n"), func(name string) bool { return name != "" && o.match.ok(name) })
 }
 
 // topPages prints a report after each polling round, for non-interactive use.
-func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *viewing) error {
+func (p *program) topPages(ctx context.Context, poller *clusterinfo.Poller, o *topOptions) error {
 	var r rates
 	r.observe(poller.View())
 	list := listings[o.listing]

@@ -9,11 +9,11 @@ import (
 // rates computes the messages per second of topics and channels from consecutive responses of
 // each nsqd. It is not safe for concurrent use.
 type rates struct {
-	seen map[place]*sample
+	seen map[queueKey]*sample
 }
 
-// A place is a topic, or a channel, on one nsqd.
-type place struct{ node, topic, channel string }
+// A queueKey is a topic, or a channel, on one nsqd.
+type queueKey struct{ node, topic, channel string }
 
 // A sample holds an nsqd's latest counters for a place, and the rates since the previous
 // response.
@@ -31,7 +31,7 @@ type sample struct {
 // nsqds.
 func (r *rates) observe(v *clusterinfo.View) {
 	if r.seen == nil {
-		r.seen = make(map[place]*sample)
+		r.seen = make(map[queueKey]*sample)
 	}
 	for _, s := range r.seen {
 		s.kept = false
@@ -39,13 +39,13 @@ func (r *rates) observe(v *clusterinfo.View) {
 	for _, t := range v.Topics {
 		for _, n := range t.Nodes {
 			if n.Node.Stats != nil {
-				r.add(place{n.Node.Address, t.Name, ""}, n.Node, n.Stats.MessageCount, 0)
+				r.add(queueKey{n.Node.Address, t.Name, ""}, n.Node, n.Stats.MessageCount, 0)
 			}
 		}
 		for _, c := range t.Channels {
 			for _, n := range c.Nodes {
 				s := n.Stats
-				r.add(place{n.Node.Address, t.Name, c.Name}, n.Node, s.MessageCount, s.MessageCount-s.Depth-s.InFlightCount-s.DeferredCount)
+				r.add(queueKey{n.Node.Address, t.Name, c.Name}, n.Node, s.MessageCount, s.MessageCount-s.Depth-s.InFlightCount-s.DeferredCount)
 			}
 		}
 	}
@@ -56,7 +56,7 @@ func (r *rates) observe(v *clusterinfo.View) {
 	}
 }
 
-func (r *rates) add(p place, node *clusterinfo.Node, in, out int64) {
+func (r *rates) add(p queueKey, node *clusterinfo.Node, in, out int64) {
 	s := r.seen[p]
 	if s == nil {
 		r.seen[p] = &sample{at: node.StatsAt, in: in, out: out, kept: true, start: node.Stats.StartTime}
@@ -84,7 +84,7 @@ type flow struct {
 	known   bool // whether at least one place has valid rates
 }
 
-func (f *flow) add(r *rates, p place) {
+func (f *flow) add(r *rates, p queueKey) {
 	if s := r.seen[p]; s != nil && s.known {
 		f.in += s.inRate
 		f.out += s.outRate

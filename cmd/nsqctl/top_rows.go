@@ -150,12 +150,12 @@ func topTopics(_ context.Context, p *program, v *clusterinfo.View, r *rates) []t
 			Requeued: t.Requeued, TimedOut: t.TimedOut, Clients: t.Clients, Count: len(t.Channels), Finished: t.Finished}
 		var in, out flow
 		for _, n := range t.Nodes {
-			in.add(r, place{n.Node.Address, t.Name, ""})
+			in.add(r, queueKey{n.Node.Address, t.Name, ""})
 		}
 		for _, c := range t.Channels {
 			row.Depth += c.Depth
 			for _, n := range c.Nodes {
-				out.add(r, place{n.Node.Address, t.Name, c.Name})
+				out.add(r, queueKey{n.Node.Address, t.Name, c.Name})
 			}
 		}
 		row.flow(flow{in.in, out.out, in.known})
@@ -173,7 +173,7 @@ func topChannels(_ context.Context, p *program, v *clusterinfo.View, r *rates) [
 				Deferred: c.Deferred, Requeued: c.Requeued, TimedOut: c.TimedOut, Clients: c.Clients, Finished: c.Finished}
 			var f flow
 			for _, n := range c.Nodes {
-				f.add(r, place{n.Node.Address, t.Name, c.Name})
+				f.add(r, queueKey{n.Node.Address, t.Name, c.Name})
 			}
 			row.flow(f)
 			rows = append(rows, row)
@@ -191,9 +191,9 @@ func topNSQDs(_ context.Context, _ *program, v *clusterinfo.View, r *rates) []to
 			in.known = !n.Stale()
 			row.Count = len(n.Stats.Topics)
 			for _, t := range n.Stats.Topics {
-				in.add(r, place{n.Address, t.Name, ""})
+				in.add(r, queueKey{n.Address, t.Name, ""})
 				for _, c := range t.Channels {
-					out.add(r, place{n.Address, t.Name, c.Name})
+					out.add(r, queueKey{n.Address, t.Name, c.Name})
 					row.Deferred += c.DeferredCount
 					row.Requeued += c.RequeueCount
 					row.TimedOut += c.TimeoutCount

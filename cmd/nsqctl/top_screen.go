@@ -22,7 +22,7 @@ type screen struct {
 	ctx  context.Context
 	next func(*clusterinfo.View) (*clusterinfo.View, bool) // waits for a newer View; false on shutdown
 
-	opts      viewing
+	opts      topOptions
 	view      *clusterinfo.View
 	rates     rates
 	rows      []topRow // all rows of the current list
@@ -48,7 +48,7 @@ type (
 const clientsEvery = 2 * time.Second
 
 // screen runs the terminal UI until the user quits.
-func (p *program) screen(ctx context.Context, poller *clusterinfo.Poller, o *viewing) error {
+func (p *program) screen(ctx context.Context, poller *clusterinfo.Poller, o *topOptions) error {
 	s := newScreen(ctx, p, o, poller.View())
 	s.next = func(old *clusterinfo.View) (*clusterinfo.View, bool) {
 		for {
@@ -70,14 +70,14 @@ func (p *program) screen(ctx context.Context, poller *clusterinfo.Poller, o *vie
 	return err
 }
 
-func newScreen(ctx context.Context, p *program, o *viewing, v *clusterinfo.View) *screen {
+func newScreen(ctx context.Context, p *program, o *topOptions, v *clusterinfo.View) *screen {
 	s := &screen{p: p, ctx: ctx, opts: *o, view: v, width: 80, height: 24}
 	s.observe(v)
 	return s
 }
 
 // Init implements tea.Model.
-func (s *screen) Init() tea.Cmd { return tea.Batch(s.await(s.view), s.askClients()) }
+func (s *screen) Init() tea.Cmd { return tea.Batch(s.await(s.view), s.fetchClients()) }
 
 // await returns a command that waits for a View newer than v.
 func (s *screen) await(v *clusterinfo.View) tea.Cmd {
@@ -89,9 +89,9 @@ func (s *screen) await(v *clusterinfo.View) tea.Cmd {
 	}
 }
 
-// askClients returns a command that fetches the clients, or nil if they are not shown or not
+// fetchClients returns a command that fetches the clients, or nil if they are not shown or not
 // yet due.
-func (s *screen) askClients() tea.Cmd {
+func (s *screen) fetchClients() tea.Cmd {
 	if !s.clients() || s.asking {
 		return nil
 	}
@@ -124,15 +124,15 @@ func (s *screen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		return s, tea.Tick(clientsEvery, func(time.Time) tea.Msg { return refresh{} })
 	case refresh:
 		s.asking = false
-		return s, s.askClients()
+		return s, s.fetchClients()
 	case isOver:
 		return s, tea.Quit
 	case tea.KeyPressMsg:
 		if s.filtering {
-			s.typed(msg)
+			s.handleFilterKey(msg)
 			return s, nil
 		}
-		return s, s.pressed(msg.String())
+		return s, s.handleKey(msg.String())
 	}
 	return s, nil
 }
@@ -154,8 +154,8 @@ func (s *screen) arrange() {
 	s.scroll(0)
 }
 
-// pressed handles a key outside filter input.
-func (s *screen) pressed(key string) tea.Cmd {
+// handleKey handles a key outside filter input.
+func (s *screen) handleKey(key string) tea.Cmd {
 	columns := len(s.list().columns)
 	switch key {
 	case "q", "ctrl+c", "esc":
@@ -179,9 +179,9 @@ func (s *screen) pressed(key string) tea.Cmd {
 	case "up", "k":
 		s.scroll(-1)
 	case "pgdown":
-		s.scroll(s.room())
+		s.scroll(s.visibleRows())
 	case "pgup":
-		s.scroll(-s.room())
+		s.scroll(-s.visibleRows())
 	case "home", "g":
 		s.scroll(-len(s.shown))
 	case "end", "G":
@@ -199,11 +199,11 @@ func (s *screen) show(listing int) tea.Cmd {
 	s.opts.listing, s.rows, s.top = listing, nil, 0
 	s.opts.sort = defaultSort(s.list().columns)
 	s.observe(s.view)
-	return s.askClients()
+	return s.fetchClients()
 }
 
-// typed handles a key during filter input.
-func (s *screen) typed(key tea.KeyPressMsg) {
+// handleFilterKey handles a key during filter input.
+func (s *screen) handleFilterKey(key tea.KeyPressMsg) {
 	switch key.String() {
 	case "enter":
 		s.filtering = false
@@ -219,12 +219,12 @@ func (s *screen) typed(key tea.KeyPressMsg) {
 	s.arrange()
 }
 
-// room returns the number of rows that fit on the screen, excluding the title, tabs, header
+// visibleRows returns the number of rows that fit on the screen, excluding the title, tabs, header
 // and footer.
-func (s *screen) room() int { return max(1, s.height-4) }
+func (s *screen) visibleRows() int { return max(1, s.height-4) }
 
 func (s *screen) scroll(by int) {
-	s.top = max(0, min(s.top+by, len(s.shown)-s.room()))
+	s.top = max(0, min(s.top+by, len(s.shown)-s.visibleRows()))
 }
 
 // View implements tea.Model.
@@ -244,7 +244,7 @@ func (s *screen) View() tea.View {
 		arrow = "^"
 	}
 	columns[s.opts.sort].Name += arrow
-	render.Table(t, columns, s.shown[s.top:min(len(s.shown), s.top+s.room())])
+	render.Table(t, columns, s.shown[s.top:min(len(s.shown), s.top+s.visibleRows())])
 	foot := "q quit  tab list  s sort  r reverse  / filter  space pause"
 	switch {
 	case s.filtering:

@@ -109,7 +109,7 @@ func TestArrange(t *testing.T) {
 
 // newTestScreen is a screen of 60 by 10 that shows v.
 func newTestScreen(t *testing.T, v *clusterinfo.View) *screen {
-	o := &viewing{}
+	o := &topOptions{}
 	if err := o.set("topics", ""); err != nil {
 		t.Fatal(err)
 	}

@@ -74,7 +74,7 @@ func newTopicListCommand(p *program) *cobra.Command {
 				if len(rows) == 0 {
 					p.console.note("no topics")
 				}
-				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, topicColumns, rows) }, Err: missing(v)}, nil
+				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, topicColumns, rows) }, Err: incompleteError(v)}, nil
 			})
 		},
 	}
@@ -119,8 +119,8 @@ func newTopicRow(t *clusterinfo.Topic, judged judge.Topic) topicRow {
 	return r
 }
 
-// judgedTopic returns the judge's assessment of t, which must be in v.Topics.
-func (hc *healthChecker) judgedTopic(v *clusterinfo.View, t *clusterinfo.Topic) judge.Topic {
+// topicHealth returns the judge's assessment of t, which must be in v.Topics.
+func (hc *healthChecker) topicHealth(v *clusterinfo.View, t *clusterinfo.Topic) judge.Topic {
 	return hc.judge.Look(v).Topics[slices.Index(v.Topics, t)]
 }
 
@@ -274,7 +274,7 @@ func (p *program) topicPage(ctx context.Context, name string) (*render.Page, err
 	if err != nil {
 		return nil, err
 	}
-	judged := p.health.judgedTopic(v, t)
+	judged := p.health.topicHealth(v, t)
 	value := struct {
 		topicRow
 		Nodes    []topicNSQDRow `json:"nodes"`
@@ -288,7 +288,7 @@ func (p *program) topicPage(ctx context.Context, name string) (*render.Page, err
 	for i, c := range t.Channels {
 		value.Channels = append(value.Channels, newChannelRow(c, judged.Channels[i]))
 	}
-	return &render.Page{Value: value, Rows: value.Nodes, Err: missing(v), Text: func(out *render.Writer) {
+	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, render.Count(t.Depth), render.Count(t.MessageCount), render.Size(t.MessageBytes))
 		writeRegistryPause(out, t.PausedInRegistry, t.Paused)
 		if t.Inactive() {
@@ -314,7 +314,7 @@ func topicOf(v *clusterinfo.View, name string) (*clusterinfo.Topic, error) {
 	for _, t := range v.Topics {
 		names = append(names, t.Name)
 	}
-	return nil, unknown("topic", name, names)
+	return nil, notFoundError("topic", name, names)
 }
 
 func (p *program) createTopics(ctx context.Context, names []string) error {
@@ -327,16 +327,16 @@ func (p *program) createTopics(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	var all []done
+	var all []actionResult
 	for i, name := range names {
 		if slices.Contains(names[:i], name) {
 			continue
 		}
 		results := p.daemons.client.CreateTopic(ctx, clusterinfo.Targets{Lookupds: targets(v)}, name)
-		all = append(all, newDone("create", name, "", results))
+		all = append(all, newActionResult("create", name, "", results))
 	}
-	p.audit.recordDone(ctx, v, all)
-	return p.console.showDone(all)
+	p.audit.recordResults(ctx, v, all)
+	return p.console.showResults(all)
 }
 
 // completeTopics provides shell completion of topic names.

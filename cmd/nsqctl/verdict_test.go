@@ -106,7 +106,7 @@ func TestClusterVerdict(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if tone, got := clusterVerdict(tt.cluster); tone != tt.tone || got != tt.want {
+			if tone, got := clusterSummary(tt.cluster); tone != tt.tone || got != tt.want {
 				t.Errorf("tone %d, want %d\n got %s\nwant %s", tone, tt.tone, got, tt.want)
 			}
 		})
@@ -188,34 +188,34 @@ func TestWaitingFor(t *testing.T) {
 }
 
 func TestBestOfAndSources(t *testing.T) {
-	follower := answer{"f:4161", members("n1 leader up", "n2 follower up"), nil}
+	follower := statusResponse{"f:4161", members("n1 leader up", "n2 follower up"), nil}
 	follower.cluster.Role, follower.cluster.NodeID, follower.cluster.Term = "follower", "n2", 9
-	leader := answer{"l:4161", members("n1 leader up", "n2 follower up"), nil}
-	stale := answer{"s:4161", members("n3 leader up"), nil}
+	leader := statusResponse{"l:4161", members("n1 leader up", "n2 follower up"), nil}
+	stale := statusResponse{"s:4161", members("n3 leader up"), nil}
 	stale.cluster.Term = 3
-	ahead := answer{"a:4161", members("n1 follower up"), nil}
+	ahead := statusResponse{"a:4161", members("n1 follower up"), nil}
 	ahead.cluster.Term, ahead.cluster.AppliedIndex = 9, 5
-	stock := answer{"x:4161", nil, clusterinfo.ErrNotClustered}
-	dead := answer{"d:4161", nil, errors.New("refused")}
+	stock := statusResponse{"x:4161", nil, clusterinfo.ErrNotClustered}
+	dead := statusResponse{"d:4161", nil, errors.New("refused")}
 	tests := []struct {
-		answers []answer
+		answers []statusResponse
 		best    string
 		sources string
 	}{
-		{[]answer{follower, leader}, "l:4161", "l:4161"},
-		{[]answer{leader, follower}, "l:4161", "l:4161"},
-		{[]answer{stale, leader}, "l:4161", "l:4161"},
-		{[]answer{follower, ahead}, "a:4161", "a:4161"},
-		{[]answer{dead, leader}, "l:4161", "l:4161"},
-		{[]answer{stock, leader, dead}, "l:4161", "l:4161 x:4161"},
-		{[]answer{stock, dead}, "", "x:4161 d:4161"},
+		{[]statusResponse{follower, leader}, "l:4161", "l:4161"},
+		{[]statusResponse{leader, follower}, "l:4161", "l:4161"},
+		{[]statusResponse{stale, leader}, "l:4161", "l:4161"},
+		{[]statusResponse{follower, ahead}, "a:4161", "a:4161"},
+		{[]statusResponse{dead, leader}, "l:4161", "l:4161"},
+		{[]statusResponse{stock, leader, dead}, "l:4161", "l:4161 x:4161"},
+		{[]statusResponse{stock, dead}, "", "x:4161 d:4161"},
 	}
 	for i, tt := range tests {
 		var addresses []string
 		for _, a := range tt.answers {
 			addresses = append(addresses, a.lookupd)
 		}
-		if got := bestOf(tt.answers).lookupd; got != tt.best {
+		if got := bestResponse(tt.answers).lookupd; got != tt.best {
 			t.Errorf("%d: best is %q, want %q", i, got, tt.best)
 		}
 		if got := strings.Join(sources(addresses, tt.answers), " "); got != tt.sources {
@@ -333,7 +333,7 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	gone := v.Nodes[0]
 	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, v.At.Add(-time.Hour), errors.New("connection refused"), nil
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
-	hc := &healthChecker{notices: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down, By: "ann", Why: "a new disk comes"}}}
+	hc := &healthChecker{silences: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down, By: "ann", Why: "a new disk comes"}}}
 	pg := hc.statusPage(v)
 	report := pg.Value.(statusReport)
 	if pg.Err != nil || report.State != "ok" || len(report.Problems) != 0 || len(report.Known) != 1 {
@@ -346,7 +346,7 @@ func TestStatusOfKnownProblems(t *testing.T) {
 		t.Errorf("%+v", report.Totals)
 	}
 	d := &doctor{health: hc}
-	d.judged(v)
+	d.addProblems(v)
 	if f := d.findings; len(f) != 1 || f[0].Result != "warn" || f[0].Hint != "" || !strings.HasSuffix(f[0].Text, "This problem is silenced.") {
 		t.Errorf("doctor finds %+v", f)
 	}
@@ -398,7 +398,7 @@ func TestCondition(t *testing.T) {
 			}
 			tt.change(top, c)
 			v.Topics = []*clusterinfo.Topic{top}
-			judged := new(healthChecker).judgedTopic(v, top)
+			judged := new(healthChecker).topicHealth(v, top)
 			row, below := newTopicRow(top, judged), newChannelRow(c, judged.Channels[0])
 			if row.Condition != tt.topic || row.State != tt.paused || below.Condition != tt.channel {
 				t.Errorf("the topic is %q (%s), its channel %q; want %q (%s), %q", row.Condition, row.State, below.Condition, tt.topic, tt.paused, tt.channel)

@@ -22,7 +22,7 @@ import (
 // cluster, preferably the leader, whose registry includes the latest writes. It fails if no
 // nsqlookupd responds.
 func (p *program) view(ctx context.Context) (*clusterinfo.View, error) {
-	addresses, answers, err := p.daemons.findLeader(ctx)
+	addresses, answers, err := p.daemons.discoverLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (con *console) noteUnread(v *clusterinfo.View) {
 
 // viewAll is like view but queries every nsqlookupd, for commands that show each one's state.
 func (p *program) viewAll(ctx context.Context) (*clusterinfo.View, error) {
-	addresses, _, err := p.daemons.find(ctx)
+	addresses, _, err := p.daemons.discover(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -69,8 +69,8 @@ func (p *program) viewAll(ctx context.Context) (*clusterinfo.View, error) {
 // sources returns the nsqlookupds to query: the member with the best answer, and every
 // nsqlookupd outside its cluster. An nsqlookupd that did not respond is assumed to be in that
 // cluster.
-func sources(addresses []string, answers []answer) []string {
-	best := bestOf(answers)
+func sources(addresses []string, answers []statusResponse) []string {
+	best := bestResponse(answers)
 	if best.cluster == nil || best.cluster.ClusterID == "" {
 		return addresses
 	}
@@ -89,10 +89,10 @@ func addNSQDs(cmd *cobra.Command, nsqds *[]string) {
 	cmd.Flags().Var((*command.List)(nsqds), "nsqd-http-address", "`<addr>:<port>` of an nsqd to check even if no nsqlookupd lists it; may be repeated")
 }
 
-// settledView is viewAll for health checks. It gives lagging members time to catch up, because
+// healthView is viewAll for health checks. It gives lagging members time to catch up, because
 // brief lag is normal. It also adds those of nsqds that no nsqlookupd lists, without their
 // topics.
-func (p *program) settledView(ctx context.Context, nsqds []string) (*clusterinfo.View, error) {
+func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.View, error) {
 	nsqds = split(nsqds)
 	if err := validAddresses("nsqd", nsqds); err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (p *program) settledView(ctx context.Context, nsqds []string) (*clusterinfo
 		return &settled, nil
 	}
 	witness := *from
-	witness.Cluster = p.daemons.settled(ctx, from.Address, c)
+	witness.Cluster = p.daemons.awaitCatchUp(ctx, from.Address, c)
 	settled.Lookupds = slices.Clone(v.Lookupds)
 	settled.Lookupds[slices.Index(v.Lookupds, from)] = &witness
 	return &settled, nil
@@ -123,7 +123,7 @@ func (p *program) settledView(ctx context.Context, nsqds []string) (*clusterinfo
 
 // unlisted polls nsqds and returns those that v does not contain under any address.
 func (dc *daemonClient) unlisted(ctx context.Context, v *clusterinfo.View, nsqds []string) ([]*clusterinfo.Node, error) {
-	poller, stop, err := dc.ask(ctx, clusterinfo.PollerOptions{NSQDs: nsqds, Interval: time.Minute})
+	poller, stop, err := dc.startPoller(ctx, clusterinfo.PollerOptions{NSQDs: nsqds, Interval: time.Minute})
 	if err != nil {
 		return nil, err
 	}
@@ -142,10 +142,10 @@ func (p *program) viewOf(ctx context.Context, lookupds []string) (*clusterinfo.V
 	return poller.View(), nil
 }
 
-// ask starts a Poller and waits for its first round, in which requests may fail. The caller
+// startPoller starts a Poller and waits for its first round, in which requests may fail. The caller
 // must call stop.
-func (dc *daemonClient) ask(ctx context.Context, o clusterinfo.PollerOptions) (poller *clusterinfo.Poller, stop func(), err error) {
-	o.Timeout = min(askTimeout, dc.timeout/2) // after a hung nsqlookupd, leave time to query the nsqds
+func (dc *daemonClient) startPoller(ctx context.Context, o clusterinfo.PollerOptions) (poller *clusterinfo.Poller, stop func(), err error) {
+	o.Timeout = min(pollTimeout, dc.timeout/2) // after a hung nsqlookupd, leave time to query the nsqds
 	poller = clusterinfo.NewPoller(dc.client, o, hclog.NewNullLogger())
 	running, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -167,42 +167,42 @@ func (dc *daemonClient) ask(ctx context.Context, o clusterinfo.PollerOptions) (p
 
 // poll calls ask for lookupds and their nsqds. It fails if no nsqlookupd responds.
 func (p *program) poll(ctx context.Context, lookupds []string, interval time.Duration) (poller *clusterinfo.Poller, stop func(), err error) {
-	poller, stop, err = p.daemons.ask(ctx, clusterinfo.PollerOptions{Lookupds: lookupds, Interval: interval})
+	poller, stop, err = p.daemons.startPoller(ctx, clusterinfo.PollerOptions{Lookupds: lookupds, Interval: interval})
 	if err != nil {
 		return nil, nil, err
 	}
-	var answers []answer
+	var answers []statusResponse
 	v := poller.View()
 	for _, l := range v.Lookupds {
 		if l.State == clusterinfo.Up {
 			if slices.ContainsFunc(v.Nodes, func(n *clusterinfo.Node) bool { return !n.GoneSince.IsZero() && n.Stats == nil }) {
-				p.health.hearNotices(ctx) // a silenced, permanently lost nsqd must not count towards any topic
+				p.health.loadSilences(ctx) // a silenced, permanently lost nsqd must not count towards any topic
 			}
 			return poller, stop, nil
 		}
-		answers = append(answers, answer{lookupd: l.Address, err: cmp.Or(l.Err, errLate)})
+		answers = append(answers, statusResponse{lookupd: l.Address, err: cmp.Or(l.Err, errTimeout)})
 	}
 	stop()
-	return nil, nil, unreachable(answers)
+	return nil, nil, unreachableError(answers)
 }
 
-var errLate = errors.New("no response within --timeout")
+var errTimeout = errors.New("no response within --timeout")
 
-// missing returns a partial failure if v lacks the statistics of some daemons, or nil if v is
+// incompleteError returns a partial failure if v lacks the statistics of some daemons, or nil if v is
 // complete.
-func missing(v *clusterinfo.View) error {
+func incompleteError(v *clusterinfo.View) error {
 	var texts []string
 	if c, _ := v.Cluster(); c == nil {
 		// Without a cluster, each nsqlookupd may have registrations that the others lack.
 		for _, l := range v.Lookupds {
 			if l.State != clusterinfo.Up {
-				texts = append(texts, fmt.Sprintf("nsqlookupd %s: %v", l.Address, cmp.Or(l.Err, errLate)))
+				texts = append(texts, fmt.Sprintf("nsqlookupd %s: %v", l.Address, cmp.Or(l.Err, errTimeout)))
 			}
 		}
 	}
 	for _, n := range v.Nodes {
 		if n.Stale() && n.GoneSince.IsZero() {
-			texts = append(texts, fmt.Sprintf("nsqd %s: %v", n.Address, cmp.Or(n.Err, errLate)))
+			texts = append(texts, fmt.Sprintf("nsqd %s: %v", n.Address, cmp.Or(n.Err, errTimeout)))
 		}
 	}
 	if texts == nil {

@@ -112,7 +112,7 @@ func (c *Client) change(ctx context.Context, address string, o object, verb stri
 	if o.channel != "" {
 		query.Set("channel", o.channel)
 	}
-	return c.do(ctx, address, &question{method: http.MethodPost, path: o.path(verb), query: query, again: true})
+	return c.do(ctx, address, &request{method: http.MethodPost, path: o.path(verb), query: query, again: true})
 }
 
 // delete deletes o on the daemon at address. It succeeds if o does not exist.
@@ -187,13 +187,13 @@ func (c *Client) Pause(ctx context.Context, t Targets, topic, channel string, pa
 			return done
 		}
 	}
-	return append(unnoted(noted), results...)
+	return append(pauseFailure(noted), results...)
 }
 
-// unnoted returns the nsqlookupd failure to report for a pause: the first denial, or else the first
+// pauseFailure returns the nsqlookupd failure to report for a pause: the first denial, or else the first
 // refusal if no nsqlookupd recorded the pause. A 404 is not a failure, because upstream nsqlookupd has
 // no such endpoint. Neither is an unreachable nsqlookupd, because no nsqd learns of topics from it.
-func unnoted(noted []Result) (refused []Result) {
+func pauseFailure(noted []Result) (refused []Result) {
 	if i := slices.IndexFunc(noted, denied); i >= 0 {
 		return noted[i : i+1]
 	}
@@ -225,7 +225,7 @@ func (c *Client) Empty(ctx context.Context, t Targets, topic, channel string) []
 // mayChange checks whether the client may change topics, by sending /topic/create without a name. An
 // unauthorized client gets 401 or 403; an authorized one gets an error about the missing name.
 func (c *Client) mayChange(ctx context.Context, lookupd string) error {
-	return c.do(ctx, lookupd, &question{method: http.MethodPost, path: "/topic/create", again: true})
+	return c.do(ctx, lookupd, &request{method: http.MethodPost, path: "/topic/create", again: true})
 }
 
 // Tombstone hides the producer node (its HTTP address) of topic from consumers for the
@@ -241,7 +241,7 @@ func (c *Client) Tombstone(ctx context.Context, lookupds []string, node, topic s
 			return err
 		}
 		query := url.Values{"topic": {topic}, "node": {listedAs}}
-		return c.do(ctx, address, &question{method: http.MethodPost, path: "/topic/tombstone", query: query, again: true})
+		return c.do(ctx, address, &request{method: http.MethodPost, path: "/topic/tombstone", query: query, again: true})
 	}, func(address string) error { return c.delete(ctx, address, o) })
 }
 
@@ -255,25 +255,25 @@ func (c *Client) Publish(ctx context.Context, nsqd, topic string, body []byte, d
 	if deferred != 0 {
 		query.Set("defer", strconv.FormatInt(deferred.Milliseconds(), 10))
 	}
-	return of(nsqd, c.do(ctx, nsqd, &question{method: http.MethodPost, path: "/pub", query: query, body: body}))
+	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPost, path: "/pub", query: query, body: body}))
 }
 
 // Drain starts draining an nsqd (PUT /config/drain). An upstream nsqd causes a *StatusError.
 func (c *Client) Drain(ctx context.Context, nsqd string) error {
-	return of(nsqd, c.do(ctx, nsqd, &question{method: http.MethodPut, path: "/config/drain", body: []byte("true"), again: true}))
+	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/drain", body: []byte("true"), again: true}))
 }
 
 // HandOver is like Drain, but makes the nsqd's replica deliver the remaining messages.
 func (c *Client) HandOver(ctx context.Context, nsqd string) error {
-	return of(nsqd, c.do(ctx, nsqd, &question{method: http.MethodPut, path: "/config/drain", body: []byte("hand-over"), again: true}))
+	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/drain", body: []byte("hand-over"), again: true}))
 }
 
 // Copies returns the replication state of an nsqraft nsqd, both as a primary and as a replica.
 func (c *Client) Copies(ctx context.Context, nsqd string) (*cluster.Copies, error) {
 	copies := new(cluster.Copies)
-	err := c.do(ctx, nsqd, &question{path: "/copies", read: func(body io.Reader, _ http.Header) error { return json.NewDecoder(body).Decode(copies) }})
+	err := c.do(ctx, nsqd, &request{path: "/copies", read: func(body io.Reader, _ http.Header) error { return json.NewDecoder(body).Decode(copies) }})
 	if err != nil {
-		return nil, of(nsqd, err)
+		return nil, wrapDaemonError(nsqd, err)
 	}
 	return copies, nil
 }
@@ -284,10 +284,10 @@ func (c *Client) TakeCopies(ctx context.Context, nsqd, id string) (int, error) {
 	var taken struct {
 		Messages int `json:"messages"`
 	}
-	err := c.do(ctx, nsqd, &question{method: http.MethodPost, path: "/copies/take", query: url.Values{"id": {id}}, read: func(body io.Reader, _ http.Header) error {
+	err := c.do(ctx, nsqd, &request{method: http.MethodPost, path: "/copies/take", query: url.Values{"id": {id}}, read: func(body io.Reader, _ http.Header) error {
 		return json.NewDecoder(body).Decode(&taken)
 	}})
-	return taken.Messages, of(nsqd, err)
+	return taken.Messages, wrapDaemonError(nsqd, err)
 }
 
 // TransferLeadership makes node the leader of lookupd's cluster. An empty node selects the most
@@ -324,12 +324,12 @@ func (c *Client) RecoverMember(ctx context.Context, lookupd string) error {
 
 // member sends a POST to an endpoint that only a cluster member has.
 func (c *Client) member(ctx context.Context, lookupd, path string, query url.Values) error {
-	err := c.do(ctx, lookupd, &question{method: http.MethodPost, path: path, query: query, timeout: memberTimeout})
-	return of(lookupd, clustered(err))
+	err := c.do(ctx, lookupd, &request{method: http.MethodPost, path: path, query: query, timeout: memberTimeout})
+	return wrapDaemonError(lookupd, clustered(err))
 }
 
-// of wraps err in a *DaemonError for address. It returns nil if err is nil.
-func of(address string, err error) error {
+// wrapDaemonError wraps err in a *DaemonError for address. It returns nil if err is nil.
+func wrapDaemonError(address string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -18,11 +18,11 @@ const (
 
 // Backup writes a backup of lookupd's registry to w (GET /cluster/backup).
 func (c *Client) Backup(ctx context.Context, lookupd string, w io.Writer) error {
-	q := &question{path: "/cluster/backup", limit: backupLimit, timeout: backupTimeout, read: func(body io.Reader, _ http.Header) error {
+	q := &request{path: "/cluster/backup", limit: backupLimit, timeout: backupTimeout, read: func(body io.Reader, _ http.Header) error {
 		_, err := io.Copy(w, body)
 		return err
 	}}
-	return of(lookupd, clustered(c.do(ctx, lookupd, q)))
+	return wrapDaemonError(lookupd, clustered(c.do(ctx, lookupd, q)))
 }
 
 // Restore adds the records of backup that are missing from the registry of lookupd's cluster, and
@@ -37,12 +37,12 @@ func (c *Client) Restore(ctx context.Context, lookupd string, backup []byte, dry
 		query.Set("other_cluster", "true")
 	}
 	restored := new(cluster.Restored)
-	err := c.do(ctx, lookupd, &question{
+	err := c.do(ctx, lookupd, &request{
 		method: http.MethodPost, path: "/cluster/restore", query: query, body: backup, again: true, limit: listLimit, timeout: backupTimeout,
 		read: func(body io.Reader, h http.Header) error { return decodeJSON(body, h, restored) },
 	})
 	if err != nil {
-		return nil, of(lookupd, clustered(err))
+		return nil, wrapDaemonError(lookupd, clustered(err))
 	}
 	return restored, nil
 }

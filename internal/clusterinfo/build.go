@@ -16,18 +16,18 @@ type listed struct {
 
 // A membership is the set of nsqds that the nsqlookupds list.
 type membership struct {
-	heard []said[[]*Producer] // the responses that it was built from
-	nodes map[string]*listed  // by HTTP address
+	responses []daemonResponse[[]*Producer] // the responses that it was built from
+	nodes     map[string]*listed            // by HTTP address
 }
 
-// made reports whether m was built from heard. It compares the slices by identity, not by content.
-func (m *membership) made(heard []said[[]*Producer]) bool {
-	return slices.EqualFunc(m.heard, heard, func(a, b said[[]*Producer]) bool {
+// builtFrom reports whether m was built from heard. It compares the slices by identity, not by content.
+func (m *membership) builtFrom(heard []daemonResponse[[]*Producer]) bool {
+	return slices.EqualFunc(m.responses, heard, func(a, b daemonResponse[[]*Producer]) bool {
 		return a.address == b.address && len(a.value) == len(b.value) && (len(a.value) == 0 || &a.value[0] == &b.value[0])
 	})
 }
 
-func newMembership(heard []said[[]*Producer]) membership {
+func newMembership(heard []daemonResponse[[]*Producer]) membership {
 	m := membership{heard, make(map[string]*listed)}
 	for _, p := range mergeProducers(heard) {
 		if address := p.HTTPAddress(); p.HTTPPort != 0 && m.nodes[address] == nil {
@@ -48,14 +48,14 @@ func newMembership(heard []said[[]*Producer]) membership {
 // enough. Only Run calls it.
 func (p *Poller) reconcile(now time.Time) {
 	p.mu.Lock()
-	var heard []said[[]*Producer]
+	var heard []daemonResponse[[]*Producer]
 	strays := make(map[string]bool)
 	absent := make(map[string]time.Time)
 	for _, l := range p.lookupds {
 		if l.state == Down || l.answeredAt.IsZero() {
 			continue
 		}
-		heard = append(heard, said[[]*Producer]{l.address, l.answer.producers})
+		heard = append(heard, daemonResponse[[]*Producer]{l.address, l.answer.producers})
 		if l.answer.cluster != nil {
 			for _, address := range l.answer.cluster.Strays {
 				strays[address] = true
@@ -67,7 +67,7 @@ func (p *Poller) reconcile(now time.Time) {
 	}
 	p.mu.Unlock()
 	// While no nsqlookupd responds, the last membership remains valid.
-	if len(heard) > 0 && !p.members.made(heard) {
+	if len(heard) > 0 && !p.members.builtFrom(heard) {
 		p.members = newMembership(heard) // without mu: a registry may be large
 	}
 
@@ -96,10 +96,10 @@ func (p *Poller) reconcile(now time.Time) {
 		alive := n.state == Up || n.state == Draining
 		patience := time.Duration(goneFor)
 		if n.stats != nil && n.stats.Left() > 0 {
-			patience = missedFor
+			patience = goneWithMessagesFor
 		}
 		if !alive && !strays[address] && absent[address].IsZero() && now.Sub(n.goneSince) >= patience && now.Sub(n.answeredAt) >= patience {
-			p.dropLocked(&n.subject)
+			p.dropLocked(&n.pollState)
 			delete(p.nodes, address)
 		}
 	}
@@ -110,7 +110,7 @@ func (p *Poller) reconcile(now time.Time) {
 func (p *Poller) nodeLocked(address string) *nodePoll {
 	n := p.nodes[address]
 	if n == nil && len(p.nodes) < maxNodes {
-		n = &nodePoll{subject: newSubject(address), gauges: unknownGauges, listed: p.members.nodes[address]}
+		n = &nodePoll{pollState: newPollState(address), gauges: unknownGauges, listed: p.members.nodes[address]}
 		p.nodes[address] = n
 		p.startNode(n)
 	}
@@ -335,7 +335,7 @@ func (t *Topic) add(n *Node, s *TopicStats) {
 	if n.Stale() {
 		t.StaleNodes++
 	}
-	t.E2ELatency = greatest(t.E2ELatency, s.E2ELatency)
+	t.E2ELatency = maxLatency(t.E2ELatency, s.E2ELatency)
 }
 
 // addChannels adds the channels, sorted by name, that t has on n.
@@ -394,7 +394,7 @@ func (c *Channel) add(n *Node, s *ChannelStats) {
 	if n.Stale() {
 		c.StaleNodes++
 	}
-	c.E2ELatency = greatest(c.E2ELatency, s.E2ELatency)
+	c.E2ELatency = maxLatency(c.E2ELatency, s.E2ELatency)
 }
 
 // addLookupd adds the topics and channels that are registered with l.
@@ -418,7 +418,7 @@ func (b *builder) addPauses(lookupds []*Lookupd) {
 		if l.Cluster == nil || l.State != Up {
 			continue
 		}
-		if other := witnesses[l.Cluster.ClusterID]; other == nil || betterWitness(l, other) {
+		if other := witnesses[l.Cluster.ClusterID]; other == nil || moreAuthoritative(l, other) {
 			witnesses[l.Cluster.ClusterID] = l
 		}
 	}
@@ -437,9 +437,9 @@ func (b *builder) addPauses(lookupds []*Lookupd) {
 	}
 }
 
-// greatest returns the maximum of a and b for each percentile. It may modify a. Percentiles cannot be
+// maxLatency returns the maximum of a and b for each percentile. It may modify a. Percentiles cannot be
 // merged exactly, so the result is an upper bound.
-func greatest(a, b *LatencyStats) *LatencyStats {
+func maxLatency(a, b *LatencyStats) *LatencyStats {
 	if b == nil {
 		return a
 	}

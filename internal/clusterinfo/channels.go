@@ -25,7 +25,7 @@ func (c *Client) channelsOfAll(ctx context.Context, address string, topics []str
 		wg.Wait()
 		for i, topic := range batch {
 			if errs[i] != nil {
-				err = of(address, errs[i])
+				err = wrapDaemonError(address, errs[i])
 				continue
 			}
 			slices.Sort(names[i])

@@ -28,7 +28,7 @@ type Options struct {
 	UserAgent      string
 	Authorization  string   // Authorization header of every request; "": none
 	LookupdToken   string   // bearer token, sent only to nsqlookupds; "": none
-	Hosts          []string // fallback hosts for daemons whose names do not resolve: see outside.go
+	Hosts          []string // fallback hosts for daemons whose names do not resolve: see fallback.go
 }
 
 // A Client sends HTTP requests to nsqlookupds and nsqds. It is safe for concurrent use.
@@ -45,17 +45,17 @@ type Client struct {
 	opts        Options
 	turns       chan struct{} // semaphore that limits concurrent reads of large responses; nil: no limit
 
-	patience time.Duration // abort a request if the daemon responds neither to it nor to /ping for this long; 0: only the request timeout applies
+	unresponsiveAfter time.Duration // abort a request if the daemon responds neither to it nor to /ping for this long; 0: only the request timeout applies
 
-	*found // shared with Clients derived from this one
+	*discoveryCache // shared with Clients derived from this one
 }
 
-// found caches what requests have revealed about daemons.
-type found struct {
+// discoveryCache caches what requests have revealed about daemons.
+type discoveryCache struct {
 	mu        sync.Mutex
-	elsewhere map[string]*url.URL // by address: the URL to use for a daemon that requires TLS, or whose name does not resolve
-	tokens    map[string]bool     // addresses known to be nsqlookupds
-	secrecy   map[string]secrecy  // by host:port of nsqlookupds: see secure.go
+	elsewhere map[string]*url.URL  // by address: the URL to use for a daemon that requires TLS, or whose name does not resolve
+	tokens    map[string]bool      // addresses known to be nsqlookupds
+	secrecy   map[string]tlsPolicy // by host:port of nsqlookupds: see secure.go
 }
 
 // NewClient returns a Client.
@@ -68,10 +68,10 @@ func NewClient(opts Options) *Client {
 	}
 	t := newConnections(opts)
 	return &Client{
-		opts:        opts,
-		found:       &found{elsewhere: make(map[string]*url.URL), tokens: make(map[string]bool), secrecy: make(map[string]secrecy)},
-		http:        &http.Client{Transport: t},
-		connections: t,
+		opts:           opts,
+		discoveryCache: &discoveryCache{elsewhere: make(map[string]*url.URL), tokens: make(map[string]bool), secrecy: make(map[string]tlsPolicy)},
+		http:           &http.Client{Transport: t},
+		connections:    t,
 	}
 }
 
@@ -114,7 +114,7 @@ func (e *PartialError) Error() string {
 }
 
 // Unwrap returns all errors.
-func (e *PartialError) Unwrap() []error { return plain(e.Errors) }
+func (e *PartialError) Unwrap() []error { return asErrors(e.Errors) }
 
 // A TotalError reports that all of several queried daemons failed.
 type TotalError struct {
@@ -126,9 +126,9 @@ func (e *TotalError) Error() string {
 }
 
 // Unwrap returns all errors.
-func (e *TotalError) Unwrap() []error { return plain(e.Errors) }
+func (e *TotalError) Unwrap() []error { return asErrors(e.Errors) }
 
-func plain(errs []*DaemonError) []error {
+func asErrors(errs []*DaemonError) []error {
 	all := make([]error, len(errs))
 	for i, err := range errs {
 		all[i] = err
@@ -176,16 +176,16 @@ var ErrNotClustered = errors.New("this nsqlookupd is not part of a replicated cl
 // the action did not take effect.
 var ErrUnknownOutcome = errors.New("unknown outcome (the action may still take effect)")
 
-// A said is one daemon's response, with its address.
-type said[T any] struct {
+// A daemonResponse is one daemon's response, with its address.
+type daemonResponse[T any] struct {
 	address string
 	value   T
 }
 
 // askAll calls ask concurrently, once for each distinct address. It returns the successful responses
 // in address list order, and an error as documented on Client.
-func askAll[T any](addresses []string, ask func(address string) (T, error)) ([]said[T], error) {
-	addresses = once(addresses)
+func askAll[T any](addresses []string, ask func(address string) (T, error)) ([]daemonResponse[T], error) {
+	addresses = distinct(addresses)
 	values := make([]T, len(addresses))
 	errs := make([]error, len(addresses))
 	var wg sync.WaitGroup
@@ -194,14 +194,14 @@ func askAll[T any](addresses []string, ask func(address string) (T, error)) ([]s
 	}
 	wg.Wait()
 
-	var answers []said[T]
+	var answers []daemonResponse[T]
 	var failed []*DaemonError
 	for i, address := range addresses {
 		if errs[i] != nil {
 			failed = append(failed, &DaemonError{address, errs[i]})
 			continue
 		}
-		answers = append(answers, said[T]{address, values[i]})
+		answers = append(answers, daemonResponse[T]{address, values[i]})
 	}
 	return answers, failure(failed, len(addresses))
 }
@@ -221,8 +221,8 @@ func failure(failed []*DaemonError, asked int) error {
 	return &TotalError{failed}
 }
 
-// once returns names without duplicates, in their original order.
-func once(names []string) []string {
+// distinct returns names without duplicates, in their original order.
+func distinct(names []string) []string {
 	var all []string
 	seen := make(map[string]bool, len(names))
 	for _, name := range names {
@@ -234,8 +234,8 @@ func once(names []string) []string {
 	return all
 }
 
-// A question is one HTTP request to a daemon.
-type question struct {
+// A request is one HTTP request to a daemon.
+type request struct {
 	method  string // "": GET
 	path    string
 	query   url.Values
@@ -251,30 +251,30 @@ type question struct {
 
 // do sends q to the daemon at address and passes the body of a 200 response to q.read. If q.read is
 // nil, the body is discarded.
-func (c *Client) do(ctx context.Context, address string, q *question) error {
+func (c *Client) do(ctx context.Context, address string, q *request) error {
 	if q.timeout == 0 {
 		q.timeout = c.opts.RequestTimeout
 	}
 	q.token = c.isLookupd(address, q.path) && c.opts.LookupdToken != ""
 	asked, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	t := &turn{ctx: asked, turns: c.turns, deadline: time.Now().Add(q.timeout)}
+	t := &decodePermit{ctx: asked, turns: c.turns, deadline: time.Now().Add(q.timeout)}
 	t.timer = time.AfterFunc(q.timeout, func() { cancel(context.DeadlineExceeded) })
 	defer t.end()
-	if c.patience > 0 {
-		defer time.AfterFunc(c.patience/4, func() {
+	if c.unresponsiveAfter > 0 {
+		defer time.AfterFunc(c.unresponsiveAfter/4, func() {
 			if !c.alive(asked, address) {
-				cancel(errSilent)
+				cancel(errUnresponsive)
 			}
 		}).Stop()
 	}
-	err := c.ask(asked, address, q, t)
+	err := c.exchange(asked, address, q, t)
 	if err != nil && ctx.Err() == nil {
 		switch context.Cause(asked) {
 		case context.DeadlineExceeded:
 			err = fmt.Errorf("no response within %v: %w", q.timeout, context.DeadlineExceeded)
-		case errSilent:
-			err = fmt.Errorf("no response within %v, not even to /ping: %w", c.patience, context.DeadlineExceeded)
+		case errUnresponsive:
+			err = fmt.Errorf("no response within %v, not even to /ping: %w", c.unresponsiveAfter, context.DeadlineExceeded)
 		}
 	}
 	return q.outcome(err)
@@ -292,18 +292,18 @@ func (c *Client) isLookupd(address, path string) bool {
 	return c.tokens[address]
 }
 
-var errSilent = errors.New("silent")
+var errUnresponsive = errors.New("silent")
 
 // alive reports whether the daemon responds to /ping within the remaining patience. A daemon that is
 // sending a large response over a slow link still does.
 func (c *Client) alive(ctx context.Context, address string) bool {
-	ctx, cancel := context.WithTimeout(ctx, c.patience-c.patience/4)
+	ctx, cancel := context.WithTimeout(ctx, c.unresponsiveAfter-c.unresponsiveAfter/4)
 	defer cancel()
 	base, _, err := c.base(address)
 	if err != nil {
 		return false
 	}
-	resp, err := c.send(ctx, base, &question{path: "/ping"})
+	resp, err := c.send(ctx, base, &request{path: "/ping"})
 	if err != nil {
 		return false
 	}
@@ -312,7 +312,7 @@ func (c *Client) alive(ctx context.Context, address string) bool {
 }
 
 // outcome wraps err with ErrUnknownOutcome if q is a mutation that may have taken effect.
-func (q *question) outcome(err error) error {
+func (q *request) outcome(err error) error {
 	if err == nil || q.method == "" || !q.sent.Load() {
 		return err
 	}
@@ -325,28 +325,28 @@ func (q *question) outcome(err error) error {
 	return fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 }
 
-func (c *Client) ask(ctx context.Context, address string, q *question, t *turn) error {
+func (c *Client) exchange(ctx context.Context, address string, q *request, t *decodePermit) error {
 	base, known, err := c.base(address)
 	if err != nil {
 		return err
 	}
 	resp, err := c.send(ctx, base, q)
-	if c.speaksPlain(address, err) {
+	if c.lacksTLS(address, err) {
 		if base, known, err = c.base(address); err != nil {
 			return err
 		}
 		resp, err = c.send(ctx, base, q)
 	}
 	if errors.As(err, new(*net.DNSError)) {
-		if at := c.outside(ctx, address, base); at != nil {
-			c.setElsewhere(address, at)
+		if at := c.findOnHosts(ctx, address, base); at != nil {
+			c.setAlternativeURL(address, at)
 			base, known = at, true
 			resp, err = c.send(ctx, base, q)
 		}
 	}
 	if err != nil {
 		if known { // the original address may work now, or TLS may no longer be required
-			c.setElsewhere(address, nil)
+			c.setAlternativeURL(address, nil)
 		}
 		return err
 	}
@@ -360,16 +360,16 @@ func (c *Client) ask(ctx context.Context, address string, q *question, t *turn) 
 			return err
 		}
 		defer resp.Body.Close()
-		c.setElsewhere(address, secure)
-		c.guard(address)
+		c.setAlternativeURL(address, secure)
+		c.requireTLS(address)
 	}
 	if resp.StatusCode != http.StatusOK {
 		return refused(resp)
 	}
-	return q.take(resp, t)
+	return q.readResponse(resp, t)
 }
 
-func (c *Client) send(ctx context.Context, base *url.URL, q *question) (*http.Response, error) {
+func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Response, error) {
 	to := *base
 	to.Path += q.path
 	params := to.Query()
@@ -391,7 +391,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *question) (*http.Re
 	if c.opts.Authorization != "" {
 		req.Header.Set("Authorization", c.opts.Authorization)
 	}
-	if q.token && (base.Scheme == "https" || c.secrecyOf(base) == 0) {
+	if q.token && (base.Scheme == "https" || c.tlsPolicyOf(base) == 0) {
 		req.Header.Set("Authorization", "Bearer "+c.opts.LookupdToken)
 	}
 	if q.again {
@@ -421,23 +421,23 @@ func (c *Client) base(address string) (base *url.URL, known bool, err error) {
 	if base, err = parseAddress(address); err != nil {
 		return nil, false, err
 	}
-	if s := c.secrecyOf(base); s == preferred || s == demanded {
+	if s := c.tlsPolicyOf(base); s == preferred || s == demanded {
 		base.Scheme = "https"
 	}
 	return base, false, nil
 }
 
-// maxElsewhere limits the cache of alternative URLs. Beyond it, a daemon's URL is rediscovered on each
+// maxAlternativeURLs limits the cache of alternative URLs. Beyond it, a daemon's URL is rediscovered on each
 // request.
-const maxElsewhere = 10_000
+const maxAlternativeURLs = 10_000
 
-// setElsewhere caches base as the URL of the daemon at address. A nil base removes the entry.
-func (c *Client) setElsewhere(address string, base *url.URL) {
+// setAlternativeURL caches base as the URL of the daemon at address. A nil base removes the entry.
+func (c *Client) setAlternativeURL(address string, base *url.URL) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if base == nil {
 		delete(c.elsewhere, address)
-	} else if len(c.elsewhere) < maxElsewhere {
+	} else if len(c.elsewhere) < maxAlternativeURLs {
 		c.elsewhere[address] = base
 	}
 }

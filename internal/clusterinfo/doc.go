@@ -11,13 +11,13 @@
 // the tombstone list is treated as not tombstoned.
 //
 //	client.go   Client: one HTTP request to one or several daemons; error types
-//	outside.go  reaching daemons whose host names do not resolve, such as containers
+//	fallback.go reaching daemons whose host names do not resolve, such as containers
 //	secure.go   using TLS for members whose addresses have no scheme
-//	answer.go   reading responses, and their limits
+//	response.go reading responses, and their limits
 //	lookupd.go  nsqlookupd queries
 //	nsqd.go     nsqd queries
 //	action.go   create, pause, empty, delete, tombstone, with one Result per daemon
-//	journal.go  the audit log and silences stored by nsqraft's nsqlookupd
+//	audit.go    the audit log and silences stored by nsqraft's nsqlookupd
 //	backup.go   registry backup and restore
 //	watch.go    WatchTopics, WatchProducers: change notification, by blocking query if supported
 //	view.go     View, Node, Topic, Channel: the Poller's merged results

@@ -62,7 +62,7 @@ func (c *Client) Channels(ctx context.Context, lookupds []string, topic string) 
 }
 
 // union returns the sorted, distinct names in all responses.
-func union(answers []said[[]string]) []string {
+func union(answers []daemonResponse[[]string]) []string {
 	var all []string
 	for _, a := range answers {
 		all = append(all, a.value...)
@@ -101,7 +101,7 @@ type wait struct {
 const slack = 5 * time.Second
 
 // apply adds the blocking query parameters and timeout to q.
-func (w wait) apply(q *question) {
+func (w wait) apply(q *request) {
 	if w.wait == 0 {
 		return
 	}
@@ -123,7 +123,7 @@ func indexOf(h http.Header) uint64 {
 func (c *Client) topicsOf(ctx context.Context, address string, w wait) ([]string, http.Header, error) {
 	var answer cluster.Topics
 	var header http.Header
-	q := &question{path: "/topics", limit: listLimit, read: func(body io.Reader, h http.Header) error {
+	q := &request{path: "/topics", limit: listLimit, read: func(body io.Reader, h http.Header) error {
 		header = h
 		return decodeJSON(body, h, &answer)
 	}}
@@ -192,7 +192,7 @@ func (c *Client) nodesOf(ctx context.Context, address string) ([]*Producer, http
 func (c *Client) producersOf(ctx context.Context, address, topic string, w wait) ([]*Producer, http.Header, error) {
 	var answer cluster.Nodes
 	var header http.Header
-	q := &question{path: "/lookup", query: url.Values{"topic": {topic}}, limit: listLimit}
+	q := &request{path: "/lookup", query: url.Values{"topic": {topic}}, limit: listLimit}
 	q.read = func(body io.Reader, h http.Header) error {
 		header = h
 		return decodeJSON(body, h, &answer)
@@ -211,7 +211,7 @@ func (c *Client) producersOf(ctx context.Context, address, topic string, w wait)
 // mergeProducers returns the distinct producers in all responses. If entries differ, the first
 // response wins, with two exceptions: a topic is included if any response lists it, and tombstoned if
 // any response says so.
-func mergeProducers(answers []said[[]*Producer]) []*Producer {
+func mergeProducers(answers []daemonResponse[[]*Producer]) []*Producer {
 	var merged []*Producer
 	known := make(map[string]*Producer)
 	for _, answer := range answers {
@@ -294,17 +294,17 @@ func (c *Client) clusterOf(ctx context.Context, lookupd string, query url.Values
 	answer := new(Cluster)
 	_, err := c.getJSON(ctx, lookupd, "/cluster", query, limit, answer)
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusNotFound {
-		return nil, of(lookupd, ErrNotClustered)
+		return nil, wrapDaemonError(lookupd, ErrNotClustered)
 	}
 	if err != nil {
-		return nil, of(lookupd, err)
+		return nil, wrapDaemonError(lookupd, err)
 	}
 	if answer.NodeID == "" || answer.Members == nil {
-		return nil, of(lookupd, ErrNotClustered)
+		return nil, wrapDaemonError(lookupd, ErrNotClustered)
 	}
 	answer.Members = slices.DeleteFunc(answer.Members, func(m *Member) bool { return m == nil })
 	slices.SortFunc(answer.Members, func(a, b *Member) int { return strings.Compare(a.ID, b.ID) })
-	c.secured(lookupd, answer.Members)
+	c.setMemberTLS(lookupd, answer.Members)
 	return answer, nil
 }
 
@@ -316,10 +316,10 @@ func (c *Client) Dependents(ctx context.Context, lookupd, node string) ([]string
 	}
 	_, err := c.getJSON(ctx, lookupd, "/cluster/dependents", url.Values{"node": {node}}, listLimit, &answer)
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusNotFound {
-		return nil, of(lookupd, ErrNotClustered)
+		return nil, wrapDaemonError(lookupd, ErrNotClustered)
 	}
 	if err != nil {
-		return nil, of(lookupd, err)
+		return nil, wrapDaemonError(lookupd, err)
 	}
 	return answer.Producers, nil
 }

@@ -36,7 +36,7 @@ func (c *Client) Messages(ctx context.Context, nsqd, topic, channel string, limi
 	query.Set("limit", strconv.Itoa(limit))
 	var answer wire.Messages
 	if _, err := c.getJSON(ctx, nsqd, "/messages", query, messagesLimit, &answer); err != nil {
-		return nil, of(nsqd, messagesError(err))
+		return nil, wrapDaemonError(nsqd, messagesError(err))
 	}
 	return answer.Messages, nil
 }
@@ -54,10 +54,10 @@ func (c *Client) ChangeMessages(ctx context.Context, nsqd, topic, channel, verb 
 		query.Set("to", to)
 	}
 	var answer wire.Changed
-	err = c.do(ctx, nsqd, &question{method: http.MethodPost, path: "/messages/" + verb, query: query, limit: messagesLimit, read: func(body io.Reader, h http.Header) error {
+	err = c.do(ctx, nsqd, &request{method: http.MethodPost, path: "/messages/" + verb, query: query, limit: messagesLimit, read: func(body io.Reader, h http.Header) error {
 		return decodeJSON(body, h, &answer)
 	}})
-	return answer.Done, of(nsqd, messagesError(err))
+	return answer.Done, wrapDaemonError(nsqd, messagesError(err))
 }
 
 func (o object) query() url.Values {

@@ -149,7 +149,7 @@ type StatsFilter struct {
 func (c *Client) Stats(ctx context.Context, nsqd string, f StatsFilter) (*NodeStats, error) {
 	stats, err := c.statsOf(ctx, nsqd, f, nil)
 	if err != nil {
-		return nil, of(nsqd, err)
+		return nil, wrapDaemonError(nsqd, err)
 	}
 	return stats, nil
 }
@@ -170,7 +170,7 @@ func (c *Client) statsOf(ctx context.Context, nsqd string, f StatsFilter, cost *
 		query.Set("channel", f.Channel)
 	}
 	stats := new(NodeStats)
-	err := c.do(ctx, nsqd, &question{path: "/stats", query: query, limit: statsLimit, cost: cost, read: func(body io.Reader, _ http.Header) error {
+	err := c.do(ctx, nsqd, &request{path: "/stats", query: query, limit: statsLimit, cost: cost, read: func(body io.Reader, _ http.Header) error {
 		return decodeStats(json.NewDecoder(body), stats, false)
 	}})
 	if err != nil {
@@ -285,12 +285,12 @@ func (s *NodeStats) addTopic(t *TopicStats) {
 	}
 	t.Channels = slices.DeleteFunc(t.Channels, func(ch *ChannelStats) bool { return ch == nil || invalidName(ch.Name) })
 	t.Channels = byName(t.Channels, func(ch *ChannelStats) string { return ch.Name })
-	t.E2ELatency = kept(t.E2ELatency)
+	t.E2ELatency = latencyOrNil(t.E2ELatency)
 	// Intern the names, because many nsqds report the same ones in every poll.
 	t.Name = unique.Make(t.Name).Value()
 	for _, ch := range t.Channels {
 		ch.Name = unique.Make(ch.Name).Value()
-		ch.E2ELatency = kept(ch.E2ELatency)
+		ch.E2ELatency = latencyOrNil(ch.E2ELatency)
 		ch.Clients = slices.DeleteFunc(ch.Clients, func(cl *ClientStats) bool { return cl == nil })
 		ch.ClientCount = max(ch.ClientCount, int64(len(ch.Clients))) // older versions do not report client_count
 	}
@@ -303,8 +303,8 @@ func byName[T any](list []*T, name func(*T) string) []*T {
 	return slices.CompactFunc(list, func(a, b *T) bool { return name(a) == name(b) })
 }
 
-// kept returns l, or nil if l has no percentiles.
-func kept(l *LatencyStats) *LatencyStats {
+// latencyOrNil returns l, or nil if l has no percentiles.
+func latencyOrNil(l *LatencyStats) *LatencyStats {
 	if l == nil || len(l.Percentiles) == 0 {
 		return nil
 	}

@@ -20,15 +20,15 @@ const (
 
 	// goneFor is how long an nsqd that is neither listed nor responding stays in the View.
 	goneFor = 5 * time.Minute
-	// missedFor replaces goneFor for an nsqd that still held messages.
-	missedFor = 30 * 24 * time.Hour
+	// goneWithMessagesFor replaces goneFor for an nsqd that still held messages.
+	goneWithMessagesFor = 30 * 24 * time.Hour
 
 	// maxNodes limits the number of polled nsqds, however many the nsqlookupds list.
 	maxNodes = 10_000
 
-	// mostPaused limits the cost-based delay between polls, before jitter is added. The limit is
+	// maxPollDelay limits the cost-based delay between polls, before jitter is added. The limit is
 	// needed because measured costs are inflated on a busy machine.
-	mostPaused = time.Minute
+	maxPollDelay = time.Minute
 
 	// These factors limit the CPU time spent on decoding one daemon's responses, on decoding those of
 	// all responding daemons, and on building Views. The cost of a failed poll does not delay other
@@ -64,7 +64,7 @@ type Poller struct {
 	opts   PollerOptions
 	log    hclog.Logger
 	dirty  chan struct{} // signals that a new View is needed
-	hurry  chan struct{} // signals that a caller is waiting for the next View
+	urgent chan struct{} // signals that a caller is waiting for the next View
 
 	published atomic.Pointer[published]
 
@@ -89,8 +89,8 @@ type published struct {
 	superseded chan struct{}
 }
 
-// A subject is the polling state of one daemon.
-type subject struct {
+// A pollState is the polling state of one daemon.
+type pollState struct {
 	// Read-only.
 	address string
 	wake    chan struct{} // a signal triggers the next poll immediately
@@ -119,22 +119,22 @@ func NewPoller(c *Client, o PollerOptions, log hclog.Logger) *Poller {
 		opts:    o,
 		log:     log,
 		dirty:   make(chan struct{}, 1),
-		hurry:   make(chan struct{}, 1),
+		urgent:  make(chan struct{}, 1),
 		nodes:   make(map[string]*nodePoll),
 		changed: make(map[string]time.Time),
 	}
 	p.published.Store(&published{view: &View{}, superseded: make(chan struct{})})
-	for _, address := range once(o.Lookupds) {
+	for _, address := range distinct(o.Lookupds) {
 		p.lookupds = append(p.lookupds, newLookupdPoll(address))
 	}
-	for _, address := range once(o.NSQDs) {
-		p.nodes[address] = &nodePoll{subject: newSubject(address), static: true, gauges: unknownGauges}
+	for _, address := range distinct(o.NSQDs) {
+		p.nodes[address] = &nodePoll{pollState: newPollState(address), static: true, gauges: unknownGauges}
 	}
 	return p
 }
 
-func newSubject(address string) subject {
-	return subject{address: address, wake: make(chan struct{}, 1), state: Unknown}
+func newPollState(address string) pollState {
+	return pollState{address: address, wake: make(chan struct{}, 1), state: Unknown}
 }
 
 // Run polls until ctx is done. It must be called only once.
@@ -167,7 +167,7 @@ func (p *Poller) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.hurry:
+		case <-p.urgent:
 		case <-time.After(max(p.opts.Interval/4, buildShare*time.Since(start))):
 		}
 	}
@@ -200,7 +200,7 @@ func (p *Poller) Refresh(ctx context.Context, topics ...string) error {
 	p.generation++
 	generation := p.generation
 	p.refreshing++
-	for s := range p.subjectsLocked() {
+	for s := range p.pollStatesLocked() {
 		signal(s.wake)
 	}
 	p.mu.Unlock()
@@ -227,7 +227,7 @@ func (p *Poller) Refresh(ctx context.Context, topics ...string) error {
 // completed.
 func (p *Poller) refreshedLocked() uint64 {
 	least := p.generation
-	for s := range p.subjectsLocked() {
+	for s := range p.pollStatesLocked() {
 		if s.state == Up || s.state == Draining || s.state == Unknown {
 			least = min(least, s.generation)
 		}
@@ -237,7 +237,7 @@ func (p *Poller) refreshedLocked() uint64 {
 
 // unknownLocked reports whether any daemon has not completed its first poll.
 func (p *Poller) unknownLocked() bool {
-	for s := range p.subjectsLocked() {
+	for s := range p.pollStatesLocked() {
 		if s.state == Unknown {
 			return true
 		}
@@ -245,15 +245,15 @@ func (p *Poller) unknownLocked() bool {
 	return false
 }
 
-func (p *Poller) subjectsLocked() iter.Seq[*subject] {
-	return func(yield func(*subject) bool) {
+func (p *Poller) pollStatesLocked() iter.Seq[*pollState] {
+	return func(yield func(*pollState) bool) {
 		for _, l := range p.lookupds {
-			if !yield(&l.subject) {
+			if !yield(&l.pollState) {
 				return
 			}
 		}
 		for _, n := range p.nodes {
-			if !yield(&n.subject) {
+			if !yield(&n.pollState) {
 				return
 			}
 		}
@@ -266,7 +266,7 @@ func (p *Poller) SetLookupds(addresses []string) {
 	defer p.mu.Unlock()
 	before := p.lookupds
 	p.lookupds = nil
-	for _, address := range once(addresses) {
+	for _, address := range distinct(addresses) {
 		i := slices.IndexFunc(before, func(l *lookupdPoll) bool { return l.address == address })
 		if i >= 0 {
 			p.lookupds = append(p.lookupds, before[i])
@@ -280,14 +280,14 @@ func (p *Poller) SetLookupds(addresses []string) {
 	}
 	for _, l := range before {
 		if !slices.Contains(p.lookupds, l) {
-			p.dropLocked(&l.subject)
+			p.dropLocked(&l.pollState)
 		}
 	}
 	signal(p.dirty)
 }
 
 // dropLocked stops polling s.
-func (p *Poller) dropLocked(s *subject) {
+func (p *Poller) dropLocked(s *pollState) {
 	if s.stop != nil {
 		s.stop()
 	}
@@ -300,7 +300,7 @@ func (p *Poller) dropLocked(s *subject) {
 type round func(ctx context.Context) (apply func(), cost time.Duration, err error)
 
 // start polls s in a new goroutine until s is dropped.
-func (p *Poller) start(s *subject, ask round) {
+func (p *Poller) start(s *pollState, ask round) {
 	ctx, cancel := context.WithCancel(p.running)
 	s.stop = cancel
 	s.since = time.Now()
@@ -327,7 +327,7 @@ func (p *Poller) start(s *subject, ask round) {
 
 // finish records the result of a round that began in generation, and returns the delay until the next
 // round. ok is false if the daemon is no longer polled.
-func (p *Poller) finish(ctx context.Context, s *subject, generation uint64, apply func(), cost time.Duration, err error) (pause time.Duration, ok bool) {
+func (p *Poller) finish(ctx context.Context, s *pollState, generation uint64, apply func(), cost time.Duration, err error) (pause time.Duration, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if ctx.Err() != nil {
@@ -353,7 +353,7 @@ func (p *Poller) finish(ctx context.Context, s *subject, generation uint64, appl
 	}
 	signal(p.dirty)
 	if p.refreshing > 0 && p.refreshedLocked() == p.generation || before == Unknown && !p.unknownLocked() {
-		signal(p.hurry)
+		signal(p.urgent)
 	}
 	if err != nil {
 		return p.pause(cost, 0), true // ignore the total cost, to detect recovery quickly
@@ -362,7 +362,7 @@ func (p *Poller) finish(ctx context.Context, s *subject, generation uint64, appl
 }
 
 // failing returns the state of a daemon whose last poll failed.
-func (s *subject) failing(now time.Time) State {
+func (s *pollState) failing(now time.Time) State {
 	last := s.answeredAt
 	if last.IsZero() {
 		last = s.since
@@ -376,7 +376,7 @@ func (s *subject) failing(now time.Time) State {
 // pause returns the delay until the next poll, given the daemon's cost and the total cost of all
 // daemons.
 func (p *Poller) pause(cost, total time.Duration) time.Duration {
-	pause := min(max(daemonShare*cost, totalShare*total), mostPaused)
+	pause := min(max(daemonShare*cost, totalShare*total), maxPollDelay)
 	if pause <= p.opts.Interval {
 		return p.opts.Interval
 	}

@@ -524,7 +524,7 @@ func TestManyInactiveTopicsAreAskedAboutInTurn(t *testing.T) {
 func TestLongAnswersTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
-		net.set("long:1", "/stats", `{"topics":[]}`+strings.Repeat(" ", 2*longAnswer))
+		net.set("long:1", "/stats", `{"topics":[]}`+strings.Repeat(" ", 2*largeResponse))
 		net.set("short:1", "/stats", `{"topics":[]}`)
 		c := newClient()
 		c.http = &http.Client{Transport: net}
@@ -575,8 +575,8 @@ func TestWhatFailsSlowsNobodyElse(t *testing.T) {
 	c := newClient()
 	c.http = &http.Client{Transport: net}
 	p := NewPoller(c, PollerOptions{NSQDs: []string{"endless:1", "well:1"}}, hclog.NewNullLogger())
-	endless, well := &p.nodes["endless:1"].subject, &p.nodes["well:1"].subject
-	finish := func(s *subject, cost time.Duration, err error) time.Duration {
+	endless, well := &p.nodes["endless:1"].pollState, &p.nodes["well:1"].pollState
+	finish := func(s *pollState, cost time.Duration, err error) time.Duration {
 		pause, ok := p.finish(t.Context(), s, 0, func() {}, cost, err)
 		if !ok {
 			t.Fatal("it is not asked any more")
@@ -607,7 +607,7 @@ func TestOldNumbersOfOneThatIsUpAreLate(t *testing.T) {
 			t.Fatalf("at first it is %s, late %v", n.State, n.Late)
 		}
 		p.client.turns <- struct{}{} // somebody reads
-		net.set("long:1", "/stats", `{"topics":[]}`+strings.Repeat(" ", 2*longAnswer))
+		net.set("long:1", "/stats", `{"topics":[]}`+strings.Repeat(" ", 2*largeResponse))
 		v := after(p, 10*time.Second)
 		if n := v.Node("long:1"); n.State != Up || !n.Late || v.At.Sub(n.StatsAt) < 5*time.Second {
 			t.Errorf("while it waits for its turn it is %s, late %v, of %v ago", n.State, n.Late, v.At.Sub(n.StatsAt))

@@ -38,27 +38,27 @@ func refusesConnections(err error) bool { return errors.Is(err, syscall.ECONNREF
 // forPolling returns a Client like c with the given patience. It reads large responses one at a time,
 // so that the cost of each can be measured.
 func (c *Client) forPolling(patience time.Duration) *Client {
-	return &Client{http: c.http, opts: c.opts, turns: make(chan struct{}, 1), patience: patience, found: c.found}
+	return &Client{http: c.http, opts: c.opts, turns: make(chan struct{}, 1), unresponsiveAfter: patience, discoveryCache: c.discoveryCache}
 }
 
 // A lookupdPoll is the polling state of an nsqlookupd.
 type lookupdPoll struct {
-	subject
+	pollState
 
 	// Owned by the polling goroutine.
-	nodes     sameAnswer[[]*Producer]
-	topics    sameAnswer[[]string]
-	inactive  []string // the topics that have no producer in nodes
-	channels  map[string]channelsAnswer
-	versionAt time.Time // zero: due now
-	stockAt   time.Time // when /cluster was last found missing; zero if it exists or was not requested
+	nodes      responseCache[[]*Producer]
+	topics     responseCache[[]string]
+	inactive   []string // the topics that have no producer in nodes
+	channels   map[string]channelsResponse
+	versionAt  time.Time // zero: due now
+	upstreamAt time.Time // when /cluster was last found missing; zero if it exists or was not requested
 
 	// Guarded by Poller.mu.
-	answer lookupdAnswer
+	answer lookupdResponse
 }
 
-// A lookupdAnswer holds an nsqlookupd's responses from one round. It is immutable.
-type lookupdAnswer struct {
+// A lookupdResponse holds an nsqlookupd's responses from one round. It is immutable.
+type lookupdResponse struct {
 	version   string
 	staleMS   int64
 	index     uint64
@@ -70,31 +70,31 @@ type lookupdAnswer struct {
 	paused    []string
 }
 
-type channelsAnswer struct {
+type channelsResponse struct {
 	names []string
 	read  bool      // names holds a response, possibly an old one
 	at    time.Time // zero: due before all others
 }
 
 func newLookupdPoll(address string) *lookupdPoll {
-	return &lookupdPoll{subject: newSubject(address), answer: lookupdAnswer{staleMS: -1}}
+	return &lookupdPoll{pollState: newPollState(address), answer: lookupdResponse{staleMS: -1}}
 }
 
 // startLookupd starts polling l. p.mu must be held.
 func (p *Poller) startLookupd(l *lookupdPoll) {
-	p.start(&l.subject, func(ctx context.Context) (func(), time.Duration, error) {
+	p.start(&l.pollState, func(ctx context.Context) (func(), time.Duration, error) {
 		var cost time.Duration
-		answer, roundTrip, err := p.askLookupd(ctx, l, &cost)
+		answer, roundTrip, err := p.pollLookupd(ctx, l, &cost)
 		if err != nil {
-			l.versionAt, l.stockAt = time.Time{}, time.Time{} // it may return as a different version
+			l.versionAt, l.upstreamAt = time.Time{}, time.Time{} // it may return as a different version
 		}
 		return func() { l.answer, l.roundTrip = answer, roundTrip }, cost, err
 	})
 }
 
-// A sameAnswer caches a decoded response, so that an identical response is not decoded again. A
+// A responseCache caches a decoded response, so that an identical response is not decoded again. A
 // registry can have a million rows and rarely changes.
-type sameAnswer[T any] struct {
+type responseCache[T any] struct {
 	seed  maphash.Seed
 	sum   uint64
 	size  int
@@ -104,7 +104,7 @@ type sameAnswer[T any] struct {
 
 // read decodes body into s.value, unless body is identical to the previous response. In that case
 // changed is false.
-func (s *sameAnswer[T]) read(body io.Reader, decode func(text []byte) (T, error)) (changed bool, err error) {
+func (s *responseCache[T]) read(body io.Reader, decode func(text []byte) (T, error)) (changed bool, err error) {
 	text, err := io.ReadAll(body)
 	if err != nil {
 		return false, err
@@ -124,10 +124,10 @@ func (s *sameAnswer[T]) read(body io.Reader, decode func(text []byte) (T, error)
 	return true, nil
 }
 
-// askLookupd sends an nsqlookupd all requests that a View needs.
-func (p *Poller) askLookupd(ctx context.Context, l *lookupdPoll, cost *time.Duration) (a lookupdAnswer, roundTrip time.Duration, err error) {
+// pollLookupd sends an nsqlookupd all requests that a View needs.
+func (p *Poller) pollLookupd(ctx context.Context, l *lookupdPoll, cost *time.Duration) (a lookupdResponse, roundTrip time.Duration, err error) {
 	start := time.Now()
-	newTopics, _, err := askSame(ctx, p.client, l.address, "/topics", &l.topics, cost, func(text []byte, h http.Header) ([]string, error) {
+	newTopics, _, err := fetchCached(ctx, p.client, l.address, "/topics", &l.topics, cost, func(text []byte, h http.Header) ([]string, error) {
 		var answer cluster.Topics
 		err := decodeText(text, h, &answer)
 		topics := slices.DeleteFunc(answer.Topics, invalidName)
@@ -149,7 +149,7 @@ func (p *Poller) askLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dura
 		return a, 0, err
 	}
 	roundTrip = time.Since(start)
-	newNodes, header, err := askSame(ctx, p.client, l.address, "/nodes", &l.nodes, cost, func(text []byte, h http.Header) ([]*Producer, error) {
+	newNodes, header, err := fetchCached(ctx, p.client, l.address, "/nodes", &l.nodes, cost, func(text []byte, h http.Header) ([]*Producer, error) {
 		var answer cluster.Nodes
 		err := decodeText(text, h, &answer)
 		return producersOf(l.address, answer.Producers), err
@@ -162,26 +162,26 @@ func (p *Poller) askLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dura
 		l.inactive = inactiveTopics(l.topics.value, l.nodes.value)
 		*cost += time.Since(start)
 	}
-	a = lookupdAnswer{producers: l.nodes.value, topics: l.topics.value, index: indexOf(header), staleMS: -1}
+	a = lookupdResponse{producers: l.nodes.value, topics: l.topics.value, index: indexOf(header), staleMS: -1}
 	if stale, err := strconv.ParseInt(header.Get("X-Nsq-Stale-Ms"), 10, 64); err == nil {
 		a.staleMS = stale
 	}
-	if a.cluster, err = p.askCluster(ctx, l); err != nil {
+	if a.cluster, err = p.pollCluster(ctx, l); err != nil {
 		return a, 0, err
 	}
 	if a.cluster != nil {
 		a.paused, a.cluster.Paused = a.cluster.Paused, nil
 	}
-	if a.version, err = p.askVersion(ctx, l); err != nil {
+	if a.version, err = p.pollVersion(ctx, l); err != nil {
 		return a, 0, err
 	}
-	a.channels, a.unread = p.askChannels(ctx, l)
+	a.channels, a.unread = p.pollChannels(ctx, l)
 	return a, roundTrip, nil
 }
 
-// askSame requests path and updates last if the response differs from the previous one.
-func askSame[T any](ctx context.Context, c *Client, address, path string, last *sameAnswer[T], cost *time.Duration, decode func([]byte, http.Header) (T, error)) (changed bool, header http.Header, err error) {
-	err = c.do(ctx, address, &question{path: path, limit: listLimit, cost: cost, read: func(body io.Reader, h http.Header) (err error) {
+// fetchCached requests path and updates last if the response differs from the previous one.
+func fetchCached[T any](ctx context.Context, c *Client, address, path string, last *responseCache[T], cost *time.Duration, decode func([]byte, http.Header) (T, error)) (changed bool, header http.Header, err error) {
+	err = c.do(ctx, address, &request{path: path, limit: listLimit, cost: cost, read: func(body io.Reader, h http.Header) (err error) {
 		header = h
 		changed, err = last.read(body, func(text []byte) (T, error) { return decode(text, h) })
 		return err
@@ -206,13 +206,13 @@ func inactiveTopics(topics []string, producers []*Producer) []string {
 	return inactive
 }
 
-func (p *Poller) askCluster(ctx context.Context, l *lookupdPoll) (*Cluster, error) {
-	if time.Since(l.stockAt) < recheck {
+func (p *Poller) pollCluster(ctx context.Context, l *lookupdPoll) (*Cluster, error) {
+	if time.Since(l.upstreamAt) < recheck {
 		return nil, nil
 	}
 	cluster, err := p.client.clusterOf(ctx, l.address, url.Values{"paused": {"true"}}, listLimit)
 	if e, ok := errors.AsType[*StatusError](err); ok && e.Status < 500 || errors.Is(err, ErrNotClustered) {
-		l.stockAt = time.Now()
+		l.upstreamAt = time.Now()
 		return nil, nil
 	}
 	if err != nil {
@@ -221,7 +221,7 @@ func (p *Poller) askCluster(ctx context.Context, l *lookupdPoll) (*Cluster, erro
 	return cluster, nil
 }
 
-func (p *Poller) askVersion(ctx context.Context, l *lookupdPoll) (string, error) {
+func (p *Poller) pollVersion(ctx context.Context, l *lookupdPoll) (string, error) {
 	if time.Since(l.versionAt) < recheck {
 		return l.answer.version, nil // written by this goroutine alone
 	}
@@ -232,23 +232,23 @@ func (p *Poller) askVersion(ctx context.Context, l *lookupdPoll) (string, error)
 	return version, err
 }
 
-// askChannels returns the channels of the topics that no nsqd has, and the topics whose
+// pollChannels returns the channels of the topics that no nsqd has, and the topics whose
 // channels it has not read yet. NSQ needs one request per topic, so each round has a budget
 // and starts with the oldest answers. These channels are optional detail: a slow or failed
 // request does not fail the round.
-func (p *Poller) askChannels(ctx context.Context, l *lookupdPoll) (channels map[string][]string, unread []string) {
+func (p *Poller) pollChannels(ctx context.Context, l *lookupdPoll) (channels map[string][]string, unread []string) {
 	if len(l.inactive) == 0 {
 		l.channels = nil
 		return nil, nil
 	}
 	now := time.Now()
 	changed := p.changedTopics(now)
-	known := make(map[string]channelsAnswer, len(l.inactive))
+	known := make(map[string]channelsResponse, len(l.inactive))
 	var due []string
 	for _, topic := range l.inactive {
 		known[topic] = l.channels[topic]
 		if !changed[topic].Before(known[topic].at) {
-			known[topic] = channelsAnswer{names: known[topic].names, read: known[topic].read}
+			known[topic] = channelsResponse{names: known[topic].names, read: known[topic].read}
 		}
 		if now.Sub(known[topic].at) >= channelsEvery {
 			due = append(due, topic)
@@ -263,7 +263,7 @@ func (p *Poller) askChannels(ctx context.Context, l *lookupdPoll) (channels map[
 		p.log.Debug("failed to read the channels of inactive topics", "err", err)
 	}
 	for topic, names := range answers {
-		known[topic] = channelsAnswer{names: names, read: true, at: now}
+		known[topic] = channelsResponse{names: names, read: true, at: now}
 	}
 	l.channels = known
 	channels = make(map[string][]string, len(known))
@@ -287,14 +287,14 @@ func (p *Poller) changedTopics(now time.Time) map[string]time.Time {
 
 // A nodePoll is the polling state of an nsqd.
 type nodePoll struct {
-	subject
+	pollState
 	static bool // configured explicitly, not discovered
 
 	// Owned by the polling goroutine.
-	stockAt  time.Time // when it was last identified as upstream nsqd; zero if it is nsqraft or not yet known
-	infoAt   time.Time // time of the last /info request; zero: due now; static nsqds only
-	gaugesAt time.Time
-	probed   string // the TCP address that was checked at gaugesAt
+	upstreamAt time.Time // when it was last identified as upstream nsqd; zero if it is nsqraft or not yet known
+	infoAt     time.Time // time of the last /info request; zero: due now; static nsqds only
+	gaugesAt   time.Time
+	probed     string // the TCP address that was checked at gaugesAt
 
 	// Guarded by Poller.mu.
 	self      *Producer       // from its /info; static nsqds only
@@ -306,8 +306,8 @@ type nodePoll struct {
 	listed    *listed // nil if no nsqlookupd has ever listed it
 }
 
-// A nodeAnswer holds an nsqd's responses from one round.
-type nodeAnswer struct {
+// A nodeResponse holds an nsqd's responses from one round.
+type nodeResponse struct {
 	self      *Producer // nil if not requested in this round
 	topics    []ProducerTopic
 	stats     *NodeStats
@@ -319,14 +319,14 @@ type nodeAnswer struct {
 
 // startNode starts polling n. p.mu must be held.
 func (p *Poller) startNode(n *nodePoll) {
-	p.start(&n.subject, func(ctx context.Context) (func(), time.Duration, error) {
+	p.start(&n.pollState, func(ctx context.Context) (func(), time.Duration, error) {
 		var cost time.Duration
 		p.mu.Lock()
 		consumers := n.tcpAddress()
 		p.mu.Unlock()
-		a, err := p.askNode(ctx, n, consumers, &cost)
+		a, err := p.pollNode(ctx, n, consumers, &cost)
 		if err != nil {
-			n.stockAt, n.infoAt, n.gaugesAt = time.Time{}, time.Time{}, time.Time{}
+			n.upstreamAt, n.infoAt, n.gaugesAt = time.Time{}, time.Time{}, time.Time{}
 		}
 		return func() { n.apply(a) }, cost, err
 	})
@@ -342,7 +342,7 @@ func (n *nodePoll) tcpAddress() string {
 }
 
 // apply stores the results of a round. Poller.mu must be held.
-func (n *nodePoll) apply(a nodeAnswer) {
+func (n *nodePoll) apply(a nodeResponse) {
 	n.stats, n.sums, n.topics, n.roundTrip = a.stats, a.sums, a.topics, a.roundTrip
 	if a.self != nil {
 		n.self = a.self
@@ -355,8 +355,8 @@ func (n *nodePoll) apply(a nodeAnswer) {
 	}
 }
 
-// askNode sends an nsqd all requests that a View needs.
-func (p *Poller) askNode(ctx context.Context, n *nodePoll, consumers string, cost *time.Duration) (a nodeAnswer, err error) {
+// pollNode sends an nsqd all requests that a View needs.
+func (p *Poller) pollNode(ctx context.Context, n *nodePoll, consumers string, cost *time.Duration) (a nodeResponse, err error) {
 	start := time.Now()
 	if a.stats, err = p.client.statsOf(ctx, n.address, StatsFilter{Memory: true, Unready: true}, cost); err != nil {
 		return a, err
@@ -374,7 +374,7 @@ func (p *Poller) askNode(ctx context.Context, n *nodePoll, consumers string, cos
 		}
 		n.infoAt = time.Now()
 	}
-	if time.Since(n.stockAt) < recheck {
+	if time.Since(n.upstreamAt) < recheck {
 		return a, nil
 	}
 	draining, ours, err := p.client.draining(ctx, n.address)
@@ -383,14 +383,14 @@ func (p *Poller) askNode(ctx context.Context, n *nodePoll, consumers string, cos
 	}
 	a.draining = draining
 	if !ours {
-		n.stockAt = time.Now()
+		n.upstreamAt = time.Now()
 		a.gauges = &unknownGauges
 		return a, nil
 	}
 	if time.Since(n.gaugesAt) >= gaugesEvery || consumers != n.probed {
 		n.gaugesAt, n.probed = time.Now(), consumers
 		a.gauges = p.client.gaugesOf(ctx, n.address)
-		if consumers != "" && nobodyAt(ctx, consumers) {
+		if consumers != "" && refusesTCP(ctx, consumers) {
 			a.gauges.refusedAt = consumers
 		}
 	}
@@ -400,7 +400,7 @@ func (p *Poller) askNode(ctx context.Context, n *nodePoll, consumers string, cos
 // draining reports whether an nsqd is draining. ours is false if it does not support draining, which
 // identifies upstream nsqd.
 func (c *Client) draining(ctx context.Context, nsqd string) (yes, ours bool, err error) {
-	err = c.do(ctx, nsqd, &question{path: "/config/drain", read: func(body io.Reader, _ http.Header) error {
+	err = c.do(ctx, nsqd, &request{path: "/config/drain", read: func(body io.Reader, _ http.Header) error {
 		text, err := io.ReadAll(body)
 		yes = string(text) == "true"
 		return err
@@ -427,9 +427,9 @@ type gauges struct {
 
 var unknownGauges = gauges{diskFree: -1, copied: -1}
 
-// nobodyAt reports whether address refuses connections. Other errors do not count: this host may be
+// refusesTCP reports whether address refuses connections. Other errors do not count: this host may be
 // unable to resolve or route to a healthy nsqd.
-func nobodyAt(ctx context.Context, address string) bool {
+func refusesTCP(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -442,7 +442,7 @@ func nobodyAt(ctx context.Context, address string) bool {
 func (c *Client) gaugesOf(ctx context.Context, nsqd string) *gauges {
 	g := unknownGauges
 	values := map[string]*int64{"nsqd_disk_free_bytes": &g.diskFree, "nsqd_certificate_expiry_timestamp_seconds": &g.expiry, "nsqd_connections_full": &g.full, "nsqd_copies_complete": &g.copied}
-	c.do(ctx, nsqd, &question{path: "/metrics", query: url.Values{"name[]": slices.Sorted(maps.Keys(values))}, limit: metricsLimit, read: func(body io.Reader, _ http.Header) error {
+	c.do(ctx, nsqd, &request{path: "/metrics", query: url.Values{"name[]": slices.Sorted(maps.Keys(values))}, limit: metricsLimit, read: func(body io.Reader, _ http.Header) error {
 		lines := bufio.NewScanner(body)
 		for lines.Scan() {
 			name, value, _ := strings.Cut(lines.Text(), " ")

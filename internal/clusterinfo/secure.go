@@ -12,17 +12,17 @@ import (
 // Discovered members are therefore queried over TLS if the member that reported them was, or if a
 // client certificate or CA is configured.
 
-// A secrecy is the TLS policy for an nsqlookupd whose address does not specify https.
-type secrecy int
+// A tlsPolicy is the TLS policy for an nsqlookupd whose address does not specify https.
+type tlsPolicy int
 
 const (
-	preferred secrecy = iota + 1 // discovered over plain HTTP: use TLS, and fall back if it is not supported
-	demanded                     // discovered through a TLS-only member: always use TLS
-	guarded                      // it required TLS itself: never send it the token over plain HTTP
+	preferred tlsPolicy = iota + 1 // discovered over plain HTTP: use TLS, and fall back if it is not supported
+	demanded                       // discovered through a TLS-only member: always use TLS
+	guarded                        // it required TLS itself: never send it the token over plain HTTP
 )
 
-// secured sets the TLS policy of members according to how the nsqlookupd at address was queried.
-func (c *Client) secured(address string, members []*Member) {
+// setMemberTLS sets the TLS policy of members according to how the nsqlookupd at address was queried.
+func (c *Client) setMemberTLS(address string, members []*Member) {
 	base, _, err := c.base(address)
 	if err != nil {
 		return
@@ -47,8 +47,8 @@ func (c *Client) hasTLS() bool {
 	return t != nil && (len(t.Certificates) > 0 || t.GetClientCertificate != nil || t.RootCAs != nil)
 }
 
-// guard records that the nsqlookupd at address required TLS.
-func (c *Client) guard(address string) {
+// requireTLS records that the nsqlookupd at address required TLS.
+func (c *Client) requireTLS(address string) {
 	base, err := parseAddress(address)
 	if err != nil {
 		return
@@ -60,21 +60,21 @@ func (c *Client) guard(address string) {
 	}
 }
 
-// secrecyOf returns the TLS policy for the daemon at base, or 0 if there is none.
-func (c *Client) secrecyOf(base *url.URL) secrecy {
+// tlsPolicyOf returns the TLS policy for the daemon at base, or 0 if there is none.
+func (c *Client) tlsPolicyOf(base *url.URL) tlsPolicy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.secrecy[base.Host]
 }
 
-// speaksPlain reports whether err shows that the daemon at address does not support TLS, and TLS was
+// lacksTLS reports whether err shows that the daemon at address does not support TLS, and TLS was
 // only preferred for it. If so, later requests use plain HTTP.
-func (c *Client) speaksPlain(address string, err error) bool {
+func (c *Client) lacksTLS(address string, err error) bool {
 	if !errors.Is(err, http.ErrSchemeMismatch) || strings.HasPrefix(address, "https:") {
 		return false
 	}
 	base, parsing := parseAddress(address)
-	if parsing != nil || c.secrecyOf(base) != preferred {
+	if parsing != nil || c.tlsPolicyOf(base) != preferred {
 		return false
 	}
 	c.mu.Lock()

@@ -49,7 +49,7 @@ func (v *View) Cluster() (c *Cluster, from *Lookupd) {
 		if l.Cluster == nil || l.State != Up {
 			continue
 		}
-		if from == nil || betterWitness(l, from) {
+		if from == nil || moreAuthoritative(l, from) {
 			from = l
 		}
 	}
@@ -59,10 +59,10 @@ func (v *View) Cluster() (c *Cluster, from *Lookupd) {
 	return from.Cluster, from
 }
 
-// betterWitness reports whether a's cluster status is more authoritative than b's. It prefers, in
+// moreAuthoritative reports whether a's cluster status is more authoritative than b's. It prefers, in
 // order: a member that was not left behind by a recovery (such a member knows only the old cluster),
 // the leader, the higher term, and the later response.
-func betterWitness(a, b *Lookupd) bool {
+func moreAuthoritative(a, b *Lookupd) bool {
 	left := func(l *Lookupd) bool { return l.Cluster.RecoveredBy != "" }
 	if left(a) != left(b) {
 		return left(b)

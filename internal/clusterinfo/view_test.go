@@ -48,9 +48,9 @@ func TestGreatestPercentiles(t *testing.T) {
 		return l
 	}
 	// Nodes may keep different percentiles.
-	got := greatest(greatest(greatest(nil, of(1, .99, 5, .5, 3)), nil), of(2, .5, 4, .95, 1, .99, 2))
+	got := maxLatency(maxLatency(maxLatency(nil, of(1, .99, 5, .5, 3)), nil), of(2, .5, 4, .95, 1, .99, 2))
 	equal(t, "greatest", got, of(3, .99, 5, .5, 4, .95, 1))
-	equal(t, "of nothing", greatest(nil, nil), (*LatencyStats)(nil))
+	equal(t, "of nothing", maxLatency(nil, nil), (*LatencyStats)(nil))
 	lies := &LatencyStats{Percentiles: []map[string]float64{nil, {"value": 7}, {"quantile": .5}}}
-	equal(t, "of lies", greatest(nil, lies), of(0, .5, 0))
+	equal(t, "of lies", maxLatency(nil, lies), of(0, .5, 0))
 }

@@ -62,7 +62,7 @@ func sameProducers(a, b []*Producer) bool {
 type watch[T any] struct {
 	// Read-only.
 	ask     func(ctx context.Context, address string, w wait) (T, http.Header, error)
-	merge   func([]said[T]) T
+	merge   func([]daemonResponse[T]) T
 	same    func(a, b T) bool
 	changed func(T)
 	failed  func(error)
@@ -90,16 +90,16 @@ func (w *watch[T]) run(ctx context.Context, lookupds []string, interval time.Dur
 	defer wg.Wait()
 	defer cancel()
 	news := make(chan struct{}, 1)
-	for _, address := range once(lookupds) {
+	for _, address := range distinct(lookupds) {
 		s := &source[T]{address: address}
 		w.sources = append(w.sources, s)
 		wg.Go(func() { w.follow(ctx, s, interval, news) })
 	}
-	w.tell(ctx, interval, news)
+	w.notify(ctx, interval, news)
 }
 
-// tell waits for signals on news and calls changed or failed, until ctx is done.
-func (w *watch[T]) tell(ctx context.Context, interval time.Duration, news <-chan struct{}) {
+// notify waits for signals on news and calls changed or failed, until ctx is done.
+func (w *watch[T]) notify(ctx context.Context, interval time.Duration, news <-chan struct{}) {
 	settled := time.After(settle)
 	var told *T
 	var retry time.Duration // delay between calls of failed
@@ -112,7 +112,7 @@ func (w *watch[T]) tell(ctx context.Context, interval time.Duration, news <-chan
 			over = true
 		case <-news:
 		}
-		answers, err, all := w.said()
+		answers, err, all := w.responses()
 		switch {
 		case !all && !over:
 			// Some nsqlookupds have not responded yet.
@@ -130,9 +130,9 @@ func (w *watch[T]) tell(ctx context.Context, interval time.Duration, news <-chan
 	}
 }
 
-// said returns the responses of the working nsqlookupds and the combined error of the failing ones.
+// responses returns the responses of the working nsqlookupds and the combined error of the failing ones.
 // all is true once every nsqlookupd has responded or failed.
-func (w *watch[T]) said() (answers []said[T], err error, all bool) {
+func (w *watch[T]) responses() (answers []daemonResponse[T], err error, all bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all = true
@@ -144,7 +144,7 @@ func (w *watch[T]) said() (answers []said[T], err error, all bool) {
 		case s.err != nil:
 			failures = append(failures, &DaemonError{s.address, s.err})
 		default:
-			answers = append(answers, said[T]{s.address, s.value})
+			answers = append(answers, daemonResponse[T]{s.address, s.value})
 		}
 	}
 	return answers, failure(failures, len(w.sources)), all
@@ -164,7 +164,7 @@ func (w *watch[T]) follow(ctx context.Context, s *source[T], interval time.Durat
 		if ctx.Err() != nil {
 			return
 		}
-		fresh := w.note(s, value, err)
+		fresh := w.store(s, value, err)
 		signal(news)
 		switch {
 		case err != nil:
@@ -188,9 +188,9 @@ func (w *watch[T]) follow(ctx context.Context, s *source[T], interval time.Durat
 	}
 }
 
-// note stores a result in s. It reports whether the result differs from the previous one; an error
+// store stores a result in s. It reports whether the result differs from the previous one; an error
 // always counts as different.
-func (w *watch[T]) note(s *source[T], value T, err error) (fresh bool) {
+func (w *watch[T]) store(s *source[T], value T, err error) (fresh bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	fresh = !s.asked || s.err != nil || err != nil || !w.same(s.value, value)

@@ -77,7 +77,7 @@ func diskLatency(m *clusterinfo.Member) (time.Duration, string) {
 }
 
 // members checks the cluster as reported by its members.
-func (l *look) members() {
+func (l *evaluation) members() {
 	c := l.cluster
 	if c == nil {
 		return
@@ -110,7 +110,7 @@ func (l *look) members() {
 }
 
 // leader checks whether the cluster can commit, and how many failures it can tolerate.
-func (l *look) leader(c *clusterinfo.Cluster) {
+func (l *evaluation) leader(c *clusterinfo.Cluster) {
 	if c.RecoveredBy != "" {
 		return // the missing member has forced a new cluster and must not be replaced
 	}
@@ -127,7 +127,7 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 	switch {
 	case !led && answer >= need:
 		l.add(Problem{Kind: "no-leader", Severity: Down,
-			What: "The nsqlookupds have no leader.", Why: fmt.Sprintf("%d of %d voters respond. %s", answer, c.Voters, l.waits()),
+			What: "The nsqlookupds have no leader.", Why: fmt.Sprintf("%d of %d voters respond. %s", answer, c.Voters, l.serviceWithoutLeader()),
 			Do: awaitElection})
 		if len(missing) > 0 {
 			l.add(Problem{Kind: "member-down", Severity: Degraded, What: notAnswering(missing),
@@ -136,7 +136,7 @@ func (l *look) leader(c *clusterinfo.Cluster) {
 		}
 	case !led:
 		l.add(Problem{Kind: "no-leader", Severity: Down,
-			What: "The nsqlookupd cluster has lost its quorum.", Why: fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, l.waits()),
+			What: "The nsqlookupd cluster has lost its quorum.", Why: fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, l.serviceWithoutLeader()),
 			Do: restartOrRecover(missing)})
 	case len(missing) > 0:
 		var unheard time.Duration // longest time since the leader's last contact with a missing member
@@ -170,15 +170,15 @@ func restartOrReplace(missing []string) string {
 }
 
 // ago returns the time d before the View. It returns the zero time (unknown) if d is not positive.
-func (l *look) ago(d time.Duration) time.Time {
+func (l *evaluation) ago(d time.Duration) time.Time {
 	if d <= 0 {
 		return time.Time{}
 	}
 	return l.view.At.Add(-d)
 }
 
-// capital converts the first letter of text to upper case.
-func capital(text string) string {
+// capitalize converts the first letter of text to upper case.
+func capitalize(text string) string {
 	if text == "" {
 		return ""
 	}
@@ -188,8 +188,8 @@ func capital(text string) string {
 // Uncommitted describes the service of members that have no quorum and serve uncommitted registrations.
 const Uncommitted = "Discovery continues: each member serves its stored registry and the nsqds connected to it. Administrative changes and failovers require a quorum."
 
-// waits describes which operations continue without a leader and which are blocked.
-func (l *look) waits() string {
+// serviceWithoutLeader describes which operations continue without a leader and which are blocked.
+func (l *evaluation) serviceWithoutLeader() string {
 	if l.cluster.ServesUncommitted {
 		return Uncommitted
 	}
@@ -204,7 +204,7 @@ func (l *look) waits() string {
 
 // missing returns the IDs of the members that the other members cannot reach. Members in apart respond
 // to this host, so they are running but partitioned. The rest are in down.
-func (l *look) missing(c *clusterinfo.Cluster) (down, apart []string) {
+func (l *evaluation) missing(c *clusterinfo.Cluster) (down, apart []string) {
 	for _, m := range c.Members {
 		runs := slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool {
 			own := u.Status()
@@ -222,7 +222,7 @@ func (l *look) missing(c *clusterinfo.Cluster) (down, apart []string) {
 }
 
 // member checks the replication state, disk and clock of one member.
-func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
+func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 	st := MemberState(m)
 	switch {
 	case st.Word == "down", c.Leader == "" && (st.Word == "no leader" || st.Word == "not ready"):
@@ -244,7 +244,7 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 			Why:  sentence(disk.Why) + "Commits and elections wait for the disks of a quorum.",
 			Do:   "Move its --data-path to a dedicated disk, or check which other processes use the disk."})
 	}
-	if skew := time.Duration(m.ClockSkewMS) * time.Millisecond; skew.Abs() > muchSkew {
+	if skew := time.Duration(m.ClockSkewMS) * time.Millisecond; skew.Abs() > maxSkew {
 		l.add(Problem{Kind: "clock", Severity: Note, Lookupd: m.ID,
 			What: fmt.Sprintf("The clock of member %s is wrong.", m.ID),
 			Why:  fmt.Sprintf("It is off by %s. This does not affect the cluster, but makes logs of different hosts hard to compare.", phrase.Span(skew.Abs())),
@@ -256,9 +256,9 @@ func (l *look) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
 // lowDiskLimit returns the free space, in bytes, below which the disk of m is nearly full.
 func lowDiskLimit(m *clusterinfo.Member) int64 {
 	if m.DataBytes > 0 {
-		return min(littleDisk, memberDisk*max(m.DataBytes, leastData))
+		return min(lowDiskBytes, memberDiskFactor*max(m.DataBytes, minDataBytes))
 	}
-	return littleDisk
+	return lowDiskBytes
 }
 
 // Advice that several checks give.
@@ -302,7 +302,7 @@ func NotReady(c *clusterinfo.Cluster) (why, do string) {
 
 // disk reports a problem if fewer than little bytes are free. p identifies the daemon, and of names it
 // in the text. A negative free means unknown.
-func (l *look) disk(p Problem, of string, free, little int64) {
+func (l *evaluation) disk(p Problem, of string, free, little int64) {
 	if free < 0 || free >= little {
 		return
 	}
@@ -322,7 +322,7 @@ func (l *look) disk(p Problem, of string, free, little int64) {
 // certificate reports a problem if a daemon's earliest certificate expiry is near or past. p
 // identifies the daemon, and of names it in the text. expires is in Unix seconds; 0 means no
 // certificate.
-func (l *look) certificate(p Problem, of string, expires int64) {
+func (l *evaluation) certificate(p Problem, of string, expires int64) {
 	at := time.Unix(expires, 0).UTC()
 	left := at.Sub(l.view.At)
 	if expires == 0 || left >= certificateSoon {
@@ -343,21 +343,21 @@ func (l *look) certificate(p Problem, of string, expires int64) {
 }
 
 // elections reports a problem if leader elections are too frequent.
-func (l *look) elections(c *clusterinfo.Cluster) {
+func (l *evaluation) elections(c *clusterinfo.Cluster) {
 	j := l.judge
 	if c.Leader != "" {
 		if j.term != 0 && c.Term > j.term {
 			// Terms without a leader also count, because each had an election.
 			for range min(c.Term-j.term, manyElections) {
-				j.reigns = append(j.reigns, l.view.At)
+				j.electionTimes = append(j.electionTimes, l.view.At)
 			}
 		}
 		j.term = c.Term
 	}
-	j.reigns = slices.DeleteFunc(j.reigns, func(at time.Time) bool { return l.view.At.Sub(at) > electionSpan })
-	reigns := slices.Clone(j.reigns)
-	for _, handed := range j.handed {
-		if i := slices.IndexFunc(reigns, func(at time.Time) bool { return at.Sub(handed).Abs() <= handoverTime }); i >= 0 {
+	j.electionTimes = slices.DeleteFunc(j.electionTimes, func(at time.Time) bool { return l.view.At.Sub(at) > electionSpan })
+	reigns := slices.Clone(j.electionTimes)
+	for _, handed := range j.transfers {
+		if i := slices.IndexFunc(reigns, func(at time.Time) bool { return at.Sub(handed).Abs() <= transferTolerance }); i >= 0 {
 			reigns = slices.Delete(reigns, i, i+1)
 		}
 	}
@@ -424,7 +424,7 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 	return fmt.Sprintf("Registry identical at index %d (%s).", same, short(same)), false, true
 }
 
-func (l *look) registries(c *clusterinfo.Cluster) {
+func (l *evaluation) registries(c *clusterinfo.Cluster) {
 	if _, differ, _ := Registry(c); differ {
 		l.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.", Why: "This is unexpected: members that have applied the same log entries must have identical registries.",
 			Do: "Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path."})

@@ -10,8 +10,8 @@ import (
 
 // A failing records the last time that most deliveries of a channel were requeued or timed out.
 type failing struct {
-	from marks     // start of the measurement; a zero time means since the nsqds started
-	at   time.Time // when the failure was last observed; zero if never
+	from queueSample // start of the measurement; a zero time means since the nsqds started
+	at   time.Time   // when the failure was last observed; zero if never
 }
 
 // failures reports whether the consumers of c fail to finish most messages. kind is "requeue" if they
@@ -20,17 +20,17 @@ type failing struct {
 //
 // A message that is requeued with a delay causes no activity until the delay ends. A detected failure
 // therefore remains reported until a message is finished.
-func failures(c *clusterinfo.Channel, past *trail, now marks) (kind, how string) {
+func failures(c *clusterinfo.Channel, past *queueHistory, now queueSample) (kind, how string) {
 	if c.Clients == 0 || c.Depth+c.InFlight+c.Deferred == 0 {
 		past.failing = failing{}
 		return "", ""
 	}
-	d := lately(c, past, now)
-	if kind = d.comesBack(); kind != "" {
+	d := lastMinute(c, past, now)
+	if kind = d.failureKind(); kind != "" {
 		past.failing = failing{d.from, now.at}
 	} else if last := past.failing; last.lasts(past, now) {
 		d = last.from.until(now, now.at.Sub(last.from.at))
-		kind = d.comesBack()
+		kind = d.failureKind()
 	}
 	if quiet := past.requeued.until(now, now.at.Sub(past.requeued.at)); kind == "requeue" && quiet.over >= time.Minute {
 		switch { // no requeue for a minute: the consumers may be hung
@@ -40,29 +40,29 @@ func failures(c *clusterinfo.Channel, past *trail, now marks) (kind, how string)
 			return "held", fmt.Sprintf("for %s they have held %s in flight; before that, they requeued messages instead of finishing them", phrase.Span(quiet.over.Round(time.Second)), phrase.Count(now.inFlight, "message"))
 		}
 	}
-	return kind, d.told(kind)
+	return kind, d.describe(kind)
 }
 
 // lasts reports whether the failure still applies: no message was finished since it was observed, and
 // the requeued messages may still be deferred.
-func (f *failing) lasts(past *trail, now marks) bool {
+func (f *failing) lasts(past *queueHistory, now queueSample) bool {
 	return !f.at.IsZero() && !past.fruitful.at.After(f.at) && now.at.Sub(f.at) <= longestDelay
 }
 
 // hung returns the number of messages that timed out while consumers were connected, since the last
 // finish or requeue. Timeouts after the last consumer disconnected are excluded: the in-flight
 // messages of a healthy consumer also time out when it exits.
-func hung(past *trail) int64 {
+func hung(past *queueHistory) int64 {
 	return past.served.timedOut - max(past.fruitful.timedOut, past.requeued.timedOut)
 }
 
-// lately returns the channel's activity in the last minute. If no message has been finished for
+// lastMinute returns the channel's activity in the last minute. If no message has been finished for
 // noneFinished and fruitless is true, it returns the activity since the last finish instead. Without
 // history, it returns the activity since the nsqds started, provided that nothing was finished. Except
 // in the fruitless case, requeue and timeout counts below the manyFailures rate are set to 0.
-func lately(c *clusterinfo.Channel, past *trail, now marks) change {
+func lastMinute(c *clusterinfo.Channel, past *queueHistory, now queueSample) change {
 	since := past.fruitful.until(now, now.at.Sub(past.fruitful.at))
-	if since.over >= noneFinished && fruitless(c, past, now, since) {
+	if since.over >= noneFinished && nothingFinished(c, past, now, since) {
 		return since
 	}
 	d, least := past.change(now, time.Minute), int64(manyFailures)
@@ -72,7 +72,7 @@ func lately(c *clusterinfo.Channel, past *trail, now marks) change {
 	case now.finished > 0:
 		return change{}
 	default:
-		d = marks{}.until(now, 0)
+		d = queueSample{}.until(now, 0)
 	}
 	if d.requeued < least {
 		d.requeued = 0
@@ -83,16 +83,16 @@ func lately(c *clusterinfo.Channel, past *trail, now marks) change {
 	return d
 }
 
-// fruitless reports whether a lack of finishes is a problem even at a low failure rate. That is so if
+// nothingFinished reports whether a lack of finishes is a problem even at a low failure rate. That is so if
 // other messages are queued, or if the in-flight or deferred messages have already failed before. The
 // condition holds until a message is finished, however long the message timeout is.
-func fruitless(c *clusterinfo.Channel, past *trail, now marks, since change) bool {
+func nothingFinished(c *clusterinfo.Channel, past *queueHistory, now queueSample, since change) bool {
 	return past.lowest(now.at.Add(-idleFor), now.at) > 0 || now.inFlight > 0 && since.timedOut > now.inFlight || c.Deferred > 0 && since.requeued > c.Deferred
 }
 
-// comesBack returns "requeue" if requeues outnumber finishes and are at least as many as timeouts,
+// failureKind returns "requeue" if requeues outnumber finishes and are at least as many as timeouts,
 // "time-out" if timeouts exceed a tenth of the finishes, and "" otherwise.
-func (d *change) comesBack() string {
+func (d *change) failureKind() string {
 	switch {
 	case d.requeued > d.finished && d.requeued >= d.timedOut:
 		return "requeue"
@@ -102,8 +102,8 @@ func (d *change) comesBack() string {
 	return ""
 }
 
-// told describes the number of requeues or timeouts, depending on kind, and the number of finishes.
-func (d *change) told(kind string) string {
+// describe describes the number of requeues or timeouts, depending on kind, and the number of finishes.
+func (d *change) describe(kind string) string {
 	n, what := d.requeued, "requeued"
 	if kind == "time-out" {
 		n, what = d.timedOut, "timed out"

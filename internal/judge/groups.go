@@ -6,9 +6,9 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// several maps a problem kind to the summary of a group, which follows the number of problems. Other
+// groupSummaries maps a problem kind to the summary of a group, which follows the number of problems. Other
 // kinds are never grouped.
-var several = map[string]string{
+var groupSummaries = map[string]string{
 	"no-channel":            "topics have messages and no channel",
 	"no-room":               "topics lack the disk space to copy their messages to their channels",
 	"no-consumer":           "channels have messages and no consumer",
@@ -28,11 +28,11 @@ var several = map[string]string{
 	"little-disk":           "disks are nearly full",
 }
 
-// groupFrom is the minimum number of problems in a group.
-const groupFrom = 4
+// minGroupSize is the minimum number of problems in a group.
+const minGroupSize = 4
 
 // Grouped combines problems with the same kind, severity and advice into one Group if there are at
-// least groupFrom of them. Such a group has no subject, and its Members are the original problems.
+// least minGroupSize of them. Such a group has no subject, and its Members are the original problems.
 // Every other problem becomes a Group of its own.
 func Grouped(problems []Problem) []Group {
 	type kind struct {
@@ -51,7 +51,7 @@ func Grouped(problems []Problem) []Group {
 		list := of[k]
 		switch {
 		case list == nil: // already added as a group
-		case len(list) < groupFrom || several[p.Kind] == "":
+		case len(list) < minGroupSize || groupSummaries[p.Kind] == "":
 			groups = append(groups, Group{Problem: p})
 		default:
 			groups = append(groups, together(list))
@@ -78,7 +78,7 @@ func together(list []Problem) Group {
 		}
 		names = append(names, p.name())
 	}
-	g.What = fmt.Sprintf("%d %s.", len(list), several[first.Kind])
+	g.What = fmt.Sprintf("%d %s.", len(list), groupSummaries[first.Kind])
 	g.Why = phrase.List(names) + "."
 	return g
 }

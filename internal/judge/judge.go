@@ -11,9 +11,9 @@
 //	limits.go    thresholds and their rationale
 //	cluster.go   members of the lookup cluster; lookupds.go: their reachability from this host
 //	nsqds.go     nsqds; losses.go: messages lost across a restart
-//	topics.go    topics and channels; trail.go: their recent history;
+//	topics.go    topics and channels; history.go: their recent history;
 //	             failures.go: failing consumers; pauses.go: paused queues
-//	groups.go    grouping of similar problems; notices.go: silences
+//	groups.go    grouping of similar problems; silences.go: silences
 package judge
 
 import (
@@ -108,21 +108,21 @@ func (v *Verdict) Severity() Severity {
 
 // A Judge produces Verdicts. The zero value is ready to use. It is safe for concurrent use.
 type Judge struct {
-	mu      sync.Mutex
-	view    *clusterinfo.View // the View that verdict was computed from
-	verdict *Verdict
-	began   map[string]beginning // start of each problem, by problem ID
-	trails  map[place]*trail
-	disks   map[string]disk
-	drains  map[string]drain
+	mu        sync.Mutex
+	view      *clusterinfo.View // the View that verdict was computed from
+	verdict   *Verdict
+	began     map[string]problemStart // start of each problem, by problem ID
+	histories map[queueKey]*queueHistory
+	disks     map[string]disk
+	drains    map[string]drain
 	// By nsqd address: the last reported message counts, and losses detected after a restart.
-	accounts map[string]account
-	lost     map[string]loss
-	term     uint64              // Raft term of the last leader seen
-	reigns   []time.Time         // start times of recent terms, see elections
-	handed   []time.Time         // see HandedOn
-	pauses   map[place]time.Time // see PausedBy
-	notices  map[string]Notice   // see Noticed
+	counters      map[string]nsqdCounters
+	lost          map[string]loss
+	term          uint64                 // Raft term of the last leader seen
+	electionTimes []time.Time            // start times of recent terms, see elections
+	transfers     []time.Time            // see HandedOn
+	pauses        map[queueKey]time.Time // see PausedBy
+	silences      map[string]Notice      // see Noticed
 }
 
 // HandedOn sets the times of manual leadership transfers, taken from the audit log. The resulting
@@ -130,7 +130,7 @@ type Judge struct {
 func (j *Judge) HandedOn(at []time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.handed = at
+	j.transfers = at
 }
 
 // Noticed sets the current silences, by problem ID. Look still reports silenced problems. However, a
@@ -139,7 +139,7 @@ func (j *Judge) HandedOn(at []time.Time) {
 func (j *Judge) Noticed(notices map[string]Notice) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.notices = notices
+	j.silences = notices
 }
 
 // Remember sets the start time of the problem with the given ID from an external source. It has no
@@ -152,9 +152,9 @@ func (j *Judge) Remember(problem string, since time.Time) {
 		return
 	}
 	if j.began == nil {
-		j.began = make(map[string]beginning)
+		j.began = make(map[string]problemStart)
 	}
-	j.began[problem] = beginning{since, false}
+	j.began[problem] = problemStart{since, false}
 }
 
 // Look returns the verdict for v. If v is the previous View or an older one, it returns the cached
@@ -165,23 +165,23 @@ func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 	if j.verdict != nil && (j.view == v || v.At.Before(j.view.At)) {
 		return j.verdict
 	}
-	l := &look{judge: j, view: v, verdict: &Verdict{At: v.At}}
+	l := &evaluation{judge: j, view: v, verdict: &Verdict{At: v.At}}
 	l.cluster, _ = v.Cluster()
 	l.lookupds()
 	l.members()
 	l.nsqds()
 	l.topics()
-	l.date()
+	l.setStartTimes()
 	slices.SortStableFunc(l.verdict.Problems, func(a, b Problem) int {
-		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.place(), b.place()), cmp.Compare(b.Size, a.Size))
+		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.subjectRank(), b.subjectRank()), cmp.Compare(b.Size, a.Size))
 	})
 	j.view, j.verdict = v, l.verdict
 	return l.verdict
 }
 
-// place orders problems of equal severity: cluster and nsqlookupds first, then nsqds, then topics. A
+// subjectRank orders problems of equal severity: cluster and nsqlookupds first, then nsqds, then topics. A
 // failed daemon often explains the problems of topics.
-func (p *Problem) place() int {
+func (p *Problem) subjectRank() int {
 	switch {
 	case p.Topic != "":
 		return 2
@@ -191,37 +191,37 @@ func (p *Problem) place() int {
 	return 0
 }
 
-// A look holds the state of one evaluation of a View.
-type look struct {
-	judge   *Judge
-	view    *clusterinfo.View
-	cluster *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
-	verdict *Verdict
-	untold  []string // result of unknown
+// An evaluation holds the state of one evaluation of a View.
+type evaluation struct {
+	judge        *Judge
+	view         *clusterinfo.View
+	cluster      *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
+	verdict      *Verdict
+	unknownNSQDs []string // result of unknown
 }
 
-func (l *look) add(p Problem) { l.verdict.Problems = append(l.verdict.Problems, p) }
+func (l *evaluation) add(p Problem) { l.verdict.Problems = append(l.verdict.Problems, p) }
 
-// A beginning holds the Since and Older values of a problem.
-type beginning struct {
+// A problemStart holds the Since and Older values of a problem.
+type problemStart struct {
 	at    time.Time
 	older bool
 }
 
-// date sets Since and Older of each problem. It keeps the values of the previous evaluation, so that
+// setStartTimes sets Since and Older of each problem. It keeps the values of the previous evaluation, so that
 // they are stable while the problem lasts.
-func (l *look) date() {
-	began := make(map[string]beginning, len(l.verdict.Problems))
+func (l *evaluation) setStartTimes() {
+	began := make(map[string]problemStart, len(l.verdict.Problems))
 	for i := range l.verdict.Problems {
 		p := &l.verdict.Problems[i]
 		first, ok := l.judge.began[p.ID()]
 		switch {
-		case ok && (p.Since.IsZero() || p.Since.Sub(first.at).Abs() < sameBeginning):
+		case ok && (p.Since.IsZero() || p.Since.Sub(first.at).Abs() < startTolerance):
 			p.Since, p.Older = first.at, first.older
 		case p.Since.IsZero():
 			p.Since, p.Older = l.view.At, l.judge.view == nil
 		}
-		began[p.ID()] = beginning{p.Since, p.Older}
+		began[p.ID()] = problemStart{p.Since, p.Older}
 	}
 	l.judge.began = began
 }

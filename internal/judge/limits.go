@@ -11,32 +11,32 @@ const (
 	// time that a follower waits for its leader, so it causes elections.
 	slowFsync  = 100 * time.Millisecond
 	fatalFsync = 500 * time.Millisecond
-	// keeperTime is the time that an nsqd with --copies=2 may need after startup to replicate its
+	// replicationGrace is the time that an nsqd with --copies=2 may need after startup to replicate its
 	// messages.
-	keeperTime = 5 * time.Second
+	replicationGrace = 5 * time.Second
 	// outdatedTime is the time within which a replica deletes or delivers outdated copies if that
 	// needs no operator decision.
 	outdatedTime = 2 * time.Minute
-	// muchSkew is the clock difference that makes the logs of two hosts misleading to compare. The
+	// maxSkew is the clock difference that makes the logs of two hosts misleading to compare. The
 	// cluster itself does not depend on clocks.
-	muchSkew = time.Second
-	// DateSkew replaces muchSkew when the skew is measured from the HTTP Date header, which has a
+	maxSkew = time.Second
+	// DateSkew replaces maxSkew when the skew is measured from the HTTP Date header, which has a
 	// resolution of one second.
 	DateSkew = 2 * time.Second
-	// littleDisk is the free space, in bytes, below which a warning is reported. Below a tenth of it,
+	// lowDiskBytes is the free space, in bytes, below which a warning is reported. Below a tenth of it,
 	// writes are about to fail.
-	littleDisk = 1 << 30
+	lowDiskBytes = 1 << 30
 	// diskBlock is the smallest amount by which a file grows, so a disk with less free space is full.
 	// An nsqlookupd with a full disk reports one free byte, because 0 means unknown.
 	diskBlock = 4 << 10
-	// handOverRoom is the free space that a topic needs to copy its on-disk messages to its channels.
+	// fanOutBytes is the free space that a topic needs to copy its on-disk messages to its channels.
 	// The channels write one read batch, or one message, before the topic releases it.
-	handOverRoom = 1 << 20
-	// A member has enough free space if it has memberDisk times its data size, even if that is below
-	// littleDisk. Its log and snapshots are rewritten regularly and grow only with the registry.
-	// leastData is the minimum data size assumed.
-	memberDisk = 10
-	leastData  = 10 << 20
+	fanOutBytes = 1 << 20
+	// A member has enough free space if it has memberDiskFactor times its data size, even if that is below
+	// lowDiskBytes. Its log and snapshots are rewritten regularly and grow only with the registry.
+	// minDataBytes is the minimum data size assumed.
+	memberDiskFactor = 10
+	minDataBytes     = 10 << 20
 	// diskSoon is how far ahead a full disk is predicted: enough time to page an operator and add a
 	// disk. The prediction requires at least diskTrend of growth, because a shorter trend is
 	// unreliable.
@@ -50,13 +50,13 @@ const (
 	// cluster has no election for weeks, and an upgrade causes at most one per member.
 	manyElections = 5
 	electionSpan  = 10 * time.Minute
-	// handoverTime is the tolerance for matching an election to a manual leadership transfer. The
+	// transferTolerance is the tolerance for matching an election to a manual leadership transfer. The
 	// election is observed only at the next poll, and with a different clock.
-	handoverTime = 10 * time.Second
+	transferTolerance = 10 * time.Second
 
-	// sameBeginning is the tolerated change of a problem's start time between evaluations. The time
+	// startTolerance is the tolerated change of a problem's start time between evaluations. The time
 	// jitters when it is derived from an age that a daemon reports.
-	sameBeginning = 5 * time.Second
+	startTolerance = 5 * time.Second
 	// longPause is longer than a deployment takes, so such a pause may have been forgotten.
 	longPause = time.Hour
 	// A paused queue gets a note once it holds manyPaused messages. After shortPause, any message is
@@ -71,24 +71,24 @@ const (
 	noneFinished = 2 * time.Minute
 	// longestDelay is the longest requeue delay: the default of nsqd's --max-req-timeout.
 	longestDelay = time.Hour
-	// lossNews is how long a message loss is reported.
-	lossNews = 24 * time.Hour
-	// drainNews is how long an nsqd that probably completed its drain is reported: long enough for the
+	// lossReportedFor is how long a message loss is reported.
+	lossReportedFor = 24 * time.Hour
+	// drainReportedFor is how long an nsqd that probably completed its drain is reported: long enough for the
 	// operator to see it, and short enough that such notes do not accumulate.
-	drainNews = time.Hour
+	drainReportedFor = time.Hour
 	// idleFor is how long consumers may receive nothing from a non-empty channel before they are
 	// reported. It exceeds the time needed to subscribe and send RDY.
 	idleFor = 15 * time.Second
 	// stuckFor is how long consumers may hold messages without finishing any. It exceeds the usual
 	// message timeout.
 	stuckFor = 5 * time.Minute
-	// foundWithin is how long consumers may take to discover an nsqd that has messages for them. Most
+	// discoveryGrace is how long consumers may take to discover an nsqd that has messages for them. Most
 	// clients poll the nsqlookupds once a minute.
-	foundWithin = 2 * time.Minute
-	// growthSpan is the window over which queue growth is measured. leastGrowth is the minimum history
+	discoveryGrace = 2 * time.Minute
+	// growthSpan is the window over which queue growth is measured. minGrowthHistory is the minimum history
 	// required.
-	growthSpan  = 5 * time.Minute
-	leastGrowth = time.Minute
+	growthSpan       = 5 * time.Minute
+	minGrowthHistory = time.Minute
 	// fallingFor is how long a growing queue must shrink before it no longer counts as growing. It
 	// covers a few polls.
 	fallingFor = 15 * time.Second

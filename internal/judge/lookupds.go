@@ -60,7 +60,7 @@ func Standalone(v *clusterinfo.View) int {
 }
 
 // lookupds checks the reachability of each nsqlookupd and the problems that it reports about itself.
-func (l *look) lookupds() {
+func (l *evaluation) lookupds() {
 	var silent []*clusterinfo.Lookupd
 	clusters := make(map[string][]string) // addresses by cluster ID
 	for _, u := range l.view.Lookupds {
@@ -88,7 +88,7 @@ func (l *look) lookupds() {
 		if c != nil && c.Moving != "" {
 			l.add(Problem{Kind: "member-moving", Severity: Degraded, Lookupd: u.Address,
 				What: fmt.Sprintf("The cluster has not accepted the new Raft address of nsqlookupd %s.", u.Address),
-				Why:  capital(strings.TrimSuffix(c.Moving, ".")) + ".",
+				Why:  capitalize(strings.TrimSuffix(c.Moving, ".")) + ".",
 				Do:   "Start the other members, and check that they can reach its --raft-advertise address."})
 		}
 		if c != nil && c.DataPathLost {
@@ -104,13 +104,13 @@ func (l *look) lookupds() {
 		if i := slices.IndexFunc(silent, func(u *clusterinfo.Lookupd) bool { return u.Status() != nil }); i >= 0 {
 			what, cause = "No nsqlookupd serves lookups.", silent[i].Err
 		}
-		why, do := unreached(cause, "Start an nsqlookupd.")
+		why, do := explainFailure(cause, "Start an nsqlookupd.")
 		l.add(Problem{Kind: "no-lookupd", Severity: Down, What: what,
 			Why: sentence(why) + "Running consumers keep using the nsqds that they have discovered, but new consumers cannot discover any.", Do: do})
 		return
 	}
 	for _, u := range silent {
-		l.silentLookupd(u)
+		l.unresponsiveLookupd(u)
 	}
 	if len(clusters) > 1 && Replicated(l.view) { // several standalone nsqlookupds are normal, as in upstream NSQ
 		var parts []string
@@ -134,7 +134,7 @@ const (
 
 // leftBehind reports the old members that a recovered cluster has detected. It skips members that
 // respond to this host, because lookupds reports those from their own status.
-func (l *look) leftBehind() {
+func (l *evaluation) leftBehind() {
 	told := make(map[string]bool)
 	for _, u := range l.view.Lookupds {
 		if c := u.Status(); c != nil && c.RecoveredBy != "" {
@@ -164,9 +164,9 @@ func (l *look) leftBehind() {
 	}
 }
 
-func (l *look) silentLookupd(u *clusterinfo.Lookupd) {
+func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 	m := memberAt(l.cluster, u.Address)
-	why, do := unreached(u.Err, "Start it, or remove its address from the configuration.")
+	why, do := explainFailure(u.Err, "Start it, or remove its address from the configuration.")
 	p := Problem{Kind: "lookupd-silent", Severity: Degraded, Lookupd: u.Address, What: fmt.Sprintf("nsqlookupd %s does not respond.", u.Address), Why: sentence(why), Do: do}
 	own := u.Status()
 	switch {
@@ -192,7 +192,7 @@ func (l *look) silentLookupd(u *clusterinfo.Lookupd) {
 }
 
 // unhealthyMember reports whether the checked cluster lists the member that reported own as unhealthy.
-func (l *look) unhealthyMember(own *clusterinfo.Cluster) bool {
+func (l *evaluation) unhealthyMember(own *clusterinfo.Cluster) bool {
 	return l.cluster != nil && l.cluster.ClusterID == own.ClusterID &&
 		slices.ContainsFunc(l.cluster.Members, func(m *clusterinfo.Member) bool { return m.ID == own.NodeID && !m.Healthy })
 }
@@ -208,9 +208,9 @@ func memberAt(c *clusterinfo.Cluster, address string) *clusterinfo.Member {
 	return nil
 }
 
-// unreached explains why a request to a daemon failed with err. do is advice specific to err, or
+// explainFailure explains why a request to a daemon failed with err. do is advice specific to err, or
 // otherwise if there is none. A nil err means that no response arrived in time; why is then empty.
-func unreached(err error, otherwise string) (why, do string) {
+func explainFailure(err error, otherwise string) (why, do string) {
 	var dns *net.DNSError
 	var certificate *tls.CertificateVerificationError
 	var waiting *clusterinfo.WaitingError
@@ -244,7 +244,7 @@ func sentence(why string) string {
 	if why == "" {
 		return ""
 	}
-	return capital(why) + ". "
+	return capitalize(why) + ". "
 }
 
 // reason returns the text of err without the daemon's address, as one line truncated to 200

@@ -11,8 +11,8 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// An account holds the counters of an nsqd from one stats response.
-type account struct {
+// A nsqdCounters holds the counters of an nsqd from one stats response.
+type nsqdCounters struct {
 	start, finished int64 // start time in Unix seconds; number of finished messages
 	left            int64 // messages that should survive a restart, which excludes ephemeral queues
 	calm            bool  // no message was finished since the previous response
@@ -25,8 +25,8 @@ type loss struct {
 	messages int64
 }
 
-// toldLosses returns the losses that other observers recorded in the registry, by nsqd address.
-func (l *look) toldLosses() map[string]loss {
+// recordedLosses returns the losses that other observers recorded in the registry, by nsqd address.
+func (l *evaluation) recordedLosses() map[string]loss {
 	told := make(map[string]loss)
 	if l.cluster != nil {
 		for _, lost := range l.cluster.Lost {
@@ -39,11 +39,11 @@ func (l *look) toldLosses() map[string]loss {
 // losses reports nsqds that have fewer messages after a restart. It detects a loss only if the nsqd
 // finished no message between its last two responses before the restart. Otherwise consumers may have
 // finished the missing messages.
-func (l *look) losses() {
-	accounts, lost, told := make(map[string]account), make(map[string]loss), l.toldLosses()
+func (l *evaluation) losses() {
+	accounts, lost, told := make(map[string]nsqdCounters), make(map[string]loss), l.recordedLosses()
 	for _, n := range l.view.Nodes {
-		before, known := l.judge.accounts[n.Address]
-		if gone := l.judge.lost[n.Address]; gone.messages > 0 && l.view.At.Sub(gone.at) < lossNews {
+		before, known := l.judge.counters[n.Address]
+		if gone := l.judge.lost[n.Address]; gone.messages > 0 && l.view.At.Sub(gone.at) < lossReportedFor {
 			lost[n.Address] = gone
 		}
 		if n.Stale() || n.Stats == nil {
@@ -52,7 +52,7 @@ func (l *look) losses() {
 			}
 			continue
 		}
-		now := account{start: n.Stats.StartTime, finished: n.Finished, left: lasting(n)}
+		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: durableMessages(n)}
 		now.calm = known && now.start == before.start && now.finished == before.finished
 		accounts[n.Address] = now
 		if missing := before.left - now.left - now.finished; now.start > before.start && before.calm && missing > 0 {
@@ -61,26 +61,26 @@ func (l *look) losses() {
 		if other, ok := told[n.Address]; ok && !other.at.Before(lost[n.Address].at) {
 			lost[n.Address] = other
 		}
-		if gone, ok := lost[n.Address]; ok && !l.takenSince(n.Address, gone.before) {
+		if gone, ok := lost[n.Address]; ok && !l.failedOverSince(n.Address, gone.before) {
 			l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
 				What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
 				Why:  phrase.Count(gone.messages, "message") + " " + phrase.Verb(gone.messages, "is", "are") + " missing. Messages that are only in memory are lost when nsqd is killed.",
 				Do:   "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl known`."})
 		}
 	}
-	l.judge.accounts, l.judge.lost = accounts, lost
+	l.judge.counters, l.judge.lost = accounts, lost
 }
 
-// takenSince reports whether a replica took over the messages of the nsqd at address at or after
+// failedOverSince reports whether a replica took over the messages of the nsqd at address at or after
 // since. In that case, the missing messages are being delivered and are not lost.
-func (l *look) takenSince(address string, since time.Time) bool {
+func (l *evaluation) failedOverSince(address string, since time.Time) bool {
 	return l.cluster != nil && slices.ContainsFunc(slices.Concat(l.cluster.Taken, l.cluster.Returned), func(c cluster.Copy) bool {
 		return c.NSQD == address && !c.Since.Before(since)
 	})
 }
 
-// lasting returns the number of messages on n that should survive a restart.
-func lasting(n *clusterinfo.Node) (messages int64) {
+// durableMessages returns the number of messages on n that should survive a restart.
+func durableMessages(n *clusterinfo.Node) (messages int64) {
 	if n.Stats.Left() == 0 {
 		return 0
 	}

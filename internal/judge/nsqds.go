@@ -18,7 +18,7 @@ import (
 
 // NSQDState returns the health of an nsqd at the given time.
 func NSQDState(n *clusterinfo.Node, at time.Time) State {
-	why, elsewhere := notAsked(n)
+	why, elsewhere := failedLocally(n)
 	last := func() string { return "last response " + phrase.Span(at.Sub(n.StatsAt)) + " ago" }
 	switch {
 	case !n.GoneSince.IsZero() && n.Stale():
@@ -45,27 +45,27 @@ func NSQDState(n *clusterinfo.Node, at time.Time) State {
 		return State{Note, false, "draining", "it rejects publishes and delivers its remaining messages"}
 	case n.State == clusterinfo.Unknown:
 		return State{Fine, true, "unknown", "not polled yet"}
-	case ill(n):
+	case unhealthy(n):
 		return State{Down, false, "unhealthy", n.Stats.Health}
 	}
 	return State{Fine, false, "up", "responds in " + phrase.Span(n.RoundTrip)}
 }
 
-// notAsked reports whether the request to n failed for a reason that may be local to this host, such
+// failedLocally reports whether the request to n failed for a reason that may be local to this host, such
 // as an unresolvable name or an untrusted certificate, and returns that reason. The nsqd is connected
 // to an nsqlookupd, so consumers may still reach it, for example from inside a container network.
-func notAsked(n *clusterinfo.Node) (why string, ok bool) {
-	why, do := unreached(n.Err, "")
+func failedLocally(n *clusterinfo.Node) (why string, ok bool) {
+	why, do := explainFailure(n.Err, "")
 	return why, do != ""
 }
 
-func ill(n *clusterinfo.Node) bool {
+func unhealthy(n *clusterinfo.Node) bool {
 	return n.Stats != nil && n.Stats.Health != "" && n.Stats.Health != "OK"
 }
 
-// leftOn returns the number of messages on n at its last response. known is false if n has never
+// remainingMessages returns the number of messages on n at its last response. known is false if n has never
 // responded.
-func leftOn(n *clusterinfo.Node) (messages int64, known bool) {
+func remainingMessages(n *clusterinfo.Node) (messages int64, known bool) {
 	if n.Stats == nil {
 		return 0, false
 	}
@@ -73,7 +73,7 @@ func leftOn(n *clusterinfo.Node) (messages int64, known bool) {
 }
 
 // nsqds runs the checks of all nsqds and fills Verdict.NSQDs.
-func (l *look) nsqds() {
+func (l *evaluation) nsqds() {
 	up := 0
 	versions := make(map[string]int)
 	disks := make(map[string]disk)
@@ -92,7 +92,7 @@ func (l *look) nsqds() {
 			l.verdict.NSQDs = append(l.verdict.NSQDs, n)
 		}
 	}
-	l.leftCopies()
+	l.undeliveredReplicas()
 	l.judge.disks = disks
 	expected := slices.ContainsFunc(l.view.Nodes, func(n *clusterinfo.Node) bool { return n.GoneSince.IsZero() })
 	lost := slices.ContainsFunc(l.view.Nodes, func(n *clusterinfo.Node) bool { return n.Stale() && NSQDState(n, l.view.At).Severity == Down })
@@ -121,19 +121,19 @@ func (l *look) nsqds() {
 
 // departed reports whether n is no longer expected: it left without remaining messages, or returned at
 // another address.
-func (l *look) departed(n *clusterinfo.Node) bool {
+func (l *evaluation) departed(n *clusterinfo.Node) bool {
 	if n.GoneSince.IsZero() {
 		return false
 	}
-	left, known := leftOn(n)
+	left, known := remainingMessages(n)
 	return l.moved(n) || n.Stale() && known && (left == 0 || l.drained(n, left))
 }
 
-func (l *look) moved(n *clusterinfo.Node) bool {
+func (l *evaluation) moved(n *clusterinfo.Node) bool {
 	return !n.GoneSince.IsZero() && slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool { return moved(n, o) })
 }
 
-func (l *look) nsqd(n *clusterinfo.Node) {
+func (l *evaluation) nsqd(n *clusterinfo.Node) {
 	switch {
 	case l.moved(n):
 		return
@@ -141,7 +141,7 @@ func (l *look) nsqd(n *clusterinfo.Node) {
 		l.gone(n)
 		return
 	case n.Stale() && n.State != clusterinfo.Unknown:
-		l.silent(n)
+		l.unresponsive(n)
 		return
 	case n.State == clusterinfo.Unknown:
 		return
@@ -149,14 +149,14 @@ func (l *look) nsqd(n *clusterinfo.Node) {
 	add := func(kind, what, why, do string) {
 		l.add(Problem{Kind: kind, Severity: Degraded, NSQD: n.Address, What: "nsqd " + n.Address + " " + what, Why: why, Do: do})
 	}
-	if ill(n) {
+	if unhealthy(n) {
 		l.add(Problem{Kind: "nsqd-ill", Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s is unhealthy.", n.Address),
 			Why: sentence(strings.TrimSuffix(strings.TrimPrefix(n.Stats.Health, "NOK - "), ".")), Do: "The usual cause is a failed write to its --data-path. Check its disk and its log."})
 	}
 	missing := len(l.view.Lookupds) - len(n.Lookupds)
 	switch {
 	case n.State == clusterinfo.Draining:
-		left, _ := leftOn(n)
+		left, _ := remainingMessages(n)
 		l.add(Problem{Kind: "draining", Severity: Note, NSQD: n.Address, Size: left,
 			What: fmt.Sprintf("nsqd %s is draining.", n.Address), Why: phrase.Count(left, "message") + " left.", Do: "No action is needed. It rejects publishes, and exits when consumers have finished its messages."})
 	case len(n.Lookupds) == 0 && len(l.view.Lookupds) > 0:
@@ -174,17 +174,17 @@ func (l *look) nsqd(n *clusterinfo.Node) {
 	if n.Deaf {
 		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.", "Consumers are directed to "+n.TCPAddress()+".", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	}
-	young := n.Stats != nil && l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) < keeperTime
+	young := n.Stats != nil && l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) < replicationGrace
 	if n.Alone && !young && (l.cluster == nil || l.cluster.Leader != "") { // without a leader no failover is possible, which is reported separately
 		add("no-copies", "has messages that are not replicated.", "It runs with --copies=2, but no replica has all of its messages.", "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary.")
 	}
-	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, littleDisk)
+	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, lowDiskBytes)
 	l.certificate(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.CertificateExpires)
 }
 
-// leftCopies reports replicated messages that are not being delivered because a different nsqd now
+// undeliveredReplicas reports replicated messages that are not being delivered because a different nsqd now
 // uses their primary's address.
-func (l *look) leftCopies() {
+func (l *evaluation) undeliveredReplicas() {
 	keepers, messages := make(map[string][]string), make(map[string]int64) // by the primary's address
 	for _, n := range l.view.Nodes {
 		if n.Stale() || n.Stats == nil || n.Copies == nil {
@@ -212,7 +212,7 @@ func (l *look) leftCopies() {
 // unclaimed reports whether the replica (keeper) needs an operator's decision about the messages that
 // it stores for k.Owner. It needs none while no nsqd responds at that address, or if the nsqd there
 // replicates its own messages.
-func (l *look) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
+func (l *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	if k.Connected {
 		return false
 	}
@@ -220,12 +220,12 @@ func (l *look) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	if n == nil || n.Stale() || n.Stats == nil || n.Copies != nil && n.Copies.Own != nil {
 		return false
 	}
-	if k.Messages == 0 && k.Heard.Sub(time.Unix(keeper.Stats.StartTime, 0)) > keeperTime { // otherwise the replica has not counted the messages since it started
+	if k.Messages == 0 && k.Heard.Sub(time.Unix(keeper.Stats.StartTime, 0)) > replicationGrace { // otherwise the replica has not counted the messages since it started
 		return false
 	}
 	patience := outdatedTime
 	if k.Problem != "" {
-		patience = keeperTime
+		patience = replicationGrace
 	}
 	return l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > patience
 }
@@ -252,15 +252,15 @@ func remoteHost(address string) string {
 	return host
 }
 
-// heir returns the address of the nsqd that the registry assigned to deliver the messages of n. That
+// failoverTarget returns the address of the nsqd that the registry assigned to deliver the messages of n. That
 // nsqd may itself be down. If there was a chain of failovers, heir returns the last nsqd in it.
-func (l *look) heir(n *clusterinfo.Node) (address string, ok bool) {
-	if l.cluster == nil || l.keeper(n) != "" { // any recorded failover concerned an earlier nsqd at this address, or did not complete
+func (l *evaluation) failoverTarget(n *clusterinfo.Node) (address string, ok bool) {
+	if l.cluster == nil || l.replica(n) != "" { // any recorded failover concerned an earlier nsqd at this address, or did not complete
 		return "", false
 	}
-	address, ok = keeperOf(n.Address, l.cluster.Taken)
+	address, ok = replicaOf(n.Address, l.cluster.Taken)
 	for range l.cluster.Taken {
-		if next, more := keeperOf(address, l.cluster.Taken); more && !l.there(address) {
+		if next, more := replicaOf(address, l.cluster.Taken); more && !l.isRegistered(address) {
 			address = next
 		}
 	}
@@ -268,20 +268,20 @@ func (l *look) heir(n *clusterinfo.Node) (address string, ok bool) {
 }
 
 // delivered reports whether a registered nsqd has taken over the messages of n.
-func (l *look) delivered(n *clusterinfo.Node) bool {
-	heir, ok := l.heir(n)
-	return ok && l.there(heir)
+func (l *evaluation) delivered(n *clusterinfo.Node) bool {
+	heir, ok := l.failoverTarget(n)
+	return ok && l.isRegistered(heir)
 }
 
-// keeper returns the address of the replica that stores the messages of the departed nsqd n. It
+// replica returns the address of the replica that stores the messages of the departed nsqd n. It
 // returns "" if there is none, or if the replica already delivers them. The replica's own report takes
 // precedence over the registry, which does not learn of a manual failover while another nsqd uses the
 // address of n.
-func (l *look) keeper(n *clusterinfo.Node) string {
+func (l *evaluation) replica(n *clusterinfo.Node) string {
 	if l.cluster == nil {
 		return ""
 	}
-	address, ok := keeperOf(n.Address, l.cluster.Kept)
+	address, ok := replicaOf(n.Address, l.cluster.Kept)
 	if !ok {
 		return ""
 	}
@@ -292,7 +292,7 @@ func (l *look) keeper(n *clusterinfo.Node) string {
 	return address
 }
 
-func keeperOf(nsqd string, all []cluster.Copy) (address string, ok bool) {
+func replicaOf(nsqd string, all []cluster.Copy) (address string, ok bool) {
 	i := slices.IndexFunc(all, func(c cluster.Copy) bool { return c.NSQD == nsqd })
 	if i < 0 {
 		return "", false
@@ -300,30 +300,30 @@ func keeperOf(nsqd string, all []cluster.Copy) (address string, ok bool) {
 	return all[i].Keeper, true
 }
 
-// there reports whether an nsqd is currently registered at address.
-func (l *look) there(address string) bool {
+// isRegistered reports whether an nsqd is currently registered at address.
+func (l *evaluation) isRegistered(address string) bool {
 	n := l.view.Node(address)
 	return n != nil && n.GoneSince.IsZero()
 }
 
-// keeps reports whether n is the replica of a departed nsqd, and so the only source of that nsqd's
+// holdsReplica reports whether n is the replica of a departed nsqd, and so the only source of that nsqd's
 // messages.
-func (l *look) keeps(n *clusterinfo.Node) bool {
+func (l *evaluation) holdsReplica(n *clusterinfo.Node) bool {
 	return l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.Keeper == n.Address })
 }
 
 // gone reports the consequences of an nsqd that is neither registered nor responding. An nsqd without
 // remaining messages is not a problem.
-func (l *look) gone(n *clusterinfo.Node) {
-	left, known := leftOn(n)
+func (l *evaluation) gone(n *clusterinfo.Node) {
+	left, known := remainingMessages(n)
 	if !known {
-		left, known = l.remembered(n)
+		left, known = l.recordedMessages(n)
 	}
 	p := Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: n.GoneSince, Size: left}
-	heir, succeeded := l.heir(n)
-	keeper := l.keeper(n)
+	heir, succeeded := l.failoverTarget(n)
+	keeper := l.replica(n)
 	switch {
-	case succeeded && (!l.there(heir) || l.keeps(n)): // reported for the heir, or for the primaries that n is the replica of
+	case succeeded && (!l.isRegistered(heir) || l.holdsReplica(n)): // reported for the heir, or for the primaries that n is the replica of
 		return
 	case succeeded:
 		p.Severity = Note
@@ -333,14 +333,14 @@ func (l *look) gone(n *clusterinfo.Node) {
 	case known && left == 0:
 		return
 	case known && l.drained(n, left):
-		if l.view.At.Sub(n.GoneSince) > drainNews {
+		if l.view.At.Sub(n.GoneSince) > drainReportedFor {
 			return
 		}
 		p.Severity = Note
 		p.What = fmt.Sprintf("nsqd %s exited while it was draining.", n.Address)
 		p.Why = "At its last response, the drain was almost complete: " + phrase.Count(left, "message") + " left."
 		p.Do = "If the end of its log shows that the drain completed, no action is needed. Otherwise, start it again."
-	case keeper != "" && !l.there(keeper):
+	case keeper != "" && !l.isRegistered(keeper):
 		p.Severity = Down
 		p.What = fmt.Sprintf("nsqd %s is down, and so is its replica, nsqd %s.", n.Address, keeper)
 		p.Why = "No other nsqd has all of its messages."
@@ -364,8 +364,8 @@ func (l *look) gone(n *clusterinfo.Node) {
 	l.add(p)
 }
 
-// remembered returns the message count that the registry recorded for the departed nsqd n.
-func (l *look) remembered(n *clusterinfo.Node) (messages int64, known bool) {
+// recordedMessages returns the message count that the registry recorded for the departed nsqd n.
+func (l *evaluation) recordedMessages(n *clusterinfo.Node) (messages int64, known bool) {
 	if l.cluster == nil {
 		return 0, false
 	}
@@ -377,16 +377,16 @@ func (l *look) remembered(n *clusterinfo.Node) (messages int64, known bool) {
 	return 0, false
 }
 
-// silent reports an nsqd that is registered or explicitly configured, but does not respond.
-func (l *look) silent(n *clusterinfo.Node) {
+// unresponsive reports an nsqd that is registered or explicitly configured, but does not respond.
+func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	st := NSQDState(n, l.view.At)
 	p := Problem{Kind: "nsqd-silent", Severity: st.Severity, NSQD: n.Address}
-	left, known := leftOn(n)
+	left, known := remainingMessages(n)
 	p.Size = left
 	if known {
 		p.Since = n.StatsAt
 	}
-	why, do := unreached(n.Err, "")
+	why, do := explainFailure(n.Err, "")
 	p.What, p.Do = fmt.Sprintf("nsqd %s does not respond.", n.Address), do
 	switch {
 	case st.Word == "wrong answer":
@@ -401,7 +401,7 @@ func (l *look) silent(n *clusterinfo.Node) {
 		p.Severity = Degraded
 	case !known && len(n.Lookupds) > 0:
 		p.What = fmt.Sprintf("nsqd %s is registered, but does not respond.", n.Address)
-		why, p.Do = l.unheard(n, why)
+		why, p.Do = l.explainNeverResponded(n, why)
 	case !known:
 		p.Do = "Check that it is running, and that this is its HTTP address."
 	default:
@@ -418,10 +418,10 @@ func (l *look) silent(n *clusterinfo.Node) {
 	l.add(p)
 }
 
-// unheard returns the likely cause and the advice for a registered nsqd that has not responded since
+// explainNeverResponded returns the likely cause and the advice for a registered nsqd that has not responded since
 // it was first polled. why is the request's error text. Polling may have just begun, so the text makes
 // no claim about the nsqd's past.
-func (l *look) unheard(n *clusterinfo.Node, why string) (reason, do string) {
+func (l *evaluation) explainNeverResponded(n *clusterinfo.Node, why string) (reason, do string) {
 	refused := errors.Is(n.Err, syscall.ECONNREFUSED)
 	switch {
 	case l.cluster != nil && slices.Contains(l.cluster.Orphans, n.Address):
@@ -441,7 +441,7 @@ type drain struct {
 
 // drains records the progress of each draining nsqd. It keeps the last record of an nsqd that has
 // stopped responding.
-func (l *look) drains() {
+func (l *evaluation) drains() {
 	drains := make(map[string]drain)
 	for _, n := range l.view.Nodes {
 		last, ok := l.judge.drains[n.Address]
@@ -461,7 +461,7 @@ func (l *look) drains() {
 // drained reports whether the departed nsqd n probably exited because its drain completed. left is its
 // last reported message count. nsqd exits as soon as the last message is finished, so a poll rarely
 // observes a count of zero.
-func (l *look) drained(n *clusterinfo.Node, left int64) bool {
+func (l *evaluation) drained(n *clusterinfo.Node, left int64) bool {
 	d, ok := l.judge.drains[n.Address]
 	return ok && left-n.InFlight <= d.pace
 }
@@ -476,18 +476,18 @@ type disk struct {
 // filling reports a problem if the disk of n will be full within diskSoon. It requires that the queues
 // have grown, because writes of other programs are no basis for a prediction. It stores the baseline
 // in disks.
-func (l *look) filling(n *clusterinfo.Node, disks map[string]disk) {
+func (l *evaluation) filling(n *clusterinfo.Node, disks map[string]disk) {
 	if n.DiskFreeBytes <= 0 || n.Stale() {
 		return
 	}
-	left, _ := leftOn(n)
+	left, _ := remainingMessages(n)
 	first, ok := l.judge.disks[n.Address]
 	if !ok || n.DiskFreeBytes >= first.free {
 		first = disk{l.view.At, n.DiskFreeBytes, left}
 	}
 	disks[n.Address] = first
 	over := l.view.At.Sub(first.at)
-	if over < diskTrend || left <= first.queued || n.DiskFreeBytes < littleDisk {
+	if over < diskTrend || left <= first.queued || n.DiskFreeBytes < lowDiskBytes {
 		return
 	}
 	perSecond := float64(first.free-n.DiskFreeBytes) / over.Seconds()

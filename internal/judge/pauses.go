@@ -12,16 +12,16 @@ import (
 // PausedBy sets the audit log events, in any order. The Judge uses them to date pauses that began
 // before its first View. Each call replaces the previous events.
 func (j *Judge) PausedBy(events []cluster.Event) {
-	last := make(map[place]cluster.Event)
+	last := make(map[queueKey]cluster.Event)
 	for _, e := range events {
 		switch e.Action {
 		case "pause_topic", "unpause_topic", "pause_channel", "unpause_channel":
-			if p := (place{e.Topic, e.Channel}); e.At.After(last[p].At) {
+			if p := (queueKey{e.Topic, e.Channel}); e.At.After(last[p].At) {
 				last[p] = e
 			}
 		}
 	}
-	pauses := make(map[place]time.Time)
+	pauses := make(map[queueKey]time.Time)
 	for p, e := range last {
 		if e.Action == "pause_topic" || e.Action == "pause_channel" {
 			pauses[p] = e.At
@@ -33,7 +33,7 @@ func (j *Judge) PausedBy(events []cluster.Event) {
 }
 
 // pause records in t, the trail of p, whether p is paused at the given time, and since when.
-func (j *Judge) pause(t *trail, p place, paused bool, at time.Time) {
+func (j *Judge) pause(t *queueHistory, p queueKey, paused bool, at time.Time) {
 	t.told = time.Time{}
 	switch {
 	case !paused:
@@ -49,7 +49,7 @@ func (j *Judge) pause(t *trail, p place, paused bool, at time.Time) {
 
 // pausedAt returns when the topic or channel was paused, accurate to one poll. It returns the zero
 // time if it is not paused, or if the pause predates the first View and is not in the audit log.
-func (t *trail) pausedAt() time.Time {
+func (t *queueHistory) pausedAt() time.Time {
 	if t.seen {
 		return t.paused
 	}
@@ -58,23 +58,23 @@ func (t *trail) pausedAt() time.Time {
 
 // pausedSince returns the earliest time at which the queue is known to have been paused. older is true
 // if the pause may have begun earlier.
-func (t *trail) pausedSince() (at time.Time, older bool) {
+func (t *queueHistory) pausedSince() (at time.Time, older bool) {
 	if at := t.pausedAt(); !at.IsZero() {
 		return at, false
 	}
 	return t.paused, true
 }
 
-// piles reports whether a paused queue deserves a note: it is growing, holds at least manyPaused
+// accumulates reports whether a paused queue deserves a note: it is growing, holds at least manyPaused
 // messages, or has messages and has been paused for shortPause.
-func (t *trail) piles(depth int64, growth float64, at time.Time) bool {
+func (t *queueHistory) accumulates(depth int64, growth float64, at time.Time) bool {
 	since, _ := t.pausedSince()
 	return growth > 0 || depth >= manyPaused || depth > 0 && at.Sub(since) >= shortPause
 }
 
-// forSoLong returns a clause with the age of the pause, to follow the message count. It returns "" if
+// pauseAgeClause returns a clause with the age of the pause, to follow the message count. It returns "" if
 // the age is unknown or below one second.
-func (t *trail) forSoLong(at time.Time) string {
+func (t *queueHistory) pauseAgeClause(at time.Time) string {
 	since := t.pausedAt()
 	if since.IsZero() || at.Sub(since) < time.Second {
 		return ""
@@ -83,13 +83,13 @@ func (t *trail) forSoLong(at time.Time) string {
 }
 
 // registryPauses reports the pauses of t and its channels that only the registry has.
-func (l *look) registryPauses(t *clusterinfo.Topic) {
+func (l *evaluation) registryPauses(t *clusterinfo.Topic) {
 	if !t.Inactive() && t.StaleNodes == len(t.Nodes) {
 		return // the state on its nsqds is unknown
 	}
 	add := func(channel, kind, name, args string) {
 		l.add(Problem{Kind: "paused-in-registry", Severity: Note, Topic: t.Name, Channel: channel,
-			What: fmt.Sprintf("%s %s is paused in the registry, but not on any nsqd.", capital(kind), name),
+			What: fmt.Sprintf("%s %s is paused in the registry, but not on any nsqd.", capitalize(kind), name),
 			Why:  "It will start paused on the next nsqd that creates it.",
 			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, args)})
 	}

@@ -62,7 +62,7 @@ func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []
 		wrong = append(wrong, errors.New("the certificate is not valid for any host: it has no subjectAltName, and the common name is ignored"))
 	}
 	for usage, side := range map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "servers", x509.ExtKeyUsageClientAuth: "clients"} {
-		if !mayServe(c, usage) {
+		if !allowsUsage(c, usage) {
 			wrong = append(wrong, fmt.Errorf("the certificate is not valid for %s: members and nsqds act as both servers and clients", side))
 		}
 	}
@@ -89,7 +89,7 @@ func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []
 // expiresSoon is how long before its expiry a certificate is reported as a problem.
 const expiresSoon = 30 * 24 * time.Hour
 
-func mayServe(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
+func allowsUsage(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	if len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0 {
 		return true // no restriction
 	}

@@ -18,13 +18,13 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// readyWithin is the minimum time that nsqctl dev waits for the cluster to become ready. It is
+// readyTimeout is the minimum time that nsqctl dev waits for the cluster to become ready. It is
 // long enough that a slow machine is not mistaken for a failure.
-const readyWithin = 30 * time.Second
+const readyTimeout = 30 * time.Second
 
-// sayWaiting is the delay before nsqctl dev first reports what it is waiting for. The delay
+// progressDelay is the delay before nsqctl dev first reports what it is waiting for. The delay
 // doubles after each report, because a slow machine may take long.
-const sayWaiting = 3 * time.Second
+const progressDelay = 3 * time.Second
 
 // Options configures a development cluster. Its fields are the flags of nsqctl dev.
 type Options struct {
@@ -76,7 +76,7 @@ func Run(ctx context.Context, o Options, stdin io.Reader, stdout, stderr io.Writ
 		defer func() { err = errors.Join(err, os.RemoveAll(cfg.Dir)) }()
 	}
 	if o.Secure {
-		if cfg.Secure, err = closedBy(cfg.Dir); err != nil {
+		if cfg.Secure, err = ensureCredentials(cfg.Dir); err != nil {
 			return err
 		}
 	}
@@ -107,16 +107,16 @@ func Run(ctx context.Context, o Options, stdin io.Reader, stdout, stderr io.Writ
 		return err
 	}
 	defer in.close()
-	s := &devSession{cluster: cluster, out: in.out, keys: in.keys, secrets: cfg.Secure}
-	s.greet(took, filepath.Clean(cfg.Dir), o.DataDir != "")
-	s.run(ctx, in.said)
+	s := &session{cluster: cluster, out: in.out, keys: in.keys, secrets: cfg.Secure}
+	s.printBanner(took, filepath.Clean(cfg.Dir), o.DataDir != "")
+	s.run(ctx, in.input)
 	return nil
 }
 
 // awaitReady waits until cluster is ready, and reports progress if that takes long.
 func awaitReady(ctx context.Context, stderr io.Writer, cluster *localcluster.Cluster) error {
 	begun := time.Now()
-	for patience := sayWaiting; ; patience *= 2 {
+	for patience := progressDelay; ; patience *= 2 {
 		readying, cancel := context.WithTimeout(ctx, patience)
 		err := cluster.Ready(readying)
 		cancel()
@@ -127,15 +127,15 @@ func awaitReady(ctx context.Context, stderr io.Writer, cluster *localcluster.Clu
 		case errors.As(err, &ended):
 			fmt.Fprintf(stderr, "Last log lines of %s:\n%s\n", ended.Name, indent(ended.LogEnd))
 			return fmt.Errorf("%s exited before the cluster was ready", ended.Name)
-		case time.Since(begun) > readyWithin:
+		case time.Since(begun) > readyTimeout:
 			return err
 		}
 		fmt.Fprintln(stderr, "waiting: "+render.Escape(err.Error()))
 	}
 }
 
-// devNote returns the text of the banner.
-func devNote(dir string, kept, secure bool) string {
+// bannerText returns the text of the banner.
+func bannerText(dir string, kept, secure bool) string {
 	access := "without authentication"
 	if secure {
 		access = "nsqlookupds require certificates, nsqadmin requires a password, nsqds are unauthenticated"

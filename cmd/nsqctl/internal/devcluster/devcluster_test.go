@@ -35,7 +35,7 @@ func TestCredentials(t *testing.T) {
 	data := t.TempDir()
 	password := func() string {
 		t.Helper()
-		dir, err := closedBy(data)
+		dir, err := ensureCredentials(data)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,7 @@ func TestPipedCommands(t *testing.T) {
 	}
 	defer k.close()
 	for _, want := range []string{"kill n1", "restart"} {
-		if got := <-k.said; got != want {
+		if got := <-k.input; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -75,8 +75,8 @@ func TestPipedCommands(t *testing.T) {
 func TestCommandsWithoutEffect(t *testing.T) {
 	for line, want := range map[string]string{"dance": `unknown command "dance"`, "?": Commands, "HELP": Commands, " ": "", "q": ""} {
 		var out strings.Builder
-		s := &devSession{out: &out}
-		if quit := s.do(t.Context(), line); quit != (line == "q") || !strings.Contains(out.String(), want) {
+		s := &session{out: &out}
+		if quit := s.execute(t.Context(), line); quit != (line == "q") || !strings.Contains(out.String(), want) {
 			t.Errorf("%q: quit %v, output %q", line, quit, out.String())
 		}
 	}

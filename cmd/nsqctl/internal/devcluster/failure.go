@@ -17,15 +17,15 @@ import (
 // deletes a topic that never exists, so it is committed normally but has no visible effect.
 
 const (
-	gapPause     = 5 * time.Millisecond   // between leader checks, and between write attempts
-	lookupPause  = 2 * time.Millisecond   // between lookups on one member
-	gapAfterward = 250 * time.Millisecond // how long lookups continue after the first write
-	gapWithin    = 30 * time.Second       // limit for an election and a write; long, for busy machines
-	gapDoomed    = time.Second            // replaces gapWithin without a quorum, when only lookups can succeed
+	pollInterval    = 5 * time.Millisecond   // between leader checks, and between write attempts
+	lookupInterval  = 2 * time.Millisecond   // between lookups on one member
+	lookupOverrun   = 250 * time.Millisecond // how long lookups continue after the first write
+	failoverTimeout = 30 * time.Second       // limit for an election and a write; long, for busy machines
+	noQuorumTimeout = time.Second            // replaces failoverTimeout without a quorum, when only lookups can succeed
 )
 
-// A gap holds the measurements of one failure.
-type gap struct {
+// An outage holds the measurements of one failure.
+type outage struct {
 	leader *localcluster.Process // leader after the failure, or nil
 	leads  time.Duration         // time from the failure until that leader was seen
 	write  time.Duration         // time from the failure until a new write was committed; 0 if none was
@@ -34,10 +34,10 @@ type gap struct {
 	why    string // error of the first failed lookup
 }
 
-// fail calls fault to make the member p fail, and prints the effect on clients of the other
+// injectFault calls fault to make the member p fail, and prints the effect on clients of the other
 // members. done is the verb for that report. leader is the current leader, or nil to look it
 // up. fail returns false if fault returns an error.
-func (s *devSession) fail(ctx context.Context, p, leader *localcluster.Process, done string, fault func() error) bool {
+func (s *session) injectFault(ctx context.Context, p, leader *localcluster.Process, done string, fault func() error) bool {
 	if leader == nil {
 		leader, _ = s.cluster.Leader(ctx)
 	}
@@ -48,22 +48,22 @@ func (s *devSession) fail(ctx context.Context, p, leader *localcluster.Process, 
 	survivors := s.survivors(p)
 	g, err := s.measure(ctx, survivors, p, fault)
 	if err != nil {
-		s.say("%v", err)
+		s.report("%v", err)
 		return false
 	}
-	s.say("%s %s (%s) -> %s", done, p.Name, role, s.describe(g, leader, survivors))
+	s.report("%s %s (%s) -> %s", done, p.Name, role, s.describe(g, leader, survivors))
 	return true
 }
 
 // describe formats g. before is the leader before the failure.
-func (s *devSession) describe(g gap, before *localcluster.Process, survivors []*localcluster.Process) string {
+func (s *session) describe(g outage, before *localcluster.Process, survivors []*localcluster.Process) string {
 	var parts []string
-	doomed := g.write == 0 && len(survivors) < s.majority()
+	doomed := g.write == 0 && len(survivors) < s.quorum()
 	switch {
 	case doomed: // a survivor may briefly still report itself as the leader
 		parts = append(parts, fmt.Sprintf("no leader: %d of %d members is not a quorum; discovery continues", len(survivors), len(s.cluster.Lookupds())))
 	case g.leader == nil:
-		parts = append(parts, fmt.Sprintf("no leader within %v", gapWithin))
+		parts = append(parts, fmt.Sprintf("no leader within %v", failoverTimeout))
 	case g.leader == before:
 		parts = append(parts, before.Name+" is still the leader")
 	default:
@@ -73,7 +73,7 @@ func (s *devSession) describe(g gap, before *localcluster.Process, survivors []*
 	case g.write > 0:
 		parts = append(parts, "next committed write after "+milliseconds(g.write))
 	case !doomed:
-		parts = append(parts, fmt.Sprintf("no write was committed within %v", gapWithin))
+		parts = append(parts, fmt.Sprintf("no write was committed within %v", failoverTimeout))
 	}
 	if len(survivors) > 0 {
 		parts = append(parts, fmt.Sprintf("%d of %s lookups on %s failed", g.failed, humanize.Comma(int64(g.asked)), names(survivors)))
@@ -86,17 +86,17 @@ func (s *devSession) describe(g gap, before *localcluster.Process, survivors []*
 
 // measure calls fault, which makes p fail, and measures the effect through survivors. It fails
 // only if fault does.
-func (s *devSession) measure(ctx context.Context, survivors []*localcluster.Process, p *localcluster.Process, fault func() error) (gap, error) {
+func (s *session) measure(ctx context.Context, survivors []*localcluster.Process, p *localcluster.Process, fault func() error) (outage, error) {
 	if len(survivors) == 0 {
-		return gap{}, fault()
+		return outage{}, fault()
 	}
-	within := gapWithin
-	if len(survivors) < s.majority() {
-		within = gapDoomed
+	within := failoverTimeout
+	if len(survivors) < s.quorum() {
+		within = noQuorumTimeout
 	}
-	var g gap
-	question, want := s.question(ctx, survivors[0])
-	stop := s.lookUp(ctx, survivors, question, want)
+	var g outage
+	question, want := s.lookupTarget(ctx, survivors[0])
+	stop := s.startLookups(ctx, survivors, question, want)
 	defer func() { g.asked, g.failed, g.why = stop() }()
 
 	begun := time.Now()
@@ -110,7 +110,7 @@ func (s *devSession) measure(ctx context.Context, survivors []*localcluster.Proc
 	wg.Go(func() { g.write = s.firstWrite(ctx, begun, survivors[len(survivors)-1]) })
 	wg.Wait()
 	if ctx.Err() == nil {
-		sleep(ctx, gapAfterward)
+		sleep(ctx, lookupOverrun)
 	}
 	g.asked, g.failed, g.why = stop()
 	return g, nil
@@ -118,26 +118,26 @@ func (s *devSession) measure(ctx context.Context, survivors []*localcluster.Proc
 
 // newLeader waits until one of survivors is the leader, and returns it with the time since
 // begun. It returns nil if ctx expires first.
-func (s *devSession) newLeader(ctx context.Context, begun time.Time, survivors []*localcluster.Process) (*localcluster.Process, time.Duration) {
+func (s *session) newLeader(ctx context.Context, begun time.Time, survivors []*localcluster.Process) (*localcluster.Process, time.Duration) {
 	for ctx.Err() == nil {
 		for _, p := range survivors {
 			if status, err := s.cluster.Status(ctx, p); err == nil && status.Leads {
 				return p, time.Since(begun)
 			}
 		}
-		sleep(ctx, gapPause)
+		sleep(ctx, pollInterval)
 	}
 	return nil, 0
 }
 
 // firstWrite retries a write through p until it is committed, and returns the time since
 // begun. It returns 0 if ctx expires first.
-func (s *devSession) firstWrite(ctx context.Context, begun time.Time, p *localcluster.Process) time.Duration {
+func (s *session) firstWrite(ctx context.Context, begun time.Time, p *localcluster.Process) time.Duration {
 	for ctx.Err() == nil {
 		if s.cluster.Write(ctx, p) == nil {
 			return time.Since(begun)
 		}
-		sleep(ctx, gapPause)
+		sleep(ctx, pollInterval)
 	}
 	return 0
 }
@@ -145,9 +145,9 @@ func (s *devSession) firstWrite(ctx context.Context, begun time.Time, p *localcl
 // maxTopics limits how many topics question searches for one that has a producer.
 const maxTopics = 10
 
-// question returns the lookup path to measure with, and the producers that every response must
+// lookupTarget returns the lookup path to measure with, and the producers that every response must
 // list. It prefers a topic that has producers, and falls back to /nodes.
-func (s *devSession) question(ctx context.Context, p *localcluster.Process) (target string, want map[string]bool) {
+func (s *session) lookupTarget(ctx context.Context, p *localcluster.Process) (target string, want map[string]bool) {
 	topics, _ := s.cluster.Topics(ctx, p)
 	for _, topic := range topics[:min(len(topics), maxTopics)] {
 		target = "/lookup?topic=" + topic
@@ -159,9 +159,9 @@ func (s *devSession) question(ctx context.Context, p *localcluster.Process) (tar
 	return "/nodes", want
 }
 
-// lookUp queries target on each member repeatedly until stop is called. stop returns the
+// startLookups queries target on each member repeatedly until stop is called. stop returns the
 // number of lookups, the number that failed or lacked a producer in want, and the first error.
-func (s *devSession) lookUp(ctx context.Context, members []*localcluster.Process, target string, want map[string]bool) (stop func() (asked, failed int, why string)) {
+func (s *session) startLookups(ctx context.Context, members []*localcluster.Process, target string, want map[string]bool) (stop func() (asked, failed int, why string)) {
 	ctx, cancel := context.WithCancel(ctx)
 	var mu sync.Mutex
 	var asked, failed int
@@ -188,7 +188,7 @@ func (s *devSession) lookUp(ctx context.Context, members []*localcluster.Process
 	var wg sync.WaitGroup
 	for _, p := range members {
 		wg.Go(func() {
-			tick := time.NewTicker(lookupPause)
+			tick := time.NewTicker(lookupInterval)
 			defer tick.Stop()
 			for {
 				select {

@@ -14,9 +14,9 @@ import (
 
 // A keyboard reads the commands for nsqctl dev: single keys on a terminal, otherwise lines.
 type keyboard struct {
-	said <-chan string // one key or line per value; never closed
-	out  io.Writer     // destination for responses
-	keys bool
+	input <-chan string // one key or line per value; never closed
+	out   io.Writer     // destination for responses
+	keys  bool
 
 	reader cancelreader.CancelReader // nil if reads cannot be cancelled
 	done   chan struct{}             // closed when the reading goroutine exits
@@ -29,14 +29,14 @@ const (
 	ctrlD = 4
 )
 
-// maxSaid is the maximum length of an input line, in bytes.
-const maxSaid = 1024
+// maxLineSize is the maximum length of an input line, in bytes.
+const maxLineSize = 1024
 
 // openKeyboard starts reading stdin. On a terminal, it calls quit as soon as the user presses
 // a quit key, even while a command is running. The end of piped input does not call quit.
 func openKeyboard(stdin io.Reader, stdout io.Writer, quit func()) (*keyboard, error) {
 	said := make(chan string)
-	k := &keyboard{said: said, out: stdout, done: make(chan struct{}), quit: make(chan struct{}), reset: func() {}}
+	k := &keyboard{input: said, out: stdout, done: make(chan struct{}), quit: make(chan struct{}), reset: func() {}}
 	if f, ok := stdin.(*os.File); ok && render.IsTerminal(stdin) && render.IsTerminal(stdout) {
 		before, err := term.MakeRaw(int(f.Fd()))
 		if err != nil {
@@ -96,7 +96,7 @@ func (k *keyboard) readKeys(r io.Reader, said chan<- string, quit func()) {
 
 func (k *keyboard) readLines(r io.Reader, said chan<- string) {
 	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, maxSaid)
+	lines.Buffer(nil, maxLineSize)
 	for lines.Scan() {
 		select {
 		case said <- lines.Text():

@@ -15,12 +15,12 @@ import (
 	"nsqraft/internal/localcluster"
 )
 
-// certificateLife is the validity of all development certificates. It is as long as a CA's, so
+// certificateValidity is the validity of all development certificates. It is as long as a CA's, so
 // that a kept data directory remains usable.
-const certificateLife = 10 * 365 * 24 * time.Hour
+const certificateValidity = 10 * 365 * 24 * time.Hour
 
-// devUsers is the template of nsqlookupd's --auth-file in a secured development cluster.
-const devUsers = `[users.%[1]s]
+// lookupdUsers is the template of nsqlookupd's --auth-file in a secured development cluster.
+const lookupdUsers = `[users.%[1]s]
 role = "nsqd"
 certificate = "%[1]s"
 
@@ -29,8 +29,8 @@ role = "admin"
 certificate = "%[2]s"
 `
 
-// devAdmin is the template of nsqadmin's --auth-file, which has one user with a password.
-const devAdmin = `[users.%s]
+// adminUsers is the template of nsqadmin's --auth-file, which has one user with a password.
+const adminUsers = `[users.%s]
 role = "admin"
 password = "%s"
 `
@@ -39,9 +39,9 @@ password = "%s"
 // print it.
 const passwordFile = "nsqadmin.password"
 
-// closedBy returns the directory under dir that holds the certificates and user files for
+// ensureCredentials returns the directory under dir that holds the certificates and user files for
 // localcluster.Config.Secure. It regenerates the directory if that is missing or incomplete.
-func closedBy(dir string) (string, error) {
+func ensureCredentials(dir string) (string, error) {
 	dir, err := filepath.Abs(filepath.Join(dir, "tls"))
 	if err != nil {
 		return "", err
@@ -53,12 +53,12 @@ func closedBy(dir string) (string, error) {
 	if err := os.RemoveAll(dir); err != nil {
 		return "", err
 	}
-	a, err := ca.Create(dir, certificateLife)
+	a, err := ca.Create(dir, certificateValidity)
 	if err != nil {
 		return "", err
 	}
 	for _, name := range []string{localcluster.MemberName, localcluster.NSQDName, localcluster.OperatorName} {
-		if _, err := a.Issue(name, []string{name, "localhost", "127.0.0.1"}, certificateLife); err != nil {
+		if _, err := a.Issue(name, []string{name, "localhost", "127.0.0.1"}, certificateValidity); err != nil {
 			return "", err
 		}
 	}
@@ -71,9 +71,9 @@ func closedBy(dir string) (string, error) {
 		name string
 		text []byte
 	}{
-		{localcluster.UsersFile, fmt.Appendf(nil, devUsers, localcluster.NSQDName, localcluster.OperatorName)},
+		{localcluster.UsersFile, fmt.Appendf(nil, lookupdUsers, localcluster.NSQDName, localcluster.OperatorName)},
 		{passwordFile, []byte(password + "\n")},
-		{localcluster.AdminUsersFile, fmt.Appendf(nil, devAdmin, localcluster.OperatorName, hash)}, // written last, to mark the directory as complete
+		{localcluster.AdminUsersFile, fmt.Appendf(nil, adminUsers, localcluster.OperatorName, hash)}, // written last, to mark the directory as complete
 	} {
 		if err := os.WriteFile(filepath.Join(dir, file.name), file.text, 0o600); err != nil {
 			return "", err

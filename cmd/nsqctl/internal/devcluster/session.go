@@ -20,8 +20,8 @@ import (
 	"nsqraft/internal/phrase"
 )
 
-// A devSession is an interactive session with a running development cluster.
-type devSession struct {
+// A session is an interactive session with a running development cluster.
+type session struct {
 	cluster *localcluster.Cluster
 	out     io.Writer
 	keys    bool   // input is single keys instead of lines
@@ -30,16 +30,16 @@ type devSession struct {
 	choosing []*localcluster.Process // menu that the next key selects from; nil if no menu is open
 }
 
-// stopWithin is the time limit for a graceful stop.
-const stopWithin = 20 * time.Second
+// stopTimeout is the time limit for a graceful stop.
+const stopTimeout = 20 * time.Second
 
-// backWithin is the time limit for a restarted or reconnected process to recover.
-const backWithin = 30 * time.Second
+// recoveryTimeout is the time limit for a restarted or reconnected process to recover.
+const recoveryTimeout = 30 * time.Second
 
-// greet prints the banner, the addresses and the first steps.
-func (s *devSession) greet(took time.Duration, dir string, kept bool) {
+// printBanner prints the banner, the addresses and the first steps.
+func (s *session) printBanner(took time.Duration, dir string, kept bool) {
 	box := lipgloss.NewStyle().Border(lipgloss.RoundedBorder()).Padding(0, 1)
-	fmt.Fprintf(s.out, "%s\n\n", box.Render(devNote(dir, kept, s.secrets != "")))
+	fmt.Fprintf(s.out, "%s\n\n", box.Render(bannerText(dir, kept, s.secrets != "")))
 	for _, moved := range s.cluster.Moved() {
 		fmt.Fprintln(s.out, "  "+moved)
 	}
@@ -78,7 +78,7 @@ func (s *devSession) greet(took time.Duration, dir string, kept bool) {
 }
 
 // login returns the nsqadmin credentials for display, or "" if the cluster is not secured.
-func (s *devSession) login() string {
+func (s *session) login() string {
 	if s.secrets == "" {
 		return ""
 	}
@@ -106,23 +106,23 @@ func ownName() string {
 	return self
 }
 
-func (s *devSession) help() { fmt.Fprintf(s.out, "%s\n\n", Commands) }
+func (s *session) help() { fmt.Fprintf(s.out, "%s\n\n", Commands) }
 
-// say prints a line with a timestamp.
-func (s *devSession) say(format string, args ...any) {
+// report prints a line with a timestamp.
+func (s *session) report(format string, args ...any) {
 	fmt.Fprintf(s.out, "  %s %s\n", time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
 // run executes commands from said until the user quits or ctx is cancelled.
-func (s *devSession) run(ctx context.Context, said <-chan string) {
+func (s *session) run(ctx context.Context, said <-chan string) {
 	for ctx.Err() == nil {
 		select {
 		case line := <-said:
-			if s.do(ctx, line) {
+			if s.execute(ctx, line) {
 				return
 			}
 		case e := <-s.cluster.Exits():
-			s.say("%s exited unexpectedly: %s; r restarts it. Last log lines:\n%s", e.Process.Name, e.How, indent(e.LogEnd))
+			s.report("%s exited unexpectedly: %s; r restarts it. Last log lines:\n%s", e.Process.Name, e.How, indent(e.LogEnd))
 		case <-ctx.Done():
 		}
 	}
@@ -132,8 +132,8 @@ func (s *devSession) run(ctx context.Context, said <-chan string) {
 // wins.
 var verbs = []string{"kill", "partition", "heal", "wipe", "stop", "restart", "logs", "help", "quit"}
 
-// do executes one key or line and reports whether it was the quit command.
-func (s *devSession) do(ctx context.Context, line string) (quit bool) {
+// execute executes one key or line and reports whether it was the quit command.
+func (s *session) execute(ctx context.Context, line string) (quit bool) {
 	words := strings.Fields(line)
 	if s.choosing != nil {
 		s.chosen(ctx, words)
@@ -148,13 +148,13 @@ func (s *devSession) do(ctx context.Context, line string) (quit bool) {
 	}
 	i := slices.IndexFunc(verbs, func(v string) bool { return v == word || v[:1] == word })
 	if i < 0 {
-		s.say("unknown command %q; ? lists the commands", words[0])
+		s.report("unknown command %q; ? lists the commands", words[0])
 		return false
 	}
 	var p *localcluster.Process
 	if len(words) > 1 {
 		if p = s.cluster.Process(words[1]); p == nil {
-			s.say("unknown process %q; the processes are %s", words[1], names(s.cluster.Processes()))
+			s.report("unknown process %q; the processes are %s", words[1], names(s.cluster.Processes()))
 			return false
 		}
 	}
@@ -175,7 +175,7 @@ func (s *devSession) do(ctx context.Context, line string) (quit bool) {
 			s.choose()
 		default:
 			// A script cannot answer a menu.
-			s.say("stop requires a process name: %s", names(s.cluster.Processes()))
+			s.report("stop requires a process name: %s", names(s.cluster.Processes()))
 		}
 	case "restart":
 		s.restart(ctx, p)
@@ -190,16 +190,16 @@ func (s *devSession) do(ctx context.Context, line string) (quit bool) {
 }
 
 // choose asks which process to stop.
-func (s *devSession) choose() {
+func (s *session) choose() {
 	s.choosing = slices.DeleteFunc(slices.Clone(s.cluster.Processes()), func(p *localcluster.Process) bool { return p.State() == localcluster.Down })
 	var menu []string
 	for i, p := range s.choosing {
 		menu = append(menu, fmt.Sprintf("%d %s", i+1, p.Name))
 	}
-	s.say("stop which process? %s; any other key cancels", strings.Join(menu, "  "))
+	s.report("stop which process? %s; any other key cancels", strings.Join(menu, "  "))
 }
 
-func (s *devSession) chosen(ctx context.Context, words []string) {
+func (s *session) chosen(ctx context.Context, words []string) {
 	from := s.choosing
 	s.choosing = nil
 	if len(words) == 1 {
@@ -210,35 +210,35 @@ func (s *devSession) chosen(ctx context.Context, words []string) {
 			}
 		}
 	}
-	s.say("cancelled; nothing was stopped")
+	s.report("cancelled; nothing was stopped")
 }
 
 // leader returns the current leader, waiting for an election if a quorum is available. If
 // there is no leader, it prints the reason and returns nil.
-func (s *devSession) leader(ctx context.Context) *localcluster.Process {
+func (s *session) leader(ctx context.Context) *localcluster.Process {
 	leader, err := s.cluster.Leader(ctx)
-	for begun := time.Now(); err != nil && ctx.Err() == nil && len(s.survivors(nil)) >= s.majority() && time.Since(begun) < gapWithin; {
-		sleep(ctx, gapPause)
+	for begun := time.Now(); err != nil && ctx.Err() == nil && len(s.survivors(nil)) >= s.quorum() && time.Since(begun) < failoverTimeout; {
+		sleep(ctx, pollInterval)
 		leader, err = s.cluster.Leader(ctx)
 	}
 	if err != nil && ctx.Err() == nil {
-		s.say("%v: %s of %d members are running and connected, and the quorum is %d; r restarts stopped processes", err, s.reachable(), len(s.cluster.Lookupds()), s.majority())
+		s.report("%v: %s of %d members are running and connected, and the quorum is %d; r restarts stopped processes", err, s.reachable(), len(s.cluster.Lookupds()), s.quorum())
 	}
 	return leader
 }
 
-func (s *devSession) majority() int { return len(s.cluster.Lookupds())/2 + 1 }
+func (s *session) quorum() int { return len(s.cluster.Lookupds())/2 + 1 }
 
 // survivors returns the members other than but that are running and not partitioned.
-func (s *devSession) survivors(but *localcluster.Process) []*localcluster.Process {
+func (s *session) survivors(but *localcluster.Process) []*localcluster.Process {
 	return slices.DeleteFunc(s.cluster.Lookupds(), func(p *localcluster.Process) bool {
 		return p == but || p.State() != localcluster.Running || s.cluster.Isolated(p)
 	})
 }
 
-func (s *devSession) reachable() string { return strconv.Itoa(len(s.survivors(nil))) }
+func (s *session) reachable() string { return strconv.Itoa(len(s.survivors(nil))) }
 
-func (s *devSession) kill(ctx context.Context, p *localcluster.Process) {
+func (s *session) kill(ctx context.Context, p *localcluster.Process) {
 	var leader *localcluster.Process
 	if p == nil {
 		if leader = s.leader(ctx); leader == nil {
@@ -246,32 +246,32 @@ func (s *devSession) kill(ctx context.Context, p *localcluster.Process) {
 		}
 		p = leader
 	}
-	s.end(ctx, p, leader, "killed", p.Kill)
+	s.terminate(ctx, p, leader, "killed", p.Kill)
 }
 
-func (s *devSession) stop(ctx context.Context, p *localcluster.Process) {
-	s.end(ctx, p, nil, "stopped", func() error {
-		ctx, cancel := context.WithTimeout(ctx, stopWithin)
+func (s *session) stop(ctx context.Context, p *localcluster.Process) {
+	s.terminate(ctx, p, nil, "stopped", func() error {
+		ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 		defer cancel()
 		return p.Stop(ctx)
 	})
 }
 
-// end terminates p by calling end, and prints the effect on the other processes. See fail for
+// terminate terminates p by calling end, and prints the effect on the other processes. See fail for
 // leader and done.
-func (s *devSession) end(ctx context.Context, p, leader *localcluster.Process, done string, end func() error) {
+func (s *session) terminate(ctx context.Context, p, leader *localcluster.Process, done string, end func() error) {
 	switch p.Role {
 	case localcluster.Lookupd:
-		s.fail(ctx, p, leader, done, end)
+		s.injectFault(ctx, p, leader, done, end)
 	case localcluster.NSQD:
 		begun := time.Now()
 		if err := end(); err != nil {
-			s.say("%v", err)
+			s.report("%v", err)
 			return
 		}
 		// Ignore members that are down or partitioned.
 		members := s.survivors(nil)
-		took, err := s.until(ctx, begun, func() error {
+		took, err := s.pollUntil(ctx, begun, func() error {
 			for _, n := range members {
 				listed, err := s.cluster.Producers(ctx, n, "/nodes")
 				if err != nil {
@@ -284,23 +284,23 @@ func (s *devSession) end(ctx context.Context, p, leader *localcluster.Process, d
 			return nil
 		})
 		if err != nil {
-			s.say("%s %s -> %v", done, p.Name, err)
+			s.report("%s %s -> %v", done, p.Name, err)
 			return
 		}
-		s.say("%s %s -> no longer listed by %s (%s)", done, p.Name, names(members), milliseconds(took))
+		s.report("%s %s -> no longer listed by %s (%s)", done, p.Name, names(members), milliseconds(took))
 	default:
 		if err := end(); err != nil {
-			s.say("%v", err)
+			s.report("%v", err)
 			return
 		}
-		s.say("%s %s", done, p.Name)
+		s.report("%s %s", done, p.Name)
 	}
 }
 
 // partition isolates p, or the leader if p is nil, from the other members. If a member is
 // already partitioned, it heals the partition instead.
-func (s *devSession) partition(ctx context.Context, p *localcluster.Process) {
-	if s.parted() != nil {
+func (s *session) partition(ctx context.Context, p *localcluster.Process) {
+	if s.partitioned() != nil {
 		s.heal(ctx)
 		return
 	}
@@ -312,22 +312,22 @@ func (s *devSession) partition(ctx context.Context, p *localcluster.Process) {
 		p = leader
 	}
 	if p.Role != localcluster.Lookupd {
-		s.say("cannot partition %s: only nsqlookupd members can be partitioned", p.Name)
+		s.report("cannot partition %s: only nsqlookupd members can be partitioned", p.Name)
 		return
 	}
-	if !s.fail(ctx, p, leader, "partitioned", func() error { s.cluster.Isolate(p); return nil }) {
+	if !s.injectFault(ctx, p, leader, "partitioned", func() error { s.cluster.Isolate(p); return nil }) {
 		return
 	}
 	a, err := s.cluster.Ask(ctx, p, "GET", "/nodes")
 	if err != nil {
-		s.say("%s is partitioned from the other members and does not answer lookups: %v", p.Name, err)
+		s.report("%s is partitioned from the other members and does not answer lookups: %v", p.Name, err)
 	} else {
-		s.say("%s still answers lookups with status %d, marked %s ms stale; p heals the partition", p.Name, a.Status, a.Header.Get("X-Nsq-Stale-Ms"))
+		s.report("%s still answers lookups with status %d, marked %s ms stale; p heals the partition", p.Name, a.Status, a.Header.Get("X-Nsq-Stale-Ms"))
 	}
 }
 
-// parted returns the partitioned member, or nil.
-func (s *devSession) parted() *localcluster.Process {
+// partitioned returns the partitioned member, or nil.
+func (s *session) partitioned() *localcluster.Process {
 	for _, p := range s.cluster.Lookupds() {
 		if s.cluster.Isolated(p) {
 			return p
@@ -336,48 +336,48 @@ func (s *devSession) parted() *localcluster.Process {
 	return nil
 }
 
-func (s *devSession) heal(ctx context.Context) {
-	p := s.parted()
+func (s *session) heal(ctx context.Context) {
+	p := s.partitioned()
 	if p == nil {
-		s.say("no member is partitioned")
+		s.report("no member is partitioned")
 		return
 	}
 	begun := time.Now()
 	s.cluster.Heal()
 	if p.State() != localcluster.Running {
-		s.say("healed the partition, but %s is down; r restarts it", p.Name)
+		s.report("healed the partition, but %s is down; r restarts it", p.Name)
 		return
 	}
-	s.back(ctx, begun, "healed", p)
+	s.awaitRecovery(ctx, begun, "healed", p)
 }
 
 // restart starts p if it is down. If p is nil, it starts all stopped processes.
-func (s *devSession) restart(ctx context.Context, p *localcluster.Process) {
+func (s *session) restart(ctx context.Context, p *localcluster.Process) {
 	down := slices.DeleteFunc(slices.Clone(s.cluster.Processes()), func(q *localcluster.Process) bool {
 		return q.State() != localcluster.Down || p != nil && q != p
 	})
 	if len(down) == 0 {
-		s.say("no stopped process to restart")
+		s.report("no stopped process to restart")
 		return
 	}
 	begun := time.Now()
 	var started []*localcluster.Process
 	for _, q := range down {
 		if err := q.Start(); err != nil {
-			s.say("%v", err)
+			s.report("%v", err)
 			continue
 		}
 		started = append(started, q)
 	}
 	for _, q := range started {
-		s.back(ctx, begun, "started", q)
+		s.awaitRecovery(ctx, begun, "started", q)
 	}
 }
 
-// back waits until p has recovered, and prints the time since begun.
-func (s *devSession) back(ctx context.Context, begun time.Time, done string, p *localcluster.Process) {
+// awaitRecovery waits until p has recovered, and prints the time since begun.
+func (s *session) awaitRecovery(ctx context.Context, begun time.Time, done string, p *localcluster.Process) {
 	var what string
-	took, err := s.until(ctx, begun, func() error {
+	took, err := s.pollUntil(ctx, begun, func() error {
 		switch p.Role {
 		case localcluster.Lookupd:
 			what = "caught up with the other members"
@@ -402,29 +402,29 @@ func (s *devSession) back(ctx context.Context, begun time.Time, done string, p *
 		}
 	})
 	if err != nil {
-		s.say("%s %s -> %v", done, p.Name, err)
+		s.report("%s %s -> %v", done, p.Name, err)
 		return
 	}
-	s.say("%s %s -> %s (%s)", done, p.Name, what, milliseconds(took))
+	s.report("%s %s -> %s (%s)", done, p.Name, what, milliseconds(took))
 }
 
-// until polls check until it returns nil, and returns the time since begun. It returns check's
-// error after backWithin or when ctx is cancelled.
-func (s *devSession) until(ctx context.Context, begun time.Time, check func() error) (time.Duration, error) {
+// pollUntil polls check until it returns nil, and returns the time since begun. It returns check's
+// error after recoveryTimeout or when ctx is cancelled.
+func (s *session) pollUntil(ctx context.Context, begun time.Time, check func() error) (time.Duration, error) {
 	for {
 		err := check()
 		if err == nil {
 			return time.Since(begun), nil
 		}
-		if ctx.Err() != nil || time.Since(begun) > backWithin {
+		if ctx.Err() != nil || time.Since(begun) > recoveryTimeout {
 			return 0, err
 		}
-		time.Sleep(gapPause)
+		time.Sleep(pollInterval)
 	}
 }
 
 // logs prints the last log lines of p, or of all processes if p is nil.
-func (s *devSession) logs(p *localcluster.Process) {
+func (s *session) logs(p *localcluster.Process) {
 	of, lines := s.cluster.Processes(), 4
 	if p != nil {
 		of, lines = []*localcluster.Process{p}, 40

@@ -14,32 +14,32 @@ import (
 
 // wipe simulates the loss of an nsqd's host: it kills p, deletes its data, and reports the
 // failover. If p is nil, it uses the first running nsqd.
-func (s *devSession) wipe(ctx context.Context, p *localcluster.Process) {
+func (s *session) wipe(ctx context.Context, p *localcluster.Process) {
 	for _, n := range s.cluster.NSQDs() {
 		if p == nil && n.State() == localcluster.Running {
 			p = n
 		}
 	}
 	if p == nil || p.Role != localcluster.NSQD {
-		s.say("only a running nsqd can be wiped")
+		s.report("only a running nsqd can be wiped")
 		return
 	}
-	copies := s.copiesOf(ctx, p)
+	copies := s.replicaOf(ctx, p)
 	begun := time.Now()
 	if err := p.Kill(); err != nil {
-		s.say("%v", err)
+		s.report("%v", err)
 		return
 	}
 	if err := errors.Join(os.RemoveAll(p.Data), os.Mkdir(p.Data, 0o755)); err != nil { // a restart needs the directory
-		s.say("%v", err)
+		s.report("%v", err)
 		return
 	}
 	if copies == nil {
-		s.say("wiped %s -> its messages are lost: no other nsqd had a complete replica", p.Name)
+		s.report("wiped %s -> its messages are lost: no other nsqd had a complete replica", p.Name)
 		return
 	}
-	took, err := s.until(ctx, begun, func() error {
-		kept, err := s.copiesAt(ctx, copies)
+	took, err := s.pollUntil(ctx, begun, func() error {
+		kept, err := s.replicationStatus(ctx, copies)
 		if err != nil {
 			return err
 		}
@@ -51,15 +51,15 @@ func (s *devSession) wipe(ctx context.Context, p *localcluster.Process) {
 		return nil
 	})
 	if err != nil {
-		s.say("wiped %s -> %v", p.Name, err)
+		s.report("wiped %s -> %v", p.Name, err)
 		return
 	}
-	s.say("wiped %s -> %s now delivers its messages (%s); r restarts the wiped nsqd without data", p.Name, copies.Name, milliseconds(took))
+	s.report("wiped %s -> %s now delivers its messages (%s); r restarts the wiped nsqd without data", p.Name, copies.Name, milliseconds(took))
 }
 
-// copiesOf returns the nsqd that holds a complete replica of p, or nil.
-func (s *devSession) copiesOf(ctx context.Context, p *localcluster.Process) *localcluster.Process {
-	status, err := s.copiesAt(ctx, p)
+// replicaOf returns the nsqd that holds a complete replica of p, or nil.
+func (s *session) replicaOf(ctx context.Context, p *localcluster.Process) *localcluster.Process {
+	status, err := s.replicationStatus(ctx, p)
 	if err != nil || status.Own == nil || !status.Own.Complete {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (s *devSession) copiesOf(ctx context.Context, p *localcluster.Process) *loc
 	return nil
 }
 
-func (s *devSession) copiesAt(ctx context.Context, p *localcluster.Process) (*cluster.Copies, error) {
+func (s *session) replicationStatus(ctx context.Context, p *localcluster.Process) (*cluster.Copies, error) {
 	a, err := s.cluster.Ask(ctx, p, "GET", "/copies")
 	if err != nil {
 		return nil, err

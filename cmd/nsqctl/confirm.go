@@ -15,8 +15,8 @@ import (
 	"nsqraft/internal/command"
 )
 
-// addConsent adds the --yes and --dry-run flags of destructive commands.
-func addConsent(cmd *cobra.Command, yes, dry *bool) {
+// addConfirmFlags adds the --yes and --dry-run flags of destructive commands.
+func addConfirmFlags(cmd *cobra.Command, yes, dry *bool) {
 	cmd.Flags().BoolVarP(yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(dry, "dry-run", false, "show what would change, without changing anything")
 }
@@ -54,7 +54,7 @@ const completeTimeout = time.Second
 
 // complete returns the result of words as shell completions.
 func (p *program) complete(cmd *cobra.Command, words func(context.Context) []string) ([]string, cobra.ShellCompDirective) {
-	if p.settle(cmd) != nil {
+	if p.configure(cmd) != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	p.daemons.timeout = min(p.daemons.timeout, completeTimeout)

@@ -11,18 +11,18 @@ import (
 	"nsqraft/internal/judge"
 )
 
-// hearPast tells the judge when the current conditions began. nsqadmin knows this from
-// continuous polling, but a single View does not show it. Call hearPast before the judge
+// loadHistory tells the judge when the current conditions began. nsqadmin knows this from
+// continuous polling, but a single View does not show it. Call loadHistory before the judge
 // examines v.
-func (hc *healthChecker) hearPast(ctx context.Context, v *clusterinfo.View) {
-	ctx, cancel := context.WithTimeout(ctx, min(askTimeout, hc.daemons.timeout))
+func (hc *healthChecker) loadHistory(ctx context.Context, v *clusterinfo.View) {
+	ctx, cancel := context.WithTimeout(ctx, min(pollTimeout, hc.daemons.timeout))
 	defer cancel()
-	hc.hearPauses(ctx, v)
-	hc.hearUnfound(ctx, v)
+	hc.loadPauseTimes(ctx, v)
+	hc.loadUndiscoveredTimes(ctx, v)
 }
 
-// hearPauses reads from the audit log when the paused topics and channels in v were paused.
-func (hc *healthChecker) hearPauses(ctx context.Context, v *clusterinfo.View) {
+// loadPauseTimes reads from the audit log when the paused topics and channels in v were paused.
+func (hc *healthChecker) loadPauseTimes(ctx context.Context, v *clusterinfo.View) {
 	paused := func(t *clusterinfo.Topic) bool {
 		return t.Paused || slices.ContainsFunc(t.Channels, func(c *clusterinfo.Channel) bool { return c.Paused })
 	}
@@ -40,30 +40,30 @@ func (hc *healthChecker) hearPauses(ctx context.Context, v *clusterinfo.View) {
 	hc.judge.PausedBy(done)
 }
 
-// mostUnfound is the maximum number of problems that hearUnfound investigates.
-const mostUnfound = 10
+// maxUndiscovered is the maximum number of problems that loadUndiscoveredTimes investigates.
+const maxUndiscovered = 10
 
-// hearUnfound determines how long messages have been queued on nsqds that their consumers have
+// loadUndiscoveredTimes determines how long messages have been queued on nsqds that their consumers have
 // not discovered.
-func (hc *healthChecker) hearUnfound(ctx context.Context, v *clusterinfo.View) {
+func (hc *healthChecker) loadUndiscoveredTimes(ctx context.Context, v *clusterinfo.View) {
 	unfound := slices.DeleteFunc(slices.Clone(new(judge.Judge).Look(v).Problems), func(q judge.Problem) bool {
 		return q.Kind != "consumers-elsewhere" && q.Kind != "channel-elsewhere"
 	})
-	unfound = unfound[:min(mostUnfound, len(unfound))]
-	each(len(unfound), func(i int) {
+	unfound = unfound[:min(maxUndiscovered, len(unfound))]
+	forEachConcurrently(len(unfound), func(i int) {
 		q := &unfound[i]
 		t := v.Topic(q.Topic)
-		if since := hc.unfoundSince(ctx, t, q.Channel); !since.IsZero() {
+		if since := hc.undiscoveredSince(ctx, t, q.Channel); !since.IsZero() {
 			hc.judge.Remember(q.ID(), since)
 		}
 	})
 }
 
-// unfoundSince returns the earliest time at which a consumer could have discovered an nsqd
+// undiscoveredSince returns the earliest time at which a consumer could have discovered an nsqd
 // with unconsumed messages of channel, or of t itself if channel is empty. At that time the
 // nsqd was running and held a message, and a consumer was connected elsewhere. It returns zero
 // if the time is unknown.
-func (hc *healthChecker) unfoundSince(ctx context.Context, t *clusterinfo.Topic, channel string) (since time.Time) {
+func (hc *healthChecker) undiscoveredSince(ctx context.Context, t *clusterinfo.Topic, channel string) (since time.Time) {
 	var nsqds []*clusterinfo.Node
 	for _, on := range t.Nodes {
 		nsqds = append(nsqds, on.Node)

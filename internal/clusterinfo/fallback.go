@@ -13,9 +13,9 @@ import (
 // ports. Another process may listen on such a port, so a daemon is accepted only if it reports the
 // expected address as its own.
 
-// outside looks for the daemon at address on Options.Hosts and returns its URL there, or nil. base is
+// findOnHosts looks for the daemon at address on Options.Hosts and returns its URL there, or nil. base is
 // the URL of address.
-func (c *Client) outside(ctx context.Context, address string, base *url.URL) *url.URL {
+func (c *Client) findOnHosts(ctx context.Context, address string, base *url.URL) *url.URL {
 	if slices.Contains(c.opts.Hosts, base.Hostname()) {
 		return nil // the unresolvable name is itself one of Options.Hosts
 	}

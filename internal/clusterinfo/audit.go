@@ -40,18 +40,18 @@ type (
 // belong to. Retries are safe, because each id is recorded only once. If the error is ErrNoJournal,
 // the entry was not recorded.
 func (c *Client) Record(ctx context.Context, lookupds []string, id string, entry []byte) error {
-	return c.note(ctx, lookupds, &question{path: "/journal", query: url.Values{"id": {id}}, body: entry})
+	return c.postJournal(ctx, lookupds, &request{path: "/journal", query: url.Values{"id": {id}}, body: entry})
 }
 
 // Acknowledge silences a problem, replacing any earlier silence. notice is a JSON object of at most 1
 // KiB.
 func (c *Client) Acknowledge(ctx context.Context, lookupds []string, problem string, notice []byte) error {
-	return c.note(ctx, lookupds, &question{path: "/notices", query: url.Values{"id": {problem}}, body: notice})
+	return c.postJournal(ctx, lookupds, &request{path: "/notices", query: url.Values{"id": {problem}}, body: notice})
 }
 
 // WithdrawNotice removes the silence of a problem. It succeeds if there is none.
 func (c *Client) WithdrawNotice(ctx context.Context, lookupds []string, problem string) error {
-	return c.note(ctx, lookupds, &question{path: "/notices/withdraw", query: url.Values{"id": {problem}}})
+	return c.postJournal(ctx, lookupds, &request{path: "/notices/withdraw", query: url.Values{"id": {problem}}})
 }
 
 // Notices returns all silences, oldest first.
@@ -76,13 +76,13 @@ func (c *Client) Journal(ctx context.Context, lookupds []string) (entries []Jour
 	return entries, err
 }
 
-// note sends a change of the audit log or silences. It retries OLDER_MEMBER errors for youngTimeout,
+// postJournal sends a change of the audit log or silences. It retries OLDER_MEMBER errors for youngTimeout,
 // because a member that has just started has not yet reported which features it supports.
-func (c *Client) note(ctx context.Context, lookupds []string, q *question) error {
+func (c *Client) postJournal(ctx context.Context, lookupds []string, q *request) error {
 	for begun := time.Now(); ; {
 		var young bool
 		err := firstOf(lookupds, func(address string) error {
-			err := c.do(ctx, address, &question{method: http.MethodPost, path: q.path, query: q.query, body: q.body, again: true})
+			err := c.do(ctx, address, &request{method: http.MethodPost, path: q.path, query: q.query, body: q.body, again: true})
 			if e, ok := errors.AsType[*StatusError](err); ok && strings.HasPrefix(e.Text, "OLDER_MEMBER") {
 				young = true
 			}
@@ -103,7 +103,7 @@ func (c *Client) note(ctx context.Context, lookupds []string, q *question) error
 // none of them has the endpoint.
 func firstOf(lookupds []string, ask func(address string) error) error {
 	var failed []*DaemonError
-	for _, address := range once(lookupds) {
+	for _, address := range distinct(lookupds) {
 		err := journalError(ask(address))
 		if err == nil {
 			return nil
@@ -155,7 +155,7 @@ func (c *Client) WatchJournal(ctx context.Context, lookupds []string, interval t
 func (c *Client) entriesOf(ctx context.Context, address string, known []JournalEntry, w wait) ([]JournalEntry, http.Header, error) {
 	var answer cluster.Journal
 	var header http.Header
-	q := &question{path: "/journal", query: make(url.Values), limit: journalLimit}
+	q := &request{path: "/journal", query: make(url.Values), limit: journalLimit}
 	if len(known) > 0 {
 		q.query.Set("after", strconv.FormatUint(known[len(known)-1].Index, 10))
 	}
@@ -171,7 +171,7 @@ func (c *Client) entriesOf(ctx context.Context, address string, known []JournalE
 }
 
 // mergeEntries returns the entries of all responses, deduplicated by ID.
-func mergeEntries(answers []said[[]JournalEntry]) []JournalEntry {
+func mergeEntries(answers []daemonResponse[[]JournalEntry]) []JournalEntry {
 	var merged []JournalEntry
 	seen := make(map[string]bool)
 	for _, answer := range answers {

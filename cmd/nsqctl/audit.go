@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// journalTimeout is the time limit for writing an audit log record.
-	journalTimeout = 2 * time.Second
-	// mostRecorded is the maximum number of topics or channels that one command records
+	// auditTimeout is the time limit for writing an audit log record.
+	auditTimeout = 2 * time.Second
+	// maxRecorded is the maximum number of topics or channels that one command records
 	// individually, because the audit log keeps only the newest 2,000 records of all users.
-	mostRecorded = 20
+	maxRecorded = 20
 )
 
 // An auditLog records the user's actions in the cluster's audit log.
@@ -34,14 +34,14 @@ type auditLog struct {
 // sentence without its subject, which is the user. A failure is only reported on stderr.
 // Upstream nsqlookupds have no audit log and are ignored.
 func (al *auditLog) record(ctx context.Context, lookupds []string, e cluster.Event, text string) {
-	if err := al.enter(ctx, lookupds, e, text); err != nil {
+	if err := al.appendEvent(ctx, lookupds, e, text); err != nil {
 		al.console.note("the action was performed but could not be recorded in the audit log: %v", err)
 	}
 }
 
-// enter is like record but returns the error instead of printing it.
-func (al *auditLog) enter(ctx context.Context, lookupds []string, e cluster.Event, text string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), journalTimeout)
+// appendEvent is like record but returns the error instead of printing it.
+func (al *auditLog) appendEvent(ctx context.Context, lookupds []string, e cluster.Event, text string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout)
 	defer cancel()
 	e.At, e.Kind, e.User = time.Now(), "action", operatorName()
 	e.ID, e.Text = uint64(e.At.UnixMilli()), e.User+" "+text
@@ -68,24 +68,24 @@ func operatorName() string {
 	return name
 }
 
-var doneTo = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
+var pastTense = map[string]string{"create": "created", "delete": "deleted", "pause": "paused", "unpause": "unpaused", "empty": "emptied"}
 
-// recordDone writes the results of topic or channel actions to the audit log.
-func (al *auditLog) recordDone(ctx context.Context, v *clusterinfo.View, all []done) {
+// recordResults writes the results of topic or channel actions to the audit log.
+func (al *auditLog) recordResults(ctx context.Context, v *clusterinfo.View, all []actionResult) {
 	lookupds, record := targets(v), al.record
-	if !slices.ContainsFunc(all, func(d done) bool { return len(d.Results) == 0 || d.Failed < len(d.Results) }) {
+	if !slices.ContainsFunc(all, func(d actionResult) bool { return len(d.Results) == 0 || d.Failed < len(d.Results) }) {
 		// Every request failed and is reported as such, so do not also report an audit log
 		// error.
 		record = func(ctx context.Context, lookupds []string, e cluster.Event, text string) {
-			al.enter(ctx, lookupds, e, text)
+			al.appendEvent(ctx, lookupds, e, text)
 		}
 	}
-	if len(all) > mostRecorded {
+	if len(all) > maxRecorded {
 		kind := "topic"
 		if all[0].Channel != "" {
 			kind = "channel"
 		}
-		record(ctx, lookupds, cluster.Event{Action: all[0].Action + "_" + kind}, doneTo[all[0].Action]+" "+render.Plural(len(all), kind))
+		record(ctx, lookupds, cluster.Event{Action: all[0].Action + "_" + kind}, pastTense[all[0].Action]+" "+render.Plural(len(all), kind))
 		return
 	}
 	for _, d := range all {
@@ -94,10 +94,10 @@ func (al *auditLog) recordDone(ctx context.Context, v *clusterinfo.View, all []d
 		if d.Channel != "" {
 			e.Action, name = d.Action+"_channel", "channel "+d.Channel+" of "+name
 		}
-		for _, r := range d.Results[:min(mostRecorded, len(d.Results))] {
+		for _, r := range d.Results[:min(maxRecorded, len(d.Results))] {
 			e.Results = append(e.Results, cluster.EventResult(r))
 		}
-		text := doneTo[d.Action] + " " + name
+		text := pastTense[d.Action] + " " + name
 		switch {
 		case len(d.Results) == 0:
 			text += ", which changed nothing: no nsqd has the topic or channel"

@@ -7,31 +7,31 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A place identifies a topic, or a channel if channel is not empty.
-type place struct{ topic, channel string }
+// A queueKey identifies a topic, or a channel if channel is not empty.
+type queueKey struct{ topic, channel string }
 
-// marks is a sample of the counters of a topic or channel.
-type marks struct {
+// queueSample is a sample of the counters of a topic or channel.
+type queueSample struct {
 	at                                            time.Time
 	depth, inFlight, finished, requeued, timedOut int64
 	low                                           int64 // minimum depth from this sample until the next
 }
 
 // same reports whether two samples have the same counters.
-func (m marks) same(o marks) bool {
+func (m queueSample) same(o queueSample) bool {
 	o.at, o.low = m.at, m.low
 	return m == o
 }
 
-// A trail is the history of a topic or channel over the last growthSpan. An idle queue has a single
+// A queueHistory is the history of a topic or channel over the last growthSpan. An idle queue has a single
 // sample.
-type trail struct {
-	past     []marks // oldest first; each sample is valid until the next
-	fruitful marks   // sample at the last finish, or the first sample
-	requeued marks   // sample at the last requeue, or the first sample
-	served   marks   // last sample with connected consumers
-	failing  failing // see failures
-	tide     tide
+type queueHistory struct {
+	past     []queueSample // oldest first; each sample is valid until the next
+	fruitful queueSample   // sample at the last finish, or the first sample
+	requeued queueSample   // sample at the last requeue, or the first sample
+	served   queueSample   // last sample with connected consumers
+	failing  failing       // see failures
+	tide     shrinkTracker
 	paused   time.Time // when the pause was first observed; zero if not paused
 	seen     bool      // the transition to paused was observed, so paused is the actual time
 	told     time.Time // time of the pause from the audit log, if the transition was not observed
@@ -44,16 +44,16 @@ const (
 	leastPast = 10 * time.Second
 )
 
-// trail adds the sample m to the trail of p, stores the trail in kept and returns it.
-func (l *look) trail(p place, m marks, paused bool, kept map[place]*trail) *trail {
-	t := l.judge.trails[p]
+// recordSample adds the sample m to the trail of p, stores the trail in kept and returns it.
+func (l *evaluation) recordSample(p queueKey, m queueSample, paused bool, kept map[queueKey]*queueHistory) *queueHistory {
+	t := l.judge.histories[p]
 	if t == nil {
-		t = new(trail)
+		t = new(queueHistory)
 	}
 	kept[p] = t
 	l.judge.pause(t, p, paused, m.at)
 	m.low = m.depth
-	t.tide.look(m)
+	t.tide.observe(m)
 	n := len(t.past)
 	if n == 0 || m.finished != t.fruitful.finished {
 		t.fruitful = m
@@ -76,13 +76,13 @@ func (l *look) trail(p place, m marks, paused bool, kept map[place]*trail) *trai
 // A change is the difference between two samples.
 type change struct {
 	over                         time.Duration // 0 if there is not enough history; all other fields are then zero
-	from                         marks
+	from                         queueSample
 	finished, requeued, timedOut int64
 }
 
 // change returns the activity during the span before now, or since the start of the trail if that is
 // shorter. A counter that decreased, as after an nsqd restart, yields 0.
-func (t *trail) change(now marks, span time.Duration) change {
+func (t *queueHistory) change(now queueSample, span time.Duration) change {
 	from := t.past[0]
 	for _, m := range t.past {
 		if now.at.Sub(m.at) >= span {
@@ -97,7 +97,7 @@ func (t *trail) change(now marks, span time.Duration) change {
 }
 
 // until returns the activity between m and now, with over as its duration.
-func (m marks) until(now marks, over time.Duration) change {
+func (m queueSample) until(now queueSample, over time.Duration) change {
 	return change{
 		over: over, from: m, finished: max(0, now.finished-m.finished),
 		requeued: max(0, now.requeued-m.requeued), timedOut: max(0, now.timedOut-m.timedOut),
@@ -105,7 +105,7 @@ func (m marks) until(now marks, over time.Duration) change {
 }
 
 // lowest returns the minimum depth between two times.
-func (t *trail) lowest(from, to time.Time) int64 {
+func (t *queueHistory) lowest(from, to time.Time) int64 {
 	low := int64(math.MaxInt64)
 	for i, m := range t.past {
 		if m.at.Before(to) && (i == len(t.past)-1 || t.past[i+1].at.After(from)) {
@@ -118,9 +118,9 @@ func (t *trail) lowest(from, to time.Time) int64 {
 // growth returns the growth of the queue in messages per second, or 0 if it is insignificant. A burst
 // that consumers work off raises the peak depth but not the minimum. The minimum depth must therefore
 // rise from each third of the window to the next.
-func (t *trail) growth(now marks) float64 {
+func (t *queueHistory) growth(now queueSample) float64 {
 	over := min(now.at.Sub(t.past[0].at), growthSpan)
-	if over < leastGrowth || t.tide.out() {
+	if over < minGrowthHistory || t.tide.recovered() {
 		return 0
 	}
 	third := over / 3
@@ -136,17 +136,17 @@ func (t *trail) growth(now marks) float64 {
 	return float64(low[2]-low[0]) / (2 * third.Seconds())
 }
 
-// A tide tracks how long a queue has been shrinking. In-flight messages are included, because they may
+// A shrinkTracker tracks how long a queue has been shrinking. In-flight messages are included, because they may
 // be requeued.
-type tide struct {
-	high    marks         // sample at the last increase, or the first sample
-	last    marks         // most recent sample
+type shrinkTracker struct {
+	high    queueSample   // sample at the last increase, or the first sample
+	last    queueSample   // most recent sample
 	longest time.Duration // longest period of shrinking before high
 	at      time.Time     // end of that period
 }
 
-func (t *tide) look(m marks) {
-	left := func(m marks) int64 { return m.depth + m.inFlight }
+func (t *shrinkTracker) observe(m queueSample) {
+	left := func(m queueSample) int64 { return m.depth + m.inFlight }
 	if t.last.at.IsZero() || left(m) > left(t.last) {
 		fell := t.last.at.Sub(t.high.at)
 		if left(t.last) < left(t.high) && (fell >= t.longest || m.at.Sub(t.at) > growthSpan) {
@@ -157,13 +157,13 @@ func (t *tide) look(m marks) {
 	t.last = m
 }
 
-// out reports whether a queue that was growing has been shrinking long enough to count as recovered.
+// recovered reports whether a queue that was growing has been shrinking long enough to count as recovered.
 // The period must be longer than the gaps between earlier bursts.
-func (t *tide) out() bool {
+func (t *shrinkTracker) recovered() bool {
 	fell := t.last.at.Sub(t.high.at)
 	return t.last.depth < t.high.depth && fell >= fallingFor && fell > 2*t.longest
 }
 
-func marksOf(c *clusterinfo.Channel, at time.Time) marks {
-	return marks{at: at, depth: c.Depth, inFlight: c.InFlight, finished: c.Finished, requeued: c.Requeued, timedOut: c.TimedOut}
+func sampleOf(c *clusterinfo.Channel, at time.Time) queueSample {
+	return queueSample{at: at, depth: c.Depth, inFlight: c.InFlight, finished: c.Finished, requeued: c.Requeued, timedOut: c.TimedOut}
 }

@@ -14,7 +14,7 @@ import (
 func TestNoted(t *testing.T) {
 	noted := []clusterinfo.Result{{Address: "a:4161", Kind: "nsqlookupd"}}
 	for action, want := range map[string]string{"pause": "saved in the registry: no nsqd has it", "unpause": "saved in the registry: no nsqd has it", "create": "done on 1 daemon"} {
-		if got := doneColumns[3].Cell(newDone(action, "t", "", noted)).Text; !strings.HasPrefix(got, want) {
+		if got := resultColumns[3].Cell(newActionResult(action, "t", "", noted)).Text; !strings.HasPrefix(got, want) {
 			t.Errorf("%s: shows %q, want %q", action, got, want)
 		}
 	}
@@ -38,8 +38,8 @@ func TestUnknownOutcomesAreNoFailures(t *testing.T) {
 	} {
 		var out strings.Builder
 		con := &console{output: "json", stdout: &out, stderr: io.Discard}
-		d := newDone("empty_channel", "t", "c", tt.results)
-		err := con.showDone([]done{d})
+		d := newActionResult("empty_channel", "t", "c", tt.results)
+		err := con.showResults([]actionResult{d})
 		code, says := exitOK, ""
 		if f, ok := errors.AsType[*failure](err); ok {
 			code, says = f.code, f.Error()
@@ -47,7 +47,7 @@ func TestUnknownOutcomesAreNoFailures(t *testing.T) {
 		if code != tt.code || !strings.Contains(says, tt.says) || (says == "") != (tt.says == "") {
 			t.Errorf("%v: ends with %d %q, want %d %q", tt.results, code, says, tt.code, tt.says)
 		}
-		if got := doneColumns[3].Cell(d).Text; got != tt.cell {
+		if got := resultColumns[3].Cell(d).Text; got != tt.cell {
 			t.Errorf("%v: shows %q, want %q", tt.results, got, tt.cell)
 		}
 		if d.Unknown > 0 && !strings.Contains(out.String(), `"outcome": "unknown"`) {

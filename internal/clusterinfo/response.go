@@ -16,26 +16,26 @@ import (
 // Response size limits, in bytes. A larger response is an error of that daemon. /stats of an nsqd with
 // 100,000 topics of five channels each is about 150 MB.
 const (
-	statsLimit  = 256 << 20
-	listLimit   = 128 << 20 // lists of names: /topics, /nodes
-	answerLimit = 4 << 20   // all other responses
-	errorLimit  = 4 << 10   // bytes read from a non-200 response
-	textLimit   = 200       // bytes kept of its error message
-	headerLimit = 64 << 10
-	longAnswer  = 256 << 10 // a larger response waits for a turn if Client.turns is set
+	statsLimit    = 256 << 20
+	listLimit     = 128 << 20 // lists of names: /topics, /nodes
+	answerLimit   = 4 << 20   // all other responses
+	errorLimit    = 4 << 10   // bytes read from a non-200 response
+	textLimit     = 200       // bytes kept of its error message
+	headerLimit   = 64 << 10
+	largeResponse = 256 << 10 // a larger response waits for a turn if Client.turns is set
 
 	// objectLimit limits the number of JSON objects in a response, because {} is two bytes of text but
 	// decodes to a large struct.
 	objectLimit = 4 << 20
 )
 
-// take passes the response body to q.read, enforcing the size limits.
-func (q *question) take(resp *http.Response, t *turn) error {
+// readResponse passes the response body to q.read, enforcing the size limits.
+func (q *request) readResponse(resp *http.Response, t *decodePermit) error {
 	limit := q.limit
 	if limit == 0 {
 		limit = answerLimit
 	}
-	body := &bounded{from: resp.Body, left: limit, objects: objectLimit}
+	body := &limitedReader{from: resp.Body, left: limit, objects: objectLimit}
 	first, err := t.await(body)
 	if err == nil && q.read != nil {
 		start := time.Now()
@@ -57,15 +57,15 @@ func (q *question) take(resp *http.Response, t *turn) error {
 // errTooLong is returned when a response exceeds its limit.
 var errTooLong = errors.New("the response is too large")
 
-// A bounded reader returns errTooLong once its byte or object limit is exceeded.
-type bounded struct {
+// A limitedReader reader returns errTooLong once its byte or object limit is exceeded.
+type limitedReader struct {
 	from    io.Reader
 	left    int64         // remaining bytes; negative once the limit is exceeded
 	objects int           // remaining JSON objects, counted by opening braces
 	waited  time.Duration // time spent waiting for the network
 }
 
-func (b *bounded) Read(p []byte) (int, error) {
+func (b *limitedReader) Read(p []byte) (int, error) {
 	if b.left < 0 || b.objects < 0 {
 		return 0, errTooLong
 	}
@@ -87,7 +87,7 @@ func (b *bounded) Read(p []byte) (int, error) {
 // answerLimit.
 func (c *Client) getJSON(ctx context.Context, address, path string, query url.Values, limit int64, v any) (http.Header, error) {
 	var header http.Header
-	err := c.do(ctx, address, &question{path: path, query: query, limit: limit, read: func(body io.Reader, h http.Header) error {
+	err := c.do(ctx, address, &request{path: path, query: query, limit: limit, read: func(body io.Reader, h http.Header) error {
 		header = h
 		return decodeJSON(body, h, v)
 	}})
@@ -144,9 +144,9 @@ func message(body []byte) string {
 	return text
 }
 
-// A turn is the permission to read a large response, which is CPU-intensive. Time spent waiting for a
+// A decodePermit is the permission to read a large response, which is CPU-intensive. Time spent waiting for a
 // turn does not count towards the request timeout.
-type turn struct {
+type decodePermit struct {
 	ctx      context.Context // context of the request
 	turns    chan struct{}   // nil: no waiting is required
 	deadline time.Time
@@ -154,14 +154,14 @@ type turn struct {
 	taken    bool
 }
 
-// await reads up to longAnswer bytes of body, and waits for a turn if the body is at least that long.
+// await reads up to largeResponse bytes of body, and waits for a turn if the body is at least that long.
 // The caller must consume first before the rest of body.
-func (t *turn) await(body io.Reader) (first []byte, err error) {
+func (t *decodePermit) await(body io.Reader) (first []byte, err error) {
 	if t.turns == nil {
 		return nil, nil
 	}
-	first, err = io.ReadAll(io.LimitReader(body, longAnswer))
-	if err != nil || len(first) < longAnswer {
+	first, err = io.ReadAll(io.LimitReader(body, largeResponse))
+	if err != nil || len(first) < largeResponse {
 		return first, err
 	}
 	left := time.Until(t.deadline)
@@ -176,7 +176,7 @@ func (t *turn) await(body io.Reader) (first []byte, err error) {
 	}
 }
 
-func (t *turn) end() {
+func (t *decodePermit) end() {
 	t.timer.Stop()
 	if t.taken {
 		<-t.turns

@@ -16,8 +16,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A copyRow describes a replica of a primary's messages, or a primary that lacks a replica.
-type copyRow struct {
+// A replicaRow describes a replica of a primary's messages, or a primary that lacks a replica.
+type replicaRow struct {
 	cluster.Kept
 	Keeper string `json:"keeper"` // HTTP address of the replica; empty if there is none
 }
@@ -29,33 +29,33 @@ func newCopiesCommand(p *program) *cobra.Command {
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
-				rows, v, err := p.copies(ctx)
+				rows, v, err := p.replicas(ctx)
 				if err != nil {
 					return nil, err
 				}
-				unasked := missing(v)
+				unasked := incompleteError(v)
 				if len(rows) == 0 && unasked == nil {
 					p.console.note("no nsqd holds a replica; start nsqd with --copies=2 to enable message replication")
 				}
-				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, copyColumns, rows) }, Err: unasked}, nil
+				return &render.Page{Value: rows, Text: func(t *render.Writer) { render.Table(t, replicaColumns, rows) }, Err: unasked}, nil
 			})
 		},
 	}
 }
 
-var copyColumns = []render.Column[copyRow]{
-	{Name: "NSQD", Cell: func(r copyRow) render.Cell { return render.Cell{Text: r.Owner} }},
-	{Name: "REPLICA", Cell: func(r copyRow) render.Cell { return render.Cell{Text: cmp.Or(r.Keeper, "-")} }},
-	{Name: "MESSAGES", Right: true, Cell: func(r copyRow) render.Cell {
+var replicaColumns = []render.Column[replicaRow]{
+	{Name: "NSQD", Cell: func(r replicaRow) render.Cell { return render.Cell{Text: r.Owner} }},
+	{Name: "REPLICA", Cell: func(r replicaRow) render.Cell { return render.Cell{Text: cmp.Or(r.Keeper, "-")} }},
+	{Name: "MESSAGES", Right: true, Cell: func(r replicaRow) render.Cell {
 		if r.Messages == 0 && !r.Complete {
 			return render.Cell{Text: "-"}
 		}
 		return render.Cell{Text: render.Count(int64(r.Messages))}
 	}},
-	{Name: "STATE", Cell: copyState},
+	{Name: "STATE", Cell: replicaState},
 }
 
-func copyState(r copyRow) (state render.Cell) {
+func replicaState(r replicaRow) (state render.Cell) {
 	switch {
 	case r.Keeper == "":
 		state = render.Cell{Text: "no replica", Tone: render.Bad}
@@ -76,28 +76,28 @@ func copyState(r copyRow) (state render.Cell) {
 	return state
 }
 
-// copies returns the replication state reported by all reachable nsqds.
-func (p *program) copies(ctx context.Context) ([]copyRow, *clusterinfo.View, error) {
+// replicas returns the replication state reported by all reachable nsqds.
+func (p *program) replicas(ctx context.Context) ([]replicaRow, *clusterinfo.View, error) {
 	v, err := p.view(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	answers := make([]*cluster.Copies, len(v.Nodes))
-	each(len(v.Nodes), func(i int) {
+	forEachConcurrently(len(v.Nodes), func(i int) {
 		if !v.Nodes[i].Stale() {
 			answers[i], _ = p.daemons.client.Copies(ctx, v.Nodes[i].Address) // fails on upstream nsqd, which has no replicas
 		}
 	})
-	rows := []copyRow{}
+	rows := []replicaRow{}
 	for i, a := range answers {
 		if a == nil {
 			continue
 		}
 		for _, k := range a.Kept {
-			rows = append(rows, copyRow{k, v.Nodes[i].Address})
+			rows = append(rows, replicaRow{k, v.Nodes[i].Address})
 		}
 		if a.Own != nil && a.Own.Keeper == "" {
-			rows = append(rows, copyRow{Kept: cluster.Kept{Owner: v.Nodes[i].Address, Problem: a.Own.Problem}})
+			rows = append(rows, replicaRow{Kept: cluster.Kept{Owner: v.Nodes[i].Address, Problem: a.Own.Problem}})
 		}
 	}
 	for i, a := range answers { // add the problems that primaries report about their replicas
@@ -107,7 +107,7 @@ func (p *program) copies(ctx context.Context) ([]copyRow, *clusterinfo.View, err
 			}
 		}
 	}
-	slices.SortFunc(rows, func(a, b copyRow) int { return cmp.Or(cmp.Compare(a.Owner, b.Owner), b.Heard.Compare(a.Heard)) })
+	slices.SortFunc(rows, func(a, b replicaRow) int { return cmp.Or(cmp.Compare(a.Owner, b.Owner), b.Heard.Compare(a.Heard)) })
 	return rows, v, nil
 }
 
@@ -122,20 +122,20 @@ func newTakeoverCommand(p *program) *cobra.Command {
 		Args: exactly("NSQD"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
-			rows, v, err := p.copies(ctx)
+			rows, v, err := p.replicas(ctx)
 			if err != nil {
 				return err
 			}
-			kept := func(r copyRow) bool { return r.Keeper != "" && (r.Owner == args[0] || r.ID == args[0]) }
+			kept := func(r replicaRow) bool { return r.Keeper != "" && (r.Owner == args[0] || r.ID == args[0]) }
 			// Prefer a disconnected primary: a new nsqd may be running at the lost one's
 			// address.
-			i := slices.IndexFunc(rows, func(r copyRow) bool { return kept(r) && !r.Connected })
+			i := slices.IndexFunc(rows, func(r replicaRow) bool { return kept(r) && !r.Connected })
 			if i < 0 {
 				i = slices.IndexFunc(rows, kept)
 			}
 			if i < 0 {
 				hint := "nsqctl nsqd copies lists the nsqds that have a replica"
-				if j := slices.IndexFunc(rows, func(r copyRow) bool { return strings.HasPrefix(r.Owner, args[0]+":") }); j >= 0 {
+				if j := slices.IndexFunc(rows, func(r replicaRow) bool { return strings.HasPrefix(r.Owner, args[0]+":") }); j >= 0 {
 					hint = "did you mean " + rows[j].Owner + "?"
 				}
 				return &failure{exitFailed, fmt.Errorf("no nsqd holds a replica of %q", args[0]), hint}
@@ -168,6 +168,6 @@ func newTakeoverCommand(p *program) *cobra.Command {
 			return nil
 		},
 	}
-	addConsent(cmd, &yes, &dry)
+	addConfirmFlags(cmd, &yes, &dry)
 	return cmd
 }

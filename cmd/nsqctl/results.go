@@ -10,8 +10,8 @@ import (
 	"nsqraft/internal/clusterinfo"
 )
 
-// A done is the result of one action on one topic or channel, across all daemons.
-type done struct {
+// An actionResult is the result of one action on one topic or channel, across all daemons.
+type actionResult struct {
 	Action  string    `json:"action"`
 	Topic   string    `json:"topic,omitempty"`
 	Channel string    `json:"channel,omitempty"`
@@ -30,8 +30,8 @@ type outcome struct {
 	TookMS  int64  `json:"took_ms"`
 }
 
-func newDone(action, topic, channel string, results []clusterinfo.Result) done {
-	d := done{Action: action, Topic: topic, Channel: channel, Results: []outcome{}}
+func newActionResult(action, topic, channel string, results []clusterinfo.Result) actionResult {
+	d := actionResult{Action: action, Topic: topic, Channel: channel, Results: []outcome{}}
 	for _, r := range results {
 		o := outcome{Address: r.Address, Kind: r.Kind, Outcome: "done", TookMS: r.Took.Milliseconds()}
 		if r.Err != nil {
@@ -54,16 +54,16 @@ func newDone(action, topic, channel string, results []clusterinfo.Result) done {
 
 // noted reports whether d is a pause or unpause that was only stored in the registry, to be
 // applied by nsqds that create the topic later.
-func (d done) noted() bool {
+func (d actionResult) noted() bool {
 	return (d.Action == pauseAction.name || d.Action == unpauseAction.name) && d.Failed+d.Unknown == 0 &&
 		!slices.ContainsFunc(d.Results, func(o outcome) bool { return o.Kind != "nsqlookupd" })
 }
 
-var doneColumns = []render.Column[done]{
-	{Name: "ACTION", Cell: func(d done) render.Cell { return render.Cell{Text: d.Action} }},
-	{Name: "TOPIC", Cell: func(d done) render.Cell { return render.Cell{Text: render.OrDash(d.Topic)} }},
-	{Name: "CHANNEL", Cell: func(d done) render.Cell { return render.Cell{Text: render.OrDash(d.Channel)} }},
-	{Name: "RESULT", Cell: func(d done) render.Cell {
+var resultColumns = []render.Column[actionResult]{
+	{Name: "ACTION", Cell: func(d actionResult) render.Cell { return render.Cell{Text: d.Action} }},
+	{Name: "TOPIC", Cell: func(d actionResult) render.Cell { return render.Cell{Text: render.OrDash(d.Topic)} }},
+	{Name: "CHANNEL", Cell: func(d actionResult) render.Cell { return render.Cell{Text: render.OrDash(d.Channel)} }},
+	{Name: "RESULT", Cell: func(d actionResult) render.Cell {
 		switch {
 		case len(d.Results) == 0:
 			return render.Cell{Text: "nothing changed: no nsqd has it", Tone: render.Warning}
@@ -80,14 +80,14 @@ var doneColumns = []render.Column[done]{
 	}},
 }
 
-// showDone prints the results of actions. It returns a failure if any request failed or has an
+// showResults prints the results of actions. It returns a failure if any request failed or has an
 // unknown outcome.
-func (con *console) showDone(all []done) error {
-	return con.showDoneIn(all, func(t *render.Writer) { render.Table(t, doneColumns, all) })
+func (con *console) showResults(all []actionResult) error {
+	return con.showResultsTable(all, func(t *render.Writer) { render.Table(t, resultColumns, all) })
 }
 
-// showDoneIn is like showDone with a custom table.
-func (con *console) showDoneIn(all []done, table func(t *render.Writer)) error {
+// showResultsTable is like showResults with a custom table.
+func (con *console) showResultsTable(all []actionResult, table func(t *render.Writer)) error {
 	asked, failed, unknown := 0, 0, 0
 	var first error
 	for _, d := range all {

@@ -15,9 +15,9 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// peekWaiting prints queued messages, oldest first, without consuming them. It reads channel,
+// peekQueued prints queued messages, oldest first, without consuming them. It reads channel,
 // or the topic itself if channel is empty.
-func (p *program) peekWaiting(ctx context.Context, l *look, channel string) error {
+func (p *program) peekQueued(ctx context.Context, l *tailOptions, channel string) error {
 	switch {
 	case !wire.ValidTopic(l.topic):
 		return invalidName("topic", l.topic)
@@ -32,9 +32,9 @@ func (p *program) peekWaiting(ctx context.Context, l *look, channel string) erro
 	if t == nil {
 		return &failure{exitFailed, fmt.Errorf("there is no topic %s", l.topic), ""}
 	}
-	found, errs := p.messagesOf(ctx, t, channel, l.most)
+	found, errs := p.fetchQueued(ctx, t, channel, l.most)
 	slices.SortFunc(found, func(a, b *nsq.Message) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
-	show := &shower{l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout), text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: func() {}}
+	show := &messagePrinter{l: l, json: p.console.output == "json", terminal: render.IsTerminal(p.console.stdout), text: &render.Writer{Coloured: p.console.coloured()}, out: p.console.stdout, end: func() {}}
 	for _, m := range found[:min(len(found), l.most)] {
 		show.HandleMessage(m)
 	}
@@ -54,10 +54,10 @@ func (p *program) peekWaiting(ctx context.Context, l *look, channel string) erro
 	return nil
 }
 
-// messagesOf fetches up to most queued messages from each nsqd that has t.
-func (p *program) messagesOf(ctx context.Context, t *clusterinfo.Topic, channel string, most int) (found []*nsq.Message, failed error) {
+// fetchQueued fetches up to most queued messages from each nsqd that has t.
+func (p *program) fetchQueued(ctx context.Context, t *clusterinfo.Topic, channel string, most int) (found []*nsq.Message, failed error) {
 	var mu sync.Mutex
-	each(len(t.Nodes), func(i int) {
+	forEachConcurrently(len(t.Nodes), func(i int) {
 		n := t.Nodes[i].Node
 		messages, err := p.daemons.client.Messages(ctx, n.Address, t.Name, channel, most)
 		mu.Lock()
