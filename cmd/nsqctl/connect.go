@@ -18,7 +18,7 @@ import (
 	"nsqraft/internal/version"
 )
 
-// discoveryGrace is how long find waits for the other nsqlookupds after the first has responded. It
+// discoveryGrace is how long discover waits for the other nsqlookupds after the first has responded. It
 // limits the delay that a dead address causes.
 const discoveryGrace = 250 * time.Millisecond
 
@@ -31,7 +31,7 @@ type daemonClient struct {
 	lookupds []string      // addresses from the flag or the environment
 	timeout  time.Duration // limit for requests to the daemons
 
-	// Set by program.settle.
+	// Set by program.configure.
 	credentials credentials.Credentials
 	client      *clusterinfo.Client
 	http        *http.Client
@@ -69,7 +69,7 @@ type statusResponse struct {
 }
 
 // discover returns the addresses of the configured nsqlookupds, followed by those of the other
-// members of their clusters. answers holds the responses of the configured nsqlookupds. find
+// members of their clusters. answers holds the responses of the configured nsqlookupds. discover
 // fails if none of them responds.
 func (dc *daemonClient) discover(ctx context.Context) (addresses []string, answers []statusResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, dc.timeout)
@@ -122,7 +122,7 @@ func (dc *daemonClient) fetchStatuses(ctx context.Context, cancel func(), lookup
 	return answers
 }
 
-// The error that unreachable returns wraps one of these.
+// The error that unreachableError returns wraps one of these.
 var (
 	errNoLookupd = errors.New("no nsqlookupd answers")
 	errDenied    = errors.New("nsqlookupd denied access") // other credentials are required
@@ -195,7 +195,7 @@ func (dc *daemonClient) cluster(ctx context.Context) (*clusterinfo.Cluster, stri
 	return best.cluster, best.lookupd, nil
 }
 
-// discoverLeader is like find, but if no configured nsqlookupd is the leader, answers also
+// discoverLeader is like discover, but if no configured nsqlookupd is the leader, answers also
 // includes the responses of the other members.
 func (dc *daemonClient) discoverLeader(ctx context.Context) (addresses []string, answers []statusResponse, err error) {
 	addresses, answers, err = dc.discover(ctx)

@@ -202,7 +202,7 @@ func (d *doctor) addPassed(v *clusterinfo.View) {
 	}
 }
 
-// cluster adds the ok findings for the cluster and its members, on behalf of well.
+// cluster adds the ok findings for the cluster and its members, on behalf of addPassed.
 func (d *doctor) cluster(c *clusterinfo.Cluster, found map[string]bool, ok func(check, subject, format string, args ...any)) {
 	if c.Role != "alone" && !found["quorum"] && !found["member"] && !found["registry"] {
 		_, sum := clusterSummary(c)

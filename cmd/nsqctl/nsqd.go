@@ -395,7 +395,7 @@ func (p *program) completeNSQDs(cmd *cobra.Command, args []string, _ string) ([]
 	})
 }
 
-// maxConcurrent is the maximum number of concurrent calls in each.
+// maxConcurrent is the maximum number of concurrent calls in forEachConcurrently.
 const maxConcurrent = 16
 
 // forEachConcurrently calls f for 0 to n-1, up to maxConcurrent at a time, and waits for all calls to return.

@@ -56,7 +56,7 @@ type program struct {
 	credentialFlags credentials.Flags
 }
 
-// newProgram returns a program that uses con. Its daemonClient is usable after settle.
+// newProgram returns a program that uses con. Its daemonClient is usable after configure.
 func newProgram(con *console) *program {
 	dc := new(daemonClient)
 	return &program{console: con, daemons: dc, audit: &auditLog{console: con, daemons: dc}, health: &healthChecker{daemons: dc}}

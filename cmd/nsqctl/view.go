@@ -165,7 +165,7 @@ func (dc *daemonClient) startPoller(ctx context.Context, o clusterinfo.PollerOpt
 	return poller, stop, nil
 }
 
-// poll calls ask for lookupds and their nsqds. It fails if no nsqlookupd responds.
+// poll calls startPoller for lookupds and their nsqds. It fails if no nsqlookupd responds.
 func (p *program) poll(ctx context.Context, lookupds []string, interval time.Duration) (poller *clusterinfo.Poller, stop func(), err error) {
 	poller, stop, err = p.daemons.startPoller(ctx, clusterinfo.PollerOptions{Lookupds: lookupds, Interval: interval})
 	if err != nil {

@@ -294,7 +294,7 @@ func (c *Client) isLookupd(address, path string) bool {
 
 var errUnresponsive = errors.New("silent")
 
-// alive reports whether the daemon responds to /ping within the remaining patience. A daemon that is
+// alive reports whether the daemon responds to /ping within the rest of unresponsiveAfter. A daemon that is
 // sending a large response over a slow link still does.
 func (c *Client) alive(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.unresponsiveAfter-c.unresponsiveAfter/4)

@@ -22,7 +22,7 @@ const (
 	errorLimit    = 4 << 10   // bytes read from a non-200 response
 	textLimit     = 200       // bytes kept of its error message
 	headerLimit   = 64 << 10
-	largeResponse = 256 << 10 // a larger response waits for a turn if Client.turns is set
+	largeResponse = 256 << 10 // a larger response waits for a permit if Client.turns is set
 
 	// objectLimit limits the number of JSON objects in a response, because {} is two bytes of text but
 	// decodes to a large struct.
@@ -145,7 +145,7 @@ func message(body []byte) string {
 }
 
 // A decodePermit is the permission to read a large response, which is CPU-intensive. Time spent waiting for a
-// turn does not count towards the request timeout.
+// permit does not count towards the request timeout.
 type decodePermit struct {
 	ctx      context.Context // context of the request
 	turns    chan struct{}   // nil: no waiting is required
@@ -154,7 +154,7 @@ type decodePermit struct {
 	taken    bool
 }
 
-// await reads up to largeResponse bytes of body, and waits for a turn if the body is at least that long.
+// await reads up to largeResponse bytes of body, and waits for a permit if the body is at least that long.
 // The caller must consume first before the rest of body.
 func (t *decodePermit) await(body io.Reader) (first []byte, err error) {
 	if t.turns == nil {

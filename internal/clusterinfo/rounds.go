@@ -35,8 +35,8 @@ const (
 
 func refusesConnections(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
 
-// forPolling returns a Client like c with the given patience. It reads large responses one at a time,
-// so that the cost of each can be measured.
+// forPolling returns a Client like c that gives up on an unresponsive daemon after patience. It reads
+// large responses one at a time, so that the cost of each can be measured.
 func (c *Client) forPolling(patience time.Duration) *Client {
 	return &Client{http: c.http, opts: c.opts, turns: make(chan struct{}, 1), unresponsiveAfter: patience, discoveryCache: c.discoveryCache}
 }

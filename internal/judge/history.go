@@ -38,13 +38,13 @@ type queueHistory struct {
 }
 
 const (
-	// markEvery is the minimum interval between two samples of a trail.
+	// markEvery is the minimum interval between two samples of a queueHistory.
 	markEvery = 20 * time.Second
 	// leastPast is the minimum history needed to compute a rate.
 	leastPast = 10 * time.Second
 )
 
-// recordSample adds the sample m to the trail of p, stores the trail in kept and returns it.
+// recordSample adds the sample m to the history of p, stores the history in kept and returns it.
 func (l *evaluation) recordSample(p queueKey, m queueSample, paused bool, kept map[queueKey]*queueHistory) *queueHistory {
 	t := l.judge.histories[p]
 	if t == nil {
@@ -80,7 +80,7 @@ type change struct {
 	finished, requeued, timedOut int64
 }
 
-// change returns the activity during the span before now, or since the start of the trail if that is
+// change returns the activity during the span before now, or since the start of the history if that is
 // shorter. A counter that decreased, as after an nsqd restart, yields 0.
 func (t *queueHistory) change(now queueSample, span time.Duration) change {
 	from := t.past[0]

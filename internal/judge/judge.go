@@ -197,7 +197,7 @@ type evaluation struct {
 	view         *clusterinfo.View
 	cluster      *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
 	verdict      *Verdict
-	unknownNSQDs []string // result of unknown
+	unknownNSQDs []string // cached result of evaluation.unknown
 }
 
 func (l *evaluation) add(p Problem) { l.verdict.Problems = append(l.verdict.Problems, p) }

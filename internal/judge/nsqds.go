@@ -253,7 +253,7 @@ func remoteHost(address string) string {
 }
 
 // failoverTarget returns the address of the nsqd that the registry assigned to deliver the messages of n. That
-// nsqd may itself be down. If there was a chain of failovers, heir returns the last nsqd in it.
+// nsqd may itself be down. If there was a chain of failovers, failoverTarget returns the last nsqd in it.
 func (l *evaluation) failoverTarget(n *clusterinfo.Node) (address string, ok bool) {
 	if l.cluster == nil || l.replica(n) != "" { // any recorded failover concerned an earlier nsqd at this address, or did not complete
 		return "", false
@@ -323,7 +323,7 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 	heir, succeeded := l.failoverTarget(n)
 	keeper := l.replica(n)
 	switch {
-	case succeeded && (!l.isRegistered(heir) || l.holdsReplica(n)): // reported for the heir, or for the primaries that n is the replica of
+	case succeeded && (!l.isRegistered(heir) || l.holdsReplica(n)): // reported for the failover target, or for the primaries that n is the replica of
 		return
 	case succeeded:
 		p.Severity = Note

@@ -32,7 +32,7 @@ func (j *Judge) PausedBy(events []cluster.Event) {
 	j.pauses = pauses
 }
 
-// pause records in t, the trail of p, whether p is paused at the given time, and since when.
+// pause records in t, the history of p, whether p is paused at the given time, and since when.
 func (j *Judge) pause(t *queueHistory, p queueKey, paused bool, at time.Time) {
 	t.told = time.Time{}
 	switch {

@@ -217,7 +217,7 @@ func topicState(t *clusterinfo.Topic) State {
 }
 
 // channel evaluates a channel from its depth, its consumers and its recent activity, and reports at
-// most one problem. It stores the channel's trail in kept.
+// most one problem. It stores the channel's history in kept.
 func (l *evaluation) channel(c *clusterinfo.Channel, kept map[queueKey]*queueHistory) Channel {
 	now := sampleOf(c, l.view.At)
 	past := l.recordSample(queueKey{c.Topic, c.Name}, now, c.Paused, kept)

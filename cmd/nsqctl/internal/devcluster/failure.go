@@ -142,7 +142,7 @@ func (s *session) firstWrite(ctx context.Context, begun time.Time, p *localclust
 	return 0
 }
 
-// maxTopics limits how many topics question searches for one that has a producer.
+// maxTopics limits how many topics lookupTarget searches for one that has a producer.
 const maxTopics = 10
 
 // lookupTarget returns the lookup path to measure with, and the producers that every response must

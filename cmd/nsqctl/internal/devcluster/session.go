@@ -257,7 +257,7 @@ func (s *session) stop(ctx context.Context, p *localcluster.Process) {
 	})
 }
 
-// terminate terminates p by calling end, and prints the effect on the other processes. See fail for
+// terminate terminates p by calling end, and prints the effect on the other processes. See injectFault for
 // leader and done.
 func (s *session) terminate(ctx context.Context, p, leader *localcluster.Process, done string, end func() error) {
 	switch p.Role {
