@@ -144,8 +144,8 @@ func message(body []byte) string {
 	return text
 }
 
-// A decodePermit is the permission to read a large response, which is CPU-intensive. Time spent waiting for a
-// permit does not count towards the request timeout.
+// A decodePermit is the permission to read a large response, which is CPU-intensive. Time spent
+// waiting for a permit does not count towards the request timeout.
 type decodePermit struct {
 	ctx      context.Context // context of the request
 	turns    chan struct{}   // nil: no waiting is required
