@@ -37,7 +37,7 @@ func TestUnknownOutcomesAreNoFailures(t *testing.T) {
 		{[]clusterinfo.Result{well, failed, unknown}, exitPartial, "FAILED on 1, UNKNOWN on 1 of 3 daemons", "the outcome of 1 of 3 requests is unknown"},
 	} {
 		var out strings.Builder
-		con := &console{output: "json", stdout: &out, stderr: io.Discard}
+		con := &console{output: "json", stdout: &out, stderr: io.Discard, env: noEnvironment}
 		d := newActionResult("empty_channel", "t", "c", tt.results)
 		err := con.showResults([]actionResult{d})
 		code, says := exitOK, ""
