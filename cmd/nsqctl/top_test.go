@@ -45,7 +45,7 @@ func TestRates(t *testing.T) {
 	first := viewWith(start, tally{100, 10, 0}, tally{50, 0, 0})
 	var r rates
 	r.observe(first)
-	row := func(v *clusterinfo.View) topRow { return topTopics(t.Context(), new(program), v, &r)[0] }
+	row := func(v *clusterinfo.View) topRow { return topTopics(t.Context(), newProgram(new(console)), v, &r)[0] }
 	if got := row(first); got.InRate != nil || got.OutRate != nil {
 		t.Errorf("rates of one answer: %v, %v", *got.InRate, *got.OutRate)
 	}
