@@ -116,9 +116,11 @@ func newTakeoverCommand(p *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "takeover NSQD", Short: "Fail over the messages of a permanently lost nsqd to its replica",
 		Example: examples("nsqctl nsqd takeover queue1:4151 --dry-run", "nsqctl nsqd takeover queue1:4151 --yes"),
-		Long: "Makes the newest replica of NSQD deliver that nsqd's messages. NSQD must be\n" +
+		Long: "Makes the replica of NSQD deliver that nsqd's messages. NSQD must be\n" +
 			"down. Use this command if NSQD ran with --takeover-after=0, or if it stopped\n" +
-			"gracefully and will not return. In all other cases, failover is automatic.",
+			"gracefully and will not return. Also use it if the nsqlookupds cannot authorize\n" +
+			"an automatic failover: they are upstream or older versions, or their registry\n" +
+			"was rebuilt.",
 		Args: exactly("NSQD"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
