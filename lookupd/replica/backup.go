@@ -22,10 +22,10 @@ func (m *Member) Backup(ctx context.Context) (*fsm.View, *cluster.Backup, error)
 	}
 	counts := view.Counts()
 	return view, &cluster.Backup{
-		ClusterID: m.store.cluster(), NodeID: m.quorum.node, Time: now.UTC(),
+		ClusterID: m.store.ClusterID(), NodeID: m.quorum.node, Time: now.UTC(),
 		Index: view.Index(), Consistent: consistent, Topics: counts.Topics, Channels: counts.Channels,
 	}, nil
 }
 
 // ClusterID returns the ID of this member's cluster, or "" if it has not joined one.
-func (m *Member) ClusterID() string { return m.store.cluster() }
+func (m *Member) ClusterID() string { return m.store.ClusterID() }

@@ -22,6 +22,7 @@ import (
 	"nsqraft/internal/nsqtest"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // leaving is what a server gives its member to leave, and its requests to end.
@@ -36,15 +37,15 @@ type testCluster struct {
 	ids   []string
 	nodes map[string]*testNode
 	tweak func(*Options)
-	disk  func(id string) *Storage // a new node's; nil: MemoryStorage
-	heard heardLines               // what all nodes log
-	bears string                   // that, in the words of the error, a node may give up over; "": nothing
+	disk  func(id string) *storage.Store // a new node's; nil: storage.Memory
+	heard heardLines                     // what all nodes log
+	bears string                         // that, in the words of the error, a node may give up over; "": nothing
 }
 
 type testNode struct {
 	*Member
 	id       string
-	store    *Storage
+	store    *storage.Store
 	disk     *testDisk
 	sessions *heldSessions
 	serial   uint64
@@ -138,10 +139,11 @@ func (c *testCluster) start(id string) *testNode {
 	if n.store == nil && c.disk != nil {
 		n.store = c.disk(id)
 	} else if n.store == nil {
-		n.store = MemoryStorage(id)
+		n.store = storage.Memory(id)
 		n.disk = &testDisk{InmemStore: raft.NewInmemStore()}
-		n.store.log = raftguard.NewStore(n.disk, "disk of "+id, func(error) {})
+		n.store.Log = raftguard.NewStore(n.disk, "disk of "+id, func(error) {})
 	}
+	hooks(n.store)
 	n.sessions = new(heldSessions)
 	failed := make(chan error, 1)
 	n.failed = failed
@@ -153,7 +155,7 @@ func (c *testCluster) start(id string) *testNode {
 	env := Environment{
 		Listener: ln,
 		Dial:     func(ctx context.Context, addr string) (net.Conn, error) { return c.net.Dial(ctx, id, addr) },
-		Store:    n.store,
+		Store:    newStorage(n.store),
 		Fatal: func(err error) {
 			select {
 			case failed <- err:
@@ -514,13 +516,13 @@ func TestAloneBeforeItWasEverReadyServesNothing(t *testing.T) {
 			c.eventually(5*time.Second, "%s is ready", func() bool { return c.nodes[id].reads.ready.Load() }, id)
 		}
 		store := c.nodes["n1"].store
-		if !store.identity.WasReady {
+		if !store.Identity().WasReady {
 			t.Error("n1 was ready, and has not noted it")
 		}
 		for _, id := range c.ids {
 			c.kill(id)
 		}
-		store.identity.WasReady = false
+		setIdentity(store, func(id *storage.Identity) { id.WasReady = false })
 		n := c.start("n1")
 		time.Sleep(time.Minute)
 		if _, err := n.Readable(t.Context()); !errors.Is(err, ErrNotReady) {
@@ -533,7 +535,7 @@ func TestAloneBeforeItWasEverReadyServesNothing(t *testing.T) {
 
 // tallMark is a commitMark that remembers the greatest step it was taken back.
 type tallMark struct {
-	commitMark
+	storage.CommitMark
 	back uint64
 }
 
@@ -541,7 +543,7 @@ func (m *tallMark) Store(index uint64) error {
 	if was, _ := m.Load(); index < was {
 		m.back = max(m.back, was-index)
 	}
-	return m.commitMark.Store(index)
+	return m.CommitMark.Store(index)
 }
 
 func TestWhatANodeAnswersNeverGoesBackOverARestart(t *testing.T) {
@@ -561,8 +563,8 @@ func TestWhatANodeAnswersNeverGoesBackOverARestart(t *testing.T) {
 			n := c.nodes[id]
 			before[id] = n.View().Index()
 			c.kill(id)
-			marks[id] = &tallMark{commitMark: n.store.mark}
-			n.store.mark = marks[id]
+			marks[id] = &tallMark{CommitMark: n.store.Mark}
+			n.store.Mark = marks[id]
 		}
 		for _, id := range c.ids {
 			n := c.start(id)
@@ -581,13 +583,13 @@ func TestWhatANodeAnswersNeverGoesBackOverARestart(t *testing.T) {
 
 // slowMark is a commitMark on a disk that hangs until a time.
 type slowMark struct {
-	commitMark
+	storage.CommitMark
 	until time.Time
 }
 
 func (m *slowMark) Store(index uint64) error {
 	time.Sleep(time.Until(m.until))
-	return m.commitMark.Store(index)
+	return m.CommitMark.Store(index)
 }
 
 func TestNodeThatIsSlowToCatchUpDoesNotAnswerMeanwhile(t *testing.T) {
@@ -595,7 +597,7 @@ func TestNodeThatIsSlowToCatchUpDoesNotAnswerMeanwhile(t *testing.T) {
 		n := c.followers()[0]
 		c.kill(n.id)
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
-		n.store.mark = &slowMark{n.store.mark, time.Now().Add(30 * time.Second)}
+		n.store.Mark = &slowMark{n.store.Mark, time.Now().Add(30 * time.Second)}
 		c.start(n.id)
 		for begun := time.Now(); time.Since(begun) < 29*time.Second; time.Sleep(time.Second) {
 			if v, err := n.Readable(t.Context()); err == nil {
@@ -714,9 +716,9 @@ func TestGracefulStopOfALeaderWhoseDiskHangsIsBounded(t *testing.T) {
 	c.inBubble(func() {
 		disks := make(map[string]*hangingDisk)
 		for _, id := range c.ids {
-			store := MemoryStorage(id)
+			store := storage.Memory(id)
 			disks[id] = &hangingDisk{raft.NewInmemStore(), make(chan struct{}, 1)}
-			store.log = raftguard.NewStore(disks[id], id, func(error) {})
+			store.Log = raftguard.NewStore(disks[id], id, func(error) {})
 			c.nodes[id] = &testNode{id: id, store: store}
 			c.start(id)
 		}

@@ -12,6 +12,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/internal/defect"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // A localCopy is this member's copy of the registry. It is restored from disk and then updated
@@ -40,7 +41,7 @@ func (c *localCopy) view() *fsm.View { return c.registry.View() }
 // Raft's goroutine and does not return, because Raft must not apply the next entry.
 func (c *localCopy) cannotApply(err error) {
 	if errors.Is(err, fsm.ErrUnknownKind) || errors.Is(err, raftguard.ErrLaterVersion) {
-		err = unusable("a replicated Raft log entry", err)
+		err = storage.Unusable("a replicated Raft log entry", err)
 	}
 	c.fatal(err)
 	runtime.Goexit()
@@ -67,40 +68,40 @@ var closedChannel = func() chan struct{} { c := make(chan struct{}); close(c); r
 // snapshot and replays the log up to the commit mark. It returns the number of replayed bytes.
 // Raft delivers the same entries again once it learns that they are committed, and the state
 // machine skips them.
-func (c *localCopy) restore(store *Storage, path string, log hclog.Logger) (replayed int64, err error) {
+func (c *localCopy) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {
 	if defect.Seeded && defect.On(defect.ServeUnready) {
 		return 0, nil
 	}
-	snapshots, err := store.snapshots.List()
+	snapshots, err := store.Snapshots.List()
 	if err != nil {
 		return 0, fmt.Errorf("list snapshots: %w", err)
 	}
 	if len(snapshots) > 0 {
-		meta, rd, err := store.snapshots.Open(snapshots[0].ID)
+		meta, rd, err := store.Snapshots.Open(snapshots[0].ID)
 		if err == nil {
 			err = errors.Join(c.registry.Restore(rd), rd.Close())
 		}
 		if err != nil {
-			return 0, unusable("snapshot "+snapshots[0].ID, err)
+			return 0, storage.Unusable("snapshot "+snapshots[0].ID, err)
 		}
 		c.registry.Advance(meta.Index, meta.Term) // a recovery's snapshot may end with an entry that is not a command
 		log.Info("restored snapshot", "id", meta.ID, "index", meta.Index)
 	}
-	mark, err := store.mark.Load()
+	mark, err := store.Mark.Load()
 	if err != nil {
 		return 0, err
 	}
-	last, err := store.log.LastIndex()
+	last, err := store.Log.LastIndex()
 	if err != nil {
 		return 0, fmt.Errorf("read the last log index: %w", err)
 	}
-	if err := store.checkWhole(path, snapshots, mark, last); err != nil {
+	if err := store.CheckComplete(path, snapshots, mark, last); err != nil {
 		return 0, err
 	}
 	for index := c.view().Index() + 1; index <= min(mark, last); index++ {
 		bytes, err := c.replay(store, index)
 		if err != nil {
-			return 0, unusable(fmt.Sprintf("log entry %d", index), err)
+			return 0, storage.Unusable(fmt.Sprintf("log entry %d", index), err)
 		}
 		replayed += bytes
 	}
@@ -108,9 +109,9 @@ func (c *localCopy) restore(store *Storage, path string, log hclog.Logger) (repl
 }
 
 // replay applies the log entry at index in the same way as Raft would, and returns its size.
-func (c *localCopy) replay(store *Storage, index uint64) (bytes int64, err error) {
+func (c *localCopy) replay(store *storage.Store, index uint64) (bytes int64, err error) {
 	var entry raft.Log
-	if err := store.log.GetLog(index, &entry); err != nil {
+	if err := store.Log.GetLog(index, &entry); err != nil {
 		return 0, err
 	}
 	bytes = int64(len(entry.Data))

@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/fsm"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // damageEnv names a file with one data folder a line; the test binary then
@@ -74,13 +75,13 @@ func openFolder(dir string) (state string, err error) {
 
 // startAlone opens a node that is a whole cluster, with files.
 func startAlone(dir string) (n *Member, votes string, err error) {
-	s, err := OpenStorage(dir, "n1", sayFailed, NewMetrics().Fsync, hclog.NewNullLogger())
+	s, err := openStore(dir, "n1", sayFailed)
 	if err != nil {
 		return nil, "", err
 	}
-	term, _ := s.log.GetUint64([]byte("CurrentTerm"))
-	voted, _ := s.log.GetUint64([]byte("LastVoteTerm"))
-	candidate, _ := s.log.Get([]byte("LastVoteCand"))
+	term, _ := s.Log.GetUint64([]byte("CurrentTerm"))
+	voted, _ := s.Log.GetUint64([]byte("LastVoteTerm"))
+	candidate, _ := s.Log.Get([]byte("LastVoteCand"))
 	votes = fmt.Sprintf("term %d vote %d %s", term, voted, candidate)
 	n, err = openAlone(s, dir, sayFailed)
 	return n, votes, err
@@ -91,7 +92,7 @@ func sayFailed(err error) {
 }
 
 // openAlone is startAlone with a storage that is open; it closes it after an error.
-func openAlone(s *Storage, dir string, fatal func(error)) (*Member, error) {
+func openAlone(s *storage.Store, dir string, fatal func(error)) (*Member, error) {
 	o := DefaultOptions()
 	o.NodeID, o.DataPath = "n1", dir
 	o.InitialCluster = []string{"n1=localhost:4162"}
@@ -100,7 +101,7 @@ func openAlone(s *Storage, dir string, fatal func(error)) (*Member, error) {
 	if err == nil {
 		env := Environment{
 			Dial:  func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed },
-			Store: s, Fatal: fatal, Metrics: NewMetrics(),
+			Store: newStorage(s), Fatal: fatal, Metrics: NewMetrics(),
 		}
 		var n *Member
 		if n, err = Open(o, env, &heldSessions{}, hclog.NewNullLogger()); err == nil {
@@ -206,7 +207,7 @@ func testDamages(t *testing.T, intact string, damages []damage) {
 			if d.mustServe {
 				t.Errorf("%s: %s, want it survived", d.name, said)
 			}
-			if !strings.Contains(said, startEmpty) && !strings.Contains(said, "move the data directory away") && !strings.Contains(said, "belongs to member") {
+			if !strings.Contains(said, storage.StartEmpty) && !strings.Contains(said, "move the data directory away") && !strings.Contains(said, "belongs to member") {
 				t.Errorf("%s: does not say what to do: %s", d.name, said)
 			}
 		default:

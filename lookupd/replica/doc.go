@@ -56,10 +56,7 @@
 //	raftlog.go               rate limiting of Raft's log messages
 //	port.go                  the internal (Raft) port; certificates.go: its TLS
 //	peers.go services.go     gRPC clients and servers between members
-//	storage.go               data directory, identity, commit mark; storage_size.go: disk usage
-//	storage_entries.go       selecting the log store; storage_migrate.go: migrating between stores
-//	storage_check.go         integrity checks at startup
-//	snapshots.go             the crash-safe snapshot store
+//	storage.go               Storage: the public handle of the data directory; see internal/storage
 //	preresolve.go            resolves the members' names before an election needs them
 //	whysilent.go             explains connection errors to the operator
 //	options.go               configuration

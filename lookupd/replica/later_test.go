@@ -3,6 +3,7 @@ package replica
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"path/filepath"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/storage"
 	"nsqraft/lookupd/wal"
 )
 
@@ -39,24 +41,29 @@ func laterState(t *testing.T) []byte {
 		t.Fatal(err)
 	}
 	frame := append(binary.AppendUvarint(nil, uint64(len(record))), record...)
-	frame = binary.LittleEndian.AppendUint32(frame, crc32.Checksum(frame, castagnoli))
+	frame = binary.LittleEndian.AppendUint32(frame, crc32.Checksum(frame, crc32.MakeTable(crc32.Castagnoli)))
 	return append([]byte("NSQRAFT1"), frame...)
 }
 
-// writeLater adds a snapshot, and changes its description.
-func writeLater(t *testing.T, dir string, state []byte, change func(*snapshotMeta)) {
+// writeLater adds a snapshot whose metadata has the given version.
+func writeLater(t *testing.T, dir string, state []byte, version raft.SnapshotVersion) {
 	t.Helper()
-	sink, err := mustOpenSnapshots(t, dir).Create(raft.SnapshotVersionMax, 500, 9, raft.Configuration{}, 1, nil)
+	s := mustOpenStorage(t, dir, "n1")
+	defer s.Close()
+	sink, err := s.Snapshots.Create(raft.SnapshotVersionMax, 500, 9, raft.Configuration{}, 1, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	change(&sink.(*snapshotSink).meta)
 	if _, err := sink.Write(state); err != nil {
 		t.Fatal(err)
 	}
 	if err := sink.Close(); err != nil {
 		t.Fatal(err)
 	}
+	snapshot := filepath.Join(dir, snapshotsDir, sink.ID())
+	meta := strings.Replace(string(read(t, filepath.Join(snapshot, snapshotMetaFile))), `"Version":1`, fmt.Sprintf(`"Version":%d`, version), 1)
+	overwrite(t, snapshot, snapshotMetaFile, meta)
+	overwrite(t, snapshot, snapshotSumFile, fmt.Sprintf("%08x\n", crc32.Checksum([]byte(meta), crc32.MakeTable(crc32.Castagnoli))))
 }
 
 // What a later version has written is in order, and said to be; who is told that it is
@@ -65,16 +72,16 @@ func TestDataOfALaterVersion(t *testing.T) {
 	intact := intactFolder(t)
 	appendEntry := func(t *testing.T, dir string, entry raft.Log) {
 		s := mustOpenStorage(t, dir, "n1")
-		last, err := s.log.LastIndex()
+		last, err := s.Log.LastIndex()
 		if err != nil {
 			t.Fatal(err)
 		}
 		entry.Index, entry.Term = last+1, 9
 		refused := len(entry.Extensions) > 0 // by the store
 		if !refused {
-			err = s.log.StoreLog(&entry)
+			err = s.Log.StoreLog(&entry)
 		}
-		if err := errors.Join(err, s.mark.Store(last+1), s.Close()); err != nil {
+		if err := errors.Join(err, s.Mark.Store(last+1), s.Close()); err != nil {
 			t.Fatal(err)
 		}
 		if refused {
@@ -93,9 +100,9 @@ func TestDataOfALaterVersion(t *testing.T) {
 		}},
 		{"mutation in a log entry", func(t *testing.T, dir string) { appendEntry(t, dir, raft.Log{Data: laterBatch(t)}) }},
 		{"description of a snapshot", func(t *testing.T, dir string) {
-			writeLater(t, dir, []byte("state"), func(m *snapshotMeta) { m.Version = 2 })
+			writeLater(t, dir, []byte("state"), 2)
 		}},
-		{"content of a snapshot", func(t *testing.T, dir string) { writeLater(t, dir, laterState(t), func(*snapshotMeta) {}) }},
+		{"content of a snapshot", func(t *testing.T, dir string) { writeLater(t, dir, laterState(t), raft.SnapshotVersionMax) }},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -114,7 +121,7 @@ func TestDataOfALaterVersion(t *testing.T) {
 func saysLater(t *testing.T, err error) {
 	t.Helper()
 	said := err.Error()
-	if !strings.Contains(said, "written by a later version") || !strings.Contains(said, startLater) || strings.Contains(said, "damaged") || strings.Contains(said, "away") {
+	if !strings.Contains(said, "written by a later version") || !strings.Contains(said, "the data is intact: start this member with that version or a later one") || strings.Contains(said, "damaged") || strings.Contains(said, "away") {
 		t.Errorf("got %q, want it to say that a later version wrote it, and no more", said)
 	}
 }
@@ -122,7 +129,7 @@ func saysLater(t *testing.T, err error) {
 // inLog puts an entry into the log in dir as it is.
 func inLog(t *testing.T, dir string, entry *raft.Log) {
 	t.Helper()
-	id, err := readIdentity(dir)
+	id, err := storage.ReadIdentity(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

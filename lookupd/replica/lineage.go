@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // maxLineage bounds the ids and the addresses of a lineage. The oldest are dropped.
@@ -21,21 +22,21 @@ var lineageKey = []byte("NsqraftFormerClusters")
 // stores it, so that a split is still detected when the recovered member is gone. It is a
 // set that only grows, so members merge it directly instead of using the Raft log.
 type lineage struct {
-	store   *Storage
+	store   *storage.Store
 	current atomic.Pointer[peerpb.Lineage] // immutable, never nil
 	saving  chan struct{}                  // full while a merge writes; readers do not wait
 }
 
-func loadLineage(store *Storage) (*lineage, error) {
+func loadLineage(store *storage.Store) (*lineage, error) {
 	stored := new(peerpb.Lineage)
-	data, err := store.log.GetOptional(lineageKey)
+	data, err := store.Log.GetOptional(lineageKey)
 	if err == nil {
 		err = proto.Unmarshal(data, stored)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the former cluster IDs: %w", err)
 	}
-	stored.Clusters = union(stored.Clusters, []string{store.former()}) // all that older versions record
+	stored.Clusters = union(stored.Clusters, []string{store.Identity().Former}) // all that older versions record
 	l := &lineage{store: store, saving: make(chan struct{}, 1)}
 	l.current.Store(stored)
 	return l, nil
@@ -68,7 +69,7 @@ func (l *lineage) merge(ctx context.Context, other *peerpb.Lineage) error {
 	}
 	data, err := proto.Marshal(merged)
 	if err == nil {
-		err = l.store.log.Set(lineageKey, data)
+		err = l.store.Log.Set(lineageKey, data)
 	}
 	if err != nil {
 		return fmt.Errorf("save the former cluster IDs: %w", err)
@@ -80,7 +81,7 @@ func (l *lineage) merge(ctx context.Context, other *peerpb.Lineage) error {
 // replaced reports whether this member's cluster was recovered from cluster. A recovery adds
 // the current id before it takes effect, so that id does not count.
 func (l *lineage) replaced(cluster string) bool {
-	return slices.Contains(l.current.Load().Clusters, cluster) && cluster != l.store.cluster()
+	return slices.Contains(l.current.Load().Clusters, cluster) && cluster != l.store.ClusterID()
 }
 
 // recoveredFrom reports whether the cluster of the member with status st has replaced cluster.
@@ -91,7 +92,7 @@ func recoveredFrom(st *peerpb.StatusResponse, cluster string) bool {
 // spreadLineage sends the lineage of a recovered cluster to its current and former members. It
 // notes those that still run in a former cluster, or were recovered from one separately.
 func (m *membership) spreadLineage(ctx context.Context) {
-	l, own := m.lineage.current.Load(), m.store.cluster()
+	l, own := m.lineage.current.Load(), m.store.ClusterID()
 	if own == "" || !slices.ContainsFunc(l.Clusters, m.lineage.replaced) {
 		return
 	}
@@ -110,7 +111,7 @@ func (m *membership) spreadLineage(ctx context.Context) {
 func (m *membership) receiveLineage(ctx context.Context, req *peerpb.StatusRequest) {
 	switch {
 	case req.Cluster == "":
-	case req.Cluster != m.store.cluster():
+	case req.Cluster != m.store.ClusterID():
 		m.leftBehind(&peerpb.StatusResponse{Cluster: req.Cluster, Address: req.Address, Lineage: req.Lineage})
 	default:
 		if err := m.lineage.merge(ctx, req.Lineage); err != nil {

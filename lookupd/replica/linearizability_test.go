@@ -18,6 +18,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // drill is a cluster under load and faults, of which a history is kept.
@@ -75,9 +76,9 @@ func (s slowStore) StoreLogs(logs []*raft.Log) error {
 }
 
 // newDisk is an empty disk of a node.
-func (d *drill) newDisk(id string) *Storage {
-	s := MemoryStorage(id)
-	s.log = raftguard.NewStore(slowStore{raft.NewInmemStore(), d.fsync}, "memory of "+id, func(error) {})
+func (d *drill) newDisk(id string) *storage.Store {
+	s := storage.Memory(id)
+	s.Log = raftguard.NewStore(slowStore{raft.NewInmemStore(), d.fsync}, "memory of "+id, func(error) {})
 	return s
 }
 
@@ -598,11 +599,11 @@ func (d *drill) isolate(rng *rand.Rand, id string) {
 
 // wipe loses a dead node's disk.
 func (d *drill) wipe(id string) {
-	was := d.nodes[id].store.identity
+	was := d.nodes[id].store.Identity()
 	d.testCluster.wipe(id)
 	if d.forgetful {
 		s := d.newDisk(id)
-		s.identity = was
+		setIdentity(s, func(id *storage.Identity) { *id = was })
 		d.nodes[id].store = s
 	}
 }

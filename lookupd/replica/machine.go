@@ -12,13 +12,14 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/internal/defect"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // markedMachine stores each entry's index in the commit mark before it applies the entry, so that
 // a read never shows state that a restart could lose.
 type markedMachine struct {
 	*fsm.Machine
-	mark     commitMark
+	mark     storage.CommitMark
 	store    *raftguard.Store // shares a disk with the mark
 	log      *raftLog
 	marked   uint64 // highest index stored in the mark
@@ -28,10 +29,10 @@ type markedMachine struct {
 }
 
 // marked returns the FSM to pass to Raft. Call it after restore.
-func (c *localCopy) marked(store *Storage, log *raftLog, took prometheus.Observer) *markedMachine {
+func (c *localCopy) marked(store *storage.Store, log *raftLog, took prometheus.Observer) *markedMachine {
 	return &markedMachine{
-		Machine: c.machine, mark: store.mark, store: store.log, log: log, marked: c.view().Index(),
-		fatal: c.fatal, took: took, makeRoom: store.makeRoom,
+		Machine: c.machine, mark: store.Mark, store: store.Log, log: log, marked: c.view().Index(),
+		fatal: c.fatal, took: took, makeRoom: store.Dir.CheckSpace,
 	}
 }
 
@@ -107,7 +108,7 @@ func (m *markedMachine) Restore(snapshot io.ReadCloser) error {
 	before := m.log.applied()
 	err := m.Machine.Restore(snapshot)
 	if errors.Is(err, fsm.ErrSnapshotVersion) {
-		m.fatal(unusable("the snapshot received from the leader", err))
+		m.fatal(storage.Unusable("the snapshot received from the leader", err))
 	}
 	if err != nil || m.log.applied() == before {
 		return err

@@ -19,6 +19,7 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 const (
@@ -47,18 +48,19 @@ func instanceOf(id raft.ServerID) string {
 // delegates all requests to them.
 type Member struct {
 	// Resources, in the order in which Open acquires them. Read-only afterwards.
-	opts      *Options
-	log       hclog.Logger
-	store     *Storage
-	copy      *localCopy
-	port      *port
-	peers     *peers
-	transport *raftguard.Transport
-	logs      *raftLog
-	raft      *raft.Raft
-	lineage   *lineage
-	movedFrom string // the configured address at startup, if it is not the current one
-	grpc      []*grpc.Server
+	opts       *Options
+	log        hclog.Logger
+	store      *storage.Store
+	closeStore func() error
+	copy       *localCopy
+	port       *port
+	peers      *peers
+	transport  *raftguard.Transport
+	logs       *raftLog
+	raft       *raft.Raft
+	lineage    *lineage
+	movedFrom  string // the configured address at startup, if it is not the current one
+	grpc       []*grpc.Server
 
 	// Components. Each depends on those before it.
 	quorum     *quorum
@@ -103,14 +105,14 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err != nil {
 		return nil, err
 	}
-	if _, err := env.Store.log.MeasureWrite(); err != nil {
+	if _, err := env.Store.store.Log.MeasureWrite(); err != nil {
 		return nil, fmt.Errorf("measure the write latency of the data directory: %w", err)
 	}
 	started := time.Now()
-	m := &Member{opts: opts, log: log, store: env.Store, copy: newLocalCopy(opts.TombstoneLifetime, started, env.Fatal)}
-	who := m.store.identity
+	m := &Member{opts: opts, log: log, store: env.Store.store, closeStore: env.Store.Close, copy: newLocalCopy(opts.TombstoneLifetime, started, env.Fatal)}
+	who := m.store.Identity()
 	m.quorum = &quorum{node: who.Node, instance: who.Instance, self: serverID(who.Node, who.Instance), heartbeat: opts.HeartbeatTimeout, log: log}
-	if err := m.store.goAlone(m.raftConfig(), opts.address()); err != nil {
+	if err := goAlone(m.store, m.raftConfig(), opts.address()); err != nil {
 		return nil, err
 	}
 	if m.lineage, err = loadLineage(m.store); err != nil {
@@ -120,7 +122,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err != nil {
 		return nil, err
 	}
-	if err := m.store.forgetHalfBegun(); err != nil {
+	if err := m.store.ResetUnfinishedBootstrap(); err != nil {
 		return nil, err
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
@@ -147,7 +149,7 @@ func (m *Member) openPort(env Environment) {
 		ln = newDeafListener()
 	}
 	m.port = newPort(ln, m.opts.address(), env.Dial, m.log.Named("port"))
-	m.port.self = func() (string, string) { return m.store.cluster(), string(m.quorum.self) }
+	m.port.self = func() (string, string) { return m.store.ClusterID(), string(m.quorum.self) }
 	m.port.met = func(cluster, server string) {
 		if m.lineage.replaced(cluster) {
 			m.membership.left.note(nodeOf(raft.ServerID(server)))
@@ -170,7 +172,7 @@ func (m *Member) appoint(env Environment, sessions Sessions, initial map[string]
 
 	m.succession = &succession{
 		quorum: q, opts: m.opts, asked: &m.asked, handTo: m.raft.LeadershipTransferToServer, campaign: m.transport.Campaign,
-		lost: m.port.lost, dial: m.port.dial, status: m.peers.askStatus, took: m.store.log.Took, log: m.log,
+		lost: m.port.lost, dial: m.port.dial, status: m.peers.askStatus, took: m.store.Log.Took, log: m.log,
 	}
 	m.membership = &membership{
 		quorum: q, configuration: guardedConfiguration{m.raft, m.transport}, succession: m.succession, applyNothing: m.proposer.applyNothing, reads: m.reads, sessions: sessions,
@@ -184,7 +186,7 @@ func (m *Member) appoint(env Environment, sessions Sessions, initial map[string]
 	m.report = &report{
 		quorum: q, copy: m.copy, reads: m.reads, membership: m.membership, duties: m.duties, upkeep: m.upkeep,
 		store: m.store, opts: m.opts, metrics: env.Metrics, http: env.HTTP, tcp: env.TCP, expiry: env.Expiry, started: started,
-		disk: &diskMonitor{store: m.store, instance: q.instance, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
+		disk: &diskMonitor{store: m.store, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
 	}
 
 	// Dependencies on components that were created later.
@@ -265,7 +267,7 @@ func (m *Member) Close() error {
 		err := future.Error()
 		m.transport.Wait()
 		m.wg.Wait()
-		stopped <- errors.Join(err, m.store.Close())
+		stopped <- errors.Join(err, m.closeStore())
 	}()
 	select {
 	case err := <-stopped:
@@ -280,7 +282,7 @@ func (m *Member) Close() error {
 // the grace period expires.
 func (m *Member) Leave(ctx context.Context) {
 	m.HandOver(ctx)
-	if m.opts.Clustered() && m.membership.departed() == "" && m.store.recovering() == "" {
+	if m.opts.Clustered() && m.membership.departed() == "" && m.store.Identity().Recovering == "" {
 		m.proposer.orphan(ctx)
 	}
 }
@@ -340,10 +342,10 @@ func (m *Member) Remove(ctx context.Context, id string) error { return m.members
 func (m *Member) Snapshot(ctx context.Context) (uint64, error) { return m.upkeep.snapshot(ctx) }
 
 // DataPathLost reports whether the data path was deleted or replaced while this member runs.
-func (m *Member) DataPathLost() bool { return m.store.lost() }
+func (m *Member) DataPathLost() bool { return m.store.Dir.Lost() }
 
 // SnapshotWithoutRoom reports whether the last snapshot did not fit on the disk.
-func (m *Member) SnapshotWithoutRoom() bool { return m.store.full() }
+func (m *Member) SnapshotWithoutRoom() bool { return m.store.Dir.Full() }
 
 // Health returns the readiness checks that must pass before a load balancer sends requests to
 // this member. Lookups are served under weaker conditions; see reads.becomeReady.

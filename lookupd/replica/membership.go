@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/internal/typed"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 const (
@@ -37,7 +38,7 @@ type membership struct {
 	applyNothing  func(context.Context) error // commits an empty entry as the leader
 	peers         *peers
 	greet         func(context.Context, raft.Server) error // returns nil if exactly that instance responds
-	store         *Storage
+	store         *storage.Store
 	lineage       *lineage
 	opts          *Options
 	initial       map[string]string // --initial-cluster: addresses by node ID

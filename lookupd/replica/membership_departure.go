@@ -37,7 +37,7 @@ func (m *membership) departed() string {
 // for a failed member.
 func (m *membership) depart(why string) {
 	m.log.Error("this nsqlookupd is no longer a member of its cluster and rejects nsqds and lookups; stop it, or restart it with an empty --data-path to rejoin",
-		"cluster", m.store.cluster(), "why", why)
+		"cluster", m.store.ClusterID(), "why", why)
 	m.out.Store(&why)
 	m.reads.close()
 	m.sessions.Leave()
@@ -49,7 +49,7 @@ func (m *membership) depart(why string) {
 // doubt polls the other members while the latest configuration omits this instance or no leader
 // is known. It stores the result on disk.
 func (m *membership) doubt(ctx context.Context) {
-	if why, err := m.store.log.Get(departureKey); err == nil && len(why) > 0 {
+	if why, err := m.store.Log.Get(departureKey); err == nil && len(why) > 0 {
 		m.depart(string(why))
 		return
 	}
@@ -69,7 +69,7 @@ func (m *membership) doubt(ctx context.Context) {
 			continue
 		}
 		if why := m.askWhetherOut(ctx); why != "" {
-			if err := m.store.log.Set(departureKey, []byte(why)); err != nil {
+			if err := m.store.Log.Set(departureKey, []byte(why)); err != nil {
 				m.log.Error("cannot record on disk that this member has left the cluster", "err", err)
 			}
 			m.depart(why)
@@ -88,7 +88,7 @@ type successor struct {
 // leftBehind reports whether st comes from a cluster that was recovered from this member's
 // cluster. If so, it records the successor and logs that once.
 func (m *membership) leftBehind(st *peerpb.StatusResponse) bool {
-	if !recoveredFrom(st, m.store.cluster()) {
+	if !recoveredFrom(st, m.store.ClusterID()) {
 		return false
 	}
 	if m.recoveredBy.Swap(&successor{st.Address, time.Now()}) == nil {
@@ -128,12 +128,12 @@ func (m *membership) askWhetherOut(ctx context.Context) string {
 		if err == nil {
 			m.leftBehind(st)
 		}
-		if err != nil || st.LeaderAddress == "" || st.Cluster != m.store.cluster() {
+		if err != nil || st.LeaderAddress == "" || st.Cluster != m.store.ClusterID() {
 			return ""
 		}
 		var resp *peerpb.BelongsResponse
 		err = m.peers.introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
-			resp, err = c.Belongs(ctx, &peerpb.BelongsRequest{Cluster: m.store.cluster(), Server: string(m.quorum.self)})
+			resp, err = c.Belongs(ctx, &peerpb.BelongsRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self)})
 			return err
 		})
 		if err != nil {
@@ -161,8 +161,8 @@ func (m *membership) askWhetherOut(ctx context.Context) string {
 // belongs handles the request of askWhetherOut on the leader. It returns the reason why server id
 // is not a member, or "" if it is one.
 func (m *membership) belongs(ctx context.Context, cluster string, id raft.ServerID) (out string, err error) {
-	if cluster != m.store.cluster() {
-		return "", fmt.Errorf("%w: this is cluster %s, not %q", ErrRejected, m.store.cluster(), cluster)
+	if cluster != m.store.ClusterID() {
+		return "", fmt.Errorf("%w: this is cluster %s, not %q", ErrRejected, m.store.ClusterID(), cluster)
 	}
 	term := m.quorum.raft.CurrentTerm()
 	if !m.quorum.leads() {

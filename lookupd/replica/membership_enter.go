@@ -26,7 +26,7 @@ const (
 // entered reports whether this member has both a Raft configuration and a cluster ID. The
 // configuration alone is not enough: the leader replicates to a new member before the join
 // response arrives, and peers reject a member without the cluster ID.
-func (m *membership) entered() bool { return m.quorum.hasConfiguration() && m.store.cluster() != "" }
+func (m *membership) entered() bool { return m.quorum.hasConfiguration() && m.store.ClusterID() != "" }
 
 // initialKey returns --initial-cluster in a canonical form for comparison.
 func (m *membership) initialKey() string {
@@ -136,7 +136,7 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 				continue
 			}
 			delete(named, addr)
-			own := m.store.cluster()
+			own := m.store.ClusterID()
 			switch {
 			case st.Empty || st.Cluster == own:
 			case m.lineage.replaced(st.Cluster):
@@ -151,8 +151,8 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			sleep(ctx, checkPause)
 		}
 	}
-	if strangers >= need && m.store.former() == "" && ctx.Err() == nil && !m.hearsOfLeader(ctx) {
-		owner := "cluster " + m.store.cluster()
+	if strangers >= need && m.store.Identity().Former == "" && ctx.Err() == nil && !m.hearsOfLeader(ctx) {
+		owner := "cluster " + m.store.ClusterID()
 		if movedFrom != "" {
 			owner += fmt.Sprintf(" (as the member at %s, not %s)", movedFrom, m.opts.address())
 		}
@@ -248,8 +248,8 @@ func (m *membership) form(ctx context.Context, others map[string]*peerpb.StatusR
 		}
 		servers = append(servers, raft.Server{ID: serverID(st.Node, st.Instance), Address: raft.ServerAddress(m.initial[id])})
 	}
-	cluster := m.store.ownCluster()
-	if err := m.store.setCluster(cluster); err != nil {
+	cluster := m.store.ClusterIDOrNew()
+	if err := m.store.SetClusterID(cluster); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
@@ -277,11 +277,11 @@ func (m *membership) acceptForm(req *peerpb.FormRequest) error {
 	case len(m.initial) == 0 || req.Initial != m.initialKey():
 		return fmt.Errorf("%w: this member was started with --initial-cluster %q, not %q", ErrRejected, m.initialKey(), req.Initial)
 	case m.quorum.raft.LastIndex() > 0:
-		return fmt.Errorf("%w: this member already belongs to cluster %s", ErrRejected, m.store.cluster())
+		return fmt.Errorf("%w: this member already belongs to cluster %s", ErrRejected, m.store.ClusterID())
 	case req.Cluster == "":
 		return fmt.Errorf("%w: the request has no cluster ID", ErrRejected)
 	}
-	return m.store.setCluster(req.Cluster)
+	return m.store.SetClusterID(req.Cluster)
 }
 
 // joinVia finds the leader through the member at addr, and asks it to add this node.
@@ -309,7 +309,7 @@ func (m *membership) joinVia(ctx context.Context, addr string) error {
 	if err := m.lineage.merge(ctx, st.Lineage); err != nil {
 		return err
 	}
-	return m.store.setCluster(resp.Cluster)
+	return m.store.SetClusterID(resp.Cluster)
 }
 
 // A refusedJoin is a join error from the leader at via. Its text omits the gRPC prefix.

@@ -92,10 +92,10 @@ func (m *membership) unsuitable(st *peerpb.StatusResponse) string {
 		member = member || s.ID == id
 	}
 	switch {
-	case member && st.Cluster == m.store.cluster():
+	case member && st.Cluster == m.store.ClusterID():
 		return fmt.Sprintf("%s: %s is already a member", refusedMember, st.Node)
-	case st.Cluster != "" && st.Cluster != m.store.cluster():
-		return fmt.Sprintf("%s: %s belongs to cluster %s, not to %s", refusedForeign, st.Node, st.Cluster, m.store.cluster())
+	case st.Cluster != "" && st.Cluster != m.store.ClusterID():
+		return fmt.Sprintf("%s: %s belongs to cluster %s, not to %s", refusedForeign, st.Node, st.Cluster, m.store.ClusterID())
 	case !st.Empty && !member:
 		return fmt.Sprintf("%s: %s has data from an earlier membership; restart it with an empty --data-path", refusedUsed, st.Node)
 	case !st.Waiting:
@@ -116,7 +116,7 @@ func (m *membership) acceptInvite(ctx context.Context, req *peerpb.InviteRequest
 	if err := m.joinVia(ctx, req.Via); err != nil {
 		return fromStatus(err)
 	}
-	m.log.Info("joined the cluster", "cluster", m.store.cluster(), "by", req.Via)
+	m.log.Info("joined the cluster", "cluster", m.store.ClusterID(), "by", req.Via)
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // waiting makes n4 and later nodes wait to be taken in.
@@ -130,7 +131,7 @@ func TestNobodyIsTakenInWithoutALeader(t *testing.T) {
 		if _, _, err := last.Add(t.Context(), "n4:4162"); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("got %v, want ErrNotLeader", err)
 		}
-		if c.nodes["n4"].store.cluster() != "" {
+		if c.nodes["n4"].store.ClusterID() != "" {
 			t.Error("n4 is part of the cluster all the same")
 		}
 	})
@@ -140,9 +141,9 @@ func TestNobodyIsTakenInWithoutALeader(t *testing.T) {
 func TestWaitingNodeThatMissedTheAnswerAsksWhomItKnows(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.waiting()
-		store := MemoryStorage("n4")
-		save := store.saveIdentity
-		store.saveIdentity = func(identity) error { return errors.New("killed first") }
+		store := storage.Memory("n4")
+		save := hooks(store).saveIdentity
+		hooks(store).saveIdentity = func(storage.Identity) error { return errors.New("killed first") }
 		c.nodes["n4"] = &testNode{id: "n4", store: store}
 		n4 := c.start("n4")
 		if _, refusal, err := c.followers()[0].Add(t.Context(), "n4:4162"); refusal != "" || !errors.Is(err, ErrUnknown) {
@@ -150,11 +151,11 @@ func TestWaitingNodeThatMissedTheAnswerAsksWhomItKnows(t *testing.T) {
 		}
 		c.eventually(5*time.Second, "n4 hears of its cluster", n4.quorum.hasConfiguration)
 		c.kill("n4")
-		store.saveIdentity = save
+		hooks(store).saveIdentity = save
 		n4 = c.start("n4")
 		c.votes(n4)
-		if n4.store.cluster() != c.leader().store.cluster() {
-			t.Errorf("n4 says it is of cluster %q, the leader %q", n4.store.cluster(), c.leader().store.cluster())
+		if n4.store.ClusterID() != c.leader().store.ClusterID() {
+			t.Errorf("n4 says it is of cluster %q, the leader %q", n4.store.ClusterID(), c.leader().store.ClusterID())
 		}
 	})
 }

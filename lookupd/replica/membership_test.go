@@ -16,12 +16,13 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // membership returns that of n1, which belongs to cluster c1. Nobody answers it by name.
 func (f *fakeRaft) membership() *membership {
-	store := MemoryStorage("n1")
-	store.identity.Cluster = "c1"
+	store := storage.Memory("n1")
+	setIdentity(store, func(id *storage.Identity) { id.Cluster = "c1" })
 	opts := DefaultOptions()
 	opts.RaftAdvertise = "n1:4162"
 	return &membership{
@@ -129,8 +130,8 @@ func TestNewNodeJoinsCatchesUpAndVotes(t *testing.T) {
 			return ok && n4.reads.ready.Load()
 		})
 		c.seen(time.Second, "orders", "nsqd")
-		if n4.store.cluster() != c.leader().store.cluster() {
-			t.Errorf("n4 says it is of cluster %q, the leader %q", n4.store.cluster(), c.leader().store.cluster())
+		if n4.store.ClusterID() != c.leader().store.ClusterID() {
+			t.Errorf("n4 says it is of cluster %q, the leader %q", n4.store.ClusterID(), c.leader().store.ClusterID())
 		}
 		c.register(c.connect(n4, "other"), "orders", "")
 		c.seen(time.Second, "orders", "nsqd other")
@@ -142,9 +143,9 @@ func TestNewNodeJoinsCatchesUpAndVotes(t *testing.T) {
 func TestJoinerThatMissedTheAnswerAsksAgain(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.joining("n1")
-		store := MemoryStorage("n4")
-		save, full := store.saveIdentity, time.Now().Add(2*time.Second)
-		store.saveIdentity = func(id identity) error {
+		store := storage.Memory("n4")
+		save, full := hooks(store).saveIdentity, time.Now().Add(2*time.Second)
+		hooks(store).saveIdentity = func(id storage.Identity) error {
 			if time.Now().Before(full) {
 				return errors.New("no space left")
 			}
@@ -153,7 +154,7 @@ func TestJoinerThatMissedTheAnswerAsksAgain(t *testing.T) {
 		c.nodes["n4"] = &testNode{id: "n4", store: store}
 		n4 := c.start("n4")
 		c.eventually(20*time.Second, "n4 is ready and knows its cluster", func() bool {
-			return n4.reads.ready.Load() && n4.store.cluster() == c.nodes["n1"].store.cluster()
+			return n4.reads.ready.Load() && n4.store.ClusterID() == c.nodes["n1"].store.ClusterID()
 		})
 		c.register(c.connect(n4, "nsqd"), "orders", "")
 	})
@@ -162,17 +163,17 @@ func TestJoinerThatMissedTheAnswerAsksAgain(t *testing.T) {
 func TestJoinerKilledBeforeItHadTheAnswerAsksAgain(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.joining("n1")
-		store := MemoryStorage("n4")
-		save := store.saveIdentity
-		store.saveIdentity = func(identity) error { return errors.New("killed first") }
+		store := storage.Memory("n4")
+		save := hooks(store).saveIdentity
+		hooks(store).saveIdentity = func(storage.Identity) error { return errors.New("killed first") }
 		c.nodes["n4"] = &testNode{id: "n4", store: store}
 		n4 := c.start("n4")
 		c.eventually(5*time.Second, "n4 hears of its cluster", n4.quorum.hasConfiguration)
 		c.kill("n4")
-		store.saveIdentity = save
+		hooks(store).saveIdentity = save
 		c.start("n4")
 		c.eventually(20*time.Second, "n4 is ready and knows its cluster", func() bool {
-			return n4.reads.ready.Load() && n4.store.cluster() == c.nodes["n1"].store.cluster()
+			return n4.reads.ready.Load() && n4.store.ClusterID() == c.nodes["n1"].store.ClusterID()
 		})
 	})
 }
@@ -227,14 +228,14 @@ func TestJoinDoesNotReplaceAMemberThatTheLeaderHears(t *testing.T) {
 func TestFormIsRefusedByWhoBelongsToACluster(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
-		before := n.store.cluster()
+		before := n.store.ClusterID()
 		for _, initial := range []string{n.membership.initialKey(), "n1=elsewhere:4162", ""} {
 			if err := n.membership.acceptForm(&peerpb.FormRequest{Cluster: "another", Initial: initial}); !errors.Is(err, ErrRejected) {
 				t.Errorf("initial %q: got %v, want ErrRejected", initial, err)
 			}
 		}
-		if n.store.cluster() != before {
-			t.Errorf("cluster is %q now, was %q", n.store.cluster(), before)
+		if n.store.ClusterID() != before {
+			t.Errorf("cluster is %q now, was %q", n.store.ClusterID(), before)
 		}
 	})
 }
@@ -367,7 +368,7 @@ func TestDataOfAnotherClusterEndsTheNode(t *testing.T) {
 }
 
 func TestStrangerAmongTheNamedEndsNobodyElse(t *testing.T) {
-	var foreign *Storage
+	var foreign *storage.Store
 	inCluster(t, 3, func(t *testing.T, c *testCluster) { foreign = c.nodes["n2"].store })
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))

@@ -29,7 +29,7 @@ var maxEntries = map[string]int{"lan": 64, "wan": 256}
 // bootstraps a single-member cluster.
 func (m *Member) openRaft(env Environment, only bool) error {
 	stream := &raftStream{m.port.raft, &m.quorum.book}
-	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.log, newCalmLogger(m.log.Named("raft-net")))
+	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.Log, newCalmLogger(m.log.Named("raft-net")))
 	cfg := m.raftConfig()
 	m.transport.ExtendLease(cfg.LeaderLeaseTimeout)
 	if only {
@@ -37,23 +37,23 @@ func (m *Member) openRaft(env Environment, only bool) error {
 			return err
 		}
 	}
-	cache, err := raft.NewLogCache(logCache, m.store.log)
+	cache, err := raft.NewLogCache(logCache, m.store.Log)
 	if err != nil {
 		return err
 	}
-	m.logs = &raftLog{LogCache: cache, applied: func() uint64 { return m.copy.view().Index() }, fatal: env.Fatal, path: m.opts.DataPath, snapshots: m.store.snapshots}
+	m.logs = &raftLog{LogCache: cache, applied: func() uint64 { return m.copy.view().Index() }, fatal: env.Fatal, path: m.opts.DataPath, snapshots: m.store.Snapshots}
 	if m.opts.Clustered() { // a standalone member has no followers to catch up
 		m.logs.trailing.Store(trailingLogs)
 	}
 	m.transport.CheckSnapshots(func(offered *raft.InstallSnapshotRequest) error {
-		return errors.Join(m.logs.offer(offered), m.store.makeRoom(offered.Size))
+		return errors.Join(m.logs.offer(offered), m.store.Dir.CheckSpace(offered.Size))
 	})
 	machine := m.copy.marked(m.store, m.logs, env.Metrics.Snapshot)
-	m.store.log.SealVote()
+	m.store.Log.SealVote()
 	if err := m.detectMove(machine); err != nil {
 		return err
 	}
-	m.raft, err = raft.NewRaft(cfg, machine, m.logs, m.store.log.Stable(m.ctx.Done(), m.log), m.store.snapshots, m.transport)
+	m.raft, err = raft.NewRaft(cfg, machine, m.logs, m.store.Log.Stable(m.ctx.Done(), m.log), m.store.Snapshots, m.transport)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
@@ -89,14 +89,14 @@ func (m *Member) raftConfig() *raft.Config {
 
 // bootstrap creates a single-member cluster unless Raft state already exists.
 func (m *Member) bootstrap(cfg *raft.Config) error {
-	if exists, err := raft.HasExistingState(m.store.log, m.store.log, m.store.snapshots); exists || err != nil {
+	if exists, err := raft.HasExistingState(m.store.Log, m.store.Log, m.store.Snapshots); exists || err != nil {
 		return err
 	}
-	if err := m.store.setCluster(m.store.ownCluster()); err != nil {
+	if err := m.store.SetClusterID(m.store.ClusterIDOrNew()); err != nil {
 		return err
 	}
 	alone := raft.Configuration{Servers: []raft.Server{{ID: m.quorum.self, Address: raft.ServerAddress(m.opts.address())}}}
-	if err := raft.BootstrapCluster(cfg, m.store.log, m.store.log, m.store.snapshots, m.transport, alone); err != nil {
+	if err := raft.BootstrapCluster(cfg, m.store.Log, m.store.Log, m.store.Snapshots, m.transport, alone); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 	return nil

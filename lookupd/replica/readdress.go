@@ -36,10 +36,10 @@ func findServer(servers []raft.Server, id raft.ServerID) (raft.Server, bool) {
 // detectMove imposes the quarantine if the stored configuration has another address for this
 // member. It must be called before Raft starts.
 func (m *Member) detectMove(machine raft.FSM) error {
-	if exists, err := raft.HasExistingState(m.store.log, m.store.log, m.store.snapshots); !exists || err != nil {
+	if exists, err := raft.HasExistingState(m.store.Log, m.store.Log, m.store.Snapshots); !exists || err != nil {
 		return err
 	}
-	configuration, err := raft.GetConfiguration(m.raftConfig(), machine, m.logs, m.store.log.Stable(m.ctx.Done(), m.log), m.store.snapshots, m.transport)
+	configuration, err := raft.GetConfiguration(m.raftConfig(), machine, m.logs, m.store.Log.Stable(m.ctx.Done(), m.log), m.store.Snapshots, m.transport)
 	if err != nil {
 		return fmt.Errorf("read the Raft configuration: %w", err)
 	}
@@ -113,7 +113,7 @@ func (m *membership) survey(ctx context.Context, addresses []string, req *peerpb
 func (m *membership) findMembers(ctx context.Context) map[raft.ServerID]*peerpb.StatusResponse {
 	found := make(map[raft.ServerID]*peerpb.StatusResponse)
 	for _, st := range m.survey(ctx, m.knownAddresses(), &peerpb.StatusRequest{}) {
-		if st.Cluster == m.store.cluster() && st.Out == "" {
+		if st.Cluster == m.store.ClusterID() && st.Out == "" {
 			found[serverID(st.Node, st.Instance)] = st
 		}
 	}
@@ -153,7 +153,7 @@ func (m *membership) announceToLeader(ctx context.Context, leader string) error 
 	defer cancel()
 	return m.peers.introduce(ctx, leader, func(c peerpb.IntroductionClient) error {
 		// Join would add a removed member again.
-		belongs, err := c.Belongs(ctx, &peerpb.BelongsRequest{Cluster: m.store.cluster(), Server: string(m.quorum.self)})
+		belongs, err := c.Belongs(ctx, &peerpb.BelongsRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self)})
 		if err != nil {
 			return fromStatus(err)
 		}
@@ -173,7 +173,7 @@ func (m *membership) exchangeAddresses(ctx context.Context, peer raft.ServerID, 
 		return err
 	}
 	return m.peers.introduce(ctx, address, func(c peerpb.IntroductionClient) error {
-		_, err := c.Relocate(ctx, &peerpb.RelocateRequest{Cluster: m.store.cluster(), Server: string(m.quorum.self), Address: m.opts.address()})
+		_, err := c.Relocate(ctx, &peerpb.RelocateRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self), Address: m.opts.address()})
 		return fromStatus(err)
 	})
 }
@@ -199,7 +199,7 @@ func (m *membership) acceptMove(ctx context.Context, id raft.ServerID, address s
 		if err := ctx.Err(); err != nil {
 			return err // the check of the old address was cut short
 		}
-		m.store.log.SealVote()
+		m.store.Log.SealVote()
 		m.log.Info("accepted the new address of a member", "node", nodeOf(id), "before", string(old), "now", address)
 	}
 	m.quorum.book.note(s, raft.ServerAddress(address))

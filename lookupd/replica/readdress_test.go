@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // movedTo has members come back at other ports than their 4162.
@@ -83,9 +84,11 @@ func TestACopyExits(t *testing.T) {
 		if err := c.start("n2").membership.acceptMove(t.Context(), original.quorum.self, "copy:4162"); !errors.Is(err, ErrRejected) {
 			t.Errorf("n2 answers the copy with %v, want ErrRejected", err)
 		}
-		store, first := MemoryStorage("n1"), new(raft.Log)
-		store.identity.Instance, store.identity.Cluster = original.quorum.instance, original.store.cluster()
-		if err := errors.Join(original.store.log.GetLog(1, first), store.log.StoreLog(first)); err != nil {
+		store, first := storage.Memory("n1"), new(raft.Log)
+		setIdentity(store, func(id *storage.Identity) {
+			id.Instance, id.Cluster = original.quorum.instance, original.store.ClusterID()
+		})
+		if err := errors.Join(original.store.Log.GetLog(1, first), store.Log.StoreLog(first)); err != nil {
 			t.Fatal(err)
 		}
 		c.nodes["copy"] = &testNode{id: "copy", store: store}

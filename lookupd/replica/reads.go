@@ -12,6 +12,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/internal/defect"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 const (
@@ -30,7 +31,7 @@ type reads struct {
 	// Read-only.
 	quorum   *quorum
 	copy     *localCopy
-	store    *Storage
+	store    *storage.Store
 	acked    func() uint64 // highest index of a write that this member has acknowledged
 	departed func() string // see membership.departed
 	patience time.Duration // --serve-stale-after
@@ -48,7 +49,7 @@ type reads struct {
 // readable implements Registry.Readable.
 func (r *reads) readable(ctx context.Context) (*fsm.View, error) {
 	if !r.ready.Load() && !(defect.Seeded && defect.On(defect.ServeUnready)) {
-		if r.departed() != "" || r.store.cluster() == "" {
+		if r.departed() != "" || r.store.ClusterID() == "" {
 			return nil, ErrNotReady
 		}
 		return r.copy.view(), ErrNotReady

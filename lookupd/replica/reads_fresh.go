@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // freshness implements Registry.Freshness.
@@ -82,7 +84,7 @@ func (r *reads) becomeReady(ctx context.Context) {
 				caughtUp = time.Now()
 			}
 			if current && (r.settled() || time.Since(caughtUp) >= maxSettleWait) {
-				if err := r.store.changeIdentity(func(id *identity) { id.WasReady = true }); err != nil {
+				if err := r.store.ChangeIdentity(func(id *storage.Identity) { id.WasReady = true }); err != nil {
 					r.log.Error("cannot record on disk that this member has been ready", "err", err)
 				}
 				r.log.Info("ready", "index", r.copy.view().Index(), "after", time.Since(r.started).Round(time.Millisecond))
@@ -102,7 +104,7 @@ func (r *reads) becomeReady(ctx context.Context) {
 		case <-patience.C:
 			switch {
 			case !r.quorum.hasConfiguration(), r.departed() != "": // enter or doubt logs the reason
-			case !r.store.wasReady():
+			case !r.store.Identity().WasReady:
 				r.log.Warn("no leader yet; rejecting lookups because this member has never caught up with the cluster")
 			default:
 				r.log.Warn("no leader yet; serving lookups from the registry stored on disk, marked as stale", "index", r.copy.view().Index())

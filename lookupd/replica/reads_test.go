@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // newReads returns reads of n1, whose copy is empty.
 func (f *fakeRaft) reads() *reads {
 	return &reads{
-		quorum: f.quorum(), copy: newLocalCopy(time.Minute, time.Now(), nil), store: MemoryStorage("n1"),
+		quorum: f.quorum(), copy: newLocalCopy(time.Minute, time.Now(), nil), store: storage.Memory("n1"),
 		acked: func() uint64 { return 0 }, departed: func() string { return "" }, patience: 10 * time.Second, started: time.Now(), log: hclog.NewNullLogger(),
 	}
 }
@@ -99,7 +101,7 @@ func TestWhatTheDiskHoldsIsServedAfterAWhileWithoutALeader(t *testing.T) {
 			f := newFakeRaft()
 			f.state, f.leader = 0, ""
 			r := f.reads()
-			r.store.identity.WasReady = wasReady
+			setIdentity(r.store, func(id *storage.Identity) { id.WasReady = wasReady })
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			go r.becomeReady(ctx)
@@ -121,7 +123,7 @@ func TestStaleReadsWaitOnlyForAWorkingLeader(t *testing.T) {
 			f := newFakeRaft()
 			f.state, f.leader = 0, "n2/b"
 			r := f.reads()
-			r.store.identity.WasReady = true
+			setIdentity(r.store, func(id *storage.Identity) { id.WasReady = true })
 			go r.becomeReady(t.Context())
 			for range 11 {
 				if working {
@@ -145,7 +147,7 @@ func TestStartingMemberReturnsItsStoredState(t *testing.T) {
 		}
 	}
 	want("not joined", false)
-	r.store.setCluster("c")
+	r.store.SetClusterID("c")
 	want("starting", true)
 	r.departed = func() string { return removedByRequest }
 	want("removed", false)

@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // After permanent quorum loss, the cluster can neither elect a leader nor add members. An
@@ -54,7 +55,7 @@ func (m *membership) recover(ctx context.Context) error {
 			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: %s has a newer log (index %d, term %d) than this member (index %d, term %d); recover from that member instead", st.Node, st.LastLogIndex, st.LastLogTerm, own.index, own.term))
 		}
 	}
-	if err := m.makeRoomAlone(); errors.Is(err, errNoRoom) {
+	if err := m.makeRoomAlone(); errors.Is(err, storage.ErrNoSpace) {
 		return Conflict("NO_ROOM: " + err.Error())
 	} else if err != nil {
 		return err
@@ -67,15 +68,15 @@ func (m *membership) recover(ctx context.Context) error {
 		m.claim.drop()
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + rival + " received a recovery request at the same time; retry on only one of the two members")
 	}
-	err := m.lineage.merge(ctx, &peerpb.Lineage{Clusters: []string{m.store.cluster()}, Addresses: m.knownAddresses()})
+	err := m.lineage.merge(ctx, &peerpb.Lineage{Clusters: []string{m.store.ClusterID()}, Addresses: m.knownAddresses()})
 	if err == nil {
-		err = m.store.changeIdentity(func(id *identity) { id.Recovering = randomID(16) })
+		err = m.store.ChangeIdentity(func(id *storage.Identity) { id.Recovering = storage.RandomID(16) })
 	}
 	if err != nil {
 		m.claim.drop()
 		return err
 	}
-	m.log.Warn("forcing a new single-member cluster on request: the quorum is lost", "cluster", m.store.cluster(), "entry", own.index)
+	m.log.Warn("forcing a new single-member cluster on request: the quorum is lost", "cluster", m.store.ClusterID(), "entry", own.index)
 	m.fatal(ErrRestart)
 	return nil
 }
@@ -92,7 +93,7 @@ func (m *membership) electorate(answers []*peerpb.StatusResponse) int {
 	return max(withSelf, len(answers))
 }
 
-// makeRoomAlone returns errNoRoom unless the disk has space for the snapshot that goAlone writes,
+// makeRoomAlone returns storage.ErrNoSpace unless the disk has space for the snapshot that goAlone writes,
 // which covers the whole log. Without this check the recovery would fail during the restart, when
 // the member no longer serves requests.
 func (m *membership) makeRoomAlone() error {
@@ -102,12 +103,12 @@ func (m *membership) makeRoomAlone() error {
 	}
 	for index := view.Index() + 1; index <= m.quorum.raft.LastIndex(); index++ {
 		var entry raft.Log
-		if err := m.store.log.GetLog(index, &entry); err != nil {
+		if err := m.store.Log.GetLog(index, &entry); err != nil {
 			return fmt.Errorf("read entry %d: %w", index, err)
 		}
 		size += sizeSink(len(entry.Data))
 	}
-	return m.store.makeRoom(int64(size))
+	return m.store.Dir.CheckSpace(int64(size))
 }
 
 // A claim is the exclusive right to force a new cluster. The survivor that takes it notifies the
@@ -216,7 +217,7 @@ func (m *membership) askVoters(ctx context.Context, req *peerpb.StatusRequest) (
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			switch own := m.store.cluster(); {
+			switch own := m.store.ClusterID(); {
 			case recoveredFrom(st, own):
 				successor = string(s.Address)
 			case serverID(st.Node, st.Instance) == s.ID && st.Cluster == own && st.Out == "":
@@ -230,8 +231,8 @@ func (m *membership) askVoters(ctx context.Context, req *peerpb.StatusRequest) (
 
 // goAlone converts the stored state to a new single-member cluster, if Recover has scheduled
 // that. After an interruption at any point, the next start repeats it.
-func (s *Storage) goAlone(cfg *raft.Config, address string) (err error) {
-	if s.recovering() == "" {
+func goAlone(s *storage.Store, cfg *raft.Config, address string) (err error) {
+	if s.Identity().Recovering == "" {
 		return nil
 	}
 	var unreadable error // for an entry that raft.RecoverCluster would not report
@@ -243,27 +244,13 @@ func (s *Storage) goAlone(cfg *raft.Config, address string) (err error) {
 		}
 	}()
 	machine := fsm.NewMachine(fsm.New(), fsm.Hooks{Verify: verify, Fatal: func(err error) {
-		unreadable = unusable("a Raft log entry", err)
+		unreadable = storage.Unusable("a Raft log entry", err)
 		panic(unreadable)
 	}})
 	alone := raft.Configuration{Servers: []raft.Server{{ID: cfg.LocalID, Address: raft.ServerAddress(address)}}}
 	_, nobody := raft.NewInmemTransport("") // the in-memory snapshot store requires a transport
-	if err := raft.RecoverCluster(cfg, machine, s.log, s.log, s.snapshots, nobody, alone); err != nil {
+	if err := raft.RecoverCluster(cfg, machine, s.Log, s.Log, s.Snapshots, nobody, alone); err != nil {
 		return fmt.Errorf("force a new single-member cluster: %w", err)
 	}
-	return s.changeIdentity(func(id *identity) { id.Former, id.Cluster, id.Recovering = id.Cluster, id.Recovering, "" })
-}
-
-// recovering returns the ID of the new cluster if a recovery is scheduled, and otherwise "".
-func (s *Storage) recovering() string {
-	s.identityMu.Lock()
-	defer s.identityMu.Unlock()
-	return s.identity.Recovering
-}
-
-// former returns the ID of the cluster that this member's cluster was recovered from, or "".
-func (s *Storage) former() string {
-	s.identityMu.Lock()
-	defer s.identityMu.Unlock()
-	return s.identity.Former
+	return s.ChangeIdentity(func(id *storage.Identity) { id.Former, id.Cluster, id.Recovering = id.Cluster, id.Recovering, "" })
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // recoverAs has a survivor go on alone, as its process does.
@@ -28,7 +29,7 @@ func (c *testCluster) recoverAs(id string) *testNode {
 func (c *testCluster) wantConflict(n *testNode, begin string) {
 	c.t.Helper()
 	err := n.Recover(c.t.Context())
-	if !errors.As(err, new(Conflict)) || !strings.HasPrefix(err.Error(), begin) || n.store.identity.Recovering != "" {
+	if !errors.As(err, new(Conflict)) || !strings.HasPrefix(err.Error(), begin) || n.store.Identity().Recovering != "" {
 		c.t.Errorf("recover by %s: %v, want %s", n.id, err, begin)
 	}
 }
@@ -41,26 +42,26 @@ func TestRecoverAndJoinAgain(t *testing.T) {
 		c.must(leader.do(t.Context(), fsm.CreateChannel("orders", "billing")))
 		c.wantConflict(leader, "QUORUM_LIVES")
 		last, lost := c.followers()[0], c.followers()[1]
-		old := last.store.cluster()
+		old := last.store.ClusterID()
 		c.kill(leader.id)
 		c.kill(lost.id)
 		time.Sleep(10 * time.Second)
 
-		room := last.store.makeRoom
-		last.store.makeRoom = func(size int64) error {
+		room := hooks(last.store).checkSpace
+		hooks(last.store).checkSpace = func(size int64) error {
 			if size < 100 {
 				t.Errorf("room for %d bytes is made", size)
 			}
-			return errNoRoom
+			return storage.ErrNoSpace
 		}
 		c.wantConflict(last, "NO_ROOM: not enough disk space for a snapshot")
 		if last.View().Topic("orders") == nil || len(last.failed) > 0 {
 			t.Error("it does not go on")
 		}
-		last.store.makeRoom = room
+		hooks(last.store).checkSpace = room
 
-		save := last.store.saveIdentity
-		last.store.saveIdentity = func(id identity) error {
+		save := hooks(last.store).saveIdentity
+		hooks(last.store).saveIdentity = func(id storage.Identity) error {
 			if id.Recovering == "" {
 				return errors.New("the power fails")
 			}
@@ -71,15 +72,15 @@ func TestRecoverAndJoinAgain(t *testing.T) {
 		}
 		<-last.failed
 		c.kill(last.id)
-		if err := last.store.goAlone(last.raftConfig(), last.opts.address()); err == nil {
+		if err := goAlone(last.store, last.raftConfig(), last.opts.address()); err == nil {
 			t.Fatal("it was not interrupted")
 		}
-		last.store.saveIdentity = save
+		hooks(last.store).saveIdentity = save
 
 		n := c.start(last.id)
 		c.eventually(10*time.Second, "it leads", func() bool { return n.whole(1) })
-		if n.store.cluster() == old || n.store.former() != old {
-			t.Errorf("it belongs to %s, formerly %s; the lost cluster is %s", n.store.cluster(), n.store.former(), old)
+		if n.store.ClusterID() == old || n.store.Identity().Former != old {
+			t.Errorf("it belongs to %s, formerly %s; the lost cluster is %s", n.store.ClusterID(), n.store.Identity().Former, old)
 		}
 		c.must(n.do(t.Context(), fsm.CreateTopic("later")))
 		for _, id := range []string{leader.id, lost.id} {

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"nsqraft/internal/defect"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // An applied entry is committed, and Raft never reverts it. An operator can, by restoring old
@@ -22,7 +23,7 @@ const (
 	// oldCopy is the cause given in the error messages.
 	oldCopy = "an old copy of a data directory was restored on this member or on the others"
 	// emptyTheFew is the remedy. A majority must keep its data, or no leader could be elected.
-	emptyTheFew = startEmpty + "; however, if a majority of the members exit with this error, keep their data: stop the members that are still running, restart the majority, then start the stopped members with empty data directories"
+	emptyTheFew = storage.StartEmpty + "; however, if a majority of the members exit with this error, keep their data: stop the members that are still running, restart the majority, then start the stopped members with empty data directories"
 )
 
 // unchecked reports whether these checks are disabled for a seeded defect, which nsqdrill must

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // onFiles gives each node of the cluster a data folder of its own, by node.
@@ -13,7 +15,7 @@ func (c *testCluster) onFiles() (folders map[string]string) {
 	for _, id := range c.ids {
 		folders[id] = c.t.TempDir()
 	}
-	c.disk = func(id string) *Storage { return mustOpenStorage(c.t, folders[id], id) }
+	c.disk = func(id string) *storage.Store { return mustOpenStorage(c.t, folders[id], id) }
 	return folders
 }
 
@@ -127,11 +129,11 @@ func TestSnapshotReplacesTheLog(t *testing.T) {
 		leader.snapshotAlone(t)
 		c.start(old.id)
 		c.eventually(20*time.Second, "%s is back", func() bool { return old.reads.ready.Load() && old.View().Hash() == leader.View().Hash() }, old.id)
-		snapshots, err := old.store.snapshots.List()
+		snapshots, err := old.store.Snapshots.List()
 		if err != nil || len(snapshots) == 0 {
 			t.Fatalf("the test is void: %s got no snapshot: %v", old.id, err)
 		}
-		if first, err := old.store.log.FirstIndex(); err != nil || first != 0 && first <= snapshots[0].Index {
+		if first, err := old.store.Log.FirstIndex(); err != nil || first != 0 && first <= snapshots[0].Index {
 			t.Errorf("the log still has entry %d, and the snapshot that replaced it is of %d: %v", first, snapshots[0].Index, err)
 		}
 	})

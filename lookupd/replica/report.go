@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/internal/version"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // A report produces the status of this member and of the cluster.
@@ -23,7 +24,7 @@ type report struct {
 	duties     *duties
 	upkeep     *upkeep
 	disk       *diskMonitor
-	store      *Storage
+	store      *storage.Store
 	opts       *Options
 	metrics    *Metrics
 	http, tcp  string       // addresses for HTTP clients and for nsqds
@@ -38,7 +39,7 @@ func (r *report) status() *peerpb.StatusResponse {
 	counts := v.Counts()
 	addr, leader := r.quorum.raft.LeaderWithID()
 	st := &peerpb.StatusResponse{
-		Cluster: r.store.cluster(), Former: r.store.former(), Node: r.quorum.node, Instance: r.quorum.instance,
+		Cluster: r.store.ClusterID(), Former: r.store.Identity().Former, Node: r.quorum.node, Instance: r.quorum.instance,
 		Address: r.opts.address(), HttpAddress: r.http, TcpAddress: r.tcp, Version: version.Version,
 		Empty: r.quorum.raft.LastIndex() == 0, Initial: r.membership.initialKey(), Waiting: r.membership.waiting(), Out: r.membership.departed(),
 		Leader: string(leader), LeaderAddress: string(addr),
@@ -51,7 +52,7 @@ func (r *report) status() *peerpb.StatusResponse {
 		Registrations: int64(counts.Registrations), Topics: int64(counts.Topics), Producers: int64(counts.Producers),
 	}
 	if used := r.upkeep.used.Load(); used != nil {
-		st.DataBytes, st.DiskFreeBytes = used.data, used.free
+		st.DataBytes, st.DiskFreeBytes = used.Data, used.Free
 	}
 	if r.expiry != nil {
 		st.CertificateExpires = r.expiry()

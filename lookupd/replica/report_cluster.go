@@ -34,10 +34,10 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	own := r.status()
 	v, now := r.copy.view(), time.Now()
 	st := &cluster.Status{
-		ClusterID: r.store.cluster(), NodeID: r.quorum.node, Instance: r.quorum.instance,
+		ClusterID: r.store.ClusterID(), NodeID: r.quorum.node, Instance: r.quorum.instance,
 		Role: strings.ToLower(own.Role), Leader: nodeOf(leader), Term: own.Term, Ready: own.Ready,
 		CommitIndex: own.CommitIndex, AppliedIndex: own.AppliedIndex, LastLogIndex: own.LastLogIndex, LastLogTerm: own.LastLogTerm,
-		RegistryHash: hashText(own.Hash), Members: []*cluster.Member{}, DataPathLost: r.store.lost(),
+		RegistryHash: hashText(own.Hash), Members: []*cluster.Member{}, DataPathLost: r.store.Dir.Lost(),
 		Namesakes: findNamesakes(v), Orphans: orphans(v), Strays: strays(v, now), Absent: stillAbsent(v, now), Lost: losses(v, now),
 	}
 	st.Taken, st.Returned = taken(v, now)

@@ -76,7 +76,7 @@ func (r *report) stats() Stats {
 		FollowerLag: make(map[string]uint64),
 	}
 	if used := r.upkeep.used.Load(); used != nil {
-		st.DataBytes, st.DiskFreeBytes = used.data, used.free
+		st.DataBytes, st.DiskFreeBytes = used.Data, used.Free
 	}
 	for _, s := range r.quorum.servers() {
 		if s.Suffrage == raft.Voter {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/fsm"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 func TestSnapshotOnRequest(t *testing.T) {
@@ -29,7 +30,7 @@ func TestSnapshotOnRequest(t *testing.T) {
 			return index
 		}
 		first := snapshot()
-		if held, err := n.store.snapshots.List(); err != nil || len(held) == 0 || held[0].Index != first {
+		if held, err := n.store.Snapshots.List(); err != nil || len(held) == 0 || held[0].Index != first {
 			t.Errorf("snapshots %v, %v; want one at %d", held, err, first)
 		}
 		if again := snapshot(); again < first {
@@ -91,15 +92,15 @@ func TestClusterTellsOfDiskAndFsync(t *testing.T) {
 	c := newTestCluster(t, 1)
 	m := NewMetrics()
 	folder := filepath.Join(t.TempDir(), "n1")
-	s, err := OpenStorage(folder, "n1", func(err error) { t.Error(err) }, m.Fsync, hclog.NewNullLogger())
+	s, err := storage.Open(LogStoreWAL, folder, "n1", func(err error) { t.Error(err) }, m.Fsync, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
-	used, err := s.usage()
-	if err != nil || used.data < 1 || used.free < 1 {
+	used, err := s.Dir.Usage()
+	if err != nil || used.Data < 1 || used.Free < 1 {
 		t.Errorf("an empty folder: %+v, %v", used, err)
 	}
-	n, err := Open(c.options("n1"), Environment{Store: s, Metrics: m, Fatal: func(err error) { t.Error(err) }}, new(heldSessions), testLogger("n1"))
+	n, err := Open(c.options("n1"), Environment{Store: newStorage(s), Metrics: m, Fatal: func(err error) { t.Error(err) }}, new(heldSessions), testLogger("n1"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -109,11 +109,11 @@ func (s *introductionService) Join(ctx context.Context, req *peerpb.JoinRequest)
 	if err := s.membership.acceptJoin(ctx, req); err != nil {
 		return nil, toStatus(err)
 	}
-	return &peerpb.JoinResponse{Cluster: s.membership.store.cluster()}, nil
+	return &peerpb.JoinResponse{Cluster: s.membership.store.ClusterID()}, nil
 }
 
 func (s *introductionService) Relocate(ctx context.Context, req *peerpb.RelocateRequest) (*peerpb.RelocateResponse, error) {
-	if own := s.membership.store.cluster(); req.Cluster != own {
+	if own := s.membership.store.ClusterID(); req.Cluster != own {
 		return nil, toStatus(fmt.Errorf("%w: this is cluster %s, not %q", ErrRejected, own, req.Cluster))
 	}
 	if err := s.membership.acceptMove(ctx, raft.ServerID(req.Server), req.Address); err != nil {

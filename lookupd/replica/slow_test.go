@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // A world is slow in one way.
@@ -40,13 +41,13 @@ func TestSlowWorlds(t *testing.T) {
 				timings := timings[w.timing]
 				o.RaftTiming, o.HeartbeatTimeout, o.ElectionTimeout, o.LeaderLeaseTimeout = w.timing, timings[0], timings[1], timings[2]
 			}
-			c.disk = func(id string) *Storage {
-				s, d := MemoryStorage(id), &testDisk{InmemStore: raft.NewInmemStore()}
+			c.disk = func(id string) *storage.Store {
+				s, d := storage.Memory(id), &testDisk{InmemStore: raft.NewInmemStore()}
 				if !w.one || id == "n3" {
 					d.slow.Store(int64(w.fsync))
-					s.snapshots = slowSnapshots{s.snapshots, w.fsync}
+					s.Snapshots = slowSnapshots{s.Snapshots, w.fsync}
 				}
-				s.log = raftguard.NewStore(d, "disk of "+id, func(error) {})
+				s.Log = raftguard.NewStore(d, "disk of "+id, func(error) {})
 				return s
 			}
 			c.inBubble(func() { c.liveIn(w) })

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 const (
@@ -18,15 +20,14 @@ const (
 
 // A diskMonitor reports when the disk of the log turns slow and when it recovers.
 type diskMonitor struct {
-	store    *Storage
-	instance string
-	limit    time.Duration // a longer write is slow
-	log      hclog.Logger
+	store *storage.Store
+	limit time.Duration // a longer write is slow
+	log   hclog.Logger
 }
 
 // slowWrite returns the duration of a write while the disk is slow, and otherwise 0.
 func (d *diskMonitor) slowWrite() time.Duration {
-	if sustained, _, _ := d.store.log.WriteLatency(); sustained > d.limit {
+	if sustained, _, _ := d.store.Log.WriteLatency(); sustained > d.limit {
 		return sustained
 	}
 	return 0
@@ -52,10 +53,10 @@ func (d *diskMonitor) run(ctx context.Context) {
 // probe rewrites a constant value if the last write was slow. An idle member would otherwise
 // keep its extended timeouts indefinitely.
 func (d *diskMonitor) probe() {
-	if _, last, at := d.store.log.WriteLatency(); last <= d.limit || time.Since(at) < diskProbeInterval {
+	if _, last, at := d.store.Log.WriteLatency(); last <= d.limit || time.Since(at) < diskProbeInterval {
 		return
 	}
-	if err := d.store.log.Set(instanceKey, []byte(d.instance)); err != nil {
+	if err := d.store.ProbeWrite(); err != nil {
 		d.log.Debug("cannot measure the disk write latency", "err", err)
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // Each kind of damage that only one check can see, and what that says. The folder is
@@ -82,7 +82,7 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 				n.Close()
 				t.Fatal("the node has started")
 			}
-			if !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), startEmpty) {
+			if !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), storage.StartEmpty) {
 				t.Errorf("%v\nwant %q in it, and what to do", err, tt.want)
 			}
 		})
@@ -101,34 +101,5 @@ func inBolt(t *testing.T, dir string, change func(*bbolt.Tx) error) {
 	}
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// A snapshot whose description has changed is passed over: Raft would believe it.
-func TestSnapshotWithAnotherDescriptionIsNotListed(t *testing.T) {
-	dir := t.TempDir()
-	store, err := openSnapshots(dir, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
-	sink, err := store.Create(raft.SnapshotVersionMax, 7, 3, raft.Configuration{}, 1, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := sink.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if list, err := store.List(); len(list) != 1 || err != nil {
-		t.Fatalf("%d snapshots are listed, %v, want 1", len(list), err)
-	}
-	rewrite(t, filepath.Join(dir, snapshotsDir, sink.ID(), snapshotMetaFile), func(b []byte) []byte {
-		changed := strings.Replace(string(b), `"Index":7`, `"Index":8`, 1)
-		if changed == string(b) {
-			t.Fatalf("the test is void: no index in %s", b)
-		}
-		return []byte(changed)
-	})
-	if list, err := store.List(); len(list) != 0 || err != nil {
-		t.Errorf("%d snapshots are listed, %v, want none", len(list), err)
 	}
 }

@@ -1,115 +1,92 @@
 package replica
 
 import (
+	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"go.etcd.io/bbolt"
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/raftguard"
-	"nsqraft/lookupd/wal"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
-func mustOpenStorage(t *testing.T, dir, node string) *Storage {
+// The names in a data directory, which are part of the stored format.
+const (
+	identityFile     = "identity.json"
+	logFile          = "raft.db"
+	logDir           = "log"
+	markFile         = "commit.mark"
+	snapshotsDir     = "snapshots"
+	snapshotMetaFile = "meta.json"
+	snapshotSumFile  = "meta.crc"
+)
+
+func openStore(dir, node string, fail func(error)) (*storage.Store, error) {
+	return storage.Open(LogStoreWAL, dir, node, fail, NewMetrics().Fsync, hclog.NewNullLogger())
+}
+
+func mustOpenStorage(t *testing.T, dir, node string) *storage.Store {
 	t.Helper()
-	s, err := OpenStorage(dir, node, func(err error) { t.Errorf("log failed: %v", err) }, NewMetrics().Fsync, hclog.NewNullLogger())
+	s, err := openStore(dir, node, func(err error) { t.Errorf("log failed: %v", err) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func TestStorageKeepsIdentityLogAndMark(t *testing.T) {
-	dir := t.TempDir()
-	s := mustOpenStorage(t, dir, "n1")
-	first := s.identity
-	first.Cluster = "c1"
-	if err := s.saveIdentity(first); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.log.StoreLog(&raft.Log{Index: 1, Term: 1, Data: []byte("x")}); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.mark.Store(7); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	s = mustOpenStorage(t, dir, "n1")
-	defer s.Close()
-	if s.identity != first {
-		t.Errorf("identity %+v, want %+v", s.identity, first)
-	}
-	if last, err := s.log.LastIndex(); last != 1 || err != nil {
-		t.Errorf("last index %d, %v, want 1", last, err)
-	}
-	if mark, err := s.mark.Load(); mark != 7 || err != nil {
-		t.Errorf("mark %d, %v, want 7", mark, err)
+// setIdentity changes the identity of a Store in memory, which cannot fail.
+func setIdentity(s *storage.Store, change func(*storage.Identity)) {
+	if err := s.ChangeIdentity(change); err != nil {
+		panic(err)
 	}
 }
 
-// Each is a folder that must not be opened, and the sentence that says why.
-func TestStorageRefusesWhatIsNotItsOwn(t *testing.T) {
-	tests := []struct {
-		name   string
-		damage func(t *testing.T, dir string)
-		node   string
-		want   string
-	}{
-		{"another node's folder", func(*testing.T, string) {}, "n2", "belongs to member n1"},
-		{"identity gone", func(t *testing.T, dir string) { remove(t, dir, identityFile) }, "n1", "contains a raft log but no identity.json"},
-		{"identity damaged", func(t *testing.T, dir string) { overwrite(t, dir, identityFile, "{") }, "n1", "damaged"},
-		{"log deleted", func(t *testing.T, dir string) { remove(t, dir, logFile) }, "n1", "do not belong together"},
-		{"its entries deleted", func(t *testing.T, dir string) { remove(t, dir, logDir) }, "n1", "do not belong together"},
-		{"entries of another instance", func(t *testing.T, dir string) {
-			if err := wal.Create(filepath.Join(dir, logDir), "0123456789abcdef"); err != nil {
-				t.Fatal(err)
-			}
-		}, "n1", "do not belong together"},
-		{"log of another instance", func(t *testing.T, dir string) {
-			overwrite(t, dir, identityFile, `{"node_id":"n1","instance":"0123456789abcdef","cluster_id":"c1"}`)
-		}, "n1", "do not belong together"},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			dir := t.TempDir()
-			s := mustOpenStorage(t, dir, "n1")
-			id := s.identity
-			id.Cluster = "c1"
-			if err := s.saveIdentity(id); err != nil {
-				t.Fatal(err)
-			}
-			s.Close()
-			tt.damage(t, dir)
-			s, err := OpenStorage(dir, tt.node, func(error) {}, NewMetrics().Fsync, hclog.NewNullLogger())
-			if err == nil {
-				s.Close()
-				t.Fatalf("opened, want %q", tt.want)
-			}
-			if !strings.Contains(err.Error(), tt.want) {
-				t.Errorf("got %v, want %q in it", err, tt.want)
-			}
-		})
-	}
+// A hookedDirectory lets a test replace the writing methods of a Directory.
+type hookedDirectory struct {
+	storage.Directory
+	saveIdentity func(storage.Identity) error
+	checkSpace   func(int64) error
 }
 
-func TestStorageOfTwoProcessesIsRefused(t *testing.T) {
-	dir := t.TempDir()
-	s := mustOpenStorage(t, dir, "n1")
-	defer s.Close()
-	if other, err := OpenStorage(dir, "n1", func(error) {}, NewMetrics().Fsync, hclog.NewNullLogger()); err == nil {
-		other.Close()
-		t.Fatal("a second process opened the same folder")
-	} else if !strings.Contains(err.Error(), dir) {
-		t.Errorf("got %v, want the folder named", err)
+func (d *hookedDirectory) SaveIdentity(id storage.Identity) error { return d.saveIdentity(id) }
+func (d *hookedDirectory) CheckSpace(size int64) error            { return d.checkSpace(size) }
+
+// hooks returns the hookedDirectory of s. The first call installs it, and must precede Open.
+func hooks(s *storage.Store) *hookedDirectory {
+	d, ok := s.Dir.(*hookedDirectory)
+	if !ok {
+		d = &hookedDirectory{s.Dir, s.Dir.SaveIdentity, s.Dir.CheckSpace}
+		s.Dir = d
 	}
+	return d
+}
+
+// formatOf returns the format of dir according to its identity, and according to the location of
+// its entries.
+func formatOf(t *testing.T, dir string) (said, is int) {
+	t.Helper()
+	id, err := storage.ReadIdentity(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	is = 1
+	inBolt(t, dir, func(tx *bbolt.Tx) error {
+		if bytes.HasPrefix(tx.Bucket([]byte("conf")).Get([]byte("NsqraftEntries")), []byte(logDir)) {
+			is = 2
+		}
+		return nil
+	})
+	return max(id.Format, 1), is
 }
 
 // A first start may be killed when Raft has written a term and not yet who the members
@@ -117,11 +94,11 @@ func TestStorageOfTwoProcessesIsRefused(t *testing.T) {
 func TestFirstStartKilledWhileItBeginsTheCluster(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		c := newTestCluster(t, nodes)
-		c.disk = func(id string) *Storage {
-			s := MemoryStorage(id)
-			s.identity.Cluster = "begun"
+		c.disk = func(id string) *storage.Store {
+			s := storage.Memory(id)
+			setIdentity(s, func(id *storage.Identity) { id.Cluster = "begun" })
 			if id == "n1" {
-				if err := s.log.SetUint64(currentTermKey, 1); err != nil {
+				if err := s.Log.SetUint64([]byte("CurrentTerm"), 1); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -152,9 +129,9 @@ func TestFirstStartKilledAfterAnyWrite(t *testing.T) {
 	}
 	s := mustOpenStorage(t, dir, "n1")
 	cut(func() error { return nil })
-	save := s.saveIdentity
-	s.saveIdentity = func(id identity) error { return cut(func() error { return save(id) }) }
-	s.log = raftguard.NewStore(cutBackend{s.log, cut}, dir, func(err error) { t.Error(err) })
+	save := hooks(s).saveIdentity
+	hooks(s).saveIdentity = func(id storage.Identity) error { return cut(func() error { return save(id) }) }
+	s.Log = raftguard.NewStore(cutBackend{s.Log, cut}, dir, func(err error) { t.Error(err) })
 	n, err := openAlone(s, dir, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
@@ -193,27 +170,82 @@ func (b cutBackend) StoreLogs(logs []*raft.Log) error {
 	return b.cut(func() error { return b.Store.StoreLogs(logs) })
 }
 
-func TestTornCommitMarkCountsAsNone(t *testing.T) {
-	path := filepath.Join(t.TempDir(), markFile)
-	for _, content := range []string{"", "short", strings.Repeat("\x01", 12)} {
-		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
+// A folder of format 1 stays one until all members have had this version. The start after that
+// moves its log.
+func TestOlderFolderWaitsForAllMembers(t *testing.T) {
+	dir := olderFolder(t, intactFolder(t))
+	state, err := openFolder(copyFolder(t, dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, _, err := startAlone(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for begun := time.Now(); !n.store.Identity().MayMove; time.Sleep(10 * time.Millisecond) {
+		if time.Since(begun) > 10*time.Second {
+			t.Fatal("the only member does not know that all have this version")
 		}
-		m, err := openMark(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if index, err := m.Load(); index != 0 || err != nil {
-			t.Errorf("mark %q: got %d, %v, want 0", content, index, err)
-		}
-		m.Close()
+	}
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if said, is := formatOf(t, dir); said != 1 || is != 1 {
+		t.Errorf("while it ran it became one of format %d that says %d", is, said)
+	}
+	if err := mustOpenStorage(t, dir, "n1").Close(); err != nil {
+		t.Fatal(err)
+	}
+	if said, is := formatOf(t, dir); said != 2 || is != 2 {
+		t.Errorf("started again it is of format %d and says %d, want 2", is, said)
+	}
+	id, err := storage.ReadIdentity(dir)
+	if err != nil || id.MayMove {
+		t.Errorf("it is still to be moved: %+v, %v", id, err)
+	}
+	if got, err := openFolder(dir); err != nil || got[:30] != state[:30] { // the terms have gone on
+		t.Errorf("it holds %s, %v; want %s", got, err, state)
 	}
 }
 
-func remove(t *testing.T, dir, name string) {
-	t.Helper()
-	if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+// What does not fit is not begun, the log is kept as it is, and all goes on.
+func TestNodeWithoutRoomForASnapshot(t *testing.T) {
+	dir := t.TempDir()
+	s := mustOpenStorage(t, dir, "n1")
+	var freed atomic.Bool
+	hooks(s).checkSpace = func(int64) error {
+		if freed.Load() {
+			return nil
+		}
+		return storage.ErrNoSpace
+	}
+	n, err := openAlone(s, dir, sayFailed)
+	if err != nil {
 		t.Fatal(err)
+	}
+	defer n.Close()
+	first := func() uint64 {
+		index, err := n.store.Log.FirstIndex()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return index
+	}
+	before := first()
+	for i := range 3 {
+		if _, err := n.Submit(t.Context(), fsm.CreateTopic(fmt.Sprint("t", i))).Wait(); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.raft.Snapshot().Error(); err == nil || !strings.Contains(err.Error(), storage.ErrNoSpace.Error()) {
+			t.Errorf("got %v, want %v", err, storage.ErrNoSpace)
+		}
+		if names, err := os.ReadDir(filepath.Join(dir, snapshotsDir)); err != nil || len(names) != 0 || first() != before {
+			t.Errorf("the folder has %v, and the log begins at %d, not at %d", names, first(), before)
+		}
+	}
+	freed.Store(true)
+	if err := n.raft.Snapshot().Error(); err != nil {
+		t.Errorf("there is room again: %v", err)
 	}
 }
 

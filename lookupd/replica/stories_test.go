@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // rejoin is how long a follower that was cut off may take to be up to date again:
@@ -228,13 +229,13 @@ func TestFollowerCatchesUpBySnapshot(t *testing.T) {
 		for _, n := range c.followersOf(away) {
 			n.snapshotAlone(t)
 		}
-		if first, err := leader.store.log.FirstIndex(); err != nil || first <= index+1 {
+		if first, err := leader.store.Log.FirstIndex(); err != nil || first <= index+1 {
 			t.Fatalf("the leader's log begins at %d, %v: the test tests nothing", first, err)
 		}
 		c.start(away.id)
 		c.eventually(10*time.Second, "%s is ready", func() bool { return away.reads.ready.Load() }, away.id)
 		c.same(5 * time.Second)
-		if snapshots, err := away.store.snapshots.List(); err != nil || len(snapshots) == 0 {
+		if snapshots, err := away.store.Snapshots.List(); err != nil || len(snapshots) == 0 {
 			t.Errorf("%s was not sent a snapshot: %v", away.id, err)
 		}
 		c.register(c.connect(away, "other"), "orders", "")
@@ -251,7 +252,7 @@ func TestFollowerCatchesUpBySnapshot(t *testing.T) {
 // A node comes up with the disk it had in another cluster whose members have the
 // same names and addresses: a backup put back in the wrong place.
 func TestDiskOfAnotherClusterIsNoMember(t *testing.T) {
-	var foreign *Storage
+	var foreign *storage.Store
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("foreign")))
 		c.same(time.Second)
@@ -340,7 +341,7 @@ func TestIndexDoesNotGoBackOverAChangeOfMembers(t *testing.T) {
 
 // risingMark is a commit mark in memory that keeps what was stored out of order.
 type risingMark struct {
-	memoryMark
+	storage.CommitMark
 	fell atomic.Uint64
 }
 
@@ -348,16 +349,16 @@ func (m *risingMark) Store(index uint64) error {
 	if before, _ := m.Load(); index < before {
 		m.fell.Store(index)
 	}
-	return m.memoryMark.Store(index)
+	return m.CommitMark.Store(index)
 }
 
 // After a restart Raft hands over again what the node has applied already. Were
 // that noted as the newest, a second restart would forget what was served before.
 func TestCommitMarkDoesNotFallOverARestart(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.disk = func(id string) *Storage {
-		s := MemoryStorage(id)
-		s.mark = new(risingMark)
+	c.disk = func(id string) *storage.Store {
+		s := storage.Memory(id)
+		s.Mark = &risingMark{CommitMark: s.Mark}
 		return s
 	}
 	c.inBubble(func() {
@@ -377,7 +378,7 @@ func TestCommitMarkDoesNotFallOverARestart(t *testing.T) {
 		c.must(c.leader().do(c.t.Context(), fsm.CreateTopic("later")))
 		c.same(5 * time.Second)
 		for _, id := range c.ids {
-			if fell := c.nodes[id].store.mark.(*risingMark).fell.Load(); fell > 0 {
+			if fell := c.nodes[id].store.Mark.(*risingMark).fell.Load(); fell > 0 {
 				c.t.Errorf("the mark of %s went back to %d", id, fell)
 			}
 		}
@@ -402,11 +403,11 @@ func TestLeaderStopsAtOnceBesideAPeerThatIsGone(t *testing.T) {
 }
 
 // unhurriedMark makes every entry take a while to be applied.
-type unhurriedMark struct{ memoryMark }
+type unhurriedMark struct{ storage.CommitMark }
 
 func (m *unhurriedMark) Store(index uint64) error {
 	time.Sleep(20 * time.Millisecond)
-	return m.memoryMark.Store(index)
+	return m.CommitMark.Store(index)
 }
 
 // Raft does not answer for entries that are committed and wait to be applied when
@@ -414,9 +415,9 @@ func (m *unhurriedMark) Store(index uint64) error {
 // finds them.
 func TestEveryEntryIsAnsweredAtAStop(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.disk = func(id string) *Storage {
-		s := MemoryStorage(id)
-		s.mark = new(unhurriedMark)
+	c.disk = func(id string) *storage.Store {
+		s := storage.Memory(id)
+		s.Mark = &unhurriedMark{s.Mark}
 		return s
 	}
 	c.inBubble(func() {

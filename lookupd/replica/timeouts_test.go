@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/storage"
 )
 
 // boltDisk needs two syncs for a term or a vote, as bbolt does. It can also be full.
@@ -33,10 +34,10 @@ func (d *boltDisk) SetUint64(key []byte, value uint64) error {
 // onBoltDisks runs scenario on an idle, healthy cluster of three.
 func onBoltDisks(t *testing.T, scenario func(c *testCluster, disks map[string]*boltDisk)) {
 	c, disks := newTestCluster(t, 3), make(map[string]*boltDisk)
-	c.disk = func(id string) *Storage {
-		s := MemoryStorage(id)
+	c.disk = func(id string) *storage.Store {
+		s := storage.Memory(id)
 		disks[id] = &boltDisk{testDisk: &testDisk{InmemStore: raft.NewInmemStore()}}
-		s.log = raftguard.NewStore(disks[id], id, func(error) {})
+		s.Log = raftguard.NewStore(disks[id], id, func(error) {})
 		return s
 	}
 	c.inBubble(func() {
@@ -182,10 +183,10 @@ func TestFullDiskWhileSavingTheTerm(t *testing.T) {
 func TestSlowBoltAppendKeepsTheLeader(t *testing.T) {
 	c := newTestCluster(t, 3)
 	var disks []*testDisk
-	c.disk = func(id string) *Storage {
-		s, d := MemoryStorage(id), &testDisk{InmemStore: raft.NewInmemStore()}
+	c.disk = func(id string) *storage.Store {
+		s, d := storage.Memory(id), &testDisk{InmemStore: raft.NewInmemStore()}
 		disks = append(disks, d)
-		s.log = raftguard.NewStore(twoSyncs{d}, id, func(error) {})
+		s.Log = raftguard.NewStore(twoSyncs{d}, id, func(error) {})
 		return s
 	}
 	c.inBubble(func() {

@@ -10,7 +10,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"nsqraft/lookupd/replica/internal/storage"
 )
+
+// moveSet is the first command set whose members read data directories of format 2.
+const moveSet = 5
 
 // snapshotTimeout limits how long Member.Snapshot waits.
 const snapshotTimeout = 10 * time.Second
@@ -20,30 +25,30 @@ const snapshotTimeout = 10 * time.Second
 type upkeep struct {
 	// Read-only.
 	raft  *raft.Raft
-	store *Storage
+	store *storage.Store
 	log   hclog.Logger
 	known func() uint32 // the newest command set that all members support
 
 	replayed int64 // log bytes replayed at startup and not yet in a snapshot; owned by the caller of tick
 
-	snapshotting atomic.Bool               // a requested snapshot is in progress
-	used         atomic.Pointer[diskUsage] // of the data path; nil: not measured
+	snapshotting atomic.Bool                   // a requested snapshot is in progress
+	used         atomic.Pointer[storage.Usage] // of the data path; nil: not measured
 }
 
 // tick performs the periodic maintenance. It is called once a second.
 func (u *upkeep) tick() {
-	if err := u.store.mark.Sync(); err != nil {
+	if err := u.store.Mark.Sync(); err != nil {
 		u.log.Error("cannot sync the commit mark to disk", "err", err)
 	}
 	u.measureDisk()
 	if u.known() >= moveSet {
-		if err := u.store.noteUpgraded(); err != nil {
+		if err := u.store.AllowMigration(); err != nil {
 			u.log.Error("cannot record on disk that all members are upgraded", "err", err)
 		}
 	}
-	if u.replayed+u.store.log.LogBytes() > snapshotBytes {
+	if u.replayed+u.store.Log.LogBytes() > snapshotBytes {
 		u.replayed = 0
-		u.store.log.ResetLogBytes()
+		u.store.Log.ResetLogBytes()
 		if err := u.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			u.log.Warn("cannot write a snapshot", "err", err)
 		}
@@ -81,10 +86,7 @@ func (u *upkeep) snapshotIndex() uint64 {
 
 // measureDisk updates u.used. It can block on a stalled disk.
 func (u *upkeep) measureDisk() {
-	if u.store.usage == nil {
-		return
-	}
-	used, err := u.store.usage()
+	used, err := u.store.Dir.Usage()
 	if err != nil {
 		u.log.Debug("cannot measure the size of the data directory", "err", err)
 		return

@@ -1,4 +1,4 @@
-package replica
+package storage
 
 import (
 	"errors"
@@ -17,9 +17,9 @@ import (
 	"nsqraft/lookupd/wal"
 )
 
-func openWithStore(t *testing.T, store LogStore, dir string) *Storage {
+func openWithStore(t *testing.T, store LogStore, dir string) *Store {
 	t.Helper()
-	s, err := OpenStorageWith(store, dir, "n1", func(err error) { t.Errorf("log failed: %v", err) }, NewMetrics().Fsync, hclog.NewNullLogger())
+	s, err := open(store, dir, "n1", func(err error) { t.Errorf("log failed: %v", err) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,14 +44,14 @@ func TestLogStoreChanges(t *testing.T) {
 		var model []string // the data of the entries from first on
 		for round := range uint64(16) {
 			s := openWithStore(t, store, dir)
-			last, _ := s.log.LastIndex()
-			term, _ := s.log.GetUint64(currentTermKey)
+			last, _ := s.Log.LastIndex()
+			term, _ := s.Log.GetUint64(currentTermKey)
 			if last != first+uint64(len(model))-1 || term != round || s.wholeFrom > first {
 				t.Fatalf("seed %d, round %d: entries %d to %d, term %d; want %d from %d", seed, round, s.wholeFrom, last, term, len(model), first)
 			}
 			for i, want := range model {
 				var e raft.Log
-				if err := s.log.GetLog(first+uint64(i), &e); err != nil || string(e.Data) != want {
+				if err := s.Log.GetLog(first+uint64(i), &e); err != nil || string(e.Data) != want {
 					t.Fatalf("seed %d, round %d: %q, %v; want %q", seed, round, e.Data, err, want)
 				}
 			}
@@ -59,9 +59,9 @@ func TestLogStoreChanges(t *testing.T) {
 			switch half := uint64(len(model) / 2); {
 			case half == 0:
 			case rng.IntN(3) == 0:
-				err, model = s.log.DeleteRange(first+half, last), model[:half]
+				err, model = s.Log.DeleteRange(first+half, last), model[:half]
 			case rng.IntN(3) == 0:
-				err, first, model = s.log.DeleteRange(first, first+half-1), first+half, model[half:]
+				err, first, model = s.Log.DeleteRange(first, first+half-1), first+half, model[half:]
 			case rng.IntN(3) == 0: // a snapshot was installed
 				first, model = last+10, nil
 			}
@@ -70,7 +70,7 @@ func TestLogStoreChanges(t *testing.T) {
 				model = append(model, fmt.Sprint(round, "/", i))
 				batch = append(batch, &raft.Log{Index: first + uint64(len(model)) - 1, Term: round + 1, Data: []byte(model[len(model)-1])})
 			}
-			if err := errors.Join(err, s.log.SetUint64(currentTermKey, round+1), s.log.StoreLogs(batch), s.Close()); err != nil {
+			if err := errors.Join(err, s.Log.SetUint64(currentTermKey, round+1), s.Log.StoreLogs(batch), s.Close()); err != nil {
 				t.Fatal(err)
 			}
 			wantLogStore(t, dir, store)
@@ -82,7 +82,7 @@ func TestLogStoreChanges(t *testing.T) {
 // withOpener calls use with a logOpener for the data directory of a stopped member.
 func withOpener(t *testing.T, dir string, use func(*logOpener) error) {
 	t.Helper()
-	id, err := readIdentity(dir)
+	id, err := ReadIdentity(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

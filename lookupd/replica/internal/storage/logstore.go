@@ -1,4 +1,4 @@
-package replica
+package storage
 
 import (
 	"errors"
@@ -43,9 +43,6 @@ var entriesKey = []byte("NsqraftEntries")
 
 const inLogDir = "log"
 
-// moveSet is the first command set whose members read format 2.
-const moveSet = 5
-
 // A splitLog combines a log store with a separate stable store.
 type splitLog struct {
 	raft.LogStore
@@ -55,7 +52,7 @@ type splitLog struct {
 // A logOpener opens the log entries of a data directory and migrates them between stores.
 type logOpener struct {
 	dir      string
-	id       *identity         // updated by a migration
+	id       *Identity         // updated by a migration
 	bolt     raftguard.Backend // logFile
 	boltFrom uint64            // first index of the gapless tail of bolt's entries; 0 if it has none
 	free     func(dir string) (int64, error)
@@ -97,14 +94,14 @@ func (o *logOpener) openWAL() (_ *wal.Log, wholeFrom uint64, err error) {
 		return nil, 0, notTogether(o.dir, logDir)
 	}
 	if err != nil {
-		return nil, 0, unusable(o.walDir(), err)
+		return nil, 0, Unusable(o.walDir(), err)
 	}
 	wholeFrom, err = entries.FirstIndex()
 	if err == nil {
 		err = hasTerm(entries, o.bolt)
 	}
 	if err != nil {
-		return nil, 0, errors.Join(unusable(o.walDir(), err), entries.Close())
+		return nil, 0, errors.Join(Unusable(o.walDir(), err), entries.Close())
 	}
 	return entries, wholeFrom, nil
 }
@@ -112,7 +109,7 @@ func (o *logOpener) openWAL() (_ *wal.Log, wholeFrom uint64, err error) {
 // migrateToWAL also creates the WAL of a new member, by migrating its empty log.
 func (o *logOpener) migrateToWAL(log hclog.Logger) (raft.LogStore, uint64, error) {
 	if err := os.RemoveAll(o.walDir()); err != nil { // a partial copy must not count as used space
-		return nil, 0, unusable(o.walDir(), err)
+		return nil, 0, Unusable(o.walDir(), err)
 	}
 	size, err := entryBytes(o.bolt, o.boltFrom)
 	if err != nil {
@@ -153,7 +150,7 @@ func (o *logOpener) migrateToBolt(log hclog.Logger) (raft.LogStore, uint64, erro
 // discardWAL makes the directory one of format 1. logFile must be authoritative.
 func (o *logOpener) discardWAL() error {
 	if err := os.RemoveAll(o.walDir()); err != nil {
-		return unusable(o.walDir(), err)
+		return Unusable(o.walDir(), err)
 	}
 	return markBoltFormat(o.dir, o.id)
 }
@@ -200,7 +197,7 @@ func hasTerm(log raft.LogStore, values raft.StableStore) error {
 	return nil
 }
 
-// noteUpgraded allows the next start with LogStoreWAL to migrate the log.
-func (s *Storage) noteUpgraded() error {
-	return s.changeIdentity(func(id *identity) { id.MayMove = id.Format < dataFormat })
+// AllowMigration allows the next start with LogStoreWAL to migrate the log.
+func (s *Store) AllowMigration() error {
+	return s.ChangeIdentity(func(id *Identity) { id.MayMove = id.Format < dataFormat })
 }

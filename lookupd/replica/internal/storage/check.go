@@ -1,4 +1,4 @@
-package replica
+package storage
 
 import (
 	"encoding/binary"
@@ -22,18 +22,18 @@ import (
 )
 
 const (
-	// startEmpty is the remedy for damaged data. Nothing is repaired in place, because a member
+	// StartEmpty is the remedy for damaged data. Nothing is repaired in place, because a member
 	// must not guess the entries or votes that it has lost.
-	startEmpty = "move the data directory away and start this member with an empty one: it will catch up from the other members"
+	StartEmpty = "move the data directory away and start this member with an empty one: it will catch up from the other members"
 	// startLater is the remedy for intact data in a newer format.
 	startLater = "the data is intact: start this member with that version or a later one"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// unusable returns an error that explains why the data named by what cannot be used (newer
+// Unusable returns an error that explains why the data named by what cannot be used (newer
 // format, access error or damage), and gives the remedy.
-func unusable(what string, err error) error {
+func Unusable(what string, err error) error {
 	for _, later := range []error{raftguard.ErrLaterVersion, fsm.ErrUnknownKind, fsm.ErrSnapshotVersion} {
 		if errors.Is(err, later) {
 			return fmt.Errorf("%s was written by a later version of nsqlookupd (%w); %s", what, err, startLater)
@@ -42,7 +42,7 @@ func unusable(what string, err error) error {
 	if advice := accessAdvice(err); advice != "" {
 		return fmt.Errorf("cannot access %s: %w; %s", what, err, advice)
 	}
-	return fmt.Errorf("%s is damaged (%w); %s", what, err, startEmpty)
+	return fmt.Errorf("%s is damaged (%w); %s", what, err, StartEmpty)
 }
 
 // accessAdvice returns the remedy for a failed system call, which says nothing about the
@@ -63,25 +63,25 @@ func accessAdvice(err error) string {
 	return "check the disk and its file system" + restart
 }
 
-// checkWhole returns an error if the newest snapshot and the log together do not cover all
+// CheckComplete returns an error if the newest snapshot and the log together do not cover all
 // entries up to the commit mark. The member would otherwise vote without entries that it has
 // acknowledged. path is the data directory, for the error message.
-func (s *Storage) checkWhole(path string, snapshots []*raft.SnapshotMeta, mark, last uint64) error {
+func (s *Store) CheckComplete(path string, snapshots []*raft.SnapshotMeta, mark, last uint64) error {
 	var snapshot uint64 // index of the snapshot that Raft will use
 	if len(snapshots) > 0 {
 		snapshot = snapshots[0].Index
 	}
 	gap, short := s.wholeFrom > snapshot+1, mark > max(snapshot, last)
-	if files, ok := s.snapshots.(*snapshotStore); ok && (gap || short) {
+	if files, ok := s.Snapshots.(*snapshotStore); ok && (gap || short) {
 		if err := files.checkAccess(); err != nil {
 			return err // the missing entries may be in that snapshot
 		}
 	}
 	if gap {
-		return fmt.Errorf("the log in %s begins at entry %d and no snapshot covers the earlier entries; %s", path, s.wholeFrom, startEmpty)
+		return fmt.Errorf("the log in %s begins at entry %d and no snapshot covers the earlier entries; %s", path, s.wholeFrom, StartEmpty)
 	}
 	if short {
-		return fmt.Errorf("the log in %s ends at entry %d, but this member has applied entry %d; %s", path, max(snapshot, last), mark, startEmpty)
+		return fmt.Errorf("the log in %s ends at entry %d, but this member has applied entry %d; %s", path, max(snapshot, last), mark, StartEmpty)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func checkLog(path string) (wholeFrom uint64, err error) {
 		case errors.Is(err, berrors.ErrTimeout):
 			err = fmt.Errorf("%s: another process is using it", path)
 		case err != nil:
-			err = unusable(path, err)
+			err = Unusable(path, err)
 		}
 	}()
 	options := &bbolt.Options{ReadOnly: true, Timeout: checkTimeout}

@@ -1,19 +1,18 @@
-package replica
+package storage
 
 import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/wal"
 )
 
 // change changes the identity in dir.
-func change(t *testing.T, dir string, change func(*identity)) {
+func change(t *testing.T, dir string, change func(*Identity)) {
 	t.Helper()
-	id, err := readIdentity(dir)
+	id, err := ReadIdentity(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +25,7 @@ func change(t *testing.T, dir string, change func(*identity)) {
 // formatOf returns in which format dir is, by its identity and by where its entries are.
 func formatOf(t *testing.T, dir string) (said, is int) {
 	t.Helper()
-	id, err := readIdentity(dir)
+	id, err := ReadIdentity(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,61 +49,18 @@ func wantState(t *testing.T, when, dir, state string) {
 	}
 }
 
-// A folder of format 1 stays one until all members have had this version. The start after that
-// moves its log.
-func TestOlderFolderWaitsForAllMembers(t *testing.T) {
-	dir := olderFolder(t, intactFolder(t))
-	state, err := openFolder(copyFolder(t, dir))
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, _, err := startAlone(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	noted := func() bool {
-		n.store.identityMu.Lock()
-		defer n.store.identityMu.Unlock()
-		return n.store.identity.MayMove
-	}
-	for begun := time.Now(); !noted(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(begun) > 10*time.Second {
-			t.Fatal("the only member does not know that all have this version")
-		}
-	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if said, is := formatOf(t, dir); said != 1 || is != 1 {
-		t.Errorf("while it ran it became one of format %d that says %d", is, said)
-	}
-	if err := mustOpenStorage(t, dir, "n1").Close(); err != nil {
-		t.Fatal(err)
-	}
-	if said, is := formatOf(t, dir); said != 2 || is != 2 {
-		t.Errorf("started again it is of format %d and says %d, want 2", is, said)
-	}
-	id, err := readIdentity(dir)
-	if err != nil || id.MayMove {
-		t.Errorf("it is still to be moved: %+v, %v", id, err)
-	}
-	if got, err := openFolder(dir); err != nil || got[:30] != state[:30] { // the terms have gone on
-		t.Errorf("it holds %s, %v; want %s", got, err, state)
-	}
-}
-
 // The move may end after each of its steps, and within the first. Nothing is missing then, and no
 // older version takes the folder for one without entries.
 func TestMoveOfTheLogKilledAtAnyStep(t *testing.T) {
 	older := olderFolder(t, intactFolder(t))
-	change(t, older, func(id *identity) { id.MayMove = true })
+	change(t, older, func(id *Identity) { id.MayMove = true })
 	state, err := openFolder(copyFolder(t, older))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for done := range 5 {
 		dir := copyFolder(t, older)
-		id, err := readIdentity(dir)
+		id, err := ReadIdentity(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -135,7 +91,7 @@ func TestMoveOfTheLogKilledAtAnyStep(t *testing.T) {
 		wantState(t, "killed after a step", dir, state)
 	}
 	half := copyFolder(t, older)
-	id, err := readIdentity(half)
+	id, err := ReadIdentity(half)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +114,7 @@ func TestWayBackKilledAtAnyStep(t *testing.T) {
 	}
 	for done := range 4 {
 		dir := copyFolder(t, intact)
-		id, err := readIdentity(dir)
+		id, err := ReadIdentity(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -183,7 +139,7 @@ func TestWayBackKilledAtAnyStep(t *testing.T) {
 		bolt.Close()
 		wantState(t, "killed after a step", dir, state)
 		for range 2 { // done again it ends well, and then has nothing to do
-			if err := RevertStorage(dir); err != nil {
+			if err := Revert(dir); err != nil {
 				t.Errorf("after %d steps: %v", done, err)
 			}
 		}
@@ -199,19 +155,15 @@ func TestWayBackKilledAtAnyStep(t *testing.T) {
 
 func TestRevertOfNoFolder(t *testing.T) {
 	dir := t.TempDir()
-	if err := RevertStorage(dir); err == nil {
+	if err := Revert(dir); err == nil {
 		t.Error("an empty folder was reverted")
 	}
 	if files, err := os.ReadDir(dir); len(files) > 0 || err != nil {
 		t.Errorf("it has %v now, %v", files, err)
 	}
 	dir = intactFolder(t)
-	n, _, err := startAlone(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
-	if err := RevertStorage(dir); err == nil {
+	defer mustOpenStorage(t, dir, "n1").Close()
+	if err := Revert(dir); err == nil {
 		t.Error("the folder of a running member was reverted")
 	}
 }

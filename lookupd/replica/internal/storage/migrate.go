@@ -1,4 +1,4 @@
-package replica
+package storage
 
 import (
 	"errors"
@@ -18,7 +18,7 @@ import (
 // idempotent, and after a crash at any step the authoritative store has all entries.
 type logMove struct {
 	dir  string
-	id   *identity
+	id   *Identity
 	bolt raftguard.Backend // logFile
 	from uint64            // first entry that is needed
 }
@@ -125,7 +125,7 @@ func runSteps(steps []func() error) error {
 }
 
 // revertSteps returns the steps that migrate log, a WAL, to values. The second step commits.
-func revertSteps(dir string, id *identity, values raftguard.Backend, log raft.LogStore, from uint64) []func() error {
+func revertSteps(dir string, id *Identity, values raftguard.Backend, log raft.LogStore, from uint64) []func() error {
 	return []func() error{
 		func() error {
 			last, err := log.LastIndex()
@@ -141,7 +141,7 @@ func revertSteps(dir string, id *identity, values raftguard.Backend, log raft.Lo
 
 // markBoltFormat records format 1 in id and on disk. A directory that had format 2 may
 // return to it without waiting for other members.
-func markBoltFormat(dir string, id *identity) error {
+func markBoltFormat(dir string, id *Identity) error {
 	if id.Format < dataFormat {
 		return nil
 	}
@@ -149,10 +149,10 @@ func markBoltFormat(dir string, id *identity) error {
 	return writeIdentity(dir, *id)
 }
 
-// RevertStorage converts the data directory dir of a stopped member to the format that
+// Revert converts the data directory dir of a stopped member to the format that
 // versions up to 0.3.0 read. After an interruption it can be repeated, or the member started.
-func RevertStorage(dir string) error {
-	id, err := readIdentity(dir)
+func Revert(dir string) error {
+	id, err := ReadIdentity(dir)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package replica
+package storage
 
 import (
 	"errors"
@@ -12,8 +12,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-
-	"nsqraft/fsm"
 )
 
 func mustOpenSnapshots(t *testing.T, dataPath string) *snapshotStore {
@@ -194,7 +192,7 @@ func TestRoomForASnapshot(t *testing.T) {
 	}
 	for _, tt := range tests {
 		err := s.makeRoom(tt.size)
-		if fits := err == nil; fits != tt.fits || !fits && !errors.Is(err, errNoRoom) {
+		if fits := err == nil; fits != tt.fits || !fits && !errors.Is(err, ErrNoSpace) {
 			t.Errorf("%d bytes: %v, want them to fit: %v", tt.size, err, tt.fits)
 		}
 		if names := snapshotNames(t, dir); len(names) != tt.stays || newestState(t, s) != 20 {
@@ -207,38 +205,31 @@ func TestRoomForASnapshot(t *testing.T) {
 	}
 }
 
-// What does not fit is not begun, the log is kept as it is, and all goes on.
-func TestNodeWithoutRoomForASnapshot(t *testing.T) {
+// A snapshot whose description has changed is passed over: Raft would believe it.
+func TestSnapshotWithAnotherDescriptionIsNotListed(t *testing.T) {
 	dir := t.TempDir()
-	n, _, err := startAlone(dir)
+	store, err := openSnapshots(dir, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer n.Close()
-	store := n.store.snapshots.(*snapshotStore)
-	real := store.free
-	store.free = func(string) (int64, error) { return logRoom, nil }
-	first := func() uint64 {
-		index, err := n.store.log.FirstIndex()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return index
+	sink, err := store.Create(raft.SnapshotVersionMax, 7, 3, raft.Configuration{}, 1, nil)
+	if err != nil {
+		t.Fatal(err)
 	}
-	before := first()
-	for i := range 3 {
-		if _, err := n.Submit(t.Context(), fsm.CreateTopic(fmt.Sprint("t", i))).Wait(); err != nil {
-			t.Fatal(err)
-		}
-		if err := n.raft.Snapshot().Error(); err == nil || !strings.Contains(err.Error(), errNoRoom.Error()) {
-			t.Errorf("got %v, want %v", err, errNoRoom)
-		}
-		if names := snapshotNames(t, dir); len(names) != 0 || first() != before {
-			t.Errorf("the folder has %v, and the log begins at %d, not at %d", names, first(), before)
-		}
+	if err := sink.Close(); err != nil {
+		t.Fatal(err)
 	}
-	store.free = real
-	if err := n.raft.Snapshot().Error(); err != nil {
-		t.Errorf("there is room again: %v", err)
+	if list, err := store.List(); len(list) != 1 || err != nil {
+		t.Fatalf("%d snapshots are listed, %v, want 1", len(list), err)
+	}
+	rewrite(t, filepath.Join(dir, snapshotsDir, sink.ID(), snapshotMetaFile), func(b []byte) []byte {
+		changed := strings.Replace(string(b), `"Index":7`, `"Index":8`, 1)
+		if changed == string(b) {
+			t.Fatalf("the test is void: no index in %s", b)
+		}
+		return []byte(changed)
+	})
+	if list, err := store.List(); len(list) != 0 || err != nil {
+		t.Errorf("%d snapshots are listed, %v, want none", len(list), err)
 	}
 }

@@ -1,4 +1,4 @@
-package replica
+package storage
 
 import (
 	"bytes"
@@ -40,8 +40,8 @@ const (
 	logRoom = 1 << 20
 )
 
-// errNoRoom means that a snapshot does not fit on the disk.
-var errNoRoom = errors.New("not enough disk space for a snapshot")
+// ErrNoSpace means that a snapshot does not fit on the disk.
+var ErrNoSpace = errors.New("not enough disk space for a snapshot")
 
 // snapshotStore stores snapshots in the layout of hashicorp/raft's FileSnapshotStore. Each has a
 // directory named TERM-INDEX-MILLISECONDS:
@@ -183,7 +183,7 @@ func (s *snapshotStore) whole() (whole []*snapshotMeta, inaccessible map[string]
 		case err == nil:
 			whole = append(whole, meta)
 		case errors.Is(err, raftguard.ErrLaterVersion):
-			return nil, nil, unusable("snapshot "+name, err)
+			return nil, nil, Unusable("snapshot "+name, err)
 		case accessAdvice(err) != "":
 			inaccessible[name] = err
 			s.log.Warn("cannot read a snapshot; it is kept but not used", "id", name, "err", err)
@@ -202,7 +202,7 @@ func (s *snapshotStore) checkAccess() error {
 		return err
 	}
 	name := slices.Max(slices.Collect(maps.Keys(inaccessible)))
-	return unusable("snapshot "+name, inaccessible[name])
+	return Unusable("snapshot "+name, inaccessible[name])
 }
 
 // List implements raft.SnapshotStore.
@@ -258,7 +258,7 @@ func (s *snapshotStore) makeRoom(size int64) error {
 	case err != nil:
 		return fmt.Errorf("check free disk space for a snapshot: %w", err)
 	case !ok:
-		return fmt.Errorf("%w: the snapshot needs %d bytes; %d bytes are free in %s, of which %d are reserved for the Raft log", errNoRoom, size, free, s.dir, logRoom)
+		return fmt.Errorf("%w: the snapshot needs %d bytes; %d bytes are free in %s, of which %d are reserved for the Raft log", ErrNoSpace, size, free, s.dir, logRoom)
 	}
 	return nil
 }

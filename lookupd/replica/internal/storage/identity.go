@@ -1,0 +1,164 @@
+package storage
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"nsqraft/internal/defect"
+	"nsqraft/internal/durable"
+	"nsqraft/lookupd/raftguard"
+)
+
+// Identity is the permanent identity of a member. It is stored with the log, so a member that
+// loses its log also loses its identity. It then rejoins as a new instance, and cannot vote twice
+// in a term that it has forgotten.
+type Identity struct {
+	// Format is the version of the whole data directory. Format 1 is stored as 0.
+	Format int `json:"format,omitempty"`
+	// MayMove allows the next start with LogStoreWAL to migrate the directory to format 2.
+	MayMove  bool   `json:"may_move,omitempty"`
+	Node     string `json:"node_id"`
+	Instance string `json:"instance"`
+	Cluster  string `json:"cluster_id"` // empty until the member belongs to one
+	// WasReady records that the member has caught up at least once. Until then it has served no
+	// lookups, and its stored registry may be incomplete.
+	WasReady bool `json:"was_ready,omitempty"`
+	// Recovering is the ID of the single-member cluster to force at the next start. Former is the
+	// ID of the cluster before the last recovery. See replica.Member.Recover.
+	Recovering string `json:"recovering,omitempty"`
+	Former     string `json:"former_cluster_id,omitempty"`
+}
+
+func newIdentity(node string) Identity {
+	if defect.Seeded && defect.On(defect.SameInstance) {
+		return Identity{Format: dataFormat, Node: node, Instance: "of-old-times"}
+	}
+	return Identity{Format: dataFormat, Node: node, Instance: RandomID(8)}
+}
+
+// RandomID returns n random bytes in hexadecimal.
+func RandomID(n int) string {
+	b := make([]byte, n)
+	rand.Read(b) // never fails, says crypto/rand
+	return hex.EncodeToString(b)
+}
+
+// Identity returns the current identity. It blocks while ChangeIdentity writes.
+func (s *Store) Identity() Identity {
+	s.identityMu.Lock()
+	defer s.identityMu.Unlock()
+	return s.identity
+}
+
+// ClusterID returns the ID of this member's cluster, or "" if it has not joined one.
+func (s *Store) ClusterID() string { return s.Identity().Cluster }
+
+// ClusterIDOrNew returns the stored cluster ID, or a new random ID if there is none.
+func (s *Store) ClusterIDOrNew() string {
+	if id := s.ClusterID(); id != "" {
+		return id
+	}
+	return RandomID(16)
+}
+
+// SetClusterID durably sets the cluster ID.
+func (s *Store) SetClusterID(cluster string) error {
+	return s.ChangeIdentity(func(id *Identity) { id.Cluster = cluster })
+}
+
+// ChangeIdentity applies change to the identity and saves it. It holds the lock during the disk
+// write, because blocking readers is better than reporting two different cluster IDs.
+func (s *Store) ChangeIdentity(change func(*Identity)) error {
+	s.identityMu.Lock()
+	defer s.identityMu.Unlock()
+	id := s.identity
+	if change(&id); id == s.identity {
+		return nil
+	}
+	if err := s.Dir.SaveIdentity(id); err != nil {
+		return err
+	}
+	s.identity = id
+	return nil
+}
+
+// loadIdentity reads the identity in dir and checks that it belongs to node. If dir has no member
+// data, it creates an identity and sets fresh.
+func loadIdentity(dir, node string) (id Identity, fresh bool, err error) {
+	id, err = ReadIdentity(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		for _, name := range []string{logFile, logDir} {
+			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
+				return id, false, fmt.Errorf("%s contains a raft log but no %s, so the log's member is unknown; move the data directory away and start this member with an empty one", dir, identityFile)
+			}
+		}
+		id = newIdentity(node)
+		return id, true, writeIdentity(dir, id)
+	}
+	if err == nil && id.Node != node {
+		err = fmt.Errorf("data directory %s belongs to member %s, but --node-id is %s", dir, id.Node, node)
+	}
+	return id, false, err
+}
+
+// ReadIdentity reads the identity in dir. It fails if this version does not support the
+// directory's format.
+func ReadIdentity(dir string) (id Identity, err error) {
+	path := filepath.Join(dir, identityFile)
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return id, fmt.Errorf("read identity: %w", err)
+	}
+	var later struct{ Format int } // a later format may have changed the other fields
+	if json.Unmarshal(data, &later) == nil && later.Format > dataFormat {
+		return id, Unusable("data directory "+dir, fmt.Errorf("%w: it has format %d; this version supports up to %d", raftguard.ErrLaterVersion, later.Format, dataFormat))
+	}
+	if err := json.Unmarshal(data, &id); err != nil || id.Node == "" || id.Instance == "" {
+		return id, fmt.Errorf("%s is damaged; move the data directory away and start this member with an empty one", path)
+	}
+	return id, nil
+}
+
+// writeIdentity replaces the identity file atomically.
+func writeIdentity(dir string, id Identity) error {
+	data, err := json.MarshalIndent(id, "", "  ")
+	if err != nil {
+		return err
+	}
+	if err := durable.WriteFile(filepath.Join(dir, identityFile), append(data, '\n')); err != nil {
+		return fmt.Errorf("write identity: %w", err)
+	}
+	return nil
+}
+
+// bindIdentity checks that the stable store belongs to id. In a new, empty store it records the
+// instance ID.
+func bindIdentity(values raftguard.Backend, id Identity, dir string, fresh bool) error {
+	bound, err := values.Get(instanceKey)
+	if err != nil && err.Error() != "not found" {
+		return fmt.Errorf("read the instance ID of the log: %w", err)
+	}
+	last, err := values.LastIndex()
+	if err != nil {
+		return fmt.Errorf("read the last log index: %w", err)
+	}
+	switch {
+	case string(bound) == id.Instance:
+		return nil
+	case len(bound) == 0 && last == 0 && (fresh || id.Cluster == ""):
+		return values.Set(instanceKey, []byte(id.Instance))
+	default:
+		return notTogether(dir, logFile)
+	}
+}
+
+// notTogether returns the error for an identity file in dir that does not match the log called
+// name.
+func notTogether(dir, name string) error {
+	return fmt.Errorf("%s and %s in %s do not belong together (the log was deleted or copied from elsewhere); move the data directory away and start this member with an empty one: it will catch up from the other members", identityFile, name, dir)
+}

@@ -1,0 +1,198 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"nsqraft/internal/dirlist"
+	"nsqraft/internal/diskspace"
+	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/wal"
+)
+
+// A Store is the persistent state of a member. Its methods are safe for concurrent use. The
+// exported fields do not change after Open; tests may wrap them before use.
+type Store struct {
+	Log       *raftguard.Store // Raft's log, term and vote
+	Snapshots raft.SnapshotStore
+	Mark      CommitMark
+	Dir       Directory
+
+	wholeFrom uint64 // at startup, the log had no gaps from this index on; 0 if it was empty
+	close     func() error
+
+	identityMu sync.Mutex
+	identity   Identity // as stored on disk
+}
+
+const (
+	identityFile = "identity.json"
+	logFile      = "raft.db"
+	logDir       = "log"
+	markFile     = "commit.mark"
+
+	// dataFormat is the newest data directory format that this version reads.
+	dataFormat = 2
+)
+
+// instanceKey stores the instance ID in the stable store too. This detects an identity file that
+// was copied next to another log, or kept when the log was deleted.
+var instanceKey = []byte("NsqraftInstance")
+
+var currentTermKey = []byte("CurrentTerm") // Raft's
+
+// Open opens or creates the data directory dir of node and migrates its log to
+// store. Without enough disk space for that, it logs a warning and keeps the current store.
+// fail is called once, when the log can no longer be written. took observes the duration of
+// each append in seconds.
+func Open(store LogStore, dir, node string, fail func(error), took prometheus.Observer, log hclog.Logger) (_ *Store, err error) {
+	if err := store.Validate(); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("create data directory: %w", err)
+	}
+	id, fresh, err := loadIdentity(dir, node)
+	if err != nil {
+		return nil, err
+	}
+	boltFrom, err := checkLog(filepath.Join(dir, logFile))
+	if err != nil {
+		return nil, err
+	}
+	bolt, err := raftguard.OpenBolt(filepath.Join(dir, logFile))
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", filepath.Join(dir, logFile), err)
+	}
+	closers := []func() error{bolt.Close}
+	closeAll := func() error {
+		var errs []error
+		for i := len(closers) - 1; i >= 0; i-- {
+			errs = append(errs, closers[i]())
+		}
+		return errors.Join(errs...)
+	}
+	defer func() {
+		if err != nil {
+			closeAll()
+		}
+	}()
+	values := sealedValues{bolt}
+	if err := bindIdentity(values, id, dir, fresh); err != nil {
+		return nil, err
+	}
+	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: diskspace.Free}
+	entries, wholeFrom, err := opener.open(store, log)
+	if err != nil {
+		return nil, err
+	}
+	inUse := LogStoreBoltDB
+	if files, ok := entries.(*wal.Log); ok {
+		inUse, closers = LogStoreWAL, append(closers, files.Close)
+	}
+	if opener.postponed != nil {
+		log.Warn("cannot migrate the raft log; keeping the current log store until the next start", "store", inUse, "err", opener.postponed)
+	}
+	log.Info("opened the raft log", "store", inUse, "member", id.Node, "path", dir)
+	onFailure := func(err error) {
+		if errors.Is(err, raftguard.ErrLaterVersion) {
+			fail(Unusable("a replicated Raft log entry", err))
+			return
+		}
+		fail(fmt.Errorf("the raft log can no longer be written, so this member cannot acknowledge writes: %w", err))
+	}
+	s := &Store{
+		identity:  id,
+		Log:       raftguard.NewStore(timedBackend{splitLog{entries, values}, took, inUse}, dir, onFailure),
+		wholeFrom: wholeFrom,
+		close:     closeAll,
+	}
+	if left, err := dirlist.Match(dir, identityFile+".*.tmp"); err == nil {
+		for _, path := range left { // temporary files of an interrupted writeIdentity
+			os.Remove(path)
+		}
+	}
+	snapshots, err := openSnapshots(dir, log.Named("snapshot"))
+	if err != nil {
+		return nil, err
+	}
+	s.Snapshots = snapshots
+	mark, err := openMark(filepath.Join(dir, markFile))
+	if err != nil {
+		return nil, err
+	}
+	closers = append(closers, mark.Close)
+	s.Mark = mark
+	if s.Dir, err = watchDirectory(dir, inUse, snapshots, log); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Close closes the files. Raft must have stopped.
+func (s *Store) Close() error { return s.close() }
+
+// timedBackend measures the appends to the log.
+type timedBackend struct {
+	raftguard.Backend
+	took  prometheus.Observer
+	store LogStore
+}
+
+// SyncsPerWrite is described at raftguard.Backend. bbolt syncs the data pages and then the meta
+// page.
+func (b timedBackend) SyncsPerWrite() int {
+	if b.store == LogStoreBoltDB {
+		return 2
+	}
+	return 1
+}
+
+func (b timedBackend) StoreLogs(logs []*raft.Log) error {
+	begun := time.Now()
+	defer func() { b.took.Observe(time.Since(begun).Seconds()) }()
+	return b.Backend.StoreLogs(logs)
+}
+
+// ResetUnfinishedBootstrap undoes a bootstrap that was killed after Raft wrote term 1 and before it wrote
+// the configuration. Raft would otherwise treat that as existing state and never bootstrap.
+// Resetting the term is safe: no other member has seen it, because the first election is for term
+// 2.
+func (s *Store) ResetUnfinishedBootstrap() error {
+	term, err := s.Log.GetUint64(currentTermKey)
+	if err != nil && err.Error() != "not found" {
+		return fmt.Errorf("read the term: %w", err)
+	}
+	last, err := s.Log.LastIndex()
+	if err != nil {
+		return fmt.Errorf("read the last log index: %w", err)
+	}
+	snapshots, err := s.Snapshots.List()
+	if err != nil || term != 1 || last > 0 || len(snapshots) > 0 {
+		return err
+	}
+	return s.Log.SetUint64(currentTermKey, 0)
+}
+
+// Memory returns a Store for a new instance of node that keeps all state in memory.
+func Memory(node string) *Store {
+	return &Store{
+		Log:       raftguard.NewStore(raft.NewInmemStore(), "memory", func(error) {}),
+		Snapshots: raft.NewInmemSnapshotStore(),
+		Mark:      new(memoryMark),
+		Dir:       noDirectory{},
+		close:     func() error { return nil },
+		identity:  newIdentity(node),
+	}
+}
+
+// ProbeWrite rewrites a constant value, so that Log measures the current write latency.
+func (s *Store) ProbeWrite() error { return s.Log.Set(instanceKey, []byte(s.Identity().Instance)) }
