@@ -24,7 +24,7 @@ type aside struct {
 	names *btree.Map[string, []string]
 }
 
-func (a aside) copy() aside {
+func (a aside) clone() aside {
 	if a.names == nil {
 		return a
 	}
@@ -114,12 +114,12 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 	// A session that lacks the registration may have lost it when the topic was deleted.
 	// Another session may have registered it again since, and must keep it.
 	first := slices.ContainsFunc(holdings, func(h holding) bool { return h.session == s.id && h.has(name) })
-	shared := r.shared(s.producer)
+	shared := r.producerIDShared(s.producer)
 	for _, h := range holdings {
 		switch {
 		case h.session == s.id:
 		case r.orphaned(h.session), first && !shared && SameNsqd(s.info, r.session(*h.session).info):
-			r.noteAside(topic, name, h)
+			r.recordAside(topic, name, h)
 		default:
 			continue
 		}
@@ -131,13 +131,13 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 // has reports whether the holding contains the channel. It always contains "", the topic.
 func (h holding) has(name string) bool { return name == "" || containsSorted(h.channels, name) }
 
-// shared reports whether two different nsqds certainly use this ProducerID. It assumes that
+// producerIDShared reports whether two different nsqds certainly use this ProducerID. It assumes that
 // one nsqd never has two active sessions in the same life.
-func (r *Registry) shared(id string) bool {
+func (r *Registry) producerIDShared(id string) bool {
 	p, _ := r.producers.Get(id)
 	for i, a := range p.sessions {
 		for _, b := range p.sessions[:i] {
-			if sameLife(a, b) && !r.session(*a).inactive && !r.session(*b).inactive {
+			if sameIncarnation(a, b) && !r.session(*a).inactive && !r.session(*b).inactive {
 				return true
 			}
 		}
@@ -145,7 +145,7 @@ func (r *Registry) shared(id string) bool {
 	return false
 }
 
-func sameLife(a, b *SessionID) bool { return a.Node == b.Node && a.Epoch == b.Epoch }
+func sameIncarnation(a, b *SessionID) bool { return a.Node == b.Node && a.Epoch == b.Epoch }
 
 // setAside sets aside all registrations of a session and marks the session inactive.
 func (r *Registry) setAside(b *fsmpb.Batch, m *fsmpb.SetAside) Result {
@@ -156,7 +156,7 @@ func (r *Registry) setAside(b *fsmpb.Batch, m *fsmpb.SetAside) Result {
 	for _, topic := range s.topics.Keys() {
 		for _, h := range r.holdingsOf(s.producer, topic) {
 			if h.session == s.id {
-				r.noteAside(topic, "", h)
+				r.recordAside(topic, "", h)
 				r.release(topic, "", s.producer, h)
 			}
 		}
@@ -164,9 +164,9 @@ func (r *Registry) setAside(b *fsmpb.Batch, m *fsmpb.SetAside) Result {
 	return r.setActive(b, &fsmpb.SetActive{Session: m.GetSession()})
 }
 
-// noteAside records in the holding's session the registrations that the caller is about to
+// recordAside records in the holding's session the registrations that the caller is about to
 // release: one channel, or the topic and all its channels if name is empty.
-func (r *Registry) noteAside(topic, name string, h holding) {
+func (r *Registry) recordAside(topic, name string, h holding) {
 	if !h.has(name) {
 		return
 	}
@@ -205,11 +205,11 @@ func (r *Registry) dropAllAside(id *SessionID, topic, name string) {
 	}
 }
 
-// takeBack restores the set-aside registrations of s and returns the updated session. Durable
+// restoreAside restores the set-aside registrations of s and returns the updated session. Durable
 // topics and channels that were deleted in the meantime stay deleted. Ephemeral ones are
 // recreated: they may have disappeared only because their last registration did, and this nsqd
 // still has them.
-func (r *Registry) takeBack(s *session) *session {
+func (r *Registry) restoreAside(s *session) *session {
 	if s.aside.len() == 0 {
 		return s
 	}
@@ -223,13 +223,13 @@ func (r *Registry) takeBack(s *session) *session {
 		}
 		r.createTopic(topic)
 		if !s.topics.Contains(topic) {
-			r.hold(topic, s.id)
+			r.addHolding(topic, s.id)
 		}
 		for _, name := range names {
 			t, _ := r.topics.Get(topic)
 			if _, known := t.channels.Get(name); name != "" && (known || ephemeral(name) || ephemeral(topic)) {
 				r.createChannel(topic, name)
-				r.holdChannel(topic, name, s)
+				r.addHeldChannel(topic, name, s)
 			}
 		}
 		return true

@@ -12,12 +12,12 @@ import (
 
 // Upstream nsqadmin deletes a channel on each nsqlookupd in turn, and warns for each one that
 // returns "not found". In a cluster, the first request deletes the channel on all members. The
-// registry therefore remembers a deletion for deletionMemory, and reports success once for
+// registry therefore remembers a deletion for deletionRetention, and reports success once for
 // each of the other members.
 
-// deletionMemory is how long a deletion is remembered. It is measured with the proposers'
+// deletionRetention is how long a deletion is remembered. It is measured with the proposers'
 // clocks, which may be skewed in either direction. nsqadmin needs only milliseconds.
-const deletionMemory = 5 * time.Second
+const deletionRetention = 5 * time.Second
 
 // A deletion records a recently deleted channel. It is immutable; an update replaces it.
 type deletion struct {
@@ -36,7 +36,7 @@ func newDeletions() deletions {
 	return deletions{new(btree.Map[string, *deletion]), new(btree.Set[string])}
 }
 
-func (d deletions) copy() deletions {
+func (d deletions) clone() deletions {
 	return deletions{d.byName.Copy(), d.byTime.Copy()}
 }
 
@@ -61,7 +61,7 @@ func keyTime(k string) (int64, string) {
 // it returns ResultNotFound, unless another member deleted it recently and this member is
 // asking for the first time.
 func (r *Registry) deleteChannel(b *fsmpb.Batch, topic, name string) Result {
-	r.forgetOldDeletions(b.GetTime())
+	r.expireDeletions(b.GetTime())
 	if r.removeChannel(topic, name) {
 		r.setDeletion(&deletion{topic, name, b.GetTime(), []string{b.GetWriter()}})
 		return ResultOK
@@ -124,13 +124,13 @@ func (r *Registry) forgetDeletion(topic, name string) {
 	r.facts -= d.fact()
 }
 
-// forgetOldDeletions discards the deletions whose timestamps are more than deletionMemory
+// expireDeletions discards the deletions whose timestamps are more than deletionRetention
 // before or after now.
-func (r *Registry) forgetOldDeletions(now int64) {
+func (r *Registry) expireDeletions(now int64) {
 	for _, extreme := range []func() (string, bool){r.deletions.byTime.Min, r.deletions.byTime.Max} {
 		for k, ok := extreme(); ok; k, ok = extreme() {
 			at, key := keyTime(k)
-			if distance(at, now) <= uint64(deletionMemory) {
+			if absDiff(at, now) <= uint64(deletionRetention) {
 				break
 			}
 			d, _ := r.deletions.byName.Get(key)
@@ -139,8 +139,8 @@ func (r *Registry) forgetOldDeletions(now int64) {
 	}
 }
 
-// distance returns |a-b|, which may overflow an int64.
-func distance(a, b int64) uint64 {
+// absDiff returns |a-b|, which may overflow an int64.
+func absDiff(a, b int64) uint64 {
 	if a < b {
 		a, b = b, a
 	}

@@ -38,10 +38,10 @@ func (v *View) Fork(node string, epoch uint64, revisions *atomic.Uint64) *Fork {
 	r.deletions = deletions{cloneMap(v.deletions.byName), cloneSet(v.deletions.byTime)}
 	f.nextRevision()
 	for _, l := range v.Lives() {
-		r.setOrphaned(r.life(l.Node, l.Epoch), l.Node != node || l.Epoch != epoch)
+		r.setOrphaned(r.incarnation(l.Node, l.Epoch), l.Node != node || l.Epoch != epoch)
 	}
-	if r.life(node, epoch) == nil {
-		r.beginLife(node, epoch)
+	if r.incarnation(node, epoch) == nil {
+		r.beginIncarnation(node, epoch)
 	}
 	return f
 }

@@ -153,7 +153,7 @@ func FuzzRestoreRecords(f *testing.F) {
 			}
 			input = input[n+int(size):]
 		}
-		if b.enter(trailerKind) != nil {
+		if b.beginKind(trailerKind) != nil {
 			return
 		}
 		r := New()

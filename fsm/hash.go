@@ -108,7 +108,7 @@ func (d *deletion) fact() uint64 {
 	return xxhash.Sum64(b)
 }
 
-func (l *life) fact() uint64 {
+func (l *incarnation) fact() uint64 {
 	b := append(make([]byte, 0, factSize), 'l')
 	b = appendUint(appendString(b, l.node), l.epoch)
 	b = appendBool(b, l.orphaned)

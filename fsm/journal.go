@@ -19,9 +19,9 @@ const (
 
 // The registry keeps the newest entries and notices within these bounds.
 const (
-	mostEntries    = 2000
-	mostEntryBytes = 2 << 20 // total size of the entries' IDs and texts
-	mostNotices    = 1000
+	maxJournalEntries = 2000
+	maxJournalBytes   = 2 << 20 // total size of the entries' IDs and texts
+	maxNotices        = 1000
 )
 
 // A Note is an audit log entry or a notice.
@@ -47,7 +47,7 @@ func (v *View) JournalChanged() uint64 {
 func (v *View) JournalFading() uint64 {
 	count, size := 0, 0
 	for _, n := range slices.Backward(v.journal) {
-		if count, size = count+1, size+n.size(); count > mostEntries/2 || size > mostEntryBytes/2 {
+		if count, size = count+1, size+n.size(); count > maxJournalEntries/2 || size > maxJournalBytes/2 {
 			return n.Index
 		}
 	}
@@ -62,20 +62,20 @@ func (v *View) Notices() []Note { return v.notices }
 func (v *View) NoticesChanged() uint64 { return v.noticesChanged }
 
 func (r *Registry) record(rec *fsmpb.Record) Result {
-	if noteOf(r.journal, rec.GetId()) >= 0 {
+	if noteIndex(r.journal, rec.GetId()) >= 0 {
 		return ResultOK
 	}
-	r.journal = r.write(r.journal, entryNote, rec.GetId(), rec.GetEntry())
+	r.journal = r.appendNote(r.journal, entryNote, rec.GetId(), rec.GetEntry())
 	r.journalBytes += r.journal[len(r.journal)-1].size()
-	for len(r.journal) > mostEntries || r.journalBytes > mostEntryBytes {
+	for len(r.journal) > maxJournalEntries || r.journalBytes > maxJournalBytes {
 		r.journalBytes -= r.journal[0].size()
-		r.journal = r.dropFirst(r.journal, entryNote)
+		r.journal = r.evictOldestNote(r.journal, entryNote)
 	}
 	return ResultOK
 }
 
 func (r *Registry) acknowledge(a *fsmpb.Acknowledge) Result {
-	if i := noteOf(r.notices, a.GetProblem()); i >= 0 {
+	if i := noteIndex(r.notices, a.GetProblem()); i >= 0 {
 		r.facts -= r.notices[i].fact(noticeNote)
 		r.notices = slices.Delete(slices.Clone(r.notices), i, i+1)
 		r.noticesChanged = r.index
@@ -83,10 +83,10 @@ func (r *Registry) acknowledge(a *fsmpb.Acknowledge) Result {
 	if len(a.GetNotice()) == 0 {
 		return ResultOK
 	}
-	r.notices = r.write(r.notices, noticeNote, a.GetProblem(), a.GetNotice())
+	r.notices = r.appendNote(r.notices, noticeNote, a.GetProblem(), a.GetNotice())
 	r.noticesChanged = r.index
-	if len(r.notices) > mostNotices {
-		r.notices = r.dropFirst(r.notices, noticeNote)
+	if len(r.notices) > maxNotices {
+		r.notices = r.evictOldestNote(r.notices, noticeNote)
 	}
 	return ResultOK
 }
@@ -97,21 +97,21 @@ const (
 	noticeNote = 'n'
 )
 
-// write appends a note and updates the hash. Appending in place is safe, because published
+// appendNote appends a note and updates the hash. Appending in place is safe, because published
 // Views have a shorter slice.
-func (r *Registry) write(notes []Note, kind byte, id string, text []byte) []Note {
+func (r *Registry) appendNote(notes []Note, kind byte, id string, text []byte) []Note {
 	n := Note{r.index, id, text}
 	r.facts += n.fact(kind)
 	return append(notes, n)
 }
 
-func (r *Registry) dropFirst(notes []Note, kind byte) []Note {
+func (r *Registry) evictOldestNote(notes []Note, kind byte) []Note {
 	r.facts -= notes[0].fact(kind)
 	return notes[1:]
 }
 
-// noteOf returns the position of the note with that ID, or -1.
-func noteOf(notes []Note, id string) int {
+// noteIndex returns the position of the note with that ID, or -1.
+func noteIndex(notes []Note, id string) int {
 	return slices.IndexFunc(notes, func(n Note) bool { return n.ID == id })
 }
 
@@ -138,16 +138,16 @@ func noteRecords(notes []Note) []*fsmpb.SnapshotNote {
 
 // addNotes fills the journal and the notices.
 func (b *restorer) addNotes(rec *fsmpb.SnapshotTrailer) (err error) {
-	if b.journal, err = b.notesOf(rec.GetJournal(), entryNote, mostEntries, MaxEntry); err != nil {
+	if b.journal, err = b.notesOf(rec.GetJournal(), entryNote, maxJournalEntries, MaxEntry); err != nil {
 		return fmt.Errorf("audit log: %w", err)
 	}
 	for _, n := range b.journal {
 		b.journalBytes += n.size()
 	}
-	if b.journalBytes > mostEntryBytes {
-		return fmt.Errorf("audit log: %d bytes, more than %d", b.journalBytes, mostEntryBytes)
+	if b.journalBytes > maxJournalBytes {
+		return fmt.Errorf("audit log: %d bytes, more than %d", b.journalBytes, maxJournalBytes)
 	}
-	if b.notices, err = b.notesOf(rec.GetNotices(), noticeNote, mostNotices, MaxNotice); err != nil {
+	if b.notices, err = b.notesOf(rec.GetNotices(), noticeNote, maxNotices, MaxNotice); err != nil {
 		return fmt.Errorf("silences: %w", err)
 	}
 	b.noticesChanged = b.index

@@ -3,12 +3,12 @@ package fsm
 // JournalCapacity returns how many more entries the journal accepts before it evicts one,
 // and how many more bytes of IDs and texts.
 func (v *View) JournalCapacity() (entries, bytes int) {
-	bytes = mostEntryBytes
+	bytes = maxJournalBytes
 	for _, n := range v.journal {
 		bytes -= n.size()
 	}
-	return mostEntries - len(v.journal), bytes
+	return maxJournalEntries - len(v.journal), bytes
 }
 
 // NoticeCapacity returns how many more notices the registry accepts before it evicts one.
-func (v *View) NoticeCapacity() int { return mostNotices - len(v.notices) }
+func (v *View) NoticeCapacity() int { return maxNotices - len(v.notices) }

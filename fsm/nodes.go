@@ -11,17 +11,17 @@ import (
 // A node holds the lives of one member, oldest first. All but the newest are orphaned, and are
 // kept only while they have sessions.
 type node struct {
-	owner uint64
-	id    string
-	lives []*life
+	owner        uint64
+	id           string
+	incarnations []*incarnation
 }
 
-// A life is one run of a member's process, identified by its epoch. It holds the state of that
+// A incarnation is one run of a member's process, identified by its epoch. It holds the state of that
 // process's batch writer and the sessions of its nsqd connections.
 //
 // If a life is orphaned, so are its sessions: as far as the leader knows, no process holds
 // their connections.
-type life struct {
+type incarnation struct {
 	owner    uint64
 	node     string
 	epoch    uint64
@@ -39,7 +39,7 @@ type life struct {
 }
 
 // outcome returns the Outcome of the writer's last batch.
-func (l *life) outcome() Outcome {
+func (l *incarnation) outcome() Outcome {
 	return Outcome{
 		Status:   StatusApplied,
 		Index:    l.applied,
@@ -49,9 +49,9 @@ func (l *life) outcome() Outcome {
 	}
 }
 
-// life returns the life of that epoch, or nil.
-func (n *node) life(epoch uint64) *life {
-	for _, l := range n.lives {
+// incarnation returns the life of that epoch, or nil.
+func (n *node) incarnation(epoch uint64) *incarnation {
+	for _, l := range n.incarnations {
 		if l.epoch == epoch {
 			return l
 		}
@@ -59,19 +59,19 @@ func (n *node) life(epoch uint64) *life {
 	return nil
 }
 
-func (n *node) newest() *life { return n.lives[len(n.lives)-1] }
+func (n *node) newest() *incarnation { return n.incarnations[len(n.incarnations)-1] }
 
-// life returns one life of a node, or nil.
-func (s *state) life(id string, epoch uint64) *life {
+// incarnation returns one life of a node, or nil.
+func (s *state) incarnation(id string, epoch uint64) *incarnation {
 	n, ok := s.nodes.Get(id)
 	if !ok {
 		return nil
 	}
-	return n.life(epoch)
+	return n.incarnation(epoch)
 }
 
-// newestLife returns the newest life of a node, or nil.
-func (s *state) newestLife(id string) *life {
+// newestIncarnation returns the newest life of a node, or nil.
+func (s *state) newestIncarnation(id string) *incarnation {
 	n, ok := s.nodes.Get(id)
 	if !ok {
 		return nil
@@ -81,7 +81,7 @@ func (s *state) newestLife(id string) *life {
 
 // orphaned reports whether session id belongs to an orphaned life. The session must exist.
 func (s *state) orphaned(id *SessionID) bool {
-	return s.life(id.Node, id.Epoch).orphaned
+	return s.incarnation(id.Node, id.Epoch).orphaned
 }
 
 // mutableNode returns an owned copy of the node, which must exist.
@@ -90,28 +90,28 @@ func (r *Registry) mutableNode(id string) *node {
 	if n.owner == r.index {
 		return n
 	}
-	n = &node{owner: r.index, id: n.id, lives: slices.Clone(n.lives)}
+	n = &node{owner: r.index, id: n.id, incarnations: slices.Clone(n.incarnations)}
 	r.nodes.Set(n.id, n)
 	return n
 }
 
-// mutableLife returns an owned copy of the life, which must exist.
-func (r *Registry) mutableLife(id string, epoch uint64) *life {
-	if l := r.life(id, epoch); l.owner == r.index {
+// mutableIncarnation returns an owned copy of the life, which must exist.
+func (r *Registry) mutableIncarnation(id string, epoch uint64) *incarnation {
+	if l := r.incarnation(id, epoch); l.owner == r.index {
 		return l
 	}
 	n := r.mutableNode(id)
-	i := slices.IndexFunc(n.lives, func(l *life) bool { return l.epoch == epoch })
-	l := *n.lives[i]
+	i := slices.IndexFunc(n.incarnations, func(l *incarnation) bool { return l.epoch == epoch })
+	l := *n.incarnations[i]
 	l.owner = r.index
 	l.sessions = cloneMap(l.sessions)
-	n.lives[i] = &l
+	n.incarnations[i] = &l
 	return &l
 }
 
-// beginLife adds a life to a node. epoch must be greater than the node's earlier epochs. The
+// beginIncarnation adds a life to a node. epoch must be greater than the node's earlier epochs. The
 // earlier lives become orphaned, because a member runs only one process at a time.
-func (r *Registry) beginLife(id string, epoch uint64) {
+func (r *Registry) beginIncarnation(id string, epoch uint64) {
 	var n *node
 	if _, known := r.nodes.Get(id); known {
 		n = r.mutableNode(id)
@@ -119,20 +119,20 @@ func (r *Registry) beginLife(id string, epoch uint64) {
 		n = &node{owner: r.index, id: id}
 		r.nodes.Set(id, n)
 	}
-	for _, l := range n.lives {
+	for _, l := range n.incarnations {
 		r.setOrphaned(l, true)
 	}
-	l := &life{owner: r.index, node: id, epoch: epoch, sessions: new(btree.Map[uint64, *session])}
+	l := &incarnation{owner: r.index, node: id, epoch: epoch, sessions: new(btree.Map[uint64, *session])}
 	r.facts += l.fact()
-	n.lives = append(n.lives, l)
-	r.dropSpentLives(n)
+	n.incarnations = append(n.incarnations, l)
+	r.dropEmptyIncarnations(n)
 }
 
-// dropSpentLives removes the lives of n that have no sessions, except the newest. n must be
+// dropEmptyIncarnations removes the lives of n that have no sessions, except the newest. n must be
 // owned.
-func (r *Registry) dropSpentLives(n *node) {
+func (r *Registry) dropEmptyIncarnations(n *node) {
 	newest := n.newest()
-	n.lives = slices.DeleteFunc(n.lives, func(l *life) bool {
+	n.incarnations = slices.DeleteFunc(n.incarnations, func(l *incarnation) bool {
 		spent := l != newest && l.sessions.Len() == 0
 		if spent {
 			r.facts -= l.fact()
@@ -141,11 +141,11 @@ func (r *Registry) dropSpentLives(n *node) {
 	})
 }
 
-func (r *Registry) setOrphaned(l *life, orphaned bool) {
+func (r *Registry) setOrphaned(l *incarnation, orphaned bool) {
 	if l.orphaned == orphaned {
 		return
 	}
-	l = r.mutableLife(l.node, l.epoch)
+	l = r.mutableIncarnation(l.node, l.epoch)
 	r.facts -= l.fact()
 	l.orphaned, l.orphanedAt = orphaned, 0
 	if orphaned {
@@ -161,7 +161,7 @@ func (r *Registry) orphanNode(b *fsmpb.Batch, m *fsmpb.OrphanNode) Result {
 	if m.GetTerm() != r.term && !ownWord {
 		return ResultStale
 	}
-	l := r.life(m.GetNode(), m.GetEpoch())
+	l := r.incarnation(m.GetNode(), m.GetEpoch())
 	if l == nil {
 		return ResultStale
 	}
@@ -172,7 +172,7 @@ func (r *Registry) orphanNode(b *fsmpb.Batch, m *fsmpb.OrphanNode) Result {
 // reclaimNode reverses orphanNode. Only the newest life can be reclaimed, because the process
 // of an older life no longer exists.
 func (r *Registry) reclaimNode(m *fsmpb.ReclaimNode) Result {
-	l := r.newestLife(m.GetNode())
+	l := r.newestIncarnation(m.GetNode())
 	if m.GetTerm() != r.term || l == nil || l.epoch != m.GetEpoch() {
 		return ResultStale
 	}
@@ -183,7 +183,7 @@ func (r *Registry) reclaimNode(m *fsmpb.ReclaimNode) Result {
 // endNode ends the sessions of an orphaned life in serial order, up to the limit. It returns
 // ResultStale if the life was reclaimed after the decision, or if the term has changed.
 func (r *Registry) endNode(b *fsmpb.Batch, m *fsmpb.EndNode) Result {
-	l := r.life(m.GetNode(), m.GetEpoch())
+	l := r.incarnation(m.GetNode(), m.GetEpoch())
 	if m.GetTerm() != r.term || l == nil || !l.orphaned {
 		return ResultStale
 	}
@@ -201,7 +201,7 @@ func (r *Registry) endNode(b *fsmpb.Batch, m *fsmpb.EndNode) Result {
 	})
 	for _, s := range ending {
 		r.dropSession(s.id)
-		r.stray(s, b.GetTime())
+		r.recordStray(s, b.GetTime())
 	}
 	return ResultOK
 }

@@ -30,7 +30,7 @@ func (r *Registry) setPaused(m *fsmpb.SetPaused) Result {
 	} else {
 		r.forgetPaused(topic, name)
 	}
-	r.answerChanged(t)
+	r.invalidateQueries(t)
 	r.settingsChanged(topic, name)
 	return ResultOK
 }

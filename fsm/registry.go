@@ -92,7 +92,7 @@ func (r *Registry) publish() {
 	v.topics = r.topics.Copy()
 	v.producers = r.producers.Copy()
 	v.tombstoned = r.tombstoned.Copy()
-	v.deletions = r.deletions.copy()
+	v.deletions = r.deletions.clone()
 	v.paused = r.paused.Copy()
 	v.copies = r.copies.Copy()
 	r.view.Store(v)
@@ -185,37 +185,37 @@ func (r *Registry) applyOnce(b *fsmpb.Batch) Outcome {
 	if b.GetWriter() == "" {
 		return Outcome{Status: StatusApplied, Index: r.index, Results: r.mutate(b)}
 	}
-	l := r.newestLife(b.Writer)
+	l := r.newestIncarnation(b.Writer)
 	if l == nil || b.Epoch > l.epoch {
 		if b.Sequence != 1 {
-			return refused(StatusGap, l)
+			return rejectedOutcome(StatusGap, l)
 		}
-		r.beginLife(b.Writer, b.Epoch)
+		r.beginIncarnation(b.Writer, b.Epoch)
 		return r.applyNext(b)
 	}
 	switch {
 	case b.Epoch < l.epoch:
-		return refused(StatusFenced, l)
+		return rejectedOutcome(StatusFenced, l)
 	case b.Sequence == l.sequence:
 		return l.outcome()
 	case b.Sequence == l.sequence+1:
 		return r.applyNext(b)
 	}
-	return refused(StatusGap, l)
+	return rejectedOutcome(StatusGap, l)
 }
 
 // applyNext applies the next batch of a writer's newest life and records its outcome.
 func (r *Registry) applyNext(b *fsmpb.Batch) Outcome {
 	results := r.mutate(b)
-	l := r.mutableLife(b.Writer, b.Epoch)
+	l := r.mutableIncarnation(b.Writer, b.Epoch)
 	r.facts -= l.fact()
 	l.sequence, l.results, l.applied = b.Sequence, results, r.index
 	r.facts += l.fact()
 	return l.outcome()
 }
 
-// refused returns the Outcome of a rejected batch. l is the writer's newest life, or nil.
-func refused(s Status, l *life) Outcome {
+// rejectedOutcome returns the Outcome of a rejected batch. l is the writer's newest life, or nil.
+func rejectedOutcome(s Status, l *incarnation) Outcome {
 	out := Outcome{Status: s}
 	if l != nil {
 		out.Epoch, out.Sequence = l.epoch, l.sequence

@@ -35,19 +35,19 @@ func (r *Registry) restore(sr *snapshotReader, header *fsmpb.SnapshotHeader) err
 // references resolve and that every invariant of the registry holds.
 type restorer struct {
 	state
-	version  uint32            // of the snapshot
-	kind     int               // kind of the last record; see lifeKind
-	sessions []restoredSession // in snapshot order
-	opened   map[*producer][]restoredSession
-	lastLife *life
-	lastName string // of the last topic
-	lastPair string // pairKey of the last deletion
+	version         uint32            // of the snapshot
+	kind            int               // kind of the last record; see incarnationKind
+	sessions        []restoredSession // in snapshot order
+	opened          map[*producer][]restoredSession
+	lastIncarnation *incarnation
+	lastName        string // of the last topic
+	lastPair        string // pairKey of the last deletion
 }
 
 type restoredSession struct {
 	*session
-	of    *producer
-	place uint32 // among the producer's sessions
+	of       *producer
+	position uint32 // among the producer's sessions
 }
 
 // readState reads the records after the header.
@@ -59,24 +59,24 @@ func readState(sr *snapshotReader, header *fsmpb.SnapshotHeader) (*state, error)
 		before := sr.position
 		rec, err := sr.next()
 		if err != nil {
-			return nil, before.failed(err)
+			return nil, before.wrapError(err)
 		}
 		if err := b.add(rec, before.records); err != nil {
-			return nil, before.failed(fmt.Errorf("%w: %w", ErrCorruptSnapshot, err))
+			return nil, before.wrapError(fmt.Errorf("%w: %w", ErrCorruptSnapshot, err))
 		}
 		if rec.GetTrailer() != nil {
 			break
 		}
 	}
 	if err := sr.end(); err != nil {
-		return nil, sr.failed(err)
+		return nil, sr.wrapError(err)
 	}
 	return &b.state, nil
 }
 
 // The kinds of records, in their order.
 const (
-	lifeKind = iota
+	incarnationKind = iota
 	sessionKind
 	topicKind
 	deletionKind
@@ -87,17 +87,17 @@ const (
 func (b *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
 	switch k := rec.GetKind().(type) {
 	case *fsmpb.SnapshotRecord_Node:
-		if err := b.enter(lifeKind); err != nil {
+		if err := b.beginKind(incarnationKind); err != nil {
 			return err
 		}
-		return b.addLife(k.Node)
+		return b.addIncarnation(k.Node)
 	case *fsmpb.SnapshotRecord_Session:
-		if err := b.enter(sessionKind); err != nil {
+		if err := b.beginKind(sessionKind); err != nil {
 			return err
 		}
 		return b.addSession(k.Session)
 	case *fsmpb.SnapshotRecord_Topic:
-		if err := b.enter(topicKind); err != nil {
+		if err := b.beginKind(topicKind); err != nil {
 			return err
 		}
 		if err := b.addTopic(k.Topic); err != nil {
@@ -105,12 +105,12 @@ func (b *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
 		}
 		return nil
 	case *fsmpb.SnapshotRecord_Deletion:
-		if err := b.enter(deletionKind); err != nil {
+		if err := b.beginKind(deletionKind); err != nil {
 			return err
 		}
 		return b.addDeletion(k.Deletion)
 	case *fsmpb.SnapshotRecord_Trailer:
-		if err := b.enter(trailerKind); err != nil {
+		if err := b.beginKind(trailerKind); err != nil {
 			return err
 		}
 		return b.finish(k.Trailer, count)
@@ -118,9 +118,9 @@ func (b *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
 	return fmt.Errorf("unexpected record type %T", rec.GetKind())
 }
 
-// enter checks that a record of this kind may come next, and completes the sessions after the
+// beginKind checks that a record of this kind may come next, and completes the sessions after the
 // last session record.
-func (b *restorer) enter(kind int) error {
+func (b *restorer) beginKind(kind int) error {
 	if kind < b.kind {
 		return fmt.Errorf("a record of kind %d after one of kind %d", kind, b.kind)
 	}
@@ -133,15 +133,15 @@ func (b *restorer) enter(kind int) error {
 	return nil
 }
 
-func (b *restorer) addLife(rec *fsmpb.SnapshotNode) error {
+func (b *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 	id := rec.GetId()
 	if id == "" {
 		return fmt.Errorf("node record has no ID")
 	}
-	if last := b.lastLife; last != nil && (last.node > id || last.node == id && last.epoch >= rec.GetEpoch()) {
+	if last := b.lastIncarnation; last != nil && (last.node > id || last.node == id && last.epoch >= rec.GetEpoch()) {
 		return fmt.Errorf("epoch %d of node %q comes after epoch %d of %q", rec.GetEpoch(), id, last.epoch, last.node)
 	}
-	l := &life{
+	l := &incarnation{
 		node:       id,
 		epoch:      rec.GetEpoch(),
 		orphaned:   rec.GetOrphaned(),
@@ -169,14 +169,14 @@ func (b *restorer) addLife(rec *fsmpb.SnapshotNode) error {
 		b.nodes.Load(id, n)
 	}
 	l.node = n.id
-	n.lives = append(n.lives, l)
-	b.lastLife = l
+	n.incarnations = append(n.incarnations, l)
+	b.lastIncarnation = l
 	b.facts += l.fact()
 	return nil
 }
 
 func (b *restorer) addSession(rec *fsmpb.SnapshotSession) error {
-	l := b.life(rec.GetNode(), rec.GetEpoch())
+	l := b.incarnation(rec.GetNode(), rec.GetEpoch())
 	if l == nil {
 		return fmt.Errorf("a session refers to unknown epoch %d of node %q", rec.GetEpoch(), rec.GetNode())
 	}
@@ -224,14 +224,14 @@ func (b *restorer) finishSessions() error {
 	for p, sessions := range b.opened {
 		for i := range sessions[1:] {
 			// The records were sorted by node, then epoch.
-			if a, c := sessions[i].id, sessions[i+1].id; b.version == 1 && sameLife(a, c) {
+			if a, c := sessions[i].id, sessions[i+1].id; b.version == 1 && sameIncarnation(a, c) {
 				return fmt.Errorf("sessions %v and %v have the same node, epoch and producer", a, c)
 			}
 		}
-		slices.SortFunc(sessions, func(a, b restoredSession) int { return cmp.Compare(a.place, b.place) })
+		slices.SortFunc(sessions, func(a, b restoredSession) int { return cmp.Compare(a.position, b.position) })
 		for i, s := range sessions {
-			if s.place != uint32(i) {
-				return fmt.Errorf("session %v has position %d among its producer's sessions, expected %d", s.id, s.place, i)
+			if s.position != uint32(i) {
+				return fmt.Errorf("session %v has position %d among its producer's sessions, expected %d", s.id, s.position, i)
 			}
 			p.sessions = append(p.sessions, s.id)
 			p.info = s.info
@@ -240,7 +240,7 @@ func (b *restorer) finishSessions() error {
 	}
 	var err error
 	b.nodes.Scan(func(_ string, n *node) bool {
-		for _, l := range n.lives {
+		for _, l := range n.incarnations {
 			if l != n.newest() && (!l.orphaned || l.sessions.Len() == 0) {
 				err = fmt.Errorf("epoch %d of node %q is superseded, but is not orphaned or has no sessions", l.epoch, l.node)
 			}

@@ -93,7 +93,7 @@ type producer struct {
 }
 
 func (s *state) session(id SessionID) *session {
-	l := s.life(id.Node, id.Epoch)
+	l := s.incarnation(id.Node, id.Epoch)
 	if l == nil {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (r *Registry) batchSession(b *fsmpb.Batch, serial uint64) *session {
 
 // mutableSession returns an owned copy of the session, which must exist.
 func (r *Registry) mutableSession(id *SessionID) *session {
-	l := r.mutableLife(id.Node, id.Epoch)
+	l := r.mutableIncarnation(id.Node, id.Epoch)
 	s, _ := l.sessions.Get(id.Serial)
 	if s.owner == r.index {
 		return s
@@ -116,7 +116,7 @@ func (r *Registry) mutableSession(id *SessionID) *session {
 	c := *s
 	c.owner = r.index
 	c.topics = cloneSet(s.topics)
-	c.aside = s.aside.copy()
+	c.aside = s.aside.clone()
 	l.sessions.Set(id.Serial, &c)
 	return &c
 }
@@ -134,8 +134,8 @@ func (r *Registry) mutableProducer(id string) *producer {
 	return &c
 }
 
-// An opening is an OpenSession or an OpenBeside.
-type opening interface {
+// An openRequest is an OpenSession or an OpenBeside.
+type openRequest interface {
 	GetSession() uint64
 	GetProducer() *fsmpb.Producer
 }
@@ -144,7 +144,7 @@ type opening interface {
 // unless beside is set, the producer's other sessions in the same life. Orphaned sessions from
 // earlier lives remain until the new session finishes its replay. Ending them now would hide a
 // live nsqd during the replay.
-func (r *Registry) openSession(b *fsmpb.Batch, m opening, beside bool) Result {
+func (r *Registry) openSession(b *fsmpb.Batch, m openRequest, beside bool) Result {
 	id := &SessionID{b.GetWriter(), b.GetEpoch(), m.GetSession()}
 	name := ProducerID(m.GetProducer())
 	if old := r.session(*id); old != nil {
@@ -165,7 +165,7 @@ func (r *Registry) openSession(b *fsmpb.Batch, m opening, beside bool) Result {
 	} else {
 		p = &producer{owner: r.index, id: name}
 		r.producers.Set(name, p)
-		r.found(name)
+		r.removeStray(name)
 		r.counts.Producers++
 		r.nodesChanged = r.index
 	}
@@ -176,7 +176,7 @@ func (r *Registry) openSession(b *fsmpb.Batch, m opening, beside bool) Result {
 		info:     m.GetProducer(),
 		topics:   new(btree.Set[string]),
 	}
-	r.mutableLife(id.Node, id.Epoch).sessions.Set(id.Serial, s)
+	r.mutableIncarnation(id.Node, id.Epoch).sessions.Set(id.Serial, s)
 	r.counts.Sessions++
 	r.facts += s.fact()
 
@@ -206,11 +206,11 @@ func (r *Registry) dropSession(id *SessionID) {
 	}
 
 	n := r.mutableNode(id.Node)
-	l := r.mutableLife(id.Node, id.Epoch)
+	l := r.mutableIncarnation(id.Node, id.Epoch)
 	s, _ = l.sessions.Delete(id.Serial)
 	r.counts.Sessions--
 	r.facts -= s.fact() + s.aside.facts(s.id)
-	r.dropSpentLives(n)
+	r.dropEmptyIncarnations(n)
 
 	p := r.mutableProducer(s.producer)
 	r.facts -= p.fact()
@@ -297,7 +297,7 @@ func (r *Registry) setActive(b *fsmpb.Batch, m *fsmpb.SetActive) Result {
 		return ResultNoSession
 	}
 	if m.GetActive() {
-		s = r.takeBack(s)
+		s = r.restoreAside(s)
 	}
 	if s.inactive == !m.GetActive() {
 		return ResultOK
@@ -318,7 +318,7 @@ func (r *Registry) setActive(b *fsmpb.Batch, m *fsmpb.SetActive) Result {
 		before := l.active()
 		l.holdings[l.find(s.id)].inactive = s.inactive
 		if l.active() != before {
-			r.answerChanged(t)
+			r.invalidateQueries(t)
 		}
 		return true
 	})
@@ -346,7 +346,7 @@ func (r *Registry) refreshInfo(p *producer) {
 	for _, topic := range r.topicsOf(p) {
 		t := r.mutableTopic(topic)
 		r.mutableListing(t, p.id).info = info
-		r.answerChanged(t)
+		r.invalidateQueries(t)
 	}
 }
 

@@ -57,7 +57,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 		Index:   v.index,
 		Term:    v.term,
 	}}})
-	places := sw.writeLives(v)
+	places := sw.writeIncarnations(v)
 	v.topics.Scan(func(_ string, t *Topic) bool {
 		sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Topic{Topic: topicRecord(t, places)}})
 		return sw.err == nil
@@ -101,7 +101,7 @@ func (v *View) snapshotVersion() uint32 {
 	version := uint32(1)
 	v.producers.Scan(func(_ string, p *producer) bool {
 		for i, id := range p.sessions {
-			beside := slices.ContainsFunc(p.sessions[:i], func(other *SessionID) bool { return sameLife(id, other) })
+			beside := slices.ContainsFunc(p.sessions[:i], func(other *SessionID) bool { return sameIncarnation(id, other) })
 			if beside || v.session(*id).aside.len() > 0 {
 				version = 2
 			}
@@ -170,12 +170,12 @@ func (sw *snapshotWriter) flush() error {
 	return nil
 }
 
-// writeLives writes the lives of all nodes and then their sessions. It returns the position of
+// writeIncarnations writes the lives of all nodes and then their sessions. It returns the position of
 // each session in the snapshot.
-func (sw *snapshotWriter) writeLives(v *View) map[*SessionID]uint32 {
+func (sw *snapshotWriter) writeIncarnations(v *View) map[*SessionID]uint32 {
 	places := make(map[*SessionID]uint32, v.counts.Sessions)
 	v.nodes.Scan(func(_ string, n *node) bool {
-		for _, l := range n.lives {
+		for _, l := range n.incarnations {
 			results := make([]byte, len(l.results))
 			for i, r := range l.results {
 				results[i] = byte(r)
@@ -193,7 +193,7 @@ func (sw *snapshotWriter) writeLives(v *View) map[*SessionID]uint32 {
 		return sw.err == nil
 	})
 	v.nodes.Scan(func(_ string, n *node) bool {
-		for _, l := range n.lives {
+		for _, l := range n.incarnations {
 			l.sessions.Scan(func(_ uint64, s *session) bool {
 				places[s.id] = uint32(len(places))
 				p, _ := v.producers.Get(s.producer)
@@ -256,17 +256,17 @@ func newSnapshotReader(r io.Reader) (*snapshotReader, *fsmpb.SnapshotHeader, err
 	sr := &snapshotReader{r: bufio.NewReaderSize(r, snapshotBuffer)}
 	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(sr.r, magic); err != nil {
-		return nil, nil, sr.failed(truncated(err))
+		return nil, nil, sr.wrapError(truncated(err))
 	}
 	if string(magic) != snapshotMagic {
-		return nil, nil, sr.failed(fmt.Errorf("%w: magic bytes are %q, expected %q", ErrCorruptSnapshot, magic, snapshotMagic))
+		return nil, nil, sr.wrapError(fmt.Errorf("%w: magic bytes are %q, expected %q", ErrCorruptSnapshot, magic, snapshotMagic))
 	}
 	sr.offset = int64(len(magic))
 
 	start := sr.position
 	rec, err := sr.next()
 	if err != nil {
-		return nil, nil, start.failed(err)
+		return nil, nil, start.wrapError(err)
 	}
 	h := rec.GetHeader()
 	switch {
@@ -276,13 +276,13 @@ func newSnapshotReader(r io.Reader) (*snapshotReader, *fsmpb.SnapshotHeader, err
 		err = fmt.Errorf("%w: format version %d; this program supports up to version %d", ErrSnapshotVersion, h.Version, snapshotVersion)
 	}
 	if err != nil {
-		return nil, nil, start.failed(err)
+		return nil, nil, start.wrapError(err)
 	}
 	return sr, h, nil
 }
 
-// failed wraps err with the number and the offset of the record that starts at p.
-func (p position) failed(err error) error {
+// wrapError wraps err with the number and the offset of the record that starts at p.
+func (p position) wrapError(err error) error {
 	return fmt.Errorf("read snapshot: record %d at offset %d: %w", p.records+1, p.offset, err)
 }
 

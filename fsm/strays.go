@@ -7,8 +7,8 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// mostStrays is the maximum number of strays that are kept. The oldest are evicted first.
-const mostStrays = 100
+// maxStrays is the maximum number of strays that are kept. The oldest are evicted first.
+const maxStrays = 100
 
 // A Stray is an nsqd that the registry has removed but that may still be running: every member
 // it was connected to failed, and it did not reconnect within the grace period. It remains a
@@ -24,19 +24,19 @@ type Stray struct {
 // Strays returns the strays, oldest first.
 func (v *View) Strays() []Stray { return v.strays }
 
-// stray records the producer of the ended session s as a stray, if it has no other session.
-func (r *Registry) stray(s *session, now int64) {
+// recordStray records the producer of the ended session s as a stray, if it has no other session.
+func (r *Registry) recordStray(s *session, now int64) {
 	if _, known := r.producers.Get(s.producer); known {
 		return
 	}
 	r.strays = append(r.strays, Stray{s.info, time.Unix(0, now)}) // safe: published Views have a shorter slice
-	if len(r.strays) > mostStrays {
+	if len(r.strays) > maxStrays {
 		r.strays = r.strays[1:]
 	}
 }
 
-// found removes the producer with that ID from the strays.
-func (r *Registry) found(id string) {
+// removeStray removes the producer with that ID from the strays.
+func (r *Registry) removeStray(id string) {
 	is := func(s Stray) bool { return ProducerID(s.Producer) == id }
 	if slices.ContainsFunc(r.strays, is) {
 		r.strays = slices.DeleteFunc(slices.Clone(r.strays), is)

@@ -75,12 +75,12 @@ func (r *Registry) mutableListing(t *Topic, producer string) *listing {
 	return l
 }
 
-// answerChanged invalidates the cached query results of t and updates its change index. t must
+// invalidateQueries invalidates the cached query results of t and updates its change index. t must
 // be owned.
-func (r *Registry) answerChanged(t *Topic) {
+func (r *Registry) invalidateQueries(t *Topic) {
 	if t.changed != r.index {
 		t.changed = r.index
-		t.answer = new(answer)
+		t.cache = new(queryCache)
 	}
 }
 
@@ -97,7 +97,7 @@ func newTopic(name string, changed uint64) *Topic {
 		channels:   new(btree.Map[string, channel]),
 		listings:   btree.NewMap[string, *listing](listingsDegree),
 		tombstones: new(btree.Map[string, int64]),
-		answer:     new(answer),
+		cache:      new(queryCache),
 	}
 }
 
@@ -131,7 +131,7 @@ func (r *Registry) createChannel(topic, name string) Result {
 	t.channels.Set(name, channel{name: name})
 	r.facts += channelFact(topic, name)
 	r.counts.Channels++
-	r.answerChanged(t)
+	r.invalidateQueries(t)
 	r.forgetDeletion(topic, name)
 	r.settingsChanged(topic, name)
 	return ResultOK
@@ -181,7 +181,7 @@ func (r *Registry) dropChannel(t *Topic, name string) {
 	r.settingsChanged(t.name, name)
 	r.facts -= channelFact(t.name, name)
 	r.counts.Channels--
-	r.answerChanged(t)
+	r.invalidateQueries(t)
 }
 
 // register creates the topic and the channel if necessary, and adds them to the session's
@@ -193,18 +193,18 @@ func (r *Registry) register(b *fsmpb.Batch, m *fsmpb.Register) Result {
 	}
 	r.createChannel(m.GetTopic(), m.GetChannel())
 	if !s.topics.Contains(m.GetTopic()) {
-		r.hold(m.GetTopic(), s.id)
+		r.addHolding(m.GetTopic(), s.id)
 	}
 	if m.GetChannel() != "" {
-		r.holdChannel(m.GetTopic(), m.GetChannel(), s)
+		r.addHeldChannel(m.GetTopic(), m.GetChannel(), s)
 	}
 	r.dropAside(s.id, m.GetTopic(), "")
 	r.dropAside(s.id, m.GetTopic(), m.GetChannel())
 	return ResultOK
 }
 
-// hold adds a holding of topic for a session that does not have one yet.
-func (r *Registry) hold(topic string, id *SessionID) {
+// addHolding adds a holding of topic for a session that does not have one yet.
+func (r *Registry) addHolding(topic string, id *SessionID) {
 	s := r.mutableSession(id)
 	t := r.mutableTopic(topic)
 	s.topics.Insert(t.name)
@@ -218,20 +218,20 @@ func (r *Registry) hold(topic string, id *SessionID) {
 		})
 		l.holdings = slices.Insert(l.holdings, i, h)
 		if l.active() != before {
-			r.answerChanged(t)
+			r.invalidateQueries(t)
 		}
 	} else {
 		p, _ := r.producers.Get(s.producer)
 		t.listings.Set(p.id, &listing{owner: r.index, info: p.info, holdings: []holding{h}})
-		r.answerChanged(t)
+		r.invalidateQueries(t)
 		r.nodesChanged = r.index
 	}
 	r.facts += registrationFact(t.name, "", s.id)
 	r.counts.Registrations++
 }
 
-// holdChannel adds a channel to the session's holding. Both must exist.
-func (r *Registry) holdChannel(topic, name string, s *session) {
+// addHeldChannel adds a channel to the session's holding. Both must exist.
+func (r *Registry) addHeldChannel(topic, name string, s *session) {
 	t, _ := r.topics.Get(topic)
 	l, _ := t.listings.Get(s.producer)
 	i := l.find(s.id)
@@ -317,9 +317,9 @@ func (r *Registry) dropHolding(topic, producer string, id *SessionID) {
 		t.listings.Delete(producer)
 		r.dropTombstone(t, producer)
 		r.nodesChanged = r.index
-		r.answerChanged(t)
+		r.invalidateQueries(t)
 	} else if l.active() != before {
-		r.answerChanged(t)
+		r.invalidateQueries(t)
 	}
 	if t.listings.Len() == 0 && ephemeral(t.name) {
 		r.dropTopic(t)
@@ -389,7 +389,7 @@ func (r *Registry) setTombstone(topic, producer string, time int64) {
 	r.facts += tombstoneFact(topic, producer, time)
 	r.counts.Tombstones++
 	r.nodesChanged = r.index
-	r.answerChanged(t)
+	r.invalidateQueries(t)
 }
 
 // clearTombstone drops one tombstone, unless it has been set again since.
@@ -417,5 +417,5 @@ func (r *Registry) dropTombstone(t *Topic, producer string) {
 	r.facts -= tombstoneFact(t.name, producer, time)
 	r.counts.Tombstones--
 	r.nodesChanged = r.index
-	r.answerChanged(t)
+	r.invalidateQueries(t)
 }

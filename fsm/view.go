@@ -89,12 +89,12 @@ type Topic struct {
 	channels   *btree.Map[string, channel]  // by name
 	listings   *btree.Map[string, *listing] // by ProducerID
 	tombstones *btree.Map[string, int64]    // by ProducerID, of listed producers only
-	answer     *answer
+	cache      *queryCache
 }
 
-// An answer caches the query results of a topic, each computed at most once. Copies of a Topic
+// An queryCache caches the query results of a topic, each computed at most once. Copies of a Topic
 // share it until a change invalidates it.
-type answer struct {
+type queryCache struct {
 	producersOnce sync.Once
 	producers     []TopicProducer
 	channelsOnce  sync.Once
@@ -112,8 +112,8 @@ func (t *Topic) Changed() uint64 { return t.changed }
 // Channels returns the names of the topic's channels, sorted. It is computed
 // once per change, and shared.
 func (t *Topic) Channels() []string {
-	t.answer.channelsOnce.Do(func() { t.answer.channels = t.channels.Keys() })
-	return t.answer.channels
+	t.cache.channelsOnce.Do(func() { t.cache.channels = t.channels.Keys() })
+	return t.cache.channels
 }
 
 // A TopicProducer describes a producer with respect to one topic.
@@ -128,7 +128,7 @@ type TopicProducer struct {
 // inactive and tombstoned producers, because hiding them depends on the caller's clock. The
 // result is computed once per change and shared.
 func (t *Topic) Producers() []TopicProducer {
-	t.answer.producersOnce.Do(func() {
+	t.cache.producersOnce.Do(func() {
 		producers := make([]TopicProducer, 0, t.listings.Len())
 		t.listings.Scan(func(id string, l *listing) bool {
 			producers = append(producers, TopicProducer{
@@ -139,9 +139,9 @@ func (t *Topic) Producers() []TopicProducer {
 			})
 			return true
 		})
-		t.answer.producers = producers
+		t.cache.producers = producers
 	})
-	return t.answer.producers
+	return t.cache.producers
 }
 
 // tombstonedAt returns the time of a producer's tombstone; zero: none.
@@ -180,7 +180,7 @@ func (t *Topic) Registrations() iter.Seq2[string, []TopicProducer] {
 // Memo returns a slot in which a reader can cache its encoding of the topic. The registry
 // never reads the slot. The slot is reset only when the result of Channels or Producers
 // changes, so the cached value must depend on nothing else.
-func (t *Topic) Memo() *atomic.Pointer[any] { return &t.answer.memo }
+func (t *Topic) Memo() *atomic.Pointer[any] { return &t.cache.memo }
 
 // A Producer is an nsqd that has at least one session, at one index.
 type Producer struct {
@@ -246,7 +246,7 @@ func (p *Producer) Namesakes() []*fsmpb.Producer {
 	for _, id := range p.producer.sessions {
 		s := p.view.session(*id)
 		known := slices.ContainsFunc(first, func(other *session) bool {
-			return SameProcess(other.info, s.info) || SameNsqd(other.info, s.info) && !sameLife(other.id, s.id)
+			return SameProcess(other.info, s.info) || SameNsqd(other.info, s.info) && !sameIncarnation(other.id, s.id)
 		})
 		if !known && !s.inactive && !p.view.orphaned(id) {
 			first = append(first, s)
@@ -319,7 +319,7 @@ type Session struct {
 
 // Session returns the session of that id, or nil if there is none.
 func (v *View) Session(id SessionID) *Session {
-	l := v.life(id.Node, id.Epoch)
+	l := v.incarnation(id.Node, id.Epoch)
 	if l == nil {
 		return nil
 	}
@@ -333,13 +333,13 @@ func (v *View) Session(id SessionID) *Session {
 // Sessions yields the sessions of one life of a node, by serial.
 func (v *View) Sessions(node string, epoch uint64) iter.Seq[*Session] {
 	return func(yield func(*Session) bool) {
-		if l := v.life(node, epoch); l != nil {
+		if l := v.incarnation(node, epoch); l != nil {
 			l.sessions.Scan(func(_ uint64, s *session) bool { return yield(l.view(s)) })
 		}
 	}
 }
 
-func (l *life) view(s *session) *Session {
+func (l *incarnation) view(s *session) *Session {
 	return &Session{
 		ID:       *s.id,
 		Producer: s.producer,
@@ -370,8 +370,8 @@ type Life struct {
 func (v *View) Lives() []Life {
 	var lives []Life
 	v.nodes.Scan(func(_ string, n *node) bool {
-		lives = slices.Grow(lives, len(n.lives))
-		for _, l := range n.lives {
+		lives = slices.Grow(lives, len(n.incarnations))
+		for _, l := range n.incarnations {
 			lives = append(lives, Life{l.node, l.epoch, l.orphaned, l.orphanedAt, l.sessions.Len(), l.sequence})
 		}
 		return true

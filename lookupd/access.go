@@ -41,20 +41,20 @@ func (r *role) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// rules enforces --auth-file. Without that file all requests are allowed, as in upstream NSQ.
-type rules struct {
+// accessRules enforces --auth-file. Without that file all requests are allowed, as in upstream NSQ.
+type accessRules struct {
 	file  string // "": none
 	log   hclog.Logger
 	users atomic.Pointer[access.Users[role]]
 }
 
-func newRules(file string, log hclog.Logger) (*rules, error) {
-	r := &rules{file: file, log: log}
+func newAccessRules(file string, log hclog.Logger) (*accessRules, error) {
+	r := &accessRules{file: file, log: log}
 	return r, r.reload()
 }
 
 // reload reads the file again. After an error, the previous rules remain in effect.
-func (r *rules) reload() error {
+func (r *accessRules) reload() error {
 	if r.file == "" {
 		return nil
 	}
@@ -73,7 +73,7 @@ func (r *rules) reload() error {
 
 // refusal returns the reason why a client lacks the role wanted, or "" if it has it. The client
 // is identified by token or, if that is empty, by the verified certificate c, which may be nil.
-func (r *rules) refusal(c *x509.Certificate, token string, wanted role) string {
+func (r *accessRules) refusal(c *x509.Certificate, token string, wanted role) string {
 	users := r.users.Load()
 	if users == nil {
 		return ""
@@ -108,9 +108,9 @@ func withConn(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, conn)
 }
 
-// needed returns the role that a request requires. ok is false for health probes, which require
+// requiredRole returns the role that a request requires. ok is false for health probes, which require
 // none.
-func needed(r *http.Request) (wanted role, ok bool) {
+func requiredRole(r *http.Request) (wanted role, ok bool) {
 	path := strings.ToLower(r.URL.Path)
 	switch {
 	case slices.Contains([]string{"/ping", "/livez", "/readyz"}, path):
@@ -127,8 +127,8 @@ func needed(r *http.Request) (wanted role, ok bool) {
 
 // admit is the httpapi.Router's Admit hook. If the client lacks the required role, it logs the
 // denial and returns a 401 or 403 error.
-func (r *rules) admit(req *http.Request) error {
-	wanted, asks := needed(req)
+func (r *accessRules) admit(req *http.Request) error {
+	wanted, asks := requiredRole(req)
 	if !asks || r.users.Load() == nil {
 		return nil
 	}
@@ -147,11 +147,11 @@ func (r *rules) admit(req *http.Request) error {
 	return httpapi.NewError(http.StatusForbidden, "FORBIDDEN: "+why)
 }
 
-// operatorsElsewhere rejects requests that require the admin role, with an error that names the
+// rejectAdminRoutes rejects requests that require the admin role, with an error that names the
 // address that serves them.
-func operatorsElsewhere(next http.Handler, address string) http.Handler {
+func rejectAdminRoutes(next http.Handler, address string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if wanted, asks := needed(r); asks && wanted == admin {
+		if wanted, asks := requiredRole(r); asks && wanted == admin {
 			forbid(w, fmt.Sprintf(`{"message":%q}`, "OPERATORS_ELSEWHERE: admin endpoints are served only at "+address))
 			return
 		}

@@ -60,38 +60,38 @@ var (
 // httpAPI serves the HTTP port: upstream nsqlookupd's endpoints, probes and metrics.
 type httpAPI struct {
 	// Read-only after newHTTPAPI.
-	reg      replica.Registry
-	health   health
-	sessions *sessions
-	metrics  *metrics
-	logger   hclog.Logger
-	lifetime time.Duration   // --tombstone-lifetime
-	stopping context.Context // ends blocking queries
-	rules    *rules          // nil disables access control
-	full     func() bool     // reports whether --max-connections is reached; may be nil
+	reg               replica.Registry
+	health            health
+	sessions          *sessions
+	metrics           *metrics
+	logger            hclog.Logger
+	tombstoneLifetime time.Duration   // --tombstone-lifetime
+	stopping          context.Context // ends blocking queries
+	rules             *accessRules    // nil disables access control
+	full              func() bool     // reports whether --max-connections is reached; may be nil
 
 	clusterID   func() string // set before the first subscription
 	subscribers sync.RWMutex  // read-locked by each running subscription
 
-	waiting atomic.Int64 // blocking queries
-	reading atomic.Pointer[reading]
-	stamp   atomic.Pointer[stamp]
-	nodes   memo
-	topics  memo
-	dumping sync.Mutex // serializes /debug, whose response is as large as the registry
+	waiting        atomic.Int64 // blocking queries
+	freshnessCache atomic.Pointer[cachedFreshness]
+	headerCache    atomic.Pointer[cachedHeaders]
+	nodes          responseCache
+	topics         responseCache
+	dumping        sync.Mutex // serializes /debug, whose response is as large as the registry
 }
 
 // newHTTPAPI returns the HTTP API of a member. When stopping is done, blocking queries return the
 // current state immediately.
 func newHTTPAPI(stopping context.Context, reg replica.Registry, h health, sessions *sessions, m *metrics, logger hclog.Logger, tombstoneLifetime time.Duration) *httpAPI {
 	return &httpAPI{
-		reg:      reg,
-		health:   h,
-		sessions: sessions,
-		metrics:  m,
-		logger:   logger,
-		lifetime: tombstoneLifetime,
-		stopping: stopping,
+		reg:               reg,
+		health:            h,
+		sessions:          sessions,
+		metrics:           m,
+		logger:            logger,
+		tombstoneLifetime: tombstoneLifetime,
+		stopping:          stopping,
 	}
 }
 
@@ -119,15 +119,15 @@ func (a *httpAPI) routes(more func(handle, handleBody handleFunc)) http.Handler 
 	v1("GET", "/debug", a.dump)
 	rt.Upgrade(wire.SubscriptionPath, a.subscribe)
 
-	v1("POST", "/topic/create", ofTopic(a.createTopic))
-	v1("POST", "/topic/delete", ofTopic(a.deleteTopic))
-	v1("POST", "/topic/tombstone", ofTopic(a.tombstoneTopic))
-	v1("POST", "/channel/create", ofChannel(a.createChannel))
-	v1("POST", "/channel/delete", ofChannel(a.deleteChannel))
-	v1("POST", "/topic/pause", ofTopic(a.pauseTopic(true)))
-	v1("POST", "/topic/unpause", ofTopic(a.pauseTopic(false)))
-	v1("POST", "/channel/pause", ofChannel(a.pauseChannel(true)))
-	v1("POST", "/channel/unpause", ofChannel(a.pauseChannel(false)))
+	v1("POST", "/topic/create", withTopic(a.createTopic))
+	v1("POST", "/topic/delete", withTopic(a.deleteTopic))
+	v1("POST", "/topic/tombstone", withTopic(a.tombstoneTopic))
+	v1("POST", "/channel/create", withChannel(a.createChannel))
+	v1("POST", "/channel/delete", withChannel(a.deleteChannel))
+	v1("POST", "/topic/pause", withTopic(a.pauseTopic(true)))
+	v1("POST", "/topic/unpause", withTopic(a.pauseTopic(false)))
+	v1("POST", "/channel/pause", withChannel(a.pauseChannel(true)))
+	v1("POST", "/channel/unpause", withChannel(a.pauseChannel(false)))
 	a.journalRoutes(rt)
 	a.copyRoutes(rt)
 
@@ -182,9 +182,9 @@ func (a *httpAPI) readyz(*http.Request) (any, error) {
 	return text.String(), nil
 }
 
-// ofTopic returns a handler that validates the topic parameter and calls change. Upstream NSQ
+// withTopic returns a handler that validates the topic parameter and calls change. Upstream NSQ
 // does not validate the name, and deletes every topic for "*".
-func ofTopic(change func(r *http.Request, params url.Values, topic string) error) httpapi.Handler {
+func withTopic(change func(r *http.Request, params url.Values, topic string) error) httpapi.Handler {
 	return func(r *http.Request) (any, error) {
 		params, err := httpapi.Query(r)
 		if err != nil {
@@ -198,9 +198,9 @@ func ofTopic(change func(r *http.Request, params url.Values, topic string) error
 	}
 }
 
-// ofChannel returns a handler that validates the topic and channel parameters and calls change.
-func ofChannel(change func(r *http.Request, topic, channel string) error) httpapi.Handler {
-	return ofTopic(func(r *http.Request, params url.Values, topic string) error {
+// withChannel returns a handler that validates the topic and channel parameters and calls change.
+func withChannel(change func(r *http.Request, topic, channel string) error) httpapi.Handler {
+	return withTopic(func(r *http.Request, params url.Values, topic string) error {
 		channel, err := channelArg(params)
 		if err != nil {
 			return err

@@ -24,8 +24,8 @@ const (
 	// maxBackup is the largest backup, in bytes, that restore accepts. A registry with ten
 	// million registrations needs a tenth of it.
 	maxBackup = 4 << 30
-	// restoreAtOnce is the number of mutations that restore submits together.
-	restoreAtOnce = 1000
+	// restoreBatchSize is the number of mutations that restore submits together.
+	restoreBatchSize = 1000
 	// restoreTimeout limits the commit of one such group. It allows for an election.
 	restoreTimeout = 10 * time.Second
 )
@@ -70,7 +70,7 @@ func restore(m *replica.Member, r *http.Request) (any, error) {
 		return nil, errNoLeader
 	}
 	elsewhere := about.ClusterID != own
-	lost := missing(now, then, elsewhere, fsm.CommandSet)
+	lost := planRestore(now, then, elsewhere, fsm.CommandSet)
 	for m.CommandSet() < lost.commandSet() && ctx.Err() == nil {
 		select { // a new cluster needs a moment to learn the command sets of its members
 		case <-time.After(50 * time.Millisecond):
@@ -78,13 +78,13 @@ func restore(m *replica.Member, r *http.Request) (any, error) {
 		}
 	}
 	if known := m.CommandSet(); known < lost.commandSet() {
-		lost = missing(now, then, elsewhere, known)
+		lost = planRestore(now, then, elsewhere, known)
 	}
 	lost.Backup = *about
 	if params.Get("dry_run") == "true" {
 		return lost.Restored, nil
 	}
-	for some := range slices.Chunk(lost.mutations, restoreAtOnce) {
+	for some := range slices.Chunk(lost.mutations, restoreBatchSize) {
 		if err := commitAll(r.Context(), m, some); err != nil {
 			return nil, err
 		}
@@ -107,21 +107,21 @@ func readBackup(body io.Reader) (*cluster.Backup, *fsm.View, error) {
 	return about, registry.View(), nil
 }
 
-// A loss is the data that a backup has and the registry lacks.
-type loss struct {
+// A restorePlan is the data that a backup has and the registry lacks.
+type restorePlan struct {
 	cluster.Restored
 	mutations []*fsmpb.Mutation // restore that data
 }
 
 // commandSet returns the oldest command set that includes all of l's mutations.
-func (l *loss) commandSet() (set uint32) {
+func (l *restorePlan) commandSet() (set uint32) {
 	for _, m := range l.mutations {
 		set = max(set, fsm.CommandSetOf(m))
 	}
 	return set
 }
 
-// missing returns the data that the backup then has and the registry now lacks: durable topics
+// planRestore returns the data that the backup then has and the registry now lacks: durable topics
 // and channels, their pauses, the audit log and silences. Registrations and ephemeral names are
 // omitted, because the nsqds register them again.
 //
@@ -129,8 +129,8 @@ func (l *loss) commandSet() (set uint32) {
 // elsewhere is true, meaning that the backup is from another cluster. In the same cluster, an
 // operator may have unpaused it since. Mutations newer than commandSet, the newest set that all
 // members support, are skipped.
-func missing(now, then *fsm.View, elsewhere bool, commandSet uint32) *loss {
-	l := &loss{Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}}}
+func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restorePlan {
+	l := &restorePlan{Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}}}
 	for _, name := range then.TopicNames() {
 		if wire.Ephemeral(name) {
 			continue
@@ -187,7 +187,7 @@ func missing(now, then *fsm.View, elsewhere bool, commandSet uint32) *loss {
 }
 
 // restoreNotes merges the audit log and the notices of then into now, by ID.
-func (l *loss) restoreNotes(now, then *fsm.View, elsewhere bool) {
+func (l *restorePlan) restoreNotes(now, then *fsm.View, elsewhere bool) {
 	var entries, notices []fsm.Note
 	entries, l.Skipped.Journal = mergeJournal(now, then.Journal())
 	notices, l.Skipped.Notices = mergeNotices(now, then.Notices(), elsewhere)

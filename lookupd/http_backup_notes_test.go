@@ -53,7 +53,7 @@ func TestRestoreMergesNotes(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			backup, target := applyEach(fsm.New(), tt.backup...).View(), applyEach(fsm.New(), tt.target...)
-			plan := missing(target.View(), backup, true, fsm.CommandSet)
+			plan := planRestore(target.View(), backup, true, fsm.CommandSet)
 			if plan.Journal != tt.journal || plan.Notices != tt.notices {
 				t.Errorf("restores %d entries and %d notices, want %d and %d", plan.Journal, plan.Notices, tt.journal, tt.notices)
 			}
@@ -67,7 +67,7 @@ func TestRestoreMergesNotes(t *testing.T) {
 			if c, index := lastCopy(view, "owner"); index != 0 {
 				t.Errorf("the restore assigned a replica: %+v", c)
 			}
-			if again := missing(view, backup, true, fsm.CommandSet); len(again.mutations) > 0 {
+			if again := planRestore(view, backup, true, fsm.CommandSet); len(again.mutations) > 0 {
 				t.Errorf("a second restore applies %v", again.mutations)
 			}
 		})

@@ -23,18 +23,18 @@ import (
 // log, and older records remain there. Of audit log entries with the same ID, the first is kept.
 
 var (
-	errMissingKeeper = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
-	errMissingNSQD   = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
-	errNoCopies      = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
-	errNotKeeper     = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd is the current replica of this primary")
-	errCopyChanged   = httpapi.NewError(http.StatusServiceUnavailable, "COPIES_CHANGED: the replica assignment was changed concurrently; retry the request")
-	errOwnerListed   = httpapi.NewError(http.StatusConflict, "OWNER_REGISTERED: the primary is still registered and delivers its own messages")
+	errMissingReplica = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
+	errMissingNSQD    = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
+	errNoCopies       = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
+	errNotReplica     = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd is the current replica of this primary")
+	errCopyChanged    = httpapi.NewError(http.StatusServiceUnavailable, "COPIES_CHANGED: the replica assignment was changed concurrently; retry the request")
+	errPrimaryListed  = httpapi.NewError(http.StatusConflict, "OWNER_REGISTERED: the primary is still registered and delivers its own messages")
 )
 
 func (a *httpAPI) copyRoutes(rt *httpapi.Router) {
 	rt.V1("GET", "/copies", a.metrics.timed("/copies", "GET", a.getCopy))
-	rt.V1("POST", "/copies/keep", a.metrics.timed("/copies/keep", "POST", a.noteKeeper))
-	rt.V1("POST", "/copies/take", a.metrics.timed("/copies/take", "POST", a.takeCopy))
+	rt.V1("POST", "/copies/keep", a.metrics.timed("/copies/keep", "POST", a.recordReplica))
+	rt.V1("POST", "/copies/take", a.metrics.timed("/copies/take", "POST", a.commitFailover))
 }
 
 // lastCopy returns the latest replica assignment of the primary id and its log index. The index
@@ -68,10 +68,10 @@ func copiesInJournal(v *fsm.View) iter.Seq2[cluster.Copy, uint64] {
 	}
 }
 
-// keptOf returns the latest replica assignment of each absent nsqd whose failover has not
+// replicasOfAbsent returns the latest replica assignment of each absent nsqd whose failover has not
 // happened or is incomplete. The replica may be absent too. An nsqd that has returned to
 // --copies=1 is recorded as its own replica, and is omitted.
-func keptOf(v *fsm.View, absent []cluster.Absence) (kept []cluster.Copy) {
+func replicasOfAbsent(v *fsm.View, absent []cluster.Absence) (kept []cluster.Copy) {
 	if len(absent) == 0 {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (a *httpAPI) getCopy(r *http.Request) (any, error) {
 		return nil, errNoCopies
 	}
 	switch {
-	case a.delivers(view, c, index):
+	case a.primaryDelivers(view, c, index):
 		c.Owner = cluster.OwnerThere
 	case replaced(view, c, index):
 		c.Owner = cluster.OwnerReplaced
@@ -123,8 +123,8 @@ func (a *httpAPI) getCopy(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: c, Header: header}, nil
 }
 
-// noteKeeper serves POST /copies/keep, by which a primary reports that its replica is in sync.
-func (a *httpAPI) noteKeeper(r *http.Request) (any, error) {
+// recordReplica serves POST /copies/keep, by which a primary reports that its replica is in sync.
+func (a *httpAPI) recordReplica(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
 	if err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func (a *httpAPI) noteKeeper(r *http.Request) (any, error) {
 	case c.NSQD == "":
 		return nil, errMissingNSQD
 	case c.Keeper == "":
-		return nil, errMissingKeeper
+		return nil, errMissingReplica
 	}
 	if err := a.awaitConsistent(r.Context()); err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (a *httpAPI) noteKeeper(r *http.Request) (any, error) {
 	view := a.reg.View()
 	last, index := lastCopy(view, id)
 	switch {
-	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.delivers(view, last, index):
+	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.primaryDelivers(view, last, index):
 		// The first nsqd's replica would consider its messages outdated.
 		return nil, httpapi.NewError(http.StatusConflict, "SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
 	case view.Copy(id).Index > 0 && last == (cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}):
@@ -151,16 +151,16 @@ func (a *httpAPI) noteKeeper(r *http.Request) (any, error) {
 	return c, a.setCopy(r, view, c, strconv.FormatInt(c.Since.UnixNano(), 10))
 }
 
-// takeCopy serves POST /copies/take, which commits the failover to a replica. It fails if the
+// commitFailover serves POST /copies/take, which commits the failover to a replica. It fails if the
 // primary is still running, unless the primary requested the failover (?asked=true).
-func (a *httpAPI) takeCopy(r *http.Request) (any, error) {
+func (a *httpAPI) commitFailover(r *http.Request) (any, error) {
 	params, id, err := copyArgs(r)
 	if err != nil {
 		return nil, err
 	}
 	keeper := params.Get("keeper")
 	if keeper == "" {
-		return nil, errMissingKeeper
+		return nil, errMissingReplica
 	}
 	if err := a.awaitConsistent(r.Context()); err != nil {
 		return nil, err
@@ -171,11 +171,11 @@ func (a *httpAPI) takeCopy(r *http.Request) (any, error) {
 	case index == 0:
 		return nil, errNoCopies
 	case c.Keeper != keeper:
-		return nil, errNotKeeper
+		return nil, errNotReplica
 	case c.Taken:
 		return c, nil
-	case params.Get("asked") != "true" && a.delivers(view, c, index): // asked: the primary requested the failover
-		return nil, errOwnerListed
+	case params.Get("asked") != "true" && a.primaryDelivers(view, c, index): // asked: the primary requested the failover
+		return nil, errPrimaryListed
 	}
 	c.Taken = true
 	decision, decided := strconv.FormatUint(index, 10)+"/taken", c
@@ -190,18 +190,18 @@ func (a *httpAPI) takeCopy(r *http.Request) (any, error) {
 	return decided, nil
 }
 
-// delivers reports whether the primary of c, which was recorded at index, is running and delivers
+// primaryDelivers reports whether the primary of c, which was recorded at index, is running and delivers
 // its own messages.
-func (a *httpAPI) delivers(v *fsm.View, c cluster.Copy, index uint64) bool {
-	return replica.Registered(v, c.NSQD) && a.heard(v, c.NSQD) && !replaced(v, c, index)
+func (a *httpAPI) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool {
+	return replica.Registered(v, c.NSQD) && a.nsqdActive(v, c.NSQD) && !replaced(v, c, index)
 }
 
-// heard reports whether the nsqd with that HTTP address is active on a live member and has not
+// nsqdActive reports whether the nsqd with that HTTP address is active on a live member and has not
 // missed its PINGs here. Being registered is not enough. After a power failure its connections
 // stay open, and if its member was on the same host, nothing ends its session.
-func (a *httpAPI) heard(v *fsm.View, nsqd string) bool {
+func (a *httpAPI) nsqdActive(v *fsm.View, nsqd string) bool {
 	for p := range v.Producers() {
-		if replica.Announced(p.Info) == nsqd && p.Active && !p.Orphaned() && !a.silent(p) {
+		if replica.Announced(p.Info) == nsqd && p.Active && !p.Orphaned() && !a.missedPings(p) {
 			return true
 		}
 	}

@@ -116,7 +116,7 @@ func TestWhoKeepsCopiesOfAnAbsentNSQD(t *testing.T) {
 		if w := send(h, "POST /copies/keep?id=A&nsqd=a:4151&keeper="+step.keeper, ""); w.Code != 200 {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
-		if kept := keptOf(reg.View(), absent); len(kept) != step.kept {
+		if kept := replicasOfAbsent(reg.View(), absent); len(kept) != step.kept {
 			t.Errorf("with keeper %s: copies at %v, want %d", step.keeper, kept, step.kept)
 		}
 	}
@@ -134,7 +134,7 @@ func TestWhoWentWhileItTookOver(t *testing.T) {
 				t.Fatalf("%d %s", w.Code, w.Body)
 			}
 		}
-		if kept := keptOf(reg.View(), absent[:1]); len(kept) != 0 {
+		if kept := replicasOfAbsent(reg.View(), absent[:1]); len(kept) != 0 {
 			t.Errorf("while it delivers: copies at %v", kept)
 		}
 		for _, a := range absent {
@@ -144,7 +144,7 @@ func TestWhoWentWhileItTookOver(t *testing.T) {
 			}
 			reg.apply(t, fsm.Record(cluster.AbsencePrefix+a.NSQD+"/1", text))
 		}
-		if kept := keptOf(reg.View(), absent); len(kept) != want {
+		if kept := replicasOfAbsent(reg.View(), absent); len(kept) != want {
 			t.Errorf("gone %v after it: copies at %v, want %d", after, kept, want)
 		}
 	}

@@ -33,39 +33,39 @@ type encoding struct {
 	until time.Time // expiry; zero: never
 }
 
-// holds reports whether e may still be served.
-func (e *encoding) holds(now func() time.Time) bool {
+// valid reports whether e may still be served.
+func (e *encoding) valid(now func() time.Time) bool {
 	return e.until.IsZero() || now().Before(e.until)
 }
 
-// A memo caches the latest encoding of a response, so that it is encoded once per change instead
+// A responseCache caches the latest encoding of a response, so that it is encoded once per change instead
 // of once per request. The zero value is empty.
-type memo struct {
-	newest atomic.Pointer[memoised]
+type responseCache struct {
+	newest atomic.Pointer[cachedResponse]
 	mu     sync.Mutex // held while encoding, so that one request does it for all
 }
 
-type memoised struct {
+type cachedResponse struct {
 	encoding
 	changed uint64 // index of the last change that the encoding includes
 }
 
 // get returns the body of the response that last changed at index changed. It calls encode if
 // that body is not cached.
-func (m *memo) get(changed uint64, now func() time.Time, encode func() (encoding, error)) (any, error) {
-	if e := m.newest.Load(); e != nil && e.changed == changed && e.holds(now) {
+func (m *responseCache) get(changed uint64, now func() time.Time, encode func() (encoding, error)) (any, error) {
+	if e := m.newest.Load(); e != nil && e.changed == changed && e.valid(now) {
 		return e.body, nil
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if e := m.newest.Load(); e != nil && e.changed == changed && e.holds(now) {
+	if e := m.newest.Load(); e != nil && e.changed == changed && e.valid(now) {
 		return e.body, nil
 	}
 	e, err := encode()
 	if err != nil {
 		return nil, err
 	}
-	m.newest.Store(&memoised{e, changed})
+	m.newest.Store(&cachedResponse{e, changed})
 	return e.body, nil
 }
 
@@ -84,7 +84,7 @@ func (a *httpAPI) tombstoned(at, now time.Time) (hidden bool, until time.Time) {
 	if at.IsZero() || defect.Seeded && defect.On(defect.ShowTombstoned) {
 		return false, time.Time{}
 	}
-	until = a.reg.Tombstoned(at).Add(a.lifetime)
+	until = a.reg.Tombstoned(at).Add(a.tombstoneLifetime)
 	return now.Before(until), until
 }
 
@@ -104,16 +104,16 @@ func (a *httpAPI) lookup(r *http.Request) (any, error) {
 	if !q.hasTopic {
 		return nil, errMissingTopic
 	}
-	if q.toWrite {
-		return a.lookupToWrite(r, &q)
+	if q.forPublisher {
+		return a.lookupForPublisher(r, &q)
 	}
 	view, header, err := a.readMerged(r.Context(), &q, (*httpAPI).watchTopic)
 	if err != nil {
 		return nil, err
 	}
-	if q.topic == everyTopic && len(view.TopicNames()) > 0 {
+	if q.topic == wildcardTopic && len(view.TopicNames()) > 0 {
 		return &httpapi.Response{Value: cluster.Lookup{
-			Channels: nonNil(everyChannel(view)), Producers: a.everyProducer(view, a.reg.Now()),
+			Channels: nonNil(allChannels(view)), Producers: a.allProducers(view, a.reg.Now()),
 		}, Header: header}, nil
 	}
 	topic := view.Topic(q.topic) // nil for an invalid name
@@ -134,7 +134,7 @@ func (a *httpAPI) lookup(r *http.Request) (any, error) {
 // Concurrent requests may both encode it, with the same result.
 func (a *httpAPI) lookupBody(topic *fsm.Topic) (any, error) {
 	if e := topic.Memo().Load(); e != nil {
-		if e := (*e).(*encoding); e.holds(a.reg.Now) {
+		if e := (*e).(*encoding); e.valid(a.reg.Now) {
 			return e.body, nil
 		}
 	}
@@ -186,8 +186,8 @@ func (a *httpAPI) listChannels(r *http.Request) (any, error) {
 		return nil, err
 	}
 	var answer cluster.Channels
-	if q.topic == everyTopic {
-		answer.Channels = everyChannel(view)
+	if q.topic == wildcardTopic {
+		answer.Channels = allChannels(view)
 	} else if topic := view.Topic(q.topic); topic != nil {
 		answer.Channels = topic.Channels()
 		answer.PausedChannels = view.Paused(q.topic)

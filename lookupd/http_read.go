@@ -50,7 +50,7 @@ type query struct {
 	index      uint64        // if blocking
 	wait       time.Duration // if blocking
 
-	toWrite      bool   // ?access=w: a lookup for a publisher
+	forPublisher bool   // ?access=w: a lookup for a publisher
 	zone, region string // ?topology_zone=, ?topology_region=: the publisher's location
 }
 
@@ -75,7 +75,7 @@ func parseQuery(r *http.Request) (query, error) {
 	}
 	switch params.Get("access") {
 	case "w":
-		q.toWrite, q.zone, q.region = true, params.Get("topology_zone"), params.Get("topology_region")
+		q.forPublisher, q.zone, q.region = true, params.Get("topology_zone"), params.Get("topology_region")
 	case "", "r":
 	default:
 		return query{}, errInvalidAccess
@@ -220,18 +220,18 @@ func (a *httpAPI) awaitChange(ctx context.Context, q *query, watch watch) (repli
 	}
 }
 
-// A reading is a cached result of Registry.Freshness.
-type reading struct {
+// A cachedFreshness is a cached result of Registry.Freshness.
+type cachedFreshness struct {
 	replica.Freshness
 	at time.Time
 }
 
 // freshness returns the registry's current Freshness. Computing it costs more than the rest of a
-// lookup, so unless exact is set, a reading is reused for up to 1 ms. The reading's age is added
+// lookup, so unless exact is set, a result is reused for up to 1 ms. The result's age is added
 // to it, so staleness is never understated.
 func (a *httpAPI) freshness(exact bool) replica.Freshness {
-	now := time.Now() // before the call, so that the age of a reading is overestimated
-	if last := a.reading.Load(); last != nil && !exact {
+	now := time.Now() // before the call, so that the age of a result is overestimated
+	if last := a.freshnessCache.Load(); last != nil && !exact {
 		if age := now.Sub(last.at); age < time.Millisecond {
 			age = max(age, 0)
 			fresh := last.Freshness
@@ -244,14 +244,14 @@ func (a *httpAPI) freshness(exact bool) replica.Freshness {
 			return fresh
 		}
 	}
-	fresh := &reading{a.reg.Freshness(), now}
-	a.reading.Store(fresh)
+	fresh := &cachedFreshness{a.reg.Freshness(), now}
+	a.freshnessCache.Store(fresh)
 	return fresh.Freshness
 }
 
-// stamp caches a set of response headers with the values that they encode. Most responses within
-// one millisecond share a stamp.
-type stamp struct {
+// cachedHeaders caches a set of response headers with the values that they encode. Most responses within
+// one millisecond share the same headers.
+type cachedHeaders struct {
 	index       uint64
 	known       bool
 	lastContact int64 // ms
@@ -269,7 +269,7 @@ type stamp struct {
 //
 // Callers must not modify the result.
 func (a *httpAPI) headers(index uint64, f replica.Freshness) http.Header {
-	s := stamp{
+	s := cachedHeaders{
 		index:       index,
 		known:       f.LeaderKnown,
 		lastContact: ceilMillis(f.LastContact),
@@ -281,7 +281,7 @@ func (a *httpAPI) headers(index uint64, f replica.Freshness) http.Header {
 	if defect.Seeded && defect.OneIn(100, defect.IndexGoesBack) {
 		s.index -= min(s.index, 10)
 	}
-	if last := a.stamp.Load(); last != nil && last.index == s.index && last.known == s.known &&
+	if last := a.headerCache.Load(); last != nil && last.index == s.index && last.known == s.known &&
 		last.lastContact == s.lastContact && last.stale == s.stale {
 		return last.header
 	}
@@ -291,7 +291,7 @@ func (a *httpAPI) headers(index uint64, f replica.Freshness) http.Header {
 		"X-Nsq-Last-Contact": {strconv.FormatInt(s.lastContact, 10)},
 		"X-Nsq-Stale-Ms":     {strconv.FormatInt(s.stale, 10)},
 	}
-	a.stamp.Store(&s)
+	a.headerCache.Store(&s)
 	return s.header
 }
 

@@ -8,12 +8,12 @@ import (
 	"nsqraft/internal/cluster"
 )
 
-// everyTopic selects all topics in /lookup and /channels, as in upstream NSQ. Write endpoints
+// wildcardTopic selects all topics in /lookup and /channels, as in upstream NSQ. Write endpoints
 // reject it.
-const everyTopic = "*"
+const wildcardTopic = "*"
 
-// everyProducer returns the active nsqds that have at least one topic without a tombstone.
-func (a *httpAPI) everyProducer(v *fsm.View, now time.Time) []cluster.NSQD {
+// allProducers returns the active nsqds that have at least one topic without a tombstone.
+func (a *httpAPI) allProducers(v *fsm.View, now time.Time) []cluster.NSQD {
 	all := []cluster.NSQD{}
 	for p := range v.Producers() {
 		if !p.Active {
@@ -29,9 +29,9 @@ func (a *httpAPI) everyProducer(v *fsm.View, now time.Time) []cluster.NSQD {
 	return all
 }
 
-// everyChannel returns the sorted channels of all topics. A name appears once for each topic that
+// allChannels returns the sorted channels of all topics. A name appears once for each topic that
 // has it.
-func everyChannel(v *fsm.View) (all []string) {
+func allChannels(v *fsm.View) (all []string) {
 	for _, topic := range v.TopicNames() {
 		all = append(all, v.Topic(topic).Channels()...)
 	}

@@ -14,9 +14,9 @@ import (
 	"nsqraft/internal/wire"
 )
 
-// lookupToWrite serves /lookup?access=w: the nsqds that accept publishes to a topic, best first.
+// lookupForPublisher serves /lookup?access=w: the nsqds that accept publishes to a topic, best first.
 // The topic need not exist, because nsqd creates it on the first publish.
-func (a *httpAPI) lookupToWrite(r *http.Request, q *query) (any, error) {
+func (a *httpAPI) lookupForPublisher(r *http.Request, q *query) (any, error) {
 	if !wire.ValidTopic(q.topic) {
 		return nil, errInvalidTopic
 	}
@@ -37,7 +37,7 @@ func (a *httpAPI) lookupToWrite(r *http.Request, q *query) (any, error) {
 // A writable is an nsqd that accepts publishes, with the criteria that rank it.
 type writable struct {
 	info     *fsmpb.Producer
-	doubtful bool // it has missed PINGs or its sessions are orphaned, so it may be down
+	suspect  bool // it has missed PINGs or its sessions are orphaned, so it may be down
 	distance int  // from the client: 0 same host, 1 same zone, 2 same region, 3 elsewhere
 	new      bool // it does not have the topic yet, and so no consumers of it
 }
@@ -51,7 +51,7 @@ func (a *httpAPI) writable(view *fsm.View, remote string, q *query) []writable {
 		if !p.Active || p.State != "" {
 			continue
 		}
-		c := writable{info: p.Info, doubtful: p.Orphaned() || a.silent(p), distance: q.distance(p.Info, remote), new: true}
+		c := writable{info: p.Info, suspect: p.Orphaned() || a.missedPings(p), distance: q.distance(p.Info, remote), new: true}
 		hidden := false
 		for topic, at := range p.Topics() {
 			if topic == q.topic {
@@ -65,13 +65,13 @@ func (a *httpAPI) writable(view *fsm.View, remote string, q *query) []writable {
 	}
 	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
 	slices.SortStableFunc(found, func(a, b writable) int {
-		return cmp.Or(compareBool(a.doubtful, b.doubtful), cmp.Compare(a.distance, b.distance), compareBool(a.new, b.new))
+		return cmp.Or(compareBool(a.suspect, b.suspect), cmp.Compare(a.distance, b.distance), compareBool(a.new, b.new))
 	})
 	return found
 }
 
-// silent reports whether p is connected to this member and has missed two PINGs.
-func (a *httpAPI) silent(p *fsm.Producer) bool {
+// missedPings reports whether p is connected to this member and has missed two PINGs.
+func (a *httpAPI) missedPings(p *fsm.Producer) bool {
 	var last int64
 	for _, id := range p.Sessions() {
 		last = max(last, a.sessions.lastUpdate(id))

@@ -51,9 +51,9 @@ func (c *clientCertificates) reload() error {
 	return nil
 }
 
-// hangUpRevoked closes the connections whose client certificate has been revoked, and calls
+// closeRevoked closes the connections whose client certificate has been revoked, and calls
 // refused for each.
-func (c *clientCertificates) hangUpRevoked(refused func(net.Addr, error)) {
+func (c *clientCertificates) closeRevoked(refused func(net.Addr, error)) {
 	config := c.current.Load()
 	if config.VerifyConnection == nil {
 		return
@@ -102,8 +102,8 @@ func acceptedConn(conn net.Conn) net.Conn {
 // it.
 const tlsHandshake = 0x16
 
-// errPlain rejects a plaintext connection when TLS is required.
-var errPlain = errors.New("the client does not use TLS, but --tls-required is set")
+// errPlaintext rejects a plaintext connection when TLS is required.
+var errPlaintext = errors.New("the client does not use TLS, but --tls-required is set")
 
 // A securedConn detects TLS from the first byte that the client sends. The client sends first in
 // both HTTP and NSQ's protocol.
@@ -145,10 +145,10 @@ func (c *securedConn) begin() error {
 	}
 	switch {
 	case first[0] == tlsHandshake:
-		secure := tls.Server(&begunConn{c.Conn, first}, c.config)
+		secure := tls.Server(&prefixedConn{c.Conn, first}, c.config)
 		c.tls.Store(secure)
 		if err := secure.Handshake(); err != nil {
-			err = named(err)
+			err = withCertificateName(err)
 			if c.refused != nil {
 				c.refused(c.RemoteAddr(), err)
 			}
@@ -160,7 +160,7 @@ func (c *securedConn) begin() error {
 			c.certificates.mu.Unlock()
 		}
 	case c.required:
-		return errPlain
+		return errPlaintext
 	default:
 		c.pending = first
 	}
@@ -185,8 +185,8 @@ func (c *securedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// named adds the certificate's name to err if it is a verification error.
-func named(err error) error {
+// withCertificateName adds the certificate's name to err if it is a verification error.
+func withCertificateName(err error) error {
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(e.UnverifiedCertificates) > 0 {
 		return fmt.Errorf("the certificate of %s: %w", nameOf(e.UnverifiedCertificates[0]), err)
 	}
@@ -219,27 +219,27 @@ func (c *securedConn) certificate() *x509.Certificate {
 	return nil
 }
 
-// A begunConn returns the bytes in begun before it reads from Conn.
-type begunConn struct {
+// A prefixedConn returns the bytes in prefix before it reads from Conn.
+type prefixedConn struct {
 	net.Conn
-	begun []byte
+	prefix []byte
 }
 
-func (c *begunConn) Read(p []byte) (int, error) {
-	if len(c.begun) > 0 {
-		n := copy(p, c.begun)
-		c.begun = c.begun[n:]
+func (c *prefixedConn) Read(p []byte) (int, error) {
+	if len(c.prefix) > 0 {
+		n := copy(p, c.prefix)
+		c.prefix = c.prefix[n:]
 		return n, nil
 	}
 	return c.Conn.Read(p)
 }
 
-// demandTLS rejects plaintext requests with TLS_REQUIRED and the HTTPS port, as nsqd does with
+// requireTLS rejects plaintext requests with TLS_REQUIRED and the HTTPS port, as nsqd does with
 // --tls-required. Health probes are exempt, because their senders have no certificates.
-func demandTLS(next http.Handler, port int) http.Handler {
+func requireTLS(next http.Handler, port int) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, _ := r.Context().Value(connKey{}).(*securedConn)
-		if _, asks := needed(r); !asks || conn == nil || conn.tls.Load() != nil {
+		if _, asks := requiredRole(r); !asks || conn == nil || conn.tls.Load() != nil {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -31,8 +31,8 @@ const (
 	leaveTimeout = 2 * time.Second
 	// httpDrain limits how long a shutdown waits for HTTP requests in flight.
 	httpDrain = 2 * time.Second
-	// aloneWait limits how long Open waits for a standalone member to elect itself.
-	aloneWait = 5 * time.Second
+	// standaloneReadyWait limits how long Open waits for a standalone member to elect itself.
+	standaloneReadyWait = 5 * time.Second
 	// maxHTTPConns limits the concurrent HTTP connections, including blocking queries. Further
 	// connections wait to be accepted.
 	maxHTTPConns = 32768
@@ -49,7 +49,7 @@ type Server struct {
 	// Set by Open.
 	metrics      *metrics
 	sessions     *sessions
-	absent       *absentees
+	absent       *absenceTracker
 	requests     context.Context // of blocking queries, and followDepartures
 	endRequests  context.CancelFunc
 	tcpListener  net.Listener
@@ -57,14 +57,14 @@ type Server struct {
 	operatorHTTP net.Listener          // nil if httpListener serves all endpoints
 	tls          *replica.Certificates // nil without TLS between members
 	certificates *clientCertificates   // nil without TLS for clients
-	rules        *rules
+	rules        *accessRules
 	dialer       dial.Dialer // for the other members
-	world        replica.Environment
+	env          replica.Environment
 	member       *replica.Member
 	tcp          *wire.Server
 	http         *http.Server
 	operators    *http.Server   // nil without operatorHTTP
-	opened       []func() error // cleanup functions for a failed Open
+	cleanups     []func() error // cleanup functions for a failed Open
 
 	failed chan error // buffered; receives the first fatal error
 	wg     sync.WaitGroup
@@ -96,7 +96,7 @@ func (s *Server) Open() error {
 		s.serveHTTP,
 	} {
 		if err := open(); err != nil {
-			for _, undo := range slices.Backward(s.opened) {
+			for _, undo := range slices.Backward(s.cleanups) {
 				undo()
 			}
 			return err
@@ -111,25 +111,25 @@ func (s *Server) listen() (err error) {
 	if s.tcpListener, err = net.Listen("tcp", s.opts.TCPAddress); err != nil {
 		return fmt.Errorf("listen for nsqds: %w", err)
 	}
-	s.opened = append(s.opened, s.tcpListener.Close)
+	s.cleanups = append(s.cleanups, s.tcpListener.Close)
 	if s.httpListener, err = net.Listen("tcp", s.opts.HTTPAddress); err != nil {
 		return fmt.Errorf("listen for HTTP: %w", err)
 	}
-	s.opened = append(s.opened, s.httpListener.Close)
+	s.cleanups = append(s.cleanups, s.httpListener.Close)
 	if s.opts.OperatorHTTPAddress == "" {
 		return nil
 	}
 	if s.operatorHTTP, err = net.Listen("tcp", s.opts.OperatorHTTPAddress); err != nil {
 		return fmt.Errorf("listen on --operator-http-address: %w", err)
 	}
-	s.opened = append(s.opened, s.operatorHTTP.Close)
+	s.cleanups = append(s.cleanups, s.operatorHTTP.Close)
 	return nil
 }
 
 // loadCertificates reads --auth-file and the certificates for clients and for the Raft port, if
 // they are configured.
 func (s *Server) loadCertificates() (err error) {
-	if s.rules, err = newRules(s.opts.AuthFile, s.log); err != nil {
+	if s.rules, err = newAccessRules(s.opts.AuthFile, s.log); err != nil {
 		return err
 	}
 	if s.opts.ClientTLSCert != "" {
@@ -146,8 +146,8 @@ func (s *Server) loadCertificates() (err error) {
 	return nil
 }
 
-// shown returns the certificates in use, by file.
-func (s *Server) shown() map[string]tls.Certificate {
+// certificatesInUse returns the certificates in use, by file.
+func (s *Server) certificatesInUse() map[string]tls.Certificate {
 	shown := make(map[string]tls.Certificate)
 	if s.certificates != nil {
 		shown[s.opts.ClientTLSCert] = s.certificates.current.Load().Certificates[0]
@@ -160,18 +160,18 @@ func (s *Server) shown() map[string]tls.Certificate {
 }
 
 func (s *Server) warnOfCertificates() {
-	for file, pair := range s.shown() {
+	for file, pair := range s.certificatesInUse() {
 		typed.WarnOfUnfit(s.log.Warn, file, pair, true)
 	}
 }
 
 // expiry returns when the first of the certificates expires, in Unix seconds; 0: there is none.
 func (s *Server) expiry() int64 {
-	return typed.Expiry(slices.Collect(maps.Values(s.shown()))...)
+	return typed.Expiry(slices.Collect(maps.Values(s.certificatesInUse()))...)
 }
 
 // secured adds TLS to ln if --tls-cert is set. HTTP listeners pass false for required, so that
-// demandTLS can tell plaintext clients to retry with TLS.
+// requireTLS can tell plaintext clients to retry with TLS.
 func (s *Server) secured(ln net.Listener, required bool, refused func(net.Addr, error)) net.Listener {
 	if s.certificates == nil {
 		return ln
@@ -182,14 +182,14 @@ func (s *Server) secured(ln net.Listener, required bool, refused func(net.Addr, 
 // openStorage opens the data directory. A standalone member uses memory instead.
 func (s *Server) openStorage() (err error) {
 	if !s.opts.member().Clustered() {
-		s.world.Store = replica.MemoryStorage(s.opts.NodeID)
+		s.env.Store = replica.MemoryStorage(s.opts.NodeID)
 		return nil
 	}
-	s.world.Store, err = replica.OpenStorageWith(replica.LogStore(s.opts.RaftLogStore), s.opts.DataPath, s.opts.NodeID, s.fail, s.metrics.raft.Fsync, s.log)
+	s.env.Store, err = replica.OpenStorageWith(replica.LogStore(s.opts.RaftLogStore), s.opts.DataPath, s.opts.NodeID, s.fail, s.metrics.raft.Fsync, s.log)
 	if err != nil {
 		return err
 	}
-	s.opened = append(s.opened, s.world.Store.Close)
+	s.cleanups = append(s.cleanups, s.env.Store.Close)
 	return nil
 }
 
@@ -198,37 +198,37 @@ func (s *Server) openPort() (err error) {
 	if !s.opts.member().Clustered() {
 		return nil
 	}
-	if s.world.Listener, err = net.Listen("tcp", s.opts.RaftAddress); err != nil {
+	if s.env.Listener, err = net.Listen("tcp", s.opts.RaftAddress); err != nil {
 		return fmt.Errorf("listen for other members: %w", err)
 	}
-	s.opened = append(s.opened, s.world.Listener.Close)
+	s.cleanups = append(s.cleanups, s.env.Listener.Close)
 	return nil
 }
 
 // openReplica starts the Raft member, which has a copy of the registry.
 func (s *Server) openReplica() (err error) {
-	s.world.Fatal, s.world.Metrics = s.fail, s.metrics.raft
-	s.world.HTTP = s.operatorAddress()
-	s.world.TCP = net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.TCPAddr())))
+	s.env.Fatal, s.env.Metrics = s.fail, s.metrics.raft
+	s.env.HTTP = s.operatorAddress()
+	s.env.TCP = net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.TCPAddr())))
 	if s.opts.TLSRequired { // so that no client first sends its token in plaintext
-		s.world.HTTP = "https://" + s.world.HTTP
+		s.env.HTTP = "https://" + s.env.HTTP
 	}
-	s.opened = append(s.opened, s.dialer.Close)
-	s.world.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+	s.cleanups = append(s.cleanups, s.dialer.Close)
+	s.env.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
 	}
 	if s.tls != nil {
-		s.world.TLS = s.tls.Configs
+		s.env.TLS = s.tls.Configs
 	}
-	s.world.Expiry = s.expiry
-	if s.member, err = replica.Open(s.opts.member(), s.world, s.sessions, s.log); err != nil {
+	s.env.Expiry = s.expiry
+	if s.member, err = replica.Open(s.opts.member(), s.env, s.sessions, s.log); err != nil {
 		return err
 	}
-	s.opened = append(s.opened, s.member.Close)
+	s.cleanups = append(s.cleanups, s.member.Close)
 	if !s.opts.member().Clustered() {
 		// Upstream nsqlookupd serves as soon as it listens. Until this member is ready,
 		// connections wait in the listen backlog.
-		s.member.AwaitReady(aloneWait)
+		s.member.AwaitReady(standaloneReadyWait)
 	}
 	s.metrics.watch(s.member, s.sessions, s.member.Stats)
 	s.metrics.watchStorage(s.member)
@@ -252,7 +252,7 @@ func (s *Server) operatorAddress() string {
 
 // serveSessions starts serving nsqd connections.
 func (s *Server) serveSessions() error {
-	welcome, err := encodeWelcome(s.opts.BroadcastAddress, portOf(s.TCPAddr()), portOf(s.HTTPAddr()))
+	welcome, err := encodeIdentifyResponse(s.opts.BroadcastAddress, portOf(s.TCPAddr()), portOf(s.HTTPAddr()))
 	if err != nil {
 		return fmt.Errorf("build the IDENTIFY response: %w", err)
 	}
@@ -281,23 +281,23 @@ func (s *Server) serveHTTP() error {
 	api.full, api.rules = s.tcp.Full, s.rules
 	api.clusterID = s.member.ClusterID
 	s.wg.Go(api.awaitSubscribers)
-	handler := api.routes(func(handle, handleBody handleFunc) { clusterRoutes(s.member, s.complete, handle, handleBody) })
+	handler := api.routes(func(handle, handleBody handleFunc) { clusterRoutes(s.member, s.completeStatus, handle, handleBody) })
 	if s.opts.TLSRequired {
-		handler = demandTLS(handler, portOf(s.HTTPAddr()))
+		handler = requireTLS(handler, portOf(s.HTTPAddr()))
 	}
 	if s.operatorHTTP != nil {
 		s.operators = s.serveAt(s.operatorHTTP, handler)
-		handler = operatorsElsewhere(handler, s.operatorAddress())
+		handler = rejectAdminRoutes(handler, s.operatorAddress())
 	}
 	s.http = s.serveAt(s.httpListener, handler)
 	return nil
 }
 
-// complete fills in the fields of the cluster status that the Raft member does not know.
-func (s *Server) complete(st *cluster.Status) {
+// completeStatus fills in the fields of the cluster status that the Raft member does not know.
+func (s *Server) completeStatus(st *cluster.Status) {
 	view := s.member.View()
-	st.Absent = s.absent.with(st.Absent, view)
-	st.Kept = keptOf(view, st.Absent)
+	st.Absent = s.absent.mergeInto(st.Absent, view)
+	st.Kept = replicasOfAbsent(view, st.Absent)
 	st.Open = s.rules.users.Load() == nil && s.operatorHTTP == nil
 	st.MembersOpen = s.tls == nil && s.opts.member().Clustered()
 	st.ServesUncommitted = !s.opts.CommittedReadsOnly
@@ -308,7 +308,7 @@ func (s *Server) serveAt(ln net.Listener, handler http.Handler) *http.Server {
 	server.ConnContext = withConn
 	s.log.Info("HTTP: listening on " + ln.Addr().String())
 	s.wg.Go(func() {
-		if err := server.Serve(s.secured(httpapi.Listener(ln, maxHTTPConns), false, s.refused)); !errors.Is(err, http.ErrServerClosed) {
+		if err := server.Serve(s.secured(httpapi.Listener(ln, maxHTTPConns), false, s.logTLSRejection)); !errors.Is(err, http.ErrServerClosed) {
 			s.fail(fmt.Errorf("serve HTTP: %w", err))
 		}
 	})
@@ -355,7 +355,7 @@ func (s *Server) Reload() error {
 	s.sessions.CloseRefused()
 	if s.certificates != nil {
 		err = errors.Join(err, s.certificates.reload())
-		s.certificates.hangUpRevoked(s.refused)
+		s.certificates.closeRevoked(s.logTLSRejection)
 	}
 	if s.tls != nil {
 		err = errors.Join(err, s.tls.Reload())
@@ -364,8 +364,8 @@ func (s *Server) Reload() error {
 	return err
 }
 
-// refused logs a TLS connection that was rejected or closed.
-func (s *Server) refused(remote net.Addr, err error) {
+// logTLSRejection logs a TLS connection that was rejected or closed.
+func (s *Server) logTLSRejection(remote net.Addr, err error) {
 	s.log.Warn("TLS connection refused", "remote", remote, "why", err)
 }
 

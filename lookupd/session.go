@@ -36,11 +36,11 @@ const (
 	// session is lost that way, the member later ends it as a session without a connection.
 	endTimeout = 10 * time.Second
 
-	// silenceRetry is the delay before a failed SetActive is retried.
-	silenceRetry = 10 * time.Second
+	// setActiveRetry is the delay before a failed SetActive is retried.
+	setActiveRetry = 10 * time.Second
 
 	// missedPings is the idle time that means two missed PINGs; nsqd sends one every 15 s. It
-	// does not close the connection by itself. See session.missPings, which then runs every
+	// does not close the connection by itself. See session.handleMissedPings, which then runs every
 	// missedRetry.
 	missedPings = 31 * time.Second
 	missedRetry = 5 * time.Second
@@ -67,27 +67,27 @@ var errNotCommitted = errors.New("command not committed")
 
 // v1 serves the V1 TCP protocol that nsqds use on port 4160.
 type v1 struct {
-	reg      replica.Registry
-	sessions *sessions
-	metrics  *metrics
-	logger   hclog.Logger
-	welcome  []byte        // the answer to IDENTIFY
-	inactive time.Duration // --inactive-producer-timeout
+	reg              replica.Registry
+	sessions         *sessions
+	metrics          *metrics
+	logger           hclog.Logger
+	identifyResponse []byte        // the answer to IDENTIFY
+	inactive         time.Duration // --inactive-producer-timeout
 
 	grace time.Duration // --session-grace
 
 	departures departures
-	absent     absentees
-	rules      *rules // nil disables access control
+	absent     absenceTracker
+	rules      *accessRules // nil disables access control
 
 	// Owned by followDepartures.
 	quorumSince time.Time // when the member was last without a quorum
 	renewed     uint64    // the audit log needs no renewals up to this index
 }
 
-// newV1 returns the protocol handler. welcome is the IDENTIFY response, from encodeWelcome.
+// newV1 returns the protocol handler. welcome is the IDENTIFY response, from encodeIdentifyResponse.
 func newV1(reg replica.Registry, sessions *sessions, m *metrics, logger hclog.Logger, welcome []byte, inactive time.Duration) *v1 {
-	return &v1{reg: reg, sessions: sessions, metrics: m, logger: logger, welcome: welcome, inactive: inactive, grace: replica.DefaultOptions().SessionGrace}
+	return &v1{reg: reg, sessions: sessions, metrics: m, logger: logger, identifyResponse: welcome, inactive: inactive, grace: replica.DefaultOptions().SessionGrace}
 }
 
 // enableOverlay makes new sessions defer the commands that member cannot commit. The caller
@@ -167,17 +167,17 @@ type session struct {
 
 	info  *fsmpb.Producer // read-only once the session is live
 	token string          // from IDENTIFY, for CloseRefused
-	// farewell is true if the nsqd sends BYE when it exits without messages.
-	farewell bool
-	rival    atomic.Pointer[rival] // a newer connection with the same address; nil if none, or after speak
-	heard    atomic.Bool           // this connection sent a command after a rival had connected
+	// sendsBye is true if the nsqd sends BYE when it exits without messages.
+	sendsBye         bool
+	rival            atomic.Pointer[rival] // a newer connection with the same address; nil if none, or after recordActivity
+	activeSinceRival atomic.Bool           // this connection sent a command after a rival had connected
 
 	// The remaining fields are owned by the goroutine in serve. id is zero until IDENTIFY.
 	id         fsm.SessionID
 	identified bool
 	r          *bufio.Reader
 	w          *bufio.Writer
-	owed       []answer // of this round
+	responses  []response // of this round
 	round      round
 
 	tracked        *overlay.Session // nil before IDENTIFY, and with --committed-reads-only
@@ -187,17 +187,17 @@ type session struct {
 	registered     bool             // the nsqd has sent a REGISTER
 	state          string           // of the last SetState
 
-	silentAt time.Time         // when fallSilent is due; zero: never
-	missedAt time.Time         // when missPings is due; zero before IDENTIFY
-	among    bool              // at the last PING, the nsqd had other sessions too
-	missing  bool              // at the last PING, some of its registrations were set aside
-	ended    bool              // the nsqd closed the connection
-	replayed *replica.Proposal // the FinishReplay; nil: none yet
-	silent   *replica.Proposal // the SetActive{false}; nil: active
+	inactiveAt       time.Time         // when markInactive is due; zero: never
+	missedAt         time.Time         // when handleMissedPings is due; zero before IDENTIFY
+	hasOtherSessions bool              // at the last PING, the nsqd had other sessions too
+	missing          bool              // at the last PING, some of its registrations were set aside
+	closedByPeer     bool              // the nsqd closed the connection
+	replayed         *replica.Proposal // the FinishReplay; nil: none yet
+	deactivation     *replica.Proposal // the SetActive{false}; nil: active
 }
 
-// answer is one response that has not been written yet.
-type answer struct {
+// response is one response that has not been written yet.
+type response struct {
 	text     []byte
 	mutation *fsmpb.Mutation   // that the overlay may defer, or nil
 	proposal *replica.Proposal // nil: nothing to wait for
@@ -220,9 +220,9 @@ func (s *session) serve() error {
 			s.keepFor = 0 // the nsqd did wait for the previous answer
 		}
 		arrived := time.Now()
-		last, err := s.takeCommands()
+		last, err := s.readCommands()
 		if err == nil {
-			err = s.answerOwed()
+			err = s.writeResponses()
 		}
 		if time.Since(arrived) >= stockAnswerTimeout && !last && !errors.Is(err, os.ErrDeadlineExceeded) && !isNsqraft(s.info) {
 			s.keepFor = s.grace
@@ -248,73 +248,73 @@ func (s *session) awaitCommand() error {
 	if s.r.Buffered() > 0 {
 		return nil
 	}
-	hangUp := time.Now().Add(s.patience())
+	hangUp := time.Now().Add(s.readTimeout())
 	for {
-		wake := earlier(hangUp, earlier(s.silentAt, s.missedAt))
+		wake := earlier(hangUp, earlier(s.inactiveAt, s.missedAt))
 		s.conn.SetReadDeadline(wake)
 		_, err := s.r.Peek(1)
 		switch {
 		case err == nil:
 			return nil
 		case !errors.Is(err, os.ErrDeadlineExceeded):
-			s.ended = errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) && s.deferring()
+			s.closedByPeer = errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) && s.deferring()
 			return fmt.Errorf("%w: %w", errBrokenConn, err)
 		case wake.Equal(hangUp):
 			return err
-		case wake.Equal(s.silentAt):
-			s.fallSilent()
+		case wake.Equal(s.inactiveAt):
+			s.markInactive()
 		default:
-			if err := s.missPings(); err != nil {
+			if err := s.handleMissedPings(); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// patience returns the idle timeout. It is shorter before IDENTIFY, which an nsqd sends
+// readTimeout returns the idle timeout. It is shorter before IDENTIFY, which an nsqd sends
 // immediately.
-func (s *session) patience() time.Duration {
+func (s *session) readTimeout() time.Duration {
 	if !s.identified {
 		return minIdleTimeout
 	}
 	return s.idleTimeout()
 }
 
-// takeCommands executes at least one command, and then all further commands that are completely
+// readCommands executes at least one command, and then all further commands that are completely
 // buffered. If last is true, the connection must close after the responses are written.
-func (s *session) takeCommands() (last bool, err error) {
-	for len(s.owed) == 0 || s.lineBuffered() || s.readsAhead() {
+func (s *session) readCommands() (last bool, err error) {
+	for len(s.responses) == 0 || s.lineBuffered() || s.readsAhead() {
 		if !s.lineBuffered() {
 			s.conn.SetReadDeadline(time.Now().Add(commandTimeout))
 		}
-		a, err := s.takeCommand()
+		a, err := s.readCommand()
 		if refused := (*wire.Error)(nil); errors.As(err, &refused) {
 			// As in upstream NSQ, every error closes the connection. Earlier commands are
 			// answered first.
 			s.logger.Error(fmt.Sprintf("[%s] - %s", s.remote, err))
-			a, last, err = answer{text: []byte(refused.Error())}, true, nil
+			a, last, err = response{text: []byte(refused.Error())}, true, nil
 		}
 		if err != nil {
 			return false, err
 		}
-		if s.owed = append(s.owed, a); last {
+		if s.responses = append(s.responses, a); last {
 			break
 		}
 	}
 	return last, nil
 }
 
-func (s *session) takeCommand() (answer, error) {
+func (s *session) readCommand() (response, error) {
 	line, err := wire.ReadLine(s.r, maxLine)
 	switch {
 	case errors.Is(err, wire.ErrLineTooLong):
-		return answer{}, &wire.Error{Code: "E_INVALID", Text: fmt.Sprintf("line longer than %d bytes", maxLine)}
+		return response{}, &wire.Error{Code: "E_INVALID", Text: fmt.Sprintf("line longer than %d bytes", maxLine)}
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return answer{}, err
+		return response{}, err
 	case err != nil:
-		return answer{}, fmt.Errorf("%w: %w", errBrokenConn, err)
+		return response{}, fmt.Errorf("%w: %w", errBrokenConn, err)
 	}
-	s.speak()
+	s.recordActivity()
 	return s.exec(line)
 }
 
@@ -324,19 +324,19 @@ func (s *session) lineBuffered() bool {
 	return bytes.IndexByte(buffered, '\n') >= 0
 }
 
-// answerOwed writes the responses of the round and ends it. After an error, the connection must
+// writeResponses writes the responses of the round and ends it. After an error, the connection must
 // close without the remaining responses.
-func (s *session) answerOwed() error {
+func (s *session) writeResponses() error {
 	defer s.endRound()
 	if s.rejectsPending && s.round.deferred {
 		// No answer may leave before all commands are in the overlay; see readsAhead.
 		if err := s.w.Flush(); err != nil {
 			return err
 		}
-		s.w = bufio.NewWriterSize(timedWriter{s.conn}, 1<<10+len(s.owed)*(4+len(pendingText)))
+		s.w = bufio.NewWriterSize(timedWriter{s.conn}, 1<<10+len(s.responses)*(4+len(pendingText)))
 	}
-	for _, a := range s.owed {
-		if err := s.give(a); err != nil {
+	for _, a := range s.responses {
+		if err := s.writeResponse(a); err != nil {
 			return err
 		}
 	}
@@ -345,12 +345,12 @@ func (s *session) answerOwed() error {
 
 func (s *session) endRound() {
 	s.resetRound()
-	clear(s.owed) // release the mutations
-	s.owed = s.owed[:0]
+	clear(s.responses) // release the mutations
+	s.responses = s.responses[:0]
 }
 
-// give waits for the commit that a depends on, if any, and writes the response.
-func (s *session) give(a answer) error {
+// writeResponse waits for the commit that a depends on, if any, and writes the response.
+func (s *session) writeResponse(a response) error {
 	if a.proposal != nil && !a.proposal.Settled() {
 		// The earlier answers need not wait for this commit.
 		if err := s.w.Flush(); err != nil {
@@ -358,7 +358,7 @@ func (s *session) give(a answer) error {
 		}
 	}
 	if a.proposal != nil || a.mutation != nil {
-		committed, err := s.settle(a)
+		committed, err := s.awaitCommit(a)
 		if err != nil {
 			if a.identify && errors.Is(err, errNotCommitted) && !s.sessions.left() {
 				s.announceBeforeClose()
@@ -366,14 +366,14 @@ func (s *session) give(a answer) error {
 			return err
 		}
 		if !committed {
-			a.text = s.pendingAnswer(a)
+			a.text = s.pendingResponse(a)
 		}
 	}
 	switch {
 	case a.identify:
 		s.identifiedAt(time.Now())
 	case a.ping:
-		if err := s.pinged(time.Now(), a.state); err != nil {
+		if err := s.handlePing(time.Now(), a.state); err != nil {
 			return err
 		}
 		if s.acceptsPending && s.tracked != nil && s.tracked.Backlogged() {
@@ -400,23 +400,23 @@ func (s *session) end() {
 		return
 	}
 	if s.keepFor == 0 {
-		s.noteDeparture()
+		s.recordDeparture()
 	}
 	for _, ended := range ending {
 		ended.commitEnd()
 	}
 }
 
-// noteDeparture records that the nsqd may have exited.
-func (s *session) noteDeparture() {
+// recordDeparture records that the nsqd may have exited.
+func (s *session) recordDeparture() {
 	v := s.reg.View()
 	own := v.Session(s.id)
 	mayHoldMessages := s.registered && s.deferring() || own != nil && (own.Topics > 0 || v.Producer(own.Producer).State == cluster.Draining)
-	if s.farewell && mayHoldMessages {
-		s.absent.miss(s.info)
+	if s.sendsBye && mayHoldMessages {
+		s.absent.recordDisconnect(s.info)
 	}
-	if s.ended {
-		s.departures.note(fsm.ProducerID(s.info))
+	if s.closedByPeer {
+		s.departures.record(fsm.ProducerID(s.info))
 	}
 }
 

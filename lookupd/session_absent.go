@@ -27,42 +27,42 @@ const (
 	// absentShown is the time after which this member's own status reports the absence. A BYE
 	// arrives much sooner.
 	absentShown = time.Second
-	// farewellKept is how long a BYE is remembered. The nsqd's other connections close shortly
+	// byeRetention is how long a BYE is remembered. The nsqd's other connections close shortly
 	// before or after it.
-	farewellKept = time.Minute
-	// mostAbsent limits the pending absences, and mostFarewells the remembered BYEs.
-	mostAbsent    = 1000
-	mostFarewells = 10_000
+	byeRetention = time.Minute
+	// maxAbsent limits the pending absences, and maxByes the remembered BYEs.
+	maxAbsent = 1000
+	maxByes   = 10_000
 )
 
-// absentees tracks the nsqds that have just disconnected, and those that have sent BYE. The zero
+// absenceTracker tracks the nsqds that have just disconnected, and those that have sent BYE. The zero
 // value is ready to use.
-type absentees struct {
-	mu        sync.Mutex
-	missed    map[string]absentee  // by instance
-	farewells map[string]time.Time // by instance
+type absenceTracker struct {
+	mu     sync.Mutex
+	missed map[string]pendingAbsence // by instance
+	byes   map[string]time.Time      // by instance
 }
 
-type absentee struct {
+type pendingAbsence struct {
 	info  *fsmpb.Producer
 	moved bool // it restarted with another broadcast address
 	cluster.Absence
 }
 
-func (a *absentees) miss(info *fsmpb.Producer) {
+func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.missed == nil {
-		a.missed = make(map[string]absentee)
+		a.missed = make(map[string]pendingAbsence)
 	}
-	if len(a.missed) < mostAbsent {
-		a.missed[info.Instance] = absentee{info, false, cluster.Absence{NSQD: replica.Announced(info), Since: time.Now().UTC()}}
+	if len(a.missed) < maxAbsent {
+		a.missed[info.Instance] = pendingAbsence{info, false, cluster.Absence{NSQD: replica.Announced(info), Since: time.Now().UTC()}}
 	}
 }
 
-// arrive handles an nsqd that has just identified. It cancels a pending absence with the same
+// recordIdentify handles an nsqd that has just identified. It cancels a pending absence with the same
 // address, and marks one with the same host and ports as moved.
-func (a *absentees) arrive(info *fsmpb.Producer) {
+func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) {
 	host := func(p *fsmpb.Producer) string {
 		host, _, _ := net.SplitHostPort(p.RemoteAddress)
 		return host
@@ -82,30 +82,30 @@ func (a *absentees) arrive(info *fsmpb.Producer) {
 	}
 }
 
-func (a *absentees) excuse(instance string) {
+func (a *absenceTracker) recordBye(instance string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.farewells == nil {
-		a.farewells = make(map[string]time.Time)
+	if a.byes == nil {
+		a.byes = make(map[string]time.Time)
 	}
-	for other, at := range a.farewells {
-		if time.Since(at) > farewellKept {
-			delete(a.farewells, other)
+	for other, at := range a.byes {
+		if time.Since(at) > byeRetention {
+			delete(a.byes, other)
 		}
 	}
-	if len(a.farewells) < mostFarewells {
-		a.farewells[instance] = time.Now()
+	if len(a.byes) < maxByes {
+		a.byes[instance] = time.Now()
 	}
 	delete(a.missed, instance)
 }
 
 // due returns the absences that are older than absentAfter, by instance.
-func (a *absentees) due() map[string]absentee {
+func (a *absenceTracker) due() map[string]pendingAbsence {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	due := make(map[string]absentee)
+	due := make(map[string]pendingAbsence)
 	for instance, m := range a.missed {
-		if _, excused := a.farewells[instance]; excused {
+		if _, excused := a.byes[instance]; excused {
 			delete(a.missed, instance)
 		} else if time.Since(m.Since) > absentAfter {
 			due[instance] = m
@@ -114,10 +114,10 @@ func (a *absentees) due() map[string]absentee {
 	return due
 }
 
-// with returns the absences in known, which come from the registry, plus the pending ones older
+// mergeInto returns the absences in known, which come from the registry, plus the pending ones older
 // than absentShown. It drops a known absence if the nsqd has since returned and disconnected
 // again.
-func (a *absentees) with(known []cluster.Absence, view *fsm.View) []cluster.Absence {
+func (a *absenceTracker) mergeInto(known []cluster.Absence, view *fsm.View) []cluster.Absence {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	known = slices.DeleteFunc(slices.Clone(known), func(k cluster.Absence) bool {
@@ -129,7 +129,7 @@ func (a *absentees) with(known []cluster.Absence, view *fsm.View) []cluster.Abse
 		return false
 	})
 	for instance, m := range a.missed {
-		_, excused := a.farewells[instance]
+		_, excused := a.byes[instance]
 		if !excused && !m.moved && time.Since(m.Since) > absentShown && view.Producer(fsm.ProducerID(m.info)) == nil &&
 			!slices.ContainsFunc(known, func(k cluster.Absence) bool { return k.NSQD == m.NSQD }) {
 			known = append(known, m.Absence)
@@ -138,7 +138,7 @@ func (a *absentees) with(known []cluster.Absence, view *fsm.View) []cluster.Abse
 	return known
 }
 
-func (a *absentees) settled(instance string) {
+func (a *absenceTracker) settled(instance string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.missed, instance)
@@ -146,23 +146,23 @@ func (a *absentees) settled(instance string) {
 
 // bye handles "BYE ADDRESS INSTANCE [TOKEN]", by which an nsqd reports that it has exited without
 // messages. The nsqd sends it on a connection without a session.
-func (s *session) bye(args []string) (answer, error) {
+func (s *session) bye(args []string) (response, error) {
 	token := ""
 	if len(args) == 3 {
 		token, args = args[2], args[:2]
 	}
 	if len(args) != 2 || len(args[0]) > maxField+len(":65535") || args[1] == "" || len(args[1]) > maxField || strings.ContainsFunc(args[0]+args[1], unicode.IsControl) {
-		return answer{}, &wire.Error{Code: "E_INVALID", Text: "BYE requires an address and an instance ID"}
+		return response{}, &wire.Error{Code: "E_INVALID", Text: "BYE requires an address and an instance ID"}
 	}
 	if err := s.mayRegister(token); err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	s.absent.excuse(args[1])
+	s.absent.recordBye(args[1])
 	if o := s.sessions.overlay(); o != nil && o.Leaderless() {
 		s.endAbsence(context.Background(), args[0], args[1]) // stays queued until there is a leader
-		return answer{text: pendingText}, nil
+		return response{text: pendingText}, nil
 	}
-	return answer{text: okText, proposal: s.endAbsence(s.ctx, args[0], args[1])}, nil
+	return response{text: okText, proposal: s.endAbsence(s.ctx, args[0], args[1])}, nil
 }
 
 // endAbsence proposes a record that ends the absence of nsqd. It returns nil if no absence is
@@ -176,24 +176,24 @@ func (v *v1) endAbsence(ctx context.Context, nsqd, instance string) *replica.Pro
 	return nil
 }
 
-// noteAbsent records the absences that are due. Every member that had a connection to the nsqd
+// commitDueAbsences records the absences that are due. Every member that had a connection to the nsqd
 // does this, and the audit log keeps one entry.
-func (v *v1) noteAbsent(ctx context.Context) {
+func (v *v1) commitDueAbsences(ctx context.Context) {
 	if v.reg.CommandSet() < fsm.CommandSetOf(fsm.Record("", nil)) {
 		return
 	}
 	for instance, m := range v.absent.due() {
-		if !v.note(ctx, instance, &m) {
+		if !v.commitAbsence(ctx, instance, &m) {
 			continue // the next tick tries again
 		}
 		v.absent.settled(instance)
 	}
 }
 
-// note proposes the record for one pending absence. It returns true when the absence can be
+// commitAbsence proposes the record for one pending absence. It returns true when the absence can be
 // dropped: the local registry shows the record, or none is needed or accepted. Until then, a
 // lagging local registry could report an earlier absence at the same address.
-func (v *v1) note(ctx context.Context, instance string, m *absentee) bool {
+func (v *v1) commitAbsence(ctx context.Context, instance string, m *pendingAbsence) bool {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	var said *replica.Proposal
@@ -226,9 +226,9 @@ func (v *v1) submitAbsence(ctx context.Context, instance string, a cluster.Absen
 	return v.reg.Submit(ctx, fsm.Record(id, text))
 }
 
-// renewMemories commits replica.Renewals, so that other audit log entries never evict the records
+// renewJournalRecords commits replica.Renewals, so that other audit log entries never evict the records
 // of absent nsqds.
-func (v *v1) renewMemories(ctx context.Context) {
+func (v *v1) renewJournalRecords(ctx context.Context) {
 	view := v.reg.View()
 	if view.JournalChanged() == v.renewed {
 		return

@@ -24,7 +24,7 @@ const maxField = 255
 
 // exec executes one command line. An error that wraps a *wire.Error is sent to the client. Any
 // other error closes the connection without a response.
-func (s *session) exec(line []byte) (answer, error) {
+func (s *session) exec(line []byte) (response, error) {
 	// As in upstream NSQ, trim the line and split at every space, so that two consecutive spaces
 	// enclose an empty argument.
 	name, rest, found := strings.Cut(string(bytes.TrimSpace(line)), " ")
@@ -34,7 +34,7 @@ func (s *session) exec(line []byte) (answer, error) {
 	}
 	switch name {
 	case "PING":
-		return answer{text: okText, ping: s.identified, state: stateOf(args)}, nil
+		return response{text: okText, ping: s.identified, state: stateOf(args)}, nil
 	case "IDENTIFY":
 		return s.identify()
 	case "REGISTER":
@@ -44,32 +44,32 @@ func (s *session) exec(line []byte) (answer, error) {
 	case "BYE":
 		return s.bye(args)
 	}
-	return answer{}, &wire.Error{Code: "E_INVALID", Text: "invalid command " + name}
+	return response{}, &wire.Error{Code: "E_INVALID", Text: "invalid command " + name}
 }
 
-func (s *session) identify() (answer, error) {
+func (s *session) identify() (response, error) {
 	if s.identified {
-		return answer{}, &wire.Error{Code: "E_INVALID", Text: "cannot IDENTIFY again"}
+		return response{}, &wire.Error{Code: "E_INVALID", Text: "cannot IDENTIFY again"}
 	}
 	// The body may arrive late, so answer the earlier commands first.
-	if err := s.answerOwed(); err != nil {
-		return answer{}, err
+	if err := s.writeResponses(); err != nil {
+		return response{}, err
 	}
 	s.conn.SetReadDeadline(time.Now().Add(commandTimeout))
 	body, err := wire.ReadBody(s.r, maxBody)
 	if err != nil {
-		return answer{}, badBody(err)
+		return response{}, badBody(err)
 	}
 	p, peer, err := decodeProducer(body)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	if err := s.mayRegister(peer.Token); err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	p.RemoteAddress = s.remote
-	s.info, s.farewell, s.token = p, peer.Farewell, peer.Token
-	s.absent.arrive(p)
+	s.info, s.sendsBye, s.token = p, peer.Farewell, peer.Token
+	s.absent.recordIdentify(p)
 	s.logger.Info(fmt.Sprintf("CLIENT(%s): IDENTIFY Address:%s TCP:%d HTTP:%d Version:%s",
 		s.remote, p.BroadcastAddress, p.TcpPort, p.HttpPort, p.Version))
 
@@ -83,22 +83,22 @@ func (s *session) identify() (answer, error) {
 	// Add the session before it can be committed, so that endStrays never mistakes it for a
 	// session without a connection.
 	a := s.open(s.sessions.add(s))
-	a.text, a.identify = s.welcome, true
+	a.text, a.identify = s.identifyResponse, true
 	return a, nil
 }
 
-func (s *session) register(args []string) (answer, error) {
+func (s *session) register(args []string) (response, error) {
 	topic, channel, err := s.names("REGISTER", args)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	changes := func(v *fsm.View) bool { return !v.Holds(s.id, topic, channel) }
 	done, err := s.unchanged(changes)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	if done {
-		return answer{text: okText}, nil
+		return response{text: okText}, nil
 	}
 	s.registered = true
 	s.logChange("REGISTER", topic, channel)
@@ -107,10 +107,10 @@ func (s *session) register(args []string) (answer, error) {
 	return a, nil
 }
 
-func (s *session) unregister(args []string) (answer, error) {
+func (s *session) unregister(args []string) (response, error) {
 	topic, channel, err := s.names("UNREGISTER", args)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	// An UNREGISTER can matter even if this session lacks the name. Until the nsqd has sent all
 	// its registrations, its orphaned sessions may hold the name, and this command removes it
@@ -122,10 +122,10 @@ func (s *session) unregister(args []string) (answer, error) {
 	}
 	done, err := s.unchanged(changes)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	if done {
-		return answer{text: okText}, nil
+		return response{text: okText}, nil
 	}
 	s.logChange("UNREGISTER", topic, channel)
 	withdraw := fsm.Unregister
@@ -172,19 +172,19 @@ func (s *session) logChange(command, topic, channel string) {
 // identifiedAt starts the timers for missed PINGs.
 func (s *session) identifiedAt(now time.Time) {
 	s.lastUpdate.Store(now.UnixNano())
-	s.silentAt, s.missedAt = now.Add(s.inactive), now.Add(missedPings)
+	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(missedPings)
 }
 
-// pinged handles a PING of an identified nsqd, after all earlier commands have been answered. It
+// handlePing handles a PING of an identified nsqd, after all earlier commands have been answered. It
 // does not wait for commits, and usually submits nothing.
-func (s *session) pinged(now time.Time, state string) error {
+func (s *session) handlePing(now time.Time, state string) error {
 	last := time.Unix(0, s.lastUpdate.Swap(now.UnixNano()))
 	if s.logger.IsDebug() {
 		s.logger.Debug(fmt.Sprintf("CLIENT(%s): pinged (last ping %s)", s.remote, now.Sub(last)))
 	}
-	s.silentAt, s.missedAt = now.Add(s.inactive), now.Add(missedPings)
+	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(missedPings)
 
-	if s.gone() {
+	if s.droppedFromRegistry() {
 		return errSessionEnded
 	}
 	v := s.reg.View()
@@ -196,13 +196,13 @@ func (s *session) pinged(now time.Time, state string) error {
 		}
 	}
 	own := v.Session(s.id)
-	if s.silent != nil || own != nil && own.Inactive || s.stillMissing(own) {
-		s.silent = nil
+	if s.deactivation != nil || own != nil && own.Inactive || s.stillMissing(own) {
+		s.deactivation = nil
 		s.setActive(true)
 	}
 	p := v.Producer(fsm.ProducerID(s.info))
 	if p != nil {
-		s.among = len(p.Sessions()) > 1
+		s.hasOtherSessions = len(p.Sessions()) > 1
 	}
 	if state != s.state || p != nil && p.State != state {
 		if m := fsm.SetState(s.id.Serial, state); s.deferring() || s.reg.CommandSet() >= fsm.CommandSetOf(m) {
@@ -230,9 +230,9 @@ func (s *session) stillMissing(own *fsm.Session) bool {
 	return before && s.missing
 }
 
-// gone reports whether the registry has dropped the session. The local registry may lag, so a
+// droppedFromRegistry reports whether the registry has dropped the session. The local registry may lag, so a
 // missing session is confirmed with a linearizable read.
-func (s *session) gone() bool {
+func (s *session) droppedFromRegistry() bool {
 	if s.reg.View().Session(s.id) != nil || s.deferring() || s.restorable() {
 		return false
 	}
@@ -242,15 +242,15 @@ func (s *session) gone() bool {
 	return err == nil && v.Session(s.id) == nil
 }
 
-// fallSilent marks the session inactive after --inactive-producer-timeout without a PING. Until
-// that is committed, it is called again every silenceRetry.
-func (s *session) fallSilent() {
-	if s.silent == nil || s.silent.Failed() {
-		s.silent = s.setActive(false)
+// markInactive marks the session inactive after --inactive-producer-timeout without a PING. Until
+// that is committed, it is called again every setActiveRetry.
+func (s *session) markInactive() {
+	if s.deactivation == nil || s.deactivation.Failed() {
+		s.deactivation = s.setActive(false)
 	}
-	s.silentAt = time.Time{}
-	if !s.silent.Settled() || s.silent.Failed() {
-		s.silentAt = time.Now().Add(silenceRetry)
+	s.inactiveAt = time.Time{}
+	if !s.deactivation.Settled() || s.deactivation.Failed() {
+		s.inactiveAt = time.Now().Add(setActiveRetry)
 	}
 }
 
@@ -328,9 +328,9 @@ func (s *session) mayRegister(token string) error {
 	return nil
 }
 
-// encodeWelcome returns the IDENTIFY response, which tells nsqds how to reach this nsqlookupd.
+// encodeIdentifyResponse returns the IDENTIFY response, which tells nsqds how to reach this nsqlookupd.
 // The keys are in upstream's order.
-func encodeWelcome(broadcastAddress string, tcpPort, httpPort int) ([]byte, error) {
+func encodeIdentifyResponse(broadcastAddress string, tcpPort, httpPort int) ([]byte, error) {
 	hostname, err := os.Hostname()
 	if err != nil {
 		return nil, fmt.Errorf("get the host name: %w", err)

@@ -28,7 +28,7 @@ type departures struct {
 	last map[string]time.Time // time of the disconnect, by ProducerID
 }
 
-func (d *departures) note(producer string) {
+func (d *departures) record(producer string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.last == nil {
@@ -69,7 +69,7 @@ func (v *v1) followDepartures(ctx context.Context) {
 func (v *v1) reviewDepartures(ctx context.Context) {
 	for _, s := range v.sessions.interrupted.releaseExpired(v.sessions.connected) {
 		if !v.sessions.left() {
-			s.noteDeparture()
+			s.recordDeparture()
 			s.commitEnd()
 		}
 	}
@@ -82,9 +82,9 @@ func (v *v1) reviewDepartures(ctx context.Context) {
 	}
 	v.endDeparted(ctx)
 	if time.Since(v.quorumSince) > absentAfter+2*departureTick {
-		v.noteAbsent(ctx)
+		v.commitDueAbsences(ctx)
 	}
-	v.renewMemories(ctx)
+	v.renewJournalRecords(ctx)
 }
 
 // postpone restarts departureTime for all entries.

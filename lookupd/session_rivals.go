@@ -19,8 +19,8 @@ import (
 // nsqds. An earlier command may be an old one that this process read late, after a pause.
 const rivalAge = time.Second
 
-// probing detects a half-open connection within 3 s.
-var probing = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 2}
+// probeKeepAlive detects a half-open connection within 3 s.
+var probeKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 2}
 
 // A rival is a newer connection that identified with the same address.
 type rival struct {
@@ -30,26 +30,26 @@ type rival struct {
 
 // open proposes the new session. older holds this member's other sessions with the same address,
 // which stay open.
-func (s *session) open(older []*session) answer {
+func (s *session) open(older []*session) response {
 	if s.reg.CommandSet() < 2 {
 		return s.propose(fsm.OpenSession(s.id.Serial, s.info))
 	}
 	s.beginRound()
 	for _, o := range older {
 		// A deferred SetAside could hide the nsqd before its new registrations are committed.
-		if !s.round.deferred && !o.heard.Load() && mayBeOne(o.info, s.info) {
+		if !s.round.deferred && !o.activeSinceRival.Load() && mayBeSameNSQD(o.info, s.info) {
 			s.reg.Submit(s.round.ctx, fsm.SetAside(o.id.Serial))
 		}
 		o.rival.Store(&rival{s.info, time.Now()})
 		if tcp, ok := acceptedConn(o.conn).(*net.TCPConn); ok {
-			tcp.SetKeepAliveConfig(probing)
+			tcp.SetKeepAliveConfig(probeKeepAlive)
 		}
 	}
 	return s.propose(fsm.OpenBeside(s.id.Serial, s.info))
 }
 
-// mayBeOne reports whether two connections to this member may come from the same nsqd.
-func mayBeOne(a, b *fsmpb.Producer) bool {
+// mayBeSameNSQD reports whether two connections to this member may come from the same nsqd.
+func mayBeSameNSQD(a, b *fsmpb.Producer) bool {
 	return fsm.SameNsqd(a, b) && hostOf(a.RemoteAddress) == hostOf(b.RemoteAddress)
 }
 
@@ -61,23 +61,23 @@ func hostOf(addr string) string {
 	return host
 }
 
-// speak is called for every command. If a rival has existed for rivalAge, both connections are
-// alive, so speak reactivates this session and warns if they come from different processes.
-func (s *session) speak() {
+// recordActivity is called for every command. If a rival has existed for rivalAge, both connections are
+// alive, so recordActivity reactivates this session and warns if they come from different processes.
+func (s *session) recordActivity() {
 	r := s.rival.Load()
 	if r == nil || time.Since(r.since) < rivalAge {
 		return
 	}
 	s.rival.Store(nil)
 	s.setActive(true)
-	if !s.heard.Swap(true) && !fsm.SameProcess(s.info, r.info) {
+	if !s.activeSinceRival.Swap(true) && !fsm.SameProcess(s.info, r.info) {
 		s.logger.Warn("two connected nsqds announce the same address, and consumers find only one of them; give each nsqd its own --broadcast-address or ports",
 			"address", fsm.ProducerID(s.info), "one", fsm.Whereabouts(s.info), "other", fsm.Whereabouts(r.info))
 	}
 }
 
-// missPings handles two missed PINGs. It returns errReplaced if the nsqd has a newer connection.
-func (s *session) missPings() error {
+// handleMissedPings handles two missed PINGs. It returns errReplaced if the nsqd has a newer connection.
+func (s *session) handleMissedPings() error {
 	s.missedAt = time.Now().Add(missedRetry)
 	if s.rival.Load() != nil {
 		return errReplaced
@@ -85,8 +85,8 @@ func (s *session) missPings() error {
 	// If this link failed silently and the nsqd has closed all its other sessions, it has
 	// probably exited. Hide it now instead of after --inactive-producer-timeout.
 	p := s.reg.View().Producer(fsm.ProducerID(s.info))
-	if s.among && s.silent == nil && p != nil && len(p.Sessions()) == 1 {
-		s.fallSilent()
+	if s.hasOtherSessions && s.deactivation == nil && p != nil && len(p.Sessions()) == 1 {
+		s.markInactive()
 	}
 	return nil
 }

@@ -37,15 +37,15 @@ func (s *session) resetRound() {
 }
 
 // propose returns the answer that waits for m. It submits m unless the round is deferred.
-func (s *session) propose(m *fsmpb.Mutation) answer {
+func (s *session) propose(m *fsmpb.Mutation) response {
 	if defect.Seeded && defect.On(defect.AckFirst) {
 		s.reg.Submit(context.Background(), m)
-		return answer{}
+		return response{}
 	}
 	if s.beginRound(); s.round.deferred {
-		return answer{mutation: m}
+		return response{mutation: m}
 	}
-	return answer{mutation: m, proposal: s.reg.Submit(s.round.ctx, m)}
+	return response{mutation: m, proposal: s.reg.Submit(s.round.ctx, m)}
 }
 
 // unchanged reports whether a command would change nothing, so that it needs no log entry.
@@ -76,9 +76,9 @@ func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
 	return false, nil
 }
 
-// settle waits for the commit that a depends on. If the commit fails or is late, settle hands
+// awaitCommit waits for the commit that a depends on. If the commit fails or is late, it hands
 // the mutation to the overlay and returns false. After an error the connection must close.
-func (s *session) settle(a answer) (committed bool, err error) {
+func (s *session) awaitCommit(a response) (committed bool, err error) {
 	result, err := fsm.Result(0), replica.ErrUnavailable
 	if a.proposal != nil {
 		result, err = a.proposal.Wait()
@@ -101,10 +101,10 @@ func (s *session) settle(a answer) (committed bool, err error) {
 	return false, nil
 }
 
-// pendingAnswer returns the text for an answer whose mutation is in the overlay.
-func (s *session) pendingAnswer(a answer) []byte {
+// pendingResponse returns the text for an answer whose mutation is in the overlay.
+func (s *session) pendingResponse(a response) []byte {
 	if a.identify {
-		return fmt.Appendf(nil, `%s,"pending":true}`, s.welcome[:len(s.welcome)-1])
+		return fmt.Appendf(nil, `%s,"pending":true}`, s.identifyResponse[:len(s.identifyResponse)-1])
 	}
 	if s.rejectsPending {
 		s.keepFor = nsqraftReconnectTime
@@ -116,7 +116,7 @@ func (s *session) pendingAnswer(a answer) []byte {
 // the HTTP address in the response to ask for the channels of a new topic. Write errors are
 // ignored, because the connection closes next.
 func (s *session) announceBeforeClose() {
-	wire.WriteFrame(s.w, fmt.Appendf(nil, `%s,"pending":true,"closing":true}`, s.welcome[:len(s.welcome)-1]))
+	wire.WriteFrame(s.w, fmt.Appendf(nil, `%s,"pending":true,"closing":true}`, s.identifyResponse[:len(s.identifyResponse)-1]))
 	s.w.Flush()
 }
 
@@ -146,7 +146,7 @@ const (
 // readsAhead reports whether another command should be read before the round is answered. An
 // nsqd that disconnects at the first PENDING must get its whole replay into the overlay first.
 func (s *session) readsAhead() bool {
-	if !s.rejectsPending || !s.round.deferred || len(s.owed) >= maxReadAhead || s.round.ctx.Err() != nil {
+	if !s.rejectsPending || !s.round.deferred || len(s.responses) >= maxReadAhead || s.round.ctx.Err() != nil {
 		return false
 	}
 	s.conn.SetReadDeadline(time.Now().Add(readAheadWait))

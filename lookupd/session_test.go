@@ -446,11 +446,11 @@ func TestSilentProducer(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		c.wantLog()
 		c.reg.set(func(f *fakeRegistry) { f.fails = nil })
-		time.Sleep(silenceRetry)
+		time.Sleep(setActiveRetry)
 		c.wantLog("silent")
 
 		// A half-open connection ends.
-		time.Sleep(4*time.Minute - silenceRetry)
+		time.Sleep(4*time.Minute - setActiveRetry)
 		if !c.closed() {
 			t.Error("open after twice the time-out")
 		}
@@ -617,7 +617,7 @@ func TestPanicInAConnection(t *testing.T) {
 }
 
 func TestWelcome(t *testing.T) {
-	got, err := encodeWelcome("lookup.example", 4160, 4161)
+	got, err := encodeIdentifyResponse("lookup.example", 4160, 4161)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,10 +13,10 @@ import (
 // sessions is the table of the identified nsqd connections of this member. The zero value is
 // ready to use.
 type sessions struct {
-	mu      sync.Mutex
-	live    map[fsm.SessionID]*session
-	of      map[string][]*session // the same sessions, by ProducerID
-	leaving bool
+	mu         sync.Mutex
+	live       map[fsm.SessionID]*session
+	byProducer map[string][]*session // the same sessions, by ProducerID
+	leaving    bool
 
 	interrupted interruptions
 	// uncommitted is set after the member has started, which already uses the table.
@@ -36,7 +36,7 @@ func (t *sessions) Uncommitted() bool {
 func (t *sessions) connected(producer string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.of[producer]) > 0
+	return len(t.byProducer[producer]) > 0
 }
 
 // left reports whether Leave was called.
@@ -51,12 +51,12 @@ func (t *sessions) add(s *session) (older []*session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.live == nil {
-		t.live, t.of = make(map[fsm.SessionID]*session), make(map[string][]*session)
+		t.live, t.byProducer = make(map[fsm.SessionID]*session), make(map[string][]*session)
 	}
 	t.live[s.id] = s
 	name := fsm.ProducerID(s.info)
-	older = t.of[name]
-	t.of[name] = append(slices.Clip(older), s)
+	older = t.byProducer[name]
+	t.byProducer[name] = append(slices.Clip(older), s)
 	return older
 }
 
@@ -68,9 +68,9 @@ func (t *sessions) remove(id fsm.SessionID) bool {
 	if s := t.live[id]; s != nil {
 		delete(t.live, id)
 		name := fsm.ProducerID(s.info)
-		others := slices.DeleteFunc(slices.Clone(t.of[name]), func(other *session) bool { return other == s })
-		if t.of[name] = others; len(others) == 0 {
-			delete(t.of, name)
+		others := slices.DeleteFunc(slices.Clone(t.byProducer[name]), func(other *session) bool { return other == s })
+		if t.byProducer[name] = others; len(others) == 0 {
+			delete(t.byProducer, name)
 		}
 	}
 	return !t.leaving

@@ -14,9 +14,9 @@ import (
 // acknowledged to this leader. Raft's VerifyLeader is not sufficient, because it accepts the
 // response to a heartbeat that was sent before the call.
 type ackClock struct {
-	mu    sync.Mutex // a leaf
-	peers map[raft.ServerID]*peer
-	moved chan struct{} // closed at the next response; nil without waiters
+	mu      sync.Mutex // a leaf
+	peers   map[raft.ServerID]*peer
+	changed chan struct{} // closed at the next response; nil without waiters
 }
 
 // peer is guarded by its clock's mu.
@@ -65,9 +65,9 @@ func (c *ackClock) record(id raft.ServerID, term uint64, sent time.Time, resp *r
 	if term > p.term || sent.After(p.acked) {
 		p.term, p.acked = term, sent
 	}
-	if c.moved != nil {
-		close(c.moved)
-		c.moved = nil
+	if c.changed != nil {
+		close(c.changed)
+		c.changed = nil
 	}
 }
 
@@ -80,8 +80,8 @@ func (c *ackClock) peerLocked(id raft.ServerID) *peer {
 	return p
 }
 
-// nextAnswer returns a channel that the next answer of the peer id closes.
-func (c *ackClock) nextAnswer(id raft.ServerID) <-chan struct{} {
+// nextResponse returns a channel that the next answer of the peer id closes.
+func (c *ackClock) nextResponse(id raft.ServerID) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.peerLocked(id)
@@ -159,10 +159,10 @@ func (t *Transport) WaitAcked(ctx context.Context, term uint64, since time.Time,
 			c.mu.Unlock()
 			return nil
 		}
-		if c.moved == nil {
-			c.moved = make(chan struct{})
+		if c.changed == nil {
+			c.changed = make(chan struct{})
 		}
-		moved := c.moved
+		moved := c.changed
 		c.mu.Unlock()
 
 		select {

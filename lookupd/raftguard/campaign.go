@@ -10,17 +10,17 @@ import (
 // Consumer implements raft.Transport. The channel carries the requests of peers and of Campaign.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.requests }
 
-// pump forwards the peers' requests to Raft until done is closed. The closing NetworkTransport
+// forwardRPCs forwards the peers' requests to Raft until done is closed. The closing NetworkTransport
 // answers any request that Raft has not received by then.
-func (t *Transport) pump() {
-	defer close(t.pumped)
+func (t *Transport) forwardRPCs() {
+	defer close(t.forwarderDone)
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && isHeartbeat(req) {
-				t.latencies.noteHeartbeat(req.Term)
+				t.latencies.recordHeartbeat(req.Term)
 			}
-			if t.refused(rpc) || t.refusedPreVote(rpc) {
+			if t.rejectSnapshot(rpc) || t.rejectPreVote(rpc) {
 				continue
 			}
 			select {

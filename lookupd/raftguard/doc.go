@@ -26,7 +26,7 @@
 //
 // The layers must be raft.NewLogCache on top of Store on top of the files; see Store.
 //
-// NewTransport starts pump, and Close waits for it. Heartbeats to slow peers run in the
+// NewTransport starts forwardRPCs, and Close waits for it. Heartbeats to slow peers run in the
 // background, and Wait waits for them. The measurements of Transport and Store may be read from
 // any goroutine.
 package raftguard

@@ -7,11 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// holdSlice is the interval at which hold checks whether it should still wait. It can delay
+// peerWaitInterval is the interval at which hold checks whether it should still wait. It can delay
 // Raft's shutdown by about that much.
-const holdSlice = 50 * time.Millisecond
+const peerWaitInterval = 50 * time.Millisecond
 
-// hold is called after a replication request to peer id has failed, and waits until the peer
+// waitForPeer is called after a replication request to peer id has failed, and waits until the peer
 // responds again. Heartbeats continue meanwhile, at most half a heartbeat timeout apart.
 //
 // If the error were returned immediately, Raft would back off exponentially up to 10 s. A
@@ -22,9 +22,9 @@ const holdSlice = 50 * time.Millisecond
 // hold also returns when the transport is closed, the term or the leadership ends, or id leaves
 // the configuration. Only in those cases does Raft need its goroutine back. A leadership transfer
 // also waits for that goroutine, so leadership must not be transferred to an unreachable peer.
-func (t *Transport) hold(id raft.ServerID, term uint64) {
-	answered := t.acks.nextAnswer(id)
-	tick := time.NewTicker(holdSlice)
+func (t *Transport) waitForPeer(id raft.ServerID, term uint64) {
+	answered := t.acks.nextResponse(id)
+	tick := time.NewTicker(peerWaitInterval)
 	defer tick.Stop()
 	for t.replicates(id, term) {
 		select {

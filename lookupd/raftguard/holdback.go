@@ -50,10 +50,10 @@ func (t *Transport) repeatsPreVote(id raft.ServerID, req *raft.RequestPreVoteReq
 		t.preVote.Load() == req && r.State() == raft.Candidate && r.CurrentTerm() < req.Term
 }
 
-// refusedPreVote refuses a pre-vote for a term whose election is already running here. Raft
+// rejectPreVote refuses a pre-vote for a term whose election is already running here. Raft
 // would grant it, and the second candidate would split the vote. The refusal must be temporary,
 // because the peer may be the only server whose log can win.
-func (t *Transport) refusedPreVote(rpc raft.RPC) bool {
+func (t *Transport) rejectPreVote(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.RequestPreVoteRequest)
 	if !ok || t.gate.store == nil || !t.gate.store.electing(req.Term) {
 		return false
@@ -72,7 +72,7 @@ func (t *Transport) requestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	sent := time.Now()
 	err := t.NetworkTransport.RequestPreVote(id, addressOf(id, target), req, resp)
 	if err == nil {
-		t.latencies.noteResponse(id, pingRPC, sent)
+		t.latencies.recordResponse(id, pingRPC, sent)
 	}
 	return err
 }

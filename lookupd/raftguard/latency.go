@@ -17,23 +17,23 @@ const (
 	maxTimeout = 10 * time.Second
 )
 
-// A series holds the last two durations of a repeated operation.
-type series struct {
+// A latencySamples holds the last two durations of a repeated operation.
+type latencySamples struct {
 	last, previous time.Duration
 	end            time.Time // of the last operation
 }
 
-// note adds a sample. Overlapping operations count once, because one pause delays them all.
-func (s *series) note(began, end time.Time) {
+// record adds a sample. Overlapping operations count once, because one pause delays them all.
+func (s *latencySamples) record(began, end time.Time) {
 	if began.Before(s.end) {
 		s.last = min(s.last, end.Sub(began))
 		return
 	}
-	*s = series{last: end.Sub(began), previous: s.last, end: end}
+	*s = latencySamples{last: end.Sub(began), previous: s.last, end: end}
 }
 
 // sustained ignores a single outlier, such as a retransmission.
-func (s *series) sustained() time.Duration { return min(s.last, s.previous) }
+func (s *latencySamples) sustained() time.Duration { return min(s.last, s.previous) }
 
 // rpcKind groups RPCs by the disk writes that the peer makes before it responds.
 type rpcKind int
@@ -47,12 +47,12 @@ const (
 
 // peerLatency holds the response times of one peer.
 type peerLatency struct {
-	rpcs      [rpcKinds]series
+	rpcs      [rpcKinds]latencySamples
 	responded time.Time
 }
 
-// need returns how long to wait for the peer, with a safety margin.
-func (p peerLatency) need() time.Duration {
+// timeout returns how long to wait for the peer, with a safety margin.
+func (p peerLatency) timeout() time.Duration {
 	if time.Since(p.responded) > maxTimeout {
 		return 0
 	}
@@ -69,26 +69,26 @@ func (p peerLatency) need() time.Duration {
 type latencies struct {
 	mu    sync.Mutex // a leaf
 	peers map[raft.ServerID]peerLatency
-	term  uint64 // of the leader that gaps describes
-	gaps  series // between its heartbeats
+	term  uint64         // of the leader that gaps describes
+	gaps  latencySamples // between its heartbeats
 }
 
-func (l *latencies) noteResponse(id raft.ServerID, kind rpcKind, sent time.Time) {
+func (l *latencies) recordResponse(id raft.ServerID, kind rpcKind, sent time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.peers[id]
 	p.responded = time.Now()
-	p.rpcs[kind].note(sent, p.responded)
+	p.rpcs[kind].record(sent, p.responded)
 	l.peers[id] = p
 }
 
-// noteHeartbeat records a received heartbeat. A leader waits for each response before it sends
+// recordHeartbeat records a received heartbeat. A leader waits for each response before it sends
 // the next heartbeat, so the gaps grow with the round-trip time.
-func (l *latencies) noteHeartbeat(term uint64) {
+func (l *latencies) recordHeartbeat(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if term == l.term {
-		l.gaps.note(l.gaps.end, time.Now())
+		l.gaps.record(l.gaps.end, time.Now())
 	} else if term > l.term {
 		l.term, l.gaps.end = term, time.Now()
 	}
@@ -112,15 +112,15 @@ func (t *Transport) NeededTimeouts() (heartbeat, election time.Duration) {
 	}
 	election = max(heartbeat, electionWrites*write)
 	for _, p := range l.peers {
-		election = max(election, p.need()+write)
+		election = max(election, p.timeout()+write)
 	}
 	return min(heartbeat, maxTimeout), min(election, maxTimeout)
 }
 
-// patience returns how long a working peer may stay silent. The local disk counts too: members
+// peerTimeout returns how long a working peer may stay silent. The local disk counts too: members
 // often share a storage system, and the leader is the first to write an entry.
-func (t *Transport) patience(id raft.ServerID) time.Duration {
-	return min(max(t.latencies.peer(id).need(), electionWrites*t.lastWrite()), maxTimeout)
+func (t *Transport) peerTimeout(id raft.ServerID) time.Duration {
+	return min(max(t.latencies.peer(id).timeout(), electionWrites*t.lastWrite()), maxTimeout)
 }
 
 func (t *Transport) lastWrite() time.Duration {
@@ -130,30 +130,30 @@ func (t *Transport) lastWrite() time.Duration {
 	return t.gate.store.writeTimes().last
 }
 
-// patientStream extends RPC deadlines for slow peers. The timeout of a raft.NetworkTransport
+// adaptiveStream extends RPC deadlines for slow peers. The timeout of a raft.NetworkTransport
 // cannot be changed after its creation.
-type patientStream struct {
+type adaptiveStream struct {
 	raft.StreamLayer
 	transport *Transport
 }
 
-func (s patientStream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (s adaptiveStream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	conn, err := s.StreamLayer.Dial(address, timeout)
 	if err != nil {
 		return nil, err
 	}
 	id, _ := SplitAddress(address)
-	return &patientConn{conn, s.transport, id}, nil
+	return &adaptiveConn{conn, s.transport, id}, nil
 }
 
-type patientConn struct {
+type adaptiveConn struct {
 	net.Conn
 	transport *Transport
 	peer      raft.ServerID
 }
 
-func (c *patientConn) SetDeadline(deadline time.Time) error {
-	if extra := c.transport.patience(c.peer) - rpcTimeout; extra > 0 && !deadline.IsZero() {
+func (c *adaptiveConn) SetDeadline(deadline time.Time) error {
+	if extra := c.transport.peerTimeout(c.peer) - rpcTimeout; extra > 0 && !deadline.IsZero() {
 		deadline = deadline.Add(extra)
 	}
 	return c.Conn.SetDeadline(deadline)

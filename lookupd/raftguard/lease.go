@@ -54,10 +54,10 @@ func (l *leaseExtension) put(id raft.ServerID, call *heartbeatCall) {
 	l.pending[id] = call
 }
 
-// extendsLease reports whether Raft's lease, if renewed now, would end within the patience
+// extendsLease reports whether Raft's lease, if renewed now, would end within the peerTimeout
 // for the peer id.
 func (t *Transport) extendsLease(id raft.ServerID) bool {
-	extra := t.patience(id) - t.lease.base
+	extra := t.peerTimeout(id) - t.lease.base
 	return t.lease.base > 0 && extra > 0 && time.Since(t.latencies.peer(id).responded) < extra
 }
 

@@ -11,16 +11,16 @@ import (
 const (
 	// stallLimit is how long one StoreLogs may take before the server gives up leadership. It is
 	// long for a working disk, and about as long as an election. On a consistently slow disk, the
-	// limit is stallUsual times the usual write latency. The limit applies to each sync of the
+	// limit is stallLatencyFactor times the usual write latency. The limit applies to each sync of the
 	// write; see syncsPerWrite.
-	stallLimit = 250 * time.Millisecond
-	stallUsual = 4
+	stallLimit         = 250 * time.Millisecond
+	stallLatencyFactor = 4
 
-	// stallAgain replaces stallLimit if the server has given up leadership within stallPause, and
+	// repeatedStallLimit replaces stallLimit if the server has given up leadership within stallWindow, and
 	// doubles with each repetition. A failing disk stalls again. But if all disks are slow,
 	// rotating the leadership would only add elections to the delay.
-	stallAgain = time.Second
-	stallPause = time.Minute
+	repeatedStallLimit = time.Second
+	stallWindow        = time.Minute
 )
 
 // stallGate blocks the requests of a leader whose disk is stalled, so that the followers elect
@@ -40,7 +40,7 @@ type stallGate struct {
 	mu      sync.Mutex
 	stalled time.Time // start of the StoreLogs that last closed the gate
 	closed  time.Time // when the gate last closed
-	again   int       // consecutive closings less than stallPause apart
+	repeats int       // consecutive closings less than stallWindow apart
 }
 
 // check returns an error while the gate is closed.
@@ -59,14 +59,14 @@ func (g *stallGate) check() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !began.Equal(g.stalled) {
-		if now.Sub(g.closed) >= stallPause {
-			g.again = 0
+		if now.Sub(g.closed) >= stallWindow {
+			g.repeats = 0
 		}
 		if now.Sub(began) < g.limitLocked(began) {
 			return nil
 		}
 		g.stalled, g.closed = began, now
-		g.again++
+		g.repeats++
 		g.log.Error("a raft log write is stalled; suspending heartbeats so that another member becomes the leader", "for", now.Sub(began).Round(time.Millisecond))
 	}
 	return fmt.Errorf("a raft log write has been stalled for %v", now.Sub(began).Round(time.Millisecond))
@@ -83,11 +83,11 @@ func syncsPerWrite(backend Backend) int {
 // limitLocked returns the time limit for the StoreLogs that started at began.
 func (g *stallGate) limitLocked(began time.Time) time.Duration {
 	limit := stallLimit * time.Duration(syncsPerWrite(g.store.backend))
-	if g.again > 0 {
-		limit = stallAgain << min(g.again-1, 6) // capped at about a minute
+	if g.repeats > 0 {
+		limit = repeatedStallLimit << min(g.repeats-1, 6) // capped at about a minute
 	}
 	if usual, _, at := g.store.WriteLatency(); began.Sub(at) < maxTimeout {
-		limit = max(limit, min(stallUsual*usual, maxTimeout))
+		limit = max(limit, min(stallLatencyFactor*usual, maxTimeout))
 	}
 	return limit
 }

@@ -52,18 +52,18 @@ type Store struct {
 	name      string
 	onFailure func(error)
 
-	storing atomic.Pointer[time.Time] // when the StoreLogs in flight began
-	beside  atomic.Pointer[time.Time] // when the Watch in flight began
-	bytes   atomic.Int64
-	took    lately
-	sealed  atomic.Bool               // see SealVote
-	term    atomic.Pointer[termWrite] // the latest; nil: none by this process
+	storing  atomic.Pointer[time.Time] // when the StoreLogs in flight began
+	watching atomic.Pointer[time.Time] // when the Watch in flight began
+	bytes    atomic.Int64
+	appends  appendLatencies
+	sealed   atomic.Bool               // see SealVote
+	term     atomic.Pointer[termWrite] // the latest; nil: none by this process
 
-	mu       sync.Mutex // guards what follows; never held during a call of backend
-	failed   error
-	writes   series  // of entries and stable values
-	cut      bool    // the log's tail was deleted, and nothing stored since
-	voteTerm *uint64 // the term of a vote whose candidate has not been set yet
+	mu        sync.Mutex // guards what follows; never held during a call of backend
+	failed    error
+	writes    latencySamples // of entries and stable values
+	truncated bool           // the log's tail was deleted, and nothing stored since
+	voteTerm  *uint64        // the term of a vote whose candidate has not been set yet
 }
 
 // NewStore returns a Store over backend. name identifies it in errors, preferably by its path.
@@ -131,7 +131,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	s.storing.Store(&began)
 	defer func() {
 		s.storing.Store(nil)
-		s.took.note(began, time.Now())
+		s.appends.record(began, time.Now())
 	}()
 
 	// A leader that cannot store a configuration change steps down, but still uses the new
@@ -152,7 +152,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		s.bytes.Add(int64(len(l.Data) + len(l.Extensions)))
 	}
-	s.setCut(false)
+	s.setTruncated(false)
 	return nil
 }
 
@@ -166,23 +166,23 @@ func (s *Store) DeleteRange(from, to uint64) error {
 		return s.backend.DeleteRange(from, to)
 	})
 	if err == nil && to >= last {
-		s.setCut(true)
+		s.setTruncated(true)
 	}
 	return err
 }
 
-func (s *Store) setCut(cut bool) {
+func (s *Store) setTruncated(cut bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cut = cut
+	s.truncated = cut
 }
 
 // Watch runs write, another write to the log's disk, and includes it in StoringSince. Calls must
 // not overlap.
 func (s *Store) Watch(write func() error) error {
 	began := time.Now()
-	s.beside.Store(&began)
-	defer s.beside.Store(nil)
+	s.watching.Store(&began)
+	defer s.watching.Store(nil)
 	return write()
 }
 
@@ -190,7 +190,7 @@ func (s *Store) Watch(write func() error) error {
 // or zero if there is none. Raft never calls StoreLogs concurrently.
 func (s *Store) StoringSince() time.Time {
 	var since time.Time
-	for _, began := range []*time.Time{s.storing.Load(), s.beside.Load()} {
+	for _, began := range []*time.Time{s.storing.Load(), s.watching.Load()} {
 		if began != nil && (since.IsZero() || began.Before(since)) {
 			since = *began
 		}
@@ -219,7 +219,7 @@ func (s *Store) write(step string, critical bool, do func() error) error {
 	}
 	err = fmt.Errorf("%s: %s: %w", s.name, step, err)
 	s.mu.Lock()
-	critical = critical || s.cut
+	critical = critical || s.truncated
 	s.mu.Unlock()
 	if critical || !recoverable(err) {
 		s.fail(err)

@@ -6,37 +6,37 @@ import (
 	"time"
 )
 
-// latelyFor is how long a measurement of StoreLogs stays valid.
-const latelyFor = 5 * time.Second
+// appendLatencyTTL is how long a measurement of StoreLogs stays valid.
+const appendLatencyTTL = 5 * time.Second
 
-// lately holds the durations of the last two StoreLogs calls. One sample is not enough, because
+// appendLatencies holds the durations of the last two StoreLogs calls. One sample is not enough, because
 // the disk may have been briefly busy.
-type lately struct {
-	mu   sync.Mutex
-	took [2]time.Duration // newest first; 0: no sample yet
-	end  time.Time        // end of the newest
+type appendLatencies struct {
+	mu      sync.Mutex
+	samples [2]time.Duration // newest first; 0: no sample yet
+	end     time.Time        // end of the newest
 }
 
-func (l *lately) note(began, end time.Time) {
+func (l *appendLatencies) record(began, end time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.took = [2]time.Duration{max(end.Sub(began), 1), l.took[0]}
+	l.samples = [2]time.Duration{max(end.Sub(began), 1), l.samples[0]}
 	l.end = end
 }
 
-func (l *lately) bounds(now time.Time) (least, most time.Duration) {
+func (l *appendLatencies) bounds(now time.Time) (least, most time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	least, most = slices.Min(l.took[:]), slices.Max(l.took[:])
-	if least == 0 || now.Sub(l.end) > latelyFor {
+	least, most = slices.Min(l.samples[:]), slices.Max(l.samples[:])
+	if least == 0 || now.Sub(l.end) > appendLatencyTTL {
 		return 0, 0
 	}
 	return least, most
 }
 
 // Took returns the shorter and the longer duration of the last two StoreLogs calls. It returns 0,
-// 0 if there were fewer than two, or if the last is older than latelyFor.
-func (s *Store) Took() (least, most time.Duration) { return s.took.bounds(time.Now()) }
+// 0 if there were fewer than two, or if the last is older than appendLatencyTTL.
+func (s *Store) Took() (least, most time.Duration) { return s.appends.bounds(time.Now()) }
 
 // WriteLatency describes the latest successful writes of entries or stable values: the shorter
 // of the last two, the last one, and when it ended.
@@ -45,7 +45,7 @@ func (s *Store) WriteLatency() (sustained, last time.Duration, at time.Time) {
 	return writes.sustained(), writes.last, writes.end
 }
 
-func (s *Store) writeTimes() series {
+func (s *Store) writeTimes() latencySamples {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.writes
@@ -59,13 +59,13 @@ func (s *Store) timedWrite(step string, critical bool, do func() error) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.writes.note(began, time.Now())
+	s.writes.record(began, time.Now())
 	return nil
 }
 
-// measured is the number of writes in MeasureWrite. The fastest counts, because the others may
+// latencyProbes is the number of writes in MeasureWrite. The fastest counts, because the others may
 // have waited for unrelated I/O.
-const measured = 3
+const latencyProbes = 3
 
 // MeasureWrite returns the latency of one disk write, measured by rewriting the current term. It
 // must be called before Raft starts.
@@ -75,7 +75,7 @@ func (s *Store) MeasureWrite() (least time.Duration, err error) {
 	if err != nil && err.Error() != errNotFound.Error() {
 		return 0, err
 	}
-	for i := range measured {
+	for i := range latencyProbes {
 		began := time.Now()
 		if err := s.SetUint64(key, term); err != nil {
 			return 0, err

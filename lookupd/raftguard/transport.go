@@ -15,7 +15,7 @@ import (
 const (
 	// rpcTimeout limits one RPC, including the dial. An RPC without a response blocks the peer's
 	// heartbeats for that long, so it also bounds how soon a recovered link is used again. It is
-	// extended for a slow peer; see patientStream.
+	// extended for a slow peer; see adaptiveStream.
 	rpcTimeout = time.Second
 
 	// maxPool is how many idle connections are kept to one peer.
@@ -39,13 +39,13 @@ var (
 // It also implements the optional interfaces of the embedded NetworkTransport (pre-votes, Close).
 type Transport struct {
 	*raft.NetworkTransport
-	self raft.ServerID // read-only after NewTransport
-	bulk *raft.NetworkTransport
-	acks ackClock
-	pace paces
-	told told
-	gate stallGate
-	raft atomic.Pointer[raft.Raft] // nil until Attach
+	self       raft.ServerID // read-only after NewTransport
+	bulk       *raft.NetworkTransport
+	acks       ackClock
+	sizeLimits sizeLimiter
+	ackCache   ackCache
+	gate       stallGate
+	raft       atomic.Pointer[raft.Raft] // nil until Attach
 
 	latencies latencies
 	lease     leaseExtension
@@ -56,10 +56,10 @@ type Transport struct {
 
 	checkSnapshot atomic.Pointer[func(*raft.InstallSnapshotRequest) error] // nil accepts all snapshots
 
-	requests chan raft.RPC // to Raft
-	done     chan struct{} // closed by Close
-	pumped   chan struct{} // closed when pump has returned
-	once     sync.Once
+	requests      chan raft.RPC // to Raft
+	done          chan struct{} // closed by Close
+	forwarderDone chan struct{} // closed when forwardRPCs has returned
+	once          sync.Once
 }
 
 // NewTransport returns the transport of server self, which accepts and dials on stream. It sends
@@ -67,22 +67,22 @@ type Transport struct {
 // accepting immediately, and Close closes stream.
 func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, logger hclog.Logger) *Transport {
 	t := &Transport{
-		self: self,
-		acks: ackClock{peers: make(map[raft.ServerID]*peer)},
-		pace: paces{peers: make(map[raft.ServerID]pace)},
-		told: told{peers: make(map[raft.ServerID]acknowledged)},
-		gate: stallGate{store: store, log: logger},
+		self:       self,
+		acks:       ackClock{peers: make(map[raft.ServerID]*peer)},
+		sizeLimits: sizeLimiter{peers: make(map[raft.ServerID]peerSizeLimit)},
+		ackCache:   ackCache{peers: make(map[raft.ServerID]cachedAck)},
+		gate:       stallGate{store: store, log: logger},
 
 		latencies: latencies{peers: make(map[raft.ServerID]peerLatency)},
 		lease:     leaseExtension{pending: make(map[raft.ServerID]*heartbeatCall)},
 		addresses: addressChanges{changing: make(map[raft.ServerID]raft.ServerAddress), succeeded: make(map[raft.ServerID]raft.ServerAddress)},
 
-		requests: make(chan raft.RPC), // unbuffered, as Campaign promises
-		done:     make(chan struct{}),
-		pumped:   make(chan struct{}),
+		requests:      make(chan raft.RPC), // unbuffered, as Campaign promises
+		done:          make(chan struct{}),
+		forwarderDone: make(chan struct{}),
 	}
 	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:  patientStream{stream, t},
+		Stream:  adaptiveStream{stream, t},
 		Logger:  logger,
 		Timeout: rpcTimeout,
 		MaxPool: maxPool,
@@ -93,12 +93,12 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 		MaxRPCsInFlight: 1,
 	})
 	t.bulk = newBulk(stream, logger)
-	go t.pump()
+	go t.forwardRPCs()
 	return t
 }
 
 // Attach sets the Raft that uses the transport. Until then, failed requests return immediately;
-// see hold.
+// see waitForPeer.
 func (t *Transport) Attach(r *raft.Raft) { t.raft.Store(r) }
 
 // CheckSnapshots sets a function that is called for each snapshot from a leader, before Raft
@@ -107,8 +107,8 @@ func (t *Transport) CheckSnapshots(check func(*raft.InstallSnapshotRequest) erro
 	t.checkSnapshot.Store(&check)
 }
 
-// refused rejects rpc and returns true if it is a snapshot that fails the check.
-func (t *Transport) refused(rpc raft.RPC) bool {
+// rejectSnapshot rejects rpc and returns true if it is a snapshot that fails the check.
+func (t *Transport) rejectSnapshot(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.InstallSnapshotRequest)
 	check := t.checkSnapshot.Load()
 	if !ok || check == nil {
@@ -137,8 +137,8 @@ func (t *Transport) refused(rpc raft.RPC) bool {
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntries sends one request and records the response. If a request other than a heartbeat
-// fails, it returns only when the peer responds again; see hold. A request that the peer has just
-// acknowledged is not sent again; see told.
+// fails, it returns only when the peer responds again; see waitForPeer. A request that the peer has just
+// acknowledged is not sent again; see ackCache.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	// Raft reuses resp, so clear the fields of the previous response.
 	*resp = raft.AppendEntriesResponse{}
@@ -151,14 +151,14 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	}
 	t.addresses.begin(id)
 	if err == nil {
-		if before, ok := t.told.still(id, req); ok {
+		if before, ok := t.ackCache.lookup(id, req); ok {
 			*resp = before
 		} else {
 			err = t.send(id, target, req, resp)
 		}
 	}
 	if err != nil {
-		t.hold(id, req.Term)
+		t.waitForPeer(id, req.Term)
 		return err
 	}
 	return t.addresses.succeed(id, target)
@@ -167,20 +167,20 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 // send performs one AppendEntries RPC and records its outcome.
 func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	by, sent := t.NetworkTransport, time.Now()
-	if t.pace.limit(id, req) {
+	if t.sizeLimits.limit(id, req) {
 		by = t.bulk
 	}
 	err := by.AppendEntries(id, addressOf(id, target), req, resp)
-	t.pace.learn(id, req, time.Since(sent), err)
+	t.sizeLimits.adapt(id, req, time.Since(sent), err)
 	if err != nil {
 		return err
 	}
 	t.acks.record(id, req.Term, sent, resp)
-	t.told.note(id, req, sent, resp)
+	t.ackCache.record(id, req, sent, resp)
 	if isHeartbeat(req) {
-		t.latencies.noteResponse(id, pingRPC, sent)
+		t.latencies.recordResponse(id, pingRPC, sent)
 	} else if len(req.Entries) > 0 && resp.Success {
-		t.latencies.noteResponse(id, entriesRPC, sent)
+		t.latencies.recordResponse(id, entriesRPC, sent)
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 			return nil
 		}
 	}
-	t.hold(id, req.Term)
+	t.waitForPeer(id, req.Term)
 	return err
 }
 
@@ -208,7 +208,7 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 		err = t.bulk.RequestVote(id, addressOf(id, target), req, resp)
 	}
 	if err == nil {
-		t.latencies.noteResponse(id, voteRPC, began)
+		t.latencies.recordResponse(id, voteRPC, began)
 	}
 	return err
 }
@@ -244,7 +244,7 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 // NetworkTransport would leave open. The stream layer must close the inbound connections.
 func (t *Transport) Close() error {
 	t.once.Do(func() { close(t.done) })
-	<-t.pumped
+	<-t.forwarderDone
 	err := errors.Join(t.bulk.Close(), t.NetworkTransport.Close())
 	t.CloseStreams()
 	t.bulk.CloseStreams()

@@ -30,8 +30,8 @@ type move struct {
 	at       time.Time
 }
 
-// note records that the configured server s is at address.
-func (b *addressBook) note(s raft.Server, address raft.ServerAddress) {
+// record records that the configured server s is at address.
+func (b *addressBook) record(s raft.Server, address raft.ServerAddress) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.moves == nil {

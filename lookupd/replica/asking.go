@@ -22,22 +22,22 @@ func await(ctx context.Context, future raft.Future) error {
 	}
 }
 
-// endingFuture calls ended when the wrapped future's Error returns, even if the caller of await
+// callbackFuture calls ended when the wrapped future's Error returns, even if the caller of await
 // has given up by then.
-type endingFuture struct {
+type callbackFuture struct {
 	raft.Future
-	ended func()
+	onDone func()
 }
 
-func (f endingFuture) Error() error {
-	defer f.ended()
+func (f callbackFuture) Error() error {
+	defer f.onDone()
 	return f.Future.Error()
 }
 
-// unanswered counts the entries and leadership transfers that were submitted to Raft and have no
+// inflightRequests counts the entries and leadership transfers that were submitted to Raft and have no
 // result yet. Raft never resolves some of them if it shuts down (hashicorp/raft#498), so Close
 // waits for them first.
-type unanswered struct {
+type inflightRequests struct {
 	mu      sync.Mutex // held by begin and end, so that no request begins after end
 	ended   bool
 	pending sync.WaitGroup
@@ -45,7 +45,7 @@ type unanswered struct {
 
 // begin counts one request and returns true, or returns false if the member is closing. After
 // true, the caller must call pending.Done when the request has a result.
-func (u *unanswered) begin() bool {
+func (u *inflightRequests) begin() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.ended {
@@ -55,7 +55,7 @@ func (u *unanswered) begin() bool {
 }
 
 // end makes all later calls of begin return false.
-func (u *unanswered) end() {
+func (u *inflightRequests) end() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.ended = true
@@ -63,7 +63,7 @@ func (u *unanswered) end() {
 
 // wait waits at most limit until every counted request has reached the log or has definitely
 // failed.
-func (u *unanswered) wait(limit time.Duration) {
+func (u *inflightRequests) wait(limit time.Duration) {
 	answered := make(chan struct{})
 	go func() {
 		defer close(answered)

@@ -17,18 +17,18 @@ import (
 // therefore knows the sets too, even those of members that are down. A member that has never
 // reported is assumed to have set 1.
 type commandSets struct {
-	mu     sync.Mutex
-	own    uint32            // 0 means fsm.CommandSet; tests set it to simulate an older version
-	of     map[string]uint32 // by server id
-	common uint32            // the set that all members support, as last reported by the leader
+	mu       sync.Mutex
+	own      uint32            // 0 means fsm.CommandSet; tests set it to simulate an older version
+	byServer map[string]uint32 // by server id
+	common   uint32            // the set that all members support, as last reported by the leader
 }
 
-// tell returns this member's command set and the table of all known sets, including its own.
-func (c *commandSets) tell(self raft.ServerID) (own uint32, of map[string]uint32) {
+// snapshot returns this member's command set and the table of all known sets, including its own.
+func (c *commandSets) snapshot(self raft.ServerID) (own uint32, of map[string]uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	of = make(map[string]uint32, len(c.of)+1)
-	maps.Copy(of, c.of)
+	of = make(map[string]uint32, len(c.byServer)+1)
+	maps.Copy(of, c.byServer)
 	of[string(self)] = c.ownLocked()
 	return c.ownLocked(), of
 }
@@ -40,15 +40,15 @@ func (c *commandSets) ownLocked() uint32 {
 	return c.own
 }
 
-// hear updates the leader's table from a lease renewal. The sender's own set always replaces the
+// recordRenewal updates the leader's table from a lease renewal. The sender's own set always replaces the
 // stored one. Its entries for other members only fill gaps.
-func (c *commandSets) hear(req *peerpb.RenewRequest, members []raft.Server) {
+func (c *commandSets) recordRenewal(req *peerpb.RenewRequest, members []raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	of := make(map[string]uint32, len(members)) // drops former members
 	for _, m := range members {
 		id := string(m.ID)
-		known, ok := c.of[id]
+		known, ok := c.byServer[id]
 		if !ok {
 			known, ok = req.CommandSets[id]
 		}
@@ -62,24 +62,24 @@ func (c *commandSets) hear(req *peerpb.RenewRequest, members []raft.Server) {
 			of[id] = known
 		}
 	}
-	c.of = of
+	c.byServer = of
 }
 
 // replace replaces the table with the leader's.
 func (c *commandSets) replace(resp *peerpb.RenewResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.of, c.common = resp.CommandSets, resp.CommandSet
+	c.byServer, c.common = resp.CommandSets, resp.CommandSet
 }
 
-// least returns the newest command set that all members support, including this one.
-func (c *commandSets) least(self raft.ServerID, members []raft.Server) uint32 {
+// supportedByAll returns the newest command set that all members support, including this one.
+func (c *commandSets) supportedByAll(self raft.ServerID, members []raft.Server) uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	least := c.ownLocked()
 	for _, m := range members {
 		if m.ID != self {
-			least = min(least, max(1, c.of[string(m.ID)]))
+			least = min(least, max(1, c.byServer[string(m.ID)]))
 		}
 	}
 	return least
@@ -97,16 +97,16 @@ var newestKinds = func() (newest uint32) {
 	return newest
 }()
 
-// beside returns the command set of member s, or 0 if s has not reported it, and the set that s
+// compareMember returns the command set of member s, or 0 if s has not reported it, and the set that s
 // needs to apply everything that the voters may have written.
-func (c *commandSets) beside(s, self raft.ServerID, members []raft.Server) (set, voters uint32) {
-	voters = c.least(self, slices.DeleteFunc(slices.Clone(members), func(m raft.Server) bool { return m.Suffrage != raft.Voter }))
+func (c *commandSets) compareMember(s, self raft.ServerID, members []raft.Server) (set, voters uint32) {
+	voters = c.supportedByAll(self, slices.DeleteFunc(slices.Clone(members), func(m raft.Server) bool { return m.Suffrage != raft.Voter }))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.of[string(s)], min(voters, newestKinds)
+	return c.byServer[string(s)], min(voters, newestKinds)
 }
 
-func (c *commandSets) told() uint32 {
+func (c *commandSets) reported() uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return max(1, min(c.common, c.ownLocked()))

@@ -17,10 +17,10 @@ type guardedConfiguration struct {
 
 func (c guardedConfiguration) AddVoter(id raft.ServerID, address raft.ServerAddress, previous uint64, timeout time.Duration) raft.Future {
 	done := c.transport.ChangingAddress(id, address)
-	return endingFuture{c.Raft.AddVoter(id, address, previous, timeout), done}
+	return callbackFuture{c.Raft.AddVoter(id, address, previous, timeout), done}
 }
 
 func (c guardedConfiguration) AddNonvoter(id raft.ServerID, address raft.ServerAddress, previous uint64, timeout time.Duration) raft.Future {
 	done := c.transport.ChangingAddress(id, address)
-	return endingFuture{c.Raft.AddNonvoter(id, address, previous, timeout), done}
+	return callbackFuture{c.Raft.AddNonvoter(id, address, previous, timeout), done}
 }

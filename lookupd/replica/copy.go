@@ -15,31 +15,31 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// A localCopy is this member's copy of the registry. It is restored from disk and then updated
+// A localRegistry is this member's copy of the registry. It is restored from disk and then updated
 // from the log. It keeps its recent hashes for comparison with other members.
-type localCopy struct {
-	registry   *fsm.Registry
-	machine    *fsm.Machine
-	fatal      func(error)
-	hashes     hashHistory
-	tombstones *tombstoneTimes
-	moved      broadcast // notified when the view changes
+type localRegistry struct {
+	registry    *fsm.Registry
+	machine     *fsm.Machine
+	fatal       func(error)
+	hashes      hashHistory
+	tombstones  *tombstoneTimes
+	viewChanged broadcast // notified when the view changes
 }
 
-func newLocalCopy(tombstoneLifetime time.Duration, now time.Time, fatal func(error)) *localCopy {
-	c := &localCopy{registry: fsm.New(), fatal: fatal, tombstones: newTombstoneTimes(tombstoneLifetime, now)}
+func newLocalRegistry(tombstoneLifetime time.Duration, now time.Time, fatal func(error)) *localRegistry {
+	c := &localRegistry{registry: fsm.New(), fatal: fatal, tombstones: newTombstoneTimes(tombstoneLifetime, now)}
 	c.machine = fsm.NewMachine(c.registry, fsm.Hooks{
-		Verify: verify, Fatal: c.cannotApply, Applied: c.applied, Tombstoned: c.tombstones.note, Restored: c.tombstones.restore,
+		Verify: verify, Fatal: c.cannotApply, Applied: c.applied, Tombstoned: c.tombstones.record, Restored: c.tombstones.restore,
 	})
 	return c
 }
 
 // view returns the current state. It never blocks.
-func (c *localCopy) view() *fsm.View { return c.registry.View() }
+func (c *localRegistry) view() *fsm.View { return c.registry.View() }
 
 // cannotApply reports a fatal error for an entry that the state machine rejects. It runs on
 // Raft's goroutine and does not return, because Raft must not apply the next entry.
-func (c *localCopy) cannotApply(err error) {
+func (c *localRegistry) cannotApply(err error) {
 	if errors.Is(err, fsm.ErrUnknownKind) || errors.Is(err, raftguard.ErrLaterVersion) {
 		err = storage.Unusable("a replicated Raft log entry", err)
 	}
@@ -48,14 +48,14 @@ func (c *localCopy) cannotApply(err error) {
 }
 
 // applied is called after each entry, on Raft's goroutine.
-func (c *localCopy) applied(index uint64) {
-	c.hashes.note(index, c.view().Hash())
-	c.moved.notify()
+func (c *localRegistry) applied(index uint64) {
+	c.hashes.record(index, c.view().Hash())
+	c.viewChanged.notify()
 }
 
 // changed returns a channel that is closed at the first view newer than v.
-func (c *localCopy) changed(v *fsm.View) <-chan struct{} {
-	moved := c.moved.wait()
+func (c *localRegistry) changed(v *fsm.View) <-chan struct{} {
+	moved := c.viewChanged.wait()
 	if c.view() != v {
 		return closedChannel
 	}
@@ -68,7 +68,7 @@ var closedChannel = func() chan struct{} { c := make(chan struct{}); close(c); r
 // snapshot and replays the log up to the commit mark. It returns the number of replayed bytes.
 // Raft delivers the same entries again once it learns that they are committed, and the state
 // machine skips them.
-func (c *localCopy) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {
+func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {
 	if defect.Seeded && defect.On(defect.ServeUnready) {
 		return 0, nil
 	}
@@ -109,7 +109,7 @@ func (c *localCopy) restore(store *storage.Store, path string, log hclog.Logger)
 }
 
 // replay applies the log entry at index in the same way as Raft would, and returns its size.
-func (c *localCopy) replay(store *storage.Store, index uint64) (bytes int64, err error) {
+func (c *localRegistry) replay(store *storage.Store, index uint64) (bytes int64, err error) {
 	var entry raft.Log
 	if err := store.Log.GetLog(index, &entry); err != nil {
 		return 0, err

@@ -207,7 +207,7 @@ func testDamages(t *testing.T, intact string, damages []damage) {
 			if d.mustServe {
 				t.Errorf("%s: %s, want it survived", d.name, said)
 			}
-			if !strings.Contains(said, storage.StartEmpty) && !strings.Contains(said, "move the data directory away") && !strings.Contains(said, "belongs to member") {
+			if !strings.Contains(said, storage.StartEmptyAdvice) && !strings.Contains(said, "move the data directory away") && !strings.Contains(said, "belongs to member") {
 				t.Errorf("%s: does not say what to do: %s", d.name, said)
 			}
 		default:

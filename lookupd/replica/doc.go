@@ -18,7 +18,7 @@
 //
 //	registry.go              Registry: the API for sessions and HTTP; proposal.go: a pending mutation
 //	member.go                Member: Open creates and connects the components; Close
-//	copy.go                  localCopy: the local registry; hashes.go, tombstones.go
+//	copy.go                  localRegistry: the local registry; hashes.go, tombstones.go
 //	quorum.go                quorum: the voters, the leader and the reachable members
 //	proposer.go              proposer: commits mutations; writer.go: batching, exactly once
 //	writer_unapplied.go      committed batches that the local registry does not show yet
@@ -37,7 +37,7 @@
 //	duties_renewal.go        lease renewal, and the state exchanged with it
 //	leases.go waits.go       leases of the current term; elapsed grace periods across terms
 //	commandset.go            the mutations that all members support during an upgrade
-//	upkeep.go                upkeep: commit mark, snapshots and disk usage
+//	upkeep.go                maintenance: commit mark, snapshots and disk usage
 //	report.go                report: member status; report_health.go; report_cluster.go: cluster status
 //	remembered.go            audit log records of absent nsqds, lost messages and failovers
 //
@@ -74,15 +74,15 @@
 //	settlement.resolve              writer.run    writer.run returns
 //	quorum.watch                    Member.start  the context is done
 //	duties.lead                     quorum.watch  the term ends or the context is done
-//	succession.succeed              Member.start  the context is done
-//	duties.renew, housekeep         Member.start  the context is done
+//	succession.watchLeaderCrash     Member.start  the context is done
+//	duties.renew, runMaintenance    Member.start  the context is done
 //	tuner.run, diskMonitor.run      Member.start  the context is done
 //	reads.becomeReady               Member.start  the member is ready
-//	membership.enter                Member.start  the member is part of a cluster
+//	membership.joinOrBootstrap      Member.start  the member is part of a cluster
 //	membership.checkCluster         Member.start  all members listed in the flags have responded
 //	membership.relocate             Member.start  a leader has recorded the new address
 //	membership.preresolve           Member.start  the member has left, or the context is done
-//	membership.doubt                Member.start  the member has left, or the context is done
+//	membership.watchRemoval         Member.start  the member has left, or the context is done
 //	a round of consistent reads     readRounds    after at most consistentWait/2
 //	Raft's own                      openRaft      raft.Shutdown, which Close waits for
 package replica

@@ -30,24 +30,24 @@ const (
 // duties runs a member's periodic cluster work. A follower renews its lease with the leader
 // (duties_renewal.go). The leader decides which sessions and tombstones have expired. Only the
 // decisions are replicated. The timers are local to the leader and restart with each term, except
-// for the elapsed grace period of orphaned sessions; see waits.
+// for the elapsed grace period of orphaned sessions; see graceTimers.
 type duties struct {
 	// Read-only.
-	quorum     *quorum
-	copy       *localCopy
-	reads      *reads
-	proposer   *proposer
-	succession *succession
-	promote    func(context.Context)              // promotes the non-voters that have caught up
-	noteDisk   func(raft.ServerID, time.Duration) // reports a member's write latency to the transport
-	opts       *Options
-	fatal      func(error)
-	log        hclog.Logger
+	quorum             *quorum
+	local              *localRegistry
+	reads              *reads
+	proposer           *proposer
+	succession         *succession
+	promote            func(context.Context)              // promotes the non-voters that have caught up
+	recordWriteLatency func(raft.ServerID, time.Duration) // reports a member's write latency to the transport
+	opts               *Options
+	fatal              func(error)
+	log                hclog.Logger
 
 	term        atomic.Pointer[term] // the term that this member leads, or nil
-	waits       waits
+	graceTimers graceTimers
 	commandSets commandSets
-	toldLive    atomic.Uint32 // live voters as the leader last counted them
+	liveVoters  atomic.Uint32 // live voters as the leader last counted them
 }
 
 // A term is a Raft term in which this member is the leader and has applied an entry.
@@ -64,8 +64,8 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		return
 	}
 	t := &term{number: number, since: time.Now()}
-	d.waits.count(t.since)
-	defer d.waits.stop()
+	d.graceTimers.start(t.since)
+	defer d.graceTimers.stop()
 	d.succession.beginTerm()
 	d.term.Store(t)
 	defer d.term.CompareAndSwap(t, nil)
@@ -82,7 +82,7 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		select {
 		case <-tick.C:
 		case <-slow.C:
-			d.succession.yield(ctx)
+			d.succession.yieldIfSlow(ctx)
 			continue
 		case <-ctx.Done():
 			return
@@ -91,7 +91,7 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		late := now.Sub(last) > lateTick
 		last = now
 		if late { // the time since the last tick does not count towards any grace period
-			d.waits.count(now)
+			d.graceTimers.start(now)
 			t.leases.restart(now)
 			continue
 		}
@@ -109,7 +109,7 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 // leaders precede it.
 func (d *duties) begin(ctx context.Context, number uint64) error {
 	for {
-		err := d.proposer.applyNothing(ctx)
+		err := d.proposer.applyNoop(ctx)
 		if err == nil || ctx.Err() != nil || d.quorum.raft.CurrentTerm() != number {
 			return err
 		}
@@ -125,10 +125,10 @@ func (d *duties) run(ctx context.Context, t *term) (more bool, err error) {
 		// stuck.
 		ctx, cancel := context.WithTimeout(ctx, dutyTimeout)
 		defer cancel()
-		return false, d.proposer.applyNothing(ctx)
+		return false, d.proposer.applyNoop(ctx)
 	}
-	d.announce(t, time.Now()) // decisions that were committed after their proposal timed out
-	decisions, more := d.decide(t, time.Now())
+	d.logDecisions(t, time.Now()) // decisions that were committed after their proposal timed out
+	decisions, more := d.dueDecisions(t, time.Now())
 	d.promote(ctx)
 	if len(decisions) == 0 {
 		return false, nil
@@ -152,44 +152,44 @@ func (d *duties) run(ctx context.Context, t *term) (more bool, err error) {
 			return false, err
 		}
 	}
-	d.announce(t, time.Now())
+	d.logDecisions(t, time.Now())
 	return more, nil
 }
 
-// decide returns the decisions that are due. more reports that sessions remain to be ended,
+// dueDecisions returns the decisions that are due. more reports that sessions remain to be ended,
 // because one entry ends at most endChunk of them.
-func (d *duties) decide(t *term, now time.Time) (decisions []*fsmpb.Mutation, more bool) {
-	view := d.copy.view()
-	known, waiting := make(map[life]bool), make(map[life]bool)
-	d.waits.pass(now)
+func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutation, more bool) {
+	view := d.local.view()
+	known, waiting := make(map[incarnation]bool), make(map[incarnation]bool)
+	d.graceTimers.advance(now)
 	lives := view.Lives()
 	grace := d.opts.SessionGrace
 	if defect.Seeded && defect.On(defect.NoGrace) {
 		grace = 0
 	}
 	if !d.quorum.stopping.Load() {
-		t.leases.renewed(life{d.quorum.node, d.proposer.epoch()})
+		t.leases.renewed(incarnation{d.quorum.node, d.proposer.epoch()})
 	}
 	for i, l := range lives {
-		id := life{l.Node, l.Epoch}
+		id := incarnation{l.Node, l.Epoch}
 		known[id] = true
-		silent, back := t.leases.look(id, l.Orphaned, now)
-		newest := lastLife(lives, i)
+		silent, back := t.leases.status(id, l.Orphaned, now)
+		newest := isNewestIncarnation(lives, i)
 		var waited time.Duration
 		if l.Orphaned && l.Sessions > 0 {
 			waiting[id] = true
-			waited = d.waits.waited(l, silent)
+			waited = d.graceTimers.elapsed(l, silent)
 		}
 		switch {
 		case !l.Orphaned && silent > leaseTTL:
-			t.leases.judge(id, isSilent)
+			t.leases.setDecision(id, decidedOrphan)
 			decisions = append(decisions, fsm.OrphanNode(l.Node, l.Epoch, t.number))
 		case back && silent <= leaseTTL && newest:
-			t.leases.judge(id, isBack)
+			t.leases.setDecision(id, decidedReclaim)
 			decisions = append(decisions, fsm.ReclaimNode(l.Node, l.Epoch, t.number))
 		// A life that may still be running first gets one lease period to contact this leader.
 		case waited > grace && (silent > leaseTTL || !newest):
-			if t.leases.beginEnding(id) {
+			if t.leases.markExpiring(id) {
 				d.log.Warn("--session-grace expired; removing the orphaned nsqd sessions of a member", "node", l.Node, "sessions", l.Sessions)
 			}
 			more = more || l.Sessions > endChunk
@@ -197,33 +197,33 @@ func (d *duties) decide(t *term, now time.Time) (decisions []*fsmpb.Mutation, mo
 		}
 	}
 	t.leases.forget(known)
-	d.waits.keep(waiting)
+	d.graceTimers.retain(waiting)
 	for stone := range view.Tombstones() {
 		if len(decisions) >= maxClears {
 			break
 		}
-		if now.Sub(d.copy.tombstones.since(stone.Time)) > d.opts.TombstoneLifetime {
+		if now.Sub(d.local.tombstones.since(stone.Time)) > d.opts.TombstoneLifetime {
 			decisions = append(decisions, fsm.ClearTombstone(stone))
 		}
 	}
 	return decisions, more
 }
 
-// announce logs the verdicts that were committed since the previous call.
-func (d *duties) announce(t *term, now time.Time) {
-	for _, l := range d.copy.view().Lives() {
-		verdict, silent := t.leases.committed(life{l.Node, l.Epoch}, l.Orphaned, now)
+// logDecisions logs the verdicts that were committed since the previous call.
+func (d *duties) logDecisions(t *term, now time.Time) {
+	for _, l := range d.local.view().Lives() {
+		verdict, silent := t.leases.committed(incarnation{l.Node, l.Epoch}, l.Orphaned, now)
 		switch verdict {
-		case isSilent:
+		case decidedOrphan:
 			d.log.Warn("member stopped renewing its lease; its nsqd sessions are orphaned and stay listed for the grace period", "node", l.Node, "silent", silent.Round(time.Millisecond), "sessions", l.Sessions, "grace", d.opts.SessionGrace)
-		case isBack:
+		case decidedReclaim:
 			d.log.Info("member renewed its lease again; its nsqd sessions are no longer orphaned", "node", l.Node, "sessions", l.Sessions)
 		}
 	}
 }
 
-// lastLife reports whether lives[i] is the newest life of its member. lives must be sorted by
+// isNewestIncarnation reports whether lives[i] is the newest life of its member. lives must be sorted by
 // member, then by epoch.
-func lastLife(lives []fsm.Life, i int) bool {
+func isNewestIncarnation(lives []fsm.Life, i int) bool {
 	return i == len(lives)-1 || lives[i+1].Node != lives[i].Node
 }

@@ -48,18 +48,18 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(renewTimeout, d.quorum.contactTimeout()))
 	defer cancel()
-	v, asked := d.copy.view(), time.Now()
-	_, write := d.succession.took()
-	set, sets := d.commandSets.tell(d.quorum.self)
+	v, asked := d.local.view(), time.Now()
+	_, write := d.succession.writeLatency()
+	set, sets := d.commandSets.snapshot(d.quorum.self)
 	resp, err := client.Renew(ctx, &peerpb.RenewRequest{
 		Server: string(d.quorum.self), CommandSet: set, CommandSets: sets,
-		Node: d.quorum.node, Epoch: d.proposer.epoch(), Applied: v.Index(), Hash: v.Hash(), Waits: d.waits.tell(asked), LogWrite: int64(write),
+		Node: d.quorum.node, Epoch: d.proposer.epoch(), Applied: v.Index(), Hash: v.Hash(), Waits: d.graceTimers.snapshot(asked), LogWrite: int64(write),
 		Uncommitted: d.uncommitted(),
 	})
 	switch {
 	case err == nil:
-	case errors.Is(fromStatus(err), errOtherTruth):
-		d.fatal(fmt.Errorf("the entries that this member has applied up to index %d differ from the cluster's: %s; %s", v.Index(), oldCopy, emptyTheFew))
+	case errors.Is(fromStatus(err), errDiverged):
+		d.fatal(fmt.Errorf("the entries that this member has applied up to index %d differ from the cluster's: %s; %s", v.Index(), oldCopyCause, divergedAdvice))
 		return
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		d.quorum.peers.reset(id)
@@ -67,27 +67,27 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	default:
 		return
 	}
-	d.toldLive.Store(resp.Live)
-	d.waits.replace(resp.Waits, time.Now())
+	d.liveVoters.Store(resp.Live)
+	d.graceTimers.replace(resp.Waits, time.Now())
 	d.commandSets.replace(resp)
-	d.reads.answered(asked, resp.Applied, time.Duration(resp.Age))
+	d.reads.recordRenewal(asked, resp.Applied, time.Duration(resp.Age))
 	if !resp.Unsettled {
 		d.reads.settling.reached(resp.Applied)
 	}
 }
 
-// renewed handles a lease renewal on the leader. It records the sender's state and returns the
+// handleRenewal handles a lease renewal on the leader. It records the sender's state and returns the
 // state of the cluster.
-func (d *duties) renewed(ctx context.Context, req *peerpb.RenewRequest) (*peerpb.RenewResponse, error) {
+func (d *duties) handleRenewal(ctx context.Context, req *peerpb.RenewRequest) (*peerpb.RenewResponse, error) {
 	t := d.term.Load()
 	now := time.Now()
 	age, leads := d.reads.leadershipAge(now)
 	if t == nil || !leads {
 		return nil, ErrNotLeader
 	}
-	t.leases.renewed(life{req.Node, req.Epoch})
-	d.succession.noteLogWrite(req.Node, time.Duration(req.LogWrite))
-	d.noteDisk(raft.ServerID(req.Server), time.Duration(req.LogWrite))
+	t.leases.renewed(incarnation{req.Node, req.Epoch})
+	d.succession.recordWriteLatency(req.Node, time.Duration(req.LogWrite))
+	d.recordWriteLatency(raft.ServerID(req.Server), time.Duration(req.LogWrite))
 	err := d.compareHash(req.Node, req.Applied, req.Hash)
 	if err == nil {
 		err = d.compareLength(ctx, req.Applied)
@@ -95,13 +95,13 @@ func (d *duties) renewed(ctx context.Context, req *peerpb.RenewRequest) (*peerpb
 	if err != nil {
 		return nil, err
 	}
-	d.waits.hear(req.Waits, now)
-	d.commandSets.hear(req, d.quorum.servers())
-	_, sets := d.commandSets.tell(d.quorum.self)
+	d.graceTimers.merge(req.Waits, now)
+	d.commandSets.recordRenewal(req, d.quorum.servers())
+	_, sets := d.commandSets.snapshot(d.quorum.self)
 	d.reads.settling.report(t.number, req.Node, req.Uncommitted)
 	unsettled := d.uncommitted() || !d.reads.othersSettled() // before Applied is read
 	return &peerpb.RenewResponse{
-		Applied: d.copy.view().Index(), Age: int64(age), Live: uint32(d.quorum.liveVoters()), Waits: d.waits.tell(now),
+		Applied: d.local.view().Index(), Age: int64(age), Live: uint32(d.quorum.liveVoters()), Waits: d.graceTimers.snapshot(now),
 		CommandSet: d.commandSet(), CommandSets: sets, Unsettled: unsettled,
 	}, nil
 }
@@ -109,42 +109,42 @@ func (d *duties) renewed(ctx context.Context, req *peerpb.RenewRequest) (*peerpb
 // commandSet implements Registry.CommandSet.
 func (d *duties) commandSet() uint32 {
 	if d.term.Load() != nil {
-		return d.commandSets.least(d.quorum.self, d.quorum.servers())
+		return d.commandSets.supportedByAll(d.quorum.self, d.quorum.servers())
 	}
-	return d.commandSets.told()
+	return d.commandSets.reported()
 }
 
-// errOtherTruth is the leader's response to a member whose registry has diverged. That member
+// errDiverged is the leader's response to a member whose registry has diverged. That member
 // exits.
-var errOtherTruth = errors.New("the leader's registry differs at the same log index")
+var errDiverged = errors.New("the leader's registry differs at the same log index")
 
 // compareHash logs an error if another member's registry hash at index differs from the local
-// one. It then returns errOtherTruth, which stops the other member, with two exceptions: so many
+// one. It then returns errDiverged, which stops the other member, with two exceptions: so many
 // members differ that the leader may be the wrong one, or the cluster would lose its quorum.
 func (d *duties) compareHash(other string, index, hash uint64) error {
-	differs, news := d.copy.hashes.compare(other, index, hash)
+	differs, news := d.local.hashes.compare(other, index, hash)
 	if differs && news {
 		d.log.Error("this member and another member have different registries at the same log index; stop one of them, move its data directory away and restart it with an empty --data-path",
 			"node", other, "index", index)
 	}
 	voters := len(d.quorum.voterIDs())
-	if !differs || d.copy.hashes.odd() > (voters-1)/2 || d.quorum.liveVoters()-1 <= voters/2 || unchecked() {
+	if !differs || d.local.hashes.mismatches() > (voters-1)/2 || d.quorum.liveVoters()-1 <= voters/2 || divergenceChecksDisabled() {
 		return nil
 	}
-	return errOtherTruth
+	return errDiverged
 }
 
-// compareLength returns errOtherTruth if another member has applied more entries than the cluster
+// compareLength returns errDiverged if another member has applied more entries than the cluster
 // has committed. This happens when the others were restored from older copies of their data
 // directories. compareHash cannot detect it until the cluster reaches that index again.
 func (d *duties) compareLength(ctx context.Context, applied uint64) error {
-	if applied <= d.quorum.raft.LastIndex() || unchecked() {
+	if applied <= d.quorum.raft.LastIndex() || divergenceChecksDisabled() {
 		return nil
 	}
 	// This member may be a deposed leader that is behind.
-	committed, err := d.reads.confirmed(ctx)
+	committed, err := d.reads.sharedConfirm(ctx)
 	if err == nil && applied > committed {
-		err = errOtherTruth
+		err = errDiverged
 	}
 	return err
 }

@@ -16,11 +16,11 @@ import (
 // duties returns those of n1, and has the registry know life 1 of n2 with one session.
 func (f *fakeRaft) duties() (d *duties, apply func(writer string, mutations ...*fsmpb.Mutation)) {
 	p := f.proposer(fakeFuture{})
-	d = &duties{quorum: p.quorum, copy: p.copy, proposer: p, opts: DefaultOptions(), log: hclog.NewNullLogger()}
+	d = &duties{quorum: p.quorum, local: p.local, proposer: p, opts: DefaultOptions(), log: hclog.NewNullLogger()}
 	index := uint64(0)
 	apply = func(writer string, mutations ...*fsmpb.Mutation) {
 		index++
-		p.copy.registry.Apply(index, f.term, &fsmpb.Batch{Writer: writer, Epoch: 1, Sequence: index, Time: time.Now().UnixNano(), Mutations: mutations})
+		p.local.registry.Apply(index, f.term, &fsmpb.Batch{Writer: writer, Epoch: 1, Sequence: index, Time: time.Now().UnixNano(), Mutations: mutations})
 	}
 	return d, apply
 }
@@ -32,8 +32,8 @@ func TestWhatALeaderDecidesOnASilentMember(t *testing.T) {
 		apply("n2")
 		apply("n2", fsm.OpenSession(1, nsqdNamed("nsqd")))
 		led := &term{number: f.term, since: time.Now()}
-		d.waits.count(led.since)
-		n2 := life{"n2", 1}
+		d.graceTimers.start(led.since)
+		n2 := incarnation{"n2", 1}
 		// after lets time pass in which n2 is heard of or not, and applies what is decided.
 		after := func(wait time.Duration, heard bool, want ...*fsmpb.Mutation) {
 			t.Helper()
@@ -42,7 +42,7 @@ func TestWhatALeaderDecidesOnASilentMember(t *testing.T) {
 				if heard {
 					led.leases.renewed(n2)
 				}
-				due, _ := d.decide(led, time.Now())
+				due, _ := d.dueDecisions(led, time.Now())
 				decisions = append(decisions, due...)
 				if len(due) > 0 {
 					apply("", due...)
@@ -68,15 +68,15 @@ func TestTombstoneIsTakenOffWhenItsLifeIsOver(t *testing.T) {
 		apply("n2", fsm.OpenSession(1, nsqdNamed("nsqd")), fsm.Register(1, "orders", ""))
 		at := time.Now().UnixNano()
 		apply("n2", fsm.SetTombstone("orders", "nsqd:4151"))
-		d.copy.tombstones.note(at)
+		d.local.tombstones.record(at)
 		led := &term{number: f.term, since: time.Now()}
 		for _, tt := range []struct {
 			after time.Duration
 			want  int
 		}{{d.opts.TombstoneLifetime, 0}, {time.Second, 1}} {
 			time.Sleep(tt.after)
-			led.leases.renewed(life{"n2", 1})
-			if got, _ := d.decide(led, time.Now()); len(got) != tt.want {
+			led.leases.renewed(incarnation{"n2", 1})
+			if got, _ := d.dueDecisions(led, time.Now()); len(got) != tt.want {
 				t.Errorf("%v later: decided %v, want %d", tt.after, got, tt.want)
 			}
 		}

@@ -10,7 +10,7 @@ type hashHistory struct {
 	differ map[string]bool // by node ID: whether the last comparison found a difference
 }
 
-func (h *hashHistory) note(index, hash uint64) {
+func (h *hashHistory) record(index, hash uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.recent[index%uint64(len(h.recent))] = struct{ index, hash uint64 }{index, hash}
@@ -42,8 +42,8 @@ func (h *hashHistory) compare(node string, index, hash uint64) (differs, news bo
 	return h.differ[node], was != h.differ[node]
 }
 
-// odd returns the number of members whose last comparison found a difference.
-func (h *hashHistory) odd() (count int) {
+// mismatches returns the number of members whose last comparison found a difference.
+func (h *hashHistory) mismatches() (count int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, differs := range h.differ {

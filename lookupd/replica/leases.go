@@ -9,54 +9,54 @@ import (
 // Orphaned sessions stay listed for --session-grace.
 const leaseTTL = 3 * time.Second
 
-// life identifies one run of a member's process.
-type life struct {
+// incarnation identifies one run of a member's process.
+type incarnation struct {
 	node  string
 	epoch uint64
 }
 
 // leases holds the lease of every life, for one term of a leader.
 type leases struct {
-	mu sync.Mutex
-	of map[life]*lease
+	mu            sync.Mutex
+	byIncarnation map[incarnation]*lease
 }
 
 // lease is the leader's record of one life. Both times are within the current term.
 type lease struct {
-	heard    time.Time // last renewed
-	orphaned time.Time // first seen orphaned; zero if not orphaned
-	ending   bool      // the expiry of its grace period has been logged
-	decided  verdict   // proposed, and not yet seen committed
+	renewedAt time.Time     // last renewed
+	orphaned  time.Time     // first seen orphaned; zero if not orphaned
+	ending    bool          // the expiry of its grace period has been logged
+	decided   leaseDecision // proposed, and not yet seen committed
 }
 
-// A verdict is a decision about a lease. It is logged only after it is committed, because a
+// A leaseDecision is a decision about a lease. It is logged only after it is committed, because a
 // leader with a stalled log repeats the same decision without effect.
-type verdict int
+type leaseDecision int
 
 const (
-	undecided verdict = iota
-	isSilent
-	isBack
+	undecided leaseDecision = iota
+	decidedOrphan
+	decidedReclaim
 )
 
 // renewed records a renewal of l's lease.
-func (ls *leases) renewed(l life) {
+func (ls *leases) renewed(l incarnation) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	now := time.Now()
-	ls.ofLocked(l, now).heard = now
+	ls.ofLocked(l, now).renewedAt = now
 }
 
 // ofLocked returns the lease of l. A life that is new to this leader gets a lease that was
 // renewed at now.
-func (ls *leases) ofLocked(l life, now time.Time) *lease {
-	known, ok := ls.of[l]
+func (ls *leases) ofLocked(l incarnation, now time.Time) *lease {
+	known, ok := ls.byIncarnation[l]
 	if !ok {
-		if ls.of == nil {
-			ls.of = make(map[life]*lease)
+		if ls.byIncarnation == nil {
+			ls.byIncarnation = make(map[incarnation]*lease)
 		}
-		known = &lease{heard: now}
-		ls.of[l] = known
+		known = &lease{renewedAt: now}
+		ls.byIncarnation[l] = known
 	}
 	return known
 }
@@ -65,17 +65,17 @@ func (ls *leases) ofLocked(l life, now time.Time) *lease {
 func (ls *leases) restart(now time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	for _, l := range ls.of {
-		l.heard = now
+	for _, l := range ls.byIncarnation {
+		l.renewedAt = now
 		if !l.orphaned.IsZero() {
 			l.orphaned = now
 		}
 	}
 }
 
-// look returns the time since l's last renewal, and whether l has renewed since it was orphaned.
-// It clears any pending verdict on l.
-func (ls *leases) look(l life, orphaned bool, now time.Time) (silent time.Duration, back bool) {
+// status returns the time since l's last renewal, and whether l has renewed since it was orphaned.
+// It clears any pending decision on l.
+func (ls *leases) status(l incarnation, orphaned bool, now time.Time) (silent time.Duration, back bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	known := ls.ofLocked(l, now)
@@ -86,33 +86,33 @@ func (ls *leases) look(l life, orphaned bool, now time.Time) (silent time.Durati
 	case known.orphaned.IsZero():
 		known.orphaned = now
 	}
-	return now.Sub(known.heard), orphaned && known.heard.After(known.orphaned)
+	return now.Sub(known.renewedAt), orphaned && known.renewedAt.After(known.orphaned)
 }
 
-// judge records a pending verdict on l.
-func (ls *leases) judge(l life, v verdict) {
+// setDecision records a pending decision on l.
+func (ls *leases) setDecision(l incarnation, v leaseDecision) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.ofLocked(l, time.Now()).decided = v
 }
 
-// committed returns and clears the pending verdict on l if orphaned shows that it is committed.
+// committed returns and clears the pending decision on l if orphaned shows that it is committed.
 // It also returns the time since the last renewal.
-func (ls *leases) committed(l life, orphaned bool, now time.Time) (v verdict, silent time.Duration) {
+func (ls *leases) committed(l incarnation, orphaned bool, now time.Time) (v leaseDecision, silent time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	known := ls.ofLocked(l, now)
-	if known.decided == isSilent && orphaned || known.decided == isBack && !orphaned {
+	if known.decided == decidedOrphan && orphaned || known.decided == decidedReclaim && !orphaned {
 		v, known.decided = known.decided, undecided
 	}
-	return v, now.Sub(known.heard)
+	return v, now.Sub(known.renewedAt)
 }
 
-// beginEnding marks the sessions of l as expiring. It returns true only the first time.
-func (ls *leases) beginEnding(l life) bool {
+// markExpiring marks the sessions of l as expiring. It returns true only the first time.
+func (ls *leases) markExpiring(l incarnation) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	known, ok := ls.of[l]
+	known, ok := ls.byIncarnation[l]
 	if !ok || known.ending {
 		return false
 	}
@@ -121,12 +121,12 @@ func (ls *leases) beginEnding(l life) bool {
 }
 
 // forget drops the leases of lives that the registry no longer has.
-func (ls *leases) forget(known map[life]bool) {
+func (ls *leases) forget(known map[incarnation]bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	for l := range ls.of {
+	for l := range ls.byIncarnation {
 		if !known[l] {
-			delete(ls.of, l)
+			delete(ls.byIncarnation, l)
 		}
 	}
 }

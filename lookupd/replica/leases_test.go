@@ -7,14 +7,14 @@ import (
 
 func TestNewLeaderDoesNotTakeADeadNodeForOneThatIsBack(t *testing.T) {
 	var leases leases
-	dead := life{"n3", 1}
+	dead := incarnation{"n3", 1}
 	now := time.Now()
 	time.Sleep(time.Millisecond) // what decide does between its clock and the lease
-	if _, back := leases.look(dead, true, now); back {
+	if _, back := leases.status(dead, true, now); back {
 		t.Error("a life that this leader never heard of is back")
 	}
 	leases.renewed(dead)
-	if _, back := leases.look(dead, true, time.Now()); !back {
+	if _, back := leases.status(dead, true, time.Now()); !back {
 		t.Error("a life that renewed its lease is not back")
 	}
 }

@@ -102,7 +102,7 @@ func (m *membership) spreadLineage(ctx context.Context) {
 			continue
 		}
 		if slices.ContainsFunc(l.Clusters, func(id string) bool { return st.Cluster == id || recoveredFrom(st, id) }) {
-			m.left.note(st.Node)
+			m.splitMembers.record(st.Node)
 		}
 	}
 }

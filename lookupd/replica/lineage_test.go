@@ -56,7 +56,7 @@ func TestSplitIsReportedWithoutTheRecoveredMember(t *testing.T) {
 					t.Errorf("backup of the left-behind member: %v", err)
 				}
 				c.start("n2")
-				time.Sleep(2 * checkPause)
+				time.Sleep(2 * clusterCheckInterval)
 				if got := current.ClusterStatus(t.Context()).LeftBehind; !slices.Equal(got, []string{"n1", "n2"}) {
 					t.Errorf("left_behind is %v, want n1 and n2", got)
 				}
@@ -78,6 +78,6 @@ func TestLeftBehindMemberServesWhenTheRecoveredClusterIsGone(t *testing.T) {
 			t.Error("the left-behind member serves reads")
 		}
 		c.kill("n3")
-		c.eventually(claimLifetime+2*checkPause, "the last running member serves reads", serves)
+		c.eventually(claimLifetime+2*clusterCheckInterval, "the last running member serves reads", serves)
 	})
 }

@@ -97,7 +97,7 @@ func (d *drill) run(t *testing.T) []string {
 		}
 	}
 	if d.forgetful {
-		c.bears = oldCopy
+		c.bears = oldCopyCause
 	}
 	d.testCluster, d.lives = c, make(map[string]*process)
 	c.inBubble(func() {

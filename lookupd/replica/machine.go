@@ -19,25 +19,25 @@ import (
 // a read never shows state that a restart could lose.
 type markedMachine struct {
 	*fsm.Machine
-	mark     storage.CommitMark
-	store    *raftguard.Store // shares a disk with the mark
-	log      *raftLog
-	marked   uint64 // highest index stored in the mark
-	fatal    func(error)
-	took     prometheus.Observer // seconds to write one snapshot
-	makeRoom func(size int64) error
+	mark             storage.CommitMark
+	store            *raftguard.Store // shares a disk with the mark
+	log              *raftLog
+	marked           uint64 // highest index stored in the mark
+	fatal            func(error)
+	snapshotDuration prometheus.Observer // seconds to write one snapshot
+	checkSpace       func(size int64) error
 }
 
 // marked returns the FSM to pass to Raft. Call it after restore.
-func (c *localCopy) marked(store *storage.Store, log *raftLog, took prometheus.Observer) *markedMachine {
+func (c *localRegistry) marked(store *storage.Store, log *raftLog, took prometheus.Observer) *markedMachine {
 	return &markedMachine{
 		Machine: c.machine, mark: store.Mark, store: store.Log, log: log, marked: c.view().Index(),
-		fatal: c.fatal, took: took, makeRoom: store.Dir.CheckSpace,
+		fatal: c.fatal, snapshotDuration: took, checkSpace: store.Dir.CheckSpace,
 	}
 }
 
 func (m *markedMachine) Apply(entry *raft.Log) any {
-	m.note(entry.Index)
+	m.advanceMark(entry.Index)
 	if defect.Seeded && defect.OneIn(200, defect.SkipEntries) {
 		m.Machine.StoreConfiguration(entry.Index, raft.Configuration{})
 		return fsm.Outcome{}
@@ -85,13 +85,13 @@ func spoiled(entry *raft.Log) *raft.Log {
 }
 
 func (m *markedMachine) StoreConfiguration(index uint64, c raft.Configuration) {
-	m.note(index)
+	m.advanceMark(index)
 	m.Machine.StoreConfiguration(index, c)
 }
 
-// note advances the commit mark to index. It ignores lower indexes, which Raft replays after a
+// advanceMark advances the commit mark to index. It ignores lower indexes, which Raft replays after a
 // restart.
-func (m *markedMachine) note(index uint64) {
+func (m *markedMachine) advanceMark(index uint64) {
 	if index <= m.marked {
 		return
 	}
@@ -129,11 +129,11 @@ type measuredSnapshot struct {
 
 func (s measuredSnapshot) Persist(sink raft.SnapshotSink) error {
 	begun := time.Now()
-	defer func() { s.machine.took.Observe(time.Since(begun).Seconds()) }()
+	defer func() { s.machine.snapshotDuration.Observe(time.Since(begun).Seconds()) }()
 	var size sizeSink
 	err := s.FSMSnapshot.Persist(&size)
 	if err == nil {
-		err = s.machine.makeRoom(int64(size))
+		err = s.machine.checkSpace(int64(size))
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("cannot compact the Raft log until a snapshot succeeds: %w", err), sink.Cancel())

@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// houseTick is the interval of housekeep.
-	houseTick = time.Second
+	// maintenanceInterval is the interval of runMaintenance.
+	maintenanceInterval = time.Second
 	// shutdownWait limits how long Close waits for Raft's goroutines.
 	shutdownWait = 2 * time.Second
 )
@@ -52,7 +52,7 @@ type Member struct {
 	log        hclog.Logger
 	store      *storage.Store
 	closeStore func() error
-	copy       *localCopy
+	local      *localRegistry
 	port       *port
 	peers      *peers
 	transport  *raftguard.Transport
@@ -63,19 +63,19 @@ type Member struct {
 	grpc       []*grpc.Server
 
 	// Components. Each depends on those before it.
-	quorum     *quorum
-	proposer   *proposer
-	reads      *reads
-	succession *succession
-	membership *membership
-	duties     *duties
-	upkeep     *upkeep
-	report     *report
+	quorum      *quorum
+	proposer    *proposer
+	reads       *reads
+	succession  *succession
+	membership  *membership
+	duties      *duties
+	maintenance *maintenance
+	report      *report
 
-	asked  unanswered
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	inflight inflightRequests
+	ctx      context.Context
+	cancel   context.CancelFunc
+	wg       sync.WaitGroup
 }
 
 // Sessions is a member's access to the nsqd connections that it serves.
@@ -109,16 +109,16 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 		return nil, fmt.Errorf("measure the write latency of the data directory: %w", err)
 	}
 	started := time.Now()
-	m := &Member{opts: opts, log: log, store: env.Store.store, closeStore: env.Store.Close, copy: newLocalCopy(opts.TombstoneLifetime, started, env.Fatal)}
+	m := &Member{opts: opts, log: log, store: env.Store.store, closeStore: env.Store.Close, local: newLocalRegistry(opts.TombstoneLifetime, started, env.Fatal)}
 	who := m.store.Identity()
 	m.quorum = &quorum{node: who.Node, instance: who.Instance, self: serverID(who.Node, who.Instance), heartbeat: opts.HeartbeatTimeout, log: log}
-	if err := goAlone(m.store, m.raftConfig(), opts.address()); err != nil {
+	if err := forceNewCluster(m.store, m.raftConfig(), opts.address()); err != nil {
 		return nil, err
 	}
 	if m.lineage, err = loadLineage(m.store); err != nil {
 		return nil, err
 	}
-	replayed, err := m.copy.restore(m.store, opts.DataPath, log)
+	replayed, err := m.local.restore(m.store, opts.DataPath, log)
 	if err != nil {
 		return nil, err
 	}
@@ -136,9 +136,9 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err := m.openRaft(env, len(initial) <= 1 && opts.Join == ""); err != nil {
 		return nil, err
 	}
-	m.appoint(env, sessions, initial, started)
-	m.upkeep.replayed = replayed
-	m.upkeep.measureDisk()
+	m.createComponents(env, sessions, initial, started)
+	m.maintenance.replayed = replayed
+	m.maintenance.measureDisk()
 	m.start()
 	return m, nil
 }
@@ -146,52 +146,52 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 func (m *Member) openPort(env Environment) {
 	ln := env.Listener
 	if ln == nil {
-		ln = newDeafListener()
+		ln = newIdleListener()
 	}
 	m.port = newPort(ln, m.opts.address(), env.Dial, m.log.Named("port"))
 	m.port.self = func() (string, string) { return m.store.ClusterID(), string(m.quorum.self) }
-	m.port.met = func(cluster, server string) {
+	m.port.onHello = func(cluster, server string) {
 		if m.lineage.replaced(cluster) {
-			m.membership.left.note(nodeOf(raft.ServerID(server)))
+			m.membership.splitMembers.record(nodeOf(raft.ServerID(server)))
 		}
 	}
 	m.port.tls = env.TLS
 	m.peers = newPeers(m.port)
 }
 
-// appoint creates the components and connects them.
-func (m *Member) appoint(env Environment, sessions Sessions, initial map[string]string, started time.Time) {
+// createComponents creates the components and connects them.
+func (m *Member) createComponents(env Environment, sessions Sessions, initial map[string]string, started time.Time) {
 	q := m.quorum
 	q.raft, q.transport, q.peers = m.raft, m.transport, m.peers
 
-	m.proposer = newProposer(q, m.copy, sessions, uint64(started.UnixNano()), m.log)
-	m.proposer.append, m.proposer.asked, m.proposer.transfers = m.raft.Apply, &m.asked, newTransferWatch(m.opts.ElectionTimeout)
-	m.proposer.took, m.proposer.fatal = env.Metrics.Apply, env.Fatal
+	m.proposer = newProposer(q, m.local, sessions, uint64(started.UnixNano()), m.log)
+	m.proposer.append, m.proposer.inflight, m.proposer.transfers = m.raft.Apply, &m.inflight, newTransferWatch(m.opts.ElectionTimeout)
+	m.proposer.applyDuration, m.proposer.fatal = env.Metrics.Apply, env.Fatal
 
-	m.reads = &reads{quorum: q, copy: m.copy, store: m.store, acked: m.proposer.writer.acked.Load, patience: m.opts.ServeStaleAfter, started: started, log: m.log}
+	m.reads = &reads{quorum: q, local: m.local, store: m.store, acked: m.proposer.writer.acked.Load, serveStaleAfter: m.opts.ServeStaleAfter, started: started, log: m.log}
 
 	m.succession = &succession{
-		quorum: q, opts: m.opts, asked: &m.asked, handTo: m.raft.LeadershipTransferToServer, campaign: m.transport.Campaign,
-		lost: m.port.lost, dial: m.port.dial, status: m.peers.askStatus, took: m.store.Log.Took, log: m.log,
+		quorum: q, opts: m.opts, inflight: &m.inflight, transferTo: m.raft.LeadershipTransferToServer, campaign: m.transport.Campaign,
+		lost: m.port.lost, dial: m.port.dial, status: m.peers.askStatus, writeLatency: m.store.Log.Took, log: m.log,
 	}
 	m.membership = &membership{
-		quorum: q, configuration: guardedConfiguration{m.raft, m.transport}, succession: m.succession, applyNothing: m.proposer.applyNothing, reads: m.reads, sessions: sessions,
-		peers: m.peers, greet: m.peers.greet, store: m.store, opts: m.opts, initial: initial, lineage: m.lineage, fatal: env.Fatal, log: m.log,
+		quorum: q, configuration: guardedConfiguration{m.raft, m.transport}, succession: m.succession, applyNoop: m.proposer.applyNoop, reads: m.reads, sessions: sessions,
+		peers: m.peers, handshake: m.peers.handshake, store: m.store, opts: m.opts, initial: initial, lineage: m.lineage, fatal: env.Fatal, log: m.log,
 	}
 	m.duties = &duties{
-		quorum: q, copy: m.copy, reads: m.reads, proposer: m.proposer, succession: m.succession, promote: m.membership.promote,
-		noteDisk: m.transport.NoteDisk, opts: m.opts, fatal: env.Fatal, log: m.log,
+		quorum: q, local: m.local, reads: m.reads, proposer: m.proposer, succession: m.succession, promote: m.membership.promote,
+		recordWriteLatency: m.transport.NoteDisk, opts: m.opts, fatal: env.Fatal, log: m.log,
 	}
-	m.upkeep = &upkeep{raft: m.raft, store: m.store, log: m.log, known: m.duties.commandSet}
+	m.maintenance = &maintenance{raft: m.raft, store: m.store, log: m.log, commandSet: m.duties.commandSet}
 	m.report = &report{
-		quorum: q, copy: m.copy, reads: m.reads, membership: m.membership, duties: m.duties, upkeep: m.upkeep,
+		quorum: q, local: m.local, reads: m.reads, membership: m.membership, duties: m.duties, maintenance: m.maintenance,
 		store: m.store, opts: m.opts, metrics: env.Metrics, http: env.HTTP, tcp: env.TCP, expiry: env.Expiry, started: started,
 		disk: &diskMonitor{store: m.store, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
 	}
 
 	// Dependencies on components that were created later.
 	m.membership.commandSets = func(s raft.ServerID) (its, needed uint32) {
-		return m.duties.commandSets.beside(s, q.self, q.servers())
+		return m.duties.commandSets.compareMember(s, q.self, q.servers())
 	}
 	m.proposer.commandSet = m.duties.commandSet
 	m.proposer.departed, m.reads.departed = m.membership.departed, m.membership.departed
@@ -208,12 +208,12 @@ func (m *Member) start() {
 	peerpb.RegisterIntroductionServer(introServer, &introductionService{membership: m.membership, report: m.report})
 	m.grpc = []*grpc.Server{peerServer, introServer}
 	m.wg.Go(func() { peerServer.Serve(m.port.peer) })
-	m.wg.Go(func() { introServer.Serve(m.port.stranger) })
+	m.wg.Go(func() { introServer.Serve(m.port.introduction) })
 	m.wg.Go(func() { m.quorum.watch(m.ctx, m.duties.lead, m.succession.holdBack) })
-	m.wg.Go(func() { m.succession.succeed(m.ctx) })
+	m.wg.Go(func() { m.succession.watchLeaderCrash(m.ctx) })
 	m.wg.Go(func() { m.proposer.writer.run(m.ctx) })
 	m.wg.Go(func() { m.duties.renew(m.ctx) })
-	m.wg.Go(func() { m.housekeep(m.ctx) })
+	m.wg.Go(func() { m.runMaintenance(m.ctx) })
 	m.wg.Go(func() { m.reads.becomeReady(m.ctx) })
 	if m.opts.Clustered() {
 		tuner := &tuner{raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log}
@@ -224,17 +224,17 @@ func (m *Member) start() {
 	if m.movedFrom != "" {
 		m.wg.Go(func() { m.membership.relocate(m.ctx, m.movedFrom) })
 	}
-	if m.membership.entered() {
+	if m.membership.joined() {
 		m.wg.Go(func() { m.membership.checkCluster(m.ctx, m.movedFrom) })
 	} else {
-		m.wg.Go(func() { m.membership.enter(m.ctx) })
+		m.wg.Go(func() { m.membership.joinOrBootstrap(m.ctx) })
 	}
-	m.wg.Go(func() { m.membership.doubt(m.ctx) })
+	m.wg.Go(func() { m.membership.watchRemoval(m.ctx) })
 }
 
-// housekeep runs periodic maintenance every houseTick until ctx is done.
-func (m *Member) housekeep(ctx context.Context) {
-	tick := time.NewTicker(houseTick)
+// runMaintenance runs periodic maintenance every maintenanceInterval until ctx is done.
+func (m *Member) runMaintenance(ctx context.Context) {
+	tick := time.NewTicker(maintenanceInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -243,7 +243,7 @@ func (m *Member) housekeep(ctx context.Context) {
 			return
 		}
 		m.proposer.endStrays(ctx)
-		m.upkeep.tick()
+		m.maintenance.tick()
 	}
 }
 
@@ -252,11 +252,11 @@ func (m *Member) housekeep(ctx context.Context) {
 // failed disk.
 func (m *Member) Close() error {
 	m.quorum.stopping.Store(true)
-	m.asked.end()
+	m.inflight.end()
 	m.cancel()
 	stopped := make(chan error, 1)
 	go func() {
-		m.asked.wait(shutdownWait / 2)
+		m.inflight.wait(shutdownWait / 2)
 		future := m.raft.Shutdown()
 		for _, s := range m.grpc {
 			s.Stop()
@@ -288,7 +288,7 @@ func (m *Member) Leave(ctx context.Context) {
 }
 
 // HandOver marks the member as stopping, and transfers leadership if it is the leader.
-func (m *Member) HandOver(ctx context.Context) { m.succession.handOver(ctx) }
+func (m *Member) HandOver(ctx context.Context) { m.succession.transferAtShutdown(ctx) }
 
 // AwaitReady waits until this member is ready, for at most limit.
 func (m *Member) AwaitReady(limit time.Duration) {
@@ -299,7 +299,7 @@ func (m *Member) AwaitReady(limit time.Duration) {
 
 // View, Readable, Consistent, Changed, Freshness, Now, Tombstoned, CommandSet, Submit and
 // NewSession implement Registry.
-func (m *Member) View() *fsm.View { return m.copy.view() }
+func (m *Member) View() *fsm.View { return m.local.view() }
 func (m *Member) Readable(ctx context.Context) (*fsm.View, error) {
 	if m.membership.superseded() {
 		return nil, ErrNotReady
@@ -307,10 +307,10 @@ func (m *Member) Readable(ctx context.Context) (*fsm.View, error) {
 	return m.reads.readable(ctx)
 }
 func (m *Member) Consistent(ctx context.Context) (*fsm.View, error) { return m.reads.consistent(ctx) }
-func (m *Member) Changed(v *fsm.View) <-chan struct{}               { return m.copy.changed(v) }
+func (m *Member) Changed(v *fsm.View) <-chan struct{}               { return m.local.changed(v) }
 func (m *Member) Freshness() Freshness                              { return m.reads.freshness() }
 func (m *Member) Now() time.Time                                    { return time.Now() }
-func (m *Member) Tombstoned(at time.Time) time.Time                 { return m.copy.tombstones.since(at) }
+func (m *Member) Tombstoned(at time.Time) time.Time                 { return m.local.tombstones.since(at) }
 func (m *Member) CommandSet() uint32                                { return m.duties.commandSet() }
 func (m *Member) Submit(ctx context.Context, x *fsmpb.Mutation) *Proposal {
 	return m.proposer.submit(ctx, x)
@@ -319,7 +319,7 @@ func (m *Member) NewSession() fsm.SessionID { return m.proposer.newSession() }
 
 // Crowded reports whether the write queue is more than half full while a leader is known. New
 // commands would then time out.
-func (m *Member) Crowded() bool { return m.proposer.crowded() }
+func (m *Member) Crowded() bool { return m.proposer.congested() }
 
 // Transfer moves leadership to the member with ID to, or to the most up-to-date voter if to is
 // empty. A follower forwards the request to the leader.
@@ -339,7 +339,7 @@ func (m *Member) Remove(ctx context.Context, id string) error { return m.members
 // Snapshot writes a snapshot and returns the index of the newest one. If nothing has changed,
 // that is an existing snapshot. After snapshotTimeout it returns ErrUnknown, and the snapshot
 // continues in the background.
-func (m *Member) Snapshot(ctx context.Context) (uint64, error) { return m.upkeep.snapshot(ctx) }
+func (m *Member) Snapshot(ctx context.Context) (uint64, error) { return m.maintenance.snapshot(ctx) }
 
 // DataPathLost reports whether the data path was deleted or replaced while this member runs.
 func (m *Member) DataPathLost() bool { return m.store.Dir.Lost() }

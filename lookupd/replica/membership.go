@@ -35,9 +35,9 @@ type membership struct {
 	succession    *succession
 	reads         *reads
 	sessions      Sessions
-	applyNothing  func(context.Context) error // commits an empty entry as the leader
+	applyNoop     func(context.Context) error // commits an empty entry as the leader
 	peers         *peers
-	greet         func(context.Context, raft.Server) error // returns nil if exactly that instance responds
+	handshake     func(context.Context, raft.Server) error // returns nil if exactly that instance responds
 	store         *storage.Store
 	lineage       *lineage
 	opts          *Options
@@ -45,19 +45,19 @@ type membership struct {
 	fatal         func(error)
 	log           hclog.Logger
 	// commandSets returns a member's command set (0 if not reported yet) and the set that it
-	// needs to become a voter; see commandSets.beside.
+	// needs to become a voter; see commandSets.compareMember.
 	commandSets func(raft.ServerID) (its, needed uint32)
 
 	tooOld raft.ServerID // the last member that canApply warned about
-	claim  claim         // the right to force a new cluster; see recover
+	claim  recoveryClaim // the right to force a new cluster; see recover
 
-	out    atomic.Pointer[string] // why this instance is no longer a member; see departed
-	lacks  atomic.Pointer[string] // why it has not joined yet; see enter
-	moving atomic.Pointer[string] // why its new address is not recorded yet; see relocate
+	departure       atomic.Pointer[string] // why this instance is no longer a member; see departed
+	joinProblem     atomic.Pointer[string] // why it has not joined yet; see joinOrBootstrap
+	relocateProblem atomic.Pointer[string] // why its new address is not recorded yet; see relocate
 	// recoveredBy is the member that forced a new cluster without this one (see Recover), or nil
 	// if none is known. left holds the members that this cluster's recovery left behind.
-	recoveredBy atomic.Pointer[successor]
-	left        leftMembers
+	recoveredBy  atomic.Pointer[successor]
+	splitMembers splitMemberSet
 }
 
 // configuration is the part of *raft.Raft that changes the membership.
@@ -115,11 +115,11 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 		case s.ID == id && string(s.Address) == req.Address:
 			return nil // added by an earlier attempt
 		case s.ID == id:
-			if err := m.moved(ctx, s); err != nil {
+			if err := m.checkOldAddress(ctx, s); err != nil {
 				return err
 			}
 		case nodeOf(s.ID) == req.Node && s.ID != id && !isVacated(s):
-			if err := m.replaceable(ctx, s, req.Address); err != nil {
+			if err := m.checkReplaceable(ctx, s, req.Address); err != nil {
 				return err
 			}
 			if err := m.vacate(ctx, s); err != nil {
@@ -152,18 +152,18 @@ func (m *membership) vacate(ctx context.Context, s raft.Server) error {
 	return nil
 }
 
-// replaceable returns nil if a new instance at address by may replace s. It returns an error if s
+// checkReplaceable returns nil if a new instance at address by may replace s. It returns an error if s
 // may still be running: s is this member, has responded recently, responds now, or is silent at
 // another address. Probing the address is not enough, because the address may lead to a new
 // process while Raft's connections to the old one still work.
-func (m *membership) replaceable(ctx context.Context, s raft.Server, by string) error {
+func (m *membership) checkReplaceable(ctx context.Context, s raft.Server, by string) error {
 	contact, ok := m.quorum.transport.Contact(s.ID)
 	if s.ID == m.quorum.self || ok && time.Since(contact.At) < recentContact {
 		return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd", ErrRejected, nodeOf(s.ID))
 	}
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
-	err := m.greet(ctx, s)
+	err := m.handshake(ctx, s)
 	switch {
 	case err == nil:
 	case string(s.Address) == by, errors.Is(err, errRefused), errors.Is(err, syscall.ECONNREFUSED):
@@ -174,14 +174,14 @@ func (m *membership) replaceable(ctx context.Context, s raft.Server, by string) 
 	return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd at %s", ErrRejected, nodeOf(s.ID), s.Address)
 }
 
-// moved returns an error if s is still running at its known address. A process with the same
+// checkOldAddress returns an error if s is still running at its known address. A process with the same
 // identity at another address then has a copy of its data directory.
-func (m *membership) moved(ctx context.Context, s raft.Server) error {
+func (m *membership) checkOldAddress(ctx context.Context, s raft.Server) error {
 	contact, ok := m.quorum.transport.Contact(s.ID)
 	heard := s.ID == m.quorum.self || ok && time.Since(contact.At) < recentContact
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
-	if heard || m.greet(ctx, s) == nil {
+	if heard || m.handshake(ctx, s) == nil {
 		return fmt.Errorf("%w: member %s is still running at %s", ErrRejected, nodeOf(s.ID), s.Address)
 	}
 	return nil
@@ -204,7 +204,7 @@ func (m *membership) promote(ctx context.Context) {
 		if isVacated(s) || joins && !(m.caughtUp(s) && m.canApply(s)) {
 			continue
 		}
-		if err := m.succeedLost(ctx, s, servers); err != nil {
+		if err := m.removePlaceholders(ctx, s, servers); err != nil {
 			m.log.Warn("cannot remove the old instance of a replaced member", "node", nodeOf(s.ID), "err", err)
 			continue
 		}
@@ -237,8 +237,8 @@ func (m *membership) canApply(s raft.Server) bool {
 	return its >= needed
 }
 
-// succeedLost removes the placeholders that have the same node ID as s.
-func (m *membership) succeedLost(ctx context.Context, s raft.Server, servers []raft.Server) error {
+// removePlaceholders removes the placeholders that have the same node ID as s.
+func (m *membership) removePlaceholders(ctx context.Context, s raft.Server, servers []raft.Server) error {
 	for _, lost := range servers {
 		if isVacated(lost) && nodeOf(lost.ID) == nodeOf(s.ID) {
 			if err := await(ctx, m.configuration.RemoveServer(lost.ID, 0, dutyTimeout)); err != nil {
@@ -277,7 +277,7 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		// nor the removed member could become the leader.
 		return Conflict(fmt.Sprintf("NO_QUORUM_LEFT: removing %s would cause quorum loss: %d voters would remain, with only %d reachable", id, voters, live))
 	case id == m.quorum.node && m.quorum.leads():
-		next, err := m.succession.transferAway(ctx, "")
+		next, err := m.succession.transferAndWait(ctx, "")
 		if err != nil {
 			return err
 		}

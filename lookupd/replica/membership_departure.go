@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// doubtPause is the interval at which a member without a leader checks whether it was
+	// removalCheckInterval is the interval at which a member without a leader checks whether it was
 	// removed.
-	doubtPause = time.Second
-	// lostPlace is the departure reason of an instance that a new instance has replaced.
-	lostPlace = "it was replaced by a new instance with the same member ID"
+	removalCheckInterval = time.Second
+	// replacedReason is the departure reason of an instance that a new instance has replaced.
+	replacedReason = "it was replaced by a new instance with the same member ID"
 	// removedByRequest is the departure reason of a member that an operator has removed.
 	removedByRequest = "it was removed from the cluster"
 )
@@ -26,7 +26,7 @@ var departureKey = []byte("NsqraftDeparture")
 // departed returns the reason why this instance is no longer a member, or "" if it is not known
 // to have been removed.
 func (m *membership) departed() string {
-	if why := m.out.Load(); why != nil {
+	if why := m.departure.Load(); why != nil {
 		return *why
 	}
 	return ""
@@ -38,37 +38,37 @@ func (m *membership) departed() string {
 func (m *membership) depart(why string) {
 	m.log.Error("this nsqlookupd is no longer a member of its cluster and rejects nsqds and lookups; stop it, or restart it with an empty --data-path to rejoin",
 		"cluster", m.store.ClusterID(), "why", why)
-	m.out.Store(&why)
+	m.departure.Store(&why)
 	m.reads.close()
 	m.sessions.Leave()
 	m.sessions.CloseAll()
 }
 
-// doubt watches for the removal of this instance, and returns after it or when ctx is done. The
+// watchRemoval watches for the removal of this instance, and returns after it or when ctx is done. The
 // cluster sends no notification, because the member may be down or partitioned at the time. So
-// doubt polls the other members while the latest configuration omits this instance or no leader
+// It polls the other members while the latest configuration omits this instance or no leader
 // is known. It stores the result on disk.
-func (m *membership) doubt(ctx context.Context) {
+func (m *membership) watchRemoval(ctx context.Context) {
 	if why, err := m.store.Log.Get(departureKey); err == nil && len(why) > 0 {
 		m.depart(string(why))
 		return
 	}
 	heard, checked := time.Now(), time.Now()
 	for ; ctx.Err() == nil; sleep(ctx, renewEvery) {
-		if time.Since(checked) >= checkPause {
+		if time.Since(checked) >= clusterCheckInterval {
 			m.checkSuccessor(ctx)
 			m.spreadLineage(ctx)
 			checked = time.Now()
 		}
 		known, _ := m.quorum.knownLeader()
-		if known && m.quorum.isMember() || !m.entered() {
+		if known && m.quorum.isMember() || !m.joined() {
 			heard = time.Now()
 			continue
 		}
-		if m.quorum.isMember() && time.Since(heard) < doubtPause {
+		if m.quorum.isMember() && time.Since(heard) < removalCheckInterval {
 			continue
 		}
-		if why := m.askWhetherOut(ctx); why != "" {
+		if why := m.queryRemoval(ctx); why != "" {
 			if err := m.store.Log.Set(departureKey, []byte(why)); err != nil {
 				m.log.Error("cannot record on disk that this member has left the cluster", "err", err)
 			}
@@ -81,8 +81,8 @@ func (m *membership) doubt(ctx context.Context) {
 
 // A successor is a member that has forced a new cluster without this member.
 type successor struct {
-	address string
-	heard   time.Time // time of the last confirmation
+	address     string
+	confirmedAt time.Time // time of the last confirmation
 }
 
 // leftBehind reports whether st comes from a cluster that was recovered from this member's
@@ -108,14 +108,14 @@ func (m *membership) checkSuccessor(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
 	st, err := m.peers.askStatus(ctx, by.address)
-	if err == nil && !m.leftBehind(st) || err != nil && time.Since(by.heard) > claimLifetime {
+	if err == nil && !m.leftBehind(st) || err != nil && time.Since(by.confirmedAt) > claimLifetime {
 		m.recoveredBy.CompareAndSwap(by, nil)
 	}
 }
 
-// askWhetherOut finds the leader through any known member and asks whether this instance was
+// queryRemoval finds the leader through any known member and asks whether this instance was
 // removed. It returns the reason, or "" if the instance is a member or no leader responds.
-func (m *membership) askWhetherOut(ctx context.Context) string {
+func (m *membership) queryRemoval(ctx context.Context) string {
 	asked := map[string]bool{m.opts.address(): true}
 	ask := func(addr string) string {
 		if addr == "" || asked[addr] {
@@ -158,9 +158,9 @@ func (m *membership) askWhetherOut(ctx context.Context) string {
 	return ""
 }
 
-// belongs handles the request of askWhetherOut on the leader. It returns the reason why server id
+// checkMembership handles the request of queryRemoval on the leader. It returns the reason why server id
 // is not a member, or "" if it is one.
-func (m *membership) belongs(ctx context.Context, cluster string, id raft.ServerID) (out string, err error) {
+func (m *membership) checkMembership(ctx context.Context, cluster string, id raft.ServerID) (out string, err error) {
 	if cluster != m.store.ClusterID() {
 		return "", fmt.Errorf("%w: this is cluster %s, not %q", ErrRejected, m.store.ClusterID(), cluster)
 	}
@@ -168,12 +168,12 @@ func (m *membership) belongs(ctx context.Context, cluster string, id raft.Server
 	if !m.quorum.leads() {
 		return "", ErrNotLeader
 	}
-	if out = outOf(m.quorum.servers(), id); out == "" {
+	if out = removalReason(m.quorum.servers(), id); out == "" {
 		return "", nil
 	}
 	// An uncommitted configuration change can still be reverted, also by a later leader.
 	// Committing another entry in the same term proves that the change is committed.
-	if err := m.applyNothing(ctx); err != nil {
+	if err := m.applyNoop(ctx); err != nil {
 		return "", err
 	}
 	if m.quorum.raft.CurrentTerm() != term {
@@ -182,15 +182,15 @@ func (m *membership) belongs(ctx context.Context, cluster string, id raft.Server
 	return out, nil
 }
 
-// outOf returns the reason why id is not among servers, or "" if it is.
-func outOf(servers []raft.Server, id raft.ServerID) string {
+// removalReason returns the reason why id is not among servers, or "" if it is.
+func removalReason(servers []raft.Server, id raft.ServerID) string {
 	why := removedByRequest
 	for _, s := range servers {
 		switch {
 		case s.ID == id && !isVacated(s):
 			return ""
 		case nodeOf(s.ID) == nodeOf(id):
-			why = lostPlace
+			why = replacedReason
 		}
 	}
 	return why

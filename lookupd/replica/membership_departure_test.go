@@ -274,14 +274,14 @@ func TestRemovalByALeaderThatHasJustBegun(t *testing.T) {
 func TestNobodyIsOutByTheWordOfALeaderWithoutAMajority(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
-		if out, err := leader.membership.belongs(t.Context(), leader.store.ClusterID(), "n9/of-nobody"); out != removedByRequest || err != nil {
+		if out, err := leader.membership.checkMembership(t.Context(), leader.store.ClusterID(), "n9/of-nobody"); out != removedByRequest || err != nil {
 			t.Errorf("of a stranger the leader says %q, %v", out, err)
 		}
-		if out, err := leader.membership.belongs(t.Context(), "another", "n9/of-nobody"); out != "" || !errors.Is(err, ErrRejected) {
+		if out, err := leader.membership.checkMembership(t.Context(), "another", "n9/of-nobody"); out != "" || !errors.Is(err, ErrRejected) {
 			t.Errorf("asked about another cluster it says %q, %v", out, err)
 		}
 		c.net.Isolate(leader.id)
-		if out, err := leader.membership.belongs(t.Context(), leader.store.ClusterID(), "n9/of-nobody"); out != "" || err == nil {
+		if out, err := leader.membership.checkMembership(t.Context(), leader.store.ClusterID(), "n9/of-nobody"); out != "" || err == nil {
 			t.Errorf("cut off it says %q, %v", out, err)
 		}
 		time.Sleep(5 * time.Minute)
@@ -306,7 +306,7 @@ func TestInstanceThatWasReplacedLearnsIt(t *testing.T) {
 		c.kill(n.id)
 		n.store = old // the disk is found again
 		c.start(n.id)
-		c.out(n, lostPlace)
+		c.out(n, replacedReason)
 	})
 }
 

@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	// enterPause is the delay between attempts to form or join a cluster.
-	enterPause = 200 * time.Millisecond
-	// checkPause is the delay between rounds of checkCluster.
-	checkPause = 5 * time.Second
+	// joinRetryInterval is the delay between attempts to form or join a cluster.
+	joinRetryInterval = 200 * time.Millisecond
+	// clusterCheckInterval is the delay between rounds of checkCluster.
+	clusterCheckInterval = 5 * time.Second
 	// introTimeout limits one request to a node that may be unreachable.
 	introTimeout = time.Second
 )
 
-// entered reports whether this member has both a Raft configuration and a cluster ID. The
+// joined reports whether this member has both a Raft configuration and a cluster ID. The
 // configuration alone is not enough: the leader replicates to a new member before the join
 // response arrives, and peers reject a member without the cluster ID.
-func (m *membership) entered() bool { return m.quorum.hasConfiguration() && m.store.ClusterID() != "" }
+func (m *membership) joined() bool { return m.quorum.hasConfiguration() && m.store.ClusterID() != "" }
 
 // initialKey returns --initial-cluster in a canonical form for comparison.
 func (m *membership) initialKey() string {
@@ -47,25 +47,25 @@ func idsOf(initial string) string {
 	return strings.Join(ids, ",")
 }
 
-// enter retries until this empty node is part of a cluster or ctx is done. The node joins a
+// joinOrBootstrap retries until this empty node is part of a cluster or ctx is done. The node joins a
 // running cluster through --join or through a member of --initial-cluster, or else forms a new
 // one. A request whose response was lost is repeated.
-func (m *membership) enter(ctx context.Context) {
-	defer m.lacks.Store(nil)
+func (m *membership) joinOrBootstrap(ctx context.Context) {
+	defer m.joinProblem.Store(nil)
 	said := ""
-	for ctx.Err() == nil && !m.entered() {
-		err := m.tryEnter(ctx)
+	for ctx.Err() == nil && !m.joined() {
+		err := m.tryJoinOrBootstrap(ctx)
 		if err != nil && ctx.Err() == nil && err.Error() != said {
 			said = err.Error()
 			lacks := said
-			m.lacks.Store(&lacks)
+			m.joinProblem.Store(&lacks)
 			m.log.Info("not part of a cluster yet", "err", err)
 		}
-		sleep(ctx, enterPause)
+		sleep(ctx, joinRetryInterval)
 	}
 }
 
-func (m *membership) tryEnter(ctx context.Context) error {
+func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 	switch m.opts.Join {
 	case "":
 	case joinWait:
@@ -107,13 +107,13 @@ func (m *membership) tryEnter(ctx context.Context) error {
 	}
 	for _, id := range sortedIDs(m.initial) {
 		if err := silent[id]; err != nil {
-			return fmt.Errorf("waiting for %s at %s (all members of --initial-cluster must be running to form the cluster): %s", id, m.initial[id], whySilent(err))
+			return fmt.Errorf("waiting for %s at %s (all members of --initial-cluster must be running to form the cluster): %s", id, m.initial[id], explainUnreachable(err))
 		}
 	}
 	if first := sortedIDs(m.initial)[0]; first != m.quorum.node {
 		return fmt.Errorf("waiting for %s to form the cluster", first)
 	}
-	return m.form(ctx, others)
+	return m.bootstrap(ctx, others)
 }
 
 // checkCluster stops a member whose data belongs to one cluster while its flags point to another.
@@ -121,11 +121,11 @@ func (m *membership) tryEnter(ctx context.Context) error {
 // in the new cluster. It polls until every listed member has responded once.
 //
 // A single foreign member is probably misconfigured itself, and is only logged. The error is
-// fatal if the --join target or a majority of --initial-cluster is foreign, and hearsOfLeader is
+// fatal if the --join target or a majority of --initial-cluster is foreign, and awaitLeader is
 // false. It is never fatal for a recovered member: that member has the surviving data, and the
 // cluster that was formed without it is the mistake.
 func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
-	named, need := m.named()
+	named, need := m.seedAddresses()
 	strangers := 0
 	for len(named) > 0 && strangers < need && ctx.Err() == nil {
 		for addr := range named {
@@ -148,10 +148,10 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			}
 		}
 		if strangers < need {
-			sleep(ctx, checkPause)
+			sleep(ctx, clusterCheckInterval)
 		}
 	}
-	if strangers >= need && m.store.Identity().Former == "" && ctx.Err() == nil && !m.hearsOfLeader(ctx) {
+	if strangers >= need && m.store.Identity().Former == "" && ctx.Err() == nil && !m.awaitLeader(ctx) {
 		owner := "cluster " + m.store.ClusterID()
 		if movedFrom != "" {
 			owner += fmt.Sprintf(" (as the member at %s, not %s)", movedFrom, m.opts.address())
@@ -160,9 +160,9 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 	}
 }
 
-// named returns the addresses of the other members in --join or --initial-cluster, and how many
+// seedAddresses returns the addresses of the other members in --join or --initial-cluster, and how many
 // of them must agree to identify the intended cluster.
-func (m *membership) named() (addresses map[string]bool, need int) {
+func (m *membership) seedAddresses() (addresses map[string]bool, need int) {
 	addresses = make(map[string]bool)
 	if m.opts.Join == joinWait {
 		return addresses, 1
@@ -179,9 +179,9 @@ func (m *membership) named() (addresses map[string]bool, need int) {
 	return addresses, len(m.initial)/2 + 1
 }
 
-// hearsOfLeader reports whether this member's cluster has a leader within --serve-stale-after. It
+// awaitLeader reports whether this member's cluster has a leader within --serve-stale-after. It
 // is always false for a single-member cluster.
-func (m *membership) hearsOfLeader(ctx context.Context) bool {
+func (m *membership) awaitLeader(ctx context.Context) bool {
 	if len(m.quorum.servers()) == 1 {
 		return false
 	}
@@ -230,10 +230,10 @@ func (m *membership) askInitialMembers(ctx context.Context) (answers map[string]
 	return answers, silent
 }
 
-// form bootstraps the cluster. Only the initial member with the lowest ID calls it, and only when
+// bootstrap bootstraps the cluster. Only the initial member with the lowest ID calls it, and only when
 // all others are reachable, are empty and have the same --initial-cluster. A cluster is therefore
 // formed only once, by one member.
-func (m *membership) form(ctx context.Context, others map[string]*peerpb.StatusResponse) error {
+func (m *membership) bootstrap(ctx context.Context, others map[string]*peerpb.StatusResponse) error {
 	servers := []raft.Server{{ID: m.quorum.self, Address: raft.ServerAddress(m.opts.address())}}
 	for _, id := range sortedIDs(m.initial) {
 		st, ok := others[id]
@@ -270,9 +270,9 @@ func (m *membership) form(ctx context.Context, others map[string]*peerpb.StatusR
 	return nil
 }
 
-// acceptForm stores the ID of the cluster that another initial member is forming. It may replace
+// acceptBootstrap stores the ID of the cluster that another initial member is forming. It may replace
 // the ID from a failed attempt, because nothing has been acknowledged while the log is empty.
-func (m *membership) acceptForm(req *peerpb.FormRequest) error {
+func (m *membership) acceptBootstrap(req *peerpb.FormRequest) error {
 	switch {
 	case len(m.initial) == 0 || req.Initial != m.initialKey():
 		return fmt.Errorf("%w: this member was started with --initial-cluster %q, not %q", ErrRejected, m.initialKey(), req.Initial)
@@ -290,7 +290,7 @@ func (m *membership) joinVia(ctx context.Context, addr string) error {
 	defer cancel()
 	st, err := m.peers.askStatus(ctx, addr)
 	if err != nil {
-		return fmt.Errorf("join via %s: %s", addr, whySilent(err))
+		return fmt.Errorf("join via %s: %s", addr, explainUnreachable(err))
 	}
 	if st.Out != "" {
 		return fmt.Errorf("join via %s: %s is no longer a member: %s; use the address of another member", addr, st.Node, st.Out)

@@ -17,17 +17,17 @@ const joinWait = "wait"
 
 // Error codes of /cluster/add. Each is the prefix of a refusal.
 const (
-	RefusedAddress = "INVALID_ARG_ADDRESS"
-	refusedSilent  = "NODE_UNREACHABLE"
-	refusedMember  = "ALREADY_MEMBER"
-	refusedForeign = "MEMBER_OF_ANOTHER_CLUSTER"
-	refusedUsed    = "NODE_NOT_EMPTY"
-	refusedAwake   = "NODE_NOT_WAITING"
-	RefusedByNode  = "NODE_REFUSED"
+	RefusedAddress     = "INVALID_ARG_ADDRESS"
+	refusedUnreachable = "NODE_UNREACHABLE"
+	refusedMember      = "ALREADY_MEMBER"
+	refusedForeign     = "MEMBER_OF_ANOTHER_CLUSTER"
+	refusedUsed        = "NODE_NOT_EMPTY"
+	refusedAwake       = "NODE_NOT_WAITING"
+	RefusedByNode      = "NODE_REFUSED"
 )
 
 // waiting reports whether this node runs with --join=wait and has not been added yet.
-func (m *membership) waiting() bool { return m.opts.Join == joinWait && !m.entered() }
+func (m *membership) waiting() bool { return m.opts.Join == joinWait && !m.joined() }
 
 // add implements Member.Add.
 func (m *membership) add(ctx context.Context, address string) (id, refusal string, err error) {
@@ -52,15 +52,15 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 	}
 	st, err := m.askWithin(ctx, address)
 	if err != nil {
-		return "", fmt.Sprintf("%s: no nsqlookupd responds at %s: %s", refusedSilent, address, whySilent(err)), nil
+		return "", fmt.Sprintf("%s: no nsqlookupd responds at %s: %s", refusedUnreachable, address, explainUnreachable(err)), nil
 	}
-	if refusal := m.unsuitable(st); refusal != "" {
+	if refusal := m.addRefusal(st); refusal != "" {
 		return "", refusal, nil
 	}
 	if st.Address != address {
 		// The other members will dial the advertised address.
 		if at, err := m.askWithin(ctx, st.Address); err != nil || at.Instance != st.Instance {
-			return "", fmt.Sprintf("%s: %s is not reachable at its advertised address %s (%v); check its --raft-advertise", refusedSilent, st.Node, st.Address, err), nil
+			return "", fmt.Sprintf("%s: %s is not reachable at its advertised address %s (%v); check its --raft-advertise", refusedUnreachable, st.Node, st.Address, err), nil
 		}
 	}
 	err = m.peers.introduce(ctx, st.Address, func(c peerpb.IntroductionClient) error {
@@ -84,8 +84,8 @@ func (m *membership) askWithin(ctx context.Context, address string) (*peerpb.Sta
 	return m.peers.askStatus(ctx, address)
 }
 
-// unsuitable returns the reason why the node with status st cannot be added, or "" if it can.
-func (m *membership) unsuitable(st *peerpb.StatusResponse) string {
+// addRefusal returns the reason why the node with status st cannot be added, or "" if it can.
+func (m *membership) addRefusal(st *peerpb.StatusResponse) string {
 	id := serverID(st.Node, st.Instance)
 	member := false // in this configuration, even if the node does not know that yet
 	for _, s := range m.quorum.servers() {
@@ -104,7 +104,7 @@ func (m *membership) unsuitable(st *peerpb.StatusResponse) string {
 	return ""
 }
 
-// acceptInvite joins the cluster through the inviting leader, as enter does through the --join
+// acceptInvite joins the cluster through the inviting leader, as joinOrBootstrap does through the --join
 // address.
 func (m *membership) acceptInvite(ctx context.Context, req *peerpb.InviteRequest) error {
 	if err := typed.Reachable(req.Via); err != nil {
@@ -120,7 +120,7 @@ func (m *membership) acceptInvite(ctx context.Context, req *peerpb.InviteRequest
 	return nil
 }
 
-// awaitInvite is one attempt of enter for --join=wait. If the node was added but stopped before
+// awaitInvite is one attempt of joinOrBootstrap for --join=wait. If the node was added but stopped before
 // it stored the cluster ID, it repeats the join through the members in its configuration.
 func (m *membership) awaitInvite(ctx context.Context) error {
 	for _, s := range m.quorum.servers() {

@@ -99,13 +99,13 @@ func TestNodesThatAreNotTakenIn(t *testing.T) {
 			{"", RefusedAddress},
 			{"n4", RefusedAddress},
 			{"0.0.0.0:4162", RefusedAddress},
-			{"nobody:4162", refusedSilent},
+			{"nobody:4162", refusedUnreachable},
 			{leader.opts.address(), refusedMember},
 			{follower.opts.address(), refusedMember},
 			{"n5:4162", refusedUsed},
 			{"n6:4162", refusedAwake},
 			{"n7:4162", refusedForeign},
-			{"n8:4162", refusedSilent},
+			{"n8:4162", refusedUnreachable},
 		} {
 			for _, n := range []*testNode{leader, follower} {
 				if _, refusal, err := n.Add(t.Context(), tt.address); !strings.HasPrefix(refusal, tt.want) || err != nil {

@@ -27,7 +27,7 @@ func (f *fakeRaft) membership() *membership {
 	opts.RaftAdvertise = "n1:4162"
 	return &membership{
 		quorum: f.quorum(), configuration: f, succession: f.succession(), store: store, opts: opts, log: hclog.NewNullLogger(),
-		greet:       func(context.Context, raft.Server) error { return syscall.ECONNREFUSED },
+		handshake:   func(context.Context, raft.Server) error { return syscall.ECONNREFUSED },
 		commandSets: func(raft.ServerID) (its, needed uint32) { return 1, 1 },
 	}
 }
@@ -67,7 +67,7 @@ func TestWhoIsNotInvited(t *testing.T) {
 		{&peerpb.StatusResponse{Node: "n4", Instance: "d", Waiting: true}, refusedUsed},
 		{&peerpb.StatusResponse{Node: "n4", Instance: "d", Empty: true}, refusedAwake},
 	} {
-		if got := newFakeRaft().membership().unsuitable(tt.status); !strings.HasPrefix(got, tt.want) || (got == "") != (tt.want == "") {
+		if got := newFakeRaft().membership().addRefusal(tt.status); !strings.HasPrefix(got, tt.want) || (got == "") != (tt.want == "") {
 			t.Errorf("%v: got %q, want %q", tt.status, got, tt.want)
 		}
 	}
@@ -230,7 +230,7 @@ func TestFormIsRefusedByWhoBelongsToACluster(t *testing.T) {
 		n := c.followers()[0]
 		before := n.store.ClusterID()
 		for _, initial := range []string{n.membership.initialKey(), "n1=elsewhere:4162", ""} {
-			if err := n.membership.acceptForm(&peerpb.FormRequest{Cluster: "another", Initial: initial}); !errors.Is(err, ErrRejected) {
+			if err := n.membership.acceptBootstrap(&peerpb.FormRequest{Cluster: "another", Initial: initial}); !errors.Is(err, ErrRejected) {
 				t.Errorf("initial %q: got %v, want ErrRejected", initial, err)
 			}
 		}

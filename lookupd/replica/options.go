@@ -44,17 +44,17 @@ func DefaultOptions() *Options {
 // at one 15 s tick and reconnects at the next. A shorter grace period would hide running nsqds.
 const minSessionGrace = 31 * time.Second
 
-// alone is the timing preset of a standalone member. Users cannot select it.
-const alone = "alone"
+// standaloneTiming is the timing preset of a standalone member. Users cannot select it.
+const standaloneTiming = "alone"
 
 // timings holds the presets of --raft-timing: the heartbeat, election and leader lease timeouts.
 // With lan, a silent leader is replaced within 700 ms. Shorter timeouts cause spurious elections
 // on a busy machine. The lease has the maximum allowed length, because no read relies on it. A
 // standalone member has no peers to wait for.
 var timings = map[string][3]time.Duration{
-	"lan": {200 * time.Millisecond, 200 * time.Millisecond, 200 * time.Millisecond},
-	"wan": {500 * time.Millisecond, 500 * time.Millisecond, 500 * time.Millisecond},
-	alone: {10 * time.Millisecond, 10 * time.Millisecond, 10 * time.Millisecond},
+	"lan":            {200 * time.Millisecond, 200 * time.Millisecond, 200 * time.Millisecond},
+	"wan":            {500 * time.Millisecond, 500 * time.Millisecond, 500 * time.Millisecond},
+	standaloneTiming: {10 * time.Millisecond, 10 * time.Millisecond, 10 * time.Millisecond},
 }
 
 // Clustered reports whether the member can have peers, as opposed to running standalone.
@@ -90,7 +90,7 @@ func (o *Options) Validate() error {
 
 func (o *Options) validateTimings() error {
 	preset, ok := timings[o.RaftTiming]
-	if !ok || o.RaftTiming == alone {
+	if !ok || o.RaftTiming == standaloneTiming {
 		return fmt.Errorf("--raft-timing must be lan or wan, not %q", o.RaftTiming)
 	}
 	for i, d := range []*time.Duration{&o.HeartbeatTimeout, &o.ElectionTimeout, &o.LeaderLeaseTimeout} {

@@ -102,7 +102,7 @@ func (p *peers) reset(id raft.ServerID) {
 // before it creates the client, so that a connection failure returns the port's error instead of
 // a gRPC status.
 func (p *peers) introduce(ctx context.Context, addr string, f func(peerpb.IntroductionClient) error) error {
-	opened, _, err := p.port.connect(ctx, kindStranger, addr, "")
+	opened, _, err := p.port.connect(ctx, kindIntroduction, addr, "")
 	if err != nil {
 		return err
 	}
@@ -131,8 +131,8 @@ func (p *peers) askStatusWith(ctx context.Context, addr string, req *peerpb.Stat
 	return st, nil
 }
 
-// greet returns nil if exactly the instance s completes a handshake at its address.
-func (p *peers) greet(ctx context.Context, s raft.Server) error {
+// handshake returns nil if exactly the instance s completes a handshake at its address.
+func (p *peers) handshake(ctx context.Context, s raft.Server) error {
 	conn, _, err := p.port.connect(ctx, kindPeer, string(s.Address), string(s.ID))
 	if err == nil {
 		conn.Close()
@@ -174,7 +174,7 @@ func toStatus(err error) error {
 		return status.Error(codes.InvalidArgument, err.Error())
 	case errors.As(err, new(Conflict)):
 		return status.Error(codes.OutOfRange, err.Error())
-	case errors.Is(err, errOtherTruth):
+	case errors.Is(err, errDiverged):
 		return status.Error(codes.DataLoss, err.Error())
 	default:
 		return status.Error(codes.Aborted, err.Error())
@@ -192,7 +192,7 @@ func fromStatus(err error) error {
 	case codes.OutOfRange:
 		return Conflict(status.Convert(err).Message())
 	case codes.DataLoss:
-		return errOtherTruth
+		return errDiverged
 	default:
 		return fmt.Errorf("%w: %w", ErrUnknown, err)
 	}

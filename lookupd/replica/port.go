@@ -23,18 +23,18 @@ import (
 
 // The first byte of a connection to the internal port selects its protocol.
 const (
-	kindRaft     byte = 1 // hashicorp/raft's transport
-	kindPeer     byte = 2 // gRPC between members
-	kindStranger byte = 3 // gRPC with a node that need not be a member
+	kindRaft         byte = 1 // hashicorp/raft's transport
+	kindPeer         byte = 2 // gRPC between members
+	kindIntroduction byte = 3 // gRPC with a node that need not be a member
 )
 
 const (
-	helloTimeout  = 5 * time.Second // for TLS, kind and hello together
-	greetingTrips = 2               // round trips for TLS and hello
-	maxHello      = 4 << 10
-	maxConns      = 4096 // accepted and dialled; a cluster needs a few for each member
-	maxAccepted   = 256  // per kind: connections queued for Accept
-	maxLost       = 64   // capacity of port.lost
+	helloTimeout        = 5 * time.Second // for TLS, kind and hello together
+	handshakeRoundTrips = 2               // round trips for TLS and hello
+	maxHello            = 4 << 10
+	maxConns            = 4096 // accepted and dialled; a cluster needs a few for each member
+	maxAccepted         = 256  // per kind: connections queued for Accept
+	maxLost             = 64   // capacity of port.lost
 )
 
 // A dialer opens a connection to host:port within ctx.
@@ -44,14 +44,14 @@ type dialer func(ctx context.Context, addr string) (net.Conn, error)
 // another instance, or is in quarantine.
 var errRefused = errors.New("refused")
 
-// A greetingError is a failed handshake with the process at addr.
-type greetingError struct {
+// A handshakeError is a failed handshake with the process at addr.
+type handshakeError struct {
 	addr string
 	err  error
 }
 
-func (e *greetingError) Error() string { return "handshake with " + e.addr + ": " + e.err.Error() }
-func (e *greetingError) Unwrap() error { return e.err }
+func (e *handshakeError) Error() string { return "handshake with " + e.addr + ": " + e.err.Error() }
+func (e *handshakeError) Unwrap() error { return e.err }
 
 // port is the internal port. It performs the handshake on each accepted connection and passes the
 // connection to Raft or gRPC according to its first byte. It also dials other members.
@@ -63,13 +63,13 @@ type port struct {
 	tls       func() (server, client *tls.Config) // nil disables TLS
 	log       hclog.Logger
 	self      func() (cluster, server string)
-	met       func(cluster, server string) // called for every hello, even a rejected one; may be nil
+	onHello   func(cluster, server string) // called for every hello, even a rejected one; may be nil
 
 	quarantine quarantine
 
-	raft     *subListener
-	peer     *subListener
-	stranger *subListener
+	raft         *subListener
+	peer         *subListener
+	introduction *subListener
 
 	// lost receives the peer's server ID whenever a member connection closes, regardless of which
 	// side dialled or closed it. Events are dropped while the channel is full.
@@ -85,9 +85,9 @@ type port struct {
 }
 
 func newPort(ln net.Listener, advertise string, dial dialer, log hclog.Logger) *port {
-	p := &port{ln: ln, advertise: advertise, dial: dial, log: newCalmLogger(log), conns: make(map[net.Conn]struct{}), lost: make(chan string, maxLost)}
+	p := &port{ln: ln, advertise: advertise, dial: dial, log: newRateLimitedLogger(log), conns: make(map[net.Conn]struct{}), lost: make(chan string, maxLost)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.raft, p.peer, p.stranger = newSubListener(p), newSubListener(p), newSubListener(p)
+	p.raft, p.peer, p.introduction = newSubListener(p), newSubListener(p), newSubListener(p)
 	return p
 }
 
@@ -113,7 +113,7 @@ func (p *port) serve() {
 		p.wg.Add(1)
 		go func() {
 			defer p.wg.Done()
-			if err := p.greet(tracked); err != nil {
+			if err := p.serverHandshake(tracked); err != nil {
 				level := hclog.Debug
 				if errors.As(err, new(*tls.CertificateVerificationError)) {
 					level = hclog.Warn // the peer does not learn the reason
@@ -125,8 +125,8 @@ func (p *port) serve() {
 	}
 }
 
-// greet performs the server side of the handshake and passes conn to its subListener.
-func (p *port) greet(conn *portConn) error {
+// serverHandshake performs the server side of the handshake and passes conn to its subListener.
+func (p *port) serverHandshake(conn *portConn) error {
 	conn.SetDeadline(time.Now().Add(helloTimeout))
 	if p.tls != nil {
 		server, _ := p.tls()
@@ -140,16 +140,16 @@ func (p *port) greet(conn *portConn) error {
 	if err := readMessage(conn, hello); err != nil {
 		return fmt.Errorf("read hello: %w", err)
 	}
-	if p.met != nil {
-		p.met(hello.Cluster, hello.From)
+	if p.onHello != nil {
+		p.onHello(hello.Cluster, hello.From)
 	}
 	reply := &peerpb.HelloReply{}
 	reply.Cluster, reply.Server = p.self()
-	target := map[byte]*subListener{kindRaft: p.raft, kindPeer: p.peer, kindStranger: p.stranger}[kind[0]]
+	target := map[byte]*subListener{kindRaft: p.raft, kindPeer: p.peer, kindIntroduction: p.introduction}[kind[0]]
 	if target == nil {
 		return fmt.Errorf("unknown connection type %#x", kind[0])
 	}
-	if kind[0] != kindStranger {
+	if kind[0] != kindIntroduction {
 		reply.Refusal = p.refusal(hello.To, hello.Cluster)
 		if reply.Refusal == "" && !p.quarantine.admits(raft.ServerID(hello.From)) {
 			reply.Refusal = errQuarantined.Error()
@@ -162,7 +162,7 @@ func (p *port) greet(conn *portConn) error {
 		return fmt.Errorf("%w %s: %s", errRefused, hello.From, reply.Refusal)
 	}
 	conn.SetDeadline(time.Time{})
-	if kind[0] != kindStranger {
+	if kind[0] != kindIntroduction {
 		conn.peer = hello.From
 	}
 	return target.deliver(conn)
@@ -183,7 +183,7 @@ func (p *port) refusal(to, cluster string) string {
 }
 
 // connect dials addr, performs the handshake, and returns the connection and the peer's reply. to
-// is the expected server ID, and may be empty for kindStranger.
+// is the expected server ID, and may be empty for kindIntroduction.
 func (p *port) connect(ctx context.Context, kind byte, addr, to string) (net.Conn, *peerpb.HelloReply, error) {
 	return p.connectWithin(ctx, helloTimeout, kind, addr, to)
 }
@@ -204,25 +204,25 @@ func (p *port) connectWithin(ctx context.Context, timeout time.Duration, kind by
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, stopGreeting := context.WithTimeout(ctx, timeout+greetingTrips*time.Since(began))
+	ctx, stopGreeting := context.WithTimeout(ctx, timeout+handshakeRoundTrips*time.Since(began))
 	defer stopGreeting()
 	conn, ok := p.track(raw)
 	if !ok {
 		raw.Close()
 		return nil, nil, net.ErrClosed
 	}
-	reply, err := p.introduce(ctx, conn, kind, addr, to)
+	reply, err := p.clientHandshake(ctx, conn, kind, addr, to)
 	if err != nil {
 		conn.Close()
-		return nil, nil, &greetingError{addr, err}
+		return nil, nil, &handshakeError{addr, err}
 	}
-	if kind != kindStranger {
+	if kind != kindIntroduction {
 		conn.peer = reply.Server
 	}
 	return conn, reply, nil
 }
 
-func (p *port) introduce(ctx context.Context, conn *portConn, kind byte, addr, to string) (*peerpb.HelloReply, error) {
+func (p *port) clientHandshake(ctx context.Context, conn *portConn, kind byte, addr, to string) (*peerpb.HelloReply, error) {
 	// On raw: conn.Conn is about to be replaced.
 	stop := context.AfterFunc(ctx, func() { conn.raw.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -274,7 +274,7 @@ func (p *port) Close() error {
 	err := p.ln.Close()
 	p.raft.Close()
 	p.peer.Close()
-	p.stranger.Close()
+	p.introduction.Close()
 	for _, c := range conns {
 		c.Close()
 	}
@@ -305,7 +305,7 @@ type portConn struct {
 	net.Conn // the TLS connection, if TLS is in use
 	raw      net.Conn
 	port     *port
-	peer     string // the peer's server ID after the handshake; "" for kindStranger
+	peer     string // the peer's server ID after the handshake; "" for kindIntroduction
 }
 
 // Close is also called as soon as a read or write fails.
@@ -374,7 +374,7 @@ func (a portAddr) String() string { return string(a) }
 // raftStream adapts the internal port to raft.StreamLayer.
 type raftStream struct {
 	*subListener
-	book *addressBook
+	addresses *addressBook
 }
 
 // Dial connects only to the server ID contained in address. A wiped member at the same host and
@@ -384,7 +384,7 @@ func (s *raftStream) Dial(address raft.ServerAddress, timeout time.Duration) (ne
 	if !s.port.quarantine.admits(server) {
 		return nil, errQuarantined
 	}
-	target = string(s.book.locate(raft.Server{ID: server, Address: raft.ServerAddress(target)}))
+	target = string(s.addresses.locate(raft.Server{ID: server, Address: raft.ServerAddress(target)}))
 	conn, _, err := s.port.connectWithin(context.Background(), timeout, kindRaft, target, string(server))
 	return conn, err
 }
@@ -421,11 +421,11 @@ func writeMessage(w io.Writer, m proto.Message) error {
 	return bw.Flush()
 }
 
-// deafListener is the listener of a standalone member. It accepts no connections.
-type deafListener struct{ done chan struct{} }
+// idleListener is the listener of a standalone member. It accepts no connections.
+type idleListener struct{ done chan struct{} }
 
-func newDeafListener() *deafListener { return &deafListener{done: make(chan struct{})} }
+func newIdleListener() *idleListener { return &idleListener{done: make(chan struct{})} }
 
-func (l *deafListener) Accept() (net.Conn, error) { <-l.done; return nil, net.ErrClosed }
-func (l *deafListener) Close() error              { close(l.done); return nil }
-func (l *deafListener) Addr() net.Addr            { return portAddr("localhost:0") }
+func (l *idleListener) Accept() (net.Conn, error) { <-l.done; return nil, net.ErrClosed }
+func (l *idleListener) Close() error              { close(l.done); return nil }
+func (l *idleListener) Addr() net.Addr            { return portAddr("localhost:0") }

@@ -38,7 +38,7 @@ func TestPortHandsEachKindToItsListener(t *testing.T) {
 		a, b := openPort(t, network, "a", "c1", "a/1"), openPort(t, network, "b", "c1", "b/1")
 		defer a.Close()
 		defer b.Close()
-		for kind, ln := range map[byte]net.Listener{kindRaft: b.raft, kindPeer: b.peer, kindStranger: b.stranger} {
+		for kind, ln := range map[byte]net.Listener{kindRaft: b.raft, kindPeer: b.peer, kindIntroduction: b.introduction} {
 			conn, reply, err := a.connect(t.Context(), kind, "b:4162", "b/1")
 			if err != nil {
 				t.Fatalf("kind %d: %v", kind, err)
@@ -63,7 +63,7 @@ func TestPortHandsEachKindToItsListener(t *testing.T) {
 func TestPortGivesUpADialWhileTLSBegins(t *testing.T) {
 	client, server := net.Pipe()
 	defer server.Close()
-	p := newPort(newDeafListener(), "a:4162", func(context.Context, string) (net.Conn, error) { return client, nil }, hclog.NewNullLogger())
+	p := newPort(newIdleListener(), "a:4162", func(context.Context, string) (net.Conn, error) { return client, nil }, hclog.NewNullLogger())
 	p.self = func() (string, string) { return "c1", "a/1" }
 	ctx, cancel := context.WithCancel(t.Context())
 	p.tls = func() (server, client *tls.Config) {
@@ -95,7 +95,7 @@ func TestPortRefusesWhoMeansAnother(t *testing.T) {
 			{"the instance before", a, kindRaft, "b/1", false},
 			{"no instance in particular", a, kindPeer, "", false},
 			{"from another cluster", stranger, kindRaft, "b/2", false},
-			{"a question of a stranger", stranger, kindStranger, "", true},
+			{"a question of a stranger", stranger, kindIntroduction, "", true},
 		} {
 			conn, _, err := tt.from.connect(t.Context(), tt.kind, "b:4162", tt.to)
 			if tt.ok != (err == nil) || (err != nil && !errors.Is(err, errRefused)) {

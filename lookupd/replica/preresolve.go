@@ -12,7 +12,7 @@ import (
 // slow name server would delay the failover.
 func (m *membership) preresolve(ctx context.Context) {
 	reached := make(map[string]bool)
-	for sleep(ctx, houseTick); ctx.Err() == nil && m.departed() == ""; sleep(ctx, checkPause) {
+	for sleep(ctx, maintenanceInterval); ctx.Err() == nil && m.departed() == ""; sleep(ctx, clusterCheckInterval) {
 		var addresses []string
 		for _, s := range m.quorum.servers() {
 			if !reached[string(s.Address)] {

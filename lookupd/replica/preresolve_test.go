@@ -17,7 +17,7 @@ func TestFollowersDialANewMemberBeforeAnElection(t *testing.T) {
 		if err := c.leader().membership.acceptJoin(t.Context(), &peerpb.JoinRequest{Node: "n9", Instance: "0123456789abcdef", Address: "n9:4162"}); err != nil {
 			t.Fatal(err)
 		}
-		time.AfterFunc(2*checkPause, func() { ln.Close() })
+		time.AfterFunc(2*clusterCheckInterval, func() { ln.Close() })
 		callers := make(map[string]bool)
 		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
 			host, _, _ := net.SplitHostPort(conn.RemoteAddr().String())

@@ -27,26 +27,26 @@ const (
 // them into batches, and the local or remote leader appends those to the log.
 type proposer struct {
 	// Read-only after Open.
-	quorum     *quorum
-	copy       *localCopy
-	sessions   Sessions
-	log        hclog.Logger
-	writer     *writer
-	append     func(batch []byte, timeout time.Duration) raft.ApplyFuture // raft.Apply; succeeds only on the leader
-	asked      *unanswered
-	transfers  *transferWatch
-	took       prometheus.Observer // seconds from append to the result
-	fatal      func(error)
-	departed   func() string // see membership.departed
-	commandSet func() uint32 // the newest command set that all members support
+	quorum        *quorum
+	local         *localRegistry
+	sessions      Sessions
+	log           hclog.Logger
+	writer        *writer
+	append        func(batch []byte, timeout time.Duration) raft.ApplyFuture // raft.Apply; succeeds only on the leader
+	inflight      *inflightRequests
+	transfers     *transferWatch
+	applyDuration prometheus.Observer // seconds from append to the result
+	fatal         func(error)
+	departed      func() string // see membership.departed
+	commandSet    func() uint32 // the newest command set that all members support
 
 	serial atomic.Uint64 // of the newest session
 }
 
 // newProposer returns a proposer whose writer starts at epoch. The caller must set the remaining
 // fields.
-func newProposer(q *quorum, c *localCopy, sessions Sessions, epoch uint64, log hclog.Logger) *proposer {
-	p := &proposer{quorum: q, copy: c, sessions: sessions, log: log}
+func newProposer(q *quorum, c *localRegistry, sessions Sessions, epoch uint64, log hclog.Logger) *proposer {
+	p := &proposer{quorum: q, local: c, sessions: sessions, log: log}
 	p.writer = newWriter(q.node, epoch, p.commit, log.Named("writer"))
 	p.writer.now, p.writer.leader, p.writer.onFenced = time.Now, q.knownLeader, sessions.CloseAll
 	p.writer.unapplied.applied = func() uint64 { return c.view().Index() }
@@ -73,10 +73,10 @@ func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 // epoch returns the epoch of this member's current life.
 func (p *proposer) epoch() uint64 { return p.writer.epoch.Load() }
 
-// crowded reports whether the write queue is more than half full, so that new commands would time
+// congested reports whether the write queue is more than half full, so that new commands would time
 // out. It is false without a leader: the queue cannot drain then, and must not keep nsqds from
 // connecting.
-func (p *proposer) crowded() bool {
+func (p *proposer) congested() bool {
 	if len(p.writer.queue) <= maxQueued/2 {
 		return false
 	}
@@ -124,24 +124,24 @@ func (p *proposer) apply(ctx context.Context, batch []byte) (fsm.Outcome, error)
 	if deadline, ok := ctx.Deadline(); ok {
 		enqueue = max(time.Millisecond, time.Until(deadline))
 	}
-	if !p.asked.begin() {
+	if !p.inflight.begin() {
 		return fsm.Outcome{}, fmt.Errorf("%w: this member is shutting down", ErrNotLeader)
 	}
 	term := p.quorum.raft.CurrentTerm()
 	future := p.append(batch, enqueue)
-	err := await(ctx, endingFuture{future, p.asked.pending.Done})
-	if ctx.Err() == nil && p.transfers.note(err, term, time.Now()) {
+	err := await(ctx, callbackFuture{future, p.inflight.pending.Done})
+	if ctx.Err() == nil && p.transfers.record(err, term, time.Now()) {
 		p.fatal(fmt.Errorf("a leadership transfer is stuck, so this leader rejects every write (hashicorp/raft#696); restart this member: %w", err))
 	}
 	if err != nil {
 		return fsm.Outcome{}, raftError(err)
 	}
-	p.took.Observe(time.Since(begun).Seconds())
+	p.applyDuration.Observe(time.Since(begun).Seconds())
 	return future.Response().(fsm.Outcome), nil
 }
 
-// applyNothing commits and applies an empty entry. It must run on the leader.
-func (p *proposer) applyNothing(ctx context.Context) error {
+// applyNoop commits and applies an empty entry. It must run on the leader.
+func (p *proposer) applyNoop(ctx context.Context) error {
 	data, err := fsm.Encode(&fsmpb.Batch{Time: time.Now().UnixNano()})
 	if err != nil {
 		return err
@@ -172,7 +172,7 @@ func (p *proposer) endStrays(ctx context.Context) {
 		return
 	}
 	var strays []*Proposal
-	for s := range p.copy.view().Sessions(p.quorum.node, p.epoch()) {
+	for s := range p.local.view().Sessions(p.quorum.node, p.epoch()) {
 		if len(strays) == maxStrays {
 			break
 		}

@@ -13,9 +13,9 @@ import (
 
 // proposer returns that of n1, whose log answers each entry with answer.
 func (f *fakeRaft) proposer(answer fakeFuture) *proposer {
-	p := newProposer(f.quorum(), newLocalCopy(time.Minute, time.Now(), nil), new(heldSessions), 1, hclog.NewNullLogger())
+	p := newProposer(f.quorum(), newLocalRegistry(time.Minute, time.Now(), nil), new(heldSessions), 1, hclog.NewNullLogger())
 	p.append = func([]byte, time.Duration) raft.ApplyFuture { return answer }
-	p.asked, p.transfers, p.took = new(unanswered), newTransferWatch(time.Second), NewMetrics().Apply
+	p.inflight, p.transfers, p.applyDuration = new(inflightRequests), newTransferWatch(time.Second), NewMetrics().Apply
 	p.departed, p.commandSet = func() string { return "" }, func() uint32 { return fsm.CommandSet }
 	return p
 }
@@ -40,7 +40,7 @@ func TestMemberThatStopsAppendsNothingMore(t *testing.T) {
 	if out, err := p.apply(t.Context(), nil); out.Index != 3 || err != nil {
 		t.Fatalf("got %+v, %v", out, err)
 	}
-	p.asked.end()
+	p.inflight.end()
 	if _, err := p.apply(t.Context(), nil); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("got %v, want ErrNotLeader", err)
 	}
@@ -51,7 +51,7 @@ func TestMutationThatCannotBeCommittedIsRefusedAtOnce(t *testing.T) {
 		name  string
 		tweak func(*proposer)
 	}{
-		{"this is no member any more", func(p *proposer) { p.departed = func() string { return lostPlace } }},
+		{"this is no member any more", func(p *proposer) { p.departed = func() string { return replacedReason } }},
 		{"a member does not know it", func(p *proposer) { p.commandSet = func() uint32 { return 1 } }},
 	} {
 		p := newFakeRaft().proposer(fakeFuture{})

@@ -41,12 +41,12 @@ type quorum struct {
 	peers     *peers
 	log       hclog.Logger
 
-	book     addressBook
-	needed   atomic.Int64 // nanoseconds that slow disks or links require of a timeout; set by the tuner
-	stopping atomic.Bool  // shutting down: the member no longer seeks leadership or renews its lease
+	addresses     addressBook
+	neededTimeout atomic.Int64 // nanoseconds that slow disks or links require of a timeout; set by the tuner
+	stopping      atomic.Bool  // shutting down: the member no longer seeks leadership or renews its lease
 
 	leading       broadcast                     // notified when the known leader or the local Raft state changes
-	lastLeader    atomic.Pointer[raft.ServerID] // the leader last seen by noteLeader
+	lastLeader    atomic.Pointer[raft.ServerID] // the leader last seen by recordLeader
 	leaderChanges atomic.Uint64
 }
 
@@ -79,7 +79,7 @@ func (q *quorum) leads() bool { return q.raft.State() == raft.Leader }
 
 // contactTimeout returns how long a working member may be silent.
 func (q *quorum) contactTimeout() time.Duration {
-	return max(q.heartbeat, time.Duration(q.needed.Load()))
+	return max(q.heartbeat, time.Duration(q.neededTimeout.Load()))
 }
 
 // lastTerm returns the term of the last entry in this member's log.
@@ -138,7 +138,7 @@ func (q *quorum) atLeader(ctx context.Context, here func(context.Context) error,
 }
 
 // servers returns the members of the latest known configuration, with the addresses to dial.
-func (q *quorum) servers() []raft.Server { return q.book.locateAll(q.configured()) }
+func (q *quorum) servers() []raft.Server { return q.addresses.locateAll(q.configured()) }
 
 // configured returns the members as Raft has recorded them. The result must not be modified.
 func (q *quorum) configured() []raft.Server {
@@ -177,9 +177,9 @@ func (q *quorum) voter(id string) (raft.Server, bool) {
 	return raft.Server{}, false
 }
 
-// answers reports whether s has responded to this leader within contactTimeout, and returns its
+// responding reports whether s has responded to this leader within contactTimeout, and returns its
 // last log index at that time.
-func (q *quorum) answers(s raft.Server) (last uint64, ok bool) {
+func (q *quorum) responding(s raft.Server) (last uint64, ok bool) {
 	contact, ok := q.transport.Contact(s.ID)
 	return contact.LastLog, ok && contact.Within(q.contactTimeout())
 }
@@ -233,13 +233,13 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 		}
 		select {
 		case <-events:
-			q.noteLeader()
+			q.recordLeader()
 		case <-poll.C:
 			// Notify only on a real change, because a notification cancels commit attempts in
 			// flight.
 			_, leader := q.raft.LeaderWithID()
 			if noted := q.lastLeader.Load(); noted == nil && leader != "" || noted != nil && *noted != leader {
-				q.noteLeader()
+				q.recordLeader()
 			}
 		case <-ctx.Done():
 			return
@@ -258,8 +258,8 @@ func during(ctx context.Context, f func(context.Context)) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// noteLeader logs a leader change and notifies q.leading. A new leader also cancels holdBack.
-func (q *quorum) noteLeader() {
+// recordLeader logs a leader change and notifies q.leading. A new leader also cancels holdBack.
+func (q *quorum) recordLeader() {
 	_, leader := q.raft.LeaderWithID()
 	previous := q.lastLeader.Swap(&leader)
 	if previous == nil && leader != "" || previous != nil && *previous != leader {

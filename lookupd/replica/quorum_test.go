@@ -19,7 +19,7 @@ func TestQuorumIsWhoHasAnsweredOfLate(t *testing.T) {
 			live    int
 		}{{0, true, 3}, {500 * time.Millisecond, false, 3}, {time.Second, false, 1}} {
 			time.Sleep(tt.after)
-			if _, ok := q.answers(f.members[1]); ok != tt.answers {
+			if _, ok := q.responding(f.members[1]); ok != tt.answers {
 				t.Errorf("%v later: n2 answers %t, want %t", tt.after, ok, tt.answers)
 			}
 			if got := q.liveVoters(); got != tt.live {

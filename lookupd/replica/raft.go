@@ -28,8 +28,8 @@ var maxEntries = map[string]int{"lan": 64, "wan": 256}
 // openRaft starts Raft on the stored state. If only is true and there is no state, it first
 // bootstraps a single-member cluster.
 func (m *Member) openRaft(env Environment, only bool) error {
-	stream := &raftStream{m.port.raft, &m.quorum.book}
-	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.Log, newCalmLogger(m.log.Named("raft-net")))
+	stream := &raftStream{m.port.raft, &m.quorum.addresses}
+	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.Log, newRateLimitedLogger(m.log.Named("raft-net")))
 	cfg := m.raftConfig()
 	m.transport.ExtendLease(cfg.LeaderLeaseTimeout)
 	if only {
@@ -41,14 +41,14 @@ func (m *Member) openRaft(env Environment, only bool) error {
 	if err != nil {
 		return err
 	}
-	m.logs = &raftLog{LogCache: cache, applied: func() uint64 { return m.copy.view().Index() }, fatal: env.Fatal, path: m.opts.DataPath, snapshots: m.store.Snapshots}
+	m.logs = &raftLog{LogCache: cache, applied: func() uint64 { return m.local.view().Index() }, fatal: env.Fatal, path: m.opts.DataPath, snapshots: m.store.Snapshots}
 	if m.opts.Clustered() { // a standalone member has no followers to catch up
 		m.logs.trailing.Store(trailingLogs)
 	}
 	m.transport.CheckSnapshots(func(offered *raft.InstallSnapshotRequest) error {
 		return errors.Join(m.logs.offer(offered), m.store.Dir.CheckSpace(offered.Size))
 	})
-	machine := m.copy.marked(m.store, m.logs, env.Metrics.Snapshot)
+	machine := m.local.marked(m.store, m.logs, env.Metrics.Snapshot)
 	m.store.Log.SealVote()
 	if err := m.detectMove(machine); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (m *Member) raftConfig() *raft.Config {
 	if !m.opts.Clustered() {
 		// A standalone member elects itself immediately, because upstream nsqlookupd serves
 		// immediately.
-		t := timings[alone]
+		t := timings[standaloneTiming]
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t[0], t[1], t[2]
 	}
 	c.CommitTimeout = 5 * time.Millisecond // the lag of a follower in an idle cluster
@@ -79,11 +79,11 @@ func (m *Member) raftConfig() *raft.Config {
 	// them.
 	c.SnapshotInterval = 10 * time.Second
 	c.SnapshotThreshold = 2048
-	c.TrailingLogs = 1         // raftLog.spare decides how many more entries to keep
+	c.TrailingLogs = 1         // raftLog.compactionLimit decides how many more entries to keep
 	c.ShutdownOnRemove = false // a removed member keeps running; see membership.depart
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
-	c.Logger = newCalmLogger(m.log.Named("raft"))
+	c.Logger = newRateLimitedLogger(m.log.Named("raft"))
 	return c
 }
 

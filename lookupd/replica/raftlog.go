@@ -10,36 +10,36 @@ import (
 )
 
 const (
-	// calmFor is how long repetitions of a log message are suppressed. A peer that is down causes
+	// repeatWindow is how long repetitions of a log message are suppressed. A peer that is down causes
 	// a dozen identical messages per second.
-	calmFor = 30 * time.Second
-	// maxCalm limits the tracked messages. When it is reached, all are forgotten.
-	maxCalm = 256
+	repeatWindow = 30 * time.Second
+	// maxTrackedLines limits the tracked messages. When it is reached, all are forgotten.
+	maxTrackedLines = 256
 )
 
-// calmLogger rate-limits Raft's log. It writes the first occurrence of a message immediately, and
-// repetitions within calmFor at debug level. The next occurrence after that includes their count.
+// rateLimitedLogger rate-limits Raft's log. It writes the first occurrence of a message immediately, and
+// repetitions within repeatWindow at debug level. The next occurrence after that includes their count.
 // Messages with errVacated are dropped.
-type calmLogger struct {
+type rateLimitedLogger struct {
 	hclog.Logger
 	seen *seenLines
 }
 
-func newCalmLogger(log hclog.Logger) hclog.Logger {
-	return &calmLogger{log, &seenLines{lines: make(map[string]*seenLine)}}
+func newRateLimitedLogger(log hclog.Logger) hclog.Logger {
+	return &rateLimitedLogger{log, &seenLines{lines: make(map[string]*seenLine)}}
 }
 
-func (l *calmLogger) Info(msg string, args ...any)  { l.Log(hclog.Info, msg, args...) }
-func (l *calmLogger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args...) }
-func (l *calmLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
+func (l *rateLimitedLogger) Info(msg string, args ...any)  { l.Log(hclog.Info, msg, args...) }
+func (l *rateLimitedLogger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args...) }
+func (l *rateLimitedLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
-func (l *calmLogger) Log(level hclog.Level, msg string, args ...any) {
+func (l *rateLimitedLogger) Log(level hclog.Level, msg string, args ...any) {
 	for _, arg := range args {
 		if err, ok := arg.(error); ok && errors.Is(err, errVacated) {
 			return
 		}
 	}
-	repeated, pass := l.seen.note(lineKey(msg, args), time.Now())
+	repeated, pass := l.seen.record(lineKey(msg, args), time.Now())
 	switch {
 	case !pass:
 		l.Logger.Log(hclog.Debug, msg, args...)
@@ -50,11 +50,11 @@ func (l *calmLogger) Log(level hclog.Level, msg string, args ...any) {
 	}
 }
 
-func (l *calmLogger) With(args ...any) hclog.Logger {
-	return &calmLogger{l.Logger.With(args...), l.seen}
+func (l *rateLimitedLogger) With(args ...any) hclog.Logger {
+	return &rateLimitedLogger{l.Logger.With(args...), l.seen}
 }
-func (l *calmLogger) Named(name string) hclog.Logger {
-	return &calmLogger{l.Logger.Named(name), l.seen}
+func (l *rateLimitedLogger) Named(name string) hclog.Logger {
+	return &rateLimitedLogger{l.Logger.Named(name), l.seen}
 }
 
 // lineKey returns the key that identifies repetitions: the message and the peer that it concerns.
@@ -78,18 +78,18 @@ type seenLine struct {
 	repeated int // suppressed since written
 }
 
-// note reports whether a message may be written now, and how often it was suppressed since it was
+// record reports whether a message may be written now, and how often it was suppressed since it was
 // last written.
-func (s *seenLines) note(key string, now time.Time) (repeated int, pass bool) {
+func (s *seenLines) record(key string, now time.Time) (repeated int, pass bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	line, ok := s.lines[key]
-	if ok && now.Sub(line.written) < calmFor {
+	if ok && now.Sub(line.written) < repeatWindow {
 		line.repeated++
 		return 0, false
 	}
 	if !ok {
-		if len(s.lines) >= maxCalm {
+		if len(s.lines) >= maxTrackedLines {
 			clear(s.lines)
 		}
 		line = new(seenLine)

@@ -13,7 +13,7 @@ import (
 func TestCalmLoggerWritesRepetitionsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		log := newCalmLogger(hclog.New(&hclog.LoggerOptions{Output: &out, DisableTime: true, Level: hclog.Info})).Named("raft")
+		log := newRateLimitedLogger(hclog.New(&hclog.LoggerOptions{Output: &out, DisableTime: true, Level: hclog.Info})).Named("raft")
 		for range 100 {
 			log.Error("failed to heartbeat to", "peer", "n3", "backoff time", time.Since(time.Time{}))
 			log.Error("failed to heartbeat to", "peer", "n2")
@@ -22,7 +22,7 @@ func TestCalmLoggerWritesRepetitionsOnce(t *testing.T) {
 		if got := strings.Count(out.String(), "\n"); got != 2 {
 			t.Fatalf("%d lines, want one for each peer:\n%s", got, out.String())
 		}
-		time.Sleep(calmFor)
+		time.Sleep(repeatWindow)
 		out.Reset()
 		log.Error("failed to heartbeat to", "peer", "n3")
 		if got := out.String(); !strings.Contains(got, "repeated=99") {

@@ -43,7 +43,7 @@ func (m *Member) detectMove(machine raft.FSM) error {
 	if err != nil {
 		return fmt.Errorf("read the Raft configuration: %w", err)
 	}
-	self, ok := findServer(m.quorum.book.locateAll(configuration.Servers), m.quorum.self)
+	self, ok := findServer(m.quorum.addresses.locateAll(configuration.Servers), m.quorum.self)
 	if ok && len(configuration.Servers) > 1 && string(self.Address) != m.opts.address() {
 		m.movedFrom = string(self.Address)
 		m.port.quarantine.impose()
@@ -53,12 +53,12 @@ func (m *Member) detectMove(machine raft.FSM) error {
 
 // relocate announces this member's address until a leader has recorded it.
 func (m *membership) relocate(ctx context.Context, from string) {
-	defer m.moving.Store(nil)
+	defer m.relocateProblem.Store(nil)
 	summary := fmt.Sprintf("member %s moved from %s to %s, and the cluster has not recorded the new address", m.quorum.node, from, m.opts.address())
-	m.moving.Store(&summary)
+	m.relocateProblem.Store(&summary)
 	m.log.Info("announcing this member's new address", "before", from, "now", m.opts.address())
-	log := newCalmLogger(m.log)
-	for began := time.Now(); ctx.Err() == nil && m.departed() == ""; sleep(ctx, enterPause) {
+	log := newRateLimitedLogger(m.log)
+	for began := time.Now(); ctx.Err() == nil && m.departed() == ""; sleep(ctx, joinRetryInterval) {
 		self, _ := findServer(m.quorum.servers(), m.quorum.self)
 		if known, _ := m.quorum.knownLeader(); known && string(self.Address) == m.opts.address() {
 			m.peers.port.quarantine.lift()
@@ -77,7 +77,7 @@ func (m *membership) relocate(ctx context.Context, from string) {
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			m.moving.Store(new(summary + ": " + err.Error()))
+			m.relocateProblem.Store(new(summary + ": " + err.Error()))
 			log.Warn("the cluster has not recorded this member's new address", "err", err)
 		}
 	}
@@ -85,7 +85,7 @@ func (m *membership) relocate(ctx context.Context, from string) {
 
 // knownAddresses returns the Raft addresses in the configuration and in the flags.
 func (m *membership) knownAddresses() []string {
-	named, _ := m.named()
+	named, _ := m.seedAddresses()
 	addresses := slices.Collect(maps.Keys(named))
 	for _, s := range m.quorum.servers() {
 		addresses = append(addresses, string(s.Address))
@@ -189,11 +189,11 @@ func (m *membership) acceptMove(ctx context.Context, id raft.ServerID, address s
 	if err := typed.Reachable(address); err != nil {
 		return fmt.Errorf("%w: address %q: %w", ErrRejected, address, err)
 	}
-	if old := m.quorum.book.locate(s); string(old) != address {
-		if m.initial[nodeOf(id)] != address && m.moving.Load() == nil {
+	if old := m.quorum.addresses.locate(s); string(old) != address {
+		if m.initial[nodeOf(id)] != address && m.relocateProblem.Load() == nil {
 			return fmt.Errorf("%w: the --initial-cluster of %s does not contain %s=%s", ErrRejected, m.quorum.node, nodeOf(id), address)
 		}
-		if err := m.moved(ctx, raft.Server{ID: id, Address: old}); err != nil {
+		if err := m.checkOldAddress(ctx, raft.Server{ID: id, Address: old}); err != nil {
 			return err
 		}
 		if err := ctx.Err(); err != nil {
@@ -202,7 +202,7 @@ func (m *membership) acceptMove(ctx context.Context, id raft.ServerID, address s
 		m.store.Log.SealVote()
 		m.log.Info("accepted the new address of a member", "node", nodeOf(id), "before", string(old), "now", address)
 	}
-	m.quorum.book.note(s, raft.ServerAddress(address))
+	m.quorum.addresses.record(s, raft.ServerAddress(address))
 	return nil
 }
 
@@ -227,7 +227,7 @@ func (m *membership) recordAddresses(ctx context.Context) error {
 func (m *membership) nextAddressChange() (raft.Server, bool) {
 	configured := m.quorum.configured()
 	for _, s := range configured {
-		address := m.quorum.book.locate(s)
+		address := m.quorum.addresses.locate(s)
 		if s.ID == m.quorum.self {
 			address = raft.ServerAddress(m.opts.address())
 		}

@@ -29,14 +29,14 @@ const (
 // reads controls reads of the local registry: readiness, staleness and linearizable reads.
 type reads struct {
 	// Read-only.
-	quorum   *quorum
-	copy     *localCopy
-	store    *storage.Store
-	acked    func() uint64 // highest index of a write that this member has acknowledged
-	departed func() string // see membership.departed
-	patience time.Duration // --serve-stale-after
-	started  time.Time
-	log      hclog.Logger
+	quorum          *quorum
+	local           *localRegistry
+	store           *storage.Store
+	acked           func() uint64 // highest index of a write that this member has acknowledged
+	departed        func() string // see membership.departed
+	serveStaleAfter time.Duration // --serve-stale-after
+	started         time.Time
+	log             hclog.Logger
 
 	ready    atomic.Bool   // to answer lookups; see becomeReady
 	readTerm atomic.Uint64 // term whose first entry the leader has applied; 0: does not lead
@@ -52,32 +52,34 @@ func (r *reads) readable(ctx context.Context) (*fsm.View, error) {
 		if r.departed() != "" || r.store.ClusterID() == "" {
 			return nil, ErrNotReady
 		}
-		return r.copy.view(), ErrNotReady
+		return r.local.view(), ErrNotReady
 	}
 	acked := r.acked()
-	if r.shown() >= acked {
-		return r.copy.view(), nil
+	if r.confirmedIndex() >= acked {
+		return r.local.view(), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownWritesWait)
 	defer cancel()
 	r.awaitIndex(ctx, acked)
-	return r.copy.view(), nil
+	return r.local.view(), nil
 }
 
-// shown returns the index up to which the local registry is known to match the cluster. Entries
+// confirmedIndex returns the index up to which the local registry is known to match the cluster. Entries
 // restored from disk count only after a leader has confirmed them, because indexes alone cannot
 // distinguish an old copy of a data directory from the cluster's current log.
-func (r *reads) shown() uint64 { return min(r.copy.view().Index(), r.quorum.raft.CommitIndex()) }
+func (r *reads) confirmedIndex() uint64 {
+	return min(r.local.view().Index(), r.quorum.raft.CommitIndex())
+}
 
 // awaitIndex waits until shown reaches index or ctx is done.
 func (r *reads) awaitIndex(ctx context.Context, index uint64) error {
 	for {
-		moved := r.copy.moved.wait()
-		if r.shown() >= index {
+		moved := r.local.viewChanged.wait()
+		if r.confirmedIndex() >= index {
 			return nil
 		}
 		var confirmed <-chan time.Time
-		if r.copy.view().Index() >= index {
+		if r.local.view().Index() >= index {
 			confirmed = time.After(confirmPoll)
 		}
 		select {
@@ -92,7 +94,7 @@ func (r *reads) awaitIndex(ctx context.Context, index uint64) error {
 // consistent implements Registry.Consistent.
 func (r *reads) consistent(ctx context.Context) (*fsm.View, error) {
 	if defect.Seeded && defect.On(defect.ReadOwnCopy) {
-		return r.copy.view(), nil
+		return r.local.view(), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, consistentWait)
 	defer cancel()
@@ -103,7 +105,7 @@ func (r *reads) consistent(ctx context.Context) (*fsm.View, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: consistent read: %w", ErrUnavailable, err)
 	}
-	return r.copy.view(), nil
+	return r.local.view(), nil
 }
 
 // readIndex obtains from the leader an index that covers every write acknowledged before the
@@ -132,7 +134,7 @@ func (r *reads) readIndex(ctx context.Context) (uint64, error) {
 
 func (r *reads) readIndexOnce(ctx context.Context) (uint64, error) {
 	if r.quorum.leads() {
-		return r.confirmed(ctx)
+		return r.sharedConfirm(ctx)
 	}
 	addr, id := r.quorum.raft.LeaderWithID()
 	if id == "" || id == r.quorum.self {
@@ -151,8 +153,10 @@ func (r *reads) readIndexOnce(ctx context.Context) (uint64, error) {
 	return resp.Index, nil
 }
 
-// confirmed returns the result of confirm. Concurrent callers share one round.
-func (r *reads) confirmed(ctx context.Context) (uint64, error) { return r.rounds.do(ctx, r.confirm) }
+// sharedConfirm returns the result of confirm. Concurrent callers share one round.
+func (r *reads) sharedConfirm(ctx context.Context) (uint64, error) {
+	return r.rounds.do(ctx, r.confirm)
+}
 
 // confirm is the leader's part of a linearizable read. It returns the commit index, which covers
 // every write acknowledged before the call under two conditions:

@@ -24,7 +24,7 @@ func (r *reads) freshness() Freshness {
 	if at := r.quorum.raft.LastContact(); !at.IsZero() {
 		f.LastContact = now.Sub(at)
 	}
-	if upTo := r.fresh.upTo(r.shown()); !upTo.IsZero() {
+	if upTo := r.fresh.upTo(r.confirmedIndex()); !upTo.IsZero() {
 		f.Stale = now.Sub(upTo)
 	}
 	return f
@@ -50,14 +50,14 @@ func (r *reads) beginTerm(term uint64) { r.readTerm.Store(term) }
 // endTerm disables leader reads for term. It keeps the last confirmation by a quorum, which
 // remains a valid staleness bound.
 func (r *reads) endTerm(term uint64) {
-	r.fresh.answered(r.quorum.transport.MajorityAcked(term, r.quorum.voterIDs()), 0, r.shown())
+	r.fresh.recordProbe(r.quorum.transport.MajorityAcked(term, r.quorum.voterIDs()), 0, r.confirmedIndex())
 	r.readTerm.CompareAndSwap(term, 0)
 }
 
-// answered records the leader's response to a renewal that was sent at asked. applied is the
+// recordRenewal records the leader's response to a renewal that was sent at asked. applied is the
 // leader's applied index, and age is its leadershipAge.
-func (r *reads) answered(asked time.Time, applied uint64, age time.Duration) {
-	r.fresh.answered(asked.Add(-age), applied, r.shown())
+func (r *reads) recordRenewal(asked time.Time, applied uint64, age time.Duration) {
+	r.fresh.recordProbe(asked.Add(-age), applied, r.confirmedIndex())
 	r.renewals.Add(1)
 }
 
@@ -69,14 +69,14 @@ func (r *reads) answered(asked time.Time, applied uint64, age time.Duration) {
 // A leader works once it has committed an entry, and only then answers renewals. Members with
 // full disks can elect one leader after another that never does.
 func (r *reads) becomeReady(ctx context.Context) {
-	patience := time.NewTimer(r.patience)
+	patience := time.NewTimer(r.serveStaleAfter)
 	defer patience.Stop()
 	tick := time.NewTicker(renewEvery)
 	defer tick.Stop()
 	var caughtUp time.Time
 	var renewals uint64
 	for {
-		applied, leading := r.copy.moved.wait(), r.quorum.leading.wait()
+		applied, leading := r.local.viewChanged.wait(), r.quorum.leading.wait()
 		reported := r.settling.changed.wait()
 		if f := r.freshness(); f.LeaderKnown {
 			current := f.Stale >= 0 && r.quorum.isMember()
@@ -87,13 +87,13 @@ func (r *reads) becomeReady(ctx context.Context) {
 				if err := r.store.ChangeIdentity(func(id *storage.Identity) { id.WasReady = true }); err != nil {
 					r.log.Error("cannot record on disk that this member has been ready", "err", err)
 				}
-				r.log.Info("ready", "index", r.copy.view().Index(), "after", time.Since(r.started).Round(time.Millisecond))
+				r.log.Info("ready", "index", r.local.view().Index(), "after", time.Since(r.started).Round(time.Millisecond))
 				r.open()
 				return
 			}
 			if n := r.renewals.Load(); current || n != renewals {
 				renewals = n
-				patience.Reset(r.patience)
+				patience.Reset(r.serveStaleAfter)
 			}
 		}
 		select {
@@ -103,11 +103,11 @@ func (r *reads) becomeReady(ctx context.Context) {
 		case <-tick.C:
 		case <-patience.C:
 			switch {
-			case !r.quorum.hasConfiguration(), r.departed() != "": // enter or doubt logs the reason
+			case !r.quorum.hasConfiguration(), r.departed() != "": // joinOrBootstrap or watchRemoval logs the reason
 			case !r.store.Identity().WasReady:
 				r.log.Warn("no leader yet; rejecting lookups because this member has never caught up with the cluster")
 			default:
-				r.log.Warn("no leader yet; serving lookups from the registry stored on disk, marked as stale", "index", r.copy.view().Index())
+				r.log.Warn("no leader yet; serving lookups from the registry stored on disk, marked as stale", "index", r.local.view().Index())
 				r.open()
 				return
 			}
@@ -155,8 +155,8 @@ type freshProbe struct {
 // reaches them first.
 const maxProbes = 64
 
-// answered records that the leader had applied index at time at. have is the current local index.
-func (c *freshnessClock) answered(at time.Time, index, have uint64) {
+// recordProbe records that the leader had applied index at time at. have is the current local index.
+func (c *freshnessClock) recordProbe(at time.Time, index, have uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.settleLocked(have) // without readers, nothing else removes probes
@@ -189,7 +189,7 @@ const maxLag = 2 * time.Second
 // Lagging reports whether this member has a leader and is known to lack entries that the leader
 // applied more than two seconds ago, for example because its disk is full.
 func (m *Member) Lagging() bool {
-	since := m.reads.fresh.behindSince(m.reads.shown())
+	since := m.reads.fresh.behindSince(m.reads.confirmedIndex())
 	return !since.IsZero() && time.Since(since) > maxLag && m.Freshness().LeaderKnown
 }
 

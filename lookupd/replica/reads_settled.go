@@ -74,7 +74,7 @@ func (r *reads) othersSettled() bool {
 
 // settled reports whether the local registry includes the other members' pending registrations.
 func (r *reads) settled() bool {
-	if index := r.settling.index.Load(); index != nil && r.shown() >= *index {
+	if index := r.settling.index.Load(); index != nil && r.confirmedIndex() >= *index {
 		return true
 	}
 	return r.quorum.leads() && r.othersSettled()

@@ -15,8 +15,8 @@ import (
 // newReads returns reads of n1, whose copy is empty.
 func (f *fakeRaft) reads() *reads {
 	return &reads{
-		quorum: f.quorum(), copy: newLocalCopy(time.Minute, time.Now(), nil), store: storage.Memory("n1"),
-		acked: func() uint64 { return 0 }, departed: func() string { return "" }, patience: 10 * time.Second, started: time.Now(), log: hclog.NewNullLogger(),
+		quorum: f.quorum(), local: newLocalRegistry(time.Minute, time.Now(), nil), store: storage.Memory("n1"),
+		acked: func() uint64 { return 0 }, departed: func() string { return "" }, serveStaleAfter: 10 * time.Second, started: time.Now(), log: hclog.NewNullLogger(),
 	}
 }
 
@@ -24,15 +24,15 @@ func TestReadsAreConfirmedFromTheTermsFirstEntryOn(t *testing.T) {
 	f := newFakeRaft()
 	r := f.reads()
 	f.commit = 42
-	if _, err := r.confirmed(t.Context()); !errors.Is(err, ErrNotLeader) {
+	if _, err := r.sharedConfirm(t.Context()); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("before the first entry of its term: %v, want ErrNotLeader", err)
 	}
 	r.beginTerm(7)
-	if index, err := r.confirmed(t.Context()); index != 42 || err != nil {
+	if index, err := r.sharedConfirm(t.Context()); index != 42 || err != nil {
 		t.Errorf("after it: %d, %v, want 42", index, err)
 	}
 	r.endTerm(7)
-	if _, err := r.confirmed(t.Context()); !errors.Is(err, ErrNotLeader) {
+	if _, err := r.sharedConfirm(t.Context()); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("when the term is over: %v, want ErrNotLeader", err)
 	}
 }
@@ -73,8 +73,8 @@ func TestCopyIsAsFreshAsTheNewestAnswerThatItHasReached(t *testing.T) {
 	var c freshnessClock
 	begun := time.Now()
 	at := func(d time.Duration) time.Time { return begun.Add(d) }
-	c.answered(at(1), 10, 5)
-	c.answered(at(2), 20, 5)
+	c.recordProbe(at(1), 10, 5)
+	c.recordProbe(at(2), 20, 5)
 	for _, tt := range []struct {
 		index uint64
 		want  time.Time
@@ -105,13 +105,13 @@ func TestWhatTheDiskHoldsIsServedAfterAWhileWithoutALeader(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			go r.becomeReady(ctx)
-			time.Sleep(r.patience - time.Millisecond)
+			time.Sleep(r.serveStaleAfter - time.Millisecond)
 			if r.ready.Load() {
 				t.Errorf("was ready %t: it answers too early", wasReady)
 			}
 			time.Sleep(2 * time.Millisecond)
 			if r.ready.Load() != wasReady {
-				t.Errorf("was ready %t: it is %t after %v", wasReady, r.ready.Load(), r.patience)
+				t.Errorf("was ready %t: it is %t after %v", wasReady, r.ready.Load(), r.serveStaleAfter)
 			}
 		})
 	}
@@ -127,7 +127,7 @@ func TestStaleReadsWaitOnlyForAWorkingLeader(t *testing.T) {
 			go r.becomeReady(t.Context())
 			for range 11 {
 				if working {
-					r.answered(time.Now(), 42, 0)
+					r.recordRenewal(time.Now(), 42, 0)
 				}
 				time.Sleep(time.Second)
 			}

@@ -19,9 +19,9 @@ const (
 	recentBuckets    = 23*bucketsPerDouble + 1
 )
 
-// recentTimes is a histogram of the durations observed in the last 2.5 to 3 minutes. It is
+// recentHistogram is a histogram of the durations observed in the last 2.5 to 3 minutes. It is
 // lock-free and uses at most 5 KB.
-type recentTimes struct {
+type recentHistogram struct {
 	began time.Time
 	slots [recentSlots]atomic.Pointer[timeSlot]
 }
@@ -31,11 +31,11 @@ type timeSlot struct {
 	counts [recentBuckets]atomic.Uint32
 }
 
-func newRecentTimes() *recentTimes { return &recentTimes{began: time.Now()} }
+func newRecentHistogram() *recentHistogram { return &recentHistogram{began: time.Now()} }
 
-func (r *recentTimes) slot() int64 { return int64(time.Since(r.began) / recentSlot) }
+func (r *recentHistogram) slot() int64 { return int64(time.Since(r.began) / recentSlot) }
 
-func (r *recentTimes) observe(d time.Duration) {
+func (r *recentHistogram) observe(d time.Duration) {
 	number := r.slot()
 	place := &r.slots[number%recentSlots]
 	slot := place.Load()
@@ -51,7 +51,7 @@ func (r *recentTimes) observe(d time.Duration) {
 }
 
 // p99 returns the 99th percentile, overestimated by at most 9 %, or 0 without samples.
-func (r *recentTimes) p99() time.Duration {
+func (r *recentHistogram) p99() time.Duration {
 	oldest := r.slot() - recentSlots + 1
 	var counts [recentBuckets]uint64
 	var total uint64
@@ -91,7 +91,7 @@ func bucketEnd(b int) time.Duration {
 // A timing is a cumulative Prometheus histogram that also tracks recent percentiles.
 type timing struct {
 	prometheus.Histogram
-	recent *recentTimes
+	recent *recentHistogram
 }
 
 // Observe implements prometheus.Observer.
@@ -109,8 +109,8 @@ type Metrics struct {
 
 func NewMetrics() *Metrics {
 	return &Metrics{
-		Apply:    timing{newRaftHistogram("apply", "Time to commit and apply one batch of registry changes, measured on the leader."), newRecentTimes()},
-		Fsync:    timing{newRaftHistogram("fsync", "Time to append to the Raft log on disk, including fsync."), newRecentTimes()},
+		Apply:    timing{newRaftHistogram("apply", "Time to commit and apply one batch of registry changes, measured on the leader."), newRecentHistogram()},
+		Fsync:    timing{newRaftHistogram("fsync", "Time to append to the Raft log on disk, including fsync."), newRecentHistogram()},
 		Snapshot: newRaftHistogram("snapshot", "Time to write one snapshot."),
 	}
 }

@@ -35,7 +35,7 @@ func TestRecentTimesTellThe99thOfAHundred(t *testing.T) {
 		}, 2 * time.Second},
 		{"next to nothing", func(y func(time.Duration) bool) { y(0) }, firstBucket},
 	} {
-		r := newRecentTimes()
+		r := newRecentHistogram()
 		tt.times(func(d time.Duration) bool { r.observe(d); return true })
 		if got := r.p99(); got < tt.want || float64(got) > 1.0906*float64(tt.want) {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
@@ -45,7 +45,7 @@ func TestRecentTimesTellThe99thOfAHundred(t *testing.T) {
 
 func TestRecentTimesForgetWhatIsOld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRecentTimes()
+		r := newRecentHistogram()
 		r.observe(time.Second)
 		time.Sleep((recentSlots - 1) * recentSlot)
 		r.observe(time.Millisecond)
@@ -69,7 +69,7 @@ func TestRecentTimesForgetWhatIsOld(t *testing.T) {
 
 func TestRecentTimesLoseNothingThatComesAtOnce(t *testing.T) {
 	const writers, each = 8, 1000
-	r := newRecentTimes()
+	r := newRecentHistogram()
 	var wg sync.WaitGroup
 	for range writers {
 		wg.Go(func() {

@@ -38,7 +38,7 @@ func (m *membership) recover(ctx context.Context) error {
 	switch {
 	case m.departed() != "":
 		return Conflict("NO_MEMBER: " + m.departed())
-	case !m.entered() || !m.opts.Clustered():
+	case !m.joined() || !m.opts.Clustered():
 		return Conflict("NO_MEMBER: this nsqlookupd does not belong to a cluster")
 	}
 	answers, successor := m.askVoters(ctx, &peerpb.StatusRequest{})
@@ -55,17 +55,17 @@ func (m *membership) recover(ctx context.Context) error {
 			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: %s has a newer log (index %d, term %d) than this member (index %d, term %d); recover from that member instead", st.Node, st.LastLogIndex, st.LastLogTerm, own.index, own.term))
 		}
 	}
-	if err := m.makeRoomAlone(); errors.Is(err, storage.ErrNoSpace) {
+	if err := m.checkRecoverySpace(); errors.Is(err, storage.ErrNoSpace) {
 		return Conflict("NO_ROOM: " + err.Error())
 	} else if err != nil {
 		return err
 	}
-	if by := m.claim.take(); by != "" {
+	if by := m.claim.acquire(); by != "" {
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to force a new cluster; if it has not done so in a minute, retry on this member")
 	}
 	self, _ := findServer(m.quorum.servers(), m.quorum.self) // peers may not know a new address
 	if _, rival := m.askVoters(ctx, &peerpb.StatusRequest{GoesAlone: string(self.Address)}); rival != "" {
-		m.claim.drop()
+		m.claim.release()
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + rival + " received a recovery request at the same time; retry on only one of the two members")
 	}
 	err := m.lineage.merge(ctx, &peerpb.Lineage{Clusters: []string{m.store.ClusterID()}, Addresses: m.knownAddresses()})
@@ -73,7 +73,7 @@ func (m *membership) recover(ctx context.Context) error {
 		err = m.store.ChangeIdentity(func(id *storage.Identity) { id.Recovering = storage.RandomID(16) })
 	}
 	if err != nil {
-		m.claim.drop()
+		m.claim.release()
 		return err
 	}
 	m.log.Warn("forcing a new single-member cluster on request: the quorum is lost", "cluster", m.store.ClusterID(), "entry", own.index)
@@ -93,11 +93,11 @@ func (m *membership) electorate(answers []*peerpb.StatusResponse) int {
 	return max(withSelf, len(answers))
 }
 
-// makeRoomAlone returns storage.ErrNoSpace unless the disk has space for the snapshot that goAlone writes,
+// checkRecoverySpace returns storage.ErrNoSpace unless the disk has space for the snapshot that forceNewCluster writes,
 // which covers the whole log. Without this check the recovery would fail during the restart, when
 // the member no longer serves requests.
-func (m *membership) makeRoomAlone() error {
-	view, size := m.reads.copy.view(), sizeSink(0)
+func (m *membership) checkRecoverySpace() error {
+	view, size := m.reads.local.view(), sizeSink(0)
 	if err := view.WriteSnapshot(&size); err != nil {
 		return fmt.Errorf("measure the registry: %w", err)
 	}
@@ -111,9 +111,9 @@ func (m *membership) makeRoomAlone() error {
 	return m.store.Dir.CheckSpace(int64(size))
 }
 
-// A claim is the exclusive right to force a new cluster. The survivor that takes it notifies the
+// A recoveryClaim is the exclusive right to force a new cluster. The survivor that takes it notifies the
 // others, which remember it while that survivor restarts and cannot respond.
-type claim struct {
+type recoveryClaim struct {
 	mu    sync.Mutex
 	taken bool      // by this member
 	by    string    // address of the last other member that announced a claim
@@ -124,8 +124,8 @@ type claim struct {
 // or is lost too.
 const claimLifetime = time.Minute
 
-// take acquires the claim and returns "", or returns the address of the member that holds it.
-func (c *claim) take() (by string) {
+// acquire acquires the claim and returns "", or returns the address of the member that holds it.
+func (c *recoveryClaim) acquire() (by string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.by != "" && time.Since(c.at) < claimLifetime {
@@ -135,14 +135,14 @@ func (c *claim) take() (by string) {
 	return ""
 }
 
-func (c *claim) drop() {
+func (c *recoveryClaim) release() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.taken = false
 }
 
-// yield grants the claim to the member at by. It returns false if this member holds the claim.
-func (c *claim) yield(by string) bool {
+// grant grants the claim to the member at by. It returns false if this member holds the claim.
+func (c *recoveryClaim) grant(by string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.taken {
@@ -151,44 +151,44 @@ func (c *claim) yield(by string) bool {
 	return !c.taken
 }
 
-// goesAlone handles a claim announced by the member at address by. It returns true if this member
+// handleRecoveryClaim handles a claim announced by the member at address by. It returns true if this member
 // holds the claim itself, and otherwise grants it. An empty or unknown address is ignored.
-func (m *membership) goesAlone(by string) bool {
+func (m *membership) handleRecoveryClaim(by string) bool {
 	known := slices.ContainsFunc(append(m.quorum.servers(), m.quorum.configured()...), func(s raft.Server) bool { return string(s.Address) == by })
-	return known && !m.claim.yield(by)
+	return known && !m.claim.grant(by)
 }
 
-// leftMembers tracks the members that still run in the cluster that this one was recovered from,
+// splitMemberSet tracks the members that still run in the cluster that this one was recovered from,
 // or that were recovered from it separately. The first kind still dial this member and identify
 // themselves in the handshake. spreadLineage finds the second kind.
-type leftMembers struct {
-	mu    sync.Mutex
-	heard map[string]time.Time // by node id
+type splitMemberSet struct {
+	mu       sync.Mutex
+	lastSeen map[string]time.Time // by node id
 }
 
 const (
-	// leftLifetime is how long a contact counts. Such a member makes contact every checkPause.
-	leftLifetime = 3 * checkPause
-	maxLeft      = 64 // more than any cluster has
+	// splitMemberTTL is how long a contact counts. Such a member makes contact every clusterCheckInterval.
+	splitMemberTTL  = 3 * clusterCheckInterval
+	maxSplitMembers = 64 // more than any cluster has
 )
 
-func (l *leftMembers) note(node string) {
+func (l *splitMemberSet) record(node string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.heard == nil {
-		l.heard = make(map[string]time.Time)
+	if l.lastSeen == nil {
+		l.lastSeen = make(map[string]time.Time)
 	}
-	if _, known := l.heard[node]; known || len(l.heard) < maxLeft {
-		l.heard[node] = time.Now()
+	if _, known := l.lastSeen[node]; known || len(l.lastSeen) < maxSplitMembers {
+		l.lastSeen[node] = time.Now()
 	}
 }
 
-// ids returns the sorted node IDs seen within leftLifetime.
-func (l *leftMembers) ids() []string {
+// ids returns the sorted node IDs seen within splitMemberTTL.
+func (l *splitMemberSet) ids() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.heard, func(_ string, at time.Time) bool { return time.Since(at) > leftLifetime })
-	return slices.Sorted(maps.Keys(l.heard))
+	maps.DeleteFunc(l.lastSeen, func(_ string, at time.Time) bool { return time.Since(at) > splitMemberTTL })
+	return slices.Sorted(maps.Keys(l.lastSeen))
 }
 
 // A logEnd is the position of the last log entry. Raft elects the member with the greater one.
@@ -229,9 +229,9 @@ func (m *membership) askVoters(ctx context.Context, req *peerpb.StatusRequest) (
 	return answers, successor
 }
 
-// goAlone converts the stored state to a new single-member cluster, if Recover has scheduled
+// forceNewCluster converts the stored state to a new single-member cluster, if Recover has scheduled
 // that. After an interruption at any point, the next start repeats it.
-func goAlone(s *storage.Store, cfg *raft.Config, address string) (err error) {
+func forceNewCluster(s *storage.Store, cfg *raft.Config, address string) (err error) {
 	if s.Identity().Recovering == "" {
 		return nil
 	}

@@ -72,7 +72,7 @@ func TestRecoverAndJoinAgain(t *testing.T) {
 		}
 		<-last.failed
 		c.kill(last.id)
-		if err := goAlone(last.store, last.raftConfig(), last.opts.address()); err == nil {
+		if err := forceNewCluster(last.store, last.raftConfig(), last.opts.address()); err == nil {
 			t.Fatal("it was not interrupted")
 		}
 		hooks(last.store).saveIdentity = save
@@ -283,12 +283,12 @@ func TestTwoClustersTellOfEachOther(t *testing.T) {
 		c.kill(one.id)
 		c.wipe(one.id)
 		one = c.start(one.id)
-		time.Sleep(leftLifetime)
+		time.Sleep(splitMemberTTL)
 		c.eventually(10*time.Second, "one is left", tell(two.id))
 		c.kill(two.id)
 		c.wipe(two.id)
 		two = c.start(two.id)
-		time.Sleep(leftLifetime)
+		time.Sleep(splitMemberTTL)
 		c.eventually(10*time.Second, "there is one cluster", func() bool { return tell()() && last.whole(3) })
 	})
 }
@@ -311,7 +311,7 @@ func TestTwoRecoveredClustersTellOfEachOther(t *testing.T) {
 		c.kill(one)
 		c.wipe(one)
 		c.start(one)
-		time.Sleep(leftLifetime)
+		time.Sleep(splitMemberTTL)
 		c.eventually(10*time.Second, "there is one cluster", func() bool { return len(left(one))+len(left(two)) == 0 && c.nodes[two].whole(2) })
 	})
 }
@@ -327,11 +327,11 @@ func TestSurvivorsAreNotRecoveredTwice(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		// Both have found nobody that goes on alone, and say so.
-		if by := two.membership.claim.take(); by != "" {
+		if by := two.membership.claim.acquire(); by != "" {
 			t.Fatalf("%s has the claim", by)
 		}
 		c.wantConflict(one, "RECOVERY_UNDER_WAY: the member at "+two.opts.address())
-		two.membership.claim.drop()
+		two.membership.claim.release()
 
 		old := two
 		c.recoverAs(one.id)

@@ -13,31 +13,31 @@ import (
 )
 
 const (
-	// lossFor is how long /cluster reports that an nsqd has lost messages.
-	lossFor = 24 * time.Hour
+	// lossRetention is how long /cluster reports that an nsqd has lost messages.
+	lossRetention = 24 * time.Hour
 	// takeoverTime is the time that a replica may need after a failover to move all messages into
 	// its own topics and replicate them.
 	takeoverTime = 10 * time.Minute
-	// mostRenewed limits the audit log entries of one kind that Renewals keeps alive. It is small
+	// maxRenewed limits the audit log entries of one kind that Renewals keeps alive. It is small
 	// compared with the audit log, so that renewed entries do not evict each other.
-	mostRenewed = 250
+	maxRenewed = 250
 )
 
-// A memory is the latest audit log entry about one nsqd, decoded as T.
-type memory[T any] struct {
+// A journalRecord is the latest audit log entry about one nsqd, decoded as T.
+type journalRecord[T any] struct {
 	note  fsm.Note
 	first uint64 // log index of the original entry, before any renewal
 	nsqd  string
 	what  T
 }
 
-// memories returns the latest audit log entry about each nsqd, among the entries whose IDs start
+// latestRecords returns the latest audit log entry about each nsqd, among the entries whose IDs start
 // with prefix, in log order. read returns the nsqd of an entry and whether the entry is still
 // relevant. An nsqd whose latest entry is not relevant is omitted.
-func memories[T any](v *fsm.View, prefix string, read func(*T) (nsqd string, matters bool)) (all []memory[T]) {
+func latestRecords[T any](v *fsm.View, prefix string, read func(*T) (nsqd string, matters bool)) (all []journalRecord[T]) {
 	last := make(map[string]uint64) // by nsqd
 	for _, n := range v.Journal() {
-		m := memory[T]{note: n, first: firstIndex(&n)}
+		m := journalRecord[T]{note: n, first: firstIndex(&n)}
 		if !strings.HasPrefix(n.ID, prefix) || json.Unmarshal(n.Text, &m.what) != nil {
 			continue
 		}
@@ -46,7 +46,7 @@ func memories[T any](v *fsm.View, prefix string, read func(*T) (nsqd string, mat
 			continue // a renewal of an entry that was already superseded
 		}
 		last[m.nsqd] = m.first
-		all = slices.DeleteFunc(all, func(other memory[T]) bool { return other.nsqd == m.nsqd })
+		all = slices.DeleteFunc(all, func(other journalRecord[T]) bool { return other.nsqd == m.nsqd })
 		if matters {
 			all = append(all, m)
 		}
@@ -63,35 +63,35 @@ func firstIndex(n *fsm.Note) uint64 {
 	return n.Index
 }
 
-func absences(v *fsm.View, now time.Time) []memory[cluster.Absence] {
-	return memories(v, cluster.AbsencePrefix, func(a *cluster.Absence) (string, bool) {
-		return a.NSQD, !a.Over && now.Sub(a.Since) < strayFor
+func absences(v *fsm.View, now time.Time) []journalRecord[cluster.Absence] {
+	return latestRecords(v, cluster.AbsencePrefix, func(a *cluster.Absence) (string, bool) {
+		return a.NSQD, !a.Over && now.Sub(a.Since) < strayRetention
 	})
 }
 
 // Absences returns the latest audit log record of each nsqd that disconnected unexpectedly within
-// strayFor before now, oldest first. Some of the nsqds may have returned.
+// strayRetention before now, oldest first. Some of the nsqds may have returned.
 func Absences(v *fsm.View, now time.Time) []cluster.Absence { return said(absences(v, now)) }
 
-// losses returns the nsqds that returned with messages missing within lossFor before now.
+// losses returns the nsqds that returned with messages missing within lossRetention before now.
 func losses(v *fsm.View, now time.Time) []cluster.Loss { return said(lossesIn(v, now)) }
 
-// takenOver returns the message failovers within strayFor before now. It omits a failover if the
+// recentFailovers returns the message failovers within strayRetention before now. It omits a failover if the
 // audit log has a later replica assignment of the same primary.
-func takenOver(v *fsm.View, now time.Time) []memory[cluster.Copy] {
-	return memories(v, cluster.CopyPrefix, func(c *cluster.Copy) (string, bool) { return c.ID, c.Taken && now.Sub(c.Since) < strayFor })
+func recentFailovers(v *fsm.View, now time.Time) []journalRecord[cluster.Copy] {
+	return latestRecords(v, cluster.CopyPrefix, func(c *cluster.Copy) (string, bool) { return c.ID, c.Taken && now.Sub(c.Since) < strayRetention })
 }
 
-// taken returns the message failovers within lossFor before now. Those whose primary has since
+// retainedFailovers returns the message failovers within lossRetention before now. Those whose primary has since
 // returned are in returned instead: the primary has a replica again, or has disconnected again
 // with newer messages.
-func taken(v *fsm.View, now time.Time) (taken, returned []cluster.Copy) {
+func retainedFailovers(v *fsm.View, now time.Time) (taken, returned []cluster.Copy) {
 	absent := Absences(v, now)
-	for _, c := range said(takenOver(v, now)) {
+	for _, c := range said(recentFailovers(v, now)) {
 		last := v.Copy(c.ID)
 		again := slices.ContainsFunc(absent, func(a cluster.Absence) bool { return a.NSQD == c.NSQD && a.Since.After(c.Since) })
 		switch {
-		case now.Sub(c.Since) >= lossFor:
+		case now.Sub(c.Since) >= lossRetention:
 		case again || last.Index > 0 && !last.Taken:
 			returned = append(returned, c)
 		default:
@@ -105,16 +105,16 @@ func taken(v *fsm.View, now time.Time) (taken, returned []cluster.Copy) {
 // within takeoverTime and has not returned.
 func HalfTaken(v *fsm.View, now time.Time) []cluster.Copy {
 	absent, back := Absences(v, now), listed(v)
-	return slices.DeleteFunc(said(takenOver(v, now)), func(c cluster.Copy) bool {
+	return slices.DeleteFunc(said(recentFailovers(v, now)), func(c cluster.Copy) bool {
 		return back[c.Keeper] || !slices.ContainsFunc(absent, func(a cluster.Absence) bool { return a.NSQD == c.Keeper && a.Since.Sub(c.Since) < takeoverTime })
 	})
 }
 
-func lossesIn(v *fsm.View, now time.Time) []memory[cluster.Loss] {
-	return memories(v, cluster.LossPrefix, func(l *cluster.Loss) (string, bool) { return l.NSQD, now.Sub(l.Since) < lossFor })
+func lossesIn(v *fsm.View, now time.Time) []journalRecord[cluster.Loss] {
+	return latestRecords(v, cluster.LossPrefix, func(l *cluster.Loss) (string, bool) { return l.NSQD, now.Sub(l.Since) < lossRetention })
 }
 
-func said[T any](memories []memory[T]) (all []T) {
+func said[T any](memories []journalRecord[T]) (all []T) {
 	for _, m := range memories {
 		all = append(all, m.what)
 	}
@@ -123,12 +123,12 @@ func said[T any](memories []memory[T]) (all []T) {
 
 // stillAbsent returns the Absences of nsqds that have not registered since. It includes strays,
 // whose disconnect was not observed because their members had failed. It omits an nsqd whose
-// completed failover has been reported for lossFor.
+// completed failover has been reported for lossRetention.
 func stillAbsent(v *fsm.View, now time.Time) []cluster.Absence {
 	absent := Absences(v, now)
 	for _, s := range v.Strays() {
 		address := Announced(s.Producer)
-		if now.Sub(s.Since) < strayFor && !slices.ContainsFunc(absent, func(a cluster.Absence) bool { return a.NSQD == address }) {
+		if now.Sub(s.Since) < strayRetention && !slices.ContainsFunc(absent, func(a cluster.Absence) bool { return a.NSQD == address }) {
 			absent = append(absent, cluster.Absence{NSQD: address, Since: s.Since.UTC()})
 		}
 	}
@@ -136,7 +136,7 @@ func stillAbsent(v *fsm.View, now time.Time) []cluster.Absence {
 		return nil
 	}
 	back, half := listed(v), HalfTaken(v, now)
-	told := slices.DeleteFunc(said(takenOver(v, now)), func(c cluster.Copy) bool { return now.Sub(c.Since) < lossFor || slices.Contains(half, c) })
+	told := slices.DeleteFunc(said(recentFailovers(v, now)), func(c cluster.Copy) bool { return now.Sub(c.Since) < lossRetention || slices.Contains(half, c) })
 	return slices.DeleteFunc(absent, func(a cluster.Absence) bool {
 		return back[a.NSQD] || slices.ContainsFunc(told, func(c cluster.Copy) bool { return c.NSQD == a.NSQD && a.Since.Before(c.Since) })
 	})
@@ -162,23 +162,23 @@ func Renewals(v *fsm.View, now time.Time) (all []*fsmpb.Mutation) {
 	if fading == 0 {
 		return nil
 	}
-	absent, taken := fadingOf(absences(v, now), fading), fadingOf(takenOver(v, now), fading)
+	absent, taken := nearEviction(absences(v, now), fading), nearEviction(recentFailovers(v, now), fading)
 	if len(absent)+len(taken) > 0 {
 		back := listed(v)
-		absent = slices.DeleteFunc(absent, func(m memory[cluster.Absence]) bool { return back[m.nsqd] })
-		taken = slices.DeleteFunc(taken, func(m memory[cluster.Copy]) bool { return back[m.what.NSQD] })
+		absent = slices.DeleteFunc(absent, func(m journalRecord[cluster.Absence]) bool { return back[m.nsqd] })
+		taken = slices.DeleteFunc(taken, func(m journalRecord[cluster.Copy]) bool { return back[m.what.NSQD] })
 	}
-	return slices.Concat(renewals(absent), renewals(taken), renewals(fadingOf(lossesIn(v, now), fading)))
+	return slices.Concat(renewals(absent), renewals(taken), renewals(nearEviction(lossesIn(v, now), fading)))
 }
 
-// fadingOf returns those of the newest mostRenewed memories that were recorded at or before
+// nearEviction returns those of the newest maxRenewed records that were recorded at or before
 // index.
-func fadingOf[T any](all []memory[T], index uint64) []memory[T] {
-	all = all[max(0, len(all)-mostRenewed):]
-	return slices.DeleteFunc(all, func(m memory[T]) bool { return m.note.Index > index })
+func nearEviction[T any](all []journalRecord[T], index uint64) []journalRecord[T] {
+	all = all[max(0, len(all)-maxRenewed):]
+	return slices.DeleteFunc(all, func(m journalRecord[T]) bool { return m.note.Index > index })
 }
 
-func renewals[T any](memories []memory[T]) (all []*fsmpb.Mutation) {
+func renewals[T any](memories []journalRecord[T]) (all []*fsmpb.Mutation) {
 	for _, m := range memories {
 		id, _, _ := strings.Cut(m.note.ID, cluster.Renewed)
 		id += cluster.Renewed + strconv.FormatUint(m.first, 10) + "/" + strconv.FormatUint(m.note.Index, 10)

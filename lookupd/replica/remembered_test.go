@@ -72,7 +72,7 @@ func TestTakenBeforeItWentAgain(t *testing.T) {
 		}
 		index++
 		r.Apply(index, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{fsm.Record(step.id, text)}})
-		if got, returned := taken(r.View(), now); len(got) != step.want || len(returned) != step.returned {
+		if got, returned := retainedFailovers(r.View(), now); len(got) != step.want || len(returned) != step.returned {
 			t.Errorf("after %s: %v, want %d; returned %v, want %d", step.id, got, step.want, returned, step.returned)
 		}
 	}

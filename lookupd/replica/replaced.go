@@ -20,15 +20,15 @@ import (
 // So the leader also compares registry hashes; see compareHash.
 
 const (
-	// oldCopy is the cause given in the error messages.
-	oldCopy = "an old copy of a data directory was restored on this member or on the others"
-	// emptyTheFew is the remedy. A majority must keep its data, or no leader could be elected.
-	emptyTheFew = storage.StartEmpty + "; however, if a majority of the members exit with this error, keep their data: stop the members that are still running, restart the majority, then start the stopped members with empty data directories"
+	// oldCopyCause is the cause given in the error messages.
+	oldCopyCause = "an old copy of a data directory was restored on this member or on the others"
+	// divergedAdvice is the remedy. A majority must keep its data, or no leader could be elected.
+	divergedAdvice = storage.StartEmptyAdvice + "; however, if a majority of the members exit with this error, keep their data: stop the members that are still running, restart the majority, then start the stopped members with empty data directories"
 )
 
-// unchecked reports whether these checks are disabled for a seeded defect, which nsqdrill must
+// divergenceChecksDisabled reports whether these checks are disabled for a seeded defect, which nsqdrill must
 // detect by its effects.
-func unchecked() bool {
+func divergenceChecksDisabled() bool {
 	return defect.Seeded && (defect.On(defect.SameInstance) || defect.On(defect.NoSync) || defect.On(defect.SkipEntries))
 }
 
@@ -41,7 +41,7 @@ type raftLog struct {
 	path    string // the data directory
 
 	snapshots raft.SnapshotStore
-	trailing  atomic.Int64 // maximum number of entries kept after a snapshot; see spare
+	trailing  atomic.Int64 // maximum number of entries kept after a snapshot; see compactionLimit
 
 	// offered is the snapshot that the leader sent last.
 	offered atomic.Pointer[raft.InstallSnapshotRequest]
@@ -54,11 +54,11 @@ func (l *raftLog) DeleteRange(first, last uint64) error {
 	if err != nil || end == 0 { // a snapshot has replaced all of it, see installed
 		return err
 	}
-	if applied := l.applied(); last >= end && first <= applied && !unchecked() {
+	if applied := l.applied(); last >= end && first <= applied && !divergenceChecksDisabled() {
 		return l.contradicted(first, applied)
 	}
 	if last < end {
-		if last, err = l.spare(first, last); err != nil || last < first {
+		if last, err = l.compactionLimit(first, last); err != nil || last < first {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func (l *raftLog) DeleteRange(first, last uint64) error {
 // contradicted reports and returns the fatal error that the cluster's log conflicts at index with
 // the entries that this member has applied.
 func (l *raftLog) contradicted(index, applied uint64) error {
-	err := fmt.Errorf("the log in %s conflicts with the cluster's log at entry %d, but this member has applied entry %d: %s; %s", l.path, index, applied, oldCopy, emptyTheFew)
+	err := fmt.Errorf("the log in %s conflicts with the cluster's log at entry %d, but this member has applied entry %d: %s; %s", l.path, index, applied, oldCopyCause, divergedAdvice)
 	l.fatal(err)
 	return err
 }
@@ -78,7 +78,7 @@ func (l *raftLog) contradicted(index, applied uint64) error {
 func (l *raftLog) offer(snapshot *raft.InstallSnapshotRequest) error {
 	l.offered.Store(snapshot)
 	applied := l.applied()
-	if snapshot.LastLogIndex > applied || unchecked() {
+	if snapshot.LastLogIndex > applied || divergenceChecksDisabled() {
 		return nil
 	}
 	var own raft.Log

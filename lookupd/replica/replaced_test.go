@@ -86,9 +86,9 @@ func oldCopies(t *testing.T, handsOn, goOn bool) {
 			c.writable(next)
 			time.Sleep(5 * time.Second)
 		}
-		c.bears = oldCopy // it says so more than once
+		c.bears = oldCopyCause // it says so more than once
 		c.start(leader.id)
-		c.gaveUp(leader, 10*time.Second, oldCopy)
+		c.gaveUp(leader, 10*time.Second, oldCopyCause)
 
 		// And then it does what it said.
 		c.kill(leader.id)

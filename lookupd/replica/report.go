@@ -17,25 +17,25 @@ import (
 // A report produces the status of this member and of the cluster.
 type report struct {
 	// Read-only.
-	quorum     *quorum
-	copy       *localCopy
-	reads      *reads
-	membership *membership
-	duties     *duties
-	upkeep     *upkeep
-	disk       *diskMonitor
-	store      *storage.Store
-	opts       *Options
-	metrics    *Metrics
-	http, tcp  string       // addresses for HTTP clients and for nsqds
-	expiry     func() int64 // see Environment
-	started    time.Time
+	quorum      *quorum
+	local       *localRegistry
+	reads       *reads
+	membership  *membership
+	duties      *duties
+	maintenance *maintenance
+	disk        *diskMonitor
+	store       *storage.Store
+	opts        *Options
+	metrics     *Metrics
+	http, tcp   string       // addresses for HTTP clients and for nsqds
+	expiry      func() int64 // see Environment
+	started     time.Time
 }
 
 // status returns this member's status. It does no disk or network I/O, because every monitoring
 // client requests it once a second.
 func (r *report) status() *peerpb.StatusResponse {
-	v := r.copy.view()
+	v := r.local.view()
 	counts := v.Counts()
 	addr, leader := r.quorum.raft.LeaderWithID()
 	st := &peerpb.StatusResponse{
@@ -48,10 +48,10 @@ func (r *report) status() *peerpb.StatusResponse {
 		Ready: r.healthy(), Role: r.quorum.raft.State().String(), Lineage: r.membership.lineage.current.Load(),
 
 		Clock: time.Now().UnixNano(), Uptime: int64(time.Since(r.started)),
-		SnapshotIndex: r.upkeep.snapshotIndex(), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),
+		SnapshotIndex: r.maintenance.snapshotIndex(), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),
 		Registrations: int64(counts.Registrations), Topics: int64(counts.Topics), Producers: int64(counts.Producers),
 	}
-	if used := r.upkeep.used.Load(); used != nil {
+	if used := r.maintenance.used.Load(); used != nil {
 		st.DataBytes, st.DiskFreeBytes = used.Data, used.Free
 	}
 	if r.expiry != nil {
@@ -63,15 +63,15 @@ func (r *report) status() *peerpb.StatusResponse {
 	return st
 }
 
-// A memberAnswer is a member's response to a status request.
-type memberAnswer struct {
+// A memberResponse is a member's response to a status request.
+type memberResponse struct {
 	*peerpb.StatusResponse               // nil if it did not respond
-	took                   time.Duration // round-trip time; 0 if unknown
+	roundTrip              time.Duration // round-trip time; 0 if unknown
 	skew                   time.Duration // its clock minus this member's
 }
 
 // askMember requests the status of s over the persistent connection.
-func (r *report) askMember(ctx context.Context, s raft.Server) (a memberAnswer) {
+func (r *report) askMember(ctx context.Context, s raft.Server) (a memberResponse) {
 	client, err := r.quorum.peers.client(s.ID, s.Address)
 	if err != nil {
 		return a
@@ -80,8 +80,8 @@ func (r *report) askMember(ctx context.Context, s raft.Server) (a memberAnswer) 
 	st, err := client.Status(ctx, &peerpb.StatusRequest{})
 	switch {
 	case err == nil:
-		a.StatusResponse, a.took = st, time.Since(asked)
-		a.skew = time.Duration(st.Clock - asked.Add(a.took/2).UnixNano())
+		a.StatusResponse, a.roundTrip = st, time.Since(asked)
+		a.skew = time.Duration(st.Clock - asked.Add(a.roundTrip/2).UnixNano())
 	case status.Code(err) == codes.Unimplemented: // an older version
 		if st, err := r.quorum.peers.askStatus(ctx, string(s.Address)); err == nil && serverID(st.Node, st.Instance) == s.ID {
 			a.StatusResponse = st

@@ -23,31 +23,31 @@ const (
 	// twice this value while they are slow.
 	memberTimeout = 500 * time.Millisecond
 
-	// strayFor is how long /cluster reports a stray or absent nsqd. After that, its messages are
+	// strayRetention is how long /cluster reports a stray or absent nsqd. After that, its messages are
 	// assumed to be no longer needed.
-	strayFor = 30 * 24 * time.Hour
+	strayRetention = 30 * 24 * time.Hour
 )
 
 // cluster implements Member.ClusterStatus.
 func (r *report) cluster(ctx context.Context) *cluster.Status {
 	_, leader := r.quorum.raft.LeaderWithID()
 	own := r.status()
-	v, now := r.copy.view(), time.Now()
+	v, now := r.local.view(), time.Now()
 	st := &cluster.Status{
 		ClusterID: r.store.ClusterID(), NodeID: r.quorum.node, Instance: r.quorum.instance,
 		Role: strings.ToLower(own.Role), Leader: nodeOf(leader), Term: own.Term, Ready: own.Ready,
 		CommitIndex: own.CommitIndex, AppliedIndex: own.AppliedIndex, LastLogIndex: own.LastLogIndex, LastLogTerm: own.LastLogTerm,
 		RegistryHash: hashText(own.Hash), Members: []*cluster.Member{}, DataPathLost: r.store.Dir.Lost(),
-		Namesakes: findNamesakes(v), Orphans: orphans(v), Strays: strays(v, now), Absent: stillAbsent(v, now), Lost: losses(v, now),
+		Namesakes: findDuplicateAddresses(v), Orphans: orphans(v), Strays: strays(v, now), Absent: stillAbsent(v, now), Lost: losses(v, now),
 	}
-	st.Taken, st.Returned = taken(v, now)
-	if lacks := r.membership.lacks.Load(); lacks != nil {
+	st.Taken, st.Returned = retainedFailovers(v, now)
+	if lacks := r.membership.joinProblem.Load(); lacks != nil {
 		st.Waits = *lacks
 	}
-	if why := r.membership.moving.Load(); why != nil {
+	if why := r.membership.relocateProblem.Load(); why != nil {
 		st.Moving = *why
 	}
-	st.LeftBehind = r.membership.left.ids()
+	st.LeftBehind = r.membership.splitMembers.ids()
 	servers := r.quorum.servers()
 	answers := r.askMembers(ctx, servers, own)
 	if by := r.membership.recoveredBy.Load(); by != nil {
@@ -88,10 +88,10 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 }
 
 // askMembers returns each server's answer in order.
-func (r *report) askMembers(ctx context.Context, servers []raft.Server, own *peerpb.StatusResponse) []memberAnswer {
+func (r *report) askMembers(ctx context.Context, servers []raft.Server, own *peerpb.StatusResponse) []memberResponse {
 	ctx, cancel := context.WithTimeout(ctx, min(max(memberTimeout, r.quorum.contactTimeout()), 2*memberTimeout))
 	defer cancel()
-	answers := make([]memberAnswer, len(servers))
+	answers := make([]memberResponse, len(servers))
 	var wg sync.WaitGroup
 	for i, s := range servers {
 		if s.ID == r.quorum.self {
@@ -104,7 +104,7 @@ func (r *report) askMembers(ctx context.Context, servers []raft.Server, own *pee
 	return answers
 }
 
-func (r *report) memberStatus(s raft.Server, st memberAnswer, leader string, commit uint64) *cluster.Member {
+func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, commit uint64) *cluster.Member {
 	m := &cluster.Member{
 		ID: nodeOf(s.ID), Instance: instanceOf(s.ID), Address: string(s.Address),
 		Role: "unreachable", Voter: s.Suffrage == raft.Voter, LastContactMS: r.contactMS(s.ID),
@@ -114,7 +114,7 @@ func (r *report) memberStatus(s raft.Server, st memberAnswer, leader string, com
 	}
 	m.HTTPAddress, m.TCPAddress, m.Version, m.Ready, m.Term = st.HttpAddress, st.TcpAddress, st.Version, st.Ready, st.Term
 	m.AppliedIndex, m.LastLogIndex, m.LastLogTerm, m.RegistryHash = st.AppliedIndex, st.LastLogIndex, st.LastLogTerm, hashText(st.Hash)
-	m.Registry = r.compared(st.StatusResponse)
+	m.Registry = r.compareHash(st.StatusResponse)
 	m.Role = strings.ToLower(st.Role)
 	if !m.Voter {
 		m.Role = "nonvoter"
@@ -127,16 +127,16 @@ func (r *report) memberStatus(s raft.Server, st memberAnswer, leader string, com
 	m.DataBytes, m.DiskFreeBytes, m.CertificateExpires = st.DataBytes, st.DiskFreeBytes, st.CertificateExpires
 	m.FsyncP99MS, m.CommitP99MS = milliseconds(time.Duration(st.FsyncP99)), milliseconds(time.Duration(st.CommitP99))
 	m.SlowWriteMS = milliseconds(time.Duration(st.SlowWrite))
-	m.RoundTripMS, m.ClockSkewMS, m.LeaderSinceMS = milliseconds(st.took), st.skew.Milliseconds(), st.LeaderSince
+	m.RoundTripMS, m.ClockSkewMS, m.LeaderSinceMS = milliseconds(st.roundTrip), st.skew.Milliseconds(), st.LeaderSince
 	m.Registrations, m.Topics, m.Producers = st.Registrations, st.Topics, st.Producers
 	return m
 }
 
-// compared compares a member's registry hash with the local hash at the same index. It returns
+// compareHash compares a member's registry hash with the local hash at the same index. It returns
 // "same", "differs", or "" if the local hash is unknown.
-func (r *report) compared(st *peerpb.StatusResponse) string {
-	own, ok := r.copy.hashes.at(st.AppliedIndex)
-	if v := r.copy.view(); v.Index() == st.AppliedIndex {
+func (r *report) compareHash(st *peerpb.StatusResponse) string {
+	own, ok := r.local.hashes.at(st.AppliedIndex)
+	if v := r.local.view(); v.Index() == st.AppliedIndex {
 		own, ok = v.Hash(), true // the history lacks the index of a restored snapshot
 	}
 	switch {
@@ -181,10 +181,10 @@ func orphans(v *fsm.View) (addresses []string) {
 }
 
 // strays returns the sorted HTTP addresses of the nsqds whose orphaned sessions expired within
-// strayFor before now.
+// strayRetention before now.
 func strays(v *fsm.View, now time.Time) (addresses []string) {
 	for _, s := range v.Strays() {
-		if now.Sub(s.Since) < strayFor {
+		if now.Sub(s.Since) < strayRetention {
 			addresses = append(addresses, Announced(s.Producer))
 		}
 	}
@@ -192,9 +192,9 @@ func strays(v *fsm.View, now time.Time) (addresses []string) {
 	return addresses
 }
 
-// findNamesakes returns the groups of nsqds that advertise the same address, sorted by
+// findDuplicateAddresses returns the groups of nsqds that advertise the same address, sorted by
 // ProducerID.
-func findNamesakes(v *fsm.View) (all []cluster.Namesakes) {
+func findDuplicateAddresses(v *fsm.View) (all []cluster.Namesakes) {
 	for p := range v.Producers() {
 		if infos := p.Namesakes(); len(infos) > 1 {
 			shared := cluster.Namesakes{Address: Announced(p.Info)}

@@ -71,11 +71,11 @@ func (r *report) stats() Stats {
 	f := r.reads.freshness()
 	st := Stats{
 		HasLeader: f.LeaderKnown, IsLeader: r.quorum.leads(),
-		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(), AppliedIndex: r.copy.view().Index(), LastLogIndex: r.quorum.raft.LastIndex(),
+		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(), AppliedIndex: r.local.view().Index(), LastLogIndex: r.quorum.raft.LastIndex(),
 		LastContact: f.LastContact, LeaderChanges: r.quorum.leaderChanges.Load(),
 		FollowerLag: make(map[string]uint64),
 	}
-	if used := r.upkeep.used.Load(); used != nil {
+	if used := r.maintenance.used.Load(); used != nil {
 		st.DataBytes, st.DiskFreeBytes = used.Data, used.Free
 	}
 	for _, s := range r.quorum.servers() {
@@ -91,7 +91,7 @@ func (r *report) stats() Stats {
 	case st.IsLeader:
 		live = r.quorum.liveVoters()
 	case f.LeaderKnown:
-		live = int(r.duties.toldLive.Load())
+		live = int(r.duties.liveVoters.Load())
 	}
 	st.FailureTolerance = max(-1, live-(st.Voters/2+1))
 	return st

@@ -52,7 +52,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		c.must(n.do(t.Context(), fsm.CreateTopic("orders")))
-		n.upkeep.snapshotting.Store(true)
+		n.maintenance.snapshotting.Store(true)
 		if _, err := n.Snapshot(t.Context()); !errors.Is(err, ErrSnapshotting) {
 			t.Errorf("during another: %v", err)
 		}
@@ -109,7 +109,7 @@ func TestClusterTellsOfDiskAndFsync(t *testing.T) {
 	if _, err := n.Snapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	n.upkeep.measureDisk()
+	n.maintenance.measureDisk()
 	members := n.ClusterStatus(t.Context()).Members
 	if len(members) != 1 {
 		t.Fatalf("members %+v", members)
@@ -124,7 +124,7 @@ func TestClusterTellsOfDiskAndFsync(t *testing.T) {
 	if err := os.Rename(folder, folder+"-away"); err != nil {
 		t.Fatal(err)
 	}
-	n.upkeep.measureDisk()
+	n.maintenance.measureDisk()
 	if !lost() {
 		t.Error("a data path that was moved away is not said to be lost")
 	}

@@ -38,7 +38,7 @@ func (s *peerService) Propose(ctx context.Context, req *peerpb.ProposeRequest) (
 }
 
 func (s *peerService) ReadIndex(ctx context.Context, _ *peerpb.ReadIndexRequest) (*peerpb.ReadIndexResponse, error) {
-	index, err := s.reads.confirmed(ctx)
+	index, err := s.reads.sharedConfirm(ctx)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -46,12 +46,12 @@ func (s *peerService) ReadIndex(ctx context.Context, _ *peerpb.ReadIndexRequest)
 }
 
 func (s *peerService) Renew(ctx context.Context, req *peerpb.RenewRequest) (*peerpb.RenewResponse, error) {
-	resp, err := s.duties.renewed(ctx, req)
+	resp, err := s.duties.handleRenewal(ctx, req)
 	return resp, toStatus(err)
 }
 
 func (s *peerService) Transfer(ctx context.Context, req *peerpb.TransferRequest) (*peerpb.TransferResponse, error) {
-	if err := s.succession.transferAsked(ctx, req.Node); err != nil {
+	if err := s.succession.transferOnLeader(ctx, req.Node); err != nil {
 		return nil, toStatus(err)
 	}
 	return &peerpb.TransferResponse{}, nil
@@ -92,14 +92,14 @@ type introductionService struct {
 func (s *introductionService) Status(ctx context.Context, req *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
 	s.membership.receiveLineage(ctx, req)
 	st := s.report.status()
-	if s.membership.goesAlone(req.GoesAlone) {
+	if s.membership.handleRecoveryClaim(req.GoesAlone) {
 		st.Former = st.Cluster // report the recovery that is about to happen
 	}
 	return st, nil
 }
 
 func (s *introductionService) Form(_ context.Context, req *peerpb.FormRequest) (*peerpb.FormResponse, error) {
-	if err := s.membership.acceptForm(req); err != nil {
+	if err := s.membership.acceptBootstrap(req); err != nil {
 		return nil, toStatus(err)
 	}
 	return &peerpb.FormResponse{}, nil
@@ -130,7 +130,7 @@ func (s *introductionService) Invite(ctx context.Context, req *peerpb.InviteRequ
 }
 
 func (s *introductionService) Belongs(ctx context.Context, req *peerpb.BelongsRequest) (*peerpb.BelongsResponse, error) {
-	out, err := s.membership.belongs(ctx, req.Cluster, raft.ServerID(req.Server))
+	out, err := s.membership.checkMembership(ctx, req.Cluster, raft.ServerID(req.Server))
 	if err != nil {
 		return nil, toStatus(err)
 	}

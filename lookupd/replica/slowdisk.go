@@ -35,7 +35,7 @@ func (d *diskMonitor) slowWrite() time.Duration {
 
 func (d *diskMonitor) run(ctx context.Context) {
 	var lastSlow time.Time // zero while the disk is logged as healthy
-	for ; ctx.Err() == nil; sleep(ctx, houseTick) {
+	for ; ctx.Err() == nil; sleep(ctx, maintenanceInterval) {
 		d.probe()
 		switch write := d.slowWrite(); {
 		case write > 0:

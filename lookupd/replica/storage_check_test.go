@@ -82,7 +82,7 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 				n.Close()
 				t.Fatal("the node has started")
 			}
-			if !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), storage.StartEmpty) {
+			if !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), storage.StartEmptyAdvice) {
 				t.Errorf("%v\nwant %q in it, and what to do", err, tt.want)
 			}
 		})

@@ -19,50 +19,50 @@ import (
 // process has died (succession_fastpath.go).
 type succession struct {
 	// Read-only.
-	quorum   *quorum
-	opts     *Options
-	handTo   func(raft.ServerID, raft.ServerAddress) raft.Future // Raft's transfer of leadership
-	asked    *unanswered
-	campaign func(context.Context) error // starts an election without a pre-vote
-	lost     <-chan string               // server IDs of closed connections
-	dial     dialer
-	status   func(ctx context.Context, addr string) (*peerpb.StatusResponse, error) // queries the member at addr
-	took     func() (least, most time.Duration)                                     // recent write latency of the local log
-	log      hclog.Logger
+	quorum       *quorum
+	opts         *Options
+	transferTo   func(raft.ServerID, raft.ServerAddress) raft.Future // Raft's transfer of leadership
+	inflight     *inflightRequests
+	campaign     func(context.Context) error // starts an election without a pre-vote
+	lost         <-chan string               // server IDs of closed connections
+	dial         dialer
+	status       func(ctx context.Context, addr string) (*peerpb.StatusResponse, error) // queries the member at addr
+	writeLatency func() (least, most time.Duration)                                     // recent write latency of the local log
+	log          hclog.Logger
 
-	yielded time.Time // time of the last attempt by yield; owned by duties.lead
+	yielded time.Time // time of the last attempt by yieldIfSlow; owned by duties.lead
 
-	mu     sync.Mutex
-	theirs map[string]time.Duration // log write latency by node ID, as reported in this term
+	mu            sync.Mutex
+	peerLatencies map[string]time.Duration // log write latency by node ID, as reported in this term
 }
 
 // transfer implements Member.Transfer.
 func (s *succession) transfer(ctx context.Context, to string) error {
 	return s.quorum.atLeader(ctx,
-		func(ctx context.Context) error { return s.transferAsked(ctx, to) },
+		func(ctx context.Context) error { return s.transferOnLeader(ctx, to) },
 		func(ctx context.Context, leader peerpb.PeerClient) error {
 			_, err := leader.Transfer(ctx, &peerpb.TransferRequest{Node: to})
 			return err
 		})
 }
 
-// transferAsked performs transfer on the leader.
-func (s *succession) transferAsked(ctx context.Context, to string) error {
+// transferOnLeader performs transfer on the leader.
+func (s *succession) transferOnLeader(ctx context.Context, to string) error {
 	if to == s.quorum.node && s.quorum.leads() {
 		return nil
 	}
-	next, err := s.transferAway(ctx, to)
+	next, err := s.transferAndWait(ctx, to)
 	if err == nil && to != "" && nodeOf(next.ID) != to {
 		return Conflict(fmt.Sprintf("OVERTAKEN: %s became the leader because %s took too long", nodeOf(next.ID), to))
 	}
 	return err
 }
 
-// transferAway calls transferLocally, waits until another member is the leader, and returns that
+// transferAndWait calls transferLocally, waits until another member is the leader, and returns that
 // member. Raft abandons a transfer after one election timeout, but a target with a busy disk may
 // need longer to save its vote and still win. The transfer is repeated only after this member is
 // re-elected, because two transfers in one term can leave Raft stuck (see transferWatch).
-func (s *succession) transferAway(ctx context.Context, to string) (next raft.Server, err error) {
+func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.Server, err error) {
 	for asked := uint64(0); ; {
 		_, changed := s.quorum.knownLeader()
 		next.Address, next.ID = s.quorum.raft.LeaderWithID()
@@ -103,19 +103,19 @@ func (s *succession) transferLocally(ctx context.Context, to string) error {
 		if target, ok = s.quorum.voter(to); !ok {
 			return fmt.Errorf("%w: %s is not a voter in this cluster", ErrRejected, to)
 		}
-		if _, ok = s.quorum.answers(target); !ok && s.quorum.leads() {
+		if _, ok = s.quorum.responding(target); !ok && s.quorum.leads() {
 			return Conflict("NO_SUCCESSOR: " + to + " does not respond")
 		}
 	}
 	if !ok && s.quorum.leads() {
 		return Conflict("NO_SUCCESSOR: no other voter is reachable to take over leadership")
 	}
-	if !s.asked.begin() {
+	if !s.inflight.begin() {
 		return fmt.Errorf("%w: this member is shutting down", ErrNotLeader)
 	}
 	// Raft never resolves a transfer that it had not started before its shutdown, so Close must
 	// wait for this one as it does for entries.
-	err := await(ctx, endingFuture{s.handTo(target.ID, target.Address), s.asked.pending.Done})
+	err := await(ctx, callbackFuture{s.transferTo(target.ID, target.Address), s.inflight.pending.Done})
 	if errors.Is(err, raft.ErrNotLeader) {
 		return ErrNotLeader
 	}
@@ -129,16 +129,16 @@ func (s *succession) successor() (best raft.Server, ok bool) {
 		if other.Suffrage != raft.Voter || other.ID == s.quorum.self {
 			continue
 		}
-		if last, answers := s.quorum.answers(other); answers && (!ok || last > most) {
+		if last, answers := s.quorum.responding(other); answers && (!ok || last > most) {
 			best, most, ok = other, last, true
 		}
 	}
 	return best, ok
 }
 
-// handOver marks this member as stopping, and transfers leadership if it is the leader. It tries
+// transferAtShutdown marks this member as stopping, and transfers leadership if it is the leader. It tries
 // up to three times, because concurrent writes can make a transfer fail.
-func (s *succession) handOver(ctx context.Context) {
+func (s *succession) transferAtShutdown(ctx context.Context) {
 	s.quorum.stopping.Store(true)
 	for try := 0; try < 3 && ctx.Err() == nil && s.quorum.leads() && len(s.quorum.voterIDs()) > 1; try++ {
 		if err := s.transferLocally(ctx, ""); err != nil {

@@ -53,12 +53,12 @@ func (s *succession) following() (l leadership, ok bool) {
 	return l, ok
 }
 
-// succeed starts an election when the leader's process has died, at most once per leader and
+// watchLeaderCrash starts an election when the leader's process has died, at most once per leader and
 // term. It runs until ctx is done.
 //
 // The server ID of a closed connection is only what the peer claimed in the handshake. A false
 // claim costs a few dials, because only refused connections trigger the election.
-func (s *succession) succeed(ctx context.Context) {
+func (s *succession) watchLeaderCrash(ctx context.Context) {
 	var stoodAgainst leadership
 	for {
 		select {

@@ -29,7 +29,7 @@ func (s *succession) holdBack(term uint64) {
 	}
 	pause := s.holdBackPause()
 	// Twice the pause, since a link that loses packets can be silent for longer than it.
-	if s.heardSince(now.Add(-2*pause), voters) <= len(voters)/2 {
+	if s.respondedSince(now.Add(-2*pause), voters) <= len(voters)/2 {
 		return
 	}
 	s.quorum.transport.HoldBack(pause)
@@ -44,9 +44,9 @@ func (s *succession) holdBackPause() time.Duration {
 	return 3*s.opts.HeartbeatTimeout + 2*s.opts.ElectionTimeout
 }
 
-// heardSince returns the number of other voters that have responded to this member's
+// respondedSince returns the number of other voters that have responded to this member's
 // AppendEntries at or after since.
-func (s *succession) heardSince(since time.Time, voters []raft.ServerID) (heard int) {
+func (s *succession) respondedSince(since time.Time, voters []raft.ServerID) (heard int) {
 	for _, id := range voters {
 		if c, ok := s.quorum.transport.Contact(id); id != s.quorum.self && ok && !c.At.Before(since) {
 			heard++

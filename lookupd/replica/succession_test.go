@@ -15,7 +15,7 @@ import (
 // succession returns that of n1.
 func (f *fakeRaft) succession() *succession {
 	opts := &Options{HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond, LeaderLeaseTimeout: 200 * time.Millisecond}
-	return &succession{quorum: f.quorum(), opts: opts, handTo: f.handTo, asked: new(unanswered), log: hclog.NewNullLogger()}
+	return &succession{quorum: f.quorum(), opts: opts, transferTo: f.handTo, inflight: new(inflightRequests), log: hclog.NewNullLogger()}
 }
 
 func TestLeadershipGoesToTheMostAdvancedVoterThatAnswers(t *testing.T) {
@@ -75,21 +75,21 @@ func TestLeaderWithASlowDiskYieldsToAFastOne(t *testing.T) {
 		own, n2, n3 time.Duration
 		want        string
 	}{
-		{"its disk is well", slowLog / 2, time.Millisecond, time.Millisecond, ""},
-		{"the others are as slow", slowLog, slowLog, slowLog / 2, ""},
-		{"one is faster", slowLog, slowLog, slowLog / 10, "n3/c leads"},
-		{"both are", slowLog, slowLog / 20, slowLog / 10, "n2/b leads"},
-		{"nobody has said", slowLog, 0, 0, ""},
+		{"its disk is well", slowWriteLimit / 2, time.Millisecond, time.Millisecond, ""},
+		{"the others are as slow", slowWriteLimit, slowWriteLimit, slowWriteLimit / 2, ""},
+		{"one is faster", slowWriteLimit, slowWriteLimit, slowWriteLimit / 10, "n3/c leads"},
+		{"both are", slowWriteLimit, slowWriteLimit / 20, slowWriteLimit / 10, "n2/b leads"},
+		{"nobody has said", slowWriteLimit, 0, 0, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeRaft()
 			s := f.succession()
-			s.took = func() (least, most time.Duration) { return tt.own, tt.own }
+			s.writeLatency = func() (least, most time.Duration) { return tt.own, tt.own }
 			s.beginTerm()
-			s.noteLogWrite("n2", tt.n2)
-			s.noteLogWrite("n3", tt.n3)
-			s.yield(t.Context())
-			s.yield(t.Context()) // too soon
+			s.recordWriteLatency("n2", tt.n2)
+			s.recordWriteLatency("n3", tt.n3)
+			s.yieldIfSlow(t.Context())
+			s.yieldIfSlow(t.Context()) // too soon
 			if got := append(f.changes, "")[0]; got != tt.want || len(f.changes) > 1 {
 				t.Errorf("%s: got %q, want %q once", tt.name, f.changes, tt.want)
 			}

@@ -8,31 +8,31 @@ import (
 )
 
 const (
-	// slowLog is the highest acceptable write latency of the leader's log. A command waits for
+	// slowWriteLimit is the highest acceptable write latency of the leader's log. A command waits for
 	// the batch in flight and then for its own, and each batch waits for the write in progress
 	// and then for its own. These four writes must fit within RegisterTimeout.
-	slowLog = 150 * time.Millisecond
+	slowWriteLimit = 150 * time.Millisecond
 	// yieldTick is the interval at which the leader checks its write latency.
 	yieldTick = 50 * time.Millisecond
-	// fasterLog is the factor by which another member's log must be faster. If all disks are
+	// fasterWriteFactor is the factor by which another member's log must be faster. If all disks are
 	// slow, leadership does not move.
-	fasterLog = 3
+	fasterWriteFactor = 3
 	// yieldPause is the minimum time between two transfer attempts of one member. It can be
 	// short, because leadership returns only from an even slower disk.
 	yieldPause = 10 * time.Second
 )
 
-// yield transfers leadership if the local disk is slow and another voter's is much faster. A
+// yieldIfSlow transfers leadership if the local disk is slow and another voter's is much faster. A
 // commit needs only the fastest quorum, but Raft's leader writes each entry before it sends it,
-// so its disk delays every commit. yield compares the local minimum with the other member's
+// so its disk delays every commit. yieldIfSlow compares the local minimum with the other member's
 // maximum. If all disks have just become slow, the others have not reported that yet.
-func (s *succession) yield(ctx context.Context) {
-	took, _ := s.took()
-	if took < slowLog || !s.yielded.IsZero() && time.Since(s.yielded) < yieldPause {
+func (s *succession) yieldIfSlow(ctx context.Context) {
+	took, _ := s.writeLatency()
+	if took < slowWriteLimit || !s.yielded.IsZero() && time.Since(s.yielded) < yieldPause {
 		return
 	}
 	to, theirs, ok := s.fastest()
-	if !ok || theirs*fasterLog > took {
+	if !ok || theirs*fasterWriteFactor > took {
 		return
 	}
 	s.log.Warn("this member's disk is slow; transferring leadership to a member with a faster disk", "write", took.Round(time.Millisecond),
@@ -51,11 +51,11 @@ func (s *succession) fastest() (best raft.Server, took time.Duration, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, other := range s.quorum.servers() {
-		theirs := s.theirs[nodeOf(other.ID)]
+		theirs := s.peerLatencies[nodeOf(other.ID)]
 		if other.Suffrage != raft.Voter || other.ID == s.quorum.self || theirs == 0 || ok && theirs >= took {
 			continue
 		}
-		if _, answers := s.quorum.answers(other); answers {
+		if _, answers := s.quorum.responding(other); answers {
 			best, took, ok = other, theirs, true
 		}
 	}
@@ -66,12 +66,12 @@ func (s *succession) fastest() (best raft.Server, took time.Duration, ok bool) {
 func (s *succession) beginTerm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.theirs = make(map[string]time.Duration)
+	s.peerLatencies = make(map[string]time.Duration)
 }
 
-// noteLogWrite records another member's recent log write latency.
-func (s *succession) noteLogWrite(node string, took time.Duration) {
+// recordWriteLatency records another member's recent log write latency.
+func (s *succession) recordWriteLatency(node string, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.theirs[node] = took
+	s.peerLatencies[node] = took
 }

@@ -41,7 +41,7 @@ func (t *tuner) run(ctx context.Context) {
 
 func (t *tuner) tune() error {
 	heartbeat, election := t.needed()
-	t.quorum.needed.Store(int64(election))
+	t.quorum.neededTimeout.Store(int64(election))
 	state := t.raft.State()
 	if state == raft.Leader {
 		// A leader derives its heartbeat interval from this timeout, and the interval must

@@ -23,9 +23,9 @@ func newTombstoneTimes(lifetime time.Duration, now time.Time) *tombstoneTimes {
 	return &tombstoneTimes{lifetime: lifetime, applied: make(map[int64]time.Time), restored: now}
 }
 
-// note records that the tombstones with timestamp at were just applied. It drops records older
+// record records that the tombstones with timestamp at were just applied. It drops records older
 // than twice the lifetime.
-func (t *tombstoneTimes) note(at int64) {
+func (t *tombstoneTimes) record(at int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()

@@ -11,10 +11,10 @@ const (
 	trailingBytes = 1 << 20
 )
 
-// spare returns the highest index from first to last that compaction may delete, or first-1 for
+// compactionLimit returns the highest index from first to last that compaction may delete, or first-1 for
 // none. It keeps the newest entries up to the size of the newest snapshot. A member that lags
 // further catches up faster from the snapshot.
-func (l *raftLog) spare(first, last uint64) (uint64, error) {
+func (l *raftLog) compactionLimit(first, last uint64) (uint64, error) {
 	left := int64(trailingBytes)
 	snapshots, err := l.snapshots.List()
 	if err != nil {

@@ -20,14 +20,14 @@ const moveSet = 5
 // snapshotTimeout limits how long Member.Snapshot waits.
 const snapshotTimeout = 10 * time.Second
 
-// upkeep maintains the data directory: it syncs the commit mark, triggers snapshots and measures
+// maintenance maintains the data directory: it syncs the commit mark, triggers snapshots and measures
 // disk usage.
-type upkeep struct {
+type maintenance struct {
 	// Read-only.
-	raft  *raft.Raft
-	store *storage.Store
-	log   hclog.Logger
-	known func() uint32 // the newest command set that all members support
+	raft       *raft.Raft
+	store      *storage.Store
+	log        hclog.Logger
+	commandSet func() uint32 // the newest command set that all members support
 
 	replayed int64 // log bytes replayed at startup and not yet in a snapshot; owned by the caller of tick
 
@@ -36,12 +36,12 @@ type upkeep struct {
 }
 
 // tick performs the periodic maintenance. It is called once a second.
-func (u *upkeep) tick() {
+func (u *maintenance) tick() {
 	if err := u.store.Mark.Sync(); err != nil {
 		u.log.Error("cannot sync the commit mark to disk", "err", err)
 	}
 	u.measureDisk()
-	if u.known() >= moveSet {
+	if u.commandSet() >= moveSet {
 		if err := u.store.AllowMigration(); err != nil {
 			u.log.Error("cannot record on disk that all members are upgraded", "err", err)
 		}
@@ -59,13 +59,13 @@ func (u *upkeep) tick() {
 var ErrSnapshotting = errors.New("a snapshot is being written")
 
 // snapshot implements Member.Snapshot.
-func (u *upkeep) snapshot(ctx context.Context) (uint64, error) {
+func (u *maintenance) snapshot(ctx context.Context) (uint64, error) {
 	if !u.snapshotting.CompareAndSwap(false, true) {
 		return 0, ErrSnapshotting
 	}
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
-	err := await(ctx, endingFuture{u.raft.Snapshot(), func() { u.snapshotting.Store(false) }})
+	err := await(ctx, callbackFuture{u.raft.Snapshot(), func() { u.snapshotting.Store(false) }})
 	switch {
 	case ctx.Err() != nil:
 		return 0, fmt.Errorf("%w: %w", ErrUnknown, ctx.Err())
@@ -76,7 +76,7 @@ func (u *upkeep) snapshot(ctx context.Context) (uint64, error) {
 }
 
 // snapshotIndex returns the index of the newest snapshot, 0 if there is none.
-func (u *upkeep) snapshotIndex() uint64 {
+func (u *maintenance) snapshotIndex() uint64 {
 	index, err := strconv.ParseUint(u.raft.Stats()["last_snapshot_index"], 10, 64)
 	if err != nil {
 		panic("cannot parse last_snapshot_index in the raft statistics: " + err.Error())
@@ -85,7 +85,7 @@ func (u *upkeep) snapshotIndex() uint64 {
 }
 
 // measureDisk updates u.used. It can block on a stalled disk.
-func (u *upkeep) measureDisk() {
+func (u *maintenance) measureDisk() {
 	used, err := u.store.Dir.Usage()
 	if err != nil {
 		u.log.Debug("cannot measure the size of the data directory", "err", err)

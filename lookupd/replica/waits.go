@@ -8,125 +8,125 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// waits tracks the elapsed grace period of each orphaned life. The leader counts the time and
+// graceTimers tracks the elapsed grace period of each orphaned life. The leader counts the time and
 // sends it with every renewal response, so that the next leader can continue. Otherwise a cluster
 // that changes leaders more than once per grace period would list dead nsqds forever.
 //
 // Only time measured on a leader's monotonic clock counts. Time without a leader does not,
 // because no registration can be committed then. If no running member has the elapsed time, the
 // grace period restarts.
-type waits struct {
-	mu      sync.Mutex
-	of      map[life]wait
-	counted time.Time // the time up to which of is counted; zero on a follower
+type graceTimers struct {
+	mu            sync.Mutex
+	byIncarnation map[incarnation]graceTimer
+	counted       time.Time // the time up to which of is counted; zero on a follower
 }
 
-// A wait is the elapsed grace period since one orphaning. A life that is reclaimed and orphaned
+// A graceTimer is the elapsed grace period since one orphaning. A life that is reclaimed and orphaned
 // again gets a full grace period.
-type wait struct {
+type graceTimer struct {
 	orphaning uint64        // log index of the orphaning
-	waited    time.Duration // measured by the leaders' clocks
+	elapsed   time.Duration // measured by the leaders' clocks
 }
 
-// count starts counting at now. The time since the last pass is discarded.
-func (w *waits) count(now time.Time) {
+// start starts counting at now. The time since the last pass is discarded.
+func (w *graceTimers) start(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.counted = now
 }
 
 // stop stops counting.
-func (w *waits) stop() { w.count(time.Time{}) }
+func (w *graceTimers) stop() { w.start(time.Time{}) }
 
-// pass adds the time since count or the previous pass to every wait.
-func (w *waits) pass(now time.Time) {
+// advance adds the time since count or the previous pass to every wait.
+func (w *graceTimers) advance(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	passed := w.uncountedLocked(now)
-	for l, known := range w.of {
-		known.waited += passed
-		w.of[l] = known
+	for l, known := range w.byIncarnation {
+		known.elapsed += passed
+		w.byIncarnation[l] = known
 	}
 	w.counted = now
 }
 
 // uncountedLocked returns the time since the last count or pass, capped at lateTick. A longer gap
 // means that the leader was stalled, and nsqds could not register during it.
-func (w *waits) uncountedLocked(now time.Time) time.Duration {
+func (w *graceTimers) uncountedLocked(now time.Time) time.Duration {
 	if w.counted.IsZero() {
 		return 0
 	}
 	return max(0, min(now.Sub(w.counted), lateTick))
 }
 
-// waited returns the elapsed grace period of the orphaned life l. The result is at least silent,
+// elapsed returns the elapsed grace period of the orphaned life l. The result is at least silent,
 // the time since l's last renewal.
-func (w *waits) waited(l fsm.Life, silent time.Duration) time.Duration {
+func (w *graceTimers) elapsed(l fsm.Life, silent time.Duration) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	id := life{l.Node, l.Epoch}
-	known, ok := w.of[id]
+	id := incarnation{l.Node, l.Epoch}
+	known, ok := w.byIncarnation[id]
 	if !ok || known.orphaning != l.OrphanedAt {
-		known = wait{orphaning: l.OrphanedAt}
+		known = graceTimer{orphaning: l.OrphanedAt}
 	}
-	known.waited = max(known.waited, silent)
+	known.elapsed = max(known.elapsed, silent)
 	w.putLocked(id, known)
-	return known.waited
+	return known.elapsed
 }
 
-func (w *waits) putLocked(l life, known wait) {
-	if w.of == nil {
-		w.of = make(map[life]wait)
+func (w *graceTimers) putLocked(l incarnation, known graceTimer) {
+	if w.byIncarnation == nil {
+		w.byIncarnation = make(map[incarnation]graceTimer)
 	}
-	w.of[l] = known
+	w.byIncarnation[l] = known
 }
 
-// keep drops the waits of all lives that are not in waiting.
-func (w *waits) keep(waiting map[life]bool) {
+// retain drops the waits of all lives that are not in waiting.
+func (w *graceTimers) retain(waiting map[incarnation]bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for l := range w.of {
+	for l := range w.byIncarnation {
 		if !waiting[l] {
-			delete(w.of, l)
+			delete(w.byIncarnation, l)
 		}
 	}
 }
 
-// hear merges the waits reported by another member. For the same orphaning the longer time wins,
+// merge merges the waits reported by another member. For the same orphaning the longer time wins,
 // and otherwise the later orphaning wins.
-func (w *waits) hear(told []*peerpb.Wait, now time.Time) {
+func (w *graceTimers) merge(told []*peerpb.Wait, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.hearLocked(told, now)
+	w.mergeLocked(told, now)
 }
 
-func (w *waits) hearLocked(told []*peerpb.Wait, now time.Time) {
+func (w *graceTimers) mergeLocked(told []*peerpb.Wait, now time.Time) {
 	passed := w.uncountedLocked(now) // the next pass adds this, and the report may be this leader's own value
 	for _, t := range told {
-		id, heard := life{t.Node, t.Epoch}, wait{t.OrphanedAt, time.Duration(t.Waited) - passed}
-		known, ok := w.of[id]
-		if !ok || known.orphaning < heard.orphaning || known.orphaning == heard.orphaning && known.waited < heard.waited {
+		id, heard := incarnation{t.Node, t.Epoch}, graceTimer{t.OrphanedAt, time.Duration(t.Waited) - passed}
+		known, ok := w.byIncarnation[id]
+		if !ok || known.orphaning < heard.orphaning || known.orphaning == heard.orphaning && known.elapsed < heard.elapsed {
 			w.putLocked(id, heard)
 		}
 	}
 }
 
 // replace replaces all waits with the leader's, which already include this member's report.
-func (w *waits) replace(told []*peerpb.Wait, now time.Time) {
+func (w *graceTimers) replace(told []*peerpb.Wait, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.of = nil
-	w.hearLocked(told, now)
+	w.byIncarnation = nil
+	w.mergeLocked(told, now)
 }
 
-// tell returns all waits as of now.
-func (w *waits) tell(now time.Time) []*peerpb.Wait {
+// snapshot returns all waits as of now.
+func (w *graceTimers) snapshot(now time.Time) []*peerpb.Wait {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	passed := w.uncountedLocked(now)
 	var all []*peerpb.Wait
-	for l, known := range w.of {
-		all = append(all, &peerpb.Wait{Node: l.node, Epoch: l.epoch, OrphanedAt: known.orphaning, Waited: int64(known.waited + passed)})
+	for l, known := range w.byIncarnation {
+		all = append(all, &peerpb.Wait{Node: l.node, Epoch: l.epoch, OrphanedAt: known.orphaning, Waited: int64(known.elapsed + passed)})
 	}
 	return all
 }

@@ -143,39 +143,39 @@ func TestNodeThatOnlyTheNextLeaderHearsIsReclaimed(t *testing.T) {
 
 func TestWaitsOfTheSameOrphaningOnlyGrow(t *testing.T) {
 	orphan := func(at uint64) fsm.Life { return fsm.Life{Node: "n3", Epoch: 1, Orphaned: true, OrphanedAt: at} }
-	var leader, follower waits
+	var leader, follower graceTimers
 	now := time.Now()
-	leader.count(now)
-	leader.waited(orphan(10), 3*time.Second)
+	leader.start(now)
+	leader.elapsed(orphan(10), 3*time.Second)
 	now = now.Add(500 * time.Millisecond)
-	leader.pass(now)
+	leader.advance(now)
 	now = now.Add(300 * time.Millisecond)
-	follower.replace(leader.tell(now), now)
-	if got, want := follower.waited(orphan(10), 0), 3800*time.Millisecond; got != want {
+	follower.replace(leader.snapshot(now), now)
+	if got, want := follower.elapsed(orphan(10), 0), 3800*time.Millisecond; got != want {
 		t.Errorf("the next leader goes on from %v, want %v", got, want)
 	}
-	leader.hear(follower.tell(now), now)
+	leader.merge(follower.snapshot(now), now)
 	now = now.Add(200 * time.Millisecond)
-	leader.pass(now)
-	if got, want := leader.waited(orphan(10), 0), 4*time.Second; got != want {
+	leader.advance(now)
+	if got, want := leader.elapsed(orphan(10), 0), 4*time.Second; got != want {
 		t.Errorf("a leader that hears its own word goes on from %v, want %v", got, want)
 	}
-	var forgetful waits // a node that has just started
-	forgetful.waited(orphan(10), time.Second)
-	forgetful.hear(follower.tell(now), now)
-	if got, want := forgetful.waited(orphan(10), 0), 3800*time.Millisecond; got != want {
+	var forgetful graceTimers // a node that has just started
+	forgetful.elapsed(orphan(10), time.Second)
+	forgetful.merge(follower.snapshot(now), now)
+	if got, want := forgetful.elapsed(orphan(10), 0), 3800*time.Millisecond; got != want {
 		t.Errorf("a leader that has just started is told %v, want %v", got, want)
 	}
-	if got, want := forgetful.waited(orphan(20), time.Second), time.Second; got != want {
+	if got, want := forgetful.elapsed(orphan(20), time.Second), time.Second; got != want {
 		t.Errorf("orphaned again: %v, want %v", got, want)
 	}
-	forgetful.hear(follower.tell(now), now)
-	if got, want := forgetful.waited(orphan(20), 0), time.Second; got != want {
+	forgetful.merge(follower.snapshot(now), now)
+	if got, want := forgetful.elapsed(orphan(20), 0), time.Second; got != want {
 		t.Errorf("who remembers an earlier orphaning changes that to %v, want %v", got, want)
 	}
-	leader.count(now.Add(time.Minute)) // it was stopped for so long
-	leader.pass(now.Add(time.Minute + time.Second))
-	if got, want := leader.waited(orphan(10), 0), 5*time.Second; got != want {
+	leader.start(now.Add(time.Minute)) // it was stopped for so long
+	leader.advance(now.Add(time.Minute + time.Second))
+	if got, want := leader.elapsed(orphan(10), 0), 5*time.Second; got != want {
 		t.Errorf("after a minute that nobody counted: %v, want %v", got, want)
 	}
 }

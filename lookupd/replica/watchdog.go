@@ -39,8 +39,8 @@ func (w *transferWatch) allow(election time.Duration) {
 	w.limit = max(w.limit, 3*election+2*time.Second)
 }
 
-// note records the result of one raft.Apply in term, and reports whether the transfer is stuck.
-func (w *transferWatch) note(err error, term uint64, now time.Time) (stuck bool) {
+// record records the result of one raft.Apply in term, and reports whether the transfer is stuck.
+func (w *transferWatch) record(err error, term uint64, now time.Time) (stuck bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {

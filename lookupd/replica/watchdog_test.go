@@ -110,7 +110,7 @@ func TestTransferWatch(t *testing.T) {
 			got := false
 			for _, o := range tt.outcomes {
 				now = now.Add(o.after)
-				got = w.note(o.err, o.term, now)
+				got = w.record(o.err, o.term, now)
 			}
 			if got != tt.want {
 				t.Errorf("stuck: %t, want %t", got, tt.want)

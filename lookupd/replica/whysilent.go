@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// whySilent explains to the operator why a request to a prospective peer failed. The text is
+// explainUnreachable explains to the operator why a request to a prospective peer failed. The text is
 // stable for each cause, so that callers can suppress repetitions.
-func whySilent(err error) string {
+func explainUnreachable(err error) string {
 	var dns *net.DNSError
 	var untrusted *tls.CertificateVerificationError
 	var expired x509.CertificateInvalidError
@@ -31,7 +31,7 @@ func whySilent(err error) string {
 		return "it rejected this member's certificate (see its log for the reason): " + network.Err.Error()
 	case errors.As(err, &network) && network.Op == "dial":
 		return "cannot connect: " + network.Err.Error()
-	case errors.As(err, new(*greetingError)):
+	case errors.As(err, new(*handshakeError)):
 		return "the Raft handshake failed: check that the address has the member's --raft-address port, and that --raft-tls-cert is set on all members or on none"
 	}
 	return err.Error()

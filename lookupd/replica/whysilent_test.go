@@ -68,7 +68,7 @@ func wantSilent(t *testing.T, here *port, want string) {
 	if err == nil {
 		t.Fatal("it answers")
 	}
-	if got := whySilent(err); !strings.Contains(got, want) {
+	if got := explainUnreachable(err); !strings.Contains(got, want) {
 		t.Errorf("got %q (%v), want %q", got, err, want)
 	}
 }

@@ -79,13 +79,13 @@ type writer struct {
 	settled chan settlement // to the resolving goroutine; closed when run returns
 
 	// Owned by run.
-	sequence uint64
-	held     []*Proposal   // dequeued and not yet resolved
-	patience time.Duration // timeout of the next attempt
+	sequence     uint64
+	held         []*Proposal   // dequeued and not yet resolved
+	attemptLimit time.Duration // timeout of the next attempt
 }
 
 func newWriter(node string, firstEpoch uint64, commit committer, log hclog.Logger) *writer {
-	w := &writer{node: node, commit: commit, log: log, queue: make(chan *Proposal, maxQueued), settled: make(chan settlement, 1), patience: attemptTimeout}
+	w := &writer{node: node, commit: commit, log: log, queue: make(chan *Proposal, maxQueued), settled: make(chan settlement, 1), attemptLimit: attemptTimeout}
 	w.unapplied.applied = w.acked.Load
 	w.epoch.Store(firstEpoch)
 	return w
@@ -149,7 +149,7 @@ func (w *writer) run(ctx context.Context) {
 		if w.awaitLeader(ctx) != nil {
 			return
 		}
-		batch := w.gather()
+		batch := w.fillBatch()
 		if len(batch.Mutations) == 0 {
 			continue
 		}
@@ -161,7 +161,7 @@ func (w *writer) run(ctx context.Context) {
 			}
 			w.settle(ctx, outcome)
 		case errors.Is(err, ErrNotLeader):
-			w.takeBack()
+			w.requeue()
 		case errors.Is(err, ErrRejected):
 			w.log.Error("a batch of registry changes was rejected", "err", err)
 			w.sequence--
@@ -217,9 +217,9 @@ func (w *writer) awaitLeader(ctx context.Context) error {
 	}
 }
 
-// gather fills w.held from the queue up to the batch limits, and returns the batch. It fails and
+// fillBatch fills w.held from the queue up to the batch limits, and returns the batch. It fails and
 // omits abandoned proposals.
-func (w *writer) gather() *fsmpb.Batch {
+func (w *writer) fillBatch() *fsmpb.Batch {
 	waiting := w.held
 	w.held = nil
 	batch := w.newBatch()
@@ -274,7 +274,7 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 		took := time.Since(begun)
 		switch {
 		case err == nil:
-			w.patience = min(max(attemptTimeout, 2*took), maxAttempt)
+			w.attemptLimit = min(max(attemptTimeout, 2*took), maxAttempt)
 			return outcome, nil
 		case errors.Is(err, ErrRejected) && sent:
 			// One leader may have appended the batch, but its successor, an older version,
@@ -289,8 +289,8 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 			return fsm.Outcome{}, err
 		case !errors.Is(err, ErrNotLeader):
 			sent = true
-			if took >= w.patience {
-				w.patience = min(2*w.patience, maxAttempt)
+			if took >= w.attemptLimit {
+				w.attemptLimit = min(2*w.attemptLimit, maxAttempt)
 			}
 			w.log.Debug("the outcome of a batch is unknown; sending it again", "sequence", batch.Sequence, "err", err)
 		}
@@ -303,7 +303,7 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 
 // attempt tries once to commit data. It is cancelled when the leader changes.
 func (w *writer) attempt(ctx context.Context, data []byte) (fsm.Outcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, w.patience)
+	ctx, cancel := context.WithTimeout(ctx, w.attemptLimit)
 	defer cancel()
 	_, changed := w.leader()
 	moved := make(chan struct{})
@@ -348,9 +348,9 @@ func (w *writer) acknowledge(index uint64) {
 	}
 }
 
-// takeBack requeues the proposals of a batch that no leader received. They go first into the next
+// requeue requeues the proposals of a batch that no leader received. They go first into the next
 // batch.
-func (w *writer) takeBack() {
+func (w *writer) requeue() {
 	w.sequence--
 	for _, p := range w.held {
 		p.state.Store(proposalQueued)

@@ -2,35 +2,35 @@ package wal
 
 import "fmt"
 
-// entries is the in-memory index from log indexes to file positions.
-type entries struct {
-	first  uint64 // log index of places[0], if there is one
-	places []place
+// entryIndex is the in-memory index from log indexes to file positions.
+type entryIndex struct {
+	first     uint64 // log index of locations[0], if there is one
+	locations []entryLocation
 }
 
-// A place is the location of one entry in a segment.
-type place struct {
-	segment  *segment
-	at, size uint32 // bytes
+// A entryLocation is the location of one entry in a segment.
+type entryLocation struct {
+	segment      *segment
+	offset, size uint32 // bytes
 }
 
 // last returns the index of the last entry, 0 if there is none.
-func (e *entries) last() uint64 {
-	if len(e.places) == 0 {
+func (e *entryIndex) last() uint64 {
+	if len(e.locations) == 0 {
 		return 0
 	}
-	return e.first + uint64(len(e.places)) - 1
+	return e.first + uint64(len(e.locations)) - 1
 }
 
-func (e *entries) find(index uint64) (place, bool) {
-	if len(e.places) == 0 || index < e.first || index > e.last() {
-		return place{}, false
+func (e *entryIndex) find(index uint64) (entryLocation, bool) {
+	if len(e.locations) == 0 || index < e.first || index > e.last() {
+		return entryLocation{}, false
 	}
-	return e.places[index-e.first], true
+	return e.locations[index-e.first], true
 }
 
 // check returns an error unless index is greater than the last index.
-func (e *entries) check(index uint64) error {
+func (e *entryIndex) check(index uint64) error {
 	if last := e.last(); index <= last || index == 0 {
 		return fmt.Errorf("entry %d cannot follow entry %d", index, last)
 	}
@@ -38,24 +38,24 @@ func (e *entries) check(index uint64) error {
 }
 
 // add appends an entry. If it leaves a gap, all earlier entries are dropped.
-func (e *entries) add(index uint64, p place) {
+func (e *entryIndex) add(index uint64, p entryLocation) {
 	if last := e.last(); last == 0 || index != last+1 {
-		e.first, e.places = index, nil
+		e.first, e.locations = index, nil
 	}
-	e.places = append(e.places, p)
+	e.locations = append(e.locations, p)
 }
 
-// cut drops the entries from index on.
-func (e *entries) cut(index uint64) {
+// truncateFrom drops the entries from index on.
+func (e *entryIndex) truncateFrom(index uint64) {
 	if last := e.last(); index <= last {
-		e.places = e.places[:max(index, e.first)-e.first]
+		e.locations = e.locations[:max(index, e.first)-e.first]
 	}
 }
 
-// forget drops the entries up to and including index, which must be below the last index.
-func (e *entries) forget(index uint64) {
+// dropThrough drops the entries up to and including index, which must be below the last index.
+func (e *entryIndex) dropThrough(index uint64) {
 	if index >= e.first {
-		e.places = e.places[index-e.first+1:]
+		e.locations = e.locations[index-e.first+1:]
 		e.first = index + 1
 	}
 }

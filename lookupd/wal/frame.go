@@ -19,8 +19,8 @@ const (
 
 // The kinds of frames.
 const (
-	storeEntries = 1
-	cutFrom      = 2 // the entries from this index on are deleted
+	storeEntries    = 1
+	truncateEntries = 2 // the entries from this index on are deleted
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -34,14 +34,14 @@ type header struct {
 	sum    uint32 // checksum of the content
 }
 
-// extent returns the size of the frame in the file, including padding.
-func (h header) extent() int { return roundUp(headerSize+int(h.size), sector) }
+// paddedSize returns the size of the frame in the file, including padding.
+func (h header) paddedSize() int { return roundUp(headerSize+int(h.size), sector) }
 
 func roundUp(n, to int) int { return (n + to - 1) / to * to }
 
-// seal fills in the header of the frame whose content starts at b[headerSize], and returns b
+// fillHeader fills in the header of the frame whose content starts at b[headerSize], and returns b
 // padded with zeros to a sector boundary.
-func seal(b []byte, kind uint32, number uint64, salt uint32) []byte {
+func fillHeader(b []byte, kind uint32, number uint64, salt uint32) []byte {
 	content := b[headerSize:]
 	binary.BigEndian.PutUint32(b[4:], kind)
 	binary.BigEndian.PutUint64(b[8:], number)
@@ -65,7 +65,7 @@ func headerAt(b []byte, salt uint32) (h header, ok bool) {
 // contentOf returns the content of the frame at the start of b. ok is false if it is truncated or
 // fails its checksum.
 func (h header) contentOf(b []byte, salt uint32) (content []byte, ok bool) {
-	if h.extent() > len(b) {
+	if h.paddedSize() > len(b) {
 		return nil, false
 	}
 	content = b[headerSize : headerSize+int(h.size)]

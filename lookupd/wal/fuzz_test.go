@@ -137,22 +137,22 @@ func FuzzTornWrite(f *testing.F) {
 func FuzzFrameContent(f *testing.F) {
 	f.Add(uint32(storeEntries), appendEntry(appendEntry(nil, entry(4, "a")), entry(9, "b")))
 	f.Add(uint32(storeEntries), appendEntry(nil, entry(2, "overlap")))
-	f.Add(uint32(cutFrom), []byte{0, 0, 0, 0, 0, 0, 0, 2})
-	f.Add(uint32(cutFrom), []byte{1})
+	f.Add(uint32(truncateEntries), []byte{0, 0, 0, 0, 0, 0, 0, 2})
+	f.Add(uint32(truncateEntries), []byte{1})
 	f.Fuzz(func(t *testing.T, kind uint32, content []byte) {
 		l, dir := begin(t)
 		must(t, l.StoreLogs(entriesFrom(1, 3)))
-		_, _, err := l.write(append(l.frame(), content...), kind)
+		_, _, err := l.write(append(l.frameBuffer(), content...), kind)
 		must(t, err)
 		must(t, l.Close())
 		if l, err = Open(dir, "me", accept); err != nil {
 			return
 		}
 		defer l.Close()
-		if kind == cutFrom && len(content) != 8 {
+		if kind == truncateEntries && len(content) != 8 {
 			t.Errorf("a deletion with an index of %d bytes was applied", len(content))
 		}
-		for i := range l.entries.places {
+		for i := range l.entries.locations {
 			var e raft.Log
 			index := l.entries.first + uint64(i)
 			if err := l.GetLog(index, &e); err != nil || e.Index != index {

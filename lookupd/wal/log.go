@@ -21,8 +21,8 @@ const (
 	// MarkFile holds the number of the last synced frame. It is in the log's directory for the
 	// life of the log.
 	MarkFile = "end.mark"
-	// keptBuffer is the capacity, in bytes, up to which the frame buffer is reused.
-	keptBuffer = 1 << 20
+	// maxRetainedBuffer is the capacity, in bytes, up to which the frame buffer is reused.
+	maxRetainedBuffer = 1 << 20
 )
 
 // Log is a raft.LogStore whose entries have consecutive indexes. Storing an entry after a gap,
@@ -41,7 +41,7 @@ type Log struct {
 	buf      []byte
 
 	mu      sync.RWMutex // never held during disk I/O
-	entries entries
+	entries entryIndex
 }
 
 var _ raft.LogStore = (*Log)(nil)
@@ -101,7 +101,7 @@ func (l *Log) Close() error {
 func (l *Log) FirstIndex() (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if len(l.entries.places) == 0 {
+	if len(l.entries.locations) == 0 {
 		return 0, nil
 	}
 	return l.entries.first, nil
@@ -121,7 +121,7 @@ func (l *Log) GetLog(index uint64, log *raft.Log) error {
 		return raft.ErrLogNotFound
 	}
 	b := make([]byte, p.size)
-	if _, err := p.segment.file.ReadAt(b, int64(p.at)); err != nil {
+	if _, err := p.segment.file.ReadAt(b, int64(p.offset)); err != nil {
 		if _, ok := l.find(index); !ok {
 			return raft.ErrLogNotFound // its file was deleted meanwhile
 		}
@@ -131,7 +131,7 @@ func (l *Log) GetLog(index uint64, log *raft.Log) error {
 	return err
 }
 
-func (l *Log) find(index uint64) (place, bool) {
+func (l *Log) find(index uint64) (entryLocation, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.entries.find(index)
@@ -151,15 +151,15 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	if err := l.entries.check(logs[0].Index); err != nil { // no need for mu, because only writers change entries
 		return err
 	}
-	b := l.frame()
-	places := make([]place, len(logs))
+	b := l.frameBuffer()
+	places := make([]entryLocation, len(logs))
 	for i, log := range logs {
 		if log.Index != logs[0].Index+uint64(i) {
 			return fmt.Errorf("entry %d cannot follow entry %d", log.Index, logs[0].Index+uint64(i)-1)
 		}
 		at := len(b)
 		b = appendEntry(b, log)
-		places[i] = place{at: uint32(at), size: uint32(len(b) - at)}
+		places[i] = entryLocation{offset: uint32(at), size: uint32(len(b) - at)}
 	}
 	s, at, err := l.write(b, storeEntries)
 	if err != nil {
@@ -168,7 +168,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, p := range places {
-		l.entries.add(logs[i].Index, place{s, uint32(at) + p.at, p.size})
+		l.entries.add(logs[i].Index, entryLocation{s, uint32(at) + p.offset, p.size})
 	}
 	return nil
 }
@@ -184,15 +184,15 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		return nil
 	case to >= last:
 		from = max(from, first)
-		if _, _, err := l.write(binary.BigEndian.AppendUint64(l.frame(), from), cutFrom); err != nil {
+		if _, _, err := l.write(binary.BigEndian.AppendUint64(l.frameBuffer(), from), truncateEntries); err != nil {
 			return err
 		}
 		l.mu.Lock()
-		l.entries.cut(from)
+		l.entries.truncateFrom(from)
 		l.mu.Unlock()
 	case from <= first:
 		l.mu.Lock()
-		l.entries.forget(to)
+		l.entries.dropThrough(to)
 		l.mu.Unlock()
 	default:
 		return fmt.Errorf("cannot delete entries %d to %d from the middle of the log, which has entries %d to %d", from, to, first, last)
@@ -200,9 +200,9 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	return l.removeUnused()
 }
 
-// frame returns a reused buffer with space for a header. The caller appends the content.
-func (l *Log) frame() []byte {
-	if cap(l.buf) > keptBuffer {
+// frameBuffer returns a reused buffer with space for a header. The caller appends the content.
+func (l *Log) frameBuffer() []byte {
+	if cap(l.buf) > maxRetainedBuffer {
 		l.buf = nil
 	}
 	return append(l.buf[:0], make([]byte, headerSize)...)
@@ -217,11 +217,11 @@ func (l *Log) write(b []byte, kind uint32) (s *segment, at int64, err error) {
 		}
 		l.segments = append(l.segments, s)
 	}
-	l.buf = seal(b, kind, l.next, s.salt)
+	l.buf = fillHeader(b, kind, l.next, s.salt)
 	if at, err = s.append(l.buf); err != nil {
 		return nil, 0, err
 	}
-	if !unsynced(s) {
+	if !skipsSync(s) {
 		if err := l.mark.Store(l.next); err != nil { // not wrapped: the frame is written, so the error must not look recoverable
 			return nil, 0, fmt.Errorf("%v", err)
 		}
@@ -233,7 +233,7 @@ func (l *Log) write(b []byte, kind uint32) (s *segment, at int64, err error) {
 // removeUnused deletes the segments before the first one that has a live entry. It always keeps
 // the last segment.
 func (l *Log) removeUnused() error {
-	for len(l.segments) > 1 && (len(l.entries.places) == 0 || l.entries.places[0].segment != l.segments[0]) {
+	for len(l.segments) > 1 && (len(l.entries.locations) == 0 || l.entries.locations[0].segment != l.segments[0]) {
 		if err := l.segments[0].remove(); err != nil {
 			return err
 		}

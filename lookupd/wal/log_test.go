@@ -190,11 +190,11 @@ func TestOldSegmentsAreDeleted(t *testing.T) {
 		t.Fatalf("the test is void: %d bytes", got)
 	}
 	must(t, l.DeleteRange(1, n-5))
-	if got := size(); got > 2*segmentSize+growth {
+	if got := size(); got > 2*segmentSize+growthStep {
 		t.Errorf("%d bytes are left of 6 entries", got)
 	}
 	must(t, l.DeleteRange(n-4, n+1))
-	if got := size(); got > segmentSize+growth {
+	if got := size(); got > segmentSize+growthStep {
 		t.Errorf("%d bytes are left of no entry", got)
 	}
 }

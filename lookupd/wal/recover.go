@@ -71,10 +71,10 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 		if err := l.replay(s, h, content, verify); err != nil {
 			return fmt.Errorf("frame %d: %w", h.number, err)
 		}
-		s.end += int64(h.extent())
+		s.end += int64(h.paddedSize())
 		l.next++
 	}
-	if err := checkEnd(b[s.end:], s.salt); err != nil {
+	if err := checkTail(b[s.end:], s.salt); err != nil {
 		return fmt.Errorf("frame %d: %w", l.next, err)
 	}
 	return nil
@@ -96,23 +96,23 @@ func (l *Log) replay(s *segment, h header, content []byte, verify func(*raft.Log
 			if err := l.entries.check(entry.Index); err != nil {
 				return err
 			}
-			l.entries.add(entry.Index, place{s, uint32(s.end) + headerSize + uint32(at), uint32(size)})
+			l.entries.add(entry.Index, entryLocation{s, uint32(s.end) + headerSize + uint32(at), uint32(size)})
 			at += size
 		}
-	case cutFrom:
+	case truncateEntries:
 		if len(content) != 8 {
 			return fmt.Errorf("the truncation index has %d bytes, expected 8", len(content))
 		}
-		l.entries.cut(binary.BigEndian.Uint64(content))
+		l.entries.truncateFrom(binary.BigEndian.Uint64(content))
 	default:
 		return fmt.Errorf("unknown frame type %d", h.kind)
 	}
 	return nil
 }
 
-// checkEnd examines rest, the bytes after the last valid frame. It returns nil if they are empty,
+// checkTail examines rest, the bytes after the last valid frame. It returns nil if they are empty,
 // zero or a torn write, and an error if they are a corrupt frame.
-func checkEnd(rest []byte, salt uint32) error {
+func checkTail(rest []byte, salt uint32) error {
 	for at := sector; at < len(rest); at += sector {
 		if _, ok := headerAt(rest[at:], salt); ok {
 			return errors.New("the frame is corrupt and is followed by another frame")
@@ -120,7 +120,7 @@ func checkEnd(rest []byte, salt uint32) error {
 	}
 	extent := min(sector, len(rest))
 	if h, ok := headerAt(rest, salt); ok {
-		extent = h.extent()
+		extent = h.paddedSize()
 	}
 	if extent > len(rest) {
 		return nil // the file did not grow before the crash

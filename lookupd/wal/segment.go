@@ -19,8 +19,8 @@ const (
 	// segmentSize is the size in bytes at which a new segment is started. Compaction deletes only
 	// whole segments.
 	segmentSize = 2 << 20
-	// growth is the step, in bytes, by which a segment grows.
-	growth = 256 << 10
+	// growthStep is the step, in bytes, by which a segment grows.
+	growthStep = 256 << 10
 
 	segmentSuffix = ".entries"
 	magic         = "NSQRAFTL"
@@ -55,7 +55,7 @@ func newSegment(dir, owner string, first uint64) (*segment, error) {
 	binary.BigEndian.PutUint32(b[sector-4:], crc32.Checksum(b[:sector-4], castagnoli))
 	path := segmentPath(dir, first)
 	if err := durable.WriteFile(path, b); err != nil {
-		return nil, unchanged(err)
+		return nil, wrapNoSpace(err)
 	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -82,11 +82,11 @@ func openSegment(f *os.File, b []byte, owner string) (*segment, error) {
 // append writes and syncs a frame at the end of the segment, and returns its offset.
 func (s *segment) append(frame []byte) (at int64, err error) {
 	if err := s.grow(s.end + int64(len(frame))); err != nil {
-		return 0, unchanged(err)
+		return 0, wrapNoSpace(err)
 	}
 	n, err := s.file.WriteAt(frame, s.end)
 	if err != nil && n == 0 {
-		return 0, unchanged(err)
+		return 0, wrapNoSpace(err)
 	}
 	if err != nil { // not wrapped: even for ENOSPC, a partial write is not recoverable
 		return 0, fmt.Errorf("%d of %d bytes were written: %v", n, len(frame), err)
@@ -107,7 +107,7 @@ func (s *segment) grow(need int64) error {
 	if need <= s.size {
 		return nil
 	}
-	for size := int64(roundUp(int(need), growth)); s.size < size; {
+	for size := int64(roundUp(int(need), growthStep)); s.size < size; {
 		n := min(page-s.size%page, size-s.size)
 		if _, err := s.file.WriteAt(zeros[:n], s.size); err != nil {
 			return err
@@ -122,15 +122,15 @@ const page = 4 << 10
 var zeros [page]byte
 
 func (s *segment) sync() error {
-	if unsynced(s) {
+	if skipsSync(s) {
 		return nil
 	}
 	return durable.SyncData(s.file)
 }
 
-// unsynced reports whether a seeded defect skips the sync of s. The start of the log is always
+// skipsSync reports whether a seeded defect skips the sync of s. The start of the log is always
 // synced, because it holds the configuration, without which no other loss could be observed.
-func unsynced(s *segment) bool {
+func skipsSync(s *segment) bool {
 	const members = 32 * sector
 	return defect.Seeded && defect.On(defect.NoSync) && (s.first > 1 || s.end > members)
 }
@@ -149,9 +149,9 @@ func (s *segment) remove() error {
 	return errors.Join(os.Remove(s.file.Name()), s.file.Close())
 }
 
-// unchanged wraps an out-of-space error in raftguard.ErrNoRoom, which tells the caller that the
+// wrapNoSpace wraps an out-of-space error in raftguard.ErrNoRoom, which tells the caller that the
 // log is unchanged.
-func unchanged(err error) error {
+func wrapNoSpace(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("%w: %w", raftguard.ErrNoRoom, err)
 	}

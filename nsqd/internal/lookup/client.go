@@ -48,12 +48,12 @@ type Client struct {
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 
-	mu      sync.Mutex
-	given   []string       // by SetAddresses
-	hurried time.Time      // see hurry
-	all     []*link        // the given ones in order, then the members that follow found
-	closed  bool           // no link is added
-	wg      sync.WaitGroup // Add only under mu while !closed
+	mu         sync.Mutex
+	configured []string       // by SetAddresses
+	lastHurry  time.Time      // see hurry
+	links      []*link        // the given ones in order, then the members that follow found
+	closed     bool           // no link is added
+	wg         sync.WaitGroup // Add only under mu while !closed
 }
 
 // keepAlive detects within about a second that an nsqlookupd's host has rebooted without
@@ -139,7 +139,7 @@ const Unlisted = "this nsqd is not registered with any nsqlookupd, so consumers 
 // It does nothing after Close.
 func (l *Client) SetAddresses(addrs []string) {
 	l.mu.Lock()
-	l.given = addrs
+	l.configured = addrs
 	l.mu.Unlock()
 	l.connectTo(addrs)
 }
@@ -161,10 +161,10 @@ func (l *Client) replace(addrs []string) (added, removed []string) {
 	if l.closed {
 		return nil, nil
 	}
-	old := l.all
-	l.all = nil
+	old := l.links
+	l.links = nil
 	for _, addr := range addrs {
-		if find(l.all, addr) != nil {
+		if find(l.links, addr) != nil {
 			continue
 		}
 		k := find(old, addr)
@@ -174,16 +174,16 @@ func (l *Client) replace(addrs []string) (added, removed []string) {
 			l.wg.Go(k.subscribe)
 			added = append(added, addr)
 		}
-		l.all = append(l.all, k)
+		l.links = append(l.links, k)
 	}
 	for _, k := range old {
-		if find(l.all, k.addr) == nil {
+		if find(l.links, k.addr) == nil {
 			k.cancel()
 			removed = append(removed, k.addr)
 		}
 	}
-	sources := make([]*source, len(l.all))
-	for i, k := range l.all {
+	sources := make([]*source, len(l.links))
+	for i, k := range l.links {
 		sources[i] = k.source
 	}
 	l.topics.setSources(sources)
@@ -223,7 +223,7 @@ func (l *Client) Committed() bool {
 func (l *Client) list() []*link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.all)
+	return slices.Clone(l.links)
 }
 
 // Notify reports the creation or deletion of a channel, or of the topic if channel is empty, to
@@ -240,7 +240,7 @@ func (l *Client) Notify(topic, channel string, exists bool) {
 // blocks.
 func (l *Client) StateChanged() {
 	for _, k := range l.list() {
-		k.stir()
+		k.wakeWriter()
 	}
 }
 
@@ -248,7 +248,7 @@ func (l *Client) StateChanged() {
 // immediately. It then connects again and registers the current topics and channels.
 func (l *Client) Reconnect() {
 	for _, k := range l.list() {
-		k.hangUp()
+		k.disconnect()
 	}
 }
 
@@ -273,11 +273,11 @@ func (l *Client) hurry(k *link) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if time.Since(l.hurried) < hurryInterval {
+	if time.Since(l.lastHurry) < hurryInterval {
 		return
 	}
-	l.hurried = time.Now()
-	for _, other := range l.all {
+	l.lastHurry = time.Now()
+	for _, other := range l.links {
 		select {
 		case other.hurry <- struct{}{}: // k itself is not waiting yet
 		default:

@@ -30,16 +30,16 @@ func (l *Client) Farewell() {
 	defer cancel()
 	var all sync.WaitGroup
 	for _, k := range l.list() {
-		if k.ours() {
-			all.Go(func() { l.say(ctx, k.addr, bye) })
+		if k.isNsqraft() {
+			all.Go(func() { l.sendLine(ctx, k.addr, bye) })
 		}
 	}
 	all.Wait()
 }
 
-// say sends a line and waits for any response. Errors are ignored, because a lost BYE only causes
+// sendLine sends a line and waits for any response. Errors are ignored, because a lost BYE only causes
 // an unnecessary report of an absent nsqd.
-func (l *Client) say(ctx context.Context, addr, line string) {
+func (l *Client) sendLine(ctx context.Context, addr, line string) {
 	conn, err := l.connect(ctx, addr)
 	if err != nil {
 		return
@@ -51,8 +51,8 @@ func (l *Client) say(ctx context.Context, addr, line string) {
 	}
 }
 
-// ours reports whether the nsqlookupd's last IDENTIFY response had an nsqraft version.
-func (k *link) ours() bool {
+// isNsqraft reports whether the nsqlookupd's last IDENTIFY response had an nsqraft version.
+func (k *link) isNsqraft() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return Ours(k.peer.Version)

@@ -76,7 +76,7 @@ func (k *link) receive() error {
 			return errors.New("nsqlookupd has not advertised an HTTP port")
 		}
 		k.client.topics.identified(k.source)
-		if k.ours() {
+		if k.isNsqraft() {
 			if err := k.stream(); !errors.Is(err, errNoSubscriptions) {
 				return err
 			}
@@ -239,7 +239,7 @@ func (k *link) poll() error {
 // query asks about one topic.
 func (k *link) query(q question) error {
 	params := url.Values{"topic": {q.sub.name}}
-	if k.ours() && !q.first {
+	if k.isNsqraft() && !q.first {
 		// This answer has no cluster ID by which a lagging member could be recognized.
 		params.Set("consistent", "true")
 	}

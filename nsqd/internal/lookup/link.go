@@ -49,10 +49,10 @@ const (
 	// level.
 	repeatInterval = time.Minute
 
-	// maxOwed bounds the commands that await a response. maxChunk bounds the commands in one write,
+	// maxOutstanding bounds the commands that await a response. maxChunk bounds the commands in one write,
 	// which is then at most about 34 KiB.
-	maxOwed  = 1024
-	maxChunk = 256
+	maxOutstanding = 1024
+	maxChunk       = 256
 
 	// maxNotices bounds the changes that are queued for a slow nsqlookupd.
 	maxNotices = 4096
@@ -97,18 +97,18 @@ type link struct {
 	source     *source
 
 	// Owned by run.
-	complained time.Time // when a failure was last logged above debug
-	complaint  string    // the step of that failure
+	lastLogged     time.Time // when a failure was last logged above debug
+	lastLoggedStep string    // the step of that failure
 
-	mu       sync.Mutex
-	notices  []notice
-	behind   bool                    // notices overflowed; new ones are dropped until the next take
-	peer     peerInfo                // from the last IDENTIFY response
-	heard    time.Time               // time of the last response, starting with IDENTIFY's; zero if there was none
-	fallback bool                    // HTTP requests go to the dialled host, not to the announced one
-	pending  bool                    // the last answer was not committed
-	live     bool                    // the current connection has received a response
-	end      context.CancelCauseFunc // closes the connection; nil before the first one
+	mu           sync.Mutex
+	notices      []notice
+	overflowed   bool                    // notices overflowed; new ones are dropped until the next take
+	peer         peerInfo                // from the last IDENTIFY response
+	lastResponse time.Time               // time of the last response, starting with IDENTIFY's; zero if there was none
+	fallback     bool                    // HTTP requests go to the dialled host, not to the announced one
+	pending      bool                    // the last answer was not committed
+	live         bool                    // the current connection has received a response
+	end          context.CancelCauseFunc // closes the connection; nil before the first one
 }
 
 func newLink(l *Client, addr string) *link {
@@ -121,17 +121,17 @@ func newLink(l *Client, addr string) *link {
 func (k *link) notify(n notice) {
 	k.mu.Lock()
 	if len(k.notices) == maxNotices {
-		k.notices, k.behind = nil, true
+		k.notices, k.overflowed = nil, true
 	}
-	if !k.behind {
+	if !k.overflowed {
 		k.notices = append(k.notices, n)
 	}
 	k.mu.Unlock()
-	k.stir()
+	k.wakeWriter()
 }
 
-// stir wakes the connection's writer, so that it sends any changes.
-func (k *link) stir() { signal(k.wake) }
+// wakeWriter wakes the connection's writer, so that it sends any changes.
+func (k *link) wakeWriter() { signal(k.wake) }
 
 // signal puts an element into c, unless c is full.
 func signal(c chan<- struct{}) {
@@ -141,12 +141,12 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// hangUp closes the current connection, if any. run then reconnects immediately.
-func (k *link) hangUp() {
+// disconnect closes the current connection, if any. run then reconnects immediately.
+func (k *link) disconnect() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.end != nil {
-		k.end(errAnew)
+		k.end(errReconnect)
 	}
 }
 
@@ -155,8 +155,8 @@ func (k *link) hangUp() {
 func (k *link) take() (notices []notice, behind bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	notices, behind = k.notices, k.behind
-	k.notices, k.behind = nil, false
+	notices, behind = k.notices, k.overflowed
+	k.notices, k.overflowed = nil, false
 	return notices, behind
 }
 
@@ -164,7 +164,7 @@ func (k *link) take() (notices []notice, behind bool) {
 func (k *link) listed() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return time.Since(k.heard) < listedFor
+	return time.Since(k.lastResponse) < listedFor
 }
 
 // setPending records whether the last answer was uncommitted.
@@ -176,7 +176,7 @@ func (k *link) setPending(pending bool) {
 	if !changed {
 		return
 	}
-	k.stir()
+	k.wakeWriter()
 	if pending {
 		k.log.Warn("LOOKUPD(" + k.addr + "): registrations are pending; this member serves them but cannot commit them yet")
 	} else {
@@ -208,26 +208,26 @@ func (k *link) run() {
 			level = hclog.Info
 		}
 		k.log.Log(level, "LOOKUP connecting to "+k.addr)
-		err := k.converse()
+		err := k.runConnection()
 		if k.httpAddress() == "" {
 			k.client.topics.failed(k.source)
 		}
 		if k.ctx.Err() != nil {
 			return
 		}
-		if errors.Is(err, errAnew) {
+		if errors.Is(err, errReconnect) {
 			continue
 		}
 		if time.Since(begun) >= steadyTime {
-			backoff, k.complaint = minBackoff, ""
+			backoff, k.lastLoggedStep = minBackoff, ""
 		}
 		if denied(err) {
 			backoff = deniedBackoff
 			k.mu.Lock()
-			k.heard = time.Time{} // the nsqlookupd has also dropped the registrations of earlier connections
+			k.lastResponse = time.Time{} // the nsqlookupd has also dropped the registrations of earlier connections
 			k.mu.Unlock()
 		}
-		k.complain(err)
+		k.logFailure(err)
 		k.client.hurry(k)
 		select {
 		case <-time.After(backoff/2 + rand.N(backoff/2)):
@@ -239,8 +239,8 @@ func (k *link) run() {
 	}
 }
 
-// errAnew closes a connection that is to be replaced immediately.
-var errAnew = errors.New("reconnect requested")
+// errReconnect closes a connection that is to be replaced immediately.
+var errReconnect = errors.New("reconnect requested")
 
 // A stepError is the error that closed a connection, with the step at which it occurred.
 type stepError struct {
@@ -259,25 +259,25 @@ func denied(err error) bool {
 	return step != nil && strings.HasPrefix(step.err.Error(), "E_UNAUTHORIZED") || ok && alert.Op == "remote error" // a TLS alert
 }
 
-// complain logs err in upstream's format. A failure that repeats within repeatInterval is logged at
+// logFailure logs err in upstream's format. A failure that repeats within repeatInterval is logged at
 // debug level.
-func (k *link) complain(err error) {
+func (k *link) logFailure(err error) {
 	step := ""
 	if e, ok := errors.AsType[*stepError](err); ok {
 		step = e.step
 	}
 	level := hclog.Error
-	if step == k.complaint && time.Since(k.complained) < repeatInterval {
+	if step == k.lastLoggedStep && time.Since(k.lastLogged) < repeatInterval {
 		level = hclog.Debug
 	} else {
-		k.complaint, k.complained = step, time.Now()
+		k.lastLoggedStep, k.lastLogged = step, time.Now()
 	}
 	k.log.Log(level, fmt.Sprintf("LOOKUPD(%s): %v", k.addr, err))
 }
 
-// converse opens one connection and keeps the nsqlookupd up to date until it closes. It returns the
+// runConnection opens one connection and keeps the nsqlookupd up to date until it closes. It returns the
 // reason why it closed.
-func (k *link) converse() error {
+func (k *link) runConnection() error {
 	dialing, cancel := context.WithTimeout(k.ctx, dialTimeout)
 	conn, err := k.client.connect(dialing, k.addr)
 	cancel()
@@ -288,10 +288,10 @@ func (k *link) converse() error {
 	k.mu.Lock()
 	k.end = end
 	k.mu.Unlock()
-	c := &conversation{
+	c := &connection{
 		link:  k,
 		conn:  conn,
-		room:  make(chan struct{}, maxOwed),
+		slots: make(chan struct{}, maxOutstanding),
 		known: make(map[string]map[string]bool),
 	}
 	var others sync.WaitGroup
@@ -306,20 +306,20 @@ func (k *link) converse() error {
 	return context.Cause(ctx)
 }
 
-// A conversation is one connection to an nsqlookupd. One goroutine pipelines up to maxOwed
+// A connection is one connection to an nsqlookupd. One goroutine pipelines up to maxOutstanding
 // commands, and another reads the responses.
-type conversation struct {
-	link *link
-	conn net.Conn
-	room chan struct{} // one element for each outstanding response
+type connection struct {
+	link  *link
+	conn  net.Conn
+	slots chan struct{} // one element for each outstanding response
 
 	// Owned by the goroutine in write.
 	out   []byte
 	state string                     // the state sent with the last PING
 	known map[string]map[string]bool // the registered channels, by topic
 
-	mu   sync.Mutex
-	owed []command // commands awaiting a response, oldest first
+	mu          sync.Mutex
+	outstanding []command // commands awaiting a response, oldest first
 }
 
 // A command is a line, followed by a size-prefixed body unless body is nil.
@@ -330,7 +330,7 @@ type command struct {
 
 // write sends IDENTIFY, the registrations, and then changes and heartbeats, until ctx is done or
 // the connection fails.
-func (c *conversation) write(ctx context.Context) error {
+func (c *connection) write(ctx context.Context) error {
 	body, err := json.Marshal(c.link.client.config.Identity())
 	if err != nil {
 		return &stepError{"IDENTIFY", err}
@@ -385,20 +385,20 @@ func (c *conversation) write(ctx context.Context) error {
 }
 
 // ping sends a heartbeat with this nsqd's state. Upstream nsqlookupd ignores the argument.
-func (c *conversation) ping(ctx context.Context) error {
+func (c *connection) ping(ctx context.Context) error {
 	c.state = c.link.client.config.State()
 	return c.send(ctx, []command{{line: strings.TrimSpace("PING " + c.state)}})
 }
 
 // follow sends one command for each notice.
-func (c *conversation) follow(ctx context.Context, notices []notice) error {
+func (c *connection) follow(ctx context.Context, notices []notice) error {
 	var commands []command
 	for _, n := range notices {
 		kind := "topic"
 		if n.Channel != "" {
 			kind = "channel"
 		}
-		cmd := c.learn(n)
+		cmd := c.applyNotice(n)
 		c.link.log.Info("LOOKUPD(" + c.link.addr + "): " + kind + " " + cmd.line)
 		commands = append(commands, cmd)
 	}
@@ -407,7 +407,7 @@ func (c *conversation) follow(ctx context.Context, notices []notice) error {
 
 // catchUp sends the difference between the current registrations and those already sent. On a new
 // connection, that is all of them.
-func (c *conversation) catchUp(ctx context.Context) error {
+func (c *connection) catchUp(ctx context.Context) error {
 	registrations := c.link.client.config.Registrations()
 	want := make(map[string]map[string]bool)
 	for _, r := range registrations {
@@ -438,7 +438,7 @@ func (c *conversation) catchUp(ctx context.Context) error {
 	}
 	commands := make([]command, len(notices))
 	for i, n := range notices {
-		commands[i] = c.learn(n)
+		commands[i] = c.applyNotice(n)
 		c.link.log.Debug("LOOKUPD(" + c.link.addr + "): " + commands[i].line)
 	}
 	if len(notices) > 0 {
@@ -447,8 +447,8 @@ func (c *conversation) catchUp(ctx context.Context) error {
 	return c.send(ctx, commands)
 }
 
-// learn applies the notice to c.known, and returns the command that sends it to the nsqlookupd.
-func (c *conversation) learn(n notice) command {
+// applyNotice applies the notice to c.known, and returns the command that sends it to the nsqlookupd.
+func (c *connection) applyNotice(n notice) command {
 	name := n.Topic
 	if n.Channel != "" {
 		name += " " + n.Channel
@@ -470,12 +470,12 @@ func (c *conversation) learn(n notice) command {
 	return command{line: "UNREGISTER " + name}
 }
 
-// send writes commands in chunks, and blocks while maxOwed responses are outstanding.
-func (c *conversation) send(ctx context.Context, commands []command) error {
+// send writes commands in chunks, and blocks while maxOutstanding responses are outstanding.
+func (c *connection) send(ctx context.Context, commands []command) error {
 	for chunk := range slices.Chunk(commands, maxChunk) {
 		for _, cmd := range chunk {
 			select {
-			case c.room <- struct{}{}:
+			case c.slots <- struct{}{}:
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -486,7 +486,7 @@ func (c *conversation) send(ctx context.Context, commands []command) error {
 				c.out = append(c.out, cmd.body...)
 			}
 		}
-		c.owe(chunk)
+		c.addOutstanding(chunk)
 		c.conn.SetWriteDeadline(time.Now().Add(answerTimeout))
 		if _, err := c.conn.Write(c.out); err != nil {
 			return &stepError{chunk[0].line, err}
@@ -496,54 +496,54 @@ func (c *conversation) send(ctx context.Context, commands []command) error {
 	return nil
 }
 
-// owe records that commands await responses.
-func (c *conversation) owe(commands []command) {
+// addOutstanding records that commands await responses.
+func (c *connection) addOutstanding(commands []command) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.owed) == 0 {
+	if len(c.outstanding) == 0 {
 		c.conn.SetReadDeadline(time.Now().Add(answerTimeout))
 	}
-	c.owed = append(c.owed, commands...)
+	c.outstanding = append(c.outstanding, commands...)
 }
 
 // oldest returns the command to which the next response belongs.
-func (c *conversation) oldest() (command, bool) {
+func (c *connection) oldest() (command, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.owed) == 0 {
+	if len(c.outstanding) == 0 {
 		return command{}, false
 	}
-	return c.owed[0], true
+	return c.outstanding[0], true
 }
 
 // answered records that the oldest command has received its response.
-func (c *conversation) answered() {
+func (c *connection) answered() {
 	c.link.mu.Lock()
-	c.link.heard, c.link.live = time.Now(), true // the first response is always IDENTIFY's
+	c.link.lastResponse, c.link.live = time.Now(), true // the first response is always IDENTIFY's
 	c.link.mu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.owed = c.owed[1:]
-	if len(c.owed) > 0 {
+	c.outstanding = c.outstanding[1:]
+	if len(c.outstanding) > 0 {
 		c.conn.SetReadDeadline(time.Now().Add(answerTimeout))
 	} else {
-		c.owed = nil
+		c.outstanding = nil
 		c.conn.SetReadDeadline(time.Time{})
 	}
-	<-c.room
+	<-c.slots
 }
 
 // read reads responses until one is invalid or the connection closes.
-func (c *conversation) read() error {
+func (c *connection) read() error {
 	r := bufio.NewReader(c.conn)
 	for {
 		body, err := wire.ReadBody(r, maxAnswer)
 		cmd, ok := c.oldest()
 		switch {
 		case err != nil && !ok:
-			return &stepError{"connection lost", why(err)}
+			return &stepError{"connection lost", explainReadError(err)}
 		case err != nil:
-			return &stepError{cmd.line, why(err)}
+			return &stepError{cmd.line, explainReadError(err)}
 		case !ok:
 			return &stepError{"connection closed", fmt.Errorf("received a response with no command outstanding: %s", shortened(body))}
 		}
@@ -557,8 +557,8 @@ func (c *conversation) read() error {
 // httpAsSize is the start of an HTTP response, read as a size prefix.
 const httpAsSize = 'H'<<24 | 'T'<<16 | 'T'<<8 | 'P'
 
-// why converts a read error into a short explanation for the log.
-func why(err error) error {
+// explainReadError converts a read error into a short explanation for the log.
+func explainReadError(err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("no response within %v", answerTimeout)
 	}
@@ -575,7 +575,7 @@ func why(err error) error {
 }
 
 // check validates body as the response to cmd, and records its content in the link.
-func (c *conversation) check(cmd command, body []byte) error {
+func (c *connection) check(cmd command, body []byte) error {
 	if cmd.body == nil {
 		if string(body) != "OK" && string(body) != wire.Pending {
 			return &stepError{cmd.line, errors.New(shortened(body))}

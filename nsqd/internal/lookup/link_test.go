@@ -449,12 +449,12 @@ func TestReplayIsPipelinedAndBeginsAnew(t *testing.T) {
 		c := lookupd.accept()
 		c.hello()
 		// Many commands come before the first is answered, but not all.
-		for i := range maxOwed - maxChunk {
+		for i := range maxOutstanding - maxChunk {
 			c.expect("REGISTER " + has.all[i].Topic + " c")
 		}
 		synctest.Wait()
 		if n := c.r.Buffered(); n > 0 {
-			t.Errorf("%d bytes came beyond %d commands without an answer", n, maxOwed)
+			t.Errorf("%d bytes came beyond %d commands without an answer", n, maxOutstanding)
 		}
 		c.answer(welcome)
 		for range 100 {
@@ -521,9 +521,9 @@ func TestTooManyChangesAreToldOnTheWhole(t *testing.T) {
 		}
 		change(Registration{"old", ""}, false)
 		change(Registration{"older", "x"}, false)
-		for i := range maxOwed + 2*maxNotices {
+		for i := range maxOutstanding + 2*maxNotices {
 			change(Registration{"busy", "x"}, i%2 == 0)
-			if i < maxOwed {
+			if i < maxOutstanding {
 				synctest.Wait()
 			}
 		}
@@ -539,7 +539,7 @@ func TestTooManyChangesAreToldOnTheWhole(t *testing.T) {
 			known.obey(line)
 			c.answer("OK")
 		}
-		if commands > 2*maxOwed {
+		if commands > 2*maxOutstanding {
 			t.Errorf("%d commands for so many changes in between", commands)
 		}
 	})
@@ -635,7 +635,7 @@ func TestOneThatHangsHoldsUpNobody(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		good, mute := listenAs(t, network, "good:1"), listenAs(t, network, "mute:1")
 		network.Cut("nsqd", "away:1")
-		has := many(3 * maxOwed)
+		has := many(3 * maxOutstanding)
 		l, _ := newTestLinks(t, network, has, "away:1", "mute:1", "good:1")
 		begun := time.Now()
 		l.Open()

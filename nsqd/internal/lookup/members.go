@@ -32,7 +32,7 @@ const (
 // follow tracks the members until the Client is closed.
 func (l *Client) follow() {
 	file := filepath.Join(l.config.DataPath, membersFile)
-	known := l.remembered(file)
+	known := l.loadMembers(file)
 	if len(known.Members) > 0 {
 		l.connectTo(l.withKnown(known.Members))
 	}
@@ -44,13 +44,13 @@ func (l *Client) follow() {
 			return
 		}
 		l.mu.Lock()
-		if !slices.Equal(known.Given, l.given) {
-			known = newMembership(l.given)
+		if !slices.Equal(known.Given, l.configured) {
+			known = newMembership(l.configured)
 		}
 		l.mu.Unlock()
 		if next := l.survey(known); !next.equal(known) {
 			known = next
-			l.remember(file, known)
+			l.saveMembers(file, known)
 		}
 		if len(known.Members) > 0 {
 			l.connectTo(l.withKnown(known.Members))
@@ -78,8 +78,8 @@ func (m membership) equal(other membership) bool {
 	return maps.Equal(m.Members, other.Members) && maps.Equal(m.Clusters, other.Clusters)
 }
 
-// remembered returns the membership stored in file, or an empty one.
-func (l *Client) remembered(file string) membership {
+// loadMembers returns the membership stored in file, or an empty one.
+func (l *Client) loadMembers(file string) membership {
 	var m membership
 	text, err := os.ReadFile(file)
 	if err == nil {
@@ -94,7 +94,7 @@ func (l *Client) remembered(file string) membership {
 	return m
 }
 
-func (l *Client) remember(file string, m membership) {
+func (l *Client) saveMembers(file string, m membership) {
 	m.Given = l.config.Addresses // the next start does not know of SetAddresses
 	text, err := json.Marshal(m)
 	if err == nil {
@@ -124,7 +124,7 @@ func (r report) current() bool { return r.member() && r.Leader != "" && r.Ready 
 func (l *Client) survey(known membership) membership {
 	var reports []report
 	for _, k := range l.list() {
-		if k.httpAddress() == "" || !k.ours() {
+		if k.httpAddress() == "" || !k.isNsqraft() {
 			continue
 		}
 		r := report{addr: k.addr}
@@ -188,9 +188,9 @@ func (m membership) updated(reports []report) membership {
 func (l *Client) withKnown(known map[string]string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	addrs, taken := slices.Clone(l.given), slices.Clone(l.given)
-	for _, k := range l.all {
-		if slices.Contains(l.given, k.addr) { // it may be configured under another name than it advertises
+	addrs, taken := slices.Clone(l.configured), slices.Clone(l.configured)
+	for _, k := range l.links {
+		if slices.Contains(l.configured, k.addr) { // it may be configured under another name than it advertises
 			taken = append(taken, k.announced())
 		}
 	}

@@ -18,22 +18,22 @@ func TestRememberedMembers(t *testing.T) {
 	file := filepath.Join(t.TempDir(), membersFile)
 	members := map[string]string{"n2/1": "b:4160"}
 	l := &Client{config: Config{Addresses: []string{"a:4160"}}, log: hclog.NewNullLogger()}
-	if got := l.remembered(file).Members; got == nil || len(got) > 0 {
+	if got := l.loadMembers(file).Members; got == nil || len(got) > 0 {
 		t.Errorf("without a file: %v", got)
 	}
-	l.remember(file, membership{Members: members})
-	if got := l.remembered(file).Members; !maps.Equal(got, members) {
+	l.saveMembers(file, membership{Members: members})
+	if got := l.loadMembers(file).Members; !maps.Equal(got, members) {
 		t.Errorf("remembers %v, want %v", got, members)
 	}
 	other := &Client{config: Config{Addresses: []string{"z:4160"}}, log: l.log}
-	if got := other.remembered(file).Members; got == nil || len(got) > 0 {
+	if got := other.loadMembers(file).Members; got == nil || len(got) > 0 {
 		t.Errorf("given another: %v", got)
 	}
 	for _, text := range []string{"", "{", "null", `{"given":["a:4160"]}`} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := l.remembered(file).Members; got == nil || len(got) > 0 {
+		if got := l.loadMembers(file).Members; got == nil || len(got) > 0 {
 			t.Errorf("%q: %v", text, got)
 		}
 	}

@@ -38,10 +38,10 @@ func TestIOErrorIsNoDamage(t *testing.T) {
 		syscall.EMFILE: "limit of open files",
 		syscall.EROFS:  "check the disk",
 		syscall.EIO:    "check the disk",
-		syscall.ENOENT: StartEmpty,
+		syscall.ENOENT: StartEmptyAdvice,
 	} {
 		got := Unusable("log", &fs.PathError{Op: "open", Path: "log/1", Err: errno}).Error()
-		if !strings.Contains(got, want) || strings.Contains(got, "damaged") != (want == StartEmpty) {
+		if !strings.Contains(got, want) || strings.Contains(got, "damaged") != (want == StartEmptyAdvice) {
 			t.Errorf("%v: %s; want %q", errno, got, want)
 		}
 	}
@@ -97,7 +97,7 @@ func TestInaccessibleFilesAreKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	unblock := blockFiles(t, filepath.Join(snapshots.dir, list[0].ID, snapshotMetaFile))
-	compacted := &Store{Snapshots: snapshots, wholeFrom: list[0].Index}
+	compacted := &Store{Snapshots: snapshots, contiguousFrom: list[0].Index}
 	if err := compacted.CheckComplete(intact, list[1:], 0, list[0].Index); err == nil || !strings.Contains(err.Error(), "cannot access snapshot "+list[0].ID) {
 		t.Errorf("a log that needs an inaccessible snapshot: %v", err)
 	}

@@ -22,11 +22,11 @@ import (
 )
 
 const (
-	// StartEmpty is the remedy for damaged data. Nothing is repaired in place, because a member
+	// StartEmptyAdvice is the remedy for damaged data. Nothing is repaired in place, because a member
 	// must not guess the entries or votes that it has lost.
-	StartEmpty = "move the data directory away and start this member with an empty one: it will catch up from the other members"
-	// startLater is the remedy for intact data in a newer format.
-	startLater = "the data is intact: start this member with that version or a later one"
+	StartEmptyAdvice = "move the data directory away and start this member with an empty one: it will catch up from the other members"
+	// upgradeAdvice is the remedy for intact data in a newer format.
+	upgradeAdvice = "the data is intact: start this member with that version or a later one"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -36,13 +36,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func Unusable(what string, err error) error {
 	for _, later := range []error{raftguard.ErrLaterVersion, fsm.ErrUnknownKind, fsm.ErrSnapshotVersion} {
 		if errors.Is(err, later) {
-			return fmt.Errorf("%s was written by a later version of nsqlookupd (%w); %s", what, err, startLater)
+			return fmt.Errorf("%s was written by a later version of nsqlookupd (%w); %s", what, err, upgradeAdvice)
 		}
 	}
 	if advice := accessAdvice(err); advice != "" {
 		return fmt.Errorf("cannot access %s: %w; %s", what, err, advice)
 	}
-	return fmt.Errorf("%s is damaged (%w); %s", what, err, StartEmpty)
+	return fmt.Errorf("%s is damaged (%w); %s", what, err, StartEmptyAdvice)
 }
 
 // accessAdvice returns the remedy for a failed system call, which says nothing about the
@@ -71,17 +71,17 @@ func (s *Store) CheckComplete(path string, snapshots []*raft.SnapshotMeta, mark,
 	if len(snapshots) > 0 {
 		snapshot = snapshots[0].Index
 	}
-	gap, short := s.wholeFrom > snapshot+1, mark > max(snapshot, last)
+	gap, short := s.contiguousFrom > snapshot+1, mark > max(snapshot, last)
 	if files, ok := s.Snapshots.(*snapshotStore); ok && (gap || short) {
 		if err := files.checkAccess(); err != nil {
 			return err // the missing entries may be in that snapshot
 		}
 	}
 	if gap {
-		return fmt.Errorf("the log in %s begins at entry %d and no snapshot covers the earlier entries; %s", path, s.wholeFrom, StartEmpty)
+		return fmt.Errorf("the log in %s begins at entry %d and no snapshot covers the earlier entries; %s", path, s.contiguousFrom, StartEmptyAdvice)
 	}
 	if short {
-		return fmt.Errorf("the log in %s ends at entry %d, but this member has applied entry %d; %s", path, max(snapshot, last), mark, StartEmpty)
+		return fmt.Errorf("the log in %s ends at entry %d, but this member has applied entry %d; %s", path, max(snapshot, last), mark, StartEmptyAdvice)
 	}
 	return nil
 }
@@ -207,7 +207,7 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 	found := make(map[string]bool)
 	err = conf.ForEach(func(key, sealed []byte) error {
 		found[string(key)] = true
-		_, err := unseal(key, sealed)
+		_, err := verifyChecksum(key, sealed)
 		return err
 	})
 	if err == nil && last > 1 && !found[string(currentTermKey)] { // entry 1 may be there before any term
@@ -216,17 +216,17 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 	return wholeFrom, err
 }
 
-// sealedValues adds a checksum to each stable value of a Backend, to detect a corrupt term or
+// checksummedValues adds a checksum to each stable value of a Backend, to detect a corrupt term or
 // vote.
-type sealedValues struct{ raftguard.Backend }
+type checksummedValues struct{ raftguard.Backend }
 
-// seal returns value followed by a checksum of key and value.
-func seal(key, value []byte) []byte {
+// appendChecksum returns value followed by a checksum of key and value.
+func appendChecksum(key, value []byte) []byte {
 	sealed := append(make([]byte, 0, len(value)+crc32.Size), value...)
 	return binary.BigEndian.AppendUint32(sealed, valueSum(key, value))
 }
 
-func unseal(key, sealed []byte) ([]byte, error) {
+func verifyChecksum(key, sealed []byte) ([]byte, error) {
 	n := len(sealed) - crc32.Size
 	if n < 0 || binary.BigEndian.Uint32(sealed[n:]) != valueSum(key, sealed[:n]) {
 		return nil, fmt.Errorf("the value of %q has a wrong checksum", key)
@@ -238,21 +238,23 @@ func valueSum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
-func (s sealedValues) Set(key, value []byte) error { return s.Backend.Set(key, seal(key, value)) }
+func (s checksummedValues) Set(key, value []byte) error {
+	return s.Backend.Set(key, appendChecksum(key, value))
+}
 
-func (s sealedValues) Get(key []byte) ([]byte, error) {
+func (s checksummedValues) Get(key []byte) ([]byte, error) {
 	sealed, err := s.Backend.Get(key)
 	if err != nil || len(sealed) == 0 {
 		return nil, err
 	}
-	return unseal(key, sealed)
+	return verifyChecksum(key, sealed)
 }
 
-func (s sealedValues) SetUint64(key []byte, value uint64) error {
+func (s checksummedValues) SetUint64(key []byte, value uint64) error {
 	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
-func (s sealedValues) GetUint64(key []byte) (uint64, error) {
+func (s checksummedValues) GetUint64(key []byte) (uint64, error) {
 	value, err := s.Get(key)
 	if err != nil || len(value) == 0 {
 		return 0, err

@@ -80,7 +80,7 @@ func (d *diskDirectory) SaveIdentity(id Identity) error {
 func (d *diskDirectory) CheckSpace(size int64) error {
 	err := d.files.Check()
 	if err == nil {
-		err = d.snapshots.makeRoom(size)
+		err = d.snapshots.checkSpace(size)
 	}
 	d.full.Store(errors.Is(err, ErrNoSpace))
 	return err

@@ -153,12 +153,12 @@ func bindIdentity(values raftguard.Backend, id Identity, dir string, fresh bool)
 	case len(bound) == 0 && last == 0 && (fresh || id.Cluster == ""):
 		return values.Set(instanceKey, []byte(id.Instance))
 	default:
-		return notTogether(dir, logFile)
+		return mismatchError(dir, logFile)
 	}
 }
 
-// notTogether returns the error for an identity file in dir that does not match the log called
+// mismatchError returns the error for an identity file in dir that does not match the log called
 // name.
-func notTogether(dir, name string) error {
+func mismatchError(dir, name string) error {
 	return fmt.Errorf("%s and %s in %s do not belong together (the log was deleted or copied from elsewhere); move the data directory away and start this member with an empty one: it will catch up from the other members", identityFile, name, dir)
 }

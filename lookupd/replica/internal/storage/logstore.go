@@ -43,8 +43,8 @@ var entriesKey = []byte("NsqraftEntries")
 
 const inLogDir = "log"
 
-// A splitLog combines a log store with a separate stable store.
-type splitLog struct {
+// A splitBackend combines a log store with a separate stable store.
+type splitBackend struct {
 	raft.LogStore
 	raft.StableStore
 }
@@ -91,14 +91,14 @@ func (o *logOpener) openWAL() (_ *wal.Log, wholeFrom uint64, err error) {
 	}
 	entries, err := wal.Open(o.walDir(), o.id.Instance, raftguard.Verify)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, wal.ErrNotOwn) {
-		return nil, 0, notTogether(o.dir, logDir)
+		return nil, 0, mismatchError(o.dir, logDir)
 	}
 	if err != nil {
 		return nil, 0, Unusable(o.walDir(), err)
 	}
 	wholeFrom, err = entries.FirstIndex()
 	if err == nil {
-		err = hasTerm(entries, o.bolt)
+		err = checkHasTerm(entries, o.bolt)
 	}
 	if err != nil {
 		return nil, 0, errors.Join(Unusable(o.walDir(), err), entries.Close())
@@ -115,7 +115,7 @@ func (o *logOpener) migrateToWAL(log hclog.Logger) (raft.LogStore, uint64, error
 	if err != nil {
 		return nil, 0, err
 	}
-	steps := (&logMove{dir: o.dir, id: o.id, bolt: o.bolt, from: o.boltFrom}).steps()
+	steps := (&walMigration{dir: o.dir, id: o.id, bolt: o.bolt, from: o.boltFrom}).steps()
 	if o.postponed = o.checkSpace(size); o.postponed == nil {
 		o.postponed = runSteps(steps[:commitStep])
 	}
@@ -170,7 +170,7 @@ func (o *logOpener) checkBoltSpace(entries raft.LogStore, from uint64) error {
 	return o.checkSpace(2*size - info.Size())
 }
 
-// checkSpace returns an error if writing size bytes would leave less than logRoom free.
+// checkSpace returns an error if writing size bytes would leave less than logReserve free.
 func (o *logOpener) checkSpace(size int64) error {
 	if size <= 0 {
 		return nil
@@ -179,14 +179,14 @@ func (o *logOpener) checkSpace(size int64) error {
 	case errors.Is(err, diskspace.ErrUnknown):
 	case err != nil:
 		return fmt.Errorf("measure free disk space: %w", err)
-	case free < size+logRoom:
-		return fmt.Errorf("not enough disk space in %s: %d bytes are required, %d are free", o.dir, size+logRoom, free)
+	case free < size+logReserve:
+		return fmt.Errorf("not enough disk space in %s: %d bytes are required, %d are free", o.dir, size+logReserve, free)
 	}
 	return nil
 }
 
-// hasTerm returns an error if there are entries and no term.
-func hasTerm(log raft.LogStore, values raft.StableStore) error {
+// checkHasTerm returns an error if there are entries and no term.
+func checkHasTerm(log raft.LogStore, values raft.StableStore) error {
 	last, err := log.LastIndex()
 	if err != nil || last <= 1 { // entry 1 may be there before any term
 		return err

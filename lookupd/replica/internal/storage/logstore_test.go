@@ -35,7 +35,7 @@ func formatOf(t *testing.T, dir string) (said, is int) {
 	}
 	defer bolt.Close()
 	is = 1
-	if where, _ := (sealedValues{bolt}).Get(entriesKey); string(where) == inLogDir {
+	if where, _ := (checksummedValues{bolt}).Get(entriesKey); string(where) == inLogDir {
 		is = 2
 	}
 	return max(id.Format, 1), is
@@ -72,7 +72,7 @@ func TestMoveOfTheLogKilledAtAnyStep(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		steps := (&logMove{dir: dir, id: &id, bolt: sealedValues{bolt}, from: from}).steps()
+		steps := (&walMigration{dir: dir, id: &id, bolt: checksummedValues{bolt}, from: from}).steps()
 		for _, step := range steps[:done] {
 			if err := step(); err != nil {
 				t.Fatal(err)
@@ -130,7 +130,7 @@ func TestWayBackKilledAtAnyStep(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, step := range revertSteps(dir, &id, sealedValues{bolt}, log, first)[:done] {
+		for _, step := range revertSteps(dir, &id, checksummedValues{bolt}, log, first)[:done] {
 			if err := step(); err != nil {
 				t.Fatal(err)
 			}

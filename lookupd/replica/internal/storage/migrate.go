@@ -14,9 +14,9 @@ import (
 	"nsqraft/lookupd/wal"
 )
 
-// A logMove migrates the entries of data directory dir from logFile to logDir. Each step is
+// A walMigration migrates the entries of data directory dir from logFile to logDir. Each step is
 // idempotent, and after a crash at any step the authoritative store has all entries.
-type logMove struct {
+type walMigration struct {
 	dir  string
 	id   *Identity
 	bolt raftguard.Backend // logFile
@@ -27,12 +27,12 @@ type logMove struct {
 const commitStep = 2
 
 // steps returns the steps of the migration in order.
-func (m *logMove) steps() []func() error {
-	return []func() error{m.copy, m.lockOut, m.point, m.clean}
+func (m *walMigration) steps() []func() error {
+	return []func() error{m.copyToWAL, m.raiseFormat, m.commit, m.deleteCopied}
 }
 
-// copy writes the entries to logDir, replacing the remains of an interrupted migration.
-func (m *logMove) copy() error {
+// copyToWAL writes the entries to logDir, replacing the remains of an interrupted migration.
+func (m *walMigration) copyToWAL() error {
 	path := filepath.Join(m.dir, logDir)
 	if err := wal.Create(path, m.id.Instance); err != nil {
 		return err
@@ -48,8 +48,8 @@ func (m *logMove) copy() error {
 	return errors.Join(copyEntries(to, m.bolt, m.from, last), to.Close())
 }
 
-// lockOut raises the directory's format, so that older versions reject it.
-func (m *logMove) lockOut() error {
+// raiseFormat raises the directory's format, so that older versions reject it.
+func (m *walMigration) raiseFormat() error {
 	id := *m.id
 	id.Format, id.MayMove = dataFormat, false
 	if err := writeIdentity(m.dir, id); err != nil {
@@ -59,10 +59,10 @@ func (m *logMove) lockOut() error {
 	return nil
 }
 
-func (m *logMove) point() error { return m.bolt.Set(entriesKey, []byte(inLogDir)) }
+func (m *walMigration) commit() error { return m.bolt.Set(entriesKey, []byte(inLogDir)) }
 
-// clean deletes the entries that were copied.
-func (m *logMove) clean() error { return deleteEntries(m.bolt) }
+// deleteCopied deletes the entries that were copied.
+func (m *walMigration) deleteCopied() error { return deleteEntries(m.bolt) }
 
 func deleteEntries(log raft.LogStore) error {
 	first, err := log.FirstIndex()
@@ -165,7 +165,7 @@ func Revert(dir string) error {
 		return err
 	}
 	defer bolt.Close()
-	values := sealedValues{bolt}
+	values := checksummedValues{bolt}
 	if err := bindIdentity(values, id, dir, false); err != nil {
 		return err
 	}

@@ -46,8 +46,8 @@ func TestLogStoreChanges(t *testing.T) {
 			s := openWithStore(t, store, dir)
 			last, _ := s.Log.LastIndex()
 			term, _ := s.Log.GetUint64(currentTermKey)
-			if last != first+uint64(len(model))-1 || term != round || s.wholeFrom > first {
-				t.Fatalf("seed %d, round %d: entries %d to %d, term %d; want %d from %d", seed, round, s.wholeFrom, last, term, len(model), first)
+			if last != first+uint64(len(model))-1 || term != round || s.contiguousFrom > first {
+				t.Fatalf("seed %d, round %d: entries %d to %d, term %d; want %d from %d", seed, round, s.contiguousFrom, last, term, len(model), first)
 			}
 			for i, want := range model {
 				var e raft.Log
@@ -95,7 +95,7 @@ func withOpener(t *testing.T, dir string, use func(*logOpener) error) {
 		t.Fatal(err)
 	}
 	defer bolt.Close()
-	if err := use(&logOpener{dir: dir, id: &id, bolt: sealedValues{bolt}, boltFrom: from, free: diskspace.Free}); err != nil {
+	if err := use(&logOpener{dir: dir, id: &id, bolt: checksummedValues{bolt}, boltFrom: from, free: diskspace.Free}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -122,7 +122,7 @@ func TestUnfinishedMigrations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	full := func(o *logOpener) { o.free = func(string) (int64, error) { return logRoom, nil } }
+	full := func(o *logOpener) { o.free = func(string) (int64, error) { return logReserve, nil } }
 	for _, tt := range []struct {
 		dir      string
 		from, to LogStore
@@ -156,7 +156,7 @@ func TestUnfinishedMigrations(t *testing.T) {
 	for done := range 4 {
 		forward, back := copyFolder(t, inBolt), copyFolder(t, inWAL)
 		withOpener(t, forward, func(o *logOpener) error {
-			return runSteps((&logMove{o.dir, o.id, o.bolt, o.boltFrom}).steps()[:done+1])
+			return runSteps((&walMigration{o.dir, o.id, o.bolt, o.boltFrom}).steps()[:done+1])
 		})
 		withOpener(t, back, func(o *logOpener) error {
 			entries, from, err := o.openWAL()

@@ -36,8 +36,8 @@ const (
 
 	// retainedSnapshots keeps the newest snapshot, and the previous one in case of damage.
 	retainedSnapshots = 2
-	// logRoom is the disk space, in bytes, that a snapshot must leave free for log appends.
-	logRoom = 1 << 20
+	// logReserve is the disk space, in bytes, that a snapshot must leave free for log appends.
+	logReserve = 1 << 20
 )
 
 // ErrNoSpace means that a snapshot does not fit on the disk.
@@ -93,13 +93,13 @@ func openSnapshots(dataPath string, log hclog.Logger) (*snapshotStore, error) {
 			return nil, fmt.Errorf("remove an unfinished snapshot: %w", err)
 		}
 	}
-	return s, s.adopt(names)
+	return s, s.addMissingChecksum(names)
 }
 
-// adopt accepts the newest intact snapshot without meta.crc if there is no valid snapshot.
+// addMissingChecksum accepts the newest intact snapshot without meta.crc if there is no valid snapshot.
 // Earlier versions wrote that file last, after removing older snapshots, so two consecutive
 // crashes could leave no other.
-func (s *snapshotStore) adopt(names []string) error {
+func (s *snapshotStore) addMissingChecksum(names []string) error {
 	if whole, err := s.List(); err != nil || len(whole) > 0 {
 		return err
 	}
@@ -108,7 +108,7 @@ func (s *snapshotStore) adopt(names []string) error {
 		if _, err := os.Stat(filepath.Join(s.dir, name, snapshotSumFile)); !errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		meta, err := s.describe(name)
+		meta, err := s.readMeta(name)
 		if err != nil || !strings.HasPrefix(name, fmt.Sprintf("%d-%d-", meta.Term, meta.Index)) {
 			continue
 		}
@@ -142,9 +142,9 @@ func newestFirst(a, b *snapshotMeta) int {
 	return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Index, a.Index), strings.Compare(b.ID, a.ID))
 }
 
-// describe reads the metadata of snapshot id without verifying its checksum. The error wraps
+// readMeta reads the metadata of snapshot id without verifying its checksum. The error wraps
 // raftguard.ErrLaterVersion if the format is newer than this version supports.
-func (s *snapshotStore) describe(id string) (*snapshotMeta, error) {
+func (s *snapshotStore) readMeta(id string) (*snapshotMeta, error) {
 	b, err := os.ReadFile(filepath.Join(s.dir, id, snapshotMetaFile))
 	if err != nil {
 		return nil, err
@@ -162,9 +162,9 @@ func (s *snapshotStore) describe(id string) (*snapshotMeta, error) {
 	return meta, nil
 }
 
-// whole returns the valid snapshots, newest first. inaccessible has the errors, by name, of
+// listValid returns the valid snapshots, newest first. inaccessible has the errors, by name, of
 // the snapshots that could not be read and may be valid too.
-func (s *snapshotStore) whole() (whole []*snapshotMeta, inaccessible map[string]error, err error) {
+func (s *snapshotStore) listValid() (whole []*snapshotMeta, inaccessible map[string]error, err error) {
 	names, err := s.names()
 	if err != nil {
 		return nil, nil, err
@@ -177,7 +177,7 @@ func (s *snapshotStore) whole() (whole []*snapshotMeta, inaccessible map[string]
 		err := checkSum(filepath.Join(s.dir, name))
 		var meta *snapshotMeta
 		if err == nil {
-			meta, err = s.describe(name)
+			meta, err = s.readMeta(name)
 		}
 		switch {
 		case err == nil:
@@ -197,7 +197,7 @@ func (s *snapshotStore) whole() (whole []*snapshotMeta, inaccessible map[string]
 
 // checkAccess returns an error if List omits a snapshot because it cannot be read.
 func (s *snapshotStore) checkAccess() error {
-	_, inaccessible, err := s.whole()
+	_, inaccessible, err := s.listValid()
 	if len(inaccessible) == 0 {
 		return err
 	}
@@ -207,7 +207,7 @@ func (s *snapshotStore) checkAccess() error {
 
 // List implements raft.SnapshotStore.
 func (s *snapshotStore) List() (list []*raft.SnapshotMeta, err error) {
-	whole, _, err := s.whole()
+	whole, _, err := s.listValid()
 	for _, meta := range whole[:min(len(whole), retainedSnapshots)] {
 		list = append(list, &meta.SnapshotMeta)
 	}
@@ -216,7 +216,7 @@ func (s *snapshotStore) List() (list []*raft.SnapshotMeta, err error) {
 
 // Open implements raft.SnapshotStore. It verifies the checksum of the data before it returns.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	meta, err := s.describe(id)
+	meta, err := s.readMeta(id)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open snapshot %s: %w", id, err)
 	}
@@ -239,15 +239,15 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return &meta.SnapshotMeta, f, nil
 }
 
-// makeRoom checks that a snapshot of size bytes fits on the disk. If necessary, it removes all
+// checkSpace checks that a snapshot of size bytes fits on the disk. If necessary, it removes all
 // snapshots except the newest. It returns errNoRoom if that is not enough.
-func (s *snapshotStore) makeRoom(size int64) error {
+func (s *snapshotStore) checkSpace(size int64) error {
 	fits := func() (free int64, ok bool, err error) {
 		free, err = s.free(s.dir)
 		if errors.Is(err, diskspace.ErrUnknown) {
 			return 0, true, nil
 		}
-		return free, free >= size+logRoom, err
+		return free, free >= size+logReserve, err
 	}
 	free, ok, err := fits()
 	if err == nil && !ok {
@@ -258,7 +258,7 @@ func (s *snapshotStore) makeRoom(size int64) error {
 	case err != nil:
 		return fmt.Errorf("check free disk space for a snapshot: %w", err)
 	case !ok:
-		return fmt.Errorf("%w: the snapshot needs %d bytes; %d bytes are free in %s, of which %d are reserved for the Raft log", ErrNoSpace, size, free, s.dir, logRoom)
+		return fmt.Errorf("%w: the snapshot needs %d bytes; %d bytes are free in %s, of which %d are reserved for the Raft log", ErrNoSpace, size, free, s.dir, logReserve)
 	}
 	return nil
 }
@@ -268,7 +268,7 @@ func (s *snapshotStore) makeRoom(size int64) error {
 func (s *snapshotStore) reap(retain int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	whole, inaccessible, err := s.whole()
+	whole, inaccessible, err := s.listValid()
 	if err != nil || len(whole) == 0 {
 		return
 	}
@@ -306,11 +306,11 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 
 // A snapshotSink is a snapshot that is being written, by one goroutine.
 type snapshotSink struct {
-	store *snapshotStore
-	meta  snapshotMeta
-	sum   hash.Hash64
-	state *os.File // nil before the first byte
-	ended bool     // closed or cancelled
+	store    *snapshotStore
+	meta     snapshotMeta
+	sum      hash.Hash64
+	state    *os.File // nil before the first byte
+	finished bool     // closed or cancelled
 }
 
 // ID implements raft.SnapshotSink.
@@ -346,7 +346,7 @@ func (k *snapshotSink) Write(p []byte) (int, error) {
 // Close implements raft.SnapshotSink. It makes the snapshot durable and visible, or removes it
 // after an error.
 func (k *snapshotSink) Close() error {
-	if k.ended {
+	if k.finished {
 		return nil
 	}
 	for _, step := range k.steps() {
@@ -354,7 +354,7 @@ func (k *snapshotSink) Close() error {
 			return errors.Join(fmt.Errorf("finish snapshot %s: %w", k.ID(), err), k.Cancel())
 		}
 	}
-	k.ended = true
+	k.finished = true
 	return nil
 }
 
@@ -385,10 +385,10 @@ func (k *snapshotSink) steps() []func() error {
 
 // Cancel implements raft.SnapshotSink. It frees the disk space immediately.
 func (k *snapshotSink) Cancel() error {
-	if k.ended {
+	if k.finished {
 		return nil
 	}
-	k.ended = true
+	k.finished = true
 	if k.state != nil {
 		k.state.Close()
 	}

@@ -186,12 +186,12 @@ func TestRoomForASnapshot(t *testing.T) {
 		fits  bool
 		stays int
 	}{
-		{6<<20 - logRoom, true, 2},
-		{6<<20 - logRoom + 1, true, 1},
+		{6<<20 - logReserve, true, 2},
+		{6<<20 - logReserve + 1, true, 1},
 		{8 << 20, false, 1},
 	}
 	for _, tt := range tests {
-		err := s.makeRoom(tt.size)
+		err := s.checkSpace(tt.size)
 		if fits := err == nil; fits != tt.fits || !fits && !errors.Is(err, ErrNoSpace) {
 			t.Errorf("%d bytes: %v, want them to fit: %v", tt.size, err, tt.fits)
 		}
@@ -200,7 +200,7 @@ func TestRoomForASnapshot(t *testing.T) {
 		}
 	}
 	s.free = func(string) (int64, error) { return 0, syscall.EIO }
-	if err := s.makeRoom(1); !errors.Is(err, syscall.EIO) {
+	if err := s.checkSpace(1); !errors.Is(err, syscall.EIO) {
 		t.Errorf("got %v, want what the disk said", err)
 	}
 }

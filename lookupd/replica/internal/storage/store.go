@@ -26,8 +26,8 @@ type Store struct {
 	Mark      CommitMark
 	Dir       Directory
 
-	wholeFrom uint64 // at startup, the log had no gaps from this index on; 0 if it was empty
-	close     func() error
+	contiguousFrom uint64 // at startup, the log had no gaps from this index on; 0 if it was empty
+	close          func() error
 
 	identityMu sync.Mutex
 	identity   Identity // as stored on disk
@@ -85,7 +85,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 			closeAll()
 		}
 	}()
-	values := sealedValues{bolt}
+	values := checksummedValues{bolt}
 	if err := bindIdentity(values, id, dir, fresh); err != nil {
 		return nil, err
 	}
@@ -110,10 +110,10 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 		fail(fmt.Errorf("the raft log can no longer be written, so this member cannot acknowledge writes: %w", err))
 	}
 	s := &Store{
-		identity:  id,
-		Log:       raftguard.NewStore(timedBackend{splitLog{entries, values}, took, inUse}, dir, onFailure),
-		wholeFrom: wholeFrom,
-		close:     closeAll,
+		identity:       id,
+		Log:            raftguard.NewStore(timedBackend{splitBackend{entries, values}, took, inUse}, dir, onFailure),
+		contiguousFrom: wholeFrom,
+		close:          closeAll,
 	}
 	if left, err := dirlist.Match(dir, identityFile+".*.tmp"); err == nil {
 		for _, path := range left { // temporary files of an interrupted writeIdentity
@@ -143,8 +143,8 @@ func (s *Store) Close() error { return s.close() }
 // timedBackend measures the appends to the log.
 type timedBackend struct {
 	raftguard.Backend
-	took  prometheus.Observer
-	store LogStore
+	latency prometheus.Observer
+	store   LogStore
 }
 
 // SyncsPerWrite is described at raftguard.Backend. bbolt syncs the data pages and then the meta
@@ -158,7 +158,7 @@ func (b timedBackend) SyncsPerWrite() int {
 
 func (b timedBackend) StoreLogs(logs []*raft.Log) error {
 	begun := time.Now()
-	defer func() { b.took.Observe(time.Since(begun).Seconds()) }()
+	defer func() { b.latency.Observe(time.Since(begun).Seconds()) }()
 	return b.Backend.StoreLogs(logs)
 }
 

@@ -142,9 +142,9 @@ func overwrite(t *testing.T, dir, name, content string) {
 func TestDirectoryReportsAFullDisk(t *testing.T) {
 	s := mustOpenStorage(t, memoryDir(t), "n1")
 	defer s.Close()
-	for _, free := range []int64{logRoom, 2 * logRoom} {
+	for _, free := range []int64{logReserve, 2 * logReserve} {
 		s.Snapshots.(*snapshotStore).free = func(string) (int64, error) { return free, nil }
-		if err, full := s.Dir.CheckSpace(1), free == logRoom; errors.Is(err, ErrNoSpace) != full || s.Dir.Full() != full {
+		if err, full := s.Dir.CheckSpace(1), free == logReserve; errors.Is(err, ErrNoSpace) != full || s.Dir.Full() != full {
 			t.Errorf("%d bytes free: %v, full: %t", free, err, s.Dir.Full())
 		}
 	}
