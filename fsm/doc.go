@@ -54,7 +54,7 @@
 //  2. In codec.go, increment CommandSet and add the checks that Decode must make.
 //  3. In mutations.go, add its constructor.
 //  4. In registry.go, add a case to mutateOne. Put its method in the file for its subject.
-//  5. If it stores new state, add a fact to hash.go, a line to picture_test.go and to the
+//  5. If it stores new state, add a fact to hash.go, a line to dump_test.go and to the
 //     reference model, and a field to snapshot.proto. Write that field in snapshot.go and read
 //     it in restore.go. Increment snapshotVersion if the rule in snapshot.proto requires it.
 //  6. Run go test ./fsm ./lookupd/..., which reports the test cases that are still missing.
@@ -68,7 +68,7 @@
 //
 // # Tests
 //
-// A reference model (twin_test.go) implements the registry with flat lists, and both receive
+// A reference model (model_test.go) implements the registry with flat lists, and both receive
 // the same random logs. Transcripts (testdata/*.txt) are scenarios with these commands:
 //
 //	apply a/1 2         apply batch 2 of member a's first life, one mutation per line

@@ -18,7 +18,7 @@
 //
 //	registry.go              Registry: the API for sessions and HTTP; proposal.go: a pending mutation
 //	member.go                Member: Open creates and connects the components; Close
-//	copy.go                  localRegistry: the local registry; hashes.go, tombstones.go
+//	local_registry.go        localRegistry: the local registry; hashes.go, tombstones.go
 //	quorum.go                quorum: the voters, the leader and the reachable members
 //	proposer.go              proposer: commits mutations; writer.go: batching, exactly once
 //	writer_unapplied.go      committed batches that the local registry does not show yet
@@ -30,39 +30,39 @@
 //	succession_holdback.go   delaying the candidacy of a leader that lost its quorum
 //	succession_fastpath.go   fast election after the leader's process has died
 //	membership.go            membership: adding, promoting and removing members
-//	membership_enter.go      forming or joining a cluster
+//	membership_join.go       forming or joining a cluster
 //	membership_invite.go     adding a node that runs with --join=wait
 //	membership_departure.go  detecting that this member was removed
 //	duties.go                duties: the leader's expiry of leases, sessions and tombstones
 //	duties_renewal.go        lease renewal, and the state exchanged with it
-//	leases.go waits.go       leases of the current term; elapsed grace periods across terms
+//	leases.go grace_timers.go leases of the current term; elapsed grace periods across terms
 //	commandset.go            the mutations that all members support during an upgrade
-//	upkeep.go                maintenance: commit mark, snapshots and disk usage
+//	maintenance.go           maintenance: commit mark, snapshots and disk usage
 //	report.go                report: member status; report_health.go; report_cluster.go: cluster status
-//	remembered.go            audit log records of absent nsqds, lost messages and failovers
+//	journal_records.go       audit log records of absent nsqds, lost messages and failovers
 //
 // They build on:
 //
-//	raft.go                  Raft configuration and startup; asking.go: waiting for Raft futures
+//	raft.go                  Raft configuration and startup; futures.go: waiting for Raft futures
 //	readdress.go             a member that restarts at a new address
 //	addressbook.go           new addresses that the configuration lacks; quarantine
 //	lineage.go               the clusters that recoveries have replaced
 //	recovery.go              forcing a new single-member cluster after quorum loss
 //	backup.go                registry backups
 //	machine.go               the FSM passed to Raft: commit mark, disk space check for snapshots
-//	replaced.go              detecting restored old copies of data directories
+//	divergence.go            detecting restored old copies of data directories
 //	trailing.go              log retention after a snapshot
 //	watchdog.go              detecting Raft bugs that require a restart
-//	raftlog.go               rate limiting of Raft's log messages
+//	logger.go                rate limiting of Raft's log messages
 //	port.go                  the internal (Raft) port; certificates.go: its TLS
 //	peers.go services.go     gRPC clients and servers between members
 //	storage.go               Storage: the public handle of the data directory; see internal/storage
 //	preresolve.go            resolves the members' names before an election needs them
-//	whysilent.go             explains connection errors to the operator
+//	unreachable.go           explains connection errors to the operator
 //	options.go               configuration
 //	timeouts.go              tuner: Raft timeouts that follow the measured latencies
 //	slowdisk.go              diskMonitor: reports a slow disk
-//	recent.go                recent latency percentiles and metrics
+//	metrics.go               recent latency percentiles and metrics
 //	broadcast.go             change notification for multiple waiters
 //
 // Goroutines:

@@ -26,7 +26,7 @@ const (
 )
 
 // A membership manages the members of the cluster. On the leader it adds, promotes and removes
-// members. On every member it forms or joins a cluster (membership_enter.go,
+// members. On every member it forms or joins a cluster (membership_join.go,
 // membership_invite.go) and detects the member's own removal (membership_departure.go).
 type membership struct {
 	// Read-only.

@@ -4,7 +4,7 @@
 // direction, a Subscription applies the registry's durable channels and pauses to a topic.
 //
 //	client.go        Client: the set of links
-//	link.go          registration with one nsqlookupd; farewell.go: BYE
+//	link.go          registration with one nsqlookupd; bye.go: BYE
 //	members.go       --lookupd-follow
 //	http.go          HTTP requests to one nsqlookupd
 //	feed.go          receives settings: by stream, or by polling older nsqlookupds
