@@ -132,7 +132,7 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 func (h holding) has(name string) bool { return name == "" || containsSorted(h.channels, name) }
 
 // producerIDShared reports whether two different nsqds certainly use this ProducerID. It assumes that
-// one nsqd never has two active sessions in the same life.
+// one nsqd never has two active sessions in the same incarnation.
 func (r *Registry) producerIDShared(id string) bool {
 	p, _ := r.producers.Get(id)
 	for i, a := range p.sessions {

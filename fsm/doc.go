@@ -17,15 +17,15 @@
 //
 // # Terms
 //
-//	node      a cluster member; the stored formats and the older types use this name
-//	producer  an nsqd
-//	session   one connection from an nsqd to a member
-//	life      one run of a member's process, identified by an epoch; it holds sessions and writes batches
-//	orphaned  describes a life, and its sessions, whose process is believed dead or unreachable
-//	holding   the registrations of one session for one topic
-//	listing   all holdings of one producer for one topic
-//	fact      one element of the state, as it contributes to the hash
-//	owned     describes an object that the current batch has copied and may modify; see state
+//	node         a cluster member; the stored formats and the older types use this name
+//	producer     an nsqd
+//	session      one connection from an nsqd to a member
+//	incarnation  one run of a member's process, identified by an epoch; it holds sessions and writes batches
+//	orphaned     describes an incarnation, and its sessions, whose process is believed dead or unreachable
+//	holding      the registrations of one session for one topic
+//	listing      all holdings of one producer for one topic
+//	fact         one element of the state, as it contributes to the hash
+//	owned        describes an object that the current batch has copied and may modify; see state
 //
 // # Files
 //
@@ -39,7 +39,7 @@
 //	deletions.go  channel deletion, and the record of recent deletions
 //	strays.go     nsqds whose sessions expired but which may still be running
 //	journal.go    the audit log (journal) and silences (notices)
-//	nodes.go      lives of members, and the leader's decisions about them
+//	nodes.go      incarnations of members, and the leader's decisions about them
 //	view.go       queries
 //	fork.go       writable copies of a View, for a member without a quorum
 //	hash.go       the incrementally updated hash of the state
@@ -71,7 +71,7 @@
 // A reference model (model_test.go) implements the registry with flat lists, and both receive
 // the same random logs. Transcripts (testdata/*.txt) are scenarios with these commands:
 //
-//	apply a/1 2         apply batch 2 of member a's first life, one mutation per line
+//	apply a/1 2         apply batch 2 of member a's first incarnation, one mutation per line
 //	leader              apply a batch from the leader
 //	show session topic  print the lines of the state that start with these words
 //	restart             restore a snapshot

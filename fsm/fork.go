@@ -13,7 +13,7 @@ import (
 // preview the changes of its own sessions. Nothing in a Fork reaches the Registry, the log
 // or a snapshot. It is not safe for concurrent use, but its Views are.
 //
-// The sessions of all other lives are orphaned in a Fork, because the member receives no
+// The sessions of all other incarnations are orphaned in a Fork, because the member receives no
 // news of them. The commands that an nsqd sends to this member therefore override them.
 type Fork struct {
 	registry  Registry
@@ -25,7 +25,7 @@ type Fork struct {
 // forkRevision is set in the change indexes of a Fork, so that none equals a log index.
 const forkRevision = 1 << 63
 
-// Fork returns a Fork of v for the sessions of one life. It shares all unchanged data with v.
+// Fork returns a Fork of v for the sessions of one incarnation. It shares all unchanged data with v.
 //
 // revisions numbers the changes. Forks that share it never report the same change index
 // (Topic.Changed, TopicsChanged, NodesChanged) for different content.
@@ -62,7 +62,7 @@ func (f *Fork) Apply(m *fsmpb.Mutation) {
 	}
 }
 
-// HasSession reports whether the Fork's own life has a session with that serial number.
+// HasSession reports whether the Fork's own incarnation has a session with that serial number.
 func (f *Fork) HasSession(serial uint64) bool {
 	return f.registry.batchSession(f.writer, serial) != nil
 }

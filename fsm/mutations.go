@@ -94,8 +94,8 @@ func ClearTombstone(t Tombstone) *fsmpb.Mutation {
 	}}}
 }
 
-// OrphanNode marks a life as orphaned. term is the term in which the leader decided this, or 0
-// if the member orphans its own life.
+// OrphanNode marks an incarnation as orphaned. term is the term in which the leader decided this,
+// or 0 if the member orphans its own incarnation.
 func OrphanNode(node string, epoch, term uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_OrphanNode{OrphanNode: &fsmpb.OrphanNode{Node: node, Epoch: epoch, Term: term}}}
 }
@@ -104,7 +104,7 @@ func ReclaimNode(node string, epoch, term uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ReclaimNode{ReclaimNode: &fsmpb.ReclaimNode{Node: node, Epoch: epoch, Term: term}}}
 }
 
-// EndNode ends up to limit sessions of an orphaned life, or all of them if limit is 0.
+// EndNode ends up to limit sessions of an orphaned incarnation, or all of them if limit is 0.
 func EndNode(node string, epoch, term uint64, limit uint32) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_EndNode{EndNode: &fsmpb.EndNode{Node: node, Epoch: epoch, Term: term, Limit: limit}}}
 }

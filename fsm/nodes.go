@@ -8,7 +8,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A node holds the lives of one member, oldest first. All but the newest are orphaned, and are
+// A node holds the incarnations of one member, oldest first. All but the newest are orphaned, and are
 // kept only while they have sessions.
 type node struct {
 	owner        uint64
@@ -16,17 +16,17 @@ type node struct {
 	incarnations []*incarnation
 }
 
-// A incarnation is one run of a member's process, identified by its epoch. It holds the state of that
+// An incarnation is one run of a member's process, identified by its epoch. It holds the state of that
 // process's batch writer and the sessions of its nsqd connections.
 //
-// If a life is orphaned, so are its sessions: as far as the leader knows, no process holds
+// If an incarnation is orphaned, so are its sessions: as far as the leader knows, no process holds
 // their connections.
 type incarnation struct {
 	owner    uint64
 	node     string
 	epoch    uint64
 	orphaned bool
-	// orphanedAt is the index of the entry that orphaned the life, and identifies that
+	// orphanedAt is the index of the entry that orphaned the incarnation, and identifies that
 	// orphaning. It is 0 after restoring a snapshot from a version that did not store it. It
 	// is therefore excluded from the hash, so that such a replica does not appear to diverge.
 	orphanedAt uint64
@@ -49,7 +49,7 @@ func (l *incarnation) outcome() Outcome {
 	}
 }
 
-// incarnation returns the life of that epoch, or nil.
+// incarnation returns the incarnation of that epoch, or nil.
 func (n *node) incarnation(epoch uint64) *incarnation {
 	for _, l := range n.incarnations {
 		if l.epoch == epoch {
@@ -61,7 +61,7 @@ func (n *node) incarnation(epoch uint64) *incarnation {
 
 func (n *node) newest() *incarnation { return n.incarnations[len(n.incarnations)-1] }
 
-// incarnation returns one life of a node, or nil.
+// incarnation returns one incarnation of a node, or nil.
 func (s *state) incarnation(id string, epoch uint64) *incarnation {
 	n, ok := s.nodes.Get(id)
 	if !ok {
@@ -70,7 +70,7 @@ func (s *state) incarnation(id string, epoch uint64) *incarnation {
 	return n.incarnation(epoch)
 }
 
-// newestIncarnation returns the newest life of a node, or nil.
+// newestIncarnation returns the newest incarnation of a node, or nil.
 func (s *state) newestIncarnation(id string) *incarnation {
 	n, ok := s.nodes.Get(id)
 	if !ok {
@@ -79,7 +79,7 @@ func (s *state) newestIncarnation(id string) *incarnation {
 	return n.newest()
 }
 
-// orphaned reports whether session id belongs to an orphaned life. The session must exist.
+// orphaned reports whether session id belongs to an orphaned incarnation. The session must exist.
 func (s *state) orphaned(id *SessionID) bool {
 	return s.incarnation(id.Node, id.Epoch).orphaned
 }
@@ -95,7 +95,7 @@ func (r *Registry) mutableNode(id string) *node {
 	return n
 }
 
-// mutableIncarnation returns an owned copy of the life, which must exist.
+// mutableIncarnation returns an owned copy of the incarnation, which must exist.
 func (r *Registry) mutableIncarnation(id string, epoch uint64) *incarnation {
 	if l := r.incarnation(id, epoch); l.owner == r.index {
 		return l
@@ -109,8 +109,9 @@ func (r *Registry) mutableIncarnation(id string, epoch uint64) *incarnation {
 	return &l
 }
 
-// beginIncarnation adds a life to a node. epoch must be greater than the node's earlier epochs. The
-// earlier lives become orphaned, because a member runs only one process at a time.
+// beginIncarnation adds an incarnation to a node. epoch must be greater than the node's earlier
+// epochs. The earlier incarnations become orphaned, because a member runs only one process at a
+// time.
 func (r *Registry) beginIncarnation(id string, epoch uint64) {
 	var n *node
 	if _, known := r.nodes.Get(id); known {
@@ -128,8 +129,8 @@ func (r *Registry) beginIncarnation(id string, epoch uint64) {
 	r.dropEmptyIncarnations(n)
 }
 
-// dropEmptyIncarnations removes the lives of n that have no sessions, except the newest. n must be
-// owned.
+// dropEmptyIncarnations removes the incarnations of n that have no sessions, except the newest. n
+// must be owned.
 func (r *Registry) dropEmptyIncarnations(n *node) {
 	newest := n.newest()
 	n.incarnations = slices.DeleteFunc(n.incarnations, func(l *incarnation) bool {
@@ -154,8 +155,9 @@ func (r *Registry) setOrphaned(l *incarnation, orphaned bool) {
 	r.facts += l.fact()
 }
 
-// orphanNode marks a life as orphaned. It returns ResultStale unless the life exists and m is
-// either a decision of the leader in the current term or comes from that life itself.
+// orphanNode marks an incarnation as orphaned. It returns ResultStale unless the incarnation exists
+// and m is either a decision of the leader in the current term or comes from that incarnation
+// itself.
 func (r *Registry) orphanNode(b *fsmpb.Batch, m *fsmpb.OrphanNode) Result {
 	ownWord := m.GetTerm() == 0 && b.GetWriter() == m.GetNode() && b.GetEpoch() == m.GetEpoch()
 	if m.GetTerm() != r.term && !ownWord {
@@ -169,8 +171,8 @@ func (r *Registry) orphanNode(b *fsmpb.Batch, m *fsmpb.OrphanNode) Result {
 	return ResultOK
 }
 
-// reclaimNode reverses orphanNode. Only the newest life can be reclaimed, because the process
-// of an older life no longer exists.
+// reclaimNode reverses orphanNode. Only the newest incarnation can be reclaimed, because the process
+// of an older incarnation no longer exists.
 func (r *Registry) reclaimNode(m *fsmpb.ReclaimNode) Result {
 	l := r.newestIncarnation(m.GetNode())
 	if m.GetTerm() != r.term || l == nil || l.epoch != m.GetEpoch() {
@@ -180,8 +182,8 @@ func (r *Registry) reclaimNode(m *fsmpb.ReclaimNode) Result {
 	return ResultOK
 }
 
-// endNode ends the sessions of an orphaned life in serial order, up to the limit. It returns
-// ResultStale if the life was reclaimed after the decision, or if the term has changed.
+// endNode ends the sessions of an orphaned incarnation in serial order, up to the limit. It returns
+// ResultStale if the incarnation was reclaimed after the decision, or if the term has changed.
 func (r *Registry) endNode(b *fsmpb.Batch, m *fsmpb.EndNode) Result {
 	l := r.incarnation(m.GetNode(), m.GetEpoch())
 	if m.GetTerm() != r.term || l == nil || !l.orphaned {

@@ -204,7 +204,7 @@ func (r *Registry) applyOnce(b *fsmpb.Batch) Outcome {
 	return rejectedOutcome(StatusGap, l)
 }
 
-// applyNext applies the next batch of a writer's newest life and records its outcome.
+// applyNext applies the next batch of a writer's newest incarnation and records its outcome.
 func (r *Registry) applyNext(b *fsmpb.Batch) Outcome {
 	results := r.mutate(b)
 	l := r.mutableIncarnation(b.Writer, b.Epoch)
@@ -214,7 +214,8 @@ func (r *Registry) applyNext(b *fsmpb.Batch) Outcome {
 	return l.outcome()
 }
 
-// rejectedOutcome returns the Outcome of a rejected batch. l is the writer's newest life, or nil.
+// rejectedOutcome returns the Outcome of a rejected batch. l is the writer's newest incarnation, or
+// nil.
 func rejectedOutcome(s Status, l *incarnation) Outcome {
 	out := Outcome{Status: s}
 	if l != nil {

@@ -13,8 +13,8 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A SessionID identifies a session by its member, the epoch of that member's life, and the
-// serial number that the life assigned to the connection.
+// A SessionID identifies a session by its member, the epoch of that member's incarnation, and the
+// serial number that the incarnation assigned to the connection.
 type SessionID struct {
 	Node          string
 	Epoch, Serial uint64
@@ -68,7 +68,7 @@ func Whereabouts(p *fsmpb.Producer) string {
 	return p.GetHostname() + " (" + p.GetRemoteAddress() + ")"
 }
 
-// A session is one connection from an nsqd to a member. A life has several sessions of one
+// A session is one connection from an nsqd to a member. An incarnation has several sessions of one
 // producer only if all but one were opened with OpenBeside.
 type session struct {
 	owner    uint64
@@ -141,8 +141,8 @@ type openRequest interface {
 }
 
 // openSession opens a session. It first ends an existing session with the same serial and,
-// unless beside is set, the producer's other sessions in the same life. Orphaned sessions from
-// earlier lives remain until the new session finishes its replay. Ending them now would hide a
+// unless beside is set, the producer's other sessions in the same incarnation. Orphaned sessions from
+// earlier incarnations remain until the new session finishes its replay. Ending them now would hide a
 // live nsqd during the replay.
 func (r *Registry) openSession(b *fsmpb.Batch, m openRequest, beside bool) Result {
 	id := &SessionID{b.GetWriter(), b.GetEpoch(), m.GetSession()}
@@ -198,7 +198,7 @@ func (r *Registry) endSession(b *fsmpb.Batch, m *fsmpb.EndSession) Result {
 }
 
 // dropSession removes a session, which must exist, and its registrations. It also removes the
-// producer and a superseded life if this was their last session.
+// producer and a superseded incarnation if this was their last session.
 func (r *Registry) dropSession(id *SessionID) {
 	s := r.session(*id)
 	for _, topic := range s.topics.Keys() {

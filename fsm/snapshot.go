@@ -18,7 +18,7 @@ import (
 //
 //	uvarint length of the record | record | CRC-32C of both, little-endian
 //
-// Each record is a fsmpb.SnapshotRecord. The order is: one header, the lives, the sessions,
+// Each record is a fsmpb.SnapshotRecord. The order is: one header, the incarnations, the sessions,
 // the topics, the deletions and one trailer. Records of one kind are sorted by key. The
 // trailer holds the record count and the registry's hash. Equal registries at the same index
 // and term have identical snapshots.
@@ -85,7 +85,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 }
 
 // snapshotVersion returns the oldest format version that can represent v. Version 2 adds
-// set-aside registrations and several sessions of one producer in one life. Version 3 adds the
+// set-aside registrations and several sessions of one producer in one incarnation. Version 3 adds the
 // audit log and notices. Version 4 adds pauses and nsqd states. Version 5 adds replica
 // assignments.
 func (v *View) snapshotVersion() uint32 {
@@ -170,8 +170,8 @@ func (sw *snapshotWriter) flush() error {
 	return nil
 }
 
-// writeIncarnations writes the lives of all nodes and then their sessions. It returns the position of
-// each session in the snapshot.
+// writeIncarnations writes the incarnations of all nodes and then their sessions. It returns the
+// position of each session in the snapshot.
 func (sw *snapshotWriter) writeIncarnations(v *View) map[*SessionID]uint32 {
 	places := make(map[*SessionID]uint32, v.counts.Sessions)
 	v.nodes.Scan(func(_ string, n *node) bool {

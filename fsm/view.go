@@ -92,7 +92,7 @@ type Topic struct {
 	cache      *queryCache
 }
 
-// An queryCache caches the query results of a topic, each computed at most once. Copies of a Topic
+// A queryCache caches the query results of a topic, each computed at most once. Copies of a Topic
 // share it until a change invalidates it.
 type queryCache struct {
 	producersOnce sync.Once
@@ -330,7 +330,7 @@ func (v *View) Session(id SessionID) *Session {
 	return l.view(s)
 }
 
-// Sessions yields the sessions of one life of a node, by serial.
+// Sessions yields the sessions of one incarnation of a node, by serial.
 func (v *View) Sessions(node string, epoch uint64) iter.Seq[*Session] {
 	return func(yield func(*Session) bool) {
 		if l := v.incarnation(node, epoch); l != nil {
@@ -352,20 +352,20 @@ func (l *incarnation) view(s *session) *Session {
 	}
 }
 
-// A Life describes one run of a member's process.
+// A Life describes an incarnation: one run of a member's process.
 type Life struct {
 	Node     string
 	Epoch    uint64
 	Orphaned bool
-	// OrphanedAt is the index of the entry that orphaned the life, and distinguishes one
-	// orphaning from the next. It is 0 if the life is not orphaned, or if it was restored from
+	// OrphanedAt is the index of the entry that orphaned the incarnation, and distinguishes one
+	// orphaning from the next. It is 0 if the incarnation is not orphaned, or if it was restored from
 	// a snapshot that did not store this index.
 	OrphanedAt uint64
 	Sessions   int    // number of sessions
 	Sequence   uint64 // of its writer's last batch
 }
 
-// Lives returns the newest life of each node that has ever written, and the
+// Lives returns the newest incarnation of each node that has ever written, and the
 // earlier ones that still have sessions, sorted by node, then epoch.
 func (v *View) Lives() []Life {
 	var lives []Life

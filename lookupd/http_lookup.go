@@ -38,8 +38,8 @@ func (e *encoding) valid(now func() time.Time) bool {
 	return e.until.IsZero() || now().Before(e.until)
 }
 
-// A responseCache caches the latest encoding of a response, so that it is encoded once per change instead
-// of once per request. The zero value is empty.
+// A responseCache caches the latest encoding of a response, so that it is encoded once per change
+// instead of once per request. The zero value is empty.
 type responseCache struct {
 	newest atomic.Pointer[cachedResponse]
 	mu     sync.Mutex // held while encoding, so that one request does it for all

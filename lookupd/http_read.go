@@ -249,8 +249,8 @@ func (a *httpAPI) freshness(exact bool) replica.Freshness {
 	return fresh.Freshness
 }
 
-// cachedHeaders caches a set of response headers with the values that they encode. Most responses within
-// one millisecond share the same headers.
+// cachedHeaders caches a set of response headers with the values that they encode. Most responses
+// within one millisecond share the same headers.
 type cachedHeaders struct {
 	index       uint64
 	known       bool

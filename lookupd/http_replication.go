@@ -190,8 +190,8 @@ func (a *httpAPI) commitFailover(r *http.Request) (any, error) {
 	return decided, nil
 }
 
-// primaryDelivers reports whether the primary of c, which was recorded at index, is running and delivers
-// its own messages.
+// primaryDelivers reports whether the primary of c, which was recorded at index, is running and
+// delivers its own messages.
 func (a *httpAPI) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool {
 	return replica.Registered(v, c.NSQD) && a.nsqdActive(v, c.NSQD) && !replaced(v, c, index)
 }

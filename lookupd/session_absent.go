@@ -226,8 +226,8 @@ func (v *v1) submitAbsence(ctx context.Context, instance string, a cluster.Absen
 	return v.reg.Submit(ctx, fsm.Record(id, text))
 }
 
-// renewJournalRecords commits replica.Renewals, so that other audit log entries never evict the records
-// of absent nsqds.
+// renewJournalRecords commits replica.Renewals, so that other audit log entries never evict the
+// records of absent nsqds.
 func (v *v1) renewJournalRecords(ctx context.Context) {
 	view := v.reg.View()
 	if view.JournalChanged() == v.renewed {

@@ -230,8 +230,8 @@ func (s *session) stillMissing(own *fsm.Session) bool {
 	return before && s.missing
 }
 
-// droppedFromRegistry reports whether the registry has dropped the session. The local registry may lag, so a
-// missing session is confirmed with a linearizable read.
+// droppedFromRegistry reports whether the registry has dropped the session. The local registry may
+// lag, so a missing session is confirmed with a linearizable read.
 func (s *session) droppedFromRegistry() bool {
 	if s.reg.View().Session(s.id) != nil || s.deferring() || s.restorable() {
 		return false
@@ -328,8 +328,8 @@ func (s *session) mayRegister(token string) error {
 	return nil
 }
 
-// encodeIdentifyResponse returns the IDENTIFY response, which tells nsqds how to reach this nsqlookupd.
-// The keys are in upstream's order.
+// encodeIdentifyResponse returns the IDENTIFY response, which tells nsqds how to reach this
+// nsqlookupd. The keys are in upstream's order.
 func encodeIdentifyResponse(broadcastAddress string, tcpPort, httpPort int) ([]byte, error) {
 	hostname, err := os.Hostname()
 	if err != nil {

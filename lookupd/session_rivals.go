@@ -61,8 +61,9 @@ func hostOf(addr string) string {
 	return host
 }
 
-// recordActivity is called for every command. If a rival has existed for rivalAge, both connections are
-// alive, so recordActivity reactivates this session and warns if they come from different processes.
+// recordActivity is called for every command. If a rival has existed for rivalAge, both connections
+// are alive, so recordActivity reactivates this session and warns if they come from different
+// processes.
 func (s *session) recordActivity() {
 	r := s.rival.Load()
 	if r == nil || time.Since(r.since) < rivalAge {
@@ -76,7 +77,8 @@ func (s *session) recordActivity() {
 	}
 }
 
-// handleMissedPings handles two missed PINGs. It returns errReplaced if the nsqd has a newer connection.
+// handleMissedPings handles two missed PINGs. It returns errReplaced if the nsqd has a newer
+// connection.
 func (s *session) handleMissedPings() error {
 	s.missedAt = time.Now().Add(missedRetry)
 	if s.rival.Load() != nil {

@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// minRequestBytes and maxRequestBytes bound the size limit of a request, in bytes of entry data. The limit
-	// adapts to the measured transfer times. A request always carries at least one entry.
+	// minRequestBytes and maxRequestBytes bound the size limit of a request, in bytes of entry
+	// data. The limit adapts to the measured transfer times. A request always carries at least one
+	// entry.
 	minRequestBytes = 64 << 10
 	maxRequestBytes = 4 << 20
 

@@ -16,9 +16,9 @@ const (
 	stallLimit         = 250 * time.Millisecond
 	stallLatencyFactor = 4
 
-	// repeatedStallLimit replaces stallLimit if the server has given up leadership within stallWindow, and
-	// doubles with each repetition. A failing disk stalls again. But if all disks are slow,
-	// rotating the leadership would only add elections to the delay.
+	// repeatedStallLimit replaces stallLimit if the server has given up leadership within
+	// stallWindow, and doubles with each repetition. A failing disk stalls again. But if all disks
+	// are slow, rotating the leadership would only add elections to the delay.
 	repeatedStallLimit = time.Second
 	stallWindow        = time.Minute
 )

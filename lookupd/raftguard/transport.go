@@ -137,8 +137,8 @@ func (t *Transport) rejectSnapshot(rpc raft.RPC) bool {
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntries sends one request and records the response. If a request other than a heartbeat
-// fails, it returns only when the peer responds again; see waitForPeer. A request that the peer has just
-// acknowledged is not sent again; see ackCache.
+// fails, it returns only when the peer responds again; see waitForPeer. A request that the peer has
+// just acknowledged is not sent again; see ackCache.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	// Raft reuses resp, so clear the fields of the previous response.
 	*resp = raft.AppendEntriesResponse{}

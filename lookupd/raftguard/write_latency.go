@@ -9,8 +9,8 @@ import (
 // appendLatencyTTL is how long a measurement of StoreLogs stays valid.
 const appendLatencyTTL = 5 * time.Second
 
-// appendLatencies holds the durations of the last two StoreLogs calls. One sample is not enough, because
-// the disk may have been briefly busy.
+// appendLatencies holds the durations of the last two StoreLogs calls. One sample is not enough,
+// because the disk may have been briefly busy.
 type appendLatencies struct {
 	mu      sync.Mutex
 	samples [2]time.Duration // newest first; 0: no sample yet

@@ -40,8 +40,8 @@ func (c *commandSets) ownLocked() uint32 {
 	return c.own
 }
 
-// recordRenewal updates the leader's table from a lease renewal. The sender's own set always replaces the
-// stored one. Its entries for other members only fill gaps.
+// recordRenewal updates the leader's table from a lease renewal. The sender's own set always
+// replaces the stored one. Its entries for other members only fill gaps.
 func (c *commandSets) recordRenewal(req *peerpb.RenewRequest, members []raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,8 +97,8 @@ var newestKinds = func() (newest uint32) {
 	return newest
 }()
 
-// compareMember returns the command set of member s, or 0 if s has not reported it, and the set that s
-// needs to apply everything that the voters may have written.
+// compareMember returns the command set of member s, or 0 if s has not reported it, and the set
+// that s needs to apply everything that the voters may have written.
 func (c *commandSets) compareMember(s, self raft.ServerID, members []raft.Server) (set, voters uint32) {
 	voters = c.supportedByAll(self, slices.DeleteFunc(slices.Clone(members), func(m raft.Server) bool { return m.Suffrage != raft.Voter }))
 	c.mu.Lock()

@@ -26,8 +26,8 @@ const (
 	divergedAdvice = storage.StartEmptyAdvice + "; however, if a majority of the members exit with this error, keep their data: stop the members that are still running, restart the majority, then start the stopped members with empty data directories"
 )
 
-// divergenceChecksDisabled reports whether these checks are disabled for a seeded defect, which nsqdrill must
-// detect by its effects.
+// divergenceChecksDisabled reports whether these checks are disabled for a seeded defect, which
+// nsqdrill must detect by its effects.
 func divergenceChecksDisabled() bool {
 	return defect.Seeded && (defect.On(defect.SameInstance) || defect.On(defect.NoSync) || defect.On(defect.SkipEntries))
 }

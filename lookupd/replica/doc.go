@@ -8,8 +8,8 @@
 //
 //   - An instance is one data directory of a member. A member that loses its data rejoins as
 //     a new instance, which is a different Raft server.
-//   - A life is one run of a member's process, identified by the node ID and an epoch.
-//   - A session is the registry's record of one nsqd connection. It is orphaned when its life
+//   - An incarnation is one run of a member's process, identified by the node ID and an epoch.
+//   - A session is the registry's record of one nsqd connection. It is orphaned when its incarnation
 //     has stopped or lost its lease, and is removed after --session-grace.
 //   - A command set is a version number for the mutations that a member can apply.
 //
@@ -35,7 +35,8 @@
 //	membership_departure.go  detecting that this member was removed
 //	duties.go                duties: the leader's expiry of leases, sessions and tombstones
 //	duties_renewal.go        lease renewal, and the state exchanged with it
-//	leases.go grace_timers.go leases of the current term; elapsed grace periods across terms
+//	leases.go                leases of the current term
+//	grace_timers.go          elapsed grace periods, kept across terms
 //	commandset.go            the mutations that all members support during an upgrade
 //	maintenance.go           maintenance: commit mark, snapshots and disk usage
 //	report.go                report: member status; report_health.go; report_cluster.go: cluster status

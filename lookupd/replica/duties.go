@@ -187,7 +187,7 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 		case back && silent <= leaseTTL && newest:
 			t.leases.setDecision(id, decidedReclaim)
 			decisions = append(decisions, fsm.ReclaimNode(l.Node, l.Epoch, t.number))
-		// A life that may still be running first gets one lease period to contact this leader.
+		// An incarnation that may still be running first gets one lease period to contact this leader.
 		case waited > grace && (silent > leaseTTL || !newest):
 			if t.leases.markExpiring(id) {
 				d.log.Warn("--session-grace expired; removing the orphaned nsqd sessions of a member", "node", l.Node, "sessions", l.Sessions)
@@ -209,7 +209,7 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 	return decisions, more
 }
 
-// logDecisions logs the verdicts that were committed since the previous call.
+// logDecisions logs the decisions that were committed since the previous call.
 func (d *duties) logDecisions(t *term, now time.Time) {
 	for _, l := range d.local.view().Lives() {
 		verdict, silent := t.leases.committed(incarnation{l.Node, l.Epoch}, l.Orphaned, now)
@@ -222,8 +222,8 @@ func (d *duties) logDecisions(t *term, now time.Time) {
 	}
 }
 
-// isNewestIncarnation reports whether lives[i] is the newest life of its member. lives must be sorted by
-// member, then by epoch.
+// isNewestIncarnation reports whether lives[i] is the newest incarnation of its member. lives must
+// be sorted by member, then by epoch.
 func isNewestIncarnation(lives []fsm.Life, i int) bool {
 	return i == len(lives)-1 || lives[i+1].Node != lives[i].Node
 }

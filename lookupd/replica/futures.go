@@ -34,8 +34,8 @@ func (f callbackFuture) Error() error {
 	return f.Future.Error()
 }
 
-// inflightRequests counts the entries and leadership transfers that were submitted to Raft and have no
-// result yet. Raft never resolves some of them if it shuts down (hashicorp/raft#498), so Close
+// inflightRequests counts the entries and leadership transfers that were submitted to Raft and have
+// no result yet. Raft never resolves some of them if it shuts down (hashicorp/raft#498), so Close
 // waits for them first.
 type inflightRequests struct {
 	mu      sync.Mutex // held by begin and end, so that no request begins after end

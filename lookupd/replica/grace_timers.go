@@ -8,9 +8,9 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// graceTimers tracks the elapsed grace period of each orphaned life. The leader counts the time and
-// sends it with every renewal response, so that the next leader can continue. Otherwise a cluster
-// that changes leaders more than once per grace period would list dead nsqds forever.
+// graceTimers tracks the elapsed grace period of each orphaned incarnation. The leader counts the
+// time and sends it with every renewal response, so that the next leader can continue. Otherwise a
+// cluster that changes leaders more than once per grace period would list dead nsqds forever.
 //
 // Only time measured on a leader's monotonic clock counts. Time without a leader does not,
 // because no registration can be committed then. If no running member has the elapsed time, the
@@ -21,8 +21,8 @@ type graceTimers struct {
 	counted       time.Time // the time up to which of is counted; zero on a follower
 }
 
-// A graceTimer is the elapsed grace period since one orphaning. A life that is reclaimed and orphaned
-// again gets a full grace period.
+// A graceTimer is the elapsed grace period since one orphaning. An incarnation that is reclaimed
+// and orphaned again gets a full grace period.
 type graceTimer struct {
 	orphaning uint64        // log index of the orphaning
 	elapsed   time.Duration // measured by the leaders' clocks
@@ -38,7 +38,7 @@ func (w *graceTimers) start(now time.Time) {
 // stop stops counting.
 func (w *graceTimers) stop() { w.start(time.Time{}) }
 
-// advance adds the time since count or the previous pass to every wait.
+// advance adds the time since start or the previous call to every timer.
 func (w *graceTimers) advance(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -59,8 +59,8 @@ func (w *graceTimers) uncountedLocked(now time.Time) time.Duration {
 	return max(0, min(now.Sub(w.counted), lateTick))
 }
 
-// elapsed returns the elapsed grace period of the orphaned life l. The result is at least silent,
-// the time since l's last renewal.
+// elapsed returns the elapsed grace period of the orphaned incarnation l. The result is at least
+// silent, the time since l's last renewal.
 func (w *graceTimers) elapsed(l fsm.Life, silent time.Duration) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -81,7 +81,7 @@ func (w *graceTimers) putLocked(l incarnation, known graceTimer) {
 	w.byIncarnation[l] = known
 }
 
-// retain drops the waits of all lives that are not in waiting.
+// retain drops the timers of all incarnations that are not in waiting.
 func (w *graceTimers) retain(waiting map[incarnation]bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -92,7 +92,7 @@ func (w *graceTimers) retain(waiting map[incarnation]bool) {
 	}
 }
 
-// merge merges the waits reported by another member. For the same orphaning the longer time wins,
+// merge adds the timers reported by another member. For the same orphaning the longer time wins,
 // and otherwise the later orphaning wins.
 func (w *graceTimers) merge(told []*peerpb.Wait, now time.Time) {
 	w.mu.Lock()
@@ -111,7 +111,7 @@ func (w *graceTimers) mergeLocked(told []*peerpb.Wait, now time.Time) {
 	}
 }
 
-// replace replaces all waits with the leader's, which already include this member's report.
+// replace replaces all timers with the leader's, which already include this member's report.
 func (w *graceTimers) replace(told []*peerpb.Wait, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,7 +119,7 @@ func (w *graceTimers) replace(told []*peerpb.Wait, now time.Time) {
 	w.mergeLocked(told, now)
 }
 
-// snapshot returns all waits as of now.
+// snapshot returns all timers as of now.
 func (w *graceTimers) snapshot(now time.Time) []*peerpb.Wait {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -76,15 +76,15 @@ func Absences(v *fsm.View, now time.Time) []cluster.Absence { return said(absenc
 // losses returns the nsqds that returned with messages missing within lossRetention before now.
 func losses(v *fsm.View, now time.Time) []cluster.Loss { return said(lossesIn(v, now)) }
 
-// recentFailovers returns the message failovers within strayRetention before now. It omits a failover if the
-// audit log has a later replica assignment of the same primary.
+// recentFailovers returns the message failovers within strayRetention before now. It omits a
+// failover if the audit log has a later replica assignment of the same primary.
 func recentFailovers(v *fsm.View, now time.Time) []journalRecord[cluster.Copy] {
 	return latestRecords(v, cluster.CopyPrefix, func(c *cluster.Copy) (string, bool) { return c.ID, c.Taken && now.Sub(c.Since) < strayRetention })
 }
 
-// retainedFailovers returns the message failovers within lossRetention before now. Those whose primary has since
-// returned are in returned instead: the primary has a replica again, or has disconnected again
-// with newer messages.
+// retainedFailovers returns the message failovers within lossRetention before now. Those whose
+// primary has since returned are in returned instead: the primary has a replica again, or has
+// disconnected again with newer messages.
 func retainedFailovers(v *fsm.View, now time.Time) (taken, returned []cluster.Copy) {
 	absent := Absences(v, now)
 	for _, c := range said(recentFailovers(v, now)) {

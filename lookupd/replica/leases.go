@@ -15,13 +15,13 @@ type incarnation struct {
 	epoch uint64
 }
 
-// leases holds the lease of every life, for one term of a leader.
+// leases holds the lease of every incarnation, for one term of a leader.
 type leases struct {
 	mu            sync.Mutex
 	byIncarnation map[incarnation]*lease
 }
 
-// lease is the leader's record of one life. Both times are within the current term.
+// lease is the leader's record of one incarnation. Both times are within the current term.
 type lease struct {
 	renewedAt time.Time     // last renewed
 	orphaned  time.Time     // first seen orphaned; zero if not orphaned
@@ -47,7 +47,7 @@ func (ls *leases) renewed(l incarnation) {
 	ls.ofLocked(l, now).renewedAt = now
 }
 
-// ofLocked returns the lease of l. A life that is new to this leader gets a lease that was
+// ofLocked returns the lease of l. An incarnation that is new to this leader gets a lease that was
 // renewed at now.
 func (ls *leases) ofLocked(l incarnation, now time.Time) *lease {
 	known, ok := ls.byIncarnation[l]
@@ -120,7 +120,7 @@ func (ls *leases) markExpiring(l incarnation) bool {
 	return true
 }
 
-// forget drops the leases of lives that the registry no longer has.
+// forget drops the leases of incarnations that the registry no longer has.
 func (ls *leases) forget(known map[incarnation]bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

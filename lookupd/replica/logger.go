@@ -17,9 +17,9 @@ const (
 	maxTrackedLines = 256
 )
 
-// rateLimitedLogger rate-limits Raft's log. It writes the first occurrence of a message immediately, and
-// repetitions within repeatWindow at debug level. The next occurrence after that includes their count.
-// Messages with errVacated are dropped.
+// rateLimitedLogger rate-limits Raft's log. It writes the first occurrence of a message
+// immediately, and repetitions within repeatWindow at debug level. The next occurrence after that
+// includes their count. Messages with errVacated are dropped.
 type rateLimitedLogger struct {
 	hclog.Logger
 	seen *seenLines

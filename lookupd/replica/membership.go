@@ -152,9 +152,9 @@ func (m *membership) vacate(ctx context.Context, s raft.Server) error {
 	return nil
 }
 
-// checkReplaceable returns nil if a new instance at address by may replace s. It returns an error if s
-// may still be running: s is this member, has responded recently, responds now, or is silent at
-// another address. Probing the address is not enough, because the address may lead to a new
+// checkReplaceable returns nil if a new instance at address by may replace s. It returns an error
+// if s may still be running: s is this member, has responded recently, responds now, or is silent
+// at another address. Probing the address is not enough, because the address may lead to a new
 // process while Raft's connections to the old one still work.
 func (m *membership) checkReplaceable(ctx context.Context, s raft.Server, by string) error {
 	contact, ok := m.quorum.transport.Contact(s.ID)
@@ -174,8 +174,8 @@ func (m *membership) checkReplaceable(ctx context.Context, s raft.Server, by str
 	return fmt.Errorf("%w: the member ID %s is in use by a running nsqlookupd at %s", ErrRejected, nodeOf(s.ID), s.Address)
 }
 
-// checkOldAddress returns an error if s is still running at its known address. A process with the same
-// identity at another address then has a copy of its data directory.
+// checkOldAddress returns an error if s is still running at its known address. A process with the
+// same identity at another address then has a copy of its data directory.
 func (m *membership) checkOldAddress(ctx context.Context, s raft.Server) error {
 	contact, ok := m.quorum.transport.Contact(s.ID)
 	heard := s.ID == m.quorum.self || ok && time.Since(contact.At) < recentContact

@@ -44,10 +44,10 @@ func (m *membership) depart(why string) {
 	m.sessions.CloseAll()
 }
 
-// watchRemoval watches for the removal of this instance, and returns after it or when ctx is done. The
-// cluster sends no notification, because the member may be down or partitioned at the time. So
-// It polls the other members while the latest configuration omits this instance or no leader
-// is known. It stores the result on disk.
+// watchRemoval watches for the removal of this instance, and returns after it or when ctx is done.
+// The cluster sends no notification, because the member may be down or partitioned at the time. So
+// It polls the other members while the latest configuration omits this instance or no leader is
+// known. It stores the result on disk.
 func (m *membership) watchRemoval(ctx context.Context) {
 	if why, err := m.store.Log.Get(departureKey); err == nil && len(why) > 0 {
 		m.depart(string(why))
@@ -158,8 +158,8 @@ func (m *membership) queryRemoval(ctx context.Context) string {
 	return ""
 }
 
-// checkMembership handles the request of queryRemoval on the leader. It returns the reason why server id
-// is not a member, or "" if it is one.
+// checkMembership handles the request of queryRemoval on the leader. It returns the reason why
+// server id is not a member, or "" if it is one.
 func (m *membership) checkMembership(ctx context.Context, cluster string, id raft.ServerID) (out string, err error) {
 	if cluster != m.store.ClusterID() {
 		return "", fmt.Errorf("%w: this is cluster %s, not %q", ErrRejected, m.store.ClusterID(), cluster)

@@ -104,8 +104,8 @@ func (m *membership) addRefusal(st *peerpb.StatusResponse) string {
 	return ""
 }
 
-// acceptInvite joins the cluster through the inviting leader, as joinOrBootstrap does through the --join
-// address.
+// acceptInvite joins the cluster through the inviting leader, as joinOrBootstrap does through the
+// --join address.
 func (m *membership) acceptInvite(ctx context.Context, req *peerpb.InviteRequest) error {
 	if err := typed.Reachable(req.Via); err != nil {
 		return fmt.Errorf("%w: invited by %q: %w", ErrRejected, req.Via, err)
@@ -120,8 +120,8 @@ func (m *membership) acceptInvite(ctx context.Context, req *peerpb.InviteRequest
 	return nil
 }
 
-// awaitInvite is one attempt of joinOrBootstrap for --join=wait. If the node was added but stopped before
-// it stored the cluster ID, it repeats the join through the members in its configuration.
+// awaitInvite is one attempt of joinOrBootstrap for --join=wait. If the node was added but stopped
+// before it stored the cluster ID, it repeats the join through the members in its configuration.
 func (m *membership) awaitInvite(ctx context.Context) error {
 	for _, s := range m.quorum.servers() {
 		if s.ID == m.quorum.self {

@@ -160,8 +160,8 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 	}
 }
 
-// seedAddresses returns the addresses of the other members in --join or --initial-cluster, and how many
-// of them must agree to identify the intended cluster.
+// seedAddresses returns the addresses of the other members in --join or --initial-cluster, and how
+// many of them must agree to identify the intended cluster.
 func (m *membership) seedAddresses() (addresses map[string]bool, need int) {
 	addresses = make(map[string]bool)
 	if m.opts.Join == joinWait {
@@ -230,9 +230,9 @@ func (m *membership) askInitialMembers(ctx context.Context) (answers map[string]
 	return answers, silent
 }
 
-// bootstrap bootstraps the cluster. Only the initial member with the lowest ID calls it, and only when
-// all others are reachable, are empty and have the same --initial-cluster. A cluster is therefore
-// formed only once, by one member.
+// bootstrap bootstraps the cluster. Only the initial member with the lowest ID calls it, and only
+// when all others are reachable, are empty and have the same --initial-cluster. A cluster is
+// therefore formed only once, by one member.
 func (m *membership) bootstrap(ctx context.Context, others map[string]*peerpb.StatusResponse) error {
 	servers := []raft.Server{{ID: m.quorum.self, Address: raft.ServerAddress(m.opts.address())}}
 	for _, id := range sortedIDs(m.initial) {

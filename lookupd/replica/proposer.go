@@ -70,7 +70,7 @@ func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 	return proposal
 }
 
-// epoch returns the epoch of this member's current life.
+// epoch returns the epoch of this member's current incarnation.
 func (p *proposer) epoch() uint64 { return p.writer.epoch.Load() }
 
 // congested reports whether the write queue is more than half full, so that new commands would time

@@ -64,9 +64,9 @@ func (r *reads) readable(ctx context.Context) (*fsm.View, error) {
 	return r.local.view(), nil
 }
 
-// confirmedIndex returns the index up to which the local registry is known to match the cluster. Entries
-// restored from disk count only after a leader has confirmed them, because indexes alone cannot
-// distinguish an old copy of a data directory from the cluster's current log.
+// confirmedIndex returns the index up to which the local registry is known to match the cluster.
+// Entries restored from disk count only after a leader has confirmed them, because indexes alone
+// cannot distinguish an old copy of a data directory from the cluster's current log.
 func (r *reads) confirmedIndex() uint64 {
 	return min(r.local.view().Index(), r.quorum.raft.CommitIndex())
 }

@@ -93,9 +93,9 @@ func (m *membership) electorate(answers []*peerpb.StatusResponse) int {
 	return max(withSelf, len(answers))
 }
 
-// checkRecoverySpace returns storage.ErrNoSpace unless the disk has space for the snapshot that forceNewCluster writes,
-// which covers the whole log. Without this check the recovery would fail during the restart, when
-// the member no longer serves requests.
+// checkRecoverySpace returns storage.ErrNoSpace unless the disk has space for the snapshot that
+// forceNewCluster writes, which covers the whole log. Without this check the recovery would fail
+// during the restart, when the member no longer serves requests.
 func (m *membership) checkRecoverySpace() error {
 	view, size := m.reads.local.view(), sizeSink(0)
 	if err := view.WriteSnapshot(&size); err != nil {
@@ -111,8 +111,8 @@ func (m *membership) checkRecoverySpace() error {
 	return m.store.Dir.CheckSpace(int64(size))
 }
 
-// A recoveryClaim is the exclusive right to force a new cluster. The survivor that takes it notifies the
-// others, which remember it while that survivor restarts and cannot respond.
+// A recoveryClaim is the exclusive right to force a new cluster. The survivor that takes it
+// notifies the others, which remember it while that survivor restarts and cannot respond.
 type recoveryClaim struct {
 	mu    sync.Mutex
 	taken bool      // by this member
@@ -151,8 +151,9 @@ func (c *recoveryClaim) grant(by string) bool {
 	return !c.taken
 }
 
-// handleRecoveryClaim handles a claim announced by the member at address by. It returns true if this member
-// holds the claim itself, and otherwise grants it. An empty or unknown address is ignored.
+// handleRecoveryClaim handles a claim announced by the member at address by. It returns true if
+// this member holds the claim itself, and otherwise grants it. An empty or unknown address is
+// ignored.
 func (m *membership) handleRecoveryClaim(by string) bool {
 	known := slices.ContainsFunc(append(m.quorum.servers(), m.quorum.configured()...), func(s raft.Server) bool { return string(s.Address) == by })
 	return known && !m.claim.grant(by)
@@ -167,7 +168,8 @@ type splitMemberSet struct {
 }
 
 const (
-	// splitMemberTTL is how long a contact counts. Such a member makes contact every clusterCheckInterval.
+	// splitMemberTTL is how long a contact counts. Such a member makes contact every
+	// clusterCheckInterval.
 	splitMemberTTL  = 3 * clusterCheckInterval
 	maxSplitMembers = 64 // more than any cluster has
 )

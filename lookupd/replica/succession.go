@@ -136,8 +136,8 @@ func (s *succession) successor() (best raft.Server, ok bool) {
 	return best, ok
 }
 
-// transferAtShutdown marks this member as stopping, and transfers leadership if it is the leader. It tries
-// up to three times, because concurrent writes can make a transfer fail.
+// transferAtShutdown marks this member as stopping, and transfers leadership if it is the leader.
+// It tries up to three times, because concurrent writes can make a transfer fail.
 func (s *succession) transferAtShutdown(ctx context.Context) {
 	s.quorum.stopping.Store(true)
 	for try := 0; try < 3 && ctx.Err() == nil && s.quorum.leads() && len(s.quorum.voterIDs()) > 1; try++ {

@@ -11,9 +11,9 @@ const (
 	trailingBytes = 1 << 20
 )
 
-// compactionLimit returns the highest index from first to last that compaction may delete, or first-1 for
-// none. It keeps the newest entries up to the size of the newest snapshot. A member that lags
-// further catches up faster from the snapshot.
+// compactionLimit returns the highest index from first to last that compaction may delete, or
+// first-1 for none. It keeps the newest entries up to the size of the newest snapshot. A member
+// that lags further catches up faster from the snapshot.
 func (l *raftLog) compactionLimit(first, last uint64) (uint64, error) {
 	left := int64(trailingBytes)
 	snapshots, err := l.snapshots.List()

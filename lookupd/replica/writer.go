@@ -71,7 +71,7 @@ type writer struct {
 	log      hclog.Logger
 	queue    chan *Proposal
 
-	epoch atomic.Uint64 // of this life; raised if the registry rejects it
+	epoch atomic.Uint64 // of this incarnation; raised if the registry rejects it
 	acked atomic.Uint64 // highest index at which a batch of this writer was applied
 
 	unapplied unappliedBatches
@@ -173,9 +173,9 @@ func (w *writer) run(ctx context.Context) {
 	}
 }
 
-// begin commits an empty batch that announces this life, so that the sessions of earlier lives
-// are orphaned before a new one opens. If the registry has a later epoch, left by a clock that
-// was ahead, the writer continues after that epoch.
+// begin commits an empty batch that announces this incarnation, so that the sessions of earlier
+// incarnations are orphaned before a new one opens. If the registry has a later epoch, left by a
+// clock that was ahead, the writer continues after that epoch.
 func (w *writer) begin(ctx context.Context) error {
 	for {
 		if err := w.awaitLeader(ctx); err != nil {
@@ -330,7 +330,7 @@ func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 		w.held = nil
 		return
 	}
-	// The registry has a later life of this member, or has lost its record of this one. In both
+	// The registry has a later incarnation of this member, or has lost its record of this one. In both
 	// cases it lacks the open sessions.
 	w.log.Error("the cluster does not recognize this member's epoch or batch sequence; closing all nsqd connections so that the nsqds register again",
 		"epoch", w.epoch.Load(), "sequence", w.sequence, "known_epoch", outcome.Epoch, "known_sequence", outcome.Sequence)

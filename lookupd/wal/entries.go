@@ -8,7 +8,7 @@ type entryIndex struct {
 	locations []entryLocation
 }
 
-// A entryLocation is the location of one entry in a segment.
+// An entryLocation is the location of one entry in a segment.
 type entryLocation struct {
 	segment      *segment
 	offset, size uint32 // bytes

@@ -100,7 +100,7 @@ type expected struct {
 	within   time.Duration // from the start of the member
 }
 
-// expectReconnects lists the nsqds of the member's earlier lives, by deadline.
+// expectReconnects lists the nsqds of the member's earlier incarnations, by deadline.
 func (o *Overlay) expectReconnects() {
 	node, _ := o.member.Life()
 	view := o.member.View()

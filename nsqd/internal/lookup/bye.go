@@ -37,8 +37,8 @@ func (l *Client) Farewell() {
 	all.Wait()
 }
 
-// sendLine sends a line and waits for any response. Errors are ignored, because a lost BYE only causes
-// an unnecessary report of an absent nsqd.
+// sendLine sends a line and waits for any response. Errors are ignored, because a lost BYE only
+// causes an unnecessary report of an absent nsqd.
 func (l *Client) sendLine(ctx context.Context, addr, line string) {
 	conn, err := l.connect(ctx, addr)
 	if err != nil {

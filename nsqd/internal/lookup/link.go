@@ -49,8 +49,8 @@ const (
 	// level.
 	repeatInterval = time.Minute
 
-	// maxOutstanding bounds the commands that await a response. maxChunk bounds the commands in one write,
-	// which is then at most about 34 KiB.
+	// maxOutstanding bounds the commands that await a response. maxChunk bounds the commands in one
+	// write, which is then at most about 34 KiB.
 	maxOutstanding = 1024
 	maxChunk       = 256
 
@@ -275,8 +275,8 @@ func (k *link) logFailure(err error) {
 	k.log.Log(level, fmt.Sprintf("LOOKUPD(%s): %v", k.addr, err))
 }
 
-// runConnection opens one connection and keeps the nsqlookupd up to date until it closes. It returns the
-// reason why it closed.
+// runConnection opens one connection and keeps the nsqlookupd up to date until it closes. It
+// returns the reason why it closed.
 func (k *link) runConnection() error {
 	dialing, cancel := context.WithTimeout(k.ctx, dialTimeout)
 	conn, err := k.client.connect(dialing, k.addr)

@@ -96,9 +96,9 @@ func openSnapshots(dataPath string, log hclog.Logger) (*snapshotStore, error) {
 	return s, s.addMissingChecksum(names)
 }
 
-// addMissingChecksum accepts the newest intact snapshot without meta.crc if there is no valid snapshot.
-// Earlier versions wrote that file last, after removing older snapshots, so two consecutive
-// crashes could leave no other.
+// addMissingChecksum accepts the newest intact snapshot without meta.crc if there is no valid
+// snapshot. Earlier versions wrote that file last, after removing older snapshots, so two
+// consecutive crashes could leave no other.
 func (s *snapshotStore) addMissingChecksum(names []string) error {
 	if whole, err := s.List(); err != nil || len(whole) > 0 {
 		return err

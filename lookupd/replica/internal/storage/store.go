@@ -162,8 +162,8 @@ func (b timedBackend) StoreLogs(logs []*raft.Log) error {
 	return b.Backend.StoreLogs(logs)
 }
 
-// ResetUnfinishedBootstrap undoes a bootstrap that was killed after Raft wrote term 1 and before it wrote
-// the configuration. Raft would otherwise treat that as existing state and never bootstrap.
+// ResetUnfinishedBootstrap undoes a bootstrap that was killed after Raft wrote term 1 and before it
+// wrote the configuration. Raft would otherwise treat that as existing state and never bootstrap.
 // Resetting the term is safe: no other member has seen it, because the first election is for term
 // 2.
 func (s *Store) ResetUnfinishedBootstrap() error {
