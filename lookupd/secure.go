@@ -12,49 +12,35 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 )
 
 // clientCertificates holds the server certificate for nsqds and HTTP clients, and the CAs that
 // verify their certificates.
 type clientCertificates struct {
-	cert, key, ca string // files; ca may be empty
-	current       atomic.Pointer[tls.Config]
+	*tlsconfig.Reloader
 
 	mu    sync.Mutex
 	known map[*securedConn]struct{} // open connections whose clients presented a certificate
 }
 
+// loadClientCertificates reads the files. If ca is empty, clients are not asked for a certificate.
 func loadClientCertificates(cert, key, ca string) (*clientCertificates, error) {
-	c := &clientCertificates{cert: cert, key: key, ca: ca}
-	c.known = make(map[*securedConn]struct{})
-	return c, c.reload()
-}
-
-// reload reads the files again, for new connections. After an error, the previous certificates
-// remain in use.
-func (c *clientCertificates) reload() error {
-	pair, err := typed.KeyPair(c.cert, c.key)
-	if err != nil {
-		return fmt.Errorf("--tls-cert, --tls-key: %w", err)
+	files := tlsconfig.Options{
+		Cert: cert, Key: key, CA: ca, MinVersion: tls.VersionTLS12,
+		PairError: "--tls-cert, --tls-key: %w", CAError: "--tls-root-ca-file: %w",
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}
-	if c.ca != "" {
-		trust, err := typed.Authorities(c.ca)
-		if err != nil {
-			return fmt.Errorf("--tls-root-ca-file: %w", err)
-		}
-		config.ClientCAs, config.VerifyConnection = trust.Pool, trust.Verify
-		config.ClientAuth = tls.VerifyClientCertIfGiven
+	if ca != "" {
+		files.ClientAuth = tls.VerifyClientCertIfGiven
 	}
-	c.current.Store(config)
-	return nil
+	reloader, err := tlsconfig.NewReloader(files)
+	return &clientCertificates{Reloader: reloader, known: make(map[*securedConn]struct{})}, err
 }
 
 // closeRevoked closes the connections whose client certificate has been revoked, and calls
 // refused for each.
 func (c *clientCertificates) closeRevoked(refused func(net.Addr, error)) {
-	config := c.current.Load()
+	config := c.Current().Server
 	if config.VerifyConnection == nil {
 		return
 	}
@@ -87,7 +73,7 @@ func (l *securedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &securedConn{Conn: conn, certificates: l.certificates, config: l.certificates.current.Load(), required: l.required, refused: l.refused}, nil
+	return &securedConn{Conn: conn, certificates: l.certificates, config: l.certificates.Current().Server, required: l.required, refused: l.refused}, nil
 }
 
 // acceptedConn returns conn without its TLS detection layer, if it has one.

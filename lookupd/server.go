@@ -19,7 +19,7 @@ import (
 	"nsqraft/internal/daemon"
 	"nsqraft/internal/dial"
 	"nsqraft/internal/httpapi"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 	"nsqraft/internal/wire"
 	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/replica"
@@ -150,7 +150,7 @@ func (s *Server) loadCertificates() (err error) {
 func (s *Server) certificatesInUse() map[string]tls.Certificate {
 	shown := make(map[string]tls.Certificate)
 	if s.certificates != nil {
-		shown[s.opts.ClientTLSCert] = s.certificates.current.Load().Certificates[0]
+		shown[s.opts.ClientTLSCert] = s.certificates.Current().Certificates[0]
 	}
 	if s.tls != nil {
 		server, _ := s.tls.Configs()
@@ -161,13 +161,13 @@ func (s *Server) certificatesInUse() map[string]tls.Certificate {
 
 func (s *Server) warnOfCertificates() {
 	for file, pair := range s.certificatesInUse() {
-		typed.WarnOfUnfit(s.log.Warn, file, pair, true)
+		tlsconfig.WarnOfUnfit(s.log.Warn, file, pair, true)
 	}
 }
 
 // expiry returns when the first of the certificates expires, in Unix seconds; 0: there is none.
 func (s *Server) expiry() int64 {
-	return typed.Expiry(slices.Collect(maps.Values(s.certificatesInUse()))...)
+	return tlsconfig.Expiry(slices.Collect(maps.Values(s.certificatesInUse()))...)
 }
 
 // secured adds TLS to ln if --tls-cert is set. HTTP listeners pass false for required, so that
@@ -354,7 +354,7 @@ func (s *Server) Reload() error {
 	err := s.rules.reload()
 	s.sessions.CloseRefused()
 	if s.certificates != nil {
-		err = errors.Join(err, s.certificates.reload())
+		err = errors.Join(err, s.certificates.Reload())
 		s.certificates.closeRevoked(s.logTLSRejection)
 	}
 	if s.tls != nil {

@@ -3,35 +3,26 @@ package nsqadmin
 import (
 	"crypto/tls"
 	"fmt"
-	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 )
 
 // A certificate is a TLS certificate that nsqadmin presents to its clients or to daemons. It
 // may be reloaded at any time, which affects only new connections.
-type certificate struct {
-	flags     string // prefix of the flag names, for errors
-	cert, key string // files
-	current   atomic.Pointer[tls.Certificate]
-}
+type certificate struct{ *tlsconfig.Reloader }
 
+// loadCertificate reads a certificate and its key. flags is the prefix of the flag names in errors.
 func loadCertificate(flags, cert, key string) (*certificate, error) {
-	c := &certificate{flags: flags, cert: cert, key: key}
-	return c, c.reload()
+	reloader, err := tlsconfig.NewReloader(tlsconfig.Options{
+		Cert: cert, Key: key, PairError: "load --" + flags + "tls-cert and --" + flags + "tls-key: %w",
+	})
+	return &certificate{reloader}, err
 }
 
-// reload reloads the files. On error, the previous certificate remains in use.
-func (c *certificate) reload() error {
-	pair, err := typed.KeyPair(c.cert, c.key)
-	if err != nil {
-		return fmt.Errorf("load --%stls-cert and --%stls-key: %w", c.flags, c.flags, err)
-	}
-	c.current.Store(&pair)
-	return nil
-}
+// pair returns the most recently loaded certificate.
+func (c *certificate) pair() *tls.Certificate { return &c.Current().Certificates[0] }
 
 // config returns the TLS configuration for a listener. It always uses the latest certificate.
 func (c *certificate) config() *tls.Config {
@@ -39,7 +30,7 @@ func (c *certificate) config() *tls.Config {
 		MinVersion: tls.VersionTLS12,
 		NextProtos: []string{"h2", "http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-			return c.current.Load(), nil
+			return c.pair(), nil
 		},
 	}
 }
@@ -47,7 +38,7 @@ func (c *certificate) config() *tls.Config {
 // clientCertificate implements tls.Config.GetClientCertificate. It presents no certificate to a
 // server that would not accept this one.
 func (c *certificate) clientCertificate(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	if pair := c.current.Load(); asked.SupportsCertificate(pair) == nil {
+	if pair := c.pair(); asked.SupportsCertificate(pair) == nil {
 		return pair, nil
 	}
 	return new(tls.Certificate), nil
@@ -61,7 +52,7 @@ func clientTLS(o *Options, clientCert *certificate, log hclog.Logger) (*tls.Conf
 		config.GetClientCertificate = clientCert.clientCertificate
 	}
 	if o.ClientTLSRootCAFile != "" {
-		trust, err := typed.Bundle(o.ClientTLSRootCAFile)
+		trust, err := tlsconfig.Bundle(o.ClientTLSRootCAFile)
 		if err != nil {
 			return nil, fmt.Errorf("failed to read TLS root CA file %s - %w", o.ClientTLSRootCAFile, err) // upstream's text
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -51,10 +51,10 @@ func (m *metricSet) certificates(all ...*certificate) {
 		var pairs []tls.Certificate
 		for _, c := range all {
 			if c != nil {
-				pairs = append(pairs, *c.current.Load())
+				pairs = append(pairs, *c.pair())
 			}
 		}
-		return typed.Expiry(pairs...)
+		return tlsconfig.Expiry(pairs...)
 	}
 	if expiry() > 0 {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

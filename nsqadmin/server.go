@@ -17,7 +17,7 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 	"nsqraft/internal/version"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
@@ -234,7 +234,7 @@ func (s *Server) HTTPAddr() net.Addr { return s.listener.Addr() }
 func (s *Server) warnInvalidCertificates() {
 	for _, c := range []*certificate{s.serverCert, s.clientCert} {
 		if c != nil {
-			typed.WarnOfUnfit(s.log.Warn, c.cert, *c.current.Load(), c == s.serverCert)
+			tlsconfig.WarnOfUnfit(s.log.Warn, c.CertFile(), *c.pair(), c == s.serverCert)
 		}
 	}
 }
@@ -245,7 +245,7 @@ func (s *Server) Reload() error {
 	var err error
 	for _, c := range []*certificate{s.serverCert, s.clientCert} {
 		if c != nil {
-			err = errors.Join(err, c.reload())
+			err = errors.Join(err, c.Reload())
 		}
 	}
 	s.warnInvalidCertificates()

@@ -112,14 +112,14 @@ func TestReloadIsSeenByListenersAndKeepsTheOldWhenTheNewIsBad(t *testing.T) {
 	if err := os.WriteFile(a.File("nsqd.pem"), []byte("not a certificate"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.reload(); err == nil || !strings.Contains(err.Error(), "failed to build TLS config") {
+	if err := c.Reload(); err == nil || !strings.Contains(err.Error(), "failed to build TLS config") {
 		t.Errorf("a bad certificate: got %v", err)
 	}
 	if got, err := handshake(server, client()); err != nil || got != before {
 		t.Errorf("certificate %d, %v after a failed reload, want %d", got, err, before)
 	}
 	a.Leaf("nsqd")
-	if err := c.reload(); err != nil {
+	if err := c.Reload(); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := handshake(server, client()); err != nil || got == before {

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/internal/lookup"
 )
@@ -139,7 +139,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 		kept += k.Messages
 	}
 	g.gauge(descKept, float64(kept))
-	if expires := typed.Expiry(s.certs.current.Load().own...); expires > 0 {
+	if expires := tlsconfig.Expiry(s.certs.Current().Certificates...); expires > 0 {
 		g.gauge(descExpiry, float64(expires))
 	}
 	g.queues(s.stats.snapshot(StatsFilter{}).Topics, maxMetricQueues)

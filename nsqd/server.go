@@ -265,7 +265,7 @@ func (s *Server) close() error {
 
 // Reload reads the certificates again. After an error, the old ones remain in use.
 func (s *Server) Reload() error {
-	err := s.certs.reload()
+	err := s.certs.Reload()
 	s.certs.warn(s.log)
 	return err
 }

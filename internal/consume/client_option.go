@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"nsqraft/internal/tlsconfig"
 	"nsqraft/internal/typed"
 )
 
@@ -42,7 +43,7 @@ func (o *ClientOption) set(text string) error {
 	case "tls_key":
 		o.key = value
 	case "tls_root_ca_file":
-		trust, err := typed.Bundle(value)
+		trust, err := tlsconfig.Bundle(value)
 		if err != nil {
 			return err
 		}
@@ -64,7 +65,7 @@ func (o *ClientOption) set(text string) error {
 	if o.cert == "" || o.key == "" {
 		return nil // a later flag may set the other file
 	}
-	pair, err := typed.KeyPair(o.cert, o.key)
+	pair, err := tlsconfig.KeyPair(o.cert, o.key)
 	if err != nil {
 		return err
 	}

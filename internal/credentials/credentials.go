@@ -6,11 +6,11 @@ import (
 	"cmp"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net/http"
 
 	"github.com/spf13/pflag"
 
+	"nsqraft/internal/tlsconfig"
 	"nsqraft/internal/typed"
 )
 
@@ -59,21 +59,13 @@ func (f *Flags) Read(env func(string) (string, bool)) (Credentials, error) {
 	if (cert == "") != (key == "") {
 		return Credentials{}, errors.New("--tls-cert and --tls-key must be set together")
 	}
-	config := &tls.Config{InsecureSkipVerify: f.insecure}
-	if cert != "" {
-		pair, err := typed.KeyPair(cert, key)
-		if err != nil {
-			return Credentials{}, fmt.Errorf("--tls-cert, --tls-key: %w", err)
-		}
-		config.Certificates = []tls.Certificate{pair}
+	configs, err := tlsconfig.Load(tlsconfig.Options{
+		Cert: cert, Key: key, CA: authority, PairError: "--tls-cert, --tls-key: %w", CAError: "--tls-root-ca-file: %w",
+	})
+	if err != nil {
+		return Credentials{}, err
 	}
-	if authority != "" {
-		trust, err := typed.Authorities(authority)
-		if err != nil {
-			return Credentials{}, fmt.Errorf("--tls-root-ca-file: %w", err)
-		}
-		config.RootCAs, config.VerifyConnection = trust.Pool, trust.Verify
-	}
-	shown.TLS = config
+	shown.TLS = configs.Client
+	shown.TLS.InsecureSkipVerify = f.insecure
 	return shown, nil
 }

@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"path/filepath"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 )
 
 // The directory Config.Secure contains ca.pem, a certificate and key for each of these names,
@@ -49,11 +49,11 @@ func (c *Cluster) secureArgs(role Role) []string {
 // secureConfig returns a TLS configuration with the certificate name. It works for clients of
 // localhost, and for servers, which require a client certificate.
 func (c *Cluster) secureConfig(name string) (*tls.Config, error) {
-	pair, err := typed.KeyPair(c.secret(name+".pem"), c.secret(name+".key"))
+	pair, err := tlsconfig.KeyPair(c.secret(name+".pem"), c.secret(name+".key"))
 	if err != nil {
 		return nil, err
 	}
-	trust, err := typed.Authorities(c.secret("ca.pem"))
+	trust, err := tlsconfig.Authorities(c.secret("ca.pem"))
 	if err != nil {
 		return nil, err
 	}

@@ -1,8 +1,6 @@
 package nsqtest
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -14,15 +12,16 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"nsqraft/internal/tlsconfig"
 )
 
 // An Authority is a test CA that writes its certificates to files.
 type Authority struct {
-	t    testing.TB
-	dir  string
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	last int64 // serial number
+	t      testing.TB
+	dir    string
+	issuer tlsconfig.Issuer
+	last   int64 // serial number
 }
 
 // NewAuthority returns a CA whose certificate is in ca.pem.
@@ -57,16 +56,9 @@ func (a *Authority) issue(name string, cert *x509.Certificate) {
 	if cert.NotAfter.IsZero() {
 		cert.NotAfter = time.Now().Add(100 * 365 * 24 * time.Hour)
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	signed, key, err := a.issuer.Sign(cert)
 	a.must(err)
-	if a.cert == nil {
-		a.cert, a.key = cert, key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, cert, a.cert, &key.PublicKey, a.key)
-	a.must(err)
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	a.must(err)
-	for file, block := range map[string]*pem.Block{name + ".pem": {Type: "CERTIFICATE", Bytes: der}, name + ".key": {Type: "PRIVATE KEY", Bytes: keyDER}} {
+	for file, block := range map[string]*pem.Block{name + ".pem": signed, name + ".key": key} {
 		a.must(os.WriteFile(a.File(file), pem.EncodeToMemory(block), 0o600))
 	}
 }
@@ -82,7 +74,7 @@ func (a *Authority) Revoke(name string) {
 	der, err := x509.CreateRevocationList(rand.Reader, &x509.RevocationList{
 		Number: big.NewInt(1), ThisUpdate: time.Unix(0, 0), NextUpdate: time.Unix(1, 0),
 		RevokedCertificateEntries: []x509.RevocationListEntry{{SerialNumber: a.Pair(name).Leaf.SerialNumber, RevocationTime: time.Unix(0, 0)}},
-	}, issuer, a.key)
+	}, issuer, a.issuer.Key)
 	a.must(err)
 	a.must(os.WriteFile(a.File("ca.pem"), append(text, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der})...), 0o600))
 }

@@ -6,5 +6,4 @@
 //	typed.go         single values and lists
 //	address.go       validation of addresses for listening, dialling and advertising
 //	text.go          text files: byte-order marks, UTF-16
-//	certificates.go  PEM files
 package typed

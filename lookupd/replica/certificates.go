@@ -2,46 +2,31 @@ package replica
 
 import (
 	"crypto/tls"
-	"fmt"
-	"sync/atomic"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 )
 
 // Certificates holds the certificate and the CA for mutual TLS between members. Both sides of a
 // connection must present a certificate signed by that CA.
 type Certificates struct {
-	cert, key, ca string // files
-	current       atomic.Pointer[tlsPair]
+	reloader *tlsconfig.Reloader
 }
-
-type tlsPair struct{ server, client *tls.Config }
 
 // LoadCertificates reads the certificate, its key and the CA from PEM files.
 func LoadCertificates(cert, key, ca string) (*Certificates, error) {
-	c := &Certificates{cert: cert, key: key, ca: ca}
-	return c, c.Reload()
+	reloader, err := tlsconfig.NewReloader(tlsconfig.Options{
+		Cert: cert, Key: key, CA: ca, RequireFiles: true,
+		MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAndVerifyClientCert,
+		PairError: "--raft-tls-cert, --raft-tls-key: %w", CAError: "--raft-tls-ca: %w",
+	})
+	return &Certificates{reloader}, err
 }
 
 // Configs returns the configurations for accepting and for dialling.
 func (c *Certificates) Configs() (server, client *tls.Config) {
-	pair := c.current.Load()
-	return pair.server, pair.client
+	configs := c.reloader.Current()
+	return configs.Server, configs.Client
 }
 
 // Reload reads the files again. After an error, the previous certificates remain in use.
-func (c *Certificates) Reload() error {
-	pair, err := typed.KeyPair(c.cert, c.key)
-	if err != nil {
-		return fmt.Errorf("--raft-tls-cert, --raft-tls-key: %w", err)
-	}
-	trust, err := typed.Authorities(c.ca)
-	if err != nil {
-		return fmt.Errorf("--raft-tls-ca: %w", err)
-	}
-	c.current.Store(&tlsPair{
-		server: &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{pair}, ClientCAs: trust.Pool, VerifyConnection: trust.Verify, ClientAuth: tls.RequireAndVerifyClientCert},
-		client: &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{pair}, RootCAs: trust.Pool, VerifyConnection: trust.Verify},
-	})
-	return nil
-}
+func (c *Certificates) Reload() error { return c.reloader.Reload() }

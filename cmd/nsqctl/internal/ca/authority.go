@@ -6,8 +6,6 @@ package ca
 
 import (
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -23,18 +21,18 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/internal/tlsconfig"
 	"nsqraft/internal/typed"
 )
 
 // An Authority is a certificate authority (CA), stored as ca.pem and ca.key in dir.
 type Authority struct {
-	dir  string
-	cert *x509.Certificate
-	key  crypto.Signer
+	dir    string
+	issuer tlsconfig.Issuer
 }
 
 // Expiry returns the time at which the CA certificate expires.
-func (a *Authority) Expiry() time.Time { return a.cert.NotAfter }
+func (a *Authority) Expiry() time.Time { return a.issuer.Cert.NotAfter }
 
 // Path returns the path of the file name in the CA's directory.
 func (a *Authority) Path(name string) string { return filepath.Join(a.dir, name) }
@@ -58,12 +56,12 @@ func Open(dir string) (*Authority, error) {
 	if _, err := os.Stat(a.Path("ca.key")); errors.Is(err, fs.ErrNotExist) {
 		return nil, &Error{NoAuthority, fmt.Errorf("no CA found in %s", dir)}
 	}
-	pair, err := typed.KeyPair(a.Path("ca.pem"), a.Path("ca.key"))
+	pair, err := tlsconfig.KeyPair(a.Path("ca.pem"), a.Path("ca.key"))
 	if err != nil {
 		return nil, err
 	}
-	a.cert, a.key = pair.Leaf, pair.PrivateKey.(crypto.Signer) // guaranteed by tls.X509KeyPair
-	if !a.cert.IsCA {
+	a.issuer.Cert, a.issuer.Key = pair.Leaf, pair.PrivateKey.(crypto.Signer) // guaranteed by tls.X509KeyPair
+	if !a.issuer.Cert.IsCA {
 		return nil, fmt.Errorf("%s is a host certificate, not a CA certificate", a.Path("ca.pem"))
 	}
 	return a, nil
@@ -100,33 +98,24 @@ func (a *Authority) write(name string, cert *x509.Certificate, lifetime time.Dur
 	if lifetime <= 0 {
 		return &Error{InvalidArgument, errors.New("the validity period must be at least one day")}
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return err
-	}
+	var err error
 	cert.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return err
 	}
 	cert.NotBefore = time.Now().Add(-time.Hour) // allow for clock skew
 	cert.NotAfter = time.Now().Add(lifetime)
-	if a.cert == nil {
-		a.cert, a.key = cert, key
-	} else if cert.NotAfter.After(a.cert.NotAfter) {
-		cert.NotAfter = a.cert.NotAfter
+	if a.issuer.Cert != nil && cert.NotAfter.After(a.issuer.Cert.NotAfter) {
+		cert.NotAfter = a.issuer.Cert.NotAfter
 	}
-	der, err := x509.CreateCertificate(rand.Reader, cert, a.cert, &key.PublicKey, a.key)
+	signed, key, err := a.issuer.Sign(cert)
 	if err != nil {
 		return fmt.Errorf("sign %s: %w", name, err)
 	}
-	private, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
+	if err := writeNew(a.Path(name+".key"), 0o600, key); err != nil {
 		return err
 	}
-	if err := writeNew(a.Path(name+".key"), 0o600, &pem.Block{Type: "PRIVATE KEY", Bytes: private}); err != nil {
-		return err
-	}
-	return writeNew(a.Path(name+".pem"), 0o644, &pem.Block{Type: "CERTIFICATE", Bytes: der})
+	return writeNew(a.Path(name+".pem"), 0o644, signed)
 }
 
 func writeNew(path string, mode os.FileMode, block *pem.Block) error {

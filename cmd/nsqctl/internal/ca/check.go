@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 )
 
 // ReadChain returns the certificates in a PEM file. It fails if there are none.
 func ReadChain(file string) (chain []*x509.Certificate, err error) {
-	text, err := typed.ReadPEM(file)
+	text, err := tlsconfig.ReadPEM(file)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []
 	if authority == "" {
 		return wrong
 	}
-	trust, err := typed.Authorities(authority)
+	trust, err := tlsconfig.Authorities(authority)
 	if err != nil {
 		return append(wrong, err)
 	}

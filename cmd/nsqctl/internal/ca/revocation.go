@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"nsqraft/internal/durable"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 )
 
 // Revoke adds the certificate in file to the revocation list in ca.pem and returns its common
@@ -22,18 +22,18 @@ func (a *Authority) Revoke(file string) (string, error) {
 		return "", err
 	}
 	c := chain[0]
-	if c.IsCA || c.CheckSignatureFrom(a.cert) != nil {
+	if c.IsCA || c.CheckSignatureFrom(a.issuer.Cert) != nil {
 		return "", &Error{OtherIssuer, fmt.Errorf("the CA %s did not issue %s", a.Path("ca.pem"), file)}
 	}
-	text, err := typed.ReadPEM(a.Path("ca.pem"))
+	text, err := tlsconfig.ReadPEM(a.Path("ca.pem"))
 	if err != nil {
 		return "", err
 	}
 	now := time.Now()
-	list := &x509.RevocationList{Number: big.NewInt(now.UnixNano()), ThisUpdate: now, NextUpdate: a.cert.NotAfter}
+	list := &x509.RevocationList{Number: big.NewInt(now.UnixNano()), ThisUpdate: now, NextUpdate: a.issuer.Cert.NotAfter}
 	var kept []byte
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if old, err := x509.ParseRevocationList(block.Bytes); err == nil && block.Type == typed.RevocationBlock && old.CheckSignatureFrom(a.cert) == nil {
+		if old, err := x509.ParseRevocationList(block.Bytes); err == nil && block.Type == tlsconfig.RevocationBlock && old.CheckSignatureFrom(a.issuer.Cert) == nil {
 			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, old.RevokedCertificateEntries...)
 			continue
 		}
@@ -42,11 +42,11 @@ func (a *Authority) Revoke(file string) (string, error) {
 	if !slices.ContainsFunc(list.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(c.SerialNumber) == 0 }) {
 		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: c.SerialNumber, RevocationTime: now})
 	}
-	der, err := x509.CreateRevocationList(rand.Reader, list, a.cert, a.key)
+	der, err := x509.CreateRevocationList(rand.Reader, list, a.issuer.Cert, a.issuer.Key)
 	if err != nil {
 		return "", fmt.Errorf("sign the certificate revocation list: %w", err)
 	}
-	kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: typed.RevocationBlock, Bytes: der})...)
+	kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: tlsconfig.RevocationBlock, Bytes: der})...)
 	if err := durable.WriteFile(a.Path("ca.pem"), kept); err != nil {
 		return "", err
 	}

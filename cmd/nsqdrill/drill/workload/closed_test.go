@@ -12,7 +12,7 @@ import (
 	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/nsqtest/lookupdtest"
 	"nsqraft/internal/nsqtest/nsqdtest"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/tlsconfig"
 	"nsqraft/nsqd"
 )
 
@@ -35,7 +35,7 @@ certificate = "nsqd"
 			t.Fatal(err)
 		}
 	})
-	trust, err := typed.Authorities(ca.File("ca.pem"))
+	trust, err := tlsconfig.Authorities(ca.File("ca.pem"))
 	if err != nil {
 		t.Fatal(err)
 	}

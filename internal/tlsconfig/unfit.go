@@ -1,4 +1,4 @@
-package typed
+package tlsconfig
 
 import (
 	"crypto/tls"

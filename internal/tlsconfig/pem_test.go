@@ -1,9 +1,11 @@
-package typed
+package tlsconfig
 
 import (
 	"crypto/x509"
 	"encoding/pem"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -80,4 +82,14 @@ func TestBundleSkipsAllButRevocationLists(t *testing.T) {
 			t.Errorf("Authorities accepts %.30q", extra)
 		}
 	}
+}
+
+// write stores text in a new file and returns its path.
+func write(t *testing.T, text string) string {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return name
 }

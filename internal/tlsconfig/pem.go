@@ -1,4 +1,4 @@
-package typed
+package tlsconfig
 
 import (
 	"bytes"
@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
+
+	"nsqraft/internal/typed"
 )
 
 // KeyPair reads a certificate, including any intermediates, and its private key. Errors name
@@ -49,7 +51,7 @@ func Expiry(pairs ...tls.Certificate) (first int64) {
 // Trust holds the trusted CAs and their revoked certificates.
 type Trust struct {
 	Pool    *x509.CertPool // CA certificates
-	Skipped Warnings       // PEM blocks that are not valid certificates
+	Skipped typed.Warnings // PEM blocks that are not valid certificates
 	revoked map[string]bool
 }
 
@@ -132,7 +134,7 @@ const RevocationBlock = "X509 CRL"
 // cause. It removes byte-order marks and surrounding spaces, and adds missing newlines before
 // blocks. pem.Decode would otherwise skip those blocks.
 func ReadPEM(name string) ([]byte, error) {
-	text, err := ReadFile(name)
+	text, err := typed.ReadFile(name)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +142,7 @@ func ReadPEM(name string) ([]byte, error) {
 	text = bytes.ReplaceAll(text, []byte("-----BEGIN"), []byte("\n-----BEGIN"))
 	lines := bytes.Split(text, []byte("\n"))
 	for i, line := range lines {
-		lines[i] = []byte(Trim(string(line)))
+		lines[i] = []byte(typed.Trim(string(line)))
 	}
 	lines = slices.DeleteFunc(lines, func(line []byte) bool { return len(line) == 0 })
 	return append(bytes.Join(lines, []byte("\n")), '\n'), nil
