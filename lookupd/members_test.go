@@ -143,9 +143,5 @@ func (c *members) followers() (all []*served) {
 
 func (c *members) eventually(limit time.Duration, what string, ok func() bool) {
 	c.t.Helper()
-	for deadline := time.Now().Add(limit); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("not within %v: %s", limit, what)
-		}
-	}
+	nsqtest.Poll{Timeout: limit, Interval: time.Millisecond}.Until(c.t, what, ok)
 }

@@ -116,12 +116,10 @@ func (in *instance) do200(method, path, body string) reply {
 func (in *instance) await(path, what string, is func(reply) bool) reply {
 	in.t.Helper()
 	var a reply
-	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
-		if a = in.get(path); is(a) {
-			return a
-		}
+	poll := nsqtest.Poll{Timeout: 30 * time.Second, Interval: 10 * time.Millisecond}
+	if !poll.Try(func() bool { a = in.get(path); return is(a) }) {
+		in.t.Fatalf("%s never shows %s: %d %s", path, what, a.status, a.body)
 	}
-	in.t.Fatalf("%s never shows %s: %d %s", path, what, a.status, a.body)
 	return a
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/nsqtest"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/lookup"
 )
@@ -130,11 +131,7 @@ func (p *pair) whole() {
 
 func (p *pair) eventually(what string, is func() bool) {
 	p.t.Helper()
-	for end := time.Now().Add(20 * time.Second); !is(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			p.t.Fatalf("not after 20 s: %s", what)
-		}
-	}
+	nsqtest.Poll{Timeout: 20 * time.Second, Interval: 5 * time.Millisecond}.Until(p.t, what, is)
 }
 
 // queue returns a topic and its channel on s.

@@ -8,9 +8,9 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
+	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/wire"
 )
 
@@ -32,19 +32,7 @@ func (l *logged) String() string {
 	return l.buf.String()
 }
 
-// eventually waits for a sentence to become true.
-func eventually(t *testing.T, sentence string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for range 2000 {
-		if ok() {
-			return
-		}
-		<-tick.C
-	}
-	t.Fatalf("it does not become true that %s", sentence)
-}
+var eventually = nsqtest.Poll{Timeout: 10 * time.Second, Interval: 5 * time.Millisecond}.Until
 
 // roundTrip stands in for the network of an HTTP client.
 type roundTrip func(*http.Request) (*http.Response, error)

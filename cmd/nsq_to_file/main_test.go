@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"nsqraft/internal/logline"
+	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/nsqtest/lookupdtest"
 	"nsqraft/internal/nsqtest/nsqdtest"
 )
@@ -173,20 +174,7 @@ func TestFindsTopics(t *testing.T) {
 	}
 }
 
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
+var eventually = nsqtest.Poll{Timeout: 30 * time.Second, Interval: 5 * time.Millisecond}.NoError
 
 func TestClientLog(t *testing.T) {
 	var out bytes.Buffer

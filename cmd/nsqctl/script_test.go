@@ -21,6 +21,7 @@ import (
 	"go.uber.org/goleak"
 
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/nsqtest/lookupdtest"
 	"nsqraft/internal/nsqtest/nsqdtest"
 	"nsqraft/internal/version"
@@ -334,11 +335,7 @@ func (w *world) looks(node, topic string) (looks int) {
 
 // await waits until something holds.
 func (w *world) await(what string, holds func() bool) {
-	for deadline := time.Now().Add(patience); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			w.t.Fatalf("it does not come to that %s", what)
-		}
-	}
+	nsqtest.Poll{Timeout: patience, Interval: 5 * time.Millisecond}.Until(w.t, what, holds)
 }
 
 func (w *world) try(ts *testscript.TestScript, args []string) {

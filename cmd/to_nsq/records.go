@@ -10,6 +10,7 @@ import (
 	"log"
 	"time"
 
+	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/typed"
 )
 
@@ -148,13 +149,5 @@ func (p *pace) wait(ctx context.Context) bool {
 	}
 	early := p.next.Sub(now)
 	p.next = p.next.Add(time.Second / time.Duration(p.rate))
-	if early <= 0 {
-		return true
-	}
-	select {
-	case <-time.After(early):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return early <= 0 || ctxtime.Sleep(ctx, early)
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"nsqraft/internal/ctxtime"
 )
 
 const (
@@ -171,18 +173,18 @@ func (w *watch[T]) follow(ctx context.Context, s *source[T], interval time.Durat
 			// A restarted nsqlookupd may have a lower index.
 			index = 0
 			retry = min(max(2*retry, firstRetry), interval)
-			pause(ctx, retry)
+			ctxtime.Sleep(ctx, retry)
 			continue
 		case indexOf(header) == 0:
 			index = 0
-			pause(ctx, interval+rand.N(interval/10+1))
+			ctxtime.Sleep(ctx, interval+rand.N(interval/10+1))
 		default:
 			index = indexOf(header)
 			if fresh || time.Since(start) > mostPause {
 				quick = 0
 			}
 			quick = min(max(2*quick, leastPause), mostPause)
-			pause(ctx, quick)
+			ctxtime.Sleep(ctx, quick)
 		}
 		retry = 0
 	}
@@ -196,12 +198,4 @@ func (w *watch[T]) store(s *source[T], value T, err error) (fresh bool) {
 	fresh = !s.asked || s.err != nil || err != nil || !w.same(s.value, value)
 	s.asked, s.value, s.err = true, value, err
 	return fresh
-}
-
-// pause sleeps for d, or until ctx is done.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

@@ -75,16 +75,13 @@ func start(t *testing.T, change func(*Config)) *Cluster {
 func eventually(t *testing.T, what string, check func() error) time.Duration {
 	t.Helper()
 	begun := time.Now()
-	for {
-		err := check()
-		if err == nil {
-			return time.Since(begun)
+	nsqtest.Poll{Timeout: limit, Interval: 5 * time.Millisecond}.NoError(t, func() error {
+		if err := check(); err != nil {
+			return fmt.Errorf("%s: %w", what, err)
 		}
-		if time.Since(begun) > limit {
-			t.Fatalf("%s: not within %v: %v", what, limit, err)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+		return nil
+	})
+	return time.Since(begun)
 }
 
 func must(t *testing.T, err error) {

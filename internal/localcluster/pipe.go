@@ -3,6 +3,8 @@ package localcluster
 import (
 	"net"
 	"time"
+
+	"nsqraft/internal/ctxtime"
 )
 
 const (
@@ -83,15 +85,5 @@ func (p *pipe) write(dst net.Conn) {
 
 // wait sleeps for d. It returns false if stop is closed first.
 func wait(d time.Duration, stop <-chan struct{}) bool {
-	if d <= 0 {
-		return true
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-stop:
-		return false
-	}
+	return d <= 0 || ctxtime.SleepOrStop(stop, d)
 }

@@ -6,6 +6,7 @@
 //	output.go     Output: captures the output of a program under test
 //	programs.go   Programs: builds this module's binaries for tests
 //	authority.go  Authority: a test CA
+//	poll.go       Poll: waits for a condition
 //	address.go    an address that refuses connections until a test listens there
 //
 // A Network starts no goroutine, and its deadlines follow the clock of the

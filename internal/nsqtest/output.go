@@ -33,13 +33,12 @@ func (o *Output) String() string {
 func (o *Output) Await(t testing.TB, pattern string) string {
 	t.Helper()
 	re := regexp.MustCompile(pattern)
-	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		if m := re.FindStringSubmatch(o.String()); m != nil {
-			return m[len(m)-1]
-		}
+	var m []string
+	poll := Poll{Timeout: 30 * time.Second, Interval: 5 * time.Millisecond}
+	if !poll.Try(func() bool { m = re.FindStringSubmatch(o.String()); return m != nil }) {
+		t.Fatalf("nothing matches %q in:\n%s", pattern, o)
 	}
-	t.Fatalf("nothing matches %q in:\n%s", pattern, o)
-	return ""
+	return m[len(m)-1]
 }
 
 // ShowIfFailed logs the output at the end of a test that failed.

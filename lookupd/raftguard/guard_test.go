@@ -121,17 +121,7 @@ func (n *node) shutdown(t *testing.T) {
 	}
 }
 
-// eventually waits, for at most a minute of the bubble's time.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for range 60_000 {
-		if ok() {
-			return
-		}
-		time.Sleep(time.Millisecond)
-	}
-	t.Fatalf("a minute later it still is not true that %s", what)
-}
+var eventually = nsqtest.Poll{Timeout: time.Minute, Interval: time.Millisecond}.Until
 
 // leaderOf returns the one among nodes that is the leader of the highest term and
 // has committed an entry of it.

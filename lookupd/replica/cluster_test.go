@@ -226,10 +226,8 @@ func (c *testCluster) closeAll() {
 // eventually waits until ok, on the bubble's clock.
 func (c *testCluster) eventually(limit time.Duration, what string, ok func() bool, args ...any) {
 	c.t.Helper()
-	for deadline := time.Now().Add(limit); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("not within %v: "+what, append([]any{limit}, args...)...)
-		}
+	if !(nsqtest.Poll{Timeout: limit, Interval: time.Millisecond}).Try(ok) {
+		c.t.Fatalf("not within %v: "+what, append([]any{limit}, args...)...)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/ctxtime"
 )
 
 const (
@@ -100,10 +101,8 @@ func await(ctx context.Context, limit time.Duration, ok func(context.Context) bo
 		if ok(ctx) {
 			return true
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, statusInterval) {
 			return false
-		case <-time.After(statusInterval):
 		}
 	}
 }

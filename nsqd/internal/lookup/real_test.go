@@ -12,22 +12,11 @@ import (
 
 	"go.uber.org/goleak"
 
+	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/nsqtest/lookupdtest"
 )
 
-// eventually waits for a sentence to become true.
-func eventually(t *testing.T, sentence string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for range 2000 {
-		if ok() {
-			return
-		}
-		<-tick.C
-	}
-	t.Fatalf("it does not become true that %s", sentence)
-}
+var eventually = nsqtest.Poll{Timeout: 10 * time.Second, Interval: 5 * time.Millisecond}.Until
 
 // registered returns the topics that an nsqlookupd knows of an nsqd, "" if it does
 // not know any nsqd.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/localcluster"
 )
 
@@ -110,7 +111,7 @@ func (s *session) measure(ctx context.Context, survivors []*localcluster.Process
 	wg.Go(func() { g.write = s.firstWrite(ctx, begun, survivors[len(survivors)-1]) })
 	wg.Wait()
 	if ctx.Err() == nil {
-		sleep(ctx, lookupOverrun)
+		ctxtime.Sleep(ctx, lookupOverrun)
 	}
 	g.asked, g.failed, g.why = stop()
 	return g, nil
@@ -125,7 +126,7 @@ func (s *session) newLeader(ctx context.Context, begun time.Time, survivors []*l
 				return p, time.Since(begun)
 			}
 		}
-		sleep(ctx, pollInterval)
+		ctxtime.Sleep(ctx, pollInterval)
 	}
 	return nil, 0
 }
@@ -137,7 +138,7 @@ func (s *session) firstWrite(ctx context.Context, begun time.Time, p *localclust
 		if s.cluster.Write(ctx, p) == nil {
 			return time.Since(begun)
 		}
-		sleep(ctx, pollInterval)
+		ctxtime.Sleep(ctx, pollInterval)
 	}
 	return 0
 }
@@ -204,12 +205,5 @@ func (s *session) startLookups(ctx context.Context, members []*localcluster.Proc
 		cancel()
 		wg.Wait()
 		return asked, failed, why
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }

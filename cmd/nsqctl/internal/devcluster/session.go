@@ -16,6 +16,7 @@ import (
 	"charm.land/lipgloss/v2"
 
 	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/localcluster"
 	"nsqraft/internal/phrase"
 )
@@ -218,7 +219,7 @@ func (s *session) chosen(ctx context.Context, words []string) {
 func (s *session) leader(ctx context.Context) *localcluster.Process {
 	leader, err := s.cluster.Leader(ctx)
 	for begun := time.Now(); err != nil && ctx.Err() == nil && len(s.survivors(nil)) >= s.quorum() && time.Since(begun) < failoverTimeout; {
-		sleep(ctx, pollInterval)
+		ctxtime.Sleep(ctx, pollInterval)
 		leader, err = s.cluster.Leader(ctx)
 	}
 	if err != nil && ctx.Err() == nil {

@@ -18,6 +18,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/internal/credentials"
+	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/wire"
 )
 
@@ -120,7 +121,7 @@ func (w *Workload) consumeFrom(addr string) {
 			w.consumeOver(q, client)
 			q.close()
 		}
-		sleep(w.run, 200*time.Millisecond)
+		ctxtime.Sleep(w.run, 200*time.Millisecond)
 	}
 }
 
@@ -139,7 +140,7 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 		}
 		op := w.received(client, ownChannel, m)
 		if w.slow.Load() {
-			sleep(w.run, slowConsumerDelay)
+			ctxtime.Sleep(w.run, slowConsumerDelay)
 		}
 		op.Kind, op.Error, op.Call, op.Return = history.Finish, "", w.rec.Now(), 0
 		if err = q.send(nsq.Finish(m.ID)); err != nil {

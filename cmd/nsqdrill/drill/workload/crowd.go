@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/wire"
 )
 
@@ -49,7 +50,7 @@ func (w *Workload) Crowd(ctx context.Context, topics int) (leave func(), err err
 		for _, s := range all {
 			if s != nil {
 				s.close()
-				sleep(ctx, crowdDisconnectPause)
+				ctxtime.Sleep(ctx, crowdDisconnectPause)
 			}
 		}
 	}, errors.Join(errs...)
@@ -67,7 +68,7 @@ func (w *Workload) connectWithTopics(ctx context.Context, topics int) (*session,
 			}
 			s.lose(last)
 		}
-		if !sleep(ctx, maxBackoff/10) {
+		if !ctxtime.Sleep(ctx, maxBackoff/10) {
 			break
 		}
 	}
@@ -111,7 +112,7 @@ func (s *session) commitBatch(ctx context.Context, lines []byte, n int) error {
 				return errors.New(string(answer))
 			}
 		}
-		if committed || !sleep(ctx, confirmInterval) {
+		if committed || !ctxtime.Sleep(ctx, confirmInterval) {
 			return ctx.Err()
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/ctxtime"
 )
 
 // probeInterval is the pause between two lookups of AwaitProducers.
@@ -65,7 +66,7 @@ func (w *Workload) AwaitProducers(ctx context.Context, member, topic string, wan
 		case last == nil || ctx.Err() == nil:
 			last = fmt.Errorf("look up %s at %s: %w", topic, member, err)
 		}
-		if !sleep(ctx, probeInterval) {
+		if !ctxtime.Sleep(ctx, probeInterval) {
 			return last
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/ctxtime"
 )
 
 const (
@@ -150,7 +151,7 @@ func (w *Workload) lookUpLast(ctx context.Context, client int, n *daemon, q fina
 		if w.lookup(ctx, client, n, q.topic, q.consistent) {
 			return true
 		}
-		sleep(ctx, 100*time.Millisecond)
+		ctxtime.Sleep(ctx, 100*time.Millisecond)
 	}
 	return false
 }
@@ -178,7 +179,7 @@ func (w *Workload) awaitEmpty(ctx context.Context, n *daemon) error {
 		if err == nil && left == 0 {
 			return nil
 		}
-		if !sleep(ctx, 100*time.Millisecond) {
+		if !ctxtime.Sleep(ctx, 100*time.Millisecond) {
 			if err == nil {
 				err = fmt.Errorf("%d messages are still to be delivered or finished", left)
 			}

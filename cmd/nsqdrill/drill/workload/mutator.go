@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/ctxtime"
 )
 
 // changeInterval is the mean interval between a mutator's operations.
@@ -36,7 +37,7 @@ var mutableChannels = []string{"c", "d"}
 
 func (w *Workload) mutate(number int) {
 	m := &mutator{w: w, number: number, client: w.rec.Client(), rng: w.rng(kindMutator, number), generation: -1}
-	for sleep(w.load, time.Duration(m.rng.Int64N(int64(2*changeInterval)))) {
+	for ctxtime.Sleep(w.load, time.Duration(m.rng.Int64N(int64(2*changeInterval)))) {
 		m.enter()
 		m.act()
 	}

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"nsqraft/internal/ctxtime"
 )
 
 const (
@@ -48,7 +50,7 @@ func (w *Workload) startNSQDs() {
 		}
 		n.names[0].channel = "c"
 		w.goRun(func() {
-			if sleep(w.run, time.Duration(n.rng.Int64N(int64(time.Second)))) {
+			if ctxtime.Sleep(w.run, time.Duration(n.rng.Int64N(int64(time.Second)))) {
 				n.start(i%2 == 0)
 			}
 		})
@@ -138,7 +140,7 @@ func (n *simulated) asOurs(at *daemon, rng *rand.Rand) {
 			s.close()
 		}
 		n.once(&n.tried)
-		sleep(n.here, backoff/2+time.Duration(rng.Int64N(int64(backoff/2))))
+		ctxtime.Sleep(n.here, backoff/2+time.Duration(rng.Int64N(int64(backoff/2))))
 		backoff = min(2*backoff, maxBackoff)
 	}
 }

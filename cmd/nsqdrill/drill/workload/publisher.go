@@ -12,6 +12,7 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/ctxtime"
 )
 
 const (
@@ -81,14 +82,14 @@ func (w *Workload) startMessages() {
 // both. It retries until it succeeds, and returns false if the load stops first.
 func (w *Workload) makeChannels(n *daemon) bool {
 	for w.reach.learn(w.run, n) != nil {
-		if !sleep(w.load, time.Second) {
+		if !ctxtime.Sleep(w.load, time.Second) {
 			return false
 		}
 	}
 	op := history.Op{Kind: history.CreateChannel, Client: w.rec.Client(), Topic: w.names.messages()}
 	for _, op.Channel = range []string{ownChannel, gonsqChannel} {
 		for !w.makeChannel(n, op) {
-			if !sleep(w.load, time.Second) {
+			if !ctxtime.Sleep(w.load, time.Second) {
 				return false
 			}
 		}
@@ -123,7 +124,7 @@ func (p *publisher) run(tcp bool) {
 	defer p.disconnect()
 	// A round consists of two calls: a single publish and a batch.
 	interval := time.Second * publishers * perRound / time.Duration(2*p.w.opts.Messages)
-	if !sleep(p.w.load, time.Duration(p.rng.Int64N(int64(interval)))) {
+	if !ctxtime.Sleep(p.w.load, time.Duration(p.rng.Int64N(int64(interval)))) {
 		return
 	}
 	single := false

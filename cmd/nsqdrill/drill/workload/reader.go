@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/ctxtime"
 )
 
 const (
@@ -36,7 +37,7 @@ func (w *Workload) startReaders() {
 				number++
 				rng, delay := w.rng(kindReader, number), readInterval*time.Duration(i)/time.Duration(each)
 				w.goLoad(func() {
-					if sleep(w.load, delay) {
+					if ctxtime.Sleep(w.load, delay) {
 						w.read(n, consistent, func() string { return w.names.lookup(rng) })
 					}
 				})

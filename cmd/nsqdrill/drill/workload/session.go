@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/wire"
 )
 
@@ -202,7 +203,7 @@ func (s *session) unregister(topic, channel string) bool {
 // returns false if the session or ctx ends first.
 func (s *session) confirm(ctx context.Context, r registration) bool {
 	for s.pending > 0 {
-		if !sleep(ctx, confirmInterval) || !s.register(r.topic, r.channel) {
+		if !ctxtime.Sleep(ctx, confirmInterval) || !s.register(r.topic, r.channel) {
 			return false
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/ctxtime"
 )
 
 // listedWithin is the timeout for all members to list a new topic.
@@ -59,7 +60,7 @@ func (w *Workload) Look(ctx context.Context, topics []string, d time.Duration) e
 				w.lookup(ctx, client, node, topic, false)
 			}
 		}
-		if !sleep(ctx, 100*time.Millisecond) {
+		if !ctxtime.Sleep(ctx, 100*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

@@ -244,18 +244,6 @@ func (w *Workload) tick() time.Duration {
 	return time.Duration(float64(pingInterval) / w.opts.TimeScale)
 }
 
-// sleep returns false if ctx ends before d has passed.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // every calls f at interval d until ctx is done. It skips calls while f overruns the interval.
 func every(ctx context.Context, d time.Duration, f func()) {
 	t := time.NewTicker(d)

@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/nsqtest/lookupdtest"
 	"nsqraft/internal/nsqtest/nsqdtest"
 )
@@ -99,18 +100,7 @@ func (l *notebook) awaitThe(t *testing.T, what string, n int, is func(history.Op
 	return ops
 }
 
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after %v: %v", patience, err)
-		}
-	}
-}
+var eventually = nsqtest.Poll{Timeout: patience, Interval: 5 * time.Millisecond}.NoError
 
 // A calmCluster is an environment that nobody breaks.
 type calmCluster struct {
