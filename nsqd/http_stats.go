@@ -33,9 +33,42 @@ func (a *httpAPI) stats(r *http.Request) (any, error) {
 		s.Memory = &memory
 	}
 	if params.Get("format") == "json" {
+		if params.Get("include_finished") == "true" { // opt-in, like include_unready
+			return withFinishCounts(s), nil
+		}
 		return s, nil
 	}
 	return s.text(a.statistics.started, time.Now()), nil
+}
+
+// These types add each channel's finish_count to the JSON encoding of Stats, which omits it.
+type (
+	statsWithFinished struct {
+		Stats
+		Topics []topicWithFinished `json:"topics"`
+	}
+	topicWithFinished struct {
+		*TopicStats
+		Channels []channelWithFinished `json:"channels"`
+	}
+	channelWithFinished struct {
+		*ChannelStats
+		FinishCount uint64 `json:"finish_count"`
+	}
+)
+
+// withFinishCounts returns the response to /stats?include_finished=true.
+func withFinishCounts(s Stats) statsWithFinished {
+	topics := make([]topicWithFinished, len(s.Topics))
+	for i := range s.Topics {
+		t := &s.Topics[i]
+		topics[i] = topicWithFinished{t, make([]channelWithFinished, len(t.Channels))}
+		for j := range t.Channels {
+			c := &t.Channels[j]
+			topics[i].Channels[j] = channelWithFinished{c, c.FinishCount}
+		}
+	}
+	return statsWithFinished{s, topics}
 }
 
 // text returns s in the layout of upstream's /stats, which scripts also parse.

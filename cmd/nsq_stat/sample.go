@@ -63,13 +63,13 @@ func (s *sample) since(before *sample) row {
 	for addr, now := range s.nodes {
 		r.add(now.counts)
 		old, ok := before.nodes[addr]
-		seconds := now.at.Sub(old.at).Seconds()
-		if !ok || now.published < old.published || seconds <= 0 {
+		elapsed := now.at.Sub(old.at)
+		if !ok || now.published < old.published || elapsed <= 0 {
 			continue
 		}
-		r.ingress += float64(now.published-old.published) / seconds
+		r.ingress += clusterinfo.Rate(old.published, now.published, elapsed)
 		// Requeued messages increase the depth again, so the difference can be negative.
-		r.egress += max(0, float64(now.left-old.left)/seconds)
+		r.egress += clusterinfo.Rate(old.left, now.left, elapsed)
 	}
 	return r
 }

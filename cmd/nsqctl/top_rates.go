@@ -45,7 +45,7 @@ func (r *rates) observe(v *clusterinfo.View) {
 		for _, c := range t.Channels {
 			for _, n := range c.Nodes {
 				s := n.Stats
-				r.add(queueKey{n.Node.Address, t.Name, c.Name}, n.Node, s.MessageCount, s.MessageCount-s.Depth-s.InFlightCount-s.DeferredCount)
+				r.add(queueKey{n.Node.Address, t.Name, c.Name}, n.Node, s.MessageCount, s.Finished())
 			}
 		}
 	}
@@ -63,7 +63,7 @@ func (r *rates) add(p queueKey, node *clusterinfo.Node, in, out int64) {
 		return
 	}
 	s.kept = true
-	switch elapsed := node.StatsAt.Sub(s.at).Seconds(); {
+	switch elapsed := node.StatsAt.Sub(s.at); {
 	case node.Stale():
 		s.known = false // no current statistics
 	case elapsed <= 0:
@@ -72,8 +72,8 @@ func (r *rates) add(p queueKey, node *clusterinfo.Node, in, out int64) {
 		s.known = false // the counters were reset
 	default:
 		s.known = true
-		s.inRate = float64(in-s.in) / elapsed
-		s.outRate = max(0, float64(out-s.out)/elapsed)
+		s.inRate = clusterinfo.Rate(s.in, in, elapsed)
+		s.outRate = clusterinfo.Rate(s.out, out, elapsed)
 	}
 	s.at, s.in, s.out, s.start = node.StatsAt, in, out, node.Stats.StartTime
 }

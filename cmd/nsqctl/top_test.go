@@ -87,6 +87,22 @@ func TestRates(t *testing.T) {
 	}
 }
 
+func TestRatesExcludeEmptiedMessages(t *testing.T) {
+	var r rates
+	var v *clusterinfo.View
+	// Each nsqd finishes 2 messages in one second, and the other 98 are emptied.
+	for i, depth := range []int64{100, 0} {
+		v = viewWith(time.Unix(int64(1000+i), 0), tally{100, depth, 0}, tally{100, depth, 0})
+		for _, n := range v.Topics[0].Channels[0].Nodes {
+			n.Stats.FinishCount = new(int64(2 * i))
+		}
+		r.observe(v)
+	}
+	if got := topTopics(t.Context(), newProgram(new(console)), v, &r)[0]; *got.OutRate != 4 {
+		t.Errorf("%v finished per second, want 4", *got.OutRate)
+	}
+}
+
 func TestArrange(t *testing.T) {
 	rows := []topRow{{Topic: "b", Depth: 1}, {Topic: "c", Depth: 9}, {Topic: "a", Depth: 1}}
 	tests := []struct {

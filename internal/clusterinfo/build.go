@@ -213,15 +213,10 @@ func sumsOf(s *NodeStats) (sum sums) {
 			sum.depth += c.Depth
 			sum.inFlight += c.InFlightCount
 			sum.clients += c.ClientCount
-			sum.finished += c.finished()
+			sum.finished += max(0, c.Departed())
 		}
 	}
 	return sum
-}
-
-// finished returns how many messages have left the channel: see Channel.Finished.
-func (c *ChannelStats) finished() int64 {
-	return max(0, c.MessageCount-c.Depth-c.InFlightCount-c.DeferredCount)
 }
 
 // NewView builds a View for the time at, and aggregates its topics. nodes must be sorted by address.
@@ -359,7 +354,7 @@ func (b *builder) addChannels(t *Topic, n *Node, channels []*ChannelStats) {
 		t.Deferred += s.DeferredCount
 		t.Requeued += s.RequeueCount
 		t.TimedOut += s.TimeoutCount
-		t.Finished += s.finished()
+		t.Finished += max(0, s.Departed())
 	}
 }
 
@@ -383,7 +378,7 @@ func (c *Channel) add(n *Node, s *ChannelStats) {
 	c.TimedOut += s.TimeoutCount
 	c.Clients += s.ClientCount
 	c.Unready += s.UnreadyCount
-	c.Finished += s.finished()
+	c.Finished += max(0, s.Departed())
 	c.ZoneLocal += s.ZoneLocalCount
 	c.RegionLocal += s.RegionLocalCount
 	c.Global += s.GlobalCount

@@ -109,6 +109,11 @@ func TestOurDaemons(t *testing.T) {
 	if ch := p.View().Topic("t").Channel("c"); ch.Depth != 0 || ch.Deferred != 0 {
 		t.Errorf("emptied: %+v", ch)
 	}
+	for _, on := range p.View().Topic("t").Channel("c").Nodes {
+		if on.Stats.Finished() != 0 || on.Stats.Departed() == 0 {
+			t.Errorf("emptied on %s: %d finished and %d departed, want only departed messages", on.Node.Address, on.Stats.Finished(), on.Stats.Departed())
+		}
+	}
 
 	must(c.Tombstone(t.Context(), both.Lookupds, two.HTTP, "t"))
 	must(c.DeleteTopic(t.Context(), both, "t")) // on two it is gone already

@@ -69,8 +69,9 @@ type ChannelStats struct {
 	RequeueCount  int64          `json:"requeue_count"`
 	TimeoutCount  int64          `json:"timeout_count"`
 	ClientCount   int64          `json:"client_count"`
-	UnreadyCount  int64          `json:"unready_client_count"` // nsqraft only
-	Clients       []*ClientStats `json:"clients"`              // nil unless requested
+	UnreadyCount  int64          `json:"unready_client_count"`   // nsqraft only
+	FinishCount   *int64         `json:"finish_count,omitempty"` // nsqraft only; nil unless requested
+	Clients       []*ClientStats `json:"clients"`                // nil unless requested
 	Paused        bool           `json:"paused"`
 	E2ELatency    *LatencyStats  `json:"e2e_processing_latency"`
 
@@ -143,6 +144,7 @@ type StatsFilter struct {
 	Clients        bool   // include the clients of each channel
 	Memory         bool
 	Unready        bool // include the number of clients at RDY 0; nsqraft only
+	Finished       bool // include ChannelStats.FinishCount; nsqraft only
 }
 
 // Stats returns the stats of one nsqd.
@@ -162,6 +164,9 @@ func (c *Client) statsOf(ctx context.Context, nsqd string, f StatsFilter, cost *
 	}
 	if f.Unready {
 		query.Set("include_unready", "true")
+	}
+	if f.Finished {
+		query.Set("include_finished", "true")
 	}
 	if f.Topic != "" {
 		query.Set("topic", f.Topic)

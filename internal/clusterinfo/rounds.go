@@ -358,7 +358,7 @@ func (n *nodePoll) apply(a nodeResponse) {
 // pollNode sends an nsqd all requests that a View needs.
 func (p *Poller) pollNode(ctx context.Context, n *nodePoll, consumers string, cost *time.Duration) (a nodeResponse, err error) {
 	start := time.Now()
-	if a.stats, err = p.client.statsOf(ctx, n.address, StatsFilter{Memory: true, Unready: true}, cost); err != nil {
+	if a.stats, err = p.client.statsOf(ctx, n.address, StatsFilter{Memory: true, Unready: true, Finished: true}, cost); err != nil {
 		return a, err
 	}
 	a.roundTrip = time.Since(start)

@@ -99,8 +99,8 @@ func (t *queueHistory) change(now queueSample, span time.Duration) change {
 // until returns the activity between m and now, with over as its duration.
 func (m queueSample) until(now queueSample, over time.Duration) change {
 	return change{
-		over: over, from: m, finished: max(0, now.finished-m.finished),
-		requeued: max(0, now.requeued-m.requeued), timedOut: max(0, now.timedOut-m.timedOut),
+		over: over, from: m, finished: clusterinfo.Increase(m.finished, now.finished),
+		requeued: clusterinfo.Increase(m.requeued, now.requeued), timedOut: clusterinfo.Increase(m.timedOut, now.timedOut),
 	}
 }
 

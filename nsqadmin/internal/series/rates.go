@@ -90,7 +90,7 @@ func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptie
 		return
 	}
 	restarted := stats.StartTime != old.StartTime
-	seconds := at.Sub(from).Seconds()
+	elapsed := at.Sub(from)
 	was := nr.rates
 	nr.valid, nr.rates = true, make(map[Key]Rates)
 	next := finderByName(old.Topics, func(t *clusterinfo.TopicStats) string { return t.Name })
@@ -99,12 +99,12 @@ func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptie
 		if before == nil || restarted {
 			before = new(clusterinfo.TopicStats) // all its messages arrived since the previous response
 		}
-		r := Rates{Published: increase(before.MessageCount, t.MessageCount) / seconds}
+		r := Rates{Published: resetRate(before.MessageCount, t.MessageCount, elapsed)}
 		nextChannel := finderByName(before.Channels, func(c *clusterinfo.ChannelStats) string { return c.Name })
 		for _, c := range t.Channels {
 			k := Key{t.Name, c.Name}
-			cr := channelRate(nextChannel(c.Name), c, seconds)
-			if emptied[k].After(from) { // keep the previous rate: dropped messages were not finished
+			cr := channelRate(nextChannel(c.Name), c, elapsed)
+			if c.FinishCount == nil && emptied[k].After(from) { // keep the previous rate: the estimate includes dropped messages
 				cr.Finished = was[k].Finished
 			}
 			if cr != (Rates{}) {
@@ -122,32 +122,25 @@ func (nr *rateTracker) update(stats *clusterinfo.NodeStats, at time.Time, emptie
 
 // channelRate returns a channel's rates between two responses. before is nil if the channel is
 // new or the nsqd has restarted.
-func channelRate(before, c *clusterinfo.ChannelStats, seconds float64) Rates {
+func channelRate(before, c *clusterinfo.ChannelStats, elapsed time.Duration) Rates {
 	if before == nil || c.MessageCount < before.MessageCount {
 		// Its queued messages may predate the counters, so the outgoing rates are unknown.
-		return Rates{Published: float64(max(c.MessageCount, 0)) / seconds}
+		return Rates{Published: clusterinfo.Rate(0, c.MessageCount, elapsed)}
 	}
 	return Rates{
-		Published: increase(before.MessageCount, c.MessageCount) / seconds,
-		Finished:  max(0, float64(departed(c)-departed(before))) / seconds,
-		Requeued:  increase(before.RequeueCount, c.RequeueCount) / seconds,
-		TimedOut:  increase(before.TimeoutCount, c.TimeoutCount) / seconds,
+		Published: resetRate(before.MessageCount, c.MessageCount, elapsed),
+		Finished:  clusterinfo.Rate(before.Finished(), c.Finished(), elapsed),
+		Requeued:  resetRate(before.RequeueCount, c.RequeueCount, elapsed),
+		TimedOut:  resetRate(before.TimeoutCount, c.TimeoutCount, elapsed),
 	}
 }
 
-// departed returns the number of messages that have entered a channel and left it again, either
-// finished or dropped.
-func departed(c *clusterinfo.ChannelStats) int64 {
-	return c.MessageCount - c.Depth - c.InFlightCount - c.DeferredCount
-}
-
-// increase returns the increase of a counter. A counter that decreased is assumed to have been
-// reset.
-func increase(before, now int64) float64 {
+// resetRate is like clusterinfo.Rate, but assumes that a counter that decreased was reset to 0.
+func resetRate(before, now int64, elapsed time.Duration) float64 {
 	if now < before {
-		return float64(max(now, 0))
+		before = 0
 	}
-	return float64(now - before)
+	return clusterinfo.Rate(before, now, elapsed)
 }
 
 // finderByName returns a function that finds an element of list by name. It is fastest when names
