@@ -5,11 +5,11 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"time"
 
+	"nsqraft/internal/httpclient"
 	"nsqraft/internal/version"
 )
 
@@ -36,20 +36,16 @@ func (dc *daemonClient) fetch(ctx context.Context, address, path string, most in
 		return nil, err
 	}
 	req.Header.Set("User-Agent", "nsqctl/"+version.Version)
-	start := time.Now()
-	resp, err := dc.http.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	f := &fetched{status: resp.StatusCode, took: time.Since(start)}
-	f.date, _ = http.ParseTime(resp.Header.Get("Date"))
-	f.body, err = io.ReadAll(io.LimitReader(resp.Body, most+1))
+	resp, err := httpclient.Fetch(dc.http.Do, req, most)
 	switch {
+	case resp == nil:
+		return nil, err
 	case err != nil:
 		return nil, fmt.Errorf("read the response: %w", err)
-	case int64(len(f.body)) > most:
-		f.body = f.body[:most]
+	}
+	f := &fetched{status: resp.Status, body: resp.Body, took: resp.Latency}
+	f.date, _ = http.ParseTime(resp.Header.Get("Date"))
+	if resp.Truncated {
 		return f, errTruncated
 	}
 	return f, nil
@@ -60,6 +56,6 @@ func (dc *daemonClient) fetch(ctx context.Context, address, path string, most in
 func newHTTP(config *tls.Config) *http.Client {
 	return &http.Client{
 		Transport:     &http.Transport{TLSClientConfig: config.Clone(), MaxResponseHeaderBytes: 64 << 10, IdleConnTimeout: 10 * time.Second},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		CheckRedirect: httpclient.NoRedirect,
 	}
 }

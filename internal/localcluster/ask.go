@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/httpclient"
 )
 
 const (
@@ -33,11 +33,7 @@ const Probe = "nsqraft-probe"
 var ErrNoLeader = errors.New("the cluster has no leader")
 
 // An Answer is a daemon's HTTP response.
-type Answer struct {
-	Status int
-	Header http.Header
-	Body   []byte
-}
+type Answer = httpclient.Response
 
 // newHTTPClient returns a client that reuses connections and ignores proxy settings. secure
 // may be nil.
@@ -59,16 +55,11 @@ func (c *Cluster) Ask(ctx context.Context, p *Process, method, target string) (A
 	if err != nil {
 		return Answer{}, err
 	}
-	resp, err := c.http.Do(req)
+	resp, err := httpclient.Fetch(c.http.Do, req, maxAnswer)
 	if err != nil {
 		return Answer{}, fmt.Errorf("request to %s: %w", p.Name, err)
 	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	if err != nil {
-		return Answer{}, fmt.Errorf("request to %s: %w", p.Name, err)
-	}
-	return Answer{resp.StatusCode, resp.Header, body}, nil
+	return *resp, nil
 }
 
 // ok is like Ask but returns only the body, and fails unless the status is 200.

@@ -16,7 +16,7 @@ func clockOf(ctx context.Context, n Node) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	date, err := http.ParseTime(a.header.Get("Date"))
+	date, err := http.ParseTime(a.Header.Get("Date"))
 	if err != nil {
 		return 0, fmt.Errorf("parse the Date header from %s: %w", n.Name, err)
 	}

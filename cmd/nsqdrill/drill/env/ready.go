@@ -5,11 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"strings"
 	"time"
+
+	"nsqraft/internal/httpclient"
 )
 
 const (
@@ -82,28 +83,19 @@ func unready(n Node, status int, err error) error {
 	return fmt.Errorf("%s returned status %d", n.Name, status)
 }
 
-// An answer is a daemon's HTTP response.
-type answer struct {
-	status int
-	header http.Header
-	body   []byte // the first MiB
-}
-
-// ask sends a request over a new connection. dial is the connect timeout.
-func ask(ctx context.Context, dial time.Duration, method string, n Node, target string) (answer, error) {
+// ask sends a request over a new connection and reads the first MiB of the body. dial is the connect timeout.
+func ask(ctx context.Context, dial time.Duration, method string, n Node, target string) (httpclient.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, n.URL()+target, nil)
 	if err != nil {
-		return answer{}, err
+		return httpclient.Response{}, err
 	}
 	n.Shown.Authorize(req)
 	alone := &http.Transport{DialContext: (&net.Dialer{Timeout: dial}).DialContext, TLSClientConfig: n.Shown.TLS.Clone(), DisableKeepAlives: true}
-	resp, err := alone.RoundTrip(req)
-	if err != nil {
-		return answer{}, err
+	resp, err := httpclient.Fetch(alone.RoundTrip, req, 1<<20)
+	if resp == nil {
+		return httpclient.Response{}, err
 	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	return answer{resp.StatusCode, resp.Header, body}, err
+	return *resp, err
 }
 
 // statusOf sends a GET request with timeout d and returns the response status.
@@ -111,14 +103,14 @@ func statusOf(ctx context.Context, n Node, target string, d time.Duration) (int,
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	a, err := ask(ctx, unreachableAfter, http.MethodGet, n, target)
-	return a.status, err
+	return a.Status, err
 }
 
 // send sends a request and returns an error unless the status is 200.
 func send(ctx context.Context, method string, n Node, target string) error {
 	a, err := ask(ctx, askWithin, method, n, target)
-	if err == nil && a.status != http.StatusOK {
-		err = fmt.Errorf("%s %s: status %d: %s", method, target, a.status, a.body[:min(len(a.body), 500)])
+	if err == nil && a.Status != http.StatusOK {
+		err = fmt.Errorf("%s %s: status %d: %s", method, target, a.Status, a.Body[:min(len(a.Body), 500)])
 	}
 	return err
 }
@@ -131,10 +123,10 @@ func askJSON(ctx context.Context, n Node, target string, into any) (status int, 
 	a, err := ask(ctx, askWithin, http.MethodGet, n, target)
 	switch {
 	case err != nil:
-	case a.status == http.StatusOK:
-		err = json.Unmarshal(a.body, into)
-	case a.status == http.StatusUnauthorized, a.status == http.StatusForbidden:
-		err = fmt.Errorf("status %d: %s", a.status, a.body[:min(len(a.body), 500)])
+	case a.Status == http.StatusOK:
+		err = json.Unmarshal(a.Body, into)
+	case a.Status == http.StatusUnauthorized, a.Status == http.StatusForbidden:
+		err = fmt.Errorf("status %d: %s", a.Status, a.Body[:min(len(a.Body), 500)])
 	}
-	return a.status, err
+	return a.Status, err
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/httpclient"
 	"nsqraft/internal/wire"
 )
 
@@ -36,9 +37,9 @@ func TestSettle(t *testing.T) {
 		{200, errors.New("the body was cut off"), history.Unknown},
 	}
 	for _, tt := range tests {
-		var r *response
+		var r *httpclient.Response
 		if tt.status > 0 {
-			r = &response{status: tt.status, body: []byte("why\n")}
+			r = &httpclient.Response{Status: tt.status, Body: []byte("why\n")}
 		}
 		var op history.Op
 		setOutcome(&op, r, tt.err)
@@ -55,23 +56,23 @@ func TestReadAnswer(t *testing.T) {
 	const two = `{"channels":["d","c"],"producers":[{"broadcast_address":"b","tcp_port":2},{"broadcast_address":"a","tcp_port":1}]}`
 	tests := []struct {
 		name string
-		r    response
+		r    httpclient.Response
 		want *history.Answer // nil: an error
 	}{
-		{"stock", response{status: 200, body: []byte(two)},
+		{"stock", httpclient.Response{Status: 200, Body: []byte(two)},
 			&history.Answer{Known: true, Channels: []string{"c", "d"}, Producers: []string{"a:1", "b:2"}, StaleMS: -1, ContactMS: -1}},
-		{"ours", response{status: 200, header: header("7", "12", "-1", "true"), body: []byte(`{"channels":[],"producers":[]}`)},
+		{"ours", httpclient.Response{Status: 200, Header: header("7", "12", "-1", "true"), Body: []byte(`{"channels":[],"producers":[]}`)},
 			&history.Answer{Known: true, Channels: []string{}, Index: 7, StaleMS: 12, ContactMS: -1, KnownLeader: true}},
-		{"unknown topic", response{status: 404, header: header("7", "-1", "0", "false"), body: []byte(`{"message":"TOPIC_NOT_FOUND"}`)},
+		{"unknown topic", httpclient.Response{Status: 404, Header: header("7", "-1", "0", "false"), Body: []byte(`{"message":"TOPIC_NOT_FOUND"}`)},
 			&history.Answer{Index: 7, StaleMS: -1}},
-		{"no such path", response{status: 404, body: []byte(`{"message":"NOT_FOUND"}`)}, nil},
-		{"somebody else's 404", response{status: 404, body: []byte(`<html>`)}, nil},
-		{"no list", response{status: 200, body: []byte(`{"channels":null,"producers":[]}`)}, nil},
-		{"cut off", response{status: 200, body: []byte(two[:50])}, nil},
-		{"index", response{status: 200, header: header("-7", "1", "1", "true"), body: []byte(two)}, nil},
-		{"stale", response{status: 200, header: header("7", "", "1", "true"), body: []byte(two)}, nil},
-		{"contact", response{status: 200, header: header("7", "1", "soon", "true"), body: []byte(two)}, nil},
-		{"leader", response{status: 200, header: header("7", "1", "1", "n1"), body: []byte(two)}, nil},
+		{"no such path", httpclient.Response{Status: 404, Body: []byte(`{"message":"NOT_FOUND"}`)}, nil},
+		{"somebody else's 404", httpclient.Response{Status: 404, Body: []byte(`<html>`)}, nil},
+		{"no list", httpclient.Response{Status: 200, Body: []byte(`{"channels":null,"producers":[]}`)}, nil},
+		{"cut off", httpclient.Response{Status: 200, Body: []byte(two[:50])}, nil},
+		{"index", httpclient.Response{Status: 200, Header: header("-7", "1", "1", "true"), Body: []byte(two)}, nil},
+		{"stale", httpclient.Response{Status: 200, Header: header("7", "", "1", "true"), Body: []byte(two)}, nil},
+		{"contact", httpclient.Response{Status: 200, Header: header("7", "1", "soon", "true"), Body: []byte(two)}, nil},
+		{"leader", httpclient.Response{Status: 200, Header: header("7", "1", "1", "n1"), Body: []byte(two)}, nil},
 	}
 	for _, tt := range tests {
 		got, err := readAnswer(&tt.r)

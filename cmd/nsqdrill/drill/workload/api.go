@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -13,6 +12,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/httpclient"
 )
 
 const (
@@ -38,21 +38,14 @@ func newAPI(n env.Node) *api {
 			DisableCompression:  true,
 		},
 		// Do not follow redirects: the response must come from this daemon.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		CheckRedirect: httpclient.NoRedirect,
 	}}
 }
 
 func (a *api) close() { a.client.CloseIdleConnections() }
 
-// A response is a fully read HTTP response.
-type response struct {
-	status int
-	header http.Header
-	body   []byte
-}
-
 // do sends a request for a path such as "/lookup?topic=a", with requestTimeout as the timeout.
-func (a *api) do(ctx context.Context, method, path, body string) (*response, error) {
+func (a *api) do(ctx context.Context, method, path, body string) (*httpclient.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, a.node.URL()+path, strings.NewReader(body))
@@ -61,17 +54,14 @@ func (a *api) do(ctx context.Context, method, path, body string) (*response, err
 	}
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
 	a.node.Shown.Authorize(req)
-	resp, err := a.client.Do(req)
-	if err != nil {
+	r, err := httpclient.Fetch(a.client.Do, req, maxBody)
+	if r == nil {
 		if e, ok := errors.AsType[*url.Error](err); ok {
 			err = e.Err // without the method and the URL, which the caller knows
 		}
 		return nil, err
 	}
-	defer resp.Body.Close()
-	r := &response{status: resp.StatusCode, header: resp.Header}
-	r.body, err = io.ReadAll(io.LimitReader(resp.Body, maxBody+1))
-	if err == nil && len(r.body) > maxBody {
+	if err == nil && r.Truncated {
 		err = fmt.Errorf("the response exceeds %d bytes", maxBody)
 	}
 	return r, err
@@ -80,9 +70,9 @@ func (a *api) do(ctx context.Context, method, path, body string) (*response, err
 // setOutcome sets op's status and outcome from the results of api.do. Statuses 200 and 404
 // (nothing to do) are Done. Status 503, other 4xx statuses and a failed connection attempt are
 // Refused. Everything else is Unknown: the operation may have taken effect, or may still.
-func setOutcome(op *history.Op, r *response, err error) {
+func setOutcome(op *history.Op, r *httpclient.Response, err error) {
 	if r != nil {
-		op.Status = r.status
+		op.Status = r.Status
 	}
 	switch {
 	case err != nil:
@@ -91,13 +81,13 @@ func setOutcome(op *history.Op, r *response, err error) {
 			op.Outcome = history.Refused
 		}
 		return
-	case r.status == http.StatusOK, r.status == http.StatusNotFound:
+	case r.Status == http.StatusOK, r.Status == http.StatusNotFound:
 		op.Outcome = history.Done
 		return
-	case r.status == http.StatusServiceUnavailable, r.status/100 == 4:
+	case r.Status == http.StatusServiceUnavailable, r.Status/100 == 4:
 		op.Outcome = history.Refused
 	default:
 		op.Outcome = history.Unknown
 	}
-	op.Error = strings.TrimSpace(string(r.body[:min(len(r.body), 200)]))
+	op.Error = strings.TrimSpace(string(r.Body[:min(len(r.Body), 200)]))
 }

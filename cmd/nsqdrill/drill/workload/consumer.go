@@ -65,7 +65,7 @@ func (w *Workload) consumeAll() {
 // find returns the TCP addresses of the nsqds that member n lists for the message topic.
 func (w *Workload) find(n *daemon) []string {
 	r, err := n.api.do(w.run, http.MethodGet, "/lookup?topic="+url.QueryEscape(w.names.messages()), "")
-	if err != nil || r.status != http.StatusOK {
+	if err != nil || r.Status != http.StatusOK {
 		return nil
 	}
 	answer, err := readAnswer(r)
@@ -101,7 +101,7 @@ func (r *addressMap) learn(ctx context.Context, n *daemon) error {
 		return err
 	}
 	var info wire.Info
-	if answer.status != http.StatusOK || json.Unmarshal(answer.body, &info) != nil || info.BroadcastAddress == "" {
+	if answer.Status != http.StatusOK || json.Unmarshal(answer.Body, &info) != nil || info.BroadcastAddress == "" {
 		return nil
 	}
 	r.mu.Lock()

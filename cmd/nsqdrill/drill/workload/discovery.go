@@ -78,8 +78,8 @@ func listing(ctx context.Context, n *daemon, topic string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.status != http.StatusOK && r.status != http.StatusNotFound {
-		return nil, fmt.Errorf("status %d", r.status)
+	if r.Status != http.StatusOK && r.Status != http.StatusNotFound {
+		return nil, fmt.Errorf("status %d", r.Status)
 	}
 	answer, err := readAnswer(r)
 	if err != nil {

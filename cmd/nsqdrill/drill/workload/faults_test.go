@@ -449,8 +449,8 @@ func TestRemove(t *testing.T) {
 				path = "/stats?format=json"
 			}
 			r, err := n.api.do(t.Context(), http.MethodGet, path, "")
-			if err == nil && strings.Contains(string(r.body), w.names.tag) {
-				err = fmt.Errorf("%s has %s", n.Name, r.body)
+			if err == nil && strings.Contains(string(r.Body), w.names.tag) {
+				err = fmt.Errorf("%s has %s", n.Name, r.Body)
 			}
 			n.api.close()
 			return err

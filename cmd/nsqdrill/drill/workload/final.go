@@ -85,8 +85,8 @@ func remove(ctx context.Context, daemons []*daemon, topic string) error {
 	var errs []error
 	for _, d := range daemons {
 		r, err := d.api.do(ctx, http.MethodPost, "/topic/delete?topic="+url.QueryEscape(topic), "")
-		if err == nil && r.status != http.StatusOK && r.status != http.StatusNotFound {
-			err = fmt.Errorf("status %d", r.status)
+		if err == nil && r.Status != http.StatusOK && r.Status != http.StatusNotFound {
+			err = fmt.Errorf("status %d", r.Status)
 		}
 		if err == nil {
 			return nil
@@ -243,10 +243,10 @@ func statsOf(ctx context.Context, n *daemon, topic string) ([]topicStats, error)
 	var stats struct {
 		Topics []topicStats `json:"topics"`
 	}
-	if r.status != http.StatusOK {
-		return nil, fmt.Errorf("/stats: status %d", r.status)
+	if r.Status != http.StatusOK {
+		return nil, fmt.Errorf("/stats: status %d", r.Status)
 	}
-	if err := json.Unmarshal(r.body, &stats); err != nil {
+	if err := json.Unmarshal(r.Body, &stats); err != nil {
 		return nil, fmt.Errorf("/stats: %w", err)
 	}
 	return stats.Topics, nil

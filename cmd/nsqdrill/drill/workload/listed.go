@@ -49,7 +49,7 @@ func (w *Workload) producers(ctx context.Context, n *daemon) (known map[string]b
 		return nil, 0, err
 	}
 	var nodes cluster.Nodes
-	if err := json.Unmarshal(r.body, &nodes); err != nil {
+	if err := json.Unmarshal(r.Body, &nodes); err != nil {
 		return nil, 0, err
 	}
 	known = make(map[string]bool, len(nodes.Producers))

@@ -100,7 +100,7 @@ func (w *Workload) makeChannels(n *daemon) bool {
 // makeChannel creates a channel and its topic, and reports whether both are confirmed.
 func (w *Workload) makeChannel(n *daemon, op history.Op) bool {
 	r, err := n.api.do(w.run, http.MethodPost, "/topic/create?topic="+url.QueryEscape(op.Topic), "")
-	if err != nil || r.status != http.StatusOK {
+	if err != nil || r.Status != http.StatusOK {
 		return false
 	}
 	op = w.post(w.run, n, "/channel/create", op, "")

@@ -15,6 +15,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/httpclient"
 )
 
 const (
@@ -79,7 +80,7 @@ func (w *Workload) lookup(ctx context.Context, client int, n *daemon, topic stri
 		return false
 	}
 	var answer *history.Answer
-	if err == nil && (r.status == http.StatusOK || r.status == http.StatusNotFound) {
+	if err == nil && (r.Status == http.StatusOK || r.Status == http.StatusNotFound) {
 		answer, err = readAnswer(r)
 	}
 	setOutcome(&op, r, err)
@@ -91,23 +92,23 @@ func (w *Workload) lookup(ctx context.Context, client int, n *daemon, topic stri
 }
 
 // readAnswer parses a /lookup response.
-func readAnswer(r *response) (*history.Answer, error) {
-	a := &history.Answer{Known: r.status == http.StatusOK, StaleMS: -1, ContactMS: -1}
-	a.Uncommitted = r.header.Get("X-Nsq-Uncommitted") != ""
-	if err := readFreshness(a, r.header); err != nil {
+func readAnswer(r *httpclient.Response) (*history.Answer, error) {
+	a := &history.Answer{Known: r.Status == http.StatusOK, StaleMS: -1, ContactMS: -1}
+	a.Uncommitted = r.Header.Get("X-Nsq-Uncommitted") != ""
+	if err := readFreshness(a, r.Header); err != nil {
 		return nil, err
 	}
 	if !a.Known {
 		var refusal struct {
 			Message string `json:"message"`
 		}
-		if err := json.Unmarshal(r.body, &refusal); err != nil || refusal.Message != "TOPIC_NOT_FOUND" {
-			return nil, fmt.Errorf("status 404 without TOPIC_NOT_FOUND: %.100s", r.body)
+		if err := json.Unmarshal(r.Body, &refusal); err != nil || refusal.Message != "TOPIC_NOT_FOUND" {
+			return nil, fmt.Errorf("status 404 without TOPIC_NOT_FOUND: %.100s", r.Body)
 		}
 		return a, nil
 	}
 	var body cluster.Lookup
-	if err := json.Unmarshal(r.body, &body); err != nil {
+	if err := json.Unmarshal(r.Body, &body); err != nil {
 		return nil, fmt.Errorf("parse the lookup response: %w", err)
 	}
 	if body.Channels == nil || body.Producers == nil {

@@ -36,7 +36,7 @@ func (w *Workload) ask(n *daemon) (s history.Sample, ok bool) {
 		path = "/ping"
 	}
 	r, err := n.api.do(ctx, http.MethodGet, path, "")
-	s = history.Sample{At: w.rec.Now(), Node: n.Name, Answered: err == nil && r.status == http.StatusOK}
+	s = history.Sample{At: w.rec.Now(), Node: n.Name, Answered: err == nil && r.Status == http.StatusOK}
 	if w.run.Err() != nil {
 		return s, false
 	}
@@ -44,7 +44,7 @@ func (w *Workload) ask(n *daemon) (s history.Sample, ok bool) {
 		return s, true
 	}
 	var status cluster.Status
-	if json.Unmarshal(r.body, &status) != nil {
+	if json.Unmarshal(r.Body, &status) != nil {
 		s.Answered = false
 		return s, true
 	}
