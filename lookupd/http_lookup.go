@@ -10,7 +10,6 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/cluster"
-	"nsqraft/internal/defect"
 	"nsqraft/internal/httpapi"
 )
 
@@ -81,7 +80,7 @@ func encode(v any, until time.Time) (encoding, error) {
 // tombstoned reports whether the tombstone with timestamp at hides its producer at now, and when
 // it expires. A zero at means no tombstone.
 func (a *httpAPI) tombstoned(at, now time.Time) (hidden bool, until time.Time) {
-	if at.IsZero() || defect.Seeded && defect.On(defect.ShowTombstoned) {
+	if at.IsZero() {
 		return false, time.Time{}
 	}
 	until = a.reg.Tombstoned(at).Add(a.tombstoneLifetime)

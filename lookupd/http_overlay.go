@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/defect"
 	"nsqraft/lookupd/internal/overlay"
 )
 
@@ -19,7 +18,7 @@ const maxUncommittedWait = time.Second
 // readMerged is read for discovery requests. Unless q is consistent, the view includes the
 // uncommitted changes of this member's nsqds.
 func (a *httpAPI) readMerged(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
-	q.merged = !q.consistent && !(defect.Seeded && defect.On(defect.HidePending))
+	q.merged = !q.consistent
 	return a.read(ctx, q, watch)
 }
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/defect"
 	"nsqraft/internal/httpapi"
 	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/replica"
@@ -274,12 +273,6 @@ func (a *httpAPI) headers(index uint64, f replica.Freshness) http.Header {
 		known:       f.LeaderKnown,
 		lastContact: ceilMillis(f.LastContact),
 		stale:       ceilMillis(f.Stale),
-	}
-	if defect.Seeded && defect.On(defect.AlwaysFresh) {
-		s.stale = 0
-	}
-	if defect.Seeded && defect.OneIn(100, defect.IndexGoesBack) {
-		s.index -= min(s.index, 10)
 	}
 	if last := a.headerCache.Load(); last != nil && last.index == s.index && last.known == s.known &&
 		last.lastContact == s.lastContact && last.stale == s.stale {

@@ -7,7 +7,6 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/defect"
 	"nsqraft/internal/wire"
 	"nsqraft/lookupd/replica"
 )
@@ -38,10 +37,6 @@ func (s *session) resetRound() {
 
 // propose returns the answer that waits for m. It submits m unless the round is deferred.
 func (s *session) propose(m *fsmpb.Mutation) response {
-	if defect.Seeded && defect.On(defect.AckFirst) {
-		s.reg.Submit(context.Background(), m)
-		return response{}
-	}
 	if s.beginRound(); s.round.deferred {
 		return response{mutation: m}
 	}

@@ -16,7 +16,6 @@ import (
 	"strings"
 
 	"nsqraft/internal/cluster"
-	"nsqraft/internal/defect"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/lookup"
@@ -214,9 +213,6 @@ func (s *Server) unfinished(epoch uint64, put func(copies.Batch) error) error {
 			p.unread.Close()
 		}
 	}()
-	if defect.Seeded && defect.On(defect.NewCopiesOnly) {
-		return nil
-	}
 	for _, p := range pictures {
 		damaged, err := p.send(put)
 		if damaged {

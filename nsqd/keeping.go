@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"nsqraft/internal/cluster"
-	"nsqraft/internal/defect"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/copies"
@@ -107,8 +106,6 @@ func (a replicationAPI) keep(c *client, params [][]byte) ([]byte, error) {
 			return nil, protocolError("E_KEEP_FAILED", "KEEP failed %v", err)
 		}
 		a.srv.keeper.Named(id, a.srv.httpAddress())
-	} else if defect.Seeded && defect.OneIn(5, defect.ForgetCopies) {
-		return okText, nil
 	}
 	if err := c.keeping(records); err != nil {
 		a.srv.log.Error("failed to store messages replicated from another nsqd", "err", err)

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/defect"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/lookup"
@@ -105,12 +104,6 @@ func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
 func (t *Topic) publish(s *publishBatch, delay time.Duration) error {
 	if s.count == 0 {
 		return nil
-	}
-	if defect.Seeded && (defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages)) {
-		return nil
-	}
-	if defect.Seeded && defect.OneIn(100, defect.CorruptMessages) {
-		s.chunks[0].frames[frameHeader] ^= 1
 	}
 	kept, err := t.store(s, delay)
 	if err == nil && !t.ephemeral {

@@ -1,18 +1,15 @@
-// Package defect seeds deliberate bugs into the daemons, to prove that nsqdrill's checkers
-// detect them.
+// Package defect names the seeded defects: deliberate bugs in nsqlookupd and nsqd that prove
+// that nsqdrill's checkers detect violations.
 //
-// All lists the defects. Each has a hook in the code that it breaks, such as
-//
-//	if defect.Seeded && defect.On(defect.DropMessages) {
-//
-// Without the build tag seeded_defects, Seeded is the constant false and the hooks are
-// compiled away. A build with the tag behaves normally unless the environment variable
+// Production source does not import this package. Package patch inserts calls of On and OneIn
+// into the daemons at build time. Such a build behaves normally unless the environment variable
 // SEEDED_DEFECT names a defect. It then prints the defect's description on stderr.
 //
 // The tests in cmd/nsqdrill/drill/selftest run drills against such builds. They also check
-// that a normal build contains no defect code.
+// that an ordinary build contains no defect code.
 //
-//	list.go      the defects and their descriptions
-//	normal.go    normal builds, without defects
-//	seeded.go    builds with the tag seeded_defects
+//	list.go        the defects and their descriptions
+//	selected.go    selection of a defect at run time
+//	patch/         the code of the defects, and the build that applies it
+//	builddefects/  the command that runs this build
 package defect

@@ -1,7 +1,6 @@
 package defect
 
-// A Defect is the name of a seeded defect. The names are constants so that hooks can be
-// compiled away.
+// A Defect is the name of a seeded defect, as given in SEEDED_DEFECT.
 type Defect string
 
 const (

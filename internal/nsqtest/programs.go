@@ -26,7 +26,7 @@ func Programs(t testing.TB, names ...string) string {
 	if dir := os.Getenv(BuiltPrograms); dir != "" {
 		return dir
 	}
-	build, _ := programs.LoadOrStore(strings.Join(names, " "), sync.OnceValues(func() (string, error) { return BuildPrograms("", names...) }))
+	build, _ := programs.LoadOrStore(strings.Join(names, " "), sync.OnceValues(func() (string, error) { return buildPrograms(names) }))
 	dir, err := build.(func() (string, error))()
 	if err != nil {
 		t.Fatal(err)
@@ -34,18 +34,17 @@ func Programs(t testing.TB, names ...string) string {
 	return dir
 }
 
-// BuildPrograms builds the named programs with a build tag, which may be empty. It returns
-// their directory: bin/test, or its subdirectory named after the tag.
-func BuildPrograms(tag string, names ...string) (dir string, err error) {
+// buildPrograms builds the named programs into the module's bin/test and returns that directory.
+func buildPrograms(names []string) (dir string, err error) {
 	module, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
 		return "", fmt.Errorf("find the module: %w", err)
 	}
-	dir = filepath.Join(filepath.Dir(string(module)), "bin", "test", tag)
+	dir = filepath.Join(filepath.Dir(string(module)), "bin", "test")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
-	args := []string{"build", "-tags=" + tag, "-o", dir + string(filepath.Separator)}
+	args := []string{"build", "-o", dir + string(filepath.Separator)}
 	for _, name := range names {
 		args = append(args, "nsqraft/cmd/"+name)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/defect"
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
@@ -25,12 +24,6 @@ const (
 	// divergedAdvice is the remedy. A majority must keep its data, or no leader could be elected.
 	divergedAdvice = storage.StartEmptyAdvice + "; however, if a majority of the members exit with this error, keep their data: stop the members that are still running, restart the majority, then start the stopped members with empty data directories"
 )
-
-// divergenceChecksDisabled reports whether these checks are disabled for a seeded defect, which
-// nsqdrill must detect by its effects.
-func divergenceChecksDisabled() bool {
-	return defect.Seeded && (defect.On(defect.SameInstance) || defect.On(defect.NoSync) || defect.On(defect.SkipEntries))
-}
 
 // A raftLog is the log store passed to Raft. Instead of truncating applied entries, it reports a
 // fatal error.
@@ -54,7 +47,7 @@ func (l *raftLog) DeleteRange(first, last uint64) error {
 	if err != nil || end == 0 { // a snapshot has replaced all of it, see installed
 		return err
 	}
-	if applied := l.applied(); last >= end && first <= applied && !divergenceChecksDisabled() {
+	if applied := l.applied(); last >= end && first <= applied {
 		return l.contradicted(first, applied)
 	}
 	if last < end {
@@ -78,7 +71,7 @@ func (l *raftLog) contradicted(index, applied uint64) error {
 func (l *raftLog) offer(snapshot *raft.InstallSnapshotRequest) error {
 	l.offered.Store(snapshot)
 	applied := l.applied()
-	if snapshot.LastLogIndex > applied || divergenceChecksDisabled() {
+	if snapshot.LastLogIndex > applied {
 		return nil
 	}
 	var own raft.Log

@@ -10,7 +10,6 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/defect"
 )
 
 const (
@@ -163,10 +162,6 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 	known, waiting := make(map[incarnation]bool), make(map[incarnation]bool)
 	d.graceTimers.advance(now)
 	lives := view.Lives()
-	grace := d.opts.SessionGrace
-	if defect.Seeded && defect.On(defect.NoGrace) {
-		grace = 0
-	}
 	if !d.quorum.stopping.Load() {
 		t.leases.renewed(incarnation{d.quorum.node, d.proposer.epoch()})
 	}
@@ -188,7 +183,7 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 			t.leases.setDecision(id, decidedReclaim)
 			decisions = append(decisions, fsm.ReclaimNode(l.Node, l.Epoch, t.number))
 		// An incarnation that may still be running first gets one lease period to contact this leader.
-		case waited > grace && (silent > leaseTTL || !newest):
+		case waited > d.opts.SessionGrace && (silent > leaseTTL || !newest):
 			if t.leases.markExpiring(id) {
 				d.log.Warn("--session-grace expired; removing the orphaned nsqd sessions of a member", "node", l.Node, "sessions", l.Sessions)
 			}

@@ -128,7 +128,7 @@ func (d *duties) compareHash(other string, index, hash uint64) error {
 			"node", other, "index", index)
 	}
 	voters := len(d.quorum.voterIDs())
-	if !differs || d.local.hashes.mismatches() > (voters-1)/2 || d.quorum.liveVoters()-1 <= voters/2 || divergenceChecksDisabled() {
+	if !differs || d.local.hashes.mismatches() > (voters-1)/2 || d.quorum.liveVoters()-1 <= voters/2 {
 		return nil
 	}
 	return errDiverged
@@ -138,7 +138,7 @@ func (d *duties) compareHash(other string, index, hash uint64) error {
 // has committed. This happens when the others were restored from older copies of their data
 // directories. compareHash cannot detect it until the cluster reaches that index again.
 func (d *duties) compareLength(ctx context.Context, applied uint64) error {
-	if applied <= d.quorum.raft.LastIndex() || divergenceChecksDisabled() {
+	if applied <= d.quorum.raft.LastIndex() {
 		return nil
 	}
 	// This member may be a deposed leader that is behind.

@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/defect"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/replica/internal/storage"
 )
@@ -29,7 +28,7 @@ type localRegistry struct {
 func newLocalRegistry(tombstoneLifetime time.Duration, now time.Time, fatal func(error)) *localRegistry {
 	c := &localRegistry{registry: fsm.New(), fatal: fatal, tombstones: newTombstoneTimes(tombstoneLifetime, now)}
 	c.machine = fsm.NewMachine(c.registry, fsm.Hooks{
-		Verify: verify, Fatal: c.cannotApply, Applied: c.applied, Tombstoned: c.tombstones.record, Restored: c.tombstones.restore,
+		Verify: raftguard.Verify, Fatal: c.cannotApply, Applied: c.applied, Tombstoned: c.tombstones.record, Restored: c.tombstones.restore,
 	})
 	return c
 }
@@ -69,9 +68,6 @@ var closedChannel = func() chan struct{} { c := make(chan struct{}); close(c); r
 // Raft delivers the same entries again once it learns that they are committed, and the state
 // machine skips them.
 func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {
-	if defect.Seeded && defect.On(defect.ServeUnready) {
-		return 0, nil
-	}
 	snapshots, err := store.Snapshots.List()
 	if err != nil {
 		return 0, fmt.Errorf("list snapshots: %w", err)
@@ -117,9 +113,6 @@ func (c *localRegistry) replay(store *storage.Store, index uint64) (bytes int64,
 	bytes = int64(len(entry.Data))
 	switch entry.Type {
 	case raft.LogCommand:
-		if defect.Seeded {
-			entry = *spoiled(&entry)
-		}
 		batch, err := fsm.Decode(entry.Data)
 		if err != nil {
 			return 0, err

@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/defect"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/replica/internal/storage"
 )
@@ -38,50 +37,7 @@ func (c *localRegistry) marked(store *storage.Store, log *raftLog, took promethe
 
 func (m *markedMachine) Apply(entry *raft.Log) any {
 	m.advanceMark(entry.Index)
-	if defect.Seeded && defect.OneIn(200, defect.SkipEntries) {
-		m.Machine.StoreConfiguration(entry.Index, raft.Configuration{})
-		return fsm.Outcome{}
-	}
-	if defect.Seeded {
-		entry = spoiled(entry)
-	}
 	return m.Machine.Apply(entry)
-}
-
-// verify checks the checksum of an entry. An entry changed by a seeded defect has none.
-func verify(entry *raft.Log) error {
-	if defect.Seeded && len(entry.Extensions) == 0 && spoils() {
-		return nil
-	}
-	return raftguard.Verify(entry)
-}
-
-// spoils reports whether a seeded defect that changes entries is enabled.
-func spoils() bool { return defect.On(defect.KeepClosed) || defect.On(defect.LoseRegistrations) }
-
-// spoiled returns entry with some mutations replaced by no-ops, if a seeded defect requires that.
-// The result is the same on every member.
-func spoiled(entry *raft.Log) *raft.Log {
-	if !spoils() {
-		return entry
-	}
-	batch, err := fsm.Decode(entry.Data)
-	if err != nil {
-		return entry
-	}
-	for i, m := range batch.Mutations {
-		if end := m.GetEndSession(); end != nil && end.Session%10 == 0 && defect.On(defect.KeepClosed) {
-			batch.Mutations[i] = fsm.SetActive(end.Session, true)
-		}
-		if r := m.GetRegister(); r != nil && entry.Index%20 == 0 && defect.On(defect.LoseRegistrations) {
-			batch.Mutations[i] = fsm.SetActive(r.Session, true)
-		}
-	}
-	data, err := fsm.Encode(batch)
-	if err != nil {
-		panic(err) // it was decoded
-	}
-	return &raft.Log{Index: entry.Index, Term: entry.Term, Type: entry.Type, Data: data}
 }
 
 func (m *markedMachine) StoreConfiguration(index uint64, c raft.Configuration) {

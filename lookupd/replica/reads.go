@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/defect"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/replica/internal/storage"
 )
@@ -48,7 +47,7 @@ type reads struct {
 
 // readable implements Registry.Readable.
 func (r *reads) readable(ctx context.Context) (*fsm.View, error) {
-	if !r.ready.Load() && !(defect.Seeded && defect.On(defect.ServeUnready)) {
+	if !r.ready.Load() {
 		if r.departed() != "" || r.store.ClusterID() == "" {
 			return nil, ErrNotReady
 		}
@@ -93,9 +92,6 @@ func (r *reads) awaitIndex(ctx context.Context, index uint64) error {
 
 // consistent implements Registry.Consistent.
 func (r *reads) consistent(ctx context.Context) (*fsm.View, error) {
-	if defect.Seeded && defect.On(defect.ReadOwnCopy) {
-		return r.local.view(), nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, consistentWait)
 	defer cancel()
 	index, err := r.readIndex(ctx)
@@ -166,9 +162,6 @@ func (r *reads) sharedConfirm(ctx context.Context) (uint64, error) {
 //     that was sent later. raft.VerifyLeader also accepts the response to an earlier
 //     heartbeat, so it only serves to trigger the next heartbeat immediately.
 func (r *reads) confirm(ctx context.Context) (uint64, error) {
-	if defect.Seeded && defect.On(defect.ReadUnverified) {
-		return r.quorum.raft.CommitIndex(), nil
-	}
 	term := r.quorum.raft.CurrentTerm()
 	if r.readTerm.Load() != term {
 		return 0, fmt.Errorf("%w: no entry of term %d applied yet", ErrNotLeader, term)

@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
@@ -245,7 +246,7 @@ func forceNewCluster(s *storage.Store, cfg *raft.Config, address string) (err er
 			err = unreadable
 		}
 	}()
-	machine := fsm.NewMachine(fsm.New(), fsm.Hooks{Verify: verify, Fatal: func(err error) {
+	machine := fsm.NewMachine(fsm.New(), fsm.Hooks{Verify: raftguard.Verify, Fatal: func(err error) {
 		unreadable = storage.Unusable("a Raft log entry", err)
 		panic(unreadable)
 	}})

@@ -221,10 +221,8 @@ func (l *Log) write(b []byte, kind uint32) (s *segment, at int64, err error) {
 	if at, err = s.append(l.buf); err != nil {
 		return nil, 0, err
 	}
-	if !skipsSync(s) {
-		if err := l.mark.Store(l.next); err != nil { // not wrapped: the frame is written, so the error must not look recoverable
-			return nil, 0, fmt.Errorf("%v", err)
-		}
+	if err := l.mark.Store(l.next); err != nil { // not wrapped: the frame is written, so the error must not look recoverable
+		return nil, 0, fmt.Errorf("%v", err)
 	}
 	l.next++
 	return s, at, nil

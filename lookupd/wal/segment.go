@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"nsqraft/internal/defect"
 	"nsqraft/internal/durable"
 	"nsqraft/lookupd/raftguard"
 )
@@ -122,17 +121,7 @@ const page = 4 << 10
 var zeros [page]byte
 
 func (s *segment) sync() error {
-	if skipsSync(s) {
-		return nil
-	}
 	return durable.SyncData(s.file)
-}
-
-// skipsSync reports whether a seeded defect skips the sync of s. The start of the log is always
-// synced, because it holds the configuration, without which no other loss could be observed.
-func skipsSync(s *segment) bool {
-	const members = 32 * sector
-	return defect.Seeded && defect.On(defect.NoSync) && (s.first > 1 || s.end > members)
 }
 
 // rewrite writes and syncs the whole segment again: the valid frames in b, then zeros. After a

@@ -7,7 +7,6 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/defect"
 	"nsqraft/lookupd/replica"
 )
 
@@ -163,9 +162,6 @@ func (s *Session) dropCommittedAttempts(exists bool) {
 // add appends m, or its closest equivalent in the command set that all members know. A
 // SetState has none; the next PING repeats it.
 func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {
-	if defect.Seeded && defect.On(defect.DropPending) && m.GetRegister() != nil {
-		return
-	}
 	if fsm.CommandSetOf(m) <= commandSet {
 		p.mutations = append(p.mutations, m)
 	} else if open := m.GetOpenBeside(); open != nil {

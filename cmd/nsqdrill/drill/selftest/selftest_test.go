@@ -21,6 +21,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/report"
 	"nsqraft/internal/defect"
+	"nsqraft/internal/defect/patch"
 	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/typed"
 )
@@ -72,7 +73,7 @@ func TestEveryDefectHasAProof(t *testing.T) {
 	}
 }
 
-// A build without the tag must not hold a defect, nor the means to choose one.
+// An ordinary build contains neither a defect nor the code that selects one.
 func TestOrdinaryBuildsHaveNoTrace(t *testing.T) {
 	traces := []string{"internal/defect", "SEEDED_DEFECT"}
 	for _, d := range defect.All {
@@ -86,11 +87,11 @@ func TestOrdinaryBuildsHaveNoTrace(t *testing.T) {
 				t.Errorf("%s has %q in it", name, trace)
 			}
 		}
-		// Such traces are what a seeded build has.
+		// The patched build must contain every trace, or the search above proves nothing.
 		program = read(t, filepath.Join(defective, name))
 		for _, trace := range traces {
 			if !bytes.Contains(program, []byte(trace)) {
-				t.Errorf("%s with the tag does not have %q in it, which proves nothing of one without", name, trace)
+				t.Errorf("the patched %s does not contain %q, so its absence from an ordinary build proves nothing", name, trace)
 			}
 		}
 	}
@@ -105,8 +106,15 @@ func read(t *testing.T, path string) []byte {
 	return data
 }
 
-// defectives are the daemons that have the defects, built once.
-var defectives = sync.OnceValues(func() (string, error) { return nsqtest.BuildPrograms("seeded_defects", "nsqlookupd", "nsqd") })
+// defectives builds the daemons with the seeded defects, once, and returns their directory.
+var defectives = sync.OnceValues(func() (string, error) {
+	root, err := patch.ModuleRoot()
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(root, "bin", "test", "defects")
+	return dir, patch.Build(root, dir)
+})
 
 func builds(t *testing.T) (normal, defective string) {
 	t.Helper()

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"nsqraft/internal/defect"
 	"nsqraft/internal/durable"
 	"nsqraft/lookupd/raftguard"
 )
@@ -35,9 +34,6 @@ type Identity struct {
 }
 
 func newIdentity(node string) Identity {
-	if defect.Seeded && defect.On(defect.SameInstance) {
-		return Identity{Format: dataFormat, Node: node, Instance: "of-old-times"}
-	}
 	return Identity{Format: dataFormat, Node: node, Instance: RandomID(8)}
 }
 

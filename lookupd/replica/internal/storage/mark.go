@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"nsqraft/internal/defect"
 	"nsqraft/internal/durable"
 )
 
@@ -16,22 +15,12 @@ type CommitMark interface {
 	Sync() error // makes the stored index survive a power failure
 }
 
-// fileMark is a commitMark in a file.
-type fileMark struct{ *durable.Mark }
-
-func openMark(path string) (*fileMark, error) {
+func openMark(path string) (*durable.Mark, error) {
 	m, err := durable.OpenMark(path)
 	if err != nil {
 		return nil, fmt.Errorf("open commit mark: %w", err)
 	}
-	return &fileMark{m}, nil
-}
-
-func (m *fileMark) Sync() error {
-	if defect.Seeded && defect.On(defect.NoSync) {
-		return nil
-	}
-	return m.Mark.Sync()
+	return m, nil
 }
 
 type memoryMark struct{ index atomic.Uint64 }

@@ -1,5 +1,3 @@
-//go:build seeded_defects
-
 package defect
 
 import (
@@ -8,9 +6,6 @@ import (
 	"os"
 	"sync/atomic"
 )
-
-// Seeded reports whether this build contains the seeded defects.
-const Seeded = true
 
 // variable is the environment variable that selects a defect.
 const variable = "SEEDED_DEFECT"

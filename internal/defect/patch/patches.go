@@ -1,0 +1,79 @@
+package patch
+
+// before returns a patch that inserts code in front of the statement that starts with old.
+func before(dir, old, code string) patch { return patch{dir, old, code + "\n" + old} }
+
+// after returns a patch that inserts code after old, which must end a line of code.
+func after(dir, old, code string) patch { return patch{dir, old, old + "\n" + code} }
+
+// patches holds the code of all defects. Every patch must leave the behaviour unchanged unless its
+// defect is selected. The functions whose names start with "seeded" are in testdata.
+var patches = []patch{
+	// lose-registrations and keep-closed change entries, both when applied and when replayed.
+	before("lookupd/replica", `return m.Machine.Apply(entry)`,
+		`entry = seededEntry(entry)`),
+	before("lookupd/replica", "batch, err := fsm.Decode(entry.Data)\n\t\tif err != nil {\n\t\t\treturn 0, err",
+		`entry = *seededEntry(&entry)`),
+	{"lookupd/replica", `Verify: raftguard.Verify, Fatal: c.cannotApply`,
+		`Verify: seededVerify(raftguard.Verify), Fatal: c.cannotApply`},
+
+	after("lookupd/replica", `m.advanceMark(entry.Index)`,
+		`if defect.OneIn(200, defect.SkipEntries) {
+			m.Machine.StoreConfiguration(entry.Index, raft.Configuration{})
+			return fsm.Outcome{}
+		}`),
+	{"lookupd/replica", `waited > d.opts.SessionGrace`,
+		`(waited > d.opts.SessionGrace || waited > 0 && defect.On(defect.NoGrace))`},
+	before("lookupd/replica/internal/storage", `return Identity{Format: dataFormat, Node: node, Instance: RandomID(8)}`,
+		`if defect.On(defect.SameInstance) { return Identity{Format: dataFormat, Node: node, Instance: "of-old-times"} }`),
+
+	// no-sync affects the log, the log's own mark and the commit mark.
+	after("lookupd/wal", `func (s *segment) sync() error {`,
+		`if seededSkipsSync(s) { return nil }`),
+	before("lookupd/wal", `if err := l.mark.Store(l.next); err != nil {`,
+		`if seededSkipsSync(s) { l.next++; return s, at, nil }`),
+	{"lookupd/replica/internal/storage", `s.Mark = mark`,
+		`s.Mark = seededMark{mark}`},
+
+	// The divergence checks would stop a member before nsqdrill could observe some defects.
+	{"lookupd/replica", `last >= end && first <= applied`,
+		`last >= end && first <= applied && !seededDivergence()`},
+	{"lookupd/replica", `if snapshot.LastLogIndex > applied {`,
+		`if snapshot.LastLogIndex > applied || seededDivergence() {`},
+	{"lookupd/replica", `if !differs || `,
+		`if !differs || seededDivergence() || `},
+	{"lookupd/replica", `if applied <= d.quorum.raft.LastIndex() {`,
+		`if applied <= d.quorum.raft.LastIndex() || seededDivergence() {`},
+
+	// nsqlookupd: responses.
+	after("lookupd", `func (s *session) propose(m *fsmpb.Mutation) response {`,
+		`if defect.On(defect.AckFirst) { s.reg.Submit(context.Background(), m); return response{} }`),
+	after("lookupd/replica", `func (r *reads) confirm(ctx context.Context) (uint64, error) {`,
+		`if defect.On(defect.ReadUnverified) { return r.quorum.raft.CommitIndex(), nil }`),
+	after("lookupd/replica", `func (r *reads) consistent(ctx context.Context) (*fsm.View, error) {`,
+		`if defect.On(defect.ReadOwnCopy) { return r.local.view(), nil }`),
+	after("lookupd/replica", `func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Logger) (replayed int64, err error) {`,
+		`if defect.On(defect.ServeUnready) { return 0, nil }`),
+	{"lookupd/replica", "(*fsm.View, error) {\n\tif !r.ready.Load() {",
+		"(*fsm.View, error) {\n\tif !r.ready.Load() && !defect.On(defect.ServeUnready) {"},
+	before("lookupd", `if last := a.headerCache.Load();`,
+		`if defect.On(defect.AlwaysFresh) { s.stale = 0 }
+		if defect.OneIn(100, defect.IndexGoesBack) { s.index -= min(s.index, 10) }`),
+	after("lookupd", `func (a *httpAPI) tombstoned(at, now time.Time) (hidden bool, until time.Time) {`,
+		`if defect.On(defect.ShowTombstoned) { return false, time.Time{} }`),
+
+	// nsqlookupd: the overlay.
+	{"lookupd", `q.merged = !q.consistent`,
+		`q.merged = !q.consistent && !defect.On(defect.HidePending)`},
+	after("lookupd/internal/overlay", `func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {`,
+		`if defect.On(defect.DropPending) && m.GetRegister() != nil { return }`),
+
+	// nsqd.
+	before("nsqd", `kept, err := t.store(s, delay)`,
+		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return nil }
+		if defect.OneIn(100, defect.CorruptMessages) { s.chunks[0].frames[frameHeader] ^= 1 }`),
+	{"nsqd", "a.srv.keeper.Named(id, a.srv.httpAddress())\n\t}",
+		"a.srv.keeper.Named(id, a.srv.httpAddress())\n\t} else if defect.OneIn(5, defect.ForgetCopies) { return okText, nil }"},
+	before("nsqd", "for _, p := range pictures {\n\t\tdamaged, err := p.send(put)",
+		`if defect.On(defect.NewCopiesOnly) { return nil }`),
+}
