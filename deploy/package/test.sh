@@ -193,10 +193,10 @@ on lookup4 'curl -sf -X POST "http://127.0.0.1:4151/topic/create?topic=busy"
     systemctl restart nsqd'
 all_got() { [[ $(on lookup4 'sort -u got | wc -l') == 500 ]]; }
 eventually 20 "a restart loses no message" all_got
-on lookup4 'sed -i s/--sync-every=1/--sync-every=-1/ /etc/default/nsqd && systemctl restart nsqd'
-refused() { [[ $(on lookup4 'journalctl -o cat -u nsqd') == *FATAL*sync-every* && $(on lookup4 'systemctl show -P ExecMainStatus nsqd; systemctl show -P ActiveState nsqd') == 78*failed ]]; }
+on lookup4 'sed -i "s/--sync-every=1/& --node-id=5000/" /etc/default/nsqd && systemctl restart nsqd'
+refused() { [[ $(on lookup4 'journalctl -o cat -u nsqd') == *FATAL*node-id* && $(on lookup4 'systemctl show -P ExecMainStatus nsqd; systemctl show -P ActiveState nsqd') == 78*failed ]]; }
 eventually 10 "a configuration that makes no sense is refused, the log says why, and it is not tried again" refused
-on lookup4 'sed -i s/--sync-every=-1/--sync-every=1/ /etc/default/nsqd && systemctl restart nsqd'
+on lookup4 'sed -i "s/ --node-id=5000//" /etc/default/nsqd && systemctl restart nsqd'
 eventually 10 "nsqd runs once it is right" on_disk
 on lookup4 'install -d -o nsq /srv/queue && mkdir /etc/systemd/system/nsqd.service.d && sed -i "s|--sync-every=1|& --data-path=/srv/queue|" /etc/default/nsqd'
 block docs/install.md 5 | docker exec -i "$run-lookup4" tee /etc/systemd/system/nsqd.service.d/override.conf >/dev/null
