@@ -96,7 +96,7 @@ func (e *evidence) listedWhileConnected(t *topic, p *presence, visible, kept *fi
 
 // pendingRemoval checks a PENDING UNREGISTER of a topic until the producer registers again.
 func (e *evidence) pendingRemoval(t *topic, op *Op, visible, committed *finding) {
-	until := min(e.sessions[op.Session].openUntil(), e.nextRollback(op.Call))
+	until := min(e.openUntil(e.sessions[op.Session]), e.nextRollback(op.Call))
 	for _, p := range t.present[op.Producer] {
 		if p.begin > op.Call || p.session.id != op.Session {
 			until = min(until, p.begin)

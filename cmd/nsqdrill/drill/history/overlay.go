@@ -5,12 +5,18 @@ import (
 	"time"
 )
 
-// openUntil returns until when the client knows that the connection was open.
-func (s *session) openUntil() time.Duration {
-	if s.end == nil {
-		return never
+// openUntil returns until when the connection of s was certainly open. An idle client can
+// notice the death of its member much later.
+func (e *evidence) openUntil(s *session) time.Duration {
+	until := never
+	if s.end != nil {
+		until = s.end.Call
 	}
-	return s.end.Call
+	deaths := e.deaths[s.node]
+	if i, _ := slices.BinarySearch(deaths, s.first); i < len(deaths) {
+		until = min(until, deaths[i])
+	}
+	return until
 }
 
 // committedBy returns the time by which the net effect of an nsqd's command must be
@@ -25,7 +31,7 @@ func (e *evidence) committedBy(op *Op) time.Duration {
 	}
 	then := *e.sessions[op.Session]
 	then.lastDone = op.Call
-	if by := e.goneAfter(&then, op.Return, 0); by < then.openUntil() {
+	if by := e.goneAfter(&then, op.Return, 0); by < e.openUntil(&then) {
 		return by
 	}
 	return never

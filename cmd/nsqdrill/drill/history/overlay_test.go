@@ -52,6 +52,7 @@ func overlayHistories() []smallHistory {
 		{"pending and listed", added().stale(2_100, "p1:1").marked(), "overlay/visible", Holds, ""},
 		{"pending and not listed", added().stale(2_100), "overlay/visible", Violated, "not reflected"},
 		{"pending and not listed by another member", added().see("n2", false, 2_100, 2_110), "overlay/visible", NotTested, ""},
+		{"pending and lost with its member", added().fault("kill", "n1", "leader-kill", 2_050, 2_060).stale(2_100), "overlay/visible", NotTested, ""},
 		{"pending removal and not listed", removed().stale(2_100).marked(), "overlay/visible", Holds, ""},
 		{"pending removal and listed", removed().stale(2_100, "p1:1"), "overlay/visible", Violated, "unregister"},
 		{"pending removal reversed", removed().pending(Register, 2_050).stale(2_100, "p1:1"), "overlay/visible", Holds, ""},

@@ -90,7 +90,7 @@ func (e *evidence) presences(t *topic) map[string]presences {
 				end = e.end(p.session)
 				ends[p.session.id] = end
 			}
-			p.held = min(p.until, p.session.openUntil(), e.nextRollback(p.begin))
+			p.held = min(p.until, e.openUntil(p.session), e.nextRollback(p.begin))
 			p.until, p.gone = min(p.until, end.from), min(p.gone, end.to)
 			p.until = min(p.until, e.replaced(p, ps))
 			e.adjustForRollbacks(p)
