@@ -74,15 +74,23 @@ drill-smoke-auto: build
 drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
 	go test $(TESTFLAGS) -count=1 -timeout 10m -parallel 2 -v ./cmd/nsqdrill/drill/selftest -drills
 
-# -count=1: the test cache does not notice that a started binary has changed. -parallel: the
-# parallel tests wait most of the time.
-INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 14m -parallel 6 ./...
+# -count=1: the test cache does not notice that a started binary has changed. The tests mostly
+# wait, so six run at once; with more, members lose elections. The timing tests run alone, even
+# if the others have failed. The argument holds further test flags.
+INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 14m
+define interop-tests
+status=0; \
+$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./internal/harness $(1) || status=1; \
+$(INTEROP) ./timing $(1) || status=1; \
+exit $$status
+endef
+
 interop: ## test real processes with and against upstream NSQ
-	$(INTEROP)
+	$(call interop-tests)
 
 # The race detector does not change the interfaces, so TestSurface is omitted.
 interop-race: ## run the interop tests with race-enabled daemons (needs a C compiler)
-	$(INTEROP) -skip '^TestSurface$$' -race-ours
+	$(call interop-tests,-skip '^TestSurface$$' -race-ours)
 
 bench: ## compare performance with upstream NSQ, with results in artefacts/ (15 minutes; BENCH=-list)
 	go run -C interop ./bench $(BENCH)

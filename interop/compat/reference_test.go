@@ -1,0 +1,326 @@
+package compat
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"nsqraft/interop/internal/harness"
+)
+
+var updateReference = flag.Bool("update-reference", false, "write the generated pages of docs/reference instead of checking them")
+
+const (
+	referenceDir = "../docs/reference"
+	regenerate   = "go test -C interop -count=1 -run TestReference ./compat -update-reference"
+)
+
+// TestReference checks that the pages in docs/reference match the programs.
+func TestReference(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	t.Parallel()
+	s := startShow(t)
+	for name, generate := range map[string]func(*testing.T) string{
+		"flags.md":    flagReference,
+		"commands.md": commandReference,
+		"metrics.md":  s.metricReference,
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(referenceDir, name)
+			want := "<!-- Generated; do not edit. To update: " + regenerate + " -->\n\n" + generate(t)
+			if *updateReference {
+				if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if diff := cmp.Diff(strings.Split(fileText(t, path), "\n"), strings.Split(want, "\n")); diff != "" {
+				t.Errorf("%s is stale; run: %s\n-page +programs:\n%s", path, regenerate, diff)
+			}
+		})
+	}
+	t.Run("http.md", func(t *testing.T) {
+		documented := documentedRoutes(t)
+		released := strings.Split(strings.TrimSpace(fileText(t, "testdata/surface/routes.txt")), "\n")
+		served := s.routes(t, slices.Concat(documented, released, sharedPaths(t)))
+		slices.Sort(served)
+		if diff := cmp.Diff(documented, slices.Compact(served)); diff != "" {
+			t.Errorf("update the tables of %s/http.md\n-documented +served:\n%s", referenceDir, diff)
+		}
+	})
+}
+
+func fileText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// documentedRoutes returns the routes in the first column of the tables of http.md,
+// sorted, each as "program METHOD path".
+func documentedRoutes(t *testing.T) (routes []string) {
+	route := regexp.MustCompile("`([A-Z]+ /[^`]*)`")
+	app := ""
+	for line := range strings.Lines(fileText(t, filepath.Join(referenceDir, "http.md"))) {
+		if heading, ok := strings.CutPrefix(line, "## "); ok {
+			app = strings.TrimSpace(heading)
+		}
+		if strings.HasPrefix(line, "|") {
+			for _, m := range route.FindAllStringSubmatch(strings.Split(line, "|")[1], -1) {
+				routes = append(routes, app+" "+m[1])
+			}
+		}
+	}
+	slices.Sort(routes)
+	return routes
+}
+
+// sharedPaths returns a candidate route on each daemon for every path that a shared
+// package declares. show.routes finds only the paths in a daemon's own package.
+func sharedPaths(t *testing.T) (routes []string) {
+	declaration := regexp.MustCompile(` = "(/[\w{}./-]+)"`)
+	files, err := filepath.Glob("../internal/*/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		for _, m := range declaration.FindAllStringSubmatch(fileText(t, file), -1) {
+			for _, app := range harness.Daemons {
+				routes = append(routes, app+" GET "+m[1])
+			}
+		}
+	}
+	return routes
+}
+
+// markdownCell returns text on one line, escaped for a table cell.
+func markdownCell(text string) string {
+	return strings.NewReplacer("|", `\|`, "<", `\<`, "*", `\*`).Replace(strings.Join(strings.Fields(text), " "))
+}
+
+func helpText(t *testing.T, command ...string) string {
+	t.Helper()
+	out, _ := harness.RunToEnd(t, harness.OurBin(command[0]), append(slices.Clone(command[1:]), "--help")...)
+	return string(out)
+}
+
+func flagReference(t *testing.T) string {
+	settings := make(map[string]string) // variable and file key, by "program --flag"
+	for _, line := range configKeys(t, nil) {
+		fields := strings.Fields(line)
+		for _, name := range fields[2:] {
+			if name != "-" {
+				settings[fields[0]+" "+fields[1]] += "<br>`" + name + "`"
+			}
+		}
+	}
+	entry := regexp.MustCompile(`(?m)^  --?(\S+)(.*)\n((?: {4}.*\n?)+)`)
+	// A default that is described in words is followed by its value on this host.
+	hostDefault := regexp.MustCompile(`; if not set: ([^()]*) \(default [^()]*\)$`)
+
+	var page strings.Builder
+	page.WriteString("# Flag reference\n\n" +
+		"For the daemons, each flag is followed by its configuration file key and its environment variable.\n" +
+		"See [Configuration](../configuration.md) for precedence, and the [command reference](commands.md) for nsqctl and nsqdrill.\n")
+	for _, app := range harness.Programs {
+		help := helpText(t, app)
+		entries := entry.FindAllStringSubmatch(help, -1)
+		if len(entries) == 0 || len(entries) != strings.Count(help, "\n  -") {
+			t.Fatalf("parsed only %d flags in the help of %s:\n%s", len(entries), app, help)
+		}
+		fmt.Fprintf(&page, "\n## %s\n\n| Flag | Value | Description |\n|---|---|---|\n", app)
+		for _, m := range entries {
+			fmt.Fprintf(&page, "| `--%s`%s | %s | %s |\n", m[1], settings[app+" --"+m[1]], markdownCell(m[2]),
+				hostDefault.ReplaceAllString(markdownCell(m[3]), " (default: $1)"))
+		}
+	}
+	return page.String()
+}
+
+func commandReference(t *testing.T) string {
+	return "# Command reference\n\n" +
+		"The help of every [nsqctl](../nsqctl.md) and [nsqdrill](../nsqdrill.md) command.\n" +
+		"Flags that a subcommand inherits are listed once, under the parent command.\n" +
+		commandSections(t, "nsqctl") + commandSections(t, "nsqdrill")
+}
+
+// commandSections returns a section for command and for each of its subcommands.
+func commandSections(t *testing.T, command ...string) string {
+	repeated := regexp.MustCompile(`(?s)\n(Global Flags:|Use "\w).*`)
+	help := strings.TrimSpace(repeated.ReplaceAllString(helpText(t, command...), ""))
+	name := strings.Join(command, " ")
+	sections := fmt.Sprintf("\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), name, help)
+	if name == "nsqctl node" { // an alias of "nsqctl nsqd"
+		return sections
+	}
+	_, list, _ := strings.Cut(help, "Available Commands:\n")
+	list, _, _ = strings.Cut(list, "\n\n")
+	for line := range strings.Lines(list) {
+		if sub := strings.Fields(line)[0]; sub != "help" && command[len(command)-1] != "completion" {
+			sections += commandSections(t, append(slices.Clone(command), sub)...)
+		}
+	}
+	return sections
+}
+
+// metricReference scrapes running daemons, because only a scrape shows a metric's type.
+func (s *show) metricReference(t *testing.T) string {
+	shows := append(startOptionalFeatures(t), s)
+	declared := declaredMetrics(t)
+	helpLine := regexp.MustCompile(`(?m)^# HELP (\w+) (.*)$`)
+	rows := make(map[string]string) // by metric name
+	harness.Eventually(t, harness.ReadyTimeout, "every declared metric is exported", func() error {
+		for _, s := range shows {
+			help := make(map[string]string)
+			for _, addr := range s.http {
+				for _, m := range helpLine.FindAllStringSubmatch(harness.MustSend(t, "GET", addr, "/metrics", ""), -1) {
+					help[m[1]] = m[2]
+				}
+			}
+			for _, line := range s.metrics(t, nil) {
+				fields := strings.Fields(line)
+				kind, labels, _ := strings.Cut(strings.TrimSuffix(fields[2], "}"), "{")
+				if name := fields[1]; help[name] != "" {
+					rows[name] = fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, kind, strings.ReplaceAll(labels, ",", ", "), markdownCell(help[name]))
+				}
+			}
+		}
+		for _, name := range declared {
+			if rows[name] == "" {
+				return fmt.Errorf("no daemon exports %s; enable its feature in startOptionalFeatures", name)
+			}
+		}
+		return nil
+	})
+
+	var page strings.Builder
+	page.WriteString("# Metrics reference\n\n" +
+		"Each daemon serves these Prometheus metrics at `/metrics`, with the standard `go_*` and `process_*` metrics.\n" +
+		"A metric of an optional feature, such as TLS, is absent while that feature is disabled.\n" +
+		"The labels `le` and `quantile` are not listed. See [Monitoring](../watch.md) for alerts and the dashboard.\n")
+	for _, app := range harness.Daemons {
+		fmt.Fprintf(&page, "\n## %s\n\n| Metric | Type | Labels | Description |\n|---|---|---|---|\n", app)
+		for _, name := range slices.Sorted(maps.Keys(rows)) {
+			if strings.HasPrefix(name, app+"_") {
+				page.WriteString(rows[name])
+			}
+		}
+	}
+	return page.String()
+}
+
+// declaredMetrics returns the metric names found in the daemons' source, so that a
+// metric that needs an optional feature is not silently omitted from the reference.
+func declaredMetrics(t *testing.T) (names []string) {
+	for app, dir := range map[string]string{"nsqlookupd": "../lookupd", "nsqd": "../nsqd", "nsqadmin": "../nsqadmin"} {
+		declaration := regexp.MustCompile(`\b(?:(?:describe|gauge|state)\("|Name: +"` + app + `_)(\w+)",`)
+		files, err := filepath.Glob(dir + "/*.go")
+		if err != nil {
+			t.Fatal(err)
+		}
+		before := len(names)
+		for _, file := range files {
+			if strings.HasSuffix(file, "_test.go") {
+				continue
+			}
+			for _, m := range declaration.FindAllStringSubmatch(fileText(t, file), -1) {
+				names = append(names, app+"_"+m[1])
+			}
+		}
+		if len(names) == before {
+			t.Fatalf("found no metric declarations in %s", dir)
+		}
+	}
+	return names
+}
+
+// startOptionalFeatures starts daemons that export the metrics missing from startShow:
+// certificate expiry, follower lag, message replication and notifications.
+func startOptionalFeatures(t *testing.T) []*show {
+	dir := t.TempDir()
+	for _, args := range [][]string{{"tls", "init"}, {"tls", "issue", "host", "127.0.0.1"}} {
+		if code, _, stderr := harness.NSQCtl(t, nil, append(args, "--dir="+dir)...); code != 0 {
+			t.Fatalf("nsqctl %v: %s", args, stderr)
+		}
+	}
+	cert, key := "tls-cert="+filepath.Join(dir, "host.pem"), "tls-key="+filepath.Join(dir, "host.key")
+
+	var members []*harness.Node
+	raft := []string{harness.FreeAddr(t), harness.FreeAddr(t)}
+	for i, id := range []string{"n1", "n2"} {
+		n := &harness.Node{TCP: harness.FreeAddr(t), HTTP: harness.FreeAddr(t), Raft: raft[i]}
+		n.Process = harness.NewProcess(t, id, harness.OurBin("nsqlookupd"), "--node-id="+id, "--data-path="+t.TempDir(), "--broadcast-address=127.0.0.1",
+			"--tcp-address="+n.TCP, "--http-address="+n.HTTP, "--raft-address="+n.Raft,
+			"--initial-cluster=n1="+raft[0]+",n2="+raft[1], "--"+cert, "--"+key)
+		n.MustStart()
+		members = append(members, n)
+	}
+	for _, n := range members {
+		harness.Eventually(t, harness.ReadyTimeout, "nsqlookupd is ready", n.Ready)
+	}
+	d := harness.StartNSQDIn(t, "ours", t.TempDir(), "--broadcast-address=127.0.0.1", "--lookupd-tcp-address="+members[0].TCP,
+		"--copies=2", "--https-address="+harness.FreeAddr(t), "--"+cert, "--"+key)
+
+	endpoint := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(endpoint.Close)
+	admin := (&harness.AdminScene{Lookupds: []string{members[0].HTTP}}).StartAdmin(t, "ours", "--notification-http-endpoint="+endpoint.URL,
+		"--http-client-"+cert, "--http-client-"+key, "--http-client-tls-root-ca-file="+filepath.Join(dir, "ca.pem"))
+	harness.MustSend(t, "POST", admin, "/api/topics", `{"topic":"notified"}`)
+
+	return []*show{
+		{http: map[string]string{"nsqlookupd": members[0].HTTP, "nsqd": d.HTTP, "nsqadmin": admin}},
+		{http: map[string]string{"nsqlookupd": members[1].HTTP}},
+	}
+}
+
+// TestManualLinks checks that every relative link leads to an existing file and heading,
+// and that the README links to every page.
+func TestManualLinks(t *testing.T) {
+	fenced := regexp.MustCompile("(?s)```.*?```")
+	link := regexp.MustCompile(`\]\(([^):#]*)(?:#([^)]*))?\)`)
+	heading := regexp.MustCompile(`(?m)^#+ (.*)$`)
+	punctuation := regexp.MustCompile(`[^\w -]`)
+	prose := func(path string) string { return fenced.ReplaceAllString(fileText(t, path), "") }
+	readme := prose("../README.md")
+
+	for _, pattern := range []string{"../*.md", "../*/DESIGN.md", "../docs/*.md", referenceDir + "/*.md"} {
+		pages, err := filepath.Glob(pattern)
+		if err != nil || len(pages) == 0 {
+			t.Fatalf("no pages match %s: %v", pattern, err)
+		}
+		for _, page := range pages {
+			if strings.HasPrefix(page, "../docs/") && !strings.Contains(readme, "]("+strings.TrimPrefix(page, "../")+")") {
+				t.Errorf("README.md does not link to %s", page)
+			}
+			for _, m := range link.FindAllStringSubmatch(prose(page), -1) {
+				target, anchor := page, m[2]
+				if m[1] != "" {
+					target = filepath.Join(filepath.Dir(page), m[1])
+				}
+				isAnchor := func(h []string) bool {
+					return strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == anchor
+				}
+				if _, err := os.Stat(target); err != nil {
+					t.Errorf("%s: %v", page, err)
+				} else if anchor != "" && !slices.ContainsFunc(heading.FindAllStringSubmatch(prose(target), -1), isAnchor) {
+					t.Errorf("%s: %s has no heading #%s", page, target, anchor)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,397 @@
+package compat
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// recordSurface is what a release sets once its version is in internal/version:
+//
+//	go test -C interop -count=1 -run Surface ./compat -record-surface
+var recordSurface = flag.Bool("record-surface", false, "add what the programs have now to testdata/surface, which every later version has to have")
+
+// TestSurface wants all that a released version had still to be there, and as it was. Each
+// file of testdata/surface lists a part of it, an item on a line. What is new is no fault,
+// and -record-surface only ever adds to a file: what shall go has to be taken out by hand.
+func TestSurface(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	t.Parallel()
+	version, _ := harness.RunToEnd(t, harness.OurBin("nsqd"), "--version")
+	now, _, _ := strings.Cut(string(version), " (")
+	if released, err := os.ReadFile("testdata/surface/version"); !*recordSurface && (err != nil || string(released) != now+"\n") {
+		t.Errorf("testdata/surface is of %q, %v; the programs are %q: add what is new in it with -record-surface", released, err, now)
+	}
+	s := startShow(t)
+	for name, list := range map[string]func(*testing.T, []string) []string{
+		"flags":   flags,
+		"config":  configKeys,
+		"routes":  s.routes,
+		"json":    s.answers,
+		"metrics": s.metrics,
+		"nsqctl":  s.printed,
+		"go":      exported,
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := filepath.Join("testdata/surface", name+".txt")
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			released := strings.Split(strings.TrimSpace(string(text)), "\n")
+			if len(released) < 50 {
+				t.Fatalf("%s has %d lines: there was more", file, len(released))
+			}
+			there := make(map[string]bool)
+			begun := time.Now()
+			// Some of it shows only after a while, such as a rate.
+			harness.Eventually(t, harness.ReadyTimeout, "all that was released is there", func() error {
+				for _, line := range list(t, released) {
+					there[line] = true
+				}
+				missing := slices.DeleteFunc(slices.Clone(released), func(line string) bool { return there[line] })
+				if len(missing) > 0 {
+					return fmt.Errorf("%d of %d lines of %s are missing or have changed:\n%s", len(missing), len(released), file, strings.Join(missing, "\n"))
+				}
+				if *recordSurface && time.Since(begun) < 5*time.Second {
+					return fmt.Errorf("still looking for more")
+				}
+				return nil
+			})
+			t.Logf("%d released, %d new", len(released), len(there)-len(released))
+			if *recordSurface {
+				all := strings.Join(slices.Sorted(maps.Keys(there)), "\n") + "\n"
+				if err := os.WriteFile(file, []byte(all), 0o644); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+	}
+	if *recordSurface && !t.Failed() {
+		if err := os.WriteFile("testdata/surface/version", []byte(now+"\n"), 0o644); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// flags returns each flag of each program and command: whether it takes a value, and its
+// default.
+func flags(t *testing.T, _ []string) (lines []string) {
+	flag := regexp.MustCompile(`(?m)^  --?(\S+)( .+)?\n((?: {4}.*\n?)+)`)
+	for _, app := range harness.Programs {
+		help, _ := harness.RunToEnd(t, harness.OurBin(app), "--help")
+		for _, m := range flag.FindAllStringSubmatch(string(help), -1) {
+			line := app + " --" + m[1]
+			if m[2] != "" {
+				line += " VALUE"
+			}
+			if line == "nsqd --node-id VALUE" {
+				line += " default of the host"
+			} else {
+				line += defaultOf(m[3])
+			}
+			lines = append(lines, line)
+		}
+	}
+	return slices.Concat(lines, commands(t, "nsqctl"), commands(t, "nsqdrill"))
+}
+
+func defaultOf(usage string) string {
+	m := regexp.MustCompile(`\((default [^()]*(?:\([^()]*\))?[^()]*)\)\s*$`).FindStringSubmatch(usage)
+	if m == nil {
+		return ""
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		host = "localhost"
+	}
+	return " " + strings.ReplaceAll(m[1], `"`+host+`"`, `"HOSTNAME"`)
+}
+
+// commands returns a command, those below it, and their flags, as --help tells them, under
+// each name that the command has.
+func commands(t *testing.T, app string, path ...string) (lines []string) {
+	help, _ := harness.RunToEnd(t, harness.OurBin(app), append(path, "--help")...)
+	name := strings.Join(append([]string{app}, path...), " ")
+	lines = []string{name}
+	command := regexp.MustCompile(`^  (\S+)`)
+	flag := regexp.MustCompile(`^ +(?:(-\w), |)--([\w-]+)(\S*)( ?\S.*?)?(?:  +(.*))?$`)
+	section, aliases := "", []string(nil)
+	for line := range strings.Lines(string(help)) {
+		line = strings.TrimSuffix(line, "\n")
+		if line == "" {
+			continue
+		}
+		if line[0] != ' ' {
+			section = line
+			continue
+		}
+		if section == "Aliases:" {
+			aliases = strings.Split(strings.TrimSpace(line), ", ")[1:] // the first is the name
+		}
+		if m := command.FindStringSubmatch(line); section == "Available Commands:" && m != nil && m[1] != "help" && m[1] != "completion" {
+			lines = append(lines, commands(t, app, append(slices.Clone(path), m[1])...)...)
+		}
+		if m := flag.FindStringSubmatch(line); section == "Flags:" && m != nil {
+			line := name + " --" + m[2]
+			if m[1] != "" {
+				line += " " + m[1]
+			}
+			if m[3]+m[4] != "" {
+				line += " VALUE"
+			}
+			lines = append(lines, line+defaultOf(m[5]))
+		}
+	}
+	own := lines
+	for _, alias := range aliases {
+		other := strings.TrimSuffix(name, path[len(path)-1]) + alias
+		for _, line := range own {
+			lines = append(lines, other+strings.TrimPrefix(line, name))
+		}
+	}
+	return lines
+}
+
+// configKeys returns each option of the daemons: flag, key in the file, variable.
+func configKeys(t *testing.T, _ []string) (lines []string) {
+	for _, app := range harness.Daemons {
+		_, stdout, stderr := harness.NSQCtl(t, nil, "config", "show", "--app", app, "-o", "json", harness.WriteFile(t, "empty.toml", ""))
+		var shown struct {
+			Settings []struct{ Flag, Key, Env string }
+		}
+		if err := json.Unmarshal([]byte(stdout), &shown); err != nil {
+			t.Fatalf("%v\n%s", err, stderr)
+		}
+		for _, s := range shown.Settings {
+			if s.Key == "" {
+				s.Key = "-"
+			}
+			lines = append(lines, fmt.Sprintf("%s --%s %s %s", app, s.Flag, s.Key, s.Env))
+		}
+	}
+	return lines
+}
+
+// A show is one daemon of each kind, each with something to tell.
+type show struct {
+	http map[string]string // address by program
+}
+
+func startShow(t *testing.T) *show {
+	t.Helper()
+	n := &harness.Node{TCP: harness.FreeAddr(t), HTTP: harness.FreeAddr(t), Raft: harness.FreeAddr(t)}
+	n.Process = harness.NewProcess(t, "nsqlookupd", harness.OurBin("nsqlookupd"), "--node-id=n1", "--data-path="+t.TempDir(), "--broadcast-address=127.0.0.1",
+		"--tcp-address="+n.TCP, "--http-address="+n.HTTP, "--raft-address="+n.Raft, "--initial-cluster=n1="+n.Raft)
+	n.MustStart()
+	harness.Eventually(t, harness.ReadyTimeout, "nsqlookupd is ready", n.Ready)
+	d := harness.StartNSQDIn(t, "ours", t.TempDir(), "--broadcast-address=127.0.0.1", "--lookupd-tcp-address="+n.TCP,
+		"--max-heartbeat-interval=1h", "--topology-zone=a", "--topology-region=eu", "--e2e-processing-latency-percentile=0.99")
+	admin := (&harness.AdminScene{Lookupds: []string{n.HTTP}}).StartAdmin(t, "ours")
+
+	s := &show{http: map[string]string{"nsqlookupd": n.HTTP, "nsqd": d.HTTP, "nsqadmin": admin}}
+
+	harness.MustSend(t, "POST", d.HTTP, "/topic/create?topic=orders", "")
+	for _, channel := range []string{"billing", "shipping"} {
+		harness.MustSend(t, "POST", d.HTTP, "/channel/create?topic=orders&channel="+channel, "")
+	}
+	harness.Eventually(t, harness.SeenTimeout, "it is registered", harness.Listed([]string{n.HTTP}, "orders", d.HTTP))
+	harness.MustSend(t, "POST", d.HTTP, "/pub?topic=orders&defer=3600000", "later")
+	// A producer and a consumer that stay, with a message in flight.
+	for command, next := range map[string]string{harness.Pub("orders", "a"): "NOP\n", "SUB orders billing\n": "RDY 1\n"} {
+		c, err := harness.DialV2(d.TCP)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		for _, command := range []string{harness.Measured("IDENTIFY", `{"heartbeat_interval":3600000}`), command} { // nobody here answers heartbeats
+			if err := c.Do(command); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := io.WriteString(c, next); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// Of one that is missed it is known since when.
+	missed := harness.StartNSQDOf(t, "ours", n.TCP)
+	missed.Publish("lost", "x")
+	harness.Eventually(t, harness.SeenTimeout, "the one to be missed is registered", harness.Listed([]string{n.HTTP}, "lost", missed.HTTP))
+	missed.Kill()
+	harness.MustSnapshot(t, n.HTTP)
+	harness.MustSend(t, "POST", n.HTTP, "/topic/create?topic=nobody_has_it", "")
+	harness.MustSend(t, "POST", admin, "/api/topics", `{"topic":"made_by_nsqadmin"}`)
+	for _, addr := range s.http { // an error is in the metrics
+		if _, err := harness.Request("GET", addr, "/nothing", ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s
+}
+
+// filled puts names into the wildcards of a route.
+func (s *show) filled(path string) string {
+	return strings.NewReplacer("{topic}", "orders", "{channel}", "billing", "{node}", s.http["nsqd"], "{opt}", "log_level", "{file}", "style.css").Replace(path)
+}
+
+// routes returns each route with its methods: of those that were released and of all paths
+// that the sources name. It asks with a method that no route has, which changes nothing and
+// is answered with those that it has.
+func (s *show) routes(t *testing.T, released []string) (lines []string) {
+	paths := make(map[[2]string]bool) // program and path
+	for _, line := range released {
+		route := strings.Fields(line)
+		paths[[2]string{route[0], route[2]}] = true
+	}
+	for app, folder := range map[string]string{"nsqlookupd": "../lookupd", "nsqd": "../nsqd", "nsqadmin": "../nsqadmin"} {
+		files, err := filepath.Glob(folder + "/*.go")
+		if err != nil || len(files) == 0 {
+			t.Fatalf("sources of %s: %v", app, err)
+		}
+		for _, file := range files {
+			source, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, m := range regexp.MustCompile(`"(/[\w{}:./-]*)"`).FindAllSubmatch(source, -1) {
+				if !strings.HasSuffix(file, "_test.go") {
+					paths[[2]string{app, string(m[1])}] = true
+				}
+			}
+		}
+	}
+	for route := range paths {
+		a, err := harness.Request("PATCH", s.http[route[0]], s.filled(route[1]), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if a.Status != http.StatusMethodNotAllowed {
+			continue
+		}
+		for _, method := range regexp.MustCompile(`\w+`).FindAllString(strings.Join(a.Header.Values("Allow"), ","), -1) {
+			if method != "OPTIONS" && method != "HEAD" {
+				lines = append(lines, route[0]+" "+method+" "+route[1])
+			}
+		}
+	}
+	return lines
+}
+
+// answers returns each key of the JSON that GETs answer, with its type: of the requests
+// that were released, and of all routes.
+func (s *show) answers(t *testing.T, released []string) (lines []string) {
+	requests := make(map[string]bool) // "program path?query"
+	for _, line := range released {
+		item := strings.Fields(line)
+		requests[item[0]+" "+item[1]] = true
+	}
+	for _, line := range s.routes(t, nil) {
+		if route := strings.Fields(line); route[1] == "GET" && route[2] != "/api/events" && !strings.Contains(route[2], "pprof") { // which take their time
+			requests[route[0]+" "+route[2]] = true
+		}
+	}
+	for r := range requests {
+		app, target, _ := strings.Cut(r, " ")
+		a, err := harness.Request("GET", s.http[app], s.filled(target), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var value any
+		if a.Status == http.StatusOK && json.Unmarshal(a.Body, &value) == nil {
+			for _, key := range keys(value, "") {
+				lines = append(lines, r+" "+key)
+			}
+		}
+	}
+	return lines
+}
+
+// names that are data, not keys, in the answers of a show.
+var (
+	dataNames     = regexp.MustCompile(`\b(orders|billing|shipping|made_by_nsqadmin|nobody_has_it|nsqadmin-peek-\w+#ephemeral)\b`)
+	dataAddresses = regexp.MustCompile(`[\w.-]+:\d+$`)
+)
+
+// keys returns the path of each value in decoded JSON, with its type.
+func keys(value any, path string) (lines []string) {
+	switch v := value.(type) {
+	case map[string]any:
+		for key, value := range v {
+			key = dataNames.ReplaceAllString(dataAddresses.ReplaceAllString(key, "<address>"), "<name>")
+			lines = append(lines, keys(value, strings.TrimPrefix(path+"."+key, "."))...)
+		}
+	case []any:
+		lines = append(lines, path+" list")
+		for _, value := range v {
+			lines = append(lines, keys(value, path+"[]")...)
+		}
+	case string:
+		lines = append(lines, path+" string")
+	case bool:
+		lines = append(lines, path+" bool")
+	case float64:
+		lines = append(lines, path+" number")
+	}
+	return lines
+}
+
+// metrics returns each metric with its type and labels.
+func (s *show) metrics(t *testing.T, _ []string) (lines []string) {
+	sample := regexp.MustCompile(`^(\w+)(?:\{(.*)\})? `)
+	part := regexp.MustCompile(`_(bucket|sum|count)$`)
+	for app, addr := range s.http {
+		kinds := make(map[string]string)
+		for line := range strings.Lines(harness.MustSend(t, "GET", addr, "/metrics", "")) {
+			if kind := strings.Fields(line); len(kind) == 4 && kind[1] == "TYPE" {
+				kinds[kind[2]] = kind[3]
+			}
+			m := sample.FindStringSubmatch(line)
+			if m == nil || strings.HasPrefix(m[1], "go_") || strings.HasPrefix(m[1], "process_") { // Go's, not ours
+				continue
+			}
+			name := m[1]
+			if kinds[name] == "" {
+				name = part.ReplaceAllString(name, "")
+			}
+			labels := make(map[string]bool)
+			for _, label := range regexp.MustCompile(`(\w+)="`).FindAllStringSubmatch(m[2], -1) {
+				labels[label[1]] = true
+			}
+			delete(labels, "le")
+			delete(labels, "quantile")
+			lines = append(lines, fmt.Sprintf("%s %s %s{%s}", app, name, kinds[name], strings.Join(slices.Sorted(maps.Keys(labels)), ",")))
+		}
+	}
+	return lines
+}
+
+// printed returns each key of what nsqctl prints as JSON.
+func (s *show) printed(t *testing.T, _ []string) (lines []string) {
+	for _, command := range []string{
+		"status", "doctor", "cluster status", "cluster members", "topic ls", "topic describe orders", "channel ls orders", "channel describe orders billing",
+		"node ls", "node describe {node}", "version", "config show --app=nsqd " + harness.WriteFile(t, "empty.toml", ""), "topic create made_by_nsqctl", "topic delete made_by_nsqctl --yes",
+	} {
+		_, stdout, stderr := harness.NSQCtl(t, []string{s.http["nsqlookupd"]}, strings.Fields(s.filled(command)+" -o json")...)
+		var value any
+		if err := json.Unmarshal([]byte(stdout), &value); err != nil {
+			t.Fatalf("nsqctl %s: %v\n%s", command, err, stderr)
+		}
+		name := regexp.MustCompile(` (--|/|{)\S*`).ReplaceAllString(command, "")
+		for _, key := range keys(value, "") {
+			lines = append(lines, "nsqctl "+name+" "+key)
+		}
+	}
+	return lines
+}

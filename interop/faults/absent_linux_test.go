@@ -1,0 +1,35 @@
+package faults
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// TestAbsentStockNSQD kills a stock nsqd that has a message. It cannot say whether it left any, but
+// nsqadmin had seen it, and tells everybody.
+func TestAbsentStockNSQD(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	t.Parallel()
+	c := harness.StartCluster(t)
+	admin := harness.StartOurAdmin(t, harness.HTTPAddrs(c.Nodes)...)
+	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
+	d.CreateTopic("orders")
+	d.CreateChannel("orders", "c")
+	d.Publish("orders", "message")
+	harness.Eventually(t, harness.ReadyTimeout, "nsqadmin has seen the message", func() error {
+		if body := harness.MustSend(t, "GET", admin, "/api/nodes", ""); !strings.Contains(body, `"depth":1`) {
+			return fmt.Errorf("%s", body)
+		}
+		return nil
+	})
+	d.Kill()
+	harness.Eventually(t, 2*harness.ReadyTimeout, "nsqctl knows of it", func() error {
+		if _, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes[:1]), "status"); !strings.Contains(stdout, "nsqd "+d.HTTP+" is down and holds undelivered messages. 1 message (as last reported) ") {
+			return fmt.Errorf("%s%s", stdout, stderr)
+		}
+		return nil
+	})
+}

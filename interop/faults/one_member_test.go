@@ -1,0 +1,89 @@
+package faults
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// lastWithoutPending is the last release whose nsqd disconnects when it reads PENDING.
+const lastWithoutPending = "99b70b3"
+
+// TestDiscoveryWithOneMember starts each kind of nsqd while two of three members are down.
+func TestDiscoveryWithOneMember(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	t.Parallel()
+	for _, kind := range []string{"stock", "ours", lastWithoutPending} {
+		t.Run(kind, func(t *testing.T) {
+			var bin string
+			if kind == lastWithoutPending {
+				bin = harness.ReleasedBin(t, kind, "nsqd")
+			} else {
+				bin = harness.NSQDBin(kind)
+			}
+			c := harness.StartCluster(t)
+			survivor, others := c.Nodes[0], c.Nodes[1:]
+			at := []string{survivor.HTTP}
+			for _, channel := range []string{"a", "b"} {
+				harness.MustSend(t, "POST", survivor.HTTP, "/channel/create?topic=known&channel="+channel, "")
+			}
+			doomed := harness.StartNSQDBinary(t, bin, nil, harness.TCPAddrs(c.Nodes)...)
+			doomed.CreateTopic("old")
+			harness.Eventually(t, harness.SeenTimeout, "the first nsqd is listed", harness.Listed(at, "old", doomed.HTTP))
+			for _, n := range others {
+				n.Kill()
+			}
+
+			d := harness.StartNSQDBinary(t, bin, nil, harness.TCPAddrs(c.Nodes)...)
+			d.Publish("new", "hello")
+			harness.Eventually(t, harness.SeenTimeout, "the new topic is listed", harness.Listed(at, "new", d.HTTP))
+			w := harness.StartWatch(t, c.Nodes[:1], "/lookup?topic=new", false, harness.AlwaysLists(d.HTTP))
+			d.Publish("known", "hello")
+			for _, target := range [][2]string{{"new", "a"}, {"known", "a"}, {"known", "b"}} {
+				got := harness.RunTool(t, time.Minute, "nsq_tail", "-n=1", "--topic="+target[0], "--channel="+target[1],
+					"--lookupd-http-address="+survivor.HTTP, "--consumer-opt=lookupd_poll_interval,1s")
+				if got != "hello\n" {
+					t.Errorf("%v: consumed %q", target, got)
+				}
+			}
+			doomed.Kill()
+			harness.Eventually(t, healTimeout, "the killed nsqd is not listed", harness.Listed(at, "old"))
+			if a, err := harness.Request("GET", survivor.HTTP, "/lookup?topic=new", ""); err != nil || a.Header.Get("X-Nsq-Uncommitted") == "" {
+				t.Errorf("the answer is not marked: %v, %v", a.Header, err)
+			}
+
+			for _, n := range others {
+				n.MustStart()
+			}
+			harness.Eventually(t, harness.ReadyTimeout, "the registration is committed", func() error {
+				a, err := harness.Request("GET", others[0].HTTP, "/lookup?topic=new&consistent=true", "")
+				if err != nil || a.Status != http.StatusOK {
+					return fmt.Errorf("status %d, %v", a.Status, err)
+				}
+				return harness.Listed(harness.HTTPAddrs(c.Nodes), "new", d.HTTP)()
+			})
+			w.Stop(20)
+		})
+	}
+}
+
+func TestCommittedReadsOnly(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	t.Parallel()
+	c := harness.StartCluster(t, "--committed-reads-only")
+	survivor := c.Nodes[0]
+	d := harness.StartNSQD(t, survivor.TCP)
+	d.CreateTopic("old")
+	harness.Eventually(t, harness.SeenTimeout, "the nsqd is listed", harness.Listed([]string{survivor.HTTP}, "old", d.HTTP))
+	for _, n := range c.Nodes[1:] {
+		n.Kill()
+	}
+	d.CreateTopic("new")
+	harness.Eventually(t, harness.SeenTimeout, "the member closes the connection", survivor.Logs("command not committed", 0))
+	if a, err := harness.Request("GET", survivor.HTTP, "/lookup?topic=new", ""); err != nil || a.Status != http.StatusNotFound {
+		t.Errorf("lookup of an uncommitted topic: %d, %v", a.Status, err)
+	}
+}

@@ -1,0 +1,238 @@
+package harness
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// RequestTimeout bounds one HTTP request of a test, a blocking query excepted. It is
+// generous because the machine may be busy.
+const RequestTimeout = 15 * time.Second
+
+var Client = &http.Client{
+	Timeout:       time.Minute, // each request brings its own, shorter
+	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+}
+
+// An Answer is what an HTTP request brought back.
+type Answer struct {
+	Status int
+	Header http.Header
+	Body   []byte
+}
+
+// Request sends one HTTP request to addr (host:port) and reads the whole answer.
+func Request(method, addr, target, body string) (Answer, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), RequestTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr+target, strings.NewReader(body))
+	if err != nil {
+		return Answer{}, err
+	}
+	// What go-nsq and nsqadmin send.
+	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
+	resp, err := Client.Do(req)
+	if err != nil {
+		return Answer{}, err
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(io.LimitReader(resp.Body, 64<<20))
+	if err != nil {
+		return Answer{}, fmt.Errorf("%s %s: read body: %w", method, target, err)
+	}
+	return Answer{Status: resp.StatusCode, Header: resp.Header, Body: b}, nil
+}
+
+// Get sends a GET and decodes a 200 into v. Any other status is an error.
+func Get(addr, target string, v any) error {
+	a, err := Request("GET", addr, target, "")
+	if err != nil {
+		return err
+	}
+	if a.Status != http.StatusOK {
+		return fmt.Errorf("GET %s%s: status %d: %s", addr, target, a.Status, a.Body)
+	}
+	if err := json.Unmarshal(a.Body, v); err != nil {
+		return fmt.Errorf("GET %s%s: %w in %q", addr, target, err, a.Body)
+	}
+	return nil
+}
+
+// MustSend sends a request that has to be answered with 200 and returns the body.
+func MustSend(t testing.TB, method, addr, target, body string) string {
+	t.Helper()
+	a, err := Request(method, addr, target, body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if a.Status != http.StatusOK {
+		t.Fatalf("%s %s%s: status %d: %s", method, addr, target, a.Status, a.Body)
+	}
+	return string(a.Body)
+}
+
+// Snapshot asks a member for one. On a busy machine that takes longer than it waits for it.
+func Snapshot(addr string) (a Answer, err error) {
+	for begun := time.Now(); time.Since(begun) < ReadyTimeout; time.Sleep(100 * time.Millisecond) {
+		a, err = Request("POST", addr, "/cluster/snapshot", "")
+		if err != nil || a.Status != http.StatusGatewayTimeout && !bytes.Contains(a.Body, []byte("SNAPSHOT_IN_PROGRESS")) {
+			break
+		}
+	}
+	return a, err
+}
+
+func MustSnapshot(t testing.TB, addr string) {
+	t.Helper()
+	if a, err := Snapshot(addr); err != nil || a.Status != http.StatusOK {
+		t.Fatalf("a snapshot: %d %s %v", a.Status, a.Body, err)
+	}
+}
+
+// A Producer is an nsqd as /lookup and /nodes list it.
+type Producer struct {
+	BroadcastAddress string   `json:"broadcast_address"`
+	TCPPort          int      `json:"tcp_port"`
+	HTTPPort         int      `json:"http_port"`
+	Topics           []string `json:"topics"`     // only in /nodes
+	Tombstones       []bool   `json:"tombstones"` // only in /nodes, one for each of Topics
+}
+
+// Addr returns the nsqd's HTTP address, by which the tests know it.
+func (p Producer) Addr() string { return fmt.Sprintf("%s:%d", p.BroadcastAddress, p.HTTPPort) }
+
+// A Lookup is an answer of /lookup.
+type Lookup struct {
+	Channels  []string   `json:"channels"`
+	Producers []Producer `json:"producers"`
+}
+
+// Lists reports an error unless the producers are exactly want, each once.
+func (l Lookup) Lists(want ...string) error {
+	var got []string
+	for _, p := range l.Producers {
+		got = append(got, p.Addr())
+	}
+	slices.Sort(got)
+	want = slices.Sorted(slices.Values(want))
+	if !slices.Equal(got, want) {
+		return fmt.Errorf("producers %v, want %v", got, want)
+	}
+	return nil
+}
+
+// Lookup decodes an answer of /lookup.
+func (a Answer) Lookup() (Lookup, error) {
+	var l Lookup
+	if err := json.Unmarshal(a.Body, &l); err != nil {
+		return l, fmt.Errorf("%w in %q", err, a.Body)
+	}
+	return l, nil
+}
+
+// LookupOf asks one nsqlookupd for a topic.
+func LookupOf(addr, topic string) (Lookup, error) {
+	var l Lookup
+	err := Get(addr, "/lookup?topic="+topic, &l)
+	return l, err
+}
+
+// Listed returns a check that every one of addrs lists exactly want for topic.
+func Listed(addrs []string, topic string, want ...string) func() error {
+	return func() error {
+		var errs []error
+		for _, addr := range addrs {
+			l, err := LookupOf(addr, topic)
+			if err == nil {
+				err = l.Lists(want...)
+			}
+			if err != nil {
+				errs = append(errs, fmt.Errorf("%s: /lookup of %s: %w", addr, topic, err))
+			}
+		}
+		return errors.Join(errs...)
+	}
+}
+
+// Names decodes an answer of /topics or /channels and returns the names sorted. Any
+// other status than 200 is an error.
+func (a Answer) Names() ([]string, error) {
+	if a.Status != http.StatusOK {
+		return nil, fmt.Errorf("status %d: %s", a.Status, a.Body)
+	}
+	var v struct {
+		Topics   []string `json:"topics"`
+		Channels []string `json:"channels"`
+	}
+	if err := json.Unmarshal(a.Body, &v); err != nil {
+		return nil, fmt.Errorf("%w in %q", err, a.Body)
+	}
+	all := append(v.Topics, v.Channels...)
+	slices.Sort(all)
+	return all, nil
+}
+
+// Names asks one nsqlookupd for /topics, or for the /channels of a topic.
+func Names(addr, target string) ([]string, error) {
+	a, err := Request("GET", addr, target, "")
+	if err != nil {
+		return nil, err
+	}
+	all, err := a.Names()
+	if err != nil {
+		return nil, fmt.Errorf("%s%s: %w", addr, target, err)
+	}
+	return all, nil
+}
+
+// NodesOf returns the /nodes of one nsqlookupd by the producer's HTTP address.
+// A producer listed twice is an error.
+func NodesOf(addr string) (map[string]Producer, error) {
+	var v struct {
+		Producers []Producer `json:"producers"`
+	}
+	if err := Get(addr, "/nodes", &v); err != nil {
+		return nil, err
+	}
+	nodes := make(map[string]Producer)
+	for _, p := range v.Producers {
+		if _, twice := nodes[p.Addr()]; twice {
+			return nil, fmt.Errorf("%s: /nodes lists %s twice", addr, p.Addr())
+		}
+		if len(p.Topics) != len(p.Tombstones) {
+			return nil, fmt.Errorf("%s: /nodes: %d topics and %d tombstones of %s", addr, len(p.Topics), len(p.Tombstones), p.Addr())
+		}
+		nodes[p.Addr()] = p
+	}
+	return nodes, nil
+}
+
+// SeenTimeout is how soon what one node was told has to be on all of them.
+// nsqd registers after it has acknowledged, so its own delay is in it too. Stock's would
+// notice that a connection has gone after 15 to 30 s.
+const SeenTimeout = 10 * time.Second
+
+// Named returns a check that each of addrs answers target with exactly want.
+func Named(addrs []string, target string, want ...string) func() error {
+	return func() error {
+		for _, addr := range addrs {
+			got, err := Names(addr, target)
+			if err != nil {
+				return err
+			}
+			if !slices.Equal(got, want) {
+				return fmt.Errorf("%s%s: %v, want %v", addr, target, got, want)
+			}
+		}
+		return nil
+	}
+}

@@ -1,0 +1,297 @@
+package harness
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// ReadyTimeout bounds the start of a cluster and the return of a member. It is
+// generous because the machine may be busy; how fast it is, is measured elsewhere.
+const ReadyTimeout = time.Minute
+
+// A Node is one nsqlookupd of a cluster.
+type Node struct {
+	*Process
+	ID   string
+	TCP  string // where nsqd registers
+	HTTP string // where lookups are asked
+	Raft string // where its peers reach it
+	Data string // its data path
+}
+
+// A Cluster is three of our nsqlookupds. With -against=stock it is three stock
+// ones, which are ready when they answer and have no leader.
+type Cluster struct {
+	T     testing.TB
+	Nodes []*Node
+}
+
+// StartCluster starts three nodes, each with the given flags besides its own, and
+// returns when all are ready.
+func StartCluster(t testing.TB, flags ...string) *Cluster {
+	t.Helper()
+	c := NewCluster(t, func(id string) string { return filepath.Join(t.TempDir(), id) }, flags...)
+	for _, n := range c.Nodes {
+		n.MustStart()
+	}
+	c.WaitReady(c.Nodes...)
+	return c
+}
+
+// NewCluster prepares three nodes, without starting them; dataPath names the data
+// path of each.
+func NewCluster(t testing.TB, dataPath func(id string) string, flags ...string) *Cluster {
+	t.Helper()
+	c := &Cluster{T: t}
+	var members []string
+	for i := range 3 {
+		n := &Node{ID: fmt.Sprintf("n%d", i+1), TCP: FreeAddr(t), HTTP: FreeAddr(t), Raft: FreeAddr(t)}
+		c.Nodes = append(c.Nodes, n)
+		members = append(members, n.ID+"="+n.Raft)
+	}
+	for _, n := range c.Nodes {
+		bin := StockBin("nsqlookupd")
+		args := []string{"--tcp-address=" + n.TCP, "--http-address=" + n.HTTP, "--broadcast-address=127.0.0.1"}
+		if *Against == "ours" {
+			bin = OurBin("nsqlookupd")
+			n.Data = dataPath(n.ID)
+			args = append(args,
+				"--data-path="+n.Data,
+				"--node-id="+n.ID,
+				"--raft-address="+n.Raft,
+				"--initial-cluster="+strings.Join(members, ","))
+			args = append(args, flags...)
+		}
+		n.Process = NewProcess(t, n.ID, bin, args...)
+	}
+	return c
+}
+
+// WaitReady waits until each of nodes is a member that has caught up.
+func (c *Cluster) WaitReady(nodes ...*Node) {
+	c.T.Helper()
+	for _, n := range nodes {
+		Eventually(c.T, ReadyTimeout, n.ID+" ready", n.Ready)
+	}
+}
+
+// Ready reports an error unless the node answers that it is ready.
+func (n *Node) Ready() error {
+	if err := n.Alive(); err != nil {
+		return err
+	}
+	target := "/readyz"
+	if *Against == "stock" {
+		target = "/ping"
+	}
+	a, err := Request("GET", n.HTTP, target, "")
+	if err == nil && a.Status != http.StatusOK {
+		err = fmt.Errorf("%s: status %d: %s", target, a.Status, a.Body)
+	}
+	return err
+}
+
+// A Membership is what /cluster answers, as far as the tests look.
+type Membership struct {
+	NodeID           string `json:"node_id"`
+	Leader           string `json:"leader"` // a node id, or nothing
+	Role             string `json:"role"`
+	Term             uint64 `json:"term"`
+	AppliedIndex     uint64 `json:"applied_index"`
+	RegistryHash     string `json:"registry_hash"`
+	FailureTolerance int    `json:"failure_tolerance"`
+	Members          []struct {
+		ID      string `json:"id"`
+		Voter   bool   `json:"voter"`
+		Healthy bool   `json:"healthy"`
+	} `json:"members"`
+}
+
+// Membership asks one node for its view of the cluster.
+func (n *Node) Membership() (Membership, error) {
+	var m Membership
+	err := Get(n.HTTP, "/cluster", &m)
+	return m, err
+}
+
+// Leader waits until all running nodes name the same running node as leader.
+func (c *Cluster) Leader() *Node {
+	c.T.Helper()
+	return c.LeaderOf(c.Running()...)
+}
+
+// LeaderOf waits until each of nodes names the same one of them as leader.
+func (c *Cluster) LeaderOf(nodes ...*Node) *Node {
+	c.T.Helper()
+	if *Against == "stock" {
+		c.T.Fatal("stock nsqlookupds have no leader")
+	}
+	var leader *Node
+	Eventually(c.T, ReadyTimeout, "one leader", func() error {
+		leader = nil
+		for _, n := range nodes {
+			m, err := n.Membership()
+			if err != nil {
+				return err
+			}
+			switch l := c.Node(m.Leader); {
+			case !slices.Contains(nodes, l):
+				return fmt.Errorf("%s names %q as leader", n.ID, m.Leader)
+			case leader != nil && leader != l:
+				return fmt.Errorf("%s and %s are both named leader", leader.ID, l.ID)
+			default:
+				leader = l
+			}
+		}
+		if leader == nil {
+			return errors.New("no node is running")
+		}
+		return nil
+	})
+	return leader
+}
+
+// Lead has n lead, which may have gone to another meanwhile: some machines' disks hang by
+// themselves.
+func (c *Cluster) Lead(n *Node) {
+	c.T.Helper()
+	Eventually(c.T, ReadyTimeout, n.ID+" leads", func() error {
+		m, err := n.Membership()
+		if err != nil || m.Leader == n.ID {
+			return err
+		}
+		a, err := Request("POST", n.HTTP, "/cluster/transfer?to="+n.ID, "")
+		return fmt.Errorf("%s leads, and was to hand on: %d %s, %v", m.Leader, a.Status, a.Body, err)
+	})
+}
+
+// Agree reports an error unless all running nodes name the same leader, have applied
+// the same entries and hold the same registry.
+func (c *Cluster) Agree() error {
+	var first Membership
+	for i, n := range c.Running() {
+		m, err := n.Membership()
+		if err != nil {
+			return err
+		}
+		if i == 0 {
+			first = m
+		}
+		if m.Leader != first.Leader || m.AppliedIndex != first.AppliedIndex || m.RegistryHash != first.RegistryHash || m.RegistryHash == "" {
+			return fmt.Errorf("%s is at %d with hash %q under %q, %s at %d with %q under %q",
+				n.ID, m.AppliedIndex, m.RegistryHash, m.Leader, first.NodeID, first.AppliedIndex, first.RegistryHash, first.Leader)
+		}
+	}
+	return nil
+}
+
+// Node returns the node with the given id, or nil.
+func (c *Cluster) Node(id string) *Node {
+	for _, n := range c.Nodes {
+		if n.ID == id {
+			return n
+		}
+	}
+	return nil
+}
+
+// Running returns the nodes that the test has started and not ended.
+func (c *Cluster) Running() []*Node {
+	return c.Without(nil)
+}
+
+// Without returns the running nodes but for one.
+func (c *Cluster) Without(not *Node) []*Node {
+	var nodes []*Node
+	for _, n := range c.Nodes {
+		if n.Started() && n != not {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+// TCPAddrs returns where nsqd registers with each of nodes.
+func TCPAddrs(nodes []*Node) []string {
+	var addrs []string
+	for _, n := range nodes {
+		addrs = append(addrs, n.TCP)
+	}
+	return addrs
+}
+
+// HTTPAddrs returns where each of nodes answers lookups.
+func HTTPAddrs(nodes []*Node) []string {
+	var addrs []string
+	for _, n := range nodes {
+		addrs = append(addrs, n.HTTP)
+	}
+	return addrs
+}
+
+// NewJoiningCluster prepares n nsqlookupds: the first alone, the others by --join.
+func NewJoiningCluster(t testing.TB, n int) *Cluster {
+	c := &Cluster{T: t}
+	for i := range n {
+		m := &Node{ID: fmt.Sprintf("n%d", i+1), TCP: FreeAddr(t), HTTP: FreeAddr(t), Raft: FreeAddr(t), Data: filepath.Join(t.TempDir(), "data")}
+		how := "--initial-cluster=" + m.ID + "=" + m.Raft
+		if i > 0 {
+			how = "--join=" + c.Nodes[0].Raft
+		}
+		m.Process = NewProcess(t, m.ID, OurBin("nsqlookupd"), "--tcp-address="+m.TCP, "--http-address="+m.HTTP, "--broadcast-address=127.0.0.1",
+			"--data-path="+m.Data, "--node-id="+m.ID, "--raft-address="+m.Raft, "--raft-advertise="+m.Raft, how)
+		c.Nodes = append(c.Nodes, m)
+	}
+	return c
+}
+
+// WaitHealthy runs `nsqctl cluster wait`, which must say that the cluster is healthy.
+func (c *Cluster) WaitHealthy() {
+	c.T.Helper()
+	if code, stdout, stderr := NSQCtl(c.T, HTTPAddrs(c.Running()), "cluster", "wait"); code != 0 || !strings.HasPrefix(stdout, "Healthy: 3 of 3 voters") {
+		c.T.Fatalf("nsqctl cluster wait: code %d\n%s%s", code, stdout, stderr)
+	}
+}
+
+// NewSingleNode prepares a node that is a whole cluster, with its data in dir.
+func NewSingleNode(t *testing.T, dir string) *Node {
+	t.Helper()
+	n := &Node{ID: "n1", TCP: FreeAddr(t), HTTP: FreeAddr(t), Raft: FreeAddr(t), Data: dir}
+	n.Process = NewProcess(t, n.ID, OurBin("nsqlookupd"), "--tcp-address="+n.TCP, "--http-address="+n.HTTP, "--broadcast-address=127.0.0.1",
+		"--data-path="+dir, "--node-id="+n.ID, "--raft-address="+n.Raft, "--initial-cluster=n1="+n.Raft)
+	return n
+}
+
+// Register creates topics on d, and waits until d has told each node itself.
+func (c *Cluster) Register(d *NSQD, topics ...string) {
+	c.T.Helper()
+	for _, topic := range topics {
+		d.CreateTopic(topic)
+		for _, n := range c.Nodes {
+			Eventually(c.T, SeenTimeout, n.ID+" was told", n.Logs("REGISTER category:topic key:"+topic+" ", 0))
+		}
+		Eventually(c.T, SeenTimeout, "its topic", Listed(HTTPAddrs(c.Nodes), topic, d.HTTP))
+	}
+}
+
+// With returns a copy of the node's arguments in which those that begin with a
+// flag of changed are replaced.
+func (n *Node) With(changed ...string) []string {
+	args := slices.Clone(n.Args)
+	for _, change := range changed {
+		flag, _, _ := strings.Cut(change, "=")
+		i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, flag+"=") })
+		if i < 0 {
+			args = append(args, change)
+		} else {
+			args[i] = change
+		}
+	}
+	return args
+}

@@ -1,0 +1,118 @@
+package harness
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/interop/host"
+)
+
+// RunToEnd runs a command that has to end by itself and returns its output and status.
+func RunToEnd(t testing.TB, bin string, args ...string) (out []byte, exit int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), StartTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, bin, args...)
+	cmd.SysProcAttr = host.DieWithParent()
+	out, err := cmd.CombinedOutput()
+	if ctx.Err() != nil || cmd.ProcessState == nil {
+		t.Fatalf("%s %q has not ended after %v: %v\n%s", bin, args, StartTimeout, err, out)
+	}
+	return out, cmd.ProcessState.ExitCode()
+}
+
+func WriteFile(t testing.TB, name, content string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// NSQCtl runs ours, which asks the nsqlookupds at these HTTP addresses.
+func NSQCtl(t testing.TB, lookupds []string, args ...string) (code int, stdout, stderr string) {
+	t.Helper()
+	if *Against != "ours" {
+		t.Skip("stock has no nsqctl")
+	}
+	cmd := exec.Command(OurBin("nsqctl"), args...)
+	cmd.Env = append(os.Environ(), "NSQ_LOOKUPD_HTTP_ADDRESSES="+strings.Join(lookupds, ","))
+	var out, errs bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &errs
+	var exit *exec.ExitError
+	if err := cmd.Run(); errors.As(err, &exit) {
+		code = exit.ExitCode()
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	return code, out.String(), errs.String()
+}
+
+// WantSafe fails unless a drill ended with a verdict, and found nothing that is wrong at any speed.
+// Whether the cluster was there in time is for a quiet machine to judge, not for one that makes
+// other tests beside it.
+func WantSafe(t *testing.T, said string, code int) {
+	t.Helper()
+	violated := regexp.MustCompile(`(?m)^ *violated +([a-z][\w-]*/\S+)`).FindAllStringSubmatch(said, -1)
+	violated = slices.DeleteFunc(violated, func(claim []string) bool {
+		return claim[1] == "faults/healed"
+	})
+	if len(violated) > 0 || code < 0 || code > 2 || !strings.Contains(said, "holds  ") {
+		t.Errorf("a drill ends with %d:\n%s", code, said)
+	}
+}
+
+// ToolTimeout bounds what a utility does at once on an idle machine, however busy this one is.
+const ToolTimeout = time.Minute
+
+// A Tool is a utility that runs, with its output apart from its log.
+type Tool struct {
+	*Process
+	out string // file
+}
+
+// StartTool starts a utility.
+func StartTool(t testing.TB, which, app string, stdin io.Reader, args ...string) *Tool {
+	t.Helper()
+	out, err := os.Create(filepath.Join(t.TempDir(), "stdout"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close() // the child has its own copy
+	u := &Tool{NewProcess(t, which+"'s "+app, UtilityBin(which, app), args...), out.Name()}
+	u.In, u.Out = stdin, out
+	u.MustStart()
+	return u
+}
+
+// Stdout returns what the tool has printed.
+func (u *Tool) Stdout() string {
+	u.T.Helper()
+	text, err := os.ReadFile(u.out)
+	if err != nil {
+		u.T.Fatal(err)
+	}
+	return string(text)
+}
+
+// Prints returns a check that stdout is want.
+func (u *Tool) Prints(want string) func() error {
+	return func() error {
+		if got := u.Stdout(); got != want {
+			return fmt.Errorf("%s printed %q, want %q", u.Name, got, want)
+		}
+		return nil
+	}
+}

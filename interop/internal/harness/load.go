@@ -1,0 +1,267 @@
+package harness
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// A Load has our nodes create topics, as fast as a few clients can, and keeps those
+// that were acknowledged.
+type Load struct {
+	t    testing.TB
+	name string
+	stop func()
+	wg   sync.WaitGroup
+
+	mu     sync.Mutex
+	Topics []string // acknowledged
+	at     []time.Time
+	Failed []error // of the attempts that were not
+}
+
+// loadClients are the clients at each node.
+const loadClients = 2
+
+// StartLoad creates topics that begin with name at each of nodes, over HTTP.
+func StartLoad(t testing.TB, name string, nodes []*Node) *Load {
+	return beginLoad(t, name, nodes, func(ctx context.Context, l *Load, n *Node, name string) {
+		l.run(ctx, name, func(topic string) error {
+			a, err := Request("POST", n.HTTP, "/topic/create?topic="+topic, "")
+			if err == nil && a.Status != http.StatusOK {
+				err = fmt.Errorf("status %d: %s", a.Status, a.Body)
+			}
+			return err
+		})
+	})
+}
+
+// StartRegistrations registers topics that begin with name with each of nodes. Each
+// client is an nsqd that connects anew as soon as a command has failed.
+func StartRegistrations(t testing.TB, name string, nodes []*Node) *Load {
+	return beginLoad(t, name, nodes, func(ctx context.Context, l *Load, n *Node, name string) {
+		r := &Registrar{Addr: n.TCP, Name: name}
+		defer r.Close()
+		l.run(ctx, name, r.Register)
+	})
+}
+
+func beginLoad(t testing.TB, name string, nodes []*Node, client func(context.Context, *Load, *Node, string)) *Load {
+	ctx, cancel := context.WithCancel(context.Background())
+	l := &Load{t: t, name: name, stop: cancel}
+	for _, n := range nodes {
+		for i := range loadClients {
+			l.wg.Go(func() { client(ctx, l, n, fmt.Sprintf("%s-%s-%d", name, n.ID, i)) })
+		}
+	}
+	t.Cleanup(func() { l.End() })
+	return l
+}
+
+func (l *Load) run(ctx context.Context, name string, create func(topic string) error) {
+	for i := 0; ctx.Err() == nil; i++ {
+		topic := fmt.Sprintf("%s-%06d", name, i)
+		err := create(topic)
+		now := time.Now()
+		l.mu.Lock()
+		if err == nil {
+			l.Topics, l.at = append(l.Topics, topic), append(l.at, now)
+		} else {
+			l.Failed = append(l.Failed, fmt.Errorf("%s %s: %w", now.Format("15:04:05.000"), topic, err))
+		}
+		l.mu.Unlock()
+		if err != nil {
+			time.Sleep(5 * time.Millisecond) // the node is down, or cannot
+		}
+	}
+}
+
+func (l *Load) Count() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.Topics)
+}
+
+// AwaitMore waits until n more topics have been acknowledged.
+func (l *Load) AwaitMore(n int, within time.Duration) {
+	l.t.Helper()
+	want := l.Count() + n
+	Eventually(l.t, within, fmt.Sprintf("%d more topics of %s acknowledged", n, l.name), func() error {
+		if got := l.Count(); got < want {
+			return fmt.Errorf("%d are missing", want-got)
+		}
+		return nil
+	})
+}
+
+// Failures returns the errors of the attempts that were not acknowledged so far.
+func (l *Load) Failures() []error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.Failed)
+}
+
+// End stops the load and returns what was acknowledged.
+func (l *Load) End() []string {
+	l.stop()
+	l.wg.Wait()
+	return l.Topics
+}
+
+// Gap returns the longest time without an acknowledgement after since.
+func (l *Load) Gap(since time.Time) (longest time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, at := range l.at {
+		if at.After(since) {
+			longest, since = max(longest, at.Sub(since)), at
+		}
+	}
+	return longest
+}
+
+// LostAt returns those of topics that a node, asked consistently, does not know.
+func LostAt(n *Node, topics []string) (lost []string, err error) {
+	known, err := Names(n.HTTP, "/topics?consistent=true")
+	if err != nil {
+		return nil, err
+	}
+	for _, topic := range topics {
+		if _, ok := slices.BinarySearch(known, topic); !ok {
+			lost = append(lost, topic)
+		}
+	}
+	return lost, nil
+}
+
+// NothingLost returns a check that all nodes know all topics.
+func NothingLost(nodes []*Node, topics []string) func() error {
+	return func() error {
+		var errs []error
+		for _, n := range nodes {
+			lost, err := LostAt(n, topics)
+			if err == nil && len(lost) > 0 {
+				err = fmt.Errorf("%s lacks %d of %d acknowledged topics, such as %s", n.ID, len(lost), len(topics), lost[0])
+			}
+			errs = append(errs, err)
+		}
+		return errors.Join(errs...)
+	}
+}
+
+// A Registrar is one nsqd's connection to one node. It gives up on a command after
+// commandTimeout.
+type Registrar struct {
+	Addr string
+	Name string // its broadcast address
+	conn net.Conn
+}
+
+// commandTimeout is how long a stock nsqd waits for each answer.
+const commandTimeout = time.Second
+
+// Register sends REGISTER for topic, over a new connection if there is none, and
+// closes the connection if the answer is not OK.
+func (r *Registrar) Register(topic string) (err error) {
+	defer func() {
+		if err != nil {
+			r.Close()
+		}
+	}()
+	if r.conn == nil {
+		if r.conn, err = net.DialTimeout("tcp", r.Addr, commandTimeout); err != nil {
+			return err
+		}
+		if _, err := r.exchange(Magic + string(Identify(Peer(r.Name)))); err != nil {
+			return fmt.Errorf("IDENTIFY: %w", err)
+		}
+	}
+	answer, err := r.exchange("REGISTER " + topic + "\n")
+	if err == nil && answer != "OK" {
+		err = errors.New(answer)
+	}
+	return err
+}
+
+// exchange sends a command and returns the answer.
+func (r *Registrar) exchange(command string) (string, error) {
+	r.conn.SetDeadline(time.Now().Add(commandTimeout))
+	if _, err := io.WriteString(r.conn, command); err != nil {
+		return "", err
+	}
+	return ReadFrame(r.conn)
+}
+
+func (r *Registrar) Close() {
+	if r.conn != nil {
+		r.conn.Close()
+		r.conn = nil
+	}
+}
+
+func ReadFrame(r io.Reader) (string, error) {
+	var size [4]byte
+	if _, err := io.ReadFull(r, size[:]); err != nil {
+		return "", err
+	}
+	n := binary.BigEndian.Uint32(size[:])
+	if n > 1<<20 {
+		return "", fmt.Errorf("an answer of %d bytes", n)
+	}
+	b := make([]byte, n)
+	_, err := io.ReadFull(r, b)
+	return string(b), err
+}
+
+const Magic = "  V1"
+
+// Peer is the body of an IDENTIFY. Its fields differ, so that a mix-up shows.
+func Peer(host string) string {
+	return `{"broadcast_address":"` + host + `.example","hostname":"` + host + `-os","tcp_port":4150,"http_port":4151,"version":"9.8.7"}`
+}
+
+// RegisterMany registers so many topics with long names at addr. It does not wait for each
+// answer before the next command; what is not answered in time is told again.
+func RegisterMany(t *testing.T, addr string, topics int) {
+	t.Helper()
+	done := 0
+	Eventually(t, 2*time.Minute, "all topics are registered", func() error {
+		conn, err := net.DialTimeout("tcp", addr, commandTimeout)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		r := &Registrar{conn: conn}
+		if _, err := r.exchange(Magic + string(Identify(Peer("many")))); err != nil {
+			return err
+		}
+		for done < topics {
+			const each = 200
+			var commands bytes.Buffer
+			for i := range each {
+				fmt.Fprintf(&commands, "REGISTER %s-%06d\n", strings.Repeat("long", 13), done+i)
+			}
+			conn.SetDeadline(time.Now().Add(StartTimeout))
+			if _, err := conn.Write(commands.Bytes()); err != nil {
+				return err
+			}
+			for range each {
+				if _, err := ReadFrame(conn); err != nil {
+					return fmt.Errorf("after %d topics: %w", done, err)
+				}
+			}
+			done += each
+		}
+		return nil
+	})
+}

@@ -1,0 +1,179 @@
+package harness
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+)
+
+// A AdminScene is a cluster for nsqadmins: an nsqlookupd, or three, and two nsqds.
+type AdminScene struct {
+	Lookupds []string // HTTP addresses
+	A, B     *NSQD
+}
+
+// Scenes are those of stock's daemons and of ours.
+var Scenes = map[string]func(t testing.TB) *AdminScene{
+	"stock": func(t testing.TB) *AdminScene {
+		tcp, http := FreeAddr(t), FreeAddr(t)
+		p := NewProcess(t, "nsqlookupd", StockBin("nsqlookupd"), "--tcp-address="+tcp, "--http-address="+http, "--broadcast-address=127.0.0.1")
+		p.MustStart()
+		AwaitPing(t, p, http)
+		return &AdminScene{[]string{http}, StartNSQDOf(t, "stock", tcp), StartNSQDOf(t, "stock", tcp)}
+	},
+	"ours": func(t testing.TB) *AdminScene {
+		c := StartCluster(t)
+		tcp := TCPAddrs(c.Nodes)
+		return &AdminScene{HTTPAddrs(c.Nodes), StartNSQDOf(t, "ours", tcp...), StartNSQDOf(t, "ours", tcp...)}
+	},
+}
+
+// EachScene runs test with the daemons of both. Stock's alone have nothing to say
+// about our nsqadmin.
+func EachScene(t *testing.T, test func(t *testing.T, start func(testing.TB) *AdminScene)) {
+	if *Against == "stock" {
+		t.Skip("about our nsqadmin")
+	}
+	for _, name := range []string{"stock", "ours"} {
+		t.Run(name+" daemons", func(t *testing.T) {
+			t.Parallel()
+			test(t, Scenes[name])
+		})
+	}
+}
+
+// StartAdmin starts an nsqadmin, stock's or ours, over a scene and returns its address.
+func (s *AdminScene) StartAdmin(t testing.TB, which string, flags ...string) string {
+	t.Helper()
+	addr := FreeAddr(t)
+	args := append([]string{"--http-address=" + addr}, RepeatFlag("--lookupd-http-address", s.Lookupds)...)
+	p := NewProcess(t, "nsqadmin-"+which, UtilityBin(which, "nsqadmin"), append(args, flags...)...)
+	p.MustStart()
+	AwaitPing(t, p, addr)
+	return addr
+}
+
+// Fill gives the cluster something to show, with a consumer that stays.
+func (s *AdminScene) Fill(t testing.TB) {
+	t.Helper()
+	for _, d := range []*NSQD{s.A, s.B} {
+		d.CreateTopic("orders")
+		d.CreateChannel("orders", "archive")
+		d.CreateChannel("orders", "mail")
+	}
+	for i := range 5 {
+		s.A.Publish("orders", fmt.Sprint("order ", i))
+	}
+	s.B.Publish("orders", "one more")
+	s.B.Publish("alone", "here only")
+	MustSend(t, "POST", s.A.HTTP, "/channel/pause?topic=orders&channel=mail", "")
+	for _, l := range s.Lookupds[:1] {
+		MustSend(t, "POST", l, "/topic/create?topic=planned", "")
+		MustSend(t, "POST", l, "/channel/create?topic=planned&channel=later", "")
+	}
+	config := nsq.NewConfig()
+	config.UserAgent, config.ClientID, config.Hostname = "test/1", "id", "host"
+	consumer, err := nsq.NewConsumer("orders", "archive", config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	consumer.SetLoggerLevel(nsq.LogLevelMax)
+	end := make(chan struct{})
+	t.Cleanup(func() {
+		close(end)
+		consumer.Stop()
+		<-consumer.StopChan
+	})
+	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
+		<-end // in flight until then
+		return nil
+	}))
+	if err := consumer.ConnectToNSQD(s.A.TCP); err != nil {
+		t.Fatal(err)
+	}
+	Eventually(t, SeenTimeout, "registrations", func() error {
+		if err := Listed(s.Lookupds, "orders", s.A.HTTP, s.B.HTTP)(); err != nil {
+			return err
+		}
+		return Named(s.Lookupds, "/topics", "alone", "orders", "planned")()
+	})
+	Eventually(t, SeenTimeout, "a message in flight", func() error {
+		a, err := Request("GET", s.A.HTTP, "/stats?format=json&topic=orders&channel=archive", "")
+		if err == nil && !strings.Contains(string(a.Body), `"in_flight_count":1`) {
+			err = fmt.Errorf("stats: %s", a.Body)
+		}
+		return err
+	})
+}
+
+// state is what an action could have changed: what nsqlookupds and nsqds have.
+func (s *AdminScene) state(t testing.TB) string {
+	t.Helper()
+	var text strings.Builder
+	topics, err := Names(s.Lookupds[0], "/topics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, topic := range topics {
+		channels, err := Names(s.Lookupds[0], "/channels?topic="+topic)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintf(&text, "registered %s %v\n", topic, channels)
+	}
+	for i, d := range []*NSQD{s.A, s.B} {
+		var stats struct {
+			Topics []struct {
+				Name     string `json:"topic_name"`
+				Depth    int
+				Paused   bool
+				Channels []struct {
+					Name   string `json:"channel_name"`
+					Depth  int
+					Paused bool
+				}
+			}
+		}
+		if err := Get(d.HTTP, "/stats?format=json&include_clients=false", &stats); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintf(&text, "nsqd %d has %+v\n", i, stats.Topics)
+	}
+	return text.String()
+}
+
+// Settled returns the state once it has not changed for a moment: nsqds register what
+// they have after they have answered.
+func (s *AdminScene) Settled(t testing.TB) string {
+	t.Helper()
+	for state, same := s.state(t), 0; ; {
+		time.Sleep(20 * time.Millisecond)
+		if now := s.state(t); now != state {
+			state, same = now, 0
+		} else if same++; same == 5 {
+			return state
+		}
+	}
+}
+
+func MessageOf(a Answer) string {
+	var v struct {
+		Message string `json:"message"`
+	}
+	json.Unmarshal(a.Body, &v) // not every answer has one
+	return v.Message
+}
+
+// StartOurAdmin starts our nsqadmin and returns its HTTP address.
+func StartOurAdmin(t *testing.T, lookupds ...string) string {
+	t.Helper()
+	addr := FreeAddr(t)
+	p := NewProcess(t, "our-nsqadmin", OurBin("nsqadmin"), append(RepeatFlag("--lookupd-http-address", lookupds), "--http-address="+addr)...)
+	p.MustStart()
+	AwaitPing(t, p, addr)
+	return addr
+}

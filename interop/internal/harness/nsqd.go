@@ -1,0 +1,328 @@
+package harness
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/http"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/interop/host"
+)
+
+// CopiesOf is what an nsqd answers to GET /copies.
+type CopiesOf struct {
+	Own struct {
+		Complete bool
+		Problem  string
+	}
+	Kept []struct {
+		ID, Problem string
+		Connected   bool
+		Messages    int
+	}
+}
+
+// ReportsCopies returns a check that the nsqd says so of its own messages, or of those that it keeps.
+func (d *NSQD) ReportsCopies(want string) func() error {
+	return func() error {
+		var c CopiesOf
+		if err := Get(d.HTTP, "/copies", &c); err != nil {
+			return err
+		}
+		if said := fmt.Sprintf("%+v", c); !strings.Contains(said, want) {
+			return fmt.Errorf("%s says %s", d.HTTP, said)
+		}
+		return nil
+	}
+}
+
+// ChannelsOf returns the channels of a topic with what has come to each.
+func ChannelsOf(t testing.TB, d *NSQD, topic string) string {
+	t.Helper()
+	var stats struct {
+		Topics []struct {
+			Channels []struct {
+				Name     string `json:"channel_name"`
+				Messages int    `json:"message_count"`
+			} `json:"channels"`
+		} `json:"topics"`
+	}
+	var text string
+	Eventually(t, ReplyTimeout, "the message is in a channel", func() error {
+		if err := json.Unmarshal([]byte(MustSend(t, "GET", d.HTTP, "/stats?format=json&topic="+topic, "")), &stats); err != nil {
+			return err
+		}
+		text = ""
+		for _, topic := range stats.Topics {
+			for _, c := range topic.Channels {
+				text += fmt.Sprintf("%s=%d", c.Name, c.Messages)
+			}
+		}
+		if text == "" || text == "before=0" {
+			return fmt.Errorf("channels %q", text)
+		}
+		return nil
+	})
+	return text
+}
+
+// AwaitOrders waits until each of the channels of topic orders has the depth.
+func (d *NSQD) AwaitOrders(depth int, channels ...string) {
+	d.T.Helper()
+	for _, name := range channels {
+		Eventually(d.T, SeenTimeout, "channel "+name+" has its messages",
+			d.Channel("orders", name, fmt.Sprint(depth, " deep"), func(c ChannelState) bool { return c.Depth == depth }))
+	}
+}
+
+// NSQDUnderTest is the nsqd that is compared with stock: what -against says. Stock
+// compared with itself tells whether a story is always told alike.
+func NSQDUnderTest() string { return *Against }
+
+// NSQDBin returns the path of the nsqd that is called stock or ours.
+func NSQDBin(which string) string {
+	if which == "ours" {
+		return OurBin("nsqd")
+	}
+	return StockBin("nsqd")
+}
+
+// StartTimeout bounds the start of one daemon, however busy the machine is.
+const StartTimeout = time.Minute
+
+// An NSQD is one nsqd, stock's unless said otherwise.
+type NSQD struct {
+	*Process
+	TCP  string
+	HTTP string // also its name in what the lookupds answer
+}
+
+// StartNSQD starts a stock nsqd that registers at the given TCP addresses.
+func StartNSQD(t testing.TB, lookupds ...string) *NSQD {
+	t.Helper()
+	return StartNSQDOf(t, "stock", lookupds...)
+}
+
+// StartNSQDOf is StartNSQD for the nsqd that is called stock or ours.
+func StartNSQDOf(t testing.TB, which string, lookupds ...string) *NSQD {
+	t.Helper()
+	return StartNSQDWith(t, which, nil, lookupds...)
+}
+
+// StartNSQDWith gives it flags as well.
+func StartNSQDWith(t testing.TB, which string, flags []string, lookupds ...string) *NSQD {
+	t.Helper()
+	return StartNSQDBinary(t, NSQDBin(which), flags, lookupds...)
+}
+
+// StartNSQDBinary is StartNSQDWith for the executable at bin.
+func StartNSQDBinary(t testing.TB, bin string, flags []string, lookupds ...string) *NSQD {
+	t.Helper()
+	d := &NSQD{TCP: FreeAddr(t), HTTP: FreeAddr(t)}
+	args := append([]string{
+		"--tcp-address=" + d.TCP, "--http-address=" + d.HTTP,
+		"--broadcast-address=127.0.0.1", "--data-path=" + t.TempDir(),
+	}, flags...)
+	for _, addr := range lookupds {
+		args = append(args, "--lookupd-tcp-address="+addr)
+	}
+	d.Process = NewProcess(t, "nsqd-"+PortOf(d.HTTP), bin, args...)
+	d.MustStart()
+	AwaitPing(t, d.Process, d.HTTP)
+	return d
+}
+
+// CreateTopic creates a topic, which nsqd acknowledges before it registers it.
+func (d *NSQD) CreateTopic(topic string) {
+	d.T.Helper()
+	MustSend(d.T, "POST", d.HTTP, "/topic/create?topic="+topic, "")
+}
+
+// CreateChannel creates a channel of an existing topic.
+func (d *NSQD) CreateChannel(topic, channel string) {
+	d.T.Helper()
+	MustSend(d.T, "POST", d.HTTP, "/channel/create?topic="+topic+"&channel="+channel, "")
+}
+
+// Publish publishes one message.
+func (d *NSQD) Publish(topic, body string) {
+	d.T.Helper()
+	MustSend(d.T, "POST", d.HTTP, "/pub?topic="+topic, body)
+}
+
+// UseLookupds replaces the nsqlookupds that the running nsqd registers with.
+func (d *NSQD) UseLookupds(addrs ...string) {
+	d.T.Helper()
+	list, err := json.Marshal(addrs)
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	MustSend(d.T, "PUT", d.HTTP, "/config/nsqlookupd_tcp_addresses", string(list))
+}
+
+// StartNSQAdmin starts a stock nsqadmin over the given nsqlookupds and returns
+// its HTTP address.
+func StartNSQAdmin(t testing.TB, lookupds ...string) string {
+	t.Helper()
+	addr := FreeAddr(t)
+	args := []string{"--http-address=" + addr}
+	for _, l := range lookupds {
+		args = append(args, "--lookupd-http-address="+l)
+	}
+	p := NewProcess(t, "nsqadmin", StockBin("nsqadmin"), args...)
+	p.MustStart()
+	AwaitPing(t, p, addr)
+	return addr
+}
+
+// AwaitPing waits until a daemon answers /ping at addr.
+func AwaitPing(t testing.TB, p *Process, addr string) {
+	t.Helper()
+	Eventually(t, StartTimeout, p.Name+" answers /ping", func() error {
+		if err := p.Alive(); err != nil {
+			return err
+		}
+		a, err := Request("GET", addr, "/ping", "")
+		if err == nil && a.Status != http.StatusOK {
+			err = fmt.Errorf("status %d: %s", a.Status, a.Body)
+		}
+		return err
+	})
+}
+
+// RunTool runs a stock tool to its end and returns what it wrote to stdout. A
+// status other than 0, or more time than within, fails the test.
+func RunTool(t testing.TB, within time.Duration, app string, args ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), within)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, StockBin(app), args...)
+	cmd.SysProcAttr = host.DieWithParent()
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if err := cmd.Run(); err != nil {
+		t.Fatalf("%s %s: %v\nstdout: %s\nstderr: %s", app, strings.Join(args, " "), err, &stdout, &stderr)
+	}
+	return stdout.String()
+}
+
+// RepeatFlag returns the flag once for every value.
+func RepeatFlag(flag string, values []string) []string {
+	var args []string
+	for _, v := range values {
+		args = append(args, flag+"="+v)
+	}
+	return args
+}
+
+// PortOf returns the port of host:port.
+func PortOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
+
+// Backlog returns how many messages the channel has that are not finished.
+func Backlog(d *NSQD, topic, channel string) (n int, err error) {
+	var stats struct {
+		Topics []struct {
+			Depth    int
+			Channels []struct {
+				Name     string `json:"channel_name"`
+				Depth    int
+				InFlight int `json:"in_flight_count"`
+				Deferred int `json:"deferred_count"`
+			}
+		}
+	}
+	if err := Get(d.HTTP, "/stats?format=json&topic="+topic, &stats); err != nil {
+		return 0, err
+	}
+	for _, t := range stats.Topics {
+		n += t.Depth
+		for _, c := range t.Channels {
+			if c.Name == channel {
+				n += c.Depth + c.InFlight + c.Deferred
+			}
+		}
+	}
+	return n, nil
+}
+
+// AwaitDrained waits until all is finished. That may take as long as the disk makes it,
+// but there is no minute in which nothing is.
+func AwaitDrained(t testing.TB, d *NSQD, topic string, channels ...string) {
+	t.Helper()
+	for least := math.MaxInt; least > 0; time.Sleep(10 * time.Millisecond) {
+		Eventually(t, time.Minute, "more is finished", func() error {
+			left := 0
+			for _, channel := range channels {
+				n, err := Backlog(d, topic, channel)
+				if err != nil {
+					return err
+				}
+				left += n
+			}
+			if left >= least {
+				return fmt.Errorf("%d messages are left", left)
+			}
+			least = left
+			return nil
+		})
+	}
+}
+
+// A ChannelState is what an nsqd says of a channel in /stats.
+type ChannelState struct {
+	Name     string `json:"channel_name"`
+	Depth    int    `json:"depth"`
+	InFlight int    `json:"in_flight_count"`
+	Deferred int    `json:"deferred_count"`
+	Messages int    `json:"message_count"`
+	Clients  int    `json:"client_count"`
+}
+
+// Channel returns a check of a channel of d.
+func (d *NSQD) Channel(topic, channel, what string, is func(ChannelState) bool) func() error {
+	return func() error {
+		var stats struct {
+			Topics []struct {
+				Channels []ChannelState `json:"channels"`
+			} `json:"topics"`
+		}
+		if err := Get(d.HTTP, "/stats?format=json&topic="+topic+"&channel="+channel, &stats); err != nil {
+			return err
+		}
+		for _, t := range stats.Topics {
+			switch {
+			case len(t.Channels) == 0:
+			case is(t.Channels[0]):
+				return nil
+			default:
+				return fmt.Errorf("%s/%s on %s is not %s: %+v", topic, channel, d.Name, what, t.Channels[0])
+			}
+		}
+		return fmt.Errorf("no channel %s/%s on %s", topic, channel, d.Name)
+	}
+}
+
+// Empty wants a channel to have had n messages, all of which are finished.
+func (d *NSQD) Empty(topic, channel string, n int) func() error {
+	return d.Channel(topic, channel, fmt.Sprintf("done with %d messages", n), func(c ChannelState) bool {
+		return c.Messages == n && c.Depth+c.InFlight+c.Deferred == 0
+	})
+}
+
+// Take consumes all messages of a channel, with stock nsq_tail, whose last message
+// comes again.
+func (d *NSQD) Take(topic, channel string, n int) []string {
+	d.T.Helper()
+	Eventually(d.T, ToolTimeout, "messages to take", d.Channel(topic, channel, fmt.Sprintf("%d deep", n), func(c ChannelState) bool { return c.Depth == n }))
+	if n == 0 {
+		return nil
+	}
+	out := RunTool(d.T, ToolTimeout, "nsq_tail", "--nsqd-tcp-address="+d.TCP, "--topic="+topic, "--channel="+channel, fmt.Sprint("-n=", n))
+	return strings.Split(strings.TrimSuffix(out, "\n"), "\n")
+}

@@ -1,0 +1,164 @@
+package harness
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+)
+
+// An Operator knows of an NSQ what `nsqctl status` says, and does what it advises.
+type Operator struct {
+	T        *testing.T
+	Lookupds []string  // HTTP addresses that nsqctl is given
+	Flags    []string  // of nsqctl status
+	Admin    string    // HTTP address of an nsqadmin, which remembers; empty: there is none
+	Advice   string    // that is being followed
+	Followed *sync.Map // all that was
+}
+
+// AdviceLimit bounds how long it takes until a problem is told, and until it is over.
+const AdviceLimit = 40 * time.Second
+
+// Status is what nsqctl says.
+func (o *Operator) Status() (code int, said string) {
+	o.T.Helper()
+	code, stdout, stderr := NSQCtl(o.T, o.Lookupds, append([]string{"status"}, o.Flags...)...)
+	return code, stdout + stderr
+}
+
+// remembered is what nsqadmin says: its level, which is "ok" if all is well or known, and the problems
+// as nsqctl prints them.
+func (o *Operator) remembered() (level, said string) {
+	var overview struct {
+		Verdict struct {
+			Level    string
+			Problems []struct{ Text, Why, Do string }
+		}
+	}
+	if err := Get(o.Admin, "/api/overview", &overview); err != nil {
+		return "", err.Error()
+	}
+	for _, p := range overview.Verdict.Problems {
+		said += p.Text + " " + p.Why + "\n  -> " + p.Do + "\n"
+	}
+	return overview.Verdict.Level, said
+}
+
+// Await waits until check has nothing to say, which returns what it has seen.
+func (o *Operator) Await(what string, check func() (seen string, ok bool)) {
+	o.T.Helper()
+	Eventually(o.T, AdviceLimit, what, func() error {
+		seen, ok := check()
+		if ok {
+			return nil
+		}
+		time.Sleep(200 * time.Millisecond) // each question costs
+		return errors.New(seen)
+	})
+}
+
+// AwaitProblem waits for a problem and its advice, which is followed from now on.
+func (o *Operator) AwaitProblem(problem, advice string) {
+	o.T.Helper()
+	o.Advice = advice
+	o.Followed.Store(advice, true)
+	told := regexp.MustCompile(regexp.QuoteMeta(problem) + `.*\n *(->|hint:) ` + regexp.QuoteMeta(advice) + `\n`)
+	o.Await(problem+"\n-> "+advice, func() (said string, ok bool) {
+		if o.Admin != "" {
+			_, said = o.remembered()
+		} else {
+			_, said = o.Status()
+		}
+		return said, told.MatchString(said)
+	})
+}
+
+// AwaitHealthy waits until all is, and nsqctl does not give the last advice any more.
+func (o *Operator) AwaitHealthy() {
+	o.T.Helper()
+	o.Await("all is well", func() (string, bool) {
+		code, said := o.Status()
+		ok := code == 0 && strings.HasPrefix(said, "All is well\n") && (o.Advice == "" || !strings.Contains(said, o.Advice))
+		if o.Admin != "" {
+			level, more := o.remembered()
+			ok = ok && level == "ok"
+			said += "nsqadmin: " + level + "\n" + more
+		}
+		return said, ok
+	})
+	o.Advice = ""
+}
+
+// AwaitSilenced waits until nothing is wrong but one problem that is known, which begins so.
+func (o *Operator) AwaitSilenced(known string) {
+	o.T.Helper()
+	o.Await("nothing new is wrong", func() (string, bool) {
+		code, said := o.Status()
+		level, more := o.remembered()
+		return said + more, code == 0 && level == "ok" && strings.HasPrefix(said, "Nothing new is wrong, and 1 problem is silenced: "+known)
+	})
+	o.Advice = ""
+}
+
+// NSQCtl runs a command, which has to succeed.
+func (o *Operator) NSQCtl(command string) {
+	o.T.Helper()
+	if code, stdout, stderr := NSQCtl(o.T, o.Lookupds, strings.Fields(command)...); code != 0 {
+		o.T.Fatalf("nsqctl %s: code %d\n%s%s", command, code, stdout, stderr)
+	}
+}
+
+// Silence says in nsqadmin that problems of that kind are known.
+func (o *Operator) Silence(kind string) {
+	o.T.Helper()
+	resp, err := Client.PostForm("http://"+o.Admin+"/known", url.Values{"kind": {kind}, "for": {"a day"}})
+	if err != nil {
+		o.T.Fatal(err)
+	}
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusSeeOther {
+		o.T.Fatalf("nsqadmin answers %s", resp.Status)
+	}
+}
+
+// RunAdvised runs the nsqctl command that the advice names, with what it leaves to the reader.
+func (o *Operator) RunAdvised(rest string) {
+	o.T.Helper()
+	_, advised, _ := strings.Cut(o.Advice, "`nsqctl ")
+	command, _, ok := strings.Cut(advised, "`")
+	if !ok {
+		o.T.Fatalf("no command in %q", o.Advice)
+	}
+	o.NSQCtl(command + " " + rest)
+}
+
+// Restart starts a daemon with other flags, which the advice has to name.
+func (o *Operator) Restart(p *Process, changed ...string) {
+	o.T.Helper()
+	o.WantNamed(changed...)
+	p.Restart(changed...)
+}
+
+// WantNamed fails the test unless the advice names the flags.
+func (o *Operator) WantNamed(flags ...string) {
+	o.T.Helper()
+	for _, f := range flags {
+		if name, _, _ := strings.Cut(f, "="); !strings.Contains(o.Advice, name) {
+			o.T.Fatalf("%s is not in %q", name, o.Advice)
+		}
+	}
+}
+
+func (o *Operator) Connect(c *nsq.Consumer, d *NSQD) {
+	o.T.Helper()
+	if err := c.ConnectToNSQD(d.TCP); err != nil && !errors.Is(err, nsq.ErrAlreadyConnected) { // it comes back by itself, too
+		o.T.Fatal(err)
+	}
+}

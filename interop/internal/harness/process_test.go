@@ -1,0 +1,22 @@
+package harness
+
+import (
+	"testing"
+
+	"nsqraft/interop/host"
+)
+
+// TestReservedAddressIsNotGivenAgain cycles through the whole port range, as another test binary
+// would, while a test holds an address at which nothing listens.
+func TestReservedAddressIsNotGivenAgain(t *testing.T) {
+	held := FreeAddr(t)
+	for range 3000 {
+		addr, err := host.FreeAddress()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if addr == held {
+			t.Fatalf("%s was given twice", addr)
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package harness
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"nsqraft/interop/host"
+)
+
+// Unpack returns a folder of the test with what is in the archive.
+func Unpack(t *testing.T, name string) (dir string) {
+	t.Helper()
+	dir = t.TempDir()
+	if out, code := RunToEnd(t, "tar", "-C", dir, "-xzf", "testdata/stored/"+name+".tar.gz"); code != 0 {
+		t.Fatalf("%s", out)
+	}
+	return dir
+}
+
+// ReleasedBin builds a program of an older commit, once, and returns its path.
+func ReleasedBin(t *testing.T, commit, app string) string {
+	t.Helper()
+	lock, err := lockBinDir("released-" + commit)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	bin, err := filepath.Abs(filepath.Join(binDir, "released-"+commit, app))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(bin); err == nil {
+		return bin
+	}
+	source := t.TempDir()
+	if out, err := exec.Command("git", "-C", "..", "archive", "--output="+source+".tar", commit).CombinedOutput(); err != nil {
+		t.Skipf("no source of an older version here, which is in the history of a whole clone: %v: %s", err, out)
+	}
+	defer os.Remove(source + ".tar")
+	if out, code := RunToEnd(t, "tar", "-C", source, "-xf", source+".tar"); code != 0 {
+		t.Fatalf("%s", out)
+	}
+	if err := host.Build(source, filepath.Dir(bin)+"/", "./cmd/"+app); err != nil {
+		t.Fatal(err)
+	}
+	return bin
+}

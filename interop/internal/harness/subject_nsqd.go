@@ -1,0 +1,146 @@
+package harness
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// NoBadFiles fails the test if a file of the disk queues was given up.
+func NoBadFiles(t *testing.T, data string) {
+	t.Helper()
+	bad, err := filepath.Glob(filepath.Join(data, "*.bad"))
+	if err != nil || len(bad) > 0 {
+		t.Errorf("files given up: %v, %v", bad, err)
+	}
+}
+
+// Barrier is a command to a subscribed connection that is always answered, so that
+// what was sent before it has been carried out: most commands have no answer.
+const Barrier = "FIN 0123456789abcdef\n"
+
+// StartNSQDSubject starts a single nsqd, stock or ours, with an empty data path and
+// none but stock's flags.
+func StartNSQDSubject(t testing.TB, which string, flags ...string) *Subject {
+	t.Helper()
+	return StartNSQDIn(t, which, t.TempDir(), flags...)
+}
+
+// StartNSQDIn is StartNSQDSubject with a data path that may hold data.
+func StartNSQDIn(t testing.TB, which, data string, flags ...string) *Subject {
+	t.Helper()
+	tcp, http := FreeAddr(t), FreeAddr(t)
+	p := NewProcess(t, which+"-nsqd", NSQDBin(which), append([]string{
+		"--tcp-address=" + tcp, "--http-address=" + http, "--broadcast-address=subject.example",
+		"--data-path=" + data}, flags...)...)
+	p.MustStart()
+	Eventually(t, StartTimeout, p.Name+" listens", func() error {
+		if err := p.Alive(); err != nil {
+			return err
+		}
+		_, err := Request("GET", http, "/ping", "") // any answer: it may want TLS
+		return err
+	})
+	s := NewSubject(t, p, tcp, http)
+	s.Data, s.IDs = data, make(map[string]string)
+	if s.Version == "" {
+		out, _ := RunToEnd(t, NSQDBin(which), "--version")
+		s.Version, _, _ = strings.Cut(strings.TrimPrefix(string(out), "nsqd v"), " ")
+	}
+	return s
+}
+
+// Show renders a frame, and keeps the id of a message under its body.
+func (s *Subject) Show(f Frame) string {
+	switch f.Kind {
+	case frameResponse:
+		if len(f.Data) > 0 && f.Data[0] == '{' {
+			return s.Normalise(f.Data)
+		}
+		return fmt.Sprintf("%q", f.Data)
+	case FrameError:
+		return fmt.Sprintf("error %q", s.namesOfIDs(string(f.Data)))
+	case FrameMessage:
+		stamp, attempts, id, body, err := f.Message()
+		if err != nil {
+			return err.Error()
+		}
+		if age := time.Since(stamp); age < -time.Second || age > time.Minute {
+			return fmt.Sprintf("message %q of %v ago", body, age)
+		}
+		if !messageID.MatchString(id) {
+			return fmt.Sprintf("message %q with the id %q", body, id)
+		}
+		if was, known := s.IDs[body]; known && was != id && attempts > 1 {
+			return fmt.Sprintf("message %q with another id than before", body)
+		}
+		s.IDs[body] = id
+		if len(body) > 100 {
+			body = fmt.Sprintf("%s... (%d bytes)", body[:20], len(body))
+		}
+		return fmt.Sprintf("message %q, attempt %d", body, attempts)
+	}
+	return fmt.Sprintf("frame of kind %d: %q", f.Kind, f.Data)
+}
+
+// Expand replaces <body> by the id of the message that had this body.
+func (s *Subject) Expand(text string) string {
+	for body, id := range s.IDs {
+		text = strings.ReplaceAll(text, "<"+body+">", id)
+	}
+	return text
+}
+
+// namesOfIDs is the inverse of expand.
+func (s *Subject) namesOfIDs(text string) string {
+	for body, id := range s.IDs {
+		text = strings.ReplaceAll(text, id, "<"+body+">")
+	}
+	return text
+}
+
+// HangUp closes a connection at once.
+func (s *Subject) HangUp(name string) {
+	s.Conns[name].Close()
+	delete(s.Conns, name)
+}
+
+// Measured returns a command line followed by a length and so many bytes.
+func Measured(line, body string) string { return WithSize(line, int32(len(body)), body) }
+
+// volatile are the parts of a text answer of nsqd that differ from run to run.
+var volatile = []struct {
+	pattern *regexp.Regexp
+	word    string
+}{
+	{regexp.MustCompile(`nsqd v\S+ \(built w/\S+\)`), "nsqd OWN VERSION"},
+	{regexp.MustCompile(`(?m)^start_time .*$`), "start_time TIME"},
+	{regexp.MustCompile(`(?m)^uptime .*$`), "uptime DURATION"},
+	{regexp.MustCompile(`(?m)^(   (?:heap|gc|next)_\w+ *\t)\d+$`), "${1}NUMBER"},
+	{regexp.MustCompile(`127\.0\.0\.1:\d+`), "ADDR"},
+	{regexp.MustCompile(`connected: \S+`), "connected: DURATION"},
+	{regexp.MustCompile(`subject_example_\d+`), "subject_example_PORT"},
+	{regexp.MustCompile(`(\[V2 [^ :]*:)\d{5} `), "${1}PORT "},
+}
+
+// PlainText is normalise for what is no JSON.
+func (s *Subject) PlainText(text string) string {
+	text = strings.NewReplacer(s.TCP, "OWN TCP ADDR", s.HTTP, "OWN HTTP ADDR").Replace(text)
+	if s.Data != "" {
+		text = strings.ReplaceAll(text, s.Data, "DATA PATH")
+	}
+	for _, v := range volatile {
+		text = v.pattern.ReplaceAllString(text, v.word)
+	}
+	return clientLines.ReplaceAllStringFunc(text, func(lines string) string {
+		return strings.Join(slices.Sorted(strings.Lines(lines)), "")
+	})
+}
+
+// clientLines are the lines about the clients of one channel, or about all producers,
+// which stock has in random order.
+var clientLines = regexp.MustCompile(`(?m)(^ +\[V2 .*\n)+`)

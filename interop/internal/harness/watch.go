@@ -1,0 +1,135 @@
+package harness
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// A Watch asks nsqlookupds the same question over and over and keeps every answer
+// that was wrong.
+type Watch struct {
+	t    testing.TB
+	quit chan struct{}
+	once sync.Once
+	wg   sync.WaitGroup
+
+	mu      sync.Mutex
+	asked   map[string]int
+	judged  map[string]int // without the refused connections
+	slowest time.Duration
+	wrong   []string
+}
+
+// watchEvery is the pause between two questions to one node: dense enough to see
+// a gap of a few milliseconds, light enough for two cores.
+const watchEvery = 5 * time.Millisecond
+
+// hangs is when an answer comes too late for whoever asked.
+const hangs = 3 * time.Second
+
+// MaxWrong bounds what a failing test prints.
+const MaxWrong = 10
+
+// StartWatch begins to ask each of nodes for target. judge returns an error if an
+// answer is wrong. A refused connection is wrong too, unless the node is allowed to
+// be down, which ends with its first answer.
+func StartWatch(t testing.TB, nodes []*Node, target string, mayBeDown bool, judge func(Answer) error) *Watch {
+	w := &Watch{t: t, quit: make(chan struct{}), asked: make(map[string]int), judged: make(map[string]int)}
+	for _, n := range nodes {
+		w.wg.Go(func() { w.ask(n.ID, n.HTTP, target, mayBeDown, judge) })
+	}
+	t.Cleanup(w.end)
+	return w
+}
+
+func (w *Watch) ask(id, addr, target string, mayBeDown bool, judge func(Answer) error) {
+	tick := time.NewTicker(watchEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-w.quit:
+			return
+		case <-tick.C:
+		}
+		begun := time.Now()
+		a, err := Request("GET", addr, target, "")
+		w.mu.Lock()
+		w.asked[id]++
+		w.mu.Unlock()
+		if mayBeDown && errors.Is(err, syscall.ECONNREFUSED) {
+			continue
+		}
+		mayBeDown = false
+		took := time.Since(begun)
+		if err == nil {
+			err = judge(a)
+		}
+		if err == nil && took > hangs {
+			err = errors.New("that is too late")
+		}
+		w.mu.Lock()
+		w.judged[id]++
+		w.slowest = max(w.slowest, took)
+		if err != nil {
+			w.wrong = append(w.wrong, fmt.Sprintf("%s %s %s after %v: %v",
+				begun.Format("15:04:05.000000"), id, target, took.Round(time.Microsecond), err))
+		}
+		w.mu.Unlock()
+	}
+}
+
+func (w *Watch) end() {
+	w.once.Do(func() { close(w.quit) })
+	w.wg.Wait()
+}
+
+// Stop ends the watch and fails the test if an answer was wrong, or if there were
+// fewer than atLeast answers from one of the nodes to judge by.
+func (w *Watch) Stop(atLeast int) {
+	w.t.Helper()
+	w.end()
+	for id, asked := range w.asked {
+		if got := w.judged[id]; got < atLeast {
+			w.t.Errorf("%s: only %d answers to %d questions, want at least %d to judge by", id, got, asked, atLeast)
+		}
+	}
+	for i, s := range w.wrong {
+		if i == MaxWrong {
+			w.t.Errorf("and %d more wrong answers", len(w.wrong)-MaxWrong)
+			break
+		}
+		w.t.Error(s)
+	}
+	w.t.Logf("answers: %v, wrong: %d, slowest: %v", w.judged, len(w.wrong), w.slowest.Round(time.Microsecond))
+}
+
+// AlwaysLists judges an answer of /lookup: 200, and exactly the wanted producers.
+func AlwaysLists(want ...string) func(Answer) error {
+	return func(a Answer) error {
+		if a.Status != http.StatusOK {
+			return fmt.Errorf("status %d: %s", a.Status, a.Body)
+		}
+		l, err := a.Lookup()
+		if err != nil {
+			return err
+		}
+		return l.Lists(want...)
+	}
+}
+
+// ListsOrNotReady judges an answer of /lookup as AlwaysLists does, but lets a node
+// say that it is not ready.
+func ListsOrNotReady(want ...string) func(Answer) error {
+	lists := AlwaysLists(want...)
+	return func(a Answer) error {
+		if a.Status == http.StatusServiceUnavailable {
+			return nil
+		}
+		return lists(a)
+	}
+}

@@ -1,0 +1,77 @@
+package ops
+
+import (
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// TestAdvice brings systems that are well into trouble, reads what is said of it, does exactly
+// what it advises, and wants to be told that all is well again.
+func TestAdvice(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	t.Parallel()
+	stories := map[string]func(*harness.Operator){
+		"members":              adviceOnMembers,
+		"a cluster that grows": adviceOnGrowing,
+		"links and names":      adviceOnNetworks,
+		"nsqds":                adviceOnNSQDs,
+		"an nsqd that went":    adviceOnGone,
+		"copies":               adviceOnCopies,
+		"certificates":         adviceOnCertificates,
+		"consumers":            adviceOnConsumers,
+		"registry pauses":      adviceOnRegistryPauses,
+		"a member that moves":  adviceOnMoving,
+		"disks":                adviceOnDisks,
+		"stock nsqlookupds":    adviceOnStock,
+	}
+	var done atomic.Int32
+	var heeded sync.Map
+	for name, live := range stories {
+		t.Run(name, func(t *testing.T) {
+			live(&harness.Operator{T: t, Followed: &heeded})
+			done.Add(1)
+		})
+	}
+	t.Cleanup(func() { // when the stories, which run in parallel, have ended
+		if int(done.Load()) == len(stories) {
+			wantAllHeeded(t, &heeded)
+		}
+	})
+}
+
+// unheeded is advice that no story follows, with the reason.
+var unheeded = map[string]string{
+	"The member catches up automatically once it can reach the leader. If it does not, check its log.":                            "it has, before anybody can look",
+	"Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention.": "it is, before anybody can look",
+	"Synchronize the clocks with NTP.": "a clock of its own takes a machine",
+	"Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections.":                                                                                                              "it is told for ten minutes",
+	"This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.":                                                                                                             "it is told after five minutes",
+	"The consumers are hung, or take this long to process each message. Check their logs.":                                                                                                                                    "it is told after five minutes",
+	"The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address.": "it is told after two minutes",
+	"The consumers are probably hung: nsqd disconnects an unresponsive consumer even if its process is running. Check their logs and restart them.":                                                                           "it takes two minutes",
+	"If the end of its log shows that the drain completed, no action is needed. Otherwise, start it again.":                                                                                                                   "whether it is told depends on when nsqadmin asks",
+	"Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.":                                                                                                      "it is told after a minute, and for some",
+	"Let consumers reduce the backlog, or add disk space.":                                                                                                                                                                    "it is told after half an hour",
+	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.":                                                                                                                                "it is told of a backlog, and after an hour",
+	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.":                                                                                                                              "it is told of a backlog, and after an hour",
+	"Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path.":                                                   "it cannot be brought about",
+}
+
+// wantAllHeeded wants all advice that the judge's situations end with to be in heeded or unheeded.
+func wantAllHeeded(t *testing.T, heeded *sync.Map) {
+	situations, err := os.ReadFile("../internal/judge/testdata/situations.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(situations)) {
+		advice, ok := strings.CutPrefix(strings.TrimSpace(line), "-> ")
+		if _, done := heeded.Load(advice); ok && !done && unheeded[advice] == "" {
+			t.Errorf("nobody has followed the advice %q", advice)
+		}
+	}
+}

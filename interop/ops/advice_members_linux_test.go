@@ -1,0 +1,341 @@
+package ops
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"nsqraft/interop/internal/harness"
+)
+
+func adviceOnMembers(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	harness.StartNSQDOf(o.T, "ours", harness.TCPAddrs(c.Nodes)...)
+	o.AwaitHealthy()
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+
+	const again = "Start n3 again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
+	n3.Kill()
+	o.AwaitProblem("1 member of the cluster does not respond: n3.", again)
+	o.Restart(n3.Process)
+	o.AwaitHealthy()
+
+	n3.Kill()
+	o.AwaitProblem("1 member of the cluster does not respond: n3.", again)
+	another := &harness.Node{TCP: harness.FreeAddr(o.T), HTTP: harness.FreeAddr(o.T), Raft: harness.FreeAddr(o.T)}
+	another.Process = harness.NewProcess(o.T, "another-n3", n3.Bin, "--broadcast-address=127.0.0.1", "--tcp-address="+another.TCP, "--http-address="+another.HTTP, "--raft-address="+another.Raft)
+	o.Restart(another.Process, "--node-id=n3", "--data-path="+filepath.Join(harness.MemoryDir(o.T), "n3"), "--join="+n1.Raft)
+	o.AwaitProblem("nsqlookupd "+n3.HTTP+" does not respond.", "Start it, or remove its address from the configuration.")
+	o.Lookupds = []string{n1.HTTP, n2.HTTP, another.HTTP}
+	o.AwaitHealthy()
+	n3 = another
+
+	n2.Kill()
+	n3.Kill()
+	const lost = "Start n2 and n3 again. If their disks are lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path."
+	o.AwaitProblem("The nsqlookupd cluster has lost its quorum. 1 of 3 voters respond, and 2 are required.", lost)
+	o.Restart(n2.Process)
+	o.Restart(n3.Process)
+	o.AwaitHealthy()
+
+	n2.Kill()
+	n3.Kill()
+	o.AwaitProblem("The nsqlookupd cluster has lost its quorum. 1 of 3 voters respond, and 2 are required.", lost)
+	o.RunAdvised("--yes")
+	n2.MustStart()
+	n3.MustStart()
+	const anew = "Restart it with an empty --data-path, and with --join instead of --initial-cluster."
+	const oneOfTwo = anew + " Exception: if the old cluster never lost its leader, keep the old cluster and restart the recovered member in this way."
+	all := o.Lookupds
+	o.Lookupds = []string{n1.HTTP}
+	o.AwaitProblem("nsqlookupd n2 is running with outdated data: this cluster was recovered without it.", oneOfTwo)
+	o.AwaitProblem("nsqlookupd n3 is running with outdated data: this cluster was recovered without it.", oneOfTwo)
+	o.Lookupds = []string{n2.HTTP}
+	o.AwaitProblem("nsqlookupd "+n2.HTTP+" has outdated data from a cluster that was recovered without it. There are now two clusters", oneOfTwo)
+	n2.Data = filepath.Join(harness.MemoryDir(o.T), "n2")
+	o.Restart(n2.Process, "--data-path="+n2.Data, "--initial-cluster=", "--join="+n1.Raft)
+	o.Lookupds = all
+	o.AwaitProblem("nsqlookupd "+n3.HTTP+" has outdated data from a cluster that was recovered without it. It rejects lookups and registrations. The recovered cluster is at "+n1.Raft+".", anew)
+	if a, err := harness.Request("GET", n3.HTTP, "/topics", ""); err != nil || a.Status != 503 {
+		o.T.Fatalf("lookup on the member that was left behind: %v, %v; want 503", a, err)
+	}
+	o.Lookupds = []string{n3.HTTP}
+	o.AwaitProblem("member n3 is running, but rejects lookups", "the cluster was recovered without n3 and now runs at "+n1.Raft+". "+anew)
+	o.Lookupds = all
+	o.Restart(n3.Process, "--data-path="+filepath.Join(harness.MemoryDir(o.T), "n3"), "--initial-cluster=", "--join="+n1.Raft)
+	o.AwaitHealthy()
+
+	o.Lookupds = []string{n1.HTTP}
+	const unseen = "If nsqds and consumers can reach it, no action is needed. Otherwise, allow access to this address, or set its --broadcast-address to an address that they can reach."
+	n2.Restart("--broadcast-address=127.0.0.77", "--raft-advertise="+n2.Raft)
+	o.AwaitProblem("nsqlookupd 127.0.0.77:"+harness.PortOf(n2.HTTP)+" is healthy, but is unreachable from this host.", unseen)
+	o.Restart(n2.Process, "--broadcast-address=127.0.0.1")
+	o.AwaitHealthy()
+
+	empty := filepath.Join(harness.MemoryDir(o.T), "empty")
+	if err := os.RemoveAll(n2.Data); err != nil {
+		o.T.Fatal(err)
+	}
+	o.AwaitProblem("The --data-path of nsqlookupd "+n2.HTTP+" was deleted or replaced while it was running.",
+		"Restart it with an empty --data-path while the other members are running; they bring it up to date. If there are no other members, only the registrations of running nsqds are restored.")
+	o.Restart(n2.Process, "--data-path="+empty)
+	o.AwaitHealthy()
+}
+
+func adviceOnGrowing(o *harness.Operator) {
+	o.T.Parallel()
+	member := func(id string, flags ...string) *harness.Node {
+		n := &harness.Node{ID: id, TCP: harness.FreeAddr(o.T), HTTP: harness.FreeAddr(o.T), Raft: harness.FreeAddr(o.T), Data: filepath.Join(harness.MemoryDir(o.T), id)}
+		n.Process = harness.NewProcess(o.T, id, harness.OurBin("nsqlookupd"), append([]string{"--node-id=" + id, "--data-path=" + n.Data, "--broadcast-address=127.0.0.1",
+			"--tcp-address=" + n.TCP, "--http-address=" + n.HTTP, "--raft-address=" + n.Raft}, flags...)...)
+		return n
+	}
+	first := harness.NewSingleNode(o.T, filepath.Join(harness.MemoryDir(o.T), "n1"))
+	first.MustStart()
+	o.Lookupds = []string{first.HTTP}
+	harness.StartNSQDOf(o.T, "ours", first.TCP)
+	o.AwaitProblem("The cluster has one voter. It has no fault tolerance.", "To tolerate one failure, start two more nsqlookupds with --join.")
+	second, third := member("n2"), member("n3")
+	o.Restart(second.Process, "--join="+first.Raft)
+	o.AwaitProblem("The cluster has two voters. It loses its quorum if either of them fails.", "Start a third nsqlookupd with --join.")
+	o.Restart(third.Process, "--join="+first.Raft)
+	o.AwaitHealthy()
+
+	waits := member("n4", "--join=wait")
+	waits.MustStart()
+	o.Lookupds = []string{waits.HTTP}
+	o.AwaitProblem("no nsqlookupd answers", "the nsqlookupd starts serving once all members in its configuration have started; if it runs with --join=wait, add it with nsqctl cluster add ADDRESS")
+	o.Lookupds = []string{first.HTTP, waits.HTTP}
+	o.AwaitProblem("nsqlookupd "+waits.HTTP+" does not respond.", "The cluster forms once all members in its --initial-cluster have started. If it runs with --join=wait, add it with `nsqctl cluster add`.")
+	o.RunAdvised(waits.Raft)
+	o.AwaitHealthy()
+
+	namesake := member("n4", "--join="+first.Raft)
+	namesake.MustStart()
+	o.Lookupds = []string{namesake.HTTP}
+	o.AwaitProblem("no nsqlookupd answers", "the nsqlookupd retries automatically until the cause is resolved")
+	o.Lookupds = []string{first.HTTP, namesake.HTTP}
+	o.AwaitProblem("nsqlookupd "+namesake.HTTP+" does not respond.", "It retries automatically, and joins the cluster once the cause is fixed.")
+	namesake.MustStop()
+	o.Lookupds = []string{first.HTTP, waits.HTTP}
+	o.AwaitHealthy()
+
+	o.NSQCtl("cluster remove n4 --yes")
+	const removed = "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path and --join."
+	o.AwaitProblem("nsqlookupd "+waits.HTTP+" was removed from its cluster, but is still running.", removed)
+	o.Restart(waits.Process, "--data-path="+filepath.Join(harness.MemoryDir(o.T), "n4"), "--join="+first.Raft)
+	o.AwaitHealthy()
+	o.NSQCtl("cluster remove n4 --yes")
+	o.AwaitProblem("nsqlookupd "+waits.HTTP+" was removed from its cluster, but is still running.", removed)
+	waits.MustStop()
+	o.Lookupds = []string{first.HTTP}
+	o.AwaitHealthy()
+
+	stranger := harness.NewSingleNode(o.T, filepath.Join(harness.MemoryDir(o.T), "n1"))
+	stranger.MustStart()
+	o.Lookupds = []string{first.HTTP, stranger.HTTP}
+	o.AwaitProblem("The nsqlookupds belong to 2 clusters: ", "Configure nsqds, consumers, nsqctl and nsqadmin with the members of one cluster only.")
+	o.Lookupds = []string{first.HTTP}
+	o.AwaitHealthy()
+}
+
+func adviceOnDisks(o *harness.Operator) {
+	o.T.Parallel()
+	disks := make(map[string]*harness.Volume)
+	c := harness.NewCluster(o.T, func(id string) string {
+		disks[id] = harness.NewTmpfs(o.T, "4g")
+		return disks[id].Dir
+	})
+	for _, n := range c.Nodes {
+		n.MustStart()
+	}
+	c.WaitReady(c.Nodes...)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	disk := harness.NewTmpfs(o.T, "4g")
+	d := harness.StartNSQDWith(o.T, "ours", []string{"--mem-queue-size=0", "--data-path=" + disk.Dir}, harness.TCPAddrs(c.Nodes)...)
+	o.AwaitHealthy()
+
+	slow := newSlowDisk(o.T)
+	n3 := c.Nodes[2]
+	n3.Restart("--data-path=" + slow.Dir)
+	o.AwaitHealthy()
+	thaw := slow.Freeze()
+	harness.MustSend(o.T, "POST", c.Nodes[0].HTTP, "/topic/create?topic=orders", "")
+	time.Sleep(slowFsync)
+	thaw()
+	o.AwaitProblem("The disk of member n3 is slow.", "Move its --data-path to a dedicated disk, or check which other processes use the disk.")
+	o.Restart(n3.Process, "--data-path="+filepath.Join(disks["n3"].Dir, "anew")) // its old copy would be refused
+	o.AwaitHealthy()
+
+	disks["n2"].Resize("64m")
+	o.AwaitProblem("The disk of member n2 is nearly full.", "Free up space on the disk that holds its --data-path.")
+	disks["n2"].Resize("4g")
+	o.AwaitHealthy()
+
+	disk.Resize("500m")
+	o.AwaitProblem("The disk of nsqd "+d.HTTP+" is nearly full.", "Free up space on the disk that holds its --data-path.")
+	disk.Resize("4g")
+	o.AwaitHealthy()
+
+	const ill = "The usual cause is a failed write to its --data-path. Check its disk and its log."
+	disk.Resize("100k")
+	d.CreateTopic("orders")
+	harness.Eventually(o.T, harness.AdviceLimit, "its disk is full", func() error {
+		a, err := harness.Request("POST", d.HTTP, "/pub?topic=orders", strings.Repeat("x", 10_000))
+		if err == nil && a.Status == 200 {
+			err = errors.New("it is not")
+		}
+		return err
+	})
+	o.AwaitProblem("nsqd "+d.HTTP+" is unhealthy.", ill)
+	o.AwaitProblem("Topic orders has messages and no channel.", "First free up space on that disk, because copying the messages to a channel requires it. Then start a consumer; subscribing creates its channel.")
+	disk.Resize("4g")
+	o.Connect(harness.Consumer(o.T, "orders", func(*nsq.Message) error { return nil }), d)
+	o.AwaitHealthy()
+
+	disk = harness.NewTmpfs(o.T, "4g") // of an nsqd that has nothing to remove, and so makes no room by itself
+	d = harness.StartNSQDWith(o.T, "ours", []string{"--mem-queue-size=0", "--data-path=" + disk.Dir}, harness.TCPAddrs(c.Nodes)...)
+	d.CreateTopic("audit")
+	d.Publish("audit", "x")
+	disk.Resize("1m")
+	free := disk.Fill()
+	d.CreateChannel("audit", "c")
+	o.AwaitProblem("Topic audit lacks the disk space to copy its messages to its channels.", "Free up space on that disk. Delivery then resumes automatically.")
+	free()
+	disk.Resize("4g")
+	o.Connect(harness.Consumer(o.T, "audit", func(*nsq.Message) error { return nil }), d)
+	o.AwaitHealthy()
+
+	data := filepath.Join(o.T.TempDir(), "data")
+	if err := os.Mkdir(data, 0o700); err != nil {
+		o.T.Fatal(err)
+	}
+	moved := harness.StartNSQDWith(o.T, "ours", []string{"--data-path=" + data}, harness.TCPAddrs(c.Nodes)...)
+	o.AwaitHealthy()
+	if err := os.Rename(data, data+".away"); err != nil {
+		o.T.Fatal(err)
+	}
+	o.AwaitProblem("nsqd "+moved.HTTP+" is unhealthy. The data path "+data+" was deleted or replaced while it was in use: "+
+		"nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path.", ill)
+	if err := os.Rename(data+".away", data); err != nil {
+		o.T.Fatal(err)
+	}
+	o.AwaitHealthy()
+}
+
+// slowFsync is longer than what a disk takes that is well.
+const slowFsync = 200 * time.Millisecond
+
+// newSlowDisk is a disk with room, which hangs when it is told to.
+func newSlowDisk(t *testing.T) *harness.Volume {
+	t.Helper()
+	image := filepath.Join(harness.MemoryDir(t), "disk")
+	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 2<<30), harness.Command("mkfs.ext4", "-q", "-F", image)); err != nil {
+		t.Skipf("needs mkfs.ext4: %v", err)
+	}
+	return harness.NewVolume(t, "-t", "ext4", "-o", "loop", image)
+}
+
+func adviceOnNetworks(o *harness.Operator) {
+	r := newReader(o.T)
+	c := harness.NewCluster(o.T, func(id string) string { return filepath.Join(harness.MemoryDir(o.T), id) })
+	for i, n := range c.Nodes {
+		own := fmt.Sprintf("10.9.0.%d", i+1)
+		r.run("ip addr add " + own + "/32 dev lo")
+		n.Args = n.With("--raft-address="+own+":4162", "--initial-cluster=n1=10.9.0.1:4162,n2=10.9.0.2:4162,n3=10.9.0.3:4162")
+		n.MustStart()
+	}
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	d := harness.NewProcess(o.T, "nsqd", harness.OurBin("nsqd"), append(harness.RepeatFlag("--lookupd-tcp-address", harness.TCPAddrs(c.Nodes)), "--tcp-address=127.0.0.9:4150", "--http-address=127.0.0.9:4151",
+		"--broadcast-address=127.0.0.9", "--data-path="+o.T.TempDir())...)
+	d.MustStart()
+	o.AwaitHealthy()
+
+	r.run("ip addr del 10.9.0.3/32 dev lo")
+	o.AwaitProblem("Member n3 is running, but the other members cannot reach it.", "Members must be able to reach each other at their --raft-advertise addresses. Check for a firewall or a failed network link.")
+	r.run("ip addr add 10.9.0.3/32 dev lo")
+	o.AwaitHealthy()
+
+	r.run("for i in 1 2 3; do ip addr del 10.9.0.$i/32 dev lo; done")
+	o.AwaitProblem("The nsqlookupds have no leader. 3 of 3 voters respond.", "A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs.")
+	r.run("for i in 1 2 3; do ip addr add 10.9.0.$i/32 dev lo; done")
+	o.AwaitHealthy()
+
+	d.Restart("--broadcast-address=queue7") // which is sought at the members' addresses, too
+	o.AwaitProblem("nsqd queue7:4151 is registered, but has never been reachable from this host. The host name queue7 cannot be resolved.",
+		"If consumers can reach it, nothing is wrong: run this check from their network. Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve.")
+	o.Restart(d, "--broadcast-address=127.0.0.9")
+	o.AwaitHealthy()
+
+	o.Lookupds = append(o.Lookupds, "loookup:4161")
+	o.AwaitProblem("nsqlookupd loookup:4161 does not respond. The host name loookup cannot be resolved.", "Correct the host name in the configuration, or make it resolvable from this host.")
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	o.AwaitHealthy()
+}
+
+func adviceOnStock(o *harness.Operator) {
+	o.T.Parallel()
+	a, b := harness.StartSubject(o.T, "stock", harness.Reachable), harness.StartSubject(o.T, "stock", harness.Reachable)
+	o.Lookupds = []string{a.HTTP, b.HTTP}
+	d := harness.StartNSQDOf(o.T, "ours", a.TCP)
+	o.AwaitProblem("nsqd "+d.HTTP+" is not registered with all nsqlookupds.", "Give it a --lookupd-tcp-address for every nsqlookupd.")
+	o.Restart(d.Process, "--lookupd-tcp-address="+a.TCP+","+b.TCP)
+	o.AwaitHealthy()
+
+	b.Kill()
+	o.AwaitProblem("nsqlookupd "+b.HTTP+" does not respond.", "Start it, or remove its address from the configuration.")
+	b.MustStart()
+	o.AwaitHealthy()
+	b.Kill()
+	o.AwaitProblem("nsqlookupd "+b.HTTP+" does not respond.", "Start it, or remove its address from the configuration.")
+	o.Lookupds = []string{a.HTTP}
+	o.AwaitHealthy()
+}
+
+func adviceOnMoving(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	o.AwaitHealthy()
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	n1.Kill()
+	n2.Kill()
+	n3.Restart("--initial-cluster=", "--raft-address="+harness.FreeAddr(o.T), "--serve-stale-after=1s")
+	o.AwaitProblem("The cluster has not accepted the new Raft address of nsqlookupd "+n3.HTTP+".",
+		"Start the other members, and check that they can reach its --raft-advertise address.")
+	o.Restart(n1.Process)
+	o.Restart(n2.Process)
+	o.AwaitHealthy()
+}
+
+// Upstream tools unpause on the nsqd only, which leaves the pause in the registry.
+func adviceOnRegistryPauses(o *harness.Operator) {
+	o.T.Parallel()
+	l := harness.StartSubject(o.T, "ours", harness.Reachable)
+	o.Lookupds = []string{l.HTTP}
+	o.NSQCtl("channel create t c")
+	harness.MustSend(o.T, "POST", l.HTTP, "/topic/pause?topic=t", "")
+	harness.MustSend(o.T, "POST", l.HTTP, "/channel/pause?topic=t&channel=c", "")
+	d := harness.StartNSQDOf(o.T, "ours", l.TCP)
+	d.CreateTopic("t")
+	o.Await("the nsqd has both pauses", func() (string, bool) {
+		_, said := o.Status()
+		return said, !strings.Contains(said, "paused in the registry")
+	})
+	harness.MustSend(o.T, "POST", d.HTTP, "/topic/unpause?topic=t", "")
+	harness.MustSend(o.T, "POST", d.HTTP, "/channel/unpause?topic=t&channel=c", "")
+	o.AwaitProblem("Topic t is paused in the registry, but not on any nsqd.", "If that is not intended, run `nsqctl topic unpause t`.")
+	o.RunAdvised("")
+	o.AwaitHealthy()
+	o.AwaitProblem("Channel t / c is paused in the registry, but not on any nsqd.", "If that is not intended, run `nsqctl channel unpause t c`.")
+	o.RunAdvised("")
+	o.AwaitHealthy()
+}

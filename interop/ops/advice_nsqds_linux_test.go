@@ -1,0 +1,393 @@
+package ops
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"nsqraft/interop/internal/harness"
+)
+
+const neverReached = "If it has exited, start it. If it is running, correct its --broadcast-address or --broadcast-http-port."
+
+func adviceOnNSQDs(o *harness.Operator) {
+	o.T.Parallel()
+	alone := harness.StartSubject(o.T, "ours", harness.Reachable)
+	o.Lookupds = []string{alone.HTTP}
+	o.AwaitProblem("One nsqlookupd runs without a cluster.", "To tolerate one failure, run three nsqlookupds with --data-path and --initial-cluster.")
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	o.AwaitHealthy()
+	o.AwaitProblem("No nsqd is registered.", "Start nsqd with --lookupd-tcp-address.")
+	first := harness.StartNSQDOf(o.T, "ours", harness.TCPAddrs(c.Nodes)...)
+	o.AwaitHealthy()
+
+	first.MustSignal(syscall.SIGSTOP)
+	o.AwaitProblem("nsqd "+first.HTTP+" is registered, but does not respond.", "Check whether the process is hung or its host is unreachable. If neither is the case, correct its --broadcast-address or --broadcast-http-port.")
+	first.MustSignal(syscall.SIGCONT)
+	o.AwaitHealthy()
+
+	first.Restart("--broadcast-address=127.0.0.77")
+	o.AwaitProblem("No nsqd responds.", "Restore the nsqds. See the problem reported for each of them.")
+	o.AwaitProblem("nsqd 127.0.0.77:"+harness.PortOf(first.HTTP)+" is registered, but does not respond. The connection was refused.", neverReached)
+	o.Restart(first.Process, "--broadcast-address=127.0.0.1")
+	o.AwaitHealthy()
+
+	wrong := harness.StartNSQDWith(o.T, "ours", []string{"--broadcast-http-port=" + harness.PortOf(c.Nodes[0].HTTP)}, c.Nodes[0].TCP)
+	o.AwaitProblem("nsqd "+c.Nodes[0].HTTP+" returns an unexpected response.", "Check its log, and check that the process at this address is an nsqd. If it is not, correct the nsqd's --broadcast-address or --broadcast-http-port.")
+	o.Restart(wrong.Process, "--broadcast-http-port=0")
+	o.AwaitHealthy()
+
+	wrong.Restart("--broadcast-tcp-port=" + harness.PortOf(harness.FreeAddr(o.T)))
+	o.Await("doctor cannot reach it", func() (string, bool) {
+		code, said, _ := harness.NSQCtl(o.T, o.Lookupds, "doctor")
+		return said, code == 1 && strings.Contains(said, "consumers are sent to ") && strings.Contains(said, "broadcast, nsqd "+wrong.HTTP+
+			": set the nsqd's --broadcast-address to a name or address that consumers can reach, and --broadcast-tcp-port if the port differs")
+	})
+	o.AwaitProblem("nsqd "+wrong.HTTP+" advertises a TCP address at which nothing is listening.", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
+	o.Restart(wrong.Process, "--broadcast-tcp-port=0")
+	o.AwaitHealthy()
+	o.Await("doctor reaches it", func() (string, bool) {
+		code, said, _ := harness.NSQCtl(o.T, o.Lookupds, "doctor")
+		return said, code == 0
+	})
+
+	lost := harness.StartNSQDOf(o.T, "ours", harness.FreeAddr(o.T))
+	o.Flags = []string{"--nsqd-http-address=" + lost.HTTP}
+	o.AwaitProblem("nsqd "+lost.HTTP+" is running, but is not registered with any nsqlookupd.", "Check its log, and check that its --lookupd-tcp-address lists members of the cluster.")
+	o.Restart(lost.Process, "--lookupd-tcp-address="+c.Nodes[2].TCP)
+	o.AwaitHealthy()
+
+	c.Nodes[2].Kill()
+	o.AwaitProblem("nsqd "+lost.HTTP+" is not connected to any running nsqlookupd.", "Give it another --lookupd-tcp-address, or restart the nsqlookupd that it is configured to use.")
+	o.Restart(lost.Process, "--lookupd-tcp-address="+c.Nodes[1].TCP)
+	o.Await("it is registered", func() (string, bool) {
+		_, said := o.Status()
+		return said, !strings.Contains(said, o.Advice)
+	})
+	c.Nodes[2].MustStart()
+	o.AwaitHealthy()
+
+	c.Nodes[1].Kill()
+	lost.Kill()
+	o.AwaitProblem("nsqd "+lost.HTTP+" is registered, but does not respond. The connection was refused, and it is not connected to any running nsqlookupd.", "The nsqd or its host has probably crashed. Start it again.")
+	c.Nodes[1].MustStart()
+	lost.MustStart()
+	o.AwaitHealthy()
+
+	lost.Kill()
+	o.AwaitProblem("nsqd "+lost.HTTP+" does not respond.", "Check that it is running, and that this is its HTTP address.")
+	lost.MustStart()
+	o.AwaitHealthy()
+	lost.MustStop()
+	o.Flags = nil
+
+	// A clone of the first one's host, with the address that was told of that.
+	clone := &harness.NSQD{TCP: "127.0.0.2:" + harness.PortOf(first.TCP), HTTP: "127.0.0.2:" + harness.PortOf(first.HTTP)}
+	clone.Process = harness.NewProcess(o.T, "clone", first.Bin, append(harness.RepeatFlag("--lookupd-tcp-address", harness.TCPAddrs(c.Nodes)),
+		"--tcp-address="+clone.TCP, "--http-address="+clone.HTTP, "--broadcast-address=127.0.0.1", "--data-path="+o.T.TempDir())...)
+	clone.MustStart()
+	o.AwaitProblem("Several nsqds advertise the address "+first.HTTP, "Give each nsqd a unique --broadcast-address or unique ports.")
+	o.Restart(clone.Process, "--broadcast-address=127.0.0.2")
+	o.AwaitHealthy()
+
+	small := harness.StartNSQDWith(o.T, "ours", []string{"--max-connections=1"}, harness.TCPAddrs(c.Nodes)...)
+	for range 2 {
+		conn, err := net.Dial("tcp", small.TCP)
+		if err != nil {
+			o.T.Fatal(err)
+		}
+		defer conn.Close()
+	}
+	o.AwaitProblem("nsqd "+small.HTTP+" has reached its connection limit.", "Raise its --max-connections, or find the clients that open so many connections.")
+	o.Restart(small.Process, "--max-connections=100")
+	o.AwaitHealthy()
+
+	old := harness.StartNSQD(o.T, harness.TCPAddrs(c.Nodes)...)
+	o.AwaitProblem("The nsqds run different versions.", "This is expected during an upgrade. Upgrade the remaining nsqds.")
+	old.MustStop()
+	old.Bin = harness.OurBin("nsqd")
+	old.MustStart()
+	o.AwaitHealthy()
+}
+
+func adviceOnCopies(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	kept := []string{"--copies=2", "--takeover-after=1s"}
+	owner := harness.StartNSQDWith(o.T, "ours", kept, harness.TCPAddrs(c.Nodes)...)
+	problem, advice := "nsqd "+owner.HTTP+" has messages that are not replicated.", "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary."
+	o.AwaitProblem(problem, advice)
+	if _, said, _ := harness.NSQCtl(o.T, o.Lookupds, "doctor"); !strings.Contains(said, problem) {
+		o.T.Errorf("nsqctl doctor says\n%s", said)
+	}
+	o.Admin = harness.StartOurAdmin(o.T, o.Lookupds...)
+	o.AwaitProblem(problem, advice)
+	o.Admin = ""
+	keeper := harness.StartNSQDWith(o.T, "ours", kept, harness.TCPAddrs(c.Nodes)...)
+	o.AwaitHealthy()
+
+	fine := func(*nsq.Message) error { return nil }
+	orders := harness.Consumer(o.T, "orders", fine)
+	o.Connect(orders, owner)
+	o.AwaitHealthy()
+	owner.Publish("orders", "x")
+	owner.Kill()
+	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and nsqd "+keeper.HTTP+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
+	o.Connect(orders, keeper)
+	owner.MustStart()
+	harness.AwaitPing(o.T, owner.Process, owner.HTTP)
+	o.Connect(orders, owner)
+	o.AwaitHealthy()
+	harness.Eventually(o.T, harness.ReadyTimeout, "there are copies again", owner.ReportsCopies("Complete:true"))
+
+	owner.Publish("later", "x")
+	owner.CreateChannel("later", "c")
+	owner.MustStop()
+	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and its messages have not failed over yet.", "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages.")
+	o.NSQCtl("nsqd takeover " + owner.HTTP + " --yes")
+	o.Connect(harness.Consumer(o.T, "later", fine), keeper)
+	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and nsqd "+keeper.HTTP+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
+	owner.MustStart()
+	harness.AwaitPing(o.T, owner.Process, owner.HTTP)
+	o.AwaitHealthy()
+
+	harness.Eventually(o.T, harness.ReadyTimeout, "there are copies again", owner.ReportsCopies("Complete:true"))
+	owner.Publish("last", "x")
+	owner.CreateChannel("last", "c")
+	owner.Kill()
+	keeper.Kill()
+	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and so is its replica, nsqd "+keeper.HTTP+".",
+		"Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl known`.")
+	keeper.MustStart()
+	harness.AwaitPing(o.T, keeper.Process, keeper.HTTP)
+	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and nsqd "+keeper.HTTP+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
+	o.Connect(harness.Consumer(o.T, "last", fine), keeper)
+	owner.Restart("--takeover-after=5s")
+	harness.AwaitPing(o.T, owner.Process, owner.HTTP)
+	o.AwaitHealthy()
+
+	harness.Eventually(o.T, harness.ReadyTimeout, "there are copies again", owner.ReportsCopies("Complete:true"))
+	owner.Publish("left", "x")
+	owner.CreateChannel("left", "c")
+	owner.Kill()
+	owner.Restart("--copies=1", "--data-path="+o.T.TempDir())
+	o.AwaitProblem("The messages of the previous nsqd at "+owner.HTTP+" are not being delivered.",
+		"To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`.")
+	o.RunAdvised(owner.HTTP + " --yes")
+	o.Connect(harness.Consumer(o.T, "left", fine), keeper)
+	o.AwaitHealthy()
+}
+
+func adviceOnGone(o *harness.Operator) {
+	o.T.Parallel()
+	l := harness.StartSubject(o.T, "ours", harness.Reachable)
+	o.Lookupds = []string{l.HTTP}
+	o.Admin = harness.StartOurAdmin(o.T, l.HTTP)
+
+	forgets := harness.StartNSQDOf(o.T, "ours", l.TCP)
+	forgets.Publish("memory", "x")
+	forgets.CreateChannel("memory", "c")
+	o.AwaitProblem("Channel memory / c has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
+	time.Sleep(5 * time.Second) // so that nsqadmin knows that nobody finishes anything
+	forgets.Kill()
+	forgets.MustStart()
+	o.AwaitProblem("nsqd "+forgets.HTTP+" restarted and lost messages.", "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl known`.")
+	o.Await("nsqctl, which has not seen it, says so too", func() (string, bool) {
+		code, said := o.Status()
+		return said, code == 1 && strings.HasPrefix(said, "Degraded: nsqd "+forgets.HTTP+" restarted and lost messages\n")
+	})
+	o.Admin = harness.StartOurAdmin(o.T, l.HTTP) // nor has this one
+	o.AwaitProblem("nsqd "+forgets.HTTP+" restarted and lost messages.", o.Advice)
+	o.Silence("messages-lost")
+	o.AwaitSilenced("nsqd " + forgets.HTTP + " restarted and lost messages")
+	forgets.MustStop()
+
+	d := harness.StartNSQDWith(o.T, "ours", []string{"--mem-queue-size=0"}, l.TCP)
+	d.Publish("orders", "x")
+	d.CreateChannel("orders", "c")
+	goOn := make(chan struct{})
+	hold := func() { // has a consumer work on the message, until all go on
+		o.T.Helper()
+		harness.AwaitPing(o.T, d.Process, d.HTTP)
+		o.Connect(harness.Consumer(o.T, "orders", func(*nsq.Message) error {
+			<-goOn
+			return nil
+		}), d)
+	}
+	hold()
+	harness.Eventually(o.T, harness.AdviceLimit, "its message is in nsqadmin", func() error {
+		a, err := harness.Request("GET", o.Admin, "/api/topics/orders/c", "")
+		if err == nil && !strings.Contains(string(a.Body), `"in_flight_count":1,`) {
+			err = errors.New(string(a.Body))
+		}
+		return err
+	})
+
+	d.MustSignal(syscall.SIGSTOP)
+	o.AwaitProblem("nsqd "+d.HTTP+" does not respond.", "Check its process and its log.")
+	d.MustSignal(syscall.SIGCONT)
+	o.AwaitHealthy()
+
+	const gone = "Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
+	d.Kill()
+	o.AwaitProblem("nsqd "+d.HTTP+" is down and holds undelivered messages.", gone)
+	d.MustStart()
+	hold()
+	o.AwaitHealthy()
+
+	d.Kill()
+	o.AwaitProblem("nsqd "+d.HTTP+" is down and holds undelivered messages.", gone)
+	o.Silence("nsqd-gone")
+	o.AwaitSilenced("nsqd " + d.HTTP + " ")
+	d.MustStart()
+	hold()
+	o.AwaitHealthy()
+
+	l.Kill()
+	o.AwaitProblem("No nsqlookupd responds.", "Start an nsqlookupd.")
+	l.MustStart()
+	o.AwaitHealthy()
+
+	// One that nobody has reached, so that nobody knows what it had.
+	d.Restart("--broadcast-address=127.0.0.77")
+	unreached := "nsqd 127.0.0.77:" + harness.PortOf(d.HTTP)
+	o.AwaitProblem(unreached+" is registered, but does not respond.", neverReached)
+	d.Kill()
+	o.AwaitProblem(unreached+" disconnected unexpectedly.", "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`.")
+	d.MustStart()
+	o.AwaitProblem(unreached+" is registered, but does not respond.", neverReached)
+	o.Restart(d.Process, "--broadcast-address=127.0.0.1")
+	hold()
+	o.AwaitHealthy()
+
+	d.Restart("--broadcast-address=localhost") // the same nsqd, with its messages
+	hold()
+	o.Await("nsqadmin knows its new address", func() (string, bool) {
+		a, err := harness.Request("GET", o.Admin, "/api/nodes", "")
+		return fmt.Sprintf("%s %v", a.Body, err), strings.Contains(string(a.Body), `"localhost"`)
+	})
+	o.AwaitHealthy()
+
+	harness.MustSend(o.T, "PUT", d.HTTP, "/config/drain", "true")
+	o.AwaitProblem("nsqd localhost:"+harness.PortOf(d.HTTP)+" is draining.", "No action is needed. It rejects publishes, and exits when consumers have finished its messages.")
+	close(goOn)
+	d.WantExit(0)
+	o.AwaitHealthy()
+}
+
+func adviceOnConsumers(o *harness.Operator) {
+	o.T.Parallel()
+	l := harness.StartSubject(o.T, "ours", harness.Reachable)
+	o.Lookupds = []string{l.HTTP}
+	d := harness.StartNSQDWith(o.T, "ours", []string{"--msg-timeout=100ms"}, l.TCP)
+	fine := func(*nsq.Message) error { return nil }
+	var mended atomic.Bool
+
+	d.Publish("unread", "x")
+	d.Publish("unsubscribed", "x")
+	d.CreateTopic("paused")
+	d.CreateTopic("held")
+	d.CreateChannel("held", "c")
+	o.NSQCtl("topic pause paused")
+	o.NSQCtl("channel pause held c")
+	later := harness.StartNSQDOf(o.T, "ours", l.TCP)
+	later.CreateTopic("paused")
+	later.CreateTopic("held")
+	later.CreateChannel("held", "c")
+	o.Connect(harness.Consumer(o.T, "failing", func(*nsq.Message) error {
+		if mended.Load() {
+			return nil
+		}
+		return errors.New("out of order")
+	}), d)
+	d.Publish("failing", "x")
+	slow := harness.Consumer(o.T, "late", func(*nsq.Message) error {
+		<-o.T.Context().Done()
+		return nil
+	})
+	o.Connect(slow, d)
+	d.Publish("late", "x")
+
+	o.AwaitProblem("Topic unsubscribed has messages and no channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.")
+	o.Connect(harness.Consumer(o.T, "unsubscribed", fine), d)
+	o.AwaitProblem("Topic unread has messages and no channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.")
+	d.CreateChannel("unread", "c")
+	d.CreateChannel("unread", "unwanted")
+	o.AwaitProblem("Channel unread / c has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
+	reader := harness.Consumer(o.T, "unread", fine)
+	o.Connect(reader, d)
+	o.NSQCtl("channel delete unread unwanted --yes")
+	harness.MustSend(o.T, "POST", later.HTTP, "/topic/unpause?topic=paused", "")
+	harness.MustSend(o.T, "POST", later.HTTP, "/channel/unpause?topic=held&channel=c", "")
+	o.AwaitProblem("Topic paused is paused on 1 of 2 nsqds.", "Pause or unpause it on all nsqds.")
+	o.NSQCtl("topic unpause paused")
+	o.AwaitProblem("Channel held / c is paused on only some nsqds.", "Pause or unpause it on all nsqds.")
+	o.NSQCtl("channel pause held c")
+	o.AwaitProblem("The consumers of channel failing / c are failing.", "The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.")
+	mended.Store(true)
+	o.AwaitProblem("Messages of channel late / c are timing out.", "The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.")
+	slow.Stop()
+	o.Connect(harness.Consumer(o.T, "late", fine, "msg_timeout=10s"), d)
+	o.AwaitHealthy()
+
+	const findIt = "Consumers normally discover an nsqd within two minutes. If they do not, they query nsqlookupds that do not list it, or cannot reach it at its --broadcast-address."
+	later.Publish("unread", "x")
+	o.AwaitProblem("Channel unread / c has no consumer on nsqd "+later.HTTP+".", findIt)
+	if err := reader.ConnectToNSQLookupd(l.HTTP); err != nil {
+		o.T.Fatal(err)
+	}
+	o.AwaitHealthy()
+
+	idle := harness.Consumer(o.T, "idle", fine)
+	idle.ChangeMaxInFlight(0)
+	o.Connect(idle, d)
+	d.Publish("idle", "x")
+	o.Admin = harness.StartOurAdmin(o.T, l.HTTP)
+	o.AwaitProblem("The consumers of channel idle / c are not ready to receive messages.", "The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.")
+	idle.ChangeMaxInFlight(1)
+	o.AwaitHealthy()
+
+	d.CreateChannel("idle", "archive")
+	d.Publish("idle", "x")
+	o.AwaitProblem("Channel idle / archive has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
+	o.Silence("no-consumer") // it is meant to be so
+	o.AwaitSilenced("Channel idle / archive has messages and no consumer\n")
+	o.NSQCtl("doctor") // has no other opinion
+}
+
+func adviceOnCertificates(o *harness.Operator) {
+	o.T.Parallel()
+	l := harness.StartSubject(o.T, "ours", harness.Reachable)
+	o.Lookupds = []string{l.HTTP}
+	cert, key := harness.Certificate(o.T)
+	d := harness.NewProcess(o.T, "nsqd", harness.OurBin("nsqd"), "--lookupd-tcp-address="+l.TCP, "--tcp-address="+harness.FreeAddr(o.T), "--http-address="+harness.FreeAddr(o.T), "--https-address="+harness.FreeAddr(o.T),
+		"--broadcast-address=localhost", "--data-path="+o.T.TempDir(), "--tls-required=true", "--tls-cert="+cert, "--tls-key="+key)
+	d.MustStart()
+	o.AwaitProblem("does not respond. Its certificate failed verification", "The daemon may be running normally. Give it a certificate that is currently valid and includes this host name.")
+	cert, key = harness.Certificate(o.T, "localhost")
+	d.Restart("--tls-cert="+cert, "--tls-key="+key)
+	o.AwaitProblem("does not respond. Its certificate failed verification", "The daemon may be running normally. Specify the CA that signed its certificate: use --tls-root-ca-file for nsqctl, and --http-client-tls-root-ca-file for nsqadmin.")
+	o.Flags = []string{"--tls-root-ca-file=" + cert}
+	o.WantNamed(o.Flags...)
+	o.AwaitHealthy()
+
+	cert, key = harness.CertificateUntil(o.T, time.Now().AddDate(0, 0, 20), "localhost")
+	d.Restart("--tls-cert="+cert, "--tls-key="+key)
+	o.Flags = []string{"--tls-root-ca-file=" + cert}
+	o.AwaitProblem("A certificate of nsqd localhost:", "Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.")
+	next, nextKey := harness.Certificate(o.T, "localhost")
+	if err := errors.Join(os.Rename(next, cert), os.Rename(nextKey, key)); err != nil {
+		o.T.Fatal(err)
+	}
+	d.MustSignal(syscall.SIGHUP)
+	o.AwaitHealthy()
+}

@@ -1,0 +1,143 @@
+package ops
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// TestWatchedMetrics scrapes a cluster on which things happen. There is every metric, and every
+// label, that the alerts and the dashboard of deploy/watching name, and no panel is empty.
+func TestWatchedMetrics(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	t.Parallel()
+	cert, key := harness.Certificate(t)
+	secure := []string{"--tls-cert=" + cert, "--tls-key=" + key}
+	c := harness.StartCluster(t, secure...)
+	d := harness.StartNSQDWith(t, "ours", append(secure, "--msg-timeout=100ms", "--copies=2", "--https-address="+harness.FreeAddr(t)), harness.TCPAddrs(c.Nodes)...)
+	p := newPrometheus(t)
+	p.watch("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
+	p.watch("nsqd", d.HTTP)
+
+	trouble := map[string]nsq.HandlerFunc{
+		"failing": func(*nsq.Message) error { return errors.New("out of order") },
+		"late":    func(*nsq.Message) error { time.Sleep(300 * time.Millisecond); return nil },
+	}
+	for topic, handle := range trouble {
+		if err := harness.Consumer(t, topic, handle).ConnectToNSQD(d.TCP); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p.meanwhile = func() {
+		for topic := range trouble { // always more, as a rate is of what happens between two looks
+			d.Publish(topic, "x")
+		}
+		time.Sleep(20 * time.Millisecond)
+		harness.Request("GET", c.Nodes[0].HTTP, "/lookup?topic=late", "")
+	}
+
+	var missing []string
+	miss := func(format string, args ...any) { missing = append(missing, fmt.Sprintf(format, args...)) }
+	harness.Eventually(t, harness.AdviceLimit, "all is there", func() error {
+		missing = nil
+		p.pass(5 * time.Minute)
+		for _, rule := range p.rules {
+			p.look(rule.Expr, miss)
+		}
+		for _, panel := range dashboard(t) {
+			for _, target := range panel.Targets {
+				expr := strings.NewReplacer("$nsqlookupds", ".+", "$nsqds", ".+", "$__rate_interval", "5m").Replace(target.Expr)
+				p.look(expr, miss)
+				result := p.query(expr)
+				if len(result) == 0 {
+					miss("panel %q has nothing to show for %s", panel.Title, expr)
+				}
+				for _, name := range regexp.MustCompile(`{{(\w+)}}`).FindAllStringSubmatch(target.LegendFormat, -1) {
+					if len(result) > 0 && !result[0].Metric.Has(name[1]) {
+						miss("panel %q: no label %s in %v", panel.Title, name[1], result[0].Metric)
+					}
+				}
+			}
+		}
+		if missing != nil {
+			return errors.New(strings.Join(missing, "\n"))
+		}
+		return nil
+	})
+}
+
+// look calls miss for each metric that expr selects and nobody tells, and for each label by which
+// it groups or matches and that none of them has.
+func (p *prometheus) look(expr string, miss func(format string, args ...any)) {
+	p.t.Helper()
+	tree, err := parser.ParseExpr(expr)
+	if err != nil {
+		p.t.Fatalf("%s: %v", expr, err)
+	}
+	known := make(map[string]bool)
+	var wanted []string
+	parser.Inspect(tree, func(node parser.Node, _ []parser.Node) error {
+		switch n := node.(type) {
+		case *parser.VectorSelector:
+			alone := parser.VectorSelector{Name: n.Name, LabelMatchers: n.LabelMatchers}
+			found := p.query(alone.String())
+			if len(found) == 0 {
+				miss("no metric %s", &alone)
+			}
+			for _, sample := range found {
+				for name := range sample.Metric.Map() {
+					known[name] = true
+				}
+			}
+		case *parser.AggregateExpr:
+			wanted = append(wanted, n.Grouping...)
+		case *parser.BinaryExpr:
+			if n.VectorMatching != nil {
+				wanted = append(wanted, n.VectorMatching.MatchingLabels...)
+			}
+		}
+		return nil
+	})
+	for _, name := range wanted {
+		if !known[name] {
+			miss("no label %s in the metrics of %s", name, expr)
+		}
+	}
+}
+
+type panel struct {
+	Title   string
+	Targets []struct{ Expr, LegendFormat string }
+}
+
+// dashboard returns the panels that show something.
+func dashboard(t *testing.T) (panels []panel) {
+	t.Helper()
+	text, err := os.ReadFile("../deploy/watching/dashboard.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var board struct{ Panels []panel }
+	if err := json.Unmarshal(text, &board); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range board.Panels {
+		if len(p.Targets) > 0 {
+			panels = append(panels, p)
+		}
+	}
+	if len(panels) == 0 {
+		t.Fatal("no panels")
+	}
+	return panels
+}

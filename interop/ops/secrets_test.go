@@ -1,0 +1,183 @@
+package ops
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"nsqraft/interop/internal/harness"
+)
+
+const aSecret = "47110815"
+
+var secretWord = regexp.MustCompile(`(?i)secret|token|passw|credential`)
+
+// An option is one of a daemon, as nsqctl config show tells it.
+type option struct{ Flag, Key, Env, Usage string }
+
+// secretsOf returns the options of a daemon that hold a secret: what they are called or what they
+// mean says so.
+func secretsOf(t *testing.T, app string) (secrets []option) {
+	t.Helper()
+	_, stdout, stderr := harness.NSQCtl(t, nil, "config", "show", "--app", app, "-o", "json", harness.WriteFile(t, "empty.toml", ""))
+	var shown struct{ Settings []option }
+	if err := json.Unmarshal([]byte(stdout), &shown); err != nil {
+		t.Fatalf("%v\n%s", err, stderr)
+	}
+	for _, o := range shown.Settings {
+		if secretWord.MatchString(o.Flag+" "+o.Usage) && o.Flag != "auth-file" { // which names a file with secrets
+			secrets = append(secrets, o)
+		}
+	}
+	return secrets
+}
+
+// wantNoSecret wants no secret in text.
+func wantNoSecret(t *testing.T, where string, text []byte) {
+	t.Helper()
+	if i := bytes.Index(text, []byte(aSecret)); i >= 0 {
+		t.Errorf("%s: ...%s...", where, text[max(0, i-100):min(len(text), i+50)])
+	}
+}
+
+// TestUtilitiesRepeatNoSecret gives each utility one that it has to complain of.
+func TestUtilitiesRepeatNoSecret(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	flag := regexp.MustCompile(`(?m)^  --?(\S+) .+\n((?: {4}.*\n?)+)`)
+	all := 0
+	for _, app := range harness.Programs {
+		if slices.Contains(harness.Daemons, app) {
+			continue
+		}
+		help, _ := harness.RunToEnd(t, harness.OurBin(app), "--help")
+		for _, m := range flag.FindAllSubmatch(help, -1) {
+			name := string(m[1])
+			if !secretWord.Match(m[0]) && !strings.HasSuffix(name, "-opt") { // auth_secret is one of those
+				continue
+			}
+			all++
+			out, exit := harness.RunToEnd(t, harness.OurBin(app), "--"+name+"=auth_secret "+aSecret)
+			if wantNoSecret(t, app+" --"+name, out); exit == 0 {
+				t.Errorf("%s --%s: exit status 0: %s", app, name, out)
+			}
+		}
+	}
+	if all < 7 {
+		t.Errorf("%d flags take secrets, there are more", all)
+	}
+}
+
+// TestSecretsStaySecret gives each daemon all the secrets that it takes, in every way, and looks for
+// them in its log, in what it answers, and in what nsqctl makes of that.
+func TestSecretsStaySecret(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	t.Parallel()
+	lookupd := harness.StartSubject(t, "ours")
+	all := 0
+	for _, app := range harness.Daemons {
+		secrets := secretsOf(t, app)
+		all += len(secrets)
+		var variables, keys, flags []string
+		for _, o := range secrets {
+			variables = append(variables, o.Env+"="+aSecret)
+			keys = append(keys, o.Key+" = '"+aSecret+"'")
+			flags = append(flags, "--"+o.Flag+"="+aSecret)
+			for _, wrong := range []string{aSecret, "x" + aSecret, "'" + aSecret + "'\n" + o.Key + " = '" + aSecret + "'"} {
+				out, exit := harness.RunToEnd(t, harness.OurBin(app), "--config="+harness.WriteFile(t, "wrong.toml", o.Key+" = "+wrong+"\n"))
+				if wantNoSecret(t, o.Key+" = "+wrong, out); exit != 1 {
+					t.Errorf("%s = %s: exit status %d, want 1: %s", o.Key, wrong, exit, out)
+				}
+			}
+		}
+		for way, more := range map[string]struct{ env, args []string }{
+			"environment": {variables, nil},
+			"file":        {nil, []string{"--config=" + harness.WriteFile(t, "right.toml", strings.Join(keys, "\n"))}},
+			"flags":       {nil, flags},
+		} {
+			if len(secrets) == 0 {
+				continue
+			}
+			t.Run(app+"/"+way, func(t *testing.T) {
+				addr := harness.FreeAddr(t)
+				args := append(more.env, harness.OurBin(app), "--http-address="+addr, "--log-level=debug")
+				if app == "nsqd" {
+					args = append(args, "--tcp-address="+harness.FreeAddr(t), "--data-path="+t.TempDir(), "--broadcast-address=127.0.0.1", "--lookupd-tcp-address="+lookupd.TCP)
+				} else {
+					args = append(args, "--lookupd-http-address="+lookupd.HTTP)
+				}
+				p := harness.NewProcess(t, app, "env", append(args, more.args...)...)
+				p.MustStart()
+				harness.AwaitPing(t, p, addr)
+				p.MustSignal(syscall.SIGHUP)
+				harness.Eventually(t, harness.StartTimeout, "reload", p.Logs("reloaded", 0))
+				paths := []string{"/config", "/debug/pprof/cmdline", "/debug/vars", "/info", "/stats?format=json", "/metrics"}
+				for _, o := range secrets {
+					paths = append(paths, "/config/"+o.Key)
+				}
+				for _, path := range paths {
+					a, err := harness.Request("GET", addr, path, "")
+					if err != nil {
+						t.Fatal(err)
+					}
+					if wantNoSecret(t, path, a.Body); strings.HasPrefix(path, "/config/") && (a.Status != http.StatusOK || string(a.Body) != "***") {
+						t.Errorf("%s: %d %s, want ***", path, a.Status, a.Body)
+					}
+				}
+				if app == "nsqd" && way == "environment" {
+					harness.Eventually(t, harness.SeenTimeout, "registration", func() error {
+						a, err := harness.Request("GET", lookupd.HTTP, "/nodes", "")
+						if _, port, _ := strings.Cut(addr, ":"); err == nil && !bytes.Contains(a.Body, []byte(port)) {
+							err = fmt.Errorf("%s is not in %s", addr, a.Body)
+						}
+						return err
+					})
+					for _, command := range []string{"doctor", "status"} {
+						_, stdout, stderr := harness.NSQCtl(t, []string{lookupd.HTTP}, "--lookupd-token="+aSecret, command)
+						wantNoSecret(t, "nsqctl "+command, []byte(stdout+stderr))
+					}
+					wantNoSecret(t, "bundle", bundle(t, lookupd.HTTP))
+				}
+				p.MustStop()
+				log, err := os.ReadFile(p.Log)
+				if err != nil {
+					t.Fatal(err)
+				}
+				wantNoSecret(t, "log", log)
+			})
+		}
+	}
+	if all < 3 {
+		t.Errorf("%d secrets are known, there are more", all)
+	}
+}
+
+// bundle returns what nsqctl debug bundle collects, unpacked.
+func bundle(t *testing.T, lookupd string) []byte {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "bundle.tar.gz")
+	_, _, stderr := harness.NSQCtl(t, []string{lookupd}, "debug", "bundle", "--file="+name)
+	f, err := os.Open(name)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, stderr)
+	}
+	defer f.Close()
+	unpacked, err := gzip.NewReader(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	all, err := io.ReadAll(unpacked)
+	if err != nil || !bytes.Contains(all, []byte("arguments.txt")) {
+		t.Fatalf("%v, %d bytes", err, len(all))
+	}
+	return all
+}
