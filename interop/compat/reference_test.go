@@ -291,6 +291,7 @@ func startOptionalFeatures(t *testing.T) []*show {
 // TestManualLinks checks that every relative link leads to an existing file and heading,
 // and that the README links to every page.
 func TestManualLinks(t *testing.T) {
+	t.Parallel()
 	fenced := regexp.MustCompile("(?s)```.*?```")
 	link := regexp.MustCompile(`\]\(([^):#]*)(?:#([^)]*))?\)`)
 	heading := regexp.MustCompile(`(?m)^#+ (.*)$`)

@@ -12,6 +12,7 @@ import (
 // TestOneNodeToldAllKnow registers a stock nsqd with each node in turn, and with
 // that node only.
 func TestOneNodeToldAllKnow(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	all := harness.HTTPAddrs(c.Nodes)
 	for _, n := range c.Nodes {
@@ -58,6 +59,7 @@ func TestOneNodeToldAllKnow(t *testing.T) {
 // TestThreeNodesToldListedOnce registers a stock nsqd with all three nodes, as
 // operators do. Each node has to list it once: nsqadmin counts the rows.
 func TestThreeNodesToldListedOnce(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	all := harness.HTTPAddrs(c.Nodes)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
@@ -85,6 +87,7 @@ func TestThreeNodesToldListedOnce(t *testing.T) {
 // TestAdministrationIsReplicated does with one node what stock does not share at
 // all: names made and removed over HTTP, and tombstones.
 func TestAdministrationIsReplicated(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	all := harness.HTTPAddrs(c.Nodes)
 	d := harness.StartNSQD(t, c.Nodes[0].TCP)
@@ -118,6 +121,7 @@ func TestAdministrationIsReplicated(t *testing.T) {
 // TestClusterView asks each node how the cluster is, and hands the leadership on while
 // lookups go on.
 func TestClusterView(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("orders")

@@ -11,6 +11,7 @@ import (
 
 // Load balancers end a TCP health check with a reset.
 func TestNSQDHealthCheckIsNoError(t *testing.T) {
+	t.Parallel()
 	harness.SkipWithoutOurs(t)
 	d := harness.StartNSQDOf(t, "ours")
 	conn, err := net.Dial("tcp", d.TCP)
@@ -27,6 +28,7 @@ func TestNSQDHealthCheckIsNoError(t *testing.T) {
 }
 
 func TestNSQDDeniedConfigNamesTheFlag(t *testing.T) {
+	t.Parallel()
 	harness.SkipWithoutOurs(t)
 	const flag = "--allow-config-from-cidr"
 	d := harness.StartNSQDWith(t, "ours", []string{flag + "=192.0.2.0/24"})

@@ -28,6 +28,7 @@ func subjects() map[string]string {
 
 // TestCommandLine starts nsqlookupd in ways in which it says something and ends.
 func TestCommandLine(t *testing.T) {
+	t.Parallel()
 	busy := occupied(t)
 	broken := harness.WriteFile(t, "broken.cfg", "tcp_address = \n")
 	level := harness.WriteFile(t, "level.cfg", "log_level = \"loud\"\n")
@@ -65,6 +66,7 @@ func TestCommandLine(t *testing.T) {
 
 // TestConfigurationFile wants a stock file to be understood, and a flag to win over it.
 func TestConfigurationFile(t *testing.T) {
+	t.Parallel()
 	for which, bin := range subjects() {
 		t.Run(which, func(t *testing.T) {
 			tcp, http := harness.FreeAddr(t), harness.FreeAddr(t)
@@ -91,6 +93,7 @@ tombstone_lifetime = "2s"
 
 // TestSignals ends a node that has a client with each signal that asks for it.
 func TestSignals(t *testing.T) {
+	t.Parallel()
 	for which := range subjects() {
 		for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 			t.Run(which+"/"+sig.String(), func(t *testing.T) {
@@ -106,6 +109,7 @@ func TestSignals(t *testing.T) {
 // TestLog reads the log for the lines that operators and their tools look for. Ours
 // has the line of each HTTP request at the level debug, not info.
 func TestLog(t *testing.T) {
+	t.Parallel()
 	for which := range subjects() {
 		t.Run(which, func(t *testing.T) {
 			s := harness.StartSubject(t, which, "--log-prefix=[lookup] ", "--log-level=debug")
@@ -152,6 +156,7 @@ func occupied(t testing.TB) string {
 // A log that nobody reads costs lines, not answers, and does not hold up a stop.
 // (Stock blocks; so does whatever logs under a lock.)
 func TestLogThatNobodyReads(t *testing.T) {
+	t.Parallel()
 	if *harness.Against != "ours" {
 		t.Skip("stock nsqlookupd blocks")
 	}

@@ -19,6 +19,7 @@ type story struct {
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	var stories []story
 	for _, group := range [][]story{identifyStories(), registerStories(), protocolStories(), queryStories(), adminStories(), routeStories(), timeStories()} {
 		stories = append(stories, group...)

@@ -15,6 +15,7 @@ import (
 // of the harness's additive. And what a PING or a closed connection changes is
 // seen a moment after the answer to the PING, or the close: neither waits for a commit.
 func TestDeviations(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		why  string

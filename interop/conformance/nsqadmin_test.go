@@ -97,6 +97,7 @@ func unalias(v any) any {
 // TestNSQAdminShows compares all that stock nsqadmin shows of a cluster with ours of
 // the same.
 func TestNSQAdminShows(t *testing.T) {
+	t.Parallel()
 	harness.EachScene(t, func(t *testing.T, start func(testing.TB) *harness.AdminScene) {
 		s := start(t)
 		s.Fill(t)
@@ -162,6 +163,7 @@ func stepNode(s *harness.AdminScene, step adminStep) string {
 // its own, and compares what they answer and what is different on the daemons
 // afterwards.
 func TestNSQAdminActs(t *testing.T) {
+	t.Parallel()
 	steps := []adminStep{
 		{"POST", "/api/topics", `{"topic":"made"}`},
 		{"POST", "/api/topics", `{"topic":"made","channel":"audit"}`},
@@ -229,6 +231,7 @@ func TestNSQAdminActs(t *testing.T) {
 
 // TestNSQAdminConfig compares /config.
 func TestNSQAdminConfig(t *testing.T) {
+	t.Parallel()
 	if *harness.Against == "stock" {
 		t.Skip("about our nsqadmin")
 	}
@@ -269,6 +272,7 @@ func TestNSQAdminConfig(t *testing.T) {
 
 // TestNSQAdminNotifications compares what the two tell an endpoint.
 func TestNSQAdminNotifications(t *testing.T) {
+	t.Parallel()
 	if *harness.Against == "stock" {
 		t.Skip("about our nsqadmin")
 	}
@@ -318,6 +322,7 @@ func TestNSQAdminNotifications(t *testing.T) {
 // TestNSQAdminDeviations holds the answers in which ours is not stock's: what stock has
 // wrong.
 func TestNSQAdminDeviations(t *testing.T) {
+	t.Parallel()
 	harness.EachScene(t, func(t *testing.T, start func(testing.TB) *harness.AdminScene) {
 		s := start(t)
 		s.Fill(t)

@@ -255,6 +255,7 @@ func badLookupd(t testing.TB, answer string) (addr string) {
 
 // TestNSQDStockTools lets stock's tools and nsqadmin work with the nsqd under test.
 func TestNSQDStockTools(t *testing.T) {
+	t.Parallel()
 	lookupd := harness.StartSubject(t, "stock", harness.Reachable)
 	d := harness.StartNSQDOf(t, harness.NSQDUnderTest(), lookupd.TCP)
 	d.CreateTopic("orders")

@@ -13,6 +13,7 @@ import (
 // as TestConformance does for nsqlookupd. What stock cannot be asked, or answers
 // otherwise by decision, is in TestNSQDDeviations.
 func TestNSQDConformance(t *testing.T) {
+	t.Parallel()
 	for _, group := range []struct {
 		name    string
 		stories []story

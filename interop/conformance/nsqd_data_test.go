@@ -132,6 +132,7 @@ func contents(t *testing.T, dir string) map[string]string {
 
 // TestNSQDFileNames compares the names of the files that both leave behind.
 func TestNSQDFileNames(t *testing.T) {
+	t.Parallel()
 	names := make(map[string][]string)
 	for _, which := range []string{"stock", harness.NSQDUnderTest()} {
 		s := harness.StartNSQDSubject(t, which, "--mem-queue-size=0")
@@ -163,6 +164,7 @@ var statsdKey = regexp.MustCompile(`^([^:]+):-?\d+\|(\w+)$`)
 
 // TestNSQDStatsd compares the keys that both push.
 func TestNSQDStatsd(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name  string
 		flags []string

@@ -20,6 +20,7 @@ import (
 // More need no row: ours adds the fields of the harness's additive and its own
 // endpoints, and TestNSQDCommandLine has the flags that stock panics at.
 func TestNSQDDeviations(t *testing.T) {
+	t.Parallel()
 	cert, key := harness.Certificate(t)
 	const wraps = "18446744073710" // so many milliseconds are 0.4 ms to who multiplies without looking
 	for _, tt := range []struct {
@@ -225,6 +226,7 @@ func quietStats(s *harness.Subject) string {
 // stock panics, as it starts or with the first client, ours has to say which flag is
 // wrong.
 func TestNSQDCommandLine(t *testing.T) {
+	t.Parallel()
 	busy := occupied(t)
 	level := harness.WriteFile(t, "level.cfg", "log_level = \"loud\"\n")
 	broken := harness.WriteFile(t, "broken.cfg", "tcp_address = \n")
@@ -290,6 +292,7 @@ func TestNSQDCommandLine(t *testing.T) {
 
 // TestNSQDDataPathLock starts a second nsqd over the data of one that runs.
 func TestNSQDDataPathLock(t *testing.T) {
+	t.Parallel()
 	for _, first := range []string{"stock", harness.NSQDUnderTest()} {
 		for _, second := range []string{"stock", harness.NSQDUnderTest()} {
 			t.Run(fmt.Sprintf("%s beside %s", second, first), func(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 // to an nsqd: single messages, batches and deferred ones, a handler that fails now and
 // then, which has go-nsq back off, and a restart in between.
 func TestNSQDGoNSQ(t *testing.T) {
+	t.Parallel()
 	cert, key := harness.Certificate(t)
 	auth := startAuth(t)
 	withTLS := []string{"--tls-cert=" + cert, "--tls-key=" + key, "--https-address=127.0.0.1:0", "--tls-required=tcp-https"}

@@ -34,6 +34,7 @@ func eachLookupd(t *testing.T, test func(*testing.T, lookupds)) {
 // TestNSQDRegisters has an nsqd create and delete topics and channels, get channels
 // that are known before it is, and leave.
 func TestNSQDRegisters(t *testing.T) {
+	t.Parallel()
 	eachLookupd(t, func(t *testing.T, l lookupds) {
 		d := harness.StartNSQDOf(t, harness.NSQDUnderTest(), l.tcp...)
 		other := harness.StartNSQDOf(t, harness.NSQDUnderTest(), l.tcp...)
@@ -79,6 +80,7 @@ func wantNames(addr, target string, want ...string) error {
 
 // TestNSQDLookupdRestarts wants an nsqd back at once: stock takes half a minute.
 func TestNSQDLookupdRestarts(t *testing.T) {
+	t.Parallel()
 	if harness.NSQDUnderTest() == "stock" {
 		t.Skip("stock nsqd reconnects after 15 to 30 s")
 	}

@@ -32,6 +32,7 @@ func upgrade(name string, config *tls.Config) step {
 }
 
 func TestNSQDTLS(t *testing.T) {
+	t.Parallel()
 	cert, key := harness.Certificate(t)
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
@@ -133,6 +134,7 @@ func (a *authServer) questions(*harness.Subject) string {
 }
 
 func TestNSQDAuth(t *testing.T) {
+	t.Parallel()
 	auth := startAuth(t)
 	flags := []string{"--auth-http-address=" + strings.TrimPrefix(auth.URL, "http://")}
 	with := func(secret string) string { return hello(`{}`) + harness.Measured("AUTH", secret) }

@@ -303,6 +303,7 @@ func TestToFileShortTimeout(t *testing.T) {
 // TestToFileDiscovers adds topics and an nsqd while nsqlookupds are down. With ours
 // nobody waits for the next question.
 func TestToFileDiscovers(t *testing.T) {
+	t.Parallel()
 	if *harness.Against != "ours" {
 		t.Skip("one nsqlookupd that is down keeps stock from new topics")
 	}

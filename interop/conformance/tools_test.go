@@ -42,6 +42,7 @@ func admin(t testing.TB, method, addr, target, body string, v any) {
 // TestStockNSQAdmin drives stock nsqadmin, which sends every change to all three
 // nodes, one after the other, as if each had a registry of its own.
 func TestStockNSQAdmin(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	all := harness.HTTPAddrs(c.Nodes)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
@@ -98,6 +99,7 @@ func TestStockNSQAdmin(t *testing.T) {
 
 // TestStockTools runs the stock command line tools that find nsqds through us.
 func TestStockTools(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	all := harness.HTTPAddrs(c.Nodes)
 	d := harness.StartNSQD(t, c.Nodes[2].TCP)
@@ -145,6 +147,7 @@ func TestStockTools(t *testing.T) {
 // TestGoNSQConsumer lets a go-nsq consumer discover stock nsqds through three
 // nodes, also while one of them is down.
 func TestGoNSQConsumer(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	first := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
 	first.CreateTopic("orders")

@@ -21,6 +21,7 @@ import (
 
 // nsq_tail prints what stock's prints, and leaves nothing behind.
 func TestUtilityTail(t *testing.T) {
+	t.Parallel()
 	bodies := []string{"one", "two\nlines", "tab\tand \x00 byte", "\xff\xfe", strings.Repeat("long ", 10000)}
 	eachWorld(t, func(t *testing.T, w world) {
 		d := w.nsqd(t)
@@ -76,6 +77,7 @@ func TestUtilityTail(t *testing.T) {
 
 // A tail that nobody reads any more ends well, and one that is told to.
 func TestUtilityTailEnds(t *testing.T) {
+	t.Parallel()
 	eachWorld(t, func(t *testing.T, w world) {
 		d := w.nsqd(t)
 		d.CreateTopic("orders")
@@ -108,6 +110,7 @@ func TestUtilityTailEnds(t *testing.T) {
 
 // to_nsq publishes what stock's does, and the end of an unterminated record too.
 func TestUtilityToNSQ(t *testing.T) {
+	t.Parallel()
 	eachWorld(t, func(t *testing.T, w world) {
 		a, b := w.nsqd(t), w.nsqd(t)
 		for i, tt := range []struct {
@@ -181,6 +184,7 @@ func TestUtilityToNSQ(t *testing.T) {
 
 // nsq_stat prints what stock's prints of idle channels.
 func TestUtilityStat(t *testing.T) {
+	t.Parallel()
 	eachWorld(t, func(t *testing.T, w world) {
 		a, b := w.nsqd(t), w.nsqd(t)
 		for i, d := range []*harness.NSQD{a, b} {
@@ -237,6 +241,7 @@ func wantPrefix(s, prefix string) error {
 
 // nsq_to_nsq passes on what stock's passes on.
 func TestUtilityToNSQd(t *testing.T) {
+	t.Parallel()
 	bodies := []string{`{"kind":"a","n":1,"x":"<y>"}`, `{"kind":"b","n":2.5}`, `{"n":1}`, `{"kind":"a","deep":{"k":[1,null]}}`, `no JSON`, `{"kind":1}`}
 	eachWorld(t, func(t *testing.T, w world) {
 		from, to := w.nsqd(t), w.nsqd(t)
@@ -283,6 +288,7 @@ func TestUtilityToNSQd(t *testing.T) {
 
 // nsq_to_http asks what stock's asks.
 func TestUtilityToHTTP(t *testing.T) {
+	t.Parallel()
 	bodies := []string{"one", "two & three=4\n", "\xff\x00", "päth/../%s"}
 	eachWorld(t, func(t *testing.T, w world) {
 		d := w.nsqd(t)
@@ -335,6 +341,7 @@ func TestUtilityToHTTP(t *testing.T) {
 // A consumer sees an nsqd that is new at once where the nsqlookupd lets it wait, and
 // does not need all nsqlookupds. Stock's polls.
 func TestUtilityDiscovery(t *testing.T) {
+	t.Parallel()
 	eachWorld(t, func(t *testing.T, w world) {
 		args := append(harness.RepeatFlag("--lookupd-http-address", append([]string{harness.FreeAddr(t)}, w.http...)), "--topic=orders", "--channel=c")
 		if w.which == "stock" {
@@ -359,6 +366,7 @@ func TestUtilityDiscovery(t *testing.T) {
 // Utilities that consume keep what they have while all nsqlookupds are gone, and find
 // what is new when one is back.
 func TestUtilityWithoutLookupd(t *testing.T) {
+	t.Parallel()
 	eachWorld(t, func(t *testing.T, w world) {
 		d := w.nsqd(t)
 		d.CreateTopic("orders")

@@ -43,6 +43,7 @@ func eachWorld(t *testing.T, test func(*testing.T, world)) {
 
 // Every flag of a stock utility is one of ours, with the same default.
 func TestUtilityFlags(t *testing.T) {
+	t.Parallel()
 	harness.SkipWithoutOurs(t)
 	flags := func(which, app string) map[string]string {
 		help, _ := harness.RunToEnd(t, harness.UtilityBin(which, app), "-help")
@@ -76,6 +77,7 @@ func TestUtilityFlags(t *testing.T) {
 
 // Utilities that are called wrongly, or only asked for their version, end alike.
 func TestUtilityCommandLine(t *testing.T) {
+	t.Parallel()
 	harness.SkipWithoutOurs(t)
 	const source = "--nsqd-tcp-address=127.0.0.1:1 "
 	for _, tt := range []struct {

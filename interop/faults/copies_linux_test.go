@@ -45,6 +45,7 @@ func TestCopiesBesideStock(t *testing.T) {
 // TestKeeperWithAFullDisk fills the disk of an nsqd with the copies of another, which keeps
 // what it has, takes more, and finds a second keeper. The first has room again then.
 func TestKeeperWithAFullDisk(t *testing.T) {
+	t.Parallel()
 	harness.SkipWithoutOurs(t)
 	disk := harness.NewTmpfs(t, "8m")
 	c := harness.StartCluster(t)

@@ -22,6 +22,7 @@ const healTimeout = 45 * time.Second
 // creating topics. On the two that live, no lookup fails and none lacks the nsqd;
 // in the end every topic that the nsqd acknowledged is known to every node.
 func TestEachNodeKilled(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	all := harness.HTTPAddrs(c.Nodes)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
@@ -66,6 +67,7 @@ func TestEachNodeKilled(t *testing.T) {
 // the nodes that live to be on both of them soon. nsqd finds its connection to the dead
 // one closed and goes on to the others, so the bound is theirs.
 func TestLeaderKilled(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("steady")
@@ -91,6 +93,7 @@ func TestLeaderKilled(t *testing.T) {
 // TestStoppedGracefully sends SIGTERM to each node in turn, the leader among them.
 // Nothing that a client of the other two could notice may happen.
 func TestStoppedGracefully(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("steady")
@@ -111,6 +114,7 @@ func TestStoppedGracefully(t *testing.T) {
 // moment a node answers HTTP at all it says 503 or the truth: never that a topic is
 // unknown, never that it has no producer.
 func TestAllKilled(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t)
 	all := harness.HTTPAddrs(c.Nodes)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
@@ -146,6 +150,7 @@ func TestAllKilled(t *testing.T) {
 // TestOneOfThreeBack starts only one of three killed nodes. Without a leader it
 // first says that it is not ready, then serves what its disk holds, marked stale.
 func TestOneOfThreeBack(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t, "--serve-stale-after=3s")
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("steady")

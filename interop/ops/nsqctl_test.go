@@ -12,6 +12,7 @@ import (
 // TestNsqctlOnStock operates stock daemons: two nsqlookupds that know nothing of each
 // other, and an nsqd that is registered with both.
 func TestNsqctlOnStock(t *testing.T) {
+	t.Parallel()
 	a, b := harness.StartSubject(t, "stock"), harness.StartSubject(t, "stock")
 	lookupds := []string{a.HTTP, b.HTTP}
 	d := harness.StartNSQD(t, a.TCP, b.TCP)

@@ -52,6 +52,7 @@ func wantNoSecret(t *testing.T, where string, text []byte) {
 
 // TestUtilitiesRepeatNoSecret gives each utility one that it has to complain of.
 func TestUtilitiesRepeatNoSecret(t *testing.T) {
+	t.Parallel()
 	harness.SkipWithoutOurs(t)
 	flag := regexp.MustCompile(`(?m)^  --?(\S+) .+\n((?: {4}.*\n?)+)`)
 	all := 0

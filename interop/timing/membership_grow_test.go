@@ -14,7 +14,6 @@ import (
 // register and consumers look up at the first.
 func TestClusterGrowsAndShrinks(t *testing.T) {
 	harness.SkipWithoutOurs(t)
-	t.Parallel()
 	c := harness.NewJoiningCluster(t, 5)
 	first := c.Nodes[0]
 	first.MustStart()

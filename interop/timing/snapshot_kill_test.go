@@ -18,7 +18,6 @@ func TestSnapshotsKilled(t *testing.T) {
 	if *harness.Against != "ours" {
 		t.Skip("stock nsqlookupd keeps nothing")
 	}
-	t.Parallel()
 	n := harness.NewSingleNode(t, filepath.Join(harness.MemoryDir(t), "data"))
 	n.MustStart()
 	harness.Eventually(t, harness.ReadyTimeout, "ready", n.Ready)

@@ -12,7 +12,6 @@ import (
 // grows and shrinks, and after each step of an upgrade.
 func TestWellMeanwhile(t *testing.T) {
 	harness.SkipWithoutOurs(t)
-	t.Parallel()
 	c := harness.StartMemoryCluster(t)
 	o := &harness.Operator{T: t, Lookupds: harness.HTTPAddrs(c.Nodes), Admin: harness.StartOurAdmin(t, harness.HTTPAddrs(c.Nodes)...)}
 	wantWell := func(when string) {

@@ -40,7 +40,6 @@ func EachScene(t *testing.T, test func(t *testing.T, start func(testing.TB) *Adm
 	}
 	for _, name := range []string{"stock", "ours"} {
 		t.Run(name+" daemons", func(t *testing.T) {
-			t.Parallel()
 			test(t, Scenes[name])
 		})
 	}
