@@ -180,7 +180,7 @@ func adviceOnCopies(o *harness.Operator) {
 	owner.CreateChannel("left", "c")
 	owner.Kill()
 	owner.Restart("--copies=1", "--data-path="+o.T.TempDir())
-	o.AwaitProblem("The messages of the previous nsqd at "+owner.HTTP+" are not being delivered.",
+	o.AwaitProblem("The messages of the previous nsqd at "+owner.HTTP+" are not being delivered. Copies of 1 message are stored on nsqd "+keeper.HTTP+".",
 		"To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`.")
 	o.RunAdvised(owner.HTTP + " --yes")
 	o.Connect(harness.Consumer(o.T, "left", fine), keeper)

@@ -108,34 +108,8 @@ func TestLeaderDiskHangs(t *testing.T) {
 // soon after its disk has, though it has refused many of its leader's requests
 // meanwhile (hashicorp/raft#612: no request ever reached it again).
 func TestFollowerDiskHangs(t *testing.T) {
-	// A machine that stands still for a moment ends a leader's term, now that there is one
-	// follower, and one whose disks all hang proves nothing. What the hanging disk of a
-	// follower does it does each time.
-	sound := 0
-	for try := 1; try <= 5; try++ {
-		var hung bool
-		var noticed error
-		t.Run(fmt.Sprint("try ", try), func(t *testing.T) { hung, noticed = hangFollower(t) })
-		if noticed == nil || t.Failed() {
-			return
-		}
-		t.Logf("the others noticed (their own disks hung: %v): %v", hung, noticed)
-		if !hung {
-			sound++
-		}
-		if sound == 3 {
-			t.Fatalf("%d times the others noticed that a follower's disk hung", sound)
-		}
-	}
-	t.Skip("needs disks that do not hang by themselves")
-}
-
-// hangFollower returns what the two others noticed, and whether a disk of theirs hung, or
-// was slow, too.
-func hangFollower(t *testing.T) (hung bool, noticed error) {
-	t.Helper()
 	const hang = 10 * time.Second
-	// For the same reason a lease is longer than usual here.
+	// With only one follower left, a single slow write would end the default lease.
 	h := startHangingCluster(t, "--raft-heartbeat-timeout=1s", "--raft-election-timeout=1s", "--raft-leader-lease-timeout=1s")
 	leader := h.Leader()
 	victim := h.Without(leader)[0]
@@ -160,7 +134,7 @@ func hangFollower(t *testing.T) (hung bool, noticed error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if after.Term == before.Term && lag.AppliedIndex+200 > after.AppliedIndex {
+	if lag.AppliedIndex+200 > after.AppliedIndex {
 		t.Errorf("the follower is at %d and its leader at %d: the disk did not hang", lag.AppliedIndex, after.AppliedIndex)
 	}
 	thaw()
@@ -180,19 +154,13 @@ func hangFollower(t *testing.T) (hung bool, noticed error) {
 		t.Fatal(err)
 	}
 	if last.Role != "leader" || last.Term != before.Term {
-		noticed = fmt.Errorf("%s led in term %d and is now a %s in term %d", leader.ID, before.Term, last.Role, last.Term)
+		t.Errorf("%s led in term %d and is now a %s in term %d", leader.ID, before.Term, last.Role, last.Term)
 	}
 	w.Stop(200)
 	h.recovered(l.End())
 	if len(l.Failed) > 0 {
-		noticed = errors.Join(noticed, fmt.Errorf("%d of %d registrations failed: %w", len(l.Failed), len(l.Topics), errors.Join(l.Failed[:min(len(l.Failed), harness.MaxWrong)]...)))
+		t.Errorf("%d of %d registrations failed: %v", len(l.Failed), len(l.Topics), errors.Join(l.Failed[:min(len(l.Failed), harness.MaxWrong)]...))
 	}
-	for _, n := range others {
-		for _, text := range []string{"a raft log write is stalled", "this member's disk is slow"} {
-			hung = hung || n.Logs(text, 0)() == nil
-		}
-	}
-	t.Logf("disk of a follower hung for %v: longest gap in %d registrations %v, %d failed; %d entries behind it had caught up after %v; disks of the others hung: %v",
-		hang, len(l.Topics), gap.Round(time.Millisecond), len(l.Failed), after.AppliedIndex-lag.AppliedIndex, caughtUp.Round(time.Millisecond), hung)
-	return hung, noticed
+	t.Logf("disk of a follower hung for %v: longest gap in %d registrations %v, %d failed; %d entries behind it had caught up after %v",
+		hang, len(l.Topics), gap.Round(time.Millisecond), len(l.Failed), after.AppliedIndex-lag.AppliedIndex, caughtUp.Round(time.Millisecond))
 }

@@ -66,9 +66,9 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	if err := harness.Get(first.HTTP, "/cluster", &after); err != nil {
 		t.Fatal(err)
 	}
-	// On a busy machine the others may not hear the leader in time, and elect another.
-	if failed := l.Failures(); len(failed) > 0 && after.Term == before.Term {
-		t.Errorf("%d of %d registrations failed, the first: %v", len(failed), len(failed)+len(acknowledged), failed[0])
+	if failed := l.Failures(); len(failed) > 0 {
+		t.Errorf("%d of %d registrations failed between terms %d and %d, the first: %v",
+			len(failed), len(failed)+len(acknowledged), before.Term, after.Term, failed[0])
 	}
 	harness.Eventually(t, harness.ReadyTimeout, "nothing acknowledged is lost", harness.NothingLost(c.Nodes[:1], acknowledged))
 	t.Logf("%d registrations, %d lookups", len(acknowledged), asked)

@@ -26,8 +26,9 @@ func TestSnapshotsKilled(t *testing.T) {
 	r := &harness.Registrar{Addr: n.TCP, Name: "busy"}
 	defer r.Close()
 	for i := range kept + 500 {
-		// On a busy machine one may take longer than an nsqd waits: it comes again then.
-		harness.Eventually(t, harness.ReadyTimeout, "registered", func() error { return r.Register(fmt.Sprint("entry-", i)) })
+		if err := r.Register(fmt.Sprint("entry-", i)); err != nil {
+			t.Fatalf("registration %d: %v", i, err)
+		}
 	}
 	harness.MustSnapshot(t, n.HTTP)
 	known := []string{"first"}

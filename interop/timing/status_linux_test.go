@@ -16,14 +16,9 @@ func TestWellMeanwhile(t *testing.T) {
 	o := &harness.Operator{T: t, Lookupds: harness.HTTPAddrs(c.Nodes), Admin: harness.StartOurAdmin(t, harness.HTTPAddrs(c.Nodes)...)}
 	wantWell := func(when string) {
 		t.Helper()
-		var said string
-		for range 3 { // on a busy machine an answer may come too late
-			code := 0
-			if code, said = o.Status(); code == 0 {
-				return
-			}
+		if code, said := o.Status(); code != 0 {
+			t.Errorf("%s: nsqctl status exits with %d:\n%s", when, code, said)
 		}
-		t.Errorf("%s it says\n%s", when, said)
 	}
 	wantWell("as soon as all are ready")
 	first := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
