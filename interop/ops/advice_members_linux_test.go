@@ -204,7 +204,8 @@ func adviceOnDisks(o *harness.Operator) {
 	disk = harness.NewTmpfs(o.T, "4g") // of an nsqd that has nothing to remove, and so makes no room by itself
 	d = harness.StartNSQDWith(o.T, "ours", []string{"--mem-queue-size=0", "--data-path=" + disk.Dir}, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("audit")
-	d.Publish("audit", "x")
+	// On a full disk, a topic can still pass a few hundred messages to its channels in memory.
+	harness.MustSend(o.T, "POST", d.HTTP, "/mpub?topic=audit", strings.Repeat("x\n", 1000))
 	disk.Resize("1m")
 	free := disk.Fill()
 	d.CreateChannel("audit", "c")
