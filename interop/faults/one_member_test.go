@@ -41,6 +41,10 @@ func TestDiscoveryWithOneMember(t *testing.T) {
 			d.Publish("new", "hello")
 			harness.Eventually(t, harness.SeenTimeout, "the new topic is listed", harness.Listed(at, "new", d.HTTP))
 			w := harness.StartWatch(t, c.Nodes[:1], "/lookup?topic=new", false, harness.AlwaysLists(d.HTTP))
+			// Upstream nsqd asks for known channels only after it has tried to connect to every
+			// nsqlookupd. It may register the first topic earlier, but not a second one.
+			d.CreateTopic("second")
+			harness.Eventually(t, harness.SeenTimeout, "a second topic is listed", harness.Listed(at, "second", d.HTTP))
 			d.Publish("known", "hello")
 			for _, target := range [][2]string{{"new", "a"}, {"known", "a"}, {"known", "b"}} {
 				got := harness.RunTool(t, time.Minute, "nsq_tail", "-n=1", "--topic="+target[0], "--channel="+target[1],
