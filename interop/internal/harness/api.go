@@ -18,6 +18,7 @@ import (
 // generous because the machine may be busy.
 const RequestTimeout = 15 * time.Second
 
+// Client sends the tests' HTTP requests.
 var Client = &http.Client{
 	Timeout:       time.Minute, // each request brings its own, shorter
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -91,6 +92,7 @@ func Snapshot(addr string) (a Answer, err error) {
 	return a, err
 }
 
+// MustSnapshot makes the member at addr take a snapshot, or fails the test.
 func MustSnapshot(t testing.TB, addr string) {
 	t.Helper()
 	if a, err := Snapshot(addr); err != nil || a.Status != http.StatusOK {

@@ -113,6 +113,7 @@ func build() error {
 	return nil
 }
 
+// Daemons names the server programs.
 var Daemons = []string{"nsqlookupd", "nsqd", "nsqadmin"}
 
 // UtilityBin returns the path of the utility that is called stock or ours.

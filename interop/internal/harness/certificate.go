@@ -21,6 +21,7 @@ func Certificate(t testing.TB, names ...string) (cert, key string) {
 	return CertificateUntil(t, time.Now().AddDate(1, 0, 0), names...)
 }
 
+// CertificateUntil is Certificate with the given expiry.
 func CertificateUntil(t testing.TB, end time.Time, names ...string) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -32,6 +32,7 @@ func RunToEnd(t testing.TB, bin string, args ...string) (out []byte, exit int) {
 	return out, cmd.ProcessState.ExitCode()
 }
 
+// WriteFile writes content to a file in a new temporary directory and returns its path.
 func WriteFile(t testing.TB, name, content string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)

@@ -86,6 +86,7 @@ func (l *Load) run(ctx context.Context, name string, create func(topic string) e
 	}
 }
 
+// Count returns the number of acknowledged registrations.
 func (l *Load) Count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -202,6 +203,7 @@ func (r *Registrar) exchange(command string) (string, error) {
 	return ReadFrame(r.conn)
 }
 
+// Close closes the connection, if there is one.
 func (r *Registrar) Close() {
 	if r.conn != nil {
 		r.conn.Close()
@@ -209,6 +211,7 @@ func (r *Registrar) Close() {
 	}
 }
 
+// ReadFrame reads one length-prefixed response of the V1 protocol.
 func ReadFrame(r io.Reader) (string, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
@@ -223,6 +226,7 @@ func ReadFrame(r io.Reader) (string, error) {
 	return string(b), err
 }
 
+// Magic starts a connection of nsqlookupd's V1 protocol.
 const Magic = "  V1"
 
 // Peer is the body of an IDENTIFY. Its fields differ, so that a mix-up shows.

@@ -10,7 +10,7 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// A AdminScene is a cluster for nsqadmins: an nsqlookupd, or three, and two nsqds.
+// An AdminScene is a cluster for testing nsqadmin: one or three nsqlookupds and two nsqds.
 type AdminScene struct {
 	Lookupds []string // HTTP addresses
 	A, B     *NSQD
@@ -159,6 +159,7 @@ func (s *AdminScene) Settled(t testing.TB) string {
 	}
 }
 
+// MessageOf returns the "message" field of a JSON response.
 func MessageOf(a Answer) string {
 	var v struct {
 		Message string `json:"message"`

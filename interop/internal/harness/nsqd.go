@@ -28,7 +28,7 @@ type CopiesOf struct {
 	}
 }
 
-// ReportsCopies returns a check that the nsqd says so of its own messages, or of those that it keeps.
+// ReportsCopies returns a check that the nsqd's replication status contains want.
 func (d *NSQD) ReportsCopies(want string) func() error {
 	return func() error {
 		var c CopiesOf

@@ -13,7 +13,7 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// An Operator knows of an NSQ what `nsqctl status` says, and does what it advises.
+// An Operator reads the output of `nsqctl status` and follows its advice.
 type Operator struct {
 	T        *testing.T
 	Lookupds []string  // HTTP addresses that nsqctl is given
@@ -23,18 +23,18 @@ type Operator struct {
 	Followed *sync.Map // all that was
 }
 
-// AdviceLimit bounds how long it takes until a problem is told, and until it is over.
+// AdviceLimit bounds the time until a problem is reported, and until it is no longer reported.
 const AdviceLimit = 40 * time.Second
 
-// Status is what nsqctl says.
+// Status returns the exit code and output of `nsqctl status`.
 func (o *Operator) Status() (code int, said string) {
 	o.T.Helper()
 	code, stdout, stderr := NSQCtl(o.T, o.Lookupds, append([]string{"status"}, o.Flags...)...)
 	return code, stdout + stderr
 }
 
-// remembered is what nsqadmin says: its level, which is "ok" if all is well or known, and the problems
-// as nsqctl prints them.
+// remembered returns nsqadmin's health level and its problems, formatted as nsqctl prints them.
+// The level is "ok" if there is no problem that is not silenced.
 func (o *Operator) remembered() (level, said string) {
 	var overview struct {
 		Verdict struct {
@@ -51,7 +51,7 @@ func (o *Operator) remembered() (level, said string) {
 	return overview.Verdict.Level, said
 }
 
-// Await waits until check has nothing to say, which returns what it has seen.
+// Await waits until check reports ok. On a timeout, the test fails with what check last saw.
 func (o *Operator) Await(what string, check func() (seen string, ok bool)) {
 	o.T.Helper()
 	Eventually(o.T, AdviceLimit, what, func() error {
@@ -64,7 +64,7 @@ func (o *Operator) Await(what string, check func() (seen string, ok bool)) {
 	})
 }
 
-// AwaitProblem waits for a problem and its advice, which is followed from now on.
+// AwaitProblem waits until the problem is reported with the advice, and makes it the current advice.
 func (o *Operator) AwaitProblem(problem, advice string) {
 	o.T.Helper()
 	o.Advice = advice
@@ -80,7 +80,7 @@ func (o *Operator) AwaitProblem(problem, advice string) {
 	})
 }
 
-// AwaitHealthy waits until all is, and nsqctl does not give the last advice any more.
+// AwaitHealthy waits until no problem is reported and nsqctl no longer gives the current advice.
 func (o *Operator) AwaitHealthy() {
 	o.T.Helper()
 	o.Await("all is well", func() (string, bool) {
@@ -96,7 +96,7 @@ func (o *Operator) AwaitHealthy() {
 	o.Advice = ""
 }
 
-// AwaitSilenced waits until nothing is wrong but one problem that is known, which begins so.
+// AwaitSilenced waits until the only problem is a silenced one whose text starts with known.
 func (o *Operator) AwaitSilenced(known string) {
 	o.T.Helper()
 	o.Await("nothing new is wrong", func() (string, bool) {
@@ -115,7 +115,7 @@ func (o *Operator) NSQCtl(command string) {
 	}
 }
 
-// Silence says in nsqadmin that problems of that kind are known.
+// Silence silences problems of the given kind in nsqadmin for a day.
 func (o *Operator) Silence(kind string) {
 	o.T.Helper()
 	resp, err := Client.PostForm("http://"+o.Admin+"/known", url.Values{"kind": {kind}, "for": {"a day"}})
@@ -128,7 +128,7 @@ func (o *Operator) Silence(kind string) {
 	}
 }
 
-// RunAdvised runs the nsqctl command that the advice names, with what it leaves to the reader.
+// RunAdvised runs the nsqctl command that the current advice names, with rest as further arguments.
 func (o *Operator) RunAdvised(rest string) {
 	o.T.Helper()
 	_, advised, _ := strings.Cut(o.Advice, "`nsqctl ")
@@ -156,6 +156,7 @@ func (o *Operator) WantNamed(flags ...string) {
 	}
 }
 
+// Connect connects a consumer to an nsqd, unless it is already connected.
 func (o *Operator) Connect(c *nsq.Consumer, d *NSQD) {
 	o.T.Helper()
 	if err := c.ConnectToNSQD(d.TCP); err != nil && !errors.Is(err, nsq.ErrAlreadyConnected) { // it comes back by itself, too

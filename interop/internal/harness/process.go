@@ -163,7 +163,7 @@ func RefusalOf(t *testing.T, name, bin string, args []string) string {
 	return p.LastLogLine()
 }
 
-// LastLogLine waits for a process to end by itself, with status 1, and returns what it said.
+// LastLogLine waits for the process to exit with status 1, and returns its FATAL or last log line.
 func (p *Process) LastLogLine() string {
 	p.T.Helper()
 	p.WantExit(1)

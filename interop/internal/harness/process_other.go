@@ -4,6 +4,7 @@ package harness
 
 import "errors"
 
+// WithoutSync is supported only on Linux.
 const WithoutSync = "run-without-sync"
 
 // runWithoutSync has nothing to offer outside Linux.

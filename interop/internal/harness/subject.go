@@ -164,6 +164,7 @@ func Identify(body string) string {
 	return string(b) + body
 }
 
+// ErrClosed stands for a connection that the server has closed.
 var ErrClosed = errors.New("closed")
 
 // ClosedOr returns ErrClosed for the ways in which a connection may be found

@@ -156,6 +156,7 @@ func ConsumeAttempts(t testing.TB, addr, topic, channel string, n int, patience 
 	}
 }
 
+// CompareCounts fails the test unless each message was delivered the wanted number of times.
 func CompareCounts(t *testing.T, what string, want, got map[string]int) {
 	t.Helper()
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -169,6 +170,7 @@ type Acked struct {
 	Bodies map[string]bool
 }
 
+// Add records messages as acknowledged.
 func (a *Acked) Add(bodies ...string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

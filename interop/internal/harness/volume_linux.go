@@ -14,7 +14,7 @@ import (
 	"nsqraft/interop/host"
 )
 
-// StartMemoryCluster is StartCluster on disks that are never slow.
+// StartMemoryCluster is StartCluster with the data paths in memory, where writes are never slow.
 func StartMemoryCluster(t *testing.T) *Cluster {
 	t.Helper()
 	c := NewCluster(t, func(id string) string { return filepath.Join(MemoryDir(t), id) })
@@ -148,6 +148,7 @@ func (v *Volume) Fill() (free func()) {
 	}
 }
 
+// Command runs a program to completion. An error includes its output.
 func Command(name string, args ...string) error {
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", name, err, bytes.TrimSpace(out))
