@@ -11,7 +11,6 @@ import (
 	"os"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -69,7 +68,7 @@ func TestBadInput(t *testing.T) {
 		t.Skip("stock nsqlookupd ends or grows without bound over some of it")
 	}
 	const idle = 10_000
-	files := allowFiles(idle + 500) // before the nodes are started, which inherit it
+	files := harness.AllowFiles(idle + 500) // before the nodes are started, which inherit it
 	c := harness.StartCluster(t)
 	n := c.Nodes[0]
 	good := dialStranger(t, n.TCP, harness.Magic+string(harness.Identify(harness.Peer("good")))+"REGISTER steady\n")
@@ -159,7 +158,7 @@ func TestBadInput(t *testing.T) {
 		for _, target := range []string{"/topic/create?topic=big", "/lookup?topic=steady", "/nowhere"} {
 			for range 2 {
 				senders.Go(func() {
-					body := io.LimitReader(zeros{}, 150<<20)
+					body := io.LimitReader(harness.Zeros{}, 150<<20)
 					resp, err := (&http.Client{Timeout: 20 * time.Second}).Post("http://"+n.HTTP+target, "application/octet-stream", body)
 					if err == nil { // the connection may also be ended in the middle
 						resp.Body.Close()
@@ -234,17 +233,3 @@ func TestBadInput(t *testing.T) {
 		t.Error("something panicked")
 	}
 }
-
-// allowFiles raises this process's limit of open files to at least n.
-func allowFiles(n uint64) error {
-	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return err
-	}
-	limit.Cur, limit.Max = max(limit.Cur, n), max(limit.Max, n)
-	return syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)
-}
-
-type zeros struct{}
-
-func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }

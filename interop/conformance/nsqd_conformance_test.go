@@ -101,8 +101,8 @@ func nsqdIdentifyStories() []story {
 			"IDENTIFY "+harness.Measured("", `{}`),
 		)},
 		{name: "twice", steps: []step{
-			send("a", 2, hello(`{}`)+harness.Measured("IDENTIFY", `{}`)),
-			send("b", 1, hello(`{}`)), send("b", 1, "SUB t c\n"), send("b", 1, harness.Measured("IDENTIFY", `{}`)),
+			send("a", 2, harness.Hello(`{}`)+harness.Measured("IDENTIFY", `{}`)),
+			send("b", 1, harness.Hello(`{}`)), send("b", 1, "SUB t c\n"), send("b", 1, harness.Measured("IDENTIFY", `{}`)),
 		}},
 		{name: "features refused by flags", flags: []string{"--snappy=false", "--deflate=false", "--max-rdy-count=7", "--msg-timeout=7s", "--max-msg-timeout=8s",
 			"--output-buffer-timeout=30ms", "--min-output-buffer-timeout=10ms", "--max-output-buffer-timeout=1s", "--max-output-buffer-size=100", "--max-heartbeat-interval=2s"}, steps: refusals(harness.MagicV2,
@@ -113,10 +113,10 @@ func nsqdIdentifyStories() []story {
 			harness.Measured("IDENTIFY", `{"output_buffer_timeout":1001}`), harness.Measured("IDENTIFY", `{"output_buffer_timeout":10}`), harness.Measured("IDENTIFY", `{"output_buffer_timeout":9}`),
 		)},
 		{name: "who a consumer says it is", steps: []step{
-			send("a", 1, hello(`{"client_id":"me","hostname":"my-os","user_agent":"mine/1","heartbeat_interval":30000,"msg_timeout":5000,"sample_rate":50,"topology_zone":"z"}`)),
+			send("a", 1, harness.Hello(`{"client_id":"me","hostname":"my-os","user_agent":"mine/1","heartbeat_interval":30000,"msg_timeout":5000,"sample_rate":50,"topology_zone":"z"}`)),
 			send("a", 1, "SUB t c\n"), send("a", 1, "RDY 3\n"+harness.Barrier),
 			send("b", 1, harness.MagicV2+"SUB t c\n"),
-			send("c", 1, hello(`{}`)), send("c", 1, "SUB t d#ephemeral\n"),
+			send("c", 1, harness.Hello(`{}`)), send("c", 1, "SUB t d#ephemeral\n"),
 			fetch(allStats), fetch("/stats?include_mem=false"),
 		}},
 	}
@@ -154,7 +154,7 @@ func nsqdCommandStories() []story {
 			last("h", harness.MagicV2+harness.MagicV2+"\n"), last("i", "\x16\x03\x01\x02\x00\x01"),
 		}},
 		{name: "before anything", steps: refusals(harness.MagicV2, inInit...)},
-		{name: "after identify", steps: refusals(hello(`{}`), inInit...)},
+		{name: "after identify", steps: refusals(harness.Hello(`{}`), inInit...)},
 		{name: "after sub", steps: refusals(harness.MagicV2, subscribed...)},
 		{name: "names", steps: append(refusals(harness.MagicV2, names...), when(allStats, `"topic_name":"t"`))},
 		{name: "cut short", steps: refusals(harness.MagicV2, "NOP", "SUB t c", "PUB", "PUB t", "PUB t\n", "RDY 1", "END")},
@@ -164,7 +164,7 @@ func nsqdCommandStories() []story {
 			"NOP "+strings.Repeat("x", 100000)+"\nEND\n",
 		)},
 		{name: "many commands in one write", steps: []step{
-			send("a", 6, hello(`{}`)+"SUB t c\n"+harness.Pub("t", "one")+harness.MPub("t", "two", "three")+dpub("u", "0", "now")+"NOP\n\r\n"),
+			send("a", 6, harness.Hello(`{}`)+"SUB t c\n"+harness.Pub("t", "one")+harness.MPub("t", "two", "three")+dpub("u", "0", "now")+"NOP\n\r\n"),
 			send("b", 6, harness.MagicV2+"NOP\n"+harness.Pub("t", "one")+"NOP\r\n"+harness.MPub("t", "two")+"PUB t\r\n\x00\x00\x00\x01x"+harness.Pub("t", "four")+"SUB t c\nCLS\n"),
 		}},
 		{name: "sub after pub, pub after sub", steps: []step{
@@ -174,7 +174,7 @@ func nsqdCommandStories() []story {
 			when(allStats, `"deferred_count":0,"depth":1`),
 		}},
 		{name: "sub without heartbeats", steps: []step{
-			send("a", 1, hello(`{"heartbeat_interval":-1}`)), send("a", 1, harness.Pub("t", "x")), send("a", 1, "SUB t c\n"),
+			send("a", 1, harness.Hello(`{"heartbeat_interval":-1}`)), send("a", 1, harness.Pub("t", "x")), send("a", 1, "SUB t c\n"),
 		}},
 		{name: "too many consumers", flags: []string{"--max-channel-consumers=1"}, steps: []step{
 			send("a", 1, harness.MagicV2+"SUB t c\n"), send("b", 1, harness.MagicV2+"SUB t d\n"), send("c", 1, harness.MagicV2+"SUB t c\n"),
@@ -228,7 +228,7 @@ func nsqdPublishStories() []story {
 			when(allStats, `"message_count":3`),
 		}},
 		{name: "producers in the statistics", steps: []step{
-			send("p", 1, hello(`{"client_id":"me","hostname":"my-os","user_agent":"mine/1"}`)),
+			send("p", 1, harness.Hello(`{"client_id":"me","hostname":"my-os","user_agent":"mine/1"}`)),
 			send("p", 3, harness.Pub("t", "one")+harness.MPub("t", "two", "three")+dpub("t", "0", "x")),
 			send("q", 1, harness.MagicV2+harness.Pub("t", "four")),
 			fetch(allStats), fetch("/stats?include_mem=false&topic=t"), fetch(allStats + "&include_clients=false"),
@@ -349,7 +349,7 @@ func nsqdConsumeStories() []story {
 			send("q", 1, harness.MagicV2+harness.MPub("t", "1", "2", "3", "4", "5")), fetch(allStats),
 		}},
 		{name: "sampled", steps: []step{
-			send("a", 1, hello(`{"sample_rate":99,"feature_negotiation":true}`)), send("a", 1, "SUB t c\n"), send("a", 1, harness.Barrier), fetch(allStats),
+			send("a", 1, harness.Hello(`{"sample_rate":99,"feature_negotiation":true}`)), send("a", 1, "SUB t c\n"), send("a", 1, harness.Barrier), fetch(allStats),
 		}},
 	}
 }
@@ -367,15 +367,15 @@ func nsqdTimeStories() []story {
 			when(allStats, `"in_flight_count":0`),
 		}},
 		{name: "heartbeats", steps: []step{
-			send("a", 1, hello(`{"heartbeat_interval":1000}`)), send("a", 1, "SUB t c\n"), send("a", 1, ""), send("a", 1, "NOP\n"), send("a", 1, "NOP\n"), bye("a"),
-			send("b", 1, hello(`{"heartbeat_interval":1000}`)), untilClosed("b", 2500e6),
+			send("a", 1, harness.Hello(`{"heartbeat_interval":1000}`)), send("a", 1, "SUB t c\n"), send("a", 1, ""), send("a", 1, "NOP\n"), send("a", 1, "NOP\n"), bye("a"),
+			send("b", 1, harness.Hello(`{"heartbeat_interval":1000}`)), untilClosed("b", 2500e6),
 		}},
 		{name: "no heartbeats", steps: []step{
-			send("a", 1, hello(`{"heartbeat_interval":-1}`)), quiet("a", 2500e6), send("a", 1, harness.Pub("t", "x")),
+			send("a", 1, harness.Hello(`{"heartbeat_interval":-1}`)), quiet("a", 2500e6), send("a", 1, harness.Pub("t", "x")),
 		}},
 		{name: "a message that is not finished in time", steps: []step{
 			send("p", 1, harness.MagicV2+harness.Pub("t", "one")),
-			send("s", 1, hello(`{"msg_timeout":1000}`)), send("s", 1, "SUB t c\n"), send("s", 1, "RDY 1\n"), sendWithin(late, "s", 1, ""),
+			send("s", 1, harness.Hello(`{"msg_timeout":1000}`)), send("s", 1, "SUB t c\n"), send("s", 1, "RDY 1\n"), sendWithin(late, "s", 1, ""),
 			send("s", 1, "FIN <one>\n"+harness.Barrier), fetch(allStats),
 		}},
 		{name: "a message touched", flags: []string{"--msg-timeout=1s"}, steps: []step{

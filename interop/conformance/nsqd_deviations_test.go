@@ -138,7 +138,7 @@ func TestNSQDDeviations(t *testing.T) {
 			why:   "what it sends can be read on the way (RFC 8996), though it was told that it is encrypted; --tls-min-version=tls1.0 takes it",
 			flags: []string{"--tls-cert=" + cert, "--tls-key=" + key, "--https-address=127.0.0.1:0"},
 			before: []step{
-				send("a", 1, hello(`{"feature_negotiation":true,"tls_v1":true}`)),
+				send("a", 1, harness.Hello(`{"feature_negotiation":true,"tls_v1":true}`)),
 			},
 			ask:   upgrade("a", &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11}),
 			stock: `: "OK"$`,

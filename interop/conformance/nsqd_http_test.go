@@ -88,7 +88,7 @@ func nsqdHTTPStories() []story {
 func nsqdStatsStories() []story {
 	some := []step{
 		post("/topic/create?topic=a"), post("/topic/create?topic=b"), post("/channel/create?topic=a&channel=x"), post("/channel/create?topic=a&channel=y"), post("/channel/create?topic=b&channel=x"), post("/channel/pause?topic=a&channel=y"), post("/topic/pause?topic=b"),
-		send("s", 1, hello(`{"client_id":"me","hostname":"my-os","user_agent":"mine/1"}`)), send("s", 1, "SUB a x\n"), send("s", 1, "RDY 1\n"+harness.Barrier), call("POST", "/pub?topic=a", "one"), send("s", 1, ""), call("POST", "/pub?topic=b", "two"),
+		send("s", 1, harness.Hello(`{"client_id":"me","hostname":"my-os","user_agent":"mine/1"}`)), send("s", 1, "SUB a x\n"), send("s", 1, "RDY 1\n"+harness.Barrier), call("POST", "/pub?topic=a", "one"), send("s", 1, ""), call("POST", "/pub?topic=b", "two"),
 		when(allStats, `"in_flight_count":1`),
 	}
 	for _, query := range []string{"", "?format=text", "?format=xml", "?format=json", "?format=JSON", "?topic=a", "?topic=a&channel=x", "?topic=none", "?topic=a&channel=none", "?channel=x", "?include_clients=false", "?include_clients=0", "?include_clients=no", "?include_mem=0", "?include_mem=true", "?include_mem=x", "?topic=%zz"} {

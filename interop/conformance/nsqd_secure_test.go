@@ -47,26 +47,26 @@ func TestNSQDTLS(t *testing.T) {
 	everything := []string{"NOP\n", "SUB t c\n", "RDY 1\n", "FIN 0123456789abcdef\n", "REQ 0123456789abcdef 0\n", "TOUCH 0123456789abcdef\n", "CLS\n", harness.Pub("t", "x"), harness.MPub("t", "x"), dpub("t", "0", "x"), harness.Measured("AUTH", "x"), "END\n", "\n", harness.Measured("IDENTIFY", `{}`)}
 	for _, s := range []story{
 		{name: "offered", flags: flags(), steps: []step{
-			send("a", 1, hello(does)), send("a", 1, harness.Pub("t", "one")),
-			send("b", 1, hello(wants)), upgrade("b", plain), send("b", 1, "SUB t c\n"), send("b", 1, "RDY 1\n"), send("b", 1, "FIN <one>\n"+harness.Barrier),
-			send("c", 1, hello(wants)), upgrade("c", &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}}), send("c", 1, harness.Pub("t", "two")), send("b", 1, ""),
-			last("d", hello(wants)+"NOP\nNOP\nNOP\n"),
+			send("a", 1, harness.Hello(does)), send("a", 1, harness.Pub("t", "one")),
+			send("b", 1, harness.Hello(wants)), upgrade("b", plain), send("b", 1, "SUB t c\n"), send("b", 1, "RDY 1\n"), send("b", 1, "FIN <one>\n"+harness.Barrier),
+			send("c", 1, harness.Hello(wants)), upgrade("c", &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}}), send("c", 1, harness.Pub("t", "two")), send("b", 1, ""),
+			last("d", harness.Hello(wants)+"NOP\nNOP\nNOP\n"),
 			fetch(allStats), fetch("/info"), fetch("/config/tls_required"), status("GET /ping"),
 		}},
-		{name: "required", flags: flags("--tls-required"), steps: append(append(refusals(harness.MagicV2, everything...), refusals(hello(does), everything...)...),
-			send("t", 1, hello(wants)), upgrade("t", plain), send("t", 1, harness.Pub("t", "one")),
+		{name: "required", flags: flags("--tls-required"), steps: append(append(refusals(harness.MagicV2, everything...), refusals(harness.Hello(does), everything...)...),
+			send("t", 1, harness.Hello(wants)), upgrade("t", plain), send("t", 1, harness.Pub("t", "one")),
 			call("GET", "/ping", ""), call("POST", "/pub?topic=t", "x"), call("GET", "/nope", ""), call("DELETE", "/stats", ""),
 		)},
-		{name: "required but for HTTP", flags: flags("--tls-required=tcp-https"), steps: append(refusals(hello(does), everything...),
+		{name: "required but for HTTP", flags: flags("--tls-required=tcp-https"), steps: append(refusals(harness.Hello(does), everything...),
 			fetch("/ping"), call("POST", "/pub?topic=t", "x"), fetch("/config/tls_required"),
 		)},
 		{name: "with a client's certificate", flags: flags("--tls-client-auth-policy=require-verify", "--tls-root-ca-file="+cert), steps: []step{
-			send("a", 1, hello(wants)), upgrade("a", withCert), send("a", 1, harness.Pub("t", "x")),
-			send("b", 1, hello(wants)), upgrade("b", plain),
+			send("a", 1, harness.Hello(wants)), upgrade("a", withCert), send("a", 1, harness.Pub("t", "x")),
+			send("b", 1, harness.Hello(wants)), upgrade("b", plain),
 			status("GET /ping"), send("c", 1, harness.MagicV2+"NOP\n"),
 		}},
 		{name: "with any client's certificate", flags: flags("--tls-client-auth-policy=require", "--tls-required=tcp-https"), steps: []step{
-			send("a", 1, hello(wants)), upgrade("a", withCert), send("a", 1, harness.Pub("t", "x")), fetch("/config/tls_client_auth_policy"), fetch(allStats),
+			send("a", 1, harness.Hello(wants)), upgrade("a", withCert), send("a", 1, harness.Pub("t", "x")), fetch("/config/tls_client_auth_policy"), fetch(allStats),
 		}},
 	} {
 		t.Run(s.name, func(t *testing.T) { compareNSQDs(t, s) })
@@ -137,15 +137,15 @@ func TestNSQDAuth(t *testing.T) {
 	t.Parallel()
 	auth := startAuth(t)
 	flags := []string{"--auth-http-address=" + strings.TrimPrefix(auth.URL, "http://")}
-	with := func(secret string) string { return hello(`{}`) + harness.Measured("AUTH", secret) }
+	with := func(secret string) string { return harness.Hello(`{}`) + harness.Measured("AUTH", secret) }
 	for _, s := range []story{
 		{name: "needed first", flags: flags, steps: append(refusals(harness.MagicV2, "SUB t c\n", harness.Pub("t", "x"), harness.MPub("t", "x"), dpub("t", "0", "x"), "NOP\nEND\n", "PUB t!\n", "MPUB t!\n", "SUB t!\n", "PUB t\n", "MPUB t\n", "FIN x\n", "CLS\n"),
-			send("i", 1, hello(`{"feature_negotiation":true}`)), call("POST", "/pub?topic=t", "x"), fetch(allStats), auth.questions)},
+			send("i", 1, harness.Hello(`{"feature_negotiation":true}`)), call("POST", "/pub?topic=t", "x"), fetch(allStats), auth.questions)},
 		{name: "answers", flags: flags, steps: []step{
 			send("a", 2, with("all")), send("a", 1, harness.Measured("AUTH", "all")), auth.questions,
 			send("b", 2, with("nothing")), send("c", 2, with("null")), send("d", 2, with("no ttl")), send("e", 2, with("permission")), send("f", 2, with("topic")), send("g", 2, with("channel")),
 			send("h", 2, with("text")), send("i", 2, with("who?")), send("j", 1, harness.MagicV2+harness.Measured("AUTH", "all")), send("k", 2, with("a&b=c d\x00")), auth.questions,
-			last("l", hello(`{}`)+harness.Measured("AUTH x", "all")), last("m", hello(`{}`)+harness.WithSize("AUTH", 0, "")), last("n", hello(`{}`)+harness.WithSize("AUTH", -5, "")), last("o", hello(`{}`)+"AUTH\n\x00"), last("p", hello(`{}`)+harness.WithSize("AUTH", 9, "all")),
+			last("l", harness.Hello(`{}`)+harness.Measured("AUTH x", "all")), last("m", harness.Hello(`{}`)+harness.WithSize("AUTH", 0, "")), last("n", harness.Hello(`{}`)+harness.WithSize("AUTH", -5, "")), last("o", harness.Hello(`{}`)+"AUTH\n\x00"), last("p", harness.Hello(`{}`)+harness.WithSize("AUTH", 9, "all")),
 			fetch(allStats),
 		}},
 		{name: "what is allowed", flags: flags, steps: []step{

@@ -2,7 +2,6 @@ package conformance
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -40,22 +39,6 @@ func (s story) tellToNSQD(t testing.TB, sub *harness.Subject) []string {
 	return transcript
 }
 
-// nextFrame reads one frame.
-func nextFrame(conn net.Conn, within time.Duration) (harness.Frame, error) {
-	conn.SetReadDeadline(time.Now().Add(within))
-	var head [8]byte
-	if _, err := io.ReadFull(conn, head[:]); err != nil {
-		return harness.Frame{}, err
-	}
-	size := binary.BigEndian.Uint32(head[:4])
-	if size < 4 || size > harness.MaxReply {
-		return harness.Frame{}, fmt.Errorf("a frame of %d bytes", size)
-	}
-	f := harness.Frame{Kind: binary.BigEndian.Uint32(head[4:]), Data: make([]byte, size-4)}
-	_, err := io.ReadFull(conn, f.Data)
-	return f, err
-}
-
 // send sends bytes on a V2 connection, which it opens when the name is new, and
 // reads so many frames. It shows answers in their order and then messages in the
 // order of their bodies, since a message may overtake an answer.
@@ -74,7 +57,7 @@ func sendWithin(within time.Duration, name string, frames int, text string) step
 		_, writeErr := io.WriteString(conn, s.Expand(text))
 		var answers, messages []string
 		for range frames {
-			f, err := nextFrame(conn, within)
+			f, err := harness.NextFrame(conn, within)
 			if err != nil {
 				answers = append(answers, harness.ClosedOr(err).Error())
 				if writeErr != nil {
@@ -89,7 +72,7 @@ func sendWithin(within time.Duration, name string, frames int, text string) step
 			}
 			answers = append(answers, s.Show(f))
 			if f.Fatal() {
-				if f, err = nextFrame(conn, within); err == nil {
+				if f, err = harness.NextFrame(conn, within); err == nil {
 					answers = append(answers, "and then", s.Show(f))
 				} else {
 					answers = append(answers, harness.ClosedOr(err).Error())
@@ -117,7 +100,7 @@ func last(name, text string) step {
 		}
 		var answers, messages []string
 		for {
-			f, err := nextFrame(conn, harness.ReplyTimeout)
+			f, err := harness.NextFrame(conn, harness.ReplyTimeout)
 			if err != nil {
 				answers = append(answers, harness.ClosedOr(err).Error())
 				break
@@ -153,7 +136,7 @@ func bye(name string) step {
 // quiet expects that a connection is sent nothing for a while.
 func quiet(name string, d time.Duration) step {
 	return func(s *harness.Subject) string {
-		f, err := nextFrame(s.Conns[name], d)
+		f, err := harness.NextFrame(s.Conns[name], d)
 		if err == nil {
 			return fmt.Sprintf("%s is sent %s", name, s.Show(f))
 		}
@@ -169,7 +152,7 @@ func quiet(name string, d time.Duration) step {
 func untilClosed(name string, within time.Duration) step {
 	return func(s *harness.Subject) string {
 		for deadline := time.Now().Add(within); ; {
-			f, err := nextFrame(s.Conns[name], time.Until(deadline))
+			f, err := harness.NextFrame(s.Conns[name], time.Until(deadline))
 			if err != nil {
 				s.HangUp(name)
 				return fmt.Sprintf("%s says nothing: %v", name, harness.ClosedOr(err))
@@ -259,9 +242,6 @@ func quote(text string) string {
 	}
 	return q
 }
-
-// hello returns what opens a connection and identifies it.
-func hello(body string) string { return harness.MagicV2 + harness.Measured("IDENTIFY", body) }
 
 // dpub returns a DPUB.
 func dpub(topic, ms, body string) string { return harness.Measured("DPUB "+topic+" "+ms, body) }

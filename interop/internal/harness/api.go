@@ -238,3 +238,8 @@ func Named(addrs []string, target string, want ...string) func() error {
 		return nil
 	}
 }
+
+// Zeros is an endless reader of zero bytes.
+type Zeros struct{}
+
+func (Zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }

@@ -175,3 +175,13 @@ func (p *Process) LastLogLine() string {
 	}
 	return string(host.Tail(p.Log, 1))
 }
+
+// AllowFiles raises this process's limit of open files to at least n.
+func AllowFiles(n uint64) error {
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		return err
+	}
+	limit.Cur, limit.Max = max(limit.Cur, n), max(limit.Max, n)
+	return syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)
+}

@@ -237,3 +237,22 @@ func Batch(count int, bodies ...string) string {
 	}
 	return string(b)
 }
+
+// Hello returns what opens a connection and identifies it.
+func Hello(body string) string { return MagicV2 + Measured("IDENTIFY", body) }
+
+// NextFrame reads one frame.
+func NextFrame(conn net.Conn, within time.Duration) (Frame, error) {
+	conn.SetReadDeadline(time.Now().Add(within))
+	var head [8]byte
+	if _, err := io.ReadFull(conn, head[:]); err != nil {
+		return Frame{}, err
+	}
+	size := binary.BigEndian.Uint32(head[:4])
+	if size < 4 || size > MaxReply {
+		return Frame{}, fmt.Errorf("a frame of %d bytes", size)
+	}
+	f := Frame{Kind: binary.BigEndian.Uint32(head[4:]), Data: make([]byte, size-4)}
+	_, err := io.ReadFull(conn, f.Data)
+	return f, err
+}

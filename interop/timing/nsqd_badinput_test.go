@@ -1,4 +1,4 @@
-package conformance
+package timing
 
 import (
 	"bytes"
@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -24,8 +23,8 @@ func TestNSQDBadInput(t *testing.T) {
 		t.Skip("stock nsqd ends or grows without bound over some of it")
 	}
 	idle := 20_000
-	files := allowFiles(uint64(idle) + 1000) // before nsqd is started, which inherits it
-	for ; files != nil && idle > 1000; files = allowFiles(uint64(idle) + 1000) {
+	files := harness.AllowFiles(uint64(idle) + 1000) // before nsqd is started, which inherits it
+	for ; files != nil && idle > 1000; files = harness.AllowFiles(uint64(idle) + 1000) {
 		idle -= 1000
 	}
 	var flags []string
@@ -107,7 +106,7 @@ func TestNSQDBadInput(t *testing.T) {
 		var senders sync.WaitGroup
 		for _, target := range []string{"/topic/pause?topic=steady", "/stats", "/pub?topic=steady", "/mpub?topic=steady", "/config/log_level", "/nowhere"} {
 			senders.Go(func() {
-				resp, err := (&http.Client{Timeout: 20 * time.Second}).Post("http://"+s.HTTP+target, "application/octet-stream", io.LimitReader(zeros{}, 150<<20))
+				resp, err := (&http.Client{Timeout: 20 * time.Second}).Post("http://"+s.HTTP+target, "application/octet-stream", io.LimitReader(harness.Zeros{}, 150<<20))
 				if err == nil { // the connection may also be ended in the middle
 					resp.Body.Close()
 				}
@@ -119,8 +118,8 @@ func TestNSQDBadInput(t *testing.T) {
 	grown("six bodies of 150 MiB", 128)
 	t.Run("compressed garbage", func(t *testing.T) {
 		for _, feature := range []string{"snappy", "deflate"} {
-			c := &harness.V2Client{Conn: open(hello(`{"feature_negotiation":true,"` + feature + `":true}`))}
-			if _, err := nextFrame(c, harness.ReplyTimeout); err != nil { // the agreement
+			c := &harness.V2Client{Conn: open(harness.Hello(`{"feature_negotiation":true,"` + feature + `":true}`))}
+			if _, err := harness.NextFrame(c, harness.ReplyTimeout); err != nil { // the agreement
 				t.Fatal(err)
 			}
 			if _, err := io.WriteString(c, strings.Repeat("\xff\xfegarbage", 100)); err != nil {
@@ -133,7 +132,7 @@ func TestNSQDBadInput(t *testing.T) {
 		}
 	})
 	t.Run("clients that are too slow", func(t *testing.T) {
-		conn := open(hello(`{"heartbeat_interval":1000}`))
+		conn := open(harness.Hello(`{"heartbeat_interval":1000}`))
 		begun := time.Now()
 		for i := 0; time.Since(begun) < 8*time.Second; i++ {
 			if _, err := io.WriteString(conn, "PUB steady or not"[i%16:i%16+1]); err != nil {
@@ -147,7 +146,7 @@ func TestNSQDBadInput(t *testing.T) {
 		harness.MustSend(t, "POST", s.HTTP, "/topic/create?topic=heavy", "")
 		var deaf []net.Conn
 		for i := range 20 {
-			deaf = append(deaf, open(hello(`{"heartbeat_interval":1000}`)+fmt.Sprintf("SUB heavy c%d\nRDY 2500\n", i)))
+			deaf = append(deaf, open(harness.Hello(`{"heartbeat_interval":1000}`)+fmt.Sprintf("SUB heavy c%d\nRDY 2500\n", i)))
 		}
 		body := strings.Repeat("x", 10_000)
 		for range 1000 {
@@ -251,53 +250,4 @@ func badLookupd(t testing.TB, answer string) (addr string) {
 		}
 	}()
 	return l.Addr().String()
-}
-
-// TestNSQDStockTools lets stock's tools and nsqadmin work with the nsqd under test.
-func TestNSQDStockTools(t *testing.T) {
-	t.Parallel()
-	lookupd := harness.StartSubject(t, "stock", harness.Reachable)
-	d := harness.StartNSQDOf(t, harness.NSQDUnderTest(), lookupd.TCP)
-	d.CreateTopic("orders")
-	d.CreateChannel("orders", "archive")
-	harness.Eventually(t, harness.SeenTimeout, "registered", harness.Listed([]string{lookupd.HTTP}, "orders", d.HTTP))
-	for i := range 5 {
-		d.Publish("orders", fmt.Sprintf("order %d", i))
-	}
-
-	out := harness.RunTool(t, 10*time.Second, "nsq_stat", "--nsqd-http-address="+d.HTTP, "--topic=orders", "--channel=archive", "--interval=100ms", "--count=1")
-	lines := strings.Split(strings.TrimSpace(out), "\n")
-	if last := strings.Fields(lines[len(lines)-1]); !slices.Contains(last, "5") {
-		t.Errorf("nsq_stat wrote\n%s\nwant a last row with 5 messages", out)
-	}
-	if out := harness.RunTool(t, 10*time.Second, "nsq_tail", "--nsqd-tcp-address="+d.TCP, "--topic=orders", "--channel=archive", "-n=5"); strings.Count(out, "order ") != 5 {
-		t.Errorf("nsq_tail wrote %q, want five orders", out)
-	}
-
-	addr := harness.StartNSQAdmin(t, lookupd.HTTP)
-	var topic struct {
-		Depth    int `json:"depth"`
-		Messages int `json:"message_count"`
-		Channels []struct {
-			Name     string `json:"channel_name"`
-			Messages int    `json:"message_count"`
-		} `json:"channels"`
-	}
-	admin(t, "GET", addr, "/api/topics/orders", "", &topic)
-	if topic.Messages != 5 || len(topic.Channels) != 1 || topic.Channels[0].Name != "archive" || topic.Channels[0].Messages != 5 {
-		t.Errorf("/api/topics/orders: %+v, want five messages in archive", topic)
-	}
-	admin(t, "GET", addr, "/api/topics/orders/archive", "", nil)
-	admin(t, "GET", addr, "/api/nodes/"+d.HTTP, "", nil)
-	admin(t, "GET", addr, "/api/counter", "", nil)
-	for _, action := range []string{"pause", "unpause", "empty"} {
-		admin(t, "POST", addr, "/api/topics/orders/archive", `{"action":"`+action+`"}`, nil)
-		admin(t, "POST", addr, "/api/topics/orders", `{"action":"`+action+`"}`, nil)
-	}
-	admin(t, "POST", addr, "/api/topics", `{"topic":"made","channel":"audit"}`, nil)
-	admin(t, "DELETE", addr, "/api/topics/orders/archive", "", nil)
-	admin(t, "DELETE", addr, "/api/topics/orders", "", nil)
-	harness.Eventually(t, harness.SeenTimeout, "deleted", func() error {
-		return wantNames(lookupd.HTTP, "/topics", "made")
-	})
 }
