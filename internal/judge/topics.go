@@ -80,7 +80,7 @@ func (l *evaluation) topic(t *clusterinfo.Topic, kept map[queueKey]*queueHistory
 		p.Why, p.Do = queuedSentence(t.Depth)+" Messages are not delivered until the topic has a channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes."
 		if full != nil {
 			p.Why += fullDisksSentence(full)
-			p.Do = "First free up space on that disk, because copying the messages to a channel requires it. Then start a consumer; subscribing creates its channel."
+			p.Do = "Free up space on that disk, because publishes fail while it is full. Start a consumer; subscribing creates its channel."
 		}
 		l.add(p)
 	case full != nil && !t.Paused:

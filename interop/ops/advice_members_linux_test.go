@@ -196,7 +196,7 @@ func adviceOnDisks(o *harness.Operator) {
 		return err
 	})
 	o.AwaitProblem("nsqd "+d.HTTP+" is unhealthy.", ill)
-	o.AwaitProblem("Topic orders has messages and no channel.", "First free up space on that disk, because copying the messages to a channel requires it. Then start a consumer; subscribing creates its channel.")
+	o.AwaitProblem("Topic orders has messages and no channel.", "Free up space on that disk, because publishes fail while it is full. Start a consumer; subscribing creates its channel.")
 	disk.Resize("4g")
 	o.Connect(harness.Consumer(o.T, "orders", func(*nsq.Message) error { return nil }), d)
 	o.AwaitHealthy()
