@@ -176,8 +176,8 @@ func adviceOnCopies(o *harness.Operator) {
 	o.AwaitHealthy()
 
 	harness.Eventually(o.T, harness.ReadyTimeout, "there are copies again", owner.ReportsCopies("Complete:true"))
+	// Without a channel: while a message moves from its topic to a channel, the replica has both copies.
 	owner.Publish("left", "x")
-	owner.CreateChannel("left", "c")
 	owner.Kill()
 	owner.Restart("--copies=1", "--data-path="+o.T.TempDir())
 	o.AwaitProblem("The messages of the previous nsqd at "+owner.HTTP+" are not being delivered. Copies of 1 message are stored on nsqd "+keeper.HTTP+".",
