@@ -11,9 +11,9 @@ import (
 	"syscall"
 )
 
-// Ports come from below the range that Linux gives to outgoing connections, and from
-// beyond the one that nsqctl and nsqdrill choose from, so that the port of a node that
-// is down is still free when it comes back.
+// firstPort and ports define the range of ports for tests. It lies below Linux's ephemeral ports
+// and above the range that nsqctl and nsqdrill use, so that the port of a stopped node is still
+// free when the node restarts.
 const firstPort, ports = 30000, 2700
 
 var lastGiven atomic.Uint32

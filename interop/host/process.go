@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// StopTimeout is how long a process may take to stop after it was told to.
+// StopTimeout is how long Stop waits for a process to exit after SIGTERM.
 const StopTimeout = 15 * time.Second
 
-// A Process is one program that can be ended and started again with the same arguments.
-// It does not outlive the process that started it. It is for one goroutine at a time.
+// A Process is a program that can be stopped and started again. It does not outlive its parent
+// process. It is not safe for concurrent use.
 type Process struct {
-	Name string // what errors call it
+	Name string // name in error messages
 	Bin  string
 	Args []string
-	Log  string    // file, to which each start adds what the program writes
+	Log  string    // path of the file to which the program's output is appended
 	In   io.Reader // standard input; nil: none
 	Out  io.Writer // standard output; nil: the log
 
-	// Both nil while it does not run.
+	// Both are nil unless Started reports true.
 	cmd    *exec.Cmd
 	exited chan struct{} // closed once cmd has been waited for
 }
@@ -56,11 +56,11 @@ func (p *Process) Start() error {
 	return nil
 }
 
-// Started reports whether the process was started and not ended since, but by itself.
+// Started reports whether Start has succeeded with no later Kill, Stop or Wait. It remains true if
+// the process exits by itself.
 func (p *Process) Started() bool { return p.cmd != nil }
 
-// Alive returns an error if the process does not run: it has ended by itself, or was not
-// started.
+// Alive returns an error if the process has exited or was not started.
 func (p *Process) Alive() error {
 	if p.cmd == nil {
 		return fmt.Errorf("%s is not running", p.Name)
@@ -73,10 +73,10 @@ func (p *Process) Alive() error {
 	}
 }
 
-// PID returns the process id of what was started.
+// PID returns the process ID. It panics unless Started reports true.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Signal sends a signal to the process, which has to run.
+// Signal sends a signal to the process. It returns an error if the process is not running.
 func (p *Process) Signal(sig os.Signal) error {
 	if err := p.Alive(); err != nil {
 		return err
@@ -84,18 +84,18 @@ func (p *Process) Signal(sig os.Signal) error {
 	return p.cmd.Process.Signal(sig)
 }
 
-// Kill ends the process as kill -9 does and returns once it is gone. It may be gone already.
+// Kill sends SIGKILL and waits for the process to exit. The process need not be running.
 func (p *Process) Kill() {
 	if p.cmd == nil {
 		return
 	}
-	p.cmd.Process.Kill() // an error says that it has gone by itself
+	p.cmd.Process.Kill() // an error means that the process has already exited
 	<-p.exited
 	p.cmd, p.exited = nil, nil
 }
 
-// Stop ends the process with SIGTERM. One that takes too long is killed, which is an error,
-// as is another status than 0.
+// Stop sends SIGTERM and waits for the process to exit. It returns an error if the exit status is
+// not 0, or if the process has to be killed after StopTimeout.
 func (p *Process) Stop() error {
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		return fmt.Errorf("stop %s: %w", p.Name, err)
@@ -107,8 +107,8 @@ func (p *Process) Stop() error {
 	return err
 }
 
-// Wait returns the status with which the process ends. After within it is killed, which is
-// an error.
+// Wait waits for the started process to exit and returns its exit status. If the process does not
+// exit within the given time, Wait kills it and returns an error.
 func (p *Process) Wait(within time.Duration) (code int, err error) {
 	select {
 	case <-p.exited:
@@ -121,7 +121,7 @@ func (p *Process) Wait(within time.Duration) (code int, err error) {
 	return code, nil
 }
 
-// Tail returns the last lines of a file, or why it cannot be read.
+// Tail returns the last lines of a file, or the error text if the file cannot be read.
 func Tail(path string, lines int) []byte {
 	text, err := os.ReadFile(path)
 	if err != nil {

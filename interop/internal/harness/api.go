@@ -14,24 +14,25 @@ import (
 	"time"
 )
 
-// RequestTimeout bounds one HTTP request of a test, a blocking query excepted. It is
-// generous because the machine may be busy.
+// RequestTimeout limits one HTTP request of a test, other than a blocking query. It is long because
+// the machine may be busy.
 const RequestTimeout = 15 * time.Second
 
-// Client sends the tests' HTTP requests.
+// Client sends the tests' HTTP requests. It does not follow redirects.
 var Client = &http.Client{
-	Timeout:       time.Minute, // each request brings its own, shorter
+	Timeout:       time.Minute, // Request sets a shorter deadline
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// An Answer is what an HTTP request brought back.
+// An Answer is an HTTP response whose body has been read.
 type Answer struct {
 	Status int
 	Header http.Header
 	Body   []byte
 }
 
-// Request sends one HTTP request to addr (host:port) and reads the whole answer.
+// Request sends one HTTP request for target (path and query) to addr (host:port) and reads up to 64
+// MiB of the response, within RequestTimeout. No HTTP status is an error.
 func Request(method, addr, target, body string) (Answer, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), RequestTimeout)
 	defer cancel()
@@ -39,7 +40,7 @@ func Request(method, addr, target, body string) (Answer, error) {
 	if err != nil {
 		return Answer{}, err
 	}
-	// What go-nsq and nsqadmin send.
+	// go-nsq and nsqadmin send the same header.
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
 	resp, err := Client.Do(req)
 	if err != nil {
@@ -53,7 +54,8 @@ func Request(method, addr, target, body string) (Answer, error) {
 	return Answer{Status: resp.StatusCode, Header: resp.Header, Body: b}, nil
 }
 
-// Get sends a GET and decodes a 200 into v. Any other status is an error.
+// Get sends a GET request and decodes the JSON response into v. A status other than 200 is an
+// error.
 func Get(addr, target string, v any) error {
 	a, err := Request("GET", addr, target, "")
 	if err != nil {
@@ -68,7 +70,8 @@ func Get(addr, target string, v any) error {
 	return nil
 }
 
-// MustSend sends a request that has to be answered with 200 and returns the body.
+// MustSend sends a request and returns the response body. It fails the test unless the status is
+// 200.
 func MustSend(t testing.TB, method, addr, target, body string) string {
 	t.Helper()
 	a, err := Request(method, addr, target, body)
@@ -81,7 +84,9 @@ func MustSend(t testing.TB, method, addr, target, body string) string {
 	return string(a.Body)
 }
 
-// Snapshot asks a member for one. On a busy machine that takes longer than it waits for it.
+// Snapshot asks the member at addr to take a Raft snapshot and returns the last response. On a busy
+// machine a snapshot can outlast the request, so Snapshot retries after status 504 or
+// SNAPSHOT_IN_PROGRESS, for up to ReadyTimeout.
 func Snapshot(addr string) (a Answer, err error) {
 	for begun := time.Now(); time.Since(begun) < ReadyTimeout; time.Sleep(100 * time.Millisecond) {
 		a, err = Request("POST", addr, "/cluster/snapshot", "")
@@ -109,16 +114,16 @@ type Producer struct {
 	Tombstones       []bool   `json:"tombstones"` // only in /nodes, one for each of Topics
 }
 
-// Addr returns the nsqd's HTTP address, by which the tests know it.
+// Addr returns the nsqd's HTTP address, which identifies it in the tests.
 func (p Producer) Addr() string { return fmt.Sprintf("%s:%d", p.BroadcastAddress, p.HTTPPort) }
 
-// A Lookup is an answer of /lookup.
+// A Lookup is a decoded response of /lookup.
 type Lookup struct {
 	Channels  []string   `json:"channels"`
 	Producers []Producer `json:"producers"`
 }
 
-// Lists reports an error unless the producers are exactly want, each once.
+// Lists returns an error unless the HTTP addresses of the producers are exactly want, in any order.
 func (l Lookup) Lists(want ...string) error {
 	var got []string
 	for _, p := range l.Producers {
@@ -132,7 +137,7 @@ func (l Lookup) Lists(want ...string) error {
 	return nil
 }
 
-// Lookup decodes an answer of /lookup.
+// Lookup decodes a response of /lookup. It does not check the status.
 func (a Answer) Lookup() (Lookup, error) {
 	var l Lookup
 	if err := json.Unmarshal(a.Body, &l); err != nil {
@@ -141,14 +146,15 @@ func (a Answer) Lookup() (Lookup, error) {
 	return l, nil
 }
 
-// LookupOf asks one nsqlookupd for a topic.
+// LookupOf queries /lookup for topic on the nsqlookupd at addr. An unknown topic is an error.
 func LookupOf(addr, topic string) (Lookup, error) {
 	var l Lookup
 	err := Get(addr, "/lookup?topic="+topic, &l)
 	return l, err
 }
 
-// Listed returns a check that every one of addrs lists exactly want for topic.
+// Listed returns a check that every nsqlookupd in addrs lists exactly the producers in want for
+// topic. Both addrs and want are HTTP addresses.
 func Listed(addrs []string, topic string, want ...string) func() error {
 	return func() error {
 		var errs []error
@@ -165,8 +171,8 @@ func Listed(addrs []string, topic string, want ...string) func() error {
 	}
 }
 
-// Names decodes an answer of /topics or /channels and returns the names sorted. Any
-// other status than 200 is an error.
+// Names decodes a response of /topics or /channels and returns the sorted names. A status other
+// than 200 is an error.
 func (a Answer) Names() ([]string, error) {
 	if a.Status != http.StatusOK {
 		return nil, fmt.Errorf("status %d: %s", a.Status, a.Body)
@@ -183,7 +189,8 @@ func (a Answer) Names() ([]string, error) {
 	return all, nil
 }
 
-// Names asks one nsqlookupd for /topics, or for the /channels of a topic.
+// Names requests target, which is /topics or /channels with a query, from the nsqlookupd at addr
+// and returns the sorted names.
 func Names(addr, target string) ([]string, error) {
 	a, err := Request("GET", addr, target, "")
 	if err != nil {
@@ -196,8 +203,8 @@ func Names(addr, target string) ([]string, error) {
 	return all, nil
 }
 
-// NodesOf returns the /nodes of one nsqlookupd by the producer's HTTP address.
-// A producer listed twice is an error.
+// NodesOf returns the producers in /nodes of the nsqlookupd at addr, keyed by HTTP address. It
+// returns an error if a producer is listed twice or does not have one tombstone flag per topic.
 func NodesOf(addr string) (map[string]Producer, error) {
 	var v struct {
 		Producers []Producer `json:"producers"`
@@ -218,12 +225,13 @@ func NodesOf(addr string) (map[string]Producer, error) {
 	return nodes, nil
 }
 
-// SeenTimeout is how soon what one node was told has to be on all of them.
-// nsqd registers after it has acknowledged, so its own delay is in it too. Stock's would
-// notice that a connection has gone after 15 to 30 s.
+// SeenTimeout limits the time until a change is visible on every nsqlookupd. It includes nsqd's own
+// delay, because nsqd registers a change after acknowledging it. It is shorter than the 15 to 30 s
+// that upstream nsqd needs to detect a lost connection.
 const SeenTimeout = 10 * time.Second
 
-// Named returns a check that each of addrs answers target with exactly want.
+// Named returns a check that every nsqlookupd in addrs responds to target with exactly the names in
+// want, which must be sorted.
 func Named(addrs []string, target string, want ...string) func() error {
 	return func() error {
 		for _, addr := range addrs {

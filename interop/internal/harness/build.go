@@ -12,26 +12,26 @@ import (
 	"nsqraft/interop/host"
 )
 
-// Against is the nsqlookupd, and the nsqd, under test: "ours", or "stock", which needs
-// none of ours and cannot hold what we promise beyond stock.
+// Against selects the nsqlookupd and nsqd under test: "ours" (nsqraft) or "stock" (upstream NSQ).
+// With "stock", no nsqraft program is built, and nsqraft's additional guarantees cannot be tested.
 var Against = flag.String("against", "ours", "nsqlookupd and nsqd under test: ours or stock")
 
-// RaceOurs has our daemon report its data races, each of which fails the test that
-// it happened in. Such a daemon is several times slower.
+// RaceOurs builds the nsqraft programs with the race detector, which makes them several times
+// slower. A data race in a Process fails the test that started it.
 var RaceOurs = flag.Bool("race-ours", false, "build our daemons with the race detector")
 
 const stockApps = "github.com/nsqio/nsq/apps/"
 
-// binDir keeps the binaries between runs, so that only what changed is linked again.
+// binDir caches the binaries between runs, so that only changed programs are linked again.
 const binDir = "bin"
 
-// Programs are those of which there is a stock one and ours.
+// Programs lists the programs that exist in both upstream NSQ and nsqraft.
 var Programs = []string{"nsqlookupd", "nsqd", "nsqadmin", "nsq_stat", "nsq_tail", "nsq_to_file", "nsq_to_http", "nsq_to_nsq", "to_nsq"}
 
-// StockBin returns the path of a stock binary.
+// StockBin returns the path of an upstream NSQ binary, relative to the interop directory.
 func StockBin(app string) string { return filepath.Join(binDir, "stock", app) }
 
-// OurBin returns the path of one of our binaries.
+// OurBin returns the path of an nsqraft binary, relative to the interop directory.
 func OurBin(app string) string { return filepath.Join(binDir, "ours", app) }
 
 // Main is the TestMain of every interop package. It changes to the interop directory, to which
@@ -80,8 +80,8 @@ func lockBinDir(name string) (io.Closer, error) {
 	return file, nil
 }
 
-// build makes every binary that the tests start. They are static, as in a
-// release, so that what is tested is what is shipped.
+// build builds every binary that the tests start. The binaries are statically linked, like those of
+// a release.
 func build() error {
 	if *Against != "ours" && *Against != "stock" {
 		return fmt.Errorf("-against=%s: want ours or stock", *Against)
@@ -103,10 +103,10 @@ func build() error {
 	ours := []string{"./cmd/..."}
 	if *RaceOurs {
 		ours = []string{"-race", "./cmd/..."}
-		// Else each program waits for a second before it ends.
+		// By default, the race detector delays every exit by one second.
 		os.Setenv("GORACE", "atexit_sleep_ms=0")
 	}
-	// The parent directory is the module of our programs.
+	// The parent directory is the root of the nsqraft module.
 	if err := host.Build("..", out+"/", ours...); err != nil {
 		return fmt.Errorf("build our programs: %w", err)
 	}
@@ -116,7 +116,8 @@ func build() error {
 // Daemons names the server programs.
 var Daemons = []string{"nsqlookupd", "nsqd", "nsqadmin"}
 
-// UtilityBin returns the path of the utility that is called stock or ours.
+// UtilityBin returns the path of the program app: nsqraft's if which is "ours", otherwise
+// upstream's.
 func UtilityBin(which, app string) string {
 	if which == "ours" {
 		return OurBin(app)
@@ -124,7 +125,7 @@ func UtilityBin(which, app string) string {
 	return StockBin(app)
 }
 
-// SkipWithoutOurs skips a test of our utilities where they are not built.
+// SkipWithoutOurs skips the test if the nsqraft programs are not built (-against=stock).
 func SkipWithoutOurs(t *testing.T) {
 	if *Against != "ours" {
 		t.Skip("our utilities are not built")

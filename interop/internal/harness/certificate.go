@@ -15,8 +15,9 @@ import (
 	"time"
 )
 
-// Certificate makes a certificate for 127.0.0.1 and names that is its own authority, and
-// returns the paths of it and of its key.
+// Certificate creates a self-signed certificate for 127.0.0.1 and the given DNS names, and returns
+// the paths of the certificate and key files (PEM). The certificate is valid for one year, as a
+// server, client and CA certificate.
 func Certificate(t testing.TB, names ...string) (cert, key string) {
 	return CertificateUntil(t, time.Now().AddDate(1, 0, 0), names...)
 }

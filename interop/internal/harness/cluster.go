@@ -11,29 +11,28 @@ import (
 	"time"
 )
 
-// ReadyTimeout bounds the start of a cluster and the return of a member. It is
-// generous because the machine may be busy; how fast it is, is measured elsewhere.
+// ReadyTimeout limits the wait for a cluster to start or for a member to rejoin. It is long because
+// the machine may be busy. Other tests measure the actual times.
 const ReadyTimeout = time.Minute
 
 // A Node is one nsqlookupd of a cluster.
 type Node struct {
 	*Process
 	ID   string
-	TCP  string // where nsqd registers
-	HTTP string // where lookups are asked
-	Raft string // where its peers reach it
-	Data string // its data path
+	TCP  string // address for nsqd registrations
+	HTTP string // address of the HTTP API
+	Raft string // address for the other members
+	Data string // data path
 }
 
-// A Cluster is three of our nsqlookupds. With -against=stock it is three stock
-// ones, which are ready when they answer and have no leader.
+// A Cluster is a set of nsqraft nsqlookupds, usually three. With -against=stock, NewCluster uses
+// independent upstream nsqlookupds, which have no leader and are ready once they respond to /ping.
 type Cluster struct {
 	T     testing.TB
 	Nodes []*Node
 }
 
-// StartCluster starts three nodes, each with the given flags besides its own, and
-// returns when all are ready.
+// StartCluster starts three nodes with the given additional flags and waits until all are ready.
 func StartCluster(t testing.TB, flags ...string) *Cluster {
 	t.Helper()
 	c := NewCluster(t, func(id string) string { return filepath.Join(t.TempDir(), id) }, flags...)
@@ -44,8 +43,8 @@ func StartCluster(t testing.TB, flags ...string) *Cluster {
 	return c
 }
 
-// NewCluster prepares three nodes, without starting them; dataPath names the data
-// path of each.
+// NewCluster prepares three nodes without starting them. dataPath returns the data path for a node
+// ID. With -against=stock, dataPath and flags are ignored.
 func NewCluster(t testing.TB, dataPath func(id string) string, flags ...string) *Cluster {
 	t.Helper()
 	c := &Cluster{T: t}
@@ -73,7 +72,8 @@ func NewCluster(t testing.TB, dataPath func(id string) string, flags ...string) 
 	return c
 }
 
-// WaitReady waits until each of nodes is a member that has caught up.
+// WaitReady waits up to ReadyTimeout for each of nodes to be ready, that is, to be a member that
+// has caught up.
 func (c *Cluster) WaitReady(nodes ...*Node) {
 	c.T.Helper()
 	for _, n := range nodes {
@@ -81,7 +81,8 @@ func (c *Cluster) WaitReady(nodes ...*Node) {
 	}
 }
 
-// Ready reports an error unless the node answers that it is ready.
+// Ready returns an error unless the node is running and /readyz (/ping with -against=stock)
+// responds with status 200.
 func (n *Node) Ready() error {
 	if err := n.Alive(); err != nil {
 		return err
@@ -97,10 +98,10 @@ func (n *Node) Ready() error {
 	return err
 }
 
-// A Membership is what /cluster answers, as far as the tests look.
+// A Membership holds the fields of the /cluster response that the tests use.
 type Membership struct {
 	NodeID           string `json:"node_id"`
-	Leader           string `json:"leader"` // a node id, or nothing
+	Leader           string `json:"leader"` // node ID; "": no leader
 	Role             string `json:"role"`
 	Term             uint64 `json:"term"`
 	AppliedIndex     uint64 `json:"applied_index"`
@@ -120,13 +121,14 @@ func (n *Node) Membership() (Membership, error) {
 	return m, err
 }
 
-// Leader waits until all running nodes name the same running node as leader.
+// Leader waits until all running nodes report the same running node as leader, and returns it.
 func (c *Cluster) Leader() *Node {
 	c.T.Helper()
 	return c.LeaderOf(c.Running()...)
 }
 
-// LeaderOf waits until each of nodes names the same one of them as leader.
+// LeaderOf waits until all of nodes report the same leader, which must be one of nodes, and returns
+// it. It fails the test with -against=stock.
 func (c *Cluster) LeaderOf(nodes ...*Node) *Node {
 	c.T.Helper()
 	if *Against == "stock" {
@@ -157,8 +159,8 @@ func (c *Cluster) LeaderOf(nodes ...*Node) *Node {
 	return leader
 }
 
-// Lead has n lead, which may have gone to another meanwhile: some machines' disks hang by
-// themselves.
+// Lead transfers the leadership to n, if necessary, and waits until n is the leader. Tests need it
+// because a disk stall on the test machine can cause an election at any time.
 func (c *Cluster) Lead(n *Node) {
 	c.T.Helper()
 	Eventually(c.T, ReadyTimeout, n.ID+" leads", func() error {
@@ -171,8 +173,8 @@ func (c *Cluster) Lead(n *Node) {
 	})
 }
 
-// Agree reports an error unless all running nodes name the same leader, have applied
-// the same entries and hold the same registry.
+// Agree returns an error unless all running nodes report the same leader, applied index and
+// registry hash.
 func (c *Cluster) Agree() error {
 	var first Membership
 	for i, n := range c.Running() {
@@ -201,12 +203,12 @@ func (c *Cluster) Node(id string) *Node {
 	return nil
 }
 
-// Running returns the nodes that the test has started and not ended.
+// Running returns the nodes that the test has started and not stopped, including any that crashed.
 func (c *Cluster) Running() []*Node {
 	return c.Without(nil)
 }
 
-// Without returns the running nodes but for one.
+// Without returns the running nodes except the given one.
 func (c *Cluster) Without(not *Node) []*Node {
 	var nodes []*Node
 	for _, n := range c.Nodes {
@@ -217,7 +219,7 @@ func (c *Cluster) Without(not *Node) []*Node {
 	return nodes
 }
 
-// TCPAddrs returns where nsqd registers with each of nodes.
+// TCPAddrs returns the TCP addresses of nodes, at which nsqd registers.
 func TCPAddrs(nodes []*Node) []string {
 	var addrs []string
 	for _, n := range nodes {
@@ -226,7 +228,7 @@ func TCPAddrs(nodes []*Node) []string {
 	return addrs
 }
 
-// HTTPAddrs returns where each of nodes answers lookups.
+// HTTPAddrs returns the HTTP addresses of nodes.
 func HTTPAddrs(nodes []*Node) []string {
 	var addrs []string
 	for _, n := range nodes {
@@ -235,7 +237,8 @@ func HTTPAddrs(nodes []*Node) []string {
 	return addrs
 }
 
-// NewJoiningCluster prepares n nsqlookupds: the first alone, the others by --join.
+// NewJoiningCluster prepares n nodes without starting them. The first bootstraps a one-member
+// cluster, and the others join it with --join.
 func NewJoiningCluster(t testing.TB, n int) *Cluster {
 	c := &Cluster{T: t}
 	for i := range n {
@@ -251,7 +254,8 @@ func NewJoiningCluster(t testing.TB, n int) *Cluster {
 	return c
 }
 
-// WaitHealthy runs `nsqctl cluster wait`, which must say that the cluster is healthy.
+// WaitHealthy runs `nsqctl cluster wait` and fails the test unless it reports three healthy voters
+// out of three.
 func (c *Cluster) WaitHealthy() {
 	c.T.Helper()
 	if code, stdout, stderr := NSQCtl(c.T, HTTPAddrs(c.Running()), "cluster", "wait"); code != 0 || !strings.HasPrefix(stdout, "Healthy: 3 of 3 voters") {
@@ -259,7 +263,8 @@ func (c *Cluster) WaitHealthy() {
 	}
 }
 
-// NewSingleNode prepares a node that is a whole cluster, with its data in dir.
+// NewSingleNode prepares the node of a one-member cluster, with the data path dir. It does not
+// start the node.
 func NewSingleNode(t *testing.T, dir string) *Node {
 	t.Helper()
 	n := &Node{ID: "n1", TCP: FreeAddr(t), HTTP: FreeAddr(t), Raft: FreeAddr(t), Data: dir}
@@ -268,7 +273,8 @@ func NewSingleNode(t *testing.T, dir string) *Node {
 	return n
 }
 
-// Register creates topics on d, and waits until d has told each node itself.
+// Register creates topics on d. For each topic, it waits until every node has logged a REGISTER
+// command and lists d as the only producer. d must be connected to all nodes.
 func (c *Cluster) Register(d *NSQD, topics ...string) {
 	c.T.Helper()
 	for _, topic := range topics {
@@ -280,8 +286,9 @@ func (c *Cluster) Register(d *NSQD, topics ...string) {
 	}
 }
 
-// With returns a copy of the node's arguments in which those that begin with a
-// flag of changed are replaced.
+// With returns a copy of the node's arguments with changed applied. Each element of changed, in the
+// form --flag=value, replaces the first argument for the same flag, or is appended if there is
+// none.
 func (n *Node) With(changed ...string) []string {
 	args := slices.Clone(n.Args)
 	for _, change := range changed {

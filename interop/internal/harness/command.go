@@ -18,7 +18,8 @@ import (
 	"nsqraft/interop/host"
 )
 
-// RunToEnd runs a command that has to end by itself and returns its output and status.
+// RunToEnd runs a command and returns its combined stdout and stderr and its exit status. It fails
+// the test if the command does not exit within StartTimeout.
 func RunToEnd(t testing.TB, bin string, args ...string) (out []byte, exit int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), StartTimeout)
@@ -42,7 +43,8 @@ func WriteFile(t testing.TB, name, content string) string {
 	return path
 }
 
-// NSQCtl runs ours, which asks the nsqlookupds at these HTTP addresses.
+// NSQCtl runs nsqctl against the nsqlookupds at the given HTTP addresses and returns its exit
+// status and output. It skips the test with -against=stock.
 func NSQCtl(t testing.TB, lookupds []string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	if *Against != "ours" {
@@ -61,9 +63,9 @@ func NSQCtl(t testing.TB, lookupds []string, args ...string) (code int, stdout, 
 	return code, out.String(), errs.String()
 }
 
-// WantSafe fails unless a drill ended with a verdict, and found nothing that is wrong at any speed.
-// Whether the cluster was there in time is for a quiet machine to judge, not for one that makes
-// other tests beside it.
+// WantSafe fails the test unless an nsqdrill run, with the output said and the exit status code,
+// reached a verdict and violated no invariant. It ignores faults/healed, which depends on timing
+// and is unreliable while other tests load the machine.
 func WantSafe(t *testing.T, said string, code int) {
 	t.Helper()
 	violated := regexp.MustCompile(`(?m)^ *violated +([a-z][\w-]*/\S+)`).FindAllStringSubmatch(said, -1)
@@ -75,16 +77,16 @@ func WantSafe(t *testing.T, said string, code int) {
 	}
 }
 
-// ToolTimeout bounds what a utility does at once on an idle machine, however busy this one is.
+// ToolTimeout limits an operation of a utility. It is long because the machine may be busy.
 const ToolTimeout = time.Minute
 
-// A Tool is a utility that runs, with its output apart from its log.
+// A Tool is a running utility whose stdout is captured separately from its log.
 type Tool struct {
 	*Process
-	out string // file
+	out string // path of the file that receives stdout
 }
 
-// StartTool starts a utility.
+// StartTool starts the utility app. which is "stock" or "ours". stdin may be nil.
 func StartTool(t testing.TB, which, app string, stdin io.Reader, args ...string) *Tool {
 	t.Helper()
 	out, err := os.Create(filepath.Join(t.TempDir(), "stdout"))
@@ -98,7 +100,7 @@ func StartTool(t testing.TB, which, app string, stdin io.Reader, args ...string)
 	return u
 }
 
-// Stdout returns what the tool has printed.
+// Stdout returns everything that the tool has written to stdout so far.
 func (u *Tool) Stdout() string {
 	u.T.Helper()
 	text, err := os.ReadFile(u.out)

@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// A Load has our nodes create topics, as fast as a few clients can, and keeps those
-// that were acknowledged.
+// A Load creates topics on nsqlookupds as fast as its clients can, and records the acknowledged
+// topics. Read Topics and Failed only after End.
 type Load struct {
 	t    testing.TB
 	name string
@@ -27,13 +27,14 @@ type Load struct {
 	mu     sync.Mutex
 	Topics []string // acknowledged
 	at     []time.Time
-	Failed []error // of the attempts that were not
+	Failed []error // errors of the unacknowledged attempts
 }
 
-// loadClients are the clients at each node.
+// loadClients is the number of concurrent clients per node.
 const loadClients = 2
 
-// StartLoad creates topics that begin with name at each of nodes, over HTTP.
+// StartLoad starts a Load that creates topics over HTTP on each of nodes. The topic names have the
+// prefix name. The load runs until End is called or the test ends.
 func StartLoad(t testing.TB, name string, nodes []*Node) *Load {
 	return beginLoad(t, name, nodes, func(ctx context.Context, l *Load, n *Node, name string) {
 		l.run(ctx, name, func(topic string) error {
@@ -46,8 +47,8 @@ func StartLoad(t testing.TB, name string, nodes []*Node) *Load {
 	})
 }
 
-// StartRegistrations registers topics that begin with name with each of nodes. Each
-// client is an nsqd that connects anew as soon as a command has failed.
+// StartRegistrations is like StartLoad, but registers the topics over TCP. Each client acts as an
+// nsqd and reconnects after a failed command.
 func StartRegistrations(t testing.TB, name string, nodes []*Node) *Load {
 	return beginLoad(t, name, nodes, func(ctx context.Context, l *Load, n *Node, name string) {
 		r := &Registrar{Addr: n.TCP, Name: name}
@@ -81,12 +82,12 @@ func (l *Load) run(ctx context.Context, name string, create func(topic string) e
 		}
 		l.mu.Unlock()
 		if err != nil {
-			time.Sleep(5 * time.Millisecond) // the node is down, or cannot
+			time.Sleep(5 * time.Millisecond) // the node is down or cannot commit
 		}
 	}
 }
 
-// Count returns the number of acknowledged registrations.
+// Count returns the number of topics acknowledged so far.
 func (l *Load) Count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,14 +113,15 @@ func (l *Load) Failures() []error {
 	return slices.Clone(l.Failed)
 }
 
-// End stops the load and returns what was acknowledged.
+// End stops the load, waits for its clients and returns the acknowledged topics.
 func (l *Load) End() []string {
 	l.stop()
 	l.wg.Wait()
 	return l.Topics
 }
 
-// Gap returns the longest time without an acknowledgement after since.
+// Gap returns the longest interval without an acknowledgement between since and the last
+// acknowledgement. It returns 0 if nothing was acknowledged after since.
 func (l *Load) Gap(since time.Time) (longest time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,7 +133,7 @@ func (l *Load) Gap(since time.Time) (longest time.Duration) {
 	return longest
 }
 
-// LostAt returns those of topics that a node, asked consistently, does not know.
+// LostAt returns the elements of topics that are missing from a consistent read of /topics on n.
 func LostAt(n *Node, topics []string) (lost []string, err error) {
 	known, err := Names(n.HTTP, "/topics?consistent=true")
 	if err != nil {
@@ -145,7 +147,7 @@ func LostAt(n *Node, topics []string) (lost []string, err error) {
 	return lost, nil
 }
 
-// NothingLost returns a check that all nodes know all topics.
+// NothingLost returns a check that a consistent read on each of nodes lists all of topics.
 func NothingLost(nodes []*Node, topics []string) func() error {
 	return func() error {
 		var errs []error
@@ -160,19 +162,19 @@ func NothingLost(nodes []*Node, topics []string) func() error {
 	}
 }
 
-// A Registrar is one nsqd's connection to one node. It gives up on a command after
+// A Registrar simulates one nsqd's connection to one nsqlookupd. Each command times out after
 // commandTimeout.
 type Registrar struct {
 	Addr string
-	Name string // its broadcast address
+	Name string // host name of the simulated nsqd; see Peer
 	conn net.Conn
 }
 
-// commandTimeout is how long a stock nsqd waits for each answer.
+// commandTimeout is how long upstream nsqd waits for each response.
 const commandTimeout = time.Second
 
-// Register sends REGISTER for topic, over a new connection if there is none, and
-// closes the connection if the answer is not OK.
+// Register sends REGISTER for topic. If there is no connection, it first connects and sends
+// IDENTIFY. On an error, including a response other than OK, it closes the connection.
 func (r *Registrar) Register(topic string) (err error) {
 	defer func() {
 		if err != nil {
@@ -229,13 +231,16 @@ func ReadFrame(r io.Reader) (string, error) {
 // Magic starts a connection of nsqlookupd's V1 protocol.
 const Magic = "  V1"
 
-// Peer is the body of an IDENTIFY. Its fields differ, so that a mix-up shows.
+// Peer returns an IDENTIFY body for a simulated nsqd with the broadcast address host+".example".
+// All fields have different values, so that tests detect swapped fields.
 func Peer(host string) string {
 	return `{"broadcast_address":"` + host + `.example","hostname":"` + host + `-os","tcp_port":4150,"http_port":4151,"version":"9.8.7"}`
 }
 
-// RegisterMany registers so many topics with long names at addr. It does not wait for each
-// answer before the next command; what is not answered in time is told again.
+// RegisterMany registers topics with long names at the TCP address addr, over a connection that it
+// closes before returning. It pipelines the commands in batches of 200, so the number of topics is
+// rounded up to a multiple of 200. After a connection error or timeout, it reconnects and repeats
+// the batch. It does not check that the responses are OK.
 func RegisterMany(t *testing.T, addr string, topics int) {
 	t.Helper()
 	done := 0

@@ -16,7 +16,8 @@ type AdminScene struct {
 	A, B     *NSQD
 }
 
-// Scenes are those of stock's daemons and of ours.
+// Scenes maps "stock" and "ours" to a function that starts an AdminScene with upstream or nsqraft
+// daemons.
 var Scenes = map[string]func(t testing.TB) *AdminScene{
 	"stock": func(t testing.TB) *AdminScene {
 		tcp, http := FreeAddr(t), FreeAddr(t)
@@ -32,8 +33,8 @@ var Scenes = map[string]func(t testing.TB) *AdminScene{
 	},
 }
 
-// EachScene runs test with the daemons of both. Stock's alone have nothing to say
-// about our nsqadmin.
+// EachScene runs test in two subtests, with upstream and with nsqraft daemons. It skips the test
+// with -against=stock, because nsqraft's nsqadmin is not built then.
 func EachScene(t *testing.T, test func(t *testing.T, start func(testing.TB) *AdminScene)) {
 	if *Against == "stock" {
 		t.Skip("about our nsqadmin")
@@ -45,7 +46,8 @@ func EachScene(t *testing.T, test func(t *testing.T, start func(testing.TB) *Adm
 	}
 }
 
-// StartAdmin starts an nsqadmin, stock's or ours, over a scene and returns its address.
+// StartAdmin starts an nsqadmin for the scene's nsqlookupds and returns its HTTP address. which is
+// "stock" or "ours".
 func (s *AdminScene) StartAdmin(t testing.TB, which string, flags ...string) string {
 	t.Helper()
 	addr := FreeAddr(t)
@@ -56,7 +58,9 @@ func (s *AdminScene) StartAdmin(t testing.TB, which string, flags ...string) str
 	return addr
 }
 
-// Fill gives the cluster something to show, with a consumer that stays.
+// Fill creates topics, channels and messages for nsqadmin to display, and waits until they are
+// registered. It also connects a consumer to orders/archive on A, which keeps one message in flight
+// until the test ends.
 func (s *AdminScene) Fill(t testing.TB) {
 	t.Helper()
 	for _, d := range []*NSQD{s.A, s.B} {
@@ -88,7 +92,7 @@ func (s *AdminScene) Fill(t testing.TB) {
 		<-consumer.StopChan
 	})
 	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
-		<-end // in flight until then
+		<-end // keeps the message in flight until the test ends
 		return nil
 	}))
 	if err := consumer.ConnectToNSQD(s.A.TCP); err != nil {
@@ -109,7 +113,8 @@ func (s *AdminScene) Fill(t testing.TB) {
 	})
 }
 
-// state is what an action could have changed: what nsqlookupds and nsqds have.
+// state returns, as text, the state that an nsqadmin action can change: the topics and channels of
+// the first nsqlookupd, and those of both nsqds with their depths and pause flags.
 func (s *AdminScene) state(t testing.TB) string {
 	t.Helper()
 	var text strings.Builder
@@ -145,8 +150,8 @@ func (s *AdminScene) state(t testing.TB) string {
 	return text.String()
 }
 
-// Settled returns the state once it has not changed for a moment: nsqds register what
-// they have after they have answered.
+// Settled returns a description of the scene's topics and channels once it has been unchanged for
+// five polls, 20 ms apart. The wait is needed because nsqd registers a change after responding.
 func (s *AdminScene) Settled(t testing.TB) string {
 	t.Helper()
 	for state, same := s.state(t), 0; ; {
@@ -168,7 +173,8 @@ func MessageOf(a Answer) string {
 	return v.Message
 }
 
-// StartOurAdmin starts our nsqadmin and returns its HTTP address.
+// StartOurAdmin starts nsqraft's nsqadmin for the nsqlookupds at the given HTTP addresses and
+// returns its HTTP address.
 func StartOurAdmin(t *testing.T, lookupds ...string) string {
 	t.Helper()
 	addr := FreeAddr(t)

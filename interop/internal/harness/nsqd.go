@@ -15,7 +15,7 @@ import (
 	"nsqraft/interop/host"
 )
 
-// CopiesOf is what an nsqd answers to GET /copies.
+// CopiesOf is an nsqd's replication status, as returned by GET /copies.
 type CopiesOf struct {
 	Own struct {
 		Complete bool
@@ -28,7 +28,7 @@ type CopiesOf struct {
 	}
 }
 
-// ReportsCopies returns a check that the nsqd's replication status contains want.
+// ReportsCopies returns a check that the nsqd's CopiesOf, formatted with %+v, contains want.
 func (d *NSQD) ReportsCopies(want string) func() error {
 	return func() error {
 		var c CopiesOf
@@ -42,7 +42,9 @@ func (d *NSQD) ReportsCopies(want string) func() error {
 	}
 }
 
-// ChannelsOf returns the channels of a topic with what has come to each.
+// ChannelsOf returns the channels of topic on d as concatenated name=message_count pairs. It waits
+// up to ReplyTimeout while there is no channel, or only a channel named "before" that has received
+// no message.
 func ChannelsOf(t testing.TB, d *NSQD, topic string) string {
 	t.Helper()
 	var stats struct {
@@ -72,7 +74,7 @@ func ChannelsOf(t testing.TB, d *NSQD, topic string) string {
 	return text
 }
 
-// AwaitOrders waits until each of the channels of topic orders has the depth.
+// AwaitOrders waits until each of the given channels of the topic "orders" has the given depth.
 func (d *NSQD) AwaitOrders(depth int, channels ...string) {
 	d.T.Helper()
 	for _, name := range channels {
@@ -81,11 +83,11 @@ func (d *NSQD) AwaitOrders(depth int, channels ...string) {
 	}
 }
 
-// NSQDUnderTest is the nsqd that is compared with stock: what -against says. Stock
-// compared with itself tells whether a story is always told alike.
+// NSQDUnderTest returns the value of -against, which selects the nsqd to compare with upstream.
+// Comparing upstream with itself shows whether a scenario is deterministic.
 func NSQDUnderTest() string { return *Against }
 
-// NSQDBin returns the path of the nsqd that is called stock or ours.
+// NSQDBin returns the path of nsqraft's nsqd if which is "ours", otherwise of upstream's.
 func NSQDBin(which string) string {
 	if which == "ours" {
 		return OurBin("nsqd")
@@ -93,29 +95,30 @@ func NSQDBin(which string) string {
 	return StockBin("nsqd")
 }
 
-// StartTimeout bounds the start of one daemon, however busy the machine is.
+// StartTimeout limits the start of one daemon. It is long because the machine may be busy.
 const StartTimeout = time.Minute
 
-// An NSQD is one nsqd, stock's unless said otherwise.
+// An NSQD is an nsqd process, from upstream NSQ or from nsqraft.
 type NSQD struct {
 	*Process
 	TCP  string
-	HTTP string // also its name in what the lookupds answer
+	HTTP string // also identifies it in nsqlookupd responses; see Producer.Addr
 }
 
-// StartNSQD starts a stock nsqd that registers at the given TCP addresses.
+// StartNSQD starts an upstream nsqd that registers with the nsqlookupds at the given TCP addresses,
+// and waits until it responds to /ping.
 func StartNSQD(t testing.TB, lookupds ...string) *NSQD {
 	t.Helper()
 	return StartNSQDOf(t, "stock", lookupds...)
 }
 
-// StartNSQDOf is StartNSQD for the nsqd that is called stock or ours.
+// StartNSQDOf is like StartNSQD, but which selects the implementation: "stock" or "ours".
 func StartNSQDOf(t testing.TB, which string, lookupds ...string) *NSQD {
 	t.Helper()
 	return StartNSQDWith(t, which, nil, lookupds...)
 }
 
-// StartNSQDWith gives it flags as well.
+// StartNSQDWith is like StartNSQDOf, with additional flags.
 func StartNSQDWith(t testing.TB, which string, flags []string, lookupds ...string) *NSQD {
 	t.Helper()
 	return StartNSQDBinary(t, NSQDBin(which), flags, lookupds...)
@@ -138,7 +141,7 @@ func StartNSQDBinary(t testing.TB, bin string, flags []string, lookupds ...strin
 	return d
 }
 
-// CreateTopic creates a topic, which nsqd acknowledges before it registers it.
+// CreateTopic creates a topic. It may return before nsqd has registered the topic.
 func (d *NSQD) CreateTopic(topic string) {
 	d.T.Helper()
 	MustSend(d.T, "POST", d.HTTP, "/topic/create?topic="+topic, "")
@@ -166,8 +169,8 @@ func (d *NSQD) UseLookupds(addrs ...string) {
 	MustSend(d.T, "PUT", d.HTTP, "/config/nsqlookupd_tcp_addresses", string(list))
 }
 
-// StartNSQAdmin starts a stock nsqadmin over the given nsqlookupds and returns
-// its HTTP address.
+// StartNSQAdmin starts an upstream nsqadmin for the nsqlookupds at the given HTTP addresses and
+// returns its HTTP address.
 func StartNSQAdmin(t testing.TB, lookupds ...string) string {
 	t.Helper()
 	addr := FreeAddr(t)
@@ -181,7 +184,7 @@ func StartNSQAdmin(t testing.TB, lookupds ...string) string {
 	return addr
 }
 
-// AwaitPing waits until a daemon answers /ping at addr.
+// AwaitPing waits up to StartTimeout until p responds to /ping at addr with status 200.
 func AwaitPing(t testing.TB, p *Process, addr string) {
 	t.Helper()
 	Eventually(t, StartTimeout, p.Name+" answers /ping", func() error {
@@ -196,8 +199,8 @@ func AwaitPing(t testing.TB, p *Process, addr string) {
 	})
 }
 
-// RunTool runs a stock tool to its end and returns what it wrote to stdout. A
-// status other than 0, or more time than within, fails the test.
+// RunTool runs the upstream utility app and returns its stdout. It fails the test unless the
+// utility exits with status 0 within the given time.
 func RunTool(t testing.TB, within time.Duration, app string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), within)
@@ -212,7 +215,7 @@ func RunTool(t testing.TB, within time.Duration, app string, args ...string) str
 	return stdout.String()
 }
 
-// RepeatFlag returns the flag once for every value.
+// RepeatFlag returns one flag=value argument for each of values.
 func RepeatFlag(flag string, values []string) []string {
 	var args []string
 	for _, v := range values {
@@ -224,7 +227,8 @@ func RepeatFlag(flag string, values []string) []string {
 // PortOf returns the port of host:port.
 func PortOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
 
-// Backlog returns how many messages the channel has that are not finished.
+// Backlog returns the number of unfinished messages of a channel: its queued, in-flight and
+// deferred messages, plus the depth of the topic.
 func Backlog(d *NSQD, topic, channel string) (n int, err error) {
 	var stats struct {
 		Topics []struct {
@@ -251,8 +255,9 @@ func Backlog(d *NSQD, topic, channel string) (n int, err error) {
 	return n, nil
 }
 
-// AwaitDrained waits until all is finished. That may take as long as the disk makes it,
-// but there is no minute in which nothing is.
+// AwaitDrained waits until the Backlog of each of channels is 0. There is no overall timeout,
+// because the speed depends on the disk. The test fails if the backlog does not shrink for a
+// minute.
 func AwaitDrained(t testing.TB, d *NSQD, topic string, channels ...string) {
 	t.Helper()
 	for least := math.MaxInt; least > 0; time.Sleep(10 * time.Millisecond) {
@@ -274,7 +279,7 @@ func AwaitDrained(t testing.TB, d *NSQD, topic string, channels ...string) {
 	}
 }
 
-// A ChannelState is what an nsqd says of a channel in /stats.
+// A ChannelState is a channel's entry in nsqd's /stats.
 type ChannelState struct {
 	Name     string `json:"channel_name"`
 	Depth    int    `json:"depth"`
@@ -284,7 +289,8 @@ type ChannelState struct {
 	Clients  int    `json:"client_count"`
 }
 
-// Channel returns a check of a channel of d.
+// Channel returns a check that the channel exists on d and that its state satisfies the predicate
+// is. The argument what describes the expected state in the error.
 func (d *NSQD) Channel(topic, channel, what string, is func(ChannelState) bool) func() error {
 	return func() error {
 		var stats struct {
@@ -308,15 +314,17 @@ func (d *NSQD) Channel(topic, channel, what string, is func(ChannelState) bool) 
 	}
 }
 
-// Empty wants a channel to have had n messages, all of which are finished.
+// Empty returns a check that the channel has received exactly n messages and that all of them are
+// finished. It does not empty the channel.
 func (d *NSQD) Empty(topic, channel string, n int) func() error {
 	return d.Channel(topic, channel, fmt.Sprintf("done with %d messages", n), func(c ChannelState) bool {
 		return c.Messages == n && c.Depth+c.InFlight+c.Deferred == 0
 	})
 }
 
-// Take consumes all messages of a channel, with stock nsq_tail, whose last message
-// comes again.
+// Take waits until the channel's depth is n, consumes n messages with upstream nsq_tail and returns
+// the lines of its output. nsq_tail exits without finishing the last message, so that message is
+// delivered again.
 func (d *NSQD) Take(topic, channel string, n int) []string {
 	d.T.Helper()
 	Eventually(d.T, ToolTimeout, "messages to take", d.Channel(topic, channel, fmt.Sprintf("%d deep", n), func(c ChannelState) bool { return c.Depth == n }))

@@ -16,11 +16,11 @@ import (
 // An Operator reads the output of `nsqctl status` and follows its advice.
 type Operator struct {
 	T        *testing.T
-	Lookupds []string  // HTTP addresses that nsqctl is given
-	Flags    []string  // of nsqctl status
-	Admin    string    // HTTP address of an nsqadmin, which remembers; empty: there is none
-	Advice   string    // that is being followed
-	Followed *sync.Map // all that was
+	Lookupds []string  // HTTP addresses passed to nsqctl
+	Flags    []string  // additional flags for nsqctl status
+	Admin    string    // HTTP address of an nsqadmin, for problems that need history; "": none
+	Advice   string    // the current advice
+	Followed *sync.Map // set of all advice passed to AwaitProblem
 }
 
 // AdviceLimit bounds the time until a problem is reported, and until it is no longer reported.
@@ -51,7 +51,8 @@ func (o *Operator) remembered() (level, said string) {
 	return overview.Verdict.Level, said
 }
 
-// Await waits until check reports ok. On a timeout, the test fails with what check last saw.
+// Await waits up to AdviceLimit until check reports ok. On a timeout, the test fails with the last
+// value of seen.
 func (o *Operator) Await(what string, check func() (seen string, ok bool)) {
 	o.T.Helper()
 	Eventually(o.T, AdviceLimit, what, func() error {
@@ -59,12 +60,13 @@ func (o *Operator) Await(what string, check func() (seen string, ok bool)) {
 		if ok {
 			return nil
 		}
-		time.Sleep(200 * time.Millisecond) // each question costs
+		time.Sleep(200 * time.Millisecond) // checks are expensive
 		return errors.New(seen)
 	})
 }
 
-// AwaitProblem waits until the problem is reported with the advice, and makes it the current advice.
+// AwaitProblem waits until problem is reported with advice, by nsqadmin if Admin is set and
+// otherwise by nsqctl. It makes advice the current advice.
 func (o *Operator) AwaitProblem(problem, advice string) {
 	o.T.Helper()
 	o.Advice = advice
@@ -107,7 +109,8 @@ func (o *Operator) AwaitSilenced(known string) {
 	o.Advice = ""
 }
 
-// NSQCtl runs a command, which has to succeed.
+// NSQCtl runs nsqctl with the space-separated arguments in command. It fails the test unless the
+// exit status is 0.
 func (o *Operator) NSQCtl(command string) {
 	o.T.Helper()
 	if code, stdout, stderr := NSQCtl(o.T, o.Lookupds, strings.Fields(command)...); code != 0 {
@@ -139,14 +142,15 @@ func (o *Operator) RunAdvised(rest string) {
 	o.NSQCtl(command + " " + rest)
 }
 
-// Restart starts a daemon with other flags, which the advice has to name.
+// Restart restarts p with the changed flags. It fails the test unless the current advice mentions
+// each of them.
 func (o *Operator) Restart(p *Process, changed ...string) {
 	o.T.Helper()
 	o.WantNamed(changed...)
 	p.Restart(changed...)
 }
 
-// WantNamed fails the test unless the advice names the flags.
+// WantNamed fails the test unless the current advice mentions the name of each of flags.
 func (o *Operator) WantNamed(flags ...string) {
 	o.T.Helper()
 	for _, f := range flags {
@@ -159,7 +163,7 @@ func (o *Operator) WantNamed(flags ...string) {
 // Connect connects a consumer to an nsqd, unless it is already connected.
 func (o *Operator) Connect(c *nsq.Consumer, d *NSQD) {
 	o.T.Helper()
-	if err := c.ConnectToNSQD(d.TCP); err != nil && !errors.Is(err, nsq.ErrAlreadyConnected) { // it comes back by itself, too
+	if err := c.ConnectToNSQD(d.TCP); err != nil && !errors.Is(err, nsq.ErrAlreadyConnected) { // go-nsq also reconnects automatically
 		o.T.Fatal(err)
 	}
 }

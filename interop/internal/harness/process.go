@@ -16,8 +16,8 @@ import (
 	"nsqraft/interop/host"
 )
 
-// A Process is one program started by a test, which shows its log if it fails. It does not
-// outlive the test.
+// A Process is a program started by a test. It is killed when the test ends. If the test failed,
+// the end of the program's log is printed.
 type Process struct {
 	host.Process
 	T testing.TB
@@ -66,14 +66,14 @@ func (p *Process) MustSignal(sig syscall.Signal) {
 	}
 }
 
-// MustStop ends the process with SIGTERM, and wants status 0.
+// MustStop sends SIGTERM and fails the test unless the process exits with status 0.
 func (p *Process) MustStop() {
 	p.T.Helper()
 	p.MustSignal(syscall.SIGTERM)
 	p.WantExit(0)
 }
 
-// WantExit waits until the process ends, and wants that status.
+// WantExit fails the test unless the process exits with the given status within EndTimeout.
 func (p *Process) WantExit(status int) {
 	p.T.Helper()
 	got, err := p.Wait(EndTimeout)
@@ -85,10 +85,10 @@ func (p *Process) WantExit(status int) {
 	}
 }
 
-// EndTimeout is how long a process may take to end once it has to.
+// EndTimeout limits the wait for a process to exit.
 const EndTimeout = 20 * time.Second
 
-// LogSize returns how long the process's log is now.
+// LogSize returns the current size of the process's log in bytes.
 func (p *Process) LogSize() int64 {
 	info, err := os.Stat(p.Log)
 	if err != nil {
@@ -97,8 +97,8 @@ func (p *Process) LogSize() int64 {
 	return info.Size()
 }
 
-// Logs returns a check that the process's log has text in it, beyond its first
-// from bytes.
+// Logs returns a check that the process's log contains text at or after the byte offset from. from
+// is 0 or an earlier result of LogSize.
 func (p *Process) Logs(text string, from int64) func() error {
 	return func() error {
 		b, err := os.ReadFile(p.Log)
@@ -109,8 +109,8 @@ func (p *Process) Logs(text string, from int64) func() error {
 	}
 }
 
-// FreeAddr returns a loopback address at which nothing listens and that no
-// other test, in any test binary, is given until this test has ended.
+// FreeAddr returns an unused loopback address. The address is reserved until the test ends, so no
+// other test in any test binary receives it.
 func FreeAddr(t testing.TB) string {
 	t.Helper()
 	addr, reservation, err := host.ReserveAddress()
@@ -130,7 +130,8 @@ func Eventually(t testing.TB, within time.Duration, what string, check func() er
 	}
 }
 
-// Restart starts a process with other flags, whether it runs or not.
+// Restart stops the process gracefully if it is running, applies changed to its arguments as
+// Node.With does, and starts it. It does not wait for the process to listen.
 func (p *Process) Restart(changed ...string) {
 	p.T.Helper()
 	if p.Started() {
@@ -140,7 +141,8 @@ func (p *Process) Restart(changed ...string) {
 	p.MustStart()
 }
 
-// Memory returns what the process holds in memory, in MiB; 0 where nobody knows.
+// Memory returns the resident set size of the process in MiB, or 0 if /proc does not report it. The
+// process must have been started.
 func (p *Process) Memory() int {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
 	if err != nil {
@@ -155,7 +157,7 @@ func (p *Process) Memory() int {
 	return 0
 }
 
-// RefusalOf is refusal for another program than today's.
+// RefusalOf runs bin, which must exit with status 1, and returns its error as LastLogLine does.
 func RefusalOf(t *testing.T, name, bin string, args []string) string {
 	t.Helper()
 	p := NewProcess(t, name, bin, args...)
@@ -167,7 +169,7 @@ func RefusalOf(t *testing.T, name, bin string, args []string) string {
 func (p *Process) LastLogLine() string {
 	p.T.Helper()
 	p.WantExit(1)
-	// What other goroutines were saying may come behind it.
+	// Other goroutines may log after the FATAL line.
 	for line := range strings.Lines(string(host.Tail(p.Log, 3))) {
 		if strings.Contains(line, " FATAL: ") {
 			return line
@@ -176,7 +178,7 @@ func (p *Process) LastLogLine() string {
 	return string(host.Tail(p.Log, 1))
 }
 
-// AllowFiles raises this process's limit of open files to at least n.
+// AllowFiles raises the test process's limit on open files to at least n.
 func AllowFiles(n uint64) error {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {

@@ -12,22 +12,22 @@ import (
 	"unsafe"
 )
 
-// WithoutSync as the first argument makes the test binary run the rest as a
-// command, see runWithoutSync.
+// WithoutSync, as the first argument of a test binary, makes the binary execute the remaining
+// arguments as a command with fsync disabled. See runWithoutSync.
 const WithoutSync = "run-without-sync"
 
-// runWithoutSync becomes the command args, for which fsync and fdatasync do
-// nothing and say that they did: what a disk does that lies, or a program that
-// does not ask. It returns only if that cannot be done.
+// runWithoutSync replaces the current process with the command args, under a seccomp filter that
+// makes fsync and fdatasync succeed without doing anything. This simulates a disk that ignores
+// flushes, or a program that never syncs. It returns only on failure.
 func runWithoutSync(args []string) error {
 	path, err := exec.LookPath(args[0])
 	if err != nil {
 		return err
 	}
 	const (
-		setNoNewPrivs, setSeccomp, modeFilter = 38, 22, 2 // of prctl
+		setNoNewPrivs, setSeccomp, modeFilter = 38, 22, 2 // prctl arguments
 
-		load, jumpIfEqual, ret = 0x20, 0x15, 0x06 // of a filter: BPF_LD|BPF_W|BPF_ABS, BPF_JMP|BPF_JEQ|BPF_K, BPF_RET|BPF_K
+		load, jumpIfEqual, ret = 0x20, 0x15, 0x06 // BPF opcodes: BPF_LD|BPF_W|BPF_ABS, BPF_JMP|BPF_JEQ|BPF_K, BPF_RET|BPF_K
 		allow, succeed         = 0x7fff0000, 0x00050000
 	)
 	filter := []syscall.SockFilter{
@@ -35,10 +35,10 @@ func runWithoutSync(args []string) error {
 		{Code: jumpIfEqual, K: syscall.SYS_FSYNC, Jt: 2},
 		{Code: jumpIfEqual, K: syscall.SYS_FDATASYNC, Jt: 1},
 		{Code: ret, K: allow},
-		{Code: ret, K: succeed}, // without doing it, with errno 0
+		{Code: ret, K: succeed}, // skip the call and return errno 0
 	}
 	program := syscall.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-	runtime.LockOSThread() // the filter is this thread's, and of what it becomes
+	runtime.LockOSThread() // the filter applies only to this thread and the program that it executes
 	if _, _, errno := syscall.RawSyscall(syscall.SYS_PRCTL, setNoNewPrivs, 1, 0); errno != 0 {
 		return fmt.Errorf("prctl: %w", errno)
 	}
@@ -48,9 +48,9 @@ func runWithoutSync(args []string) error {
 	return fmt.Errorf("%s: %w", path, syscall.Exec(path, args, os.Environ()))
 }
 
-// Halt stops the process where it is, as a power cut does. Otherwise it could act on a
-// sync that was under way while the journal of ext4 ended, and that ext4 then reports as
-// done although it is not.
+// Halt sends SIGSTOP and waits until no thread of the process is running or in interruptible sleep.
+// Call it before Volume.CutPower. Otherwise the process could act on a sync that was in progress
+// when the ext4 journal shut down, which ext4 wrongly reports as successful.
 func (p *Process) Halt() {
 	p.T.Helper()
 	p.MustSignal(syscall.SIGSTOP)

@@ -7,5 +7,5 @@ import "errors"
 // WithoutSync is supported only on Linux.
 const WithoutSync = "run-without-sync"
 
-// runWithoutSync has nothing to offer outside Linux.
+// runWithoutSync returns errors.ErrUnsupported on systems other than Linux.
 func runWithoutSync([]string) error { return errors.ErrUnsupported }

@@ -9,7 +9,8 @@ import (
 	"nsqraft/interop/host"
 )
 
-// Unpack returns a folder of the test with what is in the archive.
+// Unpack extracts testdata/stored/<name>.tar.gz into a temporary directory and returns the
+// directory.
 func Unpack(t *testing.T, name string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -19,7 +20,8 @@ func Unpack(t *testing.T, name string) (dir string) {
 	return dir
 }
 
-// ReleasedBin builds a program of an older commit, once, and returns its path.
+// ReleasedBin returns the path of the program app as of the given commit, and builds it unless it
+// is cached. It skips the test if git cannot provide the commit, as in a shallow clone.
 func ReleasedBin(t *testing.T, commit, app string) string {
 	t.Helper()
 	lock, err := lockBinDir("released-" + commit)

@@ -19,32 +19,35 @@ import (
 	"time"
 )
 
-// Reachable has a nsqlookupd of one node say where it answers /channels.
+// Reachable is a flag for StartSubject that replaces the unresolvable default broadcast address, so
+// that nsqd can query the nsqlookupd's /channels.
 const Reachable = "--broadcast-address=127.0.0.1"
 
 const (
-	// ReplyTimeout bounds the wait for one V1 reply, and for the close that
-	// follows a fatal one.
+	// ReplyTimeout limits the wait for one reply, and for the connection to close
+	// after a fatal error.
 	ReplyTimeout = 3 * time.Second
-	// MaxReply bounds one V1 reply.
+	// MaxReply is the maximum size of a reply in bytes.
 	MaxReply = 1 << 20
 )
 
-// A Subject is one nsqlookupd, or nsqd, that stories are told to.
+// A Subject is an nsqlookupd or nsqd against which test scenarios run. Its methods normalise
+// responses, so that those of upstream NSQ and nsqraft can be compared.
 type Subject struct {
 	*Process
 	T       testing.TB
 	TCP     string
 	HTTP    string
-	Version string // its own, from /info; empty if it answers over TLS only
+	Version string // the daemon's version; NewSubject leaves it empty if /info requires TLS
 	Conns   map[string]net.Conn
 
-	// Of an nsqd alone.
-	Data string            // its data path
-	IDs  map[string]string // the ids of the messages that it has sent, by their bodies
+	// Set only for an nsqd.
+	Data string            // data path
+	IDs  map[string]string // IDs of the delivered messages, keyed by body
 }
 
-// StartSubject starts a single nsqlookupd, stock or ours, with none but stock's flags.
+// StartSubject starts a standalone nsqlookupd and waits until it responds. which is "stock" or
+// "ours". Apart from flags, it passes only flags that upstream NSQ supports.
 func StartSubject(t testing.TB, which string, flags ...string) *Subject {
 	t.Helper()
 	bin := StockBin("nsqlookupd")
@@ -57,12 +60,13 @@ func StartSubject(t testing.TB, which string, flags ...string) *Subject {
 	p.MustStart()
 	AwaitPing(t, p, http)
 	if which == "stock" {
-		time.Sleep(200 * time.Millisecond) // it answers before it minds signals, and nothing shows when it does
+		time.Sleep(200 * time.Millisecond) // upstream responds before it handles signals, and gives no sign when it does
 	}
 	return NewSubject(t, p, tcp, http)
 }
 
-// NewSubject returns the subject for a process that answers at the two addresses.
+// NewSubject returns a Subject for a running process that listens on the given TCP and HTTP
+// addresses.
 func NewSubject(t testing.TB, p *Process, tcp, http string) *Subject {
 	t.Helper()
 	s := &Subject{Process: p, T: t, TCP: tcp, HTTP: http, Conns: make(map[string]net.Conn)}
@@ -83,7 +87,7 @@ func NewSubject(t testing.TB, p *Process, tcp, http string) *Subject {
 	return s
 }
 
-// Conn returns the connection with that name, and opens it the first time.
+// Conn returns the TCP connection with the given name, and opens it on first use.
 func (s *Subject) Conn(name string) net.Conn {
 	s.T.Helper()
 	if conn := s.Conns[name]; conn != nil {
@@ -97,8 +101,9 @@ func (s *Subject) Conn(name string) net.Conn {
 	return conn
 }
 
-// Replies reads n replies. A fatal one has to be followed by a close, and what
-// comes instead, or with it, is shown.
+// Replies reads up to n V1 replies from the named connection and returns them separated by spaces.
+// A read error is appended and ends the result. An E_ reply is fatal: Replies appends the outcome
+// of one more read, normally "closed", and drops the connection.
 func (s *Subject) Replies(name string, n int) string {
 	conn := s.Conns[name]
 	var got []string
@@ -121,8 +126,8 @@ func (s *Subject) Replies(name string, n int) string {
 	return strings.Join(got, " ")
 }
 
-// Drop closes a connection and waits until the subject has forgotten its producer.
-// Stock has by the time it closes; ours commits the end of the session after that.
+// Drop closes the named connection and waits until /debug no longer lists its producer. The wait is
+// needed because nsqraft commits the end of the session after the connection closes.
 func (s *Subject) Drop(name string) {
 	s.T.Helper()
 	local := s.Conns[name].LocalAddr().String()
@@ -137,7 +142,8 @@ func (s *Subject) Drop(name string) {
 	})
 }
 
-// Reply reads one V1 reply: a length and so many bytes.
+// Reply reads one length-prefixed V1 reply within ReplyTimeout. It returns a JSON object
+// normalised, and any other reply quoted.
 func (s *Subject) Reply(conn net.Conn) (string, error) {
 	conn.SetDeadline(time.Now().Add(ReplyTimeout))
 	var size [4]byte
@@ -158,7 +164,7 @@ func (s *Subject) Reply(conn net.Conn) (string, error) {
 	return fmt.Sprintf("%q", b), nil
 }
 
-// Identify returns an IDENTIFY with the given body.
+// Identify returns an encoded IDENTIFY command with the given body.
 func Identify(body string) string {
 	b := binary.BigEndian.AppendUint32([]byte("IDENTIFY\n"), uint32(len(body)))
 	return string(b) + body
@@ -167,8 +173,9 @@ func Identify(body string) string {
 // ErrClosed stands for a connection that the server has closed.
 var ErrClosed = errors.New("closed")
 
-// ClosedOr returns ErrClosed for the ways in which a connection may be found
-// closed, since which of them it is depends on who was faster.
+// ClosedOr returns ErrClosed for EOF, ECONNRESET and EPIPE, because timing decides which of them a
+// closed connection reports. It returns the error "silence" for a timeout, and any other error
+// unchanged.
 func ClosedOr(err error) error {
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
@@ -179,13 +186,13 @@ func ClosedOr(err error) error {
 	return err
 }
 
-// additive are the fields that ours answers with and v1.3.0 does not. Stock's clients
-// ignore them.
+// additive lists the response fields that nsqraft has and upstream NSQ v1.3.0 lacks. Upstream
+// clients ignore them.
 var additive = []string{"topology_zone", "topology_region"}
 
-// Normalise returns JSON with its keys sorted, its arrays sorted (stock's are in
-// random order) and what differs from run to run replaced by a word. Anything else
-// is returned as it is.
+// Normalise returns a JSON body in a comparable form. It sorts keys and arrays (upstream's order is
+// random), removes the additive fields and replaces values that vary between runs with
+// placeholders. A body that is not JSON is passed through PlainText and quoted.
 func (s *Subject) Normalise(body []byte) string {
 	var v any
 	dec := json.NewDecoder(bytes.NewReader(body))
@@ -200,7 +207,8 @@ func (s *Subject) Normalise(body []byte) string {
 	return b
 }
 
-// plain replaces what is volatile in v, which is the value of key.
+// plain normalises the decoded JSON value v of the field key, as Normalise describes. It modifies
+// maps and slices in place.
 func (s *Subject) plain(key string, v any) any {
 	switch v := v.(type) {
 	case map[string]any:
@@ -240,7 +248,7 @@ func (s *Subject) plain(key string, v any) any {
 		case key == "value": // of a percentile
 			return "NUMBER"
 		case key == "tombstoned_at":
-			// Stock shows the nanoseconds of Go's zero time, out of range, for never.
+			// Without a tombstone, upstream reports the overflowed UnixNano of the zero time.
 			if ns, err := v.Int64(); err == nil && ns > 0 {
 				return "TIME"
 			}
@@ -250,8 +258,8 @@ func (s *Subject) plain(key string, v any) any {
 	return v
 }
 
-// pairTombstones turns the two arrays topics and tombstones of /nodes, which go
-// together, into one map, so that sorting does not part them.
+// pairTombstones merges the parallel arrays topics and tombstones of /nodes into one map, so that
+// sorting keeps each topic with its flag.
 func (s *Subject) pairTombstones(v map[string]any) {
 	topics, ok := v["topics"].([]any)
 	tombstones, ok2 := v["tombstones"].([]any)
@@ -266,7 +274,8 @@ func (s *Subject) pairTombstones(v map[string]any) {
 	delete(v, "tombstones")
 }
 
-// word replaces a string that differs from run to run.
+// word returns the string value v of the field key, with the parts that vary between runs replaced
+// by placeholders.
 func (s *Subject) word(key, v string) string {
 	host, _, err := net.SplitHostPort(v)
 	own, _ := os.Hostname()
@@ -275,7 +284,7 @@ func (s *Subject) word(key, v string) string {
 		return "ADDR"
 	case key == "version" && v == s.Version:
 		return "OWN VERSION"
-	case key == "tls_cipher_suite" && v == "Unknown 4865": // stock does not know the names of TLS 1.3
+	case key == "tls_cipher_suite" && v == "Unknown 4865": // upstream has no names for TLS 1.3 cipher suites
 		return tls.CipherSuiteName(tls.TLS_AES_128_GCM_SHA256)
 	case key == "hostname" && v == own:
 		return "OWN HOSTNAME"

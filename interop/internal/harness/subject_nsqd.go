@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// NoBadFiles fails the test if a file of the disk queues was given up.
+// NoBadFiles fails the test if the data path contains a *.bad file, which is a disk queue file that
+// nsqd found corrupt.
 func NoBadFiles(t *testing.T, data string) {
 	t.Helper()
 	bad, err := filepath.Glob(filepath.Join(data, "*.bad"))
@@ -19,18 +20,18 @@ func NoBadFiles(t *testing.T, data string) {
 	}
 }
 
-// Barrier is a command to a subscribed connection that is always answered, so that
-// what was sent before it has been carried out: most commands have no answer.
+// Barrier is a command that always gets an error response on a subscribed connection. Most commands
+// have no response, so the error shows that nsqd has processed all earlier commands.
 const Barrier = "FIN 0123456789abcdef\n"
 
-// StartNSQDSubject starts a single nsqd, stock or ours, with an empty data path and
-// none but stock's flags.
+// StartNSQDSubject starts an nsqd with an empty data path and waits until it responds. which is
+// "stock" or "ours". Apart from flags, it passes only flags that upstream NSQ supports.
 func StartNSQDSubject(t testing.TB, which string, flags ...string) *Subject {
 	t.Helper()
 	return StartNSQDIn(t, which, t.TempDir(), flags...)
 }
 
-// StartNSQDIn is StartNSQDSubject with a data path that may hold data.
+// StartNSQDIn is like StartNSQDSubject, but uses the data path data, which need not be empty.
 func StartNSQDIn(t testing.TB, which, data string, flags ...string) *Subject {
 	t.Helper()
 	tcp, http := FreeAddr(t), FreeAddr(t)
@@ -42,7 +43,7 @@ func StartNSQDIn(t testing.TB, which, data string, flags ...string) *Subject {
 		if err := p.Alive(); err != nil {
 			return err
 		}
-		_, err := Request("GET", http, "/ping", "") // any answer: it may want TLS
+		_, err := Request("GET", http, "/ping", "") // any status will do: nsqd may require TLS
 		return err
 	})
 	s := NewSubject(t, p, tcp, http)
@@ -54,7 +55,8 @@ func StartNSQDIn(t testing.TB, which, data string, flags ...string) *Subject {
 	return s
 }
 
-// Show renders a frame, and keeps the id of a message under its body.
+// Show returns a frame as normalised text. For a message, it checks the timestamp and ID, describes
+// any anomaly in the result, and otherwise records the ID in s.IDs.
 func (s *Subject) Show(f Frame) string {
 	switch f.Kind {
 	case frameResponse:
@@ -87,7 +89,7 @@ func (s *Subject) Show(f Frame) string {
 	return fmt.Sprintf("frame of kind %d: %q", f.Kind, f.Data)
 }
 
-// Expand replaces <body> by the id of the message that had this body.
+// Expand replaces each <body> in text with the ID of the message that Show saw with that body.
 func (s *Subject) Expand(text string) string {
 	for body, id := range s.IDs {
 		text = strings.ReplaceAll(text, "<"+body+">", id)
@@ -95,7 +97,7 @@ func (s *Subject) Expand(text string) string {
 	return text
 }
 
-// namesOfIDs is the inverse of expand.
+// namesOfIDs replaces each known message ID in text with <body>. It is the inverse of Expand.
 func (s *Subject) namesOfIDs(text string) string {
 	for body, id := range s.IDs {
 		text = strings.ReplaceAll(text, id, "<"+body+">")
@@ -103,16 +105,17 @@ func (s *Subject) namesOfIDs(text string) string {
 	return text
 }
 
-// HangUp closes a connection at once.
+// HangUp closes the named connection. Unlike Drop, it does not wait for the daemon to notice.
 func (s *Subject) HangUp(name string) {
 	s.Conns[name].Close()
 	delete(s.Conns, name)
 }
 
-// Measured returns a command line followed by a length and so many bytes.
+// Measured returns a command with a body: line, a newline, the body's 4-byte length and the body.
 func Measured(line, body string) string { return WithSize(line, int32(len(body)), body) }
 
-// volatile are the parts of a text answer of nsqd that differ from run to run.
+// volatile lists the parts of nsqd's text responses that vary between runs, with their
+// placeholders.
 var volatile = []struct {
 	pattern *regexp.Regexp
 	word    string
@@ -127,7 +130,8 @@ var volatile = []struct {
 	{regexp.MustCompile(`(\[V2 [^ :]*:)\d{5} `), "${1}PORT "},
 }
 
-// PlainText is normalise for what is no JSON.
+// PlainText normalises text that is not JSON. It replaces values that vary between runs with
+// placeholders and sorts the client lines.
 func (s *Subject) PlainText(text string) string {
 	text = strings.NewReplacer(s.TCP, "OWN TCP ADDR", s.HTTP, "OWN HTTP ADDR").Replace(text)
 	if s.Data != "" {
@@ -141,6 +145,6 @@ func (s *Subject) PlainText(text string) string {
 	})
 }
 
-// clientLines are the lines about the clients of one channel, or about all producers,
-// which stock has in random order.
+// clientLines matches consecutive client lines in the text form of /stats: the consumers of one
+// channel, or all producers. Upstream lists them in random order.
 var clientLines = regexp.MustCompile(`(?m)(^ +\[V2 .*\n)+`)

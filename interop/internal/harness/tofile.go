@@ -12,14 +12,16 @@ import (
 	"testing"
 )
 
-// A ToFile is one nsq_to_file, stock's or ours, with a folder of its own.
+// A ToFile is an nsq_to_file process, from upstream NSQ or from nsqraft, with its own directory.
 type ToFile struct {
 	*Process
-	Dir     string // --output-dir is out in it, --work-dir, if it is asked for, work
+	Dir     string // contains out (--output-dir) and, if requested, work (--work-dir)
 	Channel string
 }
 
-// NewToFileIn is newToFile in a folder that is there.
+// NewToFileIn prepares an nsq_to_file that writes under the existing directory dir. It does not
+// start the process. which is "stock" or "ours", and is also the channel name. The flag "WORK"
+// expands to --work-dir=<dir>/work.
 func NewToFileIn(t testing.TB, dir, which string, flags ...string) *ToFile {
 	t.Helper()
 	bin := OurBin("nsq_to_file")
@@ -38,7 +40,8 @@ func NewToFileIn(t testing.TB, dir, which string, flags ...string) *ToFile {
 	return f
 }
 
-// Files returns what can be read of the files, by name.
+// Files returns the contents of all files under Dir, keyed by relative path. It decompresses *.gz
+// files as far as they are readable.
 func (f *ToFile) Files() map[string]string {
 	f.T.Helper()
 	for range 100 {
@@ -46,7 +49,7 @@ func (f *ToFile) Files() map[string]string {
 		if err == nil {
 			return files
 		}
-		if !errors.Is(err, fs.ErrNotExist) { // otherwise a file was moved meanwhile
+		if !errors.Is(err, fs.ErrNotExist) { // ErrNotExist: a file was moved during the walk, so retry
 			f.T.Fatal(err)
 		}
 	}
@@ -74,17 +77,17 @@ func readFiles(dir string) (map[string]string, error) {
 	return files, err
 }
 
-// readable returns what comes out of b before it is cut off, as from zcat.
+// readable decompresses the gzip data b up to the first error, as zcat does.
 func readable(b []byte) []byte {
 	z, err := gzip.NewReader(bytes.NewReader(b))
 	if err != nil {
 		return nil
 	}
-	text, _ := io.ReadAll(z) // an error is a cut
+	text, _ := io.ReadAll(z) // an error means that the file is truncated
 	return text
 }
 
-// Records counts the lines of all files.
+// Records returns how often each complete line occurs in the files, keyed by the trimmed line.
 func (f *ToFile) Records() map[string]int {
 	f.T.Helper()
 	records := make(map[string]int)
@@ -98,7 +101,8 @@ func (f *ToFile) Records() map[string]int {
 	return records
 }
 
-// WantRecords compares what was published with what was recorded at least once.
+// WantRecords fails the test unless every key of published is a line in the files. Duplicates are
+// allowed, and their number is logged.
 func (f *ToFile) WantRecords(published map[string]bool) {
 	f.T.Helper()
 	records := f.Records()

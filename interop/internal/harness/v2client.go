@@ -19,13 +19,14 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// Consumer returns one of channel c of topic that never gives up a message, nor pauses after failures, but
-// for what settings say, each as key=value.
+// Consumer returns an unconnected go-nsq consumer for the channel "c" of topic. By default it has
+// no attempt limit, backoff or requeue delay. Each of settings, in the form key=value, overrides a
+// go-nsq option. The consumer is stopped when the test ends.
 func Consumer(t *testing.T, topic string, handle nsq.HandlerFunc, settings ...string) *nsq.Consumer {
 	t.Helper()
 	config := nsq.NewConfig()
 	config.MaxAttempts, config.MaxBackoffDuration, config.DefaultRequeueDelay = 0, 0, 0
-	config.LookupdPollInterval = 100 * time.Millisecond // of reconnects, too
+	config.LookupdPollInterval = 100 * time.Millisecond // also the reconnect delay
 	for _, s := range settings {
 		key, value, _ := strings.Cut(s, "=")
 		if err := config.Set(key, value); err != nil {
@@ -42,14 +43,14 @@ func Consumer(t *testing.T, topic string, handle nsq.HandlerFunc, settings ...st
 	return c
 }
 
-// A V2Client is a plain client of nsqd's protocol, for what needs speed or a
-// connection that breaks when it is told to.
+// A V2Client is a minimal client of nsqd's TCP protocol, for tests that need speed or must control
+// when the connection closes.
 type V2Client struct {
 	net.Conn
 	R *bufio.Reader
 }
 
-// DialV2 connects to an nsqd.
+// DialV2 connects to the nsqd at the TCP address addr and sends the protocol magic.
 func DialV2(addr string) (*V2Client, error) {
 	conn, err := net.DialTimeout("tcp", addr, ReplyTimeout)
 	if err != nil {
@@ -63,7 +64,8 @@ func DialV2(addr string) (*V2Client, error) {
 	return c, nil
 }
 
-// Next reads the next frame that is no heartbeat. It answers heartbeats.
+// Next returns the next frame that is not a heartbeat, or an error if none arrives within the given
+// time. It responds to heartbeats with NOP.
 func (c *V2Client) Next(within time.Duration) (Frame, error) {
 	c.SetReadDeadline(time.Now().Add(within))
 	for {
@@ -89,7 +91,7 @@ func (c *V2Client) Next(within time.Duration) (Frame, error) {
 	}
 }
 
-// Do sends a command that is answered with OK.
+// Do sends an encoded command and returns an error unless the response is OK. It waits up to 10 s.
 func (c *V2Client) Do(command string) error {
 	if _, err := io.WriteString(c, command); err != nil {
 		return err
@@ -101,8 +103,9 @@ func (c *V2Client) Do(command string) error {
 	return err
 }
 
-// Consume subscribes and finishes messages until n different ones have come, or none
-// comes for a while; it returns how often each body came.
+// Consume subscribes to a channel and finishes messages until it has received n distinct bodies, or
+// until no message arrives for the duration patience. It returns the number of deliveries of each
+// body. Receiving fewer than n does not fail the test.
 func Consume(t testing.TB, addr, topic, channel string, n int, patience time.Duration) map[string]int {
 	t.Helper()
 	got := make(map[string]int)
@@ -112,7 +115,7 @@ func Consume(t testing.TB, addr, topic, channel string, n int, patience time.Dur
 	return got
 }
 
-// ConsumeAttempts is consume, and returns the attempts that each body came with.
+// ConsumeAttempts is like Consume, but returns the attempts counter of every delivery of each body.
 func ConsumeAttempts(t testing.TB, addr, topic, channel string, n int, patience time.Duration) map[string][]int {
 	t.Helper()
 	c, err := DialV2(addr)
@@ -130,7 +133,7 @@ func ConsumeAttempts(t testing.TB, addr, topic, channel string, n int, patience 
 	for len(got) < n {
 		f, err := c.Next(patience)
 		if err != nil {
-			break // the caller counts
+			break // the caller detects missing messages
 		}
 		_, attempts, id, body, err := f.Message()
 		if f.Kind != FrameMessage || err != nil {
@@ -141,7 +144,7 @@ func ConsumeAttempts(t testing.TB, addr, topic, channel string, n int, patience 
 			t.Fatal(err)
 		}
 	}
-	// What was sent last has been carried out once this is answered.
+	// The response to Barrier shows that nsqd has processed every FIN.
 	if _, err := io.WriteString(c, Barrier); err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +167,8 @@ func CompareCounts(t *testing.T, what string, want, got map[string]int) {
 	}
 }
 
-// Acked are the bodies that were published and answered with OK.
+// Acked is the set of message bodies whose publish was acknowledged with OK. Bodies must be
+// initialised before Add, which is safe for concurrent use.
 type Acked struct {
 	mu     sync.Mutex
 	Bodies map[string]bool
@@ -179,23 +183,23 @@ func (a *Acked) Add(bodies ...string) {
 	}
 }
 
-// MagicV2 opens a connection of nsqd's protocol.
+// MagicV2 starts a connection of nsqd's V2 protocol.
 const MagicV2 = "  V2"
 
-// The frames of the V2 protocol.
+// The frame types of the V2 protocol.
 const (
 	frameResponse = 0
 	FrameError    = 1
 	FrameMessage  = 2
 )
 
-// A Frame is one that an nsqd sent.
+// A Frame is a V2 protocol frame received from nsqd.
 type Frame struct {
 	Kind uint32
 	Data []byte
 }
 
-// Fatal reports whether stock closes the connection after the frame.
+// Fatal reports whether the frame is an error after which upstream nsqd closes the connection.
 func (f Frame) Fatal() bool {
 	if f.Kind != FrameError {
 		return false
@@ -215,20 +219,22 @@ func (f Frame) Message() (stamp time.Time, attempts uint16, id, body string, err
 
 var messageID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
-// WithSize returns a command line followed by a length, right or wrong, and bytes.
+// WithSize is like Measured, but sends size as the length, even if it differs from the length of
+// body.
 func WithSize(line string, size int32, body string) string {
 	return string(binary.BigEndian.AppendUint32([]byte(line+"\n"), uint32(size))) + body
 }
 
-// Pub returns a PUB.
+// Pub returns an encoded PUB command.
 func Pub(topic, body string) string { return Measured("PUB "+topic, body) }
 
-// MPub returns an MPUB.
+// MPub returns an encoded MPUB command.
 func MPub(topic string, bodies ...string) string {
 	return Measured("MPUB "+topic, Batch(len(bodies), bodies...))
 }
 
-// Batch returns the body of an MPUB that announces count messages.
+// Batch returns the body of an MPUB command. It declares count messages, even if count differs from
+// the number of bodies.
 func Batch(count int, bodies ...string) string {
 	b := binary.BigEndian.AppendUint32(nil, uint32(count))
 	for _, body := range bodies {
@@ -238,10 +244,11 @@ func Batch(count int, bodies ...string) string {
 	return string(b)
 }
 
-// Hello returns what opens a connection and identifies it.
+// Hello returns the V2 protocol magic followed by an IDENTIFY command with the given body.
 func Hello(body string) string { return MagicV2 + Measured("IDENTIFY", body) }
 
-// NextFrame reads one frame.
+// NextFrame reads one V2 frame from conn within the given time. Unlike V2Client.Next, it also
+// returns heartbeats.
 func NextFrame(conn net.Conn, within time.Duration) (Frame, error) {
 	conn.SetReadDeadline(time.Now().Add(within))
 	var head [8]byte

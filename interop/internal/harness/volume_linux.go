@@ -25,7 +25,8 @@ func StartMemoryCluster(t *testing.T) *Cluster {
 	return c
 }
 
-// Resize gives a volume in memory another size.
+// Resize changes the size of a volume from NewTmpfs. size is a value of the tmpfs size option, such
+// as "64m".
 func (v *Volume) Resize(size string) {
 	v.t.Helper()
 	if err := Command("mount", "-o", "remount,size="+size, v.Dir); err != nil {
@@ -33,18 +34,19 @@ func (v *Volume) Resize(size string) {
 	}
 }
 
-// NoSpace is what every sentence about a full disk has in it.
+// NoSpace is the text of ENOSPC, which every error about a full disk contains.
 const NoSpace = "no space left on device"
 
-// A Volume is a small file system of a node's own.
+// A Volume is a small file system that a test mounts at Dir.
 type Volume struct {
 	t     testing.TB
 	Dir   string
 	mount []string // arguments of mount
 }
 
-// NewVolume mounts a file system on a folder of the test. The test is skipped if
-// this machine does not let it.
+// NewVolume mounts a file system on a temporary directory until the test ends. mount holds the
+// arguments of mount(8), without the mount point. The test is skipped if mounting fails, for
+// example without root.
 func NewVolume(t testing.TB, mount ...string) *Volume {
 	t.Helper()
 	v := &Volume{t: t, Dir: t.TempDir(), mount: mount}
@@ -59,13 +61,14 @@ func (v *Volume) attach() error { return Command("mount", append(v.mount, v.Dir)
 
 func (v *Volume) detach() error { return Command("umount", v.Dir) }
 
-// NewTmpfs is a volume of some size in memory.
+// NewTmpfs mounts a tmpfs volume. size is a value of the tmpfs size option, such as "64m".
 func NewTmpfs(t testing.TB, size string) *Volume {
 	t.Helper()
 	return NewVolume(t, "-t", "tmpfs", "-o", "size="+size, "nsqraft-test")
 }
 
-// NewExt4 is a volume on a disk of its own, whose power can be cut.
+// NewExt4 mounts a 64 MiB ext4 volume on a loop device. The volume supports CutPower. The test is
+// skipped if the volume cannot be created or mounted.
 func NewExt4(t testing.TB) *Volume {
 	t.Helper()
 	image := filepath.Join(MemoryDir(t), "disk")
@@ -78,13 +81,13 @@ func NewExt4(t testing.TB) *Volume {
 	if err := Command("mkfs.ext4", "-q", "-F", image); err != nil {
 		t.Skipf("needs mkfs.ext4: %v", err)
 	}
-	// The journal is written when asked, and not before: what is synced is what
-	// the node had synced.
+	// commit=600 postpones periodic journal commits, so that data becomes durable only when
+	// the program under test syncs it.
 	return NewVolume(t, "-t", "ext4", "-o", "loop,commit=600", image)
 }
 
-// MemoryDir is a folder of the test in memory, where there is room in it: what is there
-// does not wait for a disk that whatever else runs here writes to.
+// MemoryDir returns a temporary directory in /dev/shm, where writes are not delayed by other users
+// of the disk. It falls back to t.TempDir if /dev/shm is unusable or has less than 1 GiB free.
 func MemoryDir(t testing.TB) string {
 	t.Helper()
 	const shm, room = "/dev/shm", 1 << 30
@@ -100,7 +103,8 @@ func MemoryDir(t testing.TB) string {
 	return dir
 }
 
-// CutPower makes the volume forget all that was not synced, and refuse the rest.
+// CutPower simulates a power failure on a volume from NewExt4. Unsynced data is lost, and I/O fails
+// until RestorePower.
 func (v *Volume) CutPower() error {
 	dir, err := os.Open(v.Dir)
 	if err != nil {
@@ -115,15 +119,15 @@ func (v *Volume) CutPower() error {
 	return nil
 }
 
-// RestorePower mounts the volume again after CutPower, from a copy of its disk: the one without power
-// stays as it is for as long as anybody's copy of the mounts has it, as that of a story of the
-// manual, and would be mounted once more.
+// RestorePower mounts the volume again after CutPower, from a copy of its disk image. The copy is
+// needed because another mount namespace, such as that of a documentation test, may still hold the
+// shut-down file system. Mounting the original image would then reuse that file system.
 func (v *Volume) RestorePower() error {
 	disk := v.mount[len(v.mount)-1]
 	return errors.Join(v.detach(), Command("cp", "--sparse=always", disk, disk+".copy"), os.Rename(disk+".copy", disk), v.attach())
 }
 
-// Fill leaves no room on the volume until the returned function is called.
+// Fill uses up all free space on the volume with one file. The returned function removes the file.
 func (v *Volume) Fill() (free func()) {
 	v.t.Helper()
 	path := filepath.Join(v.Dir, "ballast")
@@ -156,12 +160,13 @@ func Command(name string, args ...string) error {
 	return nil
 }
 
-// ControlTries is how often something that does not sync has its power cut until it loses
-// what was acknowledged: the system may have written just then all that there was.
+// ControlTries is the maximum number of power cuts in a control run, which disables fsync and must
+// lose acknowledged data. One cut may lose nothing, because the kernel may have just written all
+// data back.
 const ControlTries = 5
 
-// Freeze makes every write to the volume wait until thaw is called or the test has
-// ended, in whichever way.
+// Freeze blocks all writes to the volume until thaw is called or the test ends. It skips the test
+// if the volume cannot be frozen.
 func (v *Volume) Freeze() (thaw func()) {
 	v.t.Helper()
 	unfreeze, err := host.Freeze(v.Dir)
@@ -173,11 +178,11 @@ func (v *Volume) Freeze() (thaw func()) {
 			v.t.Error(err)
 		}
 	}
-	v.t.Cleanup(thaw) // before those that end the processes and umount
+	v.t.Cleanup(thaw) // runs before the cleanups that kill the processes and unmount
 	return thaw
 }
 
-// Free returns how many bytes of the volume nobody has.
+// Free returns the available space on the volume in bytes.
 func (v *Volume) Free() int64 {
 	v.t.Helper()
 	var stat syscall.Statfs_t

@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// A Watch asks nsqlookupds the same question over and over and keeps every answer
-// that was wrong.
+// A Watch repeatedly sends the same request to nsqlookupds and records every wrong response.
 type Watch struct {
 	t    testing.TB
 	quit chan struct{}
@@ -20,24 +19,24 @@ type Watch struct {
 
 	mu      sync.Mutex
 	asked   map[string]int
-	judged  map[string]int // without the refused connections
+	judged  map[string]int // requests per node, excluding permitted connection refusals
 	slowest time.Duration
 	wrong   []string
 }
 
-// watchEvery is the pause between two questions to one node: dense enough to see
-// a gap of a few milliseconds, light enough for two cores.
+// watchEvery is the interval between requests to one node. It is short enough to detect a gap of a
+// few milliseconds, and long enough not to overload two cores.
 const watchEvery = 5 * time.Millisecond
 
-// hangs is when an answer comes too late for whoever asked.
+// hangs is the latency above which a response counts as wrong.
 const hangs = 3 * time.Second
 
-// MaxWrong bounds what a failing test prints.
+// MaxWrong is the maximum number of wrong responses that a failing test prints.
 const MaxWrong = 10
 
-// StartWatch begins to ask each of nodes for target. judge returns an error if an
-// answer is wrong. A refused connection is wrong too, unless the node is allowed to
-// be down, which ends with its first answer.
+// StartWatch starts polling target on each of nodes. judge returns an error for a wrong response. A
+// failed or slow request also counts as wrong. If mayBeDown is set, refused connections to a node
+// are ignored until a request to that node has any other outcome.
 func StartWatch(t testing.TB, nodes []*Node, target string, mayBeDown bool, judge func(Answer) error) *Watch {
 	w := &Watch{t: t, quit: make(chan struct{}), asked: make(map[string]int), judged: make(map[string]int)}
 	for _, n := range nodes {
@@ -88,8 +87,8 @@ func (w *Watch) end() {
 	w.wg.Wait()
 }
 
-// Stop ends the watch and fails the test if an answer was wrong, or if there were
-// fewer than atLeast answers from one of the nodes to judge by.
+// Stop stops the watch. It fails the test if a response was wrong, or if fewer than atLeast
+// responses from a node were checked.
 func (w *Watch) Stop(atLeast int) {
 	w.t.Helper()
 	w.end()
@@ -108,7 +107,8 @@ func (w *Watch) Stop(atLeast int) {
 	w.t.Logf("answers: %v, wrong: %d, slowest: %v", w.judged, len(w.wrong), w.slowest.Round(time.Microsecond))
 }
 
-// AlwaysLists judges an answer of /lookup: 200, and exactly the wanted producers.
+// AlwaysLists returns a check for StartWatch that requires a /lookup response with status 200 and
+// exactly the producers in want.
 func AlwaysLists(want ...string) func(Answer) error {
 	return func(a Answer) error {
 		if a.Status != http.StatusOK {
@@ -122,8 +122,7 @@ func AlwaysLists(want ...string) func(Answer) error {
 	}
 }
 
-// ListsOrNotReady judges an answer of /lookup as AlwaysLists does, but lets a node
-// say that it is not ready.
+// ListsOrNotReady is like AlwaysLists, but also accepts status 503 (not ready).
 func ListsOrNotReady(want ...string) func(Answer) error {
 	lists := AlwaysLists(want...)
 	return func(a Answer) error {
