@@ -109,7 +109,7 @@ func (o *Options) Validate() error {
 	return err
 }
 
-// Check validates the options and fills in those that follow from others. A questionable
+// Check validates the options and sets the derived options. A questionable
 // value with which upstream nsqlookupd works yields a warning and is replaced if necessary.
 // Errors and warnings name the flag.
 func (o *Options) Check() (warnings []string, err error) {

@@ -344,7 +344,7 @@ func (s *Server) fail(err error) {
 	}
 }
 
-// TCPAddr and HTTPAddr return what the server listens on, after Open.
+// TCPAddr and HTTPAddr return the listen addresses. They are valid after Open.
 func (s *Server) TCPAddr() net.Addr  { return s.tcpListener.Addr() }
 func (s *Server) HTTPAddr() net.Addr { return s.httpListener.Addr() }
 

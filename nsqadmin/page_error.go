@@ -94,7 +94,7 @@ func (p *pages) notFound(what, name string, names []string, path func(name strin
 
 const (
 	viewWait  = time.Second     // how long a detail page waits for the first poll
-	lookAgain = 2 * time.Second // reload interval of the page from notYet
+	lookAgain = 2 * time.Second // reload interval of the page from notPolledYet
 )
 
 // view returns the newest View for a detail page. Just after startup it waits for the first

@@ -47,7 +47,7 @@ func newSite(t *testing.T, f *fake, base string) *site {
 	return &site{f, t, mux, base, p.verdicts}
 }
 
-// An answer of a site.
+// A sheet is an HTTP response from a site.
 type sheet struct {
 	path   string
 	status int

@@ -24,7 +24,7 @@ type health struct {
 
 	mu       sync.Mutex
 	failures map[string]error
-	count    atomic.Int32 // len(ill), so that the hot path needs no lock
+	count    atomic.Int32 // len(failures), so that the hot path needs no lock
 }
 
 func (h *health) failed(name string, err error) {

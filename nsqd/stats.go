@@ -112,7 +112,7 @@ type MemoryStats struct {
 	GCTotalRuns       uint32 `json:"gc_total_runs"`
 }
 
-// StatsFilter chooses what Server.Stats returns.
+// StatsFilter selects the data that Server.Stats returns.
 type StatsFilter struct {
 	Topic, Channel string // "" for all
 	Clients        bool   // with ChannelStats.Clients and Stats.Producers

@@ -139,7 +139,7 @@ func (o *Options) Validate() error {
 	return err
 }
 
-// Check validates the options and fills in those that follow from others. A questionable
+// Check validates the options and sets the derived options. A questionable
 // value with which upstream nsqd works yields a warning and is replaced if necessary. Errors
 // and warnings name the flag. Check opens no files.
 func (o *Options) Check() (warnings []string, err error) {

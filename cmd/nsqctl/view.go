@@ -89,9 +89,8 @@ func addNSQDs(cmd *cobra.Command, nsqds *[]string) {
 	cmd.Flags().Var((*command.List)(nsqds), "nsqd-http-address", "`<addr>:<port>` of an nsqd to check even if no nsqlookupd lists it; may be repeated")
 }
 
-// healthView is viewAll for health checks. It gives lagging members time to catch up, because
-// brief lag is normal. It also adds those of nsqds that no nsqlookupd lists, without their
-// topics.
+// healthView is viewAll for health checks. It gives lagging members time to catch up, because brief
+// lag is normal. It also adds, without topics, each address in nsqds that no nsqlookupd lists.
 func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.View, error) {
 	nsqds = split(nsqds)
 	if err := validAddresses("nsqd", nsqds); err != nil {

@@ -341,7 +341,8 @@ func (n *nodePoll) tcpAddress() string {
 	return n.listed.producer.TCPAddress()
 }
 
-// apply stores the results of a round. Poller.mu must be held.
+// apply stores the stats of a round in n. It keeps the previous self and gauges if the round has
+// none, and sets the state to Draining if the nsqd is draining. Poller.mu must be held.
 func (n *nodePoll) apply(a nodeResponse) {
 	n.stats, n.sums, n.topics, n.roundTrip = a.stats, a.sums, a.topics, a.roundTrip
 	if a.self != nil {

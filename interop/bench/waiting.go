@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// queued measures the memory per message with a million messages queued.
+// queued compares the memory (RSS) per message of nsqraft and upstream nsqd with a million messages
+// queued, for one channel and for five.
 func (b *bench) queued() error {
 	const messages = 1_000_000
 	for _, channels := range []int{1, 5} {

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// electionWrites is the number of sequential disk writes in an election: the term and the
-	// vote of the candidate, those of a voter, and one write that was already in progress.
+	// electionWrites is the number of sequential disk writes in an election: the candidate's
+	// term and vote, a voter's term and vote, and one write that was already in progress.
 	electionWrites = 5
 	// maxTimeout caps every adapted timeout. It is also how long the measurements of a peer
 	// count after its last response.

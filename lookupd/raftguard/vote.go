@@ -34,7 +34,8 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 	})
 }
 
-// Set implements raft.StableStore.
+// Set implements raft.StableStore. Setting the candidate of a vote writes the candidate and the
+// term as one record, and fails unless SetUint64 has set the term first.
 func (s *Store) Set(key, value []byte) error {
 	if string(key) == voteCandidateKey {
 		return s.setVote(value)

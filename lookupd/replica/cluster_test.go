@@ -275,7 +275,7 @@ func (n *testNode) do(ctx context.Context, m *fsmpb.Mutation) (fsm.Result, error
 	return n.Submit(ctx, m).Wait()
 }
 
-// nsqd is a simulated nsqd's session with one node.
+// testSession is a simulated nsqd's session with one node.
 type testSession struct {
 	n  *testNode
 	id fsm.SessionID
@@ -531,7 +531,7 @@ func TestAloneBeforeItWasEverReadyServesNothing(t *testing.T) {
 	})
 }
 
-// tallMark is a commitMark that remembers the greatest step it was taken back.
+// tallMark is a storage.CommitMark that records the largest decrease of the stored index.
 type tallMark struct {
 	storage.CommitMark
 	back uint64
@@ -579,7 +579,7 @@ func TestWhatANodeAnswersNeverGoesBackOverARestart(t *testing.T) {
 	})
 }
 
-// slowMark is a commitMark on a disk that hangs until a time.
+// slowMark is a storage.CommitMark whose Store blocks until the given time, like a stalled disk.
 type slowMark struct {
 	storage.CommitMark
 	until time.Time

@@ -69,7 +69,7 @@
 // Goroutines:
 //
 //	goroutine                       started by    exits when
-//	port: accept, greet             Member.start  port.Close, which waits
+//	port.serve, 1 per handshake     Member.start  port.Close, which waits
 //	gRPC servers                    Member.start  Member.Close
 //	writer.run                      Member.start  the member's context is done
 //	settlement.resolve              writer.run    writer.run returns

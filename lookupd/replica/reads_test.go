@@ -12,7 +12,7 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// newReads returns reads of n1, whose copy is empty.
+// reads returns the reads of member n1, with an empty local registry.
 func (f *fakeRaft) reads() *reads {
 	return &reads{
 		quorum: f.quorum(), local: newLocalRegistry(time.Minute, time.Now(), nil), store: storage.Memory("n1"),

@@ -82,8 +82,9 @@ func (m *membership) recover(ctx context.Context) error {
 	return nil
 }
 
-// electorate returns how many voters can take part in one election: either the others that
-// answered, or this member and those of them that accept its address.
+// electorate returns how many voters can take part in one election. This is the larger of two
+// groups: the other voters that responded, or this member plus the responding voters that accept
+// its address.
 func (m *membership) electorate(answers []*peerpb.StatusResponse) int {
 	withSelf := 1
 	for _, st := range answers {

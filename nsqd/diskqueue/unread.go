@@ -144,7 +144,9 @@ func (s *Snapshot) open(e *extent) (file, error) {
 	return f, err
 }
 
-// release detaches e from its segment and returns the result of retain, if there is one.
+// release detaches e from its segment. If Queue.retain has run for e, release returns its error or
+// the file that it opened, which the caller must close. If the segment was removed without being
+// retained, release returns errDropped. Otherwise both results are nil.
 func (s *Snapshot) release(e *extent) (file, error) {
 	s.q.mu.Lock()
 	defer s.q.mu.Unlock()

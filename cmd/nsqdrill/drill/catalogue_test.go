@@ -70,7 +70,7 @@ func TestDocsHaveEveryDrill(t *testing.T) {
 
 func everything(*Drill) string { return "" }
 
-// names of what a plan makes, at most 100.
+// made returns the names of the first 100 drills of p, or of all if there are fewer.
 func made(p *plan) []string {
 	var names []string
 	for d := p.next(); d != nil && len(names) < 100; d = p.next() {

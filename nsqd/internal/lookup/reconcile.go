@@ -52,7 +52,7 @@ type clusterState struct {
 	NeedsFence bool   `json:"needs_fence,omitempty"`
 }
 
-// An Update is what a topic must change to follow the registry.
+// An Update lists the changes that a topic must apply to match the registry.
 type Update struct {
 	Create  []string        // missing channels
 	Paused  map[string]bool // new pause state by existing channel; "" is the topic

@@ -5,7 +5,7 @@
 //
 //   - Processes starts real processes on loopback, with TCP proxies between them. It needs
 //     no privileges.
-//   - Netns is Processes with one network namespace per process. It can drop packets,
+//   - OpenNetns returns Processes with one network namespace per process. It can drop packets,
 //     whereas proxies can only hold bytes back. It needs CAP_NET_ADMIN and CAP_SYS_ADMIN.
 //   - Compose controls the containers of a Docker Compose project.
 //   - Hooks controls a running cluster through shell commands that the operator provides.
@@ -35,7 +35,7 @@
 //	diskspace.go   cramped
 //	volume_*.go    per-process file systems
 //	trace_*.go     strace injection: slow_fsync, and disk_full and disk_hang without volumes
-//	netns_*.go     Netns: the namespaces and links
+//	netns_*.go     OpenNetns: the namespaces and links
 //	switch_linux.go         the packet switch between members: delay, loss, reordering
 //	switch_process_linux.go the process that runs the switch, and its control protocol
 //	firewall_linux.go       partitions between containers, and around an nsqd's namespace
@@ -45,5 +45,5 @@
 //
 // Goroutines: those of internal/localcluster, and one that reads strace's output during a
 // system call fault. All have exited when Close returns, as has the switch process of
-// Netns, which is a re-execution of this program.
+// OpenNetns, which is a re-execution of this program.
 package env

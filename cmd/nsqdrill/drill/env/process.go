@@ -113,7 +113,8 @@ func pauseProcess(ctx context.Context, p *localcluster.Process) (undo, bool, err
 	return resume, stopped(p.PID()) || silent(ctx, nodeOf(p)), nil
 }
 
-// wipe kills p and empties its data directory, if it has one.
+// wipe kills p and empties its data directory, if it has one. It returns the undo function of kill,
+// and whether the kill was verified.
 func (e *Processes) wipe(ctx context.Context, p *localcluster.Process) (undo, bool, error) {
 	undo, verified, err := e.kill(ctx, p)
 	if err == nil {

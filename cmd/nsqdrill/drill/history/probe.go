@@ -10,7 +10,7 @@ type Probe struct {
 	Bound    time.Duration `json:"bound"`              // the longest acceptable wait
 	Begin    time.Duration `json:"t0"`
 	End      time.Duration `json:"t1"`
-	Error    string        `json:"e,omitempty"` // what was still wrong when the client gave up; "": it got the result
+	Error    string        `json:"e,omitempty"` // the remaining error when the client gave up; "": success
 }
 
 // checkProbes checks each probe against its bound.

@@ -129,7 +129,8 @@ func (s *simulation) plan(c *simClient) {
 
 func (s *simulation) add(op Op) { s.run.Ops = append(s.run.Ops, op) }
 
-// topic names: toggling clients move on every two seconds, as their search takes long.
+// topicOf returns a topic name for the current simulated time. Toggling clients change topics every
+// two seconds, because checking a long history of one topic is slow.
 func (s *simulation) topicOf(unique bool) string {
 	if unique {
 		return fmt.Sprintf("u%d", s.now/(5*time.Second))

@@ -12,7 +12,7 @@ import (
 // A file is an output file of a run. Name and Link are relative to the report.
 type file struct{ Name, Link, What, Size string }
 
-// beside returns the files that belong to the run, for a report in dir.
+// beside returns the output files of the run, with links relative to the report directory dir.
 func (r *Report) beside(dir string) []file {
 	var all []file
 	add := func(pattern, what string) {

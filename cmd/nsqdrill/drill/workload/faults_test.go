@@ -91,7 +91,7 @@ func (o *oddNode) serve(conn net.Conn) {
 	}
 }
 
-// disconnect closes all connections there are.
+// hangUp closes all open connections.
 func (o *oddNode) hangUp() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

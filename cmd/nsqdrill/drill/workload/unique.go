@@ -10,7 +10,7 @@ const (
 	maxUniqueProducers = 500 // maximum concurrent unique producers
 	maxLingering       = 60  // maximum unique producers that stay connected; the oldest is evicted
 	maxVanished        = 10
-	maxLifetime        = 4 * time.Second // maximum lifetime of those that leave
+	maxLifetime        = 4 * time.Second // maximum time until a departing unique producer leaves
 )
 
 // startUniqueProducers starts unique producers at a constant rate.

@@ -240,7 +240,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 }
 
 // checkSpace checks that a snapshot of size bytes fits on the disk. If necessary, it removes all
-// snapshots except the newest. It returns errNoRoom if that is not enough.
+// snapshots except the newest. It returns ErrNoSpace if that is not enough.
 func (s *snapshotStore) checkSpace(size int64) error {
 	fits := func() (free int64, ok bool, err error) {
 		free, err = s.free(s.dir)

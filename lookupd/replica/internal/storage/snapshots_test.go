@@ -61,7 +61,7 @@ func newestState(t *testing.T, s *snapshotStore) uint64 {
 	return meta.Index
 }
 
-// names returns what is in the snapshots folder.
+// snapshotNames returns the names in the snapshots directory.
 func snapshotNames(t *testing.T, dataPath string) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(dataPath, snapshotsDir))
