@@ -222,8 +222,10 @@ func (c *Channel) waitForMessages(co *consumer) {
 // is held.
 func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 	memory := &c.backlog.memory
-	// Leave a share for the other consumers.
-	n := min(memory.len()/len(c.consumers)+1, memory.len(), takeMessages, int(min(co.ready-co.inFlight, takeMessages)))
+	// Leave a share for the other consumers. Messages on disk count towards theirs; otherwise the
+	// end of each batch read from disk would go out in writes of a few messages.
+	share := (int64(memory.len())+c.backlog.onDisk())/int64(len(c.consumers)) + 1
+	n := min(int(min(share, takeMessages)), memory.len(), int(min(co.ready-co.inFlight, takeMessages)))
 	if c.round > 0 {
 		n = min(n, c.round)
 		c.round -= n
