@@ -56,13 +56,7 @@ func (d osDisk) Open(name string, flag int) (file, error) {
 	return osFile{f}, nil
 }
 
-func (d osDisk) Size(name string) (int64, error) {
-	info, err := os.Stat(d.path(name))
-	if err != nil {
-		return 0, err
-	}
-	return info.Size(), nil
-}
+func (d osDisk) Size(name string) (int64, error) { return fileSize(d.path(name)) }
 
 func (d osDisk) Remove(name string) error {
 	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -167,9 +167,9 @@ type Queue struct {
 
 	hasMeta bool // the meta file's directory entry is synced; owned by the round in progress
 
-	timer    *time.Timer
-	armed    bool // the timer is pending or tick is running; counted in background
-	again    bool // tick must run again immediately
+	timer    *time.Timer // nil until first armed
+	armed    bool        // the timer is pending or tick is running; counted in background
+	again    bool        // tick must run again immediately
 	activity int64
 	seen     int64     // value of activity at the last check by tick
 	settled  time.Time // when tick last wrote the positions
@@ -200,8 +200,6 @@ func open(dir disk, name string, o Options) (*Queue, error) {
 		batch:  newBatch(),
 	}
 	q.window.format = q.format
-	q.timer = time.AfterFunc(time.Hour, q.tick)
-	q.timer.Stop()
 	if err := q.recover(); err != nil {
 		return nil, fmt.Errorf("open disk queue %s: %w", name, err)
 	}

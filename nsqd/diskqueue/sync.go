@@ -304,7 +304,11 @@ func (q *Queue) armLocked(d time.Duration) {
 	case !q.armed:
 		q.armed = true
 		q.background.Add(1)
-		q.timer.Reset(d)
+		if q.timer == nil { // an idle queue has none
+			q.timer = time.AfterFunc(d, q.tick)
+		} else {
+			q.timer.Reset(d)
+		}
 	case d > 0:
 	case q.timer.Stop():
 		q.timer.Reset(0)
