@@ -113,6 +113,12 @@ func TestSmallHistories(t *testing.T) {
 	finished := Op{Kind: Finish, Node: "nsqd1", Topic: "m", Channel: "c", Message: "a-1"}
 	channel := Op{Kind: CreateChannel, Node: "nsqd1", Topic: "m", Channel: "c"}
 	made, parted := Op{Kind: CreateTopic, Node: "nsqd1", Topic: "t"}, Op{Kind: DeleteTopic, Node: "nsqd1", Topic: "t"}
+	// On an overloaded machine, a kill takes effect long after it was started.
+	gaveUp := func(killedBy time.Duration) *script {
+		s := quietRun().session(Register, 1, 10, 20, Done).waits(1, 50, 1_050).fault("kill", "n1", "leader-kill", 90, 4_000).see("n2", true, 5_000, 5_010)
+		s.Faults[0].Began = killedBy
+		return s.see("n2", true, 30, 40, "p1:1")
+	}
 	tests := slices.Concat(overlayHistories(), probeHistories(), refusalHistories(), []smallHistory{
 		// Registry.
 		{"registered and there", registered(), "registry/no-lost-registration", Holds, ""},
@@ -125,6 +131,8 @@ func TestSmallHistories(t *testing.T) {
 		{"unknown, and never there", quietRun().session(Register, 1, 10, 20, Unknown).see("n2", true, 100_000, 100_010),
 			"registry/no-lost-registration", Inconclusive, "nothing to check"},
 		{"acknowledged, then not shown", registered().see("n3", true, 50, 60), "registry/no-stale-consistent-read", Violated, "stale: a consistent lookup of t at n3"},
+		{"gave up after its member was killed", gaveUp(100 * ms), "registry/no-stale-consistent-read", Violated, "omitted p1:1"},
+		{"gave up before the kill took effect", gaveUp(3_000 * ms), "registry/no-stale-consistent-read", Inconclusive, "nothing to check"},
 		{"asked before it was acknowledged", registered().see("n3", true, 15, 60), "registry/no-stale-consistent-read", Holds, ""},
 		{"unknown, seen, then not", quietRun().session(Register, 1, 10, 90, Unknown).see("n1", true, 20, 30, "p1:1").see("n2", true, 40, 50),
 			"registry/no-stale-consistent-read", Violated, "omitted p1:1, registered since 0.030s"},

@@ -276,6 +276,9 @@ func (e *evidence) lostFrom(s *session) time.Duration {
 		if diesWith[f.Kind] && !f.concerns(s) {
 			continue // the session belonged to the restarted process
 		}
+		if diesWith[f.Kind] && s.waited > 0 && s.end.Return <= f.Began {
+			continue // the client gave up first, and the member may still have seen the close
+		}
 		switch {
 		case diesWith[f.Kind] && e.run.Header.Grace > 0:
 			from = max(from, f.Begin+e.run.Header.Grace-earlyGrace)
