@@ -71,7 +71,7 @@ func caveats(j *JSON) []string {
 	all := []string{
 		"Both clusters had the same number of nsqlookupds and nsqds, the same load, and the same drills and targets. Upstream NSQ has no leader, so a drill that targeted the nsqraft leader targeted the upstream nsqlookupd of the same name.",
 		"nsqraft acknowledges a write once a quorum has stored it. Upstream NSQ acknowledges it on a single nsqlookupd, so a successful upstream write shows only that one nsqlookupd was up.",
-		"An upstream nsqlookupd is expected to list only the nsqds connected to it. An nsqraft member is expected to list all nsqds.",
+		"An upstream nsqlookupd is expected to list only the nsqds connected to it. An nsqraft member is expected to list all nsqds. In both runs, a connection that an nsqd closes because it cannot reach the nsqlookupd does not count until the nsqd registers again.",
 		"After each drill, upstream NSQ gets up to a minute for its nsqds to reconnect, so that one drill does not affect the results of the next. nsqraft gets no such time: every omission after it becomes healthy is counted.",
 		"Upstream NSQ has no consistent lookups, and its responses have no index or age, so the invariants that depend on them were not tested. Behaviour that upstream does not guarantee is measured here, but is not a violation.",
 		"A waiting time counts as worse if it exceeds both its bound and upstream’s time. The time without a committed write is not rated, because upstream NSQ commits nothing. Lookups at a restarted member are not counted until the cluster is healthy: without a quorum the member responds with 503 until --serve-stale-after, while upstream responds immediately from an empty registry.",

@@ -32,7 +32,13 @@ func presences(run *history.Run) *presence {
 		bySession: make(map[int64][]registrationKey), byHost: make(map[[2]string][]registrationKey), tombs: make(map[[2]string]bool),
 		deleted: make(map[string]time.Duration)}
 	for i := range run.Ops {
-		p.take(&run.Ops[i])
+		op := &run.Ops[i]
+		p.take(op)
+		if op.Kind == history.Lost && unreachable(run, op) {
+			for _, s := range p.bySession[op.Session] {
+				p.close(s, op.Return)
+			}
+		}
 	}
 	for s := range p.open {
 		until, lost := p.lost[s]
@@ -42,6 +48,15 @@ func presences(run *history.Run) *presence {
 		p.close(s, until)
 	}
 	return p
+}
+
+// unreachable reports whether a fault kept clients from reaching op's member when op returned.
+// An nsqd then closes its connection, whichever nsqlookupd it uses, and only if a ping falls
+// within the fault. Counting the resulting omissions would make a comparison depend on chance.
+func unreachable(run *history.Run, op *history.Op) bool {
+	return slices.ContainsFunc(run.Faults, func(f history.Fault) bool {
+		return f.Kind == "unreach" && slices.Contains(f.Targets(), op.Node) && f.Begin <= op.Return && (f.End == 0 || op.Call <= f.End)
+	})
 }
 
 func (p *presence) take(op *history.Op) {

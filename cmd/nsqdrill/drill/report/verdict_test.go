@@ -258,6 +258,13 @@ func TestMissing(t *testing.T) {
 	stock.Header.Against = "stock"
 	down := lookups(op(history.Lookup, "n1", 5*s))
 	down.Faults = []history.Fault{{ID: 1, Kind: "kill", Target: "n1", Begin: 4 * s, End: 6 * s, Healed: 7 * s}}
+	gaveUp := func(unreachable string, more ...history.Op) *history.Run {
+		run := lookups(append(more, op(history.Lost, "n1", 4*s), op(history.Lookup, "n2", 7*s), op(history.Connect, "n1", 20*s))...)
+		run.Faults = []history.Fault{{ID: 1, Kind: "unreach", Target: unreachable, Begin: 3 * s, End: 5 * s, Healed: 5 * s}}
+		return run
+	}
+	elsewhere := op(history.Register, "n2", 2*s)
+	elsewhere.Session = 2
 	refused, slowDelete := op(history.Connect, "n1", 5*s), op(history.DeleteTopic, "n2", 2*s)
 	refused.Outcome, slowDelete.Return = history.Refused, 4*s
 	tests := []struct {
@@ -267,6 +274,9 @@ func TestMissing(t *testing.T) {
 	}{
 		{"it failed to reconnect and exited", lookups(op(history.Lost, "n1", 4*s), refused, op(history.Lookup, "n1", 9*s)), Missing{}},
 		{"it registered during a deletion", lookups(slowDelete, op(history.Register, "n1", 3*s), op(history.Lookup, "n1", 9*s)), Missing{}},
+		{"it gave up its only, unreachable member", gaveUp("n1"), Missing{}},
+		{"it gave up one of two members", gaveUp("n1", elsewhere), Missing{Lookups: 1, Empty: 1, Longest: 0.001}},
+		{"another member was unreachable", gaveUp("n2"), Missing{Lookups: 1, Empty: 1, Longest: 0.001}},
 		{"it is there", lookups(op(history.Lookup, "n1", 5*s, "p")), Missing{}},
 		{"it has not settled", lookups(op(history.Lookup, "n1", 1500*ms)), Missing{}},
 		{"it is not there", lookups(op(history.Lookup, "n2", 5*s), op(history.Lookup, "n2", 7*s), op(history.Lookup, "n2", 9*s, "p")), Missing{Lookups: 2, Empty: 2, Longest: 2.001}},
