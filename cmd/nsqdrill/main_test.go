@@ -69,6 +69,22 @@ func TestExplain(t *testing.T) {
 	}
 }
 
+// recheckWithBaseline checks that a second check keeps the comparison with upstream NSQ. A copy of
+// the run in dir stands in for the upstream run.
+func recheckWithBaseline(t *testing.T, dir string) {
+	t.Helper()
+	const name = "history.jsonl.gz"
+	if err := os.Mkdir(filepath.Join(dir, baselineDir), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Link(filepath.Join(dir, name), filepath.Join(dir, baselineDir, name)); err != nil {
+		t.Fatal(err)
+	}
+	if _, stdout, stderr := call(t.Context(), "check", dir); !strings.Contains(stdout, "UPSTREAM") {
+		t.Errorf("the report has no comparison:\n%s\n%s", stdout, stderr)
+	}
+}
+
 // A whole run on real processes, and its history checked again.
 func TestRunAndCheck(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -103,6 +119,7 @@ func TestRunAndCheck(t *testing.T) {
 	if told.Verdict.ExitCode != code || len(told.Claims) < 20 {
 		t.Errorf("report.json has exit code %d, not %d, and %d claims", told.Verdict.ExitCode, code, len(told.Claims))
 	}
+	recheckWithBaseline(t, dir)
 	// How long anything takes is not judged here, nor what fails for that: the machine may
 	// be slow.
 	for _, claim := range told.Claims {

@@ -183,7 +183,11 @@ invariants, and write the report again. No cluster is needed.`,
 			if err := os.MkdirAll(out, 0o755); err != nil {
 				return err
 			}
-			return p.writeVerdict(checkRun(run, args[0], history.Limits{Dir: out}, nil), out)
+			r := checkRun(run, args[0], history.Limits{Dir: out}, nil)
+			if r.Baseline, err = recheckBaseline(args[0], out); err != nil {
+				return err
+			}
+			return p.writeVerdict(r, out)
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", "", "directory to write the report to (default: DIRECTORY)")

@@ -102,11 +102,32 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *runFlags) er
 	return p.writeVerdict(r, t.out)
 }
 
+// baselineDir is the subdirectory of a report that holds the run against upstream NSQ.
+const baselineDir = "stock"
+
+// recheckBaseline checks the upstream run that belongs to the run in dir, and writes its report
+// below out. It returns nil if there is no such run.
+func recheckBaseline(dir, out string) (*report.Report, error) {
+	dir, out = filepath.Join(dir, baselineDir), filepath.Join(out, baselineDir)
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	run, err := history.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("read the run against upstream NSQ: %w", err)
+	}
+	if err := os.MkdirAll(out, 0o755); err != nil {
+		return nil, err
+	}
+	r := checkRun(run, dir, history.Limits{Dir: out}, nil)
+	return r, r.Write(out)
+}
+
 // baseline runs the same drills against upstream NSQ, and writes that report to the stock
 // subdirectory.
 func (p *program) baseline(ctx context.Context, cmd *cobra.Command, t *runFlags, like []history.Fault) (*report.Report, error) {
 	fmt.Fprintln(p.stderr, "running the same drills against upstream NSQ")
-	dir := filepath.Join(t.out, "stock")
+	dir := filepath.Join(t.out, baselineDir)
 	r, err := p.runOnCluster(ctx, cmd, t, dir, true, like)
 	if err == nil {
 		err = r.Write(dir)
