@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/nsqio/go-nsq"
@@ -176,15 +177,45 @@ func adviceOnCopies(o *harness.Operator) {
 	o.AwaitHealthy()
 
 	harness.Eventually(o.T, harness.ReadyTimeout, "there are copies again", owner.ReportsCopies("Complete:true"))
-	// Without a channel: while a message moves from its topic to a channel, the replica has both copies.
 	owner.Publish("left", "x")
+	owner.CreateChannel("left", "c")
 	owner.Kill()
 	owner.Restart("--copies=1", "--data-path="+o.T.TempDir())
-	o.AwaitProblem("The messages of the previous nsqd at "+owner.HTTP+" are not being delivered. Copies of 1 message are stored on nsqd "+keeper.HTTP+".",
+	o.AwaitProblem("The messages of the previous nsqd at "+owner.HTTP+" are not being delivered. Copies of "+keptMessages(o.T, keeper, owner)+" are stored on nsqd "+keeper.HTTP+".",
 		"To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`.")
 	o.RunAdvised(owner.HTTP + " --yes")
 	o.Connect(harness.Consumer(o.T, "left", fine), keeper)
 	o.AwaitHealthy()
+}
+
+// keptMessages returns the number of messages that keeper stores for the dead owner, as a phrase.
+// It can exceed the number published: a replica has a copy per queue, and can still have
+// messages of an earlier failover that the primary has not discarded yet.
+func keptMessages(t *testing.T, keeper, owner *harness.NSQD) string {
+	t.Helper()
+	type kept struct {
+		Owner     string
+		Connected bool
+		Messages  int
+	}
+	messages := 0
+	harness.Eventually(t, harness.ReadyTimeout, "the replica has lost its primary", func() error {
+		var copies struct{ Kept []kept }
+		if err := harness.Get(keeper.HTTP, "/copies", &copies); err != nil {
+			return err
+		}
+		for _, k := range copies.Kept {
+			if k.Owner == owner.HTTP && !k.Connected && k.Messages > 0 {
+				messages = k.Messages
+				return nil
+			}
+		}
+		return fmt.Errorf("it has %+v", copies.Kept)
+	})
+	if messages == 1 {
+		return "1 message"
+	}
+	return fmt.Sprint(messages, " messages")
 }
 
 func adviceOnGone(o *harness.Operator) {
