@@ -11,6 +11,20 @@ type Copy struct {
 	Since  time.Time `json:"since"`           // when the replica became complete; in a journal entry with Taken, the time of the failover
 	Taken  bool      `json:"taken,omitempty"` // the replica has taken over because the primary is down
 	Owner  string    `json:"owner,omitempty"` // in GET /copies, one of the Owner constants; empty from older nsqlookupds
+
+	// The remaining fields are empty for a primary of version 0.4.0 or earlier.
+	KeeperID string `json:"keeper_id,omitempty"` // the ID of the replica's data directory
+	// Completeness is "complete", "incomplete" or "unknown". With Taken, it states whether the
+	// replica had all unfinished messages. Before a failover, it reflects the registry's record.
+	Completeness string `json:"completeness,omitempty"`
+	Backlog      int64  `json:"backlog,omitempty"`     // the primary's unfinished messages at its last report while not in sync
+	Messages     int64  `json:"messages,omitempty"`    // messages that the replica has taken over, once Imported is set
+	Imported     bool   `json:"imported,omitempty"`    // the replica has moved all messages into its own queues
+	Replicated   bool   `json:"replicated,omitempty"`  // the replica has also replicated them, or runs with --copies=1
+	HandedOver   bool   `json:"handed_over,omitempty"` // the primary requested the failover, as in a scale-in
+	Stopped      bool   `json:"stopped,omitempty"`     // the primary stopped gracefully, so there is no automatic failover
+	// TakeoverAfter is the primary's failover delay in nanoseconds; 0: no automatic failover.
+	TakeoverAfter time.Duration `json:"takeover_after,omitempty"`
 }
 
 // States of a primary in the registry.
@@ -34,7 +48,27 @@ type OwnCopies struct {
 	Keeper   string `json:"keeper"`            // the replica's HTTP address; empty if there is no replica
 	Complete bool   `json:"complete"`          // every message is replicated
 	Problem  string `json:"problem,omitempty"` // why replication is incomplete
+
+	// The remaining fields are empty in the responses of version 0.4.0 and earlier.
+	ID       string `json:"id,omitempty"`        // the ID of this nsqd's data directory
+	KeeperID string `json:"keeper_id,omitempty"` // the ID of the replica's data directory
+	State    string `json:"state,omitempty"`     // one of the Replication constants
+	Epoch    uint64 `json:"epoch,omitempty"`     // of the last known replication record
+	// Lag is the number of messages, counted per channel, that the replica has yet to acknowledge.
+	// It is nil if it is unknown.
+	Lag *int64 `json:"lag,omitempty"`
+	// Refusing is set while publishes fail because of --copies-required=2.
+	Refusing bool `json:"refusing,omitempty"`
+	// SameDomain is set if the replica is in this nsqd's failure domain.
+	SameDomain bool `json:"same_failure_domain,omitempty"`
 }
+
+// The replication states of a primary.
+const (
+	ReplicationInSync     = "in_sync"
+	ReplicationCatchingUp = "catching_up"
+	ReplicationNoReplica  = "no_replica"
+)
 
 // Kept describes the messages that a replica stores for one primary.
 type Kept struct {
@@ -50,4 +84,6 @@ type Kept struct {
 	Left          bool          `json:"left"`              // the primary stopped gracefully and is expected to return
 	HandedOver    bool          `json:"handed_over"`       // the primary exited and asked the replica to deliver its messages
 	Problem       string        `json:"problem,omitempty"` // why the replica does not, or would not, fail over automatically
+
+	Epoch uint64 `json:"epoch,omitempty"` // of the replication record that the primary last presented
 }

@@ -26,6 +26,7 @@ type Absence struct {
 	NSQD  string    `json:"nsqd"` // its HTTP address
 	Since time.Time `json:"since"`
 	Over  bool      `json:"over,omitempty"`
+	ID    string    `json:"id,omitempty"` // its data directory; empty for version 0.4.0 and earlier
 
 	// Messages is the nsqd's message count as last observed by an nsqadmin, or 0 if there was no
 	// observation.

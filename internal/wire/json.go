@@ -12,6 +12,10 @@ type Identity struct {
 	TopologyZone     string `json:"topology_zone,omitempty"`
 	TopologyRegion   string `json:"topology_region,omitempty"`
 	Instance         string `json:"instance,omitempty"` // identifies the process, since nsqds may share an address; upstream nsqd omits it
+	// ID identifies the data directory across restarts and address changes. FailureDomain names the
+	// machine, or whatever else fails as a unit. Upstream nsqd omits both.
+	ID            string `json:"data_id,omitempty"`
+	FailureDomain string `json:"failure_domain,omitempty"`
 	// Token authenticates the nsqd to an nsqlookupd that has an --auth-file.
 	Token string `json:"auth_token,omitempty"`
 	// Farewell announces that the nsqd sends BYE when it shuts down with nothing left to
