@@ -1,0 +1,64 @@
+package replication
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"nsqraft/nsqd/internal/idset"
+)
+
+// An Adoption is a part of a copy in format 1.
+type Adoption struct {
+	Primary       string // its ID
+	Address       string // its HTTP address
+	TakeoverAfter time.Duration
+
+	Queues  []Queue
+	Batches []Batch                  // unfinished messages
+	Taken   map[string][]idset.Range // messages that this nsqd has taken over, by queue
+}
+
+// Adopt durably adds a part of an older copy to the copy of the same primary. It ends the primary's
+// session, so that the primary merges the additions. Adopting a part twice is harmless.
+func (r *Replica) Adopt(a Adoption) error {
+	c := r.acquire(a.Primary, true)
+	defer c.mu.Unlock()
+	defer c.publish()
+	fresh := c.deleted
+	if err := c.revive(); err != nil {
+		return err
+	}
+	if c.store == nil {
+		return errors.New("the copy is not loaded yet")
+	}
+	c.endSession(false)
+	err := c.update(func(f *copyFacts) {
+		f.Session, f.Taken, f.Imported = r.o.Random(), f.Taken || len(a.Taken) > 0, false
+		if fresh {
+			f.Address, f.TakeoverAfter = a.Address, a.TakeoverAfter
+		}
+	})
+	if err != nil {
+		return err
+	}
+	var records []record
+	for _, q := range a.Queues {
+		if c.store.ledger[q.Name] == nil {
+			records = append(records, record{kind: recordQueue, queues: []string{q.Name}})
+		}
+	}
+	for _, b := range a.Batches {
+		records = append(records, putRecord(b))
+	}
+	for queue, keys := range a.Taken {
+		records = slices.AppendSeq(records, keyRecords(recordFinish, queue, keys))
+	}
+	if err := c.store.write(records...); err != nil {
+		return err
+	}
+	if err = c.sync(); err != nil {
+		c.invalidate(err)
+	}
+	return err
+}

@@ -1,0 +1,251 @@
+package replication
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"sync"
+	"time"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+)
+
+const factsFile = "state.json"
+
+// copyFacts is the content of factsFile.
+type copyFacts struct {
+	Format int `json:"format"`
+
+	// From the last session that could write.
+	KeyHash       string        `json:"key_hash,omitempty"`
+	Session       uint64        `json:"session,string"`
+	Instance      string        `json:"instance,omitempty"`
+	Address       string        `json:"address"`
+	Epoch         uint64        `json:"epoch"`
+	TakeoverAfter time.Duration `json:"takeover_after"`
+	Left          bool          `json:"left,omitempty"`        // the primary exited and will return
+	HandedOver    bool          `json:"handed_over,omitempty"` // the primary exited and will not
+	Whole         bool          `json:"whole,omitempty"`       // it did so while the copy was in sync
+	Changed       time.Time     `json:"changed"`
+
+	// From a failover.
+	Importing   bool  `json:"importing,omitempty"`   // the messages are being moved into this nsqd's queues
+	Imported    bool  `json:"imported,omitempty"`    // all were moved, and the primary has not returned
+	Messages    int64 `json:"messages,omitempty"`    // how many were moved
+	Taken       bool  `json:"taken,omitempty"`       // the primary may not know yet that some were moved
+	Provisional bool  `json:"provisional,omitempty"` // the moved messages are not replicated yet
+	Rekey       bool  `json:"rekey,omitempty"`       // after the import, the primary may present another key
+}
+
+// A heldCopy is the copy of one primary's messages.
+type heldCopy struct {
+	// Read-only.
+	r       *Replica
+	primary string
+	dir     string
+
+	// syncing is held while the store is synced, so that a sync covers the work of earlier ones.
+	// It is acquired after mu.
+	syncing sync.Mutex
+
+	// mu gives one session or step its turn with the copy, and is held during that turn's I/O.
+	// Status requests do not need it.
+	mu           sync.Mutex
+	facts        copyFacts
+	store        *store   // nil until it is loaded, and after damage was found
+	session      *Session // nil if the primary is not connected
+	heard        time.Time
+	contact      time.Time               // the last request of the primary, also a refused one
+	began        time.Time               // when the current session began
+	completeness replicaset.Completeness // as far as this process has seen
+	deleted      bool                    // it has no files
+	dropped      bool                    // it is no longer in Replica.copies
+	diskProblem  string
+	supervision
+
+	// Guarded by Replica.mu.
+	status cluster.Kept
+	hidden bool
+}
+
+func (r *Replica) newCopy(primary string) *heldCopy {
+	return &heldCopy{r: r, primary: primary, dir: path.Join(replicasDir, primary), heard: r.o.Now(), completeness: replicaset.Unknown}
+}
+
+// loadFacts reads factsFile. Without it, the copy matches no Obsolete and is merged again.
+func (c *heldCopy) loadFacts() error {
+	b, err := c.r.o.Disk.ReadFile(path.Join(c.dir, factsFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("load the copy of another nsqd's messages: %w", err)
+	}
+	if json.Unmarshal(b, &c.facts) != nil || c.facts.Format == 0 {
+		c.facts = copyFacts{Session: c.r.o.Random(), Changed: c.r.o.Now(), Taken: true}
+	}
+	if c.facts.Format > format {
+		return fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", c.dir, c.facts.Format, format)
+	}
+	if c.facts.Whole {
+		c.completeness = replicaset.Complete
+	}
+	return nil
+}
+
+// update changes and saves the facts. After an error they are unchanged. mu is held.
+func (c *heldCopy) update(change func(*copyFacts)) error {
+	facts := c.facts
+	change(&facts)
+	facts.Format, facts.Changed = format, c.r.o.Now()
+	b, _ := json.Marshal(facts) // cannot fail
+	if err := c.r.o.Disk.WriteFile(path.Join(c.dir, factsFile), b); err != nil {
+		return err
+	}
+	c.facts = facts
+	return nil
+}
+
+// revive makes a deleted copy an empty one. mu is held.
+func (c *heldCopy) revive() (err error) {
+	if !c.deleted {
+		return nil
+	}
+	if c.store, _, err = openStore(c.r.o.Disk, c.dir, c.r.o.SegmentSize); err == nil {
+		c.deleted, c.facts, c.supervision = false, copyFacts{}, supervision{}
+	}
+	return err
+}
+
+// publish updates the status that Replica.List returns. mu is held.
+func (c *heldCopy) publish() {
+	f := &c.facts
+	s := cluster.Kept{
+		ID: c.primary, Owner: f.Address, Heard: c.heard, TakeoverAfter: f.TakeoverAfter, Left: f.Left, HandedOver: f.HandedOver,
+		Epoch: f.Epoch, Complete: c.completeness == replicaset.Complete, Connected: c.session != nil && !c.session.hello.ReadOnly,
+	}
+	if s.Connected && !s.Complete {
+		s.Began = c.began
+	}
+	if s.Problem = c.diskProblem; s.Problem == "" {
+		s.Problem = c.problem
+	}
+	if c.store != nil {
+		s.Messages = int(c.store.ledger.count())
+	}
+	c.r.mu.Lock()
+	defer c.r.mu.Unlock()
+	c.status, c.hidden = s, c.deleted || f.Imported && s.Messages == 0
+}
+
+// sync makes the store durable. mu is held.
+func (c *heldCopy) sync() error {
+	c.syncing.Lock()
+	defer c.syncing.Unlock()
+	return c.store.beginSync()()
+}
+
+// invalidate closes a store whose files may not match its ledger. StepDisk loads it again, and the
+// primary then sends what is missing. mu is held.
+func (c *heldCopy) invalidate(err error) {
+	c.explainDisk(err)
+	c.endSession(false)
+	c.closeStore()
+	c.completeness = replicaset.Unknown
+	c.publish()
+}
+
+func (c *heldCopy) closeStore() {
+	if c.store != nil {
+		c.syncing.Lock()
+		c.store.close() // the next load finds out what was stored
+		c.syncing.Unlock()
+		c.store = nil
+	}
+}
+
+func (c *heldCopy) explainDisk(err error) {
+	if problem := err.Error(); problem != c.diskProblem {
+		c.diskProblem = problem
+		c.r.o.Log.Error("failed to store the copy of another nsqd's messages", "owner", c.facts.Address, "err", err)
+	}
+}
+
+// endSession ends the current session, if there is one. clean means that the copy has everything
+// that the primary acknowledged during the session. mu is held.
+func (c *heldCopy) endSession(clean bool) {
+	s := c.session
+	if s == nil {
+		return
+	}
+	if !s.hello.ReadOnly && !clean && !s.hello.Required && !c.facts.Whole && c.completeness == replicaset.Complete {
+		c.completeness = replicaset.Unknown // the primary may have continued alone
+	}
+	c.session, c.pollAt = nil, time.Time{}
+	c.publish()
+	signal(c.r.wakeFailover)
+}
+
+// load reads the store, without holding mu, because that can take seconds.
+func (c *heldCopy) load() {
+	s, damaged, err := openStore(c.r.o.Disk, c.dir, c.r.o.SegmentSize)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer c.publish()
+	if err != nil {
+		c.explainDisk(err)
+		return
+	}
+	if damaged {
+		c.r.o.Log.Warn("a part of the copy of another nsqd's messages is unreadable; its primary will send that part again", "owner", c.facts.Address)
+		c.completeness = replicaset.Unknown
+	}
+	c.store, c.diskProblem = s, ""
+	signal(c.r.wakeFailover)
+}
+
+// maintain does one round of StepDisk, and reports whether there is more to do at once.
+func (c *heldCopy) maintain() (more bool) {
+	c.mu.Lock()
+	if c.store == nil && !c.deleted {
+		c.mu.Unlock()
+		c.load()
+		c.mu.Lock()
+	}
+	defer c.mu.Unlock()
+	if c.session != nil && c.r.o.Now().Sub(c.session.heard) > sessionTimeout {
+		c.endSession(false)
+	}
+	s := c.store
+	if s == nil {
+		return false
+	}
+	if c.session != nil && c.completeness == replicaset.Complete && !c.facts.Taken {
+		s.ledger.forget(memoryInSync)
+	}
+	var dead []*segment
+	err := s.check()
+	if err == nil {
+		dead, err = s.prepareReclaim(c.reclaimAll)
+		c.reclaimAll = false
+	}
+	if err == nil {
+		c.syncing.Lock()
+		sync := s.beginSync()
+		c.mu.Unlock() // the session continues meanwhile
+		err = sync()
+		c.syncing.Unlock()
+		if c.mu.Lock(); c.store != s {
+			return false
+		}
+	}
+	if err == nil {
+		err = s.drop(dead)
+	}
+	if err != nil {
+		c.invalidate(err)
+		return false
+	}
+	c.publish()
+	return len(dead) > 0 && s.compacting
+}

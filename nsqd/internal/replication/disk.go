@@ -1,0 +1,119 @@
+package replication
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"nsqraft/internal/durable"
+)
+
+// A Disk is an nsqd's data directory. Names are relative to it and use slashes.
+type Disk interface {
+	// List returns a directory's entries, sorted by name. A missing directory has none.
+	List(dir string) ([]Entry, error)
+	ReadFile(name string) ([]byte, error)
+	// WriteFile replaces a file atomically and durably. It creates missing directories.
+	WriteFile(name string, content []byte) error
+	// Create creates a file in an existing directory. Its name is durable after SyncDir.
+	Create(name string) (File, error)
+	SyncDir(dir string) error
+	// Remove removes a file or a directory tree, if it exists.
+	Remove(name string) error
+}
+
+// An Entry is a file or a directory.
+type Entry struct {
+	Name string
+	Size int64
+}
+
+// A File is open for appending. Sync may be called during a Write.
+type File interface {
+	io.WriteCloser
+	Sync() error
+}
+
+// Dir is a Disk in the file system.
+type Dir struct {
+	Path string
+	// Admit is called before size bytes are appended to a File, and done afterwards. An error
+	// fails the write.
+	Admit func(size int64) (done func(), err error)
+}
+
+func (d Dir) path(name string) string { return filepath.Join(d.Path, filepath.FromSlash(name)) }
+
+// List implements Disk.
+func (d Dir) List(dir string) ([]Entry, error) {
+	files, err := os.ReadDir(d.path(dir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	var entries []Entry
+	for _, f := range files {
+		if info, err := f.Info(); err == nil { // otherwise it was just removed
+			entries = append(entries, Entry{f.Name(), info.Size()})
+		}
+	}
+	return entries, err
+}
+
+// ReadFile implements Disk.
+func (d Dir) ReadFile(name string) ([]byte, error) { return os.ReadFile(d.path(name)) }
+
+// WriteFile implements Disk.
+func (d Dir) WriteFile(name string, content []byte) error {
+	if err := d.makeDir(filepath.Dir(name)); err != nil {
+		return err
+	}
+	return durable.WriteFile(d.path(name), content)
+}
+
+// makeDir never creates the data directory itself, whose loss must be noticed.
+func (d Dir) makeDir(dir string) error {
+	if _, err := os.Stat(d.path(dir)); err == nil || dir == "." {
+		return err
+	}
+	parent := filepath.Dir(dir)
+	if err := d.makeDir(parent); err != nil {
+		return err
+	}
+	if err := os.Mkdir(d.path(dir), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return d.SyncDir(parent)
+}
+
+// Create implements Disk.
+func (d Dir) Create(name string) (File, error) {
+	f, err := os.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	return admittedFile{f, d.Admit}, nil
+}
+
+// SyncDir implements Disk.
+func (d Dir) SyncDir(dir string) error { return durable.SyncDir(d.path(dir)) }
+
+// Remove implements Disk.
+func (d Dir) Remove(name string) error { return os.RemoveAll(d.path(name)) }
+
+type admittedFile struct {
+	*os.File
+	admit func(size int64) (done func(), err error)
+}
+
+func (f admittedFile) Write(b []byte) (int, error) {
+	done, err := f.admit(int64(len(b)))
+	if err != nil {
+		return 0, err
+	}
+	defer done()
+	return f.File.Write(b)
+}
+
+func (f admittedFile) Sync() error { return durable.SyncData(f.File) }

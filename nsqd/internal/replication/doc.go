@@ -1,0 +1,49 @@
+// Package replication keeps a second copy of an nsqd's unfinished messages on another nsqd.
+//
+// # Invariants
+//
+//  1. A message that was acknowledged while the replica was in sync survives the loss or damage of
+//     either nsqd, in every channel.
+//  2. A holder deletes a message only after an explicit finish, empty or delete, after it has
+//     moved the message into its own queues, or after the registry has committed a successor that
+//     is synced and covers the copy.
+//  3. An unhealthy or draining replica acknowledges nothing. A hand-over ends only when an nsqd that
+//     is not leaving has accepted it.
+//  4. Status derives from recorded state. It is "unknown" when that state does not tell.
+//
+// # Model
+//
+// Both sides keep a ledger: for each queue, the IDs of the unfinished and of the finished messages.
+// A message only ever moves from the first set to the second, so two ledgers merge by set union,
+// whichever of them is older or damaged. Absence never means that a message is finished. Forgetting
+// a finished ID can cause a duplicate, but no loss.
+//
+// The primary streams numbered requests with publishes, finishes, requeues and queue changes. Every
+// connection begins with the same merge, whatever ended the previous one:
+//
+//	greeting   the replica sends its ledger; from then on the stream is live
+//	scanning   the primary reads a pinned snapshot of its queues and sends what the replica lacks
+//	repairing  the primary fetches what it lacks itself
+//	verifying  the replica confirms that it has every unfinished message, and syncs its disk
+//	synced     the primary has the registry record the replica as in sync
+//
+// An interrupted merge loses no work, because the next greeting reports what has arrived. A holder
+// that is no longer the replica is merged without the stream, and may then delete its copy. After a
+// failover, a holder's ledger lists the messages as finished, so a returning primary drops them.
+//
+// # Structure
+//
+// Primary, Link, Replica and Session are state machines without goroutines, timers or sockets. They
+// reach the outside through Queues, Registry, Network and Disk, and are advanced by their Step
+// methods. Node runs them in an nsqd, and the simulation in sim_test.go runs them from a seed.
+//
+// # Files, format 2
+//
+//	copies.id                     the ID of the data directory, as in format 1
+//	copies.key                    a secret with which the primary proves its ID to holders
+//	copies.ledger                 the primary's ledger and last known configuration
+//	replicas/PRIMARY/state.json   a holder's facts about one copy
+//	replicas/PRIMARY/NUMBER.log   the copy: the checksummed records of the stream
+//
+// Format 1 is that of package copies; package legacy converts it.
+package replication

@@ -1,0 +1,98 @@
+package replication
+
+import (
+	"context"
+	"errors"
+
+	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/idset"
+)
+
+// A Batch holds messages that are added to one or more queues together. A queue is a topic, or a
+// channel written as "topic:channel".
+type Batch struct {
+	Queues []string
+	Frames []byte // one or more messages in the format of the disk queue
+	Until  int64  // deferral deadline, in Unix nanoseconds; 0 if not deferred
+}
+
+// A Queue describes a durable topic or channel.
+type Queue struct {
+	Name   string
+	Paused bool // on this nsqd; a pause that the registry holds needs no replication
+}
+
+// A Log receives the changes of an nsqd's durable queues. Only Save does I/O, so the other methods
+// may be called with the queues' locks held.
+type Log interface {
+	// Admit returns ErrNoReplica if a publish must be refused.
+	Admit() error
+	// Append is called before the messages are queued, and so before a consumer can finish them.
+	// It does not retain the batches.
+	Append(batches []Batch) Receipt
+	// Finish reports messages that left a queue, by their keys. It does not retain keys.
+	Finish(queue string, keys []idset.Range)
+	// Requeue reports the attempts and the deferral deadline of a message that was returned.
+	Requeue(queue string, key uint64, attempts uint16, until int64)
+	// Open reports that a queue exists, or that its pause has changed.
+	Open(Queue)
+	// Empty and Delete report that a queue's messages, or the queue itself, were removed.
+	Empty(queue string)
+	Delete(queue string)
+	// Save makes an Empty or Delete durable, so that no holder restores the messages after a crash.
+	Save()
+}
+
+// ErrNoReplica means that --copies-required=2 is set and no recorded replica is connected.
+var ErrNoReplica = errors.New("no replica is available (--copies-required)")
+
+// Queues gives replication access to an nsqd's durable topics and channels. Its methods may block,
+// and may call the Log.
+type Queues interface {
+	// Snapshot pins the unfinished messages of a queue, including those of every earlier Append. A
+	// queue that does not exist is empty. With newestFirst, recent messages tend to come first.
+	Snapshot(queue string, newestFirst bool) Cursor
+	// Create creates the missing queues. A topic passes on no message until all its channels exist.
+	Create([]Queue) error
+	// Restore durably queues this nsqd's own messages again, with their IDs. Import does so with
+	// another nsqd's messages, and assigns new IDs. Each batch names one queue.
+	Restore([]Batch) error
+	Import([]Batch) error
+	// Discard drops the queued messages with these keys, because they were finished elsewhere. It
+	// takes ownership of keys.
+	Discard(queue string, keys *idset.Set)
+	// Resume starts delivery, which a Primary holds back at first.
+	Resume()
+	// Unfinished returns the number of unfinished messages, counted per channel.
+	Unfinished() int
+	// Health returns an error while the nsqd cannot store messages safely.
+	Health() error
+}
+
+// A Cursor reads a snapshot. It may return a message twice, and skips damaged ones.
+type Cursor interface {
+	// Next returns some messages, or io.EOF. They are valid until the next call.
+	Next() ([]Batch, error)
+	Close()
+}
+
+// A Registry is the nsqlookupd cluster. Its methods return ErrUnsupported if the nsqlookupds have
+// no replication records, and Propose returns a replicaset.Refusal if it was rejected.
+type Registry interface {
+	// Nodes may be stale, and needs no quorum.
+	Nodes(context.Context) ([]replicaset.Node, error)
+	// Get is linearizable.
+	Get(ctx context.Context, primary string) (replicaset.Status, error)
+	Propose(context.Context, replicaset.Proposal) (replicaset.Config, error)
+}
+
+// ErrUnsupported means that the nsqlookupds cannot record replicas.
+var ErrUnsupported = errors.New("upstream and older nsqlookupds do not support replication")
+
+// A Network connects a primary to other nsqds.
+type Network interface {
+	// Connect does not block. It dials l.Address, and then advances l until it has ended.
+	Connect(l *Link)
+	// Loads returns how many messages each nsqd stores, or math.MaxInt if it does not respond.
+	Loads(ctx context.Context, addresses []string) []int
+}

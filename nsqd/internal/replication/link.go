@@ -1,0 +1,193 @@
+package replication
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"nsqraft/internal/replicaset"
+)
+
+const (
+	// responseTimeout is how long a link waits for the next response, and so bounds a publisher's
+	// wait for a frozen replica.
+	responseTimeout = 3 * time.Second
+	// heartbeatInterval is the interval between the empty requests on an idle link.
+	heartbeatInterval = time.Second
+	// maxBehind bounds the bytes that are queued for a replica. A link that exceeds it is closed.
+	maxBehind = 64 << 20
+)
+
+// A phase is the state of a Link. The package comment describes each.
+type phase int
+
+const (
+	greeting phase = iota
+	scanning
+	repairing
+	verifying
+	synced
+	ended
+)
+
+// errMerged ends a read-only link that has done its work.
+var errMerged = errors.New("the copy was merged")
+
+// A Link is a primary's connection to one holder. A read-only link merges the copy of a former
+// replica and then ends.
+//
+// Its driver sends what Next returns, passes responses to Receive, calls Tick a few times per
+// second, and calls Work from one goroutine. It calls Fail if the connection breaks, and Release
+// after the last Work.
+type Link struct {
+	// Read-only.
+	p        *Primary
+	node     replicaset.Node
+	readOnly bool
+	urgent   chan struct{} // signals that Next has a request that somebody waits for
+	lazy     chan struct{} // signals that Next has records that may wait a moment
+	workable chan struct{} // signals that Work may make progress
+	done     chan struct{} // closed when the link has ended
+
+	// Guarded by p.mu.
+	phase       phase
+	holder      replicaset.Member // its ID is known after the greeting at the latest
+	out         outbox
+	waiting     time.Time // when the current wait for a response began
+	heard       time.Time
+	reply       []byte // the payload of the response that Work waits for; nil until it arrives
+	provisional bool
+	position    int64             // the holder has acknowledged every Append up to this position
+	marked      map[string]uint64 // Primary.merged when the pending requestSync was queued; nil if there is none
+	covered     map[string]uint64 // the same for the last answered one
+
+	merge
+}
+
+// newLink returns a link whose greeting is queued. p.mu is held.
+func (p *Primary) newLink(node replicaset.Node, address string, readOnly bool) *Link {
+	l := &Link{
+		p: p, node: node, readOnly: readOnly, holder: replicaset.Member{ID: node.ID, Address: node.HTTP},
+		urgent: newSignal(), lazy: newSignal(), workable: newSignal(), done: make(chan struct{}),
+	}
+	text, _ := json.Marshal(hello{ // cannot fail
+		Primary: p.o.ID, Key: p.key, Instance: p.o.Instance, Address: address, To: node.ID, Epoch: p.config.Epoch,
+		TakeoverAfter: p.o.TakeoverAfter, Required: p.o.Required, ReadOnly: readOnly,
+	})
+	l.out.send(requestHello, text)
+	delete(p.merged, node.ID) // the copy gets a new session
+	return l
+}
+
+// Address returns the TCP address to dial.
+func (l *Link) Address() string { return l.node.TCP }
+
+// Next returns the next command to write, or nil. written is the previous result, whose buffer is
+// reused, or nil.
+func (l *Link) Next(written []byte) []byte {
+	l.p.mu.Lock()
+	defer l.p.mu.Unlock()
+	if written != nil && cap(written) <= 2*requestSize {
+		l.out.spare = written
+	}
+	data := l.out.next()
+	if data != nil && len(l.out.sent) == 1 {
+		l.waiting = l.p.o.Now()
+	}
+	return data
+}
+
+// Receive handles a response, and takes ownership of it.
+func (l *Link) Receive(response []byte) {
+	p := l.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var req *request
+	if len(response) >= responseHeader {
+		req = l.out.answered(binary.BigEndian.Uint64(response))
+	}
+	if req == nil {
+		l.end(errors.New("received a response that matches no request"))
+		return
+	}
+	l.heard = p.o.Now()
+	l.waiting, l.position = l.heard, max(l.position, req.position)
+	wasProvisional := l.provisional
+	l.provisional = response[8]&flagProvisional != 0
+	req.replicated = l.recorded()
+	close(req.done)
+	if len(l.out.sent) == maxInFlight-1 {
+		signal(l.urgent)
+	}
+	switch req.kind {
+	case requestHello, requestFetch:
+		l.reply = response[responseHeader:]
+	case requestSync:
+		l.phase, l.covered, l.marked = synced, l.marked, nil
+		p.linkSynced(l)
+	case requestHandOff:
+		p.left, p.handedOver = true, true
+	case requestRecords:
+		if l.phase == synced && l.provisional == wasProvisional {
+			return
+		}
+	}
+	signal(l.workable)
+}
+
+// recorded reports whether the holder is the replica or the joining replica. p.mu is held.
+func (l *Link) recorded() bool {
+	id := l.holder.ID
+	return id != "" && (id == l.p.config.Replica.ID || id == l.p.config.Joining.ID)
+}
+
+// Tick detects an unresponsive holder, and queues heartbeats.
+func (l *Link) Tick() {
+	l.p.mu.Lock()
+	defer l.p.mu.Unlock()
+	now := l.p.o.Now()
+	switch {
+	case l.phase == ended:
+	case len(l.out.sent) > 0 && now.Sub(l.waiting) > responseTimeout:
+		l.end(fmt.Errorf("no response within %v", responseTimeout))
+	case l.out.bytes == 0 && (now.Sub(l.heard) >= heartbeatInterval || l.provisional):
+		l.send(requestRecords, nil)
+	}
+}
+
+// send queues a request of its own. p.mu is held.
+func (l *Link) send(kind requestKind, payload []byte) *request {
+	signal(l.urgent)
+	return l.out.send(kind, payload)
+}
+
+// Fail ends the link.
+func (l *Link) Fail(err error) {
+	l.p.mu.Lock()
+	defer l.p.mu.Unlock()
+	l.end(err)
+}
+
+// end is Fail with p.mu held.
+func (l *Link) end(err error) {
+	if l.phase == ended {
+		return
+	}
+	was := l.phase
+	l.phase = ended
+	l.out.abandon()
+	close(l.done)
+	l.p.linkEnded(l, was, err)
+}
+
+// Ended reports whether the link has ended. Its connection must then be closed.
+func (l *Link) Ended() bool {
+	select {
+	case <-l.done:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,350 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/idset"
+)
+
+// scanAhead is the number of queued bytes at which the scan pauses, so that publishes on the same
+// connection wait little.
+const scanAhead = 1 << 20
+
+// A merge is the progress of a Link through its phases. Only Work changes it, with p.mu held.
+type merge struct {
+	remote   summary // as of the greeting
+	applied  bool    // the holder's finishes were applied here
+	repaired bool    // this nsqd has fetched everything that it lacked
+	verifies bool    // the scan also compares this nsqd's queues with its ledger
+
+	need     map[string]*idset.Set // messages that the holder lacks, by queue
+	toScan   []string
+	scan     *scan  // of toScan[0]; nil before its snapshot is taken
+	want     ledger // lists the messages to fetch as unfinished
+	fetching ledger // the part of want in the pending requestFetch; nil if there is none
+}
+
+// A scan reads the snapshot of one queue.
+type scan struct {
+	cursor   Cursor
+	expected *idset.Set // unfinished before the snapshot was taken
+	seen     idset.Set
+	empties  int // Primary.empties of the queue at that time
+}
+
+// Work does one step of the merge, which may wait for the disk. It reports whether there may be
+// more to do at once.
+func (l *Link) Work() bool {
+	l.p.mu.Lock()
+	step := l.nextStep()
+	l.p.mu.Unlock()
+	if step == nil {
+		return false
+	}
+	if err := step(); err != nil {
+		l.Fail(err)
+	}
+	return true
+}
+
+// nextStep returns the step that is due, or nil. p.mu is held, but not when the step is called.
+func (l *Link) nextStep() func() error {
+	reply := l.reply
+	l.reply = nil
+	switch {
+	case l.phase == ended, l.phase == greeting && reply == nil:
+		return nil
+	case l.phase == greeting:
+		return func() error { return l.accept(reply) }
+	case reply != nil:
+		return func() error { return l.restore(reply) }
+	case !l.applied && !l.provisional:
+		return l.applyFinishes
+	case l.phase == scanning && l.out.bytes < scanAhead:
+		return l.scanSome
+	case l.phase == repairing && l.fetching == nil:
+		l.fetch()
+	case l.phase == synced && l.marked == nil && !l.coversMerged():
+		l.mark()
+	}
+	return nil
+}
+
+// Release frees the snapshot of a link that has ended.
+func (l *Link) Release() {
+	if l.scan != nil {
+		l.scan.cursor.Close()
+	}
+}
+
+// accept handles the holder's summary, and starts the stream.
+func (l *Link) accept(reply []byte) (err error) {
+	var remote summary
+	if remote.ledger, err = decodeWithHeader(reply, &remote); err != nil {
+		return fmt.Errorf("decode the replica's summary: %w", err)
+	}
+	p := l.p
+	if !replicaset.ValidID(remote.Holder) || remote.Holder == p.o.ID {
+		return errors.New("that nsqd has an invalid ID or this nsqd's ID (copies.id); was a data path copied?")
+	}
+	if err := p.o.Queues.Create(p.missingQueues(remote.ledger)); err != nil {
+		return fmt.Errorf("create the queues that the replica lists: %w", err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l.phase == ended {
+		return nil
+	}
+	if l.verifies = !p.verified; l.verifies { // one link at a time may add messages to the ledger
+		if l.readOnly && p.streaming() != nil {
+			return errMergeLater
+		} else if other := p.side; !l.readOnly && other != nil && other.phase != greeting {
+			other.end(errMergeLater)
+		}
+	}
+	l.phase, l.remote, l.holder.ID, l.need = scanning, remote, remote.Holder, make(map[string]*idset.Set)
+	delete(p.merged, l.holder.ID)
+	for _, queue := range p.ledger.names() {
+		own, theirs := p.ledger[queue], remote.ledger.account(queue)
+		if !l.readOnly {
+			l.need[queue] = theirs.unknown(&own.unfinished)
+			l.out.add(record{kind: recordQueue, queues: []string{queue}, flags: own.flags})
+			l.finish(queue, slices.Collect(own.finished.Intersect(&theirs.unfinished).All()))
+		}
+		if l.verifies || !l.readOnly && !l.need[queue].Empty() {
+			l.toScan = append(l.toScan, queue)
+		}
+	}
+	l.position = p.position
+	signal(l.urgent)
+	signal(p.wakeConfig)
+	return nil
+}
+
+var errMergeLater = errors.New("another copy is being merged")
+
+// finish streams finishes. A topic finishes a message when it has passed it to its channels, and
+// the replica may lack it there until the scan is over. Such finishes wait for mark. p.mu is held.
+func (l *Link) finish(queue string, keys []idset.Range) {
+	if l.phase >= verifying || !isTopic(queue) {
+		l.out.finish(queue, keys)
+		signal(l.lazy)
+	}
+}
+
+// applyFinishes drops the messages here that the holder knows to be finished or has taken over.
+func (l *Link) applyFinishes() error {
+	p := l.p
+	finished := make(map[string]*idset.Set)
+	p.mu.Lock()
+	for _, queue := range l.remote.ledger.names() {
+		// After a power failure on both sides, the topic may have the last copy of a message that
+		// it has passed on. A duplicate is the lesser evil.
+		if isTopic(queue) && !l.remote.Taken {
+			continue
+		}
+		if keys := l.remote.ledger[queue].finished.Without(&p.ledger.account(queue).finished); !keys.Empty() {
+			finished[queue] = keys
+			p.finish(queue, slices.Collect(keys.All()))
+		}
+	}
+	p.mu.Unlock()
+	for _, queue := range slices.Sorted(maps.Keys(finished)) {
+		p.o.Queues.Discard(queue, finished[queue])
+	}
+	p.mu.Lock()
+	l.applied, p.greeted[l.holder.ID] = true, true
+	l.noteMerged()
+	p.mu.Unlock()
+	p.resumeIfReady()
+	return nil
+}
+
+// scanSome takes the snapshot of the next queue, or reads a part of it.
+func (l *Link) scanSome() error {
+	p := l.p
+	if len(l.toScan) == 0 {
+		l.endScan()
+		return nil
+	}
+	queue := l.toScan[0]
+	if l.scan == nil {
+		p.mu.Lock()
+		s := &scan{expected: p.ledger.account(queue).unfinished.Clone(), empties: p.empties[queue]}
+		recent := !l.verifies && l.need[queue].Count() < s.expected.Count()/2
+		p.mu.Unlock()
+		s.cursor = p.o.Queues.Snapshot(queue, recent)
+		l.scan = s
+	}
+	batches, err := l.scan.cursor.Next()
+	if err != nil && err != io.EOF {
+		return fmt.Errorf("read the backlog of %s: %w", queue, err)
+	}
+	keys := make([]*idset.Set, len(batches))
+	for i, b := range batches {
+		ranges, _ := keysOf(nil, b.Frames)
+		keys[i] = idset.Of(ranges...)
+	}
+	if l.examine(queue, batches, keys, err == io.EOF) {
+		l.scan.cursor.Close()
+		l.scan, l.toScan = nil, l.toScan[1:]
+	}
+	return nil
+}
+
+// examine sends the messages of a snapshot that the holder lacks, and reports whether the scan of
+// the queue is over. keys[i] are the keys of batches[i].
+func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd bool) (over bool) {
+	p, s := l.p, l.scan
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l.phase == ended {
+		return true
+	}
+	own, need := p.ledger.account(queue), l.need[queue]
+	for i, b := range batches {
+		s.seen.AddAll(keys[i])
+		if found := own.unknown(keys[i]); l.verifies && !found.Empty() { // queued after the ledger was saved
+			if p.dirty = true; s.empties != p.empties[queue] {
+				p.finish(queue, slices.Collect(found.All()))
+				continue
+			}
+			if own.unfinished.AddAll(found); need != nil {
+				need.AddAll(l.remote.ledger.account(queue).unknown(found))
+			}
+		}
+		if need == nil {
+			continue
+		}
+		if b.Frames = selectFrames(b.Frames, keys[i], keys[i].Intersect(need).Intersect(&own.unfinished)); len(b.Frames) > 0 {
+			l.out.add(putRecord(b))
+			signal(l.urgent)
+		}
+		need.RemoveAll(keys[i])
+	}
+	if atEnd {
+		if lost := s.expected.Without(&s.seen).Intersect(&own.unfinished); !lost.Empty() {
+			p.lose(l, queue, lost)
+		}
+	}
+	over = atEnd || !l.verifies && need.Intersect(&own.unfinished).Empty()
+	if over {
+		delete(l.need, queue)
+	}
+	return over
+}
+
+// endScan determines the messages that only the holder has.
+func (l *Link) endScan() {
+	p := l.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l.phase == ended {
+		return
+	}
+	l.phase, l.want, l.need = repairing, make(ledger), nil
+	p.verified = p.verified || l.verifies
+	for queue, theirs := range l.remote.ledger {
+		if keys := p.ledger.account(queue).unknown(&theirs.unfinished); !keys.Empty() {
+			l.want[queue] = &account{unfinished: *keys}
+		}
+	}
+	if n := l.want.count(); n > 0 {
+		p.o.Log.Warn("restoring messages that are missing on this nsqd from another nsqd", "nsqd", l.holder.Address, "messages", n)
+	}
+	signal(p.wakeLinks)
+}
+
+// fetch asks for the next part of the wanted messages, or ends the repair. p.mu is held.
+func (l *Link) fetch() {
+	var payload []byte
+	asked := make(ledger)
+	for r := range l.want.records(recordUnfinished) {
+		asked.apply(r)
+		if payload = r.appendTo(payload); len(payload) >= requestSize {
+			break
+		}
+	}
+	if payload != nil {
+		l.fetching = asked
+		l.send(requestFetch, payload)
+		return
+	}
+	l.phase, l.repaired = verifying, true
+	if l.noteMerged(); l.readOnly {
+		l.end(errMerged)
+	} else {
+		l.mark()
+	}
+}
+
+// restore queues the messages in the response to a requestFetch.
+func (l *Link) restore(reply []byte) error {
+	records, err := decodeRecords(reply)
+	if err != nil {
+		return err
+	}
+	p := l.p
+	var batches []Batch
+	p.mu.Lock()
+	if len(records) == 0 { // the holder has finished or lost them since its summary
+		for queue, a := range l.fetching {
+			l.want[queue].unfinished.RemoveAll(&a.unfinished)
+		}
+	}
+	for _, r := range records {
+		queue, keys := r.queues[0], idset.Of(r.keys...)
+		l.want.account(queue).unfinished.RemoveAll(keys)
+		if frames := selectFrames(r.frames, keys, p.ledger.account(queue).unknown(keys)); len(frames) > 0 {
+			batches = append(batches, Batch{Queues: r.queues[:1], Frames: frames, Until: r.until})
+		}
+	}
+	p.mu.Unlock()
+	if err := p.o.Queues.Restore(batches); err != nil {
+		err = fmt.Errorf("restore messages from the replica: %w", err)
+		l.Fail(err)
+		p.Damaged() // the ledger may list messages that were not queued
+		return err
+	}
+	p.mu.Lock()
+	l.fetching = nil
+	p.mu.Unlock()
+	return nil
+}
+
+// noteMerged records that this nsqd knows everything in the holder's copy, once that is so. p.mu is
+// held.
+func (l *Link) noteMerged() {
+	if p := l.p; l.phase != ended && l.applied && l.repaired {
+		p.merged[l.holder.ID], l.remote.ledger = l.remote.Session, nil
+		signal(p.wakeConfig)
+		if main := p.streaming(); main != nil {
+			signal(main.workable)
+		}
+	}
+}
+
+// coversMerged reports whether the replica was verified after the last merge of another copy. p.mu
+// is held.
+func (l *Link) coversMerged() bool {
+	for id, session := range l.p.merged {
+		if id != l.holder.ID && l.covered[id] != session {
+			return false
+		}
+	}
+	return true
+}
+
+// mark sends the whole ledger, which the replica compares with its copy. p.mu is held.
+func (l *Link) mark() {
+	for r := range l.p.ledger.records(recordQueue, recordFinish, recordRequeue, recordUnfinished) {
+		l.out.add(r)
+	}
+	l.send(requestSync, nil).position = l.p.position
+	l.marked = maps.Clone(l.p.merged)
+}

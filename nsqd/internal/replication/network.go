@@ -1,0 +1,151 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"time"
+)
+
+const (
+	// linger is how long records that nobody waits for are held back, to be batched with others.
+	linger = 5 * time.Millisecond
+	// tickInterval is the interval between calls of Link.Tick.
+	tickInterval = 250 * time.Millisecond
+
+	probeTimeout = time.Second
+	// probeJitter bounds the random delay before the candidates are asked for their load, which
+	// lets each primary see the choices of earlier ones.
+	probeJitter = 300 * time.Millisecond
+
+	// maxResponse bounds a summary or a fetched batch, in bytes.
+	maxResponse = 1 << 30
+)
+
+// A tcpNetwork runs links over protocol V2.
+type tcpNetwork struct {
+	ctx   context.Context // ends all links
+	peers Peers
+	links sync.WaitGroup
+}
+
+// Connect implements Network.
+func (n *tcpNetwork) Connect(l *Link) {
+	n.links.Go(func() {
+		conn, err := n.peers.Dial(n.ctx, l.Address())
+		if err != nil {
+			l.Fail(err)
+			return
+		}
+		var all sync.WaitGroup
+		all.Go(func() { l.Fail(writeRequests(l, conn)) })
+		all.Go(func() { l.Fail(readResponses(l, conn)) })
+		all.Go(func() { work(l) })
+		n.watch(l, conn)
+		conn.Close()
+		all.Wait()
+	})
+}
+
+// watch returns when the link has ended.
+func (n *tcpNetwork) watch(l *Link, conn *Conn) {
+	tick := time.NewTicker(tickInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			if err := conn.Check(); err != nil {
+				l.Fail(err)
+			}
+			l.Tick()
+		case <-n.ctx.Done():
+			l.p.mu.Lock()
+			l.p.left = true
+			l.end(n.ctx.Err())
+			l.p.mu.Unlock()
+		case <-l.done:
+			return
+		}
+	}
+}
+
+func writeRequests(l *Link, conn *Conn) error {
+	lingering := time.NewTimer(linger)
+	defer lingering.Stop()
+	for {
+		for data := l.Next(nil); data != nil; data = l.Next(data) {
+			if _, err := conn.Write(data); err != nil {
+				select { // the replica's error frame is the better explanation
+				case <-l.done:
+				case <-time.After(tickInterval):
+				}
+				return err
+			}
+		}
+		select {
+		case <-l.urgent:
+			continue
+		case <-l.lazy:
+			lingering.Reset(linger)
+		case <-l.done:
+			return nil
+		}
+		select {
+		case <-l.urgent:
+		case <-lingering.C:
+		}
+	}
+}
+
+func readResponses(l *Link, conn *Conn) error {
+	for {
+		response, err := conn.Response(maxResponse)
+		if errors.Is(err, ErrUnknownCommand) {
+			return errors.New("that nsqd runs an earlier version; upgrade it")
+		} else if err != nil {
+			return err
+		}
+		l.Receive(response)
+	}
+}
+
+func work(l *Link) {
+	defer l.Release()
+	for {
+		for l.Work() {
+		}
+		select {
+		case <-l.workable:
+		case <-l.done:
+			return
+		}
+	}
+}
+
+// Loads implements Network.
+func (n *tcpNetwork) Loads(ctx context.Context, addresses []string) []int {
+	select {
+	case <-time.After(rand.N(probeJitter)):
+	case <-ctx.Done():
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	loads := make([]int, len(addresses))
+	var probes sync.WaitGroup
+	for i, address := range addresses {
+		probes.Go(func() {
+			answer, err := n.peers.Ask(ctx, address, "LOAD\n", maxControl)
+			if err == nil {
+				loads[i], err = strconv.Atoi(string(answer))
+			}
+			if err != nil {
+				loads[i] = math.MaxInt
+			}
+		})
+	}
+	probes.Wait()
+	return loads
+}

@@ -1,0 +1,48 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/replicaset"
+)
+
+// Options configure the replication of one nsqd.
+type Options struct {
+	ID       string // of the data directory
+	Instance string // of the process
+	// Self returns how this nsqd is registered. It is first called by a Step method or a Session.
+	Self func() replicaset.Node
+
+	Copies        int           // --copies
+	Required      bool          // --copies-required=2
+	TakeoverAfter time.Duration // --takeover-after
+	SyncWrites    bool          // --sync-every=1: a replica syncs before it acknowledges
+	SegmentSize   int64         // of a copy's files, in bytes
+
+	Queues   Queues
+	Registry Registry
+	Network  Network
+	Disk     Disk
+	Log      hclog.Logger
+	Now      func() time.Time
+	Random   func() uint64 // must be unpredictable
+}
+
+// DefaultSegmentSize is the usual Options.SegmentSize. A segment is read into memory as a whole.
+const DefaultSegmentSize = 8 << 20
+
+func (o *Options) member() replicaset.Member {
+	return replicaset.Member{ID: o.ID, Address: o.Self().HTTP}
+}
+
+// signal wakes the receiver of a channel with capacity 1, and does not block.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func newSignal() chan struct{} { return make(chan struct{}, 1) }

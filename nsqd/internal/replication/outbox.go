@@ -1,0 +1,160 @@
+package replication
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"nsqraft/nsqd/internal/idset"
+)
+
+const (
+	// requestSize is the number of bytes at which a request is full. Its last record may exceed it.
+	requestSize = 256 << 10
+	// maxInFlight bounds the requests that await a response.
+	maxInFlight = 8
+
+	commandHeader = len(Command) + 4
+)
+
+// A request is one REPLICATE command.
+type request struct {
+	kind     requestKind
+	number   uint64
+	data     []byte // the whole command; nil once it was handed to the connection
+	size     int
+	position int64 // Primary.position after the last Append in this request or before it
+
+	done       chan struct{} // closed when the request is answered or abandoned
+	replicated bool          // a recorded replica has acknowledged it; set before done is closed
+}
+
+// A Receipt tracks appended messages. The zero value means that they were not sent to a replica.
+type Receipt struct{ request *request }
+
+// Wait reports whether a replica that the registry knows has acknowledged the messages. It returns
+// within the link's timeout.
+func (r Receipt) Wait() bool {
+	if r.request == nil {
+		return false
+	}
+	<-r.request.done
+	return r.request.replicated
+}
+
+// An outbox batches records into requests and tracks them until they are answered.
+type outbox struct {
+	open     *request   // being filled; may be nil
+	full     []*request // to be sent
+	sent     []*request // oldest first
+	finishes map[string][]idset.Range
+	bytes    int // in all three lists
+	number   uint64
+	spare    []byte
+}
+
+// begin starts a request of the given kind, which later records join.
+func (o *outbox) begin(kind requestKind) *request {
+	o.seal()
+	o.number++
+	data := append(append(o.spare[:0], Command...), 0, 0, 0, 0, byte(kind))
+	o.open = &request{kind: kind, number: o.number, data: binary.BigEndian.AppendUint64(data, o.number), done: make(chan struct{})}
+	o.spare = nil
+	return o.open
+}
+
+// add appends a record to the stream and returns its request.
+func (o *outbox) add(r record) *request {
+	if o.open == nil || len(o.open.data) >= requestSize {
+		o.begin(requestRecords)
+	}
+	req := o.open
+	req.data = r.appendTo(req.data)
+	o.bytes, req.size = o.bytes+len(req.data)-req.size, len(req.data)
+	return req
+}
+
+// finish adds finishes, which are held back so that adjacent ones form ranges. Sending a finish
+// later than other records is always safe.
+func (o *outbox) finish(queue string, keys []idset.Range) {
+	if len(keys) == 0 {
+		return
+	}
+	if o.finishes == nil {
+		o.finishes = make(map[string][]idset.Range)
+	}
+	held := o.finishes[queue]
+	if n := len(held); n > 0 && keys[0].First > 0 && held[n-1].Last == keys[0].First-1 {
+		held[n-1].Last, keys = keys[0].Last, keys[1:]
+	}
+	if o.finishes[queue] = append(held, keys...); len(held) > rangesPerRecord {
+		o.flushFinishes()
+	}
+}
+
+func (o *outbox) flushFinishes() {
+	if len(o.finishes) == 0 {
+		return
+	}
+	for _, queue := range slices.Sorted(maps.Keys(o.finishes)) {
+		for r := range keyRecords(recordFinish, queue, o.finishes[queue]) {
+			o.add(r)
+		}
+	}
+	clear(o.finishes)
+}
+
+// send queues a request of its own, behind everything that was added before.
+func (o *outbox) send(kind requestKind, payload []byte) *request {
+	o.flushFinishes()
+	req := o.begin(kind)
+	req.data = append(req.data, payload...)
+	o.bytes, req.size = o.bytes+len(req.data), len(req.data)
+	o.seal()
+	return req
+}
+
+func (o *outbox) seal() {
+	if o.open != nil {
+		o.full, o.open = append(o.full, o.open), nil
+	}
+}
+
+// next returns the bytes of the next command, or nil if there is none or too many are in flight.
+func (o *outbox) next() []byte {
+	if len(o.sent) >= maxInFlight {
+		return nil
+	}
+	if len(o.full) == 0 {
+		o.flushFinishes()
+		o.seal()
+	}
+	if len(o.full) == 0 {
+		return nil
+	}
+	req := o.full[0]
+	o.full, o.sent = o.full[1:], append(o.sent, req)
+	data := req.data
+	req.data = nil
+	binary.BigEndian.PutUint32(data[len(Command):], uint32(len(data)-commandHeader))
+	return data
+}
+
+// answered removes and returns the oldest request in flight if it has that number, or else nil.
+func (o *outbox) answered(number uint64) *request {
+	if len(o.sent) == 0 || o.sent[0].number != number {
+		return nil
+	}
+	req := o.sent[0]
+	o.sent, o.bytes = o.sent[1:], o.bytes-req.size
+	return req
+}
+
+// abandon ends all unanswered requests.
+func (o *outbox) abandon() {
+	o.seal()
+	for _, req := range slices.Concat(o.sent, o.full) {
+		close(req.done)
+	}
+	*o = outbox{}
+}

@@ -1,0 +1,207 @@
+package replication
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"time"
+
+	"nsqraft/internal/wire"
+)
+
+const (
+	dialTimeout = 2 * time.Second
+	// clientHeartbeat is the interval requested in IDENTIFY. The other nsqd closes a connection that
+	// is silent for twice as long.
+	clientHeartbeat = 5 * time.Second
+
+	frameResponse = 0
+	frameError    = 1
+	// maxControl bounds the responses other than those to REPLICATE, in bytes.
+	maxControl = 16 << 10
+)
+
+// ErrUnknownCommand means that the other nsqd does not implement a command.
+var ErrUnknownCommand = errors.New("that nsqd does not support the command")
+
+// Peers connects to other nsqds as a client.
+type Peers struct {
+	Connect func(ctx context.Context, address string) (net.Conn, error)
+	// TLS returns the current configuration. If it is nil, TLS is not used.
+	TLS func() *tls.Config
+	// RequireTLS refuses an nsqd that offers no TLS.
+	RequireTLS bool
+	// Verify checks an established connection against the current CAs and revocations.
+	Verify func(tls.ConnectionState) error
+	// Secret is sent to an nsqd that uses an auth server.
+	Secret string
+}
+
+// A Conn is an authenticated protocol V2 connection.
+type Conn struct {
+	net.Conn
+	in     *bufio.Reader
+	verify func() error // nil without TLS
+}
+
+// Dial connects to the TCP address of an nsqd.
+func (p Peers) Dial(ctx context.Context, address string) (*Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	raw, err := p.Connect(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	c := &Conn{Conn: raw, in: bufio.NewReader(raw)}
+	stop := context.AfterFunc(ctx, func() { raw.Close() })
+	if err = p.negotiate(c, address); !stop() {
+		err = fmt.Errorf("no response within %v", dialTimeout)
+	}
+	if err != nil {
+		raw.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (p Peers) negotiate(c *Conn, address string) error {
+	identity, _ := json.Marshal(struct { // cannot fail
+		ClientID  string `json:"client_id"`
+		UserAgent string `json:"user_agent"`
+		Negotiate bool   `json:"feature_negotiation"`
+		TLS       bool   `json:"tls_v1"`
+		Heartbeat int64  `json:"heartbeat_interval"`
+	}{"copies", "nsqd copies", true, p.TLS != nil, clientHeartbeat.Milliseconds()})
+	answer, err := c.call("  V2IDENTIFY\n", identity)
+	if err != nil {
+		return err
+	}
+	var offers struct {
+		TLS  bool `json:"tls_v1"`
+		Auth bool `json:"auth_required"`
+	}
+	if err := json.Unmarshal(answer, &offers); err != nil {
+		return fmt.Errorf("decode the IDENTIFY response: %w", err)
+	}
+	switch {
+	case offers.TLS && p.TLS != nil:
+		if err := p.upgrade(c, address); err != nil {
+			return err
+		}
+	case p.RequireTLS:
+		return errors.New("that nsqd offers no TLS, which this nsqd requires; give it --tls-cert and --tls-key")
+	case offers.Auth && p.TLS != nil:
+		return errors.New("that nsqd offers no TLS, so --copies-auth-secret is not sent; give it --tls-cert and --tls-key")
+	}
+	if !offers.Auth {
+		return nil
+	}
+	if p.Secret == "" {
+		return errors.New("that nsqd uses an auth server; set --copies-auth-secret on this nsqd")
+	}
+	_, err = c.call("AUTH\n", []byte(p.Secret))
+	return err
+}
+
+func (p Peers) upgrade(c *Conn, address string) (err error) {
+	config := p.TLS().Clone()
+	if config.ServerName, _, err = net.SplitHostPort(address); err != nil {
+		return err
+	}
+	secure := tls.Client(c.Conn, config)
+	if err := secure.Handshake(); err != nil {
+		return err
+	}
+	state := secure.ConnectionState()
+	c.Conn, c.in, c.verify = secure, bufio.NewReader(secure), func() error { return p.Verify(state) }
+	_, err = c.Response(maxControl)
+	return err
+}
+
+// Ask sends one command line on a new connection, and returns a response of at most limit bytes.
+func (p Peers) Ask(ctx context.Context, address, line string, limit int) ([]byte, error) {
+	c, err := p.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+	if _, err := io.WriteString(c, line); err != nil {
+		return nil, err
+	}
+	return c.Response(limit)
+}
+
+// Close closes the connection without waiting for the other side, as a TLS shutdown could.
+func (c *Conn) Close() error {
+	if secure, ok := c.Conn.(*tls.Conn); ok {
+		return secure.NetConn().Close()
+	}
+	return c.Conn.Close()
+}
+
+// Check returns an error if the other nsqd's certificate is no longer trusted.
+func (c *Conn) Check() error {
+	if c.verify == nil {
+		return nil
+	}
+	return c.verify()
+}
+
+func (c *Conn) call(line string, body []byte) ([]byte, error) {
+	if _, err := c.Write(append(binary.BigEndian.AppendUint32([]byte(line), uint32(len(body))), body...)); err != nil {
+		return nil, err
+	}
+	return c.Response(maxControl)
+}
+
+// Response returns the next response, which may have at most limit bytes. An error frame is
+// returned as a *wire.Error or ErrUnknownCommand.
+func (c *Conn) Response(limit int) ([]byte, error) {
+	for {
+		var head [8]byte
+		if _, err := io.ReadFull(c.in, head[:]); err != nil {
+			return nil, err
+		}
+		size := int64(binary.BigEndian.Uint32(head[:])) - 4
+		if size < 0 || size > int64(limit) {
+			return nil, fmt.Errorf("invalid response size of %d bytes", size)
+		}
+		body, err := readGrowing(c.in, size)
+		if err != nil {
+			return nil, err
+		}
+		switch kind := binary.BigEndian.Uint32(head[4:]); {
+		case kind == frameResponse && string(body) == "_heartbeat_":
+		case kind == frameResponse:
+			return body, nil
+		case kind != frameError:
+			return nil, fmt.Errorf("unexpected frame type %d", kind)
+		case bytes.HasPrefix(body, []byte("E_INVALID invalid command ")): // upstream has no code for this
+			return nil, ErrUnknownCommand
+		default:
+			code, text, _ := strings.Cut(string(body), " ")
+			return nil, &wire.Error{Code: code, Text: text}
+		}
+	}
+}
+
+// readGrowing reads size bytes, and allocates a large buffer only as the bytes arrive.
+func readGrowing(r io.Reader, size int64) ([]byte, error) {
+	if size <= 2*readLimit {
+		b := make([]byte, size)
+		_, err := io.ReadFull(r, b)
+		return b, err
+	}
+	var b bytes.Buffer
+	_, err := io.CopyN(&b, r, size)
+	return b.Bytes(), err
+}

@@ -1,0 +1,321 @@
+package replication
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/idset"
+)
+
+// A Primary replicates an nsqd's own messages. It implements Log. Three independent steps advance
+// it, so that an unavailable registry delays neither of the others: StepConfig, StepLinks and
+// StepLedger. Each returns the time until it is due again, and must not overlap with itself.
+//
+// With Options.Copies of 1, a Primary only merges the copies of an earlier run, releases them, and
+// then does nothing.
+type Primary struct {
+	// Read-only.
+	o          *Options
+	key        string
+	opened     time.Time
+	wakeConfig chan struct{}
+	wakeLinks  chan struct{}
+
+	saving sync.Mutex // held while the ledger is written; acquired before mu
+
+	mu         sync.Mutex // never held during I/O or a call of Queues
+	ledger     ledger
+	open       map[string]bool // the queues that exist in this process
+	empties    map[string]int  // how often each queue was emptied before the ledger was verified
+	dirty      bool            // the ledger or config has changed since it was saved
+	saveFailed bool
+	retired    bool  // see retire
+	verified   bool  // the ledger was compared with the queues, and no damage was found since
+	position   int64 // the number of messages appended, counted per channel
+
+	main, side *Link             // to the replica, and read-only to a former one; nil if there is none
+	merged     map[string]uint64 // the sessions of the copies that this nsqd knows completely, by holder
+	greeted    map[string]bool   // the holders whose finishes were applied
+	holding    bool              // delivery has not started yet
+	left       bool              // the nsqd is exiting, or needs no Primary any more
+	handingOff *Link             // the link on which a hand-over was requested
+	handedOver bool
+
+	configState
+	placement
+}
+
+// streaming returns the link that receives the changes of the queues, or nil. mu is held.
+func (p *Primary) streaming() *Link {
+	if p.main == nil || p.main.phase == greeting {
+		return nil
+	}
+	return p.main
+}
+
+// inSync returns the link to a replica that has all messages, or nil. mu is held.
+func (p *Primary) inSync() *Link {
+	if p.main == nil || p.main.phase != synced {
+		return nil
+	}
+	return p.main
+}
+
+// Admit implements Log.
+func (p *Primary) Admit() error {
+	if !p.o.Required {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.refusing() {
+		return ErrNoReplica
+	}
+	return nil
+}
+
+func (p *Primary) refusing() bool {
+	l := p.streaming()
+	return p.o.Required && (l == nil || !l.recorded())
+}
+
+// Append implements Log.
+func (p *Primary) Append(batches []Batch) (receipt Receipt) {
+	var buffer [4]idset.Range
+	for _, b := range batches {
+		keys, _ := keysOf(buffer[:0], b.Frames)
+		receipt = p.put(b, keys) // responses arrive in order
+	}
+	return receipt
+}
+
+func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.retired {
+		return Receipt{}
+	}
+	for _, queue := range b.Queues {
+		p.ledger.account(queue).add(keys)
+		for _, r := range keys {
+			p.position += int64(r.Last-r.First) + 1
+		}
+	}
+	p.dirty = true
+	l := p.streaming()
+	if l != nil && l.out.bytes > maxBehind {
+		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
+	}
+	if l == nil || l.phase == ended {
+		return Receipt{}
+	}
+	req := l.out.add(putRecord(b))
+	req.position = p.position
+	signal(l.urgent)
+	return Receipt{req}
+}
+
+// Finish implements Log.
+func (p *Primary) Finish(queue string, keys []idset.Range) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.finish(queue, keys)
+}
+
+func (p *Primary) finish(queue string, keys []idset.Range) {
+	if p.retired {
+		return
+	}
+	p.ledger.account(queue).finish(keys)
+	p.dirty = true
+	if l := p.streaming(); l != nil {
+		l.finish(queue, keys)
+	}
+}
+
+// Requeue implements Log.
+func (p *Primary) Requeue(queue string, key uint64, attempts uint16, until int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.record(requeueRecord(queue, key, delivery{attempts, until}))
+}
+
+// record applies and streams a record that nobody waits for. mu is held.
+func (p *Primary) record(r record) {
+	if p.retired {
+		return
+	}
+	p.ledger.apply(r)
+	if l := p.streaming(); l != nil {
+		l.out.add(r)
+		signal(l.lazy)
+	}
+}
+
+// Open implements Log.
+func (p *Primary) Open(q Queue) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var flags byte
+	if q.Paused {
+		flags = flagPaused
+	}
+	if !p.retired && (!p.open[q.Name] || p.ledger.account(q.Name).flags != flags) {
+		p.open[q.Name], p.dirty = true, true
+		p.record(record{kind: recordQueue, queues: []string{q.Name}, flags: flags})
+	}
+}
+
+// Empty implements Log.
+func (p *Primary) Empty(queue string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	a := p.ledger[queue]
+	if a == nil {
+		return
+	}
+	if p.dirty = true; !p.verified {
+		p.empties[queue]++
+	}
+	var records []record
+	for r := range a.records(queue, recordUnfinished) {
+		r.kind = recordFinish
+		records = append(records, r)
+	}
+	for _, r := range records {
+		p.record(r)
+	}
+}
+
+// Delete implements Log.
+func (p *Primary) Delete(queue string) {
+	p.Empty(queue)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.open, queue)
+	p.record(record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
+}
+
+// missingQueues returns the queues that a holder lists and that this nsqd has lost, as opposed to
+// deleted.
+func (p *Primary) missingQueues(remote ledger) (missing []Queue) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, name := range remote.names() {
+		own, theirs := p.ledger[name], remote[name]
+		switch {
+		case p.open[name], own != nil && own.deleted():
+		case theirs.deleted():
+			p.ledger.account(name).flags = flagDeleted
+		default:
+			missing = append(missing, Queue{name, theirs.flags&flagPaused != 0})
+		}
+	}
+	return missing
+}
+
+var errRescan = errors.New("this nsqd found damage on its disk and compares its messages with the replica again")
+
+// Damaged reports that a queue may have lost messages. They are then restored from the replica.
+func (p *Primary) Damaged() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.verified = false
+	p.invalidateMerges(nil)
+}
+
+// lose records that messages in the ledger are not in their queue. They become unknown, not
+// finished, so any holder that has them restores them. mu is held.
+func (p *Primary) lose(finder *Link, queue string, keys *idset.Set) {
+	p.o.Log.Error("messages are missing from a disk queue; they will be restored if another nsqd has them", "queue", queue, "messages", keys.Count())
+	p.ledger[queue].unfinished.RemoveAll(keys)
+	p.dirty = true
+	p.invalidateMerges(finder)
+}
+
+// invalidateMerges repeats all merges except that of the given link, because they assumed that this
+// nsqd had the messages in its ledger. mu is held.
+func (p *Primary) invalidateMerges(except *Link) {
+	clear(p.merged)
+	for _, l := range []*Link{p.main, p.side} {
+		if l != nil && l != except {
+			l.end(errRescan)
+		}
+	}
+}
+
+// Position returns a number that Replicated can compare.
+func (p *Primary) Position() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.position
+}
+
+// Replicated reports whether an in-sync replica has every message that was appended before Position
+// returned position. It is true with --copies=1, which promises no second copy.
+func (p *Primary) Replicated(position int64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.inSync()
+	return p.o.Copies < 2 || l != nil && l.position >= position
+}
+
+// HandOver asks an in-sync replica to deliver this nsqd's messages, and reports whether one has
+// accepted. It does not block, and is called until it returns true. No more messages may be queued.
+func (p *Primary) HandOver() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l := p.inSync(); l != nil && p.handingOff != l && !p.handedOver {
+		p.handingOff = l
+		l.send(requestHandOff, nil)
+	}
+	return p.handedOver
+}
+
+// Leave tells the replica that this nsqd exits and will return. It starts no more links.
+func (p *Primary) Leave() Receipt {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.left = true
+	if l := p.streaming(); l != nil && !p.handedOver {
+		return Receipt{l.send(requestLeave, nil)}
+	}
+	return Receipt{}
+}
+
+// Status returns the state of replication, or nil with --copies=1.
+func (p *Primary) Status() *cluster.OwnCopies {
+	if p.o.Copies < 2 {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := &cluster.OwnCopies{ID: p.o.ID, State: cluster.ReplicationNoReplica, Epoch: p.config.Epoch, Refusing: p.refusing()}
+	l := p.streaming()
+	if l == nil {
+		s.Problem = p.linkProblem
+		if p.cloned {
+			s.Problem = p.configProblem
+		}
+		return s
+	}
+	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, p.sameDomain
+	if s.Complete = l.phase == synced && p.config.State == replicaset.InSync && p.config.Replica.ID == l.holder.ID; s.Complete {
+		s.State = cluster.ReplicationInSync
+	} else if l.phase == synced && p.configProblem != "" {
+		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) + ", but failover is not possible until the registry records that replica: " + p.configProblem
+	}
+	if p.verified {
+		lag := p.position - l.position
+		for _, keys := range l.need {
+			lag += keys.Count()
+		}
+		s.Lag = &lag
+	}
+	return s
+}

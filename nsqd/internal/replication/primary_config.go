@@ -1,0 +1,183 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"nsqraft/internal/replicaset"
+)
+
+const (
+	// retryInterval is the delay before a failed request to the registry or a holder is repeated.
+	retryInterval = 200 * time.Millisecond
+	// refreshInterval is the interval at which a primary reads its record, which holders change and
+	// a restore may have replaced.
+	refreshInterval = 5 * time.Second
+)
+
+// configState is a Primary's knowledge of its record in the registry.
+type configState struct {
+	config        replicaset.Config // the newest that is known; saved with the ledger
+	seenEpoch     uint64            // in the registry; lower than config.Epoch after a restore
+	refreshed     time.Time         // when seenEpoch was learned; zero if it must be read again
+	asked         bool              // the registry was asked at least once
+	started       bool              // the record names this process
+	stopping      bool
+	cloned        bool // another process has this nsqd's ID
+	unsupported   bool
+	reported      time.Time // when the backlog was last recorded
+	configProblem string
+}
+
+// StepConfig reads this nsqd's record, and proposes the transition that the links call for.
+func (p *Primary) StepConfig(ctx context.Context) time.Duration {
+	self := p.o.member()
+	proposed, err := p.reconcile(ctx, self)
+	p.mu.Lock()
+	p.asked, p.unsupported = true, errors.Is(err, ErrUnsupported)
+	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || refused && err != replicaset.ErrConflict {
+		p.cloned = err == replicaset.ErrCloned
+	}
+	problem := ""
+	if err != nil {
+		p.refreshed, problem = time.Time{}, err.Error()
+	}
+	if p.cloned {
+		for _, l := range []*Link{p.main, p.side} {
+			if l != nil {
+				l.end(replicaset.ErrCloned)
+			}
+		}
+	}
+	routine := err == nil || err == replicaset.ErrConflict || err == replicaset.ErrUnregistered || ctx.Err() != nil
+	if !routine && p.configProblem == "" || p.cloned && problem != p.configProblem {
+		p.o.Log.Warn("failed to update this nsqd's replication record", "err", err)
+	}
+	p.configProblem = problem
+	idle := p.left || p.unsupported || p.cloned
+	done := p.o.Copies < 2 && !p.retired && err == nil && !proposed && len(p.config.Holders()) == 0
+	p.mu.Unlock()
+	signal(p.wakeLinks)
+	p.resumeIfReady()
+	switch {
+	case done:
+		p.retire()
+	case idle:
+		return time.Second
+	case err == replicaset.ErrConflict, err == nil && proposed:
+		return 0
+	case err != nil:
+		return retryInterval
+	}
+	return time.Second
+}
+
+func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (proposed bool, err error) {
+	p.mu.Lock()
+	left, stale := p.left, p.o.Now().Sub(p.refreshed) >= refreshInterval
+	p.mu.Unlock()
+	if left {
+		return false, nil
+	}
+	if stale {
+		status, err := p.o.Registry.Get(ctx, p.o.ID)
+		if err != nil {
+			return false, err
+		}
+		p.learn(status.Config, nil)
+	}
+	p.mu.Lock()
+	proposal := p.nextProposal(self)
+	p.mu.Unlock()
+	if proposal.Kind == "" {
+		return false, nil
+	}
+	config, err := p.o.Registry.Propose(ctx, proposal)
+	if err == nil {
+		p.learn(config, &proposal)
+	}
+	return true, err
+}
+
+// learn handles the registry's current record, which results from accepted unless that is nil.
+func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.seenEpoch, p.refreshed = c.Epoch, p.o.Now()
+	if accepted == nil && c.Epoch < p.config.Epoch { // the registry was restored or rebuilt
+		p.started = false
+		return
+	}
+	if c.State == replicaset.FailedOver && p.started { // holders now know finishes that this nsqd lacks
+		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "nsqd", c.Failover.By.Address)
+		clear(p.merged)
+	}
+	p.dirty = p.dirty || c.Epoch != p.config.Epoch
+	p.config, p.started = c, c.Instance == p.o.Instance && c.State != replicaset.FailedOver
+	if accepted == nil {
+		return
+	}
+	p.reported = p.refreshed
+	for _, o := range accepted.Superseded {
+		if p.merged[o.ID] == o.Session {
+			delete(p.merged, o.ID)
+		}
+	}
+	if accepted.Kind == replicaset.Promote {
+		p.o.Log.Info("all messages are replicated to " + c.Replica.Address)
+	}
+}
+
+// nextProposal returns the transition that makes the record match the links. Its Kind is empty if
+// they match. mu is held.
+func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
+	c, l := p.config, p.streaming()
+	next := replicaset.Proposal{Primary: self, Epoch: p.seenEpoch, Instance: p.o.Instance, Backlog: p.ledger.count()}
+	switch {
+	case p.handingOff != nil && p.handingOff.phase != ended, p.left:
+	case p.o.Copies < 2 && len(c.Holders()) == 0:
+	case !p.started:
+		next.Kind, next.TakeoverAfter, next.StoredEpoch, next.StoredHolders = replicaset.Start, p.o.TakeoverAfter, c.Epoch, c.Holders()
+	case p.stopping:
+		if !c.Stopped {
+			next.Kind = replicaset.Stop
+		}
+	case p.o.Copies < 2:
+		if next.Superseded = p.superseded(p.merged); len(next.Superseded) > 0 {
+			next.Kind = replicaset.Retire
+		}
+	case l != nil && l.phase == synced:
+		next.Member, next.Superseded = l.holder, p.superseded(l.covered)
+		if c.State != replicaset.InSync || c.Replica != l.holder || len(next.Superseded) > 0 {
+			next.Kind = replicaset.Promote
+		}
+	case l != nil && (!l.recorded() || c.Joining.ID != "" && c.Joining.ID != l.holder.ID):
+		next.Kind, next.Member = replicaset.Join, l.holder
+	case c.State == replicaset.InSync, next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.reported) >= refreshInterval:
+		next.Kind = replicaset.Degrade
+	}
+	return next
+}
+
+// superseded returns the copies in covered that are still merged, except the replica's. mu is held.
+func (p *Primary) superseded(covered map[string]uint64) (all []replicaset.Obsolete) {
+	for _, id := range slices.Sorted(maps.Keys(covered)) {
+		if session, ok := p.merged[id]; ok && session == covered[id] && (p.main == nil || id != p.main.holder.ID) {
+			all = append(all, replicaset.Obsolete{ID: id, Session: session})
+		}
+	}
+	return all[:min(len(all), replicaset.MaxListed)]
+}
+
+// Stop has the registry record a graceful exit, so that no holder fails over, not even one that is
+// down now. It does not block, and reports whether that is done or cannot be done soon.
+func (p *Primary) Stop() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopping = true
+	signal(p.wakeConfig)
+	return p.config.Stopped || p.left || !p.started || p.configProblem != "" && p.configProblem != replicaset.ErrConflict.Error()
+}

@@ -1,0 +1,201 @@
+package replication
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"time"
+
+	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/idset"
+)
+
+const (
+	keyFile    = "copies.key"
+	ledgerFile = "copies.ledger"
+
+	// format is the version of the files that the package comment lists.
+	format = 2
+
+	// saveInterval is the least time between two writes of a changed ledger. A large ledger is
+	// written less often, at about saveRate bytes per second.
+	saveInterval = time.Second
+	saveRate     = 1 << 20
+
+	// holdTimeout bounds the wait for news of a failover, because duplicates are better than no
+	// delivery. If the registry knows of none, the replica is awaited only for greetingWait.
+	holdTimeout  = 15 * time.Second
+	greetingWait = time.Second
+)
+
+// A ledgerHeader follows the CRC-32C in ledgerFile, and precedes the records.
+type ledgerHeader struct {
+	Format  int               `json:"format"`
+	ID      string            `json:"id"`
+	Config  replicaset.Config `json:"config"`
+	Replica replicaset.Node   `json:"replica"` // where it was last in sync
+}
+
+// WasPrimary reports whether the data directory was last used with --copies=2, so that other nsqds
+// may hold copies of its messages.
+func WasPrimary(disk Disk) bool {
+	_, err := disk.ReadFile(keyFile)
+	return err == nil
+}
+
+// OpenPrimary loads the ledger. A missing or damaged one can cause duplicates, but no loss. The
+// caller then loads its queues with delivery held back, and calls Start.
+func OpenPrimary(o *Options) (*Primary, error) {
+	p := &Primary{
+		o: o, opened: o.Now(), wakeConfig: newSignal(), wakeLinks: newSignal(), holding: true,
+		ledger: make(ledger), open: make(map[string]bool), empties: make(map[string]int),
+		merged: make(map[string]uint64), greeted: make(map[string]bool),
+	}
+	p.lostAt, p.failures = p.opened, make(map[string]failure)
+	key, err := o.Disk.ReadFile(keyFile)
+	if key = bytes.TrimSpace(key); errors.Is(err, fs.ErrNotExist) || err == nil && len(key) == 0 {
+		key = fmt.Appendf(nil, "%016x%016x", o.Random(), o.Random())
+		err = o.Disk.WriteFile(keyFile, key)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("load or create %s: %w", keyFile, err)
+	}
+	p.key = fmt.Sprintf("%.64x", key)
+	b, err := o.Disk.ReadFile(ledgerFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return p, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("load the replication ledger: %w", err)
+	}
+	var header ledgerHeader
+	var saved ledger
+	if err = errRecord; len(b) > 4 && binary.BigEndian.Uint32(b) == crc32.Checksum(b[4:], castagnoli) {
+		saved, err = decodeWithHeader(b[4:], &header)
+	}
+	switch {
+	case header.Format > format:
+		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", ledgerFile, header.Format, format)
+	case err != nil:
+		o.Log.Warn("ignoring the damaged replication ledger; some finished messages may be delivered again", "file", ledgerFile)
+	case header.ID == o.ID:
+		p.ledger, p.config, p.lastReplica = saved, header.Config, header.Replica
+	}
+	return p, nil
+}
+
+// HighestNumber returns the highest idset.Number in the ledger. New message IDs must exceed it.
+func (p *Primary) HighestNumber() (highest uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, a := range p.ledger {
+		for _, keys := range []*idset.Set{&a.unfinished, &a.finished} {
+			for r := range keys.All() {
+				highest = max(highest, idset.Number(r.Last))
+			}
+		}
+	}
+	return highest
+}
+
+// Start is called once the queues are loaded. It drops the finished messages that a crash has left
+// in the channels, and starts delivery if no holder can have delivered any of the others.
+func (p *Primary) Start() {
+	p.mu.Lock()
+	saved := p.ledger.cloneSets()
+	p.mu.Unlock()
+	for _, queue := range saved.names() {
+		if keys := &saved[queue].finished; !isTopic(queue) && !keys.Empty() { // for topics, see applyFinishes
+			p.o.Queues.Discard(queue, keys)
+		}
+	}
+	if p.o.Queues.Unfinished() == 0 {
+		p.mu.Lock()
+		p.holding = false
+		p.mu.Unlock()
+		p.o.Queues.Resume()
+	}
+}
+
+// resumeIfReady starts delivery once it is known which messages a holder has taken over.
+func (p *Primary) resumeIfReady() {
+	p.mu.Lock()
+	c, waited := p.config, p.o.Now().Sub(p.opened)
+	failedOver := c.State == replicaset.FailedOver || c.State == replicaset.Resuming
+	ready := p.greeted[c.Replica.ID]
+	if failedOver {
+		ready = p.greeted[c.Failover.By.ID] && (ready || c.Replica.ID == "") || !c.Holds(c.Failover.By.ID)
+	} else if p.started || p.unsupported || p.cloned {
+		ready = ready || c.Replica.ID == "" || waited >= greetingWait
+	}
+	resume := p.holding && (ready || waited >= holdTimeout)
+	p.holding = p.holding && !resume
+	p.mu.Unlock()
+	if !resume {
+		return
+	}
+	if !ready {
+		p.o.Log.Warn("failed to determine whether another nsqd took over this nsqd's messages; some may be delivered twice")
+	}
+	p.o.Queues.Resume()
+}
+
+// StepLedger saves the ledger, and starts delivery when that is due.
+func (p *Primary) StepLedger() time.Duration {
+	p.resumeIfReady()
+	p.mu.Lock()
+	limit, holding := memoryDegraded, p.holding
+	if p.inSync() != nil && len(p.config.Holders()) == 1 && p.config.State == replicaset.InSync {
+		limit = memoryInSync
+	}
+	p.ledger.forget(limit)
+	p.mu.Unlock()
+	size := p.save()
+	if holding {
+		return retryInterval
+	}
+	return max(saveInterval, time.Duration(size)*time.Second/saveRate)
+}
+
+// Save implements Log.
+func (p *Primary) Save() { p.save() }
+
+// save writes the ledger if it has changed, and returns its size in bytes.
+func (p *Primary) save() int {
+	p.saving.Lock()
+	defer p.saving.Unlock()
+	p.mu.Lock()
+	if !p.dirty || p.retired {
+		p.mu.Unlock()
+		return 0
+	}
+	header, sets := ledgerHeader{format, p.o.ID, p.config, p.lastReplica}, p.ledger.cloneSets()
+	p.dirty = false
+	p.mu.Unlock()
+	b := sets.appendTo(appendWithHeader(make([]byte, 4), header), recordQueue, recordFinish, recordUnfinished)
+	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
+	err := p.o.Disk.WriteFile(ledgerFile, b)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err != nil && !p.saveFailed {
+		p.o.Log.Warn("failed to save the replication ledger; after a restart, some finished messages may be delivered again", "err", err)
+	}
+	p.dirty, p.saveFailed = p.dirty || err != nil, err != nil
+	return len(b)
+}
+
+// retire ends a Primary with --copies=1 whose copies are all released.
+func (p *Primary) retire() {
+	p.resumeIfReady()
+	p.saving.Lock()
+	defer p.saving.Unlock()
+	p.mu.Lock()
+	p.retired, p.left, p.ledger = true, true, make(ledger)
+	p.mu.Unlock()
+	if err := errors.Join(p.o.Disk.Remove(ledgerFile), p.o.Disk.Remove(keyFile)); err != nil {
+		p.o.Log.Warn("failed to remove the files of message replication", "err", err)
+	}
+	p.o.Log.Info("replication is disabled; former replicas delete their copies of this nsqd's messages")
+}

@@ -1,0 +1,287 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/fnv"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/internal/replicaset"
+	"nsqraft/internal/wire"
+)
+
+const (
+	// A primary waits for its replica to return for minGrace plus the time in which it would send
+	// its backlog at graceRate messages per second, up to maxGrace.
+	minGrace         = time.Second
+	maxGrace         = 10 * time.Second
+	maxGraceRefusing = 3 * time.Second // while publishes are refused
+	graceRate        = 100_000
+
+	// mostProbed is the number of candidates that are asked for their load. Each primary picks its
+	// own sample, whose least loaded nsqd is nearly as good as the least loaded of all.
+	mostProbed = 8
+	// maxExplained bounds the number of failed candidates in the status.
+	maxExplained = 3
+
+	// LoadPerCopy is the load, in messages, that an nsqd adds for each copy that it holds, to
+	// account for future traffic.
+	LoadPerCopy = 100_000
+)
+
+// placement is a Primary's state for choosing the nsqds to link to.
+type placement struct {
+	lastReplica replicaset.Node    // where the replica was last in sync; saved with the ledger
+	lostAt      time.Time          // when the replica last responded; zero if it is not awaited
+	failures    map[string]failure // of links since the last sync, by TCP address
+	sideAfter   time.Time          // earliest time of the next search for a former replica
+	sameDomain  bool
+	linkProblem string
+}
+
+type failure struct {
+	at  time.Time
+	err error
+}
+
+// The distances of a candidate, the best first.
+const (
+	otherZone = iota
+	otherDomain
+	sameDomain
+	sameHost
+)
+
+func distance(self, other replicaset.Node) int {
+	sameName := other.Hostname == self.Hostname
+	switch {
+	case other.Domain == self.Domain && !sameName && other.Domain != "":
+		return sameDomain
+	case sameName && (other.Domain == self.Domain || other.Domain == ""):
+		return sameHost
+	case other.Zone == self.Zone:
+		return otherDomain
+	}
+	return otherZone
+}
+
+// StepLinks connects to a replica if there is none, and to a former replica that is not merged yet.
+func (p *Primary) StepLinks(ctx context.Context) time.Duration {
+	now, self := p.o.Now(), p.o.Self()
+	p.mu.Lock()
+	idle := p.left || p.cloned
+	early := !p.asked && now.Sub(p.opened) < greetingWait // the registry may yet report a clone
+	needsMain := p.main == nil && p.o.Copies > 1
+	needsSide := p.side == nil && !now.Before(p.sideAfter) && len(p.unmerged()) > 0
+	p.mu.Unlock()
+	if early {
+		return retryInterval
+	}
+	if idle || !needsMain && !needsSide {
+		return time.Second
+	}
+	nodes, err := p.o.Registry.Nodes(ctx)
+	next := time.Second
+	if needsMain {
+		next = p.linkReplica(ctx, self, nodes, err)
+	}
+	if needsSide {
+		p.linkFormer(self, nodes)
+	}
+	return next
+}
+
+// linkReplica starts a link to the best candidate among nodes, which is empty after an error of
+// the registry. It returns the time until the next attempt.
+func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes []replicaset.Node, err error) time.Duration {
+	p.mu.Lock()
+	best, awaited := p.candidates(self, nodes, err != nil)
+	if len(best) == 0 && !awaited {
+		p.explain("cannot find a replica: " + cmp.Or(err, errors.New("no other nsqd is eligible")).Error())
+	}
+	recent := len(best) > 0 && p.o.Now().Sub(p.failures[best[0].TCP].at) < retryInterval
+	p.mu.Unlock()
+	if len(best) == 0 && !awaited {
+		return time.Second / 2
+	} else if len(best) == 0 || recent {
+		return retryInterval / 4
+	}
+	node := best[0]
+	if len(best) > 1 {
+		addresses := make([]string, len(best))
+		for i, n := range best {
+			addresses[i] = n.TCP
+		}
+		loads := p.o.Network.Loads(ctx, addresses)
+		node = best[slices.Index(loads, slices.Min(loads))]
+	}
+	p.mu.Lock()
+	if p.left || p.cloned {
+		p.mu.Unlock()
+		return time.Second
+	}
+	if p.side != nil && p.side.node.TCP == node.TCP {
+		p.side.end(errMergeLater)
+	}
+	near := distance(self, node) >= sameDomain
+	if near && !p.sameDomain {
+		p.o.Log.Warn("all candidate replicas are on this host or in its failure domain, so replicated messages will not survive its loss")
+	}
+	l := p.newLink(node, self.HTTP, false)
+	p.main, p.sameDomain = l, near
+	p.mu.Unlock()
+	p.o.Network.Connect(l)
+	return time.Second
+}
+
+// candidates returns the equally good candidates for the replica. awaited reports that the recorded
+// replica is given time to return, because it needs only the difference. mu is held.
+func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []replicaset.Node, awaited bool) {
+	ids := make(map[string]int)
+	for _, n := range nodes {
+		ids[n.ID]++
+	}
+	all := slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
+		return n.ID == p.o.ID || n.TCP == self.TCP || n.State != "" || n.ID != "" && ids[n.ID] > 1
+	})
+	replica := p.config.Replica.ID
+	if ids[replica] == 0 && p.lastReplica.ID == replica && replica != "" && (registryDown || p.inGrace()) {
+		all = append(all, p.lastReplica) // the greeting verifies the ID
+	}
+	listed := slices.IndexFunc(all, func(n replicaset.Node) bool { return n.ID == replica && replica != "" })
+	if p.inGrace() && replica != "" && (listed >= 0 || ids[replica] == 0) {
+		if listed < 0 {
+			return nil, true
+		}
+		farther := func(n replicaset.Node) bool { return distance(self, n) < distance(self, all[listed]) }
+		if p.holding || !slices.ContainsFunc(all, farther) {
+			return all[listed : listed+1], true
+		}
+	}
+	compare := func(a, b replicaset.Node) int {
+		return cmp.Or(p.failures[a.TCP].at.Compare(p.failures[b.TCP].at), cmp.Compare(p.preference(self, a), p.preference(self, b)))
+	}
+	slices.SortFunc(all, func(a, b replicaset.Node) int { return cmp.Or(compare(a, b), cmp.Compare(p.rank(a), p.rank(b))) })
+	n := 0
+	for n < min(len(all), mostProbed) && compare(all[0], all[n]) == 0 {
+		n++
+	}
+	return all[:n], false
+}
+
+// preference orders candidates by distance, and then puts those first that have a part of the
+// backlog. An nsqd of an earlier version comes last. mu is held.
+func (p *Primary) preference(self, n replicaset.Node) int {
+	switch rank := 3 * distance(self, n); n.ID {
+	case "":
+		return math.MaxInt/2 + rank
+	case p.config.Replica.ID:
+		return rank
+	case p.config.Joining.ID:
+		return rank + 1
+	default:
+		return rank + 2
+	}
+}
+
+// rank is a pseudo-random order of candidates that is specific to this nsqd.
+func (p *Primary) rank(n replicaset.Node) uint64 {
+	h := fnv.New64a()
+	h.Write([]byte(p.o.ID + " " + n.ID + " " + n.TCP))
+	return h.Sum64()
+}
+
+func (p *Primary) inGrace() bool {
+	longest := maxGrace
+	if p.o.Required {
+		longest = maxGraceRefusing
+	}
+	return p.o.Now().Sub(p.lostAt) < min(longest, minGrace+time.Duration(p.ledger.count())*(time.Second/graceRate))
+}
+
+// unmerged returns the holders other than the linked replica whose copies this nsqd does not know
+// completely. mu is held.
+func (p *Primary) unmerged() []replicaset.Member {
+	return slices.DeleteFunc(p.config.Holders(), func(m replicaset.Member) bool {
+		_, merged := p.merged[m.ID]
+		return merged || p.main != nil && p.main.holder.ID == m.ID
+	})
+}
+
+// linkFormer starts a read-only link to an unmerged holder among nodes.
+func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
+	p.mu.Lock()
+	unmerged := p.unmerged()
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
+		return !slices.ContainsFunc(unmerged, func(m replicaset.Member) bool { return m.ID == n.ID })
+	})
+	if p.sideAfter = p.o.Now().Add(time.Second); len(nodes) == 0 && !p.holding {
+		p.sideAfter = p.o.Now().Add(refreshInterval)
+	}
+	if len(nodes) == 0 || p.left || p.cloned || !p.verified && p.streaming() != nil {
+		p.mu.Unlock()
+		return
+	}
+	l := p.newLink(nodes[p.o.Random()%uint64(len(nodes))], self.HTTP, true) // random, so that a failing one blocks no other
+	p.side = l
+	p.mu.Unlock()
+	p.o.Network.Connect(l)
+}
+
+// linkSynced is called when a replica has confirmed the ledger. mu is held.
+func (p *Primary) linkSynced(l *Link) {
+	clear(p.failures)
+	p.lastReplica, p.linkProblem, p.dirty = l.node, "", true
+	p.lastReplica.ID = l.holder.ID
+	signal(p.wakeConfig)
+}
+
+// linkEnded is called when a link has ended in the given phase. mu is held.
+func (p *Primary) linkEnded(l *Link, was phase, err error) {
+	signal(p.wakeLinks)
+	signal(p.wakeConfig)
+	if l.readOnly {
+		if p.side = nil; err != errMerged {
+			p.o.Log.Debug("failed to merge the copy of a former replica", "nsqd", l.node.HTTP, "err", err)
+		}
+		return
+	}
+	if p.main = nil; p.left {
+		return
+	}
+	if was == synced {
+		p.lostAt = l.heard
+	}
+	if refused, ok := errors.AsType[*wire.Error](err); ok && l.holder.ID == p.config.Replica.ID {
+		if p.lostAt = (time.Time{}); refused.Code == CodeBusy {
+			p.lostAt = p.o.Now()
+		}
+	}
+	if err == errRescan {
+		return
+	}
+	p.failures[l.node.TCP] = failure{p.o.Now(), err}
+	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
+	if was == synced {
+		p.explain("replication to " + l.node.TCP + " was interrupted: " + err.Error())
+		return
+	}
+	var reasons []string
+	for _, address := range slices.Sorted(maps.Keys(p.failures)) {
+		reasons = append(reasons, address+": "+p.failures[address].err.Error())
+	}
+	p.explain("cannot replicate to any nsqd: " + strings.Join(reasons[:min(len(reasons), maxExplained)], "; "))
+}
+
+// explain records why there is no replica, and logs the reason if it has changed. mu is held.
+func (p *Primary) explain(problem string) {
+	if problem != p.linkProblem {
+		p.linkProblem = problem
+		p.o.Log.Warn(problem)
+	}
+}

@@ -1,0 +1,217 @@
+package replication
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/idset"
+)
+
+// A recordKind is the type of a record. The numbers are part of the protocol and the file format.
+type recordKind byte
+
+const (
+	recordPut        recordKind = 1 // messages were added to queues
+	recordFinish     recordKind = 2 // messages of a queue are finished
+	recordRequeue    recordKind = 3 // a message has new attempts and a new deadline
+	recordQueue      recordKind = 4 // a queue exists, is paused or was deleted
+	recordUnfinished recordKind = 5 // lists unfinished messages of a queue without their bodies
+)
+
+const (
+	flagPaused  = 1 << 0
+	flagDeleted = 1 << 1
+)
+
+// A record is one change of the queues. It is encoded as its kind, a 4-byte length, the names of its
+// queues and the fields of its kind.
+type record struct {
+	kind   recordKind
+	queues []string      // one, except in a recordPut
+	keys   []idset.Range // derived from frames in a recordPut
+	frames []byte
+	flags  byte
+	delivery
+}
+
+// A delivery is the state of a message that supersedes the one in its frame.
+type delivery struct {
+	attempts uint16
+	until    int64
+}
+
+const (
+	attemptsOffset = 4 + 8 // in a frame, after the size and the timestamp
+	idOffset       = attemptsOffset + 2
+	frameHeader    = idOffset + 16
+
+	// rangesPerRecord keeps a record with keys below 200 KB.
+	rangesPerRecord = 8192
+)
+
+var errRecord = errors.New("a replication record is truncated or corrupt")
+
+func (r record) appendTo(b []byte) []byte {
+	b = append(b, byte(r.kind), 0, 0, 0, 0)
+	start := len(b)
+	b = binary.AppendUvarint(b, uint64(len(r.queues)))
+	for _, q := range r.queues {
+		b = append(append(b, byte(len(q))), q...)
+	}
+	switch r.kind {
+	case recordPut:
+		b = append(binary.AppendVarint(b, r.until), r.frames...)
+	case recordRequeue:
+		b = idset.Encode(binary.AppendUvarint(binary.AppendVarint(b, r.until), uint64(r.attempts)), r.keys)
+	case recordQueue:
+		b = append(b, r.flags)
+	default:
+		b = idset.Encode(b, r.keys)
+	}
+	binary.BigEndian.PutUint32(b[start-4:], uint32(len(b)-start))
+	return b
+}
+
+func putRecord(b Batch) record {
+	return record{kind: recordPut, queues: b.Queues, frames: b.Frames, delivery: delivery{until: b.Until}}
+}
+
+func requeueRecord(queue string, key uint64, d delivery) record {
+	return record{kind: recordRequeue, queues: []string{queue}, keys: []idset.Range{{First: key, Last: key}}, delivery: d}
+}
+
+// keyRecords yields records of the given kind that together list keys.
+func keyRecords(kind recordKind, queue string, keys []idset.Range) iter.Seq[record] {
+	return func(yield func(record) bool) {
+		for part := range slices.Chunk(keys, rangesPerRecord) {
+			if !yield(record{kind: kind, queues: []string{queue}, keys: part}) {
+				return
+			}
+		}
+	}
+}
+
+// decodeRecords decodes and validates all records in b. Their frames alias b.
+func decodeRecords(b []byte) ([]record, error) {
+	var all []record
+	for len(b) > 0 {
+		if len(b) < 5 || uint64(binary.BigEndian.Uint32(b[1:])) > uint64(len(b)-5) {
+			return nil, errRecord
+		}
+		end := 5 + int(binary.BigEndian.Uint32(b[1:]))
+		r, err := decodeRecord(recordKind(b[0]), b[5:end:end])
+		if err != nil {
+			return nil, err
+		}
+		all, b = append(all, r), b[end:]
+	}
+	return all, nil
+}
+
+func decodeRecord(kind recordKind, b []byte) (r record, err error) {
+	r.kind = kind
+	count, n := binary.Uvarint(b)
+	if n <= 0 || count == 0 || count > 1 && kind != recordPut {
+		return r, errRecord
+	}
+	for b = b[n:]; count > 0; count-- {
+		if len(b) == 0 || len(b) <= int(b[0]) {
+			return r, errRecord
+		}
+		end := 1 + int(b[0])
+		name := string(b[1:end])
+		if topic, channel, isChannel := strings.Cut(name, ":"); !wire.ValidTopic(topic) || isChannel && !wire.ValidChannel(channel) {
+			return r, fmt.Errorf("%q is not a valid topic or channel name", name)
+		}
+		r.queues, b = append(r.queues, name), b[end:]
+	}
+	if kind == recordPut || kind == recordRequeue {
+		if r.until, n = binary.Varint(b); n <= 0 {
+			return r, errRecord
+		}
+		b = b[n:]
+	}
+	ok := false
+	switch kind {
+	case recordPut:
+		r.frames = b
+		r.keys, ok = keysOf(nil, b)
+	case recordRequeue:
+		if attempts, n := binary.Uvarint(b); n > 0 {
+			r.attempts = uint16(attempts)
+			r.keys, ok = idset.Decode(b[n:])
+			ok = ok && len(r.keys) == 1
+		}
+	case recordQueue:
+		if ok = len(b) == 1; ok {
+			r.flags = b[0]
+		}
+	case recordFinish, recordUnfinished:
+		r.keys, ok = idset.Decode(b)
+	default:
+		return r, fmt.Errorf("unknown replication record type %d: it was written by a later version", kind)
+	}
+	if !ok {
+		return r, errRecord
+	}
+	return r, nil
+}
+
+// keysOf appends the keys of the messages in frames, and reports whether frames is well formed.
+func keysOf(keys []idset.Range, frames []byte) ([]idset.Range, bool) {
+	for len(frames) > 0 {
+		if len(frames) < frameHeader {
+			return keys, false
+		}
+		size := 4 + uint64(binary.BigEndian.Uint32(frames))
+		if size < frameHeader || size > uint64(len(frames)) {
+			return keys, false
+		}
+		keys, frames = idset.Append(keys, frameKey(frames)), frames[size:]
+	}
+	return keys, true
+}
+
+func frameKey(frame []byte) uint64 { return idset.Key([16]byte(frame[idOffset:])) }
+
+// eachFrame yields the key and the bytes of each message in well-formed frames.
+func eachFrame(frames []byte) iter.Seq2[uint64, []byte] {
+	return func(yield func(uint64, []byte) bool) {
+		for rest := frames; len(rest) > 0; {
+			size := 4 + int(binary.BigEndian.Uint32(rest))
+			if !yield(frameKey(rest), rest[:size]) {
+				return
+			}
+			rest = rest[size:]
+		}
+	}
+}
+
+// selectFrames returns the messages among frames whose keys are in wanted. all must be the keys of
+// frames. The result may alias frames.
+func selectFrames(frames []byte, all, wanted *idset.Set) (selected []byte) {
+	switch all.Intersect(wanted).Count() {
+	case 0:
+		return nil
+	case all.Count():
+		return frames
+	}
+	for key, frame := range eachFrame(frames) {
+		if wanted.Has(key) {
+			selected = append(selected, frame...)
+		}
+	}
+	return selected
+}
+
+func topicOf(queue string) string {
+	topic, _, _ := strings.Cut(queue, ":")
+	return topic
+}
+
+func isTopic(queue string) bool { return !strings.Contains(queue, ":") }

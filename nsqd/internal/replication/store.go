@@ -1,0 +1,327 @@
+package replication
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"iter"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"nsqraft/nsqd/internal/idset"
+)
+
+const (
+	// entryHeader is the size of the length and the CRC-32C that precede an entry's records.
+	entryHeader = 8
+	// readLimit is the approximate number of message bytes that read returns.
+	readLimit = 4 << 20
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// errDamaged means that a store's files no longer match its ledger. It must be opened again.
+var errDamaged = errors.New("a file of the copy is missing or damaged")
+
+// A store holds one copy: a log of records in numbered segments. A body is stored once for all
+// channels. The ledger is rebuilt from the log, so it lists only messages that can be read. A store
+// is not safe for concurrent use.
+type store struct {
+	disk        Disk
+	dir         string
+	segmentSize int64
+	ledger      ledger
+	segments    []*segment // oldest first
+	next        int        // number of the next segment
+	file        File       // of the last segment; nil if the next append starts a new one
+	sealed      []File     // earlier segments that may not be synced yet
+	created     bool       // a segment was created since the last sync
+	unsynced    int64      // bytes appended since the last sync
+	buffer      []byte
+
+	failed atomic.Bool // a sync has failed, so no later one can be trusted
+
+	compacting     bool  // the last prepareReclaim rewrote a segment
+	finishes       bool  // a message was finished since the last search for obsolete segments
+	checkpointSize int64 // of the last checkpoint
+}
+
+type segment struct {
+	name     string
+	size     int64
+	keys     map[string]*idset.Set // of its messages, by queue
+	messages int64                 // counted per queue
+}
+
+// openStore reads the copy in dir, which need not exist. It skips a segment from its first damaged
+// entry on, and reports whether it found any.
+func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool, err error) {
+	s = &store{disk: disk, dir: dir, segmentSize: segmentSize, ledger: make(ledger), finishes: true}
+	files, err := disk.List(dir)
+	if err != nil {
+		return nil, false, err
+	}
+	for _, f := range files {
+		digits, isLog := strings.CutSuffix(f.Name, ".log")
+		number, err := strconv.Atoi(digits)
+		if !isLog || err != nil {
+			continue
+		}
+		content, err := disk.ReadFile(path.Join(dir, f.Name))
+		if err != nil {
+			return nil, false, err
+		}
+		seg := &segment{name: f.Name, size: int64(len(content)), keys: make(map[string]*idset.Set)}
+		s.segments, s.next = append(s.segments, seg), max(s.next, number+1)
+		for records, err := range entries(content) {
+			if errors.Is(err, errDamaged) {
+				damaged = true
+			} else if err != nil {
+				return nil, false, fmt.Errorf("read %s: %w", path.Join(dir, f.Name), err)
+			}
+			s.index(seg, records)
+		}
+	}
+	return s, damaged, nil
+}
+
+// entries yields the records of each entry in a segment. It ends with errDamaged at an incomplete
+// or corrupt entry.
+func entries(b []byte) iter.Seq2[[]record, error] {
+	return func(yield func([]record, error) bool) {
+		for len(b) > 0 {
+			if len(b) <= entryHeader || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-entryHeader) {
+				yield(nil, errDamaged)
+				return
+			}
+			content := b[entryHeader : entryHeader+int(binary.BigEndian.Uint32(b))]
+			if len(content) == 0 || crc32.Checksum(content, castagnoli) != binary.BigEndian.Uint32(b[4:]) {
+				yield(nil, errDamaged)
+				return
+			}
+			if b = b[entryHeader+len(content):]; !yield(decodeRecords(content)) {
+				return
+			}
+		}
+	}
+}
+
+// index applies records that are stored in seg.
+func (s *store) index(seg *segment, records []record) {
+	for _, r := range records {
+		if r.kind == recordUnfinished { // only a body makes a message unfinished here
+			continue
+		}
+		s.ledger.apply(r)
+		s.finishes = s.finishes || r.kind == recordFinish
+		if r.kind != recordPut {
+			continue
+		}
+		for _, queue := range r.queues {
+			keys := seg.keys[queue]
+			if keys == nil {
+				keys = new(idset.Set)
+				seg.keys[queue] = keys
+			}
+			for _, k := range r.keys {
+				keys.Add(k)
+				seg.messages += int64(k.Last-k.First) + 1
+			}
+		}
+	}
+}
+
+// append stores and applies records, whose encoding is encoded. After an error, none is applied.
+func (s *store) append(encoded []byte, records []record) error {
+	if len(encoded) == 0 {
+		return nil
+	}
+	if s.file == nil {
+		name := fmt.Sprintf("%012d.log", s.next)
+		s.next++
+		f, err := s.disk.Create(path.Join(s.dir, name))
+		if err != nil {
+			return err
+		}
+		s.file, s.created = f, true
+		s.segments = append(s.segments, &segment{name: name, keys: make(map[string]*idset.Set)})
+	}
+	b := binary.BigEndian.AppendUint32(s.buffer[:0], uint32(len(encoded)))
+	b = append(binary.BigEndian.AppendUint32(b, crc32.Checksum(encoded, castagnoli)), encoded...)
+	if cap(b) <= 2*requestSize {
+		s.buffer = b
+	}
+	seg := s.segments[len(s.segments)-1]
+	n, err := s.file.Write(b)
+	seg.size, s.unsynced = seg.size+int64(n), s.unsynced+int64(n)
+	if err != nil && n > 0 || seg.size >= s.segmentSize { // nothing may follow a partial entry
+		s.seal()
+	}
+	if err == nil {
+		s.index(seg, records)
+	}
+	return err
+}
+
+// write is append for records that are not encoded yet.
+func (s *store) write(records ...record) error {
+	var encoded []byte
+	for i := range records {
+		r := &records[i]
+		if encoded = r.appendTo(encoded); r.kind == recordPut {
+			r.keys, _ = keysOf(nil, r.frames)
+		}
+	}
+	return s.append(encoded, records)
+}
+
+func (s *store) seal() {
+	if s.file != nil {
+		s.sealed, s.file = append(s.sealed, s.file), nil
+	}
+}
+
+// beginSync returns a function that makes all earlier appends durable. That function may run
+// concurrently with the store's methods, except close and another such function. After an error,
+// the store must be opened again.
+func (s *store) beginSync() func() error {
+	sealed, open, created := s.sealed, s.file, s.created
+	if s.unsynced == 0 {
+		open = nil
+	}
+	s.sealed, s.created, s.unsynced = nil, false, 0
+	return func() (err error) {
+		for _, f := range sealed {
+			err = errors.Join(err, f.Sync(), f.Close())
+		}
+		if open != nil {
+			err = errors.Join(err, open.Sync())
+		}
+		if created {
+			err = errors.Join(err, s.disk.SyncDir(s.dir))
+		}
+		if err != nil {
+			s.failed.Store(true)
+		} else if s.failed.Load() {
+			err = errDamaged
+		}
+		return err
+	}
+}
+
+func (s *store) close() error {
+	s.seal()
+	return s.beginSync()()
+}
+
+// check returns errDamaged if a segment was removed or truncated. Writes do not notice that.
+func (s *store) check() error {
+	files, err := s.disk.List(s.dir)
+	if err != nil {
+		return err
+	}
+	sizes := make(map[string]int64, len(files))
+	for _, f := range files {
+		sizes[f.Name] = f.Size
+	}
+	if slices.ContainsFunc(s.segments, func(seg *segment) bool { return sizes[seg.name] < seg.size }) {
+		return errDamaged
+	}
+	return nil
+}
+
+// read returns some of the unfinished messages that wanted lists as unfinished, or none if the
+// store has none of them. Each batch names one queue.
+func (s *store) read(wanted ledger) ([]Batch, error) {
+	for _, seg := range s.segments {
+		keys := s.live(seg)
+		for queue := range keys {
+			if w := wanted[queue]; w != nil {
+				keys[queue] = keys[queue].Intersect(&w.unfinished)
+			}
+			if wanted[queue] == nil || keys[queue].Empty() {
+				delete(keys, queue)
+			}
+		}
+		if len(keys) > 0 {
+			return s.readSegment(seg, keys)
+		}
+	}
+	return nil, nil
+}
+
+// live returns the keys of the unfinished messages in seg, by queue.
+func (s *store) live(seg *segment) map[string]*idset.Set {
+	live := make(map[string]*idset.Set)
+	for queue, keys := range seg.keys {
+		if a := s.ledger[queue]; a != nil {
+			if keys = keys.Intersect(&a.unfinished); !keys.Empty() {
+				live[queue] = keys
+			}
+		}
+	}
+	return live
+}
+
+// readSegment returns messages of seg with their current delivery state, up to about readLimit, and
+// removes them from wanted. wanted must be a non-empty part of the result of live.
+func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set) (batches []Batch, err error) {
+	content, err := s.disk.ReadFile(path.Join(s.dir, seg.name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, errDamaged
+	} else if err != nil {
+		return nil, err
+	}
+	size := 0
+	for records := range entries(content) {
+		for _, r := range records {
+			if r.kind != recordPut {
+				continue
+			}
+			all := idset.Of(r.keys...)
+			for _, queue := range r.queues {
+				keys := wanted[queue]
+				if keys == nil {
+					continue
+				}
+				frames := selectFrames(r.frames, all, keys)
+				if keys.RemoveAll(all); keys.Empty() {
+					delete(wanted, queue)
+				}
+				batches = s.ledger[queue].appendBatches(batches, queue, frames, r.until)
+				if size += len(frames); size >= readLimit || len(wanted) == 0 {
+					return batches, nil
+				}
+			}
+		}
+	}
+	return nil, fmt.Errorf("%w: %s lacks messages of %s", errDamaged, seg.name, slices.Min(slices.Collect(maps.Keys(wanted))))
+}
+
+// appendBatches appends the messages in frames, with the delivery states that a records.
+func (a *account) appendBatches(batches []Batch, queue string, frames []byte, until int64) []Batch {
+	plain := Batch{Queues: []string{queue}, Frames: frames, Until: until}
+	if len(a.deliveries) > 0 {
+		plain.Frames = nil
+		for key, frame := range eachFrame(frames) {
+			d, requeued := a.deliveries[key]
+			if !requeued {
+				plain.Frames = append(plain.Frames, frame...)
+				continue
+			}
+			frame = slices.Clone(frame)
+			binary.BigEndian.PutUint16(frame[attemptsOffset:], max(d.attempts, binary.BigEndian.Uint16(frame[attemptsOffset:])))
+			batches = append(batches, Batch{Queues: plain.Queues, Frames: frame, Until: d.until})
+		}
+	}
+	if len(plain.Frames) > 0 {
+		batches = append(batches, plain)
+	}
+	return batches
+}

@@ -1,0 +1,108 @@
+package replication
+
+import (
+	"errors"
+	"path"
+	"slices"
+	"syscall"
+)
+
+// A store frees disk space in three steps: prepareReclaim appends what must outlive some segments,
+// the caller syncs the store, and drop removes those segments.
+
+// prepareReclaim returns segments that can be dropped after the next sync. These are the segments
+// without unfinished messages. If finished messages still take more space than unfinished ones, it
+// also copies the unfinished messages out of the emptiest segment. With all, it ignores the cost.
+func (s *store) prepareReclaim(all bool) ([]*segment, error) {
+	if !s.finishes && !all {
+		return nil, nil
+	}
+	s.finishes = false
+	if all {
+		s.seal()
+	}
+	var dead []*segment
+	var emptiest *segment
+	var freed, live, wasted, mostWasted int64
+	for i, seg := range s.segments {
+		if s.file != nil && i == len(s.segments)-1 {
+			break
+		}
+		var messages int64
+		for _, keys := range s.live(seg) {
+			messages += keys.Count()
+		}
+		if messages == 0 {
+			dead, freed = append(dead, seg), freed+seg.size
+			continue
+		}
+		waste := seg.size - seg.size*messages/seg.messages
+		live, wasted = live+seg.size-waste, wasted+waste
+		if waste > mostWasted {
+			emptiest, mostWasted = seg, waste
+		}
+	}
+	s.compacting = wasted > live+2*max(s.segmentSize, s.checkpointSize)
+	if !s.compacting && (len(dead) == 0 || freed < 2*s.checkpointSize && !all) {
+		return nil, nil
+	}
+	var err error
+	if s.compacting {
+		s.finishes = true // there may be more to do
+		if err = s.rewrite(emptiest); err == nil {
+			dead = append(dead, emptiest)
+		}
+	}
+	if err == nil {
+		err = s.checkpoint(dead)
+	}
+	if errors.Is(err, syscall.ENOSPC) { // losing finish records causes duplicates, but frees the disk
+		err = nil
+	}
+	return dead, err
+}
+
+// rewrite appends the unfinished messages of seg again.
+func (s *store) rewrite(seg *segment) error {
+	for wanted := s.live(seg); len(wanted) > 0; {
+		batches, err := s.readSegment(seg, wanted)
+		if err != nil {
+			return err
+		}
+		var records []record
+		for _, b := range batches {
+			records = append(records, putRecord(b))
+		}
+		if err := s.write(records...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkpoint appends the ledger, so that the records in the dead segments are no longer needed.
+func (s *store) checkpoint(dead []*segment) error {
+	for _, seg := range s.segments {
+		if slices.Contains(dead, seg) {
+			continue
+		}
+		for queue, keys := range seg.keys { // ledger.forget may have dropped these finishes
+			a := s.ledger.account(queue)
+			a.finished.AddAll(keys.Without(&a.unfinished))
+		}
+	}
+	encoded := s.ledger.appendTo(nil, recordQueue, recordFinish, recordRequeue)
+	s.checkpointSize = int64(len(encoded))
+	return s.append(encoded, nil)
+}
+
+// drop removes the segments that prepareReclaim returned.
+func (s *store) drop(dead []*segment) error {
+	for _, seg := range dead {
+		if err := s.disk.Remove(path.Join(s.dir, seg.name)); err != nil {
+			return err
+		}
+		s.segments = slices.DeleteFunc(s.segments, func(other *segment) bool { return other == seg })
+	}
+	return nil
+}
