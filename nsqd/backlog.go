@@ -378,17 +378,17 @@ func (b *backlog) writeWith(put func([]chunk) error, batch []chunk) (left []chun
 }
 
 // empty drops all queued messages. mu is not held. If meanwhile is not nil, it is called with mu
-// held, after any disk read in progress has finished.
+// held, after any disk read in progress has finished and before the messages are dropped.
 func (b *backlog) empty(meanwhile func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.lockDisk()
 	defer b.unlockDisk()
-	b.memory.clear()
 	b.replication.emptied()
 	if meanwhile != nil {
 		meanwhile()
 	}
+	b.memory.clear()
 	b.held.forget() // emptying the disk queue drops its held records too
 	clear(b.known)
 	b.borrowed.repayAll()

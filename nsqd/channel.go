@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/internal/progress"
 	"nsqraft/internal/wire"
 )
 
@@ -43,12 +44,13 @@ type Channel struct {
 	timer          *time.Timer
 	armed          int64 // when the timer fires, by queueEnv.clock; 0 if it is not armed
 	latency        *latency
+	meter          *progress.Meter // nil until the first event; see meterAt
 
 	round        int   // deliveries left in the current round; see rounds.go
 	readAfter    int64 // earliest retry of a failed disk read, by queueEnv.clock
 	rewriteAfter int64 // earliest retry of a failed rewrite, by queueEnv.clock
 
-	messages, finished             uint64
+	messages, finished, dropped    uint64
 	requeues, timeouts             uint64
 	zoneLocal, regionLocal, global uint64
 }
@@ -110,6 +112,10 @@ func (c *Channel) put(batch []chunk, stored bool) error {
 		}
 	}
 	c.countQueued(countOf(batch))
+	c.meter.Published(len(later))
+	if c.ephemeral {
+		c.noteDropped(countOf(batch) - countOf(inMemory))
+	}
 	return nil
 }
 
@@ -137,6 +143,7 @@ func (c *Channel) putInMemory(batch []chunk) bool {
 // countQueued counts n newly queued messages and wakes consumers for them. mu is held.
 func (c *Channel) countQueued(n int) {
 	c.messages += uint64(n)
+	c.meterAt(c.env.clock(), n).Published(n)
 	if c.backlog.memory.chunks > packAfter && !c.topic.packer.backlogged.Load() {
 		c.topic.packer.backlogged.Store(true)
 	}
@@ -236,6 +243,7 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 		m := memory.pop()
 		if co.sampleRate > 0 && rand.Int32N(100) >= co.sampleRate {
 			c.backlog.done(m)
+			c.noteDropped(1)
 			c.topic.wakePump()
 			continue
 		}
@@ -337,6 +345,8 @@ func (c *Channel) finish(co *consumer, ids []MessageID, failed func(MessageID, e
 	if c.latency != nil {
 		wall = time.Now().UnixNano()
 	}
+	now, before := c.env.clock(), c.finished
+	meter := c.meterAt(now, 0)
 	for _, id := range ids {
 		m, err := c.inFlight(co, id)
 		if err != nil {
@@ -346,12 +356,14 @@ func (c *Channel) finish(co *consumer, ids []MessageID, failed func(MessageID, e
 		c.endFlight(m)
 		c.backlog.done(m)
 		co.finished++
+		co.lastFinish = now
 		c.finished++
 		if c.latency != nil {
 			c.latency.add(wall - m.Timestamp)
 		}
 		c.backlog.recycle(m)
 	}
+	meter.Finished(time.Duration(now), int(c.finished-before))
 	c.backlog.releaseFinished()
 	c.compactLater()
 }
@@ -364,13 +376,15 @@ func (c *Channel) requeue(co *consumer, id MessageID, delay time.Duration) error
 	if err != nil {
 		return err
 	}
+	now := c.env.clock()
+	c.meterAt(now, 0).Failed(time.Duration(now), 1, 0, m.Attempts)
 	c.endFlight(m)
 	m.detachBody()
 	co.requeued++
 	c.requeues++
 	if delay > 0 {
 		c.backlog.replication.returned(m, time.Now().Add(delay).UnixNano())
-		c.deferUntil(m, c.env.clock()+int64(delay))
+		c.deferUntil(m, now+int64(delay))
 		return nil
 	}
 	c.backlog.replication.returned(m, 0)
@@ -422,6 +436,7 @@ func (c *Channel) onTimer() {
 	now := c.env.clock()
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && m.due <= now; m = l.first {
+			c.noteTimeout(m, now)
 			c.endFlight(m)
 			m.detachBody()
 			c.backlog.replication.returned(m, 0)
@@ -456,6 +471,7 @@ func (c *Channel) subscribe(co *consumer, limit int) error {
 	c.consumers = append(c.consumers, co)
 	co.flightList = c.flights.join(co.timeout)
 	co.distance = c.env.distance(co)
+	c.noteService()
 	return nil
 }
 
@@ -471,6 +487,7 @@ func (c *Channel) unsubscribe(co *consumer) {
 	c.consumers = slices.Delete(c.consumers, i, i+1)
 	c.idle[co.distance] = slices.DeleteFunc(c.idle[co.distance], func(other *consumer) bool { return other == co })
 	co.unsubscribed = true
+	c.noteDeparture(co)
 	c.setCounts(co, 0, co.inFlight)
 	c.flights.leave(co.flightList)
 	c.wakeForBacklog() // this consumer may have been woken for a message that another must now take
@@ -509,6 +526,7 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.topic.mu.Unlock()
 	c.mu.Lock()
 	c.paused = paused
+	c.noteService()
 	c.wakeForBacklog()
 	c.mu.Unlock()
 	c.env.metadata.version.Add(1)
@@ -525,8 +543,9 @@ func (c *Channel) Empty() error {
 	return err
 }
 
-// dropUnqueued drops the deferred and in-flight messages. mu is held.
+// dropUnqueued counts all messages as dropped, and drops the deferred and in-flight ones. mu is held.
 func (c *Channel) dropUnqueued() {
+	c.noteDropped(int(c.backlog.depth()) + len(c.deferred) + c.flights.count)
 	c.deferred, c.round = nil, 0
 	for _, m := range c.flights.all() {
 		c.endFlight(m)

@@ -68,6 +68,7 @@ type client struct {
 	deadline       time.Time // conn's current read deadline
 	upgrading      bool      // a TLS handshake is in progress, so heartbeats must not be sent
 	topic          *Topic    // the topic of the last publish
+	target         string    // the topic name of the publish in progress; see countRefusal
 	consumer       *consumer // nil until SUB
 	channel        *Channel
 	delivering     sync.WaitGroup

@@ -9,7 +9,7 @@ type consumer struct {
 	zone       string
 	region     string
 	evict      func()             // disconnects the client when the channel is deleted; does not block
-	describe   func() ClientStats // client statistics without the counts below; must not lock the channel
+	describe   func() ClientStats // client statistics without the counts below; may be nil without StatsFilter.Clients; must not lock the channel
 	distance   distance           // from the server; set by Channel.subscribe
 
 	// wake signals that the channel may have messages for this consumer. Its capacity is 1.
@@ -24,6 +24,7 @@ type consumer struct {
 	unsubscribed bool  // unsubscribed; only its in-flight messages still refer to it
 
 	delivered, finished, requeued uint64
+	lastFinish, hungAt            int64 // by queueEnv.clock; 0 for never; see hung
 }
 
 // wait is the reason why a consumer is sleeping.

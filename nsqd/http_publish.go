@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"nsqraft/internal/httpapi"
+	"nsqraft/internal/progress"
 	"nsqraft/internal/wire"
 )
 
@@ -29,8 +30,31 @@ var (
 	errBodyBroken = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR")
 )
 
-// publish handles /pub. Like upstream nsqd, it checks the body before the parameters.
-func (a *httpAPI) publish(r *http.Request) (any, error) {
+// publish handles /pub.
+func (a *httpAPI) publish(r *http.Request) (any, error) { return a.countRefusal(r, a.publishBody) }
+
+// publishMany handles /mpub.
+func (a *httpAPI) publishMany(r *http.Request) (any, error) { return a.countRefusal(r, a.publishBatch) }
+
+// countRefusal calls a publish handler, and counts the request as refused if that fails.
+func (a *httpAPI) countRefusal(r *http.Request, handle httpapi.Handler) (any, error) {
+	response, err := handle(r)
+	if err == nil {
+		return response, nil
+	}
+	reason := progress.Invalid
+	if marked, ok := errors.AsType[refusal](err); ok {
+		reason, err = marked.reason, marked.error
+	} else if errors.Is(err, errMessageTooBig) || errors.Is(err, errBodyTooBig) {
+		reason = progress.TooLarge
+	}
+	a.topics.env.refusedPublish(reason, r.URL.Query().Get("topic"), r.RemoteAddr)
+	return nil, err
+}
+
+// publishBody publishes the request body as one message. Like upstream nsqd, it checks the body before
+// the parameters.
+func (a *httpAPI) publishBody(r *http.Request) (any, error) {
 	body, err := readBody(r, a.opts.MaxMsgSize, errMessageTooBig)
 	if err != nil {
 		return nil, err
@@ -47,9 +71,9 @@ func (a *httpAPI) publish(r *http.Request) (any, error) {
 	return a.put(params, &one)
 }
 
-// publishMany handles /mpub. A request needs memory for its body, for a second copy while it is
-// split, and for 30 bytes per message.
-func (a *httpAPI) publishMany(r *http.Request) (any, error) {
+// publishBatch publishes the messages in the request body. A request needs memory for its body, for a
+// second copy while it is split, and for 30 bytes per message.
+func (a *httpAPI) publishBatch(r *http.Request) (any, error) {
 	if r.ContentLength > a.opts.MaxBodySize {
 		return nil, errBodyTooBig
 	}
@@ -78,7 +102,11 @@ func (a *httpAPI) publishMany(r *http.Request) (any, error) {
 func readBinary(r *http.Request, o *Options) (*publishBatch, error) {
 	many, err := readBatch(bufio.NewReaderSize(r.Body, readBuffer), o)
 	if e, ok := errors.AsType[*wire.Error](err); ok {
-		return nil, httpapi.NewError(http.StatusRequestEntityTooLarge, strings.TrimPrefix(e.Code, "E_")) // upstream's status
+		response := httpapi.NewError(http.StatusRequestEntityTooLarge, strings.TrimPrefix(e.Code, "E_")) // upstream's status
+		if marked, ok := errors.AsType[refusal](err); ok {
+			return nil, refusal{response, marked.reason}
+		}
+		return nil, response
 	}
 	return many, err
 }
@@ -103,12 +131,20 @@ func (a *httpAPI) put(params url.Values, s *publishBatch) (any, error) {
 	}
 	topic, err := a.topic(params)
 	if err != nil {
-		return nil, err
+		return nil, refusal{err, a.createReason()}
 	}
 	if err := topic.publish(s, delay); err != nil {
-		return nil, a.publishError(err)
+		return nil, refusal{a.publishError(err), storeReason(err)}
 	}
 	return "OK", nil
+}
+
+// createReason returns the reason why a topic with a valid name could not be created.
+func (a *httpAPI) createReason() string {
+	if a.topics.env.draining.Load() || a.stopping.Err() != nil {
+		return progress.Closing
+	}
+	return progress.WriteFailed
 }
 
 // publishError maps a publish error to an HTTP error. A failed disk write is a 503, as in upstream

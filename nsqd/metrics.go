@@ -18,7 +18,7 @@ import (
 // in name order, get their own series. Ephemeral ones never do, because their names are
 // short-lived. nsqd_queues_left_out counts the omitted ones, which /stats still reports.
 //
-// A topic has 5 series. A channel has 10, plus one for each --e2e-processing-latency-percentile. In
+// A topic has 7 series. A channel has 20, plus one for each --e2e-processing-latency-percentile. In
 // addition, there is a fixed number of series, and one histogram per route, method and status.
 const maxMetricQueues = 5000
 
@@ -118,6 +118,7 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	} {
 		ch <- d
 	}
+	describeProgress(ch)
 }
 
 // Collect implements prometheus.Collector.
@@ -142,7 +143,9 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	if expires := tlsconfig.Expiry(s.certs.Current().Certificates...); expires > 0 {
 		g.gauge(descExpiry, float64(expires))
 	}
-	g.queues(s.stats.snapshot(StatsFilter{}).Topics, maxMetricQueues)
+	stats := s.stats.snapshot(StatsFilter{})
+	g.refusals(stats.Refusals)
+	g.queues(stats.Topics, maxMetricQueues)
 }
 
 // A gatherer receives the metrics of one scrape.
@@ -204,6 +207,8 @@ func (g gatherer) topic(t *TopicStats) {
 	g.counter(descTopicMessages, t.MessageCount, t.Name)
 	g.counter(descTopicBytes, t.MessageBytes, t.Name)
 	g.gauge(descTopicPaused, boolValue(t.Paused), t.Name)
+	g.gauge(descTopicAge, t.Progress.OldestAge, t.Name)
+	g.gauge(descTopicQueued, float64(t.Progress.Bytes), t.Name)
 }
 
 func (g gatherer) channel(topic string, c *ChannelStats) {
@@ -217,6 +222,7 @@ func (g gatherer) channel(topic string, c *ChannelStats) {
 	g.counter(descChannelTimeouts, c.TimeoutCount, topic, c.Name)
 	g.gauge(descChannelClients, float64(c.ClientCount), topic, c.Name)
 	g.gauge(descChannelPaused, boolValue(c.Paused), topic, c.Name)
+	g.channelProgress(topic, c)
 	for _, p := range c.E2ELatency.Percentiles {
 		quantile := strconv.FormatFloat(p["quantile"], 'g', -1, 64)
 		g.gauge(descChannelLatency, p["value"]/1e9, topic, c.Name, quantile)

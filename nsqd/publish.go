@@ -16,15 +16,26 @@ import (
 const bodyChunk = 64 << 10
 
 // publish handles PUB.
-func (c *client) publish(params [][]byte) ([]byte, error) {
+func (c *client) publish(params [][]byte) ([]byte, error) { return c.countRefusal(c.runPUB(params)) }
+
+// publishDeferred handles DPUB.
+func (c *client) publishDeferred(params [][]byte) ([]byte, error) {
+	return c.countRefusal(c.runDPUB(params))
+}
+
+// publishMany handles MPUB.
+func (c *client) publishMany(params [][]byte) ([]byte, error) {
+	return c.countRefusal(c.runMPUB(params))
+}
+
+func (c *client) runPUB(params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("PUB insufficient number of parameters")
 	}
 	return c.publishOne("PUB", params[1], 0)
 }
 
-// publishDeferred handles DPUB.
-func (c *client) publishDeferred(params [][]byte) ([]byte, error) {
+func (c *client) runDPUB(params [][]byte) ([]byte, error) {
 	if len(params) < 3 {
 		return nil, invalid("DPUB insufficient number of parameters")
 	}
@@ -54,6 +65,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 		return nil, protocolError("E_BAD_TOPIC", "%s topic name %q is not valid", command, topic)
 	}
 	name := string(topic)
+	c.target = name
 	size, err := readSize(c.in)
 	if err != nil {
 		return nil, protocolError("E_BAD_MESSAGE", "%s failed to read message body size", command)
@@ -62,7 +74,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 		return nil, protocolError("E_BAD_MESSAGE", "%s invalid message body size %d", command, size)
 	}
 	if most := c.srv.opts.MaxMsgSize; int64(size) > most {
-		return nil, protocolError("E_BAD_MESSAGE", "%s message too big %d > %d", command, size, most)
+		return nil, tooLarge(protocolError("E_BAD_MESSAGE", "%s message too big %d > %d", command, size, most))
 	}
 	var one publishBatch
 	if err := one.read(c.in, int(size), 0); err != nil {
@@ -72,7 +84,7 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 		return nil, err
 	}
 	if err := c.put(name, &one, delay); err != nil {
-		return nil, protocolError("E_"+command+"_FAILED", "%s failed %v", command, err)
+		return nil, refusal{protocolError("E_"+command+"_FAILED", "%s failed %v", command, err), storeReason(err)}
 	}
 	return okText, nil
 }
@@ -99,12 +111,12 @@ func (c *client) put(name string, s *publishBatch, delay time.Duration) error {
 	return err
 }
 
-// publishMany handles MPUB.
-func (c *client) publishMany(params [][]byte) ([]byte, error) {
+func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("MPUB insufficient number of parameters")
 	}
 	name := string(params[1])
+	c.target = name
 	if !wire.ValidTopic(name) {
 		// The code is repeated, as in upstream's text, which clients may match.
 		return nil, protocolError("E_BAD_TOPIC", "E_BAD_TOPIC MPUB topic name %q is not valid", name)
@@ -113,7 +125,7 @@ func (c *client) publishMany(params [][]byte) ([]byte, error) {
 		return nil, err
 	}
 	if _, err := c.srv.topics.getOrCreate(name); err != nil {
-		return nil, protocolError("E_MPUB_FAILED", "MPUB failed %v", err)
+		return nil, refusal{protocolError("E_MPUB_FAILED", "MPUB failed %v", err), storeReason(err)}
 	}
 	size, err := readSize(c.in)
 	if err != nil {
@@ -123,14 +135,14 @@ func (c *client) publishMany(params [][]byte) ([]byte, error) {
 		return nil, protocolError("E_BAD_BODY", "MPUB invalid body size %d", size)
 	}
 	if most := c.srv.opts.MaxBodySize; int64(size) > most {
-		return nil, protocolError("E_BAD_BODY", "MPUB body too big %d > %d", size, most)
+		return nil, tooLarge(protocolError("E_BAD_BODY", "MPUB body too big %d > %d", size, most))
 	}
 	many, err := readBatch(c.in, c.srv.opts)
 	if err != nil {
 		return nil, err
 	}
 	if err := c.put(name, many, 0); err != nil {
-		return nil, protocolError("E_MPUB_FAILED", "MPUB failed %v", err)
+		return nil, refusal{protocolError("E_MPUB_FAILED", "MPUB failed %v", err), storeReason(err)}
 	}
 	return okText, nil
 }
@@ -157,9 +169,9 @@ func readBatch(r *bufio.Reader, o *Options) (*publishBatch, error) {
 		case size <= 0:
 			return nil, protocolError("E_BAD_MESSAGE", "MPUB invalid message(%d) body size %d", i, size)
 		case int64(size) > o.MaxMsgSize:
-			return nil, protocolError("E_BAD_MESSAGE", "MPUB message too big %d > %d", size, o.MaxMsgSize)
+			return nil, tooLarge(protocolError("E_BAD_MESSAGE", "MPUB message too big %d > %d", size, o.MaxMsgSize))
 		case all > o.MaxBodySize:
-			return nil, protocolError("E_BAD_BODY", "MPUB body too big %d > %d", all, o.MaxBodySize)
+			return nil, tooLarge(protocolError("E_BAD_BODY", "MPUB body too big %d > %d", all, o.MaxBodySize))
 		}
 		if err := s.read(r, int(size), int(count)-i-1); err != nil {
 			return nil, protocolError("E_BAD_MESSAGE", "MPUB failed to read message body")

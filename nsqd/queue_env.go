@@ -29,6 +29,7 @@ type queueEnv struct {
 	stopping   context.Context // cancelled when Server.Close begins
 
 	ids      idGenerator
+	refusals refusals
 	draining atomic.Bool // new topics and messages are rejected
 	learning atomic.Bool // delivery is suspended: see Server.learn
 }

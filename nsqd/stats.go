@@ -6,10 +6,11 @@ import (
 	"github.com/beorn7/perks/quantile"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/progress"
 )
 
-// Stats is a snapshot of an nsqd's topics and clients. Its JSON encoding matches /stats in upstream
-// nsqd v1.3.0.
+// Stats is a snapshot of an nsqd's topics and clients. Its JSON encoding is that of /stats in upstream
+// nsqd v1.3.0, with additional keys.
 type Stats struct {
 	Version   string        `json:"version"`
 	Health    string        `json:"health"` // "OK", or "NOK - " followed by the error
@@ -18,7 +19,8 @@ type Stats struct {
 	Memory    *MemoryStats  `json:"memory,omitempty"`
 	Producers []ClientStats `json:"producers"`
 
-	Copies *cluster.OwnCopies `json:"copies,omitempty"` // with --copies=2
+	Copies   *cluster.OwnCopies `json:"copies,omitempty"`   // with --copies=2
+	Refusals *progress.Refusals `json:"refusals,omitempty"` // always set by the server; tells clients that it reports Progress
 }
 
 // TopicStats holds the statistics of one topic and its channels, which are sorted by name.
@@ -31,6 +33,8 @@ type TopicStats struct {
 	MessageBytes uint64         `json:"message_bytes"`
 	Paused       bool           `json:"paused"`
 	E2ELatency   LatencyStats   `json:"e2e_processing_latency"`
+
+	Progress progress.Queue `json:"progress,omitzero"` // of the messages counted in Depth
 }
 
 // ChannelStats holds the statistics of one channel.
@@ -53,6 +57,8 @@ type ChannelStats struct {
 	ZoneLocalCount   uint64 `json:"zone_local_msg_count,omitempty"`
 	RegionLocalCount uint64 `json:"region_local_msg_count,omitempty"`
 	GlobalCount      uint64 `json:"global_msg_count,omitempty"`
+
+	Progress progress.Channel `json:"progress,omitzero"`
 }
 
 // ClientStats holds the statistics of one consumer or producer.
@@ -67,6 +73,7 @@ type ClientStats struct {
 	MessageCount    uint64 `json:"message_count"`
 	FinishCount     uint64 `json:"finish_count"`
 	RequeueCount    uint64 `json:"requeue_count"`
+	LastFinishTime  int64  `json:"last_finish_ts,omitempty"` // Unix seconds
 	ConnectTime     int64  `json:"connect_ts"`
 	SampleRate      int32  `json:"sample_rate"`
 	Deflate         bool   `json:"deflate"`
@@ -131,7 +138,7 @@ type statsSource struct {
 // snapshot implements Server.Stats.
 func (s *statsSource) snapshot(f StatsFilter) Stats {
 	stats := Stats{Version: Version, Health: s.health.text(), StartTime: s.started.Unix(), Copies: s.replication()}
-	stats.Topics = s.topics.stats(f)
+	stats.Topics, stats.Refusals = s.topics.stats(f), s.topics.env.refused()
 	if f.Clients {
 		stats.Producers = s.clients.producers()
 	}
@@ -173,7 +180,9 @@ func (t *Topic) stats(f StatsFilter) TopicStats {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	queue, _ := t.backlog.measure(time.Now(), t.env.clock(), t.backlog.backendDepth() > 0)
 	return TopicStats{
+		Progress:     queue,
 		Name:         t.name,
 		Channels:     channels,
 		Depth:        t.backlog.depth(),
@@ -192,7 +201,8 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 	defer c.mu.Unlock()
 	c.latency.mergeInto(own)
 	c.latency.mergeInto(topic)
-	later := c.backlog.deferredOnDisk(time.Now().UnixNano()) // deferred messages on disk count as deferred, not as depth
+	wall := time.Now()
+	later := c.backlog.deferredOnDisk(wall.UnixNano()) // deferred messages on disk count as deferred, not as depth
 	stats := ChannelStats{
 		Name:             c.name,
 		Depth:            c.backlog.depth() - later,
@@ -210,6 +220,7 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 		RegionLocalCount: c.regionLocal,
 		GlobalCount:      c.global,
 	}
+	stats.Progress = c.measure(wall, stats.BackendDepth > 0)
 	for _, co := range c.consumers {
 		if f.Unready && co.ready == 0 {
 			stats.UnreadyCount++
@@ -219,7 +230,7 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 		stats.Clients = make([]ClientStats, 0, len(c.consumers))
 		for _, co := range c.consumers {
 			client := co.describe()
-			co.count(&client)
+			co.count(&client, c.env.started)
 			stats.Clients = append(stats.Clients, client)
 		}
 	}
@@ -230,11 +241,14 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 func (c *Channel) count(co *consumer, stats *ClientStats) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	co.count(stats)
+	co.count(stats, c.env.started)
 }
 
-// count is Channel.count for a caller that holds the channel's mutex.
-func (co *consumer) count(stats *ClientStats) {
+// count is Channel.count for a caller that holds the channel's mutex. started is queueEnv.started.
+func (co *consumer) count(stats *ClientStats, started time.Time) {
+	if co.finished > 0 {
+		stats.LastFinishTime = time.Now().Add(time.Duration(co.lastFinish) - time.Since(started)).Unix()
+	}
 	stats.ReadyCount, stats.InFlightCount = co.ready, co.inFlight
 	stats.MessageCount, stats.FinishCount, stats.RequeueCount = co.delivered, co.finished, co.requeued
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -29,6 +30,10 @@ type store struct {
 	deadlines *deadlines
 	health    *health
 	reserve   *reserve // may be nil
+
+	// headSince is when the first unread message became ready, in Unix nanoseconds. After a read, it is
+	// the time of the last message read, which is slightly earlier.
+	headSince atomic.Int64
 }
 
 // openStore opens the named store in the data directory. If letGo is not nil, it is
@@ -62,6 +67,7 @@ func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log
 		s.deadlines.close()
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
 	}
+	s.loadHeadSince()
 	return s, nil
 }
 
@@ -87,6 +93,9 @@ func (s *store) put(batch []chunk) (err error) {
 	}()
 	if err := s.deadlines.add(batch); err != nil {
 		return err
+	}
+	if len(batch) > 0 && s.queue.Depth() == 0 {
+		s.headSince.Store(batch[0].readySince())
 	}
 	if len(batch) == 1 && batch[0].single == nil { // already in the disk format
 		return s.queue.PutFrames(batch[0].frames, batch[0].count)
@@ -150,6 +159,9 @@ func (s *store) next() ([]*Message, error) {
 			m.notBefore = s.deadlines.read(m.ID) // the deadline stays stored as long as the message does
 		}
 		batch[i] = m
+	}
+	if len(batch) > 0 && s.queue.Depth() > 0 {
+		s.headSince.Store((&chunk{count: 1, single: batch[len(batch)-1]}).readySince())
 	}
 	return batch, nil
 }

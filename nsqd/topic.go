@@ -117,6 +117,7 @@ func (t *Topic) publish(s *publishBatch, delay time.Duration) error {
 	if !kept.Wait() && t.env.opts.CopiesRequired > 1 && !t.ephemeral {
 		return errNotCopied
 	}
+	t.env.acceptedPublish()
 	return nil
 }
 

@@ -81,6 +81,7 @@ func (t *Topic) followPause(channel string, paused bool) (changed bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		changed, c.paused = c.paused != paused, paused
+		c.noteService()
 		c.wakeForBacklog()
 	}
 	return changed

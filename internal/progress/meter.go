@@ -1,0 +1,192 @@
+package progress
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+const (
+	// step is the resolution of the recent counts and of the backlog's history.
+	step  = 5 * time.Second
+	steps = int64(Window / step)
+
+	// The backlog's trend is measured over at least minTrend and at most maxTrend steps.
+	minTrend = 6
+	maxTrend = 60
+
+	// interruption is the longest time without service that does not restart the measurements. It covers
+	// the restart of a consumer.
+	interruption = 30 * time.Second
+)
+
+// counts holds the events of one step.
+type counts struct {
+	published, finished, requeued, timedOut, dropped, abandons uint32
+	attempts                                                   uint16
+}
+
+// A Meter keeps the recent history of one channel. It has no timer: each event advances it.
+//
+// Times are durations since any fixed instant and must not decrease. Before recording an event or
+// calling Read, the caller calls Advance if Due returns true. A Meter is not safe for concurrent use.
+type Meter struct {
+	began  time.Duration
+	index  int64         // number of the current step, counted from began
+	next   time.Duration // end of the current step
+	recent [steps]counts // by index modulo steps
+	now    *counts       // the current step
+
+	backlogs     []int64 // at the start of each step since the backlog was last empty, oldest first
+	growth       float64
+	growingSince time.Duration
+
+	finished, failing        bool
+	lastFinish, failingSince time.Duration
+	requeues, timeouts       uint64 // since lastFinish
+
+	served, wasServed          bool
+	servedSince, unservedSince time.Duration
+}
+
+// NewMeter returns a Meter whose measurements begin at now.
+func NewMeter(now time.Duration) *Meter {
+	m := &Meter{began: now, next: now + step}
+	m.now = &m.recent[0]
+	return m
+}
+
+// Due reports whether Advance must be called.
+func (m *Meter) Due(now time.Duration) bool { return now >= m.next }
+
+// Advance completes the steps that ended before now. backlog is the number of ready and in-flight
+// messages after the previous event.
+func (m *Meter) Advance(now time.Duration, backlog int64) {
+	index := int64((now - m.began) / step)
+	for i := max(m.index+1, index-maxTrend); i <= index; i++ {
+		m.recent[i%steps] = counts{}
+		m.sample(m.began+time.Duration(i)*step, backlog)
+	}
+	m.index, m.next, m.now = index, m.began+time.Duration(index+1)*step, &m.recent[index%steps]
+}
+
+// sample adds the backlog at one step boundary and updates the trend. A burst raises the peak of the
+// backlog but not its minimum, so growth begins when the minimum rises from each third of the history
+// to the next. Growth ends only when the last minimum is no longer above the first.
+func (m *Meter) sample(at time.Duration, backlog int64) {
+	if backlog <= 0 {
+		m.resetTrend()
+		return
+	}
+	if len(m.backlogs) == maxTrend {
+		m.backlogs = slices.Delete(m.backlogs, 0, 1)
+	}
+	m.backlogs = append(m.backlogs, backlog)
+	if len(m.backlogs) < minTrend {
+		return
+	}
+	third := len(m.backlogs) / 3
+	h := m.backlogs[len(m.backlogs)-3*third:]
+	first, middle, last := slices.Min(h[:third]), slices.Min(h[third:2*third]), slices.Min(h[2*third:])
+	span := time.Duration(third) * step
+	if m.growth == 0 {
+		if first >= middle || middle >= last {
+			return
+		}
+		m.growingSince = at - 3*span + step
+	}
+	m.growth = float64(max(0, last-first)) / (2 * span.Seconds())
+}
+
+func (m *Meter) resetTrend() { m.backlogs, m.growth = nil, 0 }
+
+// Published records n messages that the channel received.
+func (m *Meter) Published(n int) { m.now.published += uint32(n) }
+
+// Dropped records n messages that left the channel without being finished.
+func (m *Meter) Dropped(n int) { m.now.dropped += uint32(n) }
+
+// Finished records n finished messages. n may be 0.
+func (m *Meter) Finished(now time.Duration, n int) {
+	if n > 0 {
+		m.now.finished += uint32(n)
+		m.finished, m.lastFinish = true, now
+		m.Cleared()
+	}
+}
+
+// Cleared forgets the failures since the last finish, because their messages are gone.
+func (m *Meter) Cleared() { m.failing, m.requeues, m.timeouts = false, 0, 0 }
+
+// Failed records requeued and timed-out deliveries. attempts is their highest attempt count, or 0 if
+// it is unknown.
+func (m *Meter) Failed(now time.Duration, requeued, timedOut int, attempts uint16) {
+	if requeued+timedOut == 0 {
+		return
+	}
+	if !m.failing {
+		m.failing, m.failingSince = true, now
+	}
+	m.requeues += uint64(requeued)
+	m.timeouts += uint64(timedOut)
+	m.now.requeued += uint32(requeued)
+	m.now.timedOut += uint32(timedOut)
+	m.now.attempts = max(m.now.attempts, attempts)
+}
+
+// Abandoned records a consumer that disconnected with messages in flight and finished none.
+func (m *Meter) Abandoned() { m.now.abandons++ }
+
+// SetServed records whether the channel is unpaused and has a consumer. When service begins after more
+// than a short interruption, the trend restarts: the earlier growth was not the consumers' fault.
+func (m *Meter) SetServed(now time.Duration, served bool) {
+	switch {
+	case served == m.served:
+	case !served:
+		m.unservedSince = now
+	case !m.wasServed || now-m.unservedSince > interruption:
+		m.wasServed, m.servedSince = true, now
+		m.resetTrend()
+	}
+	m.served = served
+}
+
+// Read sets the fields of c that depend on history, and raises c.MaxAttempts. wall is the time that
+// corresponds to now.
+func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
+	var published, finished, requeued, timedOut, dropped float64
+	for _, s := range m.recent {
+		published += float64(s.published)
+		finished += float64(s.finished)
+		requeued += float64(s.requeued)
+		timedOut += float64(s.timedOut)
+		dropped += float64(s.dropped)
+		c.Abandons += int(s.abandons)
+		c.MaxAttempts = max(c.MaxAttempts, int(s.attempts))
+	}
+	if published+finished+requeued+timedOut+dropped > 0 {
+		c.Span = Seconds(max(time.Second, now-max(m.began, m.next-Window)))
+		c.PublishRate, c.FinishRate, c.DropRate = rounded(published/c.Span), rounded(finished/c.Span), rounded(dropped/c.Span)
+		c.RequeueRate, c.TimeoutRate = rounded(requeued/c.Span), rounded(timedOut/c.Span)
+	}
+	if m.finished {
+		c.LastFinish, c.SinceFinish = wall.Add(m.lastFinish-now).Unix(), Seconds(now-m.lastFinish)
+	}
+	if m.failing {
+		c.RequeuesSinceFinish, c.TimeoutsSinceFinish, c.FailingFor = m.requeues, m.timeouts, Seconds(now-m.failingSince)
+	}
+	if m.growth > 0 {
+		c.Growth, c.GrowingFor = rounded(m.growth), Seconds(now-m.growingSince)
+	}
+	if m.served {
+		c.ServedFor = Seconds(max(time.Millisecond, now-m.servedSince))
+	} else if m.wasServed {
+		c.UnservedFor = Seconds(max(time.Millisecond, now-m.unservedSince))
+	}
+}
+
+// rounded keeps a rate short in JSON, and precise enough to recover the count.
+func rounded(rate float64) float64 { return math.Round(rate*1e4) / 1e4 }
+
+// Recent returns the number of events behind one of the rates of c.
+func (c *Channel) Recent(rate float64) int64 { return int64(math.Round(rate * c.Span)) }
