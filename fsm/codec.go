@@ -19,10 +19,11 @@ import (
 //	4  SetState, SetPaused
 //	5  no new kinds; members can read data directories of format 2, see lookupd/replica
 //	6  SetCopy
-const CommandSet = 6
+//	7  SetReplicaSet, UpdateIncidents, RemoveCopy
+const CommandSet = 7
 
 // newestKinds holds the highest field number of each command set.
-var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24}
+var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24, 27}
 
 // mutationKinds are the kinds of mutations in command.proto.
 var mutationKinds = new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByName("kind")
@@ -124,6 +125,16 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		}
 	case *fsmpb.Mutation_SetCopy:
 		if err := checkCopy(k.SetCopy.GetCopy()); err != nil {
+			return fmt.Errorf("%w: %w", ErrMalformed, err)
+		}
+	case *fsmpb.Mutation_SetReplicaSet:
+		if next := k.SetReplicaSet.GetNext(); next != nil {
+			if err := checkReplicaSet(k.SetReplicaSet.Primary, next); err != nil {
+				return fmt.Errorf("%w: %w", ErrMalformed, err)
+			}
+		}
+	case *fsmpb.Mutation_UpdateIncidents:
+		if err := checkIncidents(k.UpdateIncidents.GetSet()); err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 	case *fsmpb.Mutation_Acknowledge:

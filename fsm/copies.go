@@ -7,9 +7,8 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// With message replication, a primary nsqd (owner) stores its messages on a replica (keeper)
-// too. The registry records the replica and whether it has taken over delivery. This record
-// must persist for as long as either nsqd can return.
+// A primary nsqd (owner) of version 0.4.0 or earlier records only its replica (keeper), and whether
+// that has taken over delivery. Later versions use replicasets.go.
 
 // MaxCopy is the maximum length in bytes of the ID and the addresses in a Copy. Decode rejects
 // longer values.
@@ -35,6 +34,17 @@ func (r *Registry) setCopy(m *fsmpb.SetCopy) Result {
 	c := Copy{r.index, m.GetCopy()}
 	r.copies.Set(owner, c)
 	r.facts += c.fact()
+	return ResultOK
+}
+
+// removeCopy returns ResultStale unless the primary's record was written at index m.After.
+func (r *Registry) removeCopy(m *fsmpb.RemoveCopy) Result {
+	last, known := r.copies.Get(m.GetOwner())
+	if !known || last.Index != m.GetAfter() {
+		return ResultStale
+	}
+	r.facts -= last.fact()
+	r.copies.Delete(last.Owner)
 	return ResultOK
 }
 

@@ -35,7 +35,9 @@
 //	aside.go      registrations that one session of an nsqd withdraws on behalf of the others
 //	paused.go     paused topics and channels
 //	settings.go   change tracking for the channels and pauses of topics
-//	copies.go     replica assignments for message replication
+//	replicasets.go  the records of message replication
+//	copies.go     the replica assignments of older nsqds
+//	incidents.go  absences and message losses of nsqds
 //	deletions.go  channel deletion, and the record of recent deletions
 //	strays.go     nsqds whose sessions expired but which may still be running
 //	journal.go    the audit log (journal) and silences (notices)

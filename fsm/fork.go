@@ -34,7 +34,7 @@ func (v *View) Fork(node string, epoch uint64, revisions *atomic.Uint64) *Fork {
 	r := &f.registry
 	r.state = v.state
 	r.nodes, r.topics, r.producers, r.copies = cloneMap(v.nodes), cloneMap(v.topics), cloneMap(v.producers), cloneMap(v.copies)
-	r.tombstoned, r.paused = cloneSet(v.tombstoned), cloneSet(v.paused)
+	r.tombstoned, r.paused, r.replicaSets = cloneSet(v.tombstoned), cloneSet(v.paused), cloneMap(v.replicaSets)
 	r.deletions = deletions{cloneMap(v.deletions.byName), cloneSet(v.deletions.byTime)}
 	f.nextRevision()
 	for _, l := range v.Lives() {

@@ -48,16 +48,16 @@ func appendSession(b []byte, id *SessionID) []byte {
 	return appendUint(appendUint(appendString(b, id.Node), id.Epoch), id.Serial)
 }
 
-// appendProducer appends the length and the wire encoding of p: known fields in ascending
+// appendMessage appends the length and the wire encoding of m: known fields in ascending
 // order, then unknown fields. The encoding is the same in all versions, provided that each new
 // field gets the next higher number.
-func appendProducer(b []byte, p *fsmpb.Producer) []byte {
+func appendMessage(b []byte, m proto.Message) []byte {
 	options := proto.MarshalOptions{Deterministic: true}
-	b = binary.AppendUvarint(b, uint64(options.Size(p)))
-	b, err := options.MarshalAppend(b, p)
+	b = binary.AppendUvarint(b, uint64(options.Size(m)))
+	b, err := options.MarshalAppend(b, m)
 	if err != nil {
 		// Marshalling fails only for invalid UTF-8, which decoding has already rejected.
-		panic("fsm: encode a producer: " + err.Error())
+		panic("fsm: encode a message: " + err.Error())
 	}
 	return b
 }
@@ -92,6 +92,22 @@ func (c Copy) fact() uint64 {
 	return xxhash.Sum64(appendBool(appendUint(b, uint64(c.Since)), c.Taken))
 }
 
+func replicaSetFact(s *fsmpb.ReplicaSet) uint64 {
+	return xxhash.Sum64(appendMessage(append(make([]byte, 0, factSize), 'e'), s))
+}
+
+func incidentFact(i *fsmpb.Incident) uint64 {
+	return xxhash.Sum64(appendMessage(append(make([]byte, 0, factSize), 'i'), i))
+}
+
+// importFact hashes state.importedThrough. It is 0 before the first import, as in older versions.
+func importFact(through uint64) uint64 {
+	if through == 0 {
+		return 0
+	}
+	return xxhash.Sum64(appendUint([]byte{'m'}, through))
+}
+
 func tombstoneFact(topic, producer string, time int64) uint64 {
 	b := append(make([]byte, 0, factSize), 'x')
 	b = appendString(appendString(b, topic), producer)
@@ -123,7 +139,7 @@ func (s *session) fact() uint64 {
 	b := append(make([]byte, 0, factSize), 's')
 	b = appendSession(b, s.id)
 	b = appendBool(appendBool(b, s.inactive), s.replayed)
-	return xxhash.Sum64(appendProducer(b, s.info))
+	return xxhash.Sum64(appendMessage(b, s.info))
 }
 
 // fact hashes the note as an entryNote or a noticeNote.

@@ -82,6 +82,23 @@ func SetCopy(c *fsmpb.Copy, after uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetCopy{SetCopy: &fsmpb.SetCopy{Copy: c, After: after}}}
 }
 
+// RemoveCopy removes the primary's Copy, provided that it was written at index after.
+func RemoveCopy(owner string, after uint64) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_RemoveCopy{RemoveCopy: &fsmpb.RemoveCopy{Owner: owner, After: after}}}
+}
+
+// SetReplicaSet replaces the primary's record, or removes it if next is nil. It applies only if the
+// current record has the epoch before, or if before is 0 and there is no record.
+func SetReplicaSet(primary string, before uint64, next *fsmpb.ReplicaSet) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetReplicaSet{SetReplicaSet: &fsmpb.SetReplicaSet{Primary: primary, Before: before, Next: next}}}
+}
+
+// UpdateIncidents removes and sets absences and losses. It skips the absence of a data directory
+// that is registered.
+func UpdateIncidents(u *fsmpb.UpdateIncidents) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_UpdateIncidents{UpdateIncidents: u}}
+}
+
 // SetTombstone hides an nsqd from lookups of topic. node is its broadcast_address:http_port.
 func SetTombstone(topic, node string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Tombstone{Tombstone: &fsmpb.Tombstone{Topic: topic, Node: node}}}

@@ -47,6 +47,10 @@ type state struct {
 	copies     *btree.Map[string, Copy] // by owner
 	history    *settingsChange          // see settings.go
 
+	replicaSets     *btree.Map[string, *fsmpb.ReplicaSet] // by the primary's ID
+	incidents       []*fsmpb.Incident                     // replaced as a whole on every change
+	importedThrough uint64
+
 	journal        []Note // oldest first, like notices
 	journalBytes   int
 	notices        []Note
@@ -69,15 +73,16 @@ func New() *Registry {
 
 func emptyState() state {
 	return state{
-		nodes:      new(btree.Map[string, *node]),
-		topics:     new(btree.Map[string, *Topic]),
-		producers:  new(btree.Map[string, *producer]),
-		tombstoned: new(btree.Set[string]),
-		deletions:  newDeletions(),
-		names:      new(nameList),
-		paused:     new(btree.Set[string]),
-		copies:     new(btree.Map[string, Copy]),
-		history:    new(settingsChange),
+		nodes:       new(btree.Map[string, *node]),
+		topics:      new(btree.Map[string, *Topic]),
+		producers:   new(btree.Map[string, *producer]),
+		tombstoned:  new(btree.Set[string]),
+		deletions:   newDeletions(),
+		names:       new(nameList),
+		paused:      new(btree.Set[string]),
+		copies:      new(btree.Map[string, Copy]),
+		replicaSets: new(btree.Map[string, *fsmpb.ReplicaSet]),
+		history:     new(settingsChange),
 	}
 }
 
@@ -95,6 +100,7 @@ func (r *Registry) publish() {
 	v.deletions = r.deletions.clone()
 	v.paused = r.paused.Copy()
 	v.copies = r.copies.Copy()
+	v.replicaSets = r.replicaSets.Copy()
 	r.view.Store(v)
 }
 
@@ -157,7 +163,7 @@ type Outcome struct {
 // Apply applies b, the log entry at index that was committed in term, and publishes a new
 // View. The effect depends only on the registry and the arguments.
 //
-// Apply retains the Producer messages and the notes of b, so the caller must not modify them
+// Apply retains the Producer messages, notes and records of b, so the caller must not modify them
 // afterwards. It panics if index is not greater than the previous index, or if a mutation has
 // an unknown kind, which Decode rejects. It cannot fail otherwise.
 func (r *Registry) Apply(index, term uint64, b *fsmpb.Batch) Outcome {
@@ -260,6 +266,12 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		return r.setPaused(k.SetPaused)
 	case *fsmpb.Mutation_SetCopy:
 		return r.setCopy(k.SetCopy)
+	case *fsmpb.Mutation_RemoveCopy:
+		return r.removeCopy(k.RemoveCopy)
+	case *fsmpb.Mutation_SetReplicaSet:
+		return r.setReplicaSet(k.SetReplicaSet)
+	case *fsmpb.Mutation_UpdateIncidents:
+		return r.updateIncidents(k.UpdateIncidents)
 	case *fsmpb.Mutation_CreateTopic:
 		return r.createTopic(k.CreateTopic.GetTopic())
 	case *fsmpb.Mutation_DeleteTopic:

@@ -80,6 +80,7 @@ const (
 	sessionKind
 	topicKind
 	deletionKind
+	replicaSetKind
 	trailerKind
 )
 
@@ -109,6 +110,11 @@ func (b *restorer) add(rec *fsmpb.SnapshotRecord, count uint64) error {
 			return err
 		}
 		return b.addDeletion(k.Deletion)
+	case *fsmpb.SnapshotRecord_ReplicaSet:
+		if err := b.beginKind(replicaSetKind); err != nil {
+			return err
+		}
+		return b.addReplicaSet(k.ReplicaSet)
 	case *fsmpb.SnapshotRecord_Trailer:
 		if err := b.beginKind(trailerKind); err != nil {
 			return err
@@ -363,6 +369,9 @@ func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 		return err
 	}
 	if err := b.addCopies(rec.GetCopies()); err != nil {
+		return err
+	}
+	if err := b.addIncidents(rec); err != nil {
 		return err
 	}
 	if hash := mix(b.facts); rec.GetHash() != hash {

@@ -158,6 +158,9 @@ func (r *Registry) openSession(b *fsmpb.Batch, m openRequest, beside bool) Resul
 		}
 	}
 
+	r.removeStray(m.GetProducer())
+	r.endAbsences(m.GetProducer())
+
 	var p *producer
 	if _, known := r.producers.Get(name); known {
 		p = r.mutableProducer(name)
@@ -165,7 +168,6 @@ func (r *Registry) openSession(b *fsmpb.Batch, m openRequest, beside bool) Resul
 	} else {
 		p = &producer{owner: r.index, id: name}
 		r.producers.Set(name, p)
-		r.removeStray(name)
 		r.counts.Producers++
 		r.nodesChanged = r.index
 	}

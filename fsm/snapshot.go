@@ -19,15 +19,15 @@ import (
 //	uvarint length of the record | record | CRC-32C of both, little-endian
 //
 // Each record is a fsmpb.SnapshotRecord. The order is: one header, the incarnations, the sessions,
-// the topics, the deletions and one trailer. Records of one kind are sorted by key. The
-// trailer holds the record count and the registry's hash. Equal registries at the same index
+// the topics, the deletions, the replica sets and one trailer. Records of one kind are sorted by
+// key. The trailer holds the record count and the registry's hash. Equal registries at the same index
 // and term have identical snapshots.
 
 const (
 	snapshotMagic = "NSQRAFT1"
 	// snapshotVersion is the newest format version. Each snapshot uses the oldest version that
 	// can represent it; see View.snapshotVersion.
-	snapshotVersion = 5
+	snapshotVersion = 6
 
 	// maxRecord is the maximum size of a record in bytes. The largest record is a topic with
 	// all its registrations; 64 MiB holds about 30 million of them.
@@ -71,6 +71,9 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 		}}})
 		return sw.err == nil
 	})
+	for s := range v.ReplicaSets() {
+		sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_ReplicaSet{ReplicaSet: s}})
+	}
 	sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Trailer{Trailer: &fsmpb.SnapshotTrailer{
 		Records: sw.records,
 		Hash:    v.Hash(),
@@ -80,6 +83,9 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 		States:  stateRecords(v),
 		Paused:  pausedRecords(v),
 		Copies:  copyRecords(v),
+
+		Incidents:       v.incidents,
+		ImportedThrough: v.importedThrough,
 	}}})
 	return sw.flush()
 }
@@ -87,8 +93,11 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 // snapshotVersion returns the oldest format version that can represent v. Version 2 adds
 // set-aside registrations and several sessions of one producer in one incarnation. Version 3 adds the
 // audit log and notices. Version 4 adds pauses and nsqd states. Version 5 adds replica
-// assignments.
+// assignments. Version 6 adds replica sets and incidents.
 func (v *View) snapshotVersion() uint32 {
+	if v.replicaSets.Len() > 0 || len(v.incidents) > 0 || v.importedThrough > 0 {
+		return 6
+	}
 	if v.copies.Len() > 0 {
 		return 5
 	}

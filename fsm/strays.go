@@ -35,9 +35,15 @@ func (r *Registry) recordStray(s *session, now int64) {
 	}
 }
 
-// removeStray removes the producer with that ID from the strays.
-func (r *Registry) removeStray(id string) {
-	is := func(s Stray) bool { return ProducerID(s.Producer) == id }
+// removeStray removes the nsqd p from the strays. It compares the IDs of the data directories if
+// both are known, and otherwise the ProducerIDs.
+func (r *Registry) removeStray(p *fsmpb.Producer) {
+	is := func(s Stray) bool {
+		if s.Producer.GetDataId() != "" && p.GetDataId() != "" {
+			return s.Producer.DataId == p.DataId
+		}
+		return ProducerID(s.Producer) == ProducerID(p)
+	}
 	if slices.ContainsFunc(r.strays, is) {
 		r.strays = slices.DeleteFunc(slices.Clone(r.strays), is)
 	}

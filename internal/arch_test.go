@@ -34,6 +34,7 @@ var rules = []rule{
 	{folder: "nsqadmin", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
 	{folder: "cmd", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}, tests: []string{"internal/nsqtest"}},
 	{folder: "internal/nsqtest", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}},
+	{folder: "internal/replicaset/stored", may: []string{"fsm", "internal/replicaset"}},
 	{folder: "internal", tests: []string{"internal/nsqtest"}},
 	{folder: "deploy"},
 }

@@ -2,262 +2,179 @@ package lookupd
 
 import (
 	"encoding/json"
-	"iter"
+	"errors"
+	"fmt"
+	"io"
+	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
 	"nsqraft/internal/httpapi"
+	"nsqraft/internal/replicaset"
+	"nsqraft/internal/replicaset/stored"
 	"nsqraft/lookupd/replica"
 )
 
-// An nsqd with --copies=2 (the primary, or owner) replicates its messages to another nsqd (the
-// replica, or keeper). The registry stores that assignment, and decides the failover to the
-// replica exactly once. While some members do not support SetCopy, these records go to the audit
-// log, and older records remain there. Of audit log entries with the same ID, the first is kept.
+// The /replication routes give nsqds access to the replication records. Package replicaset defines
+// the records and their transitions.
+
+const (
+	// maxProposal is the maximum size of a proposal in bytes.
+	maxProposal = 128 << 10
+	// maxReplicaSets is the number of records above which no new one is created.
+	maxReplicaSets = 100_000
+)
+
+// replicationCommandSet is the command set that introduced replication records and incidents.
+var replicationCommandSet = fsm.CommandSetOf(fsm.SetReplicaSet("", 0, nil))
 
 var (
-	errMissingReplica = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
-	errMissingNSQD    = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
-	errNoCopies       = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
-	errNotReplica     = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd is the current replica of this primary")
-	errCopyChanged    = httpapi.NewError(http.StatusServiceUnavailable, "COPIES_CHANGED: the replica assignment was changed concurrently; retry the request")
-	errPrimaryListed  = httpapi.NewError(http.StatusConflict, "OWNER_REGISTERED: the primary is still registered and delivers its own messages")
+	errInvalidDataID  = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to 64 upper-case letters and digits")
+	errProposalTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the body must be at most "+strconv.Itoa(maxProposal)+" bytes")
+	errUnsupported    = httpapi.NewError(http.StatusNotImplemented, "UNSUPPORTED: not all members have confirmed support for replication records; upgrade the older members")
+	errTooManyRecords = httpapi.NewError(http.StatusInsufficientStorage, "TOO_MANY_RECORDS: the registry already has "+strconv.Itoa(maxReplicaSets)+" replication records")
 )
 
 func (a *httpAPI) copyRoutes(rt *httpapi.Router) {
-	rt.V1("GET", "/copies", a.metrics.timed("/copies", "GET", a.getCopy))
-	rt.V1("POST", "/copies/keep", a.metrics.timed("/copies/keep", "POST", a.recordReplica))
-	rt.V1("POST", "/copies/take", a.metrics.timed("/copies/take", "POST", a.commitFailover))
+	rt.V1("GET", "/replication", a.metrics.timed("/replication", "GET", a.getReplication))
+	rt.V1("GET", "/replication/nodes", a.metrics.timed("/replication/nodes", "GET", a.listReplicationNodes))
+	rt.V1Body("POST", "/replication", a.metrics.timed("/replication", "POST", a.proposeReplication))
+	a.legacyCopyRoutes(rt)
 }
 
-// lastCopy returns the latest replica assignment of the primary id and its log index. The index
-// is 0 if there is none.
-func lastCopy(v *fsm.View, id string) (last cluster.Copy, index uint64) {
-	if c := v.Copy(id); c.Index > 0 {
-		return saidOf(c), c.Index
+// getReplication serves GET /replication?id=: the replicaset.Status of a primary.
+func (a *httpAPI) getReplication(r *http.Request) (any, error) {
+	params, err := httpapi.Query(r)
+	if err != nil {
+		return nil, err
 	}
-	for c, i := range copiesInJournal(v) {
-		if c.ID == id {
-			last, index = c, i
-		}
+	id := params.Get("id")
+	switch {
+	case !params.Has("id"):
+		return nil, errMissingID
+	case !replicaset.ValidID(id):
+		return nil, errInvalidDataID
 	}
-	return last, index
+	view, err := a.replicationView(r)
+	if err != nil {
+		return nil, err
+	}
+	c := stored.Load(view, id)
+	facts := a.replicationFacts(view, id, c)
+	return replicaset.Status{Config: c, Running: len(facts.Instances) > 0, Replaced: facts.Replaced}, nil
 }
 
-func saidOf(c fsm.Copy) cluster.Copy {
-	return cluster.Copy{ID: c.Owner, NSQD: c.Nsqd, Keeper: c.Keeper, Since: time.Unix(0, c.Since).UTC(), Taken: c.Taken}
-}
-
-// copiesInJournal yields the replica assignments and failovers in the audit log, with their
-// indexes. It skips renewed entries, which only keep old records visible in GET /cluster.
-func copiesInJournal(v *fsm.View) iter.Seq2[cluster.Copy, uint64] {
-	return func(yield func(cluster.Copy, uint64) bool) {
-		for _, n := range v.Journal() {
-			c := cluster.Copy{}
-			if strings.HasPrefix(n.ID, cluster.CopyPrefix) && !strings.Contains(n.ID, cluster.Renewed) && json.Unmarshal(n.Text, &c) == nil && !yield(c, n.Index) {
-				return
-			}
-		}
-	}
-}
-
-// replicasOfAbsent returns the latest replica assignment of each absent nsqd whose failover has not
-// happened or is incomplete. The replica may be absent too. An nsqd that has returned to
-// --copies=1 is recorded as its own replica, and is omitted.
-func replicasOfAbsent(v *fsm.View, absent []cluster.Absence) (kept []cluster.Copy) {
-	if len(absent) == 0 {
-		return nil
-	}
-	newest := make(map[string]fsm.Copy) // by HTTP address
-	for c := range v.Copies() {
-		if c.Index > newest[c.Nsqd].Index {
-			newest[c.Nsqd] = c
-		}
-	}
-	half := replica.HalfTaken(v, time.Now())
-	for _, a := range absent {
-		c := newest[a.NSQD]
-		if c.Index > 0 && c.Keeper != c.Nsqd && (!c.Taken || slices.ContainsFunc(half, func(h cluster.Copy) bool { return h.ID == c.Owner })) {
-			kept = append(kept, saidOf(c))
-		}
-	}
-	return kept
-}
-
-// getCopy serves GET /copies: the replica assignment of a primary, and the primary's state.
-func (a *httpAPI) getCopy(r *http.Request) (any, error) {
+// listReplicationNodes serves GET /replication/nodes: the active nsqraft nsqds.
+func (a *httpAPI) listReplicationNodes(r *http.Request) (any, error) {
 	q, err := parseQuery(r)
 	if err != nil {
 		return nil, err
 	}
-	_, id, err := copyArgs(r)
+	view, header, err := a.readMerged(r.Context(), &q, (*httpAPI).watchNodes)
 	if err != nil {
 		return nil, err
 	}
-	view, header, err := a.read(r.Context(), &q, func(_ *httpAPI, v *fsm.View, _ string) (uint64, time.Time) {
-		_, index := lastCopy(v, id)
-		return index, time.Time{}
-	})
-	if err != nil {
-		return nil, err
+	// A member that has restarted without a quorum does not know the command sets of the others.
+	if a.reg.CommandSet() < replicationCommandSet && view.ReplicaSetCount() == 0 {
+		return nil, errUnsupported
 	}
-	c, index := lastCopy(view, id)
-	if index == 0 {
-		return nil, errNoCopies
+	nodes := []replicaset.Node{}
+	for p := range view.Producers() {
+		if info := p.Info; p.Active && isNsqraft(info) {
+			nodes = append(nodes, replicaset.Node{
+				ID: info.DataId, TCP: net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(int(info.TcpPort))), HTTP: replica.Announced(info),
+				Hostname: info.Hostname, Domain: info.FailureDomain, Zone: info.TopologyZone, State: p.State,
+			})
+		}
 	}
-	switch {
-	case a.primaryDelivers(view, c, index):
-		c.Owner = cluster.OwnerThere
-	case replaced(view, c, index):
-		c.Owner = cluster.OwnerReplaced
-	default:
-		c.Owner = cluster.OwnerGone
-	}
-	return &httpapi.Response{Value: c, Header: header}, nil
+	return &httpapi.Response{Value: replicaset.Nodes{Nodes: nodes}, Header: header}, nil
 }
 
-// recordReplica serves POST /copies/keep, by which a primary reports that its replica is in sync.
-func (a *httpAPI) recordReplica(r *http.Request) (any, error) {
-	params, id, err := copyArgs(r)
+// proposeReplication serves POST /replication. It applies a replicaset.Proposal and returns the new
+// replicaset.Config.
+func (a *httpAPI) proposeReplication(r *http.Request) (any, error) {
+	p, err := readProposal(r.Body)
 	if err != nil {
 		return nil, err
 	}
-	c := cluster.Copy{ID: id, NSQD: params.Get("nsqd"), Keeper: params.Get("keeper"), Since: time.Now().UTC()}
-	switch {
-	case c.NSQD == "":
-		return nil, errMissingNSQD
-	case c.Keeper == "":
-		return nil, errMissingReplica
+	view, err := a.replicationView(r)
+	if err != nil {
+		return nil, err
 	}
+	id := p.Primary.ID
+	c := stored.Load(view, id)
+	next, err := replicaset.Apply(c, p, a.replicationFacts(view, id, c))
+	if refusal, ok := errors.AsType[replicaset.Refusal](err); ok {
+		return nil, refusalResponse(refusal)
+	} else if err != nil {
+		return nil, err
+	}
+	if c.Epoch == 0 && view.ReplicaSetCount() >= maxReplicaSets {
+		return nil, errTooManyRecords
+	}
+	result, err := a.commitNew(r, stored.Mutation(id, c.Epoch, next))
+	switch {
+	case err != nil:
+		return nil, err
+	case result != fsm.ResultOK:
+		return nil, refusalResponse(replicaset.ErrConflict)
+	case next.State == replicaset.FailedOver && c.State != replicaset.FailedOver && !next.Failover.HandedOver:
+		a.logger.Warn("message failover: a replica now delivers the messages of its primary",
+			"nsqd", c.Primary.Address, "keeper", p.Member.Address, "completeness", next.Failover.Completeness)
+	}
+	return next, nil
+}
+
+func readProposal(body io.Reader) (p replicaset.Proposal, err error) {
+	text, err := io.ReadAll(io.LimitReader(body, maxProposal+1))
+	switch {
+	case err != nil:
+		return p, httpapi.NewError(http.StatusBadRequest, "INVALID_REQUEST")
+	case len(text) > maxProposal:
+		return p, errProposalTooBig
+	}
+	if err := json.Unmarshal(text, &p); err != nil {
+		return p, httpapi.NewError(http.StatusBadRequest, fmt.Sprintf("%s: decode the proposal: %v", string(replicaset.ErrInvalid), err))
+	}
+	return p, nil
+}
+
+func refusalResponse(r replicaset.Refusal) error {
+	status := http.StatusConflict
+	if r == replicaset.ErrInvalid {
+		status = http.StatusBadRequest
+	}
+	return httpapi.NewError(status, string(r)+": "+r.Error())
+}
+
+// replicationView performs a linearizable read. It fails with errUnsupported if a member is too old
+// for replication records. An existing record proves that none is, even if this member has just
+// started and does not know the command sets of the others.
+func (a *httpAPI) replicationView(r *http.Request) (*fsm.View, error) {
 	if err := a.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
 	view := a.reg.View()
-	last, index := lastCopy(view, id)
-	switch {
-	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.primaryDelivers(view, last, index):
-		// The first nsqd's replica would consider its messages outdated.
-		return nil, httpapi.NewError(http.StatusConflict, "SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
-	case view.Copy(id).Index > 0 && last == (cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}):
-		return last, nil // primaries repeat this request
+	if a.reg.CommandSet() < replicationCommandSet && view.ReplicaSetCount() == 0 {
+		return nil, errUnsupported
 	}
-	return c, a.setCopy(r, view, c, strconv.FormatInt(c.Since.UnixNano(), 10))
+	return view, nil
 }
 
-// commitFailover serves POST /copies/take, which commits the failover to a replica. It fails if the
-// primary is still running, unless the primary requested the failover (?asked=true).
-func (a *httpAPI) commitFailover(r *http.Request) (any, error) {
-	params, id, err := copyArgs(r)
-	if err != nil {
-		return nil, err
+// replicationFacts returns the observations about the primary id, whose record is c.
+func (a *httpAPI) replicationFacts(v *fsm.View, id string, c replicaset.Config) replicaset.Facts {
+	running := a.sessions.responsive(v)
+	facts := replicaset.Facts{Now: time.Now().UTC(), Instances: running.instances(id)}
+	if c.Epoch == 0 || len(facts.Instances) > 0 {
+		return facts
 	}
-	keeper := params.Get("keeper")
-	if keeper == "" {
-		return nil, errMissingReplica
+	for other, infos := range running {
+		atAddress := slices.ContainsFunc(infos, func(p *fsmpb.Producer) bool { return replica.Announced(p) == c.Primary.Address })
+		facts.Replaced = facts.Replaced || atAddress && stored.Load(v, other).Created.After(c.Started)
 	}
-	if err := a.awaitConsistent(r.Context()); err != nil {
-		return nil, err
-	}
-	view := a.reg.View()
-	c, index := lastCopy(view, id)
-	switch {
-	case index == 0:
-		return nil, errNoCopies
-	case c.Keeper != keeper:
-		return nil, errNotReplica
-	case c.Taken:
-		return c, nil
-	case params.Get("asked") != "true" && a.primaryDelivers(view, c, index): // asked: the primary requested the failover
-		return nil, errPrimaryListed
-	}
-	c.Taken = true
-	decision, decided := strconv.FormatUint(index, 10)+"/taken", c
-	decided.Since = time.Now().UTC()
-	if err := a.recordCopy(r, decided, decision); err != nil { // for GET /cluster, which checks that the failover took effect
-		return nil, err
-	}
-	if err := a.setCopy(r, view, c, decision); err != nil {
-		return nil, err
-	}
-	a.logger.Warn("message failover: a replica now delivers the messages of its primary", "nsqd", c.NSQD, "keeper", keeper)
-	return decided, nil
-}
-
-// primaryDelivers reports whether the primary of c, which was recorded at index, is running and
-// delivers its own messages.
-func (a *httpAPI) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool {
-	return replica.Registered(v, c.NSQD) && a.nsqdActive(v, c.NSQD) && !replaced(v, c, index)
-}
-
-// nsqdActive reports whether the nsqd with that HTTP address is active on a live member and has not
-// missed its PINGs here. Being registered is not enough. After a power failure its connections
-// stay open, and if its member was on the same host, nothing ends its session.
-func (a *httpAPI) nsqdActive(v *fsm.View, nsqd string) bool {
-	for p := range v.Producers() {
-		if replica.Announced(p.Info) == nsqd && p.Active && !p.Orphaned() && !a.missedPings(p) {
-			return true
-		}
-	}
-	return false
-}
-
-// replaced reports whether an nsqd with another replication ID has since recorded a replica under
-// the address of c's primary, which means that the primary lost its disk. The newer nsqd may have
-// failed too. If it was failed over, the time of its assignment counts, not the time of the
-// failover.
-func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
-	replaces := func(other cluster.Copy, at uint64) bool {
-		return at > index && other.NSQD == c.NSQD && other.ID != c.ID
-	}
-	for other := range v.Copies() {
-		if said := saidOf(other); replaces(said, other.Index) && (!said.Taken || said.Since.After(c.Since)) {
-			return true
-		}
-	}
-	for other, at := range copiesInJournal(v) {
-		if replaces(other, at) && !other.Taken { // the audit log also has the assignment before a failover
-			return true
-		}
-	}
-	return false
-}
-
-// setCopy commits c, provided that the record in view is still current. If not all members
-// support SetCopy, it writes an audit log entry instead, with entry as the suffix of its ID.
-func (a *httpAPI) setCopy(r *http.Request, view *fsm.View, c cluster.Copy, entry string) error {
-	m := fsm.SetCopy(&fsmpb.Copy{Owner: c.ID, Nsqd: c.NSQD, Keeper: c.Keeper, Since: c.Since.UnixNano(), Taken: c.Taken}, view.Copy(c.ID).Index)
-	if a.reg.CommandSet() < fsm.CommandSetOf(m) {
-		return a.recordCopy(r, c, entry)
-	}
-	result, err := a.commitNew(r, m)
-	if err == nil && result == fsm.ResultStale {
-		err = errCopyChanged
-	}
-	return err
-}
-
-func (a *httpAPI) recordCopy(r *http.Request, c cluster.Copy, what string) error {
-	text, err := json.Marshal(c)
-	if err != nil {
-		return err
-	}
-	return a.commitNote(r, fsm.Record(cluster.CopyPrefix+c.ID+"/"+what, text))
-}
-
-func copyArgs(r *http.Request) (params url.Values, id string, err error) {
-	if params, err = httpapi.Query(r); err != nil {
-		return nil, "", err
-	}
-	id, err = idArg(params)
-	if err == nil && (len(id) > 64 || strings.Contains(id, "/") || len(params.Get("nsqd")) > maxField || len(params.Get("keeper")) > maxField) {
-		err = errInvalidID
-	}
-	return params, id, err
+	return facts
 }

@@ -298,6 +298,7 @@ func (s *Server) completeStatus(st *cluster.Status) {
 	view := s.member.View()
 	st.Absent = s.absent.mergeInto(st.Absent, view)
 	st.Kept = replicasOfAbsent(view, st.Absent)
+	st.Clones = s.sessions.responsive(view).clones()
 	st.Open = s.rules.users.Load() == nil && s.operatorHTTP == nil
 	st.MembersOpen = s.tls == nil && s.opts.member().Clustered()
 	st.ServesUncommitted = !s.opts.CommittedReadsOnly

@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/replicaset"
 	"nsqraft/internal/wire"
 	"nsqraft/lookupd/replica"
 )
@@ -70,6 +71,7 @@ func (s *session) identify() (response, error) {
 	p.RemoteAddress = s.remote
 	s.info, s.sendsBye, s.token = p, peer.Farewell, peer.Token
 	s.absent.recordIdentify(p)
+	s.sessions.probePredecessors(p)
 	s.logger.Info(fmt.Sprintf("CLIENT(%s): IDENTIFY Address:%s TCP:%d HTTP:%d Version:%s",
 		s.remote, p.BroadcastAddress, p.TcpPort, p.HttpPort, p.Version))
 
@@ -293,10 +295,14 @@ func decodeProducer(body []byte) (p *fsmpb.Producer, peer wire.Identity, err err
 		{"topology_zone", peer.TopologyZone},
 		{"topology_region", peer.TopologyRegion},
 		{"instance", peer.Instance},
+		{"failure_domain", peer.FailureDomain},
 	} {
 		if len(field.value) > maxField || strings.ContainsFunc(field.value, unicode.IsControl) {
 			return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid " + field.name}
 		}
+	}
+	if peer.ID != "" && !replicaset.ValidID(peer.ID) {
+		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid data_id"}
 	}
 	if peer.TCPPort < 0 || peer.TCPPort > math.MaxUint16 {
 		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid tcp_port"}
@@ -313,6 +319,8 @@ func decodeProducer(body []byte) (p *fsmpb.Producer, peer wire.Identity, err err
 		TopologyZone:     peer.TopologyZone,
 		TopologyRegion:   peer.TopologyRegion,
 		Instance:         peer.Instance,
+		DataId:           peer.ID,
+		FailureDomain:    peer.FailureDomain,
 	}, peer, nil
 }
 

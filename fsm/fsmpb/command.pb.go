@@ -4,10 +4,11 @@
 // 	protoc        v3.21.12
 // source: command.proto
 
-// The replicated log's entries. Replicas of different versions read each
-// other's logs, so fields and kinds are only ever added: an unknown field is
-// kept, an unknown kind of mutation stops the node that meets it (see
-// fsm.Decode), because to skip it would make replicas differ.
+// The entries of the replicated log. Members of different versions read each other's logs, so
+// fields and mutation kinds are only ever added. A member preserves unknown fields. It stops at an
+// unknown kind of mutation (see fsm.Decode), because skipping it would make the replicas diverge.
+//
+// A "node" is a cluster member, and an "incarnation" is one run of its process.
 
 package fsmpb
 
@@ -26,13 +27,171 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// A Batch is one log entry: the mutations one writer gathered, in order.
-// A batch without a writer and without mutations changes nothing but the
-// applied index; a new leader commits one to start its term.
+type ReplicaSet_State int32
+
+const (
+	ReplicaSet_STATE_UNSPECIFIED ReplicaSet_State = 0
+	ReplicaSet_IN_SYNC           ReplicaSet_State = 1
+	ReplicaSet_DEGRADED          ReplicaSet_State = 2
+	ReplicaSet_FAILED_OVER       ReplicaSet_State = 3
+	ReplicaSet_RESUMING          ReplicaSet_State = 4
+	ReplicaSet_SINGLE            ReplicaSet_State = 5
+)
+
+// Enum value maps for ReplicaSet_State.
+var (
+	ReplicaSet_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "IN_SYNC",
+		2: "DEGRADED",
+		3: "FAILED_OVER",
+		4: "RESUMING",
+		5: "SINGLE",
+	}
+	ReplicaSet_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"IN_SYNC":           1,
+		"DEGRADED":          2,
+		"FAILED_OVER":       3,
+		"RESUMING":          4,
+		"SINGLE":            5,
+	}
+)
+
+func (x ReplicaSet_State) Enum() *ReplicaSet_State {
+	p := new(ReplicaSet_State)
+	*p = x
+	return p
+}
+
+func (x ReplicaSet_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ReplicaSet_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_command_proto_enumTypes[0].Descriptor()
+}
+
+func (ReplicaSet_State) Type() protoreflect.EnumType {
+	return &file_command_proto_enumTypes[0]
+}
+
+func (x ReplicaSet_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ReplicaSet_State.Descriptor instead.
+func (ReplicaSet_State) EnumDescriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{30, 0}
+}
+
+type ReplicaSet_Completeness int32
+
+const (
+	ReplicaSet_COMPLETENESS_UNSPECIFIED ReplicaSet_Completeness = 0
+	ReplicaSet_COMPLETE                 ReplicaSet_Completeness = 1
+	ReplicaSet_INCOMPLETE               ReplicaSet_Completeness = 2
+	ReplicaSet_UNKNOWN                  ReplicaSet_Completeness = 3
+)
+
+// Enum value maps for ReplicaSet_Completeness.
+var (
+	ReplicaSet_Completeness_name = map[int32]string{
+		0: "COMPLETENESS_UNSPECIFIED",
+		1: "COMPLETE",
+		2: "INCOMPLETE",
+		3: "UNKNOWN",
+	}
+	ReplicaSet_Completeness_value = map[string]int32{
+		"COMPLETENESS_UNSPECIFIED": 0,
+		"COMPLETE":                 1,
+		"INCOMPLETE":               2,
+		"UNKNOWN":                  3,
+	}
+)
+
+func (x ReplicaSet_Completeness) Enum() *ReplicaSet_Completeness {
+	p := new(ReplicaSet_Completeness)
+	*p = x
+	return p
+}
+
+func (x ReplicaSet_Completeness) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ReplicaSet_Completeness) Descriptor() protoreflect.EnumDescriptor {
+	return file_command_proto_enumTypes[1].Descriptor()
+}
+
+func (ReplicaSet_Completeness) Type() protoreflect.EnumType {
+	return &file_command_proto_enumTypes[1]
+}
+
+func (x ReplicaSet_Completeness) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ReplicaSet_Completeness.Descriptor instead.
+func (ReplicaSet_Completeness) EnumDescriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{30, 1}
+}
+
+type Incident_Kind int32
+
+const (
+	Incident_KIND_UNSPECIFIED Incident_Kind = 0
+	Incident_ABSENCE          Incident_Kind = 1 // the nsqd disconnected unexpectedly and may have left messages
+	Incident_LOSS             Incident_Kind = 2 // the nsqd restarted with messages missing
+)
+
+// Enum value maps for Incident_Kind.
+var (
+	Incident_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "ABSENCE",
+		2: "LOSS",
+	}
+	Incident_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"ABSENCE":          1,
+		"LOSS":             2,
+	}
+)
+
+func (x Incident_Kind) Enum() *Incident_Kind {
+	p := new(Incident_Kind)
+	*p = x
+	return p
+}
+
+func (x Incident_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Incident_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_command_proto_enumTypes[2].Descriptor()
+}
+
+func (Incident_Kind) Type() protoreflect.EnumType {
+	return &file_command_proto_enumTypes[2]
+}
+
+func (x Incident_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Incident_Kind.Descriptor instead.
+func (Incident_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{31, 0}
+}
+
+// A Batch is one log entry: the mutations of one writer, in order. A batch without a writer and
+// without mutations only advances the applied index. A new leader commits one to start its term.
 type Batch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Writer        string                 `protobuf:"bytes,1,opt,name=writer,proto3" json:"writer,omitempty"`      // id of the node whose writer gathered it
-	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`       // which life of that node's process
+	Writer        string                 `protobuf:"bytes,1,opt,name=writer,proto3" json:"writer,omitempty"`      // ID of the proposing member
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`       // identifies the member's incarnation
 	Sequence      uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"` // 1, 2, 3... within the epoch
 	Time          int64                  `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`         // the proposer's clock, Unix nanoseconds
 	Mutations     []*Mutation            `protobuf:"bytes,5,rep,name=mutations,proto3" json:"mutations,omitempty"`
@@ -133,6 +292,9 @@ type Mutation struct {
 	//	*Mutation_SetState
 	//	*Mutation_SetPaused
 	//	*Mutation_SetCopy
+	//	*Mutation_SetReplicaSet
+	//	*Mutation_UpdateIncidents
+	//	*Mutation_RemoveCopy
 	Kind          isMutation_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -391,6 +553,33 @@ func (x *Mutation) GetSetCopy() *SetCopy {
 	return nil
 }
 
+func (x *Mutation) GetSetReplicaSet() *SetReplicaSet {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_SetReplicaSet); ok {
+			return x.SetReplicaSet
+		}
+	}
+	return nil
+}
+
+func (x *Mutation) GetUpdateIncidents() *UpdateIncidents {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_UpdateIncidents); ok {
+			return x.UpdateIncidents
+		}
+	}
+	return nil
+}
+
+func (x *Mutation) GetRemoveCopy() *RemoveCopy {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_RemoveCopy); ok {
+			return x.RemoveCopy
+		}
+	}
+	return nil
+}
+
 type isMutation_Kind interface {
 	isMutation_Kind()
 }
@@ -456,7 +645,7 @@ type Mutation_ClearTombstone struct {
 }
 
 type Mutation_OpenBeside struct {
-	// Of command set 2 (see fsm.CommandSet):
+	// Command set 2 (see fsm.CommandSet):
 	OpenBeside *OpenBeside `protobuf:"bytes,16,opt,name=open_beside,json=openBeside,proto3,oneof"`
 }
 
@@ -473,7 +662,7 @@ type Mutation_SetAside struct {
 }
 
 type Mutation_Record struct {
-	// Of command set 3:
+	// Command set 3:
 	Record *Record `protobuf:"bytes,20,opt,name=record,proto3,oneof"`
 }
 
@@ -482,7 +671,7 @@ type Mutation_Acknowledge struct {
 }
 
 type Mutation_SetState struct {
-	// Of command set 4:
+	// Command set 4:
 	SetState *SetState `protobuf:"bytes,22,opt,name=set_state,json=setState,proto3,oneof"`
 }
 
@@ -491,8 +680,21 @@ type Mutation_SetPaused struct {
 }
 
 type Mutation_SetCopy struct {
-	// Of command set 6:
+	// Command set 6:
 	SetCopy *SetCopy `protobuf:"bytes,24,opt,name=set_copy,json=setCopy,proto3,oneof"`
+}
+
+type Mutation_SetReplicaSet struct {
+	// Command set 7:
+	SetReplicaSet *SetReplicaSet `protobuf:"bytes,25,opt,name=set_replica_set,json=setReplicaSet,proto3,oneof"`
+}
+
+type Mutation_UpdateIncidents struct {
+	UpdateIncidents *UpdateIncidents `protobuf:"bytes,26,opt,name=update_incidents,json=updateIncidents,proto3,oneof"`
+}
+
+type Mutation_RemoveCopy struct {
+	RemoveCopy *RemoveCopy `protobuf:"bytes,27,opt,name=remove_copy,json=removeCopy,proto3,oneof"`
 }
 
 func (*Mutation_OpenSession) isMutation_Kind() {}
@@ -543,8 +745,17 @@ func (*Mutation_SetPaused) isMutation_Kind() {}
 
 func (*Mutation_SetCopy) isMutation_Kind() {}
 
-// A Producer is an nsqd as it described itself in IDENTIFY. Its identity is
+func (*Mutation_SetReplicaSet) isMutation_Kind() {}
+
+func (*Mutation_UpdateIncidents) isMutation_Kind() {}
+
+func (*Mutation_RemoveCopy) isMutation_Kind() {}
+
+// A Producer is an nsqd as it described itself in IDENTIFY. Lookups identify it by
 // (broadcast_address, tcp_port, http_port).
+//
+// A new field must get the next higher number. Older members then encode and hash the message to
+// the same bytes, because they append the fields that they do not know.
 type Producer struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	BroadcastAddress string                 `protobuf:"bytes,1,opt,name=broadcast_address,json=broadcastAddress,proto3" json:"broadcast_address,omitempty"`
@@ -552,10 +763,12 @@ type Producer struct {
 	HttpPort         uint32                 `protobuf:"varint,3,opt,name=http_port,json=httpPort,proto3" json:"http_port,omitempty"`
 	Hostname         string                 `protobuf:"bytes,4,opt,name=hostname,proto3" json:"hostname,omitempty"`
 	Version          string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
-	RemoteAddress    string                 `protobuf:"bytes,6,opt,name=remote_address,json=remoteAddress,proto3" json:"remote_address,omitempty"` // of the connection that identified last
+	RemoteAddress    string                 `protobuf:"bytes,6,opt,name=remote_address,json=remoteAddress,proto3" json:"remote_address,omitempty"` // of the connection that sent IDENTIFY
 	TopologyZone     string                 `protobuf:"bytes,7,opt,name=topology_zone,json=topologyZone,proto3" json:"topology_zone,omitempty"`
 	TopologyRegion   string                 `protobuf:"bytes,8,opt,name=topology_region,json=topologyRegion,proto3" json:"topology_region,omitempty"`
-	Instance         string                 `protobuf:"bytes,9,opt,name=instance,proto3" json:"instance,omitempty"` // of the nsqd's process, drawn at its start; empty: it does not say
+	Instance         string                 `protobuf:"bytes,9,opt,name=instance,proto3" json:"instance,omitempty"`                                 // random ID of the nsqd's process; empty for upstream nsqd
+	DataId           string                 `protobuf:"bytes,10,opt,name=data_id,json=dataId,proto3" json:"data_id,omitempty"`                      // ID of the nsqd's data directory; empty for upstream and older nsqds
+	FailureDomain    string                 `protobuf:"bytes,11,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"` // the machine, or whatever else fails as a unit
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -653,9 +866,22 @@ func (x *Producer) GetInstance() string {
 	return ""
 }
 
-// OpenSession begins a session; an older session of the same producer in the
-// same life of the node ends. Those that earlier lives left orphaned wait for
-// FinishReplay.
+func (x *Producer) GetDataId() string {
+	if x != nil {
+		return x.DataId
+	}
+	return ""
+}
+
+func (x *Producer) GetFailureDomain() string {
+	if x != nil {
+		return x.FailureDomain
+	}
+	return ""
+}
+
+// OpenSession begins a session, and ends the producer's older session in the same incarnation.
+// Orphaned sessions of earlier incarnations remain until FinishReplay.
 type OpenSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -872,8 +1098,8 @@ func (x *EndSession) GetSession() uint64 {
 	return 0
 }
 
-// FinishReplay says that the session has registered all it had to: orphaned
-// sessions of the same producer end.
+// FinishReplay records that the session has sent all its initial registrations. It ends the
+// producer's orphaned sessions.
 type FinishReplay struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -918,8 +1144,7 @@ func (x *FinishReplay) GetSession() uint64 {
 	return 0
 }
 
-// SetActive records a transition of the session between active and silent for
-// longer than the inactive producer time-out.
+// SetActive marks a session as active, or as silent for longer than the inactive producer timeout.
 type SetActive struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -972,11 +1197,11 @@ func (x *SetActive) GetActive() bool {
 	return false
 }
 
-// SetState is what an nsqd says of itself over one of its connections.
+// SetState records the state that an nsqd reports on one of its sessions.
 type SetState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // empty: it takes messages
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // empty: it accepts messages
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1025,7 +1250,7 @@ func (x *SetState) GetState() string {
 	return ""
 }
 
-// SetPaused says whether nsqds that get the topic from now on begin with it, or with the
+// SetPaused determines whether nsqds that create the topic from now on start with it, or with the
 // channel, paused.
 type SetPaused struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1279,8 +1504,7 @@ func (x *DeleteChannel) GetChannel() string {
 	return ""
 }
 
-// Tombstone hides the producers of topic at node for a while from the batch's
-// time on.
+// Tombstone hides the nsqd at node from lookups of topic. Its lifetime starts at the batch's time.
 type Tombstone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1333,8 +1557,8 @@ func (x *Tombstone) GetNode() string {
 	return ""
 }
 
-// OrphanNode marks the sessions of one life of a node as orphaned: nobody
-// holds their connections any more. With term 0 a node says it of itself.
+// OrphanNode marks the sessions of an incarnation as orphaned: no process holds their connections.
+// A member uses term 0 to orphan its own incarnation.
 type OrphanNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1395,7 +1619,7 @@ func (x *OrphanNode) GetTerm() uint64 {
 	return 0
 }
 
-// ReclaimNode takes an OrphanNode back: the node was only out of touch.
+// ReclaimNode reverses OrphanNode for a member that was only unreachable.
 type ReclaimNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1456,7 +1680,7 @@ func (x *ReclaimNode) GetTerm() uint64 {
 	return 0
 }
 
-// EndNode ends up to limit orphaned sessions of one life of a node (0: all).
+// EndNode ends up to limit sessions of an orphaned incarnation, or all of them if limit is 0.
 type EndNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1525,12 +1749,12 @@ func (x *EndNode) GetLimit() uint32 {
 	return 0
 }
 
-// ClearTombstone drops the tombstone of producer on topic that was set at time
-// (another one, set since, stays): its lifetime is over.
+// ClearTombstone removes the expired tombstone that was set at time. A newer tombstone of the same
+// producer and topic remains.
 type ClearTombstone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Producer      string                 `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"` // its identity, as fsm.ProducerID renders it
+	Producer      string                 `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"` // see fsm.ProducerID
 	Time          int64                  `protobuf:"varint,3,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1587,8 +1811,8 @@ func (x *ClearTombstone) GetTime() int64 {
 	return 0
 }
 
-// OpenBeside begins a session as OpenSession does, but an older one of the same
-// producer in the same life stays: another nsqd may call itself the same.
+// OpenBeside begins a session like OpenSession, but keeps the producer's older sessions, because
+// two nsqds may advertise the same address.
 type OpenBeside struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -1641,9 +1865,9 @@ func (x *OpenBeside) GetProducer() *Producer {
 	return nil
 }
 
-// SetAside says that a session may be over, though its connection is not: an nsqd
-// that calls itself the same has connected since. It is inactive, and nothing that it
-// has registered counts, until it is heard (see SetActive).
+// SetAside marks a session whose connection may be half-open, because an nsqd with the same
+// address has connected since. The session is inactive and its registrations are hidden until
+// SetActive.
 type SetAside struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -1688,9 +1912,8 @@ func (x *SetAside) GetSession() uint64 {
 	return 0
 }
 
-// Withdraw is an Unregister that counts for the other sessions of the same nsqd
-// too: what they have registered of it is set aside. A session that has been
-// heard again since (see SetActive) knew better, and has it back.
+// Withdraw is an Unregister that also sets aside the same registrations in the nsqd's other
+// sessions. SetActive restores them for a session that still has them.
 type Withdraw struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -1751,11 +1974,11 @@ func (x *Withdraw) GetChannel() string {
 	return ""
 }
 
-// EndProducer ends the orphaned sessions of an nsqd that has closed its
-// connections itself, unless it has a session that is not orphaned.
+// EndProducer ends the orphaned sessions of an nsqd that has closed its connections, unless the
+// nsqd has a session that is not orphaned.
 type EndProducer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Producer      string                 `protobuf:"bytes,1,opt,name=producer,proto3" json:"producer,omitempty"` // its identity, as fsm.ProducerID renders it
+	Producer      string                 `protobuf:"bytes,1,opt,name=producer,proto3" json:"producer,omitempty"` // see fsm.ProducerID
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1797,12 +2020,11 @@ func (x *EndProducer) GetProducer() string {
 	return ""
 }
 
-// Record adds an entry to the journal, unless the journal has one with that id: the same
-// may be sent twice. What the entry says is its author's business.
+// Record appends an entry to the audit log, unless the log already has an entry with that ID.
 type Record struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Entry         []byte                 `protobuf:"bytes,2,opt,name=entry,proto3" json:"entry,omitempty"`
+	Entry         []byte                 `protobuf:"bytes,2,opt,name=entry,proto3" json:"entry,omitempty"` // opaque to the registry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1851,11 +2073,11 @@ func (x *Record) GetEntry() []byte {
 	return nil
 }
 
-// Acknowledge puts a notice on a problem, in the place of an earlier one.
+// Acknowledge sets or replaces the silence of a problem.
 type Acknowledge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"` // its id, which is its author's business too
-	Notice        []byte                 `protobuf:"bytes,2,opt,name=notice,proto3" json:"notice,omitempty"`   // empty: withdraw the earlier one
+	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"` // its ID, opaque to the registry
+	Notice        []byte                 `protobuf:"bytes,2,opt,name=notice,proto3" json:"notice,omitempty"`   // empty: remove the silence
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1904,12 +2126,11 @@ func (x *Acknowledge) GetNotice() []byte {
 	return nil
 }
 
-// SetCopy says who has copies of an nsqd's messages, unless something else was said of that
-// nsqd since.
+// SetCopy replaces the replica assignment of a primary, by compare-and-set on the log index.
 type SetCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Copy          *Copy                  `protobuf:"bytes,1,opt,name=copy,proto3" json:"copy,omitempty"`
-	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"` // index of the entry that said something last; 0: nothing was
+	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"` // index of the entry that wrote the current assignment; 0: there is none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1958,20 +2179,74 @@ func (x *SetCopy) GetAfter() uint64 {
 	return 0
 }
 
+// RemoveCopy removes the replica assignment of a primary, by compare-and-set on the log index.
+type RemoveCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"` // index of the entry that wrote the assignment
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveCopy) Reset() {
+	*x = RemoveCopy{}
+	mi := &file_command_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveCopy) ProtoMessage() {}
+
+func (x *RemoveCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveCopy.ProtoReflect.Descriptor instead.
+func (*RemoveCopy) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RemoveCopy) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *RemoveCopy) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+// A Copy is the replica assignment of a primary of version 0.4.0 or earlier.
 type Copy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`   // id of the nsqd's data path
-	Nsqd          string                 `protobuf:"bytes,2,opt,name=nsqd,proto3" json:"nsqd,omitempty"`     // its HTTP address
-	Keeper        string                 `protobuf:"bytes,3,opt,name=keeper,proto3" json:"keeper,omitempty"` // the HTTP address of the nsqd that has the copies
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`   // ID of the primary's data directory
+	Nsqd          string                 `protobuf:"bytes,2,opt,name=nsqd,proto3" json:"nsqd,omitempty"`     // the primary's HTTP address
+	Keeper        string                 `protobuf:"bytes,3,opt,name=keeper,proto3" json:"keeper,omitempty"` // the replica's HTTP address
 	Since         int64                  `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`  // Unix nanoseconds
-	Taken         bool                   `protobuf:"varint,5,opt,name=taken,proto3" json:"taken,omitempty"`  // the keeper delivers them
+	Taken         bool                   `protobuf:"varint,5,opt,name=taken,proto3" json:"taken,omitempty"`  // the replica delivers the messages after a failover
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_command_proto_msgTypes[27]
+	mi := &file_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2258,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[27]
+	mi := &file_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2271,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{27}
+	return file_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Copy) GetOwner() string {
@@ -2034,6 +2309,632 @@ func (x *Copy) GetTaken() bool {
 	return false
 }
 
+// SetReplicaSet replaces or removes the replication record of a primary, by compare-and-set on the
+// epoch.
+type SetReplicaSet struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Primary       string                 `protobuf:"bytes,1,opt,name=primary,proto3" json:"primary,omitempty"` // ID of the primary's data directory
+	Before        uint64                 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`  // epoch of the current record; 0: there is none
+	Next          *ReplicaSet            `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`       // absent: remove the record
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetReplicaSet) Reset() {
+	*x = SetReplicaSet{}
+	mi := &file_command_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetReplicaSet) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetReplicaSet) ProtoMessage() {}
+
+func (x *SetReplicaSet) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetReplicaSet.ProtoReflect.Descriptor instead.
+func (*SetReplicaSet) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *SetReplicaSet) GetPrimary() string {
+	if x != nil {
+		return x.Primary
+	}
+	return ""
+}
+
+func (x *SetReplicaSet) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+func (x *SetReplicaSet) GetNext() *ReplicaSet {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+// A ReplicaSet is the stored form of replicaset.Config, which documents the fields. Times are Unix
+// nanoseconds. As in Producer, a new field must get the next higher number.
+type ReplicaSet struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Primary       *ReplicaSet_Member     `protobuf:"bytes,1,opt,name=primary,proto3" json:"primary,omitempty"`
+	Instance      string                 `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	State         ReplicaSet_State       `protobuf:"varint,4,opt,name=state,proto3,enum=nsqraft.fsm.ReplicaSet_State" json:"state,omitempty"`
+	Stopped       bool                   `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	TakeoverAfter int64                  `protobuf:"varint,6,opt,name=takeover_after,json=takeoverAfter,proto3" json:"takeover_after,omitempty"` // nanoseconds
+	Replica       *ReplicaSet_Member     `protobuf:"bytes,7,opt,name=replica,proto3" json:"replica,omitempty"`
+	Joining       *ReplicaSet_Member     `protobuf:"bytes,8,opt,name=joining,proto3" json:"joining,omitempty"`
+	Former        []*ReplicaSet_Former   `protobuf:"bytes,9,rep,name=former,proto3" json:"former,omitempty"`
+	Obsolete      []*ReplicaSet_Obsolete `protobuf:"bytes,10,rep,name=obsolete,proto3" json:"obsolete,omitempty"`
+	Backlog       int64                  `protobuf:"varint,11,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	Failover      *ReplicaSet_Failover   `protobuf:"bytes,12,opt,name=failover,proto3" json:"failover,omitempty"`
+	Created       *int64                 `protobuf:"varint,13,opt,name=created,proto3,oneof" json:"created,omitempty"`
+	Started       *int64                 `protobuf:"varint,14,opt,name=started,proto3,oneof" json:"started,omitempty"`
+	Changed       *int64                 `protobuf:"varint,15,opt,name=changed,proto3,oneof" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaSet) Reset() {
+	*x = ReplicaSet{}
+	mi := &file_command_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaSet) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaSet) ProtoMessage() {}
+
+func (x *ReplicaSet) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaSet.ProtoReflect.Descriptor instead.
+func (*ReplicaSet) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ReplicaSet) GetPrimary() *ReplicaSet_Member {
+	if x != nil {
+		return x.Primary
+	}
+	return nil
+}
+
+func (x *ReplicaSet) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
+func (x *ReplicaSet) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ReplicaSet) GetState() ReplicaSet_State {
+	if x != nil {
+		return x.State
+	}
+	return ReplicaSet_STATE_UNSPECIFIED
+}
+
+func (x *ReplicaSet) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
+func (x *ReplicaSet) GetTakeoverAfter() int64 {
+	if x != nil {
+		return x.TakeoverAfter
+	}
+	return 0
+}
+
+func (x *ReplicaSet) GetReplica() *ReplicaSet_Member {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+func (x *ReplicaSet) GetJoining() *ReplicaSet_Member {
+	if x != nil {
+		return x.Joining
+	}
+	return nil
+}
+
+func (x *ReplicaSet) GetFormer() []*ReplicaSet_Former {
+	if x != nil {
+		return x.Former
+	}
+	return nil
+}
+
+func (x *ReplicaSet) GetObsolete() []*ReplicaSet_Obsolete {
+	if x != nil {
+		return x.Obsolete
+	}
+	return nil
+}
+
+func (x *ReplicaSet) GetBacklog() int64 {
+	if x != nil {
+		return x.Backlog
+	}
+	return 0
+}
+
+func (x *ReplicaSet) GetFailover() *ReplicaSet_Failover {
+	if x != nil {
+		return x.Failover
+	}
+	return nil
+}
+
+func (x *ReplicaSet) GetCreated() int64 {
+	if x != nil && x.Created != nil {
+		return *x.Created
+	}
+	return 0
+}
+
+func (x *ReplicaSet) GetStarted() int64 {
+	if x != nil && x.Started != nil {
+		return *x.Started
+	}
+	return 0
+}
+
+func (x *ReplicaSet) GetChanged() int64 {
+	if x != nil && x.Changed != nil {
+		return *x.Changed
+	}
+	return 0
+}
+
+// An Incident is the latest absence or message loss of an nsqd. Its key is the kind with data_id,
+// or with address if data_id is empty. As in Producer, a new field must get the next higher number.
+type Incident struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          Incident_Kind          `protobuf:"varint,1,opt,name=kind,proto3,enum=nsqraft.fsm.Incident_Kind" json:"kind,omitempty"`
+	DataId        string                 `protobuf:"bytes,2,opt,name=data_id,json=dataId,proto3" json:"data_id,omitempty"`
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`    // HTTP address
+	Instance      string                 `protobuf:"bytes,4,opt,name=instance,proto3" json:"instance,omitempty"`  // the process that disconnected; empty if unknown
+	Since         int64                  `protobuf:"varint,5,opt,name=since,proto3" json:"since,omitempty"`       // Unix nanoseconds
+	Messages      int64                  `protobuf:"varint,6,opt,name=messages,proto3" json:"messages,omitempty"` // left behind or lost; 0 if unknown
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Incident) Reset() {
+	*x = Incident{}
+	mi := &file_command_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Incident) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Incident) ProtoMessage() {}
+
+func (x *Incident) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Incident.ProtoReflect.Descriptor instead.
+func (*Incident) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *Incident) GetKind() Incident_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Incident_KIND_UNSPECIFIED
+}
+
+func (x *Incident) GetDataId() string {
+	if x != nil {
+		return x.DataId
+	}
+	return ""
+}
+
+func (x *Incident) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Incident) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
+func (x *Incident) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *Incident) GetMessages() int64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
+// UpdateIncidents removes incidents, and then sets others. See fsm/incidents.go.
+type UpdateIncidents struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Remove []*Incident            `protobuf:"bytes,1,rep,name=remove,proto3" json:"remove,omitempty"` // each has no effect unless key and since match
+	Set    []*Incident            `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty"`
+	// If imported_through is not 0, the changes derive from the audit log entries with indexes in
+	// (imported_after, imported_through]. They apply only if the previous import ended at
+	// imported_after.
+	ImportedAfter   uint64 `protobuf:"varint,3,opt,name=imported_after,json=importedAfter,proto3" json:"imported_after,omitempty"`
+	ImportedThrough uint64 `protobuf:"varint,4,opt,name=imported_through,json=importedThrough,proto3" json:"imported_through,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *UpdateIncidents) Reset() {
+	*x = UpdateIncidents{}
+	mi := &file_command_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateIncidents) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateIncidents) ProtoMessage() {}
+
+func (x *UpdateIncidents) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateIncidents.ProtoReflect.Descriptor instead.
+func (*UpdateIncidents) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *UpdateIncidents) GetRemove() []*Incident {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+func (x *UpdateIncidents) GetSet() []*Incident {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *UpdateIncidents) GetImportedAfter() uint64 {
+	if x != nil {
+		return x.ImportedAfter
+	}
+	return 0
+}
+
+func (x *UpdateIncidents) GetImportedThrough() uint64 {
+	if x != nil {
+		return x.ImportedThrough
+	}
+	return 0
+}
+
+type ReplicaSet_Member struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaSet_Member) Reset() {
+	*x = ReplicaSet_Member{}
+	mi := &file_command_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaSet_Member) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaSet_Member) ProtoMessage() {}
+
+func (x *ReplicaSet_Member) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaSet_Member.ProtoReflect.Descriptor instead.
+func (*ReplicaSet_Member) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{30, 0}
+}
+
+func (x *ReplicaSet_Member) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ReplicaSet_Member) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+type ReplicaSet_Former struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Member        *ReplicaSet_Member     `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	Since         *int64                 `protobuf:"varint,2,opt,name=since,proto3,oneof" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaSet_Former) Reset() {
+	*x = ReplicaSet_Former{}
+	mi := &file_command_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaSet_Former) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaSet_Former) ProtoMessage() {}
+
+func (x *ReplicaSet_Former) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaSet_Former.ProtoReflect.Descriptor instead.
+func (*ReplicaSet_Former) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{30, 1}
+}
+
+func (x *ReplicaSet_Former) GetMember() *ReplicaSet_Member {
+	if x != nil {
+		return x.Member
+	}
+	return nil
+}
+
+func (x *ReplicaSet_Former) GetSince() int64 {
+	if x != nil && x.Since != nil {
+		return *x.Since
+	}
+	return 0
+}
+
+type ReplicaSet_Obsolete struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaSet_Obsolete) Reset() {
+	*x = ReplicaSet_Obsolete{}
+	mi := &file_command_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaSet_Obsolete) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaSet_Obsolete) ProtoMessage() {}
+
+func (x *ReplicaSet_Obsolete) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaSet_Obsolete.ProtoReflect.Descriptor instead.
+func (*ReplicaSet_Obsolete) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{30, 2}
+}
+
+func (x *ReplicaSet_Obsolete) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ReplicaSet_Obsolete) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+type ReplicaSet_Failover struct {
+	state         protoimpl.MessageState  `protogen:"open.v1"`
+	By            *ReplicaSet_Member      `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	At            *int64                  `protobuf:"varint,2,opt,name=at,proto3,oneof" json:"at,omitempty"`
+	Completeness  ReplicaSet_Completeness `protobuf:"varint,3,opt,name=completeness,proto3,enum=nsqraft.fsm.ReplicaSet_Completeness" json:"completeness,omitempty"`
+	HandedOver    bool                    `protobuf:"varint,4,opt,name=handed_over,json=handedOver,proto3" json:"handed_over,omitempty"`
+	Messages      int64                   `protobuf:"varint,5,opt,name=messages,proto3" json:"messages,omitempty"`
+	Imported      bool                    `protobuf:"varint,6,opt,name=imported,proto3" json:"imported,omitempty"`
+	Replicated    bool                    `protobuf:"varint,7,opt,name=replicated,proto3" json:"replicated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaSet_Failover) Reset() {
+	*x = ReplicaSet_Failover{}
+	mi := &file_command_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaSet_Failover) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaSet_Failover) ProtoMessage() {}
+
+func (x *ReplicaSet_Failover) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaSet_Failover.ProtoReflect.Descriptor instead.
+func (*ReplicaSet_Failover) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{30, 3}
+}
+
+func (x *ReplicaSet_Failover) GetBy() *ReplicaSet_Member {
+	if x != nil {
+		return x.By
+	}
+	return nil
+}
+
+func (x *ReplicaSet_Failover) GetAt() int64 {
+	if x != nil && x.At != nil {
+		return *x.At
+	}
+	return 0
+}
+
+func (x *ReplicaSet_Failover) GetCompleteness() ReplicaSet_Completeness {
+	if x != nil {
+		return x.Completeness
+	}
+	return ReplicaSet_COMPLETENESS_UNSPECIFIED
+}
+
+func (x *ReplicaSet_Failover) GetHandedOver() bool {
+	if x != nil {
+		return x.HandedOver
+	}
+	return false
+}
+
+func (x *ReplicaSet_Failover) GetMessages() int64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
+func (x *ReplicaSet_Failover) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
+}
+
+func (x *ReplicaSet_Failover) GetReplicated() bool {
+	if x != nil {
+		return x.Replicated
+	}
+	return false
+}
+
 var File_command_proto protoreflect.FileDescriptor
 
 const file_command_proto_rawDesc = "" +
@@ -2044,7 +2945,7 @@ const file_command_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x123\n" +
-	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xa3\v\n" +
+	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xf0\f\n" +
 	"\bMutation\x12=\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x18.nsqraft.fsm.OpenSessionH\x00R\vopenSession\x123\n" +
 	"\bregister\x18\x02 \x01(\v2\x15.nsqraft.fsm.RegisterH\x00R\bregister\x129\n" +
@@ -2077,8 +2978,12 @@ const file_command_proto_rawDesc = "" +
 	"\tset_state\x18\x16 \x01(\v2\x15.nsqraft.fsm.SetStateH\x00R\bsetState\x127\n" +
 	"\n" +
 	"set_paused\x18\x17 \x01(\v2\x16.nsqraft.fsm.SetPausedH\x00R\tsetPaused\x121\n" +
-	"\bset_copy\x18\x18 \x01(\v2\x14.nsqraft.fsm.SetCopyH\x00R\asetCopyB\x06\n" +
-	"\x04kind\"\xb6\x02\n" +
+	"\bset_copy\x18\x18 \x01(\v2\x14.nsqraft.fsm.SetCopyH\x00R\asetCopy\x12D\n" +
+	"\x0fset_replica_set\x18\x19 \x01(\v2\x1a.nsqraft.fsm.SetReplicaSetH\x00R\rsetReplicaSet\x12I\n" +
+	"\x10update_incidents\x18\x1a \x01(\v2\x1c.nsqraft.fsm.UpdateIncidentsH\x00R\x0fupdateIncidents\x12:\n" +
+	"\vremove_copy\x18\x1b \x01(\v2\x17.nsqraft.fsm.RemoveCopyH\x00R\n" +
+	"removeCopyB\x06\n" +
+	"\x04kind\"\xf6\x02\n" +
 	"\bProducer\x12+\n" +
 	"\x11broadcast_address\x18\x01 \x01(\tR\x10broadcastAddress\x12\x19\n" +
 	"\btcp_port\x18\x02 \x01(\rR\atcpPort\x12\x1b\n" +
@@ -2088,7 +2993,10 @@ const file_command_proto_rawDesc = "" +
 	"\x0eremote_address\x18\x06 \x01(\tR\rremoteAddress\x12#\n" +
 	"\rtopology_zone\x18\a \x01(\tR\ftopologyZone\x12'\n" +
 	"\x0ftopology_region\x18\b \x01(\tR\x0etopologyRegion\x12\x1a\n" +
-	"\binstance\x18\t \x01(\tR\binstance\"Z\n" +
+	"\binstance\x18\t \x01(\tR\binstance\x12\x17\n" +
+	"\adata_id\x18\n" +
+	" \x01(\tR\x06dataId\x12%\n" +
+	"\x0efailure_domain\x18\v \x01(\tR\rfailureDomain\"Z\n" +
 	"\vOpenSession\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x121\n" +
 	"\bproducer\x18\x02 \x01(\v2\x15.nsqraft.fsm.ProducerR\bproducer\"T\n" +
@@ -2167,13 +3075,98 @@ const file_command_proto_rawDesc = "" +
 	"\x06notice\x18\x02 \x01(\fR\x06notice\"F\n" +
 	"\aSetCopy\x12%\n" +
 	"\x04copy\x18\x01 \x01(\v2\x11.nsqraft.fsm.CopyR\x04copy\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\x04R\x05after\"8\n" +
+	"\n" +
+	"RemoveCopy\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\"t\n" +
 	"\x04Copy\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x12\n" +
 	"\x04nsqd\x18\x02 \x01(\tR\x04nsqd\x12\x16\n" +
 	"\x06keeper\x18\x03 \x01(\tR\x06keeper\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\x03R\x05since\x12\x14\n" +
-	"\x05taken\x18\x05 \x01(\bR\x05takenB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
+	"\x05taken\x18\x05 \x01(\bR\x05taken\"n\n" +
+	"\rSetReplicaSet\x12\x18\n" +
+	"\aprimary\x18\x01 \x01(\tR\aprimary\x12\x16\n" +
+	"\x06before\x18\x02 \x01(\x04R\x06before\x12+\n" +
+	"\x04next\x18\x03 \x01(\v2\x17.nsqraft.fsm.ReplicaSetR\x04next\"\xdd\n" +
+	"\n" +
+	"\n" +
+	"ReplicaSet\x128\n" +
+	"\aprimary\x18\x01 \x01(\v2\x1e.nsqraft.fsm.ReplicaSet.MemberR\aprimary\x12\x1a\n" +
+	"\binstance\x18\x02 \x01(\tR\binstance\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x123\n" +
+	"\x05state\x18\x04 \x01(\x0e2\x1d.nsqraft.fsm.ReplicaSet.StateR\x05state\x12\x18\n" +
+	"\astopped\x18\x05 \x01(\bR\astopped\x12%\n" +
+	"\x0etakeover_after\x18\x06 \x01(\x03R\rtakeoverAfter\x128\n" +
+	"\areplica\x18\a \x01(\v2\x1e.nsqraft.fsm.ReplicaSet.MemberR\areplica\x128\n" +
+	"\ajoining\x18\b \x01(\v2\x1e.nsqraft.fsm.ReplicaSet.MemberR\ajoining\x126\n" +
+	"\x06former\x18\t \x03(\v2\x1e.nsqraft.fsm.ReplicaSet.FormerR\x06former\x12<\n" +
+	"\bobsolete\x18\n" +
+	" \x03(\v2 .nsqraft.fsm.ReplicaSet.ObsoleteR\bobsolete\x12\x18\n" +
+	"\abacklog\x18\v \x01(\x03R\abacklog\x12<\n" +
+	"\bfailover\x18\f \x01(\v2 .nsqraft.fsm.ReplicaSet.FailoverR\bfailover\x12\x1d\n" +
+	"\acreated\x18\r \x01(\x03H\x00R\acreated\x88\x01\x01\x12\x1d\n" +
+	"\astarted\x18\x0e \x01(\x03H\x01R\astarted\x88\x01\x01\x12\x1d\n" +
+	"\achanged\x18\x0f \x01(\x03H\x02R\achanged\x88\x01\x01\x1a2\n" +
+	"\x06Member\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x1ae\n" +
+	"\x06Former\x126\n" +
+	"\x06member\x18\x01 \x01(\v2\x1e.nsqraft.fsm.ReplicaSet.MemberR\x06member\x12\x19\n" +
+	"\x05since\x18\x02 \x01(\x03H\x00R\x05since\x88\x01\x01B\b\n" +
+	"\x06_since\x1a4\n" +
+	"\bObsolete\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\asession\x18\x02 \x01(\x04R\asession\x1a\x99\x02\n" +
+	"\bFailover\x12.\n" +
+	"\x02by\x18\x01 \x01(\v2\x1e.nsqraft.fsm.ReplicaSet.MemberR\x02by\x12\x13\n" +
+	"\x02at\x18\x02 \x01(\x03H\x00R\x02at\x88\x01\x01\x12H\n" +
+	"\fcompleteness\x18\x03 \x01(\x0e2$.nsqraft.fsm.ReplicaSet.CompletenessR\fcompleteness\x12\x1f\n" +
+	"\vhanded_over\x18\x04 \x01(\bR\n" +
+	"handedOver\x12\x1a\n" +
+	"\bmessages\x18\x05 \x01(\x03R\bmessages\x12\x1a\n" +
+	"\bimported\x18\x06 \x01(\bR\bimported\x12\x1e\n" +
+	"\n" +
+	"replicated\x18\a \x01(\bR\n" +
+	"replicatedB\x05\n" +
+	"\x03_at\"d\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aIN_SYNC\x10\x01\x12\f\n" +
+	"\bDEGRADED\x10\x02\x12\x0f\n" +
+	"\vFAILED_OVER\x10\x03\x12\f\n" +
+	"\bRESUMING\x10\x04\x12\n" +
+	"\n" +
+	"\x06SINGLE\x10\x05\"W\n" +
+	"\fCompleteness\x12\x1c\n" +
+	"\x18COMPLETENESS_UNSPECIFIED\x10\x00\x12\f\n" +
+	"\bCOMPLETE\x10\x01\x12\x0e\n" +
+	"\n" +
+	"INCOMPLETE\x10\x02\x12\v\n" +
+	"\aUNKNOWN\x10\x03B\n" +
+	"\n" +
+	"\b_createdB\n" +
+	"\n" +
+	"\b_startedB\n" +
+	"\n" +
+	"\b_changed\"\xf0\x01\n" +
+	"\bIncident\x12.\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1a.nsqraft.fsm.Incident.KindR\x04kind\x12\x17\n" +
+	"\adata_id\x18\x02 \x01(\tR\x06dataId\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x1a\n" +
+	"\binstance\x18\x04 \x01(\tR\binstance\x12\x14\n" +
+	"\x05since\x18\x05 \x01(\x03R\x05since\x12\x1a\n" +
+	"\bmessages\x18\x06 \x01(\x03R\bmessages\"3\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aABSENCE\x10\x01\x12\b\n" +
+	"\x04LOSS\x10\x02\"\xbb\x01\n" +
+	"\x0fUpdateIncidents\x12-\n" +
+	"\x06remove\x18\x01 \x03(\v2\x15.nsqraft.fsm.IncidentR\x06remove\x12'\n" +
+	"\x03set\x18\x02 \x03(\v2\x15.nsqraft.fsm.IncidentR\x03set\x12%\n" +
+	"\x0eimported_after\x18\x03 \x01(\x04R\rimportedAfter\x12)\n" +
+	"\x10imported_through\x18\x04 \x01(\x04R\x0fimportedThroughB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
 
 var (
 	file_command_proto_rawDescOnce sync.Once
@@ -2187,71 +3180,101 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_command_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_command_proto_goTypes = []any{
-	(*Batch)(nil),          // 0: nsqraft.fsm.Batch
-	(*Mutation)(nil),       // 1: nsqraft.fsm.Mutation
-	(*Producer)(nil),       // 2: nsqraft.fsm.Producer
-	(*OpenSession)(nil),    // 3: nsqraft.fsm.OpenSession
-	(*Register)(nil),       // 4: nsqraft.fsm.Register
-	(*Unregister)(nil),     // 5: nsqraft.fsm.Unregister
-	(*EndSession)(nil),     // 6: nsqraft.fsm.EndSession
-	(*FinishReplay)(nil),   // 7: nsqraft.fsm.FinishReplay
-	(*SetActive)(nil),      // 8: nsqraft.fsm.SetActive
-	(*SetState)(nil),       // 9: nsqraft.fsm.SetState
-	(*SetPaused)(nil),      // 10: nsqraft.fsm.SetPaused
-	(*CreateTopic)(nil),    // 11: nsqraft.fsm.CreateTopic
-	(*DeleteTopic)(nil),    // 12: nsqraft.fsm.DeleteTopic
-	(*CreateChannel)(nil),  // 13: nsqraft.fsm.CreateChannel
-	(*DeleteChannel)(nil),  // 14: nsqraft.fsm.DeleteChannel
-	(*Tombstone)(nil),      // 15: nsqraft.fsm.Tombstone
-	(*OrphanNode)(nil),     // 16: nsqraft.fsm.OrphanNode
-	(*ReclaimNode)(nil),    // 17: nsqraft.fsm.ReclaimNode
-	(*EndNode)(nil),        // 18: nsqraft.fsm.EndNode
-	(*ClearTombstone)(nil), // 19: nsqraft.fsm.ClearTombstone
-	(*OpenBeside)(nil),     // 20: nsqraft.fsm.OpenBeside
-	(*SetAside)(nil),       // 21: nsqraft.fsm.SetAside
-	(*Withdraw)(nil),       // 22: nsqraft.fsm.Withdraw
-	(*EndProducer)(nil),    // 23: nsqraft.fsm.EndProducer
-	(*Record)(nil),         // 24: nsqraft.fsm.Record
-	(*Acknowledge)(nil),    // 25: nsqraft.fsm.Acknowledge
-	(*SetCopy)(nil),        // 26: nsqraft.fsm.SetCopy
-	(*Copy)(nil),           // 27: nsqraft.fsm.Copy
+	(ReplicaSet_State)(0),        // 0: nsqraft.fsm.ReplicaSet.State
+	(ReplicaSet_Completeness)(0), // 1: nsqraft.fsm.ReplicaSet.Completeness
+	(Incident_Kind)(0),           // 2: nsqraft.fsm.Incident.Kind
+	(*Batch)(nil),                // 3: nsqraft.fsm.Batch
+	(*Mutation)(nil),             // 4: nsqraft.fsm.Mutation
+	(*Producer)(nil),             // 5: nsqraft.fsm.Producer
+	(*OpenSession)(nil),          // 6: nsqraft.fsm.OpenSession
+	(*Register)(nil),             // 7: nsqraft.fsm.Register
+	(*Unregister)(nil),           // 8: nsqraft.fsm.Unregister
+	(*EndSession)(nil),           // 9: nsqraft.fsm.EndSession
+	(*FinishReplay)(nil),         // 10: nsqraft.fsm.FinishReplay
+	(*SetActive)(nil),            // 11: nsqraft.fsm.SetActive
+	(*SetState)(nil),             // 12: nsqraft.fsm.SetState
+	(*SetPaused)(nil),            // 13: nsqraft.fsm.SetPaused
+	(*CreateTopic)(nil),          // 14: nsqraft.fsm.CreateTopic
+	(*DeleteTopic)(nil),          // 15: nsqraft.fsm.DeleteTopic
+	(*CreateChannel)(nil),        // 16: nsqraft.fsm.CreateChannel
+	(*DeleteChannel)(nil),        // 17: nsqraft.fsm.DeleteChannel
+	(*Tombstone)(nil),            // 18: nsqraft.fsm.Tombstone
+	(*OrphanNode)(nil),           // 19: nsqraft.fsm.OrphanNode
+	(*ReclaimNode)(nil),          // 20: nsqraft.fsm.ReclaimNode
+	(*EndNode)(nil),              // 21: nsqraft.fsm.EndNode
+	(*ClearTombstone)(nil),       // 22: nsqraft.fsm.ClearTombstone
+	(*OpenBeside)(nil),           // 23: nsqraft.fsm.OpenBeside
+	(*SetAside)(nil),             // 24: nsqraft.fsm.SetAside
+	(*Withdraw)(nil),             // 25: nsqraft.fsm.Withdraw
+	(*EndProducer)(nil),          // 26: nsqraft.fsm.EndProducer
+	(*Record)(nil),               // 27: nsqraft.fsm.Record
+	(*Acknowledge)(nil),          // 28: nsqraft.fsm.Acknowledge
+	(*SetCopy)(nil),              // 29: nsqraft.fsm.SetCopy
+	(*RemoveCopy)(nil),           // 30: nsqraft.fsm.RemoveCopy
+	(*Copy)(nil),                 // 31: nsqraft.fsm.Copy
+	(*SetReplicaSet)(nil),        // 32: nsqraft.fsm.SetReplicaSet
+	(*ReplicaSet)(nil),           // 33: nsqraft.fsm.ReplicaSet
+	(*Incident)(nil),             // 34: nsqraft.fsm.Incident
+	(*UpdateIncidents)(nil),      // 35: nsqraft.fsm.UpdateIncidents
+	(*ReplicaSet_Member)(nil),    // 36: nsqraft.fsm.ReplicaSet.Member
+	(*ReplicaSet_Former)(nil),    // 37: nsqraft.fsm.ReplicaSet.Former
+	(*ReplicaSet_Obsolete)(nil),  // 38: nsqraft.fsm.ReplicaSet.Obsolete
+	(*ReplicaSet_Failover)(nil),  // 39: nsqraft.fsm.ReplicaSet.Failover
 }
 var file_command_proto_depIdxs = []int32{
-	1,  // 0: nsqraft.fsm.Batch.mutations:type_name -> nsqraft.fsm.Mutation
-	3,  // 1: nsqraft.fsm.Mutation.open_session:type_name -> nsqraft.fsm.OpenSession
-	4,  // 2: nsqraft.fsm.Mutation.register:type_name -> nsqraft.fsm.Register
-	5,  // 3: nsqraft.fsm.Mutation.unregister:type_name -> nsqraft.fsm.Unregister
-	6,  // 4: nsqraft.fsm.Mutation.end_session:type_name -> nsqraft.fsm.EndSession
-	7,  // 5: nsqraft.fsm.Mutation.finish_replay:type_name -> nsqraft.fsm.FinishReplay
-	8,  // 6: nsqraft.fsm.Mutation.set_active:type_name -> nsqraft.fsm.SetActive
-	11, // 7: nsqraft.fsm.Mutation.create_topic:type_name -> nsqraft.fsm.CreateTopic
-	12, // 8: nsqraft.fsm.Mutation.delete_topic:type_name -> nsqraft.fsm.DeleteTopic
-	13, // 9: nsqraft.fsm.Mutation.create_channel:type_name -> nsqraft.fsm.CreateChannel
-	14, // 10: nsqraft.fsm.Mutation.delete_channel:type_name -> nsqraft.fsm.DeleteChannel
-	15, // 11: nsqraft.fsm.Mutation.tombstone:type_name -> nsqraft.fsm.Tombstone
-	16, // 12: nsqraft.fsm.Mutation.orphan_node:type_name -> nsqraft.fsm.OrphanNode
-	17, // 13: nsqraft.fsm.Mutation.reclaim_node:type_name -> nsqraft.fsm.ReclaimNode
-	18, // 14: nsqraft.fsm.Mutation.end_node:type_name -> nsqraft.fsm.EndNode
-	19, // 15: nsqraft.fsm.Mutation.clear_tombstone:type_name -> nsqraft.fsm.ClearTombstone
-	20, // 16: nsqraft.fsm.Mutation.open_beside:type_name -> nsqraft.fsm.OpenBeside
-	22, // 17: nsqraft.fsm.Mutation.withdraw:type_name -> nsqraft.fsm.Withdraw
-	23, // 18: nsqraft.fsm.Mutation.end_producer:type_name -> nsqraft.fsm.EndProducer
-	21, // 19: nsqraft.fsm.Mutation.set_aside:type_name -> nsqraft.fsm.SetAside
-	24, // 20: nsqraft.fsm.Mutation.record:type_name -> nsqraft.fsm.Record
-	25, // 21: nsqraft.fsm.Mutation.acknowledge:type_name -> nsqraft.fsm.Acknowledge
-	9,  // 22: nsqraft.fsm.Mutation.set_state:type_name -> nsqraft.fsm.SetState
-	10, // 23: nsqraft.fsm.Mutation.set_paused:type_name -> nsqraft.fsm.SetPaused
-	26, // 24: nsqraft.fsm.Mutation.set_copy:type_name -> nsqraft.fsm.SetCopy
-	2,  // 25: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
-	2,  // 26: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
-	27, // 27: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	4,  // 0: nsqraft.fsm.Batch.mutations:type_name -> nsqraft.fsm.Mutation
+	6,  // 1: nsqraft.fsm.Mutation.open_session:type_name -> nsqraft.fsm.OpenSession
+	7,  // 2: nsqraft.fsm.Mutation.register:type_name -> nsqraft.fsm.Register
+	8,  // 3: nsqraft.fsm.Mutation.unregister:type_name -> nsqraft.fsm.Unregister
+	9,  // 4: nsqraft.fsm.Mutation.end_session:type_name -> nsqraft.fsm.EndSession
+	10, // 5: nsqraft.fsm.Mutation.finish_replay:type_name -> nsqraft.fsm.FinishReplay
+	11, // 6: nsqraft.fsm.Mutation.set_active:type_name -> nsqraft.fsm.SetActive
+	14, // 7: nsqraft.fsm.Mutation.create_topic:type_name -> nsqraft.fsm.CreateTopic
+	15, // 8: nsqraft.fsm.Mutation.delete_topic:type_name -> nsqraft.fsm.DeleteTopic
+	16, // 9: nsqraft.fsm.Mutation.create_channel:type_name -> nsqraft.fsm.CreateChannel
+	17, // 10: nsqraft.fsm.Mutation.delete_channel:type_name -> nsqraft.fsm.DeleteChannel
+	18, // 11: nsqraft.fsm.Mutation.tombstone:type_name -> nsqraft.fsm.Tombstone
+	19, // 12: nsqraft.fsm.Mutation.orphan_node:type_name -> nsqraft.fsm.OrphanNode
+	20, // 13: nsqraft.fsm.Mutation.reclaim_node:type_name -> nsqraft.fsm.ReclaimNode
+	21, // 14: nsqraft.fsm.Mutation.end_node:type_name -> nsqraft.fsm.EndNode
+	22, // 15: nsqraft.fsm.Mutation.clear_tombstone:type_name -> nsqraft.fsm.ClearTombstone
+	23, // 16: nsqraft.fsm.Mutation.open_beside:type_name -> nsqraft.fsm.OpenBeside
+	25, // 17: nsqraft.fsm.Mutation.withdraw:type_name -> nsqraft.fsm.Withdraw
+	26, // 18: nsqraft.fsm.Mutation.end_producer:type_name -> nsqraft.fsm.EndProducer
+	24, // 19: nsqraft.fsm.Mutation.set_aside:type_name -> nsqraft.fsm.SetAside
+	27, // 20: nsqraft.fsm.Mutation.record:type_name -> nsqraft.fsm.Record
+	28, // 21: nsqraft.fsm.Mutation.acknowledge:type_name -> nsqraft.fsm.Acknowledge
+	12, // 22: nsqraft.fsm.Mutation.set_state:type_name -> nsqraft.fsm.SetState
+	13, // 23: nsqraft.fsm.Mutation.set_paused:type_name -> nsqraft.fsm.SetPaused
+	29, // 24: nsqraft.fsm.Mutation.set_copy:type_name -> nsqraft.fsm.SetCopy
+	32, // 25: nsqraft.fsm.Mutation.set_replica_set:type_name -> nsqraft.fsm.SetReplicaSet
+	35, // 26: nsqraft.fsm.Mutation.update_incidents:type_name -> nsqraft.fsm.UpdateIncidents
+	30, // 27: nsqraft.fsm.Mutation.remove_copy:type_name -> nsqraft.fsm.RemoveCopy
+	5,  // 28: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
+	5,  // 29: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
+	31, // 30: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
+	33, // 31: nsqraft.fsm.SetReplicaSet.next:type_name -> nsqraft.fsm.ReplicaSet
+	36, // 32: nsqraft.fsm.ReplicaSet.primary:type_name -> nsqraft.fsm.ReplicaSet.Member
+	0,  // 33: nsqraft.fsm.ReplicaSet.state:type_name -> nsqraft.fsm.ReplicaSet.State
+	36, // 34: nsqraft.fsm.ReplicaSet.replica:type_name -> nsqraft.fsm.ReplicaSet.Member
+	36, // 35: nsqraft.fsm.ReplicaSet.joining:type_name -> nsqraft.fsm.ReplicaSet.Member
+	37, // 36: nsqraft.fsm.ReplicaSet.former:type_name -> nsqraft.fsm.ReplicaSet.Former
+	38, // 37: nsqraft.fsm.ReplicaSet.obsolete:type_name -> nsqraft.fsm.ReplicaSet.Obsolete
+	39, // 38: nsqraft.fsm.ReplicaSet.failover:type_name -> nsqraft.fsm.ReplicaSet.Failover
+	2,  // 39: nsqraft.fsm.Incident.kind:type_name -> nsqraft.fsm.Incident.Kind
+	34, // 40: nsqraft.fsm.UpdateIncidents.remove:type_name -> nsqraft.fsm.Incident
+	34, // 41: nsqraft.fsm.UpdateIncidents.set:type_name -> nsqraft.fsm.Incident
+	36, // 42: nsqraft.fsm.ReplicaSet.Former.member:type_name -> nsqraft.fsm.ReplicaSet.Member
+	36, // 43: nsqraft.fsm.ReplicaSet.Failover.by:type_name -> nsqraft.fsm.ReplicaSet.Member
+	1,  // 44: nsqraft.fsm.ReplicaSet.Failover.completeness:type_name -> nsqraft.fsm.ReplicaSet.Completeness
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2284,19 +3307,26 @@ func file_command_proto_init() {
 		(*Mutation_SetState)(nil),
 		(*Mutation_SetPaused)(nil),
 		(*Mutation_SetCopy)(nil),
+		(*Mutation_SetReplicaSet)(nil),
+		(*Mutation_UpdateIncidents)(nil),
+		(*Mutation_RemoveCopy)(nil),
 	}
+	file_command_proto_msgTypes[30].OneofWrappers = []any{}
+	file_command_proto_msgTypes[34].OneofWrappers = []any{}
+	file_command_proto_msgTypes[36].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   28,
+			NumEnums:      3,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_command_proto_goTypes,
 		DependencyIndexes: file_command_proto_depIdxs,
+		EnumInfos:         file_command_proto_enumTypes,
 		MessageInfos:      file_command_proto_msgTypes,
 	}.Build()
 	File_command_proto = out.File

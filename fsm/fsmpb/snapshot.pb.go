@@ -4,11 +4,9 @@
 // 	protoc        v3.21.12
 // source: snapshot.proto
 
-// The records of a snapshot file, in the order of the fields of SnapshotRecord;
-// within a kind sorted by key. See fsm/snapshot.go for the framing. A field
-// added here, or to the meaning of one, takes a new version in the header; a
-// field added to Producer does not, nor one that an earlier version
-// may lose without harm.
+// The records of a snapshot. fsm/snapshot.go describes their framing and order. A new field, or a
+// new meaning of a field, requires a new version in the header. The exceptions are fields of
+// Producer, and fields that an older version can drop without harm.
 
 package fsmpb
 
@@ -37,6 +35,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Topic
 	//	*SnapshotRecord_Deletion
 	//	*SnapshotRecord_Trailer
+	//	*SnapshotRecord_ReplicaSet
 	Kind          isSnapshotRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -133,6 +132,15 @@ func (x *SnapshotRecord) GetTrailer() *SnapshotTrailer {
 	return nil
 }
 
+func (x *SnapshotRecord) GetReplicaSet() *ReplicaSet {
+	if x != nil {
+		if x, ok := x.Kind.(*SnapshotRecord_ReplicaSet); ok {
+			return x.ReplicaSet
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Kind interface {
 	isSnapshotRecord_Kind()
 }
@@ -161,6 +169,10 @@ type SnapshotRecord_Trailer struct {
 	Trailer *SnapshotTrailer `protobuf:"bytes,6,opt,name=trailer,proto3,oneof"`
 }
 
+type SnapshotRecord_ReplicaSet struct {
+	ReplicaSet *ReplicaSet `protobuf:"bytes,7,opt,name=replica_set,json=replicaSet,proto3,oneof"` // since version 6
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Kind() {}
 
 func (*SnapshotRecord_Node) isSnapshotRecord_Kind() {}
@@ -172,6 +184,8 @@ func (*SnapshotRecord_Topic) isSnapshotRecord_Kind() {}
 func (*SnapshotRecord_Deletion) isSnapshotRecord_Kind() {}
 
 func (*SnapshotRecord_Trailer) isSnapshotRecord_Kind() {}
+
+func (*SnapshotRecord_ReplicaSet) isSnapshotRecord_Kind() {}
 
 type SnapshotHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -233,17 +247,17 @@ func (x *SnapshotHeader) GetTerm() uint64 {
 	return 0
 }
 
-// SnapshotNode is one life of a node: its writer's state. A node has several
-// while orphaned sessions of earlier lives remain; they come oldest first.
+// SnapshotNode is one incarnation of a member, with the state of its writer. A member has several,
+// oldest first, while orphaned sessions of earlier incarnations remain.
 type SnapshotNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Orphaned      bool                   `protobuf:"varint,3,opt,name=orphaned,proto3" json:"orphaned,omitempty"`
 	Sequence      uint64                 `protobuf:"varint,4,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	Results       []byte                 `protobuf:"bytes,5,opt,name=results,proto3" json:"results,omitempty"`                          // one fsm.Result a mutation of the last batch
-	Index         uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`                             // where the last batch was applied
-	OrphanedAt    uint64                 `protobuf:"varint,7,opt,name=orphaned_at,json=orphanedAt,proto3" json:"orphaned_at,omitempty"` // index of the entry that orphaned it; 0 in a snapshot of a version that did not note it
+	Results       []byte                 `protobuf:"bytes,5,opt,name=results,proto3" json:"results,omitempty"`                          // one fsm.Result for each mutation of the last batch
+	Index         uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`                             // log index of the last batch
+	OrphanedAt    uint64                 `protobuf:"varint,7,opt,name=orphaned_at,json=orphanedAt,proto3" json:"orphaned_at,omitempty"` // index of the entry that orphaned it; 0 in snapshots of older versions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -335,7 +349,7 @@ type SnapshotSession struct {
 	Producer      *Producer              `protobuf:"bytes,4,opt,name=producer,proto3" json:"producer,omitempty"`
 	Inactive      bool                   `protobuf:"varint,5,opt,name=inactive,proto3" json:"inactive,omitempty"`
 	Replayed      bool                   `protobuf:"varint,6,opt,name=replayed,proto3" json:"replayed,omitempty"`
-	Place         uint32                 `protobuf:"varint,7,opt,name=place,proto3" json:"place,omitempty"` // among its producer's sessions, 0 being the first opened
+	Place         uint32                 `protobuf:"varint,7,opt,name=place,proto3" json:"place,omitempty"` // position among its producer's sessions, in the order of opening, from 0
 	Aside         []*SnapshotAside       `protobuf:"bytes,8,rep,name=aside,proto3" json:"aside,omitempty"`  // since version 2
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -427,8 +441,8 @@ func (x *SnapshotSession) GetAside() []*SnapshotAside {
 	return nil
 }
 
-// SnapshotAside is what a session has registered of a topic and another session
-// of the same nsqd has withdrawn.
+// SnapshotAside lists a session's registrations of a topic that another session of the same nsqd
+// has withdrawn.
 type SnapshotAside struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -549,11 +563,11 @@ func (x *SnapshotTopic) GetTombstones() []*SnapshotTombstone {
 	return nil
 }
 
-// SnapshotHolding is what one session registered of the topic.
+// SnapshotHolding lists one session's registrations of the topic.
 type SnapshotHolding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint32                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`          // the session's place in the snapshot, from 0
-	Channels      []uint32               `protobuf:"varint,2,rep,packed,name=channels,proto3" json:"channels,omitempty"` // places in SnapshotTopic.channels
+	Session       uint32                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`          // the session's position in the snapshot, from 0
+	Channels      []uint32               `protobuf:"varint,2,rep,packed,name=channels,proto3" json:"channels,omitempty"` // positions in SnapshotTopic.channels
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -654,13 +668,13 @@ func (x *SnapshotTombstone) GetTime() int64 {
 	return 0
 }
 
-// SnapshotDeletion is the memory of a channel's deletion: see fsm/deletions.go.
+// SnapshotDeletion records a recent channel deletion; see fsm/deletions.go.
 type SnapshotDeletion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
 	Time          int64                  `protobuf:"varint,3,opt,name=time,proto3" json:"time,omitempty"`
-	Nodes         []string               `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"` // whose writers were told that it was deleted
+	Nodes         []string               `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"` // the members whose DeleteChannel succeeded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -724,17 +738,19 @@ func (x *SnapshotDeletion) GetNodes() []string {
 }
 
 type SnapshotTrailer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Records       uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"` // before this one
-	Hash          uint64                 `protobuf:"varint,2,opt,name=hash,proto3" json:"hash,omitempty"`
-	Strays        []*SnapshotStray       `protobuf:"bytes,3,rep,name=strays,proto3" json:"strays,omitempty"`   // in the order in which they were given up
-	Journal       []*SnapshotNote        `protobuf:"bytes,4,rep,name=journal,proto3" json:"journal,omitempty"` // since version 3, as notices; the oldest first
-	Notices       []*SnapshotNote        `protobuf:"bytes,5,rep,name=notices,proto3" json:"notices,omitempty"`
-	States        []*SnapshotState       `protobuf:"bytes,6,rep,name=states,proto3" json:"states,omitempty"` // since version 4, as paused; sorted by producer
-	Paused        []*SnapshotPaused      `protobuf:"bytes,7,rep,name=paused,proto3" json:"paused,omitempty"` // sorted by topic, then channel
-	Copies        []*SnapshotCopy        `protobuf:"bytes,8,rep,name=copies,proto3" json:"copies,omitempty"` // since version 5; sorted by owner
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Records         uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"` // number of records before this one
+	Hash            uint64                 `protobuf:"varint,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	Strays          []*SnapshotStray       `protobuf:"bytes,3,rep,name=strays,proto3" json:"strays,omitempty"`   // oldest first
+	Journal         []*SnapshotNote        `protobuf:"bytes,4,rep,name=journal,proto3" json:"journal,omitempty"` // since version 3, like notices; oldest first
+	Notices         []*SnapshotNote        `protobuf:"bytes,5,rep,name=notices,proto3" json:"notices,omitempty"`
+	States          []*SnapshotState       `protobuf:"bytes,6,rep,name=states,proto3" json:"states,omitempty"`                                            // since version 4, like paused; sorted by producer
+	Paused          []*SnapshotPaused      `protobuf:"bytes,7,rep,name=paused,proto3" json:"paused,omitempty"`                                            // sorted by topic, then channel
+	Copies          []*SnapshotCopy        `protobuf:"bytes,8,rep,name=copies,proto3" json:"copies,omitempty"`                                            // since version 5; sorted by owner
+	Incidents       []*Incident            `protobuf:"bytes,9,rep,name=incidents,proto3" json:"incidents,omitempty"`                                      // since version 6, like imported_through; oldest first
+	ImportedThrough uint64                 `protobuf:"varint,10,opt,name=imported_through,json=importedThrough,proto3" json:"imported_through,omitempty"` // see UpdateIncidents
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SnapshotTrailer) Reset() {
@@ -823,7 +839,21 @@ func (x *SnapshotTrailer) GetCopies() []*SnapshotCopy {
 	return nil
 }
 
-// SnapshotState is what a producer says of itself, if that is anything.
+func (x *SnapshotTrailer) GetIncidents() []*Incident {
+	if x != nil {
+		return x.Incidents
+	}
+	return nil
+}
+
+func (x *SnapshotTrailer) GetImportedThrough() uint64 {
+	if x != nil {
+		return x.ImportedThrough
+	}
+	return 0
+}
+
+// SnapshotState is the state that a producer has reported, unless that is empty.
 type SnapshotState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Producer      string                 `protobuf:"bytes,1,opt,name=producer,proto3" json:"producer,omitempty"`
@@ -876,7 +906,7 @@ func (x *SnapshotState) GetState() string {
 	return ""
 }
 
-// SnapshotPaused is a paused channel, or a topic if channel is empty.
+// SnapshotPaused is a paused channel, or a paused topic if channel is empty.
 type SnapshotPaused struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -929,10 +959,10 @@ func (x *SnapshotPaused) GetChannel() string {
 	return ""
 }
 
-// SnapshotCopy is who has copies of an nsqd's messages.
+// SnapshotCopy is the replica assignment of a primary of version 0.4.0 or earlier.
 type SnapshotCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the log entry that said so
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the log entry that wrote it
 	Copy          *Copy                  `protobuf:"bytes,2,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -982,7 +1012,7 @@ func (x *SnapshotCopy) GetCopy() *Copy {
 	return nil
 }
 
-// SnapshotNote is an entry of the journal or a notice: see fsm/journal.go.
+// SnapshotNote is an audit log entry or a silence; see fsm/journal.go.
 type SnapshotNote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the log entry that wrote it
@@ -1043,7 +1073,8 @@ func (x *SnapshotNote) GetText() []byte {
 	return nil
 }
 
-// SnapshotStray is an nsqd that was given up and has not come back: see fsm/strays.go.
+// SnapshotStray is an nsqd whose orphaned sessions expired and that has not returned; see
+// fsm/strays.go.
 type SnapshotStray struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Producer      *Producer              `protobuf:"bytes,1,opt,name=producer,proto3" json:"producer,omitempty"`
@@ -1100,14 +1131,16 @@ var File_snapshot_proto protoreflect.FileDescriptor
 
 const file_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x0esnapshot.proto\x12\vnsqraft.fsm\x1a\rcommand.proto\"\xe5\x02\n" +
+	"\x0esnapshot.proto\x12\vnsqraft.fsm\x1a\rcommand.proto\"\xa1\x03\n" +
 	"\x0eSnapshotRecord\x125\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.nsqraft.fsm.SnapshotHeaderH\x00R\x06header\x12/\n" +
 	"\x04node\x18\x02 \x01(\v2\x19.nsqraft.fsm.SnapshotNodeH\x00R\x04node\x128\n" +
 	"\asession\x18\x03 \x01(\v2\x1c.nsqraft.fsm.SnapshotSessionH\x00R\asession\x122\n" +
 	"\x05topic\x18\x04 \x01(\v2\x1a.nsqraft.fsm.SnapshotTopicH\x00R\x05topic\x12;\n" +
 	"\bdeletion\x18\x05 \x01(\v2\x1d.nsqraft.fsm.SnapshotDeletionH\x00R\bdeletion\x128\n" +
-	"\atrailer\x18\x06 \x01(\v2\x1c.nsqraft.fsm.SnapshotTrailerH\x00R\atrailerB\x06\n" +
+	"\atrailer\x18\x06 \x01(\v2\x1c.nsqraft.fsm.SnapshotTrailerH\x00R\atrailer\x12:\n" +
+	"\vreplica_set\x18\a \x01(\v2\x17.nsqraft.fsm.ReplicaSetH\x00R\n" +
+	"replicaSetB\x06\n" +
 	"\x04kind\"T\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
@@ -1151,7 +1184,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x12\n" +
 	"\x04time\x18\x03 \x01(\x03R\x04time\x12\x14\n" +
-	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\xf9\x02\n" +
+	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\xd9\x03\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\x04R\x04hash\x122\n" +
@@ -1160,7 +1193,10 @@ const file_snapshot_proto_rawDesc = "" +
 	"\anotices\x18\x05 \x03(\v2\x19.nsqraft.fsm.SnapshotNoteR\anotices\x122\n" +
 	"\x06states\x18\x06 \x03(\v2\x1a.nsqraft.fsm.SnapshotStateR\x06states\x123\n" +
 	"\x06paused\x18\a \x03(\v2\x1b.nsqraft.fsm.SnapshotPausedR\x06paused\x121\n" +
-	"\x06copies\x18\b \x03(\v2\x19.nsqraft.fsm.SnapshotCopyR\x06copies\"A\n" +
+	"\x06copies\x18\b \x03(\v2\x19.nsqraft.fsm.SnapshotCopyR\x06copies\x123\n" +
+	"\tincidents\x18\t \x03(\v2\x15.nsqraft.fsm.IncidentR\tincidents\x12)\n" +
+	"\x10imported_through\x18\n" +
+	" \x01(\x04R\x0fimportedThrough\"A\n" +
 	"\rSnapshotState\x12\x1a\n" +
 	"\bproducer\x18\x01 \x01(\tR\bproducer\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\"@\n" +
@@ -1207,8 +1243,10 @@ var file_snapshot_proto_goTypes = []any{
 	(*SnapshotCopy)(nil),      // 12: nsqraft.fsm.SnapshotCopy
 	(*SnapshotNote)(nil),      // 13: nsqraft.fsm.SnapshotNote
 	(*SnapshotStray)(nil),     // 14: nsqraft.fsm.SnapshotStray
-	(*Producer)(nil),          // 15: nsqraft.fsm.Producer
-	(*Copy)(nil),              // 16: nsqraft.fsm.Copy
+	(*ReplicaSet)(nil),        // 15: nsqraft.fsm.ReplicaSet
+	(*Producer)(nil),          // 16: nsqraft.fsm.Producer
+	(*Incident)(nil),          // 17: nsqraft.fsm.Incident
+	(*Copy)(nil),              // 18: nsqraft.fsm.Copy
 }
 var file_snapshot_proto_depIdxs = []int32{
 	1,  // 0: nsqraft.fsm.SnapshotRecord.header:type_name -> nsqraft.fsm.SnapshotHeader
@@ -1217,23 +1255,25 @@ var file_snapshot_proto_depIdxs = []int32{
 	5,  // 3: nsqraft.fsm.SnapshotRecord.topic:type_name -> nsqraft.fsm.SnapshotTopic
 	8,  // 4: nsqraft.fsm.SnapshotRecord.deletion:type_name -> nsqraft.fsm.SnapshotDeletion
 	9,  // 5: nsqraft.fsm.SnapshotRecord.trailer:type_name -> nsqraft.fsm.SnapshotTrailer
-	15, // 6: nsqraft.fsm.SnapshotSession.producer:type_name -> nsqraft.fsm.Producer
-	4,  // 7: nsqraft.fsm.SnapshotSession.aside:type_name -> nsqraft.fsm.SnapshotAside
-	6,  // 8: nsqraft.fsm.SnapshotTopic.holdings:type_name -> nsqraft.fsm.SnapshotHolding
-	7,  // 9: nsqraft.fsm.SnapshotTopic.tombstones:type_name -> nsqraft.fsm.SnapshotTombstone
-	14, // 10: nsqraft.fsm.SnapshotTrailer.strays:type_name -> nsqraft.fsm.SnapshotStray
-	13, // 11: nsqraft.fsm.SnapshotTrailer.journal:type_name -> nsqraft.fsm.SnapshotNote
-	13, // 12: nsqraft.fsm.SnapshotTrailer.notices:type_name -> nsqraft.fsm.SnapshotNote
-	10, // 13: nsqraft.fsm.SnapshotTrailer.states:type_name -> nsqraft.fsm.SnapshotState
-	11, // 14: nsqraft.fsm.SnapshotTrailer.paused:type_name -> nsqraft.fsm.SnapshotPaused
-	12, // 15: nsqraft.fsm.SnapshotTrailer.copies:type_name -> nsqraft.fsm.SnapshotCopy
-	16, // 16: nsqraft.fsm.SnapshotCopy.copy:type_name -> nsqraft.fsm.Copy
-	15, // 17: nsqraft.fsm.SnapshotStray.producer:type_name -> nsqraft.fsm.Producer
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	15, // 6: nsqraft.fsm.SnapshotRecord.replica_set:type_name -> nsqraft.fsm.ReplicaSet
+	16, // 7: nsqraft.fsm.SnapshotSession.producer:type_name -> nsqraft.fsm.Producer
+	4,  // 8: nsqraft.fsm.SnapshotSession.aside:type_name -> nsqraft.fsm.SnapshotAside
+	6,  // 9: nsqraft.fsm.SnapshotTopic.holdings:type_name -> nsqraft.fsm.SnapshotHolding
+	7,  // 10: nsqraft.fsm.SnapshotTopic.tombstones:type_name -> nsqraft.fsm.SnapshotTombstone
+	14, // 11: nsqraft.fsm.SnapshotTrailer.strays:type_name -> nsqraft.fsm.SnapshotStray
+	13, // 12: nsqraft.fsm.SnapshotTrailer.journal:type_name -> nsqraft.fsm.SnapshotNote
+	13, // 13: nsqraft.fsm.SnapshotTrailer.notices:type_name -> nsqraft.fsm.SnapshotNote
+	10, // 14: nsqraft.fsm.SnapshotTrailer.states:type_name -> nsqraft.fsm.SnapshotState
+	11, // 15: nsqraft.fsm.SnapshotTrailer.paused:type_name -> nsqraft.fsm.SnapshotPaused
+	12, // 16: nsqraft.fsm.SnapshotTrailer.copies:type_name -> nsqraft.fsm.SnapshotCopy
+	17, // 17: nsqraft.fsm.SnapshotTrailer.incidents:type_name -> nsqraft.fsm.Incident
+	18, // 18: nsqraft.fsm.SnapshotCopy.copy:type_name -> nsqraft.fsm.Copy
+	16, // 19: nsqraft.fsm.SnapshotStray.producer:type_name -> nsqraft.fsm.Producer
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -1249,6 +1289,7 @@ func file_snapshot_proto_init() {
 		(*SnapshotRecord_Topic)(nil),
 		(*SnapshotRecord_Deletion)(nil),
 		(*SnapshotRecord_Trailer)(nil),
+		(*SnapshotRecord_ReplicaSet)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -32,6 +32,7 @@ type Status struct {
 	LeftBehind   []string    `json:"left_behind,omitempty"`    // sorted IDs of running members of the cluster that the queried member was recovered from, including members that were themselves recovered
 	DataPathLost bool        `json:"data_path_lost,omitempty"` // the queried member's data path was deleted or replaced; its data is lost when it exits
 	Namesakes    []Namesakes `json:"namesakes,omitempty"`
+	Clones       []Clones    `json:"clones,omitempty"`
 	Orphans      []string    `json:"orphans,omitempty"`  // sorted HTTP addresses of nsqds not connected to any running member; they stay listed until --session-grace expires
 	Absent       []Absence   `json:"absent,omitempty"`   // nsqds that disconnected unexpectedly in the last 30 days and have not returned
 	Lost         []Loss      `json:"lost,omitempty"`     // nsqds that lost messages in a restart during the last day, as observed by nsqadmin
@@ -60,6 +61,13 @@ func (s *Status) Whole() bool {
 type Namesakes struct {
 	Address string   `json:"address"` // the advertised HTTP address
 	NSQDs   []string `json:"nsqds"`   // host name and remote address of each
+}
+
+// Clones are responsive nsqd processes that use the same data directory ID, which means that a data
+// directory was copied.
+type Clones struct {
+	ID    string   `json:"id"`
+	NSQDs []string `json:"nsqds"` // the HTTP address of each process, sorted
 }
 
 // A Member is the status of one cluster member. If it did not respond, only the fields from the Raft
