@@ -113,13 +113,15 @@ func (c *client) permissions(command string) (*auth.State, error) {
 	return state, nil
 }
 
-// authorizeCopies returns an error unless the client may use a replication command. It checks only
-// that the client is authenticated; KEEP also requires the publish permission for each topic that
-// it replicates.
-func (c *client) authorizeCopies(command string) error {
+// authorizePeer returns an error unless the client may use a replication command, which requires
+// the permission to publish to some topic. The command itself checks each topic that it touches.
+func (c *client) authorizePeer(command string) error {
 	if !c.srv.auth.Enabled() {
 		return nil
 	}
-	_, err := c.permissions(command)
+	state, err := c.permissions(command)
+	if err == nil && !state.Publishes() {
+		err = protocolError("E_UNAUTHORIZED", "AUTH failed for %s: the secret may not publish to any topic", command)
+	}
 	return err
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"syscall"
+
+	"nsqraft/nsqd/internal/idset"
 )
 
 // A backlog holds the queued messages of a topic or channel: in memory up to a limit, and the rest
@@ -38,13 +40,13 @@ type backlog struct {
 	// writes no such copies.
 	known          map[MessageID]*Message
 	knownPeak      int // see shrunk
-	replication    copied
+	replication    queueLog
 	unreadCopies   int // unread copies on disk
 	obsoleteCopies int // unread copies whose messages are finished
 
 	borrowed borrowed // empty in a topic
 
-	suppressed map[MessageID]struct{} // messages that the replica took over: see Server.learn
+	discarded *idset.Set // unread messages that were finished elsewhere or before a crash; may be nil
 }
 
 func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
@@ -158,13 +160,12 @@ func (b *backlog) unlockDisk() {
 func (b *backlog) hold(messages []*Message) []*Message {
 	fresh := messages[:0]
 	for _, m := range messages {
-		if _, aside := b.suppressed[m.ID]; aside {
-			delete(b.suppressed, m.ID)
+		known := b.known[m.ID]
+		if known == nil && b.discarded != nil && b.discarded.Has(idset.Key(m.ID)) {
 			m.ticket = b.held.add(m)
 			b.done(m)
 			continue
 		}
-		known := b.known[m.ID]
 		if known == nil {
 			m.ticket = b.held.add(m)
 			if b.known != nil {
@@ -187,6 +188,9 @@ func (b *backlog) hold(messages []*Message) []*Message {
 				b.done(known)
 			}
 		}
+	}
+	if b.discarded != nil && b.onDisk() == 0 {
+		b.discarded = nil
 	}
 	b.releaseFinished()
 	return fresh
@@ -314,7 +318,7 @@ func (b *backlog) finished(batch []chunk) {
 			continue
 		}
 		b.volatileBytes -= p.diskSize()
-		if b.replication.sender != nil {
+		if b.replication.log != nil {
 			for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
 				b.replication.finished(MessageID(rest[frameHeader-len(MessageID{}):]))
 			}
@@ -326,6 +330,7 @@ func (b *backlog) finished(batch []chunk) {
 // releaseFinished releases the disk records, the disk reserve and the index space of finished
 // messages. mu is held.
 func (b *backlog) releaseFinished() {
+	b.replication.flush()
 	b.account(0)
 	b.known = shrunk(b.known, &b.knownPeak)
 	if b.releasable > 0 {

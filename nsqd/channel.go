@@ -77,8 +77,8 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
 	c.backlog.borrowed.lender = t
 	c.backlog.known = make(map[MessageID]*Message)
-	if s != nil {
-		c.backlog.replication = copied{sender: t.env.sender, queue: s.name}
+	if s != nil && !t.ephemeral {
+		c.backlog.replication = queueLog{log: t.env.replication, queue: s.name}
 	}
 	return c, nil
 }
@@ -117,6 +117,15 @@ func (c *Channel) put(batch []chunk, stored bool) error {
 		c.noteDropped(countOf(batch) - countOf(inMemory))
 	}
 	return nil
+}
+
+// putNew is put for newly published messages.
+func (c *Channel) putNew(batch []chunk) error {
+	err := c.put(batch, false)
+	if err != nil {
+		c.backlog.replication.withdraw(batch)
+	}
+	return err
 }
 
 // putInMemory is the fast path of put, for a batch of packed, and therefore not deferred, messages
@@ -193,7 +202,7 @@ func (c *Channel) take(co *consumer, batch []delivery) []delivery {
 	defer c.mu.Unlock()
 	co.sending = 0
 	for {
-		if c.closing || c.paused || co.unsubscribed || c.env.learning.Load() {
+		if c.closing || c.paused || co.unsubscribed || c.env.held.Load() {
 			c.waitForMessages(co)
 			return batch
 		}
@@ -529,12 +538,24 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.noteService()
 	c.wakeForBacklog()
 	c.mu.Unlock()
+	c.topic.mu.Lock()
+	c.topic.reportQueue(c)
+	c.topic.mu.Unlock()
 	c.env.metadata.version.Add(1)
 	return c.env.metadata.persist()
 }
 
 // Empty drops all queued, deferred and in-flight messages.
 func (c *Channel) Empty() error {
+	defer c.backlog.replication.save()
+	return c.empty()
+}
+
+// empty is Empty without saving the replication log.
+func (c *Channel) empty() error {
+	if !c.ephemeral {
+		defer c.topic.excludePuts()()
+	}
 	err := c.backlog.empty(c.dropUnqueued)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -565,12 +586,18 @@ func (c *Channel) beginClose(deleted bool) []*consumer {
 	return slices.Clone(c.consumers)
 }
 
+func (c *Channel) isDeleted() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.deleted
+}
+
 // remove deletes the channel with its messages and disconnects its consumers.
 func (c *Channel) remove() error {
 	for _, co := range c.beginClose(true) {
 		co.evict()
 	}
-	err := c.Empty()
+	err := c.empty()
 	c.mu.Lock()
 	c.backlog.replication.deleted()
 	c.mu.Unlock()

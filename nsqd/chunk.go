@@ -183,9 +183,9 @@ func (s *publishBatch) read(r *bufio.Reader, n, others int) error {
 	return nil
 }
 
-// assignIDs assigns the messages their IDs and their publish time.
-func (s *publishBatch) assignIDs(g *idGenerator, now time.Time) {
-	number, timestamp := g.take(now, s.count), uint64(now.UnixNano())
+// assignIDs assigns the messages their publish time, and the IDs that g reserved from number on.
+func (s *publishBatch) assignIDs(g *idGenerator, number uint64, now time.Time) {
+	timestamp := uint64(now.UnixNano())
 	for _, p := range s.chunks {
 		for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
 			binary.BigEndian.PutUint64(rest[4:], timestamp)

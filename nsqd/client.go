@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"nsqraft/nsqd/internal/auth"
@@ -76,10 +77,8 @@ type client struct {
 	unloggedErrors int       // see logProtocolError
 	lastErrorLog   time.Time // when logProtocolError last logged
 	sampleRate     int32
-	timeout        time.Duration      // message timeout
-	keeping        func([]byte) error // stores replication records; nil until KEEP; kept closes the session
-	kept           func()
-	records        []byte // buffer reused for the records of each KEEP
+	timeout        time.Duration       // message timeout
+	replica        *replicationSession // nil until REPLICATE
 
 	heartbeat     atomic.Int64                  // interval in nanoseconds; 0 if disabled
 	disconnecting atomic.Pointer[disconnection] // nil until disconnect
@@ -136,10 +135,11 @@ func (c *client) disconnect(why error) {
 }
 
 // end releases the client's replication session and subscription, and waits for deliver to exit.
-func (c *client) end() {
+// reason is the result of serve.
+func (c *client) end(reason error) {
 	close(c.done)
-	if c.kept != nil {
-		c.kept()
+	if c.replica != nil {
+		c.replica.session.Close(errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) || errors.Is(reason, syscall.ECONNRESET))
 	}
 	if c.consumer == nil {
 		return

@@ -110,6 +110,8 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 		return nil, c.touch(params)
 	case "SUB":
 		return c.subscribe(params)
+	case "REPLICATE":
+		return c.srv.replication.replicate(c)
 	case "KEEP":
 		return c.srv.replication.keep(c, params)
 	case "LINEAGE":

@@ -94,6 +94,9 @@ func (d *diskMonitor) watchDisk(ctx context.Context, folder *durable.Folder, rep
 		case errors.Is(err, durable.ErrLost) && !known:
 			d.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
 			d.metadata.written.Store(false) // a replacement directory needs nsqd.dat too
+			if d.health.damaged != nil {
+				d.health.damaged()
+			}
 		case err == nil && known:
 			d.health.dataPathRestored()
 			d.log.Info("the data directory is available again", "path", d.opts.DataPath)

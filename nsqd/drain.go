@@ -9,6 +9,7 @@ const drainTick = 50 * time.Millisecond
 type drainer struct {
 	env    *queueEnv
 	topics *topicTable
+	began  func()        // called when the drain begins
 	placed func() bool   // reports false while a hand-over waits for the replica
 	done   chan struct{} // closed when the drain has completed or timed out
 }
@@ -19,6 +20,7 @@ func (d *drainer) start() {
 		return
 	}
 	d.env.log.Info("draining")
+	d.began()
 	if err := d.topics.flush(); err != nil {
 		d.env.log.Error("failed to write in-memory messages to disk; the drain continues with those messages only in memory", "err", err)
 	}

@@ -49,8 +49,8 @@ func (buffered) forEachChannel(n int, put func(i int)) {
 
 func (buffered) syncMetadata(func() error) error { return nil }
 
-// replicated is the mode of --copies=2. After a primary restarts from a crash, its resend replaces
-// the replica's copy, so no message may be in memory only.
+// replicated is the mode of --copies=2. No message is in memory only, so that a crash of the
+// process does not leave the replica with the only copy.
 type replicated struct{ buffered }
 
 func (replicated) inMemory(int64) int64 { return 0 }

@@ -147,7 +147,7 @@ func (a *httpAPI) readyz(*http.Request) (any, error) {
 			reason = "disk: " + err.Error()
 		} else if !a.lookupd.Listed() {
 			reason = lookup.Unlisted
-		} else if own := a.replication.status(); own != nil && !own.Complete && a.opts.CopiesRequired > 1 {
+		} else if own := a.replication.status(); own != nil && own.Refusing {
 			reason = "publishes are rejected (--copies-required): " + cmp.Or(own.Problem, "no replica has all messages yet")
 		}
 	}

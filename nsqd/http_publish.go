@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/progress"
 	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/replication"
 )
 
 var (
@@ -24,6 +25,7 @@ var (
 	errBodyTooBig    = httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG")
 
 	errNotWritten = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED")
+	errNoReplica  = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED: the message was not queued, because no replica is available (--copies-required)")
 	errOneCopy    = httpapi.NewError(http.StatusServiceUnavailable, "WRITE_FAILED: the message is queued and will be delivered, but it was not replicated (--copies-required)")
 
 	// errBodyBroken is upstream's response to a truncated or stalled request body.
@@ -155,6 +157,9 @@ func (a *httpAPI) publishError(err error) error {
 	}
 	if errors.Is(err, errNotCopied) {
 		return errOneCopy
+	}
+	if errors.Is(err, replication.ErrNoReplica) {
+		return errNoReplica
 	}
 	if a.health.dataPathError() == nil && !errors.Is(err, errReserved) { // those are logged once, by health
 		a.log.Error("publish failed", "err", err)

@@ -193,6 +193,7 @@ func (c *Channel) HurryMessages(ids []MessageID) int {
 	c.backlog.memory.pushAll(slices.Concat(singles(found), waiting))
 	for _, m := range found {
 		m.due = 0
+		c.backlog.replication.returned(m, 0)
 	}
 	c.round += len(found)
 	c.wakeConsumers(len(found))

@@ -47,9 +47,10 @@ type Options struct {
 	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time between a write and its fsync"`
 
 	// Message replication.
-	Copies           int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 (experimental) to replicate messages to another nsqd, which delivers them if this host is lost"`
+	Copies           int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 to replicate messages to another nsqd, which delivers them if this host is lost"`
 	CopiesRequired   int           `flag:"copies-required" usage:"number of nsqds that must store a message for its publish to succeed: with 1, publishes succeed even without a replica; with 2, they fail"`
 	TakeoverAfter    time.Duration `flag:"takeover-after" usage:"failover delay: how long after this nsqd disconnects unexpectedly its replica starts delivering its messages; 0 disables automatic failover, which then requires nsqctl nsqd takeover"`
+	FailureDomain    string        `flag:"failure-domain" usage:"name of what fails together with this nsqd, such as its Kubernetes node or its rack; a replica is placed in another one (default: the machine, which containers share)"`
 	CopiesAuthSecret string        `flag:"copies-auth-secret" usage:"secret with which this nsqd authenticates for replication to other nsqds that use an auth server; prefer setting it in the environment or the configuration file"`
 
 	// Messages and commands.

@@ -8,30 +8,30 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/replication"
 )
 
 // A queueEnv holds the settings and services that all topics and channels of a server share. They
 // have no other access to the server.
 type queueEnv struct {
 	// Read-only once a topic exists.
-	opts       *Options
-	log        hclog.Logger
-	started    time.Time
-	zoneAware  bool
-	health     *health
-	reserve    *reserve // nil if no message is kept in memory only
-	metadata   *metadataFile
-	lookupd    *lookup.Client
-	sender     *copies.Sender  // nil without --copies=2
-	background *sync.WaitGroup // Server.Close waits for it
-	stopping   context.Context // cancelled when Server.Close begins
+	opts        *Options
+	log         hclog.Logger
+	started     time.Time
+	zoneAware   bool
+	health      *health
+	reserve     *reserve // nil if no message is kept in memory only
+	metadata    *metadataFile
+	lookupd     *lookup.Client
+	replication replication.Log // nil without message replication
+	background  *sync.WaitGroup // Server.Close waits for it
+	stopping    context.Context // cancelled when Server.Close begins
 
 	ids      idGenerator
 	refusals refusals
 	draining atomic.Bool // new topics and messages are rejected
-	learning atomic.Bool // delivery is suspended: see Server.learn
+	held     atomic.Bool // delivery waits until replication knows which messages a failover took
 }
 
 // clock returns the monotonic time since the server was created, in nanoseconds.

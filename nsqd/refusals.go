@@ -8,6 +8,7 @@ import (
 
 	"nsqraft/internal/progress"
 	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/replication"
 )
 
 // refusals counts refused publishes and failed authentications by reason. The zero value is ready to
@@ -84,7 +85,7 @@ func storeReason(err error) string {
 	switch {
 	case errors.Is(err, ErrClosing):
 		return progress.Closing
-	case errors.Is(err, errNotCopied):
+	case errors.Is(err, errNotCopied), errors.Is(err, replication.ErrNoReplica):
 		return progress.NotReplicated
 	}
 	return progress.WriteFailed

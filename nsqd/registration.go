@@ -43,6 +43,8 @@ func (s *Server) identity() wire.Identity {
 		TopologyZone:     s.opts.TopologyZone,
 		TopologyRegion:   s.opts.TopologyRegion,
 		Instance:         s.instance,
+		ID:               s.dataID,
+		FailureDomain:    s.domain,
 		Farewell:         true,
 		AcceptsPending:   true,
 		Token:            s.opts.LookupdToken,

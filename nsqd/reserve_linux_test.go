@@ -10,8 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/nsqd/copies"
-	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/replication"
 )
 
 const smallVolumeSize = 4 << 20
@@ -138,14 +137,14 @@ func TestReplicationLeavesTheReserveIntact(t *testing.T) {
 			inLab(t, options, func(l *lab) {
 				r := newDeliveryRig(l, 0)
 				r.put(2000, 'm', 1000, 0)
-				q, err := diskqueue.Open(l.opts.DataPath, "replica", l.diskOptions())
+				q, err := replication.Dir{Path: l.opts.DataPath, Admit: l.reserve.admitWrite}.Create("replica")
 				r.check(err)
 				body := make([]byte, 50_000)
 				for n := 0; err == nil && n <= smallVolumeSize; n += len(body) {
 					if writer == "failover" {
-						err = l.deliverFor("u:c", []copies.Message{{Body: body}})
+						err = l.replication.queues.Import([]replication.Batch{{Queues: []string{"u:c"}, Frames: (&Message{Body: body}).appendFrame(nil)}})
 					} else {
-						err = q.Put(body)
+						_, err = q.Write(body)
 					}
 				}
 				if !errors.Is(err, syscall.ENOSPC) {

@@ -7,20 +7,16 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/url"
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	netdial "nsqraft/internal/dial"
 	"nsqraft/internal/durable"
-	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/auth"
-	"nsqraft/nsqd/internal/lineage"
 	"nsqraft/nsqd/internal/lookup"
 )
 
@@ -41,47 +37,37 @@ type Server struct {
 	opts     *Options
 	log      hclog.Logger
 	instance string // random: see wire.Identity
+	domain   string // the failure domain
 	failed   chan error
 	stopping context.Context // cancelled when Close begins
 	stop     context.CancelFunc
 
 	// The components, created by New.
-	health   health
-	reserve  *reserve // nil if no message is kept in memory only
-	queues   *queueEnv
-	topics   *topicTable
-	metadata *metadataFile
-	disk     *diskMonitor
-	drain    *drainer
-	stats    *statsSource
-	lookupd  *lookup.Client
-	tcp      *tcpServer
-	http     *httpServers
-	statsd   statsd
-	dialer   netdial.Dialer
+	health      health
+	reserve     *reserve // nil if no message is kept in memory only
+	queues      *queueEnv
+	topics      *topicTable
+	metadata    *metadataFile
+	disk        *diskMonitor
+	drain       *drainer
+	stats       *statsSource
+	lookupd     *lookup.Client
+	tcp         *tcpServer
+	http        *httpServers
+	statsd      statsd
+	replication *replicator
+	dialer      netdial.Dialer
+	dial        func(ctx context.Context, addr string) (net.Conn, error) // connects to other nsqds
 
 	// Set by Open, read-only afterwards.
-	lock  io.Closer // of the data path
-	certs *certificates
-	auth  *auth.Client
+	lock   io.Closer // of the data path
+	dataID string    // empty if it cannot be stored
+	certs  *certificates
+	auth   *auth.Client
 
 	background sync.WaitGroup // the goroutines that no component waits for
 	closed     sync.Once
 	closeErr   error
-
-	// Message replication.
-	sender   *copies.Sender                                           // nil without --copies=2
-	powerCut atomic.Bool                                              // a power failure was detected, and the replica was not asked yet: see beginRunning
-	opened   chan struct{}                                            // closed when all listeners are open
-	untold   sync.Map                                                 // Keeper.Names by primary ID: see tellTaken
-	ownerID  string                                                   // this nsqd's replication ID
-	keptBy   string                                                   // HTTP address of the last complete replica; owned by the goroutine that runs sender
-	onlyHere bool                                                     // it was logged that all candidate replicas are on this host; owned by the same goroutine
-	dial     func(ctx context.Context, addr string) (net.Conn, error) // connects to other nsqds
-	registry func(method, path string, query url.Values, answer any) error
-	keeper   *copies.Keeper
-	history  *lineage.History // nil without --copies=2
-	handOver atomic.Bool      // the remaining messages go to the replica at shutdown
 }
 
 // New returns a Server that holds no resources until Open. opts must have passed Validate.
@@ -96,7 +82,7 @@ func New(opts *Options, log hclog.Logger) *Server {
 		failed:   make(chan error, 8),
 		health:   health{log: log, wake: make(chan struct{}, 1)},
 		reserve:  newReserve(opts),
-		opened:   make(chan struct{}),
+		domain:   failureDomain(opts),
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.queues = &queueEnv{
@@ -113,11 +99,15 @@ func New(opts *Options, log hclog.Logger) *Server {
 	}
 	s.queues.lookupd, s.queues.metadata = s.lookupd, s.metadata
 	s.disk = &diskMonitor{opts: opts, log: log, health: &s.health, reserve: s.reserve, metadata: s.metadata, reclaimSpace: s.topics.reclaimSpace}
-	s.drain = &drainer{env: s.queues, topics: s.topics, placed: s.placed, done: make(chan struct{})}
-	s.tcp = &tcpServer{opts: opts, log: log, topics: s.topics, drain: s.drain, replication: replicationAPI{s}, stopping: s.stopping, fail: s.fail}
+	s.replication = &replicator{
+		opts: opts, log: log, queues: &replicationQueues{env: s.queues, topics: s.topics},
+		opened: make(chan struct{}), stopping: s.stopping,
+	}
+	s.drain = &drainer{env: s.queues, topics: s.topics, began: s.replication.beginDrain, placed: s.replication.placed, done: make(chan struct{})}
+	s.replication.drain = s.drain
+	s.tcp = &tcpServer{opts: opts, log: log, topics: s.topics, drain: s.drain, replication: s.replication, stopping: s.stopping, fail: s.fail}
 	s.http = &httpServers{opts: opts, log: log, fail: s.fail}
-	s.stats = &statsSource{started: s.queues.started, health: &s.health, topics: s.topics, clients: &s.tcp.clients, replication: s.ownCopies}
-	s.registry = s.askRegistry
+	s.stats = &statsSource{started: s.queues.started, health: &s.health, topics: s.topics, clients: &s.tcp.clients, replication: s.replication}
 	s.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
 	}
@@ -130,7 +120,7 @@ func (s *Server) newHTTPAPI() (*httpAPI, error) {
 	if err != nil {
 		return nil, err
 	}
-	replication := replicationAPI{s}
+	replication := s.replication
 	return &httpAPI{
 		opts: s.opts, log: s.log, topics: s.topics, statistics: s.stats, health: &s.health, drain: s.drain,
 		lookupd: s.lookupd, tcp: s.tcp, listeners: s.http, replication: replication, stopping: s.stopping, admins: admins,
@@ -164,7 +154,7 @@ func (s *Server) Open() (err error) {
 	}
 	s.statsd.open(s.opts, s.log, s.stats, s.HTTPAddr())
 	s.lookupd.Open()
-	s.openCopies()
+	s.replication.run()
 	return nil
 }
 
@@ -188,12 +178,7 @@ func (s *Server) openDataPath() (err error) {
 	s.certs.warn(s.log)
 	s.auth = newAuthClient(s.opts, s.certs)
 	s.tcp.certs, s.tcp.auth = s.certs, s.auth
-	if s.sender, err = s.newSender(); err != nil {
-		return err
-	}
-	s.queues.sender = s.sender
-	s.queues.learning.Store(s.sender != nil)
-	if s.keeper, err = s.openKeeper(); err != nil {
+	if err := s.openReplication(); err != nil {
 		return err
 	}
 	if err := s.topics.load(); err != nil {
@@ -202,6 +187,7 @@ func (s *Server) openDataPath() (err error) {
 	if err := s.metadata.persist(); err != nil && !s.metadata.found {
 		return fmt.Errorf("failed to persist metadata - %w", err)
 	}
+	s.replication.queuesLoaded()
 	s.background.Go(func() { s.metadata.run(s.stopping) })
 	s.background.Go(func() { s.disk.watchHealth(s.stopping) })
 	s.background.Go(func() { s.disk.watchDisk(s.stopping, folder, s.stateReporter()) })
@@ -230,28 +216,22 @@ func (s *Server) Close() error {
 
 func (s *Server) close() error {
 	var errs []error
-	if s.sender != nil && !s.sender.Leave(s.handOver.Load()) && s.handOver.Load() && s.topics.unfinishedCount() > 0 {
-		errs = append(errs, errors.New("hand-over failed: no replica confirmed that it has the remaining messages"))
-	}
+	s.replication.announceExit()
 	s.stop()
 	s.statsd.close()
 	// Unregister first, so that no new clients are directed here.
 	s.lookupd.Close()
 	errs = append(errs, s.tcp.close())
 	s.http.close()
-	if s.lock != nil && s.topics.unfinishedCount() == 0 {
-		s.lookupd.Farewell()
-	}
+	handedOver, err := s.replication.stop()
+	errs = append(errs, err)
 	if s.lock != nil {
-		err := s.topics.close()
-		if err == nil && s.sender != nil {
-			err = s.endRunning()
+		if handedOver || s.topics.unfinishedCount() == 0 {
+			s.lookupd.Farewell()
 		}
-		errs = append(errs, err)
+		errs = append(errs, s.topics.close())
 	}
-	if s.keeper != nil {
-		errs = append(errs, s.keeper.Close())
-	}
+	errs = append(errs, s.replication.close())
 	s.log.Info("NSQ: stopping subsystems")
 	s.auth.Close()
 	s.background.Wait()
@@ -311,6 +291,11 @@ func (s *Server) Stats(f StatsFilter) Stats { return s.stats.snapshot(f) }
 // Close preserves the remaining messages, such as deferred ones and those in channels without
 // consumers.
 func (s *Server) Drain() { s.drain.start() }
+
+// HandOver drains an nsqd that is being decommissioned, and passes the remaining messages to its
+// replica. These include the copies that it stores for absent primaries, which it first takes over
+// regardless of the failover delay.
+func (s *Server) HandOver() { s.replication.handOver() }
 
 // Draining reports whether Drain was called.
 func (s *Server) Draining() bool { return s.drain.started() }

@@ -20,6 +20,7 @@ type Stats struct {
 	Producers []ClientStats `json:"producers"`
 
 	Copies   *cluster.OwnCopies `json:"copies,omitempty"`   // with --copies=2
+	Kept     []cluster.Kept     `json:"kept,omitempty"`     // the copies that this nsqd holds as a replica
 	Refusals *progress.Refusals `json:"refusals,omitempty"` // always set by the server; tells clients that it reports Progress
 }
 
@@ -132,12 +133,12 @@ type statsSource struct {
 	health      *health
 	topics      *topicTable
 	clients     *clients
-	replication func() *cluster.OwnCopies // returns nil with --copies=1
+	replication *replicator
 }
 
 // snapshot implements Server.Stats.
 func (s *statsSource) snapshot(f StatsFilter) Stats {
-	stats := Stats{Version: Version, Health: s.health.text(), StartTime: s.started.Unix(), Copies: s.replication()}
+	stats := Stats{Version: Version, Health: s.health.text(), StartTime: s.started.Unix(), Copies: s.replication.status(), Kept: s.replication.stored()}
 	stats.Topics, stats.Refusals = s.topics.stats(f), s.topics.env.refused()
 	if f.Clients {
 		stats.Producers = s.clients.producers()

@@ -24,7 +24,8 @@ func packed(bodies ...string) []chunk {
 	for i, b := range bodies {
 		copy(s.reserve(len(b), len(bodies)-i-1), b)
 	}
-	s.assignIDs(new(idGenerator), time.Now())
+	ids := new(idGenerator)
+	s.assignIDs(ids, ids.take(time.Now(), s.count), time.Now())
 	return s.chunks
 }
 

@@ -40,6 +40,7 @@ type tcpServer struct {
 // replicationCommands handles the commands that other nsqds send for message replication. Each
 // method returns the response.
 type replicationCommands interface {
+	replicate(c *client) ([]byte, error)
 	keep(c *client, params [][]byte) ([]byte, error)
 	lineage(c *client, params [][]byte) ([]byte, error)
 	load(c *client) ([]byte, error)
@@ -103,9 +104,8 @@ func (s *tcpServer) serve(conn net.Conn) {
 	c.in = bufio.NewReaderSize(c.layer, readBuffer)
 	s.clients.add(c)
 	defer s.clients.remove(c)
-	defer c.end()
-
 	err := c.serve()
+	defer c.end(err)
 	c.flushResponses() // a failure means that the client has already disconnected
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):

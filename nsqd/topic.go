@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"nsqraft/internal/wire"
-	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/replication"
 )
 
 // A Topic copies each published message to all of its channels. While it has no channels or is
@@ -30,9 +30,10 @@ type Topic struct {
 	// publishing counts the publishes in progress. None starts once closing is set.
 	publishing sync.WaitGroup
 
-	// copying is read-locked from the time messages enter the replication stream until they are
-	// queued in the topic or its channels. pictures write-locks it to take a consistent snapshot.
-	copying sync.RWMutex
+	// putting is read-locked from the time messages enter the replication log until they are
+	// queued in the topic or its channels. See excludePuts.
+	putting sync.RWMutex
+	ids     idBlock
 
 	mu           sync.Mutex
 	backlog      backlog
@@ -72,7 +73,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 	}
 	t.backlog.init(&t.mu, st, env.memoryFor(st))
 	if st != nil {
-		t.backlog.replication = copied{sender: env.sender, queue: name}
+		t.backlog.replication = queueLog{log: env.replication, queue: name}
 	}
 	if starting {
 		t.starting, t.backlog.readyCount = 1, startingCapacity
@@ -105,7 +106,7 @@ func (t *Topic) publish(s *publishBatch, delay time.Duration) error {
 	if s.count == 0 {
 		return nil
 	}
-	kept, err := t.store(s, delay)
+	receipt, err := t.store(s, delay)
 	if err == nil && !t.ephemeral {
 		err = t.env.opts.durability().syncMetadata(t.env.metadata.persist)
 	}
@@ -114,7 +115,7 @@ func (t *Topic) publish(s *publishBatch, delay time.Duration) error {
 	}
 	t.messages.Add(uint64(s.count))
 	t.bytes.Add(uint64(s.size))
-	if !kept.Wait() && t.env.opts.CopiesRequired > 1 && !t.ephemeral {
+	if receipt != nil && !receipt.Wait() && t.env.opts.CopiesRequired > 1 {
 		return errNotCopied
 	}
 	t.env.acceptedPublish()
@@ -122,31 +123,42 @@ func (t *Topic) publish(s *publishBatch, delay time.Duration) error {
 }
 
 // store queues the messages locally and sends them to the replica, if there is one. The caller
-// waits on the receipt for the replica's acknowledgement.
-func (t *Topic) store(s *publishBatch, delay time.Duration) (*copies.Receipt, error) {
-	t.copying.RLock()
-	defer t.copying.RUnlock()
+// waits on the receipt, which is nil if the messages are not subject to replication.
+func (t *Topic) store(s *publishBatch, delay time.Duration) (receipt *replication.Receipt, err error) {
+	t.putting.RLock()
+	defer t.putting.RUnlock()
 	channels, err := t.beginPublish(s)
 	if err != nil {
 		return nil, err
 	}
 	defer t.publishing.Done()
+	queues := t.replicatedQueues(channels)
+	if len(queues) > 0 {
+		if err := t.env.replication.Admit(); err != nil {
+			return nil, err
+		}
+	}
 	claim, err := t.admit(channels, s.chunks)
 	if err != nil {
 		return nil, err
 	}
 	defer t.env.reserve.release(claim)
 	now := time.Now()
-	s.assignIDs(&t.env.ids, now)
+	s.assignIDs(&t.env.ids, t.takeIDs(now, s.count), now)
 	batch := s.chunks
 	if delay > 0 {
 		batch = s.deferred(now.Add(delay).UnixNano())
 	}
-	kept := t.copyOut(channels, batch) // before a consumer can finish them
-	if channels == nil {
-		return kept, t.enqueue(batch, false)
+	if len(queues) > 0 {
+		receipt = new(t.replicate(queues, batch))
 	}
-	return kept, t.fanOut(channels, batch)
+	if channels != nil {
+		return receipt, t.fanOut(channels, batch)
+	}
+	if err = t.enqueue(batch, false); err != nil {
+		t.backlog.replication.withdraw(batch)
+	}
+	return receipt, err
 }
 
 // beginPublish starts a publish and returns its destination channels, or nil for the topic itself.
@@ -165,11 +177,11 @@ func (t *Topic) beginPublish(s *publishBatch) ([]*Channel, error) {
 // fanOut queues newly published messages in each of the channels.
 func (t *Topic) fanOut(channels []*Channel, batch []chunk) error {
 	if len(channels) == 1 {
-		return channels[0].put(batch, false)
+		return channels[0].putNew(batch)
 	}
 	errs := make([]error, len(channels))
 	t.env.opts.durability().forEachChannel(len(channels), func(i int) {
-		errs[i] = channels[i].put(cloneForChannel(batch), false)
+		errs[i] = channels[i].putNew(cloneForChannel(batch))
 	})
 	return errors.Join(errs...)
 }
@@ -222,7 +234,7 @@ func capacityOf(channels []*Channel) (most int) {
 
 // startPump starts runPump if the topic has queued messages and channels to receive them. mu is held.
 func (t *Topic) startPump() {
-	if t.pumping || t.destinations == nil || t.backlog.depth() == 0 {
+	if t.pumping || t.destinations == nil || t.env.held.Load() || t.backlog.depth() == 0 {
 		return
 	}
 	t.pumping = true
@@ -248,13 +260,7 @@ func (t *Topic) runPump() {
 			<-t.pumpWake
 			t.mu.Lock()
 		case b.memory.len() == 0:
-			b.lockDisk()
-			t.mu.Unlock()
-			var messages []*Message
-			messages, err = b.store.next()
-			t.mu.Lock()
-			b.unlockDisk()
-			b.memory.pushAll(singles(b.hold(messages)))
+			err = t.readAhead()
 		default:
 			batch, channels := b.memory.popSome(min(room, readMessages)), t.destinations
 			t.mu.Unlock()
@@ -272,6 +278,19 @@ func (t *Topic) runPump() {
 	}
 }
 
+// readAhead appends the next batch from disk to the memory queue. mu is held, and released during
+// I/O.
+func (t *Topic) readAhead() error {
+	b := &t.backlog
+	b.lockDisk()
+	t.mu.Unlock()
+	messages, err := b.store.next()
+	t.mu.Lock()
+	b.unlockDisk()
+	b.memory.pushAll(singles(b.hold(messages)))
+	return err
+}
+
 // moveToChannels queues a copy of a batch from the topic's backlog in each of the channels, and
 // finishes the batch in the topic. If a channel lacks disk space, the topic lends it the batch instead.
 // After an error, the caller still owns the batch. mu is not held.
@@ -285,9 +304,11 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
 			given[i].single = m.forChannel()
 		}
 	}
-	t.copying.RLock()
-	defer t.copying.RUnlock()
-	t.copyOut(channels, given)
+	t.putting.RLock()
+	defer t.putting.RUnlock()
+	if t.backlog.replication.log != nil { // a channel may have been deleted since the pump chose it
+		t.replicate(t.replicatedQueues(slices.DeleteFunc(slices.Clone(channels), (*Channel).isDeleted)), given)
+	}
 	errs := make([]error, len(channels))
 	t.env.opts.durability().forEachChannel(len(channels), func(i int) {
 		switch c := channels[i]; {
@@ -380,14 +401,11 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		return nil, false, err
 	}
 	t.env.metadata.version.Add(1)
-	if !c.ephemeral {
-		c.backlog.replication.epoch = t.backlog.replication.epoch
-		c.backlog.replication.created()
-	}
 	t.channels[name] = c
 	if t.subscription.ChannelCreated(name) {
 		t.followPause(name, true)
 	}
+	t.reportQueue(c)
 	t.updateDestinations()
 	return c, true, nil
 }
@@ -460,6 +478,7 @@ func (t *Topic) detach(c *Channel) {
 func (t *Topic) discard(c *Channel) error {
 	t.env.log.Info("CHANNEL(" + c.name + "): deleting")
 	err := c.remove()
+	c.backlog.replication.save()
 	t.mu.Lock()
 	delete(t.busy, c.name)
 	t.busyChanged.Broadcast()
@@ -488,6 +507,7 @@ func (t *Topic) SetPaused(paused bool) error {
 	t.mu.Lock()
 	t.subscription.PauseChanging("")
 	t.paused = paused
+	t.reportQueue(nil)
 	t.updateDestinations()
 	t.mu.Unlock()
 	t.env.metadata.version.Add(1)
@@ -495,7 +515,11 @@ func (t *Topic) SetPaused(paused bool) error {
 }
 
 // Empty drops the messages queued in the topic itself. Its channels keep their messages.
-func (t *Topic) Empty() error { return t.backlog.empty(t.cancelLoans) }
+func (t *Topic) Empty() error {
+	defer t.backlog.replication.save()
+	defer t.excludePuts()()
+	return t.backlog.empty(t.cancelLoans)
+}
 
 // start releases one hold counted in t.starting. After the last, messages flow to the channels.
 func (t *Topic) start() {
@@ -507,17 +531,21 @@ func (t *Topic) start() {
 	t.updateDestinations()
 }
 
-// addChannels creates the named channels if necessary. It holds the topic's queued messages until
+// addChannels creates the channels that are missing. It holds the topic's queued messages until
 // all of them exist.
-func (t *Topic) addChannels(names []string) error {
+func (t *Topic) addChannels(channels []savedChannel) error {
 	t.mu.Lock()
 	t.starting++
 	t.updateDestinations()
 	t.mu.Unlock()
 	defer t.start()
-	for _, name := range names {
-		if _, err := t.Channel(name); err != nil {
+	for _, c := range channels {
+		_, made, err := t.channel(c.Name, c.Paused, byRequest)
+		if err != nil {
 			return err
+		}
+		if made {
+			t.announce(c.Name)
 		}
 	}
 	return nil
@@ -552,6 +580,7 @@ func (t *Topic) remove() error {
 	t.mu.Lock()
 	t.backlog.replication.deleted()
 	t.mu.Unlock()
+	t.backlog.replication.save()
 	if t.backlog.store != nil {
 		errs = append(errs, t.backlog.store.remove())
 	}

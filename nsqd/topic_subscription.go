@@ -18,6 +18,7 @@ func (t *Topic) subscribe(saved *savedTopic) {
 	} else {
 		t.subscription, held = t.env.lookupd.Resume(t.name, follower{t}, saved.Subscription)
 	}
+	t.reportQueue(nil)
 	if held {
 		t.starting++
 		t.backlog.readyCount = startingCapacity
@@ -42,6 +43,12 @@ func (f follower) Apply(next func() lookup.Update) error {
 	for name, paused := range u.Paused {
 		if !t.followPause(name, paused) {
 			delete(u.Paused, name)
+		}
+	}
+	if t.backlog.replication.log != nil { // the registry may now hold a pause that was local
+		t.reportQueue(nil)
+		for _, c := range t.channels {
+			t.reportQueue(c)
 		}
 	}
 	t.mu.Unlock()

@@ -23,7 +23,6 @@ type topicTable struct {
 	busy        map[string]struct{} // topics that are being created or deleted
 	busyChanged *sync.Cond          // uses mu; broadcast when busy changes
 	closing     bool                // no more topics may be created
-	copyEpoch   uint64              // see setCopyEpoch
 }
 
 func newTopicTable(env *queueEnv) *topicTable {
@@ -126,7 +125,15 @@ func (tt *topicTable) getOrCreate(name string) (*Topic, error) {
 	if t := tt.find(name); t != nil {
 		return t, nil
 	}
-	t, made, err := tt.open(name, false, false)
+	if tt.env.draining.Load() {
+		return nil, ErrClosing
+	}
+	return tt.create(name, false)
+}
+
+// create is like getOrCreate, but also works during a drain. paused applies to a new topic.
+func (tt *topicTable) create(name string, paused bool) (*Topic, error) {
+	t, made, err := tt.open(name, paused, false)
 	if !made {
 		return t, err
 	}
@@ -135,7 +142,7 @@ func (tt *topicTable) getOrCreate(name string) (*Topic, error) {
 	return t, nil
 }
 
-// open is getOrCreate without the log line and the registration. With loading, the caller must
+// open is create without the log line and the registration. With loading, the caller must
 // call Topic.subscribe, load the channels and call Topic.start.
 func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bool, err error) {
 	tt.mu.Lock()
@@ -143,7 +150,7 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 	for tt.isBusy(name) {
 		tt.busyChanged.Wait()
 	}
-	if tt.closing || tt.env.draining.Load() {
+	if tt.closing {
 		return nil, false, ErrClosing
 	}
 	if t, ok := tt.topics[name]; ok {
@@ -159,9 +166,6 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 		return nil, false, err
 	}
 	tt.env.metadata.version.Add(1)
-	if !t.ephemeral {
-		t.backlog.replication.epoch = tt.copyEpoch
-	}
 	if !loading {
 		t.subscribe(nil)
 	}
@@ -361,11 +365,4 @@ func (tt *topicTable) saved() []savedTopic {
 		}
 	}
 	return topics
-}
-
-// setCopyEpoch sets the replication link to which topics report if they are created from now on.
-func (tt *topicTable) setCopyEpoch(epoch uint64) {
-	tt.mu.Lock()
-	defer tt.mu.Unlock()
-	tt.copyEpoch = epoch
 }

@@ -263,6 +263,7 @@ func (o *Options) validateStrings(w *typed.Warnings) error {
 	for _, s := range []struct{ flag, value string }{
 		{"topology-zone", o.TopologyZone},
 		{"topology-region", o.TopologyRegion},
+		{"failure-domain", o.FailureDomain},
 		{"copies-auth-secret", o.CopiesAuthSecret},
 	} {
 		if err := validText(s.flag, s.value); err != nil {

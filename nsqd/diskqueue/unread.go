@@ -55,6 +55,9 @@ func (q *Queue) snapshotLocked() *Snapshot {
 	return s
 }
 
+// Reverse makes Read visit the segments from the newest to the oldest.
+func (s *Snapshot) Reverse() { slices.Reverse(s.extents) }
+
 // Unread is like Snapshot followed by Read, but needs no Close. It silently skips damage and
 // segments that are removed in the meantime.
 func (q *Queue) Unread() func(show func(frames []byte, n int) error) error {

@@ -78,6 +78,11 @@ func parse(body []byte, now time.Time) (*State, error) {
 	return state, nil
 }
 
+// Publishes reports whether any authorization includes the permission to publish.
+func (s *State) Publishes() bool {
+	return slices.ContainsFunc(s.grants, func(g grant) bool { return slices.Contains(g.permissions, "publish") })
+}
+
 // Allows reports whether the client may subscribe to the channel or, if channel is empty, publish
 // to the topic.
 func (s *State) Allows(topic, channel string) bool {

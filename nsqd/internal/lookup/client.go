@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -37,6 +38,8 @@ type Config struct {
 // topics. Each nsqlookupd has its own link, so a slow one delays no other. A Client is safe
 // for concurrent use.
 type Client struct {
+	answered atomic.Pointer[link] // where Call begins
+
 	// Dial connects to an nsqlookupd, and HTTP sends requests. They may be replaced before use.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	HTTP *http.Client

@@ -1,0 +1,50 @@
+package nsqd
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"nsqraft/internal/replicaset"
+)
+
+// dataIDFile holds the ID of the data directory. The name dates from when only replication had one.
+const dataIDFile = "copies.id"
+
+// loadDataID returns the ID of the data directory, and creates one if the file is missing or blank.
+// The replica of the previous ID then delivers that nsqd's messages. An invalid ID is an error,
+// because the operator may still be able to restore the right one.
+func loadDataID(dir string) (string, error) {
+	path := filepath.Join(dir, dataIDFile)
+	id, err := os.ReadFile(path)
+	if id = bytes.TrimSpace(id); errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
+		id = []byte(rand.Text())
+		err = writeFile(path, id)
+	}
+	if err != nil {
+		return "", fmt.Errorf("load or create the replication ID: %w", err)
+	}
+	if !replicaset.ValidID(string(id)) {
+		return "", fmt.Errorf("%s does not contain a valid replication ID: restore the file, or delete it and accept duplicate messages from the replica", path)
+	}
+	return string(id), nil
+}
+
+// failureDomain returns --failure-domain, or else a name for the running kernel, which the
+// containers of one machine share. It is empty on systems that have no such name.
+func failureDomain(o *Options) string {
+	if o.FailureDomain != "" {
+		return o.FailureDomain
+	}
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		return ""
+	}
+	sum := sha256.Sum256(boot)
+	return fmt.Sprintf("kernel-%x", sum[:8])
+}

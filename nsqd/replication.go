@@ -1,0 +1,196 @@
+package nsqd
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// A replicator connects message replication to the other components of a server. Every server has
+// one, because an nsqd with --copies=1 can be the replica of others.
+type replicator struct {
+	// Read-only.
+	opts     *Options
+	log      hclog.Logger
+	queues   *replicationQueues
+	drain    *drainer
+	opened   chan struct{}   // closed by run
+	stopping context.Context // cancelled when the server begins to close
+
+	node *replication.Node // set by open
+
+	leaving atomic.Bool // the remaining messages go to the replica at shutdown
+}
+
+// openReplication loads the identity and the replication state. It precedes the loading of the queues.
+func (s *Server) openReplication() (err error) {
+	if s.dataID, err = loadDataID(s.opts.DataPath); err != nil && s.opts.Copies > 1 {
+		return err
+	} else if err != nil {
+		s.log.Warn("continuing without an ID for the data directory", "err", err)
+	}
+	peers := replication.Peers{
+		Connect: func(ctx context.Context, address string) (net.Conn, error) {
+			return s.dial(ctx, address)
+		},
+		RequireTLS: s.opts.TLSRequired != tlsNotRequired,
+		Verify:     func(tls.ConnectionState) error { return nil },
+		Secret:     s.opts.CopiesAuthSecret,
+	}
+	if s.opts.TLSCert != "" || s.opts.TLSRootCAFile != "" {
+		peers.TLS = s.certs.lookupd
+	}
+	id := s.dataID
+	if id == "" {
+		id = s.instance
+	}
+	node, err := replication.Open(&replication.Options{
+		ID: id, Instance: s.instance, Self: s.node,
+		Copies: s.opts.Copies, Required: s.opts.CopiesRequired > 1, TakeoverAfter: s.opts.TakeoverAfter,
+		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
+		Queues: s.replication.queues, Registry: replicationRegistry{s.lookupd},
+		Disk: replication.Dir{Path: s.opts.DataPath, Admit: s.reserve.admitWrite},
+		Log:  s.log, Now: time.Now, Random: randomNumber,
+	}, peers)
+	if err != nil {
+		return err
+	}
+	s.replication.node = node
+	if p := node.Primary; p != nil {
+		s.queues.replication, s.health.damaged = p, p.Damaged
+		s.queues.held.Store(true)
+		s.queues.ids.last.Store(p.HighestNumber())
+	}
+	return nil
+}
+
+// node describes this nsqd as the registry lists it.
+func (s *Server) node() replicaset.Node {
+	self := s.identity()
+	return replicaset.Node{
+		ID: self.ID, TCP: joinHostPort(self.BroadcastAddress, self.TCPPort), HTTP: joinHostPort(self.BroadcastAddress, self.HTTPPort),
+		Hostname: self.Hostname, Domain: self.FailureDomain, Zone: self.TopologyZone,
+	}
+}
+
+func randomNumber() uint64 {
+	var b [8]byte
+	rand.Read(b[:])
+	return binary.BigEndian.Uint64(b[:])
+}
+
+// queuesLoaded is called before clients can connect.
+func (r *replicator) queuesLoaded() {
+	if p := r.node.Primary; p != nil {
+		p.Start()
+	}
+	r.queues.serving.Store(true)
+}
+
+// run starts replication. The listeners are open.
+func (r *replicator) run() {
+	r.node.Run()
+	close(r.opened)
+}
+
+func (r *replicator) running() bool {
+	select {
+	case <-r.opened:
+		return true
+	default:
+		return false
+	}
+}
+
+// status returns the state of this nsqd's own messages, or nil with --copies=1.
+func (r *replicator) status() *cluster.OwnCopies {
+	if r.node == nil || r.node.Primary == nil {
+		return nil
+	}
+	return r.node.Primary.Status()
+}
+
+// stored lists the copies that this nsqd stores for other nsqds.
+func (r *replicator) stored() []cluster.Kept {
+	if r.node == nil {
+		return nil
+	}
+	return r.node.Replica.List()
+}
+
+// beginDrain makes other nsqds move their copies elsewhere.
+func (r *replicator) beginDrain() { r.node.Replica.Drain(r.leaving.Load()) }
+
+// handOver implements Server.HandOver.
+func (r *replicator) handOver() {
+	r.leaving.Store(true)
+	r.beginDrain()
+	r.drain.start()
+}
+
+// placed reports whether a drain may end. In a hand-over, this nsqd first takes over the copies of
+// absent primaries. A replica must then accept all remaining messages.
+func (r *replicator) placed() bool {
+	if !r.leaving.Load() {
+		return true
+	}
+	if !r.node.Replica.Settled() {
+		return false
+	}
+	p := r.node.Primary
+	if status := r.status(); status == nil || status.Keeper == "" && r.queues.Unfinished() == 0 {
+		return r.queues.Unfinished() == 0
+	}
+	return p.HandOver()
+}
+
+// returning reports whether other nsqds should wait for this one instead of delivering its messages.
+func (r *replicator) returning() bool {
+	return !r.leaving.Load() && r.queues.env.health.dataPathError() == nil
+}
+
+// announceExit is the first step of a shutdown, while the nsqlookupds are still connected.
+func (r *replicator) announceExit() {
+	if r.running() && r.returning() {
+		r.node.AnnounceExit()
+	}
+}
+
+// stop ends replication once the clients are disconnected, and before the queues are closed. It
+// reports whether a replica has taken responsibility for the remaining messages.
+func (r *replicator) stop() (handedOver bool, err error) {
+	switch {
+	case r.node == nil:
+		return false, nil
+	case !r.running():
+	case r.returning():
+		r.node.Leave()
+	case r.leaving.Load():
+		if handedOver = r.node.HandOver(); !handedOver && r.queues.Unfinished() > 0 {
+			err = errors.New("hand-over failed: no replica confirmed that it has the remaining messages")
+		} else if !r.node.Replica.Settled() {
+			err = errors.New("hand-over failed: messages of an absent nsqd remain on this disk")
+		}
+	}
+	r.node.Stop()
+	return handedOver, err
+}
+
+// close is the last step of a shutdown.
+func (r *replicator) close() error {
+	if r.node == nil {
+		return nil
+	}
+	return r.node.Close()
+}

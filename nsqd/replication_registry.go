@@ -1,0 +1,71 @@
+package nsqd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// replicationRegistry implements replication.Registry with the HTTP API of the nsqlookupds.
+type replicationRegistry struct{ lookupd *lookup.Client }
+
+// Nodes implements replication.Registry. Upstream and older nsqlookupds list nsqds without IDs.
+func (r replicationRegistry) Nodes(ctx context.Context) ([]replicaset.Node, error) {
+	var answer replicaset.Nodes
+	err := registryError(r.lookupd.Call(ctx, lookup.Request{Method: http.MethodGet, Path: "/replication/nodes"}, &answer))
+	if !errors.Is(err, replication.ErrUnsupported) {
+		return answer.Nodes, err
+	}
+	var listed cluster.Nodes
+	err = r.lookupd.Call(ctx, lookup.Request{Method: http.MethodGet, Path: "/nodes"}, &listed)
+	for _, p := range listed.Producers {
+		if lookup.Ours(p.Version) {
+			answer.Nodes = append(answer.Nodes, replicaset.Node{
+				TCP: joinHostPort(p.BroadcastAddress, p.TCPPort), HTTP: joinHostPort(p.BroadcastAddress, p.HTTPPort),
+				Hostname: p.Hostname, Zone: p.TopologyZone, State: p.State,
+			})
+		}
+	}
+	return answer.Nodes, err
+}
+
+func joinHostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
+
+// Get implements replication.Registry.
+func (r replicationRegistry) Get(ctx context.Context, primary string) (status replicaset.Status, err error) {
+	err = r.lookupd.Call(ctx, lookup.Request{Method: http.MethodGet, Path: "/replication", Query: url.Values{"id": {primary}}}, &status)
+	return status, registryError(err)
+}
+
+// Propose implements replication.Registry.
+func (r replicationRegistry) Propose(ctx context.Context, p replicaset.Proposal) (config replicaset.Config, err error) {
+	body, err := json.Marshal(p)
+	if err == nil {
+		err = r.lookupd.Call(ctx, lookup.Request{Method: http.MethodPost, Path: "/replication", Body: body}, &config)
+	}
+	return config, registryError(err)
+}
+
+// registryError converts an nsqlookupd's refusal to an error of replication.Registry.
+func registryError(err error) error {
+	refused, ok := errors.AsType[*lookup.StatusError](err)
+	if !ok {
+		return err
+	}
+	if refused.UnknownPath() {
+		return replication.ErrUnsupported
+	}
+	if refusal, ok := replicaset.ParseRefusal(refused.Code()); ok {
+		return refusal
+	}
+	return err
+}
