@@ -28,7 +28,9 @@ type replicator struct {
 	opened   chan struct{}   // closed by run
 	stopping context.Context // cancelled when the server begins to close
 
-	node *replication.Node // set by open
+	// Set by Server.openReplication.
+	id   string
+	node *replication.Node
 
 	leaving atomic.Bool // the remaining messages go to the replica at shutdown
 }
@@ -66,7 +68,7 @@ func (s *Server) openReplication() (err error) {
 	if err != nil {
 		return err
 	}
-	s.replication.node = node
+	s.replication.id, s.replication.node = id, node
 	if p := node.Primary; p != nil {
 		s.queues.replication, s.health.damaged = p, p.Damaged
 		s.queues.held.Store(true)

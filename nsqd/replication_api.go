@@ -97,7 +97,7 @@ func (r *replicator) load(c *client) ([]byte, error) {
 
 // copies handles GET /copies.
 func (r *replicator) copies(*http.Request) (any, error) {
-	return cluster.Copies{Own: r.status(), Kept: r.stored()}, nil
+	return cluster.Copies{ID: r.id, Own: r.status(), Kept: r.stored()}, nil
 }
 
 // takeCopies handles POST /copies/take, the manual failover of a permanently lost primary.

@@ -26,14 +26,11 @@ func (r *Replica) Adopt(a Adoption) error {
 	defer c.mu.Unlock()
 	defer c.publish()
 	fresh := c.deleted
-	if err := c.revive(); err != nil {
-		return err
-	}
-	if c.store == nil {
+	if c.store == nil && !fresh {
 		return errors.New("the copy is not loaded yet")
 	}
 	c.endSession(false)
-	err := c.update(func(f *copyFacts) {
+	err := c.create(func(f *copyFacts) {
 		f.Session, f.Taken, f.Imported = r.o.Random(), f.Taken || len(a.Taken) > 0, false
 		if fresh {
 			f.Address, f.TakeoverAfter = a.Address, a.TakeoverAfter

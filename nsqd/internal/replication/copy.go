@@ -37,7 +37,6 @@ type copyFacts struct {
 	Messages    int64 `json:"messages,omitempty"`    // how many were moved
 	Taken       bool  `json:"taken,omitempty"`       // the primary may not know yet that some were moved
 	Provisional bool  `json:"provisional,omitempty"` // the moved messages are not replicated yet
-	Rekey       bool  `json:"rekey,omitempty"`       // after the import, the primary may present another key
 }
 
 // A heldCopy is the copy of one primary's messages.
@@ -106,13 +105,17 @@ func (c *heldCopy) update(change func(*copyFacts)) error {
 	return nil
 }
 
-// revive makes a deleted copy an empty one. mu is held.
-func (c *heldCopy) revive() (err error) {
+// create is like update, but also works for a deleted copy, which becomes an empty one. mu is held.
+func (c *heldCopy) create(change func(*copyFacts)) error {
 	if !c.deleted {
-		return nil
+		return c.update(change)
 	}
-	if c.store, _, err = openStore(c.r.o.Disk, c.dir, c.r.o.SegmentSize); err == nil {
-		c.deleted, c.facts, c.supervision = false, copyFacts{}, supervision{}
+	s, _, err := openStore(c.r.o.Disk, c.dir, c.r.o.SegmentSize)
+	if err == nil {
+		err = c.update(change)
+	}
+	if err == nil {
+		c.store, c.deleted, c.supervision = s, false, supervision{}
 	}
 	return err
 }

@@ -104,7 +104,9 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		return
 	}
 	if c.pollAt = o.Now().Add(pollInterval); err != nil {
-		c.explain(err)
+		if o.Now().Sub(c.r.opened) > startupTime {
+			c.explain(err)
+		}
 		return
 	}
 	if status.Running {
@@ -185,6 +187,8 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 		return discard, nil
 	case f.Importing || f.Imported && empty:
 		return c.decideAfterFailover(s), nil
+	case s.Epoch == 0 && empty && !s.Running && now.Sub(c.heard) > time.Minute:
+		return discard, nil
 	case s.Epoch == 0 && empty:
 		return wait, nil
 	case s.Epoch == 0:

@@ -17,6 +17,10 @@ type account struct {
 	unfinished, finished idset.Set
 	deliveries           map[uint64]delivery // of requeued messages that are not finished
 	flags                byte
+
+	// lost lists the messages that a primary's channel has lost. A holder may still have them in the
+	// topic, where they count as finished. It may include messages that were restored since.
+	lost idset.Set
 }
 
 // account returns the queue's account, and creates it if necessary.
@@ -52,6 +56,8 @@ func (l ledger) apply(r record) {
 			a.requeue(r.keys[0].First, r.delivery)
 		case recordQueue:
 			a.flags = r.flags
+		case recordLost:
+			a.lost.AddAll(idset.Of(r.keys...))
 		}
 	}
 }
@@ -100,6 +106,17 @@ func (a *account) unknown(keys *idset.Set) *idset.Set {
 	return keys.Without(&a.unfinished, &a.finished)
 }
 
+// lostIn returns the messages that each channel of the topic has lost and not restored.
+func (l ledger) lostIn(topic string) map[string]*idset.Set {
+	lost := make(map[string]*idset.Set)
+	for queue, a := range l {
+		if !a.lost.Empty() && !a.deleted() && topicOf(queue) == topic {
+			lost[queue] = a.unknown(&a.lost)
+		}
+	}
+	return lost
+}
+
 func (a *account) deleted() bool { return a.flags&flagDeleted != 0 }
 
 // records yields records of the given kinds that reproduce the ledger, in a fixed order.
@@ -123,6 +140,8 @@ func (a *account) records(queue string, kind recordKind) iter.Seq[record] {
 		return keyRecords(kind, queue, slices.Collect(a.finished.All()))
 	case recordUnfinished:
 		return keyRecords(kind, queue, slices.Collect(a.unfinished.All()))
+	case recordLost:
+		return keyRecords(kind, queue, slices.Collect(a.lost.All()))
 	case recordQueue:
 		return slices.Values([]record{{kind: kind, queues: []string{queue}, flags: a.flags}})
 	}
@@ -147,7 +166,7 @@ func (l ledger) appendTo(b []byte, kinds ...recordKind) []byte {
 func (l ledger) cloneSets() ledger {
 	clone := make(ledger, len(l))
 	for queue, a := range l {
-		clone[queue] = &account{unfinished: *a.unfinished.Clone(), finished: *a.finished.Clone(), flags: a.flags}
+		clone[queue] = &account{unfinished: *a.unfinished.Clone(), finished: *a.finished.Clone(), lost: *a.lost.Clone(), flags: a.flags}
 	}
 	return clone
 }

@@ -250,7 +250,13 @@ func (l *Link) endScan() {
 	l.phase, l.want, l.need = repairing, make(ledger), nil
 	p.verified = p.verified || l.verifies
 	for queue, theirs := range l.remote.ledger {
-		if keys := p.ledger.account(queue).unknown(&theirs.unfinished); !keys.Empty() {
+		keys := p.ledger.account(queue).unknown(&theirs.unfinished)
+		if isTopic(queue) && !theirs.unfinished.Empty() {
+			for _, lost := range p.ledger.lostIn(queue) {
+				keys.AddAll(lost.Intersect(&theirs.unfinished))
+			}
+		}
+		if !keys.Empty() {
 			l.want[queue] = &account{unfinished: *keys}
 		}
 	}
@@ -297,11 +303,21 @@ func (l *Link) restore(reply []byte) error {
 			l.want[queue].unfinished.RemoveAll(&a.unfinished)
 		}
 	}
+	lost := make(map[string]map[string]*idset.Set) // by topic
 	for _, r := range records {
 		queue, keys := r.queues[0], idset.Of(r.keys...)
 		l.want.account(queue).unfinished.RemoveAll(keys)
-		if frames := selectFrames(r.frames, keys, p.ledger.account(queue).unknown(keys)); len(frames) > 0 {
-			batches = append(batches, Batch{Queues: r.queues[:1], Frames: frames, Until: r.until})
+		missing := map[string]*idset.Set{queue: p.ledger.account(queue).unknown(keys)}
+		if isTopic(queue) {
+			if lost[queue] == nil {
+				lost[queue] = p.ledger.lostIn(queue)
+			}
+			maps.Copy(missing, lost[queue])
+		}
+		for _, to := range slices.Sorted(maps.Keys(missing)) {
+			if frames := selectFrames(r.frames, keys, missing[to]); len(frames) > 0 {
+				batches = append(batches, Batch{Queues: []string{to}, Frames: frames, Until: r.until})
+			}
 		}
 	}
 	p.mu.Unlock()
@@ -333,7 +349,7 @@ func (l *Link) noteMerged() {
 // is held.
 func (l *Link) coversMerged() bool {
 	for id, session := range l.p.merged {
-		if id != l.holder.ID && l.covered[id] != session {
+		if covered, ok := l.covered[id]; id != l.holder.ID && (!ok || covered != session) {
 			return false
 		}
 	}

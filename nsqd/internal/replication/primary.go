@@ -41,6 +41,7 @@ type Primary struct {
 	main, side *Link             // to the replica, and read-only to a former one; nil if there is none
 	merged     map[string]uint64 // the sessions of the copies that this nsqd knows completely, by holder
 	greeted    map[string]bool   // the holders whose finishes were applied
+	heir       string            // the holder that the registry named in a failover of this nsqd
 	holding    bool              // delivery has not started yet
 	left       bool              // the nsqd is exiting, or needs no Primary any more
 	handingOff *Link             // the link on which a hand-over was requested
@@ -182,6 +183,7 @@ func (p *Primary) Empty(queue string) {
 	if p.dirty = true; !p.verified {
 		p.empties[queue]++
 	}
+	a.unfinished.AddAll(a.unknown(&a.lost))
 	var records []record
 	for r := range a.records(queue, recordUnfinished) {
 		r.kind = recordFinish
@@ -233,7 +235,9 @@ func (p *Primary) Damaged() {
 // finished, so any holder that has them restores them. mu is held.
 func (p *Primary) lose(finder *Link, queue string, keys *idset.Set) {
 	p.o.Log.Error("messages are missing from a disk queue; they will be restored if another nsqd has them", "queue", queue, "messages", keys.Count())
-	p.ledger[queue].unfinished.RemoveAll(keys)
+	if p.ledger[queue].unfinished.RemoveAll(keys); !isTopic(queue) {
+		p.ledger[queue].lost.AddAll(keys)
+	}
 	p.dirty = true
 	p.invalidateMerges(finder)
 }
@@ -270,7 +274,13 @@ func (p *Primary) Replicated(position int64) bool {
 func (p *Primary) HandOver() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if l := p.inSync(); l != nil && p.handingOff != l && !p.handedOver {
+	l := p.inSync()
+	if l == nil || p.handingOff == l || p.handedOver {
+		return p.handedOver
+	}
+	// Until the registry lists the earlier replicas as obsolete, they would deliver their copies too.
+	recorded := p.config.Replica.ID == l.holder.ID && l.coversMerged() && len(p.superseded(l.covered)) == 0
+	if recorded || p.registryFails() {
 		p.handingOff = l
 		l.send(requestHandOff, nil)
 	}
@@ -300,15 +310,15 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	if l == nil {
 		s.Problem = p.linkProblem
 		if p.cloned {
-			s.Problem = p.configProblem
+			s.Problem = replicaset.ErrCloned.Error()
 		}
 		return s
 	}
 	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, p.sameDomain
 	if s.Complete = l.phase == synced && p.config.State == replicaset.InSync && p.config.Replica.ID == l.holder.ID; s.Complete {
 		s.State = cluster.ReplicationInSync
-	} else if l.phase == synced && p.configProblem != "" {
-		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) + ", but failover is not possible until the registry records that replica: " + p.configProblem
+	} else if l.phase == synced && p.registryFails() {
+		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) + ", but failover is not possible until the registry records that replica: " + p.configErr.Error()
 	}
 	if p.verified {
 		lag := p.position - l.position

@@ -16,20 +16,23 @@ const (
 	// refreshInterval is the interval at which a primary reads its record, which holders change and
 	// a restore may have replaced.
 	refreshInterval = 5 * time.Second
+	// startupTime is how long after the start an unreachable registry is not worth a warning.
+	startupTime = 2 * time.Second
 )
 
 // configState is a Primary's knowledge of its record in the registry.
 type configState struct {
-	config        replicaset.Config // the newest that is known; saved with the ledger
-	seenEpoch     uint64            // in the registry; lower than config.Epoch after a restore
-	refreshed     time.Time         // when seenEpoch was learned; zero if it must be read again
-	asked         bool              // the registry was asked at least once
-	started       bool              // the record names this process
-	stopping      bool
-	cloned        bool // another process has this nsqd's ID
-	unsupported   bool
-	reported      time.Time // when the backlog was last recorded
-	configProblem string
+	config      replicaset.Config // the newest that is known; saved with the ledger
+	seenEpoch   uint64            // in the registry; lower than config.Epoch after a restore
+	refreshed   time.Time         // when seenEpoch was learned; zero if it must be read again
+	asked       bool              // the registry was asked at least once
+	started     bool              // the record names this process
+	stopping    bool
+	cloned      bool // another process has this nsqd's ID
+	unsupported bool
+	reported    time.Time // when the backlog was last recorded
+	configErr   error     // of the last step
+	warned      bool      // configErr was logged
 }
 
 // StepConfig reads this nsqd's record, and proposes the transition that the links call for.
@@ -41,9 +44,8 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || refused && err != replicaset.ErrConflict {
 		p.cloned = err == replicaset.ErrCloned
 	}
-	problem := ""
 	if err != nil {
-		p.refreshed, problem = time.Time{}, err.Error()
+		p.refreshed = time.Time{}
 	}
 	if p.cloned {
 		for _, l := range []*Link{p.main, p.side} {
@@ -52,11 +54,12 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 			}
 		}
 	}
-	routine := err == nil || err == replicaset.ErrConflict || err == replicaset.ErrUnregistered || ctx.Err() != nil
-	if !routine && p.configProblem == "" || p.cloned && problem != p.configProblem {
+	routine := err == nil || err == replicaset.ErrConflict || err == replicaset.ErrUnregistered || errors.Is(err, context.Canceled)
+	if !routine && (!p.warned && p.o.Now().Sub(p.opened) > startupTime || p.cloned && err != p.configErr) {
+		p.warned = true
 		p.o.Log.Warn("failed to update this nsqd's replication record", "err", err)
 	}
-	p.configProblem = problem
+	p.configErr, p.warned = err, p.warned && err != nil
 	idle := p.left || p.unsupported || p.cloned
 	done := p.o.Copies < 2 && !p.retired && err == nil && !proposed && len(p.config.Holders()) == 0
 	p.mu.Unlock()
@@ -179,5 +182,10 @@ func (p *Primary) Stop() bool {
 	defer p.mu.Unlock()
 	p.stopping = true
 	signal(p.wakeConfig)
-	return p.config.Stopped || p.left || !p.started || p.configProblem != "" && p.configProblem != replicaset.ErrConflict.Error()
+	return p.config.Stopped || p.left || !p.started || p.registryFails()
+}
+
+// registryFails reports whether the last request to the registry failed. mu is held.
+func (p *Primary) registryFails() bool {
+	return p.configErr != nil && p.configErr != replicaset.ErrConflict
 }

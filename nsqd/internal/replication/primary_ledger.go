@@ -123,12 +123,15 @@ func (p *Primary) Start() {
 func (p *Primary) resumeIfReady() {
 	p.mu.Lock()
 	c, waited := p.config, p.o.Now().Sub(p.opened)
-	failedOver := c.State == replicaset.FailedOver || c.State == replicaset.Resuming
+	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming {
+		p.heir = c.Failover.By.ID
+	}
 	ready := p.greeted[c.Replica.ID]
-	if failedOver {
-		ready = p.greeted[c.Failover.By.ID] && (ready || c.Replica.ID == "") || !c.Holds(c.Failover.By.ID)
-	} else if p.started || p.unsupported || p.cloned {
+	if p.started || p.unsupported || p.cloned {
 		ready = ready || c.Replica.ID == "" || waited >= greetingWait
+	}
+	if l := p.streaming(); c.Holds(p.heir) && !p.greeted[p.heir] || l != nil && !l.applied {
+		ready = false
 	}
 	resume := p.holding && (ready || waited >= holdTimeout)
 	p.holding = p.holding && !resume
@@ -149,6 +152,9 @@ func (p *Primary) StepLedger() time.Duration {
 	limit, holding := memoryDegraded, p.holding
 	if p.inSync() != nil && len(p.config.Holders()) == 1 && p.config.State == replicaset.InSync {
 		limit = memoryInSync
+		for _, a := range p.ledger {
+			a.lost = idset.Set{}
+		}
 	}
 	p.ledger.forget(limit)
 	p.mu.Unlock()
@@ -174,7 +180,7 @@ func (p *Primary) save() int {
 	header, sets := ledgerHeader{format, p.o.ID, p.config, p.lastReplica}, p.ledger.cloneSets()
 	p.dirty = false
 	p.mu.Unlock()
-	b := sets.appendTo(appendWithHeader(make([]byte, 4), header), recordQueue, recordFinish, recordUnfinished)
+	b := sets.appendTo(appendWithHeader(make([]byte, 4), header), recordQueue, recordFinish, recordUnfinished, recordLost)
 	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
 	err := p.o.Disk.WriteFile(ledgerFile, b)
 	p.mu.Lock()

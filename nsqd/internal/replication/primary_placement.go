@@ -101,7 +101,7 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes []replicaset.Node, err error) time.Duration {
 	p.mu.Lock()
 	best, awaited := p.candidates(self, nodes, err != nil)
-	if len(best) == 0 && !awaited {
+	if len(best) == 0 && !awaited && (err == nil || p.o.Now().Sub(p.opened) > startupTime) {
 		p.explain("cannot find a replica: " + cmp.Or(err, errors.New("no other nsqd is eligible")).Error())
 	}
 	recent := len(best) > 0 && p.o.Now().Sub(p.failures[best[0].TCP].at) < retryInterval

@@ -21,6 +21,7 @@ const (
 	recordRequeue    recordKind = 3 // a message has new attempts and a new deadline
 	recordQueue      recordKind = 4 // a queue exists, is paused or was deleted
 	recordUnfinished recordKind = 5 // lists unfinished messages of a queue without their bodies
+	recordLost       recordKind = 6 // lists lost messages of a channel; only in a primary's ledger
 )
 
 const (
@@ -151,7 +152,7 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 		if ok = len(b) == 1; ok {
 			r.flags = b[0]
 		}
-	case recordFinish, recordUnfinished:
+	case recordFinish, recordUnfinished, recordLost:
 		r.keys, ok = idset.Decode(b)
 	default:
 		return r, fmt.Errorf("unknown replication record type %d: it was written by a later version", kind)

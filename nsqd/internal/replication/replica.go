@@ -39,6 +39,7 @@ type Replica struct {
 	// Read-only.
 	o            *Options
 	own          *Primary // nil without one
+	opened       time.Time
 	wakeDisk     chan struct{}
 	wakeFailover chan struct{}
 
@@ -51,7 +52,7 @@ type Replica struct {
 // OpenReplica finds the stored copies, which StepDisk then loads. own is the Primary of the same
 // nsqd, or nil.
 func OpenReplica(o *Options, own *Primary) (*Replica, error) {
-	r := &Replica{o: o, own: own, wakeDisk: newSignal(), wakeFailover: newSignal(), copies: make(map[string]*heldCopy)}
+	r := &Replica{o: o, own: own, opened: o.Now(), wakeDisk: newSignal(), wakeFailover: newSignal(), copies: make(map[string]*heldCopy)}
 	entries, err := o.Disk.List(replicasDir)
 	if err != nil {
 		return nil, fmt.Errorf("list the copies of other nsqds' messages: %w", err)

@@ -130,7 +130,8 @@ func (s *Session) admit(c *heldCopy) error {
 			}
 		}
 	}
-	if known := c.facts.KeyHash; known != "" && subtle.ConstantTimeCompare([]byte(known), []byte(hashKey(s.hello.Key))) != 1 {
+	guarded := c.facts.KeyHash != "" && (c.store.ledger.count() > 0 || c.session != nil)
+	if known := c.facts.KeyHash; guarded && subtle.ConstantTimeCompare([]byte(known), []byte(hashKey(s.hello.Key))) != 1 {
 		c.stranger = s.hello.Instance
 		return errors.New("the copy belongs to an nsqd with the same ID and another copies.key")
 	}
@@ -151,11 +152,8 @@ func (s *Session) beginWriting(c *heldCopy) error {
 	if err := s.r.accepting(); err != nil {
 		return err
 	}
-	if err := c.revive(); err != nil {
-		return err
-	}
 	h := &s.hello
-	err := c.update(func(f *copyFacts) {
+	err := c.create(func(f *copyFacts) {
 		*f = copyFacts{
 			KeyHash: hashKey(h.Key), Session: s.r.o.Random(), Instance: h.Instance, Address: h.Address, Epoch: h.Epoch,
 			TakeoverAfter: h.TakeoverAfter, Taken: f.Taken, Provisional: f.Provisional,

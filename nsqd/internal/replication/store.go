@@ -115,7 +115,7 @@ func entries(b []byte) iter.Seq2[[]record, error] {
 // index applies records that are stored in seg.
 func (s *store) index(seg *segment, records []record) {
 	for _, r := range records {
-		if r.kind == recordUnfinished { // only a body makes a message unfinished here
+		if r.kind == recordUnfinished || r.kind == recordLost { // only a body makes a message unfinished here
 			continue
 		}
 		s.ledger.apply(r)

@@ -15,15 +15,8 @@ import (
 
 // beginImport records the decision to take over the copy. mu is held.
 func (c *heldCopy) beginImport() error {
-	c.created = false
-	stranger := c.stranger != ""
-	c.stranger = ""
-	return c.update(func(f *copyFacts) {
-		f.Importing, f.Imported, f.Taken, f.Provisional = true, false, true, true
-		if stranger { // it may read the finishes once no message is left
-			f.Rekey = true
-		}
-	})
+	c.created, c.stranger = false, ""
+	return c.update(func(f *copyFacts) { f.Importing, f.Imported, f.Taken, f.Provisional = true, false, true, true })
 }
 
 // importSome takes over one batch if an import is in progress, and reports whether more remain. mu
@@ -76,12 +69,7 @@ func (c *heldCopy) endImport() error {
 		c.invalidate(err)
 		return err
 	}
-	err := c.update(func(f *copyFacts) {
-		if f.Importing, f.Imported = false, true; f.Rekey {
-			f.KeyHash, f.Rekey = "", false
-		}
-	})
-	if err != nil {
+	if err := c.update(func(f *copyFacts) { f.Importing, f.Imported = false, true }); err != nil {
 		return err
 	}
 	c.reclaimAll, c.pollAt, c.problem = true, time.Time{}, ""

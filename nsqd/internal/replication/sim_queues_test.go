@@ -1,0 +1,218 @@
+package replication
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"nsqraft/nsqd/internal/idset"
+)
+
+// Every simulated nsqd has one topic, whose two channels are created together.
+const simTopic = "t"
+
+var simChannels = []string{"t:x", "t:y"}
+
+type simMessage struct {
+	id       [16]byte
+	body     uint32 // index in world.messages
+	attempts uint16
+	until    int64
+}
+
+func (m simMessage) key() uint64 { return idset.Key(m.id) }
+
+func (m simMessage) keys() []idset.Range { return idset.Append(nil, m.key()) }
+
+func (m simMessage) batch(queues ...string) Batch {
+	b := binary.BigEndian.AppendUint32(nil, frameHeader)
+	b = binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(b, 1), m.attempts)
+	return Batch{Queues: queues, Frames: binary.BigEndian.AppendUint32(append(b, m.id[:]...), m.body), Until: m.until}
+}
+
+func unpackBatch(b Batch) (all []simMessage) {
+	for _, f := range eachFrame(b.Frames) {
+		all = append(all, simMessage{[16]byte(f[idOffset:]), binary.BigEndian.Uint32(f[frameHeader:]), binary.BigEndian.Uint16(f[attemptsOffset:]), b.Until})
+	}
+	return all
+}
+
+// A simQueue behaves like a disk queue: a crash undoes the finishes since the last sync, and a power
+// cut also undoes the puts.
+type simQueue struct {
+	current []simMessage
+	synced  []simMessage
+	added   []simMessage // since the last sync
+	paused  bool
+}
+
+func (q *simQueue) put(m simMessage) { q.current, q.added = append(q.current, m), append(q.added, m) }
+
+func (q *simQueue) sync() { q.synced, q.added = slices.Clone(q.current), nil }
+
+// simStorage holds the queues in one data directory.
+type simStorage map[string]*simQueue
+
+func (s simStorage) names() []string { return slices.Sorted(maps.Keys(s)) }
+
+func (s simStorage) sync() {
+	for _, q := range s {
+		q.sync()
+	}
+}
+
+func (s simStorage) clone() simStorage {
+	c := make(simStorage)
+	for name, q := range s {
+		c[name] = &simQueue{current: slices.Clone(q.current), paused: q.paused}
+	}
+	c.sync()
+	return c
+}
+
+func (s simStorage) crash(powerCut bool) {
+	for _, q := range s {
+		if q.current = slices.Clone(q.synced); powerCut {
+			q.added = nil
+		}
+		q.current = append(q.current, q.added...)
+	}
+}
+
+// simQueues implements Queues for one process.
+type simQueues struct {
+	*process
+	storage simStorage
+	number  uint64 // of the last message ID
+	resumed bool
+}
+
+func (q *simQueues) newID() (id [16]byte) {
+	q.number++
+	copy(id[:], fmt.Sprintf("%016x", q.number>>12<<22|q.number&0xfff))
+	return id
+}
+
+func (q *simQueues) ensure(name string, paused bool) *simQueue {
+	if q.storage[name] == nil {
+		q.storage[name] = &simQueue{paused: paused}
+		q.primary.Open(Queue{name, paused})
+	}
+	return q.storage[name]
+}
+
+// ensureAll creates the topic and its channels, as the registry's subscription does.
+func (q *simQueues) ensureAll() {
+	q.ensure(simTopic, false)
+	for _, name := range simChannels {
+		q.ensure(name, false)
+	}
+}
+
+func (q *simQueues) destinations() []string {
+	if q.storage[simTopic].paused {
+		return []string{simTopic}
+	}
+	return simChannels
+}
+
+func (q *simQueues) add(m simMessage, queues ...string) Receipt {
+	receipt := q.primary.Append([]Batch{m.batch(queues...)})
+	for _, name := range queues {
+		q.storage[name].put(m)
+	}
+	return receipt
+}
+
+// pump moves one message from the topic to its channels.
+func (q *simQueues) pump(moved func(simMessage)) {
+	if t := q.storage[simTopic]; q.resumed && !t.paused && len(t.current) > 0 {
+		m := t.current[0]
+		q.add(m, simChannels...)
+		moved(m)
+		t.current = t.current[1:]
+		q.primary.Finish(simTopic, m.keys())
+	}
+}
+
+func (q *simQueues) Snapshot(queue string, newestFirst bool) Cursor {
+	c := &simCursor{queue: queue}
+	if s := q.storage[queue]; s != nil && q.alive() {
+		if c.rest = slices.Clone(s.current); newestFirst {
+			slices.Reverse(c.rest)
+		}
+	}
+	return c
+}
+
+type simCursor struct {
+	queue string
+	rest  []simMessage
+}
+
+func (c *simCursor) Next() (batches []Batch, err error) {
+	if len(c.rest) == 0 {
+		return nil, io.EOF
+	}
+	n := min(len(c.rest), 4)
+	for _, m := range c.rest[:n] {
+		batches = append(batches, m.batch(c.queue))
+	}
+	c.rest = c.rest[n:]
+	return batches, nil
+}
+
+func (*simCursor) Close() {}
+
+func (q *simQueues) Create(queues []Queue) error {
+	if !q.alive() {
+		return errDead
+	}
+	for _, queue := range queues {
+		q.ensure(queue.Name, queue.Paused)
+	}
+	return nil
+}
+
+func (q *simQueues) Restore(batches []Batch) error { return q.store(batches, false) }
+func (q *simQueues) Import(batches []Batch) error  { return q.store(batches, true) }
+
+func (q *simQueues) store(batches []Batch, foreign bool) error {
+	if !q.alive() {
+		return errDead
+	}
+	for _, b := range batches {
+		q.ensure(b.Queues[0], false)
+		for _, m := range unpackBatch(b) {
+			if foreign {
+				m.id = q.newID()
+			}
+			q.add(m, b.Queues[0])
+		}
+	}
+	if !q.alive() {
+		return errDead
+	}
+	q.storage.sync()
+	return nil
+}
+
+func (q *simQueues) Discard(queue string, keys *idset.Set) {
+	if s := q.storage[queue]; s != nil && q.alive() {
+		s.current = slices.DeleteFunc(slices.Clone(s.current), func(m simMessage) bool { return keys.Has(m.key()) })
+		q.storage.sync()
+	}
+}
+
+func (q *simQueues) Resume() { q.resumed = true }
+
+func (q *simQueues) Unfinished() (n int) {
+	for _, s := range q.storage {
+		n += len(s.current)
+	}
+	return n
+}
+
+func (q *simQueues) Health() error { return q.unhealthy }
