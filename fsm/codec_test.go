@@ -66,6 +66,9 @@ func TestDecode(t *testing.T) {
 		{"long id", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record(long(MaxNoteID+1), []byte("{}"))}}, ErrMalformed, "ID has an invalid length (513 bytes)"},
 		{"long entry", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("e", []byte(long(MaxEntry+1)))}}, ErrMalformed, "4097 bytes, more than 4096"},
 		{"notice on nothing", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Acknowledge("", []byte("{}"))}}, ErrMalformed, "ID has an invalid length (0 bytes)"},
+		{"replica set under another ID", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{SetReplicaSet("A", 0, &fsmpb.ReplicaSet{Epoch: 1})}}, ErrMalformed, `stored under ID "A"`},
+		{"long replica set", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{replicaSetAt(long(maxReplicaSetSize), 0, 1)}}, ErrMalformed, "more than 32768"},
+		{"incident without a kind", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{Address: "a"}}})}}, ErrMalformed, "no kind"},
 		{"long notice", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Acknowledge("p", []byte(long(MaxNotice+1)))}}, ErrMalformed, "1025 bytes, more than 1024"},
 	} {
 		_, err := Decode(marshal(t, tt.batch))

@@ -21,6 +21,9 @@ type picture struct {
 	Paused     []string
 	Strays     []string
 	Copies     []string
+	Sets       []string
+	Incidents  []string
+	Imported   uint64
 	Journal    []string
 	Notices    []string
 	Counts     Counts
@@ -89,6 +92,10 @@ func pictureOf(v *View) picture {
 		}
 		pic.Copies = append(pic.Copies, copyLine(c))
 	}
+	for s := range v.ReplicaSets() {
+		pic.Sets = append(pic.Sets, setLine(v.ReplicaSet(s.Primary.Id)))
+	}
+	pic.Incidents, pic.Imported = incidentLines(v.Incidents()), v.ImportedThrough()
 	for _, n := range v.Journal() {
 		pic.Journal = append(pic.Journal, noteLine("entry", n))
 	}
@@ -188,6 +195,17 @@ func copyLine(c Copy) string {
 	return line
 }
 
+func setLine(s *fsmpb.ReplicaSet) string {
+	return fmt.Sprintf("set %s at epoch %d", s.Primary.Id, s.Epoch)
+}
+
+func incidentLines(all []*fsmpb.Incident) (lines []string) {
+	for _, i := range all {
+		lines = append(lines, fmt.Sprintf("incident %v %q at %s, process %q, since %d, %d messages", i.Kind, i.DataId, i.Address, i.Instance, i.Since, i.Messages))
+	}
+	return lines
+}
+
 func noteLine(kind string, n Note) string {
 	return fmt.Sprintf("%s %s at %d: %s", kind, n.ID, n.Index, n.Text)
 }
@@ -204,7 +222,7 @@ func (p picture) lines() []string {
 	c := p.Counts
 	counts := fmt.Sprintf("%d topics, %d channels, %d producers, %d sessions, %d registrations, %d tombstones",
 		c.Topics, c.Channels, c.Producers, c.Sessions, c.Registrations, c.Tombstones)
-	return slices.Concat(lines, p.Sessions, p.Producers, p.Topics, p.Tombstones, p.Deletions, p.Paused, p.Strays, p.Copies, p.Journal, p.Notices, []string{counts})
+	return slices.Concat(lines, p.Sessions, p.Producers, p.Topics, p.Tombstones, p.Deletions, p.Paused, p.Strays, p.Copies, p.Sets, p.Incidents, p.Journal, p.Notices, []string{counts})
 }
 
 func (p picture) String() string { return strings.Join(p.lines(), "\n") + "\n" }

@@ -27,6 +27,9 @@ type twin struct {
 	states      map[string]string // by ProducerID
 	paused      [][2]string       // topic, channel; "": the topic itself
 	copies      []Copy
+	sets        []*fsmpb.ReplicaSet
+	incidents   []*fsmpb.Incident
+	imported    uint64
 
 	// The index of the last mutation that changed an answer.
 	topicsChanged, nodesChanged, journalChanged, noticesChanged uint64
@@ -274,6 +277,25 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 			w.copies = slices.Delete(w.copies, i, i+1)
 		}
 		w.copies = append(w.copies, Copy{w.index, k.SetCopy.Copy})
+	case *fsmpb.Mutation_RemoveCopy:
+		i := slices.IndexFunc(w.copies, func(c Copy) bool { return c.Owner == k.RemoveCopy.Owner && c.Index == k.RemoveCopy.After })
+		if i < 0 {
+			return ResultStale
+		}
+		w.copies = slices.Delete(w.copies, i, i+1)
+	case *fsmpb.Mutation_SetReplicaSet:
+		i := slices.IndexFunc(w.sets, func(s *fsmpb.ReplicaSet) bool { return s.Primary.Id == k.SetReplicaSet.Primary })
+		switch {
+		case i < 0 && k.SetReplicaSet.Before > 0, i >= 0 && w.sets[i].Epoch != k.SetReplicaSet.Before:
+			return ResultStale
+		case i >= 0:
+			w.sets = slices.Delete(w.sets, i, i+1)
+		}
+		if k.SetReplicaSet.Next != nil {
+			w.sets = append(w.sets, k.SetReplicaSet.Next)
+		}
+	case *fsmpb.Mutation_UpdateIncidents:
+		return w.updateIncidents(k.UpdateIncidents)
 	case *fsmpb.Mutation_CreateTopic:
 		w.know(k.CreateTopic.Topic, "")
 	case *fsmpb.Mutation_CreateChannel:
@@ -370,7 +392,46 @@ func tooMany(notes []Note, most, mostBytes int) bool {
 }
 
 func (w *twin) found(p *fsmpb.Producer) {
-	w.strays = slices.DeleteFunc(w.strays, func(s Stray) bool { return ProducerID(s.Producer) == ProducerID(p) })
+	same := func(id string, sameAddress bool) bool {
+		return id != "" && id == p.DataId || sameAddress && (id == "" || p.DataId == "")
+	}
+	w.strays = slices.DeleteFunc(w.strays, func(s Stray) bool { return same(s.Producer.DataId, ProducerID(s.Producer) == ProducerID(p)) })
+	w.incidents = slices.DeleteFunc(w.incidents, func(i *fsmpb.Incident) bool {
+		return i.Kind == fsmpb.Incident_ABSENCE && same(i.DataId, i.Address == nodeAddress(p))
+	})
+}
+
+func (w *twin) updateIncidents(u *fsmpb.UpdateIncidents) Result {
+	if u.ImportedThrough > 0 {
+		if u.ImportedAfter != w.imported {
+			return ResultStale
+		}
+		w.imported = u.ImportedThrough
+	}
+	find := func(kind fsmpb.Incident_Kind, id, address string) int {
+		return slices.IndexFunc(w.incidents, func(i *fsmpb.Incident) bool {
+			return i.Kind == kind && i.DataId == id && (id != "" || i.Address == address)
+		})
+	}
+	for _, i := range u.Remove {
+		if at := find(i.Kind, i.DataId, i.Address); at >= 0 && w.incidents[at].Since == i.Since {
+			w.incidents = slices.Delete(w.incidents, at, at+1)
+		}
+	}
+	for _, i := range u.Set {
+		at := find(i.Kind, i.DataId, i.Address)
+		registered := slices.ContainsFunc(w.sessions, func(s twinSession) bool { return i.DataId != "" && s.info.DataId == i.DataId })
+		if i.Kind == fsmpb.Incident_ABSENCE && registered || at >= 0 && i.Messages == 0 && i.Instance != "" && w.incidents[at].Instance == i.Instance {
+			continue
+		}
+		for _, id := range []string{i.DataId, ""} {
+			if at := find(i.Kind, id, i.Address); at >= 0 {
+				w.incidents = slices.Delete(w.incidents, at, at+1)
+			}
+		}
+		w.incidents = append(w.incidents, i)
+	}
+	return ResultOK
 }
 
 // withdraw: see aside.go.
@@ -720,6 +781,11 @@ func (w *twin) picture() picture {
 		pic.Copies = append(pic.Copies, copyLine(c))
 	}
 	slices.Sort(pic.Copies)
+	for _, s := range w.sets {
+		pic.Sets = append(pic.Sets, setLine(s))
+	}
+	slices.Sort(pic.Sets)
+	pic.Incidents, pic.Imported = incidentLines(w.incidents), w.imported
 	for _, n := range w.journal {
 		pic.Journal = append(pic.Journal, noteLine("entry", n))
 	}

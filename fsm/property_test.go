@@ -185,7 +185,7 @@ func (g *logGenerator) batch() *fsmpb.Batch {
 }
 
 func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
-	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24}
+	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27}
 	if b.Writer != "" {
 		// Those that build something up more often than those that tear down.
 		kinds = append(kinds, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3, 4, 5, 6, 6, 10, 10, 16, 17, 17, 17, 19, 22)
@@ -250,6 +250,22 @@ func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 	case 24:
 		after := rapid.Uint64Range(0, 30).Draw(g.t, "after")
 		return SetCopy(&fsmpb.Copy{Owner: node, Nsqd: topic, Keeper: "k", Since: int64(term), Taken: epoch > 1}, after)
+	case 25:
+		return replicaSetAt(node, rapid.Uint64Range(0, 2).Draw(g.t, "before"), rapid.Uint64Range(0, 2).Draw(g.t, "next"))
+	case 26:
+		incidents := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) *fsmpb.Incident {
+			p := (&logGenerator{t: t}).producer()
+			return &fsmpb.Incident{
+				Kind: fsmpb.Incident_Kind(rapid.Int32Range(1, 2).Draw(t, "kind")), DataId: p.DataId, Address: nodeAddress(p), Instance: p.Instance,
+				Since: rapid.Int64Range(0, 1).Draw(t, "since"), Messages: rapid.Int64Range(0, 1).Draw(t, "messages"),
+			}
+		}), 0, 2)
+		return UpdateIncidents(&fsmpb.UpdateIncidents{
+			Remove: incidents.Draw(g.t, "remove"), Set: incidents.Draw(g.t, "set"),
+			ImportedAfter: rapid.Uint64Range(0, 2).Draw(g.t, "after"), ImportedThrough: rapid.Uint64Range(0, 2).Draw(g.t, "through"),
+		})
+	case 27:
+		return RemoveCopy(node, rapid.Uint64Range(0, 30).Draw(g.t, "after"))
 	default:
 		return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ClearTombstone{ClearTombstone: &fsmpb.ClearTombstone{
 			Topic:    topic,
@@ -265,5 +281,14 @@ func (g *logGenerator) producer() *fsmpb.Producer {
 	host := rapid.SampledFrom([]string{"one", "one", "two"}).Draw(g.t, "host")
 	version := rapid.SampledFrom([]string{"v1", "v2"}).Draw(g.t, "version")
 	instance := rapid.SampledFrom([]string{"", "", "i1", "i2"}).Draw(g.t, "instance")
-	return &fsmpb.Producer{BroadcastAddress: host, TcpPort: tcpPort, HttpPort: 4151, Version: version, Instance: instance}
+	id := rapid.SampledFrom([]string{"", "", "A", "B"}).Draw(g.t, "data ID")
+	return &fsmpb.Producer{BroadcastAddress: host, TcpPort: tcpPort, HttpPort: 4151, Version: version, Instance: instance, DataId: id}
+}
+
+// replicaSetAt changes the epoch of a replica set. The epoch 0 stands for no record.
+func replicaSetAt(primary string, before, next uint64) *fsmpb.Mutation {
+	if next == 0 {
+		return SetReplicaSet(primary, before, nil)
+	}
+	return SetReplicaSet(primary, before, &fsmpb.ReplicaSet{Primary: &fsmpb.ReplicaSet_Member{Id: primary}, Epoch: next})
 }

@@ -97,9 +97,33 @@ func copied(t testing.TB) *Registry {
 	return r
 }
 
+// replicated returns a sample with replica sets and incidents.
+func replicated(t testing.TB) *Registry {
+	t.Helper()
+	r := sample(t)
+	member := func(id string) *fsmpb.ReplicaSet_Member {
+		return &fsmpb.ReplicaSet_Member{Id: id, Address: id + ":4151"}
+	}
+	r.Apply(40, 3, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{
+		replicaSetAt("0CQ5", 0, 1),
+		SetReplicaSet("0AX2", 0, &fsmpb.ReplicaSet{
+			Primary: member("0AX2"), Instance: "i", Epoch: 9, State: fsmpb.ReplicaSet_FAILED_OVER, Stopped: true, TakeoverAfter: 1e9,
+			Replica: member("B"), Joining: member("C"), Former: []*fsmpb.ReplicaSet_Former{{Member: member("D"), Since: new(int64(2e9))}},
+			Obsolete: []*fsmpb.ReplicaSet_Obsolete{{Id: "E", Session: 3}}, Backlog: 4,
+			Failover: &fsmpb.ReplicaSet_Failover{By: member("B"), At: new(int64(5e9)), Completeness: fsmpb.ReplicaSet_COMPLETE, HandedOver: true, Messages: 6, Imported: true, Replicated: true},
+			Created:  new(int64(7e9)), Started: new(int64(8e9)), Changed: new(int64(9e9)),
+		}),
+		UpdateIncidents(&fsmpb.UpdateIncidents{ImportedThrough: 30, Set: []*fsmpb.Incident{
+			{Kind: fsmpb.Incident_ABSENCE, DataId: "0AX2", Address: "nsqd4:4151", Instance: "i", Since: 4e9},
+			{Kind: fsmpb.Incident_LOSS, Address: "nsqd1:4151", Since: 5e9, Messages: 7},
+		}}),
+	}})
+	return r
+}
+
 // TestGoldenSnapshot holds the format: snapshots of earlier builds stay readable.
 func TestGoldenSnapshot(t *testing.T) {
-	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": noted(t), "testdata/snapshot-4.golden": paused(t), "testdata/snapshot-5.golden": copied(t)} {
+	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": noted(t), "testdata/snapshot-4.golden": paused(t), "testdata/snapshot-5.golden": copied(t), "testdata/snapshot-6.golden": replicated(t)} {
 		written := snapshotOf(t, r.View())
 		if *update {
 			if err := os.WriteFile(path, written, 0o644); err != nil {

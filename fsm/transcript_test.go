@@ -177,6 +177,10 @@ func (s *story) mutation(fields []string) *fsmpb.Mutation {
 		return SetPaused(arg(1), arg(2), fields[0] == "pause")
 	case "keep", "take":
 		return SetCopy(&fsmpb.Copy{Owner: arg(1), Nsqd: arg(2), Keeper: arg(3), Taken: fields[0] == "take"}, s.number(arg(4)))
+	case "forget":
+		return RemoveCopy(arg(1), s.number(arg(2)))
+	case "set":
+		return replicaSetAt(arg(1), s.number(arg(2)), s.number(arg(3)))
 	case "end":
 		return EndSession(s.number(arg(1)))
 	case "replayed":

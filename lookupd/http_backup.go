@@ -122,8 +122,8 @@ func (l *restorePlan) commandSet() (set uint32) {
 }
 
 // planRestore returns the data that the backup then has and the registry now lacks: durable topics
-// and channels, their pauses, the audit log and silences. Registrations and ephemeral names are
-// omitted, because the nsqds register them again.
+// and channels, their pauses, the audit log, silences, replication records and incidents.
+// Registrations and ephemeral names are omitted, because the nsqds register them again.
 //
 // A name may already exist because an nsqd has registered it. Its pause is then restored only if
 // elsewhere is true, meaning that the backup is from another cluster. In the same cluster, an
@@ -176,7 +176,9 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 	} else {
 		l.Skipped.Journal, l.Skipped.Notices = len(then.Journal()), len(then.Notices())
 	}
-	// Replica assignments are never restored. An outdated one could make the current replica
+	l.restoreReplicaSets(now, then, commandSet)
+	l.restoreIncidents(now, then, elsewhere, commandSet)
+	// The assignments of older nsqds are never restored. An outdated one could make the replica
 	// delete its messages, and running primaries report theirs again.
 	for c := range then.Copies() {
 		if now.Copy(c.Owner).Index == 0 {
@@ -189,7 +191,7 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 // restoreNotes merges the audit log and the notices of then into now, by ID.
 func (l *restorePlan) restoreNotes(now, then *fsm.View, elsewhere bool) {
 	var entries, notices []fsm.Note
-	entries, l.Skipped.Journal = mergeJournal(now, then.Journal())
+	entries, l.Skipped.Journal = mergeJournal(now, restorableJournal(now, then))
 	notices, l.Skipped.Notices = mergeNotices(now, then.Notices(), elsewhere)
 	for _, n := range entries {
 		l.mutations = append(l.mutations, fsm.Record(n.ID, n.Text))

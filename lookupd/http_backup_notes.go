@@ -3,11 +3,11 @@ package lookupd
 import (
 	"encoding/json"
 	"slices"
-	"strconv"
 	"strings"
 
 	"nsqraft/fsm"
 	"nsqraft/internal/cluster"
+	"nsqraft/lookupd/internal/presence"
 )
 
 // Most audit log entries are events, which readers order by their timestamps. Absences,
@@ -17,6 +17,9 @@ import (
 // stateSubject returns a key that is equal for entries that supersede each other, or "" for
 // an event.
 func stateSubject(n fsm.Note) string {
+	if strings.HasSuffix(n.ID, presence.History) {
+		return ""
+	}
 	var state struct {
 		NSQD string `json:"nsqd"`
 	}
@@ -37,6 +40,9 @@ func stateSubject(n fsm.Note) string {
 // about a replica is marked as renewed, so that status shows it but no failover or deletion
 // is decided by it: it may be outdated.
 func restoredID(id string) string {
+	if strings.HasSuffix(id, presence.History) {
+		return id
+	}
 	base, _, renewed := strings.Cut(id, cluster.Renewed)
 	if renewed || strings.HasPrefix(id, cluster.CopyPrefix) && len(base+cluster.Renewed) <= fsm.MaxNoteID {
 		return base + cluster.Renewed
@@ -44,14 +50,28 @@ func restoredID(id string) string {
 	return id
 }
 
-// firstRecorded returns the log index at which n, or the entry that n renews, was recorded.
-func firstRecorded(n fsm.Note) uint64 {
-	_, indexes, _ := strings.Cut(n.ID, cluster.Renewed)
-	text, _, _ := strings.Cut(indexes, "/")
-	if first, err := strconv.ParseUint(text, 10, 64); err == nil {
-		return first
+// restorableJournal returns the audit log of then. It marks the absences and losses that then has
+// imported as history, so that they do not revive an incident, and omits them if now has them.
+func restorableJournal(now, then *fsm.View) (entries []fsm.Note) {
+	base := func(id string) string {
+		id, _, _ = strings.Cut(id, cluster.Renewed)
+		return id
 	}
-	return n.Index
+	present := make(map[string]bool)
+	for _, n := range now.Journal() {
+		present[base(n.ID)] = true
+	}
+	for _, n := range then.Journal() {
+		incident := strings.HasPrefix(n.ID, cluster.AbsencePrefix) || strings.HasPrefix(n.ID, cluster.LossPrefix)
+		if incident && presence.FirstIndex(n) <= then.ImportedThrough() {
+			if present[base(n.ID)] || len(base(n.ID)+presence.History) > fsm.MaxNoteID {
+				continue
+			}
+			n.ID = base(n.ID) + presence.History
+		}
+		entries = append(entries, n)
+	}
+	return entries
 }
 
 // mergeJournal returns the entries of backup to append to the audit log of now, and the
@@ -71,9 +91,9 @@ func mergeJournal(now *fsm.View, backup []fsm.Note) (entries []fsm.Note, skipped
 		}
 		present[id], current[stateSubject(n)] = true, i
 	}
-	newest := make(map[string]uint64) // by subject: the highest firstRecorded so far
+	newest := make(map[string]uint64) // by subject: the highest FirstIndex so far
 	for i, n := range backup {
-		id, subject, first := restoredID(n.ID), stateSubject(n), firstRecorded(n)
+		id, subject, first := restoredID(n.ID), stateSubject(n), presence.FirstIndex(n)
 		switch {
 		case present[id]:
 		case subject != "" && (i < current[subject] || first < newest[subject]):

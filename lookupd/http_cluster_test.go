@@ -16,7 +16,7 @@ import (
 func (c *members) api(n *served) http.Handler {
 	a := newHTTPAPI(c.t.Context(), n, n, new(sessions), newMetrics(), hclog.NewNullLogger(), time.Minute)
 	return a.routes(func(handle, handleBody handleFunc) {
-		clusterRoutes(n.Member, func(st *cluster.Status) { st.Absent = n.v1.absent.mergeInto(st.Absent, n.View()) }, handle, handleBody)
+		clusterRoutes(n.Member, func(st *cluster.Status) { n.v1.absent.fillStatus(st, n.View()) }, handle, handleBody)
 	})
 }
 

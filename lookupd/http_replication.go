@@ -126,7 +126,22 @@ func (a *httpAPI) proposeReplication(r *http.Request) (any, error) {
 		a.logger.Warn("message failover: a replica now delivers the messages of its primary",
 			"nsqd", c.Primary.Address, "keeper", p.Member.Address, "completeness", next.Failover.Completeness)
 	}
+	if next.Epoch == 0 && c.State == replicaset.FailedOver {
+		a.endResolvedAbsence(r, view, id)
+	}
 	return next, nil
+}
+
+// endResolvedAbsence removes the absence of a primary whose record was removed after a failover.
+// Without the record, the status would report its messages as stranded.
+func (a *httpAPI) endResolvedAbsence(r *http.Request, view *fsm.View, id string) {
+	i := slices.IndexFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Kind == fsmpb.Incident_ABSENCE && i.DataId == id })
+	if i < 0 {
+		return
+	}
+	if _, err := a.commit(r, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: view.Incidents()[i : i+1]})); err != nil {
+		a.logger.Warn("failed to remove the absence of an nsqd after its failover; it stays reported until it expires", "id", id, "err", err)
+	}
 }
 
 func readProposal(body io.Reader) (p replicaset.Proposal, err error) {

@@ -5,7 +5,6 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,21 +13,25 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/httpapi"
+	"nsqraft/internal/replicaset"
+	"nsqraft/internal/replicaset/stored"
+	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )
 
-// An nsqd with --copies=2 (the primary, or owner) replicates its messages to another nsqd (the
-// replica, or keeper). The registry stores that assignment, and decides the failover to the
-// replica exactly once. While some members do not support SetCopy, these records go to the audit
-// log, and older records remain there. Of audit log entries with the same ID, the first is kept.
+// This file serves the /copies routes, which nsqds of version 0.4.0 and earlier use. Their primary
+// (owner) records one replica (keeper) by address, and the registry decides the failover exactly
+// once. While some members do not support SetCopy, these records go to the audit log, and older
+// records remain there. Of audit log entries with the same ID, the first is kept.
 
 var (
-	errMissingReplica = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
-	errMissingNSQD    = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
-	errNoCopies       = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
-	errNotReplica     = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd is the current replica of this primary")
-	errCopyChanged    = httpapi.NewError(http.StatusServiceUnavailable, "COPIES_CHANGED: the replica assignment was changed concurrently; retry the request")
-	errPrimaryListed  = httpapi.NewError(http.StatusConflict, "OWNER_REGISTERED: the primary is still registered and delivers its own messages")
+	errMissingReplica  = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
+	errMissingNSQD     = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
+	errNoCopies        = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
+	errNotReplica      = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd is the current replica of this primary")
+	errCopyChanged     = httpapi.NewError(http.StatusServiceUnavailable, "COPIES_CHANGED: the replica assignment was changed concurrently; retry the request")
+	errPrimaryUnlisted = httpapi.NewError(http.StatusConflict, "NOT_REGISTERED: no nsqd with this ID is registered at that address")
+	errPrimaryListed   = httpapi.NewError(http.StatusConflict, "OWNER_REGISTERED: the primary is still registered and delivers its own messages")
 )
 
 func (a *httpAPI) legacyCopyRoutes(rt *httpapi.Router) {
@@ -41,7 +44,7 @@ func (a *httpAPI) legacyCopyRoutes(rt *httpapi.Router) {
 // is 0 if there is none.
 func lastCopy(v *fsm.View, id string) (last cluster.Copy, index uint64) {
 	if c := v.Copy(id); c.Index > 0 {
-		return saidOf(c), c.Index
+		return presence.Assignment(c), c.Index
 	}
 	for c, i := range copiesInJournal(v) {
 		if c.ID == id {
@@ -51,8 +54,26 @@ func lastCopy(v *fsm.View, id string) (last cluster.Copy, index uint64) {
 	return last, index
 }
 
-func saidOf(c fsm.Copy) cluster.Copy {
-	return cluster.Copy{ID: c.Owner, NSQD: c.Nsqd, Keeper: c.Keeper, Since: time.Unix(0, c.Since).UTC(), Taken: c.Taken}
+// currentCopy is lastCopy for a primary that may have a replication record. That record overrides
+// an older assignment:
+//
+//   - While it is in sync, its replica supersedes every older copy.
+//   - Otherwise the assignment is returned only for the sake of an older replica that it names, which
+//     needs it for a failover. Any other answer could make an older replica delete its copy.
+func currentCopy(v *fsm.View, id string) (cluster.Copy, uint64) {
+	last, index := lastCopy(v, id)
+	c := stored.Load(v, id)
+	switch {
+	case c.Epoch == 0 || last.Since.After(c.Changed):
+		return last, index
+	case c.State == replicaset.InSync:
+		return cluster.Copy{ID: id, NSQD: c.Primary.Address, Keeper: c.Replica.Address, Since: c.Changed}, v.Index()
+	}
+	upgraded, _ := presence.RosterOf(v).IDAt(last.Keeper)
+	if upgraded != "" || last.Keeper == last.NSQD {
+		return cluster.Copy{}, 0
+	}
+	return last, index
 }
 
 // copiesInJournal yields the replica assignments and failovers in the audit log, with their
@@ -66,29 +87,6 @@ func copiesInJournal(v *fsm.View) iter.Seq2[cluster.Copy, uint64] {
 			}
 		}
 	}
-}
-
-// replicasOfAbsent returns the latest replica assignment of each absent nsqd whose failover has not
-// happened or is incomplete. The replica may be absent too. An nsqd that has returned to
-// --copies=1 is recorded as its own replica, and is omitted.
-func replicasOfAbsent(v *fsm.View, absent []cluster.Absence) (kept []cluster.Copy) {
-	if len(absent) == 0 {
-		return nil
-	}
-	newest := make(map[string]fsm.Copy) // by HTTP address
-	for c := range v.Copies() {
-		if c.Index > newest[c.Nsqd].Index {
-			newest[c.Nsqd] = c
-		}
-	}
-	half := replica.HalfTaken(v, time.Now())
-	for _, a := range absent {
-		c := newest[a.NSQD]
-		if c.Index > 0 && c.Keeper != c.Nsqd && (!c.Taken || slices.ContainsFunc(half, func(h cluster.Copy) bool { return h.ID == c.Owner })) {
-			kept = append(kept, saidOf(c))
-		}
-	}
-	return kept
 }
 
 // getCopy serves GET /copies: the replica assignment of a primary, and the primary's state.
@@ -108,7 +106,7 @@ func (a *httpAPI) getCopy(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, index := lastCopy(view, id)
+	c, index := currentCopy(view, id)
 	if index == 0 {
 		return nil, errNoCopies
 	}
@@ -140,9 +138,13 @@ func (a *httpAPI) recordReplica(r *http.Request) (any, error) {
 		return nil, err
 	}
 	view := a.reg.View()
-	last, index := lastCopy(view, id)
+	last, index := currentCopy(view, id)
+	holder, registered := presence.RosterOf(view).IDAt(c.NSQD)
 	switch {
-	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.primaryDelivers(view, last, index):
+	case !registered || holder != "" && holder != id:
+		// Otherwise any client could make the replica of a lost primary delete the only copy.
+		return nil, errPrimaryUnlisted
+	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.runsAtAddress(view, last, index):
 		// The first nsqd's replica would consider its messages outdated.
 		return nil, httpapi.NewError(http.StatusConflict, "SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
 	case view.Copy(id).Index > 0 && last == (cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}):
@@ -166,7 +168,7 @@ func (a *httpAPI) commitFailover(r *http.Request) (any, error) {
 		return nil, err
 	}
 	view := a.reg.View()
-	c, index := lastCopy(view, id)
+	c, index := currentCopy(view, id)
 	switch {
 	case index == 0:
 		return nil, errNoCopies
@@ -190,19 +192,18 @@ func (a *httpAPI) commitFailover(r *http.Request) (any, error) {
 	return decided, nil
 }
 
-// primaryDelivers reports whether the primary of c, which was recorded at index, is running and
-// delivers its own messages.
+// primaryDelivers reports whether the primary of c, which was recorded at index, is running at any
+// address and delivers its own messages.
 func (a *httpAPI) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool {
-	return replica.Registered(v, c.NSQD) && a.nsqdActive(v, c.NSQD) && !replaced(v, c, index)
+	return len(a.sessions.responsive(v)[c.ID]) > 0 || a.runsAtAddress(v, c, index)
 }
 
-// nsqdActive reports whether the nsqd with that HTTP address is active on a live member and has not
-// missed its PINGs here. Being registered is not enough. After a power failure its connections
-// stay open, and if its member was on the same host, nothing ends its session.
-func (a *httpAPI) nsqdActive(v *fsm.View, nsqd string) bool {
+// runsAtAddress reports whether the nsqd at c's address may be its primary and is responsive; see
+// sessions.responsive.
+func (a *httpAPI) runsAtAddress(v *fsm.View, c cluster.Copy, index uint64) bool {
 	for p := range v.Producers() {
-		if replica.Announced(p.Info) == nsqd && p.Active && !p.Orphaned() && !a.missedPings(p) {
-			return true
+		if id := p.Info.DataId; replica.Announced(p.Info) == c.NSQD && (id == "" || id == c.ID) && p.Active && !p.Orphaned() && !a.missedPings(p) {
+			return !replaced(v, c, index)
 		}
 	}
 	return false
@@ -217,7 +218,12 @@ func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 		return at > index && other.NSQD == c.NSQD && other.ID != c.ID
 	}
 	for other := range v.Copies() {
-		if said := saidOf(other); replaces(said, other.Index) && (!said.Taken || said.Since.After(c.Since)) {
+		if said := presence.Assignment(other); replaces(said, other.Index) && (!said.Taken || said.Since.After(c.Since)) {
+			return true
+		}
+	}
+	for other := range v.ReplicaSets() {
+		if other.Primary.Address == c.NSQD && other.Primary.Id != c.ID && other.GetCreated() > c.Since.UnixNano() {
 			return true
 		}
 	}

@@ -3,15 +3,81 @@ package lookupd
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+	"nsqraft/internal/replicaset/stored"
+	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )
+
+// sendAsPrimary sends a request. If that names an nsqd that is not registered, it registers one for
+// the duration of the request.
+func sendAsPrimary(t *testing.T, reg *fakeRegistry, h http.Handler, request string) *httptest.ResponseRecorder {
+	t.Helper()
+	_, rest, _ := strings.Cut(request, "&nsqd=")
+	if host, _, named := strings.Cut(rest, ":4151"); named && !replica.Registered(reg.View(), host+":4151") {
+		reg.apply(t, fsm.OpenSession(99, dataNSQD("", host, "")))
+		defer reg.apply(t, fsm.EndSession(99))
+	}
+	return send(h, request, "")
+}
+
+func replicasOfAbsent(v *fsm.View, absent []cluster.Absence) []cluster.Copy {
+	st := new(cluster.Status)
+	presence.Fill(st, v, absent, time.Now())
+	return st.Kept
+}
+
+func TestLegacyRoutesAfterAnUpgrade(t *testing.T) {
+	type list = []*fsmpb.Mutation
+	record := func(state replicaset.State) *fsmpb.Mutation {
+		c := inSyncAB
+		c.State, c.Changed = state, time.Now()
+		return stored.Mutation("A", 0, c)
+	}
+	assign := func(keeper string, since time.Time) *fsmpb.Mutation {
+		return fsm.SetCopy(&fsmpb.Copy{Owner: "A", Nsqd: "a:4151", Keeper: keeper, Since: since.UnixNano()}, 0)
+	}
+	earlier, later := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	old := assign("k:4151", earlier)
+	const get, take, keep = "GET /copies?id=A", "POST /copies/take?id=A&keeper=k:4151", "POST /copies/keep?id=A&nsqd=a:4151&keeper=x:4151"
+	for _, tt := range []struct {
+		name    string
+		log     list
+		request string
+		status  int
+		want    string
+	}{
+		{"the older replica stays until the new one is in sync", list{old, record(replicaset.Degraded)}, get, 200, `"keeper":"k:4151"`},
+		{"it can still fail over", list{old, record(replicaset.Degraded)}, take, 200, `"taken":true`},
+		{"an in-sync replica supersedes it", list{old, record(replicaset.InSync)}, get, 200, `"keeper":"b:4151"`},
+		{"an outdated withdrawal supersedes nothing", list{assign("a:4151", earlier), record(replicaset.Degraded)}, get, 404, "NO_COPIES"},
+		{"an upgraded keeper supersedes nothing", list{old, record(replicaset.Degraded), fsm.OpenSession(1, dataNSQD("K", "k", "k1"))}, get, 404, "NO_COPIES"},
+		{"the primary was rolled back", list{record(replicaset.InSync), assign("k:4151", later)}, get, 200, `"keeper":"k:4151"`},
+		{"the primary runs at another address", list{old, fsm.OpenSession(1, dataNSQD("A", "x", "a2"))}, take, 409, "OWNER_REGISTERED"},
+		{"another nsqd runs at its address", list{old, fsm.OpenSession(1, dataNSQD("N", "a", "n1"))}, take, 200, `"taken":true`},
+		{"keep for an nsqd that is down", list{old}, keep, 409, "NOT_REGISTERED"},
+		{"keep for another data directory", list{old, fsm.OpenSession(1, dataNSQD("N", "a", "n1"))}, keep, 409, "NOT_REGISTERED"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			reg := newFakeRegistry()
+			_, h := newTestAPI(reg)
+			for _, m := range tt.log {
+				reg.apply(t, m)
+			}
+			wantResponse(t, ask(h, tt.request), tt.status, tt.want)
+		})
+	}
+}
 
 // One nsqd, and only the newest keeper, gets the messages of an nsqd that is gone.
 func TestCopiesAreTakenOnce(t *testing.T) {
@@ -39,7 +105,7 @@ func TestCopiesAreTakenOnce(t *testing.T) {
 		{"POST /copies/keep?id=A&nsqd=a:4151&keeper=k1:4151", 200, `"keeper":"k1:4151"`}, // it is back
 		{"POST /copies/take?id=A&keeper=k2:4151", 409, "NOT_ITS_KEEPER"},
 	} {
-		if w := send(h, step.request, ""); w.Code != step.status || !strings.Contains(w.Body.String(), step.want) {
+		if w := sendAsPrimary(t, reg, h, step.request); w.Code != step.status || !strings.Contains(w.Body.String(), step.want) {
 			t.Fatalf("%s: %d %s, want %d with %s", step.request, w.Code, w.Body, step.status, step.want)
 		}
 	}
@@ -55,7 +121,7 @@ func TestCopiesOfWhoIsThereAreNotTaken(t *testing.T) {
 	nsqd := replica.Announced(owner)
 	check := func(when, request string, status int) {
 		t.Helper()
-		if w := send(h, request, ""); w.Code != status {
+		if w := sendAsPrimary(t, reg, h, request); w.Code != status {
 			t.Errorf("%s: %s: %d %s, want %d", when, request, w.Code, w.Body, status)
 		}
 	}
@@ -97,7 +163,7 @@ func TestCopiesOfWhoWasReplacedTwice(t *testing.T) {
 		{"POST /copies/take?id=A&keeper=k1:4151", `"taken":true`},
 		{"GET /copies?id=C", `"owner":"gone"`},
 	} {
-		if w := send(h, step.request, ""); w.Code != 200 || !strings.Contains(w.Body.String(), step.want) {
+		if w := sendAsPrimary(t, reg, h, step.request); w.Code != 200 || !strings.Contains(w.Body.String(), step.want) {
 			t.Errorf("%s: %d %s, want %s", step.request, w.Code, w.Body, step.want)
 		}
 	}
@@ -113,7 +179,7 @@ func TestWhoKeepsCopiesOfAnAbsentNSQD(t *testing.T) {
 		keeper string
 		kept   int
 	}{{"k:4151", 1}, {"a:4151", 0}, {"k:4151", 1}} {
-		if w := send(h, "POST /copies/keep?id=A&nsqd=a:4151&keeper="+step.keeper, ""); w.Code != 200 {
+		if w := sendAsPrimary(t, reg, h, "POST /copies/keep?id=A&nsqd=a:4151&keeper="+step.keeper); w.Code != 200 {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
 		if kept := replicasOfAbsent(reg.View(), absent); len(kept) != step.kept {
@@ -130,7 +196,7 @@ func TestWhoWentWhileItTookOver(t *testing.T) {
 		now := time.Now()
 		absent := []cluster.Absence{{NSQD: "a:4151", Since: now.Add(-time.Minute)}, {NSQD: "k:4151", Since: now.Add(after)}}
 		for _, request := range []string{"POST /copies/keep?id=A&nsqd=a:4151&keeper=k:4151", "POST /copies/take?id=A&keeper=k:4151"} {
-			if w := send(h, request, ""); w.Code != 200 {
+			if w := sendAsPrimary(t, reg, h, request); w.Code != 200 {
 				t.Fatalf("%d %s", w.Code, w.Body)
 			}
 		}
@@ -157,7 +223,7 @@ func TestCopiesAreNotForgotten(t *testing.T) {
 	_, h := newTestAPI(reg)
 	check := func(request, want string) {
 		t.Helper()
-		if w := send(h, request, ""); w.Code != 200 || !strings.Contains(w.Body.String(), want) {
+		if w := sendAsPrimary(t, reg, h, request); w.Code != 200 || !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%s: %d %s, want %s", request, w.Code, w.Body, want)
 		}
 	}
@@ -175,6 +241,7 @@ func TestCopiesAreNotForgotten(t *testing.T) {
 	if n := len(slices.Collect(reg.View().Copies())); n != 2 {
 		t.Errorf("%d are known by the new kind, want 2", n)
 	}
+	reg.apply(t, fsm.OpenSession(1, dataNSQD("", "c", "")))
 	index := reg.View().Index()
 	check("POST /copies/keep?id=NEW&nsqd=c:4151&keeper=k1:4151", `"keeper":"k1:4151"`)
 	if reg.View().Index() != index {

@@ -296,8 +296,7 @@ func (s *Server) serveHTTP() error {
 // completeStatus fills in the fields of the cluster status that the Raft member does not know.
 func (s *Server) completeStatus(st *cluster.Status) {
 	view := s.member.View()
-	st.Absent = s.absent.mergeInto(st.Absent, view)
-	st.Kept = replicasOfAbsent(view, st.Absent)
+	s.absent.fillStatus(st, view)
 	st.Clones = s.sessions.responsive(view).clones()
 	st.Open = s.rules.users.Load() == nil && s.operatorHTTP == nil
 	st.MembersOpen = s.tls == nil && s.opts.member().Clustered()

@@ -82,7 +82,7 @@ type v1 struct {
 
 	// Owned by followDepartures.
 	quorumSince time.Time // when the member was last without a quorum
-	renewed     uint64    // the audit log needs no renewals up to this index
+	maintenance maintenance
 }
 
 // newV1 returns the protocol handler. welcome is the IDENTIFY response, from encodeIdentifyResponse.

@@ -15,12 +15,14 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/wire"
+	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )
 
 // An nsqd that exits without messages sends BYE. One that disconnects without BYE was killed,
 // lost its host, or keeps messages for its next start. Nothing else would report those messages,
-// so the registry records the nsqd as absent in the audit log.
+// so the registry records the nsqd as absent. While some member lacks command set 7, that
+// record is an audit log entry, which identifies the nsqd by its address.
 const (
 	// absentAfter is the time allowed for a restart before an absence is recorded.
 	absentAfter = 5 * time.Second
@@ -49,6 +51,14 @@ type pendingAbsence struct {
 	cluster.Absence
 }
 
+// registered reports whether the nsqd still has a session, or has one again.
+func (m *pendingAbsence) registered(view *fsm.View) bool {
+	if m.ID == "" {
+		return view.Producer(fsm.ProducerID(m.info)) != nil
+	}
+	return presence.RosterOf(view).Has(m.ID, m.NSQD)
+}
+
 func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -56,12 +66,13 @@ func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer) {
 		a.missed = make(map[string]pendingAbsence)
 	}
 	if len(a.missed) < maxAbsent {
-		a.missed[info.Instance] = pendingAbsence{info, false, cluster.Absence{NSQD: replica.Announced(info), Since: time.Now().UTC()}}
+		a.missed[info.Instance] = pendingAbsence{info, false, cluster.Absence{NSQD: replica.Announced(info), ID: info.DataId, Since: time.Now().UTC()}}
 	}
 }
 
-// recordIdentify handles an nsqd that has just identified. It cancels a pending absence with the same
-// address, and marks one with the same host and ports as moved.
+// recordIdentify handles an nsqd that has just identified. It cancels a pending absence of the same
+// data directory. Without both IDs, it cancels one with the same address, and marks one with the
+// same host and ports as moved.
 func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) {
 	host := func(p *fsmpb.Producer) string {
 		host, _, _ := net.SplitHostPort(p.RemoteAddress)
@@ -70,6 +81,12 @@ func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for instance, m := range a.missed {
+		if m.ID != "" && info.DataId != "" {
+			if m.ID == info.DataId {
+				delete(a.missed, instance)
+			}
+			continue
+		}
 		if fsm.ProducerID(m.info) == fsm.ProducerID(info) {
 			delete(a.missed, instance)
 			continue
@@ -114,6 +131,12 @@ func (a *absenceTracker) due() map[string]pendingAbsence {
 	return due
 }
 
+// fillStatus sets the fields of st that concern absent nsqds, including the pending absences.
+func (a *absenceTracker) fillStatus(st *cluster.Status, view *fsm.View) {
+	now := time.Now()
+	presence.Fill(st, view, a.mergeInto(presence.Missing(view, now), view), now)
+}
+
 // mergeInto returns the absences in known, which come from the registry, plus the pending ones older
 // than absentShown. It drops a known absence if the nsqd has since returned and disconnected
 // again.
@@ -122,7 +145,7 @@ func (a *absenceTracker) mergeInto(known []cluster.Absence, view *fsm.View) []cl
 	defer a.mu.Unlock()
 	known = slices.DeleteFunc(slices.Clone(known), func(k cluster.Absence) bool {
 		for _, m := range a.missed {
-			if m.NSQD == k.NSQD && k.Since.Before(m.Since) {
+			if presence.About(k, m.ID, m.NSQD) && k.Since.Before(m.Since) {
 				return true
 			}
 		}
@@ -130,8 +153,8 @@ func (a *absenceTracker) mergeInto(known []cluster.Absence, view *fsm.View) []cl
 	})
 	for instance, m := range a.missed {
 		_, excused := a.byes[instance]
-		if !excused && !m.moved && time.Since(m.Since) > absentShown && view.Producer(fsm.ProducerID(m.info)) == nil &&
-			!slices.ContainsFunc(known, func(k cluster.Absence) bool { return k.NSQD == m.NSQD }) {
+		if !excused && !m.moved && time.Since(m.Since) > absentShown && !m.registered(view) &&
+			!slices.ContainsFunc(known, func(k cluster.Absence) bool { return presence.About(k, m.ID, m.NSQD) }) {
 			known = append(known, m.Absence)
 		}
 	}
@@ -165,19 +188,27 @@ func (s *session) bye(args []string) (response, error) {
 	return response{text: okText, proposal: s.endAbsence(s.ctx, args[0], args[1])}, nil
 }
 
-// endAbsence proposes a record that ends the absence of nsqd. It returns nil if no absence is
-// recorded.
+// endAbsence proposes to end the absence of the process instance at the address nsqd, or of an nsqd
+// without an ID at that address. It returns nil if there is no such absence.
 func (v *v1) endAbsence(ctx context.Context, nsqd, instance string) *replica.Proposal {
-	for _, missed := range replica.Absences(v.reg.View(), time.Now()) {
-		if missed.NSQD == nsqd {
-			return v.submitAbsence(ctx, instance, cluster.Absence{NSQD: nsqd, Since: time.Now().UTC(), Over: true})
-		}
+	view, now := v.reg.View(), time.Now()
+	ended := slices.DeleteFunc(presence.Incidents(view, fsmpb.Incident_ABSENCE, now), func(i *fsmpb.Incident) bool {
+		return i.Address != nsqd || i.DataId != "" && i.Instance != instance
+	})
+	switch {
+	case len(ended) == 0:
+		return nil
+	case v.reg.CommandSet() < replicationCommandSet:
+		return v.submitAbsence(ctx, instance, cluster.Absence{NSQD: nsqd, Since: now.UTC(), Over: true})
 	}
-	return nil
+	if u := presence.Import(view, now); u != nil { // the absence may still be in the audit log
+		v.reg.Submit(ctx, fsm.UpdateIncidents(u))
+	}
+	return v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: ended}))
 }
 
 // commitDueAbsences records the absences that are due. Every member that had a connection to the nsqd
-// does this, and the audit log keeps one entry.
+// does this, and the registry keeps one record.
 func (v *v1) commitDueAbsences(ctx context.Context) {
 	if v.reg.CommandSet() < fsm.CommandSetOf(fsm.Record("", nil)) {
 		return
@@ -199,12 +230,19 @@ func (v *v1) commitAbsence(ctx context.Context, instance string, m *pendingAbsen
 	var said *replica.Proposal
 	id := absenceID(m.NSQD, instance)
 	switch view := v.reg.View(); {
-	case view.Producer(fsm.ProducerID(m.info)) != nil:
+	case m.registered(view):
 	case m.moved:
 		said = v.endAbsence(ctx, m.NSQD, instance)
+	case v.reg.CommandSet() >= replicationCommandSet:
+		if slices.ContainsFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Instance == instance && i.Address == m.NSQD }) {
+			break
+		}
+		said = v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
+			Kind: fsmpb.Incident_ABSENCE, DataId: m.ID, Address: m.NSQD, Instance: instance, Since: m.Since.UnixNano(),
+		}}}))
 	case slices.ContainsFunc(view.Journal(), func(n fsm.Note) bool { return n.ID == id }):
 	default:
-		said = v.submitAbsence(ctx, instance, m.Absence)
+		said = v.submitAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})
 	}
 	if said == nil {
 		return true
@@ -224,25 +262,4 @@ func (v *v1) submitAbsence(ctx context.Context, instance string, a cluster.Absen
 		id += "/over"
 	}
 	return v.reg.Submit(ctx, fsm.Record(id, text))
-}
-
-// renewJournalRecords commits replica.Renewals, so that other audit log entries never evict the
-// records of absent nsqds.
-func (v *v1) renewJournalRecords(ctx context.Context) {
-	view := v.reg.View()
-	if view.JournalChanged() == v.renewed {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, endTimeout)
-	defer cancel()
-	var all []*replica.Proposal
-	for _, m := range replica.Renewals(view, time.Now()) {
-		all = append(all, v.reg.Submit(ctx, m))
-	}
-	for _, said := range all {
-		if _, err := said.Wait(); err != nil && !errors.Is(err, replica.ErrRejected) {
-			return // the next tick tries again
-		}
-	}
-	v.renewed = view.JournalChanged()
 }

@@ -84,7 +84,7 @@ func (v *v1) reviewDepartures(ctx context.Context) {
 	if time.Since(v.quorumSince) > absentAfter+2*departureTick {
 		v.commitDueAbsences(ctx)
 	}
-	v.renewJournalRecords(ctx)
+	v.maintainRecords(ctx)
 }
 
 // postpone restarts departureTime for all entries.

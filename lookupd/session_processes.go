@@ -2,6 +2,7 @@ package lookupd
 
 import (
 	"cmp"
+	"maps"
 	"net"
 	"slices"
 	"time"
@@ -42,6 +43,7 @@ func (t *sessions) responsive(v *fsm.View) processes {
 			all[key.id] = slices.DeleteFunc(all[key.id], func(p *fsmpb.Producer) bool { return p.Instance == key.instance })
 		}
 	}
+	maps.DeleteFunc(all, func(_ string, infos []*fsmpb.Producer) bool { return len(infos) == 0 })
 	return all
 }
 

@@ -14,12 +14,27 @@ import (
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/replicaset"
 )
 
 // A replicaRow describes a replica of a primary's messages, or a primary that lacks a replica.
 type replicaRow struct {
 	cluster.Kept
 	Keeper string `json:"keeper"` // HTTP address of the replica; empty if there is none
+
+	// The primary reports State and Lag for its current replica; see cluster.OwnCopies.
+	State string `json:"state,omitempty"`
+	Lag   *int64 `json:"lag,omitempty"`
+
+	keeperID string // the ID of the replica's data directory; empty if unknown
+}
+
+// heldBy reports whether m is the nsqd that holds this copy.
+func (r replicaRow) heldBy(m replicaset.Member) bool {
+	if r.keeperID != "" && m.ID != "" {
+		return r.keeperID == m.ID
+	}
+	return r.Keeper != "" && r.Keeper == m.Address
 }
 
 func newCopiesCommand(p *program) *cobra.Command {
@@ -52,6 +67,12 @@ var replicaColumns = []render.Column[replicaRow]{
 		}
 		return render.Cell{Text: render.Count(int64(r.Messages))}
 	}},
+	{Name: "LAG", Right: true, Cell: func(r replicaRow) render.Cell {
+		if r.Lag == nil {
+			return render.Cell{Text: "-"}
+		}
+		return render.Cell{Text: render.Count(*r.Lag)}
+	}},
 	{Name: "STATE", Cell: replicaState},
 }
 
@@ -59,6 +80,8 @@ func replicaState(r replicaRow) (state render.Cell) {
 	switch {
 	case r.Keeper == "":
 		state = render.Cell{Text: "no replica", Tone: render.Bad}
+	case r.Connected && r.State == cluster.ReplicationCatchingUp:
+		state = render.Cell{Text: "syncing", Tone: render.Warning}
 	case r.Connected && r.Complete && r.Problem != "": // complete, but a failover would not happen
 		return render.Cell{Text: r.Problem, Tone: render.Bad}
 	case r.Connected && r.Complete:
@@ -93,22 +116,56 @@ func (p *program) replicas(ctx context.Context) ([]replicaRow, *clusterinfo.View
 		if a == nil {
 			continue
 		}
+		own := cmp.Or(a.Own, new(cluster.OwnCopies))
 		for _, k := range a.Kept {
-			rows = append(rows, replicaRow{k, v.Nodes[i].Address})
+			rows = append(rows, replicaRow{Kept: k, Keeper: v.Nodes[i].Address, keeperID: cmp.Or(a.ID, own.ID)})
 		}
 		if a.Own != nil && a.Own.Keeper == "" {
-			rows = append(rows, replicaRow{Kept: cluster.Kept{Owner: v.Nodes[i].Address, Problem: a.Own.Problem}})
+			rows = append(rows, replicaRow{Kept: cluster.Kept{Owner: v.Nodes[i].Address, Problem: a.Own.Problem}, State: a.Own.State})
 		}
 	}
-	for i, a := range answers { // add the problems that primaries report about their replicas
+	for i, a := range answers { // add the state that primaries report about their replicas
 		for j := range rows {
-			if r := &rows[j]; a != nil && a.Own != nil && r.Connected && r.Owner == v.Nodes[i].Address && r.Keeper == a.Own.Keeper {
-				r.Problem = cmp.Or(a.Own.Problem, r.Problem)
+			if r := &rows[j]; a != nil && a.Own != nil && r.Connected && r.Owner == v.Nodes[i].Address && r.heldBy(replicaset.Member{ID: a.Own.KeeperID, Address: a.Own.Keeper}) {
+				r.Problem, r.State, r.Lag = cmp.Or(a.Own.Problem, r.Problem), a.Own.State, a.Own.Lag
 			}
 		}
 	}
 	slices.SortFunc(rows, func(a, b replicaRow) int { return cmp.Or(cmp.Compare(a.Owner, b.Owner), b.Heard.Compare(a.Heard)) })
 	return rows, v, nil
+}
+
+// registeredReplica asks the registry for the replica of a primary. It returns the zero Member if
+// no nsqlookupd knows one.
+func (p *program) registeredReplica(ctx context.Context, v *clusterinfo.View, primary string) replicaset.Member {
+	for _, l := range v.Lookupds {
+		if l.State != clusterinfo.Up {
+			continue
+		}
+		if m, err := p.daemons.client.Replica(ctx, l.Address, primary); err == nil {
+			return m
+		}
+	}
+	return replicaset.Member{}
+}
+
+// bestCopy selects among the copies of a primary, of which rows must have at least one. A connected
+// copy comes first, because it proves that the primary runs. The next criteria are the registry's
+// choice, the highest epoch and the most messages.
+func bestCopy(rows []replicaRow, primary string, registered replicaset.Member) replicaRow {
+	rank := func(r replicaRow) int {
+		switch {
+		case r.Connected:
+			return 2
+		case r.heldBy(registered):
+			return 1
+		}
+		return 0
+	}
+	held := slices.DeleteFunc(slices.Clone(rows), func(r replicaRow) bool { return r.Keeper == "" || r.ID != primary })
+	return slices.MaxFunc(held, func(a, b replicaRow) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Messages, b.Messages))
+	})
 }
 
 func newTakeoverCommand(p *program) *cobra.Command {
@@ -142,7 +199,10 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				}
 				return &failure{exitFailed, fmt.Errorf("no nsqd holds a replica of %q", args[0]), hint}
 			}
-			r := rows[i]
+			if !rows[i].Connected && slices.ContainsFunc(rows, func(r replicaRow) bool { return kept(r) && !r.Connected && r.ID != rows[i].ID }) {
+				p.console.note("several data directories have used the address %s; run the command again for the next one", args[0])
+			}
+			r := bestCopy(rows, rows[i].ID, p.registeredReplica(ctx, v, rows[i].ID))
 			if r.Connected {
 				return &failure{exitFailed, fmt.Errorf("cannot fail over %s: it is running and still delivers its own messages", r.Owner), "to stop it and hand over its remaining messages, run: nsqctl nsqd drain --hand-over " + r.Owner}
 			}

@@ -41,6 +41,9 @@ type Restored struct {
 	Journal  int      `json:"journal"`  // audit log entries
 	Notices  int      `json:"notices"`
 
+	ReplicaSets int `json:"replica_sets,omitempty"` // replication records
+	Incidents   int `json:"incidents,omitempty"`    // absences and message losses
+
 	Skipped Skipped `json:"skipped,omitzero"`
 }
 
@@ -49,7 +52,10 @@ type Skipped struct {
 	Journal int `json:"journal"` // audit log entries
 	Notices int `json:"notices"`
 	Pauses  int `json:"pauses"`
-	Copies  int `json:"copies"` // replica assignments
+	Copies  int `json:"copies"` // replica assignments of older nsqds
+
+	ReplicaSets int `json:"replica_sets,omitempty"`
+	Incidents   int `json:"incidents,omitempty"`
 }
 
 const (

@@ -2,8 +2,8 @@ package cluster
 
 import "time"
 
-// A Copy is the registry's record of the replica of one primary nsqd. nsqlookupds write it to the
-// audit log on behalf of nsqds. The latest entry for a primary is the valid one.
+// A Copy is the registry's record of the replica of one primary nsqd, as GET /cluster and
+// GET /copies report it. The audit log also holds the failovers of older nsqds in this form.
 type Copy struct {
 	ID     string    `json:"id"`              // identifies the primary and its data path
 	NSQD   string    `json:"nsqd"`            // the primary's HTTP address
@@ -39,8 +39,9 @@ const CopyPrefix = "nsqd-copies/"
 
 // Copies is the response of an nsqd to GET /copies.
 type Copies struct {
-	Own  *OwnCopies `json:"own"`  // replication of its own messages; null with --copies=1
-	Kept []Kept     `json:"kept"` // messages that it stores as a replica, by primary
+	ID   string     `json:"id,omitempty"` // of the nsqd's data directory; empty for version 0.4.0 and earlier
+	Own  *OwnCopies `json:"own"`          // replication of its own messages; null with --copies=1
+	Kept []Kept     `json:"kept"`         // messages that it stores as a replica, by primary
 }
 
 // OwnCopies is the replication state of an nsqd's own messages.

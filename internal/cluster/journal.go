@@ -18,10 +18,9 @@ type JournalEntry struct {
 	Text  json.RawMessage `json:"entry"` // a JSON object, as written by the client
 }
 
-// An Absence is an audit log entry that nsqlookupds write when an nsqraft nsqd disconnects
-// unexpectedly and may have left messages. An entry with Over set ends the absence: the nsqd returned
-// and then stopped gracefully. The latest entry for an address is valid until the nsqd registers
-// again.
+// An Absence records that an nsqd disconnected unexpectedly and may have left messages. It lasts
+// until the nsqd registers again. nsqadmin, and members of a cluster without command set 7, write it
+// as an audit log entry. An entry with Over set ends the absence at that address.
 type Absence struct {
 	NSQD  string    `json:"nsqd"` // its HTTP address
 	Since time.Time `json:"since"`

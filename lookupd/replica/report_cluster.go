@@ -3,9 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -15,18 +13,13 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/cluster"
+	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/peerpb"
 )
 
-const (
-	// memberTimeout limits how long /cluster waits for the other members. It is extended up to
-	// twice this value while they are slow.
-	memberTimeout = 500 * time.Millisecond
-
-	// strayRetention is how long /cluster reports a stray or absent nsqd. After that, its messages are
-	// assumed to be no longer needed.
-	strayRetention = 30 * 24 * time.Hour
-)
+// memberTimeout limits how long /cluster waits for the other members. It is extended up to twice
+// this value while they are slow.
+const memberTimeout = 500 * time.Millisecond
 
 // cluster implements Member.ClusterStatus.
 func (r *report) cluster(ctx context.Context) *cluster.Status {
@@ -38,9 +31,9 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		Role: strings.ToLower(own.Role), Leader: nodeOf(leader), Term: own.Term, Ready: own.Ready,
 		CommitIndex: own.CommitIndex, AppliedIndex: own.AppliedIndex, LastLogIndex: own.LastLogIndex, LastLogTerm: own.LastLogTerm,
 		RegistryHash: hashText(own.Hash), Members: []*cluster.Member{}, DataPathLost: r.store.Dir.Lost(),
-		Namesakes: findDuplicateAddresses(v), Orphans: orphans(v), Strays: strays(v, now), Absent: stillAbsent(v, now), Lost: losses(v, now),
+		Namesakes: findDuplicateAddresses(v), Orphans: orphans(v), Strays: strays(v, now),
 	}
-	st.Taken, st.Returned = retainedFailovers(v, now)
+	presence.Fill(st, v, presence.Missing(v, now), now)
 	if lacks := r.membership.joinProblem.Load(); lacks != nil {
 		st.Waits = *lacks
 	}
@@ -181,10 +174,10 @@ func orphans(v *fsm.View) (addresses []string) {
 }
 
 // strays returns the sorted HTTP addresses of the nsqds whose orphaned sessions expired within
-// strayRetention before now.
+// presence.AbsenceRetention before now. It omits an address that another nsqd now uses.
 func strays(v *fsm.View, now time.Time) (addresses []string) {
 	for _, s := range v.Strays() {
-		if now.Sub(s.Since) < strayRetention {
+		if now.Sub(s.Since) < presence.AbsenceRetention && v.Producer(fsm.ProducerID(s.Producer)) == nil {
 			addresses = append(addresses, Announced(s.Producer))
 		}
 	}
@@ -208,9 +201,7 @@ func findDuplicateAddresses(v *fsm.View) (all []cluster.Namesakes) {
 }
 
 // Announced returns the HTTP address that an nsqd announces.
-func Announced(p *fsmpb.Producer) string {
-	return net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(int(p.HttpPort)))
-}
+func Announced(p *fsmpb.Producer) string { return presence.Address(p) }
 
 // milliseconds returns d in milliseconds, with microsecond precision.
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -1,4 +1,4 @@
-package replica
+package presence
 
 import (
 	"encoding/json"
@@ -72,7 +72,8 @@ func TestTakenBeforeItWentAgain(t *testing.T) {
 		}
 		index++
 		r.Apply(index, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{fsm.Record(step.id, text)}})
-		if got, returned := retainedFailovers(r.View(), now); len(got) != step.want || len(returned) != step.returned {
+		st := statusOf(r.View(), now)
+		if got, returned := st.Taken, st.Returned; len(got) != step.want || len(returned) != step.returned {
 			t.Errorf("after %s: %v, want %d; returned %v, want %d", step.id, got, step.want, returned, step.returned)
 		}
 	}
@@ -111,7 +112,7 @@ func TestForHowLongWhoWasTakenOverIsMissed(t *testing.T) {
 		if tt.keeperGone > 0 {
 			note(cluster.AbsencePrefix+"b:4151/1", cluster.Absence{NSQD: "b:4151", Since: at.Add(tt.keeperGone)})
 		} else {
-			say(fsm.OpenSession(1, nsqdNamed("b")))
+			say(fsm.OpenSession(1, nsqd("", "b")))
 		}
 		for i := range 5000 {
 			if i%100 == 0 {
@@ -121,7 +122,7 @@ func TestForHowLongWhoWasTakenOverIsMissed(t *testing.T) {
 			}
 			say(fsm.Record(strconv.Itoa(i), []byte("{}")))
 		}
-		if got := stillAbsent(r.View(), now); len(got) != tt.want {
+		if got := statusOf(r.View(), now).Absent; len(got) != tt.want {
 			t.Errorf("%s: %v are missed, want %d", tt.name, got, tt.want)
 		}
 	}

@@ -1,0 +1,58 @@
+package presence
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+	"nsqraft/internal/replicaset/stored"
+)
+
+// maxRemovals is the maximum number of records that one sweep removes.
+const maxRemovals = 256
+
+// A Sweeper finds expired replication records, replica assignments and incidents. The zero value is
+// ready to use.
+//
+// A healthy record can be unchanged for months, so it looks expired while its nsqds restart
+// together. A Sweeper therefore removes only records that the previous sweep also found expired.
+type Sweeper struct {
+	candidates map[string]bool
+}
+
+// Sweep returns at most maxRemovals mutations. Each has no effect if its record changes first.
+func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation) {
+	previous, candidates := s.candidates, make(map[string]bool)
+	s.candidates = candidates
+	consider := func(key string, removal *fsmpb.Mutation) {
+		candidates[key] = true
+		if previous[key] && len(removals) < maxRemovals {
+			removals = append(removals, removal)
+		}
+	}
+	roster, missing := RosterOf(v), Missing(v, now)
+	// An absent nsqd was registered within the retention period.
+	recent := func(id, address string) bool {
+		return roster.Has(id, address) || slices.ContainsFunc(missing, func(a cluster.Absence) bool { return About(a, id, address) })
+	}
+	for set := range v.ReplicaSets() {
+		if c := stored.Load(v, set.Primary.Id); c.Expired(now, func(id string) bool { return recent(id, "") }) {
+			consider(fmt.Sprint("set ", c.Primary.ID, " ", c.Epoch), stored.Mutation(c.Primary.ID, c.Epoch, replicaset.Config{}))
+		}
+	}
+	for c := range v.Copies() {
+		if now.Sub(Assignment(c).Since) > replicaset.Retention && !recent(c.Owner, c.Nsqd) && !recent("", c.Keeper) {
+			consider(fmt.Sprint("copy ", c.Owner, " ", c.Index), fsm.RemoveCopy(c.Owner, c.Index))
+		}
+	}
+	for _, i := range v.Incidents() {
+		if expired(i, now) {
+			consider(fmt.Sprint("incident ", i.Kind, " ", i.DataId, " ", i.Address, " ", i.Since), fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: []*fsmpb.Incident{i}}))
+		}
+	}
+	return removals
+}

@@ -1,0 +1,129 @@
+package presence
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+)
+
+const (
+	// AbsenceRetention is how long an absent or stray nsqd is reported. After that, its messages are
+	// assumed to be no longer needed.
+	AbsenceRetention = replicaset.Retention
+	// lossRetention is how long a message loss or a failover is reported.
+	lossRetention = 24 * time.Hour
+	// observationSkew is how much earlier than the members nsqadmin may notice the same absence.
+	observationSkew = time.Minute
+	// maxAddress is the maximum length in bytes of an address that Import accepts.
+	maxAddress = 512
+)
+
+func since(i *fsmpb.Incident) time.Time { return time.Unix(0, i.Since).UTC() }
+
+func expired(i *fsmpb.Incident, now time.Time) bool {
+	if i.Kind == fsmpb.Incident_LOSS {
+		return now.Sub(since(i)) >= lossRetention
+	}
+	return now.Sub(since(i)) >= AbsenceRetention
+}
+
+// Incidents returns the unexpired incidents of one kind, including those that Import would add.
+func Incidents(v *fsm.View, kind fsmpb.Incident_Kind, now time.Time) []*fsmpb.Incident {
+	return slices.DeleteFunc(v.IncidentsAfter(Import(v, now)), func(i *fsmpb.Incident) bool { return i.Kind != kind || expired(i, now) })
+}
+
+// Absences returns the recorded absences, oldest first. An nsqd without an ID may have returned.
+func Absences(v *fsm.View, now time.Time) (all []cluster.Absence) {
+	for _, i := range Incidents(v, fsmpb.Incident_ABSENCE, now) {
+		all = append(all, cluster.Absence{NSQD: i.Address, ID: i.DataId, Since: since(i), Messages: i.Messages})
+	}
+	return all
+}
+
+func losses(v *fsm.View, now time.Time) (all []cluster.Loss) {
+	for _, i := range Incidents(v, fsmpb.Incident_LOSS, now) {
+		all = append(all, cluster.Loss{NSQD: i.Address, Since: since(i), Messages: i.Messages})
+	}
+	return all
+}
+
+// Missing returns the Absences of nsqds that are not registered. It includes strays, whose
+// disconnect was not observed because their members had failed.
+func Missing(v *fsm.View, now time.Time) []cluster.Absence {
+	absent := Absences(v, now)
+	for _, s := range v.Strays() {
+		stray := cluster.Absence{NSQD: Address(s.Producer), ID: s.Producer.GetDataId(), Since: s.Since.UTC()}
+		if now.Sub(s.Since) < AbsenceRetention && !slices.ContainsFunc(absent, func(a cluster.Absence) bool { return About(a, stray.ID, stray.NSQD) }) {
+			absent = append(absent, stray)
+		}
+	}
+	if len(absent) == 0 {
+		return nil
+	}
+	roster := RosterOf(v)
+	return slices.DeleteFunc(absent, func(a cluster.Absence) bool { return roster.Has(a.ID, a.NSQD) })
+}
+
+// About reports whether a is the absence of the nsqd with that data directory ID and HTTP address.
+// The address decides only if one of the IDs is empty.
+func About(a cluster.Absence, id, address string) bool {
+	if a.ID != "" && id != "" {
+		return a.ID == id
+	}
+	return a.NSQD == address
+}
+
+// Import returns the update that converts the audit log entries after v.ImportedThrough to
+// incidents. It returns nil if none of those entries is an absence or a loss.
+func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
+	absences, losses := newAbsenceEntries(v), newLossEntries(v)
+	if len(absences)+len(losses) == 0 {
+		return nil
+	}
+	u := &fsmpb.UpdateIncidents{ImportedAfter: v.ImportedThrough(), ImportedThrough: v.JournalChanged()}
+	set := func(i *fsmpb.Incident) {
+		if i.Address != "" && len(i.Address) <= maxAddress && !expired(i, now) {
+			u.Set = append(u.Set, i)
+		}
+	}
+	roster := RosterOf(v)
+	for _, a := range said(absences) {
+		known := latestAbsenceAt(v, a.NSQD)
+		registeredID, _ := roster.IDAt(a.NSQD)
+		switch {
+		case a.Over:
+			if known != nil && known.DataId == "" {
+				u.Remove = append(u.Remove, known)
+			}
+		case known != nil && a.Since.Before(since(known).Add(-observationSkew)): // about an earlier absence
+		case known != nil && a.Messages > 0: // nsqadmin adds its last message count
+			counted := proto.CloneOf(known)
+			counted.Messages = a.Messages
+			set(counted)
+		case registeredID == "":
+			set(&fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, Address: a.NSQD, Since: a.Since.UnixNano(), Messages: a.Messages})
+		}
+	}
+	for _, l := range said(losses) {
+		id, _ := roster.IDAt(l.NSQD)
+		set(&fsmpb.Incident{Kind: fsmpb.Incident_LOSS, DataId: id, Address: l.NSQD, Since: l.Since.UnixNano(), Messages: l.Messages})
+	}
+	return u
+}
+
+func latestAbsenceAt(v *fsm.View, address string) *fsmpb.Incident {
+	at := slices.DeleteFunc(slices.Clone(v.Incidents()), func(i *fsmpb.Incident) bool {
+		return i.Kind != fsmpb.Incident_ABSENCE || i.Address != address
+	})
+	if len(at) == 0 {
+		return nil
+	}
+	return slices.MaxFunc(at, func(a, b *fsmpb.Incident) int { return cmp.Compare(a.Since, b.Since) })
+}

@@ -1,0 +1,124 @@
+package presence
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/cluster"
+)
+
+// The audit log holds state while some member lacks command set 7, and for the failovers of older
+// nsqds. The latest entry about an nsqd is the valid one.
+
+// maxRenewed limits the audit log entries of one kind that Renewals keeps alive. It is small
+// compared with the audit log, so that renewed entries do not evict each other.
+const maxRenewed = 250
+
+// History is the ID suffix of a restored audit log entry whose state the backup's incidents
+// supersede. Such an entry is only an event.
+const History = cluster.Renewed + "history"
+
+// A journalRecord is the latest audit log entry about one nsqd, decoded as T.
+type journalRecord[T any] struct {
+	note  fsm.Note
+	first uint64 // log index of the original entry, before any renewal
+	nsqd  string
+	what  T
+}
+
+// latestRecords returns the latest audit log entry about each nsqd, among the entries whose IDs start
+// with prefix, in log order. read returns the nsqd of an entry and whether the entry is still
+// relevant. An nsqd whose latest entry is not relevant is omitted.
+func latestRecords[T any](v *fsm.View, prefix string, read func(*T) (nsqd string, matters bool)) (all []journalRecord[T]) {
+	last := make(map[string]uint64) // by nsqd
+	for _, n := range v.Journal() {
+		m := journalRecord[T]{note: n, first: FirstIndex(n)}
+		if !strings.HasPrefix(n.ID, prefix) || strings.HasSuffix(n.ID, History) || json.Unmarshal(n.Text, &m.what) != nil {
+			continue
+		}
+		matters := false
+		if m.nsqd, matters = read(&m.what); m.first < last[m.nsqd] {
+			continue // a renewal of an entry that was already superseded
+		}
+		last[m.nsqd] = m.first
+		all = slices.DeleteFunc(all, func(other journalRecord[T]) bool { return other.nsqd == m.nsqd })
+		if matters {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+// FirstIndex returns the log index at which n, or the entry that n renews, was recorded.
+func FirstIndex(n fsm.Note) uint64 {
+	_, indexes, _ := strings.Cut(n.ID, cluster.Renewed)
+	text, _, _ := strings.Cut(indexes, "/")
+	if first, err := strconv.ParseUint(text, 10, 64); err == nil {
+		return first
+	}
+	return n.Index
+}
+
+// notImported removes the records that the incidents already reflect.
+func notImported[T any](v *fsm.View, all []journalRecord[T]) []journalRecord[T] {
+	return slices.DeleteFunc(all, func(m journalRecord[T]) bool { return m.first <= v.ImportedThrough() })
+}
+
+func newAbsenceEntries(v *fsm.View) []journalRecord[cluster.Absence] {
+	return notImported(v, latestRecords(v, cluster.AbsencePrefix, func(a *cluster.Absence) (string, bool) { return a.NSQD, true }))
+}
+
+func newLossEntries(v *fsm.View) []journalRecord[cluster.Loss] {
+	return notImported(v, latestRecords(v, cluster.LossPrefix, func(l *cluster.Loss) (string, bool) { return l.NSQD, true }))
+}
+
+// failoverEntries returns the failovers of older nsqds within AbsenceRetention before now. It omits
+// a failover if the audit log has a later replica assignment of the same primary.
+func failoverEntries(v *fsm.View, now time.Time) []journalRecord[cluster.Copy] {
+	return latestRecords(v, cluster.CopyPrefix, func(c *cluster.Copy) (string, bool) { return c.ID, c.Taken && now.Sub(c.Since) < AbsenceRetention })
+}
+
+func said[T any](memories []journalRecord[T]) (all []T) {
+	for _, m := range memories {
+		all = append(all, m.what)
+	}
+	return all
+}
+
+// Renewals returns mutations that record again the audit log entries that are about to be evicted
+// but still hold state: the failovers of older nsqds, and absences and losses that are not
+// imported. All members compute the same mutations.
+func Renewals(v *fsm.View, now time.Time) []*fsmpb.Mutation {
+	fading := v.JournalFading()
+	if fading == 0 {
+		return nil
+	}
+	roster := RosterOf(v)
+	absent := slices.DeleteFunc(newAbsenceEntries(v), func(m journalRecord[cluster.Absence]) bool {
+		return m.what.Over || now.Sub(m.what.Since) >= AbsenceRetention || roster.Has("", m.nsqd)
+	})
+	taken := slices.DeleteFunc(failoverEntries(v, now), func(m journalRecord[cluster.Copy]) bool { return roster.Has(m.what.ID, m.what.NSQD) })
+	lost := slices.DeleteFunc(newLossEntries(v), func(m journalRecord[cluster.Loss]) bool { return now.Sub(m.what.Since) >= lossRetention })
+	return slices.Concat(renewals(nearEviction(absent, fading)), renewals(nearEviction(taken, fading)), renewals(nearEviction(lost, fading)))
+}
+
+// nearEviction returns those of the newest maxRenewed records that were recorded at or before
+// index.
+func nearEviction[T any](all []journalRecord[T], index uint64) []journalRecord[T] {
+	all = all[max(0, len(all)-maxRenewed):]
+	return slices.DeleteFunc(all, func(m journalRecord[T]) bool { return m.note.Index > index })
+}
+
+func renewals[T any](memories []journalRecord[T]) (all []*fsmpb.Mutation) {
+	for _, m := range memories {
+		id, _, _ := strings.Cut(m.note.ID, cluster.Renewed)
+		id += cluster.Renewed + strconv.FormatUint(m.first, 10) + "/" + strconv.FormatUint(m.note.Index, 10)
+		all = append(all, fsm.Record(id, m.note.Text))
+	}
+	return all
+}

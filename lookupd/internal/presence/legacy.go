@@ -1,0 +1,55 @@
+package presence
+
+import (
+	"slices"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset/stored"
+)
+
+// This file reports on nsqds of version 0.4.0 and earlier. Their replica assignments are fsm.Copy
+// records, and the times of their failovers are in the audit log.
+
+// takeoverTime is the time that an older replica may need to import and replicate the messages of
+// a failover. It does not report its progress.
+const takeoverTime = 10 * time.Minute
+
+// Assignment converts a stored replica assignment.
+func Assignment(c fsm.Copy) cluster.Copy {
+	return cluster.Copy{ID: c.Owner, NSQD: c.Nsqd, Keeper: c.Keeper, Since: time.Unix(0, c.Since).UTC(), Taken: c.Taken}
+}
+
+func legacyFailovers(v *fsm.View, missing []cluster.Absence, now time.Time) (all []failover) {
+	entries := said(failoverEntries(v, now))
+	if len(entries) == 0 {
+		return nil
+	}
+	recorded := Absences(v, now)
+	for _, c := range entries {
+		last := v.Copy(c.ID)
+		absentAgain := slices.ContainsFunc(recorded, func(a cluster.Absence) bool { return About(a, c.ID, c.NSQD) && a.Since.After(c.Since) })
+		all = append(all, failover{
+			Copy:        c,
+			returned:    absentAgain || last.Index > 0 && !last.Taken || stored.Load(v, c.ID).Started.After(c.Since),
+			interrupted: slices.ContainsFunc(missing, func(a cluster.Absence) bool { return a.NSQD == c.Keeper && a.Since.Sub(c.Since) < takeoverTime }),
+		})
+	}
+	return all
+}
+
+// legacyReplicaOf returns the latest assignment of an absent nsqd, unless that has failed over. An
+// nsqd that has returned to --copies=1 is recorded as its own replica.
+func legacyReplicaOf(v *fsm.View, a cluster.Absence) (_ cluster.Copy, found bool) {
+	var newest fsm.Copy
+	for c := range v.Copies() {
+		if c.Index > newest.Index && About(a, c.Owner, c.Nsqd) {
+			newest = c
+		}
+	}
+	if newest.Index == 0 || newest.Taken || newest.Keeper == newest.Nsqd {
+		return cluster.Copy{}, false
+	}
+	return Assignment(newest), true
+}

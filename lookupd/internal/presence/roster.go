@@ -1,0 +1,55 @@
+// Package presence derives from the registry which nsqds are absent, which have lost messages, and
+// what has become of their replicas. All functions are pure.
+//
+// Absences and losses are typed state (fsmpb.Incident). They also arrive as audit log entries: from
+// nsqadmin, and from members while some member lacks command set 7. Import converts those entries,
+// and every query includes the entries that have not been imported yet.
+package presence
+
+import (
+	"net"
+	"strconv"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+)
+
+// Address returns the HTTP address that an nsqd announces.
+func Address(p *fsmpb.Producer) string {
+	return net.JoinHostPort(p.GetBroadcastAddress(), strconv.Itoa(int(p.GetHttpPort())))
+}
+
+// A Roster indexes the nsqds that have a session, whether or not they are responsive.
+type Roster struct {
+	addressOf map[string]string // by data directory ID
+	idAt      map[string]string // by HTTP address; "" for an nsqd that sent no ID
+}
+
+// RosterOf returns the Roster of v.
+func RosterOf(v *fsm.View) Roster {
+	r := Roster{make(map[string]string), make(map[string]string)}
+	for p := range v.Producers() {
+		for _, id := range p.Sessions() {
+			info := v.Session(id).Info
+			address := Address(info)
+			r.idAt[address] = info.DataId
+			if info.DataId != "" {
+				r.addressOf[info.DataId] = address
+			}
+		}
+	}
+	return r
+}
+
+// Has reports whether the nsqd with that data directory ID and HTTP address is registered. The
+// address decides only if id is empty, or if the nsqd at that address has no ID.
+func (r Roster) Has(id, address string) bool {
+	other, occupied := r.idAt[address]
+	return r.addressOf[id] != "" || occupied && (id == "" || other == "")
+}
+
+// IDAt returns the data directory ID of the nsqd at address, and whether there is an nsqd.
+func (r Roster) IDAt(address string) (id string, registered bool) {
+	id, registered = r.idAt[address]
+	return id, registered
+}

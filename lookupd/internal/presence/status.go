@@ -1,0 +1,116 @@
+package presence
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+	"nsqraft/internal/replicaset/stored"
+)
+
+// A failover is the latest failover of a primary.
+type failover struct {
+	cluster.Copy
+	returned    bool // the primary has run again since
+	interrupted bool // the replica disappeared before its messages were safe
+}
+
+// Fill sets the fields Absent, Lost, Taken, Returned and Kept of st. missing is the result of
+// Missing, plus any absences that are not committed yet.
+func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.Time) {
+	st.Absent, st.Taken, st.Returned, st.Kept, st.Lost = nil, nil, nil, nil, losses(v, now)
+	roster := RosterOf(v)
+	all := failovers(v, roster, missing, now)
+	for _, f := range all {
+		switch {
+		case now.Sub(f.Since) >= lossRetention:
+		case f.returned:
+			st.Returned = append(st.Returned, f.Copy)
+		default:
+			st.Taken = append(st.Taken, f.Copy)
+		}
+	}
+	for _, a := range missing {
+		var f *failover // the one that resolves this absence
+		for i := range all {
+			if !all[i].returned && About(a, all[i].ID, all[i].NSQD) && (f == nil || all[i].Since.After(f.Since)) {
+				f = &all[i]
+			}
+		}
+		switch {
+		case f == nil:
+			if c, ok := replicaOf(v, roster, a); ok {
+				st.Kept = append(st.Kept, c)
+			}
+		case f.interrupted:
+			st.Kept = append(st.Kept, f.Copy)
+		case f.HandedOver, now.Sub(f.Since) >= lossRetention:
+			continue
+		}
+		st.Absent = append(st.Absent, a)
+	}
+}
+
+// Interrupted returns the failovers that are incomplete because the replica is absent too.
+func Interrupted(v *fsm.View, now time.Time) (all []cluster.Copy) {
+	for _, f := range failovers(v, RosterOf(v), Missing(v, now), now) {
+		if f.interrupted {
+			all = append(all, f.Copy)
+		}
+	}
+	return all
+}
+
+// failovers returns the latest failover of each primary, oldest first.
+func failovers(v *fsm.View, roster Roster, missing []cluster.Absence, now time.Time) []failover {
+	all := legacyFailovers(v, missing, now)
+	for s := range v.ReplicaSets() {
+		if s.GetFailover() == nil {
+			continue
+		}
+		c := stored.Load(v, s.Primary.Id)
+		f := failover{Copy: describe(c, c.Failover.By, roster), returned: c.State != replicaset.FailedOver}
+		f.Taken, f.Since, f.Completeness = true, c.Failover.At, string(c.Failover.Completeness)
+		f.Messages, f.Imported, f.Replicated, f.HandedOver = c.Failover.Messages, c.Failover.Imported, c.Failover.Replicated, c.Failover.HandedOver
+		f.interrupted = !f.returned && !f.Replicated && slices.ContainsFunc(missing, func(a cluster.Absence) bool { return About(a, f.KeeperID, f.Keeper) })
+		all = append(slices.DeleteFunc(all, func(legacy failover) bool { return legacy.ID == f.ID }), f)
+	}
+	slices.SortStableFunc(all, func(a, b failover) int { return a.Since.Compare(b.Since) })
+	return all
+}
+
+// replicaOf returns the best copy of an absent nsqd that has not failed over.
+func replicaOf(v *fsm.View, roster Roster, a cluster.Absence) (_ cluster.Copy, found bool) {
+	c := stored.Load(v, a.ID)
+	if a.ID == "" { // recorded by an older member, or by nsqadmin
+		for s := range v.ReplicaSets() {
+			if s.Primary.Address == a.NSQD && !roster.Has(s.Primary.Id, "") && (c.Epoch == 0 || s.GetStarted() > c.Started.UnixNano()) {
+				c = stored.Load(v, s.Primary.Id)
+			}
+		}
+	}
+	holders := c.Holders()
+	switch {
+	case c.State == replicaset.Single || c.State == replicaset.FailedOver:
+		return cluster.Copy{}, false
+	case len(holders) == 0:
+		return legacyReplicaOf(v, a)
+	}
+	kept := describe(c, holders[0], roster)
+	kept.Since, kept.Completeness = c.Changed, string(replicaset.Incomplete)
+	if c.State == replicaset.InSync {
+		kept.Completeness = string(replicaset.Complete)
+	}
+	return kept, true
+}
+
+// describe returns the fields that a copy has both before and after a failover.
+func describe(c replicaset.Config, holder replicaset.Member, roster Roster) cluster.Copy {
+	return cluster.Copy{
+		ID: c.Primary.ID, NSQD: c.Primary.Address, Keeper: cmp.Or(roster.addressOf[holder.ID], holder.Address), KeeperID: holder.ID,
+		Backlog: c.Backlog, Stopped: c.Stopped, TakeoverAfter: c.TakeoverAfter,
+	}
+}
