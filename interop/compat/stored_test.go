@@ -26,7 +26,7 @@ import (
 // An archive is never made anew. A release that stores something otherwise adds one: let
 // its programs write the data into an empty folder, end them, pack what is in it with
 // "tar -C FOLDER -czf testdata/stored/NAME.tar.gz .", and say in expected.json what has to
-// be there. Only one of the fields but Made is given.
+// be there. Apart from Made and Replication, only one field is set.
 type stored struct {
 	Made    string // by which version, and how its program ended
 	Cluster *storedCluster
@@ -34,6 +34,28 @@ type stored struct {
 	Lines   []string // of nsq_to_file
 	Drill   *storedDrill
 	Backup  []string // of the registry: its channels, as TOPIC/CHANNEL
+
+	Replication storedReplication // of a Cluster or a Backup
+}
+
+// storedReplication summarizes the replication records, by the primary's ID.
+type storedReplication map[string]string
+
+func (want storedReplication) check(t *testing.T, n *harness.Node) {
+	t.Helper()
+	for id, summary := range want {
+		var c struct {
+			State   string
+			Epoch   uint64
+			Replica struct{ ID string }
+		}
+		if err := harness.Get(n.HTTP, "/replication?id="+id, &c); err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprintf("%s at epoch %d, replica %s", c.State, c.Epoch, c.Replica.ID); got != summary {
+			t.Errorf("%s: the record of %s is %q, want %q", n.ID, id, got, summary)
+		}
+	}
 }
 
 // TestStoredData opens each archive with today's programs and looks for all that it holds.
@@ -58,13 +80,13 @@ func TestStoredData(t *testing.T) {
 			t.Logf("made by %s", want.Made)
 			switch {
 			case want.Cluster != nil:
-				want.Cluster.open(t, name)
+				want.Cluster.open(t, name, want.Replication)
 			case want.Queues != nil:
 				want.Queues.open(t, name)
 			case want.Lines != nil:
 				openArchive(t, name, want.Lines)
 			case want.Backup != nil:
-				openBackup(t, name, want.Backup)
+				openBackup(t, name, want.Backup, want.Replication)
 			case want.Drill != nil:
 				want.Drill.open(t, name)
 			default:
@@ -115,7 +137,7 @@ const storedPort = 29160
 
 // open opens each node alone, where it answers from its own disk, and then all together,
 // which go on from there.
-func (want *storedCluster) open(t *testing.T, name string) {
+func (want *storedCluster) open(t *testing.T, name string, records storedReplication) {
 	var turn net.Listener
 	harness.Eventually(t, 3*time.Minute, "no other test has stored nodes run", func() (err error) {
 		turn, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", storedPort))
@@ -181,6 +203,7 @@ func (want *storedCluster) open(t *testing.T, name string) {
 		c.WaitReady(c.Nodes...)
 		for _, n := range c.Nodes {
 			want.wantAnswers(t, n)
+			records.check(t, n)
 		}
 		harness.MustSend(t, "POST", c.Nodes[1].HTTP, "/topic/create?topic=new", "")
 		for _, n := range c.Nodes {
@@ -481,13 +504,14 @@ func (want *storedDrill) open(t *testing.T, name string) {
 }
 
 // openBackup restores a backup into a new cluster, and looks for its channels.
-func openBackup(t *testing.T, name string, want []string) {
+func openBackup(t *testing.T, name string, want []string, records storedReplication) {
 	c := harness.NewJoiningCluster(t, 1)
 	c.Nodes[0].MustStart()
 	c.WaitReady(c.Nodes...)
 	if code, _, said := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes), "cluster", "restore", filepath.Join(harness.Unpack(t, name), "registry.backup"), "--other-cluster", "--yes"); code != 0 {
 		t.Fatalf("code %d: %s", code, said)
 	}
+	records.check(t, c.Nodes[0])
 	for _, channel := range want {
 		topic, name, _ := strings.Cut(channel, "/")
 		var answer struct{ Channels []string }
