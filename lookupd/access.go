@@ -119,7 +119,7 @@ func requiredRole(r *http.Request) (wanted role, ok bool) {
 		return admin, true
 	case r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions:
 		return viewer, true
-	case strings.HasPrefix(path, "/copies/"):
+	case strings.HasPrefix(path, "/copies/"), path == "/replication":
 		return producer, true
 	}
 	return operator, true

@@ -166,7 +166,7 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 				cc.console.note("nothing was changed (--dry-run)")
 				return cc.showRestored(plan)
 			}
-			if len(plan.Topics)+len(plan.Channels)+len(plan.Paused)+plan.Journal+plan.Notices == 0 {
+			if len(plan.Topics)+len(plan.Channels)+len(plan.Paused)+plan.Journal+plan.Notices+plan.ReplicaSets+plan.Incidents == 0 {
 				return cc.showRestored(plan)
 			}
 			if err := cc.console.confirm(ctx, yes, "Restore the backup?"); err != nil {
@@ -234,6 +234,12 @@ func summarizeRestored(r *cluster.Restored) string {
 	if r.Notices > 0 {
 		parts = append(parts, render.Plural(r.Notices, "silence"))
 	}
+	if r.ReplicaSets > 0 {
+		parts = append(parts, render.Plural(r.ReplicaSets, "replication record"))
+	}
+	if r.Incidents > 0 {
+		parts = append(parts, render.Plural(r.Incidents, "absence or loss record"))
+	}
 	if len(parts) == 0 && r.Skipped != (cluster.Skipped{}) {
 		return "nothing"
 	}
@@ -253,6 +259,8 @@ func (cc *clusterCommands) noteSkipped(s cluster.Skipped) {
 		{s.Notices, "silence", "withdrawn since the backup, or the cluster cannot store more"},
 		{s.Pauses, "pause", "unpaused since the backup, or a member is too old to store pauses"},
 		{s.Copies, "replica assignment", "running nsqds report their replicas again; for a lost nsqd, use nsqctl nsqd takeover"},
+		{s.ReplicaSets, "replication record", "the primary has created a new one, or a member is too old to store it"},
+		{s.Incidents, "absence or loss record", "ended since the backup, or a member is too old to store it"},
 	} {
 		if kind.count > 0 {
 			cc.console.note("skipping %s: %s", render.Plural(kind.count, kind.noun), kind.reason)
