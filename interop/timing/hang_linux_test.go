@@ -84,6 +84,9 @@ func TestLeaderDiskHangs(t *testing.T) {
 		t.Error("the old leader says that it is ready, and can commit nothing")
 	}
 	hung := l.Gap(frozen)
+	if hung > limit {
+		t.Errorf("no registration committed for %v while the disk hung, want at most %v", hung, limit)
+	}
 	failed := len(l.Failures())
 	thaw()
 	thawed := time.Now()
@@ -126,6 +129,9 @@ func TestFollowerDiskHangs(t *testing.T) {
 	thaw := h.volumes[victim.ID].Freeze()
 	time.Sleep(time.Until(frozen.Add(hang)))
 	gap := l.Gap(frozen)
+	if gap > hang/2 {
+		t.Errorf("no registration committed for %v while the disk hung, want at most %v", gap, hang/2)
+	}
 	after, err := leader.Membership()
 	if err != nil {
 		t.Fatal(err)

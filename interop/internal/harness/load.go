@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -25,9 +26,10 @@ type Load struct {
 	wg   sync.WaitGroup
 
 	mu     sync.Mutex
-	Topics []string // acknowledged
-	at     []time.Time
-	Failed []error // errors of the unacknowledged attempts
+	Topics []string    // acknowledged
+	at     []time.Time // when each of Topics was acknowledged
+	ended  time.Time   // zero until End
+	Failed []error     // errors of the unacknowledged attempts
 }
 
 // loadClients is the number of concurrent clients per node.
@@ -73,8 +75,8 @@ func (l *Load) run(ctx context.Context, name string, create func(topic string) e
 	for i := 0; ctx.Err() == nil; i++ {
 		topic := fmt.Sprintf("%s-%06d", name, i)
 		err := create(topic)
-		now := time.Now()
 		l.mu.Lock()
+		now := time.Now() // under the lock, so that l.at is sorted
 		if err == nil {
 			l.Topics, l.at = append(l.Topics, topic), append(l.at, now)
 		} else {
@@ -117,11 +119,16 @@ func (l *Load) Failures() []error {
 func (l *Load) End() []string {
 	l.stop()
 	l.wg.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ended.IsZero() {
+		l.ended = time.Now()
+	}
 	return l.Topics
 }
 
-// Gap returns the longest interval without an acknowledgement between since and the last
-// acknowledgement. It returns 0 if nothing was acknowledged after since.
+// Gap returns the longest interval without an acknowledgement from since until now, or until End
+// if the load has ended.
 func (l *Load) Gap(since time.Time) (longest time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -130,7 +137,7 @@ func (l *Load) Gap(since time.Time) (longest time.Duration) {
 			longest, since = max(longest, at.Sub(since)), at
 		}
 	}
-	return longest
+	return max(longest, cmp.Or(l.ended, time.Now()).Sub(since))
 }
 
 // LostAt returns the elements of topics that are missing from a consistent read of /topics on n.
@@ -237,40 +244,70 @@ func Peer(host string) string {
 	return `{"broadcast_address":"` + host + `.example","hostname":"` + host + `-os","tcp_port":4150,"http_port":4151,"version":"9.8.7"}`
 }
 
+// registerBatchSize is the number of commands that RegisterMany pipelines.
+const registerBatchSize = 200
+
+// errRejected reports a response that a slow nsqlookupd does not explain.
+var errRejected = errors.New("nsqlookupd rejected the command")
+
 // RegisterMany registers topics with long names at the TCP address addr, over a connection that it
-// closes before returning. It pipelines the commands in batches of 200, so the number of topics is
-// rounded up to a multiple of 200. After a connection error or timeout, it reconnects and repeats
-// the batch. It does not check that the responses are OK.
+// closes before returning. The number of topics is rounded up to a multiple of 200. Each topic is
+// acknowledged with OK. After a connection error, a timeout or a PENDING response, it reconnects
+// and repeats the batch. Any other response fails the test.
 func RegisterMany(t *testing.T, addr string, topics int) {
 	t.Helper()
 	done := 0
-	Eventually(t, 2*time.Minute, "all topics are registered", func() error {
-		conn, err := net.DialTimeout("tcp", addr, commandTimeout)
-		if err != nil {
-			return err
+	Eventually(t, 2*time.Minute, "all topics are registered", func() (err error) {
+		if done, err = registerRange(addr, done, topics); errors.Is(err, errRejected) {
+			t.Fatal(err)
 		}
-		defer conn.Close()
-		r := &Registrar{conn: conn}
-		if _, err := r.exchange(Magic + string(Identify(Peer("many")))); err != nil {
-			return err
-		}
-		for done < topics {
-			const each = 200
-			var commands bytes.Buffer
-			for i := range each {
-				fmt.Fprintf(&commands, "REGISTER %s-%06d\n", strings.Repeat("long", 13), done+i)
-			}
-			conn.SetDeadline(time.Now().Add(StartTimeout))
-			if _, err := conn.Write(commands.Bytes()); err != nil {
-				return err
-			}
-			for range each {
-				if _, err := ReadFrame(conn); err != nil {
-					return fmt.Errorf("after %d topics: %w", done, err)
-				}
-			}
-			done += each
-		}
-		return nil
+		return err
 	})
+}
+
+// registerRange registers the topics numbered from first up to end over one connection. It returns
+// the number of the first topic whose batch was not acknowledged.
+func registerRange(addr string, first, end int) (next int, err error) {
+	conn, err := net.DialTimeout("tcp", addr, commandTimeout)
+	if err != nil {
+		return first, err
+	}
+	defer conn.Close()
+	answer, err := (&Registrar{conn: conn}).exchange(Magic + string(Identify(Peer("many"))))
+	if err == nil && !strings.HasPrefix(answer, "{") {
+		err = fmt.Errorf("%w: %s", errRejected, answer)
+	}
+	if err != nil {
+		return first, fmt.Errorf("IDENTIFY: %w", err)
+	}
+	for next = first; next < end; next += registerBatchSize {
+		if err := registerBatch(conn, next); err != nil {
+			return next, fmt.Errorf("REGISTER after %d topics: %w", next, err)
+		}
+	}
+	return next, nil
+}
+
+// registerBatch pipelines one batch of commands, starting with topic number first, and returns an
+// error unless all responses are OK.
+func registerBatch(conn net.Conn, first int) error {
+	var commands bytes.Buffer
+	for i := range registerBatchSize {
+		fmt.Fprintf(&commands, "REGISTER %s-%06d\n", strings.Repeat("long", 13), first+i)
+	}
+	conn.SetDeadline(time.Now().Add(StartTimeout))
+	if _, err := conn.Write(commands.Bytes()); err != nil {
+		return err
+	}
+	for range registerBatchSize {
+		switch answer, err := ReadFrame(conn); {
+		case err != nil:
+			return err
+		case answer == "PENDING":
+			return errors.New("the response is PENDING")
+		case answer != "OK":
+			return fmt.Errorf("%w: %s", errRejected, answer)
+		}
+	}
+	return nil
 }
