@@ -4,7 +4,7 @@
 // 	protoc        v3.21.12
 // source: peer.proto
 
-// What lookupd nodes ask each other over the internal port, besides Raft.
+// The RPCs between nsqlookupd members. They share the Raft port with Raft's own traffic.
 
 package peerpb
 
@@ -23,12 +23,13 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Hello opens every connection to the internal port, after its kind byte.
+// Hello is the first message on a connection to the Raft port. It follows the byte that
+// selects the kind of connection.
 type Hello struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // empty: the dialler belongs to none yet
-	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`       // server id of the dialler
-	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`           // server id it wants to talk to; empty: whoever answers
+	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // cluster ID of the caller; empty: it has none yet
+	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`       // server ID of the caller
+	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`           // expected server ID of the receiver; empty: any server
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -86,9 +87,9 @@ func (x *Hello) GetTo() string {
 
 type HelloReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Refusal       string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"` // empty: welcome
+	Refusal       string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"` // why the connection is rejected; empty: it is accepted
 	Cluster       string                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Server        string                 `protobuf:"bytes,3,opt,name=server,proto3" json:"server,omitempty"` // server id of the acceptor
+	Server        string                 `protobuf:"bytes,3,opt,name=server,proto3" json:"server,omitempty"` // server ID of the receiver
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -192,7 +193,7 @@ type ProposeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Status        uint32                 `protobuf:"varint,1,opt,name=status,proto3" json:"status,omitempty"` // fsm.Status
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	Results       []byte                 `protobuf:"bytes,3,opt,name=results,proto3" json:"results,omitempty"` // fsm.Result a mutation
+	Results       []byte                 `protobuf:"bytes,3,opt,name=results,proto3" json:"results,omitempty"` // one fsm.Result for each mutation
 	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Sequence      uint64                 `protobuf:"varint,5,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -344,13 +345,13 @@ func (x *ReadIndexResponse) GetIndex() uint64 {
 	return 0
 }
 
-// A Wait is for how much of the grace a node's orphaned sessions have waited.
+// A Wait is the elapsed part of the session grace period for one node's orphaned sessions.
 type Wait struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	OrphanedAt    uint64                 `protobuf:"varint,3,opt,name=orphaned_at,json=orphanedAt,proto3" json:"orphaned_at,omitempty"` // index of the entry that orphaned them
-	Waited        int64                  `protobuf:"varint,4,opt,name=waited,proto3" json:"waited,omitempty"`                           // nanoseconds, by the clocks of those who led
+	Waited        int64                  `protobuf:"varint,4,opt,name=waited,proto3" json:"waited,omitempty"`                           // nanoseconds, measured by the leaders' clocks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -417,13 +418,13 @@ type RenewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Applied       uint64                 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`                                                                                                      // index of the caller's copy
-	Hash          uint64                 `protobuf:"varint,4,opt,name=hash,proto3" json:"hash,omitempty"`                                                                                                            // its hash there
-	Waits         []*Wait                `protobuf:"bytes,5,rep,name=waits,proto3" json:"waits,omitempty"`                                                                                                           // as the caller was told last
-	LogWrite      int64                  `protobuf:"varint,6,opt,name=log_write,json=logWrite,proto3" json:"log_write,omitempty"`                                                                                    // nanoseconds that a write to its log takes lately at most; 0: not known
-	Server        string                 `protobuf:"bytes,7,opt,name=server,proto3" json:"server,omitempty"`                                                                                                         // its server id
-	CommandSet    uint32                 `protobuf:"varint,8,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // the newest that it knows: see fsm.CommandSet; 0: the first
-	CommandSets   map[string]uint32      `protobuf:"bytes,9,rep,name=command_sets,json=commandSets,proto3" json:"command_sets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // of all members, by server id, as the caller was told last
+	Applied       uint64                 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`                                                                                                      // applied index of the caller
+	Hash          uint64                 `protobuf:"varint,4,opt,name=hash,proto3" json:"hash,omitempty"`                                                                                                            // hash of its registry at that index
+	Waits         []*Wait                `protobuf:"bytes,5,rep,name=waits,proto3" json:"waits,omitempty"`                                                                                                           // the grace timers that the caller last received
+	LogWrite      int64                  `protobuf:"varint,6,opt,name=log_write,json=logWrite,proto3" json:"log_write,omitempty"`                                                                                    // the caller's recent maximum log write latency in nanoseconds; 0: unknown
+	Server        string                 `protobuf:"bytes,7,opt,name=server,proto3" json:"server,omitempty"`                                                                                                         // server ID of the caller
+	CommandSet    uint32                 `protobuf:"varint,8,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // newest fsm.CommandSet that the caller supports; 0: the first
+	CommandSets   map[string]uint32      `protobuf:"bytes,9,rep,name=command_sets,json=commandSets,proto3" json:"command_sets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // each member's command set by server ID, as the caller last received it
 	Uncommitted   bool                   `protobuf:"varint,10,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`                                                                                             // the caller holds nsqd commands that it has not committed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -531,12 +532,12 @@ func (x *RenewRequest) GetUncommitted() bool {
 
 type RenewResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Applied       uint64                 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`                                                                                                      // index of the leader's copy when it answered
-	Age           int64                  `protobuf:"varint,2,opt,name=age,proto3" json:"age,omitempty"`                                                                                                              // nanoseconds since the leader last knew that it led
-	Live          uint32                 `protobuf:"varint,3,opt,name=live,proto3" json:"live,omitempty"`                                                                                                            // voters that the leader has just heard, itself included
-	Waits         []*Wait                `protobuf:"bytes,4,rep,name=waits,proto3" json:"waits,omitempty"`                                                                                                           // all there are
-	CommandSet    uint32                 `protobuf:"varint,5,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // the newest that every member knows; 0: the first
-	CommandSets   map[string]uint32      `protobuf:"bytes,6,rep,name=command_sets,json=commandSets,proto3" json:"command_sets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // of all members that have told, by server id
+	Applied       uint64                 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`                                                                                                      // applied index of the leader
+	Age           int64                  `protobuf:"varint,2,opt,name=age,proto3" json:"age,omitempty"`                                                                                                              // nanoseconds since a quorum last confirmed the leader
+	Live          uint32                 `protobuf:"varint,3,opt,name=live,proto3" json:"live,omitempty"`                                                                                                            // number of voters in recent contact with the leader, including the leader
+	Waits         []*Wait                `protobuf:"bytes,4,rep,name=waits,proto3" json:"waits,omitempty"`                                                                                                           // all running grace timers
+	CommandSet    uint32                 `protobuf:"varint,5,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // newest command set that all members support; 0: the first
+	CommandSets   map[string]uint32      `protobuf:"bytes,6,rep,name=command_sets,json=commandSets,proto3" json:"command_sets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the command set that each member reported, by server ID
 	Unsettled     bool                   `protobuf:"varint,7,opt,name=unsettled,proto3" json:"unsettled,omitempty"`                                                                                                  // a reachable member may still hold uncommitted nsqd commands
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -623,7 +624,7 @@ func (x *RenewResponse) GetUnsettled() bool {
 
 type TransferRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // empty: the most advanced voter
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // node ID of the new leader; empty: the leader selects a voter
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -783,7 +784,7 @@ func (*RemoveResponse) Descriptor() ([]byte, []int) {
 
 type AddRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"` // internal port of the node to take in
+	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"` // Raft address of the node to add
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -828,7 +829,7 @@ func (x *AddRequest) GetAddress() string {
 type AddResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Refusal       string                 `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"` // a code and why; empty: it is a member
+	Refusal       string                 `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"` // error code and reason; empty: the node was added
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -879,9 +880,9 @@ func (x *AddResponse) GetRefusal() string {
 
 type StatusRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
-	GoesAlone string                 `protobuf:"bytes,1,opt,name=goes_alone,json=goesAlone,proto3" json:"goes_alone,omitempty"` // raft address of the asker, if it is about to go on without a majority: nobody else may then
+	GoesAlone string                 `protobuf:"bytes,1,opt,name=goes_alone,json=goesAlone,proto3" json:"goes_alone,omitempty"` // Raft address of a caller that is about to force a new cluster, which excludes other recoveries
 	// Set by members of a recovered cluster.
-	Cluster       string   `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // of the caller
+	Cluster       string   `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // cluster ID of the caller
 	Address       string   `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // Raft address of the caller
 	Lineage       *Lineage `protobuf:"bytes,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -949,7 +950,7 @@ func (x *StatusRequest) GetLineage() *Lineage {
 // A Lineage describes the clusters that recoveries have replaced.
 type Lineage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Clusters      []string               `protobuf:"bytes,1,rep,name=clusters,proto3" json:"clusters,omitempty"`   // their ids, oldest first
+	Clusters      []string               `protobuf:"bytes,1,rep,name=clusters,proto3" json:"clusters,omitempty"`   // their IDs, oldest first
 	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"` // Raft addresses of their members
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1002,7 +1003,7 @@ func (x *Lineage) GetAddresses() []string {
 type RelocateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Server        string                 `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`   // server id of the caller
+	Server        string                 `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`   // server ID of the caller
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // its new Raft address
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1100,38 +1101,38 @@ type StatusResponse struct {
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	Instance      string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
-	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"` // raft address
+	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"` // Raft address
 	HttpAddress   string                 `protobuf:"bytes,5,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	Version       string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	Empty         bool                   `protobuf:"varint,7,opt,name=empty,proto3" json:"empty,omitempty"`    // no log entry, no snapshot: never part of a cluster
-	Initial       string                 `protobuf:"bytes,8,opt,name=initial,proto3" json:"initial,omitempty"` // its --initial-cluster, sorted; empty: none given
-	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`   // server id; empty: none known
+	Empty         bool                   `protobuf:"varint,7,opt,name=empty,proto3" json:"empty,omitempty"`    // the node has no log entry and no snapshot
+	Initial       string                 `protobuf:"bytes,8,opt,name=initial,proto3" json:"initial,omitempty"` // its --initial-cluster, sorted; empty: not set
+	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`   // server ID of the leader; empty: unknown
 	LeaderAddress string                 `protobuf:"bytes,10,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
 	Term          uint64                 `protobuf:"varint,11,opt,name=term,proto3" json:"term,omitempty"`
 	CommitIndex   uint64                 `protobuf:"varint,12,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	AppliedIndex  uint64                 `protobuf:"varint,13,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	LastLogIndex  uint64                 `protobuf:"varint,14,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
-	Hash          uint64                 `protobuf:"varint,15,opt,name=hash,proto3" json:"hash,omitempty"`   // of the registry at applied_index
-	Ready         bool                   `protobuf:"varint,16,opt,name=ready,proto3" json:"ready,omitempty"` // as /readyz
-	Role          string                 `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`    // raft's state: Leader, Follower, Candidate
-	// What an older node does not say is zero.
-	Clock              int64    `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // unix nanoseconds when it answered
+	Hash          uint64                 `protobuf:"varint,15,opt,name=hash,proto3" json:"hash,omitempty"`   // hash of the registry at applied_index
+	Ready         bool                   `protobuf:"varint,16,opt,name=ready,proto3" json:"ready,omitempty"` // the result of /readyz
+	Role          string                 `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`    // Raft state: Leader, Follower or Candidate
+	// Older versions leave the following fields at zero.
+	Clock              int64    `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // time of the response in Unix nanoseconds
 	Uptime             int64    `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
 	SnapshotIndex      uint64   `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
-	DataBytes          int64    `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // log and snapshots on disk
+	DataBytes          int64    `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // size of the log and snapshots on disk
 	DiskFreeBytes      int64    `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	FsyncP99           int64    `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // nanoseconds, of the last minutes
-	CommitP99          int64    `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // the same; on the leader
-	LeaderSince        int64    `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // unix milliseconds; 0: does not lead
+	FsyncP99           int64    `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // 99th percentile of recent fsync latency in nanoseconds
+	CommitP99          int64    `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // 99th percentile of recent commit latency in nanoseconds; 0: not the leader
+	LeaderSince        int64    `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // Unix milliseconds; 0: not the leader
 	Registrations      int64    `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
 	Topics             int64    `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
 	Producers          int64    `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
-	Waiting            bool     `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // empty, and waits to be taken in
-	Out                string   `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no member any more; empty: it is one, or does not know
+	Waiting            bool     `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // the node is empty and waiting to be added
+	Out                string   `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no longer a member; empty: it is a member, or does not know
 	LastLogTerm        uint64   `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
-	Former             string   `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // the cluster that its own was recovered from; empty: none
-	TcpAddress         string   `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // for nsqds
-	CertificateExpires int64    `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // unix seconds, of its first certificate to expire; 0: none
+	Former             string   `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // ID of the cluster that this one replaced in a recovery; empty: none
+	TcpAddress         string   `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // address to which nsqds connect
+	CertificateExpires int64    `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
 	SlowWrite          int64    `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
 	Lineage            *Lineage `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1614,7 +1615,7 @@ func (x *JoinResponse) GetCluster() string {
 
 type InviteRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Via           string                 `protobuf:"bytes,1,opt,name=via,proto3" json:"via,omitempty"` // internal port of the leader
+	Via           string                 `protobuf:"bytes,1,opt,name=via,proto3" json:"via,omitempty"` // Raft address of the leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1695,7 +1696,7 @@ func (*InviteResponse) Descriptor() ([]byte, []int) {
 type BelongsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Server        string                 `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"` // server id
+	Server        string                 `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"` // server ID
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1746,7 +1747,7 @@ func (x *BelongsRequest) GetServer() string {
 
 type BelongsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Out           string                 `protobuf:"bytes,1,opt,name=out,proto3" json:"out,omitempty"` // why it is no member, and never will be again; empty: it is one
+	Out           string                 `protobuf:"bytes,1,opt,name=out,proto3" json:"out,omitempty"` // why the server is permanently out of the cluster; empty: it is a member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -4,7 +4,7 @@
 // - protoc             v3.21.12
 // source: peer.proto
 
-// What lookupd nodes ask each other over the internal port, besides Raft.
+// The RPCs between nsqlookupd members. They share the Raft port with Raft's own traffic.
 
 package peerpb
 
@@ -34,24 +34,24 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Peer is served to members of the cluster.
+// Peer is the service for members of the same cluster.
 type PeerClient interface {
-	// Propose commits one encoded fsm.Batch. FailedPrecondition: this node does
-	// not lead, nothing was done. InvalidArgument: refused for good. Any other
-	// error: the outcome is unknown.
+	// Propose commits one encoded fsm.Batch. FailedPrecondition means that this member is not
+	// the leader and did not commit the batch. InvalidArgument means that a retry cannot succeed.
+	// After any other error, the outcome is unknown.
 	Propose(ctx context.Context, in *ProposeRequest, opts ...grpc.CallOption) (*ProposeResponse, error)
-	// ReadIndex returns an index such that a copy at or past it shows all that
-	// was acknowledged before the call.
+	// ReadIndex returns a log index that covers every write acknowledged before the call.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
-	// Renew prolongs the caller's lease and tells how fresh its copy is.
+	// Renew extends the caller's lease on the leader. The caller computes the staleness of its
+	// registry from the response.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
-	// Transfer hands leadership on.
+	// Transfer makes the leader transfer its leadership.
 	Transfer(ctx context.Context, in *TransferRequest, opts ...grpc.CallOption) (*TransferResponse, error)
-	// Remove takes a member out of the cluster.
+	// Remove removes a member from the cluster.
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
-	// Add has the leader invite a node that waits to be taken in.
+	// Add makes the leader invite a node that is waiting to be added.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
-	// Status is Introduction's, over a connection that is kept.
+	// Status returns this member's status, like Introduction.Status, over a persistent connection.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 }
 
@@ -137,24 +137,24 @@ func (c *peerClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
 //
-// Peer is served to members of the cluster.
+// Peer is the service for members of the same cluster.
 type PeerServer interface {
-	// Propose commits one encoded fsm.Batch. FailedPrecondition: this node does
-	// not lead, nothing was done. InvalidArgument: refused for good. Any other
-	// error: the outcome is unknown.
+	// Propose commits one encoded fsm.Batch. FailedPrecondition means that this member is not
+	// the leader and did not commit the batch. InvalidArgument means that a retry cannot succeed.
+	// After any other error, the outcome is unknown.
 	Propose(context.Context, *ProposeRequest) (*ProposeResponse, error)
-	// ReadIndex returns an index such that a copy at or past it shows all that
-	// was acknowledged before the call.
+	// ReadIndex returns a log index that covers every write acknowledged before the call.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
-	// Renew prolongs the caller's lease and tells how fresh its copy is.
+	// Renew extends the caller's lease on the leader. The caller computes the staleness of its
+	// registry from the response.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
-	// Transfer hands leadership on.
+	// Transfer makes the leader transfer its leadership.
 	Transfer(context.Context, *TransferRequest) (*TransferResponse, error)
-	// Remove takes a member out of the cluster.
+	// Remove removes a member from the cluster.
 	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
-	// Add has the leader invite a node that waits to be taken in.
+	// Add makes the leader invite a node that is waiting to be added.
 	Add(context.Context, *AddRequest) (*AddResponse, error)
-	// Status is Introduction's, over a connection that is kept.
+	// Status returns this member's status, like Introduction.Status, over a persistent connection.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }
@@ -387,20 +387,21 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Introduction is served to anyone who may reach the port: nodes that do not
-// belong to the cluster yet.
+// Introduction is the service for nodes that need not be members of the cluster, such as a
+// node that is about to join.
 type IntroductionClient interface {
+	// Status returns this node's status.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
-	// Form makes an empty node part of the cluster that is being formed.
+	// Form makes an empty node a member of the cluster that is being bootstrapped.
 	Form(ctx context.Context, in *FormRequest, opts ...grpc.CallOption) (*FormResponse, error)
 	// Join adds the caller to the cluster as a non-voter.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Invite makes an empty node that waits for it join by way of the caller, and
-	// answers when it has. InvalidArgument: it does not wait, or was refused.
+	// Invite makes an empty, waiting node join through the caller, and returns after it has
+	// joined. InvalidArgument means that the node is not waiting, or that its join was rejected.
 	Invite(ctx context.Context, in *InviteRequest, opts ...grpc.CallOption) (*InviteResponse, error)
-	// Belongs has the leader say whether an instance is a member still, by what is
-	// committed. FailedPrecondition: this node does not lead. InvalidArgument: it
-	// belongs to another cluster.
+	// Belongs reports whether a server is still in the committed cluster configuration.
+	// FailedPrecondition means that this member is not the leader. InvalidArgument means that
+	// the server belongs to another cluster.
 	Belongs(ctx context.Context, in *BelongsRequest, opts ...grpc.CallOption) (*BelongsResponse, error)
 	// Relocate asks a member to use the caller's new address until a leader has
 	// recorded it. InvalidArgument: the member does not accept the address.
@@ -479,20 +480,21 @@ func (c *introductionClient) Relocate(ctx context.Context, in *RelocateRequest, 
 // All implementations must embed UnimplementedIntroductionServer
 // for forward compatibility.
 //
-// Introduction is served to anyone who may reach the port: nodes that do not
-// belong to the cluster yet.
+// Introduction is the service for nodes that need not be members of the cluster, such as a
+// node that is about to join.
 type IntroductionServer interface {
+	// Status returns this node's status.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
-	// Form makes an empty node part of the cluster that is being formed.
+	// Form makes an empty node a member of the cluster that is being bootstrapped.
 	Form(context.Context, *FormRequest) (*FormResponse, error)
 	// Join adds the caller to the cluster as a non-voter.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Invite makes an empty node that waits for it join by way of the caller, and
-	// answers when it has. InvalidArgument: it does not wait, or was refused.
+	// Invite makes an empty, waiting node join through the caller, and returns after it has
+	// joined. InvalidArgument means that the node is not waiting, or that its join was rejected.
 	Invite(context.Context, *InviteRequest) (*InviteResponse, error)
-	// Belongs has the leader say whether an instance is a member still, by what is
-	// committed. FailedPrecondition: this node does not lead. InvalidArgument: it
-	// belongs to another cluster.
+	// Belongs reports whether a server is still in the committed cluster configuration.
+	// FailedPrecondition means that this member is not the leader. InvalidArgument means that
+	// the server belongs to another cluster.
 	Belongs(context.Context, *BelongsRequest) (*BelongsResponse, error)
 	// Relocate asks a member to use the caller's new address until a leader has
 	// recorded it. InvalidArgument: the member does not accept the address.
