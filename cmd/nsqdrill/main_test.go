@@ -119,6 +119,14 @@ func TestRunAndCheck(t *testing.T) {
 	if told.Verdict.ExitCode != code || len(told.Claims) < 20 {
 		t.Errorf("report.json has exit code %d, not %d, and %d claims", told.Verdict.ExitCode, code, len(told.Claims))
 	}
+	interrupted, interrupt := context.WithCancel(ctx)
+	interrupt()
+	if code, _, stderr := call(interrupted, "check", dir); code != exitInterrupted {
+		t.Errorf("an interrupted check has exit code %d, want %d:\n%s", code, exitInterrupted, stderr)
+	}
+	if after, err := os.ReadFile(filepath.Join(dir, "report.json")); err != nil || !bytes.Equal(after, text) {
+		t.Errorf("an interrupted check replaced the report: %v", err)
+	}
 	recheckWithBaseline(t, dir)
 	// How long anything takes is not judged here, nor what fails for that: the machine may
 	// be slow.

@@ -183,11 +183,20 @@ invariants, and write the report again. No cluster is needed.`,
 			if err := os.MkdirAll(out, 0o755); err != nil {
 				return err
 			}
-			r := checkRun(run, args[0], history.Limits{Dir: out}, nil)
-			if r.Baseline, err = recheckBaseline(args[0], out); err != nil {
+			ctx := cmd.Context()
+			r := checkRun(ctx, run, args[0], history.Limits{Dir: out}, nil)
+			if ctx.Err() == nil {
+				r.Baseline, err = recheckBaseline(ctx, args[0], out)
+			}
+			if ctx.Err() != nil { // an incomplete result must not replace the existing report
+				p.say("interrupted; the report was not written")
+				p.code = exitInterrupted
+				return nil
+			}
+			if err != nil {
 				return err
 			}
-			return p.writeVerdict(r, out)
+			return p.writeVerdict(ctx, r, out)
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", "", "directory to write the report to (default: DIRECTORY)")
@@ -195,13 +204,13 @@ invariants, and write the report again. No cluster is needed.`,
 }
 
 // writeVerdict writes the report to dir, prints the verdict and sets the exit code.
-func (p *program) writeVerdict(r *report.Report, dir string) error {
+func (p *program) writeVerdict(ctx context.Context, r *report.Report, dir string) error {
 	if err := r.Write(dir); err != nil {
 		return err
 	}
 	r.Print(p.stdout)
 	fmt.Fprintf(p.stdout, "\nReport: %s/report.html\n", dir)
-	if p.code = r.ExitCode(); r.Run.Header.Interrupted {
+	if p.code = r.ExitCode(); r.Run.Header.Interrupted || ctx.Err() != nil {
 		p.code = exitInterrupted
 	}
 	return nil

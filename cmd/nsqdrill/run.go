@@ -96,10 +96,10 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *runFlags) er
 	r.Previous = previous
 	if t.against == "both" && ctx.Err() == nil {
 		if r.Baseline, err = p.baseline(ctx, cmd, t, r.Run.Faults); err != nil {
-			return errors.Join(err, p.writeVerdict(r, t.out))
+			return errors.Join(err, p.writeVerdict(ctx, r, t.out))
 		}
 	}
-	return p.writeVerdict(r, t.out)
+	return p.writeVerdict(ctx, r, t.out)
 }
 
 // baselineDir is the subdirectory of a report that holds the run against upstream NSQ.
@@ -107,7 +107,7 @@ const baselineDir = "stock"
 
 // recheckBaseline checks the upstream run that belongs to the run in dir, and writes its report
 // below out. It returns nil if there is no such run.
-func recheckBaseline(dir, out string) (*report.Report, error) {
+func recheckBaseline(ctx context.Context, dir, out string) (*report.Report, error) {
 	dir, out = filepath.Join(dir, baselineDir), filepath.Join(out, baselineDir)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -119,7 +119,10 @@ func recheckBaseline(dir, out string) (*report.Report, error) {
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return nil, err
 	}
-	r := checkRun(run, dir, history.Limits{Dir: out}, nil)
+	r := checkRun(ctx, run, dir, history.Limits{Dir: out}, nil)
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	return r, r.Write(out)
 }
 
@@ -176,23 +179,21 @@ func (p *program) runOnCluster(ctx context.Context, cmd *cobra.Command, t *runFl
 			err = nil // the error only reports the interrupt
 		}
 		p.interrupted(err)
-		limits.Time, limits.Total = interruptedSearchLimit, interruptedTotalLimit
+		ctx, limits.Total = context.WithoutCancel(ctx), interruptedCheckLimit
 	}
 	fmt.Fprintln(p.stderr, "checking the recorded history")
-	return checkRun(run, dir, limits, err), nil
+	return checkRun(ctx, run, dir, limits, err), nil
 }
 
-const (
-	// Time limits for checking the history after an interrupt.
-	interruptedSearchLimit = 5 * time.Second
-	interruptedTotalLimit  = 20 * time.Second
-)
+// interruptedCheckLimit limits the linearizability searches of an interrupted run.
+const interruptedCheckLimit = 3 * time.Second
 
 // checkRun checks run, whose files are in dir, and returns its report. err is a failure of the
-// run that its header may not record.
-func checkRun(run *history.Run, dir string, limits history.Limits, err error) *report.Report {
+// run that its header may not record. If ctx is done, the linearizability searches stop and are
+// inconclusive.
+func checkRun(ctx context.Context, run *history.Run, dir string, limits history.Limits, err error) *report.Report {
 	limits.Memory = memory()
-	r := &report.Report{Run: run, Dir: dir, Claims: history.Check(run, limits), Broken: run.Header.Ended}
+	r := &report.Report{Run: run, Dir: dir, Claims: history.CheckContext(ctx, run, limits), Broken: run.Header.Ended}
 	switch {
 	case run.Header.Interrupted:
 		r.Broken = fmt.Sprintf("nsqdrill was interrupted after %s", run.Header.Length.Round(100*time.Millisecond))

@@ -38,7 +38,7 @@ func deletedTopics(b *injector) {
 	}
 	look(brief)
 	ended := b.begin(env.Fault{Kind: env.Stop}, nsqd)
-	look(brief)
+	look(2 * brief) // long enough to tell a late removal from none
 	b.endAll(ended, dead)
 	look(down)
 }

@@ -2,6 +2,7 @@ package history
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,13 +26,17 @@ func (l Limits) withDefaults() Limits {
 
 // Check evaluates every invariant for run and returns the results in a fixed order. The
 // checkers are in the check_*.go files.
-func Check(run *Run, l Limits) []Claim {
+func Check(run *Run, l Limits) []Claim { return CheckContext(context.Background(), run, l) }
+
+// CheckContext is like Check, but stops the linearizability searches when ctx is done. The
+// invariants with an unfinished search are then inconclusive.
+func CheckContext(ctx context.Context, run *Run, l Limits) []Claim {
 	e := newEvidence(run, l.withDefaults())
 	checkers := []func(*evidence) []*finding{
 		checkRecord,
 		checkRegistry,
 		checkRealTopics,
-		checkLinear,
+		func(e *evidence) []*finding { return checkLinear(ctx, e) },
 		checkReads,
 		checkAge,
 		checkOverlay,
@@ -68,12 +73,13 @@ const maxViolations = 20
 // into a Claim.
 type finding struct {
 	Claim
-	violations int    // number of failures, including missed bounds
-	missed     int    // number of violations that a slow machine can explain
-	required   bool   // a violation that is not a missed bound makes the invariant Violated
-	seen       int    // number of observations that could have revealed a violation
-	doubt      string // reason for an inconclusive result despite the observations; "": none
-	untested   string // reason why the invariant could not be tested
+	violations int      // number of failures, including missed bounds
+	missed     int      // number of violations that a slow machine can explain
+	late       []string // their texts, which the Claim lists after the others
+	required   bool     // a violation that is not a missed bound makes the invariant Violated
+	seen       int      // number of observations that could have revealed a violation
+	doubt      string   // reason for an inconclusive result despite the observations; "": none
+	untested   string   // reason why the invariant could not be tested
 }
 
 // newFinding returns the finding of a safety invariant or, if safety is false, of a bound whose
@@ -91,7 +97,7 @@ func newAvailabilityFinding(id, title string) *finding {
 // violate records a violation. The report package parses the text to find related calls: "at"
 // or "since" before a time, "fault N", "session N" and "consistent lookup".
 func (f *finding) violate(format string, args ...any) {
-	if f.violations++; f.violations <= maxViolations {
+	if f.violations++; len(f.Violations) < maxViolations {
 		f.Violations = append(f.Violations, fmt.Sprintf(format, args...))
 	}
 }
@@ -99,10 +105,14 @@ func (f *finding) violate(format string, args ...any) {
 // exceed records that a time bound was exceeded. If slow is true, a slow machine can explain
 // this, and it makes the invariant at most Missed.
 func (f *finding) exceed(slow bool, format string, args ...any) {
-	if slow {
-		f.missed++
+	if !slow {
+		f.violate(format, args...)
+		return
 	}
-	f.violate(format, args...)
+	f.violations++
+	if f.missed++; f.missed <= maxViolations {
+		f.late = append(f.late, fmt.Sprintf(format, args...))
+	}
 }
 
 func (f *finding) markInconclusive(format string, args ...any) {
@@ -115,13 +125,14 @@ func (f *finding) markInconclusive(format string, args ...any) {
 func (f *finding) setEvidence(format string, args ...any) { f.Evidence = fmt.Sprintf(format, args...) }
 
 // claim determines the status and returns the Claim. A violation takes precedence over any
-// reason for an inconclusive result.
+// reason for an inconclusive result. A missed bound does so only if safety is not in doubt.
 func (f *finding) claim() Claim {
 	c := f.Claim
+	c.Violations = append(c.Violations, f.late[:min(len(f.late), maxViolations-len(c.Violations))]...)
 	switch {
 	case f.violations > f.missed && f.required:
 		c.Status = Violated
-	case f.violations > 0:
+	case f.violations > 0 && (!f.Safety || f.doubt == ""):
 		c.Status = Missed
 	case f.untested != "":
 		c.Status, c.Evidence = NotTested, f.untested
@@ -138,6 +149,9 @@ func (f *finding) claim() Claim {
 			c.Evidence += "; "
 		}
 		c.Evidence += "inconclusive: " + f.doubt
+	}
+	if c.Status == Missed && c.Safety {
+		c.Evidence += "; changes were late, but none was found to be lost or wrong"
 	}
 	if f.violations > maxViolations {
 		c.Evidence += fmt.Sprintf("; %d violations, of which the first %d are listed", f.violations, maxViolations)

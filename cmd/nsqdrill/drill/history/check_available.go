@@ -13,13 +13,13 @@ func (e *evidence) reachable(node string, a, b time.Duration) bool {
 // checkAvailable checks that members that are up serve default lookups and list every live
 // nsqd, regardless of faults on other members.
 func checkAvailable(e *evidence) []*finding {
-	answered := newFinding("available/lookups", false, "Lookups on surviving, reachable members never fail.")
+	answered := newFinding("available/lookups", false, "Lookups on surviving, reachable members never fail, except that a lagging member returns 503 for a topic that it does not know.")
 	answered.Bound = "0 failures"
 	serves := newAvailabilityFinding("available/serves", "No surviving, reachable member fails all lookups for more than 1 s.")
 	serves.Bound = "≤ " + seconds(maxLookupOutage)
 	var longest lookupStreaks
 	lastSlow := make(map[string]*Op) // by member: the last failed lookup that slowness explains
-	failed := 0
+	failed, unknown, lag := 0, 0, newLagEvidence(e.run)
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
 		if op.Kind != Lookup || op.Consistent || !e.reachable(op.Node, op.Call, op.Return) {
@@ -29,6 +29,10 @@ func checkAvailable(e *evidence) []*finding {
 		serves.seen++
 		if op.Outcome == Done {
 			longest.addSuccess(op)
+			continue
+		}
+		if lag.explains(op) {
+			unknown++
 			continue
 		}
 		failed++
@@ -42,6 +46,9 @@ func checkAvailable(e *evidence) []*finding {
 		answered.violate("failed: a lookup of %s at %s, started at %s, failed at %s: %s%s", op.Topic, op.Node, seconds(op.Call), seconds(op.Return), op.Error, during(e.run, op.Call, op.Return))
 	}
 	answered.setEvidence("%d default lookups on members that were up", answered.seen)
+	if unknown > 0 {
+		answered.Evidence += fmt.Sprintf("; a lagging member returned 503 for an unknown topic %s", numbered(unknown, "time"))
+	}
 	answered.Observed = fmt.Sprintf("%d failures", failed)
 	if failed > 0 {
 		answered.Observed += fmt.Sprintf(", longest outage %s at %s", seconds(longest.gap), longest.node)

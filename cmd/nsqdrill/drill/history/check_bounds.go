@@ -150,7 +150,8 @@ func bound(d time.Duration) string { return "≤ " + seconds(d) }
 func (e *evidence) setBound(f *finding, promised bool, bound string) {
 	switch {
 	case !e.ours:
-		f.untested, f.violations, f.Violations = "upstream NSQ does not guarantee this; the measurements are for comparison", 0, nil
+		f.untested = "upstream NSQ does not guarantee this; the measurements are for comparison"
+		f.violations, f.missed, f.Violations, f.late = 0, 0, nil, nil
 	case !promised:
 		f.untested = "this drill has no bound for this measurement"
 	default:

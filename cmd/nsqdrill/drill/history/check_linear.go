@@ -1,6 +1,8 @@
 package history
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -32,22 +34,23 @@ const (
 
 // A task is one linearizability search, for a topic or for one producer in it.
 type task struct {
-	what    string
-	file    string // name of its visualization, without the extension
-	whole   bool
-	sets    bool // each producer registers once, so checkRegistry covers an unfinished search
-	model   porcupine.Model
-	calls   []porcupine.Operation
-	result  verdict
-	info    porcupine.LinearizationInfo
-	skipped bool
-	took    time.Duration
+	topic  *topic
+	what   string
+	file   string // name of its visualization, without the extension
+	whole  bool
+	sets   bool // each producer registers once, so checkRegistry covers an unfinished search
+	model  porcupine.Model
+	calls  []porcupine.Operation
+	result verdict
+	info   porcupine.LinearizationInfo
+	late   bool // the calls are linearizable only if a PENDING command was committed late
+	took   time.Duration
 }
 
 // checkLinear checks that the writes and consistent lookups of each topic are linearizable. It
 // checks each topic against the full model, and each producer against a model that tracks only
 // whether it is listed.
-func checkLinear(e *evidence) []*finding {
+func checkLinear(ctx context.Context, e *evidence) []*finding {
 	whole := newFinding("linear/topic", true, "Writes and consistent lookups of each topic are linearizable.")
 	each := newFinding("linear/producer", true, "Writes and consistent lookups are linearizable for each producer of each topic.")
 	both := []*finding{whole, each}
@@ -57,9 +60,12 @@ func checkLinear(e *evidence) []*finding {
 		}
 		return both
 	}
+	ctx, cancel := context.WithTimeout(ctx, e.limits.Total)
+	defer cancel()
 	tasks, wide, unsearched := e.linearTasks()
-	e.searchAll(tasks)
-	wide = append(wide, e.verdicts(tasks, whole, each)...)
+	e.searchAll(ctx, tasks)
+	e.allowLateCommits(ctx, tasks)
+	wide = append(wide, e.verdicts(ctx, tasks, whole, each)...)
 	if n := len(unsearched); n > 0 {
 		whole.Evidence += fmt.Sprintf("; %d topics were not checked for linearizability, for example: %s", n, unsearched[0].tooWide)
 	}
@@ -100,14 +106,14 @@ func (e *evidence) linearTasks() (tasks []*task, wide []string, unsearched []*li
 		case h.onlyRegistrations() && atOnce(h.calls) > maxAtOnce:
 			wide = append(wide, fmt.Sprintf("%s has only registrations, with %d concurrent calls, and the checker's limit is %d", t.name, atOnce(h.calls), maxAtOnce))
 		default:
-			tasks = append(tasks, &task{what: "topic " + t.name, file: "topic-" + t.name, whole: true, sets: h.onlySets(), model: h.model.porcupine(), calls: h.calls})
+			tasks = append(tasks, &task{topic: t, what: "topic " + t.name, file: "topic-" + t.name, whole: true, sets: h.onlySets(), model: h.model.porcupine(), calls: h.calls})
 		}
 		if !single {
 			continue // checkRegistry covers producers that register once
 		}
 		for producer, name := range h.producers.all {
 			if h.registersAgain(producer) {
-				tasks = append(tasks, &task{what: "producer " + name + " of topic " + t.name, file: "producer-" + name + "-" + t.name,
+				tasks = append(tasks, &task{topic: t, what: "producer " + name + " of topic " + t.name, file: "producer-" + name + "-" + t.name,
 					model: h.model.heldModel(producer), calls: h.of(producer)})
 			}
 		}
@@ -153,22 +159,20 @@ func (h *linearHistory) onlySets() bool {
 }
 
 // searchAll runs the searches, with one worker for each processor.
-func (e *evidence) searchAll(tasks []*task) {
+func (e *evidence) searchAll(ctx context.Context, tasks []*task) {
 	workers := max(1, min(runtime.GOMAXPROCS(0), len(tasks)))
 	memory := e.limits.Memory / int64(workers)
-	over := time.Now().Add(e.limits.Total)
 	todo := make(chan *task)
 	var working sync.WaitGroup
 	for range workers {
 		working.Go(func() {
 			for t := range todo {
-				left := min(e.limits.Time, time.Until(over))
-				if left <= 0 {
-					t.skipped = true
+				if ctx.Err() != nil {
+					t.result = stopped
 					continue
 				}
 				start := time.Now()
-				t.result, t.info = search(t.model, t.calls, left, memory)
+				t.result, t.info = search(ctx, t.model, t.calls, e.limits.Time, memory)
 				t.took = time.Since(start)
 				if t.result != notLinear {
 					t.info = porcupine.LinearizationInfo{} // it may be large
@@ -183,9 +187,38 @@ func (e *evidence) searchAll(tasks []*task) {
 	working.Wait()
 }
 
+// allowLateCommits repeats the failed searches of topics with PENDING commands, without the
+// deadline of those commands, and updates tasks with the results. The first search keeps the
+// deadline because it makes the search much shorter.
+func (e *evidence) allowLateCommits(ctx context.Context, tasks []*task) {
+	lenient := *e
+	lenient.lateCommits, lenient.topics = true, nil
+	failed := make(map[string]*task)
+	for _, t := range tasks {
+		if t.result != notLinear || !slices.ContainsFunc(t.topic.ops, func(op *Op) bool { return op.Pending }) {
+			continue
+		}
+		failed[t.what] = t
+		t.result = tooLong // stays if the topic is too large for a second search
+		if !slices.Contains(lenient.topics, t.topic) {
+			lenient.topics = append(lenient.topics, t.topic)
+		}
+	}
+	again, _, _ := lenient.linearTasks()
+	again = slices.DeleteFunc(again, func(t *task) bool { return failed[t.what] == nil })
+	lenient.searchAll(ctx, again)
+	for _, second := range again {
+		if t := failed[second.what]; second.result == linear {
+			t.result, t.late = notLinear, true
+		} else {
+			*t = *second
+		}
+	}
+}
+
 // verdicts records the results of the searches in whole and each, and writes visualizations. It
 // returns a reason for each topic that is left to other checkers.
-func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string) {
+func (e *evidence) verdicts(ctx context.Context, tasks []*task, whole, each *finding) (left []string) {
 	var slowest *task
 	var calls, unknown [2]int
 	pictures := 0
@@ -193,7 +226,7 @@ func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string)
 		f, i := each, 1
 		if t.whole {
 			f, i = whole, 0
-			if !t.skipped && t.result == linear && (slowest == nil || t.took > slowest.took) {
+			if t.result == linear && (slowest == nil || t.took > slowest.took) {
 				slowest = t
 			}
 		}
@@ -202,15 +235,20 @@ func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string)
 		switch {
 		case t.sets && (t.result == tooLong || t.result == tooBig):
 			left = append(left, fmt.Sprintf("%s, in which each producer registers once, has %d calls, too many for the linearizability checker", t.what, len(t.calls)))
-		case t.skipped:
+		case t.result == stopped && errors.Is(ctx.Err(), context.Canceled):
+			f.markInconclusive("%s: not checked because nsqdrill was interrupted", t.what)
+		case t.result == stopped:
 			f.markInconclusive("%s: skipped because the total time limit for linearizability checks was reached", t.what)
 		case t.result == tooLong:
 			f.markInconclusive("%s: checking %d calls, %d with unknown outcome, exceeded the time limit of %v", t.what, len(t.calls), unknowns(t.calls), e.limits.Time)
 		case t.result == tooBig:
 			f.markInconclusive("%s: checking %d calls, %d with unknown outcome, exceeded the memory limit of %d MB", t.what, len(t.calls), unknowns(t.calls), e.limits.Memory>>20)
+		case t.late:
+			f.seen++
+			f.exceed(true, "late commit: %s is linearizable only if a PENDING command was committed after its deadline", t.what)
 		case t.result == notLinear:
 			f.seen++
-			e.shorten(t)
+			e.shorten(ctx, t)
 			f.violate("not linearizable: %s: %s", t.what, describeFailure(t.calls, t.info))
 			if pictures++; pictures <= maxPictures {
 				e.draw(t, f)
@@ -224,8 +262,9 @@ func (e *evidence) verdicts(tasks []*task, whole, each *finding) (left []string)
 	if slowest != nil {
 		whole.Observed = fmt.Sprintf("slowest successful check: %s for %s", seconds(slowest.took), slowest.what)
 		if e.limits.Dir != "" {
-			_, slowest.info = search(slowest.model, slowest.calls, e.limits.Time, e.limits.Memory)
-			e.draw(slowest, whole)
+			if slowest.result, slowest.info = search(ctx, slowest.model, slowest.calls, e.limits.Time, e.limits.Memory); slowest.result != stopped {
+				e.draw(slowest, whole)
+			}
 		}
 	}
 	return left
@@ -259,10 +298,10 @@ func unknowns(calls []porcupine.Operation) (n int) {
 }
 
 // shorten reduces a non-linearizable task to the shortest prefix of its calls that still fails.
-func (e *evidence) shorten(t *task) {
+func (e *evidence) shorten(ctx context.Context, t *task) {
 	limit := min(e.limits.Time, 10*time.Second)
-	few := shortest(t.model, t.calls, limit, e.limits.Memory)
-	if result, info := search(t.model, few, limit, e.limits.Memory); result == notLinear {
+	few := shortest(ctx, t.model, t.calls, limit, e.limits.Memory)
+	if result, info := search(ctx, t.model, few, limit, e.limits.Memory); result == notLinear {
 		t.calls, t.info = few, info
 	}
 }

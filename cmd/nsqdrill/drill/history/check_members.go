@@ -48,7 +48,7 @@ func checkMembers(e *evidence) []*finding {
 }
 
 // checkRemovedMember checks that the member removed by f accepts no calls once it has had time to learn of
-// its removal. A leader change restarts that time.
+// its removal. A leader change restarts that time. A member that stops serving late misses a bound.
 func (e *evidence) checkRemovedMember(f *Fault, knows *finding) {
 	by := e.afterStalls(f.Began, removalDeadline)
 	for _, c := range e.leaders {
@@ -56,6 +56,8 @@ func (e *evidence) checkRemovedMember(f *Fault, knows *finding) {
 			by = e.afterStalls(c.at, removalDeadline)
 		}
 	}
+	var accepted []*Op
+	serving := false // the latest call was accepted
 	for i := range e.run.Ops {
 		op := &e.run.Ops[i]
 		if op.Call < by || op.Return >= f.End || !f.hits(op.Node) {
@@ -63,9 +65,14 @@ func (e *evidence) checkRemovedMember(f *Fault, knows *finding) {
 		}
 		switch op.Kind {
 		case Lookup, Connect, Ping, Register:
-			if knows.seen++; op.accepted() {
-				knows.violate("still serving: %s has been out of the cluster since %s, but accepted this call: %s%s", op.Node, seconds(f.Began), op, during(e.run, op.Call, op.Return))
+			knows.seen++
+			if serving = op.accepted(); serving {
+				accepted = append(accepted, op)
 			}
 		}
+	}
+	late := !serving || !e.overdue(by, accepted[len(accepted)-1].Call)
+	for _, op := range accepted {
+		knows.exceed(late, "still serving: %s has been out of the cluster since %s, but accepted this call: %s%s", op.Node, seconds(f.Began), op, during(e.run, op.Call, op.Return))
 	}
 }

@@ -29,7 +29,7 @@ func checkOverlay(e *evidence) []*finding {
 					e.listedWhileConnected(t, p, visible, kept)
 				}
 				if !p.again && p.register.Pending {
-					expectListing(committed, p.register, lookupsBetween(t.consistent, e.committedBy(p.register), min(p.until, p.held)))
+					e.expectCommit(committed, t, p.register, min(p.until, p.held))
 				}
 			}
 		}
@@ -70,7 +70,31 @@ func (t *topic) lookupsAfter(op *Op, to time.Duration) []*Op {
 // expectListing requires each lookup to reflect op, a Register or Unregister.
 func expectListing(f *finding, op *Op, lookups []*Op) {
 	for _, l := range lookups {
-		if f.seen++; l.Answer.shows(op.Producer) != (op.Kind == Register) {
+		if f.seen++; !op.reflectedIn(l) {
+			f.violate("not reflected: %s ignores %s", l, op)
+		}
+	}
+}
+
+// reflectedIn reports whether the response to l shows the effect of op, a Register or Unregister.
+func (op *Op) reflectedIn(l *Op) bool { return l.Answer.shows(op.Producer) == (op.Kind == Register) }
+
+// expectCommit requires the consistent lookups of t to reflect the PENDING command op from its
+// deadline to until. A late commit is a missed bound. The commit is not merely late if the member
+// has emptied its overlay without it.
+func (e *evidence) expectCommit(f *finding, t *topic, op *Op, until time.Duration) {
+	deadline := e.committedBy(op)
+	lookups := lookupsBetween(t.consistent, deadline, until)
+	commit := e.arrivalOf(lookups, deadline, op.reflectedIn)
+	if commit.seen == never && slices.ContainsFunc(t.lookupsAfter(op, until), func(l *Op) bool { return !l.Answer.Uncommitted && !op.reflectedIn(l) }) {
+		commit.lost = true
+	}
+	for _, l := range lookups {
+		switch f.seen++; {
+		case op.reflectedIn(l):
+		case commit.late(l):
+			f.exceed(true, "late commit: %s does not yet reflect %s", l, op)
+		default:
 			f.violate("not reflected: %s ignores %s", l, op)
 		}
 	}
@@ -103,7 +127,7 @@ func (e *evidence) pendingRemoval(t *topic, op *Op, visible, committed *finding)
 		}
 	}
 	expectListing(visible, op, t.lookupsAfter(op, until))
-	expectListing(committed, op, lookupsBetween(t.consistent, e.committedBy(op), until))
+	e.expectCommit(committed, t, op, until)
 }
 
 // nothingInvented checks the content of t's answers with uncommitted state.
@@ -155,8 +179,8 @@ func (e *evidence) marks(unmarked, committed *finding) {
 		}
 	}
 	for _, node := range e.run.Header.Nodes {
-		if !emptied[node] && last[node] > e.afterStalls(healed, sessionEndDeadline) {
-			committed.violate("overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
+		if deadline := e.afterStalls(healed, sessionEndDeadline); !emptied[node] && last[node] > deadline {
+			committed.exceed(!e.overdue(deadline, last[node]), "overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (op *Op) failedFast() bool { return !op.accepted() && op.Return-op.Call < c
 // invariants about failed requests, it tolerates everything that a correct but slow daemon
 // does, so a failure is Violated rather than Missed.
 func checkRefusals(e *evidence) []*finding {
-	f := newAvailabilityFinding("available/no-refusals", "A daemon that no fault affects never refuses a publish, a default lookup or an nsqd's session: only timeouts are tolerated.")
+	f := newAvailabilityFinding("available/no-refusals", "A daemon that no fault affects never refuses a request: only timeouts are tolerated, and failed writes and consistent lookups while the quorum is not healthy.")
 	f.Bound = "0 refusals"
 	exempt, storms := e.rejectionAllowed(), e.storms()
 	h := &e.run.Header
@@ -85,8 +85,12 @@ func (e *evidence) classify(op *Op, exempt intervals) (c cause, checked bool) {
 	switch op.Kind {
 	case Publish:
 		return publishCause(op), !e.publishExempt(op)
-	case Lookup:
-		return e.lookupCause(op), !op.Consistent && e.reachable(op.Node, op.Call, op.Return)
+	case Lookup, CreateTopic, CreateChannel, DeleteTopic, DeleteChannel, Tombstone:
+		reachable := e.reachable(op.Node, op.Call, op.Return)
+		if op.Kind == Lookup && !op.Consistent {
+			return e.lookupCause(op), reachable
+		}
+		return e.quorumCause(op), reachable && slices.Contains(e.run.Header.Nodes, op.Node) && !exempt.overlap(op.Call, op.Return)
 	case Connect, Ping, Register, Unregister:
 		// A slow member responds with PENDING or closes the connection, but never with an error.
 		if op.Outcome == Refused && (op.Kind != Connect || op.Dialed > 0) {
@@ -121,7 +125,33 @@ func (e *evidence) lookupCause(op *Op) cause {
 	case op.Outcome == Done:
 		return tolerated
 	case op.Status == http.StatusServiceUnavailable:
-		if e.current[op.Node].overlap(op.Return, op.Return) && e.reachable(op.Node, op.Call-currentFor, op.Return) {
+		if e.wasCurrent(op) {
+			return rejected
+		}
+	case op.Status > http.StatusOK:
+		return rejected
+	case op.failedFast():
+		return dropped
+	}
+	return tolerated
+}
+
+// wasCurrent reports whether op's member was up to date just before op failed, and has not
+// restarted since.
+func (e *evidence) wasCurrent(op *Op) bool {
+	return e.current[op.Node].overlap(op.Return, op.Return) && e.reachable(op.Node, op.Call-currentFor, op.Return)
+}
+
+// quorumCause classifies the result of an HTTP write or a consistent lookup. A member returns 503
+// or 504 if it does not reach a quorum in time. These statuses are refusals only if they come
+// before any timeout, from an up-to-date member, with no election or write outage nearby.
+func (e *evidence) quorumCause(op *Op) cause {
+	switch {
+	case op.Outcome == Done:
+		return tolerated
+	case op.Status == http.StatusServiceUnavailable, op.Status == http.StatusGatewayTimeout:
+		from, to := op.Call-electedWithin, op.Return+electedWithin
+		if op.failedFast() && e.wasCurrent(op) && !e.changedLeader(from, to) && !e.standstill.overlap(from, to) {
 			return rejected
 		}
 	case op.Status > http.StatusOK:

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"fmt"
 	"slices"
 	"time"
 )
@@ -13,6 +14,8 @@ import (
 //	stale    omitted by a consistent lookup that started after it was acknowledged or observed
 //	phantom  listed after its removal was acknowledged or due, or although its
 //	         registration was refused or never sent
+//
+// A removal or a tombstone expiry that is only late is a missed bound; see arrival.
 func checkRegistry(e *evidence) []*finding {
 	lost := newFinding("registry/no-lost-registration", true, "No acknowledged registration is lost.")
 	stale := newFinding("registry/no-stale-consistent-read", true, "A consistent lookup includes every registration that was acknowledged before the lookup started.")
@@ -36,7 +39,7 @@ func checkRegistry(e *evidence) []*finding {
 					continue
 				}
 				if p.again {
-					shownAgain(t, producer, p, back)
+					e.checkListedAgain(t, producer, p, back)
 					continue
 				}
 				registrations++
@@ -45,8 +48,8 @@ func checkRegistry(e *evidence) []*finding {
 		}
 		for _, l := range t.consistent {
 			shown += len(l.Answer.Producers)
-			e.phantoms(t, l, present, phantom)
 		}
+		e.checkPhantoms(t, phantom)
 		for _, ps := range present {
 			phantom.seen += ps.lookedForGone(t.consistent)
 		}
@@ -116,15 +119,49 @@ func (e *evidence) checkListed(t *topic, producer string, p *presence, lost, sta
 	}
 }
 
-// phantoms checks that every producer listed by l could have been present during l.
-func (e *evidence) phantoms(t *topic, l *Op, present map[string]presences, phantom *finding) {
-	for _, producer := range l.Answer.Producers {
-		ps := present[producer]
-		if ps.allowed(l.Call, l.Return) {
-			continue
+// checkPhantoms checks that every producer that a consistent lookup of t lists could have been
+// present during that lookup.
+func (e *evidence) checkPhantoms(t *topic, phantom *finding) {
+	removals := make(map[*presence]arrival)
+	for _, l := range t.consistent {
+		for _, producer := range l.Answer.Producers {
+			ps := t.present[producer]
+			if ps.allowed(l.Call, l.Return) {
+				continue
+			}
+			p := ps.awaitingRemoval(l)
+			if _, known := removals[p]; p != nil && !known {
+				removals[p] = e.removalOf(t, p)
+			}
+			if p != nil && removals[p].late(l) {
+				phantom.exceed(true, "late removal: %s", phantomMessage(t, l, producer, ps))
+			} else {
+				phantom.violate("phantom: %s", phantomMessage(t, l, producer, ps))
+			}
 		}
-		phantom.violate("phantom: %s", phantomMessage(t, l, producer, ps))
 	}
+}
+
+// awaitingRemoval returns the presence with the latest removal deadline among those that began
+// before l returned and had no acknowledged removal when l started. It returns nil if there is none.
+func (ps presences) awaitingRemoval(l *Op) (latest *presence) {
+	for _, p := range ps {
+		if p.begin <= l.Return && l.Call <= p.removed && (latest == nil || p.gone > latest.gone) {
+			latest = p
+		}
+	}
+	return latest
+}
+
+// removalOf returns when the removal of p became visible. It ignores the lookups that list the
+// producer because of another presence.
+func (e *evidence) removalOf(t *topic, p *presence) arrival {
+	producer := p.session.producer
+	omits := func(l *Op) bool { return !l.Answer.shows(producer) }
+	lookups := slices.DeleteFunc(slices.Clone(after(t.consistent, p.gone)), func(l *Op) bool {
+		return !omits(l) && t.present[producer].allowed(l.Call, l.Return)
+	})
+	return e.arrivalOf(lookups, p.gone, omits)
 }
 
 // phantomMessage returns a message that explains why l must not list producer.
@@ -176,19 +213,11 @@ func hideTombstoned(e *evidence, t *topic, present map[string]presences, hidden 
 	}
 }
 
-// shownAgain checks that every consistent lookup during p lists the producer, whose tombstone
-// has expired.
-func shownAgain(t *topic, producer string, p *presence, back *finding) {
-	for _, l := range after(t.consistent, p.from) {
-		if l.Call >= p.until {
-			return
-		}
-		if l.Return >= p.until {
-			continue
-		}
-		back.seen++
-		if !l.Answer.shows(producer) {
-			back.violate("hidden for too long: %s omitted %s from topic %s at %s, although its tombstone should have expired by %s", l.Node, producer, t.name, seconds(l.Call), seconds(p.from))
-		}
-	}
+// checkListedAgain checks that every consistent lookup during p lists the producer, whose
+// tombstone has expired. Each member measures the lifetime of a tombstone on its own clock.
+func (e *evidence) checkListedAgain(t *topic, producer string, p *presence, back *finding) {
+	lists := func(l *Op) bool { return l.Answer.shows(producer) }
+	e.expectOnEachMember(back, lookupsBetween(t.consistent, p.from, p.until), p.from, lists, func(l *Op) string {
+		return fmt.Sprintf("hidden for too long: %s omitted %s from topic %s at %s, although its tombstone should have expired by %s", l.Node, producer, t.name, seconds(l.Call), seconds(p.from))
+	})
 }

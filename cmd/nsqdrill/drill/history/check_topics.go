@@ -1,6 +1,7 @@
 package history
 
 import (
+	"fmt"
 	"slices"
 	"time"
 )
@@ -48,17 +49,19 @@ func checkRealTopics(e *evidence) []*finding {
 func (e *evidence) checkNoProducers(f *finding, topic, why string, lookups []*Op, span interval) {
 	from := e.afterStalls(span.from, sessionEndDeadline)
 	span.to = min(span.to, e.nextRollback(span.from))
+	var due []*Op
 	for _, l := range after(lookups, from) {
 		if l.Return >= span.to {
-			return
+			break
 		}
 		age := time.Duration(l.Answer.StaleMS) * time.Millisecond
 		if !l.Consistent && (age < 0 || l.Call-age-tolerance < from) {
 			continue // the response reports that it may predate the change
 		}
-		f.seen++
-		if len(l.Answer.Producers) > 0 {
-			f.violate("still listed: %s listed %v for topic %s at %s, %s%s", l.Node, l.Answer.Producers, topic, seconds(l.Call), why, during(e.run, l.Call, l.Return))
-		}
+		due = append(due, l)
 	}
+	empty := func(l *Op) bool { return len(l.Answer.Producers) == 0 }
+	e.expectOnEachMember(f, due, from, empty, func(l *Op) string {
+		return fmt.Sprintf("still listed: %s listed %v for topic %s at %s, %s%s", l.Node, l.Answer.Producers, topic, seconds(l.Call), why, during(e.run, l.Call, l.Return))
+	})
 }

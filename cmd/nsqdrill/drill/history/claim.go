@@ -5,7 +5,7 @@ type Status string
 
 const (
 	Holds        Status = "holds"
-	Violated     Status = "violated"     // a safety invariant failed, or an availability invariant for another reason than slowness
+	Violated     Status = "violated"     // an invariant failed for another reason than slowness
 	Missed       Status = "missed"       // safe, but a performance or availability bound was exceeded
 	Inconclusive Status = "inconclusive" // too few observations, a fault without effect, a checker that ran out of time or memory
 	NotTested    Status = "not tested"
@@ -15,7 +15,7 @@ const (
 type Claim struct {
 	ID         string   `json:"id"`     // such as "registry/no-lost-registration"
 	Title      string   `json:"title"`  // the invariant in plain English
-	Safety     bool     `json:"safety"` // a failure means lost or wrong data, and is always Violated
+	Safety     bool     `json:"safety"` // Violated means lost or wrong data; a change that is only late is Missed
 	Bound      string   `json:"bound,omitempty"`
 	Observed   string   `json:"observed,omitempty"`
 	Stated     int      `json:"stated,omitempty"` // number of tolerated losses, which Observed describes

@@ -18,6 +18,10 @@ type evidence struct {
 	limits Limits
 	ours   bool // the run is against nsqraft, which has consistent reads and an index
 
+	// lateCommits is set in a copy that is used to repeat failed linearizability searches without
+	// the deadline of PENDING commands.
+	lateCommits bool
+
 	topics    []*topic // sorted by name; excludes the topics of real nsqds
 	sessions  map[int64]*session
 	nsqds     map[string][]*session      // by producer

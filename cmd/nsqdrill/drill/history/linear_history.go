@@ -2,6 +2,7 @@ package history
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math"
 	"slices"
@@ -120,11 +121,28 @@ func (h *linearHistory) endTombstone(e *evidence, in *step) {
 	to := returned(in.op)
 	if to < never {
 		to += life + time.Second
+		to = max(to, h.topic.hiddenUntil(in.op.Producer, to))
 		h.ending = append(h.ending, interval{in.op.Call + life - time.Second, to})
 	}
 	end := *in
 	end.kind = tombstoneEnd
 	h.add(&end, in.op.Call+life-time.Second, to)
+}
+
+// hiddenUntil returns the latest return of a consistent lookup that omits producer although its
+// tombstone was due to expire by deadline, or 0. registry/tombstone-ends reports such lookups.
+func (t *topic) hiddenUntil(producer string, deadline time.Duration) (last time.Duration) {
+	for _, p := range t.present[producer] {
+		if !p.again || p.from != deadline {
+			continue
+		}
+		for _, l := range lookupsBetween(t.consistent, p.from, p.until) {
+			if !l.Answer.shows(producer) {
+				last = max(last, l.Return)
+			}
+		}
+	}
+	return last
 }
 
 func (h *linearHistory) look(op *Op, channels *names) {
@@ -291,20 +309,21 @@ const (
 	notLinear
 	tooLong
 	tooBig
+	stopped // the check was interrupted, or the total time limit was reached
 )
 
 // stateSize is the approximate number of bytes that Porcupine keeps for each visited state.
 const stateSize = 600
 
 // search looks for an order of calls that the model allows. It returns tooLong if it exceeds
-// the time limit, and tooBig if it exceeds approximately memory bytes.
-func search(model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64) (verdict, porcupine.LinearizationInfo) {
+// the time limit, tooBig if it exceeds approximately memory bytes, and stopped if ctx is done first.
+func search(ctx context.Context, model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64) (verdict, porcupine.LinearizationInfo) {
 	var taken atomic.Int64
 	var full atomic.Bool
 	each := int64(stateSize + len(calls)/8)
 	within := model
 	within.Step = func(state, input, output any) (bool, any) {
-		if full.Load() {
+		if full.Load() || ctx.Err() != nil {
 			return false, state
 		}
 		ok, next := model.Step(state, input, output)
@@ -317,6 +336,8 @@ func search(model porcupine.Model, calls []porcupine.Operation, limit time.Durat
 	switch {
 	case result == porcupine.Ok:
 		return linear, info
+	case ctx.Err() != nil:
+		return stopped, info
 	case result == porcupine.Unknown:
 		return tooLong, info
 	case full.Load():
@@ -327,7 +348,7 @@ func search(model porcupine.Model, calls []porcupine.Operation, limit time.Durat
 
 // shortest returns the shortest non-linearizable prefix of calls that it can find within limit.
 // Calls that have not returned by the end of the prefix may still take effect.
-func shortest(model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64) []porcupine.Operation {
+func shortest(ctx context.Context, model porcupine.Model, calls []porcupine.Operation, limit time.Duration, memory int64) []porcupine.Operation {
 	over := time.Now().Add(limit)
 	var ends []int64
 	for _, c := range calls {
@@ -339,7 +360,7 @@ func shortest(model porcupine.Model, calls []porcupine.Operation, limit time.Dur
 	least, most := 0, len(ends)-1 // range of the binary search
 	for least < most && time.Now().Before(over) {
 		middle := (least + most) / 2
-		v, _ := search(model, until(calls, ends[middle]), time.Until(over), memory)
+		v, _ := search(ctx, model, until(calls, ends[middle]), time.Until(over), memory)
 		switch v {
 		case notLinear:
 			most = middle

@@ -167,7 +167,7 @@ func TestTombstonesInOneOrder(t *testing.T) {
 	}{
 		{"hidden, and back at its end", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 40, 41).see("n1", true, 46_100, 46_101, "p1:1"), Holds},
 		{"back on one member, and then hidden on another", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 40, 41).see("n1", true, 45_040, 45_041, "p1:1").see("n2", true, 45_050, 45_051).see("n2", true, 46_100, 46_101, "p1:1"), Holds},
-		{"hidden for too long", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 46_100, 46_101), Violated},
+		{"hidden for too long, which registry/tombstone-ends reports", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 46_100, 46_101), Holds},
 		{"back too early", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 40, 41).see("n1", true, 43_000, 43_001, "p1:1"), Violated},
 		{"registered once more, and hidden still", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).session(Register, 1, 40, 41, Done).see("n1", true, 50, 51), Holds},
 		{"registered anew, and there", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).session(Unregister, 1, 35, 36, Done).session(Register, 1, 40, 41, Done).see("n1", true, 50, 51, "p1:1"), Holds},

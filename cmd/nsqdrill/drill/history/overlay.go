@@ -39,11 +39,21 @@ func (e *evidence) committedBy(op *Op) time.Duration {
 
 // appliedBy returns the latest linearization point of a write to t. A member commits only
 // the net effect of PENDING commands, so one that its session reverses may never be applied.
+// With e.lateCommits, a PENDING command may be applied until the last consistent lookup of t.
 func (e *evidence) appliedBy(t *topic, op *Op) time.Duration {
 	if !op.Pending {
 		return returned(op)
 	}
 	by := e.committedBy(op)
+	if e.lateCommits && by < never {
+		by = e.afterStalls(by, maxOverdue)
+		if n := len(t.consistent); n > 0 {
+			by = max(by, t.consistent[n-1].Call-1)
+		}
+		if by >= e.openUntil(e.sessions[op.Session]) {
+			return never
+		}
+	}
 	reverses := func(later *Op) bool { return later.Session == op.Session && later.Kind != op.Kind }
 	if slices.ContainsFunc(within(t.ops, op.Call, by), reverses) {
 		return never

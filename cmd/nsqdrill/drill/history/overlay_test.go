@@ -44,7 +44,7 @@ func overlayHistories() []smallHistory {
 		{"transient nsqds leave their topic", transient().op(8_000, 8_010, absent).see("n2", true, 20_000, 20_010), "linear/topic", Holds, ""},
 		{"the topic of transient nsqds disappears", transient().see("n2", true, 9_500, 9_510).op(20_000, 20_010, absent), "linear/topic", Violated, ""},
 		{"unanswered session within the grace", unanswered().see("n2", true, 40_000, 40_010, "p1:1").see("n2", true, 50_000, 50_010), "registry/no-phantom", Holds, ""},
-		{"unanswered session after the grace", unanswered().see("n2", true, 50_000, 50_010, "p1:1"), "registry/no-phantom", Violated, ""},
+		{"unanswered session after the grace", unanswered().see("n2", true, 53_000, 53_010, "p1:1"), "registry/no-phantom", Violated, ""},
 		{"pending channel cancels out", partitioned().op(2_000, 2_010, channel(Register)).op(3_000, 3_010, channel(Unregister)).see("n2", true, 20_000, 20_010, "p1:1"), "linear/topic", Holds, ""},
 		{"pending channel is dropped", partitioned().op(2_000, 2_010, channel(Register)).see("n2", true, 20_000, 20_010, "p1:1"), "linear/topic", Violated, ""},
 
@@ -70,8 +70,8 @@ func overlayHistories() []smallHistory {
 		{"invented topic", added().stale(1_500).marked(), "overlay/nothing-invented", Violated, "no client has created"},
 
 		{"pending committed in time", added().op(10_900, 10_910, absent).see("n2", true, 11_100, 11_110, "p1:1"), "overlay/committed", Holds, ""},
-		{"pending never committed", added().op(11_100, 11_110, absent), "overlay/committed", Violated, "not reflected"},
-		{"pending removal never committed", removed().see("n2", true, 11_100, 11_110, "p1:1"), "overlay/committed", Violated, "unregister"},
+		{"pending never committed", added().op(14_100, 14_110, absent), "overlay/committed", Violated, "not reflected"},
+		{"pending removal never committed", removed().see("n2", true, 14_100, 14_110, "p1:1"), "overlay/committed", Violated, "unregister"},
 		{"pending lost with its member", added().fault("kill", "n1", "soup", 3_000, 4_000).session(Lost, 1, 2_010, 3_001, Unknown).op(11_100, 11_110, absent), "overlay/committed", NotTested, ""},
 		{"overlay never empties", added().stale(20_000, "p1:1").marked(), "overlay/committed", Violated, "never emptied"},
 

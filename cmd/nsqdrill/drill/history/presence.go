@@ -26,6 +26,10 @@ type presence struct {
 	until, gone time.Duration
 	again       bool // this presence starts when a tombstone expires
 
+	// removed is when an acknowledged call removed the registration, or never. A lookup that
+	// lists the producer after gone, but not after removed, may only show a late removal.
+	removed time.Duration
+
 	// held is until when the connection certainly stayed open and nothing removed the
 	// registration. Unlike until, it ignores the session grace and other sessions.
 	held time.Duration
@@ -64,7 +68,7 @@ func (e *evidence) presences(t *topic) map[string]presences {
 		if op.Kind != Register {
 			continue
 		}
-		p := &presence{register: op, session: e.sessions[op.Session], begin: op.Call, from: e.committedBy(op), until: never, gone: never}
+		p := &presence{register: op, session: e.sessions[op.Session], begin: op.Call, from: e.listedFrom(t, op), until: never, gone: never, removed: never}
 		all[p.session.producer] = append(all[p.session.producer], p)
 	}
 	for _, op := range t.ops {
@@ -92,6 +96,9 @@ func (e *evidence) presences(t *topic) map[string]presences {
 			}
 			p.held = min(p.until, e.openUntil(p.session), e.nextRollback(p.begin))
 			p.until, p.gone = min(p.until, end.from), min(p.gone, end.to)
+			if left := p.session.end; left != nil && left.Kind == Disconnect && left.Outcome == Done {
+				p.removed = min(p.removed, left.Return)
+			}
 			p.until = min(p.until, e.replaced(p, ps))
 			e.adjustForRollbacks(p)
 		}
@@ -102,6 +109,16 @@ func (e *evidence) presences(t *topic) map[string]presences {
 		}
 	}
 	return all
+}
+
+// listedFrom returns the time after which consistent lookups must list the producer of the
+// REGISTER op, or never. PENDING is not an acknowledgement, so such a registration counts only
+// after a lookup has listed it. overlay/committed checks its deadline.
+func (e *evidence) listedFrom(t *topic, op *Op) time.Duration {
+	if op.Outcome == Done {
+		return op.Return
+	}
+	return firstSeen(after(t.consistent, e.committedBy(op)), e.sessions[op.Session].producer)
 }
 
 // tombstoned ends the requirement to list the presences that the tombstone op may hide, and
@@ -128,10 +145,13 @@ func (e *evidence) tombstoned(ps presences, op *Op) presences {
 }
 
 // firstSeen returns the earliest return time of a consistent lookup that lists producer, or
-// never. All later lookups must list it too.
+// never. All later lookups must list it too. lookups must be sorted by Call.
 func firstSeen(lookups []*Op, producer string) time.Duration {
 	first := never
 	for _, l := range lookups {
+		if l.Call >= first {
+			break
+		}
 		if l.Return < first && l.Answer.shows(producer) {
 			first = l.Return
 		}
@@ -157,7 +177,7 @@ func (e *evidence) unregistered(ps presences, op *Op) {
 func (p *presence) endBy(op *Op) {
 	p.until = min(p.until, op.Call)
 	if op.Outcome == Done {
-		p.gone = min(p.gone, op.Return)
+		p.gone, p.removed = min(p.gone, op.Return), min(p.removed, op.Return)
 	}
 }
 

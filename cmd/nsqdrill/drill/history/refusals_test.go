@@ -34,6 +34,9 @@ func refusalHistories() []smallHistory {
 	command := func(kind Kind, out Outcome, text string) Op {
 		return Op{Kind: kind, Node: "n1", Topic: "t", Session: 2, Producer: "p2:1", Outcome: out, Error: text, Pending: text == "PENDING"}
 	}
+	write := func(status int) Op {
+		return Op{Kind: CreateTopic, Node: "n2", Topic: "t", Outcome: Refused, Status: status}
+	}
 	pubFailed, pubEOF := publish(Unknown, 0, "E_PUB_FAILED PUB failed"), publish(Unknown, 0, "EOF")
 	notReplicated := "the message is queued, but it was not replicated (--copies-required)"
 	notReady, timeout := lookup(Refused, 503, "NOT_READY"), lookup(Unknown, 0, "context deadline exceeded")
@@ -68,8 +71,18 @@ func refusalHistories() []smallHistory {
 		{"503 after a long pause", current(20).op(5_040, 7_500, notReady), id, Holds, ""},
 		{"503 from a restarted member", current(20).op(5_500, 5_501, notReady).fault("kill", "n2", "x", 5_010, 6_000), id, Holds, ""},
 		{"503 just after a quick restart", current(20).op(5_500, 5_501, notReady).fault("kill", "n2", "x", 5_010, 5_400), id, Holds, ""},
-		{"503 for a consistent lookup", current(20).op(5_040, 5_041, noQuorum), id, Holds, ""},
-		{"503 for a write during an election", current(20).op(5_040, 5_041, Op{Kind: CreateTopic, Node: "n2", Topic: "t", Outcome: Refused, Status: 503}), id, Holds, ""},
+		{"503 for a consistent lookup", current(20).op(5_040, 5_041, noQuorum), id, Violated, "NO_QUORUM"},
+		{"503 after a consistent lookup's timeout", current(20).op(5_040, 5_840, noQuorum), id, Holds, ""},
+		{"503 for a consistent lookup on a partitioned member", current(20).op(5_040, 5_041, noQuorum).fault("isolate", "n2", "x", 5_010, 9_000), id, Holds, ""},
+		{"503 for a write", current(20).op(5_040, 5_041, write(503)), id, Violated, "refused: create_topic at n2"},
+		{"503 for a write while a follower is down", current(20).op(5_040, 5_041, write(503)).fault("kill", "n3", "x", 1_000, 9_000), id, Violated, "during fault 1"},
+		{"504 for a write", current(20).op(5_040, 5_041, write(504)), id, Violated, "refused: create_topic at n2"},
+		{"500 for a write", registered().op(5_040, 6_500, write(500)), id, Violated, "refused: create_topic at n2"},
+		{"504 after a write's timeout", current(20).op(5_040, 5_840, write(504)), id, Holds, ""},
+		{"503 for a write during an election", current(20).op(5_040, 5_041, write(503)).sample(5_500, Sample{Node: "n3", Role: "leader", Term: 2}), id, Holds, ""},
+		{"503 for a write during a write outage", current(20).op(5_040, 5_041, write(503)).session(Register, 2, 5_030, 9_000, Done), id, Holds, ""},
+		{"503 for a write without a quorum", current(20).op(5_040, 5_041, write(503)).fault("kill", "n1,n3", "x", 5_010, 9_000), id, Holds, ""},
+		{"503 for a write on a lagging member", current(1_990).op(5_040, 5_041, write(503)), id, Holds, ""},
 		{"lookup connections refused", registered().fails("n2", 1_000, 1_020), id, Violated, "connection refused"},
 		{"lookup timeouts", registered().repeat(50, 1_000, 40, 2_000, timeout), id, Holds, ""},
 

@@ -78,6 +78,9 @@ func (e *evidence) adjustForRollbacks(p *presence) {
 		if p.begin < turn.over {
 			p.until = min(p.until, turn.from)
 			p.gone = max(p.gone, e.afterStalls(turn.to, e.run.Header.Grace+lateGrace))
+			if p.gone > p.removed {
+				p.removed = never // the removal may have been rolled back
+			}
 		}
 	}
 }

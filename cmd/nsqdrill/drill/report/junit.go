@@ -99,7 +99,7 @@ func caseOf(c history.Claim) testCase {
 	for _, v := range c.Violations {
 		texts = append(texts, plain(v))
 	}
-	p := &problem{Message: oneLine(c.Title), Type: string(c.Status), Text: strings.Join(texts, "\n")}
+	p := &problem{Message: failureHeading(c.Status) + ". Expected: " + oneLine(c.Title), Type: string(c.Status), Text: strings.Join(texts, "\n")}
 	switch c.Status {
 	case history.Violated, history.Missed:
 		tc.Failure = p

@@ -91,7 +91,7 @@ func (r *Report) page() *page {
 	p := &page{
 		Style: template.CSS(pageStyle), Title: "nsqdrill " + oneLine(j.Run.ID), Run: j.Run,
 		Verdict: r.verdictMark(), Ruling: verdictText(r), Facts: facts(r, j), Broken: plain(r.Broken),
-		Cards: cards(j), Violations: r.violations(scene),
+		Cards: cards(j, leaderless(r.Run, rolePeriodsOf(r.Run, newOutages(r.Run)))), Violations: r.violations(scene),
 		Timeline: scene.timeline(window{0, r.Run.Header.Length}), Legend: legend(scene.led), Files: r.files,
 		Closeups: closeups(scene), Drills: drillRows(j), Groups: groups(j),
 		Calls: callRows(j), Skipped: pairs(j.Run.Skipped), Conditions: conditionPairs(j), Command: plain(j.Run.Command),
@@ -178,8 +178,8 @@ func (s *scene) closeup(ep Episode) template.HTML {
 // without.
 func cost(ep Episode) float64 { return ep.WriteGap + 1000*float64(ep.LookupsFailed) }
 
-// cards returns the headline measurements.
-func cards(j *JSON) []card {
+// cards returns the headline measurements. noLeader are the periods without a leader.
+func cards(j *JSON, noLeader []window) []card {
 	made, failed := lookups(j)
 	cards := []card{
 		{Label: "Fault episodes", Value: count(len(j.Episodes)), Note: fmt.Sprintf("in %s", plural(len(j.Drills), "drill", "drills"))},
@@ -197,20 +197,19 @@ func cards(j *JSON) []card {
 		}
 		cards = append(cards, stock)
 	}
-	longest, none := Drill{}, Episode{}
+	var longest Drill
 	for _, d := range j.Drills {
 		if leavesMajority(d.Name) && d.WriteGap.Max > longest.WriteGap.Max {
 			longest = d
 		}
 	}
-	for _, ep := range j.Episodes {
-		if leavesMajority(ep.Drill) && ep.NoLeader > none.NoLeader {
-			none = ep
-		}
+	outage := card{Label: "Longest write outage", Value: short(longest.WriteGap.Max), Note: "during " + cmp.Or(oneLine(longest.Name), "the drills")}
+	if slices.ContainsFunc(j.Drills, func(d Drill) bool { return !leavesMajority(d.Name) }) {
+		outage.Note += "; excludes drills without a quorum"
 	}
-	cards = append(cards, card{Label: "Longest write outage", Value: short(longest.WriteGap.Max), Note: cmp.Or(oneLine(longest.Name), "while a quorum was up")})
+	cards = append(cards, outage)
 	if len(j.Leaders) > 0 {
-		cards = append(cards, card{Label: "Longest without a leader", Value: short(none.NoLeader), Note: cmp.Or(oneLine(none.Drill), "while a quorum was up")})
+		cards = append(cards, leaderlessCard(j, noLeader))
 	}
 	for _, x := range []struct {
 		kind      history.Kind
@@ -235,6 +234,24 @@ func cards(j *JSON) []card {
 		}
 	}
 	return cards
+}
+
+// leaderlessCard returns the card for the longest of periods, which the timeline also shows.
+// Its note names the drill that the period overlaps.
+func leaderlessCard(j *JSON, periods []window) card {
+	c := card{Label: "Longest without a leader", Value: short(0), Note: "in the whole run"}
+	if len(periods) == 0 {
+		return c
+	}
+	w := slices.MaxFunc(periods, func(a, b window) int { return cmp.Compare(a.to-a.from, b.to-b.from) })
+	c.Value, c.Note = short(sec(w.to-w.from)), "at "+at(sec(w.from))+", while no fault was active"
+	for _, ep := range j.Episodes {
+		if dur(ep.Begin) <= w.to && (ep.Healed == 0 || w.from <= dur(ep.Healed)) {
+			c.Note = "at " + at(sec(w.from)) + ", during " + oneLine(ep.Drill)
+			break
+		}
+	}
+	return c
 }
 
 // leavesMajority reports whether writes are expected to continue during a drill. The other

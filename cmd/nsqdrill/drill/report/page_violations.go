@@ -21,10 +21,25 @@ const (
 // A violation is a failed or inconclusive invariant, with its evidence.
 type violation struct {
 	mark
+	status                                        history.Status
 	ID, Title, Bound, Observed, Evidence, Picture string
 	Told                                          []shownViolation
 	More                                          int    // number of violations omitted from Told
 	Again                                         string // the command that may reproduce it; "": unknown
+}
+
+// Heading states the failure. The title alone would read like a success.
+func (v violation) Heading() string { return failureHeading(v.status) }
+
+// failureHeading returns the heading of an invariant that is violated, missed or inconclusive.
+func failureHeading(s history.Status) string {
+	switch s {
+	case history.Violated:
+		return "Invariant violated"
+	case history.Missed:
+		return "Bound missed"
+	}
+	return "Not verified"
 }
 
 // A shownViolation is one displayed violation, with its related calls or else a timeline of its episode.
@@ -43,7 +58,7 @@ func (r *Report) violations(s *scene) []violation {
 	show := &violationRenderer{scene: s, dir: r.Dir}
 	var all []violation
 	for _, c := range claims {
-		v := violation{mark: statusMark(c.Status), ID: oneLine(c.ID), Title: title(c), Bound: formatMeasurement(c.Bound),
+		v := violation{mark: statusMark(c.Status), status: c.Status, ID: oneLine(c.ID), Title: title(c), Bound: formatMeasurement(c.Bound),
 			Observed: formatMeasurement(c.Observed), Evidence: formatCounts(c.Evidence), Picture: c.Picture, Again: reproduceCommand(r.Run, drillOf(r.Run, c))}
 		for i, text := range c.Violations {
 			if i == maxShownViolations {

@@ -30,7 +30,7 @@ func (r *Report) Print(w io.Writer) {
 		if len(v.Told) == 0 {
 			continue
 		}
-		fmt.Fprintf(w, "\n%s: %s\n", v.Word, v.Title)
+		fmt.Fprintf(w, "\n%s: %s\n  expected: %s\n", v.Word, v.ID, v.Title)
 		for _, t := range v.Told {
 			fmt.Fprintf(w, "  %s\n", strings.ReplaceAll(t.Text, "\n", "\n  "))
 		}

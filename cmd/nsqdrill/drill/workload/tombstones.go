@@ -16,8 +16,9 @@ import (
 const (
 	// lookInterval is the interval between lookups in Tombstones.
 	lookInterval = 500 * time.Millisecond
-	// lookupsAfterExpiry is how long those lookups continue after the tombstones expire.
-	lookupsAfterExpiry = 4 * time.Second
+	// lookupsAfterExpiry is how long those lookups continue after the tombstones expire. The
+	// checker needs more than 4 s to tell a tombstone that does not expire from a late expiry.
+	lookupsAfterExpiry = 6 * time.Second
 )
 
 // tombstone hides producer from topic through n, as nsqadmin does.
