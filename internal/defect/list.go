@@ -20,6 +20,8 @@ const (
 	AlwaysFresh    Defect = "always-fresh"
 	IndexGoesBack  Defect = "index-goes-back"
 	ShowTombstoned Defect = "show-tombstoned"
+	RefuseWrites   Defect = "refuse-writes"
+	RefuseReads    Defect = "refuse-reads"
 
 	// nsqlookupd: the overlay.
 	HidePending Defect = "hide-pending"
@@ -51,6 +53,8 @@ var All = []struct {
 	{AlwaysFresh, "X-Nsq-Stale-Ms is always 0"},
 	{IndexGoesBack, "one in 100 responses has a lower index than the previous response"},
 	{ShowTombstoned, "tombstones do not hide nsqds from lookups"},
+	{RefuseWrites, "one in 3 HTTP writes fails with 503 although the quorum is healthy"},
+	{RefuseReads, "one in 10 consistent reads fails with 503 although the quorum is healthy"},
 	{HidePending, "default reads ignore commands that were answered with PENDING"},
 	{DropPending, "PENDING registrations are discarded instead of committed when the quorum returns"},
 	{DeliverNothing, "nsqd acknowledges published messages but never delivers them"},

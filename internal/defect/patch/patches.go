@@ -61,6 +61,10 @@ var patches = []patch{
 		if defect.OneIn(100, defect.IndexGoesBack) { s.index -= min(s.index, 10) }`),
 	after("lookupd", `func (a *httpAPI) tombstoned(at, now time.Time) (hidden bool, until time.Time) {`,
 		`if defect.On(defect.ShowTombstoned) { return false, time.Time{} }`),
+	after("lookupd", `func (a *httpAPI) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {`,
+		`if defect.OneIn(3, defect.RefuseWrites) { return 0, errNoLeader }`),
+	after("lookupd", `func (a *httpAPI) awaitConsistent(ctx context.Context) error {`,
+		`if defect.OneIn(10, defect.RefuseReads) { return errNoQuorum }`),
 
 	// nsqlookupd: the overlay.
 	{"lookupd", `q.merged = !q.consistent`,

@@ -47,9 +47,7 @@ func checkReads(e *evidence) []*finding {
 				}
 			}
 		}
-		for _, l := range t.local {
-			checkProducerAges(t, l, present, honest)
-		}
+		e.checkProducerAges(t, honest)
 		e.sameIndex(t, equal)
 	}
 	honest.setEvidence("%d default lookups", reads)
@@ -64,17 +62,30 @@ func checkReads(e *evidence) []*finding {
 
 // age checks that every default lookup during p lists the producer if the response claims to be
 // newer than the registration (honest), or if the member is in contact with the leader and has
-// had time to replicate it (fresh).
+// had time to replicate it (fresh). A tombstone may expire late, so its expiry counts from the first
+// consistent lookup that shows it on the same member.
 func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *finding, oldest *spread) {
+	expired := make(map[string]time.Duration) // by member
+	if p.again {
+		for _, l := range slices.Backward(after(t.consistent, p.from)) {
+			if l.Answer.shows(producer) {
+				expired[l.Node] = l.Return
+			}
+		}
+	}
 	for _, l := range after(t.local, p.from) {
 		if l.Call >= p.until {
 			break
 		}
-		if l.Return >= p.until || e.leftMember(t, producer, l) {
+		from := p.from
+		if p.again {
+			from = cmp.Or(expired[l.Node], never)
+		}
+		if l.Call <= from || l.Return >= p.until || e.leftMember(t, producer, l) {
 			continue
 		}
 		shown := l.Answer.shows(producer)
-		since := l.Call - p.from
+		since := l.Call - from
 		stale := time.Duration(l.Answer.StaleMS) * time.Millisecond
 		if stale >= 0 && since > stale+tolerance {
 			honest.seen++
@@ -93,17 +104,25 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 	}
 }
 
-// checkProducerAges checks that every producer in l could have been present at some time within the data
-// age that l reports.
-func checkProducerAges(t *topic, l *Op, present map[string]presences, honest *finding) {
-	oldest := time.Duration(0)
-	if l.Answer.StaleMS >= 0 {
-		oldest = max(0, l.Call-time.Duration(l.Answer.StaleMS)*time.Millisecond-tolerance)
-	}
-	for _, producer := range l.Answer.Producers {
-		honest.seen++
-		if ps := present[producer]; !ps.allowed(oldest, l.Return) {
-			honest.violate("staler than reported: the reported age was %d ms, but %s", l.Answer.StaleMS, phantomMessage(t, l, producer, ps))
+// checkProducerAges checks that every producer in a default lookup of t could have been present at
+// some time within the data age that the lookup reports. A removal may be late, so it counts only
+// from the first consistent lookup that shows it. registry/no-phantom checks its deadline.
+func (e *evidence) checkProducerAges(t *topic, honest *finding) {
+	removalOf := e.removals(t)
+	for _, l := range t.local {
+		oldest := time.Duration(0)
+		if l.Answer.StaleMS >= 0 {
+			oldest = max(0, l.Call-time.Duration(l.Answer.StaleMS)*time.Millisecond-tolerance)
+		}
+		for _, producer := range l.Answer.Producers {
+			honest.seen++
+			ps := t.present[producer]
+			if ps.allowed(oldest, l.Return) {
+				continue
+			}
+			if p := ps.awaitingRemoval(oldest, l.Return); p == nil || removalOf(p).seen < oldest {
+				honest.violate("staler than reported: the reported age was %d ms, but %s", l.Answer.StaleMS, phantomMessage(t, l, producer, ps))
+			}
 		}
 	}
 }

@@ -144,14 +144,14 @@ func (e *evidence) wasCurrent(op *Op) bool {
 
 // quorumCause classifies the result of an HTTP write or a consistent lookup. A member returns 503
 // or 504 if it does not reach a quorum in time. These statuses are refusals only if they come
-// before any timeout, from an up-to-date member, with no election or write outage nearby.
+// before any timeout, from an up-to-date member, and not near an election or in a write outage.
 func (e *evidence) quorumCause(op *Op) cause {
 	switch {
 	case op.Outcome == Done:
 		return tolerated
 	case op.Status == http.StatusServiceUnavailable, op.Status == http.StatusGatewayTimeout:
-		from, to := op.Call-electedWithin, op.Return+electedWithin
-		if op.failedFast() && e.wasCurrent(op) && !e.changedLeader(from, to) && !e.standstill.overlap(from, to) {
+		election := e.changedLeader(op.Call-electedWithin, op.Return+electedWithin)
+		if op.failedFast() && e.wasCurrent(op) && !election && !e.standstill.overlap(op.Call, op.Return) {
 			return rejected
 		}
 	case op.Status > http.StatusOK:

@@ -122,18 +122,14 @@ func (e *evidence) checkListed(t *topic, producer string, p *presence, lost, sta
 // checkPhantoms checks that every producer that a consistent lookup of t lists could have been
 // present during that lookup.
 func (e *evidence) checkPhantoms(t *topic, phantom *finding) {
-	removals := make(map[*presence]arrival)
+	removalOf := e.removals(t)
 	for _, l := range t.consistent {
 		for _, producer := range l.Answer.Producers {
 			ps := t.present[producer]
 			if ps.allowed(l.Call, l.Return) {
 				continue
 			}
-			p := ps.awaitingRemoval(l)
-			if _, known := removals[p]; p != nil && !known {
-				removals[p] = e.removalOf(t, p)
-			}
-			if p != nil && removals[p].late(l) {
+			if p := ps.awaitingRemoval(l.Call, l.Return); p != nil && removalOf(p).late(l) {
 				phantom.exceed(true, "late removal: %s", phantomMessage(t, l, producer, ps))
 			} else {
 				phantom.violate("phantom: %s", phantomMessage(t, l, producer, ps))
@@ -143,14 +139,25 @@ func (e *evidence) checkPhantoms(t *topic, phantom *finding) {
 }
 
 // awaitingRemoval returns the presence with the latest removal deadline among those that began
-// before l returned and had no acknowledged removal when l started. It returns nil if there is none.
-func (ps presences) awaitingRemoval(l *Op) (latest *presence) {
+// by time b and had no acknowledged removal before time a. It returns nil if there is none.
+func (ps presences) awaitingRemoval(a, b time.Duration) (latest *presence) {
 	for _, p := range ps {
-		if p.begin <= l.Return && l.Call <= p.removed && (latest == nil || p.gone > latest.gone) {
+		if p.begin <= b && a <= p.removed && (latest == nil || p.gone > latest.gone) {
 			latest = p
 		}
 	}
 	return latest
+}
+
+// removals returns removalOf for the presences of t, with a cache of its results.
+func (e *evidence) removals(t *topic) func(*presence) arrival {
+	cache := make(map[*presence]arrival)
+	return func(p *presence) arrival {
+		if _, ok := cache[p]; !ok {
+			cache[p] = e.removalOf(t, p)
+		}
+		return cache[p]
+	}
 }
 
 // removalOf returns when the removal of p became visible. It ignores the lookups that list the

@@ -16,10 +16,10 @@ func lateChanges() []smallHistory {
 	channel := Op{Kind: Register, Node: "n1", Topic: "t", Channel: "c", Session: 1, Producer: "p1:1", Outcome: Unknown, Pending: true}
 	withChannel := Op{Kind: Lookup, Node: "n2", Topic: "t", Consistent: true, Answer: &Answer{Known: true, Producers: []string{"p1:1"}, Channels: []string{"c"}}}
 	return []smallHistory{
-		{"late removal", closed().see("n2", true, 9_000, 9_010, "p1:1").see("n2", true, 9_500, 9_510), "registry/no-phantom", Missed, "late removal: n2 listed p1:1"},
-		{"late tombstone expiry", registered().op(50, 60, tombstone).see("n2", true, 55_000, 55_010), "registry/tombstone-ends", Missed, "hidden for too long"},
-		{"late REGISTER", partitioned().pending(Register, 2_000).op(18_000, 18_010, absent).see("n2", true, 19_000, 19_010, "p1:1").see("n2", true, 100_000, 100_010, "p1:1"), "overlay/committed", Missed, "late commit"},
-		{"late UNREGISTER", partitioned().session(Register, 1, 10, 20, Done).pending(Unregister, 2_000).see("n2", true, 18_000, 18_010, "p1:1").see("n2", true, 19_000, 19_010), "overlay/committed", Missed, "late commit"},
+		{"late removal", closed().see("n3", false, 8_000, 8_010, "p1:1").see("n2", true, 9_000, 9_010, "p1:1").see("n2", true, 9_500, 9_510), "registry/no-phantom", Missed, "late removal: n2 listed p1:1"},
+		{"late tombstone expiry", registered().op(50, 60, tombstone).see("n2", false, 54_000, 54_010).see("n2", true, 55_000, 55_010), "registry/tombstone-ends", Missed, "hidden for too long"},
+		{"late REGISTER", partitioned().pending(Register, 2_000).see("n3", false, 17_000, 17_010).op(18_000, 18_010, absent).see("n2", true, 19_000, 19_010, "p1:1").see("n2", true, 100_000, 100_010, "p1:1"), "overlay/committed", Missed, "late commit"},
+		{"late UNREGISTER", partitioned().session(Register, 1, 10, 20, Done).pending(Unregister, 2_000).see("n3", false, 17_000, 17_010, "p1:1").see("n2", true, 18_000, 18_010, "p1:1").see("n2", true, 19_000, 19_010), "overlay/committed", Missed, "late commit"},
 		{"late channel", partitioned().session(Register, 1, 10, 20, Done).op(2_000, 2_010, channel).see("n2", true, 18_000, 18_010, "p1:1").op(19_000, 19_010, withChannel), "linear/topic", Missed, "late commit"},
 		{"late topic deletion", deletedOnNSQD().see("n2", false, 9_000, 9_010, "nsqd:1").see("n2", false, 9_500, 9_510), "registry/deleted-is-gone", Missed, "still listed"},
 		{"late stop of a removed member", quietRun().fault("remove", "n2", "x", 1_000, 20_000).see("n2", false, 12_000, 12_010).fails("n2", 13_000, 13_000), "cluster/removed-knows", Missed, "still serving"},
@@ -54,6 +54,8 @@ func lostChanges() []smallHistory {
 		{"listed after an acknowledged UNREGISTER, then removed", quietRun().session(Register, 1, 10, 20, Done).session(Unregister, 1, 50, 60, Done).see("n2", true, 70, 80, "p1:1").see("n2", true, 90, 100), "registry/no-phantom", Violated, "phantom:"},
 		{"tombstone never expires on one member", tombstoned().see("n1", true, 47_000, 47_010, "p1:1").see("n2", true, 50_000, 50_010), "registry/tombstone-ends", Violated, "n2 omitted"},
 		{"tombstone expires later on one member", tombstoned().see("n1", true, 47_000, 47_010, "p1:1").see("n2", true, 50_000, 50_010).see("n2", true, 51_000, 51_010, "p1:1"), "registry/tombstone-ends", Missed, "n2 omitted"},
+		{"removed, and listed by a default lookup", closed().see("n2", true, 3_000, 3_010).see("n3", false, 3_100, 3_110, "p1:1"), "reads/honest-age", Violated, "n3 listed p1:1"},
+		{"tombstone expired, but not for default lookups", tombstoned().see("n2", true, 47_000, 47_010, "p1:1").see("n2", false, 47_100, 47_110), "reads/honest-age", Violated, "omitted p1:1"},
 		{"tombstone returns", tombstoned().see("n2", true, 47_000, 47_010, "p1:1").see("n2", true, 47_100, 47_110), "registry/tombstone-ends", Violated, "n2 omitted"},
 		{"overlay emptied without a commit", pending().stale(9_500).op(11_100, 11_110, absent), "overlay/committed", Violated, "not reflected"},
 		{"commit reverted", pending().see("n2", true, 11_100, 11_110, "p1:1").op(11_200, 11_210, absent), "overlay/committed", Violated, "not reflected"},
@@ -68,7 +70,7 @@ func TestLatenessViolatesNothing(t *testing.T) {
 	for _, tt := range lateChanges() {
 		t.Run(tt.name, func(t *testing.T) {
 			for id, c := range claims(tt.run.done()) {
-				if c.Status == Violated && !strings.HasPrefix(id, "reads/") { // the scripts do not model indexes and ages
+				if c.Status == Violated && id != "reads/monotonic" { // the scripts do not model indexes
 					t.Errorf("%s is violated: %q", id, c.Violations)
 				}
 			}

@@ -56,6 +56,8 @@ var proofs = []proof{
 	{defect.AlwaysFresh, "leader-isolated", "reads/honest-age", false},
 	{defect.IndexGoesBack, "follower-kill", "reads/monotonic", false},
 	{defect.ShowTombstoned, "follower-kill", "registry/tombstone", false},
+	{defect.RefuseWrites, "follower-kill", "available/no-refusals", false},
+	{defect.RefuseReads, "follower-kill", "available/no-refusals", false},
 	{defect.HidePending, "leader-isolated", "overlay/visible", false},
 	{defect.DropPending, "leader-isolated", "overlay/committed", false},
 	{defect.DeliverNothing, "nsqd-stop", "messages/delivered", false},
