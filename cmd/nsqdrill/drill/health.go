@@ -120,14 +120,14 @@ func (h *health) awaitLeader(ctx context.Context, limit time.Duration, not strin
 	return name
 }
 
-// healthy reports whether the cluster is healthy: all members respond, follow the same leader and
-// are voters. With message replication, all replicas must also be in sync. Upstream
+// healthy reports whether the cluster is healthy: all members respond, follow the same leader, are
+// voters and have caught up. With message replication, all replicas must also be in sync. Upstream
 // nsqlookupds only have to respond.
 func (h *health) healthy(ctx context.Context) bool {
 	if h.stock {
 		return h.answering(ctx)
 	}
-	leader := ""
+	leader, committed := "", uint64(0)
 	for _, c := range h.ask(ctx) {
 		switch {
 		case c == nil || !c.Ready || !c.Whole() || c.Voters < len(h.env.Nodes()):
@@ -135,9 +135,22 @@ func (h *health) healthy(ctx context.Context) bool {
 		case leader != "" && c.Leader != leader:
 			return false
 		}
-		leader = c.Leader
+		leader, committed = c.Leader, max(committed, c.CommitIndex)
 	}
-	return !h.copies || h.replicasInSync(ctx, "")
+	return h.awaitApplied(ctx, committed) && (!h.copies || h.replicasInSync(ctx, ""))
+}
+
+// awaitApplied reports whether all members apply the entry at index within statusTimeout. A member
+// that is several seconds behind still reports that it is ready.
+func (h *health) awaitApplied(ctx context.Context, index uint64) bool {
+	return await(ctx, statusTimeout, func(ctx context.Context) bool {
+		for _, c := range h.ask(ctx) {
+			if c == nil || c.AppliedIndex < index {
+				return false
+			}
+		}
+		return true
+	})
 }
 
 // replicasInSync reports whether every nsqd except gone has a replica in sync, and no failover is
