@@ -86,6 +86,7 @@ func (m *Machine) fatal(entry *raft.Log, err error) {
 	panic("fsm: " + err.Error())
 }
 
+// applied calls the Applied hook, if there is one, with the registry's index.
 func (m *Machine) applied() {
 	if m.hooks.Applied != nil {
 		m.hooks.Applied(m.registry.index)

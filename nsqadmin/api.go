@@ -144,8 +144,9 @@ func actionResponse(results []clusterinfo.Result, err error) (any, error) {
 // would expose Go type names.
 var errInvalidBody = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
 
-// readJSON decodes the body of r into v. For invalid JSON, the error has the text from package
-// json, as in upstream nsqadmin.
+// readJSON decodes the body of r into v. It reads at most maxBody bytes. For a value of the wrong
+// type, it returns errInvalidBody. For other invalid JSON, it returns status 400 with the text from
+// package json, as upstream nsqadmin does.
 func readJSON(r *http.Request, v any) error {
 	err := json.NewDecoder(io.LimitReader(r.Body, maxBody)).Decode(v)
 	if _, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {

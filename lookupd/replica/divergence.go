@@ -42,6 +42,8 @@ type raftLog struct {
 
 // DeleteRange implements raft.LogStore. Raft deletes a suffix that conflicts with the leader's
 // log, or a prefix that a snapshot covers. A prefix never includes the last entry.
+// Deleting a suffix that includes an applied entry is a fatal error. Of a prefix, DeleteRange
+// deletes only the entries up to compactionLimit.
 func (l *raftLog) DeleteRange(first, last uint64) error {
 	end, err := l.LastIndex()
 	if err != nil || end == 0 { // a snapshot has replaced all of it, see installed

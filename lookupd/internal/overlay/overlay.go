@@ -143,7 +143,9 @@ func (o *Overlay) Run(ctx context.Context) {
 	}
 }
 
-// maintain applies the changes that depend on time or on the progress of the registry.
+// maintain updates the state that depends on time or on the progress of the registry: whether the
+// member is leaderless, the replay of overdue batches, lost sessions, the checkpoint, disconnects
+// and the nsqds expected after a restart. It then records whether reads must merge the overlay.
 func (o *Overlay) maintain() {
 	fresh := o.member.Freshness()
 	o.leaderless.Store(o.leaderlessAt(fresh))
