@@ -95,6 +95,8 @@
 //	loans.go          delivery of a topic's backlog on a full disk
 //	held.go           records that were read from disk and not yet released
 //	inspect.go        inspecting, deleting and moving queued messages
+//	browse*.go        paging through, finding and changing messages without loading the backlog
+//	obsolete.go       keeping the IDs of deleted but unread records across a restart
 //	deferred.go       deferred messages; deadlines.go persists their deadlines
 //	message.go        Message, its encoding and its ID
 //	chunk.go          packed, undelivered messages; packer.go packs single publishes

@@ -5,13 +5,15 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"nsqraft/internal/wire"
 )
 
 // The states of an unfinished message.
 const (
-	stateWaiting  = "waiting"
-	stateDeferred = "deferred"
-	stateInFlight = "in_flight"
+	stateWaiting  = wire.StateWaiting
+	stateDeferred = wire.StateDeferred
+	stateInFlight = wire.StateInFlight
 )
 
 // A WaitingMessage is a read-only view of an unfinished message.
@@ -26,7 +28,7 @@ type WaitingMessage struct {
 
 const (
 	// maxListed is the maximum number of messages in one listing.
-	maxListed = 500
+	maxListed = wire.MaxMessages
 	// maxFetched bounds the memory that listings use: while this many messages are in memory, a
 	// listing reads no more from disk.
 	maxFetched = 4 * maxListed
@@ -41,23 +43,26 @@ func (b *backlog) mayFetch(most int, later []*Message) bool {
 	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later) >= maxFetched {
 		return false
 	}
+	return b.loadedBytes(later) < maxFetchedBytes
+}
+
+// loadedBytes returns the size of the messages in the memory queue and in later that were read from
+// disk. mu is held.
+func (b *backlog) loadedBytes(later []*Message) int64 {
 	loaded := append(b.memory.all(), singles(later)...)
-	return diskSize(loaded)-volatileSize(loaded) < maxFetchedBytes
+	return diskSize(loaded) - volatileSize(loaded)
 }
 
 // Messages returns up to most of the channel's messages, and never more than 500. Queued messages
 // come first, in delivery order, then deferred messages by deadline, then in-flight messages.
 // Messages on disk are read ahead, as for a consumer, and remain queued. Reading stops at 24 MiB,
 // so fewer messages may be returned than are queued.
-func (c *Channel) Messages(most int) ([]WaitingMessage, error) { return c.list(most, true) }
-
-// list is Messages; it reads from disk only if fetch is set.
-func (c *Channel) list(most int, fetch bool) ([]WaitingMessage, error) {
+func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	most = min(most, maxListed)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := &c.backlog
-	for fetch && !c.closing && b.mayFetch(most, c.deferred) {
+	for !c.closing && b.mayFetch(most, c.deferred) {
 		if err := c.readAhead(); err != nil {
 			return nil, err
 		}
@@ -91,15 +96,12 @@ func viewOf(m *Message, state string) WaitingMessage {
 
 // Messages returns up to most of the messages that are queued in the topic because it is paused or
 // has no channel, and never more than 500. Reading from disk stops at 24 MiB.
-func (t *Topic) Messages(most int) ([]WaitingMessage, error) { return t.list(most, true) }
-
-// list is Messages; it reads from disk only if fetch is set.
-func (t *Topic) list(most int, fetch bool) ([]WaitingMessage, error) {
+func (t *Topic) Messages(most int) ([]WaitingMessage, error) {
 	most = min(most, maxListed)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := &t.backlog
-	for fetch && t.destinations == nil && !t.closing && b.mayFetch(most, nil) {
+	for t.destinations == nil && !t.closing && b.mayFetch(most, nil) {
 		b.lockDisk()
 		t.mu.Unlock()
 		messages, err := b.store.next()
@@ -176,6 +178,11 @@ func (c *Channel) removeByID(ids []MessageID) []*Message {
 func (c *Channel) DeleteMessages(ids []MessageID) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.deleteLoaded(ids)
+}
+
+// deleteLoaded is DeleteMessages with mu held.
+func (c *Channel) deleteLoaded(ids []MessageID) int {
 	found := c.removeByID(ids)
 	c.backlog.finished(singles(found))
 	c.compactLater()
@@ -188,6 +195,11 @@ func (c *Channel) DeleteMessages(ids []MessageID) int {
 func (c *Channel) HurryMessages(ids []MessageID) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.hurryLoaded(ids)
+}
+
+// hurryLoaded is HurryMessages with mu held.
+func (c *Channel) hurryLoaded(ids []MessageID) int {
 	found := c.removeByID(ids)
 	waiting := c.backlog.memory.take()
 	c.backlog.memory.pushAll(slices.Concat(singles(found), waiting))
@@ -205,7 +217,8 @@ var errSameTopic = errors.New("the messages are already in this topic")
 
 // MoveMessages publishes the queued or deferred messages with the given IDs to another topic of the
 // server, deletes them from the channel, and returns their number. A message that a consumer takes
-// in the meantime ends up in both places.
+// in the meantime ends up in both places. After an error, the number is that of the messages moved
+// before it.
 func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 	if to == c.topic {
 		return 0, errSameTopic
@@ -220,9 +233,16 @@ func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 		bodies[i], moved[i] = m.Body, m.ID
 	}
 	c.mu.Unlock()
-	if err := to.Publish(bodies, 0); err != nil {
-		return 0, err
+	for done := 0; done < len(moved); {
+		end, size := done, 0
+		for ; end < len(moved) && size < changeBytes; end++ { // Publish copies the bodies
+			size += len(bodies[end])
+		}
+		if err := to.Publish(bodies[done:end], 0); err != nil {
+			return done, err
+		}
+		c.DeleteMessages(moved[done:end])
+		done = end
 	}
-	c.DeleteMessages(moved)
-	return len(found), nil
+	return len(moved), nil
 }

@@ -75,7 +75,7 @@ func TestWaitingMessages(t *testing.T) {
 				t.Errorf("one: %s", got)
 			}
 			for _, step := range []struct{ request, want string }{
-				{"/messages/delete?topic=t&channel=c" + id["two"] + id["two"] + id["zero"], `200 {"done":1}`}, // the last is in flight
+				{"/messages/delete?topic=t&channel=c" + id["two"] + id["two"] + id["zero"], `200 {"done":1,"in_flight":1}`}, // the last is in flight
 				{"/messages/hurry?topic=t&channel=c" + id["later"] + id["later"], `200 {"done":1}`},
 				{"/messages/move?topic=t&channel=c&to=u" + id["one"] + id["one"], `200 {"done":1}`},
 				{"/messages/move?topic=t&channel=c&to=t" + id["three"], `400 {"message":"INVALID_ARG_TOPIC"}`},
@@ -140,6 +140,9 @@ func TestListingLargeMessagesLoadsBoundedBytes(t *testing.T) {
 				}
 			}
 			_, first := c.look(query + "&limit=1")
+			if !first.More {
+				t.Error("the response does not report that it is incomplete")
+			}
 			for _, step := range []struct {
 				param string
 				want  int

@@ -45,26 +45,3 @@ type Info struct {
 	TopologyZone           string        `json:"topology_zone"`
 	TopologyRegion         string        `json:"topology_region"`
 }
-
-// Messages is nsqd's response to GET /messages.
-type Messages struct {
-	Depth    int64     `json:"depth"` // number of queued messages, including those not listed
-	Messages []Message `json:"messages"`
-}
-
-// A Message describes an unfinished message.
-type Message struct {
-	ID        string `json:"id"`
-	Timestamp int64  `json:"timestamp"` // publish time, in Unix nanoseconds
-	Attempts  uint16 `json:"attempts"`
-	State     string `json:"state"`         // waiting, deferred or in_flight
-	Due       int64  `json:"due,omitempty"` // Unix nanoseconds: delivery time if deferred, timeout if in flight, 0 if waiting
-	Size      int    `json:"size"`          // of the body, in bytes
-	Body      []byte `json:"body"`          // base64; truncated to 16 KiB unless the message was requested by ID
-}
-
-// Changed is nsqd's response to POST /messages/.... Done is the number of the requested
-// messages that were changed. The others were already finished, in flight or only on disk.
-type Changed struct {
-	Done int `json:"done"`
-}

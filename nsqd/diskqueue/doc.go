@@ -38,6 +38,7 @@
 //	recover.go  the meta file; recovery in Open
 //	scan.go     parsing frames, and finding the next one after corrupt data
 //	unread.go   snapshots of the unread messages
+//	peek.go     reading unread messages from a position, without consuming them
 //	disk.go     the file system interface, through which tests inject faults
 //
 // # Concurrency

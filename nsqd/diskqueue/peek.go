@@ -1,0 +1,103 @@
+package diskqueue
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+)
+
+// A Position is the location of a message in a queue. The zero value precedes all messages.
+type Position struct{ Segment, Offset int64 }
+
+// IsUnread reports whether Next has yet to return the message that Peek found at p.
+func (q *Queue) IsUnread(p Position) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return !position{p.Segment, p.Offset}.before(q.head)
+}
+
+// Peek calls visit with each message at or after from that Next has not returned, in order, until
+// visit returns false. message is valid during the call. Peek blocks no other operation and buffers
+// one message or 256 KiB. It omits messages that are put after it starts, and may include messages
+// that Next returns meanwhile.
+//
+// damaged reports that messages were skipped because a file is missing, truncated or corrupt.
+func (q *Queue) Peek(from Position, visit func(at Position, message []byte) bool) (damaged bool, err error) {
+	q.mu.Lock()
+	tail := q.tailLocked()
+	q.mu.Unlock()
+	at := position{from.Segment, from.Offset}
+	for {
+		start, end, ok := q.unreadPart(at, tail)
+		if !ok {
+			return damaged, nil
+		}
+		stopped, skipped, err := q.peekSegment(start, end, visit)
+		if damaged = damaged || skipped; err != nil {
+			return damaged, fmt.Errorf("read from disk queue %s: %w", q.name, err)
+		}
+		if stopped {
+			return damaged, nil
+		}
+		at = position{segment: start.segment + 1}
+	}
+}
+
+// unreadPart returns the unread part of the first segment between from and tail. ok is false if
+// there is none.
+func (q *Queue) unreadPart(from, tail position) (start position, end int64, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if from.before(q.head) {
+		from = q.head
+	}
+	i := q.indexLocked(from.segment)
+	if i == len(q.segments) || !from.before(tail) || q.segments[i].number > tail.segment {
+		return position{}, 0, false
+	}
+	s := q.segments[i]
+	if s.number > from.segment {
+		from = position{segment: s.number}
+	}
+	if s.number == tail.segment {
+		return from, min(s.size, tail.offset), true
+	}
+	return from, s.size, true
+}
+
+// peekSegment is Peek for one segment, from start to the offset end.
+func (q *Queue) peekSegment(start position, end int64, visit func(Position, []byte) bool) (stopped, damaged bool, err error) {
+	if start.offset >= end {
+		return false, false, nil
+	}
+	f, err := q.dir.Open(q.file(start.segment), os.O_RDONLY)
+	if errors.Is(err, fs.ErrNotExist) { // not damage if the segment was consumed in the meantime
+		return false, q.IsUnread(Position{start.segment, end - 1}), nil
+	}
+	if err != nil {
+		return false, false, err
+	}
+	defer f.Close()
+	w := window{format: q.format, file: f, end: end}
+	for offset := start.offset; offset < w.end; {
+		length, ok, err := w.frame(offset)
+		next := offset + prefix + length
+		if err == nil && !ok {
+			damaged = true
+			next, err = w.resume(offset)
+		}
+		if short, is := errors.AsType[*shortError](err); is {
+			damaged, w.end = true, short.end
+			continue
+		}
+		if err != nil {
+			return false, damaged, err
+		}
+		if ok && !visit(Position{start.segment, offset}, w.bytes(offset+prefix, length)) {
+			return true, damaged, nil
+		}
+		offset = next
+	}
+	return false, damaged, nil
+}
