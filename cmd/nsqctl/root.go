@@ -159,6 +159,7 @@ func commands(p *program) []*cobra.Command {
 		newPubCommand(p),
 		newTailCommand(p),
 		newPeekCommand(p),
+		newMessageCommand(p),
 		newDoctorCommand(p),
 		newDebugCommand(p),
 		newConfigCommand(&configCommands{console: p.console}),

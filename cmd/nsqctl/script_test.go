@@ -50,6 +50,9 @@ const patience = 30 * time.Second
 //	loner NAME [LOOKUPD] start an nsqd that registers with that one alone, or with none
 //	down NAME...         end one of them
 //	publish NAME TOPIC N publish N messages at an nsqd
+//	bigfile NAME BYTES   write a file of that many x
+//	messageid NAME TOPIC CHANNEL TEXT
+//	                     set $ID to the first message at an nsqd that contains TEXT
 //	nsqctl& ARGS         run nsqctl beside the script, until "end"
 //	end                  wait for its end; its output is told then
 //	watched NAME TOPIC   wait until TOPIC has a channel with a consumer there
@@ -70,22 +73,24 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"cluster": worldly((*world).cluster),
-			"waiting": worldly((*world).waiting),
-			"lookupd": worldly((*world).lookupd),
-			"liar":    worldly((*world).liar),
-			"nsqd":    worldly((*world).nsqd),
-			"loner":   worldly((*world).loner),
-			"down":    worldly((*world).down),
-			"publish": worldly((*world).publish),
-			"code":    worldly((*world).code),
-			"until":   worldly((*world).until),
-			"settles": worldly((*world).settles),
-			"nsqctl":  runNsqctl,
-			"nsqctl?": worldly((*world).try),
-			"nsqctl&": worldly((*world).begin),
-			"end":     worldly((*world).end),
-			"watched": worldly((*world).watched),
+			"cluster":   worldly((*world).cluster),
+			"waiting":   worldly((*world).waiting),
+			"lookupd":   worldly((*world).lookupd),
+			"liar":      worldly((*world).liar),
+			"nsqd":      worldly((*world).nsqd),
+			"loner":     worldly((*world).loner),
+			"down":      worldly((*world).down),
+			"publish":   worldly((*world).publish),
+			"bigfile":   worldly(bigFile),
+			"messageid": worldly(messageID),
+			"code":      worldly((*world).code),
+			"until":     worldly((*world).until),
+			"settles":   worldly((*world).settles),
+			"nsqctl":    runNsqctl,
+			"nsqctl?":   worldly((*world).try),
+			"nsqctl&":   worldly((*world).begin),
+			"end":       worldly((*world).end),
+			"watched":   worldly((*world).watched),
 		},
 	})
 }

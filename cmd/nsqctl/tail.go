@@ -59,20 +59,21 @@ func newTailCommand(p *program) *cobra.Command {
 
 func newPeekCommand(p *program) *cobra.Command {
 	var l tailOptions
+	var filter filterFlags
 	waiting, channel := false, ""
 	cmd := &cobra.Command{
 		Use: "peek TOPIC", Short: "Show a sample of a topic's new or queued messages",
 		Example: examples("nsqctl peek orders", "nsqctl peek orders --waiting --channel=billing -n 3"),
 		Long: "Shows the next few messages of a topic, each with a header line.\n\n" + tailHelp +
-			"\n\nWith --waiting, the command shows queued messages without consuming them. It reads\nthem from --channel, or from the topic itself if the topic has no channel.",
+			"\n\nWith --waiting, the command shows queued messages, with their whole bodies, without\nconsuming them. It reads them from --channel, or else from the topic itself.\nThe filters imply --waiting. See also nsqctl message.",
 		Args: exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if l.most < 1 {
 				return usageError("", "-n must be at least 1, not %d", l.most)
 			}
 			l.topic, l.head = args[0], true
-			if waiting || channel != "" {
-				return p.peekQueued(cmd.Context(), &l, channel)
+			if waiting || channel != "" || filter.given() {
+				return p.peekQueued(cmd.Context(), &l, channel, &filter)
 			}
 			return p.tail(cmd.Context(), &l)
 		},
@@ -80,6 +81,7 @@ func newPeekCommand(p *program) *cobra.Command {
 	cmd.Flags().IntVarP(&l.most, "number", "n", 10, "number of messages to show")
 	cmd.Flags().BoolVar(&waiting, "waiting", false, "show queued messages instead of new ones")
 	cmd.Flags().StringVar(&channel, "channel", "", "show the messages queued in this `channel`; implies --waiting (default: the topic itself)")
+	filter.register(cmd)
 	cmd.Flags().DurationVar(&l.during, "for", 10*time.Second, "how long to wait for new messages; 0 means no time limit")
 	cmd.Flags().BoolVar(&l.force, "force", false, "consume the backlog of a topic that has no channel")
 	return cmd
@@ -200,19 +202,24 @@ func (s *messagePrinter) result() (shown int, err error) {
 
 // HandleMessage implements nsq.Handler.
 func (s *messagePrinter) HandleMessage(m *nsq.Message) error {
+	s.print(m.NSQDAddress, wire.Message{ID: string(m.ID[:]), Timestamp: m.Timestamp, Attempts: m.Attempts, Size: len(m.Body), Body: m.Body})
+	return nil
+}
+
+// print prints a message from the nsqd with the given TCP address. A new message has no State.
+func (s *messagePrinter) print(nsqd string, m wire.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err != nil || s.l.most > 0 && s.shown == s.l.most {
-		return nil // discard it; the ephemeral channel is deleted on exit anyway
+		return // discard it; the ephemeral channel is deleted on exit anyway
 	}
-	if _, s.err = s.out.Write(s.render(m)); s.err != nil {
+	if _, s.err = s.out.Write(s.render(nsqd, m)); s.err != nil {
 		s.end()
-		return nil
+		return
 	}
 	if s.shown++; s.shown == s.l.most {
 		s.end()
 	}
-	return nil
 }
 
 // A messageJSON is the JSON form of a message.
@@ -221,15 +228,17 @@ type messageJSON struct {
 	ID        string  `json:"id"`
 	Timestamp int64   `json:"timestamp"` // publish time, in Unix nanoseconds
 	Attempts  uint16  `json:"attempts"`
-	NSQD      string  `json:"nsqd"` // TCP address
+	NSQD      string  `json:"nsqd"`            // TCP address
+	State     string  `json:"state,omitempty"` // of a queued message
+	Due       int64   `json:"due,omitempty"`   // see wire.Message
 	Body      *string `json:"body,omitempty"`
 	Base64    []byte  `json:"body_base64,omitempty"` // instead of body, if that is not UTF-8
 }
 
-func (s *messagePrinter) render(m *nsq.Message) []byte {
+func (s *messagePrinter) render(nsqd string, m wire.Message) []byte {
 	var b bytes.Buffer
 	if s.json {
-		r := messageJSON{Topic: s.l.topic, ID: string(m.ID[:]), Timestamp: m.Timestamp, Attempts: m.Attempts, NSQD: m.NSQDAddress}
+		r := messageJSON{Topic: s.l.topic, ID: m.ID, Timestamp: m.Timestamp, Attempts: m.Attempts, NSQD: nsqd, State: m.State, Due: m.Due}
 		if utf8.Valid(m.Body) {
 			body := string(m.Body)
 			r.Body = &body
@@ -244,7 +253,10 @@ func (s *messagePrinter) render(m *nsq.Message) []byte {
 		return b.Bytes()
 	}
 	if s.l.head {
-		about := fmt.Sprintf("-- %s %s from %s, %s, attempt %d", time.Unix(0, m.Timestamp).Format("15:04:05.000"), m.ID, m.NSQDAddress, render.Plural(len(m.Body), "byte"), m.Attempts)
+		about := fmt.Sprintf("-- %s %s from %s, %s, attempt %d", time.Unix(0, m.Timestamp).Format("15:04:05.000"), m.ID, nsqd, render.Plural(len(m.Body), "byte"), m.Attempts)
+		if m.State != "" && m.State != wire.StateWaiting {
+			about += ", " + m.State
+		}
 		b.WriteString(s.text.Paint(render.Faint, render.Escape(about)) + "\n")
 	}
 	if s.terminal {
