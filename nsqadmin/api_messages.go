@@ -3,7 +3,6 @@ package nsqadmin
 import (
 	"net/http"
 	"time"
-	"unicode/utf8"
 
 	"github.com/go-chi/chi/v5"
 
@@ -84,11 +83,7 @@ type messageJSON struct {
 
 func (p *peekedMessage) json() *messageJSON {
 	row := &messageJSON{ID: p.ID, Published: p.Published, Attempts: p.Attempts, Node: p.Node, Size: p.Size, Truncated: len(p.Body) < p.Size}
-	body := p.Body
-	for i := 0; row.Truncated && i < utf8.UTFMax && !utf8.Valid(body) && len(body) > 0; i++ {
-		body = body[:len(body)-1] // the truncation may have split a character
-	}
-	if utf8.Valid(body) {
+	if body, ok := p.text(); ok {
 		text := string(body)
 		row.Body = &text
 	} else {

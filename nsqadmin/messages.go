@@ -81,12 +81,11 @@ func (mr *messageReader) peekWithWarnings(r *http.Request, topic string, n int, 
 	if err != nil {
 		return nil, nil, err
 	}
-	select {
-	case mr.peeks <- struct{}{}:
-		defer func() { <-mr.peeks }()
-	default:
-		return nil, nil, errTooManyPeeks
+	release, err := mr.admit()
+	if err != nil {
+		return nil, nil, err
 	}
+	defer release()
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
 	stop := context.AfterFunc(mr.stopping, cancel)

@@ -1,10 +1,27 @@
 package nsqadmin
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 	"time"
 )
+
+func (f *fake) queuedMessages(_ *http.Request, q queuedQuery) (*queuedList, error) {
+	if f.v.Topic(q.Topic) == nil {
+		return nil, errTopicNotFound
+	}
+	return &queuedList{messages: f.waits, left: f.missing}, f.err
+}
+
+func (f *fake) queuedBody(_ *http.Request, q queuedQuery, id string) ([]byte, error) {
+	for _, m := range f.waits {
+		if m.Node == q.node && m.ID == id {
+			return m.Body, nil
+		}
+	}
+	return nil, errMessageNotFound
+}
 
 // What waits is shown with where it is, and can be deleted, hurried or moved by who may.
 func TestWaitingMessages(t *testing.T) {
@@ -22,6 +39,14 @@ func TestWaitingMessages(t *testing.T) {
 	}
 	s.get("/topics/orders/billing").want(t, 200, "Browse queued messages")
 	s.get("/waiting?topic=absent").want(t, 404)
+	for _, bad := range []string{"state=gone", "min_attempts=-1", "limit=0", "limit=501", "download=0123456789abcdef", "node=10.0.0.1:4151&download=%22"} {
+		s.get("/waiting?topic=orders&channel=billing&"+bad).want(t, 400, "Invalid filter or page.")
+	}
+	file := s.get("/waiting?topic=orders&channel=billing&node=10.0.0.1:4151&download=0123456789abcdef")
+	if file.body != `{"a":"<b>"}` || file.header.Get("Content-Type") != "application/octet-stream" || file.header.Get("Content-Disposition") != "attachment; filename=orders-0123456789abcdef.bin" {
+		t.Errorf("download: %v %q", file.header, file.body)
+	}
+	s.get("/waiting?topic=orders&channel=billing&node=10.0.0.2:4151&download=0123456789abcdef").want(t, 404, "no longer queued")
 
 	one := []string{"topic", "orders", "channel", "billing", "message", "10.0.0.1:4151 0123456789abcdef"}
 	for _, tt := range []struct {
@@ -32,7 +57,8 @@ func TestWaitingMessages(t *testing.T) {
 		{append([]string{"action", "hurry"}, one...), 303, "hurry_messages"},
 		{append([]string{"action", "delete"}, one...), 200, "Delete 1 message of "},
 		{append([]string{"action", "delete", "confirmed", "1"}, one...), 303, "delete_messages"},
-		{append([]string{"action", "move", "to", "dead-letters"}, one...), 303, "move_messages"},
+		{append([]string{"action", "move", "to", "dead-letters"}, one...), 200, "Topic dead-letters does not exist and will be created."},
+		{append([]string{"action", "move", "to", "dead-letters", "confirmed", "1"}, one...), 303, "move_messages"},
 		{append([]string{"action", "move", "to", "orders"}, one...), 422, "Enter a different topic"},
 		{append([]string{"action", "move", "to", "a b!"}, one...), 422, "Invalid topic name"},
 		{[]string{"action", "delete", "topic", "orders", "channel", "billing"}, 422, "No message is selected. Nothing was done."},
@@ -50,6 +76,29 @@ func TestWaitingMessages(t *testing.T) {
 			}
 		case f.done != nil || !strings.Contains(got.body, tt.want):
 			t.Errorf("%v: did %+v", tt.fields, f.done)
+		}
+	}
+}
+
+func TestDisplayOfBodies(t *testing.T) {
+	deep := strings.Repeat("[", 4000) + strings.Repeat("]", 4000)
+	for _, tt := range []struct {
+		name, body string
+		size       int
+		form       string
+		shown      int
+	}{
+		{"split character", "ab€"[:4], 5, "text", 2},
+		{"complete last character", "ab€", 9, "text", 5},
+		{"invalid end of a whole body", "ab€"[:4], 4, "hex", 4},
+		{"invalid end of a truncated body", "ab\xff", 9, "hex", 3},
+		{"long binary", strings.Repeat("\x00", 5000), 5000, "hex", maxHexDump},
+		{"deep JSON", deep, 8000, "text", 8000},
+		{"brackets in a string", `["\"` + deep + `"]`, 8006, "json", 8006},
+	} {
+		m := &peekedMessage{Body: []byte(tt.body), Size: tt.size}
+		if form, _, shown := m.display(); form != tt.form || shown != tt.shown {
+			t.Errorf("%s: %d bytes as %s, want %d as %s", tt.name, shown, form, tt.shown, tt.form)
 		}
 	}
 }
