@@ -553,10 +553,7 @@ func (x *executor) changeMessages(ctx context.Context, a *action, v *clusterinfo
 			continue
 		}
 		start := time.Now()
-		done, err := x.client.ChangeMessages(ctx, nsqd, a.topic, a.channel, verb, ids, a.to)
-		if missing := len(ids) - done; err == nil && missing > 0 {
-			err = fmt.Errorf("%s of %d %s not changed: already finished or in flight", phrase.Count(missing, "message"), len(ids), phrase.Verb(missing, "was", "were"))
-		}
+		_, err := x.client.ChangeMessages(ctx, nsqd, a.topic, a.channel, verb, ids, a.to)
 		results = append(results, clusterinfo.Result{Address: nsqd, Kind: "nsqd", Err: err, Took: time.Since(start)})
 	}
 	slices.SortFunc(results, func(a, b clusterinfo.Result) int { return strings.Compare(a.Address, b.Address) })

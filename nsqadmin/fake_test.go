@@ -145,13 +145,6 @@ func (f *fake) peek(_ *http.Request, _ string, count int, _ time.Duration) ([]*p
 
 func (f *fake) activeSilences() map[string]judge.Notice { return f.notices }
 
-func (f *fake) queuedMessages(_ *http.Request, topic, _ string) ([]*queuedMessage, []string, error) {
-	if f.v.Topic(topic) == nil {
-		return nil, nil, errTopicNotFound
-	}
-	return f.waits, f.missing, f.err
-}
-
 func (f *fake) config() *pageConfig {
 	if f.options != nil {
 		return f.options

@@ -1,10 +1,7 @@
 package nsqadmin
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -14,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/go-chi/chi/v5"
 
@@ -404,6 +400,7 @@ type shownMessage struct {
 	*peekedMessage
 	Form    string // json, text or hex
 	Text    string
+	Shown   int    // bytes of the body that Text represents
 	Command string // a shell command that publishes it again
 }
 
@@ -453,14 +450,8 @@ func (p *pages) peekPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.To
 
 // show formats a message body for display. It indents JSON and shows binary data as a hex dump.
 func show(m *peekedMessage, topic string) shownMessage {
-	out := shownMessage{peekedMessage: m, Form: "text", Text: string(m.Body)}
-	var b bytes.Buffer
-	switch {
-	case len(m.Body) > 0 && strings.ContainsRune("{[", rune(m.Body[0])) && json.Indent(&b, m.Body, "", "  ") == nil:
-		out.Form, out.Text = "json", b.String()
-	case !utf8.Valid(m.Body) || bytes.ContainsRune(m.Body, 0):
-		out.Form, out.Text = "hex", hex.Dump(m.Body[:min(len(m.Body), 4096)])
-	}
+	out := shownMessage{peekedMessage: m}
+	out.Form, out.Text, out.Shown = m.display()
 	if out.Form != "hex" && len(m.Body) <= maxCopied && len(m.Body) == m.Size {
 		to := url.URL{Scheme: "http", Host: m.Node, Path: "/pub", RawQuery: url.Values{"topic": {topic}}.Encode()}
 		out.Command = "curl --data-binary " + format.ShellQuote(string(m.Body)) + " " + format.ShellQuote(to.String())

@@ -45,7 +45,7 @@ type source interface {
 	identity(r *http.Request) (user string, role auth.Role)
 	execute(r *http.Request, a action) ([]clusterinfo.Result, error)
 	peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peekedMessage, error)
-	queuedMessages(r *http.Request, topic, channel string) (messages []*queuedMessage, left []string, err error)
+	queuedSource
 	config() *pageConfig
 }
 

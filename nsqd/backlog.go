@@ -127,13 +127,12 @@ func (b *backlog) onDisk() int64 {
 func (b *backlog) backendDepth() int64 { return max(0, b.onDisk()-int64(b.unreadCopies)) }
 
 // deferredOnDisk returns how many messages queued on disk are deferred beyond now, in Unix
-// nanoseconds. It is not known which copies are deferred, so all copies are subtracted and the
-// result may be too low. mu is held.
+// nanoseconds. The result may be too low; see deferredCopies. mu is held.
 func (b *backlog) deferredOnDisk(now int64) int64 {
 	if b.store == nil {
 		return 0
 	}
-	return min(b.backendDepth(), max(0, b.store.deadlines.countAfter(now)-int64(b.unreadCopies)))
+	return min(b.backendDepth(), max(0, b.store.deadlines.countAfter(now)-b.deferredCopies(now)))
 }
 
 // depth returns the number of queued messages, in memory and on disk. mu is held.

@@ -80,6 +80,9 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	if s != nil && !t.ephemeral {
 		c.backlog.replication = queueLog{log: t.env.replication, queue: s.name}
 	}
+	if s != nil {
+		c.loadObsolete()
+	}
 	return c, nil
 }
 
@@ -670,13 +673,7 @@ func (c *Channel) close() error {
 	c.mu.Lock()
 	b.lockDisk() // waits for a read in progress
 	b.unlockDisk()
-	// Read past the copies of finished messages, so that a restart does not deliver them again.
-	// With a long backlog on disk, this would take too long and is skipped.
-	for b.obsoleteCopies > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold {
-		if c.readAhead() != nil {
-			break // the unread copies cause duplicates, not loss
-		}
-	}
+	c.skipObsolete()
 	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred))
 	for _, p := range left {
 		if p.single != nil {
@@ -684,5 +681,6 @@ func (c *Channel) close() error {
 		}
 	}
 	c.mu.Unlock()
+	defer c.saveObsolete()
 	return b.close(left)
 }

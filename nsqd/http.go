@@ -105,8 +105,8 @@ func (a *httpAPI) routes() http.Handler {
 	v1("POST", "/channel/unpause", a.pauseChannel(false))
 
 	v1("GET", "/messages", a.messages)
-	v1("POST", "/messages/delete", a.changeMessages((*Channel).DeleteMessages))
-	v1("POST", "/messages/hurry", a.changeMessages((*Channel).HurryMessages))
+	v1("POST", "/messages/delete", a.changeMessages((*Channel).deletion))
+	v1("POST", "/messages/hurry", a.changeMessages((*Channel).hurrying))
 	v1("POST", "/messages/move", a.moveMessages)
 
 	v1("GET", "/copies", a.replication.copies)

@@ -185,6 +185,7 @@ func (c *Channel) DeleteMessages(ids []MessageID) int {
 func (c *Channel) deleteLoaded(ids []MessageID) int {
 	found := c.removeByID(ids)
 	c.backlog.finished(singles(found))
+	c.noteDropped(len(found))
 	c.compactLater()
 	c.topic.wakePump()
 	return len(found)

@@ -186,12 +186,12 @@ function dress() {
 function chosen() {
   const text = $('#chosen')
   if (!text) return
-  const n = $$('input[name=name]:checked').length
+  const n = $$('input[name=name]:checked, input[name=message]:checked').length
   text.textContent = n ? `${n} selected:` : text.dataset.none
 }
 
 document.addEventListener('change', e => {
-  if (e.target.matches('[data-all]')) for (const box of $$('input[name=name]')) box.checked = e.target.checked
+  if (e.target.matches('[data-all]')) for (const box of $$('input[name=name], input[name=message]:enabled')) box.checked = e.target.checked
   chosen()
 })
 
