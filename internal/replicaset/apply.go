@@ -135,7 +135,7 @@ func (c *Config) start(p Proposal, f Facts) error {
 	case c.Instance != p.Instance && slices.Contains(f.Instances, c.Instance):
 		return ErrCloned
 	}
-	if c.Epoch == 0 {
+	if c.Epoch == 0 && p.StoredEpoch == 0 {
 		c.Created = f.Now
 	}
 	c.Primary, c.Instance, c.Stopped, c.Backlog = p.Primary, p.Instance, false, p.Backlog

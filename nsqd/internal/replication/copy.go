@@ -32,11 +32,12 @@ type copyFacts struct {
 	Changed       time.Time     `json:"changed"`
 
 	// From a failover.
-	Importing   bool  `json:"importing,omitempty"`   // the messages are being moved into this nsqd's queues
-	Imported    bool  `json:"imported,omitempty"`    // all were moved, and the primary has not returned
-	Messages    int64 `json:"messages,omitempty"`    // how many were moved
-	Taken       bool  `json:"taken,omitempty"`       // the primary may not know yet that some were moved
-	Provisional bool  `json:"provisional,omitempty"` // the moved messages are not replicated yet
+	Importing   bool      `json:"importing,omitempty"`   // the messages are being moved into this nsqd's queues
+	Imported    bool      `json:"imported,omitempty"`    // all were moved, and the primary has not returned
+	Messages    int64     `json:"messages,omitempty"`    // how many were moved
+	Taken       bool      `json:"taken,omitempty"`       // the primary may not know yet that some were moved
+	Provisional bool      `json:"provisional,omitempty"` // the moved messages are not replicated yet
+	Moved       watermark `json:"moved,omitzero"`        // where they are in this nsqd's own stream
 }
 
 // A heldCopy is the copy of one primary's messages.

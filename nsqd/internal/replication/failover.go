@@ -27,7 +27,6 @@ type supervision struct {
 	stranger   string    // a process that presented the primary's ID with another key
 	recorded   bool      // the registry knows of this nsqd's failover
 	created    bool      // the queues for the import exist
-	barrier    int64     // this nsqd's own position after the last import
 	reclaimAll bool
 	problem    string // why a failover is or would be blocked
 }

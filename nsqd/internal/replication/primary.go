@@ -34,9 +34,10 @@ type Primary struct {
 	empties    map[string]int  // how often each queue was emptied before the ledger was verified
 	dirty      bool            // the ledger or config has changed since it was saved
 	saveFailed bool
-	retired    bool  // see retire
-	verified   bool  // the ledger was compared with the queues, and no damage was found since
-	position   int64 // the number of messages appended, counted per channel
+	retired    bool   // see retire
+	verified   bool   // the ledger was compared with the queues, and no damage was found since
+	intact     uint64 // a random number that changes whenever messages or the ledger are lost
+	position   int64  // the number of messages appended, counted per channel
 
 	main, side *Link             // to the replica, and read-only to a former one; nil if there is none
 	merged     map[string]uint64 // the sessions of the copies that this nsqd knows completely, by holder
@@ -238,7 +239,7 @@ func (p *Primary) lose(finder *Link, queue string, keys *idset.Set) {
 	if p.ledger[queue].unfinished.RemoveAll(keys); !isTopic(queue) {
 		p.ledger[queue].lost.AddAll(keys)
 	}
-	p.dirty = true
+	p.dirty, p.intact = true, p.o.Random()
 	p.invalidateMerges(finder)
 }
 
@@ -253,20 +254,29 @@ func (p *Primary) invalidateMerges(except *Link) {
 	}
 }
 
-// Position returns a number that Replicated can compare.
-func (p *Primary) Position() int64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.position
+// A watermark stands for the messages that were appended up to some time.
+type watermark struct {
+	Intact   uint64 `json:"intact,string"`
+	position int64  // 0 after a restart, when a sync covers all earlier messages
 }
 
-// Replicated reports whether an in-sync replica has every message that was appended before Position
-// returned position. It is true with --copies=1, which promises no second copy.
-func (p *Primary) Replicated(position int64) bool {
+// watermark saves the ledger, so that a later loss of the messages appended so far is noticed.
+func (p *Primary) watermark() watermark {
+	p.mu.Lock()
+	w := watermark{p.intact, p.position}
+	p.mu.Unlock()
+	p.Save()
+	return w
+}
+
+// replicated reports whether an in-sync replica has the messages up to w, unless some may be lost.
+// It is true with --copies=1, which promises no second copy.
+func (p *Primary) replicated(w watermark) (replicated, lost bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.inSync()
-	return p.o.Copies < 2 || l != nil && l.position >= position
+	lost = p.o.Copies > 1 && w.Intact != 0 && w.Intact != p.intact
+	return !lost && (p.o.Copies < 2 || l != nil && l.position >= w.position), lost
 }
 
 // HandOver asks an in-sync replica to deliver this nsqd's messages, and reports whether one has

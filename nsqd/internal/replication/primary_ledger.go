@@ -35,6 +35,7 @@ const (
 type ledgerHeader struct {
 	Format  int               `json:"format"`
 	ID      string            `json:"id"`
+	Intact  uint64            `json:"intact,string"`
 	Config  replicaset.Config `json:"config"`
 	Replica replicaset.Node   `json:"replica"` // where it was last in sync
 }
@@ -50,7 +51,7 @@ func WasPrimary(disk Disk) bool {
 // caller then loads its queues with delivery held back, and calls Start.
 func OpenPrimary(o *Options) (*Primary, error) {
 	p := &Primary{
-		o: o, opened: o.Now(), wakeConfig: newSignal(), wakeLinks: newSignal(), holding: true,
+		o: o, opened: o.Now(), wakeConfig: newSignal(), wakeLinks: newSignal(), holding: true, intact: o.Random(), dirty: true,
 		ledger: make(ledger), open: make(map[string]bool), empties: make(map[string]int),
 		merged: make(map[string]uint64), greeted: make(map[string]bool),
 	}
@@ -81,7 +82,7 @@ func OpenPrimary(o *Options) (*Primary, error) {
 	case err != nil:
 		o.Log.Warn("ignoring the damaged replication ledger; some finished messages may be delivered again", "file", ledgerFile)
 	case header.ID == o.ID:
-		p.ledger, p.config, p.lastReplica = saved, header.Config, header.Replica
+		p.ledger, p.intact, p.config, p.lastReplica = saved, header.Intact, header.Config, header.Replica
 	}
 	return p, nil
 }
@@ -177,7 +178,7 @@ func (p *Primary) save() int {
 		p.mu.Unlock()
 		return 0
 	}
-	header, sets := ledgerHeader{format, p.o.ID, p.config, p.lastReplica}, p.ledger.cloneSets()
+	header, sets := ledgerHeader{format, p.o.ID, p.intact, p.config, p.lastReplica}, p.ledger.cloneSets()
 	p.dirty = false
 	p.mu.Unlock()
 	b := sets.appendTo(appendWithHeader(make([]byte, 4), header), recordQueue, recordFinish, recordUnfinished, recordLost)

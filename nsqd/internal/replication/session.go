@@ -156,11 +156,11 @@ func (s *Session) beginWriting(c *heldCopy) error {
 	err := c.create(func(f *copyFacts) {
 		*f = copyFacts{
 			KeyHash: hashKey(h.Key), Session: s.r.o.Random(), Instance: h.Instance, Address: h.Address, Epoch: h.Epoch,
-			TakeoverAfter: h.TakeoverAfter, Taken: f.Taken, Provisional: f.Provisional,
+			TakeoverAfter: h.TakeoverAfter, Taken: f.Taken, Provisional: f.Provisional, Moved: f.Moved,
 		}
 	})
 	if err == nil {
-		c.completeness, c.began, c.supervision = replicaset.Incomplete, s.r.o.Now(), supervision{barrier: c.barrier}
+		c.completeness, c.began, c.supervision = replicaset.Incomplete, s.r.o.Now(), supervision{}
 	}
 	return err
 }

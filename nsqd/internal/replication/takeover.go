@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/idset"
 )
 
 // A holder takes over a copy in batches. It imports a batch into its own queues, which syncs them,
@@ -16,7 +17,13 @@ import (
 // beginImport records the decision to take over the copy. mu is held.
 func (c *heldCopy) beginImport() error {
 	c.created, c.stranger = false, ""
-	return c.update(func(f *copyFacts) { f.Importing, f.Imported, f.Taken, f.Provisional = true, false, true, true })
+	moved := c.facts.Moved
+	if c.r.own != nil && !c.facts.Provisional {
+		moved = c.r.own.watermark()
+	}
+	return c.update(func(f *copyFacts) {
+		f.Importing, f.Imported, f.Taken, f.Provisional, f.Moved = true, false, true, true, moved
+	})
 }
 
 // importSome takes over one batch if an import is in progress, and reports whether more remain. mu
@@ -45,7 +52,7 @@ func (c *heldCopy) importSome() (more bool, err error) {
 		return false, err
 	}
 	if c.r.own != nil {
-		c.barrier = c.r.own.Position()
+		c.facts.Moved.position = c.r.own.watermark().position
 	}
 	var finishes []record
 	for _, b := range batches {
@@ -79,14 +86,47 @@ func (c *heldCopy) endImport() error {
 	return nil
 }
 
-// confirm lets the primary drop the imported messages once they have a second copy. mu is held.
+// confirm lets the primary drop the imported messages once they have a second copy. If this nsqd may
+// have lost some before that, it withdraws its finishes, so that the primary keeps them. mu is held.
 func (c *heldCopy) confirm() {
-	if c.facts.Provisional && !c.facts.Importing && (c.r.own == nil || c.r.own.Replicated(c.barrier)) {
-		if c.update(func(f *copyFacts) { f.Provisional = false }) == nil { // otherwise the next step tries again
-			c.pollAt = time.Time{}
-			signal(c.r.wakeFailover)
+	if !c.facts.Provisional || c.facts.Importing || c.store == nil {
+		return
+	}
+	replicated, lost := true, false
+	if c.r.own != nil {
+		replicated, lost = c.r.own.replicated(c.facts.Moved)
+	}
+	if lost {
+		c.endSession(false)
+		c.completeness = replicaset.Incomplete
+		if err := c.forgetFinishes(); err != nil {
+			c.invalidate(err)
+			return
 		}
 	}
+	if (replicated || lost) && c.update(func(f *copyFacts) { f.Provisional = false }) == nil { // otherwise the next step tries again
+		c.pollAt = time.Time{}
+		signal(c.r.wakeFailover)
+	}
+}
+
+// forgetFinishes rewrites the copy without its finished messages and their IDs. mu is held.
+func (c *heldCopy) forgetFinishes() error {
+	s := c.store
+	s.seal()
+	old := slices.Clone(s.segments)
+	for _, a := range s.ledger {
+		a.finished = idset.Set{}
+	}
+	for _, seg := range old {
+		if err := s.rewrite(seg); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(s.checkpoint(old), c.sync()); err != nil {
+		return err
+	}
+	return errors.Join(s.drop(old), s.disk.SyncDir(s.dir))
 }
 
 // queuesInUse returns the existing queues of the topics that have messages in any of their queues.
