@@ -57,7 +57,7 @@ func (r *Replica) StepFailover(ctx context.Context) time.Duration {
 			c.explain(fmt.Errorf("failed to take over the messages: %w", err))
 		case more:
 			next = 0
-		case c.facts.Provisional, c.orphaned():
+		case c.facts.Provisional && c.session != nil, c.orphaned():
 			next = min(next, retryInterval)
 		}
 		c.confirm()
@@ -116,7 +116,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	proposal := replicaset.Proposal{Primary: replicaset.Member{ID: c.primary}, Epoch: status.Epoch, Member: self, Failover: c.failover(status)}
 	switch act {
 	case wait:
-		if c.facts.Imported && !c.facts.Provisional {
+		if c.facts.Imported {
 			c.pollAt = o.Now().Add(idlePollInterval)
 		}
 	case inherit:

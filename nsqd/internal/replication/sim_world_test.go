@@ -33,6 +33,7 @@ type world struct {
 
 	hosts       []*host
 	connections []*connection
+	sent        int // bytes of requests
 	required    bool
 	takeover    time.Duration
 
@@ -365,6 +366,7 @@ func (p *process) Connect(l *Link) {
 	refused := false
 	writer := p.start(func() time.Duration {
 		for data := l.Next(nil); data != nil; data = l.Next(nil) {
+			w.sent += len(data)
 			c.carry(0, func() {
 				if c.to.dead || refused {
 					return

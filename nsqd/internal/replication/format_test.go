@@ -1,0 +1,65 @@
+package replication
+
+import (
+	"flag"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+)
+
+var writeFixture = flag.String("write-fixture", "", "write the data directories of a new format to this directory")
+
+// TestFormat2 opens the files of a primary N0 and its replica N1. Ten messages were published to two
+// channels, one of which has finished the first and deferred the second.
+func TestFormat2(t *testing.T) {
+	if *writeFixture != "" {
+		writeFormat(t, *writeFixture)
+	}
+	s := &scenario{simulation: newSimulation(2, profile{takeover: time.Minute}, 2), t: t}
+	for _, h := range s.hosts {
+		dir := os.DirFS(filepath.Join("testdata", "format2", h.id))
+		err := fs.WalkDir(dir, ".", func(name string, e fs.DirEntry, err error) error {
+			if err == nil && !e.IsDir() {
+				h.disk.files[name] = new(simFile)
+				h.disk.files[name].data, err = fs.ReadFile(dir, name)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.boot(h)
+	}
+	a := s.hosts[0]
+	if p := a.process.primary; p.ledger.count() != 19 || p.ledger["t:x"].finished.Count() != 1 || p.config.Replica.ID != "N1" {
+		t.Fatalf("the ledger has %d unfinished messages and the record %+v", p.ledger.count(), p.config)
+	}
+	s.until("the primary has restored its queues", s.settled)
+	x := a.storage["t:x"].current
+	deferred := slices.IndexFunc(x, func(m simMessage) bool { return m.body == 1 && m.attempts == 3 && m.until == 42 })
+	if len(x) != 9 || deferred < 0 || len(a.storage["t:y"].current) != 10 || !a.storage["t"].paused {
+		t.Errorf("restored %v and %v", x, a.storage["t:y"].current)
+	}
+}
+
+func writeFormat(t *testing.T, dir string) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	p, x := s.a.process, s.a.storage["t:x"].current
+	p.primary.Finish("t:x", x[0].keys())
+	p.primary.Requeue("t:x", x[1].key(), 3, 42)
+	s.setPaused(p, true)
+	s.shutDown(s.a)
+	s.shutDown(s.b)
+	for _, h := range s.hosts {
+		disk := Dir{Path: dir}
+		for name, f := range h.disk.files {
+			if err := disk.WriteFile(h.id+"/"+name, f.data); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}

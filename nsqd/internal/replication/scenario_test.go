@@ -1,0 +1,239 @@
+package replication
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"nsqraft/internal/replicaset"
+)
+
+// A scenario is a simulation without random clients and faults. a is a primary and b its replica.
+type scenario struct {
+	*simulation
+	t    *testing.T
+	a, b *host
+}
+
+func newScenario(t *testing.T, hosts int) *scenario {
+	s := &scenario{simulation: newSimulation(1, profile{takeover: 3 * time.Second}, hosts), t: t}
+	for _, h := range s.hosts {
+		s.boot(h)
+	}
+	s.until("the nsqds are in sync", s.settled)
+	s.a = s.hosts[0]
+	s.b = s.host(s.record(s.a.id).Replica.ID)
+	return s
+}
+
+func (s *scenario) until(what string, done func() bool) {
+	s.t.Helper()
+	if !s.await(done) {
+		s.t.Fatalf("timed out waiting until %s:%s", what, s.describe())
+	}
+}
+
+func (s *scenario) fill(h *host, n int) {
+	h.process.queues.ensureAll()
+	for range n {
+		s.publish(h.process)
+	}
+	s.advance(time.Second)
+}
+
+func (s *scenario) shutDown(h *host) {
+	s.stop(h.process, func() {})
+	s.until("it has stopped", func() bool { return h.process == nil })
+}
+
+// queued returns the number of messages in one channel of all running nsqds.
+func (s *scenario) queued() (n int) {
+	for _, p := range s.running() {
+		if q := p.host.storage["t:x"]; q != nil {
+			n += len(q.current)
+		}
+	}
+	return n
+}
+
+func (s *scenario) copies(of *host) (n int) {
+	for _, p := range s.running() {
+		for _, k := range p.replica.List() {
+			if k.ID == of.id {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+func TestFailoverReportsItsCompleteness(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault    func(*scenario)
+		want     replicaset.Completeness
+		messages int64
+		backlog  int64
+	}{
+		"the primary is killed": {func(s *scenario) { s.kill(s.a.process, false) }, replicaset.Complete, 20, 0},
+		"the primary falls silent, and may have continued alone": {
+			func(s *scenario) { s.kill(s.a.process, true) }, replicaset.Unknown, 20, 0},
+		"the primary continued without its replica": {func(s *scenario) {
+			s.shutDown(s.b)
+			s.fill(s.a, 90)
+			s.advance(2 * refreshInterval)
+			s.kill(s.a.process, false)
+			s.boot(s.b)
+		}, replicaset.Incomplete, 20, 200},
+		"the replica was down, and the registry could not record that": {func(s *scenario) {
+			s.noQuorum = true
+			s.shutDown(s.b)
+			s.fill(s.a, 90)
+			s.kill(s.a.process, false)
+			s.noQuorum = false
+			s.boot(s.b)
+		}, replicaset.Unknown, 20, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScenario(t, 2)
+			s.fill(s.a, 10)
+			c.fault(s)
+			s.until("the failover is over", func() bool { return s.record(s.a.id).Failover.Imported })
+			if r := s.record(s.a.id); r.Failover.Completeness != c.want || r.Failover.Messages != c.messages || r.Backlog != c.backlog || r.Failover.Replicated {
+				t.Errorf("recorded %+v with a backlog of %d, want %s, %d messages and %d", r.Failover, r.Backlog, c.want, c.messages, c.backlog)
+			}
+		})
+	}
+}
+
+func TestNoAutomaticFailover(t *testing.T) {
+	for name, fault := range map[string]func(*scenario){
+		"after a graceful stop": func(s *scenario) { s.shutDown(s.a) },
+		"after a graceful stop that the replica missed": func(s *scenario) {
+			s.shutDown(s.b)
+			s.shutDown(s.a)
+			s.boot(s.b)
+		},
+		"while only the link is partitioned": func(s *scenario) { s.a.isolated = true },
+		"without a quorum": func(s *scenario) {
+			s.noQuorum = true
+			s.kill(s.a.process, false)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScenario(t, 2)
+			s.fill(s.a, 10)
+			fault(s)
+			if s.advance(time.Minute); s.b.process.queues.Unfinished() != 0 {
+				t.Fatal("the replica took over")
+			}
+			if n, err := s.b.process.replica.Takeover(context.Background(), s.a.id); n != 20 || err != nil {
+				t.Errorf("a manual failover took %d messages, error %v; want 20", n, err)
+			}
+		})
+	}
+}
+
+func TestRestartSendsOnlyTheDifference(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 1000)
+	full := s.sent
+	for _, h := range []*host{s.a, s.b} {
+		s.kill(h.process, false)
+		if h == s.b {
+			s.fill(s.a, 10)
+		}
+		s.sent = 0
+		s.boot(h)
+		if s.until("the nsqds are in sync", s.settled); s.sent > full/10 {
+			t.Errorf("sent %d bytes after a restart of %s; the backlog took %d", s.sent, h.id, full)
+		}
+	}
+	if kept := s.b.process.replica.List()[0]; kept.Messages != 2020 {
+		t.Errorf("the replica has %d messages, want 2020", kept.Messages)
+	}
+}
+
+func TestInterruptedCatchUpResumes(t *testing.T) {
+	s := newScenario(t, 2)
+	s.shutDown(s.b)
+	s.fill(s.a, 1000)
+	s.sent = 0
+	s.boot(s.b)
+	for range 5 {
+		s.advance(700 * time.Millisecond)
+		for _, c := range s.connections {
+			c.reset()
+		}
+	}
+	s.until("the nsqds are in sync", s.settled)
+	if once := 2000 * len(putRecord(numbered(0).batch("t:x")).appendTo(nil)); s.sent > once*3/2 {
+		t.Errorf("sent %d bytes for a backlog of %d", s.sent, once)
+	}
+}
+
+func TestCloneIsRefused(t *testing.T) {
+	s := newScenario(t, 3)
+	s.fill(s.a, 10)
+	clone := &host{id: s.a.id, address: "clone", disk: s.a.disk.clone(), storage: s.a.storage.clone()}
+	s.hosts = append(s.hosts, clone)
+	s.boot(clone)
+	s.advance(10 * time.Second)
+	if got := clone.process.primary.Status(); got.Problem != replicaset.ErrCloned.Error() || got.Keeper != "" || !clone.process.queues.resumed {
+		t.Errorf("the clone has status %+v", got)
+	}
+	if got := s.a.process.primary.Status(); !got.Complete || s.copies(s.a) != 1 {
+		t.Errorf("the original has status %+v and %d copies", got, s.copies(s.a))
+	}
+}
+
+func TestLostKeyFailsOver(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.kill(s.a.process, false)
+	s.a.disk, s.a.storage = newSimDisk(), make(simStorage)
+	s.boot(s.a)
+	if s.until("the nsqds are in sync", s.settled); s.queued() != 10 || s.a.process.queues.Unfinished() != 0 {
+		t.Errorf("%d messages are queued, want 10 on the replica", s.queued())
+	}
+}
+
+func TestDisablingReplicationMergesAndReleasesTheCopy(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.kill(s.a.process, false)
+	s.a.storage["t:x"].current = nil
+	s.bootWith(s.a, 1)
+	s.until("the copy and the record are gone", func() bool { return s.copies(s.a) == 0 && s.record(s.a.id).Epoch == 0 })
+	if s.queued() != 10 || !s.a.process.queues.resumed || WasPrimary(diskHandle{s.a.disk, s.a.process.alive}) {
+		t.Errorf("%d messages are queued in %v, want 10 and no key", s.queued(), s.a.disk.names())
+	}
+}
+
+func TestFailoverIsForgottenAfterItsRetention(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.kill(s.a.process, false)
+	s.until("the failover is over", func() bool { return s.record(s.a.id).Failover.Imported })
+	s.now = s.now.Add(replicaset.Retention)
+	s.until("the record and the copy are gone", func() bool { return s.record(s.a.id).Epoch == 0 && len(s.b.process.replica.sorted()) == 0 })
+}
+
+func TestPlacement(t *testing.T) {
+	self := replicaset.Node{ID: "SELF", TCP: "self", Hostname: "pod-0", Domain: "node-1", Zone: "a"}
+	nodes := []replicaset.Node{ // the best first
+		{ID: "A", TCP: "other zone", Hostname: "pod-1", Domain: "node-2", Zone: "b"},
+		{ID: "B", TCP: "other domain", Hostname: "pod-0", Domain: "node-3", Zone: "a"},
+		{ID: "C", TCP: "same domain", Hostname: "pod-3", Domain: "node-1", Zone: "a"},
+		{ID: "D", TCP: "same host", Hostname: "pod-0", Domain: "node-1", Zone: "a"},
+		{TCP: "earlier version", Hostname: "pod-5", Zone: "b"},
+		{ID: "E", TCP: "draining", Zone: "b", State: "draining"},
+		{ID: "F", TCP: "clone 1", Zone: "b"}, {ID: "F", TCP: "clone 2", Zone: "b"}, self,
+	}
+	p := &Primary{o: &Options{ID: self.ID, Now: time.Now}}
+	for i := range 6 {
+		best, _ := p.candidates(self, nodes[i:], false)
+		if i < 5 && (len(best) != 1 || best[0] != nodes[i]) || i == 5 && len(best) > 0 {
+			t.Errorf("without the first %d nodes, the candidates are %v", i, best)
+		}
+	}
+}

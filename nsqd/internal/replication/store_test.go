@@ -1,0 +1,140 @@
+package replication
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"nsqraft/nsqd/internal/idset"
+)
+
+func numbered(n int) simMessage {
+	return simMessage{id: [16]byte([]byte(fmt.Sprintf("%016x", n>>12<<22|n&0xfff))), body: uint32(n)}
+}
+
+func finishRecord(queue string, m simMessage) record {
+	return record{kind: recordFinish, queues: []string{queue}, keys: m.keys()}
+}
+
+// contents returns the unfinished messages of a store, by queue and in the order of their bodies.
+func contents(t *testing.T, s *store) map[string][]simMessage {
+	t.Helper()
+	all, wanted := make(map[string][]simMessage), s.ledger.cloneSets()
+	for {
+		batches, err := s.read(wanted)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(batches) == 0 {
+			return all
+		}
+		for _, b := range batches {
+			queue := b.Queues[0]
+			for _, m := range unpackBatch(b) {
+				wanted[queue].finish(m.keys())
+				all[queue] = append(all[queue], m)
+			}
+			slices.SortFunc(all[queue], func(a, b simMessage) int { return int(a.body) - int(b.body) })
+		}
+	}
+}
+
+// The store keeps exactly the unfinished messages with their delivery states, through compaction,
+// forgotten finishes and restarts, and its size stays proportional to them.
+func TestStoreMatchesModel(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	rng := rand.New(rand.NewPCG(1, 0))
+	disk := diskHandle{newSimDisk(), func() bool { return true }}
+	s, _, err := openStore(disk, "copy", 1000)
+	check(err)
+	model := make(map[string][]simMessage)
+	for n := 1; n <= 6000; n++ {
+		m := numbered(n)
+		check(s.write(putRecord(m.batch(simChannels...))))
+		for _, queue := range simChannels {
+			q := append(model[queue], m)
+			if i := len(q) - 1 - rng.IntN(min(len(q), 3)); rng.IntN(100) > 0 {
+				check(s.write(finishRecord(queue, q[i])))
+				q = slices.Delete(q, i, i+1)
+			} else {
+				q[i].attempts, q[i].until = q[i].attempts+1, int64(n)
+				check(s.write(requeueRecord(queue, q[i].key(), delivery{q[i].attempts, q[i].until})))
+			}
+			model[queue] = q
+		}
+		if n%10 == 0 {
+			for _, a := range s.ledger {
+				a.finished.KeepNewest(1)
+			}
+			dead, err := s.prepareReclaim(false)
+			check(err)
+			check(s.beginSync()())
+			check(s.drop(dead))
+		}
+		if n%500 != 0 {
+			continue
+		}
+		check(s.close())
+		s, _, err = openStore(disk, "copy", 1000)
+		check(err)
+		for queue, got := range contents(t, s) {
+			if !slices.Equal(got, model[queue]) {
+				t.Fatalf("after %d messages, %s holds %v, want %v", n, queue, got, model[queue])
+			}
+		}
+		var size int64
+		for _, seg := range s.segments {
+			size += seg.size
+		}
+		if count := s.ledger.count(); count != int64(len(model["t:x"])+len(model["t:y"])) || size > 10_000+400*count {
+			t.Fatalf("after %d messages, %d are unfinished in %d bytes", n, count, size)
+		}
+	}
+}
+
+func TestStoreListsOnlyReadableMessages(t *testing.T) {
+	disk := diskHandle{newSimDisk(), func() bool { return true }}
+	s, _, _ := openStore(disk, "copy", 300)
+	for n := range 20 {
+		s.write(putRecord(numbered(n).batch("t")))
+	}
+	file := disk.files[disk.names()[1]]
+	file.data[len(file.data)-1] ^= 1
+	if _, err := s.read(ledger{"t": {unfinished: *idset.Of(idset.Range{First: 11, Last: 11})}}); err == nil {
+		t.Error("a corrupt message was read without an error")
+	}
+	s, damaged, err := openStore(disk, "copy", 300)
+	if got := len(contents(t, s)["t"]); err != nil || !damaged || got != 19 || s.ledger.count() != 19 {
+		t.Errorf("opened with %d of %d messages, damaged: %v, error: %v; want 19", got, s.ledger.count(), damaged, err)
+	}
+}
+
+// FuzzSession checks that no request crashes a replica or stores something that it cannot load.
+func FuzzSession(f *testing.F) {
+	m := numbered(1)
+	for _, r := range []record{putRecord(m.batch(simChannels...)), finishRecord("t", m), requeueRecord("t:x", 1, delivery{2, 3})} {
+		for kind := range requestHandOff + 1 {
+			f.Add(byte(kind), r.appendTo(nil))
+		}
+	}
+	f.Fuzz(func(t *testing.T, kind byte, payload []byte) {
+		s := newSimulation(0, profile{}, 1)
+		s.boot(s.hosts[0])
+		c := newClient(s.hosts[0].process, "key", "t")
+		if _, err := c.greet(false); err != nil {
+			t.Fatal(err)
+		}
+		c.send(requestKind(kind), payload)
+		s.advance(time.Second)
+		if _, damaged, err := openStore(diskHandle{s.hosts[0].disk, func() bool { return true }}, "replicas/P", 1000); damaged || err != nil {
+			t.Errorf("the copy is damaged: %v, %v", damaged, err)
+		}
+	})
+}
