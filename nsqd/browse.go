@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/idset"
 )
 
 const (
@@ -108,7 +109,7 @@ func (br browser) superseded(id MessageID) bool {
 	b := br.backlog
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	_, suppressed := b.suppressed[id]
+	suppressed := b.discarded != nil && b.discarded.Has(idset.Key(id))
 	return suppressed || b.known[id] != nil && b.known[id].hasUnreadCopy
 }
 

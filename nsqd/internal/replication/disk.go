@@ -89,7 +89,8 @@ func (d Dir) makeDir(dir string) error {
 
 // Create implements Disk.
 func (d Dir) Create(name string) (File, error) {
-	f, err := os.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	// Without O_APPEND, the next write to a truncated file would restore its size and hide the damage.
+	f, err := os.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,12 @@ func (l *Link) accept(reply []byte) (err error) {
 	if !replicaset.ValidID(remote.Holder) || remote.Holder == p.o.ID {
 		return errors.New("that nsqd has an invalid ID or this nsqd's ID (copies.id); was a data path copied?")
 	}
-	if err := p.o.Queues.Create(p.missingQueues(remote.ledger)); err != nil {
+	p.mu.Lock()
+	own := p.ledger.cloneSets()
+	p.mu.Unlock()
+	// A queue that only nsqd.dat has lost still has its files, which the scan must see.
+	maps.DeleteFunc(own, func(_ string, a *account) bool { return a.unfinished.Empty() })
+	if err := p.o.Queues.Create(append(p.missingQueues(remote.ledger), p.missingQueues(own)...)); err != nil {
 		return fmt.Errorf("create the queues that the replica lists: %w", err)
 	}
 	p.mu.Lock()
