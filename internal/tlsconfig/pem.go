@@ -7,8 +7,8 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
 	"slices"
+	"unicode/utf8"
 
 	"nsqraft/internal/typed"
 )
@@ -34,39 +34,46 @@ func KeyPair(certificate, key string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// Expiry returns the earliest expiry of the certificates in Unix seconds, or 0 if there are
-// none.
-func Expiry(pairs ...tls.Certificate) (first int64) {
-	for _, pair := range pairs {
-		if pair.Leaf == nil {
-			continue
-		}
-		if at := pair.Leaf.NotAfter.Unix(); first == 0 || at < first {
-			first = at
-		}
-	}
-	return first
-}
-
 // Trust holds the trusted CAs and their revoked certificates.
 type Trust struct {
 	Pool    *x509.CertPool // CA certificates
 	Skipped typed.Warnings // PEM blocks that are not valid certificates
-	revoked map[string]bool
+
+	authorities []*x509.Certificate
+	revoked     map[string]bool
 }
 
-// Verify returns an error if the peer presented a revoked certificate. Use it as
-// tls.Config.VerifyConnection.
+// Verify returns an error if a certificate in the peer's chain was revoked. Use it as
+// tls.Config.VerifyConnection, or to check an established connection. A nil Trust revokes nothing.
 func (t *Trust) Verify(state tls.ConnectionState) error {
-	for _, c := range state.PeerCertificates {
+	if t == nil {
+		return nil
+	}
+	for _, c := range slices.Concat(state.PeerCertificates, slices.Concat(state.VerifiedChains...)) {
 		if t.revoked[revocation(c.RawIssuer, c.SerialNumber)] {
-			return fmt.Errorf("the certificate of %s was revoked", c.Subject.CommonName)
+			return fmt.Errorf("the certificate of %s was revoked", NameOf(c))
 		}
 	}
 	return nil
 }
 
-func revocation(issuer []byte, serial *big.Int) string { return string(issuer) + serial.String() }
+// Reverify is like Verify, but it also returns an error if a chain that was verified in the
+// handshake has expired or no longer leads to a trusted CA.
+func (t *Trust) Reverify(state tls.ConnectionState) error {
+	if t == nil || len(state.VerifiedChains) == 0 {
+		return t.Verify(state)
+	}
+	leaf, intermediates := state.PeerCertificates[0], x509.NewCertPool()
+	for _, c := range state.PeerCertificates[1:] {
+		intermediates.AddCert(c)
+	}
+	var err error
+	state.VerifiedChains, err = leaf.Verify(x509.VerifyOptions{Roots: t.Pool, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	if err != nil {
+		return fmt.Errorf("the certificate of %s: %w", NameOf(leaf), err)
+	}
+	return t.Verify(state)
+}
 
 // Authorities is like Bundle, but returns an error instead of skipping an invalid block.
 func Authorities(name string) (*Trust, error) {
@@ -86,16 +93,14 @@ func Bundle(name string) (*Trust, error) {
 		return nil, err
 	}
 	trust, found := &Trust{Pool: x509.NewCertPool(), revoked: make(map[string]bool)}, 0
-	var authorities []*x509.Certificate
-	var lists []*x509.RevocationList
+	lists := 0
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		found++
 		if block.Type == RevocationBlock {
-			list, err := x509.ParseRevocationList(block.Bytes)
-			if err != nil {
+			if err := trust.addRevocations(block.Bytes); err != nil {
 				return nil, fmt.Errorf("%s: PEM block %d is not a valid certificate revocation list: %w", name, found, err)
 			}
-			lists = append(lists, list)
+			lists++
 			continue
 		}
 		certificate, err := x509.ParseCertificate(block.Bytes)
@@ -103,32 +108,34 @@ func Bundle(name string) (*Trust, error) {
 			trust.Skipped.Addf("%s: PEM block %d is not a valid certificate: %v", name, found, err)
 			continue
 		}
-		authorities = append(authorities, certificate)
+		trust.authorities = append(trust.authorities, certificate)
 		trust.Pool.AddCert(certificate)
 	}
-	if len(authorities) == 0 {
-		return nil, fmt.Errorf("%s contains no valid certificate", name)
+	if len(trust.authorities) == 0 {
+		return nil, NoCertificateError(name, text)
 	}
 	// pem.Decode skips malformed blocks silently.
-	if len(lists) < bytes.Count(text, []byte("-----BEGIN "+RevocationBlock)) {
+	if lists < bytes.Count(text, []byte("-----BEGIN "+RevocationBlock)) {
 		return nil, fmt.Errorf("%s contains a malformed certificate revocation list", name)
 	}
 	if begun := bytes.Count(text, []byte("-----BEGIN")); found < begun {
 		trust.Skipped.Addf("%s: %d of %d PEM blocks are malformed", name, begun-found, begun)
 	}
-	for _, list := range lists {
-		if !slices.ContainsFunc(authorities, func(a *x509.Certificate) bool { return list.CheckSignatureFrom(a) == nil }) {
-			return nil, fmt.Errorf("%s: the certificate revocation list is not signed by any CA in this file", name)
-		}
-		for _, entry := range list.RevokedCertificateEntries {
-			trust.revoked[revocation(list.RawIssuer, entry.SerialNumber)] = true
-		}
-	}
 	return trust, nil
 }
 
-// RevocationBlock is the PEM block type of a certificate revocation list.
-const RevocationBlock = "X509 CRL"
+// NoCertificateError returns the error for the file name, whose content text, as returned by
+// ReadPEM, has no valid certificate.
+func NoCertificateError(name string, text []byte) error {
+	const sequence = 0x30 // the first byte of DER
+	switch {
+	case len(bytes.TrimSpace(text)) == 0:
+		return fmt.Errorf("%s contains no valid certificate: the file is empty", name)
+	case text[0] == sequence && !utf8.Valid(text):
+		return fmt.Errorf("%s contains no valid certificate: it looks like DER; convert it to PEM with: openssl x509 -inform DER -in %[1]s -out FILE", name)
+	}
+	return fmt.Errorf("%s contains no valid certificate", name)
+}
 
 // ReadPEM reads a PEM file and repairs the damage that editing or concatenating files can
 // cause. It removes byte-order marks and surrounding spaces, and adds missing newlines before

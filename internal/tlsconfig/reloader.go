@@ -3,6 +3,7 @@ package tlsconfig
 import (
 	"crypto/tls"
 	"fmt"
+	"sync"
 	"sync/atomic"
 )
 
@@ -12,7 +13,6 @@ type Options struct {
 	CA        string // if empty, the system's CAs are trusted
 
 	RequireFiles bool // an empty path is an error
-	SkipInvalid  bool // invalid blocks of the CA file are skipped, as in upstream NSQ
 
 	MinVersion uint16
 	ClientAuth tls.ClientAuthType
@@ -22,6 +22,15 @@ type Options struct {
 	PairError, CAError string
 }
 
+// RaftOptions returns the Options for mutual TLS between members.
+func RaftOptions(cert, key, ca string) Options {
+	return Options{
+		Cert: cert, Key: key, CA: ca, RequireFiles: true,
+		MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAndVerifyClientCert,
+		PairError: "--raft-tls-cert, --raft-tls-key: %w", CAError: "--raft-tls-ca: %w",
+	}
+}
+
 // Configs holds the result of reading the files once. A Reloader shares it among connections:
 // clone a configuration before changing it.
 type Configs struct {
@@ -29,12 +38,15 @@ type Configs struct {
 	Client    *tls.Config // for dialling
 	Anonymous *tls.Config // like Client, but presents no certificate
 
-	Certificates []tls.Certificate // the certificate, or none
-	Skipped      []string          // describes the skipped blocks of the CA file
+	// Certificates holds the certificate, or nothing. Unlike the chain that is presented, its chain
+	// includes the issuers from the CA file, so that Expiry and WarnOfUnfit cover them.
+	Certificates []tls.Certificate
+	Trust        *Trust // nil without a CA file
 }
 
 // Load reads the files that o names. All returned configurations reject the certificates that
-// the CA file revokes.
+// the CA file revokes. Like upstream NSQ, Load skips the blocks of that file that are not
+// certificates.
 func Load(o Options) (*Configs, error) {
 	c := &Configs{Anonymous: &tls.Config{MinVersion: o.MinVersion}}
 	if o.Cert != "" || o.RequireFiles {
@@ -46,15 +58,11 @@ func Load(o Options) (*Configs, error) {
 		c.Server = &tls.Config{MinVersion: o.MinVersion, Certificates: c.Certificates, ClientAuth: o.ClientAuth}
 	}
 	if o.CA != "" || o.RequireFiles {
-		read := Authorities
-		if o.SkipInvalid {
-			read = Bundle
-		}
-		trust, err := read(o.CA)
+		trust, err := Bundle(o.CA)
 		if err != nil {
 			return nil, fmt.Errorf(o.CAError, err)
 		}
-		c.Skipped = trust.Skipped
+		c.Trust = trust
 		c.Anonymous.RootCAs, c.Anonymous.VerifyConnection = trust.Pool, trust.Verify
 		if c.Server != nil {
 			c.Server.ClientCAs, c.Server.VerifyConnection = trust.Pool, trust.Verify
@@ -62,13 +70,17 @@ func Load(o Options) (*Configs, error) {
 	}
 	c.Client = c.Anonymous.Clone()
 	c.Client.Certificates = c.Certificates
+	if c.Trust != nil && c.Server != nil {
+		c.Certificates = []tls.Certificate{c.Trust.complete(c.Certificates[0])}
+	}
 	return c, nil
 }
 
 // A Reloader holds the most recently loaded Configs. It is safe for concurrent use.
 type Reloader struct {
-	opts    Options
-	current atomic.Pointer[Configs]
+	opts      Options
+	reloading sync.Mutex // orders reloads; Current never waits for it
+	current   atomic.Pointer[Configs]
 }
 
 // NewReloader reads the files that o names. After an error, the returned Reloader has no Configs
@@ -80,6 +92,8 @@ func NewReloader(o Options) (*Reloader, error) {
 
 // Reload reads the files again. After an error in any file, the previous Configs remain in use.
 func (r *Reloader) Reload() error {
+	r.reloading.Lock()
+	defer r.reloading.Unlock()
 	configs, err := Load(r.opts)
 	if err == nil {
 		r.current.Store(configs)
@@ -90,6 +104,21 @@ func (r *Reloader) Reload() error {
 // Current returns the most recently loaded Configs. Call it for each connection, so that reloads
 // take effect.
 func (r *Reloader) Current() *Configs { return r.current.Load() }
+
+// Warn calls warn, a logger's method, for each skipped block of the CA file, and if peers will
+// reject the certificate even though it loaded. caFlag names the CA file's flag. serves is true for
+// a server certificate.
+func (r *Reloader) Warn(warn func(message string, attributes ...any), caFlag string, serves bool) {
+	c := r.Current()
+	if c.Trust != nil {
+		for _, reason := range c.Trust.Skipped {
+			warn("ignoring part of "+caFlag, "reason", reason)
+		}
+	}
+	for _, pair := range c.Certificates {
+		WarnOfUnfit(warn, r.opts.Cert, pair, serves)
+	}
+}
 
 // CertFile returns the path of the certificate.
 func (r *Reloader) CertFile() string { return r.opts.Cert }

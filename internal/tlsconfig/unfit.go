@@ -11,7 +11,14 @@ import (
 // even though it loaded without error. file is the certificate's path. serves is true if it is
 // a server certificate.
 func WarnOfUnfit(warn func(message string, attributes ...any), file string, pair tls.Certificate, serves bool) {
-	if why := unfit(pair.Leaf, serves, time.Now()); why != "" {
+	for i, c := range chainOf(pair) {
+		why := unfit(c, serves && i == 0, time.Now())
+		if why == "" {
+			continue
+		}
+		if i > 0 {
+			why = "the issuer " + NameOf(c) + ": " + why
+		}
 		warn("peers that verify this certificate will reject the connection", "file", file, "why", why)
 	}
 }

@@ -2,6 +2,7 @@ package typed
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"os"
 
@@ -31,12 +32,20 @@ func (t *text) Read(p []byte) (int, error) {
 	return t.out.Read(p)
 }
 
-// ReadFile returns the content of the named file, decoded by Text.
+// maxFile is the size limit of ReadFile, in bytes. It leaves room for large revocation lists.
+const maxFile = 16 << 20
+
+// ReadFile returns the content of a configuration or PEM file, decoded by Text. A file larger than
+// 16 MiB is an error.
 func ReadFile(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(Text(f))
+	content, err := io.ReadAll(io.LimitReader(Text(f), maxFile+1))
+	if len(content) > maxFile {
+		return nil, fmt.Errorf("%s is larger than %d MiB; check that it is the right file", name, maxFile>>20)
+	}
+	return content, err
 }

@@ -1,0 +1,85 @@
+// Package filewatch reloads files, such as certificates, when they change.
+//
+// It polls, because change notifications miss the symbolic link swap with which Kubernetes updates
+// a Secret, and do not work on network file systems.
+package filewatch
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// Interval is the time between polls. A change takes effect within two intervals.
+const Interval = time.Second
+
+// A Watcher detects changes to a fixed set of files.
+type Watcher struct {
+	names  []string
+	loaded state // at the last successful load
+}
+
+// New records the state of the named files. Call it before the files are first read, so that no
+// change is missed. Empty names are ignored.
+func New(names ...string) *Watcher {
+	w := &Watcher{names: slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "" })}
+	w.loaded = w.stat()
+	return w
+}
+
+// Run calls reload after the files have changed, until ctx is done. It first waits until they have
+// been stable for one interval, because a certificate and its key are written one after the other.
+// A failed reload is repeated at every poll, and each different error is logged once.
+func (w *Watcher) Run(ctx context.Context, log hclog.Logger, reload func() error) {
+	if len(w.names) == 0 {
+		return
+	}
+	tick := time.NewTicker(Interval)
+	defer tick.Stop()
+	previous, failure := w.loaded, ""
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		current := w.stat()
+		stable := current.equal(previous)
+		previous = current
+		if !stable || current.equal(w.loaded) && failure == "" {
+			continue
+		}
+		switch err := reload(); {
+		case err == nil:
+			w.loaded, failure = current, ""
+			log.Info("reloaded the certificates and access rules after a file changed")
+		case err.Error() != failure:
+			failure = err.Error()
+			log.Error("cannot reload a changed file; its previous content remains in use", "err", err)
+		}
+	}
+}
+
+// A state describes each watched file. A missing file is nil.
+type state []fs.FileInfo
+
+func (w *Watcher) stat() state {
+	s := make(state, len(w.names))
+	for i, name := range w.names {
+		s[i], _ = os.Stat(name) // the reload reports the error
+	}
+	return s
+}
+
+func (s state) equal(other state) bool {
+	return slices.EqualFunc(s, other, func(a, b fs.FileInfo) bool {
+		if a == nil || b == nil {
+			return a == b
+		}
+		return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
+	})
+}

@@ -1,0 +1,48 @@
+package tlsconfig
+
+import (
+	"crypto/x509/pkix"
+	"encoding/asn1"
+	"math/big"
+	"time"
+)
+
+// RevocationBlock is the PEM block type of a certificate revocation list.
+const RevocationBlock = "X509 CRL"
+
+// A revocationList is the CertificateList of RFC 5280. Package x509 rejects version 1, which
+// "openssl ca -gencrl" writes by default.
+type revocationList struct {
+	Content struct {
+		Version    int `asn1:"optional,default:0"`
+		Algorithm  pkix.AlgorithmIdentifier
+		Issuer     asn1.RawValue
+		ThisUpdate time.Time
+		NextUpdate time.Time `asn1:"optional"`
+		Revoked    []struct {
+			Serial     *big.Int
+			Time       time.Time
+			Extensions []pkix.Extension `asn1:"optional"`
+		} `asn1:"optional"`
+		Extensions []pkix.Extension `asn1:"tag:0,optional,explicit"`
+	}
+	Algorithm pkix.AlgorithmIdentifier
+	Signature asn1.BitString
+}
+
+// addRevocations adds the entries of a DER-encoded revocation list. The signature is not checked:
+// the list comes from the file that defines what is trusted, and its issuer may be an intermediate
+// CA that only the peers present.
+func (t *Trust) addRevocations(der []byte) error {
+	var list revocationList
+	if _, err := asn1.Unmarshal(der, &list); err != nil {
+		return err
+	}
+	for _, entry := range list.Content.Revoked {
+		t.revoked[revocation(list.Content.Issuer.FullBytes, entry.Serial)] = true
+	}
+	return nil
+}
+
+// revocation returns the key of a certificate in Trust.revoked.
+func revocation(issuer []byte, serial *big.Int) string { return string(issuer) + serial.String() }
