@@ -496,3 +496,32 @@ func TestSecretsAreNotSaid(t *testing.T) {
 		}
 	}
 }
+
+func TestMisspelledSecurityKeysAreErrors(t *testing.T) {
+	type secured struct {
+		AuthFile string `flag:"auth-file"`
+		Required bool   `flag:"tls-required"`
+		Prefix   string `flag:"log-prefix"`
+	}
+	for text, want := range map[string]string{
+		`auth-file = "f"`:                      "auth_file",
+		`AUTH_FILE = "f"`:                      "auth_file",
+		`authfile = "f"`:                       "auth_file",
+		"[nsqlookupd]\nauth_file = \"f\"":      "auth_file",
+		"[tls]\nrequired = true":               "tls_required",
+		"tls_requierd = true":                  "tls_required",
+		"tls_requierd = false":                 "",
+		"auth_file = \"f\"\nauth-file = \"f\"": "",
+		`log-prefix = "p"`:                     "",
+		`tls_min_version = "tls1.2"`:           "", // another daemon's key
+	} {
+		file := filepath.Join(t.TempDir(), "x.cfg")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		remarks, err := Load("app", &secured{}, []string{"--config", file}, func(string) (string, bool) { return "", false }, io.Discard)
+		if want == "" && (err != nil || len(remarks.Warnings) != 1) || want != "" && (err == nil || !strings.Contains(err.Error(), "security setting "+want)) {
+			t.Errorf("%q: %v, warnings %q; want an error about %q", text, err, remarks.Warnings, want)
+		}
+	}
+}

@@ -36,6 +36,9 @@ func loadFile(name string, options []*option) (warnings typed.Warnings, err erro
 			}
 		}
 	}
+	if err := misspelledAccessKey(keys, nil, name, options); err != nil {
+		return nil, err
+	}
 	return append(unknownKeys(keys, name, options), warnings...), nil
 }
 
@@ -169,11 +172,51 @@ func found(value any) string {
 	}
 }
 
+// misspelledAccessKey returns an error if an unknown key in the file called name resembles an unset
+// option that controls access. Ignoring the key would leave the daemon open. keys is the table at
+// path, which is empty for the top level.
+func misspelledAccessKey(keys map[string]any, path []string, name string, options []*option) error {
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		full := append(slices.Clip(path), key)
+		switch value := keys[key].(type) {
+		case map[string]any:
+			if err := misspelledAccessKey(value, full, name, options); err != nil {
+				return err
+			}
+			continue
+		case []any:
+			if len(value) == 0 {
+				continue
+			}
+		case string, bool:
+			if value == "" || value == false { // asks for no protection
+				continue
+			}
+		}
+		for _, spelling := range []string{key, strings.Join(full, "_")} {
+			o := nearest(spelling, options)
+			if o == nil || !controlsAccess("-"+o.flag) || o.source == FromFile || o.flagged.IsValid() || len(path) == 0 && o.key == key {
+				continue
+			}
+			return fmt.Errorf("unknown key %q in %s looks like the security setting %s, which would be ignored; write %[3]s at the top level of the file, or remove the key", strings.Join(full, "."), name, o.key)
+		}
+	}
+	return nil
+}
+
 // suggestion returns a "did you mean" suffix for an unknown key, or "" if no key is similar.
-// It also matches flag names, because some of upstream NSQ's keys differ from their flags.
 func suggestion(key string, options []*option) string {
-	underscored := func(s string) string { return strings.ReplaceAll(s, "-", "_") }
-	meant := make(map[string]string) // file keys by flag name or key
+	if o := nearest(key, options); o != nil {
+		return fmt.Sprintf("; did you mean %s?", o.key)
+	}
+	return ""
+}
+
+// nearest returns the option whose key is most similar to key, or nil if none is similar. It also
+// matches flag names, because some of upstream NSQ's keys differ from their flags.
+func nearest(key string, options []*option) *option {
+	underscored := func(s string) string { return strings.ToLower(strings.ReplaceAll(s, "-", "_")) }
+	meant := make(map[string]*option) // by flag name and by key
 	var names []string
 	for _, o := range options {
 		if o.key == "-" {
@@ -181,11 +224,8 @@ func suggestion(key string, options []*option) string {
 		}
 		for _, name := range []string{o.key, o.flag} {
 			names = append(names, underscored(name))
-			meant[underscored(name)] = o.key
+			meant[underscored(name)] = o
 		}
 	}
-	if near := suggest.Nearest(underscored(key), names); near != "" {
-		return fmt.Sprintf("; did you mean %s?", meant[near])
-	}
-	return ""
+	return meant[suggest.Nearest(underscored(key), names)]
 }
