@@ -1,5 +1,6 @@
-// Package access reads --auth-file, which assigns roles to users. All daemons use the same
-// TOML format, and each defines its own roles:
+// Package access decides what a client may do. Load reads --auth-file, which assigns roles to
+// users. A Guard enforces those roles for nsqd and nsqlookupd, according to each daemon's Table.
+// nsqadmin uses the same TOML format with its own role type:
 //
 //	anonymous = "viewer"         # role of clients without credentials; if omitted, they are rejected
 //
@@ -27,6 +28,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -34,6 +36,7 @@ import (
 	"github.com/BurntSushi/toml"
 	"golang.org/x/crypto/bcrypt"
 
+	"nsqraft/internal/mask"
 	"nsqraft/internal/typed"
 )
 
@@ -53,6 +56,7 @@ type Users[R any] struct {
 
 	tokens       map[[sha256.Size]byte]string // user names by token hash
 	certificates map[string]string            // user names by certificate name
+	canonical    map[string]string            // the same by canonicalName; "" if several users share one
 }
 
 // A User has a role and at least one kind of credentials.
@@ -72,13 +76,17 @@ func Load[R any](file string) (*Users[R], error) {
 	if info.Size() > maxFile {
 		return nil, fmt.Errorf("--auth-file %s is larger than %d bytes", file, maxFile)
 	}
-	u := &Users[R]{tokens: make(map[[sha256.Size]byte]string), certificates: make(map[string]string)}
+	u := &Users[R]{tokens: make(map[[sha256.Size]byte]string), certificates: make(map[string]string), canonical: make(map[string]string)}
 	text, err := typed.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("read --auth-file: %w", err)
 	}
 	meta, err := toml.Decode(string(text), u)
 	if err != nil {
+		if wrong, ok := errors.AsType[toml.ParseError](err); ok && mask.Secret(wrong.LastKey[strings.LastIndex(wrong.LastKey, ".")+1:]) {
+			wrong.Message = "a password or token must be a quoted string, and its key must appear only once" // the message may repeat it
+			err = wrong
+		}
 		hint := ""
 		if strings.Contains(err.Error(), "table name") {
 			hint = `; a name with characters other than letters, digits, - and _ needs quotes: [users."a@b"]`
@@ -110,6 +118,7 @@ func (u *Users[R]) add(name string, entry *User[R]) error {
 	if entry.Role == nil {
 		return errors.New("has no role")
 	}
+	entry.Certificate = typed.Trim(entry.Certificate)
 	if entry.Password == "" && entry.Token == "" && entry.Certificate == "" {
 		return errors.New("has no credentials; set password, token_sha256 or certificate")
 	}
@@ -128,6 +137,9 @@ func (u *Users[R]) add(name string, entry *User[R]) error {
 			return errors.New("has a token_sha256 that is not 64 hexadecimal digits")
 		}
 		key := [sha256.Size]byte(sum)
+		if key == sha256.Sum256(nil) || key == sha256.Sum256([]byte("\n")) {
+			return errors.New("has the token_sha256 of an empty token; was the variable with the token unset?")
+		}
 		if other, ok := u.tokens[key]; ok {
 			return fmt.Errorf("has the same token as user %s", other)
 		}
@@ -138,25 +150,51 @@ func (u *Users[R]) add(name string, entry *User[R]) error {
 			return fmt.Errorf("has the same certificate name as user %s", other)
 		}
 		u.certificates[entry.Certificate] = name
+		canonical := canonicalName(entry.Certificate)
+		if _, ambiguous := u.canonical[canonical]; ambiguous {
+			name = ""
+		}
+		u.canonical[canonical] = name
 	}
 	return nil
 }
 
 // ByToken returns the user with that token; ok is false if there is none.
 func (u *Users[R]) ByToken(token string) (name string, role R, ok bool) {
+	if token == "" {
+		return "", role, false
+	}
 	if name, ok = u.tokens[sha256.Sum256([]byte(token))]; ok {
 		role = *u.Users[name].Role
 	}
 	return name, role, ok
 }
 
-// ByCertificate returns the user that matches a DNS name or the common name of c; ok is false
-// if there is none. The caller must have verified c.
+// ByCertificate returns the user that matches a DNS name, the common name or an IP address of c;
+// ok is false if there is none. An exact match takes precedence over one that differs in case.
+// The caller must have verified c.
 func (u *Users[R]) ByCertificate(c *x509.Certificate) (name string, role R, ok bool) {
-	for _, shown := range append(slices.Clone(c.DNSNames), c.Subject.CommonName) {
-		if name, ok = u.certificates[shown]; ok {
+	presented := append(slices.Clone(c.DNSNames), c.Subject.CommonName)
+	for _, subject := range presented {
+		if name, ok = u.certificates[subject]; ok {
+			return name, *u.Users[name].Role, true
+		}
+	}
+	for _, ip := range c.IPAddresses {
+		presented = append(presented, ip.String())
+	}
+	for _, subject := range presented {
+		if name = u.canonical[canonicalName(subject)]; name != "" {
 			return name, *u.Users[name].Role, true
 		}
 	}
 	return "", role, false
+}
+
+// canonicalName returns the spelling under which host names and IP addresses are compared.
+func canonicalName(name string) string {
+	if ip, err := netip.ParseAddr(name); err == nil {
+		return ip.Unmap().String()
+	}
+	return strings.ToLower(strings.TrimSuffix(name, "."))
 }

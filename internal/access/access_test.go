@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -74,6 +75,7 @@ func TestRefusedFiles(t *testing.T) {
 		{"[users.a]\nrole = \"reader\"\ncertificate = \"x\"\nadmin = true", "unknown key users.a.admin"},
 		{"[users.a.b]\nrole = \"reader\"\ncertificate = \"x\"", `a name with a dot needs quotes: [users."a.b"]`},
 		{"[users.a@b]\nrole = \"reader\"", `needs quotes: [users."a@b"]`},
+		{"[users.a]\nrole = \"reader\"\ntoken_sha256 = \"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\"", "the token_sha256 of an empty token"},
 		{"anonymus = \"reader\"", "unknown key anonymus"},
 		{"x:y", "read --auth-file"},
 		{strings.Repeat("#", maxFile+1), "is larger than 1048576 bytes"},
@@ -84,5 +86,51 @@ func TestRefusedFiles(t *testing.T) {
 	}
 	if _, err := Load[role](filepath.Join(t.TempDir(), "none")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("no file: %v", err)
+	}
+}
+
+func TestCertificateNamesAreNormalized(t *testing.T) {
+	var text string
+	for user, name := range map[string]string{"a": "Operator", "b": " queue1.example.com. ", "c": "2001:DB8:0::1", "d": "Twin", "e": "twin"} {
+		text += "[users." + user + "]\nrole = \"reader\"\ncertificate = \"" + name + "\"\n"
+	}
+	u, err := load(t, text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, c := range map[string]*x509.Certificate{
+		"a": {Subject: pkix.Name{CommonName: "operator"}},
+		"b": {DNSNames: []string{"queue1.example.com"}},
+		"c": {IPAddresses: []net.IP{net.ParseIP("2001:db8::1")}},
+		"d": {DNSNames: []string{"Twin"}},
+		"":  {DNSNames: []string{"TWIN"}},
+	} {
+		if got, _, _ := u.ByCertificate(c); got != want {
+			t.Errorf("got user %q, want %q", got, want)
+		}
+	}
+}
+
+func TestErrorsDoNotRepeatSecrets(t *testing.T) {
+	for _, key := range []string{"password", "token_sha256"} {
+		if _, err := load(t, "[users.a]\n"+key+" = hunter\n"); err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "line 2") {
+			t.Errorf("%s: %v", key, err)
+		}
+	}
+}
+
+func TestMembersNeedCertificates(t *testing.T) {
+	for text, want := range map[string]string{
+		`anonymous = "member"`: "anonymous clients cannot have role member",
+		`anonymous = "public"`: `unknown role "public"`,
+		"[users.a]\nrole = \"member\"\ntoken_sha256 = \"" + token + "\"": "requires a certificate",
+	} {
+		file := filepath.Join(t.TempDir(), "users.toml")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := NewGuard(GuardConfig{File: file}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", text, err, want)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -114,6 +115,33 @@ func (rt *Router) handle(method, pattern string, h http.Handler) {
 	if method == http.MethodGet {
 		rt.handle(http.MethodHead, pattern, h)
 	}
+}
+
+// Routes returns the name of each route, such as "GET /config/{opt}". HEAD routes are omitted.
+func (rt *Router) Routes() (names []string) {
+	for _, route := range rt.routes {
+		if route.method != http.MethodHead {
+			names = append(names, route.method+" "+route.pattern)
+		}
+	}
+	return names
+}
+
+// RouteOf returns the name of the route that serves r, or "" if there is none. A HEAD request
+// belongs to the GET route.
+func (rt *Router) RouteOf(r *http.Request) string { return RouteIn(rt.mux, r) }
+
+// RouteIn is Router.RouteOf for the routes of mux.
+func RouteIn(mux chi.Routes, r *http.Request) string {
+	method := r.Method
+	if method == http.MethodHead {
+		method = http.MethodGet
+	}
+	pattern := mux.Find(chi.NewRouteContext(), method, cmp.Or(r.URL.Path, "/"))
+	if pattern == "" {
+		return ""
+	}
+	return method + " " + pattern
 }
 
 // ServeHTTP implements http.Handler.
