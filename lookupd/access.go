@@ -7,95 +7,93 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"slices"
-	"strings"
-	"sync/atomic"
-
-	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/access"
 	"nsqraft/internal/httpapi"
+	"nsqraft/internal/wire"
 )
 
-// A role is a level of access. Each role includes the permissions of those before it.
-type role int
+// routeRoles declares the role that each HTTP route requires with --auth-file. Public routes are
+// also served without TLS, and Admin routes move to --operator-http-address.
+var routeRoles = access.Table{
+	"GET /ping":   access.Public,
+	"GET /livez":  access.Public,
+	"GET /readyz": access.Public,
 
-const (
-	viewer   role = iota // reads the registry
-	producer             // also registers topics, channels and replica assignments, as an nsqd does
-	operator             // also creates and deletes topics and channels, sets tombstones, writes the audit log
-	admin                // also changes the cluster and reads /debug
-)
+	"GET /access":                  access.Viewer,
+	"GET /channels":                access.Viewer,
+	"GET /cluster":                 access.Viewer,
+	"GET /copies":                  access.Viewer,
+	"GET /info":                    access.Viewer,
+	"GET /journal":                 access.Viewer,
+	"GET /lookup":                  access.Viewer,
+	"GET /metrics":                 access.Viewer,
+	"GET /nodes":                   access.Viewer,
+	"GET /notices":                 access.Viewer,
+	"GET /topics":                  access.Viewer,
+	"GET " + wire.SubscriptionPath: access.Viewer,
 
-var roleNames = []string{"viewer", "nsqd", "operator", "admin"}
+	"POST /copies/keep": access.NSQD,
+	"POST /copies/take": access.NSQD,
 
-func (r role) String() string { return roleNames[r] }
+	"POST /channel/create":   access.Operator,
+	"POST /channel/delete":   access.Operator,
+	"POST /channel/pause":    access.Operator,
+	"POST /channel/unpause":  access.Operator,
+	"POST /journal":          access.Operator,
+	"POST /notices":          access.Operator,
+	"POST /notices/withdraw": access.Operator,
+	"POST /topic/create":     access.Operator,
+	"POST /topic/delete":     access.Operator,
+	"POST /topic/pause":      access.Operator,
+	"POST /topic/tombstone":  access.Operator,
+	"POST /topic/unpause":    access.Operator,
 
-// UnmarshalText parses a role name.
-func (r *role) UnmarshalText(text []byte) error {
-	i := slices.Index(roleNames, string(text))
-	if i < 0 {
-		return fmt.Errorf("unknown role %q; valid roles are %s", text, strings.Join(roleNames, ", "))
-	}
-	*r = role(i)
-	return nil
+	"GET /cluster/backup":           access.Admin,
+	"GET /cluster/dependents":       access.Admin,
+	"POST /cluster/add":             access.Admin,
+	"POST /cluster/recover":         access.Admin,
+	"POST /cluster/remove":          access.Admin,
+	"POST /cluster/restore":         access.Admin,
+	"POST /cluster/snapshot":        access.Admin,
+	"POST /cluster/transfer":        access.Admin,
+	"GET /debug":                    access.Admin,
+	"GET /debug/pprof":              access.Admin,
+	"GET /debug/pprof/block":        access.Admin,
+	"GET /debug/pprof/cmdline":      access.Admin,
+	"GET /debug/pprof/goroutine":    access.Admin,
+	"GET /debug/pprof/heap":         access.Admin,
+	"GET /debug/pprof/profile":      access.Admin,
+	"GET /debug/pprof/symbol":       access.Admin,
+	"GET /debug/pprof/threadcreate": access.Admin,
+	"POST /debug/pprof/symbol":      access.Admin,
+}
+
+// commandRoles declares the role that each TCP command requires with --auth-file. The token
+// arrives in IDENTIFY, so the role is checked there and again after each reload. The other commands
+// with a role fail before IDENTIFY.
+var commandRoles = access.Table{
+	"PING":       access.Public,
+	"IDENTIFY":   access.NSQD,
+	"REGISTER":   access.NSQD,
+	"UNREGISTER": access.NSQD,
+	"BYE":        access.NSQD,
 }
 
 // accessRules enforces --auth-file. Without that file all requests are allowed, as in upstream NSQ.
 type accessRules struct {
-	file  string // "": none
-	log   hclog.Logger
-	users atomic.Pointer[access.Users[role]]
+	guard  *access.Guard   // nil without the file
+	router *httpapi.Router // set by httpAPI.routes
 }
 
-func newAccessRules(file string, log hclog.Logger) (*accessRules, error) {
-	r := &accessRules{file: file, log: log}
-	return r, r.reload()
-}
+// producer is the role that a session requires.
+var producer = commandRoles.Required("IDENTIFY")
 
-// reload reads the file again. After an error, the previous rules remain in effect.
-func (r *accessRules) reload() error {
-	if r.file == "" {
-		return nil
-	}
-	users, err := access.Load[role](r.file)
-	if err != nil {
-		return err
-	}
-	for name, u := range users.Users {
-		if u.Password != "" {
-			return fmt.Errorf("read --auth-file %s: user %s has a password, but nsqlookupd does not support passwords; set token_sha256 or certificate instead", r.file, name)
-		}
-	}
-	r.users.Store(users)
-	return nil
-}
-
-// refusal returns the reason why a client lacks the role wanted, or "" if it has it. The client
-// is identified by token or, if that is empty, by the verified certificate c, which may be nil.
-func (r *accessRules) refusal(c *x509.Certificate, token string, wanted role) string {
-	users := r.users.Load()
-	if users == nil {
-		return ""
-	}
-	name, has, known := "", viewer, false
-	if token != "" {
-		if name, has, known = users.ByToken(token); !known {
-			return "the token is unknown"
-		}
-	} else if c != nil {
-		if name, has, known = users.ByCertificate(c); !known && users.Anonymous == nil {
-			return fmt.Sprintf("no user in --auth-file matches the certificate of %s", nameOf(c))
-		}
-	}
-	if !known {
-		if users.Anonymous == nil {
-			return "a token or a client certificate is required"
-		}
-		name, has = "an anonymous client", *users.Anonymous
-	}
-	if has < wanted {
-		return fmt.Sprintf("role %s is required, but %s has role %s", wanted, name, has)
+// refusal returns the reason why a client with the verified certificate c, which may be nil, and
+// token lacks the required role, or "" if it has it.
+func (r *accessRules) refusal(c *x509.Certificate, token string, required access.Role) string {
+	if err := r.guard.Check(access.Credentials{Token: token, Certificate: c}, required); err != nil {
+		return err.Error()
 	}
 	return ""
 }
@@ -108,54 +106,46 @@ func withConn(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, conn)
 }
 
-// requiredRole returns the role that a request requires. ok is false for health probes, which require
-// none.
-func requiredRole(r *http.Request) (wanted role, ok bool) {
-	path := strings.ToLower(r.URL.Path)
-	switch {
-	case slices.Contains([]string{"/ping", "/livez", "/readyz"}, path):
-		return 0, false
-	case strings.HasPrefix(path, "/debug"), strings.HasPrefix(path, "/cluster/"):
-		return admin, true
-	case r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions:
-		return viewer, true
-	case strings.HasPrefix(path, "/copies/"), path == "/replication":
-		return producer, true
-	}
-	return operator, true
+// requiredRole returns the role that req requires.
+func (r *accessRules) requiredRole(req *http.Request) access.Role {
+	return routeRoles.Required(r.router.RouteOf(req))
 }
 
 // admit is the httpapi.Router's Admit hook. If the client lacks the required role, it logs the
 // denial and returns a 401 or 403 error.
 func (r *accessRules) admit(req *http.Request) error {
-	wanted, asks := requiredRole(req)
-	if !asks || r.users.Load() == nil {
+	if r.guard == nil {
 		return nil
 	}
 	conn, _ := req.Context().Value(connKey{}).(net.Conn)
-	shown := certificateOf(conn)
-	token, _ := strings.CutPrefix(req.Header.Get("Authorization"), "Bearer ")
-	token = strings.TrimSpace(token)
-	why := r.refusal(shown, token, wanted)
-	if why == "" {
-		return nil
+	if denial := r.guard.CheckRequest(req, certificateOf(conn), r.requiredRole(req)); denial != nil {
+		return denial
 	}
-	r.log.Warn("access denied", "method", req.Method, "path", req.URL.Path, "remote", req.RemoteAddr, "why", why)
-	if token == "" && shown == nil {
-		return &httpapi.Error{Status: http.StatusUnauthorized, Text: "UNAUTHORIZED: " + why, Header: http.Header{"Www-Authenticate": {`Bearer realm="nsqlookupd"`}}}
-	}
-	return httpapi.NewError(http.StatusForbidden, "FORBIDDEN: "+why)
+	return nil
 }
 
 // rejectAdminRoutes rejects requests that require the admin role, with an error that names the
 // address that serves them.
-func rejectAdminRoutes(next http.Handler, address string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if wanted, asks := requiredRole(r); asks && wanted == admin {
+func (r *accessRules) rejectAdminRoutes(next http.Handler, address string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if r.requiredRole(req) >= access.Admin {
 			forbid(w, fmt.Sprintf(`{"message":%q}`, "OPERATORS_ELSEWHERE: admin endpoints are served only at "+address))
 			return
 		}
-		next.ServeHTTP(w, r)
+		next.ServeHTTP(w, req)
+	})
+}
+
+// requireTLS rejects plaintext requests with TLS_REQUIRED and the HTTPS port, as nsqd does with
+// --tls-required. Health probes are exempt, because their senders have no certificates.
+func (r *accessRules) requireTLS(next http.Handler, port int) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		conn, _ := req.Context().Value(connKey{}).(*securedConn)
+		if conn == nil || conn.tls.Load() != nil || r.requiredRole(req) == access.Public {
+			next.ServeHTTP(w, req)
+			return
+		}
+		forbid(w, fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, port))
 	})
 }
 

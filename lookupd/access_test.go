@@ -109,7 +109,9 @@ func TestRolesOverHTTP(t *testing.T) {
 		{"GET /topics", "", "", 200, ""},
 		{"POST /topic/create?topic=t", "", "", 401, "UNAUTHORIZED: role operator is required, but an anonymous client has role viewer"},
 		{"POST /topic/create?topic=t", "", "wrong", 403, "FORBIDDEN: the token is unknown"},
-		{"GET /topics", "", "wrong", 403, "FORBIDDEN: the token is unknown"},
+		{"GET /topics", "", "wrong", 200, ""}, // go-nsq sends the secret for nsqd's auth server
+		{"GET /debug", "boss", "wrong", 200, ""},
+		{"GET /debug", "nobody", "", 403, "FORBIDDEN: no user in --auth-file matches the certificate of nobody"},
 		{"POST /topic/create?topic=t", "queue1", "", 403, "FORBIDDEN: role operator is required, but queue1 has role nsqd"},
 		{"POST /topic/create?topic=t", "", "editor-token", 200, ""},
 		{"POST /cluster/snapshot", "", "editor-token", 403, "FORBIDDEN: role admin is required, but editor has role operator"},
@@ -163,7 +165,7 @@ func TestRolesOfNSQDs(t *testing.T) {
 		{s.config(""), "queue1-token", `{"broadcast_address"`},
 		{nil, "", "E_UNAUTHORIZED role nsqd is required, but an anonymous client has role viewer"},
 		{nil, "queue2-token", "E_UNAUTHORIZED the token is unknown"},
-		{s.config("nobody"), "", "E_UNAUTHORIZED role nsqd is required, but an anonymous client has role viewer"},
+		{s.config("nobody"), "", "E_UNAUTHORIZED no user in --auth-file matches the certificate of nobody"},
 	} {
 		if got, err := s.register(tt.config, tt.token); err != nil || !strings.HasPrefix(got, tt.want) {
 			t.Errorf("%q, %v; want %q", got, err, tt.want)
@@ -271,7 +273,7 @@ func TestOpenConnectionsEndWithTheTrustInThem(t *testing.T) {
 
 func TestExpiryIsTold(t *testing.T) {
 	s := startSecured(t, nil)
-	expires := s.ca.Pair("lookup1").Leaf.NotAfter.Unix()
+	expires := s.ca.Pair("ca").Leaf.NotAfter.Unix() // issued first, so it is the first to expire
 	for request, want := range map[string]string{
 		"GET /metrics": fmt.Sprintf("\nnsqlookupd_certificate_expiry_timestamp_seconds %v\n", float64(expires)),
 		"GET /cluster": fmt.Sprintf(`"certificate_expires":%d`, expires),

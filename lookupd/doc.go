@@ -16,6 +16,7 @@
 //	options.go             flags, defaults and validation
 //	server.go              New, Open, Close
 //	access.go secure.go    roles; TLS for clients
+//	server_security.go     loading and reloading certificates and roles
 //	session.go             one nsqd's V1 connection; session_commands.go: its commands
 //	session_round.go       committing or deferring its commands
 //	session_interrupted.go sessions that outlive their connection

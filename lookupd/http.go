@@ -103,7 +103,7 @@ type handleFunc func(method, path string, h httpapi.Handler)
 func (a *httpAPI) routes(more func(handle, handleBody handleFunc)) http.Handler {
 	rt := httpapi.NewRouter(a.logger)
 	if a.rules != nil {
-		rt.Admit = a.rules.admit
+		a.rules.router, rt.Admit = rt, a.rules.admit
 	}
 	v1 := func(method, path string, h httpapi.Handler) {
 		rt.V1(method, path, a.metrics.timed(path, method, h))

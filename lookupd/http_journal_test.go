@@ -39,6 +39,7 @@ func TestJournalAndNotices(t *testing.T) {
 		{"GET /journal?after=1", "", 200, `{"index":3,"entries":[{"index":2,"id":"e2","entry":{}}]}`},
 		{"GET /journal?after=x", "", 400, message("INVALID_ARG_AFTER")},
 		{"GET /journal?index=x", "", 400, message("INVALID_ARG_INDEX")},
+		{"POST /journal?id=e3", "{\"text\":\"caf\xe9\"}", 400, message("INVALID_BODY: the body must be valid UTF-8")},
 		{"POST /journal", `{}`, 400, message("MISSING_ARG_ID")},
 		{"POST /journal?id=", `{}`, 400, message("INVALID_ARG_ID: the id must be 1 to 512 bytes of UTF-8")},
 		{"POST /journal?id=%ff", `{}`, 400, message("INVALID_ARG_ID: the id must be 1 to 512 bytes of UTF-8")},

@@ -85,7 +85,6 @@ func TestSubscriptionSendsOnlyChangesOfFollowedTopics(t *testing.T) {
 
 func TestSubscriptionRefusals(t *testing.T) {
 	s := startSecured(t, nil)
-	s.subscribe("unknown", http.StatusForbidden)
 	if status, _, err := s.ask("GET /subscription", "queue1", "", false); status != http.StatusUpgradeRequired {
 		t.Errorf("without Upgrade: %d, %v", status, err)
 	}
@@ -108,6 +107,7 @@ func TestSubscriptionRefusals(t *testing.T) {
 	}
 	c.send(`{"add":["t"]}`)
 	c.want("FORBIDDEN")
+	s.subscribe("unknown", http.StatusForbidden)
 }
 
 func TestRestartedMemberServesSubscribersBeforeItIsReady(t *testing.T) {

@@ -57,13 +57,15 @@ type Options struct {
 	ClientTLSKey  string `flag:"tls-key" usage:"private key (PEM) of --tls-cert"`
 	ClientTLSCA   string `flag:"tls-root-ca-file" usage:"CA certificates (PEM) used to verify client certificates for --auth-file"`
 	TLSRequired   bool   `flag:"tls-required" usage:"reject clients that do not use TLS, which includes every upstream nsqd"`
-	AuthFile      string `flag:"auth-file" usage:"file that assigns the roles viewer, nsqd, operator and admin to tokens and client certificates (default: no access control)"`
+	AuthFile      string `flag:"auth-file" usage:"file that assigns the roles viewer, publisher, nsqd, operator, admin and member to tokens and client certificates; reloaded when it changes (default: no access control)"`
 
 	OperatorHTTPAddress string `flag:"operator-http-address" usage:"separate <addr>:<port> for the admin endpoints (cluster changes, backups and /debug), which --http-address then rejects; this address is advertised to the other members and nsqctl (default: --http-address serves all endpoints)"`
 
 	TLSCert string `flag:"raft-tls-cert" usage:"certificate (PEM) for mutual TLS on the Raft port; if set, every member must present a certificate"`
 	TLSKey  string `flag:"raft-tls-key" usage:"private key (PEM) of --raft-tls-cert"`
 	TLSCA   string `flag:"raft-tls-ca" usage:"CA certificate (PEM) that signed every member's certificate"`
+
+	RaftAllowPlaintext bool `flag:"raft-allow-plaintext" usage:"with --raft-tls-cert, also communicate with members that have no certificate yet; the Raft port is unauthenticated, so set this only while enabling TLS on a running cluster"`
 
 	defaultNodeID bool // --node-id was not given
 }
@@ -179,6 +181,9 @@ func (o *Options) validateMember() error {
 	}
 	if (o.TLSCert == "") != (o.TLSKey == "") || (o.TLSCert == "") != (o.TLSCA == "") {
 		return errors.New("--raft-tls-cert, --raft-tls-key and --raft-tls-ca must be set together")
+	}
+	if o.RaftAllowPlaintext && o.TLSCert == "" {
+		return errors.New("--raft-allow-plaintext requires --raft-tls-cert")
 	}
 	if m.Clustered() {
 		if err := typed.Address(o.RaftAddress); err != nil {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -84,10 +83,6 @@ func acceptedConn(conn net.Conn) net.Conn {
 	return conn
 }
 
-// tlsHandshake is the first byte of a TLS connection. Neither HTTP nor NSQ's protocol starts with
-// it.
-const tlsHandshake = 0x16
-
 // errPlaintext rejects a plaintext connection when TLS is required.
 var errPlaintext = errors.New("the client does not use TLS, but --tls-required is set")
 
@@ -130,8 +125,8 @@ func (c *securedConn) begin() error {
 		return err
 	}
 	switch {
-	case first[0] == tlsHandshake:
-		secure := tls.Server(&prefixedConn{c.Conn, first}, c.config)
+	case first[0] == tlsconfig.HandshakeByte:
+		secure := tls.Server(tlsconfig.Unread(c.Conn, first[0]), c.config)
 		c.tls.Store(secure)
 		if err := secure.Handshake(); err != nil {
 			err = withCertificateName(err)
@@ -174,23 +169,9 @@ func (c *securedConn) Close() error {
 // withCertificateName adds the certificate's name to err if it is a verification error.
 func withCertificateName(err error) error {
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(e.UnverifiedCertificates) > 0 {
-		return fmt.Errorf("the certificate of %s: %w", nameOf(e.UnverifiedCertificates[0]), err)
+		return fmt.Errorf("the certificate of %s: %w", tlsconfig.NameOf(e.UnverifiedCertificates[0]), err)
 	}
 	return err
-}
-
-// nameOf returns a name for the subject of c: its common name, first DNS name, first IP address
-// or serial number.
-func nameOf(c *x509.Certificate) string {
-	switch {
-	case c.Subject.CommonName != "":
-		return c.Subject.CommonName
-	case len(c.DNSNames) > 0:
-		return c.DNSNames[0]
-	case len(c.IPAddresses) > 0:
-		return c.IPAddresses[0].String()
-	}
-	return "an unnamed client with serial number " + c.SerialNumber.String()
 }
 
 // certificate returns the client's verified certificate, or nil.
@@ -199,36 +180,6 @@ func (c *securedConn) certificate() *x509.Certificate {
 	if secure == nil {
 		return nil
 	}
-	if chains := secure.ConnectionState().VerifiedChains; len(chains) > 0 {
-		return chains[0][0]
-	}
-	return nil
-}
-
-// A prefixedConn returns the bytes in prefix before it reads from Conn.
-type prefixedConn struct {
-	net.Conn
-	prefix []byte
-}
-
-func (c *prefixedConn) Read(p []byte) (int, error) {
-	if len(c.prefix) > 0 {
-		n := copy(p, c.prefix)
-		c.prefix = c.prefix[n:]
-		return n, nil
-	}
-	return c.Conn.Read(p)
-}
-
-// requireTLS rejects plaintext requests with TLS_REQUIRED and the HTTPS port, as nsqd does with
-// --tls-required. Health probes are exempt, because their senders have no certificates.
-func requireTLS(next http.Handler, port int) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		conn, _ := r.Context().Value(connKey{}).(*securedConn)
-		if _, asks := requiredRole(r); !asks || conn == nil || conn.tls.Load() != nil {
-			next.ServeHTTP(w, r)
-			return
-		}
-		forbid(w, fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, port))
-	})
+	state := secure.ConnectionState()
+	return tlsconfig.Peer(&state)
 }

@@ -2,10 +2,8 @@ package lookupd
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/http"
 	"slices"
@@ -18,6 +16,7 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/daemon"
 	"nsqraft/internal/dial"
+	"nsqraft/internal/filewatch"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/tlsconfig"
 	"nsqraft/internal/wire"
@@ -54,11 +53,12 @@ type Server struct {
 	endRequests  context.CancelFunc
 	tcpListener  net.Listener
 	httpListener net.Listener
-	operatorHTTP net.Listener          // nil if httpListener serves all endpoints
-	tls          *replica.Certificates // nil without TLS between members
-	certificates *clientCertificates   // nil without TLS for clients
+	operatorHTTP net.Listener        // nil if httpListener serves all endpoints
+	tls          *tlsconfig.Reloader // nil without TLS between members
+	certificates *clientCertificates // nil without TLS for clients
 	rules        *accessRules
-	dialer       dial.Dialer // for the other members
+	files        *filewatch.Watcher // of the certificates and --auth-file
+	dialer       dial.Dialer        // for the other members
 	env          replica.Environment
 	member       *replica.Member
 	tcp          *wire.Server
@@ -87,13 +87,14 @@ func (s *Server) Open() error {
 	s.metrics, s.sessions = newMetrics(), new(sessions)
 	s.requests, s.endRequests = context.WithCancel(context.Background())
 	for _, open := range []func() error{
-		s.loadCertificates,
+		s.loadSecurity,
 		s.listen,
 		s.openStorage,
 		s.openPort,
 		s.openReplica,
 		s.serveSessions,
 		s.serveHTTP,
+		s.watchSecurity,
 	} {
 		if err := open(); err != nil {
 			for _, undo := range slices.Backward(s.cleanups) {
@@ -124,50 +125,6 @@ func (s *Server) listen() (err error) {
 	}
 	s.cleanups = append(s.cleanups, s.operatorHTTP.Close)
 	return nil
-}
-
-// loadCertificates reads --auth-file and the certificates for clients and for the Raft port, if
-// they are configured.
-func (s *Server) loadCertificates() (err error) {
-	if s.rules, err = newAccessRules(s.opts.AuthFile, s.log); err != nil {
-		return err
-	}
-	if s.opts.ClientTLSCert != "" {
-		if s.certificates, err = loadClientCertificates(s.opts.ClientTLSCert, s.opts.ClientTLSKey, s.opts.ClientTLSCA); err != nil {
-			return err
-		}
-	}
-	if s.opts.TLSCert != "" {
-		if s.tls, err = replica.LoadCertificates(s.opts.TLSCert, s.opts.TLSKey, s.opts.TLSCA); err != nil {
-			return err
-		}
-	}
-	s.warnOfCertificates()
-	return nil
-}
-
-// certificatesInUse returns the certificates in use, by file.
-func (s *Server) certificatesInUse() map[string]tls.Certificate {
-	shown := make(map[string]tls.Certificate)
-	if s.certificates != nil {
-		shown[s.opts.ClientTLSCert] = s.certificates.Current().Certificates[0]
-	}
-	if s.tls != nil {
-		server, _ := s.tls.Configs()
-		shown[s.opts.TLSCert] = server.Certificates[0]
-	}
-	return shown
-}
-
-func (s *Server) warnOfCertificates() {
-	for file, pair := range s.certificatesInUse() {
-		tlsconfig.WarnOfUnfit(s.log.Warn, file, pair, true)
-	}
-}
-
-// expiry returns when the first of the certificates expires, in Unix seconds; 0: there is none.
-func (s *Server) expiry() int64 {
-	return tlsconfig.Expiry(slices.Collect(maps.Values(s.certificatesInUse()))...)
 }
 
 // secured adds TLS to ln if --tls-cert is set. HTTP listeners pass false for required, so that
@@ -218,7 +175,7 @@ func (s *Server) openReplica() (err error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
 	}
 	if s.tls != nil {
-		s.env.TLS = s.tls.Configs
+		s.env.TLS, s.env.AllowPlaintext = s.raftTLS, s.opts.RaftAllowPlaintext
 	}
 	s.env.Expiry = s.expiry
 	if s.member, err = replica.Open(s.opts.member(), s.env, s.sessions, s.log); err != nil {
@@ -281,13 +238,16 @@ func (s *Server) serveHTTP() error {
 	api.full, api.rules = s.tcp.Full, s.rules
 	api.clusterID = s.member.ClusterID
 	s.wg.Go(api.awaitSubscribers)
-	handler := api.routes(func(handle, handleBody handleFunc) { clusterRoutes(s.member, s.completeStatus, handle, handleBody) })
+	handler := api.routes(func(handle, handleBody handleFunc) {
+		clusterRoutes(s.member, s.completeStatus, handle, handleBody)
+		handle(http.MethodGet, "/access", s.accessReport)
+	})
 	if s.opts.TLSRequired {
-		handler = requireTLS(handler, portOf(s.HTTPAddr()))
+		handler = s.rules.requireTLS(handler, portOf(s.HTTPAddr()))
 	}
 	if s.operatorHTTP != nil {
 		s.operators = s.serveAt(s.operatorHTTP, handler)
-		handler = rejectAdminRoutes(handler, s.operatorAddress())
+		handler = s.rules.rejectAdminRoutes(handler, s.operatorAddress())
 	}
 	s.http = s.serveAt(s.httpListener, handler)
 	return nil
@@ -298,8 +258,8 @@ func (s *Server) completeStatus(st *cluster.Status) {
 	view := s.member.View()
 	s.absent.fillStatus(st, view)
 	st.Clones = s.sessions.responsive(view).clones()
-	st.Open = s.rules.users.Load() == nil && s.operatorHTTP == nil
-	st.MembersOpen = s.tls == nil && s.opts.member().Clustered()
+	st.Open = s.rules.guard == nil && s.operatorHTTP == nil
+	st.MembersOpen = (s.tls == nil || s.opts.RaftAllowPlaintext) && s.opts.member().Clustered()
 	st.ServesUncommitted = !s.opts.CommittedReadsOnly
 }
 
@@ -347,22 +307,6 @@ func (s *Server) fail(err error) {
 // TCPAddr and HTTPAddr return the listen addresses. They are valid after Open.
 func (s *Server) TCPAddr() net.Addr  { return s.tcpListener.Addr() }
 func (s *Server) HTTPAddr() net.Addr { return s.httpListener.Addr() }
-
-// Reload reads the certificates and --auth-file again, and disconnects clients that are no longer
-// allowed. If a file cannot be read, its previous content remains in effect.
-func (s *Server) Reload() error {
-	err := s.rules.reload()
-	s.sessions.CloseRefused()
-	if s.certificates != nil {
-		err = errors.Join(err, s.certificates.Reload())
-		s.certificates.closeRevoked(s.logTLSRejection)
-	}
-	if s.tls != nil {
-		err = errors.Join(err, s.tls.Reload())
-	}
-	s.warnOfCertificates()
-	return err
-}
 
 // logTLSRejection logs a TLS connection that was rejected or closed.
 func (s *Server) logTLSRejection(remote net.Addr, err error) {

@@ -14,11 +14,7 @@ type Certificates struct {
 
 // LoadCertificates reads the certificate, its key and the CA from PEM files.
 func LoadCertificates(cert, key, ca string) (*Certificates, error) {
-	reloader, err := tlsconfig.NewReloader(tlsconfig.Options{
-		Cert: cert, Key: key, CA: ca, RequireFiles: true,
-		MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAndVerifyClientCert,
-		PairError: "--raft-tls-cert, --raft-tls-key: %w", CAError: "--raft-tls-ca: %w",
-	})
+	reloader, err := tlsconfig.NewReloader(tlsconfig.RaftOptions(cert, key, ca))
 	return &Certificates{reloader}, err
 }
 

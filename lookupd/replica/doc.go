@@ -55,7 +55,7 @@
 //	trailing.go              log retention after a snapshot
 //	watchdog.go              detecting Raft bugs that require a restart
 //	logger.go                rate limiting of Raft's log messages
-//	port.go                  the internal (Raft) port; certificates.go: its TLS
+//	port.go                  the internal (Raft) port; port_tls.go, certificates.go: its TLS
 //	peers.go services.go     gRPC clients and servers between members
 //	storage.go               Storage: the public handle of the data directory; see internal/storage
 //	preresolve.go            resolves the members' names before an election needs them

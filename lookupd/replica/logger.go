@@ -39,6 +39,10 @@ func (l *rateLimitedLogger) Log(level hclog.Level, msg string, args ...any) {
 			return
 		}
 	}
+	if level <= hclog.Debug { // must not suppress the same message at a higher level
+		l.Logger.Log(level, msg, args...)
+		return
+	}
 	repeated, pass := l.seen.record(lineKey(msg, args), time.Now())
 	switch {
 	case !pass:

@@ -35,3 +35,13 @@ func TestCalmLoggerWritesRepetitionsOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestDebugMessagesDoNotSuppressWarnings(t *testing.T) {
+	var out strings.Builder
+	log := newRateLimitedLogger(hclog.New(&hclog.LoggerOptions{Output: &out}))
+	log.Log(hclog.Debug, "refused")
+	log.Warn("refused")
+	if !strings.Contains(out.String(), "[WARN]") {
+		t.Errorf("the log is %q", out.String())
+	}
+}

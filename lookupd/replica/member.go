@@ -96,6 +96,8 @@ type Environment struct {
 	HTTP     string // advertised HTTP address
 	TCP      string // advertised TCP address for nsqds
 	Metrics  *Metrics
+
+	AllowPlaintext bool // with TLS: also communicate with members that have none
 }
 
 // Open restores the registry from env.Store and starts Raft and the member's goroutines. It does
@@ -155,7 +157,7 @@ func (m *Member) openPort(env Environment) {
 			m.membership.splitMembers.record(nodeOf(raft.ServerID(server)))
 		}
 	}
-	m.port.tls = env.TLS
+	m.port.tls, m.port.allowPlaintext = env.TLS, env.AllowPlaintext
 	m.peers = newPeers(m.port)
 }
 

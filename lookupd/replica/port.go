@@ -65,6 +65,8 @@ type port struct {
 	self      func() (cluster, server string)
 	onHello   func(cluster, server string) // called for every hello, even a rejected one; may be nil
 
+	allowPlaintext bool // with tls: also communicate with members that have none
+
 	quarantine quarantine
 
 	raft         *subListener
@@ -79,13 +81,13 @@ type port struct {
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
-	conns  map[net.Conn]struct{} // accepted or dialled, not yet closed
+	conns  map[net.Conn]*tls.ConnectionState // accepted or dialled, not yet closed; nil until a TLS handshake completes
 	closed bool
 	wg     sync.WaitGroup
 }
 
 func newPort(ln net.Listener, advertise string, dial dialer, log hclog.Logger) *port {
-	p := &port{ln: ln, advertise: advertise, dial: dial, log: newRateLimitedLogger(log), conns: make(map[net.Conn]struct{}), lost: make(chan string, maxLost)}
+	p := &port{ln: ln, advertise: advertise, dial: dial, log: newRateLimitedLogger(log), conns: make(map[net.Conn]*tls.ConnectionState), lost: make(chan string, maxLost)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.raft, p.peer, p.introduction = newSubListener(p), newSubListener(p), newSubListener(p)
 	return p
@@ -115,7 +117,7 @@ func (p *port) serve() {
 			defer p.wg.Done()
 			if err := p.serverHandshake(tracked); err != nil {
 				level := hclog.Debug
-				if errors.As(err, new(*tls.CertificateVerificationError)) {
+				if errors.As(err, new(*tls.CertificateVerificationError)) { // includes revoked certificates and other roles
 					level = hclog.Warn // the peer does not learn the reason
 				}
 				p.log.Log(level, "refused a connection to the raft port", "remote", conn.RemoteAddr(), "err", err)
@@ -128,13 +130,13 @@ func (p *port) serve() {
 // serverHandshake performs the server side of the handshake and passes conn to its subListener.
 func (p *port) serverHandshake(conn *portConn) error {
 	conn.SetDeadline(time.Now().Add(helloTimeout))
-	if p.tls != nil {
-		server, _ := p.tls()
-		conn.Conn = tls.Server(conn.Conn, server)
-	}
-	var kind [1]byte
-	if _, err := io.ReadFull(conn, kind[:]); err != nil {
+	kind, err := p.acceptKind(conn)
+	if err != nil {
 		return fmt.Errorf("read connection type: %w", err)
+	}
+	target := map[byte]*subListener{kindRaft: p.raft, kindPeer: p.peer, kindIntroduction: p.introduction}[kind]
+	if target == nil {
+		return fmt.Errorf("unknown connection type %#x", kind)
 	}
 	hello := &peerpb.Hello{}
 	if err := readMessage(conn, hello); err != nil {
@@ -145,11 +147,7 @@ func (p *port) serverHandshake(conn *portConn) error {
 	}
 	reply := &peerpb.HelloReply{}
 	reply.Cluster, reply.Server = p.self()
-	target := map[byte]*subListener{kindRaft: p.raft, kindPeer: p.peer, kindIntroduction: p.introduction}[kind[0]]
-	if target == nil {
-		return fmt.Errorf("unknown connection type %#x", kind[0])
-	}
-	if kind[0] != kindIntroduction {
+	if kind != kindIntroduction {
 		reply.Refusal = p.refusal(hello.To, hello.Cluster)
 		if reply.Refusal == "" && !p.quarantine.admits(raft.ServerID(hello.From)) {
 			reply.Refusal = errQuarantined.Error()
@@ -162,7 +160,7 @@ func (p *port) serverHandshake(conn *portConn) error {
 		return fmt.Errorf("%w %s: %s", errRefused, hello.From, reply.Refusal)
 	}
 	conn.SetDeadline(time.Time{})
-	if kind[0] != kindIntroduction {
+	if kind != kindIntroduction {
 		conn.peer = hello.From
 	}
 	return target.deliver(conn)
@@ -191,6 +189,15 @@ func (p *port) connect(ctx context.Context, kind byte, addr, to string) (net.Con
 // connectWithin is connect with a timeout. The TCP handshake measures the round-trip time,
 // and the timeout is extended by the round trips that the greeting needs.
 func (p *port) connectWithin(ctx context.Context, timeout time.Duration, kind byte, addr, to string) (net.Conn, *peerpb.HelloReply, error) {
+	conn, reply, err := p.connectOnce(ctx, timeout, kind, addr, to, p.tls != nil)
+	if p.allowPlaintext && lacksTLS(err) {
+		return p.connectOnce(ctx, timeout, kind, addr, to, false)
+	}
+	return conn, reply, err
+}
+
+// connectOnce is connectWithin over TLS if secure is set, and otherwise in plaintext.
+func (p *port) connectOnce(ctx context.Context, timeout time.Duration, kind byte, addr, to string, secure bool) (net.Conn, *peerpb.HelloReply, error) {
 	if strings.HasPrefix(addr, vacatedPrefix) {
 		return nil, nil, errVacated
 	}
@@ -211,7 +218,7 @@ func (p *port) connectWithin(ctx context.Context, timeout time.Duration, kind by
 		raw.Close()
 		return nil, nil, net.ErrClosed
 	}
-	reply, err := p.clientHandshake(ctx, conn, kind, addr, to)
+	reply, err := p.clientHandshake(ctx, conn, kind, addr, to, secure)
 	if err != nil {
 		conn.Close()
 		return nil, nil, &handshakeError{addr, err}
@@ -222,15 +229,14 @@ func (p *port) connectWithin(ctx context.Context, timeout time.Duration, kind by
 	return conn, reply, nil
 }
 
-func (p *port) clientHandshake(ctx context.Context, conn *portConn, kind byte, addr, to string) (*peerpb.HelloReply, error) {
+func (p *port) clientHandshake(ctx context.Context, conn *portConn, kind byte, addr, to string, secure bool) (*peerpb.HelloReply, error) {
 	// On raw: conn.Conn is about to be replaced.
 	stop := context.AfterFunc(ctx, func() { conn.raw.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	if p.tls != nil {
-		_, client := p.tls()
-		client = client.Clone()
-		client.ServerName, _, _ = net.SplitHostPort(addr)
-		conn.Conn = tls.Client(conn.Conn, client)
+	if secure {
+		if err := p.dialTLS(conn, addr); err != nil {
+			return nil, err
+		}
 	}
 	hello := &peerpb.Hello{To: to}
 	hello.Cluster, hello.From = p.self()
@@ -296,7 +302,7 @@ func (p *port) track(conn net.Conn) (*portConn, bool) {
 	if p.closed || len(p.conns) >= maxConns {
 		return nil, false
 	}
-	p.conns[conn] = struct{}{}
+	p.conns[conn] = nil
 	return &portConn{Conn: conn, raw: conn, port: p}, true
 }
 

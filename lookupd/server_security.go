@@ -1,0 +1,145 @@
+package lookupd
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net/http"
+
+	"nsqraft/internal/access"
+	"nsqraft/internal/filewatch"
+	"nsqraft/internal/tlsconfig"
+)
+
+// loadSecurity reads the certificates for clients and for the Raft port, and --auth-file, if they
+// are configured.
+func (s *Server) loadSecurity() (err error) {
+	o := s.opts
+	s.files = filewatch.New(o.AuthFile, o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.TLSCert, o.TLSKey, o.TLSCA)
+	if o.ClientTLSCert != "" {
+		if s.certificates, err = loadClientCertificates(o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA); err != nil {
+			return err
+		}
+	}
+	config := access.GuardConfig{File: o.AuthFile, Daemon: "nsqlookupd", Log: s.log}
+	if o.TLSCert != "" {
+		if s.tls, err = tlsconfig.NewReloader(tlsconfig.RaftOptions(o.TLSCert, o.TLSKey, o.TLSCA)); err != nil {
+			return err
+		}
+		config.RaftCertificate = func() *x509.Certificate { return s.tls.Current().Certificates[0].Leaf }
+	}
+	s.rules = new(accessRules)
+	if s.rules.guard, err = access.NewGuard(config); err != nil {
+		return err
+	}
+	s.warnOfSecurity()
+	return nil
+}
+
+// watchSecurity starts reloading those files when they change.
+func (s *Server) watchSecurity() error {
+	s.wg.Go(func() { s.files.Run(s.requests, s.log, s.Reload) })
+	return nil
+}
+
+// Reload reads the certificates and --auth-file again, and disconnects the clients and members
+// that are no longer allowed. If a file cannot be read, its previous content remains in effect.
+func (s *Server) Reload() (err error) {
+	if s.certificates != nil {
+		err = s.certificates.Reload()
+		s.certificates.closeRevoked(s.logTLSRejection)
+	}
+	if s.tls != nil {
+		err = errors.Join(err, s.tls.Reload())
+	}
+	err = errors.Join(err, s.rules.guard.Reload())
+	s.sessions.CloseRefused()
+	s.member.RecheckPeers()
+	if err == nil {
+		s.warnOfSecurity()
+	}
+	return err
+}
+
+// raftTLS returns the configurations of the Raft port. Both require the peer to be a member.
+func (s *Server) raftTLS() (server, client *tls.Config) {
+	configs := s.tls.Current()
+	server, client = configs.Server.Clone(), configs.Client.Clone()
+	server.VerifyConnection = func(state tls.ConnectionState) error {
+		if err := configs.Trust.Verify(state); err != nil {
+			return err
+		}
+		return s.rules.guard.CheckMember(state.PeerCertificates[0]) // both configurations require and verify it
+	}
+	client.VerifyConnection = server.VerifyConnection
+	return server, client
+}
+
+// warnOfSecurity logs the unusable certificates, and a Raft port that bypasses --auth-file.
+func (s *Server) warnOfSecurity() {
+	if s.certificates != nil {
+		s.certificates.Warn(s.log.Warn, "--tls-root-ca-file", true)
+	}
+	if s.tls != nil {
+		s.tls.Warn(s.log.Warn, "--raft-tls-ca", true)
+	}
+	if s.rules.guard == nil || !s.opts.member().Clustered() {
+		return
+	}
+	switch s.raftPort().Authentication {
+	case access.Unauthenticated:
+		s.log.Warn("the Raft port is unauthenticated, so any host that reaches it can bypass --auth-file; set --raft-tls-cert, without --raft-allow-plaintext")
+	case access.ByCA:
+		s.log.Warn("any client certificate can join the Raft cluster and bypass its role; give each member's certificate the role member in --auth-file")
+	}
+}
+
+// expiry returns when the first of the certificates or their issuers expires, in Unix seconds, or 0
+// if there are none.
+func (s *Server) expiry() int64 {
+	var pairs []tls.Certificate
+	if s.certificates != nil {
+		pairs = append(pairs, s.certificates.Current().Certificates...)
+	}
+	if s.tls != nil {
+		pairs = append(pairs, s.tls.Current().Certificates...)
+	}
+	return tlsconfig.Expiry(pairs...)
+}
+
+// accessReport handles GET /access.
+func (s *Server) accessReport(*http.Request) (any, error) {
+	mode := access.ModeOf(s.certificates != nil, s.opts.TLSRequired)
+	var report access.Report
+	add := func(name, address string) {
+		port := access.Port{Name: name, Address: address, TLS: mode, Authentication: access.Unauthenticated}
+		report.Ports = append(report.Ports, s.rules.guard.Describe(port))
+	}
+	add("tcp", s.TCPAddr().String())
+	add("http", s.HTTPAddr().String())
+	if s.operatorHTTP != nil {
+		add("operator-http", s.operatorHTTP.Addr().String())
+	}
+	if s.opts.member().Clustered() {
+		report.Ports = append(report.Ports, s.raftPort())
+	}
+	return report, nil
+}
+
+// raftPort describes the protection of the Raft port.
+func (s *Server) raftPort() access.Port {
+	port := access.Port{Name: "raft", Address: s.opts.RaftAddress, TLS: access.TLSRequired}
+	switch {
+	case s.tls == nil:
+		port.TLS, port.Authentication = access.TLSOff, access.Unauthenticated
+	case s.opts.RaftAllowPlaintext:
+		port.TLS, port.Authentication = access.TLSOptional, access.Unauthenticated
+	case s.rules.guard.ListsMembers():
+		port.Authentication = access.ByRole
+	case s.certificates != nil && s.certificates.Current().Trust.Overlaps(s.tls.Current().Trust):
+		port.Authentication = access.ByCA
+	default:
+		port.Authentication = access.BySeparateCA
+	}
+	return port
+}

@@ -1,0 +1,143 @@
+package lookupd
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/access"
+	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/nsqtest/accesstest"
+)
+
+var securityPoll = nsqtest.Poll{Timeout: 30 * time.Second, Interval: 10 * time.Millisecond}
+
+func TestEveryRouteAndCommandHasARole(t *testing.T) {
+	s := startSecured(t, func(o *Options) { o.AuthFile = accesstest.UsersFile(t) })
+	accesstest.Walk(t, routeRoles, s.srv.rules.router)
+	accesstest.Declared(t, commandRoles, accesstest.Commands(t, "session_commands.go", "exec"))
+	for role := access.Public; role <= access.Member; role++ {
+		got, err := s.register(nil, role.String())
+		if err != nil || strings.HasPrefix(got, "E_UNAUTHORIZED") != (role < access.NSQD) {
+			t.Errorf("IDENTIFY with %s: %q, %v", role, got, err)
+		}
+	}
+	for command, required := range commandRoles {
+		if required != access.Public && required != producer {
+			t.Errorf("%s requires %s, but only the role of IDENTIFY is checked", command, required)
+		}
+	}
+}
+
+// A raftCluster is a set of members whose clients and peers share one CA.
+type raftCluster struct {
+	t     *testing.T
+	ca    *nsqtest.Authority
+	users string // path of the --auth-file
+	first string // Raft address of n1
+}
+
+func newRaftCluster(t *testing.T, members ...string) *raftCluster {
+	c := &raftCluster{t: t, ca: nsqtest.NewAuthority(t), users: filepath.Join(t.TempDir(), "users.toml"), first: nsqtest.FreeAddress(t)}
+	for _, name := range []string{"n1", "n2", "guest"} {
+		c.ca.Leaf(name)
+	}
+	c.list(members...)
+	return c
+}
+
+// list writes an --auth-file in which the named certificates are members, and guest is a viewer.
+func (c *raftCluster) list(members ...string) {
+	text := "anonymous = \"viewer\"\n[users.guest]\nrole = \"viewer\"\ncertificate = \"guest\"\n"
+	for _, name := range members {
+		text += fmt.Sprintf("[users.%s]\nrole = \"member\"\ncertificate = %[1]q\n", name)
+	}
+	if err := os.WriteFile(c.users, []byte(text), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// start starts the member with the certificate of that name. n1 forms the cluster, and the others
+// join it without an --auth-file.
+func (c *raftCluster) start(name string, change func(*Options)) *secured {
+	o := DefaultOptions()
+	o.TCPAddress, o.HTTPAddress, o.BroadcastAddress = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
+	o.NodeID, o.DataPath, o.RaftAddress, o.Join = name, c.t.TempDir(), nsqtest.FreeAddress(c.t), c.first
+	o.TLSCert, o.TLSKey, o.TLSCA = c.ca.File(name+".pem"), c.ca.File(name+".key"), c.ca.File("ca.pem")
+	o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA = o.TLSCert, o.TLSKey, o.TLSCA
+	if name == "n1" {
+		o.RaftAddress, o.Join, o.InitialCluster, o.AuthFile = c.first, "", []string{"n1=" + c.first}, c.users
+	}
+	if change != nil {
+		change(o)
+	}
+	if err := o.Validate(); err != nil {
+		c.t.Fatal(err)
+	}
+	s := &secured{t: c.t, ca: c.ca, log: new(nsqtest.Output)}
+	s.srv = New(o, hclog.New(&hclog.LoggerOptions{Output: s.log}))
+	if err := s.srv.Open(); err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() { s.srv.Close() })
+	return s
+}
+
+func (s *secured) await(path, want string) {
+	s.t.Helper()
+	securityPoll.NoError(s.t, func() error {
+		if _, body, err := s.ask(http.MethodGet+" "+path, "", "", true); !strings.Contains(body, want) {
+			return fmt.Errorf("%s: %s, %v; want %s", path, body, err, want)
+		}
+		return nil
+	})
+}
+
+func TestOnlyMembersUseTheRaftPort(t *testing.T) {
+	t.Parallel()
+	c := newRaftCluster(t)
+	n1 := c.start("n1", nil)
+
+	// A file from before the role existed keeps the cluster running, with a warning.
+	n1.log.Await(t, "any client certificate can join the Raft cluster")
+	n1.await("/access", `"tls":"required","authentication":"ca"`)
+	c.start("n2", nil)
+	n1.await("/cluster", `"voters":2`)
+
+	c.list("n2")
+	if err := n1.srv.Reload(); err == nil || !strings.Contains(err.Error(), "not this member's --raft-tls-cert") {
+		t.Errorf("a file that omits the member itself: %v", err)
+	}
+	c.list("n1", "n2") // takes effect without Reload
+	n1.await("/access", `"tls":"required","authentication":"roles"`)
+	c.start("guest", nil).log.Await(t, "rejected this member's certificate")
+	n1.log.Await(t, `\[WARN\].*refused a connection to the raft port.*role member is required, but guest has role viewer`)
+	if _, body, _ := n1.ask("GET /cluster", "", "", true); strings.Contains(body, "guest") || !strings.Contains(body, `"voters":2`) {
+		t.Errorf("the cluster is %s", body)
+	}
+
+	c.ca.Revoke("n2")
+	if err := n1.srv.Reload(); err != nil {
+		t.Fatal(err)
+	}
+	n1.log.Await(t, `\[WARN\].*closing a connection on the raft port.*the certificate of n2 was revoked`)
+	n1.await("/cluster", `"role":"unreachable"`)
+}
+
+func TestRaftTLSCanBeEnabledOneMemberAtATime(t *testing.T) {
+	t.Parallel()
+	c := newRaftCluster(t)
+	n1 := c.start("n1", func(o *Options) { o.RaftAllowPlaintext = true })
+	n2 := c.start("n2", func(o *Options) { o.TLSCert, o.TLSKey, o.TLSCA = "", "", "" })
+	for _, s := range []*secured{n1, n2} {
+		s.await("/cluster", `"voters":2`)
+		s.await("/cluster", `"members_open":true`)
+	}
+	n1.await("/access", `"tls":"optional","authentication":"none"`)
+}
