@@ -18,7 +18,7 @@ type certificates struct {
 // loadCertificates reads the files that o names; o must be valid.
 func loadCertificates(o *Options) (*certificates, error) {
 	files := tlsconfig.Options{
-		Cert: o.TLSCert, Key: o.TLSKey, CA: o.TLSRootCAFile, SkipInvalid: true, MinVersion: uint16(o.TLSMinVersion),
+		Cert: o.TLSCert, Key: o.TLSKey, CA: o.TLSRootCAFile, MinVersion: uint16(o.TLSMinVersion),
 		// Both errors start with upstream's text.
 		PairError: "failed to build TLS config - %w (--tls-cert, --tls-key)",
 		CAError:   "failed to build TLS config - %w (--tls-root-ca-file)",
@@ -28,6 +28,10 @@ func loadCertificates(o *Options) (*certificates, error) {
 		files.ClientAuth = tls.RequireAnyClientCert
 	case "require-verify":
 		files.ClientAuth = tls.RequireAndVerifyClientCert
+	default:
+		if o.AuthFile != "" && o.TLSRootCAFile != "" { // a certificate can give the client a role
+			files.ClientAuth = tls.VerifyClientCertIfGiven
+		}
 	}
 	reloader, err := tlsconfig.NewReloader(files)
 	if err != nil {
@@ -57,12 +61,13 @@ func (c *certificates) client() *tls.Config { return c.Current().Anonymous }
 // includes this nsqd's certificate.
 func (c *certificates) lookupd() *tls.Config { return c.Current().Client.Clone() }
 
-// warn logs unusable blocks of the CA file, and why peers will reject the certificate in use.
-func (c *certificates) warn(log hclog.Logger) {
-	for _, reason := range c.Current().Skipped {
-		log.Warn("ignoring part of --tls-root-ca-file", "reason", reason)
-	}
-	for _, pair := range c.Current().Certificates {
-		tlsconfig.WarnOfUnfit(log.Warn, c.CertFile(), pair, true)
-	}
+// checkPeer returns an error if the peer of an established connection, accepted or dialled, is no
+// longer trusted: its chain is revoked, has expired, or does not lead to a CA in the current
+// --tls-root-ca-file. It does no I/O, but verifies signatures; a change of Current tells when a
+// new check is due.
+func (c *certificates) checkPeer(state tls.ConnectionState) error {
+	return c.Current().Trust.Reverify(state)
 }
+
+// warn logs unusable blocks of the CA file, and why peers will reject the certificate in use.
+func (c *certificates) warn(log hclog.Logger) { c.Warn(log.Warn, "--tls-root-ca-file", true) }

@@ -1,17 +1,16 @@
 package nsqd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/access"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/wire"
@@ -47,7 +46,8 @@ type httpAPI struct {
 	replication replicationEndpoints
 	metrics     *metrics
 	stopping    context.Context // cancelled when the server begins to close
-	admins      *net.IPNet      // --allow-config-from-cidr; nil denies all clients
+	admins      access.Networks // --allow-config-from-cidr; nil denies all clients
+	guard       *access.Guard   // nil without --auth-file
 }
 
 // replicationEndpoints is the part of message replication that the HTTP API exposes.
@@ -66,11 +66,8 @@ type replicationEndpoints interface {
 }
 
 // adminNetwork parses --allow-config-from-cidr. It returns nil if the option is empty.
-func adminNetwork(o *Options) (*net.IPNet, error) {
-	if o.AllowConfigFromCIDR == "" {
-		return nil, nil
-	}
-	_, admins, err := net.ParseCIDR(o.AllowConfigFromCIDR)
+func adminNetwork(o *Options) (access.Networks, error) {
+	admins, err := access.ParseNetworks(o.AllowConfigFromCIDR)
 	if err != nil {
 		return nil, fmt.Errorf("--allow-config-from-cidr: %w", err)
 	}
@@ -78,8 +75,11 @@ func adminNetwork(o *Options) (*net.IPNet, error) {
 }
 
 // routes returns the handler of the HTTP ports.
-func (a *httpAPI) routes() http.Handler {
+func (a *httpAPI) routes() *httpapi.Router {
 	rt := httpapi.NewRouter(a.log)
+	if a.guard != nil {
+		rt.Admit = func(r *http.Request) error { return a.admit(r, rt.RouteOf(r)) }
+	}
 	v1 := func(method, path string, h httpapi.Handler) {
 		rt.V1(method, path, httpapi.Timed(a.metrics.requests, path, method, h))
 	}
@@ -89,6 +89,7 @@ func (a *httpAPI) routes() http.Handler {
 
 	rt.PlainText("GET", "/ping", httpapi.Timed(a.metrics.requests, "/ping", "GET", a.ping))
 	v1("GET", "/info", a.info)
+	v1("GET", "/access", a.accessReport)
 	v1("GET", "/stats", a.stats)
 	v1Body("POST", "/pub", a.publish)
 	v1Body("POST", "/mpub", a.publishMany)
@@ -121,46 +122,6 @@ func (a *httpAPI) routes() http.Handler {
 	rt.Handle("GET", "/metrics", a.metrics.handler())
 	debugRoutes(rt)
 	return rt
-}
-
-// ping handles upstream's health check, which fails while Server.Health returns an error.
-func (a *httpAPI) ping(*http.Request) (any, error) {
-	if err := a.health.err(); err != nil {
-		return nil, httpapi.NewError(http.StatusInternalServerError, "NOK - "+err.Error())
-	}
-	return "OK", nil
-}
-
-// livez always succeeds, because a restart would not fix a disk failure.
-func (a *httpAPI) livez(*http.Request) (any, error) { return "OK", nil }
-
-// readyz returns 200 if this nsqd is ready for publishers, and otherwise 503 with the reason.
-func (a *httpAPI) readyz(*http.Request) (any, error) {
-	reason := ""
-	switch {
-	case a.stopping.Err() != nil:
-		reason = "closing"
-	case a.drain.started():
-		reason = "draining"
-	default:
-		if err := a.health.err(); err != nil {
-			reason = "disk: " + err.Error()
-		} else if !a.lookupd.Listed() {
-			reason = lookup.Unlisted
-		} else if own := a.replication.status(); own != nil && own.Refusing {
-			reason = "publishes are rejected (--copies-required): " + cmp.Or(own.Problem, "no replica has all messages yet")
-		}
-	}
-	if reason != "" {
-		return nil, httpapi.NewError(http.StatusServiceUnavailable, "NOK - "+reason)
-	}
-	if own := a.replication.status(); own != nil && !own.Complete {
-		return "OK - replication is incomplete: " + cmp.Or(own.Problem, "no replica has all messages yet"), nil
-	}
-	if a.tcp.conns.Full() { // still ready, because HTTP publishers are not affected
-		return "OK - the --max-connections limit is reached; new TCP connections wait to be accepted", nil
-	}
-	return "OK", nil
 }
 
 func (a *httpAPI) info(*http.Request) (any, error) {

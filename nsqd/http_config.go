@@ -10,6 +10,7 @@ import (
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/access"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/logline"
 )
@@ -99,19 +100,11 @@ func (a *httpAPI) mayConfigure(r *http.Request) bool {
 // fromAdminNetwork reports whether r comes from --allow-config-from-cidr. A unix socket and
 // ::1 count as 127.0.0.1.
 func (a *httpAPI) fromAdminNetwork(r *http.Request) bool {
-	if a.admins == nil {
-		return false
-	}
-	local := net.IPv4(127, 0, 0, 1)
 	if onUnixSocket(r.Context()) {
-		return a.admins.Contains(local)
+		return a.admins.Contains(access.Loopback)
 	}
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil {
-		return false
-	}
-	ip := remote.Addr().Unmap().WithZone("")
-	return a.admins.Contains(net.IP(ip.AsSlice())) || ip == netip.IPv6Loopback() && a.admins.Contains(local)
+	return err == nil && a.admins.Contains(remote.Addr())
 }
 
 func onUnixSocket(ctx context.Context) bool {

@@ -16,6 +16,8 @@ import (
 	"testing/iotest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/wire"
 )
@@ -263,7 +265,7 @@ func TestDeferArg(t *testing.T) {
 
 func TestRefusePlain(t *testing.T) {
 	w := httptest.NewRecorder()
-	refusePlain(4152).ServeHTTP(w, httptest.NewRequest("POST", "/pub?topic=t", strings.NewReader("x")))
+	refusePlain(httpapi.NewRouter(hclog.NewNullLogger()), 4152).ServeHTTP(w, httptest.NewRequest("POST", "/pub?topic=t", strings.NewReader("x")))
 	if want := `{"message": "TLS_REQUIRED", "https_port": 4152}`; w.Code != 403 || w.Body.String() != want || w.Header().Get("X-Nsq-Content-Type") == "" {
 		t.Errorf("got %d %v %s, want %s", w.Code, w.Header(), w.Body, want)
 	}

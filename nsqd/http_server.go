@@ -6,13 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/access"
 	"nsqraft/internal/httpapi"
 )
 
@@ -36,11 +39,16 @@ type httpServers struct {
 	servers       []*http.Server
 
 	wg sync.WaitGroup // of the goroutines in Serve
+
+	check atomic.Pointer[func(tls.ConnectionState) error] // of the latest closeRejected; nil before
+
+	mu       sync.Mutex
+	tlsConns map[*tls.Conn]tls.ConnectionState // the open HTTPS connections that have sent a request
 }
 
 // open opens the configured listeners and starts serving handler. config is nil if there is no
 // certificate, which disables HTTPS. After an error, nothing is left open.
-func (h *httpServers) open(handler http.Handler, config *tls.Config) (err error) {
+func (h *httpServers) open(handler *httpapi.Router, config *tls.Config) (err error) {
 	defer func() {
 		if err != nil {
 			h.close()
@@ -57,9 +65,9 @@ func (h *httpServers) open(handler http.Handler, config *tls.Config) (err error)
 		}
 	}
 	if h.plain != nil {
-		plain := handler
+		var plain http.Handler = handler
 		if h.opts.TLSRequired == tlsRequired {
-			plain = refusePlain(portOf(h.secureAddr()))
+			plain = refusePlain(handler, portOf(h.secureAddr()))
 		}
 		h.serve("HTTP", h.plain.Addr(), httpapi.Listener(h.plain, maxHTTPConns), plain)
 	}
@@ -73,6 +81,7 @@ func (h *httpServers) open(handler http.Handler, config *tls.Config) (err error)
 
 func (h *httpServers) serve(proto string, addr net.Addr, ln net.Listener, handler http.Handler) {
 	srv := httpapi.NewServer(handler, h.log, httpapi.ServerOptions{})
+	srv.ConnState = h.track
 	h.servers = append(h.servers, srv)
 	h.log.Info(proto + ": listening on " + addr.String())
 	h.wg.Go(func() {
@@ -81,6 +90,51 @@ func (h *httpServers) serve(proto string, addr net.Addr, ln net.Listener, handle
 		}
 		h.log.Info(proto + ": closing " + addr.String())
 	})
+}
+
+// track is the http.Server.ConnState hook that maintains h.tlsConns.
+func (h *httpServers) track(conn net.Conn, state http.ConnState) {
+	secure, ok := conn.(*tls.Conn)
+	if !ok {
+		return
+	}
+	switch state {
+	case http.StateActive:
+		peer := secure.ConnectionState()
+		h.mu.Lock()
+		if h.tlsConns == nil {
+			h.tlsConns = make(map[*tls.Conn]tls.ConnectionState)
+		}
+		_, known := h.tlsConns[secure]
+		h.tlsConns[secure] = peer
+		h.mu.Unlock()
+		// A revocation between the handshake and the first request has missed this connection.
+		if check := h.check.Load(); !known && check != nil {
+			h.closeIfRejected(secure, (*check)(peer))
+		}
+	case http.StateClosed, http.StateHijacked:
+		h.mu.Lock()
+		delete(h.tlsConns, secure)
+		h.mu.Unlock()
+	}
+}
+
+// closeRejected implements tlsListener.
+func (h *httpServers) closeRejected(check func(tls.ConnectionState) error) {
+	h.check.Store(&check)
+	h.mu.Lock()
+	conns := maps.Clone(h.tlsConns)
+	h.mu.Unlock()
+	for conn, peer := range conns {
+		h.closeIfRejected(conn, check(peer))
+	}
+}
+
+func (h *httpServers) closeIfRejected(conn *tls.Conn, rejection error) {
+	if rejection != nil {
+		h.log.Warn("closing a TLS connection", "remote", conn.RemoteAddr(), "why", rejection)
+		conn.NetConn().Close() // closing the TLS layer could block
+	}
 }
 
 // close stops the HTTP servers, and gives requests in progress httpDrain to finish. It may be
@@ -113,11 +167,16 @@ func addrOf(ln net.Listener) net.Addr {
 	return ln.Addr()
 }
 
-// refusePlain returns a handler that rejects every request, as upstream nsqd does for plain HTTP
-// with --tls-required. nsqadmin reads the port from the response and retries over HTTPS.
-func refusePlain(httpsPort int) http.Handler {
+// refusePlain returns the handler of plain HTTP with --tls-required. Like upstream nsqd, it rejects
+// requests with the HTTPS port, at which nsqadmin retries. It passes health probes to routes,
+// because their senders have no certificates.
+func refusePlain(routes *httpapi.Router, httpsPort int) http.Handler {
 	body := fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, max(httpsPort, 0))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if routeRoles.Required(routes.RouteOf(r)) == access.Public {
+			routes.ServeHTTP(w, r)
+			return
+		}
 		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 		w.Header().Set("Content-Type", "application/json; charset=utf-8")
 		w.Header().Set("Connection", "close") // the request body is not read

@@ -607,7 +607,7 @@ func TestHTTPS(t *testing.T) {
 	s := openServer(t, o)
 	plain := newHTTPClient(t, s)
 	want := fmt.Sprintf(`403 {"message": "TLS_REQUIRED", "https_port": %d}`, portOf(s.HTTPSAddr()))
-	for _, request := range []string{"GET /ping", "POST /pub?topic=t", "GET /nowhere"} {
+	for _, request := range []string{"GET /stats", "POST /ping", "POST /pub?topic=t", "GET /nowhere"} {
 		if got := plain.ask(request, nil); got != want {
 			t.Errorf("%s: got %s, want %s", request, got, want)
 		}

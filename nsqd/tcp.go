@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/access"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqd/internal/auth"
 )
@@ -25,6 +26,7 @@ type tcpServer struct {
 	drain       *drainer
 	replication replicationCommands
 	certs       *certificates
+	guard       *access.Guard // nil without --auth-file
 	auth        *auth.Client
 	stopping    context.Context // cancels queries of the auth servers
 	fail        func(error)     // reports the failure of the listener

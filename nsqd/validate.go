@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"nsqraft/internal/access"
 	"nsqraft/internal/mask"
 	"nsqraft/internal/typed"
 )
@@ -224,10 +224,8 @@ func (o *Options) validatePeers(w *typed.Warnings) (err error) {
 			o.StatsdAddress = ""
 		}
 	}
-	if o.AllowConfigFromCIDR != "" {
-		if _, _, err := net.ParseCIDR(o.AllowConfigFromCIDR); err != nil {
-			return fmt.Errorf("--allow-config-from-cidr %q is not a network such as 127.0.0.1/8", o.AllowConfigFromCIDR)
-		}
+	if _, err := access.ParseNetworks(o.AllowConfigFromCIDR); err != nil {
+		return fmt.Errorf("--allow-config-from-cidr %q is not a network such as 127.0.0.1/8, or a comma-separated list of networks", o.AllowConfigFromCIDR)
 	}
 	return nil
 }
@@ -307,6 +305,9 @@ func (o *Options) validateTLS(w *typed.Warnings) error {
 			return fmt.Errorf("--tls-client-auth-policy must be require, require-verify or empty, not %q", policy)
 		}
 		w.Addf("--tls-client-auth-policy %q is neither require nor require-verify; TLS is required, but client certificates are not checked", policy)
+	}
+	if o.AuthFile != "" && o.TLSClientAuthPolicy == "require" {
+		w.Addf("--tls-client-auth-policy=require does not verify certificates, so they match no user in --auth-file; use require-verify")
 	}
 	if o.TLSClientAuthPolicy != "" && o.TLSRequired == tlsNotRequired {
 		o.TLSRequired = tlsRequired

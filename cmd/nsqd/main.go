@@ -2,7 +2,7 @@
 //
 // SIGINT and SIGTERM stop it after it has written in-memory messages to disk. With
 // --sigterm-mode=drain, SIGTERM first lets consumers finish, and a second signal ends that wait.
-// SIGHUP reloads the certificates and the log level, and nothing else.
+// SIGHUP reloads the certificates, --auth-file and the log level, and nothing else.
 //
 // The exit code is 0 after SIGINT or SIGTERM; 1 if nsqd cannot start, has a fatal error or could
 // not save its messages; and 2 for invalid flags. If NSQ_CONFIG_EXIT_CODE is set, its value

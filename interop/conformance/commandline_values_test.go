@@ -79,6 +79,7 @@ func TestValuesNSQD(t *testing.T) {
 		{file: "max_req_timeout = -1", warns: "--max-req-timeout"},
 		{file: "msg_timeout = 'soon'", args: "--msg-timeout=1m", warns: "msg_timeout"},
 		{file: "msg_timeout = 'soon'", rejects: "msg_timeout"},
+		{file: "tls-required = true", rejects: "tls_required", deviation: failsOpen},
 		{file: "auth_http_addresses = true", rejects: "auth_http_addresses", deviation: failsOpen},
 	})
 }

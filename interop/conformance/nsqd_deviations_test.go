@@ -145,6 +145,14 @@ func TestNSQDDeviations(t *testing.T) {
 			ours:  `no handshake$`,
 		},
 		{
+			name:  "health checks with required TLS",
+			why:   "load balancers and container probes have no client certificate, so they would take a healthy nsqd out of service",
+			flags: []string{"--tls-cert=" + cert, "--tls-key=" + key, "--https-address=127.0.0.1:0", "--tls-required"},
+			ask:   status("GET /ping", "GET /info"),
+			stock: "^GET /ping: 403; GET /info: 403$",
+			ours:  "^GET /ping: 200; GET /info: 403$",
+		},
+		{
 			name:  "endpoints of its own",
 			why:   "Kubernetes sends traffic to an nsqd that cannot write if nothing tells it",
 			ask:   status("GET /metrics", "GET /livez", "GET /readyz"),

@@ -55,7 +55,7 @@ func TestNSQDTLS(t *testing.T) {
 		}},
 		{name: "required", flags: flags("--tls-required"), steps: append(append(refusals(harness.MagicV2, everything...), refusals(harness.Hello(does), everything...)...),
 			send("t", 1, harness.Hello(wants)), upgrade("t", plain), send("t", 1, harness.Pub("t", "one")),
-			call("GET", "/ping", ""), call("POST", "/pub?topic=t", "x"), call("GET", "/nope", ""), call("DELETE", "/stats", ""),
+			call("GET", "/info", ""), call("POST", "/pub?topic=t", "x"), call("GET", "/nope", ""), call("DELETE", "/stats", ""),
 		)},
 		{name: "required but for HTTP", flags: flags("--tls-required=tcp-https"), steps: append(refusals(harness.Hello(does), everything...),
 			fetch("/ping"), call("POST", "/pub?topic=t", "x"), fetch("/config/tls_required"),
@@ -63,7 +63,7 @@ func TestNSQDTLS(t *testing.T) {
 		{name: "with a client's certificate", flags: flags("--tls-client-auth-policy=require-verify", "--tls-root-ca-file="+cert), steps: []step{
 			send("a", 1, harness.Hello(wants)), upgrade("a", withCert), send("a", 1, harness.Pub("t", "x")),
 			send("b", 1, harness.Hello(wants)), upgrade("b", plain),
-			status("GET /ping"), send("c", 1, harness.MagicV2+"NOP\n"),
+			status("GET /info"), send("c", 1, harness.MagicV2+"NOP\n"),
 		}},
 		{name: "with any client's certificate", flags: flags("--tls-client-auth-policy=require", "--tls-required=tcp-https"), steps: []step{
 			send("a", 1, harness.Hello(wants)), upgrade("a", withCert), send("a", 1, harness.Pub("t", "x")), fetch("/config/tls_client_auth_policy"), fetch(allStats),
