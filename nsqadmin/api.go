@@ -3,7 +3,7 @@ package nsqadmin
 import (
 	"encoding/json"
 	"errors"
-	"io"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -12,7 +12,6 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
-	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/format"
 )
 
@@ -144,11 +143,16 @@ func actionResponse(results []clusterinfo.Result, err error) (any, error) {
 // would expose Go type names.
 var errInvalidBody = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
 
-// readJSON decodes the body of r into v. It reads at most maxBody bytes. For a value of the wrong
-// type, it returns errInvalidBody. For other invalid JSON, it returns status 400 with the text from
-// package json, as upstream nsqadmin does.
+var errBodyTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge, fmt.Sprintf("BODY_TOO_BIG: the body must be at most %d bytes", maxBody))
+
+// readJSON decodes the body of r into v. It returns errBodyTooBig beyond maxBody bytes, and
+// errInvalidBody for a value of the wrong type. For other invalid JSON, it returns status 400 with
+// the text from package json, as upstream nsqadmin does.
 func readJSON(r *http.Request, v any) error {
-	err := json.NewDecoder(io.LimitReader(r.Body, maxBody)).Decode(v)
+	err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, maxBody)).Decode(v)
+	if errors.As(err, new(*http.MaxBytesError)) {
+		return errBodyTooBig
+	}
 	if _, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return errInvalidBody
 	}
@@ -158,19 +162,7 @@ func readJSON(r *http.Request, v any) error {
 	return nil
 }
 
-// requireOperator requires the operator role. As in upstream nsqadmin, handlers call it before they
-// parse the body. execute then checks the role for the specific action.
-func requireOperator(r *http.Request) error {
-	if _, role := auth.UserOf(r); role < auth.Operator {
-		return errForbidden
-	}
-	return nil
-}
-
 func (h *api) postTopics(r *http.Request) (any, error) {
-	if err := requireOperator(r); err != nil {
-		return nil, err
-	}
 	var body struct {
 		Topic   string   `json:"topic"`
 		Channel string   `json:"channel"`
@@ -189,9 +181,6 @@ func (h *api) postTopics(r *http.Request) (any, error) {
 // postTopic pauses, unpauses or empties a topic or channel. As an nsqraft extension, it also
 // publishes to a topic.
 func (h *api) postTopic(r *http.Request) (any, error) {
-	if err := requireOperator(r); err != nil {
-		return nil, err
-	}
 	var body struct {
 		Action string   `json:"action"`
 		Nodes  []string `json:"nodes"` // nsqraft extension: only on these nsqds
@@ -228,9 +217,6 @@ func (h *api) deleteTopicOrChannel(r *http.Request) (any, error) {
 
 // deleteNode tombstones a topic on an nsqd.
 func (h *api) deleteNode(r *http.Request) (any, error) {
-	if err := requireOperator(r); err != nil {
-		return nil, err
-	}
 	var body struct {
 		Topic string `json:"topic"`
 	}

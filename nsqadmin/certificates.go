@@ -14,15 +14,20 @@ import (
 type certificate struct{ *tlsconfig.Reloader }
 
 // loadCertificate reads a certificate and its key. flags is the prefix of the flag names in errors.
-func loadCertificate(flags, cert, key string) (*certificate, error) {
+// ca, which may be empty, names a file with its issuers, whose expiry is then monitored too.
+func loadCertificate(flags, cert, key, ca string) (*certificate, error) {
 	reloader, err := tlsconfig.NewReloader(tlsconfig.Options{
-		Cert: cert, Key: key, PairError: "load --" + flags + "tls-cert and --" + flags + "tls-key: %w",
+		Cert: cert, Key: key, CA: ca,
+		PairError: "load --" + flags + "tls-cert and --" + flags + "tls-key: %w", CAError: "load --" + flags + "tls-root-ca-file: %w",
 	})
 	return &certificate{reloader}, err
 }
 
-// pair returns the most recently loaded certificate.
+// pair returns the most recently loaded certificate with its issuers, for inspection.
 func (c *certificate) pair() *tls.Certificate { return &c.Current().Certificates[0] }
+
+// presented returns the most recently loaded certificate as it is sent to peers.
+func (c *certificate) presented() *tls.Certificate { return &c.Current().Client.Certificates[0] }
 
 // config returns the TLS configuration for a listener. It always uses the latest certificate.
 func (c *certificate) config() *tls.Config {
@@ -30,7 +35,7 @@ func (c *certificate) config() *tls.Config {
 		MinVersion: tls.VersionTLS12,
 		NextProtos: []string{"h2", "http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-			return c.pair(), nil
+			return c.presented(), nil
 		},
 	}
 }
@@ -38,7 +43,7 @@ func (c *certificate) config() *tls.Config {
 // clientCertificate implements tls.Config.GetClientCertificate. It presents no certificate to a
 // server that would not accept this one.
 func (c *certificate) clientCertificate(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	if pair := c.pair(); asked.SupportsCertificate(pair) == nil {
+	if pair := c.presented(); asked.SupportsCertificate(pair) == nil {
 		return pair, nil
 	}
 	return new(tls.Certificate), nil

@@ -10,9 +10,9 @@ import (
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/access"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/logline"
-	"nsqraft/nsqadmin/internal/auth"
 )
 
 // maxConfigValue bounds the body of a PUT /config.
@@ -57,9 +57,6 @@ func (c *configAPI) getConfig(r *http.Request) (any, error) {
 func (c *configAPI) putConfig(r *http.Request) (any, error) {
 	if err := c.mayConfigure(r); err != nil {
 		return nil, err
-	}
-	if _, role := auth.UserOf(r); c.opts.AuthFile != "" && role < auth.Admin {
-		return nil, errForbidden
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxConfigValue+1))
 	if err != nil {
@@ -109,7 +106,7 @@ func (c *configAPI) mayConfigure(r *http.Request) error {
 	if c.opts.AllowConfigFromCIDR == "" {
 		return nil
 	}
-	network, err := netip.ParsePrefix(c.opts.AllowConfigFromCIDR)
+	networks, err := access.ParseNetworks(c.opts.AllowConfigFromCIDR)
 	if err != nil {
 		return errForbidden // unreachable after Validate
 	}
@@ -117,12 +114,8 @@ func (c *configAPI) mayConfigure(r *http.Request) error {
 	if err != nil {
 		return errInvalidRemote
 	}
-	ip := remote.Addr().Unmap().WithZone("")
-	if ip == netip.IPv6Loopback() && !network.Contains(ip) {
-		ip = netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	}
-	if !network.Contains(ip) {
-		c.log.Warn("request denied: the client address is outside --allow-config-from-cidr", "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", network)
+	if !networks.Contains(remote.Addr()) {
+		c.log.Warn("request denied: the client address is outside --allow-config-from-cidr", "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", c.opts.AllowConfigFromCIDR)
 		return errForbidden
 	}
 	return nil

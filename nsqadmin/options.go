@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/access"
 	"nsqraft/internal/logline"
 	"nsqraft/internal/typed"
 )
@@ -34,6 +35,7 @@ type Options struct {
 	TLSInsecureSkipVerify bool          `flag:"http-client-tls-insecure-skip-verify" usage:"do not verify the TLS certificates of nsqd and nsqlookupd"`
 	ClientTLSRootCAFile   string        `flag:"http-client-tls-root-ca-file" usage:"CA file (PEM) for verifying the certificates of nsqd and nsqlookupd"`
 	LookupdToken          string        `flag:"lookupd-token" usage:"bearer token for nsqlookupds that use --auth-file; set it in the environment or the configuration file to keep it out of the process list"`
+	NSQDToken             string        `flag:"nsqd-token" usage:"bearer token for nsqds that use --auth-file; set it in the environment or the configuration file to keep it out of the process list"`
 	ClientTLSCert         string        `flag:"http-client-tls-cert" usage:"client certificate (PEM) presented to nsqd and nsqlookupd"`
 	ClientTLSKey          string        `flag:"http-client-tls-key" usage:"private key (PEM) of --http-client-tls-cert"`
 
@@ -46,13 +48,13 @@ type Options struct {
 	StatsdInterval      time.Duration `flag:"statsd-interval" usage:"interval at which the nsqds send to statsd; must match their --statsd-interval"`
 
 	// Access control.
-	AllowConfigFromCIDR string   `flag:"allow-config-from-cidr" usage:"network (CIDR) allowed to read and change /config; if empty, all addresses are allowed"`
+	AllowConfigFromCIDR string   `flag:"allow-config-from-cidr" usage:"comma-separated networks (CIDR) allowed to read and change /config; if empty, all addresses are allowed"`
 	ACLHTTPHeader       string   `flag:"acl-http-header" usage:"HTTP header in which a trusted proxy passes the authenticated user name"`
 	AdminUsers          []string `flag:"admin-user" cfg:"admin_users" usage:"user with the admin role; without this flag and --auth-file, all clients are admins"`
 	TrustedProxyCIDRs   []string `flag:"acl-trusted-proxy-cidr" usage:"network (CIDR) of proxies trusted to set --acl-http-header (default: 127.0.0.0/8 and ::1/128; with --auth-file: none)"`
-	AuthFile            string   `flag:"auth-file" usage:"TOML file of users: [users.NAME] with role (viewer, operator or admin), password (bcrypt) and/or token_sha256; anonymous = ROLE for unauthenticated clients; reloaded on SIGHUP"`
+	AuthFile            string   `flag:"auth-file" usage:"TOML file of users: [users.NAME] with role (viewer, operator or admin), password (bcrypt) and/or token_sha256; anonymous = ROLE for unauthenticated clients; reloaded when it changes"`
 	TrustedOrigins      []string `flag:"trusted-origin" usage:"origin (<scheme>://<host>[:<port>]) allowed to submit cross-origin actions, such as a proxy that changes the Host header"`
-	TLSCert             string   `flag:"tls-cert" usage:"server certificate (PEM); enables HTTPS"`
+	TLSCert             string   `flag:"tls-cert" usage:"server certificate (PEM); enables HTTPS, and leaves only the health checks on plain HTTP"`
 	TLSKey              string   `flag:"tls-key" usage:"private key (PEM) of --tls-cert"`
 	DisableMessageView  bool     `flag:"disable-message-view" usage:"hide message bodies from all users"`
 
@@ -179,10 +181,8 @@ func (o *Options) validateAccess(w *typed.Warnings) error {
 	if (o.TLSCert == "") != (o.TLSKey == "") {
 		return errors.New("--tls-cert and --tls-key must be specified together")
 	}
-	if o.AllowConfigFromCIDR != "" {
-		if _, err := netip.ParsePrefix(o.AllowConfigFromCIDR); err != nil {
-			return fmt.Errorf("failed to parse --allow-config-from-cidr (%s) - %w", o.AllowConfigFromCIDR, err)
-		}
+	if _, err := access.ParseNetworks(o.AllowConfigFromCIDR); err != nil {
+		return fmt.Errorf("failed to parse --allow-config-from-cidr (%s) - %w", o.AllowConfigFromCIDR, err)
 	}
 	for _, cidr := range o.TrustedProxyCIDRs {
 		if _, err := netip.ParsePrefix(cidr); err != nil {

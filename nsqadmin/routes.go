@@ -24,6 +24,9 @@ import (
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
+// maxLoginForm limits the body of POST /login, in bytes.
+const maxLoginForm = 16 << 10
+
 // gzipFrom is the minimum size, in bytes, of a compressed response.
 const gzipFrom = 4096
 
@@ -35,9 +38,10 @@ var (
 // A router is the HTTP front end. It applies the middleware and dispatches each request.
 type router struct {
 	base           string // the base path without a trailing slash
+	address        string // --http-address
 	trustedOrigins []string
 	auth           *auth.Authenticator
-	api            http.Handler // everything other than pages and assets
+	api            *httpapi.Router // everything other than pages and assets
 	pages          *pages
 	errors         errorWriter
 	log            hclog.Logger
@@ -65,6 +69,7 @@ func (rt *router) handler() (http.Handler, error) {
 		})
 		rt.errors.write(w, r, errCrossOrigin)
 	}))
+	rt.api.V1(http.MethodGet, rt.base+"/api/access", rt.accessReport)
 	plain := foreign.Handler(rt.authenticated(rt.dispatch()))
 	zipped := gzip(plain)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -95,7 +100,9 @@ func (rt *router) dispatch() http.Handler {
 			ok = false
 		}
 		if ok {
-			rt.api.ServeHTTP(w, r)
+			if rt.authorize(w, r, rt.api.RouteOf(r)) {
+				rt.api.ServeHTTP(w, r)
+			}
 			return
 		}
 		if rt.base != "" && r.URL.Path == rt.base+"/" {
@@ -114,8 +121,13 @@ func (rt *router) pagesHandler() http.Handler {
 	mux.NotFound(func(w http.ResponseWriter, r *http.Request) {
 		rt.errors.write(w, r, httpapi.NewError(http.StatusNotFound, "NOT_FOUND"))
 	})
-	mux.Route(cmp.Or(rt.base, "/"), rt.pages.routes)
+	mux.Route(cmp.Or(rt.base, "/"), rt.pageRoutes)
 	return mux
+}
+
+// pageRoutes adds the pages to mux, each behind its role check.
+func (rt *router) pageRoutes(mux chi.Router) {
+	rt.pages.routes(mux.With(rt.authorizePage))
 }
 
 // secureAndRecover is middleware that sets the security headers of pages and recovers from panics.
@@ -181,6 +193,7 @@ func (rt *router) authenticated(next http.Handler) http.Handler {
 // redirects to the original page.
 func (rt *router) login(w http.ResponseWriter, r *http.Request, id auth.Identity) {
 	w.Header().Set("Cache-Control", "no-store")
+	r.Body = http.MaxBytesReader(w, r.Body, maxLoginForm)
 	if id.User == "" && rt.auth.HasUsers() {
 		rt.errors.write(w, r, auth.ErrUnauthorized)
 		return

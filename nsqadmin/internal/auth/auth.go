@@ -187,11 +187,20 @@ func (a *Authenticator) Identify(r *http.Request) (Identity, error) {
 		case "bearer":
 			name, role, ok := u.ByToken(strings.TrimSpace(value))
 			if !ok {
+				a.log.Warn("authentication failed: the token is unknown", "remote", r.RemoteAddr)
 				return Identity{}, ErrUnauthorized
 			}
 			return Identity{name, role}, nil
 		case "basic":
-			return a.byPassword(r.Context(), u, value)
+			id, err := a.byPassword(r.Context(), u, value)
+			if err == ErrUnauthorized {
+				name, _, _ := r.BasicAuth()
+				if u.Users[name] == nil {
+					name = "(unknown)" // it may be a password that was typed into the wrong field
+				}
+				a.log.Warn("authentication failed: wrong user name or password", "user", name, "remote", r.RemoteAddr)
+			}
+			return id, err
 		}
 	}
 	if name := a.fromProxy(r); name != "" {

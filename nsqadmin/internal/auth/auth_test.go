@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -180,5 +181,28 @@ func TestGuessingIsBounded(t *testing.T) {
 	wg.Wait()
 	if err := login("secret"); err != nil {
 		t.Errorf("who is in: %v", err)
+	}
+}
+
+func TestFailuresAreLoggedWithoutSecrets(t *testing.T) {
+	var log strings.Builder
+	a, err := NewAuthenticator(Config{AuthFile: usersFile(t, "")}, hclog.New(&hclog.LoggerOptions{Output: &log}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, set := range []func(*http.Request){
+		func(r *http.Request) { r.SetBasicAuth("a", "hunter") },
+		func(r *http.Request) { r.SetBasicAuth("hunter", "") },
+		func(r *http.Request) { r.Header.Set("Authorization", "Bearer hunter") },
+		func(*http.Request) {}, // a browser's first request is no failure
+	} {
+		r := httptest.NewRequest("GET", "/", nil)
+		set(r)
+		if _, err := a.Identify(r); err != ErrUnauthorized {
+			t.Errorf("got %v", err)
+		}
+	}
+	if got := log.String(); strings.Count(got, "authentication failed") != 3 || !strings.Contains(got, "user=a remote=") || strings.Contains(got, "hunter") {
+		t.Errorf("the log is:\n%s", got)
 	}
 }

@@ -1,0 +1,148 @@
+package nsqadmin
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/go-chi/chi/v5"
+
+	"nsqraft/internal/access"
+	"nsqraft/nsqadmin/internal/auth"
+)
+
+// routeRoles declares the least role that each route requires, without the base path. A route that
+// runs several actions also requires the role in the actions table. publicPaths need no
+// credentials.
+var routeRoles = map[string]auth.Role{
+	"GET /ping":                         auth.Viewer,
+	"GET /livez":                        auth.Viewer,
+	"GET /readyz":                       auth.Viewer,
+	"GET /metrics":                      auth.Viewer,
+	"GET /render":                       auth.Viewer,
+	"GET /config/{opt}":                 auth.Viewer,
+	"GET /api/access":                   auth.Viewer,
+	"GET /api/activity":                 auth.Viewer,
+	"GET /api/cluster":                  auth.Viewer,
+	"GET /api/counter":                  auth.Viewer,
+	"GET /api/events":                   auth.Viewer,
+	"GET /api/graphite":                 auth.Viewer,
+	"GET /api/history":                  auth.Viewer,
+	"GET /api/nodes":                    auth.Viewer,
+	"GET /api/nodes/{node}":             auth.Viewer,
+	"GET /api/overview":                 auth.Viewer,
+	"GET /api/topics":                   auth.Viewer,
+	"GET /api/topics/{topic}":           auth.Viewer,
+	"GET /api/topics/{topic}/{channel}": auth.Viewer,
+
+	"GET /api/topics/{topic}/peek":       auth.Operator,
+	"POST /api/topics":                   auth.Operator,
+	"POST /api/topics/{topic}":           auth.Operator,
+	"POST /api/topics/{topic}/{channel}": auth.Operator,
+
+	"DELETE /api/nodes/{node}":             auth.Admin,
+	"DELETE /api/topics/{topic}":           auth.Admin,
+	"DELETE /api/topics/{topic}/{channel}": auth.Admin,
+	"POST /api/cluster":                    auth.Admin,
+	"POST /api/nodes/{node}":               auth.Admin,
+	putConfigRoute:                         auth.Admin,
+
+	"GET /":                         auth.Viewer,
+	"GET /activity":                 auth.Viewer,
+	"GET /cluster":                  auth.Viewer,
+	"GET /config":                   auth.Viewer,
+	"GET /counter":                  auth.Viewer,
+	"GET /favicon.ico":              auth.Viewer,
+	"GET /find":                     auth.Viewer,
+	"GET /known":                    auth.Viewer,
+	"GET /lookup":                   auth.Viewer,
+	"GET /nodes":                    auth.Viewer,
+	"GET /nodes/{node}":             auth.Viewer,
+	"GET /static/{file}":            auth.Viewer,
+	"GET /topics":                   auth.Viewer,
+	"GET /topics/{topic}":           auth.Viewer,
+	"GET /topics/{topic}/{channel}": auth.Viewer,
+	"POST /theme":                   auth.Viewer,
+
+	"GET /waiting":                   auth.Operator,
+	"POST /known":                    auth.Operator,
+	"POST /lookup":                   auth.Operator,
+	"POST /topics":                   auth.Operator,
+	"POST /topics/{topic}":           auth.Operator,
+	"POST /topics/{topic}/{channel}": auth.Operator,
+	"POST /waiting":                  auth.Operator,
+
+	"POST /cluster":      auth.Admin,
+	"POST /nodes/{node}": auth.Admin,
+}
+
+// putConfigRoute requires its role only with --auth-file. Upstream nsqadmin restricts it by address
+// alone, even with --admin-user.
+const putConfigRoute = "PUT /config/{opt}"
+
+// permits reports whether the user of r has the role for route, which includes the base path and
+// is empty if no route matches. An undeclared route requires the admin role.
+func (rt *router) permits(r *http.Request, route string) bool {
+	method, pattern, _ := strings.Cut(route, " ")
+	route = method + " " + cmp.Or(strings.TrimPrefix(pattern, rt.base), "/")
+	if method == "" || route == putConfigRoute && !rt.auth.HasUsers() {
+		return true
+	}
+	required, declared := routeRoles[route]
+	if !declared {
+		required = auth.Admin
+	}
+	_, role := auth.UserOf(r)
+	return role >= required
+}
+
+// authorize reports whether r may use the API's route, and otherwise responds with 403.
+func (rt *router) authorize(w http.ResponseWriter, r *http.Request, route string) bool {
+	permitted := rt.permits(r, route)
+	if !permitted {
+		rt.errors.write(w, r, errForbidden)
+	}
+	return permitted
+}
+
+// authorizePage is middleware for matched page routes. It renders a denial as a page.
+func (rt *router) authorizePage(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		matched, route := chi.RouteContext(r.Context()), ""
+		if pattern := matched.RoutePattern(); !strings.HasSuffix(pattern, "*") && pattern != "" {
+			route = strings.Replace(r.Method, http.MethodHead, http.MethodGet, 1) + " " + pattern
+		}
+		if !rt.permits(r, route) {
+			rt.pages.render(w, r, rt.pages.failure(r, errForbidden))
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// accessReport handles GET /api/access.
+func (rt *router) accessReport(r *http.Request) (any, error) {
+	port := access.Port{Name: "http", Address: rt.address, TLS: access.ModeOf(false, r.TLS != nil), Authentication: access.ByRole}
+	switch anonymous, err := rt.auth.Identify(&http.Request{}); {
+	case err != nil: // anonymous clients are rejected
+	case anonymous.Role == auth.Admin && !rt.auth.HasUsers():
+		port.Authentication = access.Unauthenticated
+	default:
+		port.Anonymous = anonymous.Role.String()
+	}
+	return access.Report{Ports: []access.Port{port}}, nil
+}
+
+// requireTLS rejects plaintext requests other than health probes, whose senders have no
+// certificates. base is the base path.
+func requireTLS(next http.Handler, base string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.TLS == nil && !slices.Contains([]string{base + "/ping", base + "/livez", base + "/readyz"}, r.URL.Path) {
+			w.Header().Set("Connection", "close")
+			http.Error(w, "Client sent an HTTP request to an HTTPS server.", http.StatusBadRequest) // as net/http does
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
