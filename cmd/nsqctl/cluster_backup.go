@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -188,29 +189,40 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 
 // readBackup reads a backup from the file name, or from stdin for "-". It verifies the backup
 // locally, before any request or prompt.
-func (cc *clusterCommands) readBackup(ctx context.Context, name string) (content []byte, err error) {
+func (cc *clusterCommands) readBackup(ctx context.Context, name string) ([]byte, error) {
+	source := cc.console.stdin
 	switch name {
 	case "":
 		return nil, usageError("specify a file written by nsqctl cluster backup, or - for stdin", "FILE must not be empty")
 	case "-":
-		in := command.NewInput(ctx, cc.console.stdin)
-		defer in.Close()
 		name = "stdin"
-		content, err = io.ReadAll(in)
 	default:
-		content, err = os.ReadFile(name)
+		f, err := command.Open(ctx, name)
+		if err != nil {
+			return nil, interrupted(ctx, err)
+		}
+		defer f.Close()
+		source = f
 	}
-	if err != nil {
+	in := command.NewInput(ctx, source)
+	defer in.Close()
+	// The header is checked first, so that a large file of another kind is not read into memory.
+	var content bytes.Buffer
+	buffered := bufio.NewReader(io.TeeReader(in, &content))
+	if _, err := buffered.Peek(1); err != nil && err != io.EOF {
 		return nil, interrupted(ctx, err)
 	}
-	_, state, err := cluster.ReadBackup(bytes.NewReader(content))
+	_, state, err := cluster.ReadBackup(buffered)
 	if err == nil {
 		_, err = io.Copy(io.Discard, state)
 	}
-	if err != nil {
+	switch {
+	case ctx.Err() != nil:
+		return nil, errInterrupted
+	case err != nil:
 		return nil, &failure{exitFailed, fmt.Errorf("%s: %w", name, err), "nothing was changed"}
 	}
-	return content, nil
+	return content.Bytes(), nil
 }
 
 // summarizeRestored summarizes the restored records, with up to five names of each kind.

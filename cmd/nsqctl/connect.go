@@ -45,6 +45,7 @@ func (dc *daemonClient) newClient() *clusterinfo.Client {
 		TLS:            dc.credentials.TLS,
 		UserAgent:      "nsqctl/" + version.Version,
 		LookupdToken:   dc.credentials.LookupdToken,
+		NSQDToken:      dc.credentials.NSQDToken,
 		Hosts:          dc.hosts(),
 	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/command"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/mask"
 )
@@ -27,20 +28,25 @@ type finding struct {
 }
 
 func newDoctorCommand(p *program) *cobra.Command {
-	folder, nsqds := "", []string(nil)
+	folder, nsqds, nsqadmins := "", []string(nil), []string(nil)
 	cmd := &cobra.Command{
 		Use: "doctor", Short: "Check the daemons for problems and suggest fixes",
 		Example: examples("nsqctl doctor", "nsqctl doctor --data-path=/var/lib/nsqlookupd"),
 		Long: "Checks the daemons from this host: the reachability of their advertised\n" +
-			"addresses, their clocks, versions and disks, and the cluster's failure\n" +
-			"tolerance. Each result is ok, warn or fail; problems come with a suggested fix.\n\n" +
+			"addresses, their clocks, versions and disks, their unauthenticated ports, and\n" +
+			"the cluster's failure tolerance. Each result is ok, warn or fail; problems come\n" +
+			"with a suggested fix.\n\n" +
 			"Exits with code 1 if a check fails, and with code 3 if no nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.runDoctor(ctx, folder, nsqds) })
+			if err := validAddresses("--nsqadmin-http-address", nsqadmins); err != nil {
+				return err
+			}
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.runDoctor(ctx, folder, nsqds, nsqadmins...) })
 		},
 	}
 	cmd.Flags().StringVar(&folder, "data-path", "", "also measure the fsync latency in this local `directory`")
+	cmd.Flags().Var((*command.List)(&nsqadmins), "nsqadmin-http-address", "`address` (<addr>:<port> or URL) of an nsqadmin whose access control is checked too; may be repeated")
 	addNSQDs(cmd, &nsqds)
 	return cmd
 }
@@ -65,7 +71,7 @@ func (d *doctor) fail(check, subject, hint, format string, args ...any) {
 }
 
 // runDoctor runs all checks and returns the output of doctor.
-func (p *program) runDoctor(ctx context.Context, folder string, nsqds []string) (*render.Page, error) {
+func (p *program) runDoctor(ctx context.Context, folder string, nsqds []string, nsqadmins ...string) (*render.Page, error) {
 	d := &doctor{daemons: p.daemons, health: p.health, findings: []finding{}}
 	if folder != "" {
 		d.checkFsync(folder)
@@ -90,6 +96,7 @@ func (p *program) runDoctor(ctx context.Context, folder string, nsqds []string) 
 		d.addProblems(v)
 		d.checkBroadcast(ctx, v)
 		d.checkClocks(ctx, v)
+		d.checkAccess(ctx, v, nsqadmins)
 		d.addPassed(v)
 	}
 	return d.page(), nil
@@ -207,12 +214,6 @@ func (d *doctor) cluster(c *clusterinfo.Cluster, found map[string]bool, ok func(
 	if c.Role != "alone" && !found["quorum"] && !found["member"] && !found["registry"] {
 		_, sum := clusterSummary(c)
 		d.ok("quorum", "cluster", "%s", strings.TrimSuffix(sum, "."))
-	}
-	switch {
-	case c.Open:
-		d.ok("access", "cluster", "unauthenticated, like upstream NSQ: anyone who can reach an nsqlookupd can delete topics and remove members; set nsqlookupd's --auth-file to require authentication")
-	case c.MembersOpen:
-		d.ok("access", "cluster", "secured, except for the Raft port: anyone who can reach it can join the cluster and then remove other members; set --raft-tls-cert to secure it")
 	}
 	for _, m := range c.Members {
 		if m.Role == "unreachable" {

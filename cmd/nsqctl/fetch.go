@@ -27,6 +27,7 @@ type fetched struct {
 // fetch sends a GET request for a path that package clusterinfo does not cover. If the body
 // exceeds most bytes, it returns the truncated response and errTruncated.
 func (dc *daemonClient) fetch(ctx context.Context, address, path string, most int64) (*fetched, error) {
+	authorization := dc.client.Authorization(address)
 	address = dc.client.Asked(address)
 	if !strings.Contains(address, "://") {
 		address = "http://" + address
@@ -36,6 +37,9 @@ func (dc *daemonClient) fetch(ctx context.Context, address, path string, most in
 		return nil, err
 	}
 	req.Header.Set("User-Agent", "nsqctl/"+version.Version)
+	if authorization != "" {
+		req.Header.Set("Authorization", authorization)
+	}
 	resp, err := httpclient.Fetch(dc.http.Do, req, most)
 	switch {
 	case resp == nil:

@@ -168,7 +168,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 	if err != nil {
 		return nil, err
 	}
-	n, err := nsqdOf(v, name)
+	n, err := p.findNSQD(ctx, v, name)
 	if err != nil {
 		return nil, err
 	}
@@ -250,6 +250,18 @@ func one(yes bool) int {
 	return 0
 }
 
+// findNSQD is like nsqdOf, but name may also be a loopback address of the nsqd.
+func (p *program) findNSQD(ctx context.Context, v *clusterinfo.View, name string) (*clusterinfo.Node, error) {
+	n, err := nsqdOf(v, name)
+	if err == nil || !loopback(hostOf(name)) {
+		return n, err
+	}
+	if advertised, unknown := p.daemons.client.Advertised(ctx, name); unknown == nil {
+		return nsqdOf(v, advertised)
+	}
+	return nil, err
+}
+
 // nsqdOf returns the nsqd with the HTTP address name, or the only nsqd on the host name.
 func nsqdOf(v *clusterinfo.View, name string) (*clusterinfo.Node, error) {
 	if n := v.Node(name); n != nil {
@@ -302,12 +314,15 @@ func newDrainCommand(p *program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			n, err := nsqdOf(v, args[0])
+			n, err := p.findNSQD(ctx, v, args[0])
 			if err != nil {
 				return err
 			}
 			plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.", n.Address, render.Plural(int(n.Depth), "message"), render.Count(n.InFlight), render.Plural(int(n.Clients), "consumer"))
 			if dry {
+				if err := p.daemons.client.MayDrain(ctx, n.Address); err != nil {
+					return drainFailure(err)
+				}
 				p.console.note("%s", plan)
 				p.console.note("nothing was changed (--dry-run)")
 				return nil
@@ -343,8 +358,10 @@ func drainFailure(err error) error {
 		f.code = exitUnreachable
 	case errors.As(err, &status) && strings.Contains(status.Error(), "NO_COPIES"):
 		f.hint = "--hand-over requires an nsqd that runs with --copies=2; without --hand-over, the nsqd drains and keeps the remaining messages on disk"
+	case clusterinfo.DeniedRole(err):
+		f.hint = "use a --tls-cert or --nsqd-token that has the role admin in the nsqd's --auth-file"
 	case errors.As(err, &status) && status.Status == 403:
-		f.hint = "the nsqd accepts this request only from its --allow-config-from-cidr network; run nsqctl on a host in that network"
+		f.hint = "the nsqd accepts this request only from its --allow-config-from-cidr networks, by default from its own host; run nsqctl there, or add this host to the list"
 	case errors.As(err, &status):
 		f.hint = "upstream nsqd cannot drain: stop publishing to it, wait until nsqctl nsqd ls shows depth 0, then stop it"
 	}

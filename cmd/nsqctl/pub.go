@@ -104,7 +104,8 @@ func readMessages(in io.Reader, whole bool, send func([]byte) error) error {
 	}
 	lines := bufio.NewScanner(typed.Text(in))
 	lines.Buffer(make([]byte, 64<<10), maxLine)
-	for lines.Scan() {
+	number := 1
+	for ; lines.Scan(); number++ {
 		if len(lines.Bytes()) == 0 {
 			continue // nsqd rejects empty messages
 		}
@@ -112,7 +113,9 @@ func readMessages(in io.Reader, whole bool, send func([]byte) error) error {
 			return err
 		}
 	}
-	if err := lines.Err(); err != nil {
+	if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
+		return fmt.Errorf("line %d is longer than %s; each line is published as one message", number, render.Size(maxLine))
+	} else if err != nil {
 		return fmt.Errorf("read a message: %w", err)
 	}
 	return nil

@@ -13,12 +13,13 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/ca"
 	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/access"
 )
 
 const day = 24 * time.Hour
 
 func newTLSCommand(con *console) *cobra.Command {
-	dir, days, years := "", 0, 0
+	dir, roleName, days, years := "", "", 0, 0
 	begin := &cobra.Command{
 		Use: "init", Short: "Create a certificate authority (CA): ca.pem and its private key ca.key",
 		Example: examples("nsqctl tls init --dir=./tls"),
@@ -35,31 +36,24 @@ func newTLSCommand(con *console) *cobra.Command {
 	begin.Flags().IntVar(&years, "years", 10, "validity period in `years`")
 	issue := &cobra.Command{
 		Use: "issue NAME [ADDRESS...]", Short: "Issue a host certificate: NAME.pem and NAME.key",
-		Example: examples("nsqctl tls issue lookup1 lookup1.example.com 10.0.0.1 --dir=./tls"),
+		Example: examples("nsqctl tls issue lookup1 lookup1.example.com 10.0.0.1 --role=member --dir=./tls"),
 		Long: "Issues a certificate for the host NAME and for each additional host name or IP\n" +
-			"address. The certificate is valid for both server and client authentication.",
+			"address. The certificate is valid for both server and client authentication.\n\n" +
+			"With --role, the certificate is also added to users.toml in the CA's directory.\n" +
+			"Install that file as the --auth-file of every nsqlookupd and nsqd.",
 		Args: oneOrMore("NAME", "ADDRESS"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			a, err := ca.Open(dir)
-			if err != nil {
-				return caFailure(err)
-			}
-			cert, err := a.Issue(args[0], args, time.Duration(days)*day)
-			if err != nil {
-				return caFailure(err)
-			}
-			con.note("issued %s for %s, valid until %s", a.Path(args[0]+".pem"), strings.Join(args, ", "), cert.NotAfter.Format(time.DateOnly))
-			return nil
+			return issueCertificate(con, dir, args, time.Duration(days)*day, roleName)
 		},
 	}
+	issue.Flags().StringVar(&roleName, "role", "", "`role` of the certificate in users.toml: viewer, publisher, nsqd, operator, admin or member (default: users.toml is not changed)")
 	issue.Flags().IntVar(&days, "days", 365, "validity period in `days`, limited by the CA's expiry")
 	revoke := &cobra.Command{
 		Use: "revoke FILE...", Short: "Revoke certificates by adding them to the revocation list in ca.pem",
 		Example: examples("nsqctl tls revoke ./tls/queue1.pem --dir=./tls"),
 		Long: "Revokes certificates that this CA issued. The revocation list is stored in\n" +
-			"ca.pem: copy that file to the hosts and reload the daemons. nsqlookupd then\n" +
-			"closes connections that use a revoked certificate. Existing connections to nsqd\n" +
-			"stay open.",
+			"ca.pem: copy that file to the hosts. The daemons reload it within seconds and\n" +
+			"close the connections that use a revoked certificate.",
 		Args: oneOrMore("FILE", "FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			a, err := ca.Open(dir)
@@ -71,7 +65,7 @@ func newTLSCommand(con *console) *cobra.Command {
 				if err != nil {
 					return caFailure(err)
 				}
-				con.note("revoked the certificate of %s; copy %s to the hosts and reload the daemons", name, a.Path("ca.pem"))
+				con.note("revoked the certificate of %s; copy %s to the hosts", name, a.Path("ca.pem"))
 			}
 			return nil
 		},
@@ -90,6 +84,38 @@ func newTLSCommand(con *console) *cobra.Command {
 	}
 	show.Flags().StringVar(&authority, "ca", "", "`file` with the CA certificates to verify against (default: ca.pem in the directory of FILE, if it exists)")
 	return group("tls", "Create, inspect and revoke TLS certificates for the daemons", begin, issue, revoke, show)
+}
+
+// issueCertificate implements tls issue. hosts starts with the certificate's name. roleName may be
+// empty.
+func issueCertificate(con *console, dir string, hosts []string, lifetime time.Duration, roleName string) error {
+	name := hosts[0]
+	a, err := ca.Open(dir)
+	if err != nil {
+		return caFailure(err)
+	}
+	var role access.Role
+	if roleName != "" {
+		if err := role.UnmarshalText([]byte(roleName)); err != nil {
+			return usageError("", "--role: %w", err)
+		}
+		if _, err := a.HasRole(name, role); err != nil { // before any file is written
+			return err
+		}
+	}
+	cert, err := a.Issue(name, hosts, lifetime)
+	if err != nil {
+		return caFailure(err)
+	}
+	con.note("issued %s for %s, valid until %s", a.Path(name+".pem"), strings.Join(hosts, ", "), cert.NotAfter.Format(time.DateOnly))
+	if roleName == "" {
+		return nil
+	}
+	if err := a.Grant(name, role); err != nil {
+		return err
+	}
+	con.note("%s has role %s in %s", name, role, a.Path(ca.UsersFile))
+	return nil
 }
 
 // caFailure adds the exit code and the hint to an error of package ca.

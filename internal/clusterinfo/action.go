@@ -47,8 +47,8 @@ func (t Targets) each(lookupd, nsqd func(address string) error) []Result {
 	return append(results, t.onNSQDs(results, nsqd)...)
 }
 
-// onNSQDs runs do on the nsqds, unless an nsqlookupd's result in asked denies the action. nsqds have
-// no roles and would accept the action from any client.
+// onNSQDs runs do on the nsqds, unless an nsqlookupd's result in asked denies the action. An nsqd
+// without --auth-file would accept the action from any client.
 func (t Targets) onNSQDs(asked []Result, do func(address string) error) []Result {
 	if i := slices.IndexFunc(asked, denied); i >= 0 {
 		err := fmt.Errorf("skipped because nsqlookupd %s denied the action", asked[i].Address)
@@ -261,6 +261,25 @@ func (c *Client) Publish(ctx context.Context, nsqd, topic string, body []byte, d
 // Drain starts draining an nsqd (PUT /config/drain). An upstream nsqd causes a *StatusError.
 func (c *Client) Drain(ctx context.Context, nsqd string) error {
 	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/drain", body: []byte("true"), again: true}))
+}
+
+// MayDrain returns the error with which an nsqd would deny Drain, or nil. It changes nothing: it
+// sets an option that does not exist, which an nsqd rejects after it has checked access.
+func (c *Client) MayDrain(ctx context.Context, nsqd string) error {
+	err := c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/none", body: []byte("none"), again: true})
+	if !denied(Result{Err: err}) {
+		return nil
+	}
+	return wrapDaemonError(nsqd, err)
+}
+
+// Advertised returns the HTTP address under which the nsqd at address registers.
+func (c *Client) Advertised(ctx context.Context, nsqd string) (string, error) {
+	p, err := c.infoOf(ctx, nsqd)
+	if err != nil {
+		return "", wrapDaemonError(nsqd, err)
+	}
+	return p.HTTPAddress(), nil
 }
 
 // HandOver is like Drain, but makes the nsqd's replica deliver the remaining messages.

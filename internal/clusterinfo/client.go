@@ -28,6 +28,7 @@ type Options struct {
 	UserAgent      string
 	Authorization  string   // Authorization header of every request; "": none
 	LookupdToken   string   // bearer token, sent only to nsqlookupds; "": none
+	NSQDToken      string   // bearer token, sent only to nsqds that ask for credentials; "": none
 	Hosts          []string // fallback hosts for daemons whose names do not resolve: see fallback.go
 }
 
@@ -52,10 +53,11 @@ type Client struct {
 
 // discoveryCache caches what requests have revealed about daemons.
 type discoveryCache struct {
-	mu        sync.Mutex
-	elsewhere map[string]*url.URL  // by address: the URL to use for a daemon that requires TLS, or whose name does not resolve
-	tokens    map[string]bool      // addresses known to be nsqlookupds
-	secrecy   map[string]tlsPolicy // by host:port of nsqlookupds: see secure.go
+	mu         sync.Mutex
+	elsewhere  map[string]*url.URL  // by address: the URL to use for a daemon that requires TLS, or whose name does not resolve
+	tokens     map[string]bool      // addresses known to be nsqlookupds
+	secrecy    map[string]tlsPolicy // by host:port of nsqlookupds: see secure.go
+	challenged map[string]bool      // by host:port: nsqds that have asked for credentials
 }
 
 // NewClient returns a Client.
@@ -69,7 +71,7 @@ func NewClient(opts Options) *Client {
 	t := newConnections(opts)
 	return &Client{
 		opts:           opts,
-		discoveryCache: &discoveryCache{elsewhere: make(map[string]*url.URL), tokens: make(map[string]bool), secrecy: make(map[string]tlsPolicy)},
+		discoveryCache: &discoveryCache{elsewhere: make(map[string]*url.URL), tokens: make(map[string]bool), secrecy: make(map[string]tlsPolicy), challenged: make(map[string]bool)},
 		http:           &http.Client{Transport: t},
 		connections:    t,
 	}
@@ -245,6 +247,7 @@ type request struct {
 	timeout time.Duration // including reading the response; 0: Options.RequestTimeout
 	read    func(io.Reader, http.Header) error
 	token   bool           // the target is an nsqlookupd, so LookupdToken is sent
+	onHost  atomic.Bool    // the last attempt reached the daemon at one of this host's own addresses
 	sent    atomic.Bool    // the request, or an earlier attempt of it, may have reached the daemon
 	cost    *time.Duration // if not nil, accumulates the time spent in read, excluding network waits
 }
@@ -281,7 +284,7 @@ func (c *Client) do(ctx context.Context, address string, q *request) error {
 }
 
 // isLookupd reports whether address is an nsqlookupd: path, or the path of an earlier request, exists
-// only on nsqlookupd. The token must never be sent to an nsqd, because anyone may register one.
+// only on nsqlookupd. LookupdToken must never be sent to an nsqd, because anyone may register one.
 func (c *Client) isLookupd(address, path string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -351,7 +354,7 @@ func (c *Client) exchange(ctx context.Context, address string, q *request, t *de
 		return err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusForbidden && base.Scheme == "http" {
+	if resp.StatusCode == http.StatusForbidden && base.Scheme == "http" && !deniesAddress(resp) {
 		secure, refusal := demandsTLS(base, resp)
 		if secure == nil {
 			return refusal
@@ -362,7 +365,12 @@ func (c *Client) exchange(ctx context.Context, address string, q *request, t *de
 		defer resp.Body.Close()
 		c.setAlternativeURL(address, secure)
 		c.requireTLS(address)
+		base = secure
 	}
+	if resp, err = c.retryDenied(ctx, address, base, q, resp); err != nil {
+		return err
+	}
+	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		return refused(resp)
 	}
@@ -382,17 +390,17 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Res
 		method = http.MethodGet
 	}
 	q.sent.Store(false)
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { q.sent.Store(true) }})
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn:      func(got httptrace.GotConnInfo) { q.onHost.Store(withinHost(got.Conn)) },
+		WroteHeaders: func() { q.sent.Store(true) },
+	})
 	req, err := http.NewRequestWithContext(ctx, method, to.String(), bytes.NewReader(q.body))
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
-	if c.opts.Authorization != "" {
-		req.Header.Set("Authorization", c.opts.Authorization)
-	}
-	if q.token && (base.Scheme == "https" || c.tlsPolicyOf(base) == 0) {
-		req.Header.Set("Authorization", "Bearer "+c.opts.LookupdToken)
+	if value := c.authorization(base, q.token); value != "" {
+		req.Header.Set("Authorization", value)
 	}
 	if q.again {
 		// A nil value is not sent. The key lets net/http retry on a new connection if an idle
@@ -407,6 +415,31 @@ func (c *Client) send(ctx context.Context, base *url.URL, q *request) (*http.Res
 		err = wrapped.Err // omit the URL; callers add the address
 	}
 	return resp, err
+}
+
+// authorization returns the Authorization header for the daemon at base, or "" if there is none.
+// lookupdToken tells whether that daemon is entitled to LookupdToken.
+func (c *Client) authorization(base *url.URL, lookupdToken bool) string {
+	switch {
+	case lookupdToken && (base.Scheme == "https" || c.tlsPolicyOf(base) == 0):
+		return "Bearer " + c.opts.LookupdToken
+	case c.wantsNSQDToken(base):
+		return "Bearer " + c.opts.NSQDToken
+	}
+	return c.opts.Authorization
+}
+
+// Authorization returns the Authorization header for a request to Asked(address), or "" if there is
+// none. It relies on what earlier requests have revealed about that daemon.
+func (c *Client) Authorization(address string) string {
+	base, _, err := c.base(address)
+	if err != nil {
+		return ""
+	}
+	if asked, err := parseAddress(c.Asked(address)); err != nil || asked.Scheme != base.Scheme {
+		return c.opts.Authorization // a token that is meant for TLS must not be sent without it
+	}
+	return c.authorization(base, c.isLookupd(address, "") && c.opts.LookupdToken != "")
 }
 
 // base returns the base URL of the daemon at address. known is true if the URL is a cached

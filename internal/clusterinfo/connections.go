@@ -21,7 +21,12 @@ func newConnections(opts Options) *connections {
 }
 
 func (t *connections) RoundTrip(r *http.Request) (*http.Response, error) {
-	return t.current.Load().RoundTrip(r)
+	transport := t.current.Load()
+	if r.Context().Value(fromLoopbackKey{}) != nil {
+		transport = transport.Clone()
+		transport.DialContext, transport.DisableKeepAlives = dialFromLoopback, true
+	}
+	return transport.RoundTrip(r)
 }
 
 // secure makes new connections use config. Requests in progress complete on their existing

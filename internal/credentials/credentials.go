@@ -19,6 +19,7 @@ import (
 type Credentials struct {
 	TLS          *tls.Config // nil if no TLS option was set
 	LookupdToken string      // sent only to nsqlookupds; may be empty
+	NSQDToken    string      // sent only to nsqds; may be empty
 }
 
 // Authorize adds the bearer token, if any, to a request for an nsqlookupd.
@@ -32,6 +33,7 @@ func (c Credentials) Authorize(req *http.Request) {
 type Flags struct {
 	authority, cert, key string // paths; if empty, the system's CAs and no client certificate are used
 	token                string // for nsqlookupds
+	nsqdToken            string
 	insecure             bool
 }
 
@@ -44,6 +46,11 @@ func (f *Flags) Register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.insecure, "tls-insecure-skip-verify", false, "do not verify the daemons' certificates (insecure)")
 }
 
+// RegisterNSQDToken adds the flag for tools that use nsqd's HTTP API.
+func (f *Flags) RegisterNSQDToken(flags *pflag.FlagSet) {
+	flags.StringVar(&f.nsqdToken, "nsqd-token", "", "bearer `token` for nsqds that use --auth-file; other local users can see flags, so prefer the variable (default: $NSQ_NSQD_TOKEN)")
+}
+
 // Read loads the credentials. Unset flags fall back to env, which behaves like os.LookupEnv.
 // Errors name the flag.
 func (f *Flags) Read(env func(string) (string, bool)) (Credentials, error) {
@@ -52,7 +59,7 @@ func (f *Flags) Read(env func(string) (string, bool)) (Credentials, error) {
 		return typed.Trim(cmp.Or(flag, typed.Unquote(typed.Trim(value))))
 	}
 	authority, cert, key := from(f.authority, "NSQ_TLS_ROOT_CA_FILE"), from(f.cert, "NSQ_TLS_CERT"), from(f.key, "NSQ_TLS_KEY")
-	shown := Credentials{LookupdToken: from(f.token, "NSQ_LOOKUPD_TOKEN")}
+	shown := Credentials{LookupdToken: from(f.token, "NSQ_LOOKUPD_TOKEN"), NSQDToken: from(f.nsqdToken, "NSQ_NSQD_TOKEN")}
 	if authority+cert+key == "" && !f.insecure {
 		return shown, nil
 	}

@@ -8,8 +8,8 @@ import (
 )
 
 // The directory Config.Secure contains ca.pem, a certificate and key for each of these names,
-// and two user files. UsersFile is nsqlookupd's --auth-file, with roles for NSQDName and
-// OperatorName. AdminUsersFile is nsqadmin's --auth-file.
+// and two user files. UsersFile is nsqlookupd's --auth-file, with a role for each
+// name. AdminUsersFile is nsqadmin's --auth-file.
 const (
 	MemberName   = "nsqlookupd"
 	NSQDName     = "nsqd"

@@ -1,8 +1,11 @@
 package ca
 
 import (
+	"crypto/x509"
 	"errors"
+	"math/big"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -81,6 +84,27 @@ func TestReasons(t *testing.T) {
 	} {
 		if e, ok := errors.AsType[*Error](tt.err); !ok || e.Reason != tt.want {
 			t.Errorf("%s: %v, want reason %d", name, tt.err, tt.want)
+		}
+	}
+}
+
+func TestCheckCoversTheIssuers(t *testing.T) {
+	a, now := create(t), time.Now()
+	for want, leaf := range map[string]*x509.Certificate{
+		"":                              {NotBefore: now.Add(-year), NotAfter: now.Add(year / 2)}, // starts before its CA
+		"the certificate of the issuer": {NotBefore: now, NotAfter: now.Add(3 * year)},
+	} {
+		leaf.SerialNumber, leaf.DNSNames = big.NewInt(1), []string{"host"}
+		block, _, err := a.issuer.Sign(leaf)
+		if err == nil {
+			leaf, err = x509.ParseCertificate(block.Bytes)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		problems := Check([]*x509.Certificate{leaf}, a.Path("ca.pem"), leaf.NotAfter.Add(-year/4))
+		if want == "" && len(problems) > 0 || want != "" && (len(problems) != 1 || !strings.HasPrefix(problems[0].Error(), want)) {
+			t.Errorf("problems %v, want %q", problems, want)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
@@ -29,7 +30,7 @@ func ReadChain(file string) (chain []*x509.Certificate, err error) {
 		chain = append(chain, c)
 	}
 	if len(chain) == 0 {
-		return nil, fmt.Errorf("there is no certificate in %s", file)
+		return nil, tlsconfig.NoCertificateError(file, text)
 	}
 	return chain, nil
 }
@@ -46,14 +47,32 @@ func Names(c *x509.Certificate) []string {
 // Check returns the reasons why peers reject the first certificate of chain, or
 // soon will. authority is the CA file to verify against; "" skips that verification.
 func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []error) {
-	c := chain[0]
-	switch left := c.NotAfter.Sub(now); {
-	case now.Before(c.NotBefore):
-		wrong = append(wrong, fmt.Errorf("the certificate is not valid before %s; check the clock", c.NotBefore.Format(time.DateTime+" MST")))
+	c, complete := chain[0], chain
+	var trust *tlsconfig.Trust
+	if authority != "" && !c.IsCA {
+		var err error
+		if trust, err = tlsconfig.Bundle(authority); err != nil {
+			wrong = append(wrong, err)
+		} else {
+			complete = slices.Concat(chain, trust.Issuers(chain[len(chain)-1]))
+		}
+	}
+	// The chain is valid from the latest start to the earliest expiry.
+	begins := slices.MaxFunc(complete, func(a, b *x509.Certificate) int { return a.NotBefore.Compare(b.NotBefore) })
+	expires := slices.MinFunc(complete, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+	subject := func(link *x509.Certificate) string {
+		if link == c {
+			return "the certificate"
+		}
+		return "the certificate of the issuer " + tlsconfig.NameOf(link)
+	}
+	switch left := expires.NotAfter.Sub(now); {
+	case now.Before(begins.NotBefore):
+		wrong = append(wrong, fmt.Errorf("%s is not valid before %s; check the clock", subject(begins), begins.NotBefore.Format(time.DateTime+" MST")))
 	case left <= 0:
-		wrong = append(wrong, fmt.Errorf("the certificate expired %s ago", render.Duration(-left)))
+		wrong = append(wrong, fmt.Errorf("%s expired %s ago", subject(expires), render.Duration(-left)))
 	case left < expiresSoon:
-		wrong = append(wrong, fmt.Errorf("the certificate expires in %s", render.Duration(left)))
+		wrong = append(wrong, fmt.Errorf("%s expires in %s", subject(expires), render.Duration(left)))
 	}
 	if c.IsCA {
 		return wrong
@@ -66,21 +85,19 @@ func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []
 			wrong = append(wrong, fmt.Errorf("the certificate is not valid for %s: members and nsqds act as both servers and clients", side))
 		}
 	}
-	if authority == "" {
+	if trust == nil {
 		return wrong
 	}
-	trust, err := tlsconfig.Authorities(authority)
-	if err != nil {
-		return append(wrong, err)
-	}
-	if err := trust.Verify(tls.ConnectionState{PeerCertificates: chain[:1]}); err != nil {
+	if err := trust.Verify(tls.ConnectionState{PeerCertificates: chain}); err != nil {
 		wrong = append(wrong, err)
 	}
 	between := x509.NewCertPool()
 	for _, other := range chain[1:] {
 		between.AddCert(other)
 	}
-	if _, err := c.Verify(x509.VerifyOptions{Roots: trust.Pool, Intermediates: between, CurrentTime: c.NotBefore.Add(time.Second), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
+	_, err := c.Verify(x509.VerifyOptions{Roots: trust.Pool, Intermediates: between, CurrentTime: begins.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	// An expiry was reported above.
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); err != nil && (!ok || invalid.Reason != x509.Expired) {
 		wrong = append(wrong, fmt.Errorf("the certificate is not signed by a CA in %s", authority))
 	}
 	return wrong

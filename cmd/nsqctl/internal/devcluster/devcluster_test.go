@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"nsqraft/internal/access"
 	"nsqraft/internal/localcluster"
 )
 
@@ -46,8 +47,16 @@ func TestCredentials(t *testing.T) {
 		return string(text)
 	}
 	first := password()
+	// Earlier versions did not list the members.
+	users := filepath.Join(data, "tls", localcluster.UsersFile)
+	if err := os.WriteFile(users, []byte("[users.nsqd]\nrole = \"nsqd\"\ncertificate = \"nsqd\"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	if password() != first {
 		t.Error("complete credentials were replaced")
+	}
+	if guard, err := access.NewGuard(access.GuardConfig{File: users}); err != nil || !guard.ListsMembers() {
+		t.Errorf("the members have no role: %v", err)
 	}
 	if err := os.Remove(filepath.Join(data, "tls", localcluster.AdminUsersFile)); err != nil {
 		t.Fatal(err)

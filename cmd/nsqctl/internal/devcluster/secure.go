@@ -12,22 +12,13 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"nsqraft/cmd/nsqctl/internal/ca"
+	"nsqraft/internal/access"
 	"nsqraft/internal/localcluster"
 )
 
 // certificateValidity is the validity of all development certificates. It is as long as a CA's, so
 // that a kept data directory remains usable.
 const certificateValidity = 10 * 365 * 24 * time.Hour
-
-// lookupdUsers is the template of nsqlookupd's --auth-file in a secured development cluster.
-const lookupdUsers = `[users.%[1]s]
-role = "nsqd"
-certificate = "%[1]s"
-
-[users.%[2]s]
-role = "admin"
-certificate = "%[2]s"
-`
 
 // adminUsers is the template of nsqadmin's --auth-file, which has one user with a password.
 const adminUsers = `[users.%s]
@@ -47,8 +38,10 @@ func ensureCredentials(dir string) (string, error) {
 		return "", err
 	}
 	last := filepath.Join(dir, localcluster.AdminUsersFile)
-	if _, err := os.Stat(last); !errors.Is(err, fs.ErrNotExist) {
-		return dir, err
+	if _, err := os.Stat(last); err == nil {
+		return dir, grantRoles(dir) // an earlier version did not list the members
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return "", err
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		return "", err
@@ -71,7 +64,6 @@ func ensureCredentials(dir string) (string, error) {
 		name string
 		text []byte
 	}{
-		{localcluster.UsersFile, fmt.Appendf(nil, lookupdUsers, localcluster.NSQDName, localcluster.OperatorName)},
 		{passwordFile, []byte(password + "\n")},
 		{localcluster.AdminUsersFile, fmt.Appendf(nil, adminUsers, localcluster.OperatorName, hash)}, // written last, to mark the directory as complete
 	} {
@@ -79,7 +71,20 @@ func ensureCredentials(dir string) (string, error) {
 			return "", err
 		}
 	}
-	return dir, nil
+	return dir, grantRoles(dir)
+}
+
+// grantRoles adds the certificates in dir to nsqlookupd's --auth-file.
+func grantRoles(dir string) error {
+	a, err := ca.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(
+		a.Grant(localcluster.MemberName, access.Member),
+		a.Grant(localcluster.NSQDName, access.NSQD),
+		a.Grant(localcluster.OperatorName, access.Admin),
+	)
 }
 
 // passwordLength is in base32 characters of 5 bits each.

@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"nsqraft/internal/access"
+	"nsqraft/internal/clusterinfo"
+)
+
+// A daemonPorts is one daemon's response to the access check.
+type daemonPorts struct {
+	program, address string
+	cluster          *clusterinfo.Cluster // of an nsqlookupd; may be nil
+	ports            []access.Port
+	err              error
+}
+
+// checkAccess reports the ports that do not authenticate their clients.
+func (d *doctor) checkAccess(ctx context.Context, v *clusterinfo.View, nsqadmins []string) {
+	var daemons []*daemonPorts
+	for _, l := range v.Lookupds {
+		if l.State == clusterinfo.Up {
+			daemons = append(daemons, &daemonPorts{program: "nsqlookupd", address: l.Address, cluster: l.Cluster})
+		}
+	}
+	for _, n := range v.Nodes {
+		if !n.Stale() {
+			daemons = append(daemons, &daemonPorts{program: "nsqd", address: n.Address})
+		}
+	}
+	for _, address := range nsqadmins {
+		daemons = append(daemons, &daemonPorts{program: "nsqadmin", address: address})
+	}
+	forEachConcurrently(len(daemons), func(i int) { daemons[i].fetch(ctx, d.daemons.client) })
+	for _, daemon := range daemons {
+		d.addAccess(daemon)
+	}
+}
+
+func (p *daemonPorts) fetch(ctx context.Context, client *clusterinfo.Client) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	switch p.program {
+	case "nsqd":
+		p.ports, p.err = client.NSQDPorts(ctx, p.address)
+	case "nsqadmin":
+		// A client without credentials, so that no token is sent to nsqadmin.
+		if p.ports, p.err = client.WithoutTokens().Ports(ctx, p.address, "/api/access"); clusterinfo.DeniedRole(p.err) {
+			p.ports, p.err = []access.Port{{Name: "http", Address: p.address, Authentication: access.ByRole}}, nil
+		}
+	default:
+		if p.ports, p.err = client.Ports(ctx, p.address, "/access"); errors.Is(p.err, clusterinfo.ErrNoAccessReport) {
+			p.inferLookupd()
+		}
+	}
+}
+
+// inferLookupd sets the ports of an upstream or older nsqlookupd that are known to be
+// unauthenticated. It leaves p.err if there are none.
+func (p *daemonPorts) inferLookupd() {
+	open := func(name string) {
+		port := access.Port{Name: name, Address: hostOf(p.address), TLS: access.TLSOff, Authentication: access.Unauthenticated}
+		p.ports, p.err = append(p.ports, port), nil
+	}
+	if p.cluster == nil || p.cluster.Open {
+		open("tcp")
+		open("http")
+	}
+	if p.cluster != nil && p.cluster.MembersOpen {
+		open("raft")
+	}
+}
+
+// addAccess adds one finding for each gap in the daemon's access control, or an ok finding.
+func (d *doctor) addAccess(p *daemonPorts) {
+	subject := p.program + " " + p.address
+	if p.err != nil {
+		d.warn("access", subject, "check its flags against docs/tls.md", "cannot tell which ports are unauthenticated: %v", p.err)
+		return
+	}
+	var gaps []accessGap
+	var local []string
+	affected := make(map[accessGap][]string)
+	for _, port := range p.ports {
+		switch gap := gapOf(p.program, port); {
+		case gap == accessGap{}:
+		case loopback(hostOf(port.Address)) || strings.Contains(port.Address, "/"): // or a Unix socket
+			local = append(local, portName(port))
+		default:
+			if !slices.Contains(gaps, gap) {
+				gaps = append(gaps, gap)
+			}
+			affected[gap] = append(affected[gap], portName(port))
+		}
+	}
+	for _, gap := range gaps {
+		d.warn("access", subject, gap.fix, "%s: %s", strings.Join(affected[gap], ", "), gap.problem)
+	}
+	switch {
+	case len(local) > 0:
+		d.ok("access", subject, "%s: not secured, but on a loopback address", strings.Join(local, ", "))
+	case len(gaps) == 0:
+		d.ok("access", subject, "all ports authenticate their clients")
+	}
+}
+
+// portName returns a label such as "http port 4151".
+func portName(p access.Port) string {
+	_, number, _ := net.SplitHostPort(p.Address)
+	return strings.TrimSpace(p.Name + " port " + number)
+}
+
+// An accessGap is a way to use a port without the intended role, and the step that closes it.
+type accessGap struct{ problem, fix string }
+
+// gapOf returns the gap in the protection of a port of program, or the zero value.
+func gapOf(program string, p access.Port) accessGap {
+	const manual = " (see docs/tls.md)"
+	open := p.Authentication == access.Unauthenticated
+	switch {
+	case p.Name == "raft" && open && p.TLS == access.TLSOptional:
+		return accessGap{"unauthenticated; any host can join the cluster", "remove --raft-allow-plaintext when all members have --raft-tls-cert" + manual}
+	case p.Name == "raft" && open:
+		return accessGap{"unauthenticated; any host can join the cluster", "set --raft-tls-cert, --raft-tls-key and --raft-tls-ca on all members" + manual}
+	case p.Name == "raft" && p.Authentication == access.ByCA:
+		return accessGap{"any client certificate can join the cluster and bypass its role", `give every member's certificate role = "member" in --auth-file, on all members` + manual}
+	case program == "nsqd" && p.Name == "tcp" && open:
+		return accessGap{"unauthenticated; anyone can publish and consume", "set --tls-client-auth-policy=require-verify or --auth-http-address on the nsqds" + manual}
+	case program == "nsqd" && p.Name != "tcp" && p.Authentication == access.ByCA:
+		return accessGap{"any client certificate can empty and delete topics", "set --auth-file on the nsqds" + manual}
+	case open:
+		harm := map[string]string{
+			"nsqlookupd": "register nsqds, delete topics and remove members",
+			"nsqd":       "publish, and empty and delete topics",
+			"nsqadmin":   "empty and delete topics",
+		}
+		return accessGap{"unauthenticated; anyone can " + harm[program], fmt.Sprintf("set --auth-file on the %ss%s", program, manual)}
+	case p.Anonymous != "" && p.Anonymous != access.Viewer.String():
+		return accessGap{"unauthenticated clients have role " + p.Anonymous, fmt.Sprintf(`remove anonymous from the %s's --auth-file, or set it to "viewer"`, program)}
+	}
+	return accessGap{}
+}

@@ -1,0 +1,32 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"nsqraft/internal/cluster"
+)
+
+// zeros is an endless input.
+type zeros struct{}
+
+func (zeros) Read(p []byte) (int, error) {
+	clear(p)
+	return len(p), nil
+}
+
+func TestRestoreRejectsAnotherFileWithoutReadingIt(t *testing.T) {
+	cc := &clusterCommands{console: &console{stdin: zeros{}}}
+	if _, err := cc.readBackup(t.Context(), "-"); !errors.Is(err, cluster.ErrNoBackup) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestPubNamesALineThatIsTooLong(t *testing.T) {
+	err := readMessages(io.MultiReader(strings.NewReader("one\n\n"), zeros{}), false, func([]byte) error { return nil })
+	if err == nil || !strings.Contains(err.Error(), "line 3 is longer than 64") {
+		t.Errorf("got %v", err)
+	}
+}
