@@ -6,6 +6,7 @@
 //	faults            kills, partitions, full disks and power cuts
 //	compat            stored data, interfaces and upgrades of released versions; docs/reference
 //	ops               advice, alerts, the dashboard and the commands in the manual
+//	production        the manual, on hosts with their own addresses, names, users and certificates
 //	timing            tests that need an otherwise idle machine
 //	internal/harness  the processes, clusters and clients that these packages share
 //	host              processes and addresses, for the harness and for bench

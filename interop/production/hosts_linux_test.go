@@ -1,0 +1,260 @@
+package production
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"nsqraft/interop/host"
+	"nsqraft/interop/internal/harness"
+)
+
+// insideVariable is set in the environment of a test that runs in its private namespaces.
+const insideVariable = "NSQ_PRODUCTION_TEST_INSIDE"
+
+// limit bounds each command and each wait. It is generous, because the machine may be busy.
+const limit = 90 * time.Second
+
+func TestMain(m *testing.M) {
+	if os.Getenv(insideVariable) != "" { // the outer process has built the programs
+		os.Exit(m.Run())
+	}
+	harness.Main(m)
+}
+
+// isolated runs scenario in a copy of this process that has its own namespaces.
+func isolated(t *testing.T, scenario func(*site)) {
+	if os.Getenv(insideVariable) != "" {
+		scenario(newSite(t))
+		return
+	}
+	harness.SkipWithoutOurs(t)
+	if os.Geteuid() != 0 {
+		t.Skip("creating namespaces and users requires root")
+	}
+	t.Parallel()
+	self, err := os.Executable()
+	must(t, err)
+	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
+		self, "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=9m")
+	cmd.Env, cmd.SysProcAttr = append(os.Environ(), insideVariable+"=1"), host.DieWithParent()
+	out, err := cmd.CombinedOutput()
+	t.Logf("%s", out)
+	must(t, err)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// machineNames lists the names of each machine. Its address is 10.0.0.1 plus its index. A member
+// and an nsqd share each of the first three.
+var machineNames = [][]string{{"lookup1", "queue1"}, {"lookup2", "queue2"}, {"lookup3", "queue3"}, {"lookup4"}, {"admin"}}
+
+// A site is a network of machines. The test process is on the same network, as a client.
+type site struct {
+	t        *testing.T
+	dir      string
+	machines map[string]*machine // by each of their names
+}
+
+// A machine is one host.
+type machine struct {
+	*site
+	root     string        // the directory with its etc, lib and root
+	holder   *host.Process // keeps its namespaces alive
+	exports  []string      // the export commands of its shell session
+	services map[string]*host.Process
+}
+
+// scp replaces the program of that name for "scp FILE... HOST:".
+const scp = `#!/bin/bash
+destination=${!#}
+exec cp "${@:1:$#-1}" "$SITE/${destination%:}/root/"
+`
+
+// newSite starts an unsecured cluster of three members, three nsqds with replication, and nsqadmin.
+func newSite(t *testing.T) *site {
+	s := &site{t: t, dir: t.TempDir(), machines: make(map[string]*machine)}
+	hosts := "127.0.0.1 localhost\n"
+	for i, names := range machineNames {
+		for _, name := range names {
+			hosts += fmt.Sprintf("10.0.0.%d %s.example.com %[2]s\n", i+1, name)
+		}
+	}
+	s.write("hosts", hosts)
+	s.write("tools/scp", scp)
+	s.shell(`mount --bind "$SITE/hosts" /etc/hosts
+		ip link set lo up
+		ip link add site type bridge && ip addr add 10.0.0.254/24 dev site && ip link set site up`)
+	for i, names := range machineNames {
+		s.addMachine(i+1, names)
+	}
+	for n := 1; n <= 3; n++ {
+		own := strings.NewReplacer("-id=n1", fmt.Sprint("-id=n", n), "broadcast-address=lookup1", fmt.Sprint("broadcast-address=lookup", n), "=queue1", fmt.Sprint("=queue", n))
+		m := s.machines[fmt.Sprint("lookup", n)]
+		m.appendTo("/etc/default/nsqlookupd", own.Replace(s.read("../deploy/systemd/nsqlookupd.default")))
+		m.appendTo("/etc/default/nsqd", own.Replace(s.read("../deploy/systemd/nsqd.default"))+"NSQD_COPIES=2\n")
+		m.run("systemctl start nsqlookupd")
+		m.run("systemctl start nsqd")
+	}
+	admin := s.machines["admin"]
+	admin.appendTo("/etc/default/nsqadmin", s.read("../deploy/systemd/nsqadmin.default"))
+	admin.run("systemctl start nsqadmin")
+	s.machines["lookup1"].run("nsqctl cluster wait --members=3")
+	s.machines["lookup1"].await("nsqctl nsqd ls", `(?s)queue1\S+ +\S+ +up.*queue2\S+ +\S+ +up.*queue3\S+ +\S+ +up`)
+	return s
+}
+
+func (s *site) addMachine(number int, names []string) {
+	m := &machine{site: s, root: filepath.Join(s.dir, names[0]), services: make(map[string]*host.Process)}
+	s.write(names[0]+"/etc/passwd", "root:x:0:0::/root:/bin/sh\nnsq:x:990:990::/nonexistent:/bin/false\n")
+	s.write(names[0]+"/etc/group", "root:x:0:\nnsq:x:990:\n")
+	for i, name := range names {
+		s.machines[name] = m
+		if i > 0 {
+			must(s.t, os.Symlink(m.root, filepath.Join(s.dir, name)))
+		}
+	}
+	m.holder = &host.Process{Name: names[0], Bin: "unshare", Log: m.root + "/holder.log", Args: []string{"--net", "--mount", "--uts", "bash", "-ec", `
+		mkdir -p "$0/etc/default" "$0/lib" "$0/root" && cp /etc/hosts "$0/etc/" && chmod -R a+rX "$0"
+		echo "$1" > /proc/sys/kernel/hostname
+		mount --bind "$2" /usr/local/bin
+		mount --bind "$0/lib" /var/lib && mount --bind "$0/root" /root && mount --bind "$0/etc" /etc
+		echo ready && exec sleep infinity`, m.root, names[0], harness.OurBin("")}}
+	must(s.t, m.holder.Start())
+	s.t.Cleanup(m.close)
+	harness.Eventually(s.t, limit, names[0]+" to start", func() error {
+		if out := host.Tail(m.holder.Log, 5); !strings.Contains(string(out), "ready") {
+			return fmt.Errorf("its output is %q", out)
+		}
+		return nil
+	})
+	s.shell(fmt.Sprintf("ip link add to%d type veth peer name eth0 netns %d && ip link set to%[1]d master site up", number, m.holder.PID()))
+	m.run(fmt.Sprintf("ip link set lo up && ip addr add 10.0.0.%d/24 dev eth0 && ip link set eth0 up", number))
+}
+
+func (m *machine) close() {
+	for _, service := range m.services {
+		service.Kill()
+		if m.t.Failed() {
+			m.t.Logf("log of %s:\n%s", service.Name, host.Tail(service.Log, 25))
+		}
+	}
+	m.holder.Kill()
+}
+
+func (s *site) read(path string) string {
+	s.t.Helper()
+	text, err := os.ReadFile(path)
+	must(s.t, err)
+	return string(text)
+}
+
+// write creates a file in the site's directory.
+func (s *site) write(name, text string) {
+	path := filepath.Join(s.dir, name)
+	must(s.t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must(s.t, os.WriteFile(path, []byte(text), 0o755))
+}
+
+// shell runs a script on the client's host.
+func (s *site) shell(script string) {
+	s.t.Helper()
+	cmd := exec.Command("bash", "-ec", script)
+	cmd.Env = append(os.Environ(), "SITE="+s.dir)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		s.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+}
+
+// appendTo appends to a file under /etc. In the default files, a later line overrides an earlier one.
+func (m *machine) appendTo(path, text string) {
+	f, err := os.OpenFile(filepath.Join(m.root, path), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	must(m.t, err)
+	defer f.Close()
+	_, err = f.WriteString(text)
+	must(m.t, err)
+}
+
+// enter returns the arguments with which nsenter runs script as root on m.
+func (m *machine) enter(script string) []string {
+	return []string{fmt.Sprint("--target=", m.holder.PID()), "--net", "--mount", "--uts", "env", "-i", "HOME=/root", "SITE=" + m.dir,
+		"PATH=" + m.dir + "/tools:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "bash", "-ec", "cd\n" + script}
+}
+
+// try runs a command in m's shell session, and returns its output.
+func (m *machine) try(command string) (string, error) {
+	switch words := strings.Fields(command); words[0] {
+	case "systemctl":
+		return "", m.systemctl(words[1], words[2])
+	case "export":
+		m.exports = append(m.exports, command)
+		return "", nil
+	}
+	ctx, cancel := context.WithTimeout(m.t.Context(), limit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "nsenter", m.enter(strings.Join(m.exports, "\n")+"\n"+command)...)
+	cmd.WaitDelay = time.Second
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// run is try for a command that must succeed.
+func (m *machine) run(command string) string {
+	m.t.Helper()
+	out, err := m.try(command)
+	if err != nil {
+		m.t.Fatalf("%s# %s: %v\n%s", m.holder.Name, command, err, out)
+	}
+	return out
+}
+
+// await repeats a command until its output matches pattern.
+func (m *machine) await(command, pattern string) {
+	m.t.Helper()
+	harness.Eventually(m.t, limit, command, func() error {
+		if out, err := m.try(command); !regexp.MustCompile(pattern).MatchString(out) {
+			time.Sleep(200 * time.Millisecond)
+			return fmt.Errorf("the output does not match %s: %v\n%s", pattern, err, out)
+		}
+		return nil
+	})
+}
+
+// systemctl starts, stops or restarts a service as its unit file specifies.
+func (m *machine) systemctl(verb, name string) error {
+	service := cmp.Or(m.services[name], &host.Process{Name: name + " on " + m.holder.Name, Bin: "nsenter", Log: m.root + "/" + name + ".log"})
+	m.services[name] = service
+	if verb != "start" && service.Started() {
+		service.Signal(syscall.SIGTERM) // fails if it has exited by itself, as after a drain
+		if code, err := service.Wait(limit); err != nil || code != 0 {
+			return fmt.Errorf("stop %s: exit code %d, %v", service.Name, code, err)
+		}
+	}
+	if verb == "stop" {
+		return nil
+	}
+	unit := make(map[string]string)
+	for line := range strings.Lines(m.read("../deploy/systemd/" + name + ".service")) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		unit[key] = value
+	}
+	script := fmt.Sprintf("set -a; . %s; umask %s; cd /\n", unit["EnvironmentFile"], unit["UMask"])
+	if state := unit["StateDirectory"]; state != "" {
+		script += fmt.Sprintf("STATE_DIRECTORY=/var/lib/%s; install -d -o %s -m %s $STATE_DIRECTORY\n", state, unit["User"], unit["StateDirectoryMode"])
+	}
+	service.Args = m.enter(script + fmt.Sprintf("exec setpriv --reuid=%s --regid=%[1]s --clear-groups --no-new-privs %s", unit["User"], unit["ExecStart"]))
+	return service.Start()
+}

@@ -1,0 +1,103 @@
+package production
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+)
+
+// A block is a fenced code block of the manual. If it has a target, HOST:PATH, its lines are
+// appended to that file. Otherwise each line is a command after the prompt "HOST# ".
+type block struct {
+	target string
+	lines  []string
+}
+
+// numbered matches the names that stand for each host in turn.
+var numbered = regexp.MustCompile(`\b(lookup|queue)N\b`)
+
+// blocks returns the code blocks between a heading of a page and the next heading.
+func (s *site) blocks(page, heading string) (found []block) {
+	s.t.Helper()
+	var inSection, inBlock bool
+	for line := range strings.Lines(s.read("../docs/" + page)) {
+		line = strings.TrimSpace(line)
+		target, fence := strings.CutPrefix(line, "```")
+		switch {
+		case fence:
+			if inBlock = !inBlock; inBlock && inSection {
+				found = append(found, block{target: target})
+			}
+		case !inBlock && strings.HasPrefix(line, "#"):
+			inSection = strings.TrimLeft(line, "# ") == heading
+		case inBlock && inSection:
+			found[len(found)-1].lines = append(found[len(found)-1].lines, line)
+		}
+	}
+	if len(found) == 0 {
+		s.t.Fatalf("docs/%s has no code under the heading %q", page, heading)
+	}
+	return found
+}
+
+// follow runs the blocks under a heading. Consecutive blocks that mention lookupN or queueN are run
+// together for one host after the other.
+func (s *site) follow(page, heading string) {
+	s.t.Helper()
+	s.t.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), page, heading)
+	for blocks := s.blocks(page, heading); len(blocks) > 0; {
+		repeated := 0
+		for repeated < len(blocks) && blocks[repeated].isNumbered() {
+			repeated++
+		}
+		if repeated == 0 {
+			s.runBlock(blocks[0])
+		}
+		for n := 1; n <= 3; n++ {
+			for _, b := range blocks[:repeated] {
+				s.runBlock(b.on(n))
+			}
+		}
+		blocks = blocks[max(repeated, 1):]
+	}
+}
+
+func (b block) isNumbered() bool {
+	return numbered.MatchString(b.target + " " + strings.Join(b.lines, " "))
+}
+
+// on returns b for the hosts with the number n.
+func (b block) on(n int) block {
+	fill := func(text string) string { return numbered.ReplaceAllString(text, fmt.Sprint("${1}", n)) }
+	return block{fill(b.target), strings.Split(fill(strings.Join(b.lines, "\n")), "\n")}
+}
+
+func (s *site) runBlock(b block) {
+	s.t.Helper()
+	if name, path, ok := strings.Cut(b.target, ":"); ok {
+		s.machines[name].appendTo(path, strings.Join(b.lines, "\n")+"\n")
+		return
+	}
+	for _, line := range b.lines {
+		name, command, _ := strings.Cut(line, "# ")
+		if s.machines[name] == nil {
+			s.t.Fatalf("%q does not start with the prompt of a host", line)
+		}
+		s.machines[name].run(command)
+	}
+}
+
+// enableTLS follows docs/tls.md up to the step that changes the clients.
+func (s *site) enableTLS() {
+	for _, heading := range []string{"1. Issue certificates", "2. Install the files", "3. Enable TLS on the members", "4. Enable TLS on the nsqds", "5. Switch the clients to TLS"} {
+		s.follow("tls.md", heading)
+	}
+}
+
+// requireTLS follows the remaining steps.
+func (s *site) requireTLS() {
+	for _, heading := range []string{"6. Require TLS and roles on the members", "7. Require TLS and roles on the nsqds", "8. Check the result"} {
+		s.follow("tls.md", heading)
+	}
+}

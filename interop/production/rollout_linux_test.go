@@ -1,0 +1,108 @@
+package production
+
+import (
+	"crypto/tls"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// TestRollout secures a cluster under load, rotates its CA and removes a host, all by following the
+// manual. No publish or lookup may fail, and no message may be lost.
+func TestRollout(t *testing.T) {
+	isolated(t, func(s *site) {
+		admin, first := s.machines["admin"], s.machines["lookup1"]
+		// The channel archive has no consumer until the end, so every nsqd has a backlog.
+		l := &ledger{received: map[string]map[string]int{"billing": {}, "archive": {}}}
+		for n := 1; n <= 3; n++ {
+			for _, request := range []string{"topic/create?", "channel/create?channel=billing&", "channel/create?channel=archive&"} {
+				first.run(fmt.Sprintf("curl -sf -X POST 'http://queue%d.example.com:4151/%stopic=%s'", n, request, topic))
+			}
+		}
+		for n := 1; n <= 3; n++ {
+			first.await(fmt.Sprintf("curl -s 'http://lookup%d.example.com:4161/lookup?topic=%s'", n, topic), `(?s)(broadcast_address.*){3}`)
+		}
+		current := &client{site: s, ledger: l, hosts: 3}
+		stop := current.start("billing")
+		// redeploy replaces the application, starting the new one before it stops the old one.
+		redeploy := func(config *tls.Config, hosts int) {
+			current = &client{site: s, ledger: l, tls: config, hosts: hosts}
+			stopOld := stop
+			stop = current.start("billing")
+			stopOld()
+		}
+
+		report, _ := first.try("nsqctl doctor")
+		for _, want := range []string{`nsqlookupd \S+ +tcp port 4160, http port 4161: unauthenticated`, `raft port 4162: unauthenticated`, `nsqd queue3\S+ +tcp port 4150: unauthenticated`, `nsqd queue3\S+ +http port 4151: unauthenticated`} {
+			if !regexp.MustCompile(`warn +access .*` + want).MatchString(report) {
+				s.t.Errorf("doctor does not report %q:\n%s", want, report)
+			}
+		}
+		// With the default flags, an nsqd's own host may inspect and drain it, and no other may.
+		const drain = "nsqctl --lookupd-http-address=lookup1.example.com:4161 nsqd drain --dry-run "
+		first.run(drain + "queue1.example.com:4151")
+		first.run(drain + "127.0.0.1:4151")
+		first.await("nsqctl peek orders --channel=archive --waiting -n 1", `(?m)^\d+$`)
+		if out, err := admin.try(drain + "queue1.example.com:4151"); err == nil || !strings.Contains(out, "--allow-config-from-cidr") {
+			s.t.Errorf("a drain from another host: %v\n%s", err, out)
+		}
+
+		s.enableTLS()
+		redeploy(s.clientTLS("tls/ca.pem", "tls/app"), 3)
+		s.requireTLS()
+		if report := admin.run("nsqctl doctor"); regexp.MustCompile(`(warn|fail) +access`).MatchString(report) || strings.Count(report, "all ports authenticate") != 6 {
+			s.t.Errorf("doctor reports on the secured cluster:\n%s", report)
+		}
+
+		s.followWithReload("1. Trust both CAs")
+		redeploy(s.clientTLS("both.pem", "tls/app"), 3)
+		s.followWithReload("2. Replace the certificates")
+		redeploy(s.clientTLS("both.pem", "new/app"), 3)
+		s.followWithReload("3. Remove the old CA")
+		redeploy(s.clientTLS("tls/ca.pem", "tls/app"), 3)
+		for _, url := range []string{"https://lookup2.example.com:4161/info", "https://queue2.example.com:4152/info"} {
+			admin.run("curl -sf --cacert tls/ca.pem --cert tls/operator.pem --key tls/operator.key " + url)
+			if out, err := admin.try("curl -sf --cacert tls/ca.pem --cert old/operator.pem --key old/operator.key " + url); err == nil {
+				s.t.Errorf("%s accepts a certificate from the old CA: %s", url, out)
+			}
+		}
+
+		admin.run("nsqctl nsqd drain --hand-over --wait --yes queue3.example.com:4151")
+		redeploy(current.tls, 2)
+		admin.run("nsqctl cluster remove n3 --yes")
+		s.machines["queue3"].run("systemctl stop nsqd")
+		s.machines["lookup3"].run("systemctl stop nsqlookupd")
+		admin.run("nsqctl cluster wait --members=2")
+		stop()
+		current.verify()
+	})
+}
+
+// followWithReload follows a step of docs/tls.md that changes files, and waits until every daemon
+// has reloaded them without a signal.
+func (s *site) followWithReload(heading string) {
+	const reloaded = "reloaded the certificates"
+	s.follow("tls.md", heading)
+	// A daemon may have reloaded between two files. A further change orders the log after all of them.
+	before := make(map[string]int)
+	for _, names := range machineNames {
+		m := s.machines[names[0]]
+		for _, service := range m.services {
+			if service.Alive() == nil {
+				before[service.Log] = strings.Count(s.read(service.Log), reloaded)
+			}
+		}
+		m.run("touch -c /etc/nsq/ca.pem")
+	}
+	for log, count := range before {
+		harness.Eventually(s.t, limit, "a reload in "+log, func() error {
+			if strings.Count(s.read(log), reloaded) == count {
+				return fmt.Errorf("it has only %d reloads", count)
+			}
+			return nil
+		})
+	}
+}

@@ -1,0 +1,224 @@
+package production
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+)
+
+// TestSecuredCluster runs the tools, probes and runbooks on a cluster that was secured by following
+// the manual. Each part leaves a complete cluster for the next.
+func TestSecuredCluster(t *testing.T) {
+	isolated(t, func(s *site) {
+		s.enableTLS()
+		s.requireTLS()
+		for _, part := range []func(*site){probes, nsqctlCommands, nsqadminActions, failover, roles, revocation, runbooks} {
+			part(s)
+		}
+	})
+}
+
+// An expectation is a command and a pattern for its output.
+type expectation struct{ command, output string }
+
+// expect runs commands that must all succeed, or all fail.
+func (m *machine) expect(succeed bool, all []expectation) {
+	m.t.Helper()
+	for _, e := range all {
+		if out, err := m.try(e.command); (err == nil) != succeed || !regexp.MustCompile(e.output).MatchString(out) {
+			m.t.Errorf("%s# %s: %v; want success %t and output %q, got:\n%s", m.holder.Name, e.command, err, succeed, e.output, out)
+		}
+	}
+}
+
+func probes(s *site) {
+	for _, path := range []string{"/ping", "/livez", "/readyz"} {
+		s.machines["admin"].run("curl -sf http://lookup1.example.com:4161" + path)
+		s.machines["admin"].run("curl -sf http://queue1.example.com:4151" + path)
+		s.machines["admin"].await("nsqadmin --check-health=http://127.0.0.1:4171"+path+" && echo healthy", "healthy")
+	}
+	s.machines["queue1"].run("nsqd --check-health='http://127.0.0.1:4151/readyz?publish=true'")
+	s.machines["lookup1"].run("nsqlookupd --check-health=http://127.0.0.1:4161/readyz")
+}
+
+func nsqctlCommands(s *site) {
+	admin := s.machines["admin"]
+	admin.expect(true, []expectation{
+		{"nsqctl topic create orders", ""},
+		{"nsqctl channel create orders billing", ""},
+		{"seq 1 9 | nsqctl pub orders", "published 9 messages"},
+	})
+	admin.await("nsqctl channel ls orders", `billing.* 9 `)
+	admin.await("nsqctl nsqd copies", `(?s)queue1.*queue2.*queue3`)
+	admin.await("nsqctl status", "queue|3 nsqds")
+	admin.expect(true, []expectation{
+		{"nsqctl version", "raft"},
+		{"nsqctl topic ls", "orders"},
+		{"nsqctl topic describe orders", "billing"},
+		{"nsqctl channel describe orders billing", "billing"},
+		{"nsqctl peek orders --channel=billing --waiting", `(?m)^5$`},
+		{"nsqctl nsqd ls", "queue3.example.com:4151"},
+		{"nsqctl nsqd describe queue1.example.com:4151", "queue1"},
+		{"nsqctl nsqd drain queue1.example.com:4151 --dry-run", "nothing was changed"},
+		{"nsqctl known", ""},
+		{"nsqctl topic pause orders", ""},
+		{"nsqctl topic unpause orders", ""},
+		{"nsqctl channel pause orders billing", ""},
+		{"nsqctl channel unpause orders billing", ""},
+		{"(while sleep 0.3; do nsqctl pub orders -m live; done >/dev/null 2>&1 & trap 'kill $!' EXIT; nsqctl tail orders -n 1; nsqctl peek orders -n 1)", "(?s)live.*live"},
+		{"nsqctl topic empty orders --yes", ""},
+		{"nsqctl channel empty orders billing --yes", ""},
+		{"nsqctl channel delete orders billing --yes", ""},
+		{"nsqctl topic delete orders --yes", ""},
+		{"nsqctl cluster status", "3 of 3 voters"},
+		{"nsqctl cluster members", "n3"},
+		{"nsqctl cluster snapshot", ""},
+		{"nsqctl cluster transfer", "is now the leader"},
+		{"nsqctl cluster wait", ""},
+		{"nsqctl cluster stepdown", ""},
+		{"nsqctl cluster wait", ""},
+		{"nsqctl tls show tls/queue1.pem", "queue1.example.com"},
+		{"nsqctl debug bundle -f bundle.tar.gz && tar tzf bundle.tar.gz", `(?s)queue1\S+goroutine`},
+	})
+}
+
+// failover moves the message of a crashed nsqd to its replica.
+func failover(s *site) {
+	admin, lost := s.machines["admin"], s.machines["queue3"]
+	admin.run("nsqctl channel create invoices print")
+	admin.run("nsqctl pub invoices -m unpaid --nsqd-http-address=queue3.example.com:4151")
+	lost.await("curl -s http://127.0.0.1:4151/readyz", "^OK$") // the text mentions incomplete replication
+	lost.services["nsqd"].Kill()
+	admin.await("nsqctl nsqd takeover queue3.example.com:4151 --yes || true; nsqctl peek invoices --channel=print", "unpaid")
+	lost.run("systemctl start nsqd")
+	lost.await("curl -s http://127.0.0.1:4151/readyz", "^OK")
+}
+
+func nsqadminActions(s *site) {
+	admin := s.machines["admin"]
+	request := func(method, path, body string) string {
+		return fmt.Sprintf("curl -s --fail-with-body -X %s -d '%s' 'http://127.0.0.1:4171%s'", method, body, path)
+	}
+	done := func(method, path, body string) expectation {
+		return expectation{request(method, path, body), `^\{"message":""`}
+	}
+	admin.await(request("GET", "/api/nodes", ""), `(?s)queue1.*queue2.*queue3.*"message":""`)
+	admin.expect(true, []expectation{
+		done("POST", "/api/topics", `{"topic":"mail","channel":"send","nodes":["queue1.example.com:4151"]}`),
+		done("POST", "/api/topics/mail", `{"action":"publish","body":"first letter"}`),
+	})
+	admin.await(request("GET", "/waiting?topic=mail&channel=send", ""), "first letter")
+	admin.expect(true, []expectation{
+		done("POST", "/api/topics/mail", `{"action":"pause"}`),
+		done("POST", "/api/topics/mail", `{"action":"unpause"}`),
+		done("POST", "/api/topics/mail/send", `{"action":"pause"}`),
+		done("POST", "/api/topics/mail/send", `{"action":"unpause"}`),
+		done("POST", "/api/topics/mail", `{"action":"empty"}`),
+		done("POST", "/api/topics/mail/send", `{"action":"empty"}`),
+		done("DELETE", "/api/topics/mail/send", ""),
+		done("DELETE", "/api/nodes/queue1.example.com:4151", `{"topic":"mail"}`),
+		done("DELETE", "/api/topics/mail", ""),
+		done("POST", "/api/cluster", `{"action":"snapshot","node":"n2"}`),
+		done("POST", "/api/cluster", `{"action":"transfer_leadership"}`),
+		done("POST", "/api/nodes/queue2.example.com:4151", `{"action":"drain"}`),
+	})
+	s.machines["queue2"].run("systemctl restart nsqd")
+	admin.await("curl -s http://queue2.example.com:4151/readyz", "^OK")
+	admin.run("nsqctl cluster wait --members=3")
+}
+
+// roles checks that the daemons themselves reject a certificate with a lesser role.
+func roles(s *site) {
+	admin := s.machines["admin"]
+	const as = "NSQ_TLS_CERT=tls/app.pem NSQ_TLS_KEY=tls/app.key "
+	const curl = "curl -s --fail-with-body --cacert tls/ca.pem --cert tls/app.pem --key tls/app.key "
+	admin.expect(true, []expectation{
+		{as + "nsqctl pub orders -m hello --nsqd-http-address=queue1.example.com:4151", "published 1 message"},
+		{as + "nsqctl nsqd ls", "queue1"},
+	})
+	admin.await("nsqctl topic ls", "orders")
+	admin.expect(false, []expectation{
+		{as + "nsqctl nsqd drain queue1.example.com:4151 --yes", "role admin is required, but app has role publisher"},
+		{as + "nsqctl peek orders --waiting", "role operator is required"},
+		{as + "nsqctl cluster remove n3 --yes", "role admin is required"},
+		{curl + "-X POST 'https://queue1.example.com:4152/topic/empty?topic=orders'", "role operator is required"},
+		{curl + "-X POST 'https://queue1.example.com:4152/copies/take?id=x'", "role admin is required"},
+		{curl + "-X POST 'http://queue1.example.com:4151/topic/empty?topic=orders'", "TLS_REQUIRED"},
+	})
+
+	// An nsqd's certificate is valid for its host, and must still not join the cluster.
+	const files = "--raft-tls-cert=/etc/nsq/queue1.pem --raft-tls-key=/etc/nsq/queue1.key --raft-tls-ca=/etc/nsq/ca.pem"
+	s.machines["queue1"].expect(true, []expectation{{
+		"nsqlookupd --node-id=n9 --data-path=$(mktemp -d -p /var/lib) --tcp-address=:0 --http-address=:0 --raft-address=:5162 " +
+			"--broadcast-address=queue1.example.com --join=lookup2.example.com:4162 " + files + " >join.log 2>&1 & trap 'kill $!; wait' EXIT\n" +
+			"until grep -s \"rejected this member's certificate\" join.log; do sleep 0.2; done",
+		"rejected",
+	}})
+	admin.await("cat $SITE/lookup2/nsqlookupd.log", `WARNING: .*raft port.*role member is required, but queue1 has role nsqd`)
+	if members := admin.run("nsqctl cluster members"); strings.Contains(members, "n9") {
+		s.t.Errorf("an nsqd's certificate has joined the cluster:\n%s", members)
+	}
+}
+
+// revocation checks that a connected consumer is disconnected, and cannot return.
+func revocation(s *site) {
+	config := (&client{tls: s.clientTLS("tls/ca.pem", "tls/app")}).config()
+	consumer, err := nsq.NewConsumer(topic, "revoked", config)
+	must(s.t, err)
+	consumer.SetLogger(nil, nsq.LogLevelError)
+	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
+	defer consumer.Stop()
+	must(s.t, consumer.ConnectToNSQD("queue1.example.com:4150"))
+	s.followWithReload("Revocation")
+	s.machines["admin"].await("cat $SITE/queue1/nsqd.log", `closing a TLS connection.*the certificate of app was revoked`)
+	for deadline := time.Now().Add(limit); consumer.Stats().Connections > 0; time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			s.t.Fatal("the revoked consumer is still connected")
+		}
+	}
+	producer, err := nsq.NewProducer("queue1.example.com:4150", config)
+	must(s.t, err)
+	producer.SetLogger(nil, nsq.LogLevelError)
+	defer producer.Stop()
+	if producer.Publish(topic, []byte("revoked")) == nil {
+		s.t.Error("a revoked certificate can publish")
+	}
+}
+
+func runbooks(s *site) {
+	for n := 1; n <= 3; n++ { // a member's certificate also has the permissions of an admin
+		s.machines[fmt.Sprint("lookup", n)].run(fmt.Sprintf("export NSQ_TLS_ROOT_CA_FILE=/etc/nsq/ca.pem NSQ_TLS_CERT=/etc/nsq/lookup%d.pem NSQ_TLS_KEY=/etc/nsq/lookup%[1]d.key", n))
+	}
+	s.prepareMember(4)
+	for _, heading := range []string{"Rolling restart", "Replace a member", "Add or remove a member", "Backup and restore"} {
+		s.follow("operate.md", heading)
+	}
+	s.machines["lookup2"].services["nsqlookupd"].Kill()
+	s.machines["lookup3"].services["nsqlookupd"].Kill()
+	s.machines["lookup1"].await("nsqctl cluster status", "lost its quorum|[Nn]o leader")
+	s.follow("operate.md", "Disaster recovery")
+	s.follow("operate.md", "Change a member's address")
+	s.machines["admin"].await("nsqctl nsqd ls", `(?s)queue1.*queue2.*queue3`)
+}
+
+// prepareMember gives the host lookupN the certificate and settings of a secured member, and
+// installs the new roles on the other members.
+func (s *site) prepareMember(n int) {
+	steps := slices.Concat(s.blocks("tls.md", "1. Issue certificates"), s.blocks("tls.md", "2. Install the files"))
+	for _, b := range steps {
+		b.lines = slices.DeleteFunc(slices.Clone(b.lines), func(line string) bool { return !strings.Contains(line, "lookupN") })
+		if len(b.lines) > 0 {
+			s.runBlock(b.on(n))
+		}
+	}
+	s.runBlock(s.blocks("tls.md", "3. Enable TLS on the members")[0].on(n))
+	s.runBlock(s.blocks("tls.md", "6. Require TLS and roles on the members")[0].on(n))
+	for other := 1; other < n; other++ {
+		s.runBlock(block{lines: []string{"admin# scp tls/users.toml lookupN:", "lookupN# install -o nsq -m 400 -t /etc/nsq users.toml"}}.on(other))
+	}
+}
