@@ -140,6 +140,11 @@ func (c *securedConn) begin() error {
 			c.certificates.known[c] = struct{}{}
 			c.certificates.mu.Unlock()
 		}
+		// A revocation since Accept has missed this client.
+		if err := c.certificates.Current().Trust.Verify(secure.ConnectionState()); err != nil {
+			c.Conn.Close()
+			return err
+		}
 	case c.required:
 		return errPlaintext
 	default:

@@ -1,7 +1,10 @@
 package lookupd
 
 import (
+	"crypto/tls"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -140,4 +143,22 @@ func TestRaftTLSCanBeEnabledOneMemberAtATime(t *testing.T) {
 		s.await("/cluster", `"members_open":true`)
 	}
 	n1.await("/access", `"tls":"optional","authentication":"none"`)
+}
+
+func TestRevocationReachesAConnectionBeforeItsHandshake(t *testing.T) {
+	s := startSecured(t, nil)
+	client, server := net.Pipe()
+	defer client.Close()
+	conn := &securedConn{Conn: server, certificates: s.srv.certificates, config: s.srv.certificates.Current().Server}
+	defer conn.Close()
+	s.ca.Revoke("boss")
+	if err := s.srv.Reload(); err != nil {
+		t.Fatal(err)
+	}
+	secure := tls.Client(client, s.config("boss"))
+	go io.Copy(io.Discard, secure) // performs the handshake; ends when the pipe closes
+	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	if _, err := conn.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "was revoked") {
+		t.Errorf("got %v", err)
+	}
 }

@@ -241,6 +241,10 @@ func (c *client) upgradeTLS() error {
 	state := conn.ConnectionState()
 	c.info.tls = &state
 	c.mu.Unlock()
+	// A revocation during the handshake has missed this client.
+	if err := c.srv.certs.Current().Trust.Verify(state); err != nil {
+		return err
+	}
 	c.layer = conn
 	c.stack(conn, conn, nil)
 	return nil
