@@ -8,12 +8,11 @@ import (
 	"nsqraft/internal/nsqtest"
 	"nsqraft/internal/nsqtest/accesstest"
 	"nsqraft/internal/nsqtest/nsqdtest"
-	"nsqraft/nsqd"
 )
 
 func TestCredentialsReachAnNSQDWithRoles(t *testing.T) {
 	ca := nsqtest.NewAuthority(t)
-	for _, name := range []string{"server", "admin", "viewer"} {
+	for _, name := range []string{"admin", "viewer"} {
 		ca.Leaf(name)
 	}
 	presenting := func(names ...string) *tls.Config {
@@ -24,11 +23,7 @@ func TestCredentialsReachAnNSQDWithRoles(t *testing.T) {
 		return config
 	}
 	for _, required := range []string{"false", "true"} {
-		n := nsqdtest.StartWith(t, func(o *nsqd.Options) {
-			o.TLSCert, o.TLSKey, o.TLSRootCAFile = ca.File("server.pem"), ca.File("server.key"), ca.File("ca.pem")
-			o.HTTPSAddress, o.AuthFile = "127.0.0.1:0", accesstest.UsersFile(t)
-			o.TLSRequired.UnmarshalText([]byte(required))
-		})
+		n := nsqdtest.StartSecured(t, ca, accesstest.UsersFile(t), required)
 		for name, tt := range map[string]struct {
 			options Options
 			allowed bool
@@ -46,6 +41,9 @@ func TestCredentialsReachAnNSQDWithRoles(t *testing.T) {
 				if (err == nil) != tt.allowed || err != nil && !DeniedRole(err) {
 					t.Errorf("--tls-required=%s, %s: %v", required, name, err)
 				}
+			}
+			if got := c.ConsumerTLS(t.Context(), n.HTTP); tt.allowed && (got != nil) != (required == "true") {
+				t.Errorf("--tls-required=%s, %s: a consumer uses TLS: %t", required, name, got != nil)
 			}
 			c.connections.current.Load().CloseIdleConnections()
 		}

@@ -1,10 +1,13 @@
 package clusterinfo
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"nsqraft/internal/access"
@@ -57,4 +60,14 @@ func (c *Client) WithoutTokens() *Client {
 	opts := c.opts
 	opts.LookupdToken, opts.NSQDToken = "", ""
 	return &Client{opts: opts, http: c.http, connections: c.connections, discoveryCache: c.discoveryCache}
+}
+
+// ConsumerTLS returns the TLS configuration for a TCP connection to the nsqd with that HTTP address.
+// It returns nil unless the nsqd reports that it requires TLS there. The result must not be changed.
+func (c *Client) ConsumerTLS(ctx context.Context, nsqd string) *tls.Config {
+	ports, _ := c.NSQDPorts(ctx, nsqd) // without a report, the connection shows whether plaintext works
+	if !slices.ContainsFunc(ports, func(p access.Port) bool { return p.Name == "tcp" && p.TLS == access.TLSRequired }) {
+		return nil
+	}
+	return cmp.Or(c.connections.current.Load().TLSClientConfig, new(tls.Config))
 }
