@@ -95,9 +95,9 @@ func (s *site) enableTLS() {
 	}
 }
 
-// requireTLS follows the remaining steps.
+// requireTLS follows the steps that reject plaintext clients.
 func (s *site) requireTLS() {
-	for _, heading := range []string{"6. Require TLS and roles on the members", "7. Require TLS and roles on the nsqds", "8. Check the result"} {
+	for _, heading := range []string{"6. Require TLS and roles on the members", "7. Require TLS and roles on the nsqds"} {
 		s.follow("tls.md", heading)
 	}
 }

@@ -17,6 +17,7 @@ func TestSecuredCluster(t *testing.T) {
 	isolated(t, func(s *site) {
 		s.enableTLS()
 		s.requireTLS()
+		s.follow("tls.md", "8. Check the result")
 		for _, part := range []func(*site){probes, nsqctlCommands, nsqadminActions, failover, roles, revocation, runbooks} {
 			part(s)
 		}
@@ -114,6 +115,7 @@ func nsqadminActions(s *site) {
 	})
 	admin.await(request("GET", "/waiting?topic=mail&channel=send", ""), "first letter")
 	admin.expect(true, []expectation{
+		{"(while sleep 0.3; do nsqctl pub mail -m live; done >/dev/null 2>&1 & trap 'kill $!' EXIT; " + request("GET", "/api/topics/mail/peek?n=1&wait=10s", "") + ")", `"body":"live"`},
 		done("POST", "/api/topics/mail", `{"action":"pause"}`),
 		done("POST", "/api/topics/mail", `{"action":"unpause"}`),
 		done("POST", "/api/topics/mail/send", `{"action":"pause"}`),
