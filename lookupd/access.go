@@ -30,9 +30,12 @@ var routeRoles = access.Table{
 	"GET /metrics":                 access.Viewer,
 	"GET /nodes":                   access.Viewer,
 	"GET /notices":                 access.Viewer,
+	"GET /replication":             access.Viewer,
+	"GET /replication/nodes":       access.Viewer,
 	"GET /topics":                  access.Viewer,
 	"GET " + wire.SubscriptionPath: access.Viewer,
 
+	"POST /replication": access.NSQD,
 	"POST /copies/keep": access.NSQD,
 	"POST /copies/take": access.NSQD,
 

@@ -197,9 +197,6 @@ func newLookupd(l *clusterinfo.Lookupd) *lookupdJSON {
 // postCluster performs transfer_leadership, remove_member or snapshot on the member named by
 // "node".
 func (h *api) postCluster(r *http.Request) (any, error) {
-	if err := requireOperator(r); err != nil {
-		return nil, err
-	}
 	var body struct {
 		Action string `json:"action"`
 		Node   string `json:"node"`
@@ -216,9 +213,6 @@ func (h *api) postCluster(r *http.Request) (any, error) {
 
 // postNode drains an nsqd.
 func (h *api) postNode(r *http.Request) (any, error) {
-	if err := requireOperator(r); err != nil {
-		return nil, err
-	}
 	var body struct {
 		Action string `json:"action"`
 	}

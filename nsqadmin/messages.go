@@ -2,6 +2,7 @@ package nsqadmin
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -103,6 +104,7 @@ func (mr *messageReader) readEphemeral(ctx context.Context, t *clusterinfo.Topic
 	for _, node := range nodes {
 		wg.Go(func() {
 			pc := &peekConn{node: node.Address, seen: seen, ctx: ctx, closed: make(chan struct{})}
+			pc.tls = mr.client.ConsumerTLS(ctx, node.Address)
 			if err := pc.run(node.TCPAddress(), t.Name, channel, n, mr.connectTimeout); err != nil {
 				select {
 				case failed <- "nsqd " + node.Address + ": " + err.Error():
@@ -133,6 +135,7 @@ type peekConn struct {
 	seen   chan<- *peekedMessage
 	ctx    context.Context // ends the peek
 	closed chan struct{}   // closed when the connection has closed
+	tls    *tls.Config     // nil: plaintext
 
 	refusal atomic.Pointer[string] // the error that nsqd sent before closing
 }
@@ -145,6 +148,7 @@ func (p *peekConn) run(address, topic, channel string, n int, connectTimeout tim
 	config.WriteTimeout = min(max(connectTimeout, 100*time.Millisecond), 5*time.Minute) // the range that go-nsq accepts
 	config.ReadTimeout, config.HeartbeatInterval = 2500*time.Millisecond, time.Second
 	config.UserAgent = "nsqadmin/" + Version
+	config.TlsV1, config.TlsConfig = p.tls != nil, p.tls
 	if err := config.Validate(); err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package nsqadmin
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -16,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/filewatch"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/tlsconfig"
 	"nsqraft/internal/version"
@@ -52,6 +52,7 @@ type Server struct {
 	serverCert *certificate // nil: plain HTTP
 	clientCert *certificate // client certificate for daemons; nil: none
 	auth       *auth.Authenticator
+	files      *filewatch.Watcher // of the certificates and the users file
 	client     *clusterinfo.Client
 	metrics    *metricSet
 	monitor    *monitor
@@ -87,8 +88,9 @@ func New(opts *Options, log hclog.Logger) *Server {
 // Open reads the configured files, binds the port, and starts serving and polling. It does not
 // wait for any daemon. On error, nothing is left open.
 func (s *Server) Open() (err error) {
+	s.files = filewatch.New(s.opts.AuthFile, s.opts.TLSCert, s.opts.TLSKey, s.opts.ClientTLSCert, s.opts.ClientTLSKey, s.opts.ClientTLSRootCAFile)
 	if o := s.opts; o.ClientTLSCert != "" {
-		if s.clientCert, err = loadCertificate("http-client-", o.ClientTLSCert, o.ClientTLSKey); err != nil {
+		if s.clientCert, err = loadCertificate("http-client-", o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSRootCAFile); err != nil {
 			return fmt.Errorf("failed to LoadX509KeyPair %s, %s - %w", o.ClientTLSCert, o.ClientTLSKey, errors.Unwrap(err)) // upstream's text
 		}
 	}
@@ -106,7 +108,7 @@ func (s *Server) Open() (err error) {
 		return err
 	}
 	if s.opts.TLSCert != "" {
-		if s.serverCert, err = loadCertificate("", s.opts.TLSCert, s.opts.TLSKey); err != nil {
+		if s.serverCert, err = loadCertificate("", s.opts.TLSCert, s.opts.TLSKey, ""); err != nil {
 			return err
 		}
 	}
@@ -117,6 +119,7 @@ func (s *Server) Open() (err error) {
 		TLS:            clientConfig,
 		UserAgent:      "nsqadmin/" + Version,
 		LookupdToken:   s.opts.LookupdToken,
+		NSQDToken:      s.opts.NSQDToken,
 	})
 	s.newComponents()
 	handler, err := s.newRouter().handler()
@@ -172,8 +175,9 @@ func (s *Server) newRouter() *router {
 	src := pageSource{s.monitor, s.recorder, executor, messages, s.lists, newPageConfig(s.opts)}
 	return &router{
 		base: s.base, trustedOrigins: s.opts.TrustedOrigins, auth: s.auth, errors: errs, log: s.log,
-		api:   routes,
-		pages: &pages{src: src, verdicts: &s.recorder.verdicts, base: s.base, now: time.Now},
+		address: s.opts.HTTPAddress,
+		api:     routes,
+		pages:   &pages{src: src, verdicts: &s.recorder.verdicts, base: s.base, now: time.Now},
 	}
 }
 
@@ -182,7 +186,8 @@ func (s *Server) serve(handler http.Handler) {
 	s.http = httpapi.NewServer(handler, s.log, httpapi.ServerOptions{})
 	ln, scheme := httpapi.Listener(s.listener, maxConns), "HTTP"
 	if s.serverCert != nil {
-		ln, scheme = tls.NewListener(ln, s.serverCert.config()), "HTTPS"
+		ln, scheme = httpapi.OptionalTLS(ln, s.serverCert.config()), "HTTPS"
+		s.http.Handler = requireTLS(handler, s.base)
 	}
 	s.log.Info(scheme + ": listening on " + s.listener.Addr().String())
 	s.wg.Go(func() { s.monitor.poller.Run(s.stopping) })
@@ -192,6 +197,7 @@ func (s *Server) serve(handler http.Handler) {
 	s.wg.Go(func() { s.journal.WritePending(s.stopping) })
 	s.wg.Go(func() { s.notifier.run(s.stopping) })
 	s.wg.Go(s.warnUnresolved)
+	s.wg.Go(func() { s.files.Run(s.stopping, s.log, s.Reload) })
 	s.wg.Go(func() {
 		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
 			s.fail(fmt.Errorf("serve HTTP: %w", err))
@@ -248,7 +254,9 @@ func (s *Server) Reload() error {
 			err = errors.Join(err, c.Reload())
 		}
 	}
-	s.warnInvalidCertificates()
+	if err == nil {
+		s.warnInvalidCertificates()
+	}
 	config, unread := clientTLS(s.opts, s.clientCert, s.log)
 	if unread == nil {
 		s.client.SetTLS(config)

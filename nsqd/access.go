@@ -79,11 +79,12 @@ var commandRoles = access.Table{
 	"SUB":      access.Public,
 	"TOUCH":    access.Public,
 
-	"KEEP":    access.NSQD,
-	"LINEAGE": access.NSQD,
-	"LOAD":    access.NSQD,
-	"TAKE":    access.NSQD,
-	"TAKEN":   access.NSQD,
+	"KEEP":      access.NSQD,
+	"LINEAGE":   access.NSQD,
+	"LOAD":      access.NSQD,
+	"REPLICATE": access.NSQD,
+	"TAKE":      access.NSQD,
+	"TAKEN":     access.NSQD,
 }
 
 // checkRole returns an error unless the client has the role that command requires. It is called for

@@ -61,12 +61,18 @@ func (c *certificates) client() *tls.Config { return c.Current().Anonymous }
 // includes this nsqd's certificate.
 func (c *certificates) lookupd() *tls.Config { return c.Current().Client.Clone() }
 
-// checkPeer returns an error if the peer of an established connection, accepted or dialled, is no
-// longer trusted: its chain is revoked, has expired, or does not lead to a CA in the current
-// --tls-root-ca-file. It does no I/O, but verifies signatures; a change of Current tells when a
-// new check is due.
-func (c *certificates) checkPeer(state tls.ConnectionState) error {
-	return c.Current().Trust.Reverify(state)
+// watchPeer returns a function that fails once a reload has made the peer of an established
+// connection untrusted: its chain is revoked, has expired, or does not lead to a CA in
+// --tls-root-ca-file. Calls of that function must not overlap.
+func (c *certificates) watchPeer(state tls.ConnectionState) func() error {
+	var checked *tlsconfig.Loaded
+	var result error
+	return func() error {
+		if current := c.Current(); current != checked {
+			checked, result = current, current.Trust.Reverify(state)
+		}
+		return result
+	}
 }
 
 // warn logs unusable blocks of the CA file, and why peers will reject the certificate in use.

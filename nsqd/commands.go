@@ -91,6 +91,9 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	if c.srv.opts.TLSRequired != tlsNotRequired && c.info.tls == nil {
 		return nil, invalid("cannot %s in current state (TLS required)", command)
 	}
+	if err := c.checkRole(params[0]); err != nil {
+		return nil, err
+	}
 	switch command {
 	case "FIN":
 		return nil, c.finish(params)

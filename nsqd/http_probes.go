@@ -60,8 +60,8 @@ func (a *httpAPI) localRefusal() string {
 
 // replicationRefusal returns why message replication makes publishes fail, or "" if it does not.
 func (a *httpAPI) replicationRefusal() string {
-	if own := a.replication.status(); own != nil && !own.Complete && a.opts.CopiesRequired > 1 {
-		return "publishes are rejected (--copies-required): " + cmp.Or(own.Problem, "no replica has all messages yet")
+	if own := a.replication.status(); own != nil && own.Refusing {
+		return "publishes are rejected (--copies-required): " + cmp.Or(own.Problem, "no replica is connected yet")
 	}
 	return ""
 }

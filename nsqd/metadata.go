@@ -1,6 +1,7 @@
 package nsqd
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -78,7 +79,7 @@ func formatOf(b []byte) int {
 	var named struct {
 		Format int `json:"format"`
 	}
-	json.Unmarshal(b, &named) // decodeMetadata reports a corrupt file
+	json.Unmarshal(bytes.TrimPrefix(b, byteOrderMark), &named) // decodeMetadata reports a corrupt file
 	return named.Format
 }
 
@@ -111,10 +112,13 @@ func (f *metadataFile) read() ([]savedTopic, error) {
 	return saved.Topics, nil
 }
 
+// byteOrderMark starts an nsqd.dat that was saved by some editors.
+var byteOrderMark = []byte("\ufeff")
+
 // decodeMetadata decodes the content of an nsqd.dat. An empty file is an error, as in upstream
 // nsqd: its content was lost, and the operator should know that before it is overwritten.
 func decodeMetadata(b []byte) (saved savedMetadata, err error) {
-	err = json.Unmarshal(b, &saved)
+	err = json.Unmarshal(bytes.TrimPrefix(b, byteOrderMark), &saved)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		err = fmt.Errorf("%s must not be a JSON %s", cmp.Or(wrong.Field, "the top-level value"), wrong.Value)
 	}

@@ -52,3 +52,10 @@ func TestDeletionIsSavedBeforeItReturns(t *testing.T) {
 	deleted("audit", topic.DeleteChannel("audit"))
 	deleted("orders", s.DeleteTopic("orders"))
 }
+
+func TestMetadataWithAByteOrderMark(t *testing.T) {
+	b := []byte("\ufeff" + `{"format":9,"topics":[{"name":"t"}]}`)
+	if saved, err := decodeMetadata(b); err != nil || len(saved.Topics) != 1 || formatOf(b) != 9 {
+		t.Errorf("got %+v in format %d, %v", saved, formatOf(b), err)
+	}
+}

@@ -3,7 +3,6 @@ package nsqd
 import (
 	"context"
 	"crypto/rand"
-	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"net"
@@ -47,7 +46,7 @@ func (s *Server) openReplication() (err error) {
 			return s.dial(ctx, address)
 		},
 		RequireTLS: s.opts.TLSRequired != tlsNotRequired,
-		Verify:     func(tls.ConnectionState) error { return nil },
+		Watch:      s.certs.watchPeer,
 		Secret:     s.opts.CopiesAuthSecret,
 	}
 	if s.opts.TLSCert != "" || s.opts.TLSRootCAFile != "" {

@@ -60,10 +60,11 @@ type Server struct {
 	dial        func(ctx context.Context, addr string) (net.Conn, error) // connects to other nsqds
 
 	// Set by Open, read-only afterwards.
-	lock   io.Closer // of the data path
-	dataID string    // empty if it cannot be stored
-	certs  *certificates
-	auth   *auth.Client
+	lock     io.Closer // of the data path
+	dataID   string    // empty if it cannot be stored
+	security *security
+	certs    *certificates
+	auth     *auth.Client
 
 	background sync.WaitGroup // the goroutines that no component waits for
 	closed     sync.Once
@@ -124,6 +125,7 @@ func (s *Server) newHTTPAPI() (*httpAPI, error) {
 	return &httpAPI{
 		opts: s.opts, log: s.log, topics: s.topics, statistics: s.stats, health: &s.health, drain: s.drain,
 		lookupd: s.lookupd, tcp: s.tcp, listeners: s.http, replication: replication, stopping: s.stopping, admins: admins,
+		guard: s.tcp.guard,
 		metrics: newMetrics(&scraper{
 			stats: s.stats, health: &s.health, disk: s.disk, drain: s.drain,
 			lookupd: s.lookupd, tcp: s.tcp, certs: s.certs, replication: replication,
@@ -172,10 +174,11 @@ func (s *Server) openDataPath() (err error) {
 	if err != nil {
 		return err
 	}
-	if s.certs, err = loadCertificates(s.opts); err != nil {
+	if s.security, err = loadSecurity(s.opts, s.log, s.tcp, s.http); err != nil {
 		return err
 	}
-	s.certs.warn(s.log)
+	s.certs, s.tcp.guard = s.security.certs, s.security.guard
+	s.background.Go(func() { s.security.watch(s.stopping) })
 	s.auth = newAuthClient(s.opts, s.certs)
 	s.tcp.certs, s.tcp.auth = s.certs, s.auth
 	if err := s.openReplication(); err != nil {
@@ -243,12 +246,9 @@ func (s *Server) close() error {
 	return errors.Join(errs...)
 }
 
-// Reload reads the certificates again. After an error, the old ones remain in use.
-func (s *Server) Reload() error {
-	err := s.certs.Reload()
-	s.certs.warn(s.log)
-	return err
-}
+// Reload reads the certificates and --auth-file again, and disconnects the clients whose
+// certificates are now revoked. A file that cannot be read keeps its previous content.
+func (s *Server) Reload() error { return s.security.reload() }
 
 // Health returns nil if the server is healthy, and otherwise an error that describes a failed disk
 // queue or a lost data directory. The error persists until a write to the same queue succeeds or

@@ -108,6 +108,7 @@ func newRootCommand(p *program) *cobra.Command {
 	flags.DurationVar(&p.console.watch, "watch", 0, "refresh the output at this `interval` (2s if no value is given)")
 	flags.Lookup("watch").NoOptDefVal = "2s"
 	p.credentialFlags.Register(flags)
+	p.credentialFlags.RegisterNSQDToken(flags)
 	root.AddCommand(commands(p)...)
 	tidy(root)
 	addBuiltinCommands(root)

@@ -265,7 +265,7 @@ func messagesError(err error) error {
 	switch {
 	case ok && e.Status == http.StatusNotFound && e.Text == "NOT_FOUND":
 		return ErrNoMessages
-	case ok && e.Status == http.StatusForbidden:
+	case ok && e.Status == http.StatusForbidden && !DeniedRole(err):
 		return ErrNotAllowed
 	case ok && e.is(http.StatusBadRequest, "INVALID_CURSOR"):
 		return ErrInvalidCursor

@@ -140,29 +140,26 @@ func TestDocsOnMachines(t *testing.T) {
 	}
 }
 
-// TestDocsOnTLS closes a cluster as docs/tls.md says, with the certificates and roles that it shows.
+// TestDocsOnTLS uses tokens and the drills of docs/drill-your-cluster.md on a secured cluster.
+// Package production runs the procedures of docs/tls.md.
 func TestDocsOnTLS(t *testing.T) {
 	r := newReader(t)
 	r.openNetwork()
 	r.env = "PATH=$PWD/bin:$PATH"
-	page := blocks(t, "docs/tls.md")
-	for _, command := range page[0] {
-		r.run(command)
-		for _, other := range []string{"2", "3"} {
-			if strings.Contains(command, "issue lookup1") {
-				r.run(strings.NewReplacer("lookup1", "lookup"+other, "10.0.0.1", "10.0.0."+other).Replace(command))
-			}
-		}
+	r.run("nsqctl tls init --dir=tls")
+	r.write("tls/users.toml", fmt.Sprintf("[users.consumers]\nrole = \"viewer\"\ntoken_sha256 = \"%x\"\n", sha256.Sum256([]byte("TOKEN"))))
+	for i := 1; i <= 3; i++ {
+		r.run(fmt.Sprintf("nsqctl tls issue lookup%d lookup%[1]d.example.com 10.0.0.%[1]d --role=member --dir=tls", i))
 	}
-	r.write("users.toml", strings.Replace(strings.Join(page[2], "\n"), "9f86d0...", fmt.Sprintf("%x", sha256.Sum256([]byte("TOKEN"))), 1))
-	r.run("sed -i /^anonymous/d users.toml")
+	r.run("nsqctl tls issue queue1 queue1.example.com 10.0.0.4 --role=nsqd --dir=tls")
+	r.run("nsqctl tls issue operator --role=admin --dir=tls")
 	for i := 1; i <= 3; i++ {
 		own := strings.NewReplacer("-id=n1", fmt.Sprint("-id=n", i), "-address=lookup1", fmt.Sprint("-address=lookup", i))
 		pair := func(of string) string {
 			return fmt.Sprintf(" --%[1]stls-cert=tls/lookup%[2]d.pem --%[1]stls-key=tls/lookup%[2]d.key", of, i)
 		}
 		r.machine(fmt.Sprint("n", i), i, own.Replace(strings.Join(blocks(t, "docs/cluster.md")[0], "\n"))+
-			pair("raft-")+" --raft-tls-ca=tls/ca.pem"+pair("")+" --tls-root-ca-file=tls/ca.pem --tls-required --auth-file=users.toml")
+			pair("raft-")+" --raft-tls-ca=tls/ca.pem"+pair("")+" --tls-root-ca-file=tls/ca.pem --tls-required --auth-file=tls/users.toml")
 	}
 	r.machine("queue1", 4, strings.Join(blocks(t, "docs/nsqd.md")[0], "\n")+" --lookupd-tls --tls-cert=tls/queue1.pem --tls-key=tls/queue1.key --tls-root-ca-file=tls/ca.pem")
 	r.machine("admin", 5, "nsqadmin --lookupd-http-address=https://lookup1.example.com:4161 --http-client-tls-cert=tls/operator.pem --http-client-tls-key=tls/operator.key --http-client-tls-root-ca-file=tls/ca.pem")
@@ -197,10 +194,6 @@ func TestDocsOnTLS(t *testing.T) {
 	r.write("story", "mount --bind hosts /etc/hosts; PATH=$PWD:$PATH\n"+strings.Join(breaking[len(breaking)-1], "\n")+"\n")
 	if out := r.drill("unshare --mount bash story"); !strings.Contains(out, "2 drills injected faults 2 times") {
 		t.Errorf("the drill says\n%s", out)
-	}
-	r.run(page[1][0])
-	if out, _ := r.try("nsqctl tls show tls/queue1.pem"); !strings.Contains(out, "the certificate of queue1 was revoked") {
-		t.Errorf("after %s it says %q", page[1][0], out)
 	}
 }
 

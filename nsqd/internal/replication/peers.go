@@ -39,8 +39,9 @@ type Peers struct {
 	TLS func() *tls.Config
 	// RequireTLS refuses an nsqd that offers no TLS.
 	RequireTLS bool
-	// Verify checks an established connection against the current CAs and revocations.
-	Verify func(tls.ConnectionState) error
+	// Watch returns a cheap check of an established connection against the current CAs and
+	// revocations. The check is called by one goroutine.
+	Watch func(tls.ConnectionState) func() error
 	// Secret is sent to an nsqd that uses an auth server.
 	Secret string
 }
@@ -120,8 +121,7 @@ func (p Peers) upgrade(c *Conn, address string) (err error) {
 	if err := secure.Handshake(); err != nil {
 		return err
 	}
-	state := secure.ConnectionState()
-	c.Conn, c.in, c.verify = secure, bufio.NewReader(secure), func() error { return p.Verify(state) }
+	c.Conn, c.in, c.verify = secure, bufio.NewReader(secure), p.Watch(secure.ConnectionState())
 	_, err = c.Response(maxControl)
 	return err
 }
