@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"nsqraft/internal/permission"
 )
 
 // lockDataPath locks dir, or the working directory if dir is empty, until the result is closed or
@@ -15,7 +17,7 @@ func lockDataPath(dir string) (io.Closer, error) {
 	}
 	f, err := os.Open(dir)
 	if err != nil {
-		return nil, fmt.Errorf("failed to lock data-path: %w", err)
+		return nil, fmt.Errorf("failed to lock data-path: %w", permission.Explain(err, dir))
 	}
 	if info, err := f.Stat(); err != nil || !info.IsDir() {
 		f.Close()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/permission"
 	"nsqraft/nsqd/internal/lookup"
 )
 
@@ -99,7 +100,7 @@ func (f *metadataFile) read() ([]savedTopic, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("failed to load metadata - %w", err)
+		return nil, fmt.Errorf("failed to load metadata - %w", permission.Explain(err, f.opts.DataPath))
 	}
 	if format := formatOf(b); format > dataFormat {
 		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, format, dataFormat)
@@ -162,7 +163,7 @@ func (f *metadataFile) save() error {
 		return err
 	}
 	if err := writeFile(path, b); err != nil {
-		return err
+		return permission.Explain(err, f.opts.DataPath)
 	}
 	f.saved.Store(version)
 	f.written.Store(true)

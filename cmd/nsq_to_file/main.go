@@ -7,10 +7,12 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	_ "time/tzdata" // file names use local time, and container images have no time zone files
 
 	"nsqraft/internal/command"
 	"nsqraft/internal/consume"
 	"nsqraft/internal/logline"
+	"nsqraft/internal/permission"
 	"nsqraft/internal/typed"
 	"nsqraft/internal/version"
 )
@@ -57,7 +59,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 		err = o.prepare(&warnings)
 	}
 	if err != nil {
-		log.Log(logline.Fatal, err.Error())
+		log.Log(logline.Fatal, permission.Explain(err, "").Error())
 		return 1
 	}
 	for _, warning := range warnings {
@@ -65,7 +67,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	}
 	log.Info(app + " v" + version.Version)
 	if err := newArchive(&o, log).run(ctx, hup); err != nil {
-		log.Log(logline.Fatal, err.Error())
+		log.Log(logline.Fatal, permission.Explain(err, "").Error())
 		return 1
 	}
 	return 0

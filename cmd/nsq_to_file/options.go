@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/internal/command"
 	"nsqraft/internal/consume"
+	"nsqraft/internal/permission"
 	"nsqraft/internal/typed"
 	"nsqraft/internal/wire"
 )
@@ -194,7 +195,7 @@ func (o *options) tryFolders() error {
 	for i, dir := range dirs {
 		f, err := os.CreateTemp(dir, ".nsq_to_file-")
 		if err != nil {
-			return fmt.Errorf("cannot write to %s: %w", []string{"--output-dir", "--work-dir"}[i], err)
+			return fmt.Errorf("cannot write to %s: %w", []string{"--output-dir", "--work-dir"}[i], permission.Explain(err, dir))
 		}
 		name = f.Name()
 		defer os.Remove(name)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"runtime"
 	"time"
+	_ "time/tzdata" // makes TZ work in container images, which have no time zone files
 )
 
 // ballastSize is the size in bytes of the heap ballast; see Main.

@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/config"
 	"nsqraft/internal/logline"
 	"nsqraft/internal/mask"
+	"nsqraft/internal/permission"
 )
 
 // ErrRestart, when sent on Server.Failed, makes the Program close the server and create a new
@@ -101,7 +102,7 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 		err = errors.Join(err, fmt.Errorf("--log-format: %w", logErr))
 	}
 	if err != nil {
-		log.Log(logline.Fatal, err.Error())
+		log.Log(logline.Fatal, explain(err))
 		return refusal(env, 1)
 	}
 	if common.CheckHealth != "" {
@@ -109,7 +110,7 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 	}
 	if common.Instead != nil {
 		if err := common.Instead(); err != nil {
-			log.Log(logline.Fatal, err.Error())
+			log.Log(logline.Fatal, explain(err))
 			return 1
 		}
 		return 0
@@ -119,7 +120,7 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
-	failed := func(err error) { log.Log(logline.Fatal, "failed to instantiate "+p.Name+" - "+mask.Text(err.Error())) } // upstream NSQ's wording
+	failed := func(err error) { log.Log(logline.Fatal, "failed to instantiate "+p.Name+" - "+mask.Text(explain(err))) } // upstream NSQ's wording
 	warnings, err := opts.Check()
 	if err != nil {
 		failed(err)
@@ -138,6 +139,9 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 		}
 	}
 }
+
+// explain returns the text of err, with a remedy if it is a permission error.
+func explain(err error) string { return permission.Explain(err, "").Error() }
 
 func (p *Program) load(args []string, env func(string) (string, bool), stderr io.Writer) (Options, config.Remarks, error) {
 	opts := p.Defaults()
@@ -164,7 +168,7 @@ func (p *Program) serve(s Server, signals <-chan os.Signal, log hclog.Logger, re
 		case sig := <-signals:
 			if sig == syscall.SIGHUP {
 				if err := reload(); err != nil {
-					log.Error("reload failed, nothing was changed", "err", err)
+					log.Error("reload failed, nothing was changed", "err", permission.Explain(err, ""))
 				}
 				continue
 			}

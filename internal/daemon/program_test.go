@@ -3,7 +3,9 @@ package daemon
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -155,5 +157,24 @@ func TestRefusedConfiguration(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestPermissionErrorNamesTheUser(t *testing.T) {
+	p := &Program{
+		Name: "x", Version: "1",
+		Defaults: func() Options { return &fakeOptions{LogLevel: logline.Level(hclog.Info)} },
+		New: func(Options, hclog.Logger) Server {
+			s := newFakeServer()
+			s.openErr = &os.PathError{Op: "open", Path: "/etc/nsq/x.key", Err: syscall.EACCES}
+			return s
+		},
+	}
+	var stderr bytes.Buffer
+	p.Run(nil, func(string) (string, bool) { return "", false }, new(bytes.Buffer), &stderr)
+	for _, want := range []string{fmt.Sprint("runs as user ", os.Geteuid()), "give that user access to /etc/nsq/x.key"} {
+		if !strings.Contains(stderr.String(), want) {
+			t.Errorf("the log lacks %q:\n%s", want, &stderr)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/internal/dirlist"
 	"nsqraft/internal/diskspace"
+	"nsqraft/internal/permission"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/wal"
 )
@@ -57,6 +58,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if err := store.Validate(); err != nil {
 		return nil, err
 	}
+	defer func() { err = permission.Explain(err, dir) }()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
