@@ -61,7 +61,7 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
-	return d.connectAny(ctx, network, addrs, port)
+	return d.connectAny(ctx, network, ordered(ctx, addrs), port)
 }
 
 // DialTLS connects to address over TCP and completes a TLS handshake. The certificate is
