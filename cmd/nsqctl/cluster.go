@@ -94,6 +94,7 @@ func newClusterCommand(cc *clusterCommands) *cobra.Command {
 		newClusterWaitCommand(cc),
 		newClusterBackupCommand(cc),
 		newClusterRestoreCommand(cc),
+		newClusterImportCommand(cc),
 		newClusterRecoverCommand(cc),
 	)
 }
