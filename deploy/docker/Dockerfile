@@ -12,7 +12,7 @@ COPY --from=build /image /
 # Writable directories. A named volume inherits the owner of the directory that it is
 # first mounted on.
 COPY --from=build --chown=65532:65532 /folders /
-ENV PATH=/usr/local/bin:/bin ZONEINFO=/etc/zoneinfo.zip
+ENV PATH=/usr/local/bin:/bin
 USER 65532:65532
 WORKDIR /data
 EXPOSE 4150 4151 4160 4161 4162 4171

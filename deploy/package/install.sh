@@ -1,35 +1,67 @@
-#!/usr/bin/env bash
-# install.sh DESTDIR PREFIX installs the programs, man pages, shell completion, systemd units and
-# examples in DESTDIR/PREFIX. PREFIX defaults to /usr/local. The programs are built for GOOS and
-# GOARCH, by default for this machine. The units start them from BINDIR, by default PREFIX/bin.
-set -euo pipefail
+#!/bin/sh
+# install.sh DESTDIR PREFIX installs the programs, the manual, man pages, shell completion, systemd
+# units and examples in DESTDIR/PREFIX. PREFIX defaults to /usr/local. The programs are built for
+# GOOS and GOARCH, by default for this machine. The units start them from BINDIR, by default
+# PREFIX/bin. Without go in PATH, as under sudo, it installs the programs from "make build".
+#
+# macOS has bash 3.2 and BSD tools, so this script uses only POSIX syntax.
+set -eu
 cd "$(dirname "$0")/../.."
+fail() { echo "install: $*" >&2; exit 1; }
 prefix=${2:-/usr/local}
-[[ $prefix == /* || ${BINDIR:-} ]] || { echo "PREFIX must be an absolute path, but is $prefix" >&2; exit 1; }
-root=$1$prefix
+case ${BINDIR:+/}$prefix in
+/*) ;;
+*) fail "PREFIX must be an absolute path, but is $prefix" ;;
+esac
+root=$1$prefix doc=$1$prefix/share/doc/nsqraft
 umask 022 # the daemons' user must be able to read the files, regardless of the installer's umask
-mkdir -p "$root"/{bin,lib/systemd/system,share/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d,doc/nsqraft/examples}}
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
 
-# Omit paths and VCS state, so that the build is reproducible.
-CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags='-s -w' -o "$root/bin/" ./cmd/...
+# The native programs generate the man pages, completion and examples.
+if command -v go >/dev/null; then
+    # Omit paths and VCS state, so that the build is reproducible.
+    build() { CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags='-s -w' -o "$1/" ./cmd/...; }
+    programs=$work/target native=$work/target
+    build "$programs"
+    if [ "$(go env GOOS GOARCH)" != "$(go env GOHOSTOS GOHOSTARCH)" ]; then
+        native=$work/native
+        (export GOOS='' GOARCH='' && build "$native")
+    fi
+else
+    programs=bin native=bin
+    for source in cmd/*/; do
+        [ -x "bin/$(basename "$source")" ] || fail "go is not in PATH and bin/$(basename "$source") does not exist; run 'make build' first"
+    done
+    echo "go is not in PATH; installing the programs that 'make build' wrote to bin/" >&2
+fi
 
-programs=$(mktemp -d) # native builds, which generate the man pages, completion and examples
-trap 'rm -rf "$programs"' EXIT
-GOOS='' GOARCH='' CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$programs/" ./cmd/...
-nsqctl() { "$programs/nsqctl" "$@"; }
+for directory in bin lib/systemd/system share/man/man1 share/bash-completion/completions \
+    share/zsh/site-functions share/fish/vendor_completions.d share/doc/nsqraft/examples; do
+    mkdir -p "$root/$directory"
+done
+for source in cmd/*/; do
+    install -m 755 "$programs/$(basename "$source")" "$root/bin/"
+done
+
+nsqctl() { "$native/nsqctl" "$@"; }
 nsqctl man "$root/share/man/man1" 2>/dev/null
 
 # manual PROGRAM SUMMARY [.nf] converts the help text on standard input to a man page.
 # With .nf, line breaks are preserved.
 manual() {
     {
-        printf '.TH %s 1 "" "%s" NSQ\n.SH NAME\n%s \\- %s\n.SH DESCRIPTION\n%s\n' "${1^^}" "$("$programs/$1" --version | head -n 1)" "$1" "$2" "${3:-.PP}"
-        sed -e 's/\\/\\e/g' -e 's/-/\\-/g' -e "s/^[.']/\\\\\&&/" -e 's/^  \(\\-.*\)/.TP\n\\fB\1\\fR/' -e 's/^    \t//' \
-            -e 's/^Example:$/.SH EXAMPLE\n.nf/' -e 's/^Usage of .*:$/.fi\n.SH OPTIONS/'
+        printf '.TH %s 1 "" "%s" NSQ\n.SH NAME\n%s \\- %s\n.SH DESCRIPTION\n%s\n' \
+            "$(echo "$1" | tr '[:lower:]' '[:upper:]')" "$("$native/$1" --version | head -n 1)" "$1" "$2" "${3:-.PP}"
+        sed -e 's/\\/\\e/g' -e 's/-/\\-/g' -e "s/^[.']/\\\\\&&/" | awk '
+            /^  \\-/         { print ".TP\n\\fB" substr($0, 3) "\\fR"; next }
+            /^Example:$/     { print ".SH EXAMPLE\n.nf"; next }
+            /^Usage of .*:$/ { print ".fi\n.SH OPTIONS"; next }
+                             { sub(/^    \t/, ""); print }'
     } >"$root/share/man/man1/$1.1"
 }
-while read -r program what; do
-    "$programs/$program" --help 2>&1 | manual "$program" "$what"
+while read -r program summary; do
+    "$native/$program" --help 2>&1 | manual "$program" "$summary"
 done <<'END'
 nsq_tail print the messages of a topic
 to_nsq publish lines from standard input
@@ -38,19 +70,24 @@ nsq_to_file archive messages in files
 nsq_to_http send messages to HTTP servers
 nsq_to_nsq publish messages to another nsqd
 END
-for command in '' run check explain list; do "$programs/nsqdrill" $command --help | sed 's/^  -/   -/'; done |
+for command in '' run check explain list; do "$native/nsqdrill" $command --help | sed 's/^  -/   -/'; done |
     manual nsqdrill 'inject faults into an NSQ cluster and check its guarantees' .nf
 nsqctl completion bash >"$root/share/bash-completion/completions/nsqctl"
 nsqctl completion zsh >"$root/share/zsh/site-functions/_nsqctl"
 nsqctl completion fish >"$root/share/fish/vendor_completions.d/nsqctl.fish"
 
-bindir=${BINDIR:-$prefix/bin}
-bindir=${bindir// /\\x20} # systemd's escape for a space in a path
+# \x20 is systemd's escape for a space in a path. The second expression escapes the result for sed.
+bindir=$(printf '%s\n' "${BINDIR:-$prefix/bin}" | sed -e 's/ /\\x20/g' -e 's/[\\&|]/\\&/g')
 for daemon in nsqlookupd nsqd nsqadmin; do
-    unit=$(<"deploy/systemd/$daemon.service")
-    printf '%s\n' "${unit//\/usr\/local\/bin\//"$bindir/"}" >"$root/lib/systemd/system/$daemon.service"
-    install -m 644 "deploy/systemd/$daemon.default" "$root/share/doc/nsqraft/examples/"
-    nsqctl config example $daemon >"$root/share/doc/nsqraft/examples/$daemon.cfg"
+    sed "s|/usr/local/bin/|$bindir/|" "deploy/systemd/$daemon.service" >"$root/lib/systemd/system/$daemon.service"
+    install -m 644 "deploy/systemd/$daemon.default" "$doc/examples/"
+    nsqctl config example $daemon >"$doc/examples/$daemon.cfg"
 done
-install -m 644 deploy/watching/* "$root/share/doc/nsqraft/examples/"
-install -m 644 README.md CHANGELOG.md LICENSE "$root/share/doc/nsqraft/"
+install -m 644 deploy/watching/* "$doc/examples/"
+
+# The manual and the files that it links to keep their relative paths, so that the links work.
+for file in README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE THIRD_PARTY_NOTICES \
+    docs/*.md docs/*/* */DESIGN.md */example_test.go deploy/watching/*; do
+    mkdir -p "$doc/$(dirname "$file")"
+    install -m 644 "$file" "$doc/$file"
+done

@@ -5,7 +5,7 @@ version: ${VERSION}
 version_schema: none
 section: net
 priority: optional
-maintainer: The developers of nsqraft
+maintainer: ${MAINTAINER}
 description: |
   NSQ with a replicated, fault-tolerant lookup service.
   Includes nsqlookupd, nsqd, nsqadmin, nsqctl, nsqdrill and the utilities. Flags,
@@ -16,20 +16,31 @@ contents:
     dst: /usr
     type: tree
     expand: true
+  - src: ${DEBIAN}/*
+    dst: /usr/share/doc/nsqraft/
+    packager: deb
+    expand: true
+    file_info: {mode: 0644}
+  # These files may contain tokens. systemd reads them as root.
   - src: deploy/systemd/nsqlookupd.default
     dst: /etc/default/nsqlookupd
     type: config|noreplace
-    file_info: {mode: 0644}
+    file_info: {mode: 0600}
   - src: deploy/systemd/nsqd.default
     dst: /etc/default/nsqd
     type: config|noreplace
-    file_info: {mode: 0644}
+    file_info: {mode: 0600}
   - src: deploy/systemd/nsqadmin.default
     dst: /etc/default/nsqadmin
     type: config|noreplace
-    file_info: {mode: 0644}
+    file_info: {mode: 0600}
 scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh
+overrides: # the packages that provide useradd
+  deb:
+    depends: [passwd]
+  rpm:
+    depends: [/usr/sbin/useradd]
 rpm:
   buildhost: localhost # the default, the build host's name, is not reproducible

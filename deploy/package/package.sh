@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
 # package.sh DIR [GOOS/GOARCH...] builds the release files and SHA256SUMS in DIR: an archive for
 # each target and, for Linux, a .deb, an .rpm and an image for "docker load". The output is
-# reproducible. The script requires GNU tar.
+# reproducible. The script requires the GNU tools.
+#
+# BUSYBOX_amd64 and BUSYBOX_arm64 name static BusyBox binaries by absolute path. Each adds the
+# upstream-compatible image for its architecture. MAINTAINER sets the packages' contact address.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 out=$(mkdir -p "$1" && cd "$1" && pwd)
@@ -10,10 +13,18 @@ shift
 
 VERSION=$(sed -n 's/^const Version = "\(.*\)"$/\1/p' internal/version/version.go)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || echo 0)}
-export VERSION SOURCE_DATE_EPOCH
+MAINTAINER=${MAINTAINER:-nsqraft developers <maintainers@nsqraft.invalid>}
+export VERSION SOURCE_DATE_EPOCH MAINTAINER
 rm -f "$out"/nsqraft-"$VERSION"-* "$out/SHA256SUMS" # left by another commit or an interrupted run
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+
+# The files that Debian policy requires in /usr/share/doc/nsqraft.
+export DEBIAN=$work/debian
+mkdir "$DEBIAN"
+{ cat LICENSE && printf '\nTHIRD_PARTY_NOTICES in this directory has the licences of the included third-party code.\n'; } >"$DEBIAN/copyright"
+printf 'nsqraft (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n -- %s  %s\n' \
+    "$VERSION" "$MAINTAINER" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$DEBIAN/changelog.gz"
 
 for target; do
     export GOOS=${target%/*} GOARCH=${target#*/} ARCH=${target#*/}
@@ -27,10 +38,18 @@ for target; do
     mkdir "$ROOT"
     cp -a "$work/$target/$name" "$ROOT/usr"
     sed -i "s|/usr/local/bin/|/usr/bin/|" "$ROOT"/usr/lib/systemd/system/*.service
-    find "$ROOT" -exec touch --date="@$SOURCE_DATE_EPOCH" {} + # nfpm preserves modification times
+    gzip -9n "$ROOT"/usr/share/man/man1/*
+    find "$ROOT" "$DEBIAN" -exec touch --date="@$SOURCE_DATE_EPOCH" {} + # nfpm preserves modification times
     for kind in deb rpm; do
         GOOS='' GOARCH='' go tool -modfile=tools/go.mod nfpm package --config deploy/package/nfpm.yaml --packager $kind --target "$out/$name.$kind" >&2
     done
-    deploy/package/image.sh "$ROOT/usr/bin" "nsqraft:${VERSION/+/-}" "$out/$name.image.tar"
+    # Compose and the Kubernetes manifests use nsqraft:latest.
+    tag=nsqraft:${VERSION/+/-} busybox=BUSYBOX_$GOARCH
+    BUSYBOX='' deploy/package/image.sh "$ROOT/usr/bin" "$out/$name.image.tar" "$tag" nsqraft:latest
+    if [[ ${!busybox:-} ]]; then
+        BUSYBOX=${!busybox} deploy/package/image.sh "$ROOT/usr/bin" "$out/$name.compat-image.tar" "$tag-compat" nsqraft:compat
+    else
+        echo "$busybox is not set; skipping the upstream-compatible image" >&2
+    fi
 done
 cd "$out" && sha256sum nsqraft-"$VERSION"-* >SHA256SUMS

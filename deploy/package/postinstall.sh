@@ -3,7 +3,8 @@
 # first configure the host in /etc/default.
 set -e
 if ! getent passwd nsq >/dev/null; then
-    useradd --system --user-group --home-dir /nonexistent --no-create-home --shell /usr/sbin/nologin nsq
+    getent group nsq >/dev/null || groupadd --system nsq
+    useradd --system --gid nsq --home-dir /nonexistent --no-create-home --shell /usr/sbin/nologin nsq
 fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
