@@ -33,7 +33,7 @@ x-nsqlookupd: &nsqlookupd
 
 x-nsqd: &nsqd
   <<: *any
-  # Longer than --drain-timeout, because nsqd then writes the remaining messages to disk.
+  # nsqd needs time to write its in-memory messages to disk.
   stop_grace_period: 60s
 
 # The health checks use /livez, which only tests that the process is running. A member
@@ -108,7 +108,6 @@ services:
       - --lookupd-tcp-address=nsqlookupd3:${N3_TCP_PORT}
       # Sync each message to disk before acknowledging it. This reduces throughput.
       - --sync-every=1
-      - --sigterm-mode=drain
       - --drain-timeout=30s
     volumes: ["d1:/data"]
     ports: ["127.0.0.1:${D1_TCP_PORT}:${D1_TCP_PORT}", "127.0.0.1:${D1_HTTP_PORT}:${D1_HTTP_PORT}"]
@@ -127,7 +126,6 @@ services:
       - --lookupd-tcp-address=nsqlookupd3:${N3_TCP_PORT}
       # Sync each message to disk before acknowledging it. This reduces throughput.
       - --sync-every=1
-      - --sigterm-mode=drain
       - --drain-timeout=30s
     volumes: ["d2:/data"]
     ports: ["127.0.0.1:${D2_TCP_PORT}:${D2_TCP_PORT}", "127.0.0.1:${D2_HTTP_PORT}:${D2_HTTP_PORT}"]
