@@ -1,36 +1,22 @@
 #!/usr/bin/env bash
-# Checks what is in deploy/: the systemd units, the image, the manifests for Kubernetes, by
-# running their pods as containers, and the compose file, by bringing three members, two
-# nsqds and nsqadmin up, with a stock nsqd beside them, killing containers and cutting one
-# off the network; and the drills of such a project, on another that nsqdrill brings up.
-# Everything it makes carries a name of this run and is removed at the end.
-# Exit status: 0 all held, 1 something did not, 77 there is no Docker Engine.
+# Tests the systemd units, the images, the Kubernetes manifests and the Compose file. The pods of
+# the manifests run as containers. The Compose project runs with an upstream nsqd beside it, while
+# containers are killed and partitioned. All containers, images and volumes have names that are
+# unique to this run, and are removed at the end.
+# Exit status: 0 if all checks pass, 1 if one fails, 77 without a Docker Engine.
 set -euo pipefail
 cd "$(dirname "$0")"
-
-say() { printf '%s %s\n' "$(date +%H:%M:%S)" "$*"; }
-die() { say "FAILED: $*" >&2; exit 1; }
-
-# eventually SECONDS WHAT COMMAND...: until the command succeeds.
-eventually() {
-    local end=$((SECONDS + $1)) what=$2
-    shift 2
-    until "$@"; do
-        ((SECONDS < end)) || die "$what: not in time"
-        sleep 0.2
-    done
-    say "ok: $what"
-}
+source ./lib.sh
 
 # --- the systemd units --------------------------------------------------------
 
 if command -v systemd-analyze >/dev/null; then
-    # The units name binaries that are installed nowhere here; any will do to verify.
+    # systemd-analyze requires an existing binary, and the daemons are not installed here.
     units=$(mktemp -d)
     for unit in nsqlookupd nsqd nsqadmin; do
         sed "s|/usr/local/bin/$unit|/bin/true|" "systemd/$unit.service" >"$units/$unit.service"
-        complaints=$(systemd-analyze verify "$units/$unit.service" 2>&1) || die "$unit.service: $complaints"
-        [[ -z $complaints ]] || die "$unit.service: $complaints"
+        output=$(systemd-analyze verify "$units/$unit.service" 2>&1) || die "$unit.service: $output"
+        [[ -z $output ]] || die "$unit.service: $output"
     done
     rm -r "$units"
     say "ok: the systemd units verify"
@@ -38,10 +24,13 @@ else
     say "no systemd-analyze: the units are not checked"
 fi
 
-# --- the manifests for Kubernetes ----------------------------------------------
+! grep -e --sigterm-mode=drain systemd/* compose/compose.yaml kubernetes/*.yaml | grep -v ':#' ||
+    die "a plain restart would drain nsqd, which rejects publishes meanwhile"
 
-complaints=$(timeout 300 go test -C kubernetes/check -count=1 -run '^TestManifests' . 2>&1) || die "the manifests: $complaints"
-say "ok: kustomize builds the manifests, and they follow the schema"
+# --- the Kubernetes manifests --------------------------------------------------
+
+output=$(timeout 300 go test -C kubernetes/check -count=1 -run '^Test(Manifests|Rollout)' . 2>&1) || die "the manifests: $output"
+say "ok: the manifests follow the schema, and a rollout keeps the quorum"
 
 # --- containers ---------------------------------------------------------------
 
@@ -58,10 +47,11 @@ else
 fi
 
 project=nsqraft-test-$$
+compat_image=nsqraft-test:$$-compat
 export NSQRAFT_IMAGE=nsqraft-test:$$ GO_IMAGE=nsqraft-test-go:$$
 compose=(timeout 120 "${compose[@]}" --project-name "$project" --project-directory compose --file compose/compose.yaml)
 
-# Ports below those given to outgoing connections, the first at which nobody answers.
+# free_port VARIABLE exports the next port without a listener, below the ephemeral port range.
 free_port() {
     while (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do port=$((port + 1)); done
     printf -v "$1" %d "$port"
@@ -85,22 +75,22 @@ clean_up() {
         "${compose[@]}" logs --no-color --tail=40 || true
     fi
     "${compose[@]}" down --volumes --timeout 5 >/dev/null 2>&1 || say "could not remove the containers of $project"
-    docker image rm "$NSQRAFT_IMAGE" "$GO_IMAGE" >/dev/null 2>&1 || true
-    docker image prune --force --filter "label=nsqraft.go-image=$GO_IMAGE" >/dev/null || true # what was built in it
+    docker image rm "$NSQRAFT_IMAGE" "$compat_image" "$GO_IMAGE" >/dev/null 2>&1 || true
+    docker image prune --force --filter "label=nsqraft.go-image=$GO_IMAGE" >/dev/null || true # the intermediate build images
     rm -rf "$work"
     exit "$status"
 }
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
-# A service is called by its letter and number: N1 is nsqlookupd1, D1 nsqd1, A nsqadmin,
-# and S the stock nsqd, which runs outside.
+# The functions name a service by a letter and a number: N1 is nsqlookupd1, D1 is nsqd1, A is
+# nsqadmin, and S is the upstream nsqd, which runs on this host.
 http() { local p=${1}_HTTP_PORT; echo "http://127.0.0.1:${!p}"; }
 ask() { curl --silent --fail --max-time 3 "$(http "$1")$2"; }
 ready() { ask "$1" /readyz >/dev/null; }
 healthy() { [[ $(docker inspect --format '{{.State.Health.Status}}' "${container[$1]}") == healthy ]]; }
-# lists NODE TOPIC NSQD...: the lookup on that node has exactly these producers, and
-# the three real nsqds.
+# lists MEMBER TOPIC NSQD... succeeds if a lookup on the member returns exactly these simulated
+# nsqds and the nsqds in $real.
 real=(nsqd1 nsqd2 stock)
 lists() {
     local node=$1 topic=$2 got want
@@ -110,12 +100,12 @@ lists() {
     [[ $got == "$want" ]]
 }
 publish() { [[ $(curl --silent --max-time 3 -d "$3" "$(http "$1")/pub?topic=$2") == OK ]]; }
-# holds NSQD TOPIC CHANNEL NUMBER: so many messages wait in the channel.
+# holds NSQD TOPIC CHANNEL DEPTH succeeds if the channel has that depth.
 holds() { [[ $(ask "$1" "/stats?format=json&topic=$2&channel=$3&include_mem=false" | grep -o '"channel_name":"'"$3"'","depth":[0-9]*') == *:"$4" ]]; }
 leader() { ask "N$1" /cluster | grep -o '"leader": *"n[123]"' | grep -o '[123]"$' | tr -d '"'; }
 
-# A producer, as an nsqd is one: a V1 connection that stays open. register NAME NODE TOPIC
-# opens it; read_reply takes one answer from it.
+# register NAME MEMBER TOPIC simulates an nsqd with a V1 connection that stays open.
+# read_reply FD reads one response from such a connection.
 declare -A connection
 read_reply() {
     local fd=$1 n
@@ -138,35 +128,39 @@ register() {
 }
 registers() { register "$@" || die "$1 cannot register $3 with member $2"; say "ok: $1 registered $3 with member $2"; }
 
-# complete: the image has every program where the stock image has them.
+# complete checks that the image has every program at the paths of upstream's image.
 complete() {
-    local program folder path
+    local program directory path
     for program in ../cmd/*/; do
-        for folder in / /bin/ /usr/local/bin/; do
-            path=$folder$(basename "$program")
+        for directory in / /bin/ /usr/local/bin/; do
+            path=$directory$(basename "$program")
             timeout 30 docker run --rm --network none "$NSQRAFT_IMAGE" "$path" --version >/dev/null || die "no $path in the image"
         done
     done
     [[ $(docker image inspect --format '{{.Config.User}}' "$NSQRAFT_IMAGE") == 65532:65532 ]] || die "the image's user is not 65532"
-    say "ok: the image has the stock paths and a user without rights"
+    say "ok: the image has upstream's paths and an unprivileged user"
 }
 say "building $NSQRAFT_IMAGE"
 timeout 300 docker/build.sh "$NSQRAFT_IMAGE" >/dev/null
 complete
 
-say "living through a cluster on Kubernetes, pod by pod"
-lived=$(timeout 300 go test -C kubernetes/check -count=1 -timeout 4m -v -run '^TestPods$' . 2>&1) || die "TestPods: $lived"
-[[ $lived == *"--- PASS: TestPods"* ]] || die "TestPods did not run: $lived"
-say "ok: it forms, restarts at other addresses, answers without a majority, and loses no message"
+say "building $compat_image"
+busybox=$(static_busybox)
+BUSYBOX=$busybox timeout 300 docker/build.sh "$compat_image" >/dev/null
+docker/test.sh "$NSQRAFT_IMAGE" "$compat_image"
 
-say "breaking a project of nsqdrill's own in each way that it has"
-# A name of ours for what it brings up is not needed: it takes that down itself, also if
-# it is killed.
-drilled=$(timeout 330 go test -C .. -count=1 -timeout 5m -v -run '^TestCompose$' ./cmd/nsqdrill/drill/env 2>&1) || die "TestCompose: $drilled"
-[[ $drilled == *"--- PASS: TestCompose"* ]] || die "TestCompose did not run: $drilled"
+say "running the pods of the Kubernetes manifests"
+output=$(timeout 480 go test -C kubernetes/check -count=1 -timeout 7m -v -run '^TestPods' . 2>&1) || die "TestPods: $output"
+[[ $output == *"--- PASS: TestPods"* && $output != *"--- SKIP"* ]] || die "TestPods did not run: $output"
+say "ok: the pods form a cluster, restart at new addresses, scale, require TLS and lose no message"
+
+say "injecting each of nsqdrill's faults into a Compose project"
+# nsqdrill removes its own project, even if it is killed.
+output=$(timeout 330 go test -C .. -count=1 -timeout 5m -v -run '^TestCompose$' ./cmd/nsqdrill/drill/env 2>&1) || die "TestCompose: $output"
+[[ $output == *"--- PASS: TestCompose"* ]] || die "TestCompose did not run: $output"
 say "ok: nsqdrill breaks and heals containers"
 
-say "bringing the project up where the image is not there yet"
+say "starting the Compose project without an existing image"
 docker image rm "$NSQRAFT_IMAGE" >/dev/null
 timeout 300 docker/go-image.sh "$GO_IMAGE"
 timeout 400 "${compose[@]:2}" up -d >"$work/up.log" 2>&1 || die "compose up: $(tail -n 20 "$work/up.log")"
@@ -178,48 +172,47 @@ container[A]=$("${compose[@]}" ps -q nsqadmin 2>/dev/null)
 for i in N1 N2 N3 D1 D2 A; do eventually 60 "$i is ready" ready $i; done
 for i in N1 N2 N3 D1 D2 A; do eventually 60 "container $i is healthy" healthy $i; done
 
-# What nsqadmin lists, by broadcast address.
+# shows NSQD... succeeds if nsqadmin lists exactly these broadcast addresses.
 shows() { [[ $(ask A /api/nodes | grep -o '"broadcast_address":"[^"]*"' | cut -d'"' -f4 | sort | tr '\n' ' ') == "$* " ]]; }
 eventually 10 "nsqadmin's API has both nsqds" shows nsqd1 nsqd2
-# The whole page is read before it is looked through: a reader that leaves early would
-# make curl fail.
+# page PATH TEXT reads the whole page before searching it, because curl fails on a closed pipe.
 page() { [[ $(ask A "$1") == *"$2"* ]]; }
-page / '<html' || die "nsqadmin's first page is none"
-page /nodes nsqd2 || die "nsqadmin's page of nodes has no nsqd2"
-page /cluster 'n3' || die "nsqadmin's page of the cluster has no n3"
-say "ok: nsqadmin's pages have them too"
+page / '<html' || die "nsqadmin's start page is not HTML"
+page /nodes nsqd2 || die "nsqadmin's node page lacks nsqd2"
+page /cluster 'n3' || die "nsqadmin's cluster page lacks n3"
+say "ok: nsqadmin's pages list the daemons"
 
-say "asking from this host, where the names of the services are not known"
+say "running nsqctl on this host, where the service names do not resolve"
 CGO_ENABLED=0 timeout 300 go build -trimpath -o "$work/" ../cmd/nsqctl
 ctl() { timeout 30 "$work/nsqctl" --lookupd-http-address="127.0.0.1:$N1_HTTP_PORT" "$@" 2>&1; }
 for command in "cluster wait --members=3" status doctor "topic create asked" "pub asked" "topic ls" "nsqd ls"; do
-    said=$(ctl $command <<<hello) || die "nsqctl $command: $said"
+    output=$(ctl $command <<<hello) || die "nsqctl $command: $output"
     say "ok: nsqctl $command"
 done
 ctl tail asked -n 3 --force >"$work/tail.log" &
 tail=$!
 watched() { [[ $(ctl topic describe asked) == *"nsqctl-"* ]]; }
 eventually 10 "nsqctl tail consumes" watched
-for i in D1 D2; do publish $i asked "from $i" || die "nothing is published to $i"; done
+for i in D1 D2; do publish $i asked "from $i" || die "cannot publish to $i"; done
 wait $tail || die "nsqctl tail: $(cat "$work/tail.log")"
-say "ok: and shows what comes"
+say "ok: nsqctl tail prints the messages"
 
-say "building stock's programs, and consuming with them from this host, where the names are in /etc/hosts"
-CGO_ENABLED=0 timeout 300 go build -C ../interop -trimpath -o "$work/" github.com/nsqio/nsq/apps/{nsqd,nsq_tail} || die "build of stock's programs"
+say "consuming with upstream's nsq_tail on this host, with the service names in /etc/hosts"
+CGO_ENABLED=0 timeout 300 go build -C ../interop -trimpath -o "$work/" github.com/nsqio/nsq/apps/{nsqd,nsq_tail} || die "build upstream's programs"
 names=$(sed -n 's/^#   echo \(127.*\) | sudo tee -a .etc.hosts$/\1/p' compose/compose.yaml)
 { cat /etc/hosts && echo "$names"; } >"$work/hosts"
 timeout 60 unshare --mount sh -c "mount --bind '$work/hosts' /etc/hosts && exec '$work/nsq_tail' --topic=asked --channel=stock -n 2 --lookupd-http-address=127.0.0.1:$N1_HTTP_PORT" >"$work/tail.log" 2>&1 &
 tail=$!
 consumed() { [[ $(ask "$1" "/stats?format=json&topic=asked&channel=stock") == *'"client_id"'* ]]; }
 for i in D1 D2; do
-    eventually 20 "stock's consumer is connected to $i" consumed $i
-    publish $i asked "for stock from $i" || die "nothing is published to $i"
+    eventually 20 "upstream's consumer is connected to $i" consumed $i
+    publish $i asked "for stock from $i" || die "cannot publish to $i"
 done
-wait $tail || die "stock's nsq_tail: $(cat "$work/tail.log")"
-for i in D1 D2; do grep -q "for stock from $i" "$work/tail.log" || die "stock's consumer got nothing from $i"; done
-say "ok: it got messages of both"
+wait $tail || die "upstream's nsq_tail: $(cat "$work/tail.log")"
+for i in D1 D2; do grep -q "for stock from $i" "$work/tail.log" || die "upstream's consumer received nothing from $i"; done
+say "ok: it received messages from both nsqds"
 
-say "starting a stock nsqd"
+say "starting an upstream nsqd"
 "$work/nsqd" --tcp-address="127.0.0.1:$S_TCP_PORT" --http-address="127.0.0.1:$S_HTTP_PORT" --broadcast-address=stock --data-path="$work" \
     --lookupd-tcp-address="127.0.0.1:$N1_TCP_PORT" --lookupd-tcp-address="127.0.0.1:$N2_TCP_PORT" --lookupd-tcp-address="127.0.0.1:$N3_TCP_PORT" \
     >"$work/stock.log" 2>&1 &
@@ -230,76 +223,76 @@ first=$(leader 1) || die "no leader"
 others=(1 2 3)
 unset "others[first-1]"
 read -r a b <<<"${others[*]}"
-registers nsqd-a "$first" orders # with the node that will be killed, and with it alone
+registers nsqd-a "$first" orders # only with the member that will be killed
 registers nsqd-b "$a" orders
-for i in 1 2 3; do eventually 5 "node $i lists all nsqds" lists $i orders nsqd-a nsqd-b; done
+for i in 1 2 3; do eventually 5 "member $i lists all nsqds" lists $i orders nsqd-a nsqd-b; done
 
 say "killing the container of an nsqd that holds messages"
-curl --silent --fail -X POST "$(http D2)/topic/create?topic=kept" && curl --silent --fail -X POST "$(http D2)/channel/create?topic=kept&channel=archive" || die "no channel"
-for body in one two three; do publish D2 kept $body || die "$body is not published"; done
+curl --silent --fail -X POST "$(http D2)/topic/create?topic=kept" && curl --silent --fail -X POST "$(http D2)/channel/create?topic=kept&channel=archive" || die "cannot create the channel"
+for body in one two three; do publish D2 kept $body || die "cannot publish $body"; done
 timeout 30 docker kill "${container[D2]}" >/dev/null
 real=(nsqd1 stock)
-for i in 1 2 3; do eventually 5 "node $i lists it no more" lists $i orders nsqd-a nsqd-b; done
+for i in 1 2 3; do eventually 5 "member $i no longer lists that nsqd" lists $i orders nsqd-a nsqd-b; done
 timeout 30 docker start "${container[D2]}" >/dev/null
 real=(nsqd1 nsqd2 stock)
-for i in 1 2 3; do eventually 10 "node $i lists it again" lists $i orders nsqd-a nsqd-b; done
-eventually 5 "it still holds its three messages" holds D2 kept archive 3
+for i in 1 2 3; do eventually 10 "member $i lists that nsqd again" lists $i orders nsqd-a nsqd-b; done
+eventually 5 "the nsqd still has its three messages" holds D2 kept archive 3
 
 say "killing the container of the leader, member $first"
 timeout 30 docker kill "${container[N$first]}" >/dev/null
-for i in $a $b; do lists "$i" orders nsqd-a nsqd-b || die "node $i has lost an nsqd"; done
-say "ok: the two others still list all nsqds"
+for i in $a $b; do lists "$i" orders nsqd-a nsqd-b || die "member $i has lost an nsqd"; done
+say "ok: the other two members still list all nsqds"
 another_leads() { local l; l=$(leader "$a") && [[ $l != "$first" ]]; }
 eventually 10 "another member leads" another_leads
 registers nsqd-c "$b" orders
-for i in $a $b; do eventually 5 "node $i lists another nsqd too" lists "$i" orders nsqd-a nsqd-b nsqd-c; done
+for i in $a $b; do eventually 5 "member $i lists another nsqd too" lists "$i" orders nsqd-a nsqd-b nsqd-c; done
 
 say "starting member $first again"
 timeout 30 docker start "${container[N$first]}" >/dev/null
-eventually 30 "node $first is ready" ready "N$first"
-registers nsqd-a "$first" orders # as an nsqd does that has lost its connection
-for i in 1 2 3; do eventually 5 "node $i lists all nsqds" lists $i orders nsqd-a nsqd-b nsqd-c; done
+eventually 30 "member $first is ready" ready "N$first"
+registers nsqd-a "$first" orders # as an nsqd does after losing its connection
+for i in 1 2 3; do eventually 5 "member $i lists all nsqds" lists $i orders nsqd-a nsqd-b nsqd-c; done
 
 cut=$(leader "$first") || die "no leader"
 rest=(1 2 3)
 unset "rest[cut-1]"
 read -r a b <<<"${rest[*]}"
-# Docker closes the connections through a published port when it takes the port away,
-# and a connection that is closed ends its registrations. So nobody here relies on it.
+# Disconnecting a container also closes the connections to its published ports, which removes
+# their registrations. Register the simulated nsqds with another member first.
 for name in nsqd-a nsqd-b nsqd-c; do registers $name "$a" orders; done
-say "cutting the leader, member $cut, off the network"
+say "disconnecting the leader, member $cut, from the network"
 timeout 30 docker network disconnect "${project}_default" "${container[N$cut]}"
-for i in $a $b; do lists "$i" orders nsqd-a nsqd-b nsqd-c || die "node $i has lost an nsqd"; done
-say "ok: the two others still list all nsqds"
-# Its published port is gone with its network; it is asked from inside.
+for i in $a $b; do lists "$i" orders nsqd-a nsqd-b nsqd-c || die "member $i has lost an nsqd"; done
+say "ok: the other two members still list all nsqds"
+# The member's published port no longer works, so send the requests from inside its container.
 inside() { timeout 10 docker exec "${container[N$cut]}" /nsqlookupd --check-health "$(http "N$cut")$1" >/dev/null 2>&1; }
-inside "/lookup?topic=orders" || die "the member that is cut off answers no lookup"
-say "ok: the member that is cut off still answers lookups"
+inside "/lookup?topic=orders" || die "the partitioned member does not serve lookups"
+say "ok: the partitioned member still serves lookups"
 not_ready() { ! inside /readyz; }
-eventually 10 "and says that it is not ready" not_ready
-! inside "/lookup?topic=orders&consistent=true" || die "it answers a consistent lookup without a quorum"
-say "ok: and refuses a consistent lookup"
-inside /livez || die "it says that it should be restarted"
-say "ok: and that it lives"
+eventually 10 "the partitioned member is not ready" not_ready
+! inside "/lookup?topic=orders&consistent=true" || die "the partitioned member serves a consistent lookup without a quorum"
+say "ok: the partitioned member rejects a consistent lookup"
+inside /livez || die "the partitioned member fails its liveness check"
+say "ok: the partitioned member passes its liveness check"
 registers nsqd-d "$a" orders
-for i in $a $b; do eventually 5 "node $i lists one more nsqd" lists "$i" orders nsqd-a nsqd-b nsqd-c nsqd-d; done
+for i in $a $b; do eventually 5 "member $i lists one more nsqd" lists "$i" orders nsqd-a nsqd-b nsqd-c nsqd-d; done
 
-say "giving member $cut its network back"
+say "reconnecting member $cut"
 timeout 30 docker network connect --alias "nsqlookupd$cut" "${project}_default" "${container[N$cut]}"
-eventually 30 "node $cut is ready" ready "N$cut"
-for i in 1 2 3; do eventually 5 "node $i lists all nsqds" lists $i orders nsqd-a nsqd-b nsqd-c nsqd-d; done
+eventually 30 "member $cut is ready" ready "N$cut"
+for i in 1 2 3; do eventually 5 "member $i lists all nsqds" lists $i orders nsqd-a nsqd-b nsqd-c nsqd-d; done
 
 say "stopping everything"
 "${compose[@]}" stop >/dev/null 2>&1 || die "compose stop"
-kill "$stock" && wait "$stock" || die "the stock nsqd ended with status $?"
+kill "$stock" && wait "$stock" || die "the upstream nsqd exited with status $?"
 stock=
 for i in N1 N2 N3 D1 D2 A; do
     status=$(docker inspect --format '{{.State.ExitCode}}' "${container[$i]}")
     [[ $status == 0 ]] || die "$i stopped with status $status"
 done
-say "ok: each ended with status 0"
+say "ok: all daemons exited with status 0"
 
 say "starting an nsqd again"
 timeout 30 docker start "${container[D2]}" >/dev/null
-eventually 10 "D2 still holds its three messages, without a lookupd" holds D2 kept archive 3
-say "all of it held"
+eventually 10 "D2 still has its three messages, without an nsqlookupd" holds D2 kept archive 3
+say "all checks passed"

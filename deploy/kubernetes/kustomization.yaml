@@ -14,4 +14,7 @@ resources:
   - nsqd.yaml
   - nsqadmin.yaml
   - network.yaml
-# components: [copies] # message replication: stores each message on two nsqds
+  - account.yaml
+components:
+#  - copies # message replication: stores each message on two nsqds
+#  - tls # requires TLS and client certificates for the nsqds

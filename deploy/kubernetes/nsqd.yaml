@@ -45,7 +45,8 @@ spec:
     metadata:
       labels: {app: nsqd}
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: nsqd
+      automountServiceAccountToken: true # for the preStop hook
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -72,7 +73,6 @@ spec:
             - --lookupd-tcp-address=nsqlookupd-1.nsqlookupd:4160
             - --lookupd-tcp-address=nsqlookupd-2.nsqlookupd:4160
             - --sync-every=1 # sync each message to disk before acknowledging it
-            - --sigterm-mode=drain # let consumers finish messages; the rest stay on disk
             - --drain-timeout=60s
           env:
             - name: POD_NAME
@@ -81,6 +81,8 @@ spec:
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            - name: NSQ_LOOKUPD_HTTP_ADDRESSES # for nsqctl under kubectl exec
+              value: nsqlookupd-0.nsqlookupd:4161,nsqlookupd-1.nsqlookupd:4161,nsqlookupd-2.nsqlookupd:4161
           ports:
             - {name: tcp, containerPort: 4150}
             - {name: http, containerPort: 4151}
@@ -97,8 +99,11 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
-            preStop: # keep accepting messages until the Service stops routing here, then drain
-              sleep: {seconds: 5}
+            # The hook waits 5 s, until the Service stops routing here. On scale-down, it then
+            # drains the nsqd. On a restart, the messages stay on the volume.
+            preStop:
+              exec:
+                command: [/nsqctl, nsqd, drain, --if-scaled-in, "127.0.0.1:4151"]
           resources:
             requests: {cpu: 250m, memory: 256Mi}
           securityContext:

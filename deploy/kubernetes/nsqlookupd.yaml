@@ -40,6 +40,11 @@ spec:
   serviceName: nsqlookupd
   replicas: 3
   podManagementPolicy: Parallel # the first member cannot become ready without the others
+  # A rolling update ignores the disruption budget, and would restart a member while another is
+  # down. rollout.sh replaces the pods instead.
+  updateStrategy:
+    type: OnDelete
+    rollingUpdate: null # removes the default from an existing StatefulSet
   selector:
     matchLabels: {app: nsqlookupd}
   template:
@@ -67,13 +72,16 @@ spec:
           imagePullPolicy: IfNotPresent
           command: [/nsqlookupd]
           args: # --node-id defaults to the pod's name
-            - --broadcast-address=$(POD_NAME).nsqlookupd
+            - --broadcast-address=$(POD_NAME).nsqlookupd.$(POD_NAMESPACE).svc # nsqds in other namespaces connect to this name
             - --data-path=/data
             - --initial-cluster=nsqlookupd-0=nsqlookupd-0.nsqlookupd:4162,nsqlookupd-1=nsqlookupd-1.nsqlookupd:4162,nsqlookupd-2=nsqlookupd-2.nsqlookupd:4162
           env:
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
           ports:
             - {name: tcp, containerPort: 4160}
             - {name: http, containerPort: 4161}

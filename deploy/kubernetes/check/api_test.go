@@ -14,17 +14,17 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 )
 
-// An api is as much of that of Kubernetes as pods ask: it tells them of their StatefulSets.
+// An api is a Kubernetes API server that serves only StatefulSets, for the preStop hook.
 type api struct {
-	host, address, port string // host has a certificate, and is at address
-	account             string // folder with what a pod may show
+	host, address, port string // host is the name in the certificate, and resolves to address
+	account             string // directory with the service account's credentials
 	sets                map[string]*appsv1.StatefulSet
 }
 
-// newAPI serves it at an address of this host until the test ends.
+// newAPI starts an api on an address of this host. It stops when the test ends.
 func newAPI(t *testing.T, at netip.Addr) *api {
 	t.Helper()
-	a := &api{host: "example.com", address: at.String(), account: t.TempDir()} // the name in httptest's certificate
+	a := &api{host: "example.com", address: at.String()} // the name in httptest's certificate
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /apis/apps/v1/namespaces/"+namespace+"/statefulsets/{name}", func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer token" {
@@ -45,16 +45,21 @@ func newAPI(t *testing.T, at netip.Addr) *api {
 		t.Fatal(err)
 	}
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
-	for name, text := range map[string]string{"namespace": namespace, "token": "token", "ca.crt": string(ca)} {
-		if err := os.WriteFile(filepath.Join(a.account, name), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	// A pod has another user.
-	for dir := a.account; len(dir) > len(os.TempDir()); dir = filepath.Dir(dir) {
-		if err := os.Chmod(dir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
+	a.account = readableDirectory(t, map[string]string{"namespace": namespace, "token": "token", "ca.crt": string(ca)})
 	return a
+}
+
+// readableDirectory returns a temporary directory with files that a pod's user can read.
+func readableDirectory(t *testing.T, files map[string]string) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.Chmod(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }

@@ -1,11 +1,13 @@
-// Package check tries the manifests of deploy/kubernetes without a Kubernetes. Its tests
-// hold them against the schema of the API, and run them pod by pod as containers.
+// Package check tests the manifests of deploy/kubernetes without a Kubernetes cluster. It validates
+// them against the API schema, and runs their pods as Docker containers.
 //
-//	manifests_test.go  what kustomize makes of them, and the schema
-//	pods_test.go       a pod as a container: what a kubelet, and the DNS of a cluster, would do
-//	api_test.go        what a pod asks of the API
-//	story_test.go      what happens to a cluster of them
+//	manifests_test.go  the output of Kustomize, and the schema
+//	rollout_test.go    rollout.sh, with kubectl and a simulated API server
+//	pods_test.go       the parts of a kubelet and of cluster DNS that a pod needs
+//	api_test.go        the API requests that a pod sends
+//	tls_test.go        the Secrets of the tls component, and the scenario that uses them
+//	story_test.go      the life cycle of a cluster
 //
-// The containers take a Docker Engine, and an image whose name is in NSQRAFT_IMAGE:
-// deploy/test.sh has both.
+// The container tests require a Docker Engine and an image named by NSQRAFT_IMAGE.
+// deploy/test.sh builds the image and runs them.
 package check

@@ -26,10 +26,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// oldest is the first version of Kubernetes that has all that the manifests use.
+// oldest is the oldest Kubernetes version that the manifests support.
 const oldest = "1.30"
 
-// manifests is what kubectl apply would send, by kind and name.
+// manifests holds the objects that kubectl apply would send, by kind and name.
 type manifests struct {
 	services     map[string]*corev1.Service
 	statefulSets map[string]*appsv1.StatefulSet
@@ -39,21 +39,17 @@ type manifests struct {
 	roles        map[string]*rbacv1.Role
 }
 
-// build returns what kustomize makes of the folder.
-func build(t *testing.T) []*resource.Resource {
-	t.Helper()
-	return kustomize(t, filesys.MakeFsOnDisk(), "..")
-}
-
-// buildWithCopies returns the same with the component copies, as the page has it switched on.
-func buildWithCopies(t *testing.T) []*resource.Resource {
+// build returns the output of Kustomize after uncommenting components in kustomization.yaml.
+func build(t *testing.T, components ...string) []*resource.Resource {
 	t.Helper()
 	files := filesys.MakeFsInMemory()
-	for _, pattern := range []string{"../*.yaml", "../copies/*.yaml"} {
+	for _, pattern := range []string{"../*.yaml", "../*/*.yaml"} {
 		paths, err := filepath.Glob(pattern)
 		for _, path := range paths {
 			text, readErr := os.ReadFile(path)
-			text = bytes.Replace(text, []byte("# components:"), []byte("components:"), 1)
+			for _, name := range components {
+				text = bytes.Replace(text, []byte("#  - "+name+" "), []byte("  - "+name+" "), 1)
+			}
 			err = errors.Join(err, readErr, files.WriteFile(strings.TrimPrefix(path, ".."), text))
 		}
 		if err != nil {
@@ -63,16 +59,16 @@ func buildWithCopies(t *testing.T) []*resource.Resource {
 	return kustomize(t, files, "/")
 }
 
-func kustomize(t *testing.T, files filesys.FileSystem, folder string) []*resource.Resource {
+func kustomize(t *testing.T, files filesys.FileSystem, dir string) []*resource.Resource {
 	t.Helper()
-	all, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(files, folder)
+	all, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(files, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return all.Resources()
 }
 
-// decode takes no field that the API does not have, and none twice.
+// decode parses the objects. It rejects unknown and duplicate fields.
 func decode(t *testing.T, all []*resource.Resource) *manifests {
 	t.Helper()
 	m := &manifests{
@@ -100,7 +96,7 @@ func decode(t *testing.T, all []*resource.Resource) *manifests {
 		case "ServiceAccount":
 			_, err = strictly[corev1.ServiceAccount](r)
 		default:
-			err = fmt.Errorf("nothing here knows this kind")
+			err = fmt.Errorf("unsupported kind")
 		}
 		if err != nil {
 			t.Errorf("%s %s: %v", r.GetKind(), r.GetName(), err)
@@ -115,14 +111,14 @@ func strictly[T any](r *resource.Resource) (*T, error) {
 }
 
 func TestManifestsFollowTheSchema(t *testing.T) {
-	all := buildWithCopies(t)
-	decode(t, all)
-	all = append(all, build(t)...)
-	decode(t, build(t))
-	schemas := schemaFolder(t)
-	for _, r := range all {
-		if err := validate(schemas, r); err != nil {
-			t.Errorf("%s %s: %v", r.GetKind(), r.GetName(), err)
+	schemas := schemaDirectory(t)
+	for _, components := range [][]string{nil, {"copies"}, {"tls"}, {"copies", "tls"}} {
+		all := build(t, components...)
+		decode(t, all)
+		for _, r := range all {
+			if err := validate(schemas, r); err != nil {
+				t.Errorf("%s %s with components %q: %v", r.GetKind(), r.GetName(), components, err)
+			}
 		}
 	}
 }
@@ -169,7 +165,7 @@ func selects(t *testing.T, selector *metav1.LabelSelector, of map[string]string)
 	return s.Matches(labels.Set(of))
 }
 
-// allows says whether the policy lets a pod with these labels, in the same namespace, reach port.
+// allows reports whether the policy lets a pod with these labels, in the same namespace, reach port.
 func allows(t *testing.T, policy *networkingv1.NetworkPolicy, from map[string]string, port int32) bool {
 	return slices.ContainsFunc(policy.Spec.Ingress, func(rule networkingv1.NetworkPolicyIngressRule) bool {
 		return slices.ContainsFunc(rule.Ports, func(p networkingv1.NetworkPolicyPort) bool { return p.Port.IntVal == port }) &&
@@ -177,9 +173,9 @@ func allows(t *testing.T, policy *networkingv1.NetworkPolicy, from map[string]st
 	})
 }
 
-// schemaFolder returns where the API's own descriptions are: kubectl-validate brings
-// them, and takes minutes to compile only to read them.
-func schemaFolder(t *testing.T) string {
+// schemaDirectory returns the directory of the API's OpenAPI schemas. They are part of the module
+// kubectl-validate, whose program would take minutes to compile.
+func schemaDirectory(t *testing.T) string {
 	t.Helper()
 	const module = "sigs.k8s.io/kubectl-validate"
 	out, err := exec.Command("go", "mod", "download", "-json", module).Output()
@@ -193,7 +189,7 @@ func schemaFolder(t *testing.T) string {
 	return filepath.Join(downloaded.Dir, "pkg", "openapiclient", "builtins", oldest)
 }
 
-// validate holds r against the schema of its kind.
+// validate checks r against the schema of its kind.
 func validate(schemas string, r *resource.Resource) error {
 	gvk := r.GetGvk()
 	file, group := filepath.Join(schemas, "apis", gvk.Group, gvk.Version+".json"), gvk.Group
@@ -213,5 +209,17 @@ func validate(schemas string, r *resource.Resource) error {
 	if err != nil {
 		return err
 	}
+	dropNulls(object)
 	return schema.Validate(object)
+}
+
+// dropNulls deletes the null fields of a JSON value, which kubectl apply treats as absent.
+func dropNulls(value any) {
+	if object, ok := value.(map[string]any); ok {
+		for key, field := range object {
+			if dropNulls(field); field == nil {
+				delete(object, key)
+			}
+		}
+	}
 }

@@ -20,33 +20,38 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// patience is how long something may take to come true on a busy machine.
-const patience = time.Minute
+// timeout limits each wait. It allows for a busy machine.
+const timeout = time.Minute
 
 const (
 	namespace = "nsq"
 	domain    = "cluster.local"
 )
 
-// A cluster is what the pods have of Kubernetes: a network whose DNS knows the headless
-// Services, volumes that outlive them, and another address at each start.
+// A cluster simulates Kubernetes for its pods. It provides DNS names for the headless Services,
+// volumes that outlive a pod, and a new IP address at each start.
 type cluster struct {
-	t        *testing.T
-	image    string
-	id       string // in the names of all that it makes, and that of its network
-	services map[string]*corev1.Service
-	newest   netip.Addr // of the addresses
-	free     []string   // those that were given back, in that order
-	pods     map[string]*pod
-	api      *api
+	t         *testing.T
+	image     string
+	id        string // name of the network, and prefix of all container and volume names
+	services  map[string]*corev1.Service
+	newest    netip.Addr // the highest address assigned so far
+	free      []string   // released addresses, oldest first
+	pods      map[string]*pod
+	api       *api
+	secrets   map[string]string // directories by name
+	transport *http.Transport
 }
 
-// A pod is one with a single container, as all of ours are.
+// A pod is a pod with one container.
 type pod struct {
 	*cluster
-	name, subdomain string // its own, and that of its StatefulSet's Service
+	name, subdomain string // subdomain is the name of its StatefulSet's Service
+	namespace       string
+	lastLog         string   // of the previous container
+	hosts           []string // NAME:ADDRESS entries that precede DNS; SELF stands for the pod's address
 	template        corev1.PodTemplateSpec
-	address         string // empty while it does not run
+	address         string // empty while the pod is not running
 }
 
 func newCluster(t *testing.T, services map[string]*corev1.Service) *cluster {
@@ -55,8 +60,9 @@ func newCluster(t *testing.T, services map[string]*corev1.Service) *cluster {
 		t.Skip("NSQRAFT_IMAGE names no image")
 	}
 	c := &cluster{t: t, image: image, id: fmt.Sprint("nsqraft-kubernetes-", os.Getpid()), services: services, pods: map[string]*pod{}}
-	// An address can be chosen only in a subnet that was. So that it is a free one,
-	// Docker chooses first.
+	c.secrets = map[string]string{}
+	c.transport = &http.Transport{DisableKeepAlives: true} // addresses move between pods
+	// Docker accepts --ip only in an explicit subnet. Let it choose a free subnet first.
 	c.docker("network", "create", c.id)
 	subnet, err := netip.ParsePrefix(c.docker("network", "inspect", "--format", "{{(index .IPAM.Config 0).Subnet}}", c.id))
 	c.docker("network", "rm", c.id)
@@ -65,13 +71,13 @@ func newCluster(t *testing.T, services map[string]*corev1.Service) *cluster {
 	}
 	c.docker("network", "create", "--subnet", subnet.String(), c.id)
 	t.Cleanup(c.remove)
-	c.newest = subnet.Addr().Next() // the gateway's, which is this host
+	c.newest = subnet.Addr().Next() // the gateway, which is this host
 	c.api = newAPI(t, c.newest)
 	return c
 }
 
-// takeAddress returns one that another pod had, if there is any: a pod that was stopped last
-// does not get its own again.
+// takeAddress prefers an address that another pod has released. The pod that stopped last does not
+// get its previous address.
 func (c *cluster) takeAddress() string {
 	if len(c.free) > 1 {
 		address := c.free[0]
@@ -94,9 +100,9 @@ func (c *cluster) remove() {
 	c.docker("network", "rm", c.id)
 }
 
-// command runs one that may fail, and returns what it wrote.
+// command runs a command and returns its combined output.
 func command(name string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*timeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	return strings.TrimSpace(string(out)), err
@@ -111,9 +117,9 @@ func (c *cluster) docker(args ...string) string {
 	return out
 }
 
-// add returns a pod that does not run yet.
+// add creates a pod without starting it.
 func (c *cluster) add(name, subdomain string, template corev1.PodTemplateSpec) *pod {
-	p := &pod{cluster: c, name: name, subdomain: subdomain, template: template}
+	p := &pod{cluster: c, name: name, subdomain: subdomain, namespace: namespace, template: template}
 	c.pods[name] = p
 	return p
 }
@@ -131,14 +137,14 @@ func (p *pod) selectedBy(s *corev1.Service) bool {
 	return true
 }
 
-// start runs the containers of pods, which do not run yet.
+// start starts the containers of pods concurrently.
 func (c *cluster) start(pods ...*pod) {
 	c.t.Helper()
 	var wg sync.WaitGroup
 	errs := make([]error, len(pods))
 	for i, p := range pods {
 		p.address = c.takeAddress()
-		args := slices.Concat([]string{"run", "--detach", "--name", p.container()}, p.network(), p.rights(), p.program())
+		args := slices.Concat([]string{"run", "--detach", "--name", p.container()}, p.network(), p.privileges(), p.program())
 		wg.Go(func() {
 			if out, err := command("docker", args...); err != nil {
 				errs[i] = fmt.Errorf("start %s: %w: %s", p.name, err, out)
@@ -151,20 +157,23 @@ func (c *cluster) start(pods ...*pod) {
 	}
 }
 
-// network returns the flags of docker run that place the pod, and let it resolve names as pods do.
+// network returns the flags of docker run for the pod's address and name resolution.
 func (p *pod) network() []string {
 	args := []string{"--hostname", p.name, "--network", p.id, "--ip", p.address, "--dns-option", "ndots:5", "--add-host", p.api.host + ":" + p.api.address}
 	for _, name := range p.names() {
 		args = append(args, "--network-alias", name)
 	}
-	for _, domain := range []string{namespace + ".svc." + domain, "svc." + domain, domain} {
+	for _, entry := range p.hosts {
+		args = append(args, "--add-host", strings.Replace(entry, "SELF", p.address, 1))
+	}
+	for _, domain := range []string{p.namespace + ".svc." + domain, "svc." + domain, domain} {
 		args = append(args, "--dns-search", domain)
 	}
 	return args
 }
 
-// rights returns those for what the manifest lets the pod do.
-func (p *pod) rights() []string {
+// privileges returns the flags of docker run for the pod's security context and volumes.
+func (p *pod) privileges() []string {
 	s, user := p.spec(), p.template.Spec.SecurityContext
 	args := []string{"--user", fmt.Sprintf("%d:%d", *user.RunAsUser, *user.RunAsGroup)}
 	if s.SecurityContext.ReadOnlyRootFilesystem != nil && *s.SecurityContext.ReadOnlyRootFilesystem {
@@ -177,7 +186,13 @@ func (p *pod) rights() []string {
 		args = append(args, "--security-opt", "no-new-privileges")
 	}
 	for _, m := range s.VolumeMounts {
-		args = append(args, "--volume", p.volume(m.Name)+":"+m.MountPath)
+		source := p.volume(m.Name)
+		for _, v := range p.template.Spec.Volumes {
+			if v.Name == m.Name {
+				source = p.secrets[v.Secret.SecretName]
+			}
+		}
+		args = append(args, "--volume", source+":"+m.MountPath)
 	}
 	if *p.template.Spec.AutomountServiceAccountToken {
 		args = append(args, "--volume", p.api.account+":/var/run/secrets/kubernetes.io/serviceaccount:ro")
@@ -185,10 +200,10 @@ func (p *pod) rights() []string {
 	return args
 }
 
-// program returns what is to run, with its variables put in.
+// program returns the arguments of docker run for the pod's environment and expanded command.
 func (p *pod) program() (args []string) {
 	s := p.spec()
-	var variables []string // and what stands for them in the arguments
+	var variables []string // pairs of a reference and its value
 	for _, e := range s.Env {
 		value := p.value(e)
 		args = append(args, "--env", e.Name+"="+value)
@@ -205,16 +220,15 @@ func (p *pod) value(e corev1.EnvVar) string {
 	if e.ValueFrom == nil {
 		return e.Value
 	}
-	fields := map[string]string{"metadata.name": p.name, "metadata.namespace": namespace}
+	fields := map[string]string{"metadata.name": p.name, "metadata.namespace": p.namespace, "spec.nodeName": "node-of-" + p.name}
 	value, ok := fields[e.ValueFrom.FieldRef.FieldPath]
 	if !ok {
-		p.t.Fatalf("%s: %s is no field that a pod has here", e.Name, e.ValueFrom.FieldRef.FieldPath)
+		p.t.Fatalf("%s: the field %s is not simulated", e.Name, e.ValueFrom.FieldRef.FieldPath)
 	}
 	return value
 }
 
-// names returns those by which the DNS of a cluster knows the pod from its start. What is
-// not published before it is ready would not be there in time.
+// names returns the DNS names that the pod has before it is ready.
 func (p *pod) names() (names []string) {
 	for _, s := range p.services {
 		if s.Spec.ClusterIP != corev1.ClusterIPNone || !s.Spec.PublishNotReadyAddresses || !p.selectedBy(s) {
@@ -229,10 +243,9 @@ func (p *pod) names() (names []string) {
 	return names
 }
 
-// stop ends the pod as a kubelet does: preStop, SIGTERM, and SIGKILL when the grace
-// period is over, which it must not come to. Until SIGTERM the pod may be used, which
-// atLast does.
-func (p *pod) stop(atLast func()) {
+// stop terminates the pod as a kubelet does: preStop, SIGTERM, and SIGKILL after the grace period.
+// It calls beforeSignal between the first two. The test fails unless the pod exits with code 0.
+func (p *pod) stop(beforeSignal func()) {
 	p.t.Helper()
 	begun, grace := time.Now(), time.Duration(*p.template.Spec.TerminationGracePeriodSeconds)*time.Second
 	if hook := p.spec().Lifecycle.PreStop; hook.Sleep != nil {
@@ -240,22 +253,27 @@ func (p *pod) stop(atLast func()) {
 	} else {
 		out, err := command("docker", append([]string{"exec", p.container()}, hook.Exec.Command...)...)
 		p.t.Logf("preStop of %s: %v: %s", p.name, err, out)
+		// Docker kills the hook when the drained nsqd exits, so only nsqctl's own errors count.
+		if strings.Contains(out, "nsqctl") {
+			p.t.Errorf("preStop of %s failed", p.name)
+		}
 	}
-	atLast()
+	beforeSignal()
 	p.docker("stop", "--time", fmt.Sprint(int((grace - time.Since(begun)).Seconds())), p.container())
 	if code := p.docker("inspect", "--format", "{{.State.ExitCode}}", p.container()); code != "0" {
-		p.t.Errorf("%s ended with %s", p.name, code)
+		p.t.Errorf("%s exited with code %s", p.name, code)
 	}
 	p.gone()
 }
 
-// kill is what the loss of its node does to the pod.
+// kill simulates the loss of the pod's node.
 func (p *pod) kill() {
 	p.docker("kill", p.container())
 	p.gone()
 }
 
 func (p *pod) gone() {
+	p.lastLog, _ = command("docker", "logs", p.container())
 	p.docker("rm", p.container())
 	p.free = append(p.free, p.address)
 	p.address = ""
@@ -263,7 +281,7 @@ func (p *pod) gone() {
 
 // probe returns nil if the pod would pass.
 func (p *pod) probe(probe *corev1.Probe) error {
-	_, err := p.askAt(probe.HTTPGet.Port, "GET", probe.HTTPGet.Path, "")
+	_, err := p.askAt("http", probe.HTTPGet.Port, "GET", probe.HTTPGet.Path, "")
 	return err
 }
 
@@ -277,19 +295,19 @@ func (p *pod) lives() {
 	}
 }
 
-var client = http.Client{
-	Timeout:   5 * time.Second,
-	Transport: &http.Transport{DisableKeepAlives: true}, // addresses change hands
-}
-
-// ask returns the answer of the pod, which is an error unless it is 200.
+// ask sends a request to the pod, over TLS if it has an HTTPS port. A status other than 200 is an
+// error.
 func (p *pod) ask(method, path, body string) (string, error) {
-	return p.askAt(intstr.FromString("http"), method, path, body)
+	scheme := "http"
+	if slices.ContainsFunc(p.spec().Ports, func(port corev1.ContainerPort) bool { return port.Name == "https" }) {
+		scheme = "https"
+	}
+	return p.askAt(scheme, intstr.FromString(scheme), method, path, body)
 }
 
-func (p *pod) askAt(port intstr.IntOrString, method, path, body string) (string, error) {
+func (p *pod) askAt(scheme string, port intstr.IntOrString, method, path, body string) (string, error) {
 	if !p.running() {
-		return "", fmt.Errorf("%s does not run", p.name)
+		return "", fmt.Errorf("%s is not running", p.name)
 	}
 	number := port.IntVal
 	for _, named := range p.spec().Ports {
@@ -297,11 +315,11 @@ func (p *pod) askAt(port intstr.IntOrString, method, path, body string) (string,
 			number = named.ContainerPort
 		}
 	}
-	request, err := http.NewRequest(method, fmt.Sprintf("http://%s:%d%s", p.address, number, path), strings.NewReader(body))
+	request, err := http.NewRequest(method, fmt.Sprintf("%s://%s:%d%s", scheme, p.address, number, path), strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}
-	response, err := client.Do(request)
+	response, err := (&http.Client{Timeout: 5 * time.Second, Transport: p.transport}).Do(request)
 	if err != nil {
 		return "", err
 	}
@@ -313,7 +331,7 @@ func (p *pod) askAt(port intstr.IntOrString, method, path, body string) (string,
 	return string(answer), err
 }
 
-// service asks a ready pod behind a Service, as whoever uses its address.
+// service sends a request to a ready pod of a Service.
 func (c *cluster) service(name, method, path, body string) (string, error) {
 	s := c.services[name]
 	for _, p := range slices.Collect(maps.Values(c.pods)) {
@@ -322,7 +340,7 @@ func (c *cluster) service(name, method, path, body string) (string, error) {
 		}
 		for _, port := range s.Spec.Ports {
 			if port.Name == "http" {
-				return p.askAt(target(port), method, path, body)
+				return p.askAt("http", target(port), method, path, body)
 			}
 		}
 	}
@@ -346,7 +364,7 @@ func (c *cluster) eventually(what string, f func() error) {
 			c.t.Logf("%5.1f s  %s", time.Since(begun).Seconds(), what)
 			return
 		}
-		if time.Since(begun) > patience {
+		if time.Since(begun) > timeout {
 			c.t.Fatalf("%s: %v", what, err)
 		}
 		time.Sleep(100 * time.Millisecond)

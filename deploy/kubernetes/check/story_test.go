@@ -1,6 +1,7 @@
 package check
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -12,50 +13,115 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 )
 
-// TestPods lives through what happens to the cluster on Kubernetes. A consumer is there all
-// the while, and has had every message at the end.
+// TestPods runs a cluster through restarts, quorum loss and scaling. A consumer runs throughout,
+// and must receive every message.
 func TestPods(t *testing.T) {
-	m := decode(t, buildWithCopies(t))
-	c := newCluster(t, m.services)
-	c.api.sets = m.statefulSets
-	admin := c.add("nsqadmin", "", m.deployments["nsqadmin"].Spec.Template)
-	lookupds, nsqds := c.replicas(m.statefulSets["nsqlookupd"]), c.replicas(m.statefulSets["nsqd"])
-	consumer := admin.template.DeepCopy() // which has the flags to find nsqds by
+	s := newStory(t, "copies")
+	consumer := s.admin.template.DeepCopy() // it has the addresses of the nsqlookupds
 	consumer.Labels = nil
 	consumer.Spec.Containers[0].Command = []string{"/nsq_tail", "--topic=orders", "--channel=archive", "--consumer-opt=lookupd_poll_interval,1s"}
-	s := &story{cluster: c, lookupds: lookupds, nsqds: nsqds, consumer: c.add("consumer", "", *consumer)}
+	s.consumer = s.add("consumer", "", *consumer)
 
-	all := slices.Concat(nsqds, lookupds, []*pod{admin})
-	c.start(all...)
-	for _, p := range all {
-		c.eventually(p.name+" is ready", p.ready)
-		p.lives()
-	}
+	s.startAll()
 	s.followPage()
-	for _, p := range nsqds {
+	for _, p := range s.nsqds {
 		s.publish(p, 10)
 	}
 	s.start(s.consumer)
 	s.allListed()
-	c.eventually("nsqadmin shows all nsqds", func() error {
-		answer, err := admin.ask("GET", "/api/nodes", "")
-		return lists(answer, err, nsqds...)
+	s.eventually("nsqadmin shows all nsqds", func() error {
+		answer, err := s.admin.ask("GET", "/api/nodes", "")
+		return lists(answer, err, s.nsqds...)
 	})
 
 	s.restartLookupds()
 	s.restartNSQDs()
-	s.loseMajority()
-	s.grow(m.statefulSets["nsqlookupd"])
-	s.scaleIn(m.statefulSets["nsqd"])
-	c.eventually("the consumer has had all messages", s.consumed)
+	s.loseQuorum()
+	s.grow()
+	s.scaleIn()
+	s.eventually("the consumer has received all messages", s.consumed)
 }
 
-// A story is a cluster with what was published to it.
+// TestPodsWithoutComponents checks the default manifests.
+func TestPodsWithoutComponents(t *testing.T) {
+	s := newStory(t)
+	s.startAll()
+	s.sidecarInAnotherNamespace()
+
+	const drained = "draining"
+	last := s.nsqds[len(s.nsqds)-1]
+	if last.stop(func() {}); strings.Contains(last.lastLog, drained) {
+		t.Errorf("a restart drained %s, which rejects publishes meanwhile", last.name)
+	}
+	s.start(last)
+	s.eventually(last.name+" is ready again", last.ready)
+	*s.api.sets["nsqd"].Spec.Replicas--
+	if last.stop(func() {}); !strings.Contains(last.lastLog, drained) {
+		t.Errorf("a scale-down did not drain %s", last.name)
+	}
+}
+
+// A story is a cluster and the messages that were published to it.
 type story struct {
 	*cluster
 	lookupds, nsqds []*pod
-	consumer        *pod
+	admin, consumer *pod
 	published       []string
+}
+
+// newStory creates the pods of the manifests with the given components, without starting them.
+func newStory(t *testing.T, components ...string) *story {
+	m := decode(t, build(t, components...))
+	c := newCluster(t, m.services)
+	c.api.sets = m.statefulSets
+	return &story{
+		cluster: c, lookupds: c.replicas(m.statefulSets["nsqlookupd"]), nsqds: c.replicas(m.statefulSets["nsqd"]),
+		admin: c.add("nsqadmin", "", m.deployments["nsqadmin"].Spec.Template),
+	}
+}
+
+// startAll starts the daemons and waits until they pass their probes.
+func (s *story) startAll() {
+	s.t.Helper()
+	all := slices.Concat(s.nsqds, s.lookupds, []*pod{s.admin})
+	s.start(all...)
+	for _, p := range all {
+		s.eventually(p.name+" is ready", p.ready)
+		p.lives()
+	}
+}
+
+// sidecarInAnotherNamespace checks that an nsqd can reach the members by the names that they
+// advertise. It needs them to fetch the channels of a new topic.
+func (s *story) sidecarInAnotherNamespace() {
+	s.t.Helper()
+	template := s.nsqds[0].template.DeepCopy()
+	template.Labels = nil
+	template.Spec.Containers[0].Args = []string{"--data-path=/data", "--lookupd-tcp-address=nsqlookupd-0.nsqlookupd." + namespace + ":4160"}
+	sidecar := s.add("sidecar", "", *template)
+	sidecar.namespace = "application"
+	s.start(sidecar)
+	var cluster struct {
+		Members []struct {
+			HTTPAddress string `json:"http_address"`
+		}
+	}
+	s.eventually("all members are advertised", func() error {
+		answer, err := s.lookupds[0].ask("GET", "/cluster", "")
+		if err == nil {
+			err = json.Unmarshal([]byte(answer), &cluster)
+		}
+		for _, m := range cluster.Members {
+			if out, failure := command("docker", "exec", sidecar.container(), "/nsqd", "--check-health", "http://"+m.HTTPAddress+"/ping"); failure != nil {
+				return fmt.Errorf("reach %q from another namespace: %s", m.HTTPAddress, out)
+			}
+		}
+		if err == nil && len(cluster.Members) != len(s.lookupds) {
+			err = fmt.Errorf("members are missing: %s", answer)
+		}
+		return err
+	})
+	sidecar.kill()
 }
 
 // replicas returns the pods of a StatefulSet.
@@ -66,9 +132,11 @@ func (c *cluster) replicas(s *appsv1.StatefulSet) (pods []*pod) {
 	return pods
 }
 
-// grow adds two members, with the flag that the page has for it.
-func (s *story) grow(set *appsv1.StatefulSet) {
+// grow adds two members with the flag from the manual. The name in that flag resolves to the joining
+// pod first, as it does on IPv6, where the resolver prefers the pod's own network.
+func (s *story) grow() {
 	s.t.Helper()
+	set := s.api.sets["nsqlookupd"]
 	join := regexp.MustCompile("--join=[^ `]+").FindString(s.page())
 	args := set.Spec.Template.Spec.Containers[0].Args
 	args[slices.IndexFunc(args, func(a string) bool { return strings.HasPrefix(a, "--initial-cluster=") })] = join
@@ -76,16 +144,21 @@ func (s *story) grow(set *appsv1.StatefulSet) {
 	for i := range 2 {
 		added = append(added, s.add(fmt.Sprint(set.Name, "-", len(s.lookupds)+i), set.Spec.ServiceName, set.Spec.Template))
 	}
+	host, _, _ := strings.Cut(strings.TrimPrefix(join, "--join="), ":")
+	for _, p := range added {
+		p.hosts = []string{host + ":SELF", host + ":" + s.lookupds[0].address}
+	}
 	s.start(added...)
 	for _, p := range added {
 		s.eventually(p.name+" is ready", p.ready)
 	}
 }
 
-// scaleIn takes the last nsqd away for good: another has what waits there, which a restart leaves
-// where it is.
-func (s *story) scaleIn(set *appsv1.StatefulSet) {
+// scaleIn restarts the last nsqd, which must keep its message. It then removes that nsqd, which must
+// hand the message over.
+func (s *story) scaleIn() {
 	s.t.Helper()
+	set := s.api.sets["nsqd"]
 	last, rest := s.nsqds[len(s.nsqds)-1], s.nsqds[:len(s.nsqds)-1]
 	for _, path := range []string{"/topic/create?topic=kept", "/channel/create?topic=kept&channel=archive", "/pub?topic=kept"} {
 		if _, err := last.ask("POST", path, "x"); err != nil {
@@ -95,25 +168,25 @@ func (s *story) scaleIn(set *appsv1.StatefulSet) {
 	holds := func(p *pod) error {
 		answer, err := p.ask("GET", "/stats?format=json&topic=kept&channel=archive", "")
 		if err == nil && !strings.Contains(answer, `"depth":1,`) {
-			err = fmt.Errorf("it has no message: %s", answer)
+			err = fmt.Errorf("the channel is empty: %s", answer)
 		}
 		return err
 	}
-	copied := func() error {
+	inSync := func() error {
 		answer, err := last.ask("GET", "/readyz", "")
 		if err == nil && answer != "OK" {
 			err = errors.New(answer)
 		}
 		return err
 	}
-	s.eventually("there are copies", copied)
+	s.eventually("the replica is in sync", inSync)
 	last.stop(func() {})
 	s.start(last)
 	s.eventually(last.name+" has its message after a restart", func() error { return holds(last) })
-	s.eventually("there are copies again", copied)
+	s.eventually("the replica is in sync again", inSync)
 	*set.Spec.Replicas--
 	last.stop(func() {})
-	s.eventually("another has the message of "+last.name, func() error { return holds(rest[0]) })
+	s.eventually("another nsqd has the message of "+last.name, func() error { return holds(rest[0]) })
 }
 
 func (s *story) page() string {
@@ -125,7 +198,7 @@ func (s *story) page() string {
 	return string(page)
 }
 
-// followPage types what docs/kubernetes.md has to be typed in a pod.
+// followPage runs the kubectl exec commands of docs/kubernetes.md.
 func (s *story) followPage() {
 	s.t.Helper()
 	commands := regexp.MustCompile(`(?m)^kubectl -n `+namespace+` exec (\S+) -- (.*)$`).FindAllStringSubmatch(s.page(), -1)
@@ -151,7 +224,7 @@ func (s *story) publish(p *pod, n int) {
 	}
 }
 
-// consumed returns which messages the consumer lacks.
+// consumed returns an error unless the consumer has received all published messages.
 func (s *story) consumed() error {
 	out, err := command("docker", "logs", s.consumer.container())
 	if err != nil {
@@ -166,12 +239,12 @@ func (s *story) consumed() error {
 		}
 	}
 	if len(lacks) > 0 {
-		return fmt.Errorf("it lacks %d of %d: %q and others", len(lacks), len(s.published), lacks[0])
+		return fmt.Errorf("%d of %d messages are missing, such as %q", len(lacks), len(s.published), lacks[0])
 	}
 	return nil
 }
 
-// lists returns an error unless an answer to /lookup has exactly these nsqds.
+// lists returns an error unless a response lists exactly these nsqds.
 func lists(answer string, err error, nsqds ...*pod) error {
 	for _, p := range nsqds {
 		if err == nil && !strings.Contains(answer, `"`+p.name+".nsqd."+namespace+`.svc"`) {
@@ -179,7 +252,7 @@ func lists(answer string, err error, nsqds ...*pod) error {
 		}
 	}
 	if err == nil && strings.Count(answer, `"broadcast_address"`) != len(nsqds) {
-		err = fmt.Errorf("it has others: %s", answer)
+		err = fmt.Errorf("other nsqds are listed: %s", answer)
 	}
 	return err
 }
@@ -197,7 +270,7 @@ func (s *story) allListed() {
 	}
 }
 
-// stillListed fails the test unless whoever asks the Service is told of these nsqds.
+// stillListed fails the test unless a lookup through the Service returns exactly these nsqds.
 func (s *story) stillListed(nsqds ...*pod) {
 	s.t.Helper()
 	answer, err := s.service("lookup", "GET", lookup, "")
@@ -206,8 +279,7 @@ func (s *story) stillListed(nsqds ...*pod) {
 	}
 }
 
-// restartLookupds does what a StatefulSet does with a new version: the last one first, and
-// the next when it is ready.
+// restartLookupds restarts the members one at a time, as a rollout does.
 func (s *story) restartLookupds() {
 	s.t.Helper()
 	if _, err := s.service("lookup", "POST", "/topic/create?topic=by_hand", ""); err != nil {
@@ -223,12 +295,12 @@ func (s *story) restartLookupds() {
 	s.allListed()
 	for _, p := range s.lookupds {
 		if topics, err := p.ask("GET", "/topics", ""); !strings.Contains(topics, `"by_hand"`) {
-			s.t.Errorf("%s has forgotten a topic: %s, %v", p.name, topics, err)
+			s.t.Errorf("%s lost a topic: %s, %v", p.name, topics, err)
 		}
 	}
 }
 
-// restartNSQDs does the same with those, each of which has messages until the end.
+// restartNSQDs restarts the nsqds one at a time. Each receives messages just before SIGTERM.
 func (s *story) restartNSQDs() {
 	s.t.Helper()
 	for i, p := range slices.Backward(s.nsqds) {
@@ -246,27 +318,27 @@ func (s *story) restartNSQDs() {
 	}
 }
 
-// loseMajority takes two nodes away at once, and one of them with its disk.
-func (s *story) loseMajority() {
+// loseQuorum kills two members at once, and deletes the volume of one.
+func (s *story) loseQuorum() {
 	s.t.Helper()
 	last, lost := s.lookupds[0], s.lookupds[1:]
 	for _, p := range lost {
 		p.kill()
 	}
-	s.eventually(last.name+" is not ready without a majority", func() error {
+	s.eventually(last.name+" is not ready without a quorum", func() error {
 		if last.ready() == nil {
-			return fmt.Errorf("it is")
+			return errors.New("it is still ready")
 		}
 		return nil
 	})
 	last.lives()
 	answer, err := last.ask("GET", lookup, "")
 	if err := lists(answer, err, s.nsqds...); err != nil {
-		s.t.Errorf("without a majority: %v", err)
+		s.t.Errorf("without a quorum: %v", err)
 	}
 	for _, p := range s.nsqds {
 		if err := p.ready(); err != nil {
-			s.t.Errorf("without a majority: %v", err)
+			s.t.Errorf("without a quorum: %v", err)
 		}
 		s.publish(p, 10)
 	}
