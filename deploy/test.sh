@@ -230,6 +230,8 @@ for i in 1 2 3; do eventually 5 "member $i lists all nsqds" lists $i orders nsqd
 say "killing the container of an nsqd that holds messages"
 curl --silent --fail -X POST "$(http D2)/topic/create?topic=kept" && curl --silent --fail -X POST "$(http D2)/channel/create?topic=kept&channel=archive" || die "cannot create the channel"
 for body in one two three; do publish D2 kept $body || die "cannot publish $body"; done
+publish D2 browsed queued-for-browsing || die "cannot publish to D2"
+eventually 10 "nsqadmin shows a queued message" page '/waiting?topic=browsed' queued-for-browsing
 timeout 30 docker kill "${container[D2]}" >/dev/null
 real=(nsqd1 stock)
 for i in 1 2 3; do eventually 5 "member $i no longer lists that nsqd" lists $i orders nsqd-a nsqd-b; done

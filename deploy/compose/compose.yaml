@@ -109,6 +109,7 @@ services:
       # Sync each message to disk before acknowledging it. This reduces throughput.
       - --sync-every=1
       - --drain-timeout=30s
+      - --allow-config-from-cidr=${ADMIN_NETWORKS}
     volumes: ["d1:/data"]
     ports: ["127.0.0.1:${D1_TCP_PORT}:${D1_TCP_PORT}", "127.0.0.1:${D1_HTTP_PORT}:${D1_HTTP_PORT}"]
     healthcheck: { <<: *check, test: [CMD, /nsqd, --check-health, "http://127.0.0.1:${D1_HTTP_PORT}/livez"] }
@@ -127,6 +128,7 @@ services:
       # Sync each message to disk before acknowledging it. This reduces throughput.
       - --sync-every=1
       - --drain-timeout=30s
+      - --allow-config-from-cidr=${ADMIN_NETWORKS}
     volumes: ["d2:/data"]
     ports: ["127.0.0.1:${D2_TCP_PORT}:${D2_TCP_PORT}", "127.0.0.1:${D2_HTTP_PORT}:${D2_HTTP_PORT}"]
     healthcheck: { <<: *check, test: [CMD, /nsqd, --check-health, "http://127.0.0.1:${D2_HTTP_PORT}/livez"] }

@@ -74,6 +74,10 @@ spec:
             - --lookupd-tcp-address=nsqlookupd-2.nsqlookupd:4160
             - --sync-every=1 # sync each message to disk before acknowledging it
             - --drain-timeout=60s
+            - --failure-domain=$(NODE_NAME) # with message replication, place the replica on another node
+            # nsqadmin drains nsqds and browses messages from the pod network. Replace the private
+            # ranges with your cluster's pod CIDR, and keep loopback for the preStop hook.
+            - --allow-config-from-cidr=127.0.0.0/8,10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,fc00::/7
           env:
             - name: POD_NAME
               valueFrom:
@@ -81,6 +85,9 @@ spec:
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef: {fieldPath: spec.nodeName}
             - name: NSQ_LOOKUPD_HTTP_ADDRESSES # for nsqctl under kubectl exec
               value: nsqlookupd-0.nsqlookupd:4161,nsqlookupd-1.nsqlookupd:4161,nsqlookupd-2.nsqlookupd:4161
           ports:
@@ -95,7 +102,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe: # ready while nsqd accepts messages, even if no nsqlookupd is reachable
-            httpGet: {path: /ping, port: http}
+            httpGet: {path: "/readyz?publish=true", port: http}
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:

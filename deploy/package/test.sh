@@ -151,6 +151,12 @@ cluster "package"
 holds() { [[ $(on queue1 "curl -sf 'http://127.0.0.1:4151/stats?format=json&topic=greetings'") == *'"depth":1'* ]]; }
 on queue1 'systemctl reload nsqd && systemctl restart nsqd'
 eventually 10 "nsqd has its message after a restart" holds
+admin=$(docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$run-lookup1")
+on queue1 "sed -i 's/,192.0.2.10/,$admin/' /etc/default/nsqd && systemctl restart nsqd"
+on lookup1 'systemctl start nsqadmin'
+browsed() { [[ $(on lookup1 "curl -sf 'http://127.0.0.1:4171/waiting?topic=greetings'") == *hello* ]]; }
+eventually 20 "nsqadmin on another host shows the queued message" browsed
+on lookup1 'systemctl stop nsqadmin'
 term() { on lookup1 'curl -sf http://127.0.0.1:4161/cluster' | grep -o '"term": *[0-9]*' | head -n 1; }
 before=$(term)
 on lookup1 'systemctl reload nsqlookupd && nsqctl topic create by-hand' >/dev/null

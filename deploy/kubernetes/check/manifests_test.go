@@ -156,6 +156,15 @@ func TestManifestsBelongTogether(t *testing.T) {
 	}
 }
 
+// A pod's host name differs from that of other pods on its node, so it is no failure domain.
+func TestManifestsUseTheNodeAsFailureDomain(t *testing.T) {
+	set := decode(t, build(t, "copies")).statefulSets["nsqd"]
+	p := &pod{cluster: &cluster{t: t, api: new(api)}, name: "nsqd-0", template: set.Spec.Template}
+	if args := p.program(); !slices.Contains(args, "--failure-domain=node-of-nsqd-0") {
+		t.Errorf("nsqd does not get its node's name: %q", args)
+	}
+}
+
 func selects(t *testing.T, selector *metav1.LabelSelector, of map[string]string) bool {
 	t.Helper()
 	s, err := metav1.LabelSelectorAsSelector(selector)

@@ -47,6 +47,7 @@ func TestPodsWithoutComponents(t *testing.T) {
 	s := newStory(t)
 	s.startAll()
 	s.sidecarInAnotherNamespace()
+	s.browse(s.nsqds[0])
 
 	const drained = "draining"
 	last := s.nsqds[len(s.nsqds)-1]
@@ -59,6 +60,7 @@ func TestPodsWithoutComponents(t *testing.T) {
 	if last.stop(func() {}); !strings.Contains(last.lastLog, drained) {
 		t.Errorf("a scale-down did not drain %s", last.name)
 	}
+	s.drainFromAdmin(s.nsqds[0])
 }
 
 // A story is a cluster and the messages that were published to it.
@@ -88,6 +90,41 @@ func (s *story) startAll() {
 	for _, p := range all {
 		s.eventually(p.name+" is ready", p.ready)
 		p.lives()
+	}
+}
+
+// browse checks that nsqadmin shows a message that is queued on p.
+func (s *story) browse(p *pod) {
+	s.t.Helper()
+	const body = "queued-for-browsing"
+	s.enqueue(p, "browsed", body)
+	s.eventually("nsqadmin shows the queued message", func() error {
+		page, err := s.admin.ask("GET", "/waiting?topic=browsed&channel=archive", "")
+		if err == nil && !strings.Contains(page, body) {
+			err = fmt.Errorf("the page lacks the message: %s", page)
+		}
+		return err
+	})
+}
+
+// drainFromAdmin checks that nsqadmin can drain p, which then exits.
+func (s *story) drainFromAdmin(p *pod) {
+	s.t.Helper()
+	if _, err := s.admin.ask("POST", "/api/nodes/"+p.name+".nsqd."+namespace+".svc:4151", `{"action":"drain"}`); err != nil {
+		s.t.Fatal(err)
+	}
+	if code := s.docker("wait", p.container()); code != "0" {
+		s.t.Errorf("%s exited with code %s", p.name, code)
+	}
+}
+
+// enqueue publishes a message to p that stays in the channel archive, which has no consumer.
+func (s *story) enqueue(p *pod, topic, body string) {
+	s.t.Helper()
+	for _, path := range []string{"/topic/create?", "/channel/create?channel=archive&", "/pub?"} {
+		if _, err := p.ask("POST", path+"topic="+topic, body); err != nil {
+			s.t.Fatal(err)
+		}
 	}
 }
 
@@ -160,11 +197,7 @@ func (s *story) scaleIn() {
 	s.t.Helper()
 	set := s.api.sets["nsqd"]
 	last, rest := s.nsqds[len(s.nsqds)-1], s.nsqds[:len(s.nsqds)-1]
-	for _, path := range []string{"/topic/create?topic=kept", "/channel/create?topic=kept&channel=archive", "/pub?topic=kept"} {
-		if _, err := last.ask("POST", path, "x"); err != nil {
-			s.t.Fatal(err)
-		}
-	}
+	s.enqueue(last, "kept", "x")
 	holds := func(p *pod) error {
 		answer, err := p.ask("GET", "/stats?format=json&topic=kept&channel=archive", "")
 		if err == nil && !strings.Contains(answer, `"depth":1,`) {

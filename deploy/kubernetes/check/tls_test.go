@@ -25,7 +25,9 @@ func TestPodsWithTLS(t *testing.T) {
 			t.Errorf("%s answers a plain publish with %q", p.name, answer)
 		}
 	}
+	s.browse(s.nsqds[0])
 	s.scaleIn()
+	s.drainFromAdmin(s.nsqds[0])
 }
 
 // createSecrets runs the page's commands that issue the certificates, and copies the files that
