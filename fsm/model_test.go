@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -374,7 +375,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 			return ResultOK
 		}
 		w.noticesChanged = w.index
-		for tooMany(w.notices, 1000, 1<<62) {
+		for tooMany(w.notices, 1000, math.MaxInt) {
 			w.notices = w.notices[1:]
 		}
 	default:

@@ -190,7 +190,7 @@ func TestCheckPeerUsesTheCurrentCAFile(t *testing.T) {
 		config := s.certs.lookupd()
 		config.ServerName = "server"
 		state := dialTLS(t, s, config).ConnectionState()
-		if err := s.certs.checkPeer(state); err != nil {
+		if err := s.certs.watchPeer(state)(); err != nil {
 			t.Fatal(err)
 		}
 		if err := change(ca); err != nil {
@@ -199,7 +199,7 @@ func TestCheckPeerUsesTheCurrentCAFile(t *testing.T) {
 		if err := s.Reload(); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.certs.checkPeer(state); err == nil || !strings.Contains(err.Error(), name) {
+		if err := s.certs.watchPeer(state)(); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("got %v, want %q", err, name)
 		}
 	}

@@ -57,7 +57,7 @@ func inAuthLab(t *testing.T, method string, servers []string, story func(l *lab,
 }
 
 // grants returns an auth server's answer.
-func grants(ttl int, authorizations string) string {
+func grants(ttl int64, authorizations string) string {
 	return fmt.Sprintf(`{"ttl":%d,"identity":"me","identity_url":"http://me","authorizations":[%s]}`, ttl, authorizations)
 }
 

@@ -65,7 +65,7 @@ func (c *certificates) lookupd() *tls.Config { return c.Current().Client.Clone()
 // connection untrusted: its chain is revoked, has expired, or does not lead to a CA in
 // --tls-root-ca-file. Calls of that function must not overlap.
 func (c *certificates) watchPeer(state tls.ConnectionState) func() error {
-	var checked *tlsconfig.Loaded
+	var checked *tlsconfig.Configs
 	var result error
 	return func() error {
 		if current := c.Current(); current != checked {

@@ -30,7 +30,7 @@ func TestWrongUsage(t *testing.T) {
 		args string
 		want string
 	}{
-		{"run leader-kil", `unknown drill "leader-kil"`},
+		{"run leader-kil", `unknown drill "leader-kil"; did you mean leader-kill?`},
 		{"run --profile=smok", `unknown profile "smok"`},
 		{"run --against=nobody", "must be ours, stock or both"},
 		{"run --against=stock", "--stock-bin-dir"},

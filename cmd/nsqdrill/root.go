@@ -140,7 +140,7 @@ write outages and leader changes.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d := drill.Named(args[0])
 			if d == nil {
-				return fmt.Errorf("unknown drill %q; to list the drills, run: nsqdrill list", args[0])
+				return drill.Unknown(args[0])
 			}
 			fmt.Fprintf(p.stdout, "%s: %s.\n", d.Name, d.Explain)
 			bound, ok := history.BoundOf(d.Name)

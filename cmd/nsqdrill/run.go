@@ -222,7 +222,7 @@ func (p *program) header(cmd *cobra.Command, t *runFlags, dir string, versions m
 func (t *runFlags) check() error {
 	for _, name := range t.opts.Drills {
 		if drill.Named(name) == nil {
-			return fmt.Errorf("unknown drill %q; to list the drills, run: nsqdrill list", name)
+			return drill.Unknown(name)
 		}
 	}
 	load := t.opts.Load

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/status"
 
+	"nsqraft/internal/dial"
 	"nsqraft/lookupd/peerpb"
 )
 
@@ -288,7 +289,8 @@ func (m *membership) acceptBootstrap(req *peerpb.FormRequest) error {
 func (m *membership) joinVia(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*joinTimeout)
 	defer cancel()
-	st, err := m.peers.askStatus(ctx, addr)
+	// The name may also resolve to this node, or to others that are still joining.
+	st, err := m.peers.askStatus(dial.RandomOrder(ctx), addr)
 	if err != nil {
 		return fmt.Errorf("join via %s: %s", addr, explainUnreachable(err))
 	}

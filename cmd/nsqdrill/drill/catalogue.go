@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/internal/suggest"
 )
 
 // A Drill is a named fault scenario.
@@ -265,6 +266,18 @@ func Named(name string) *Drill {
 		}
 	}
 	return nil
+}
+
+// Unknown returns the error for a name that is not in the catalogue. It suggests a similar name.
+func Unknown(name string) error {
+	var names []string
+	for _, d := range Catalogue {
+		names = append(names, d.Name)
+	}
+	if near := suggest.Nearest(name, names); near != "" {
+		return fmt.Errorf("unknown drill %q; did you mean %s?", name, near)
+	}
+	return fmt.Errorf("unknown drill %q; to list the drills, run: nsqdrill list", name)
 }
 
 // onLeader returns a script that injects f into the leader for d.

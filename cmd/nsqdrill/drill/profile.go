@@ -84,7 +84,7 @@ func chosen(o Options) ([]*Drill, error) {
 	for _, name := range wanted {
 		d := Named(name)
 		if d == nil {
-			return nil, fmt.Errorf("unknown drill %q; to list the drills, run: nsqdrill list", name)
+			return nil, Unknown(name)
 		}
 		drills = append(drills, d)
 	}

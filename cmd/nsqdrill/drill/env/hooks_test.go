@@ -57,6 +57,7 @@ func TestHooksThatCannotUndo(t *testing.T) {
 	n := under.Nodes()[0]
 	cured := filepath.Join(t.TempDir(), "cured")
 	e, err := OpenHooks(t.Context(), HooksOptions{
+		Dir:      t.TempDir(),
 		Lookupds: []string{n.HTTP},
 		Begin:    map[Kind]string{Delay: "false"}, End: map[Kind]string{Delay: "test -e " + cured},
 	})

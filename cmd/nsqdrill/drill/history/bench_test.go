@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"math"
 	"path/filepath"
 	"testing"
 	"time"
@@ -93,7 +94,7 @@ func BenchmarkRecord(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	r.most = 1 << 40
+	r.most = math.MaxInt
 	a := &Answer{Known: true, Producers: []string{"a:1", "b:1", "c:1"}, Index: 1}
 	for b.Loop() {
 		r.Op(Op{Kind: Lookup, Client: 1, Node: "n1", Topic: "t", Call: r.Now(), Return: r.Now(), Outcome: Done, Answer: a})
