@@ -55,9 +55,7 @@
 //	statsSource    the data behind /stats, /metrics and statsd
 //	auth.Client    queries of the auth servers (internal/auth)
 //	lookup.Client  registration with the nsqlookupds (internal/lookup)
-//
-// The state of message replication is part of Server. The TCP and HTTP servers reach it through
-// replicationAPI.
+//	replicator     message replication (internal/replication)
 //
 // # Locks
 //
@@ -74,6 +72,7 @@
 //	Topic.settleLoans              started by repay; Close waits
 //	metadataFile.run, diskMonitor  exit when Close begins
 //	lookup.Client                  registration and subscription; its Close waits
+//	replication.Node               its steps and links; its Stop waits
 //	HTTP, statsd                   their close methods wait
 //	Channel.onTimer                run by a timer that is armed while a message is in
 //	                               flight or deferred, or compaction is due; closing the
@@ -110,9 +109,9 @@
 //	metadata.go       nsqd.dat; atomicfile.go; datapath_lock*.go locks the data directory
 //	http.go           the HTTP API, with http_*.go
 //	stats.go          statistics; metrics.go, statsd.go and http_stats.go format them
-//	copied.go         message replication, the primary's side: see package copies
-//	keepers.go        replica selection
-//	keeping.go        the replica's side and failover; taken.go a primary's return after failover
+//	replication.go    starts and stops message replication; replication_log.go reports changes to
+//	                  it, and the other replication_*.go implement its interfaces and commands
+//	identity.go       the ID of the data directory, and the failure domain
 //	drain.go          draining before shutdown
 //	health.go         current failures; disk_monitor.go checks the disk
 //	options.go        the options; validate.go checks them

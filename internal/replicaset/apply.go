@@ -137,6 +137,8 @@ func (c *Config) start(p Proposal, f Facts) error {
 	}
 	if c.Epoch == 0 && p.StoredEpoch == 0 {
 		c.Created = f.Now
+	} else if c.Primary.Address != p.Primary.Address {
+		c.Created = time.Time{}
 	}
 	c.Primary, c.Instance, c.Stopped, c.Backlog = p.Primary, p.Instance, false, p.Backlog
 	c.Started, c.TakeoverAfter = f.Now, p.TakeoverAfter

@@ -89,7 +89,7 @@ type Config struct {
 
 	Backlog  int64     `json:"backlog,omitempty"` // the primary's unfinished messages at its last report while not in sync
 	Failover Failover  `json:"failover,omitzero"`
-	Created  time.Time `json:"created"` // zero if the record was rebuilt after the registry had lost it
+	Created  time.Time `json:"created"` // when a new data directory appeared at its address; zero once it has moved or the record was rebuilt
 	Started  time.Time `json:"started"` // when the primary's process took charge
 	Changed  time.Time `json:"changed"`
 }

@@ -23,6 +23,10 @@ const (
 	maxGraceRefusing = 3 * time.Second // while publishes are refused
 	graceRate        = 100_000
 
+	// moveInterval is the interval at which a primary whose replica is in its own failure domain looks
+	// for a better one. It doubles with each attempt to move.
+	moveInterval = 10 * time.Second
+
 	// mostProbed is the number of candidates that are asked for their load. Each primary picks its
 	// own sample, whose least loaded nsqd is nearly as good as the least loaded of all.
 	mostProbed = 8
@@ -40,7 +44,9 @@ type placement struct {
 	lostAt      time.Time          // when the replica last responded; zero if it is not awaited
 	failures    map[string]failure // of links since the last sync, by TCP address
 	sideAfter   time.Time          // earliest time of the next search for a former replica
-	sameDomain  bool
+	sameDomain  bool               // the replica is in this nsqd's failure domain
+	moveAfter   time.Time          // earliest time of the next search for a better one
+	moves       int                // attempts to leave such a replica
 	linkProblem string
 }
 
@@ -78,15 +84,19 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	early := !p.asked && now.Sub(p.opened) < greetingWait // the registry may yet report a clone
 	needsMain := p.main == nil && p.o.Copies > 1
 	needsSide := p.side == nil && !now.Before(p.sideAfter) && len(p.unmerged()) > 0
+	mayMove := p.inSync() != nil && p.sameDomain && !now.Before(p.moveAfter) && p.handingOff == nil
 	p.mu.Unlock()
 	if early {
 		return retryInterval
 	}
-	if idle || !needsMain && !needsSide {
+	if idle || !needsMain && !needsSide && !mayMove {
 		return time.Second
 	}
 	nodes, err := p.o.Registry.Nodes(ctx)
 	next := time.Second
+	if mayMove {
+		p.leaveDomain(self, nodes)
+	}
 	if needsMain {
 		next = p.linkReplica(ctx, self, nodes, err)
 	}
@@ -94,6 +104,23 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 		p.linkFormer(self, nodes)
 	}
 	return next
+}
+
+var errBetterReplica = errors.New("an nsqd in another failure domain is available")
+
+// leaveDomain ends the link to a replica in this nsqd's failure domain if nodes has a better one.
+// That replica keeps its copy until its successor is in sync.
+func (p *Primary) leaveDomain(self replicaset.Node, nodes []replicaset.Node) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	better := func(n replicaset.Node) bool {
+		return n.ID != "" && n.ID != p.o.ID && n.State == "" && distance(self, n) < sameDomain
+	}
+	if l := p.inSync(); l != nil && p.handingOff == nil && slices.ContainsFunc(nodes, better) {
+		l.end(errBetterReplica)
+		p.moves = min(p.moves+1, 8)
+	}
+	p.moveAfter = p.o.Now().Add(moveInterval << p.moves)
 }
 
 // linkReplica starts a link to the best candidate among nodes, which is empty after an error of

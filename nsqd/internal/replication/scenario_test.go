@@ -218,6 +218,19 @@ func TestFailoverIsForgottenAfterItsRetention(t *testing.T) {
 	s.until("the record and the copy are gone", func() bool { return s.record(s.a.id).Epoch == 0 && len(s.b.process.replica.sorted()) == 0 })
 }
 
+func TestPrimaryLeavesItsFailureDomain(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.shutDown(s.a)
+	s.a.domain = s.b.id
+	s.boot(s.a)
+	s.until("it shares a domain with its replica", func() bool { return s.a.process.primary.Status().SameDomain })
+	s.advance(time.Minute)
+	far := s.addHost("far")
+	s.boot(far)
+	s.until("it has moved its only copy", func() bool { return s.record(s.a.id).Replica.ID == far.id && s.copies(s.a) == 1 })
+}
+
 func TestPlacement(t *testing.T) {
 	self := replicaset.Node{ID: "SELF", TCP: "self", Hostname: "pod-0", Domain: "node-1", Zone: "a"}
 	nodes := []replicaset.Node{ // the best first

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"container/heap"
 	"context"
 	"errors"
@@ -151,6 +152,7 @@ func (t *task) schedule(d time.Duration) {
 type host struct {
 	id       string
 	address  string
+	domain   string // its failure domain, unless it has its own
 	disk     *simDisk
 	storage  simStorage
 	process  *process // nil while it is down
@@ -208,7 +210,7 @@ func (w *world) boot(h *host) { w.bootWith(h, 2) }
 
 func (w *world) bootWith(h *host, copies int) {
 	p := &process{world: w, host: h, instance: fmt.Sprint("I", w.rng.Uint32())}
-	p.node = replicaset.Node{ID: h.id, TCP: h.address, HTTP: h.address, Hostname: h.id, Domain: h.id}
+	p.node = replicaset.Node{ID: h.id, TCP: h.address, HTTP: h.address, Hostname: h.id, Domain: cmp.Or(h.domain, h.id)}
 	p.queues = &simQueues{process: p, storage: h.storage}
 	w.logf("%s starts at %s", h.id, h.address)
 	o := &Options{
