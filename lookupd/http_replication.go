@@ -189,7 +189,7 @@ func (a *httpAPI) replicationFacts(v *fsm.View, id string, c replicaset.Config) 
 	}
 	for other, infos := range running {
 		atAddress := slices.ContainsFunc(infos, func(p *fsmpb.Producer) bool { return replica.Announced(p) == c.Primary.Address })
-		facts.Replaced = facts.Replaced || atAddress && stored.Load(v, other).Created.After(c.Started)
+		facts.Replaced = facts.Replaced || atAddress && stored.Load(v, other).Replaces(c)
 	}
 	return facts
 }

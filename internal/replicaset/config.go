@@ -122,6 +122,12 @@ func (c Config) Holds(id string) bool {
 	return slices.ContainsFunc(c.Holders(), func(m Member) bool { return m.ID == id })
 }
 
+// Replaces reports whether c is the record of a new data directory that appeared at old's address
+// after old's primary had started there.
+func (c Config) Replaces(old Config) bool {
+	return c.Primary.Address == old.Primary.Address && c.Created.After(old.Started)
+}
+
 // Expired reports whether the record can be removed because it has not changed for Retention and
 // none of its nsqds is registered.
 func (c Config) Expired(now time.Time, registered func(id string) bool) bool {
@@ -136,7 +142,7 @@ type Status struct {
 	// Running reports whether the primary is registered and responsive.
 	Running bool `json:"running"`
 	// Replaced reports that the primary is not running, and that its address belongs to a running
-	// primary whose record was created after Started. That is an nsqd with a new disk.
+	// primary whose record Replaces this one.
 	Replaced bool `json:"replaced,omitempty"`
 }
 

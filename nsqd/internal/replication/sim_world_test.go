@@ -449,7 +449,7 @@ func (w *world) facts(c replicaset.Config, primary string) replicaset.Facts {
 			continue
 		} else if p.node.ID == primary {
 			f.Instances = append(f.Instances, p.instance)
-		} else if p.node.HTTP == c.Primary.Address && w.record(p.node.ID).Created.After(c.Started) {
+		} else if p.node.HTTP == c.Primary.Address && w.record(p.node.ID).Replaces(c) {
 			f.Replaced = true
 		}
 	}
