@@ -61,7 +61,8 @@ type Link struct {
 	provisional bool
 	position    int64             // the holder has acknowledged every Append up to this position
 	marked      map[string]uint64 // Primary.merged when the pending requestSync was queued; nil if there is none
-	covered     map[string]uint64 // the same for the last answered one
+	markSize    int               // bytes that were queued with it, which do not count towards maxBehind
+	covered     map[string]uint64 // marked, for the last answered requestSync
 
 	merge
 }
@@ -125,7 +126,7 @@ func (l *Link) Receive(response []byte) {
 	case requestHello, requestFetch:
 		l.reply = response[responseHeader:]
 	case requestSync:
-		l.phase, l.covered, l.marked = synced, l.marked, nil
+		l.phase, l.covered, l.marked, l.markSize = synced, l.marked, nil, 0
 		p.linkSynced(l)
 	case requestHandOff:
 		p.left, p.handedOver = true, true

@@ -367,5 +367,5 @@ func (l *Link) mark() {
 		l.out.add(r)
 	}
 	l.send(requestSync, nil).position = l.p.position
-	l.marked = maps.Clone(l.p.merged)
+	l.marked, l.markSize = maps.Clone(l.p.merged), l.out.bytes
 }

@@ -110,7 +110,7 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 	}
 	p.dirty = true
 	l := p.streaming()
-	if l != nil && l.out.bytes > maxBehind {
+	if l != nil && l.out.bytes > maxBehind+l.markSize {
 		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
 	}
 	if l == nil || l.phase == ended {
