@@ -114,6 +114,10 @@ func TestNoAutomaticFailover(t *testing.T) {
 			s.boot(s.b)
 		},
 		"while only the link is partitioned": func(s *scenario) { s.a.isolated = true },
+		"while the registry refuses it": func(s *scenario) {
+			s.readOnly = true
+			s.kill(s.a.process, false)
+		},
 		"without a quorum": func(s *scenario) {
 			s.noQuorum = true
 			s.kill(s.a.process, false)
@@ -130,6 +134,88 @@ func TestNoAutomaticFailover(t *testing.T) {
 				t.Errorf("a manual failover took %d messages, error %v; want 20", n, err)
 			}
 		})
+	}
+}
+
+// soon is like until, but stops within a millisecond of the change.
+func (s *scenario) soon(done func() bool) {
+	s.t.Helper()
+	for end := s.now.Add(time.Minute); !done(); s.advance(time.Millisecond) {
+		if s.now.After(end) {
+			s.t.Fatalf("timed out:%s", s.describe())
+		}
+	}
+}
+
+// Each case hits a window that random faults rarely do. a has 300 messages at first.
+func TestMessagesSurvive(t *testing.T) {
+	for name, c := range map[string]struct {
+		hosts int
+		fault func(*scenario)
+	}{
+		"a permission to delete an earlier state of the copy": {2, func(s *scenario) {
+			s.kill(s.a.process, false)
+			r := s.record(s.a.id)
+			r.Epoch, r.Replica, r.Obsolete = r.Epoch+1, replicaset.Member{}, []replicaset.Obsolete{{ID: s.b.id, Session: 1}}
+			s.commit(s.a.id, r.Epoch-1, r)
+		}},
+		"the primary's loss while it sends what a topic has passed on": {2, func(s *scenario) {
+			s.shutDown(s.b)
+			s.setPaused(s.a.process, false)
+			for range 300 {
+				s.a.process.queues.pump(func(simMessage) {})
+			}
+			s.boot(s.b)
+			s.soon(func() bool { return s.a.process.primary.Status().Keeper != "" })
+			s.advance(50 * time.Millisecond)
+			s.kill(s.a.process, false)
+		}},
+		"a power cut of a new replica that is just in sync": {3, func(s *scenario) {
+			s.kill(s.b.process, false)
+			s.soon(func() bool { return s.a.process.primary.Status().Complete && s.record(s.a.id).Replica.ID != s.b.id })
+			next := s.host(s.record(s.a.id).Replica.ID)
+			s.kill(s.a.process, false)
+			s.kill(next.process, true)
+			s.boot(next)
+		}},
+		"the hand-over of a stopped primary's replica": {3, func(s *scenario) {
+			s.shutDown(s.a)
+			p := s.b.process
+			p.leaving = true
+			p.replica.Drain(true)
+			s.soon(func() bool { return p.replica.Settled() && p.primary.HandOver() })
+			s.kill(p, false)
+		}},
+		"damage while the replica is down and being replaced": {3, func(s *scenario) {
+			s.shutDown(s.b)
+			s.a.storage[simTopic].current = nil
+			s.soon(func() bool { return s.record(s.a.id).Replica.ID != s.b.id })
+			s.boot(s.b)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScenario(t, c.hosts)
+			s.a.process.queues.ensureAll()
+			s.setPaused(s.a.process, true)
+			s.fill(s.a, 300)
+			c.fault(s)
+			s.publishing = false
+			s.every(10*time.Millisecond, s.act)
+			if s.await(func() bool { return s.missing() == nil }); s.missing() != nil {
+				t.Error(s.missing())
+			}
+		})
+	}
+}
+
+func TestDeletedChannelDoesNotFailOver(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.a.process.primary.Delete("t:y")
+	s.advance(time.Second)
+	s.kill(s.a.process, false)
+	if s.until("the failover is over", func() bool { return s.queued() == 10 }); s.b.storage["t:y"] != nil {
+		t.Error("the replica has created the deleted channel")
 	}
 }
 

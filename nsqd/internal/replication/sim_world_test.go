@@ -41,6 +41,7 @@ type world struct {
 	registry   *fsm.Registry
 	index      uint64
 	noQuorum   bool
+	readOnly   bool       // proposals fail
 	lossy      bool       // responses of the registry get lost
 	registered []*process // including dead ones whose sessions have not expired
 }
@@ -477,7 +478,7 @@ func (p *process) Propose(_ context.Context, proposal replicaset.Proposal) (repl
 		}
 		return replicaset.Config{}, err
 	}
-	if !w.commit(id, c.Epoch, next) {
+	if w.readOnly || !w.commit(id, c.Epoch, next) {
 		return replicaset.Config{}, replicaset.ErrConflict
 	}
 	w.logf("%s commits %s of %s: %d %s replica=%s joining=%s holders=%d obsolete=%d", p.host.id, proposal.Kind, id,
