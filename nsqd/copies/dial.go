@@ -13,8 +13,6 @@ import (
 	"net"
 	"strconv"
 	"time"
-
-	"nsqraft/nsqd/internal/lineage"
 )
 
 const (
@@ -27,7 +25,6 @@ const (
 	frameResponse = 0
 	frameError    = 1
 	maxAnswer     = 16 << 10
-	maxReport     = 64 << 10
 	// maxTaken bounds the size of a TAKEN response: the IDs of 16 million messages.
 	maxTaken = 256 << 20
 )
@@ -123,21 +120,6 @@ func (s *Sender) Take(ctx context.Context, addr string) error {
 	return err
 }
 
-// Lineage asks the nsqd at addr which copies of this primary have been replaced. The report of
-// an earlier version is empty.
-func (s *Sender) Lineage(ctx context.Context, addr string) (report lineage.Report, err error) {
-	answer, err := s.ask(ctx, addr, "LINEAGE "+s.o.ID+"\n", maxReport)
-	if errors.Is(err, errNoLineage) {
-		return report, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(answer, &report)
-	}
-	return report, err
-}
-
-var errNoLineage = errors.New("E_INVALID invalid command LINEAGE")
-
 // Load returns the load of the nsqd at addr. A higher load makes it less suitable as a replica.
 func (s *Sender) Load(ctx context.Context, addr string) (int, error) {
 	answer, err := s.ask(ctx, addr, "LOAD\n", maxAnswer)
@@ -197,9 +179,6 @@ func (c *connection) read(most int) ([]byte, error) {
 	case frameError:
 		if bytes.HasSuffix(body, []byte("invalid command KEEP")) {
 			return nil, errors.New("that nsqd runs a version that does not support replication")
-		}
-		if string(body) == errNoLineage.Error() {
-			return nil, errNoLineage
 		}
 		return nil, errors.New(string(body))
 	default:

@@ -1,5 +1,6 @@
-// Package copies replicates one nsqd's unfinished messages to a second nsqd. Its identifiers
-// use these terms:
+// Package copies implements the KEEP protocol and the replica files of nsqd 0.4.0 and earlier. nsqd
+// uses it only to work with those versions, and to convert their files. Its identifiers use these
+// terms:
 //
 //	owner   the primary: the nsqd that accepted a message from its publisher
 //	keeper  the replica: another nsqd, which stores a copy until the message is finished
@@ -19,11 +20,12 @@
 //	keeper.go  the replica's side; shelf.go one primary's copies, queue.go one of its queues,
 //	           unfinished.go the state saved for a closed queue; ids.go a set of IDs
 //	replace.go the end of a resend; salvage.go delivery of the messages that a primary has lost
+//	export.go  reading a copy without consuming it
 //
-// A Keeper's files are in format 2: format 1 plus the files named in replace.go and
-// salvage.go, which earlier versions ignore. testdata has both; every later version opens them.
+// A Keeper's files are in format 2: format 1 plus the files named in salvage.go,
+// which earlier versions ignore. testdata has both; every later version opens them.
 //
 // If the connection closes, the primary starts a new resend, to the same replica if possible.
-// The replica retains the old copy until the new one is complete and synced. Package lineage
-// decides whether the old copy can then be deleted unread.
+// The replica retains the old copy until the new one is complete and synced. Messages of the old
+// copy that the primary neither resent nor finished are then passed to Salvage.
 package copies

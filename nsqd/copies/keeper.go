@@ -68,6 +68,9 @@ func OpenKeeper(dir string, o diskqueue.Options) (*Keeper, error) {
 		return nil, fmt.Errorf("list the replica store: %w", err)
 	}
 	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), ".replaced") { // an earlier version's stream positions
+			os.Remove(filepath.Join(dir, e.Name()))
+		}
 		if ValidOwner(e.Name()) {
 			s := k.newShelf(e.Name())
 			if b, err := os.ReadFile(filepath.Join(s.dir, aboutFile)); err == nil {
@@ -229,6 +232,14 @@ func (k *Keeper) Taken(id string) ([]byte, error) {
 		return nil, nil
 	}
 	return b, err
+}
+
+// ForgetTaken deletes the list that Taken returns.
+func (k *Keeper) ForgetTaken(id string) error {
+	if !ValidOwner(id) {
+		return ErrNotKept
+	}
+	return os.RemoveAll(filepath.Join(k.dir, id+takenSuffix))
 }
 
 // Given returns the IDs of the primaries for which Taken has a result.

@@ -141,10 +141,7 @@ func (q *queue) take(give func([]Message) error) (taken int, err error) {
 			if q.unfinished != nil && !q.unfinished.remove(m.ID) { // finished, or a duplicate record
 				continue
 			}
-			if now, ok := q.returned[m.ID]; ok {
-				m.Attempts, m.Until = max(m.Attempts, now.attempts), now.until
-			}
-			messages = append(messages, m)
+			messages = append(messages, q.current(m))
 		}
 		if len(messages) > 0 {
 			if err := give(messages); err != nil {
@@ -159,6 +156,14 @@ func (q *queue) take(give func([]Message) error) (taken int, err error) {
 		taken += len(messages)
 		q.disk.Release(int64(len(frames)))
 	}
+}
+
+// current returns m with the attempts and the deadline of its last requeue.
+func (q *queue) current(m Message) Message {
+	if now, ok := q.returned[m.ID]; ok {
+		m.Attempts, m.Until = max(m.Attempts, now.attempts), now.until
+	}
+	return m
 }
 
 // A Message is an unfinished message of a primary.

@@ -36,17 +36,10 @@ const (
 	recordLeft     = 8 // the primary is shutting down gracefully
 )
 
-// The kinds of extensions. Earlier replicas reject unknown records, so an extension is encoded
-// as the deletion of the queue "", which they ignore. Unknown extensions are ignored too.
-const (
-	extensionPosition = 1 // the stream has reached a position, see package lineage
-	extensionHistory  = 2 // the spans that this resend accounts for
-	extensionCreated  = 3 // a channel exists
-)
-
-func appendExtension(b []byte, kind byte, body []byte) []byte {
-	return appendNamed(b, recordDeleted, "", append([]byte{kind}, body...)...)
-}
+// extensionCreated is the kind of extension that announces a channel. Earlier replicas reject
+// unknown records, so an extension is encoded as the deletion of the queue "", which they ignore.
+// Other extensions are ignored too. The kinds 1 and 2 must not be reused.
+const extensionCreated = 3
 
 // beginRecord appends the header of a record whose content has n bytes.
 func beginRecord(b []byte, kind byte, n int) []byte {

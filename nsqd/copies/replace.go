@@ -3,61 +3,24 @@ package copies
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync"
 
 	"nsqraft/internal/durable"
-	"nsqraft/nsqd/internal/lineage"
 )
 
-const (
-	// spanFile, in the directory of a copy, holds the positions that the copy received.
-	spanFile = "span"
-	// replacedSuffix follows a primary's ID in the name of the file behind Keeper.Replaced.
-	replacedSuffix = ".replaced"
-	// syncers is the number of queues that are synced concurrently.
-	syncers = 16
-)
+// syncers is the number of queues that are synced concurrently.
+const syncers = 16
 
-// advance records that the current copy has received a position.
-func (s *shelf) advance(position uint64) error {
-	first := s.span.First == 0
-	if s.span.Last = position; first {
-		s.span.First = position
-	}
-	// This also fails if the directory was removed, which writes to open files do not notice.
-	return lineage.Store(filepath.Join(s.path(s.folder), spanFile), lineage.Spans{s.span}, first)
-}
-
-// spanOf returns the positions that a copy received, or the zero Span.
-func (s *shelf) spanOf(folder int) lineage.Span {
-	if all := lineage.Load(filepath.Join(s.path(folder), spanFile)); len(all) == 1 {
-		return all[0]
-	}
-	return lineage.Span{}
-}
-
-// accounted reports whether a message of an older copy must be finished or deleted if the
-// current resend omits it. A primary of an earlier version sends no history and is trusted.
-func (s *shelf) accounted(folder int) bool {
-	span, covered := s.history.Find(s.spanOf(folder))
-	return !s.hasHistory || covered && !span.Crashed
-}
-
-// end completes a resend. It syncs the new copy, and then deletes each older one or sets it
-// aside for Keeper.Salvage.
+// end completes a resend. It syncs the new copy, and then sets each older one aside for
+// Keeper.Salvage, because the primary may have lost a message that it did not send again.
 func (s *shelf) end() error {
 	if err := s.sync(); err != nil {
 		return fmt.Errorf("sync the new copy: %w", err)
 	}
 	folders, err := s.folders()
 	for _, n := range folders {
-		switch {
-		case n == s.folder:
-		case s.accounted(n):
-			err = errors.Join(err, os.RemoveAll(s.path(n)))
-		default:
+		if n != s.folder {
 			err = errors.Join(err, s.setAside(n))
 		}
 	}
@@ -68,10 +31,7 @@ func (s *shelf) end() error {
 	for _, q := range s.queues {
 		q.early = newIDSet()
 	}
-	if len(s.history) == 0 {
-		return nil
-	}
-	return lineage.Store(s.dir+replacedSuffix, s.history, true)
+	return nil
 }
 
 // sync makes the current copy and the directories that lead to it durable.
@@ -103,39 +63,4 @@ func (s *shelf) failure() error {
 		return *err
 	}
 	return nil
-}
-
-// Spans returns the positions that the stored copies of a primary received. It returns none
-// if the primary is of an earlier version, which sends no positions.
-func (k *Keeper) Spans(id string) (lineage.Spans, error) {
-	s := k.shelf(id)
-	if s == nil {
-		return nil, ErrNotKept
-	}
-	folders, err := s.folders()
-	var spans lineage.Spans
-	numbered := false
-	for _, n := range folders {
-		span := s.spanOf(n)
-		if span.First == 0 {
-			if names, err := queueNames(s.path(n)); err == nil && len(names) == 0 {
-				continue // a resend that failed at its start
-			}
-		}
-		_, errStat := os.Stat(filepath.Join(s.path(n), spanFile))
-		spans, numbered = append(spans, span), numbered || !errors.Is(errStat, os.ErrNotExist)
-	}
-	if !numbered {
-		return nil, err
-	}
-	return spans, err
-}
-
-// Replaced returns the spans that the primary's last complete resend to this replica made
-// redundant. The answer outlives restarts, a failover and the copy itself.
-func (k *Keeper) Replaced(id string) lineage.Spans {
-	if !ValidOwner(id) {
-		return nil
-	}
-	return lineage.Load(filepath.Join(k.dir, id+replacedSuffix))
 }

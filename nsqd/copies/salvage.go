@@ -28,17 +28,6 @@ const (
 // has lost. Reading it can take longer than the primary waits, so that is left to Salvage.
 func (s *shelf) setAside(folder int) error {
 	dir := s.path(folder)
-	if _, covered := s.history.Find(s.spanOf(folder)); covered {
-		// The primary has crashed but found no damage. If this replica has crashed too, it no
-		// longer knows which messages were finished, and would deliver all of them again.
-		err := dropQueues(dir, func(queue string) bool {
-			info, err := os.Stat(filepath.Join(dir, queue+unfinishedSuffix))
-			return err == nil && info.Size() == 0
-		})
-		if err != nil {
-			return err
-		}
-	}
 	b := make([]byte, 4)
 	for name, q := range s.queues {
 		b = binary.BigEndian.AppendUint32(appendName(b, name), uint32(len(q.unfinished.groups)+len(q.early.groups)))
@@ -80,8 +69,8 @@ func (k *Keeper) salvageDirs() (dirs []string) {
 }
 
 // Salvage passes to give the messages that a primary may have lost: those it neither resent
-// nor reported finished, of a copy that its history does not account for. give must store them
-// durably. After an error the next call continues. Calls must not overlap.
+// nor reported finished. give must store them durably. After an error the next call continues.
+// Calls must not overlap.
 func (k *Keeper) Salvage(give func(queue string, messages []Message) error) (given int, err error) {
 	for _, dir := range k.salvageDirs() {
 		errDir := k.salvage(dir, func(queue string, messages []Message) error {

@@ -2,24 +2,18 @@ package copies
 
 import (
 	"errors"
-	"slices"
 	"testing"
 
 	"nsqraft/nsqd/diskqueue"
-	"nsqraft/nsqd/internal/lineage"
 )
 
-// In the fixture, primary A sent messages 1 to 3 at position 100. With a history of 50 to 60
-// it then resent message 1 and finished message 2 at position 200.
+// In the fixture, primary A sent messages 1 to 3. It then resent message 1 and finished message 2.
 func TestFormat2(t *testing.T) {
 	k, err := OpenKeeper(unpack(t, "testdata/format2.tar"), diskqueue.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer k.Close()
-	if spans, err := k.Spans("A"); err != nil || !slices.Equal(spans, lineage.Spans{{First: 200, Last: 200}}) {
-		t.Errorf("Spans: %v, %v", spans, err)
-	}
 	full := errors.New("disk full")
 	if _, err := k.Salvage(func(string, []Message) error { return full }); !errors.Is(err, full) {
 		t.Errorf("failed Salvage: %v", err)
@@ -37,8 +31,5 @@ func TestFormat2(t *testing.T) {
 	got = ""
 	if _, err := k.Take("A", give); err != nil || got != "1" {
 		t.Errorf("Take: messages %q, %v", got, err)
-	}
-	if spans := k.Replaced("A"); !slices.Equal(spans, lineage.Spans{{First: 50, Last: 60}}) {
-		t.Errorf("Replaced: %v", spans)
 	}
 }

@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-
-	"nsqraft/nsqd/internal/lineage"
 )
 
 const (
@@ -41,8 +39,6 @@ const (
 	// sayAgain is the interval at which Complete is repeated for the same replica, because the
 	// registry may have lost its data.
 	sayAgain = 10 * time.Second
-	// positionInterval is the least time between two positions. Each costs both sides a file write.
-	positionInterval = 20 * time.Millisecond
 )
 
 // SenderOptions configure a Sender.
@@ -70,10 +66,7 @@ type SenderOptions struct {
 	All func(epoch uint64, put func(Batch) error) error
 	// Queues returns the names of all queues.
 	Queues func() []string
-	// History numbers the stream. All must reset it if messages are unreadable. With nil, a
-	// replica trusts every resend.
-	History *lineage.History
-	Log     hclog.Logger
+	Log    hclog.Logger
 }
 
 // An Address holds the advertised addresses of an nsqd.
@@ -90,8 +83,6 @@ type Sender struct {
 	last    uint64     // the most recent epoch
 	problem string     // why replication is incomplete; "" if it is complete or the reason is unknown
 	known   string     // HTTP address of the replica recorded in the registry
-
-	replaced lineage.Spans // by the last complete resend
 }
 
 // NewSender returns a Sender that does nothing before Run.
@@ -104,31 +95,6 @@ func (s *Sender) Rename(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.o.ID, s.head = id, headOf(id)
-}
-
-// Report returns this primary's answer to LINEAGE. It is empty for the ID of another primary.
-func (s *Sender) Report(id string) lineage.Report {
-	s.mu.Lock()
-	own, replaced := id == s.o.ID, s.replaced
-	s.mu.Unlock()
-	if !own || s.o.History == nil {
-		return lineage.Report{}
-	}
-	return lineage.Report{Replaced: replaced, Primary: true, History: s.o.History.Spans()}
-}
-
-// Damaged records that this primary may have lost messages, and schedules a resend, after
-// which the replica delivers the missing ones. It waits for the disk.
-func (s *Sender) Damaged() {
-	if s.o.History == nil {
-		return
-	}
-	s.o.History.Reset()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.link != nil {
-		s.link.damaged = true
-	}
 }
 
 func headOf(id string) []byte { return []byte("KEEP " + id + "\n\x00\x00\x00\x00") }
@@ -162,9 +128,8 @@ type command struct {
 
 // A link is one connection to a replica.
 type link struct {
-	epoch   uint64
-	addr    Address
-	history lineage.Spans // before the first position of this link
+	epoch uint64
+	addr  Address
 
 	// Guarded by Sender.mu.
 	open     *command   // the command being filled; may be nil
@@ -175,7 +140,6 @@ type link struct {
 	complete bool       // the replica has all messages
 	lingers  bool       // a timer will send open
 	again    bool       // a queue was emptied or deleted during the resend, which must restart
-	damaged  bool       // see Sender.Damaged
 	ended    error      // the reason why the link closed
 
 	wake chan struct{} // signals that there may be something to send
@@ -257,15 +221,10 @@ func (s *Sender) serve(ctx context.Context, addr Address) error {
 	if err != nil {
 		return err
 	}
-	var history lineage.Spans
-	if s.o.History != nil {
-		history = s.o.History.Spans()
-	}
-	// The first position precedes all messages: a copy without one could never be proven replaced.
-	begin := s.appendPosition(s.appendHistory(appendBegin(nil, s.o.Name(), s.o.TakeoverAfter, s.o.Queues()), history))
+	begin := appendBegin(nil, s.o.Name(), s.o.TakeoverAfter, s.o.Queues())
 	s.mu.Lock()
 	s.last++
-	l := &link{epoch: s.last, addr: addr, history: history, wake: make(chan struct{}, 1), room: make(chan struct{}, 1), over: make(chan struct{})}
+	l := &link{epoch: s.last, addr: addr, wake: make(chan struct{}, 1), room: make(chan struct{}, 1), over: make(chan struct{})}
 	s.link = l
 	s.mu.Unlock()
 	s.tell(l.epoch, func(c *command) { c.text, c.finished = append(c.text, begin...), -1 })
@@ -399,13 +358,6 @@ func (s *Sender) Returned(epoch uint64, queue string, id ID, attempts uint16, un
 	})
 }
 
-// Created announces that the queue exists, even if it never receives a message.
-func (s *Sender) Created(epoch uint64, queue string) {
-	s.tell(epoch, func(c *command) {
-		c.text, c.finished = appendExtension(c.text, extensionCreated, appendName(nil, queue)), -1
-	})
-}
-
 // Emptied reports that the queue was emptied.
 func (s *Sender) Emptied(epoch uint64, queue string) { s.dropped(epoch, recordEmptied, queue) }
 
@@ -447,15 +399,10 @@ func (s *Sender) synchronize(l *link) {
 		}
 		return
 	}
-	var history lineage.Spans
-	if s.o.History != nil { // it may have been reset during the resend
-		now := s.o.History.Spans()
-		history = slices.DeleteFunc(l.history, func(span lineage.Span) bool { return !now.Covers(lineage.Spans{span}) })
-	}
 	again := false
 	end := s.tell(l.epoch, func(c *command) {
 		if again = l.again; !again {
-			c.text, c.finished = beginRecord(s.appendHistory(c.text, history), recordEnd, 0), -1
+			c.text, c.finished = beginRecord(c.text, recordEnd, 0), -1
 		}
 	})
 	switch {
@@ -463,27 +410,9 @@ func (s *Sender) synchronize(l *link) {
 		s.end(l, errAgain)
 	case end != nil:
 		if <-end.done; end.kept {
-			s.mu.Lock()
-			s.replaced = history
-			s.mu.Unlock()
 			s.announce(l)
 		}
 	}
-}
-
-// appendPosition advances the history, which writes a file, so mu must not be held.
-func (s *Sender) appendPosition(b []byte) []byte {
-	if s.o.History == nil {
-		return b
-	}
-	return appendExtension(b, extensionPosition, binary.BigEndian.AppendUint64(nil, s.o.History.Advance()))
-}
-
-func (s *Sender) appendHistory(b []byte, history lineage.Spans) []byte {
-	if s.o.History == nil {
-		return b
-	}
-	return appendExtension(b, extensionHistory, history.Append(nil))
 }
 
 // announce reports the replica through Complete, repeatedly until the link closes.
@@ -533,7 +462,6 @@ var (
 func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 	idle := time.NewTicker(idleInterval)
 	defer idle.Stop()
-	numbered := time.Now() // when the last position was sent
 	for {
 		asked := false
 		select {
@@ -552,9 +480,6 @@ func (s *Sender) write(ctx context.Context, l *link, conn *connection) error {
 				break
 			}
 			asked = false
-			if c.sent.Sub(numbered) >= positionInterval {
-				c.text, numbered = s.appendPosition(c.text), c.sent
-			}
 			binary.BigEndian.PutUint32(c.text[len(s.head)-4:], uint32(len(c.text)-len(s.head)))
 			conn.SetWriteDeadline(time.Now().Add(patience))
 			if _, err := conn.Write(c.text); err != nil {
@@ -581,8 +506,6 @@ func (s *Sender) next(l *link, asked bool) (*command, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case l.damaged && l.complete:
-		return nil, errors.New("this nsqd found damage on its disk and must resend its messages")
 	case l.bytes > maxBehind:
 		return nil, fmt.Errorf("the replica is %d MB behind", l.bytes>>20)
 	case len(l.sent) > 0 && time.Since(l.sent[0].sent) > patience:

@@ -18,7 +18,6 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/durable"
 	"nsqraft/nsqd/diskqueue"
-	"nsqraft/nsqd/internal/lineage"
 )
 
 // A shelf stores the copies of one primary: the last complete copy and, during a resend, the new
@@ -36,12 +35,7 @@ type shelf struct {
 	folder  int                      // directory number of queues; 0 if no resend has begun since the replica started
 	syncing bool                     // a resend is in progress
 	allowed func(topic string) error // authorizes the primary's connection
-
-	// The state of the current copy, also guarded by turn.
-	listed     map[string]bool // see dropUnlisted
-	span       lineage.Span    // the positions received
-	history    lineage.Spans   // the spans that the resend accounts for
-	hasHistory bool            // false for a primary of an earlier version
+	listed  map[string]bool          // see dropUnlisted
 
 	failed atomic.Pointer[error] // see fail
 
@@ -142,15 +136,7 @@ func (s *shelf) record(kind byte, in *reader) error {
 }
 
 func (s *shelf) extension(in *reader) (err error) {
-	switch in.number(1) {
-	case extensionPosition:
-		if position := in.number(8); !in.bad {
-			err = s.advance(position)
-		}
-	case extensionHistory:
-		history, ok := lineage.Decode(in.rest)
-		s.history, s.hasHistory, in.bad = history, true, !ok
-	case extensionCreated:
+	if in.number(1) == extensionCreated {
 		// A topic needs authorization only once it has messages.
 		if name := in.name(); s.allowed == nil || s.allowed(topicOf(name)) == nil {
 			_, err = s.queue(name)
@@ -212,7 +198,7 @@ func (s *shelf) dropOlder(queue string) error {
 }
 
 // dropUnlisted drops from older copies the queues that the primary deleted while it was
-// disconnected. It runs after the command with recordBegin, which also carries the history.
+// disconnected. It runs after the command with recordBegin.
 func (s *shelf) dropUnlisted() error {
 	listed := s.listed
 	if s.listed = nil; len(listed) == 0 { // early versions list no queues
@@ -220,7 +206,7 @@ func (s *shelf) dropUnlisted() error {
 	}
 	folders, err := s.folders()
 	for _, n := range folders {
-		if n != s.folder && s.accounted(n) {
+		if n != s.folder {
 			err = errors.Join(err, dropQueues(s.path(n), func(q string) bool { return !listed[q] }))
 		}
 	}
@@ -274,7 +260,7 @@ func (s *shelf) begin(in *reader) error {
 		return err
 	}
 	s.queues, s.folder, s.syncing = make(map[string]*queue), next, true
-	s.listed, s.span, s.history, s.hasHistory = there, lineage.Span{}, nil, false
+	s.listed = there
 	s.failed.Store(nil)
 	// The primary starts a resend only after it has asked which messages were taken over.
 	if err := os.Remove(s.taken); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -342,11 +328,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 		return 0, err
 	}
 	if begin != nil {
-		var dirs []string
-		for _, n := range folders {
-			dirs = append(dirs, s.path(n))
-		}
-		names, err := queueNames(dirs...)
+		names, err := s.queueNames()
 		if err == nil {
 			err = begin(names)
 		}
@@ -384,6 +366,19 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 	}
 	s.queues, s.folder = nil, 0
 	return taken, os.RemoveAll(s.dir)
+}
+
+// queueNames returns the sorted names of the queues in all copies.
+func (s *shelf) queueNames() ([]string, error) {
+	folders, err := s.folders()
+	if err != nil {
+		return nil, err
+	}
+	var dirs []string
+	for _, n := range folders {
+		dirs = append(dirs, s.path(n))
+	}
+	return queueNames(dirs...)
 }
 
 // queueNames returns the sorted names of the queues in the directories.
