@@ -1,0 +1,269 @@
+package legacy
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/internal/replication"
+)
+
+const (
+	// pollInterval is the interval at which the registry is asked about a disconnected primary.
+	// takenInterval applies once its copy was delivered.
+	pollInterval  = time.Second
+	takenInterval = 10 * time.Second
+	// inheritTimeout is how long a leaving nsqd waits for the registry before it takes over the copy
+	// of an absent primary.
+	inheritTimeout = 15 * time.Second
+	// adoptionSize is the number of message bytes that are converted with one sync.
+	adoptionSize = 8 << 20
+)
+
+var (
+	errNoAssignment = errors.New("this replica's nsqlookupds have no record of the copy: its primary may belong to another cluster, or may have only just sent it. If the primary is permanently lost, run nsqctl nsqd takeover with its address")
+	errRegistered   = errors.New("an nsqd is still registered at the primary's address. If the primary is down, the registration expires within a minute; if a different nsqd uses that address, run nsqctl nsqd takeover with it")
+)
+
+// A verdict is what a Replica does with the copy of a disconnected primary.
+type verdict int
+
+const (
+	wait verdict = iota
+	discard
+	convert
+	failOver // record the failover, and then deliver
+	deliver  // the registry names another replica, and has no record of this failover
+)
+
+// facts are the registry's answers about one primary.
+type facts struct {
+	assigned cluster.Copy      // zero if there is no assignment
+	record   replicaset.Status // zero unless the primary has been upgraded
+	other    bool              // assigned.Keeper is the address of another registered nsqd
+}
+
+// decide applies the rules in the package comment. due means that a failover should be attempted.
+// With wait, the error explains why it is blocked.
+func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
+	a := f.assigned
+	running := a.Owner == cluster.OwnerThere
+	switch {
+	case a.Keeper != "" && !a.Taken && (running && f.other || a.Keeper == a.NSQD):
+		return discard, nil
+	case f.record.Epoch > 0 && k.HandedOver && !running && a.Keeper == "":
+		return deliver, nil
+	case f.record.Running || f.record.Epoch > 0 && !running && !k.HandedOver: // not after a rollback
+		return convert, nil
+	case !due && a.Owner != cluster.OwnerReplaced:
+		return wait, nil
+	case a.Keeper == "":
+		return wait, errNoAssignment
+	case running && !a.Taken:
+		return wait, errRegistered
+	case f.other:
+		return deliver, nil
+	}
+	return failOver, nil // under the assigned address, which this nsqd may have had before
+}
+
+func (r *Replica) run(ctx context.Context) {
+	var takenAt time.Time
+	salvageProblem := ""
+	for ctx.Err() == nil {
+		for _, k := range r.keeper.List() {
+			if !k.Connected {
+				r.explain(k, r.supervise(ctx, k))
+			}
+		}
+		if err := r.salvage(); err != nil && err.Error() != salvageProblem {
+			salvageProblem = err.Error()
+			r.o.Log.Error("failed to deliver the messages that another nsqd did not send again", "err", err)
+		}
+		if now := r.o.Now(); now.Sub(takenAt) >= takenInterval {
+			takenAt = now
+			for _, primary := range r.keeper.Given() {
+				if err := r.superviseTaken(ctx, primary); err != nil {
+					r.o.Log.Debug("failed to check a failover of an earlier version", "id", primary, "err", err)
+					takenAt = time.Time{}
+				}
+			}
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-r.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// explain records why the failover of a copy is blocked, and logs the reason if it has changed.
+func (r *Replica) explain(k cluster.Kept, err error) {
+	problem := ""
+	if err != nil && !errors.Is(err, copies.ErrConnected) && !errors.Is(err, context.Canceled) {
+		problem = err.Error()
+	}
+	if r.keeper.Explain(k.ID, problem) && problem != "" {
+		r.o.Log.Warn("automatic failover of another nsqd's messages is blocked", "owner", k.Owner, "why", problem)
+	}
+}
+
+func (r *Replica) ask(ctx context.Context, primary string) (f facts, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if f.record, err = r.o.Registry.Get(ctx, primary); err != nil && !errors.Is(err, replication.ErrUnsupported) {
+		return f, err
+	}
+	f.assigned, err = r.o.assignment(ctx, primary)
+	if keeper := f.assigned.Keeper; err != nil || keeper == "" || keeper == r.o.Self().HTTP {
+		return f, err
+	}
+	nodes, err := r.o.Registry.Nodes(ctx)
+	f.other = slices.ContainsFunc(nodes, func(n replicaset.Node) bool { return n.HTTP == f.assigned.Keeper && n.ID != r.o.ID })
+	return f, err
+}
+
+// supervise deletes, converts or delivers the copy of a disconnected primary when that is due.
+func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
+	orphaned := r.orphanedSince(k)
+	due := copies.Due(k, r.o.Now()) || !orphaned.IsZero()
+	f, err := r.ask(ctx, k.ID)
+	v := wait
+	if err == nil {
+		v, err = decide(k, f, due)
+	} else if !due {
+		return nil
+	}
+	if v == failOver {
+		err = r.recordFailover(ctx, k.ID, f.assigned.Keeper, false)
+	}
+	switch {
+	case v == discard:
+		if err = r.keeper.ForgetListed(k); err == nil {
+			r.o.Log.Info("deleting an obsolete copy of another nsqd's messages", "owner", k.Owner)
+		}
+	case v == convert:
+		err = r.convert(ctx, k)
+	case v != wait && err == nil, !orphaned.IsZero() && r.o.Now().Sub(orphaned) > inheritTimeout:
+		_, err = r.deliver(k.ID)
+	}
+	return err
+}
+
+// recordFailover asks the registry to commit the failover to the replica with the given address.
+// asked means that the primary is running and has requested it.
+func (r *Replica) recordFailover(ctx context.Context, primary, replica string, asked bool) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return r.o.post(ctx, "/copies/take", url.Values{"id": {primary}, "keeper": {replica}, "asked": {strconv.FormatBool(asked)}})
+}
+
+// deliver moves the messages of a copy into this nsqd's queues, and returns their number.
+func (r *Replica) deliver(primary string) (int, error) {
+	k, _ := r.find(primary)
+	messages, err := r.keeper.Take(primary, r.give)
+	if err == nil {
+		r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd", "owner", k.Owner, "id", primary, "messages", messages)
+	}
+	return messages, err
+}
+
+func (r *Replica) salvage() error {
+	messages, err := r.keeper.Salvage(r.give)
+	if messages > 0 {
+		r.o.Log.Warn("delivering messages that another nsqd neither sent again nor reported as finished; they may be duplicates", "messages", messages)
+	}
+	return err
+}
+
+func (r *Replica) give(queue string, messages []copies.Message) error {
+	var batches []replication.Batch
+	for _, m := range messages {
+		batches = appendMessage(batches, queue, m)
+	}
+	return r.o.Queues.Import(batches)
+}
+
+// appendMessage appends a copy of m to the last batch, or to a new one.
+func appendMessage(batches []replication.Batch, queue string, m copies.Message) []replication.Batch {
+	if n := len(batches) - 1; n < 0 || batches[n].Queues[0] != queue || batches[n].Until != m.Until || len(batches[n].Frames) >= commandSize {
+		batches = append(batches, replication.Batch{Queues: []string{queue}, Until: m.Until})
+	}
+	last := &batches[len(batches)-1]
+	b := binary.BigEndian.AppendUint32(last.Frames, uint32(idOffset-4+idSize+len(m.Body)))
+	b = binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(b, uint64(m.Timestamp)), m.Attempts)
+	last.Frames = append(append(b, m.ID[:]...), m.Body...)
+	return batches
+}
+
+// convert moves a copy to format 2. The old files are deleted after the last part is synced, so a
+// crash only repeats the conversion.
+func (r *Replica) convert(ctx context.Context, k cluster.Kept) error {
+	names, err := r.keeper.Queues(k.ID)
+	if err != nil {
+		return err
+	}
+	part := replication.Adoption{Primary: k.ID, Address: k.Owner, TakeoverAfter: k.TakeoverAfter, Queues: queuesNamed(names)}
+	size := 0
+	adopt := func() error {
+		err := errors.Join(ctx.Err(), r.node.Replica.Adopt(part))
+		part.Batches, size = nil, 0
+		return err
+	}
+	err = r.keeper.Export(k.ID, func(queue string, m copies.Message) error {
+		part.Batches = appendMessage(part.Batches, queue, m)
+		if size += idOffset + idSize + len(m.Body); size < adoptionSize {
+			return nil
+		}
+		return adopt()
+	}, adopt)
+	if err != nil {
+		return fmt.Errorf("convert the copy from an earlier version: %w", err)
+	}
+	r.o.Log.Info("converted the copy of an upgraded nsqd's messages", "owner", k.Owner)
+	return nil
+}
+
+// superviseTaken handles the list of messages that this nsqd took over from a primary. It records a
+// manual failover that the registry has missed, and converts the list once the primary is upgraded.
+// The list is kept until the primary is in sync, because that primary may still ask with TAKEN.
+func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
+	f, err := r.ask(ctx, primary)
+	if err != nil {
+		return err
+	}
+	if self := r.o.Self().HTTP; !r.recorded[primary] && !f.assigned.Taken && f.assigned.Keeper == self && !r.Holds(primary) {
+		if err := r.recordFailover(ctx, primary, self, false); !final(err) {
+			return err
+		}
+		r.recorded[primary] = true
+	}
+	if f.record.Epoch == 0 || !r.replicated() {
+		return nil
+	}
+	list, err := r.keeper.Taken(primary)
+	if err != nil {
+		return err
+	}
+	if r.adopted[primary] != len(list) {
+		err := r.node.Replica.Adopt(replication.Adoption{Primary: primary, Address: f.record.Primary.Address, TakeoverAfter: f.record.TakeoverAfter, Taken: parseTaken(list)})
+		if err != nil {
+			return err
+		}
+		r.adopted[primary] = len(list)
+	}
+	if f.record.State != replicaset.InSync {
+		return nil
+	}
+	delete(r.adopted, primary)
+	delete(r.recorded, primary)
+	return r.keeper.ForgetTaken(primary)
+}

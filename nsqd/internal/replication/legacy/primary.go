@@ -1,0 +1,272 @@
+package legacy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/durable"
+	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/replication"
+)
+
+const (
+	takenFile   = "copies.taken"
+	bootFile    = "copies.boot"
+	historyFile = "copies.history"
+	bootIDPath  = "/proc/sys/kernel/random/boot_id"
+
+	// recallTimeout bounds the wait for news of a failover, because duplicates are better than no
+	// delivery.
+	recallTimeout = 15 * time.Second
+	retryInterval = 200 * time.Millisecond
+
+	// maxTaken bounds the response to TAKEN in bytes: the IDs of 16 million messages.
+	maxTaken = 256 << 20
+)
+
+// A Primary handles the copy of this nsqd's own messages in format 1.
+type Primary struct {
+	// Read-only.
+	o         *Options
+	own       *replication.Primary // nil if this nsqd has none
+	boot      []byte               // empty if the system has no boot IDs
+	powerLost bool                 // the last run may have lost unsynced messages that a copy in format 1 has
+
+	marking sync.Mutex // held while bootFile is changed
+	marked  bool       // bootFile exists and is to be emptied at a graceful exit
+
+	mu       sync.Mutex
+	previous string
+	recalled bool
+}
+
+func openPrimary(o *Options) (*Primary, error) {
+	p := &Primary{o: o}
+	p.boot, _ = os.ReadFile(bootIDPath) // without it, a power failure looks like a crash
+	before, err := os.ReadFile(o.path(bootFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("check for a power failure: %w", err)
+	}
+	p.powerLost = len(p.boot) > 0 && len(before) > 0 && string(before) != string(p.boot) && !o.SyncWrites
+	upgraded := o.Reused && !replication.WasPrimary(o.Disk)
+	p.recalled = o.Copies < 2 || err != nil && !upgraded
+	os.Remove(o.path(historyFile)) // nothing reads it, so a failure is harmless
+	if p.recalled || p.powerLost {
+		return p, nil
+	}
+	return p, p.mark()
+}
+
+// mark records that a copy in format 1 may be current, and that this nsqd is running.
+func (p *Primary) mark() error {
+	p.marking.Lock()
+	defer p.marking.Unlock()
+	if p.marked {
+		return nil
+	}
+	err := durable.WriteFile(p.o.path(bootFile), p.boot)
+	p.marked = err == nil
+	return err
+}
+
+// unmark records that no copy in format 1 is current.
+func (p *Primary) unmark() {
+	if err := os.RemoveAll(p.o.path(bootFile)); err != nil {
+		p.o.Log.Warn("failed to remove a file of an earlier version", "err", err)
+	}
+	p.marked = false
+	p.remember("")
+}
+
+func (p *Primary) close() error {
+	p.marking.Lock()
+	defer p.marking.Unlock()
+	if !p.marked {
+		return nil
+	}
+	if err := os.Truncate(p.o.path(bootFile), 0); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Recalled implements replication.Legacy.
+func (p *Primary) Recalled() (previous string, done bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.previous, p.recalled
+}
+
+func (p *Primary) remember(replica string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.previous = replica
+}
+
+// Start converts takenFile to finishes. It is called once the queues are loaded, and before
+// replication.Primary.Start.
+func (p *Primary) Start() {
+	if p.own == nil {
+		return
+	}
+	b, err := os.ReadFile(p.o.path(takenFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	if err == nil && !p.finishTaken(b) {
+		err = os.Remove(p.o.path(takenFile))
+	}
+	if err != nil {
+		p.o.Log.Warn("failed to convert the list of messages that a replica took over; some may be delivered twice", "err", err)
+	}
+}
+
+// finishTaken drops the messages in a result of copies.Keeper.Taken. It reports whether the list is
+// needed again after a restart, because the ledger does not suppress the messages of a topic.
+func (p *Primary) finishTaken(list []byte) (needed bool) {
+	taken := parseTaken(list)
+	for _, queue := range p.own.OpenQueues() {
+		topic := topicOf(queue)
+		keys := idset.Of(taken[topic]...) // they may have moved from the topic to its channels
+		if keys.AddAll(idset.Of(taken[queue]...)); keys.Empty() {
+			continue
+		}
+		needed = needed || queue == topic && p.o.Queues.Unfinished() > 0
+		p.own.Finish(queue, slices.Collect(keys.All()))
+		p.o.Queues.Discard(queue, keys)
+	}
+	p.own.Save()
+	return needed
+}
+
+func (p *Primary) run(ctx context.Context) {
+	if p.o.Copies < 2 {
+		p.withdraw(ctx)
+		return
+	}
+	if _, done := p.Recalled(); !done {
+		p.recall(ctx)
+	}
+	for sleep(ctx, time.Second) {
+		p.marking.Lock()
+		if s := p.own.Status(); p.marked && s.Complete && s.KeeperID != "" {
+			p.unmark()
+		}
+		p.marking.Unlock()
+	}
+}
+
+// recall learns the replica in format 1 and the messages that it has taken over, or gives up after
+// recallTimeout.
+func (p *Primary) recall(running context.Context) {
+	ctx, cancel := context.WithTimeout(running, recallTimeout)
+	defer cancel()
+	err := p.ask(ctx)
+	for err != nil && sleep(ctx, retryInterval) {
+		err = p.ask(ctx)
+	}
+	switch {
+	case running.Err() != nil:
+		return
+	case err != nil && p.powerLost:
+		p.o.Log.Error("failed to reach the replica after a power failure; messages that were not synced to this disk may be lost", "err", err)
+	case err != nil:
+		p.o.Log.Warn("failed to determine whether a replica of an earlier version took over this nsqd's messages; some may be delivered twice", "err", err)
+	}
+	if err := p.mark(); err != nil {
+		p.o.Log.Warn("failed to record the recovery from a power failure; the next start may cause duplicates", "err", err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.recalled = true
+}
+
+func (p *Primary) ask(ctx context.Context) error {
+	if !p.o.Lookupd.Committed() { // until then, a failover could follow the query
+		return errors.New("no nsqlookupd has committed this nsqd's registration yet")
+	}
+	last, err := p.o.assignment(ctx, p.o.ID)
+	if err != nil || last.Keeper == "" || last.Keeper == last.NSQD {
+		return err
+	}
+	if p.remember(last.Keeper); !last.Taken && !p.powerLost {
+		return nil
+	}
+	nodes, err := p.o.Registry.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(nodes, func(n replicaset.Node) bool { return n.HTTP == last.Keeper })
+	if i < 0 {
+		return fmt.Errorf("the replica at %s is not registered", last.Keeper)
+	}
+	return p.askReplica(ctx, nodes[i], last)
+}
+
+func (p *Primary) askReplica(ctx context.Context, replica replicaset.Node, last cluster.Copy) error {
+	if !last.Taken {
+		if replica.ID != "" { // it converts its copy, from which the merge restores the lost messages
+			return nil
+		}
+		// A resend would replace the only copy of the lost messages.
+		if _, err := p.o.Peers.Ask(ctx, replica.TCP, "TAKE "+p.o.ID+"\n", maxResponse); err != nil {
+			return fmt.Errorf("ask the replica at %s to deliver its copy: %w", replica.HTTP, err)
+		}
+	}
+	list, err := p.o.Peers.Ask(ctx, replica.TCP, "TAKEN "+p.o.ID+"\n", maxTaken)
+	if err != nil {
+		return fmt.Errorf("ask the replica at %s which messages it took over: %w", replica.HTTP, err)
+	}
+	p.o.Log.Warn("a failover occurred while this nsqd was down; the replica delivers the messages that it took over", "nsqd", replica.HTTP)
+	if !p.finishTaken(list) {
+		return nil
+	}
+	before, _ := os.ReadFile(p.o.path(takenFile)) // Start has reported an error
+	return durable.WriteFile(p.o.path(takenFile), append(before, list...))
+}
+
+// withdraw tells the registry that this nsqd, which runs with --copies=1, needs no copy in format
+// 1. Otherwise its former replica would eventually deliver messages that were finished long ago.
+func (p *Primary) withdraw(ctx context.Context) {
+	if !p.o.Reused {
+		return
+	}
+	if p.powerLost {
+		p.o.Log.Warn("messages may be missing here after a power failure, and the former replica still has them; to deliver them, run nsqctl nsqd takeover with this nsqd's address")
+		return
+	}
+	for !p.o.Lookupd.Committed() || !final(p.assignSelf(ctx)) {
+		if !sleep(ctx, time.Second) {
+			return
+		}
+	}
+	p.marking.Lock()
+	defer p.marking.Unlock()
+	p.unmark()
+}
+
+func (p *Primary) assignSelf(ctx context.Context) error {
+	last, err := p.o.assignment(ctx, p.o.ID)
+	self := p.o.Self().HTTP
+	if err != nil || last.Taken || last.NSQD != self || last.Keeper == self { // another address may belong to the original of a copied directory
+		return err
+	}
+	if err = p.assign(ctx, self); err == nil {
+		p.o.Log.Info("replication is disabled; the former replica will delete its copy of this nsqd's messages", "nsqd", last.Keeper)
+	}
+	return err
+}
+
+// assign records that the nsqd with the given HTTP address has a complete copy.
+func (p *Primary) assign(ctx context.Context, replica string) error {
+	return p.o.post(ctx, "/copies/keep", url.Values{"id": {p.o.ID}, "nsqd": {p.o.Self().HTTP}, "keeper": {replica}})
+}

@@ -1,0 +1,194 @@
+package replication
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/replicaset"
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/idset"
+)
+
+// This file has the hooks for package legacy. A relayed link leads to an nsqd without an ID. To
+// the Primary, that nsqd looks like a holder whose copy is empty and that the record never names.
+
+// Legacy supports nsqds and files of version 0.4.0 and earlier. Only Relay may block or call the
+// Primary.
+type Legacy interface {
+	// Recalled reports whether the primary knows the outcome of any failover in format 1. Delivery
+	// and links wait for that. previous is the HTTP address of its replica in that format, or "".
+	Recalled() (previous string, done bool)
+	// Relay drives a relayed link with Translate, until it ends.
+	Relay(ctx context.Context, l *Link, conn *Conn) error
+	// Converting reports whether a copy of the primary is about to be adopted.
+	Converting(primary string) bool
+}
+
+// A Stream receives the requests of a relayed link. Its methods do not retain their arguments.
+type Stream interface {
+	// Begin precedes all changes, and lists the existing queues.
+	Begin(queues []string)
+	Put(Batch) error
+	// Finish may list messages that were never put.
+	Finish(queue string, keys []idset.Range) error
+	Requeue(queue string, key uint64, attempts uint16, until int64)
+	Create(queue string)
+	Delete(queue string)
+	// Complete reports that all unfinished messages were put. It may be repeated.
+	Complete()
+	// Leave reports that the primary exits. With handOver, the replica is to deliver its messages.
+	Leave(handOver bool)
+	// Flush returns once the replica has acknowledged everything. It is also the heartbeat.
+	Flush() error
+}
+
+// relayedID stands for the ID of the holder on a relayed link.
+const relayedID = "RELAYED"
+
+// errUpgraded ends a relayed link that is no longer needed.
+var errUpgraded = errors.New("an upgraded nsqd is available")
+
+// Holder returns the HTTP address of the other nsqd.
+func (l *Link) Holder() string { return l.node.HTTP }
+
+// Assign reports whether the registry names the holder of a relayed link as the replica in format
+// 1. problem is nil if it does.
+func (l *Link) Assign(problem error) {
+	p := l.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case l.assigned, l.phase == ended:
+	case problem != nil:
+		p.explain("all messages are replicated to " + l.node.TCP + ", but failover is not possible until the registry records that replica: " + problem.Error())
+	default:
+		l.assigned, p.linkProblem = true, ""
+	}
+}
+
+// Translate passes the requests of a relayed link to s and answers them, until the link ends.
+func (l *Link) Translate(s Stream) error {
+	for {
+		for command := l.Next(nil); command != nil; command = l.Next(command) {
+			request := command[commandHeader:]
+			response := append(binary.BigEndian.AppendUint64(nil, binary.BigEndian.Uint64(request[1:])), 0)
+			var err error
+			if kind := requestKind(request[0]); kind == requestHello {
+				response = appendWithHeader(response, summary{Holder: relayedID})
+				s.Begin(l.p.OpenQueues())
+			} else {
+				err = translate(s, kind, request[requestHeader:])
+			}
+			if err == nil {
+				err = s.Flush()
+			}
+			if err != nil {
+				return err
+			}
+			l.Receive(response)
+		}
+		select {
+		case <-l.urgent:
+		case <-l.lazy:
+			select {
+			case <-l.urgent:
+			case <-time.After(linger):
+			}
+		case <-l.done:
+			return nil
+		}
+	}
+}
+
+func translate(s Stream, kind requestKind, payload []byte) error {
+	records, err := decodeRecords(payload)
+	for _, r := range records {
+		switch queue := r.queues[0]; {
+		case r.kind == recordPut:
+			err = s.Put(Batch{Queues: r.queues, Frames: r.frames, Until: r.until})
+		case r.kind == recordFinish:
+			err = s.Finish(queue, r.keys)
+		case r.kind == recordRequeue:
+			s.Requeue(queue, r.keys[0].First, r.attempts, r.until)
+		case r.kind == recordQueue && r.flags&flagDeleted != 0:
+			s.Delete(queue)
+		case r.kind == recordQueue:
+			s.Create(queue)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	switch kind {
+	case requestSync:
+		s.Complete()
+	case requestLeave, requestHandOff:
+		s.Leave(kind == requestHandOff)
+	}
+	return err
+}
+
+// describeRelay corrects the status if the link is relayed. p.mu is held.
+func (l *Link) describeRelay(s *cluster.OwnCopies) {
+	if !l.relayed {
+		return
+	}
+	s.KeeperID, s.Problem = "", ""
+	if s.Complete = l == l.p.inSync(); s.Complete {
+		s.State = cluster.ReplicationInSync
+	} else if l.phase == synced {
+		s.Problem = l.p.linkProblem
+	}
+}
+
+// OpenQueues returns the sorted names of the existing queues.
+func (p *Primary) OpenQueues() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Sorted(maps.Keys(p.open))
+}
+
+func (p *Primary) recalled() bool {
+	if p.o.Legacy == nil {
+		return true
+	}
+	_, done := p.o.Legacy.Recalled()
+	return done
+}
+
+// hasOlderCopy reports whether n is this nsqd's replica in format 1, and is worth trying. mu is
+// held.
+func (p *Primary) hasOlderCopy(n replicaset.Node) bool {
+	if p.o.Legacy == nil {
+		return false
+	}
+	previous, _ := p.o.Legacy.Recalled()
+	failed := p.failures[n.TCP].err
+	refused, ok := errors.AsType[*wire.Error](failed)
+	return previous != "" && n.HTTP == previous && (failed == nil || ok && refused.Code == CodeBusy)
+}
+
+// upgraded reports whether n can be recorded as a replica, and has not failed recently. Each vain
+// attempt to leave a relayed link costs a resend. mu is held.
+func (p *Primary) upgraded(n replicaset.Node) bool {
+	return n.ID != "" && !p.unsupported && p.o.Now().Sub(p.failures[n.TCP].at) > time.Minute
+}
+
+// leaveRelay ends a relayed link if the next link would lead to an upgraded nsqd.
+func (p *Primary) leaveRelay(self replicaset.Node, nodes []replicaset.Node) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.main
+	if l == nil || !l.relayed || p.handingOff == l {
+		return
+	}
+	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
+	if best, _ := p.candidates(self, nodes, false); len(best) > 0 && p.upgraded(best[0]) {
+		l.end(errUpgraded)
+	}
+}
