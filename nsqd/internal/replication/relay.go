@@ -20,8 +20,9 @@ import (
 // Legacy supports nsqds and files of version 0.4.0 and earlier. Only Relay may block or call the
 // Primary.
 type Legacy interface {
-	// Recalled reports whether the primary knows the outcome of any failover in format 1. Delivery
-	// and links wait for that. previous is the HTTP address of its replica in that format, or "".
+	// Recalled reports whether the primary knows the outcome of any failover in format 1. Delivery,
+	// links and the record wait for that. previous is the HTTP address of its replica in that
+	// format, or "".
 	Recalled() (previous string, done bool)
 	// Relay drives a relayed link with Translate, until it ends.
 	Relay(ctx context.Context, l *Link, conn *Conn) error

@@ -47,7 +47,7 @@ const (
 // facts are the registry's answers about one primary.
 type facts struct {
 	assigned cluster.Copy      // zero if there is no assignment
-	record   replicaset.Status // zero unless the primary has been upgraded
+	record   replicaset.Status // its Epoch is 0 unless the primary has been upgraded
 	other    bool              // assigned.Keeper is the address of another registered nsqd
 }
 
@@ -61,7 +61,7 @@ func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
 		return discard, nil
 	case f.record.Epoch > 0 && k.HandedOver && !running && a.Keeper == "":
 		return deliver, nil
-	case f.record.Running || f.record.Epoch > 0 && !running && !k.HandedOver: // not after a rollback
+	case f.record.Epoch > 0 && (f.record.Running || !running && !k.HandedOver): // not after a rollback
 		return convert, nil
 	case !due && a.Owner != cluster.OwnerReplaced:
 		return wait, nil

@@ -194,7 +194,13 @@ func (r *Replica) Taken(primary string, allow func(topic string) error) ([]byte,
 func (r *Replica) TakenList(primary string) ([]byte, error) { return r.keeper.Taken(primary) }
 
 // replicated reports whether this nsqd's own replica is in sync, or it needs none.
-func (r *Replica) replicated() bool { return r.node.Primary == nil || r.node.Primary.Replicated(0) }
+func (r *Replica) replicated() bool {
+	if r.node.Primary == nil {
+		return true
+	}
+	status := r.node.Primary.Status()
+	return status == nil || status.Complete
+}
 
 // Takeover delivers the copy of a disconnected primary, whether or not the registry agrees. It
 // returns the number of messages, counted per channel, and the errors of replication.Replica.Takeover.
