@@ -127,6 +127,7 @@ func (d *mixedNSQD) await(what string, ok func(copiesStatus) bool) {
 
 func replicated(s copiesStatus) bool   { return s.Own == nil || s.Own.Complete }
 func inNewFormat(s copiesStatus) bool  { return s.Own.Complete && s.Own.KeeperID != "" }
+func servesOne(s copiesStatus) bool    { return len(s.Kept) == 1 && s.Kept[0].Connected }
 func storesNoCopy(s copiesStatus) bool { return len(s.Kept) == 0 }
 
 func (c *mixedCluster) running() []*mixedNSQD {
@@ -435,16 +436,24 @@ func TestReplicationUpgradeToOneCopy(t *testing.T) {
 }
 
 func TestReplicationUpgradeWithOldLookupds(t *testing.T) {
-	c := startMixed(t, []string{"--copies=2", "--copies-required=2"}, nil)
-	primary, replica := c.nsqds[0], c.nsqds[1]
-	c.mustPublish(primary, "first", 500)
-	primary.upgrade()
-	replica.upgrade()
-	replica.await("serves its primary", func(s copiesStatus) bool { return len(s.Kept) == 1 && s.Kept[0].Connected })
-	c.awaitReplicated()
-	c.mustPublish(primary, "second", 500)
-	c.destroy(primary)
-	c.wantBacklogOnce()
+	for _, upgraded := range []bool{false, true} {
+		t.Run(fmt.Sprint("upgraded last=", upgraded), func(t *testing.T) {
+			c := startMixed(t, []string{"--copies=2", "--copies-required=2"}, nil)
+			primary, replica := c.nsqds[0], c.nsqds[1]
+			c.mustPublish(primary, "first", 500)
+			primary.upgrade()
+			replica.upgrade()
+			replica.await("serves its primary", servesOne)
+			c.awaitReplicated()
+			c.mustPublish(primary, "second", 500)
+			if upgraded {
+				c.upgradeLookupds()
+				primary.await("is replicated in the new format", inNewFormat)
+			}
+			c.destroy(primary)
+			c.wantBacklogOnce()
+		})
+	}
 }
 
 // A rollback keeps each nsqd's own messages, and replicates them again in the old format.
@@ -459,7 +468,7 @@ func TestReplicationUpgradeAndRollback(t *testing.T) {
 	primary.restart(c.oldNSQD)
 	c.awaitReplicated()
 	replica.restart(c.oldNSQD)
-	replica.await("serves its primary", func(s copiesStatus) bool { return len(s.Kept) == 1 && s.Kept[0].Connected })
+	replica.await("serves its primary", servesOne)
 	c.awaitReplicated()
 	c.destroy(primary)
 	c.wantBacklogOnce()
