@@ -162,16 +162,30 @@ func (p *Primary) recalled() bool {
 	return done
 }
 
-// hasOlderCopy reports whether n is this nsqd's replica in format 1, and is worth trying. mu is
-// held.
-func (p *Primary) hasOlderCopy(n replicaset.Node) bool {
+// olderCopy returns the index of the candidate that precedes the usual order because of a copy in
+// format 1, or -1. That is the previous replica, or else an upgraded nsqd that is busy converting,
+// if the alternative is a relayed link. mu is held.
+func (p *Primary) olderCopy(candidates []replicaset.Node) int {
 	if p.o.Legacy == nil {
-		return false
+		return -1
+	}
+	isBusy := func(n replicaset.Node) bool {
+		refused, ok := errors.AsType[*wire.Error](p.failures[n.TCP].err)
+		return ok && refused.Code == CodeBusy
 	}
 	previous, _ := p.o.Legacy.Recalled()
-	failed := p.failures[n.TCP].err
-	refused, ok := errors.AsType[*wire.Error](failed)
-	return previous != "" && n.HTTP == previous && (failed == nil || ok && refused.Code == CodeBusy)
+	i := slices.IndexFunc(candidates, func(n replicaset.Node) bool {
+		return previous != "" && n.HTTP == previous && (p.failures[n.TCP].err == nil || isBusy(n))
+	})
+	switch {
+	case i >= 0 && candidates[i].ID != "":
+		return i
+	case slices.ContainsFunc(candidates, p.upgraded), !slices.ContainsFunc(candidates, func(n replicaset.Node) bool { return n.ID == "" }):
+		return -1
+	case slices.ContainsFunc(candidates, isBusy):
+		return slices.IndexFunc(candidates, isBusy)
+	}
+	return i
 }
 
 // upgraded reports whether n can be recorded as a replica, and has not failed recently. Each vain

@@ -24,6 +24,8 @@ const (
 	// inheritTimeout is how long a leaving nsqd waits for the registry before it takes over the copy
 	// of an absent primary.
 	inheritTimeout = 15 * time.Second
+	// convertTimeout is how long an upgraded primary waits for a conversion to begin.
+	convertTimeout = 5 * time.Second
 	// adoptionSize is the number of message bytes that are converted with one sync.
 	adoptionSize = 8 << 20
 )
@@ -207,6 +209,8 @@ func appendMessage(batches []replication.Batch, queue string, m copies.Message) 
 // convert moves a copy to format 2. The old files are deleted after the last part is synced, so a
 // crash only repeats the conversion.
 func (r *Replica) convert(ctx context.Context, k cluster.Kept) error {
+	r.setConverting(k.ID)
+	defer r.setConverting("")
 	names, err := r.keeper.Queues(k.ID)
 	if err != nil {
 		return err

@@ -23,10 +23,12 @@ type Replica struct {
 	keeper *copies.Keeper
 	wake   chan struct{}
 
-	mu       sync.Mutex
-	draining bool
-	leaving  time.Time            // when this nsqd began its own hand-over; zero if it has not
-	contact  map[string]time.Time // the last refused request of each primary with a copy
+	mu         sync.Mutex
+	draining   bool
+	leaving    time.Time            // when this nsqd began its own hand-over; zero if it has not
+	contact    map[string]time.Time // the last refused request of each primary with a copy
+	greeted    map[string]time.Time // the first greeting in format 2 of each primary with a copy
+	converting string               // the primary whose copy is being converted
 
 	// Used only by run.
 	recorded map[string]bool // the registry was told of the failover in the primary's list of taken messages
@@ -41,7 +43,8 @@ func openReplica(o *Options) (*Replica, error) {
 	keeper.Begin = func(names []string) error { return o.Queues.Create(queuesNamed(names)) }
 	return &Replica{
 		o: o, keeper: keeper, wake: make(chan struct{}, 1),
-		contact: make(map[string]time.Time), recorded: make(map[string]bool), adopted: make(map[string]int),
+		contact: make(map[string]time.Time), greeted: make(map[string]time.Time),
+		recorded: make(map[string]bool), adopted: make(map[string]int),
 	}, nil
 }
 
@@ -224,14 +227,26 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (int64, error) {
 	return int64(messages), err
 }
 
-// Converting implements replication.Legacy. A copy that cannot be converted does not keep its
-// primary waiting.
+// Converting implements replication.Legacy. A primary waits up to convertTimeout for the conversion
+// to begin, and then sends its backlog again instead.
 func (r *Replica) Converting(primary string) bool {
-	k, ok := r.find(primary)
-	if ok {
-		r.signal()
+	held, now := r.Holds(primary), r.o.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !held {
+		delete(r.greeted, primary)
+		return false
 	}
-	return ok && k.Problem == ""
+	if r.signal(); r.greeted[primary].IsZero() {
+		r.greeted[primary] = now
+	}
+	return r.converting == primary || now.Sub(r.greeted[primary]) < convertTimeout
+}
+
+func (r *Replica) setConverting(primary string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.converting = primary
 }
 
 // Drain is like replication.Replica.Drain.

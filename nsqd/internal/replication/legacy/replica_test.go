@@ -214,6 +214,16 @@ func TestFixtureIsConverted(t *testing.T) {
 	})
 }
 
+func TestPrimaryDoesNotWaitForABlockedConversion(t *testing.T) {
+	withFixtures(t, func(t *testing.T, _ *world, s *Service, _ []string) {
+		first := s.Converting(lostID)
+		time.Sleep(convertTimeout)
+		if later := s.Converting(lostID); !first || later {
+			t.Errorf("Converting returned %v, and then %v", first, later)
+		}
+	})
+}
+
 func TestTakenListIsConverted(t *testing.T) {
 	dir := unpack(t, "closed")
 	w, s := openWorld(t, dir)
