@@ -79,6 +79,7 @@ type client struct {
 	sampleRate     int32
 	timeout        time.Duration       // message timeout
 	replica        *replicationSession // nil until REPLICATE
+	legacy         legacySession
 
 	heartbeat     atomic.Int64                  // interval in nanoseconds; 0 if disabled
 	disconnecting atomic.Pointer[disconnection] // nil until disconnect
@@ -138,6 +139,7 @@ func (c *client) disconnect(why error) {
 // reason is the result of serve.
 func (c *client) end(reason error) {
 	close(c.done)
+	c.legacy.close()
 	if c.replica != nil {
 		c.replica.session.Close(errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) || errors.Is(reason, syscall.ECONNRESET))
 	}

@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/replicaset"
 	"nsqraft/nsqd/internal/replication"
+	"nsqraft/nsqd/internal/replication/legacy"
 )
 
 // A replicator connects message replication to the other components of a server. Every server has
@@ -28,14 +29,16 @@ type replicator struct {
 	stopping context.Context // cancelled when the server begins to close
 
 	// Set by Server.openReplication.
-	id   string
-	node *replication.Node
+	id     string
+	node   *replication.Node
+	legacy *legacy.Service
 
 	leaving atomic.Bool // the remaining messages go to the replica at shutdown
 }
 
 // openReplication loads the identity and the replication state. It precedes the loading of the queues.
 func (s *Server) openReplication() (err error) {
+	reused := hasDataID(s.opts.DataPath)
 	if s.dataID, err = loadDataID(s.opts.DataPath); err != nil && s.opts.Copies > 1 {
 		return err
 	} else if err != nil {
@@ -56,14 +59,14 @@ func (s *Server) openReplication() (err error) {
 	if id == "" {
 		id = s.instance
 	}
-	node, err := replication.Open(&replication.Options{
+	node, err := s.openNode(&replication.Options{
 		ID: id, Instance: s.instance, Self: s.node,
 		Copies: s.opts.Copies, Required: s.opts.CopiesRequired > 1, TakeoverAfter: s.opts.TakeoverAfter,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
 		Queues: s.replication.queues, Registry: replicationRegistry{s.lookupd},
 		Disk: replication.Dir{Path: s.opts.DataPath, Admit: s.reserve.admitWrite},
 		Log:  s.log, Now: time.Now, Random: randomNumber,
-	}, peers)
+	}, peers, reused)
 	if err != nil {
 		return err
 	}
@@ -93,6 +96,7 @@ func randomNumber() uint64 {
 
 // queuesLoaded is called before clients can connect.
 func (r *replicator) queuesLoaded() {
+	r.legacy.Start()
 	if p := r.node.Primary; p != nil {
 		p.Start()
 	}
@@ -102,6 +106,7 @@ func (r *replicator) queuesLoaded() {
 // run starts replication. The listeners are open.
 func (r *replicator) run() {
 	r.node.Run()
+	r.legacy.Run()
 	close(r.opened)
 }
 
@@ -127,11 +132,14 @@ func (r *replicator) stored() []cluster.Kept {
 	if r.node == nil {
 		return nil
 	}
-	return r.node.Replica.List()
+	return append(r.node.Replica.List(), r.legacy.List()...)
 }
 
 // beginDrain makes other nsqds move their copies elsewhere.
-func (r *replicator) beginDrain() { r.node.Replica.Drain(r.leaving.Load()) }
+func (r *replicator) beginDrain() {
+	r.node.Replica.Drain(r.leaving.Load())
+	r.legacy.Drain(r.leaving.Load())
+}
 
 // handOver implements Server.HandOver.
 func (r *replicator) handOver() {
@@ -146,7 +154,7 @@ func (r *replicator) placed() bool {
 	if !r.leaving.Load() {
 		return true
 	}
-	if !r.node.Replica.Settled() {
+	if !r.legacy.Settled() || !r.node.Replica.Settled() {
 		return false
 	}
 	p := r.node.Primary
@@ -171,16 +179,18 @@ func (r *replicator) announceExit() {
 // stop ends replication once the clients are disconnected, and before the queues are closed. It
 // reports whether a replica has taken responsibility for the remaining messages.
 func (r *replicator) stop() (handedOver bool, err error) {
-	switch {
-	case r.node == nil:
+	if r.node == nil {
 		return false, nil
+	}
+	r.legacy.Stop()
+	switch {
 	case !r.running():
 	case r.returning():
 		r.node.Leave()
 	case r.leaving.Load():
 		if handedOver = r.node.HandOver(); !handedOver && r.queues.Unfinished() > 0 {
 			err = errors.New("hand-over failed: no replica confirmed that it has the remaining messages")
-		} else if !r.node.Replica.Settled() {
+		} else if !r.legacy.Settled() || !r.node.Replica.Settled() {
 			err = errors.New("hand-over failed: messages of an absent nsqd remain on this disk")
 		}
 	}
@@ -193,5 +203,5 @@ func (r *replicator) close() error {
 	if r.node == nil {
 		return nil
 	}
-	return r.node.Close()
+	return errors.Join(r.legacy.Close(), r.node.Close())
 }

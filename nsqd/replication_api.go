@@ -110,7 +110,11 @@ func (r *replicator) takeCopies(req *http.Request) (any, error) {
 		return nil, httpError(err)
 	}
 	id := params.Get("id")
-	taken, err := r.node.Replica.Takeover(r.stopping, id)
+	takeover := r.node.Replica.Takeover
+	if r.legacy.Holds(id) {
+		takeover = r.legacy.Takeover
+	}
+	taken, err := takeover(r.stopping, id)
 	switch {
 	case errors.Is(err, replication.ErrNoCopy):
 		return nil, httpapi.NewError(http.StatusNotFound, "NOT_KEPT")

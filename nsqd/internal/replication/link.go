@@ -46,6 +46,7 @@ type Link struct {
 	p        *Primary
 	node     replicaset.Node
 	readOnly bool
+	relayed  bool          // Options.Legacy translates the link for an earlier version
 	urgent   chan struct{} // signals that Next has a request that somebody waits for
 	lazy     chan struct{} // signals that Next has records that may wait a moment
 	workable chan struct{} // signals that Work may make progress
@@ -59,6 +60,7 @@ type Link struct {
 	heard       time.Time
 	reply       []byte // the payload of the response that Work waits for; nil until it arrives
 	provisional bool
+	assigned    bool              // see Assign
 	position    int64             // the holder has acknowledged every Append up to this position
 	marked      map[string]uint64 // Primary.merged when the pending requestSync was queued; nil if there is none
 	markSize    int               // bytes that were queued with it, which do not count towards maxBehind
@@ -71,7 +73,8 @@ type Link struct {
 func (p *Primary) newLink(node replicaset.Node, address string, readOnly bool) *Link {
 	l := &Link{
 		p: p, node: node, readOnly: readOnly, holder: replicaset.Member{ID: node.ID, Address: node.HTTP},
-		urgent: newSignal(), lazy: newSignal(), workable: newSignal(), done: make(chan struct{}),
+		relayed: node.ID == "" && p.o.Legacy != nil,
+		urgent:  newSignal(), lazy: newSignal(), workable: newSignal(), done: make(chan struct{}),
 	}
 	text, _ := json.Marshal(hello{ // cannot fail
 		Primary: p.o.ID, Key: p.key, Instance: p.o.Instance, Address: address, To: node.ID, Epoch: p.config.Epoch,
@@ -141,7 +144,7 @@ func (l *Link) Receive(response []byte) {
 // recorded reports whether the holder is the replica or the joining replica. p.mu is held.
 func (l *Link) recorded() bool {
 	id := l.holder.ID
-	return id != "" && (id == l.p.config.Replica.ID || id == l.p.config.Joining.ID)
+	return l.assigned || id != "" && (id == l.p.config.Replica.ID || id == l.p.config.Joining.ID)
 }
 
 // Tick detects an unresponsive holder, and queues heartbeats.

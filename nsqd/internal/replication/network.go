@@ -41,8 +41,12 @@ func (n *tcpNetwork) Connect(l *Link) {
 			return
 		}
 		var all sync.WaitGroup
-		all.Go(func() { l.Fail(writeRequests(l, conn)) })
-		all.Go(func() { l.Fail(readResponses(l, conn)) })
+		if l.relayed {
+			all.Go(func() { l.Fail(l.p.o.Legacy.Relay(n.ctx, l, conn)) })
+		} else {
+			all.Go(func() { l.Fail(writeRequests(l, conn)) })
+			all.Go(func() { l.Fail(readResponses(l, conn)) })
+		}
 		all.Go(func() { work(l) })
 		n.watch(l, conn)
 		conn.Close()

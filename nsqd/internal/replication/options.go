@@ -25,6 +25,7 @@ type Options struct {
 	Registry Registry
 	Network  Network
 	Disk     Disk
+	Legacy   Legacy // nil: earlier versions are not supported
 	Log      hclog.Logger
 	Now      func() time.Time
 	Random   func() uint64 // must be unpredictable

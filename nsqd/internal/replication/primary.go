@@ -62,7 +62,7 @@ func (p *Primary) streaming() *Link {
 
 // inSync returns the link to a replica that has all messages, or nil. mu is held.
 func (p *Primary) inSync() *Link {
-	if p.main == nil || p.main.phase != synced {
+	if p.main == nil || p.main.phase != synced || p.main.relayed && !p.main.assigned {
 		return nil
 	}
 	return p.main
@@ -290,7 +290,7 @@ func (p *Primary) HandOver() bool {
 	}
 	// Until the registry lists the earlier replicas as obsolete, they would deliver their copies too.
 	recorded := p.config.Replica.ID == l.holder.ID && l.coversMerged() && len(p.superseded(l.covered)) == 0
-	if recorded || p.registryFails() {
+	if recorded || l.relayed || p.registryFails() {
 		p.handingOff = l
 		l.send(requestHandOff, nil)
 	}
@@ -330,6 +330,7 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	} else if l.phase == synced && p.registryFails() {
 		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) + ", but failover is not possible until the registry records that replica: " + p.configErr.Error()
 	}
+	l.describeRelay(s)
 	if p.verified {
 		lag := p.position - l.position
 		for _, keys := range l.need {

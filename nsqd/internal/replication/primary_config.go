@@ -37,6 +37,9 @@ type configState struct {
 
 // StepConfig reads this nsqd's record, and proposes the transition that the links call for.
 func (p *Primary) StepConfig(ctx context.Context) time.Duration {
+	if !p.recalled() { // a record would hide the assignment in format 1
+		return retryInterval / 4
+	}
 	self := p.o.member()
 	proposed, err := p.reconcile(ctx, self)
 	p.mu.Lock()
@@ -138,6 +141,9 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal) {
 // they match. mu is held.
 func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 	c, l := p.config, p.streaming()
+	if l != nil && l.relayed { // the record cannot name an nsqd without an ID
+		l = nil
+	}
 	next := replicaset.Proposal{Primary: self, Epoch: p.seenEpoch, Instance: p.o.Instance, Backlog: p.ledger.count()}
 	switch {
 	case p.handingOff != nil && p.handingOff.phase != ended, p.left:

@@ -134,6 +134,7 @@ func (p *Primary) resumeIfReady() {
 	if l := p.streaming(); c.Holds(p.heir) && !p.greeted[p.heir] || l != nil && !l.applied {
 		ready = false
 	}
+	ready = ready && p.recalled()
 	resume := p.holding && (ready || waited >= holdTimeout)
 	p.holding = p.holding && !resume
 	p.mu.Unlock()

@@ -51,8 +51,9 @@ type placement struct {
 }
 
 type failure struct {
-	at  time.Time
-	err error
+	at      time.Time
+	err     error
+	relayed bool
 }
 
 // The distances of a candidate, the best first.
@@ -82,19 +83,23 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	p.mu.Lock()
 	idle := p.left || p.cloned
 	early := !p.asked && now.Sub(p.opened) < greetingWait // the registry may yet report a clone
+	early = early || !p.recalled()
 	needsMain := p.main == nil && p.o.Copies > 1
+	relaying := p.main != nil && p.main.relayed
 	needsSide := p.side == nil && !now.Before(p.sideAfter) && len(p.unmerged()) > 0
 	mayMove := p.inSync() != nil && p.sameDomain && !now.Before(p.moveAfter) && p.handingOff == nil
 	p.mu.Unlock()
 	if early {
 		return retryInterval
 	}
-	if idle || !needsMain && !needsSide && !mayMove {
+	if idle || !needsMain && !needsSide && !mayMove && !relaying {
 		return time.Second
 	}
 	nodes, err := p.o.Registry.Nodes(ctx)
 	next := time.Second
-	if mayMove {
+	if relaying {
+		p.leaveRelay(self, nodes)
+	} else if mayMove {
 		p.leaveDomain(self, nodes)
 	}
 	if needsMain {
@@ -171,11 +176,16 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []replicaset.Node, awaited bool) {
 	ids := make(map[string]int)
 	for _, n := range nodes {
-		ids[n.ID]++
+		if ids[n.ID]++; n.ID != "" && p.failures[n.TCP].relayed { // it has been upgraded since
+			delete(p.failures, n.TCP)
+		}
 	}
 	all := slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
 		return n.ID == p.o.ID || n.TCP == self.TCP || n.State != "" || n.ID != "" && ids[n.ID] > 1
 	})
+	if i := p.olderCopy(all); i >= 0 {
+		return all[i : i+1], true
+	}
 	replica := p.config.Replica.ID
 	if ids[replica] == 0 && p.lastReplica.ID == replica && replica != "" && (registryDown || p.inGrace()) {
 		all = append(all, p.lastReplica) // the greeting verifies the ID
@@ -262,6 +272,9 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 
 // linkSynced is called when a replica has confirmed the ledger. mu is held.
 func (p *Primary) linkSynced(l *Link) {
+	if l.relayed {
+		return
+	}
 	clear(p.failures)
 	p.lastReplica, p.linkProblem, p.dirty = l.node, "", true
 	p.lastReplica.ID = l.holder.ID
@@ -289,10 +302,10 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 			p.lostAt = p.o.Now()
 		}
 	}
-	if err == errRescan {
+	if err == errRescan || err == errUpgraded {
 		return
 	}
-	p.failures[l.node.TCP] = failure{p.o.Now(), err}
+	p.failures[l.node.TCP] = failure{p.o.Now(), err, l.relayed}
 	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
 	if was == synced {
 		p.explain("replication to " + l.node.TCP + " was interrupted: " + err.Error())

@@ -84,6 +84,8 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 		return nil, errors.New("another nsqd has this address now")
 	case h.Primary == o.ID:
 		return nil, errors.New("this nsqd has the same ID (copies.id); was a data path copied?")
+	case o.Legacy != nil && o.Legacy.Converting(h.Primary):
+		return nil, busy("this nsqd is converting its copy from an earlier version")
 	}
 	c := s.r.acquire(h.Primary, true)
 	defer c.mu.Unlock()
