@@ -60,6 +60,6 @@ var All = []struct {
 	{DeliverNothing, "nsqd acknowledges published messages but never delivers them"},
 	{DropMessages, "nsqd acknowledges and then discards one in 100 publishes"},
 	{CorruptMessages, "nsqd changes a byte of one in 100 messages"},
-	{ForgetCopies, "a replica acknowledges one in 5 replication commands, except the first, without applying it"},
+	{ForgetCopies, "a replica acknowledges one in 5 replication requests without applying it, once it is in sync"},
 	{NewCopiesOnly, "a primary sends only new messages to a new replica, and not its backlog"},
 }

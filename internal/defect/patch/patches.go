@@ -73,11 +73,12 @@ var patches = []patch{
 		`if defect.On(defect.DropPending) && m.GetRegister() != nil { return }`),
 
 	// nsqd.
-	before("nsqd", `kept, err := t.store(s, delay)`,
+	before("nsqd", `receipt, err := t.store(s, delay)`,
 		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return nil }
 		if defect.OneIn(100, defect.CorruptMessages) { s.chunks[0].frames[frameHeader] ^= 1 }`),
-	{"nsqd", "a.srv.keeper.Named(id, a.srv.httpAddress())\n\t}",
-		"a.srv.keeper.Named(id, a.srv.httpAddress())\n\t} else if defect.OneIn(5, defect.ForgetCopies) { return okText, nil }"},
-	before("nsqd", "for _, p := range pictures {\n\t\tdamaged, err := p.send(put)",
-		`if defect.On(defect.NewCopiesOnly) { return nil }`),
+	before("nsqd/internal/replication", `if err := c.store.append(payload, records); err != nil {`,
+		`if kind == requestRecords && c.completeness == replicaset.Complete && defect.OneIn(5, defect.ForgetCopies) { return nil }`),
+	before("nsqd/internal/replication", `l.out.add(putRecord(b))
+			signal(l.urgent)`,
+		`if defect.On(defect.NewCopiesOnly) { own.unfinished.RemoveAll(keys[i]); continue }`),
 }

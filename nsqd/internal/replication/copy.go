@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"sync"
 	"time"
 
@@ -75,14 +76,15 @@ func (r *Replica) newCopy(primary string) *heldCopy {
 	return &heldCopy{r: r, primary: primary, dir: path.Join(replicasDir, primary), heard: r.o.Now(), completeness: replicaset.Unknown}
 }
 
-// loadFacts reads factsFile. Without it, the copy matches no Obsolete and is merged again.
+// loadFacts reads factsFile. Without it, the copy matches no Obsolete and is merged again, and its
+// finishes count as those of a failover whose messages may be lost.
 func (c *heldCopy) loadFacts() error {
 	b, err := c.r.o.Disk.ReadFile(path.Join(c.dir, factsFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("load the copy of another nsqd's messages: %w", err)
 	}
 	if json.Unmarshal(b, &c.facts) != nil || c.facts.Format == 0 {
-		c.facts = copyFacts{Session: c.r.o.Random(), Changed: c.r.o.Now(), Taken: true}
+		c.facts = copyFacts{Session: c.r.o.Random(), Changed: c.r.o.Now(), Taken: true, Provisional: true, Moved: watermark{Intact: c.r.o.Random()}}
 	}
 	if c.facts.Format > format {
 		return fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", c.dir, c.facts.Format, format)
@@ -203,6 +205,11 @@ func (c *heldCopy) load() {
 	if damaged {
 		c.r.o.Log.Warn("a part of the copy of another nsqd's messages is unreadable; its primary will send that part again", "owner", c.facts.Address)
 		c.completeness = replicaset.Unknown
+	}
+	if c.facts.Imported && !c.facts.Provisional { // damage may have removed the finishes
+		for _, a := range s.ledger {
+			a.finish(slices.Collect(a.unfinished.All()))
+		}
 	}
 	c.store, c.diskProblem = s, ""
 	signal(c.r.wakeFailover)

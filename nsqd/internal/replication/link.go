@@ -81,7 +81,6 @@ func (p *Primary) newLink(node replicaset.Node, address string, readOnly bool) *
 		TakeoverAfter: p.o.TakeoverAfter, Required: p.o.Required, ReadOnly: readOnly,
 	})
 	l.out.send(requestHello, text)
-	delete(p.merged, node.ID) // the copy gets a new session
 	return l
 }
 

@@ -235,7 +235,7 @@ func (p *Primary) Damaged() {
 // lose records that messages in the ledger are not in their queue. They become unknown, not
 // finished, so any holder that has them restores them. mu is held.
 func (p *Primary) lose(finder *Link, queue string, keys *idset.Set) {
-	p.o.Log.Error("messages are missing from a disk queue; they will be restored if another nsqd has them", "queue", queue, "messages", keys.Count())
+	p.o.Log.Warn("messages are missing from a disk queue, because it is damaged or they were finished just before a crash; they will be restored if another nsqd has them", "queue", queue, "messages", keys.Count())
 	if p.ledger[queue].unfinished.RemoveAll(keys); !isTopic(queue) {
 		p.ledger[queue].lost.AddAll(keys)
 	}
