@@ -1,0 +1,205 @@
+package faults
+
+import (
+	"fmt"
+	"slices"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// This file reads the state of replication from nsqds and nsqlookupds.
+
+// A copiesStatus is the response of an nsqd to GET /copies.
+type copiesStatus struct {
+	Own  ownStatus
+	Kept []keptStatus
+}
+
+type ownStatus struct {
+	State, Problem string
+	KeeperID       string `json:"keeper_id"`
+	Complete       bool
+	Epoch          uint64
+	SameDomain     bool `json:"same_failure_domain"`
+}
+
+type keptStatus struct {
+	ID, Problem         string
+	Connected, Complete bool
+	Messages            int
+}
+
+func (b *broker) copies() (c copiesStatus, err error) {
+	err = harness.Get(b.HTTP, "/copies", &c)
+	return c, err
+}
+
+func (b *broker) own() ownStatus {
+	b.T.Helper()
+	c, err := b.copies()
+	if err != nil {
+		b.T.Fatal(err)
+	}
+	return c.Own
+}
+
+// copyOf returns the status of the primary's copy, or the zero value if there is none.
+func (c copiesStatus) copyOf(primary *broker) keptStatus {
+	if i := slices.IndexFunc(c.Kept, func(k keptStatus) bool { return k.ID == primary.id }); i >= 0 {
+		return c.Kept[i]
+	}
+	return keptStatus{}
+}
+
+// awaitCopies waits until b's status satisfies ok.
+func (s *site) awaitCopies(b *broker, what string, ok func(copiesStatus) bool) {
+	s.t.Helper()
+	s.await(what, func() error {
+		c, err := b.copies()
+		if err == nil && !ok(c) {
+			err = fmt.Errorf("%s reports %+v", b.Name, c)
+		}
+		return err
+	})
+}
+
+// awaitReplica waits until replica is the in-sync replica of primary.
+func (s *site) awaitReplica(primary, replica *broker) {
+	s.t.Helper()
+	s.awaitCopies(primary, replica.Name+" is the in-sync replica", func(c copiesStatus) bool { return c.Own.Complete && c.Own.KeeperID == replica.id })
+}
+
+// awaitCatchingUp waits until primary sends its backlog to replica, and the registry knows that.
+func (s *site) awaitCatchingUp(primary, replica *broker) {
+	s.t.Helper()
+	s.awaitCopies(primary, replica.Name+" catches up", func(c copiesStatus) bool { return c.Own.State == "catching_up" && c.Own.KeeperID == replica.id })
+	s.awaitRecord(primary, replica.Name+" is recorded", func(r replicationRecord) bool { return r.Joining.ID == replica.id || r.Replica.ID == replica.id })
+}
+
+// awaitHeld waits until holder has n messages of primary, counted per channel.
+func (s *site) awaitHeld(holder, primary *broker, n int) {
+	s.t.Helper()
+	s.awaitCopies(holder, fmt.Sprintf("the copy has %d messages", n), func(c copiesStatus) bool { return c.copyOf(primary).Messages == n })
+}
+
+// settle waits until any one nsqd can be lost: both sides of each link report that it is in sync,
+// and no copy is waiting to be merged, delivered or deleted.
+func (s *site) settle() {
+	s.t.Helper()
+	s.await("all nsqds are in sync", func() error {
+		all := make(map[string]copiesStatus)
+		for _, b := range s.running() {
+			c, err := b.copies()
+			if err != nil {
+				return fmt.Errorf("%w; %v", err, b.Alive())
+			}
+			all[b.id] = c
+		}
+		for _, b := range s.running() {
+			c := all[b.id]
+			if k := all[c.Own.KeeperID].copyOf(b); c.Own.State != "" && !(c.Own.Complete && k.Connected && k.Complete) {
+				return fmt.Errorf("%s reports %+v, and its replica %+v", b.Name, c.Own, k)
+			}
+			if i := slices.IndexFunc(c.Kept, func(k keptStatus) bool { return !k.Connected }); i >= 0 {
+				r, err := s.record(c.Kept[i].ID)
+				return fmt.Errorf("%s (%s) holds %+v, whose record is %+v, %v", b.Name, b.id, c.Kept[i], r, err)
+			}
+		}
+		return nil
+	})
+}
+
+// replicaOf returns the running replica of primary.
+func (s *site) replicaOf(primary *broker) *broker {
+	s.t.Helper()
+	own, all := primary.own(), s.running()
+	i := slices.IndexFunc(all, func(b *broker) bool { return b.id == own.KeeperID })
+	if i < 0 {
+		s.t.Fatalf("%s has no replica: %+v", primary.Name, own)
+	}
+	return all[i]
+}
+
+// A replicationRecord is the response of an nsqlookupd to GET /replication.
+type replicationRecord struct {
+	State            string
+	Epoch            uint64
+	Running, Stopped bool
+	Backlog          int
+	Replica, Joining struct{ ID string }
+	Former, Obsolete []struct{ ID string }
+	Failover         struct {
+		By                   struct{ ID string }
+		Completeness         string
+		Messages             int
+		Imported, Replicated bool
+	}
+}
+
+func (s *site) record(id string) (r replicationRecord, err error) {
+	err = harness.Get(s.registry.Running()[0].HTTP, "/replication?id="+id, &r)
+	return r, err
+}
+
+// awaitRecord waits until the primary's record satisfies ok, and returns it.
+func (s *site) awaitRecord(primary *broker, what string, ok func(replicationRecord) bool) (r replicationRecord) {
+	s.t.Helper()
+	s.await(what, func() (err error) {
+		if r, err = s.record(primary.id); err == nil && !ok(r) {
+			err = fmt.Errorf("the record of %s is %+v", primary.Name, r)
+		}
+		return err
+	})
+	return r
+}
+
+// awaitFailover waits until a holder has moved the primary's messages into its own queues.
+func (s *site) awaitFailover(primary *broker) replicationRecord {
+	s.t.Helper()
+	return s.awaitRecord(primary, "the failover ends", func(r replicationRecord) bool { return r.State == "failed_over" && r.Failover.Imported })
+}
+
+// A clusterStatus is the part of an nsqlookupd's response to GET /cluster that concerns nsqds.
+type clusterStatus struct {
+	Absent, Taken, Kept []struct {
+		ID, NSQD, Completeness string
+		Backlog, Messages      int
+		Replicated             bool
+	}
+	Clones []struct{ NSQDs []string }
+}
+
+func (s *site) awaitCluster(what string, ok func(clusterStatus) bool) {
+	s.t.Helper()
+	s.await(what, func() error {
+		var c clusterStatus
+		err := harness.Get(s.registry.Running()[0].HTTP, "/cluster", &c)
+		if err == nil && !ok(c) {
+			err = fmt.Errorf("GET /cluster returns %+v", c)
+		}
+		return err
+	})
+}
+
+// backlog returns the number of unfinished messages on all running nsqds, counted per channel.
+func (s *site) backlog() (total int) {
+	s.t.Helper()
+	for _, b := range s.running() {
+		for _, channel := range channels {
+			n, err := harness.Backlog(b.NSQD, "t", channel)
+			s.must(err)
+			total += n
+		}
+	}
+	return total
+}
+
+func (s *site) awaitBacklog(want int) {
+	s.t.Helper()
+	s.await(fmt.Sprintf("%d messages are unfinished", want), func() error {
+		if got := s.backlog(); got != want {
+			return fmt.Errorf("%d are", got)
+		}
+		return nil
+	})
+}
