@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -51,20 +52,109 @@ func (b *bench) startCopied(registry cluster, copies bool, flags ...string) (*da
 		return nil, err
 	}
 	d.keeper = keeper
-	return d, eventually("the replica is in sync", func() error {
-		a, err := get(d.http, "/copies")
-		if err := wantOK(a, err); err != nil {
-			return err
+	return d, d.awaitSync()
+}
+
+// awaitSync waits until both the nsqd and its replica report that they are in sync. Either alone
+// may not have noticed a restart of the other yet.
+func (d *daemon) awaitSync() error {
+	return eventually("the replica is in sync", func() error {
+		type link struct{ Connected, Complete bool }
+		var status [2]struct {
+			Own  link
+			Kept []link
 		}
-		var status struct{ Own struct{ Complete bool } }
-		if err := json.Unmarshal(a.body, &status); err != nil {
-			return err
+		for i, addr := range []string{d.keeper.http, d.http} {
+			a, err := get(addr, "/copies")
+			if err := wantOK(a, err); err != nil {
+				return err
+			}
+			if err := json.Unmarshal(a.body, &status[i]); err != nil {
+				return err
+			}
 		}
-		if !status.Own.Complete {
-			return fmt.Errorf("%s", a.body)
+		if !slices.Contains(status[0].Kept, link{true, true}) || !status[1].Own.Complete {
+			return fmt.Errorf("the replica reports %+v, and the primary %+v", status[0].Kept, status[1].Own)
 		}
 		return nil
 	})
+}
+
+// measureResync restarts the primary and the replica of a large backlog. It measures the time from
+// the start of the process until they are in sync, and the bytes that the primary writes meanwhile.
+func measureResync(b *bench) error {
+	if err := b.buildNSQDs(); err != nil {
+		return err
+	}
+	registry, err := b.startCluster()
+	if err != nil {
+		return err
+	}
+	d, err := b.startCopied(registry, true)
+	if err != nil {
+		return err
+	}
+	defer d.end()
+	queued := 2 * b.million
+	if err := fillTopic(d.tcp, "t", queued); err != nil {
+		return err
+	}
+	const goal = 2 * time.Second
+	for _, r := range []struct {
+		what  string
+		down  *daemon
+		crash bool
+	}{
+		{"a restart of the primary", d, false}, {"kill -9 of the primary", d, true},
+		{"a restart of the replica", d.keeper, false}, {"kill -9 of the replica", d.keeper, true},
+	} {
+		var took samples
+		var most int64
+		for range b.turns {
+			elapsed, written, err := d.resync(r.down, r.crash)
+			if err != nil {
+				return fmt.Errorf("after %s: %w", r.what, err)
+			}
+			took, most = append(took, elapsed), max(most, written)
+		}
+		median, backlog := took.quantile(.5), int64(queued)*messageSize
+		b.report.add(row{
+			Group: "resync", What: fmt.Sprintf("Time until in sync after %s, %d queued", r.what, queued),
+			Ours: short(median), Goal: "≤ " + short(goal), Verdict: verdict(median <= goal), Note: "median, from the start of the process",
+		})
+		b.report.add(row{
+			Group: "resync", What: "Bytes sent after " + r.what, Ours: fmt.Sprintf("%.1f KiB", float64(most)/(1<<10)),
+			Goal: "≤ 1% of " + mebibytes(backlog), Verdict: verdict(most <= backlog/100),
+			Note: "highest of all runs; an upper bound that includes everything the primary writes to sockets and files",
+		})
+	}
+	return nil
+}
+
+// resync restarts down, which is d or its replica. It returns the time until they are in sync, and
+// the bytes that d wrote in that time.
+func (d *daemon) resync(down *daemon, crash bool) (took time.Duration, written int64, err error) {
+	if crash {
+		down.Kill()
+	} else if err := down.Stop(); err != nil {
+		return 0, 0, err
+	}
+	var before usage
+	if down != d {
+		if before, err = usageOf(d.Process); err != nil {
+			return 0, 0, err
+		}
+	}
+	begun := time.Now()
+	if err := down.Start(); err != nil {
+		return 0, 0, err
+	}
+	if err := d.awaitSync(); err != nil {
+		return 0, 0, err
+	}
+	took = time.Since(begun)
+	after, err := usageOf(d.Process)
+	return took, after.since(before).written, err
 }
 
 // copiedFlow measures the throughput of publishing, of consuming, and of both at once.
@@ -92,7 +182,7 @@ func copiedFlow(b *bench, start func(side) (*daemon, error)) error {
 		{"MPUB 200 × 200 B, 1 publisher", .5, start, mpub(1)},
 		{"MPUB 200 × 200 B, 8 publishers", .5, start, mpub(8)},
 		{"SUB, RDY 2500, 4 consumers", 0, full, func(d *daemon) (int, time.Duration, error) { return finish(d.tcp, 4, waiting) }},
-		{"MPUB to FIN, 1 publisher and consumer", 0, start, func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 1, 1, b.window) }},
+		{"MPUB to FIN, 1 publisher and consumer", .4, start, func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 1, 1, b.window) }},
 	} {
 		err := b.costly(duel{
 			group: "copies", sides: [2]side{{name: copied}, {name: alone}}, what: r.what, goal: r.goal,

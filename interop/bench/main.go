@@ -103,6 +103,7 @@ var groups = []group{
 	{"singles", "nsqd: throughput and CPU cost of single publishes", measureSingles},
 	{"nats", "nsqd compared with NATS JetStream, using each project's Go client", measureNATS},
 	{"copies", "message replication: --copies=2 compared with --copies=1 and with three JetStream replicas", measureCopies},
+	{"resync", "message replication: time and bytes until in sync after a restart, with twice -million messages queued", measureResync},
 	{"growth", "growth of the log and snapshots; costs at 1, 10 and 100 times the workload size", measureGrowth},
 }
 

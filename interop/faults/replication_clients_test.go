@@ -59,6 +59,12 @@ func (l *ledger) send(c *harness.V2Client, n int, command func(bodies []string) 
 
 func mpub(bodies []string) string { return harness.MPub("t", bodies...) }
 
+func (l *ledger) recordFinish(channel string, number int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.finished[channel][number]++
+}
+
 // outstanding returns approximately how many acknowledged messages a channel has not finished.
 func (l *ledger) outstanding(channel string) int {
 	l.mu.Lock()
@@ -159,20 +165,23 @@ func (s *site) consume(address, channel string, handle handler) (stop func()) {
 				continue
 			}
 			_, attempts, id, body, _ := f.Message()
-			number, bad := strconv.Atoi(strings.TrimSpace(body))
-			if bad != nil || len(body) != bodySize {
-				s.t.Errorf("channel %s delivers a message that nobody published: %q", channel, body)
-			}
+			number := s.numberOf(body)
 			if delay := handle(ctx, number, int(attempts)); delay != finish {
 				_, err = fmt.Fprintf(c, "REQ %s %d\n", id, delay.Milliseconds())
 				continue
 			}
-			s.mu.Lock()
-			s.finished[channel][number]++
-			s.mu.Unlock()
+			s.recordFinish(channel, number)
 			_, err = io.WriteString(c, "FIN "+id+"\n")
 		}
 	})
+}
+
+func (s *site) numberOf(body string) int {
+	number, err := strconv.Atoi(strings.TrimSpace(body))
+	if err != nil || len(body) != bodySize {
+		s.t.Errorf("a message is delivered that was not accepted: %q", body)
+	}
+	return number
 }
 
 // consumeChannels consumes every channel on the given nsqds.
@@ -213,7 +222,6 @@ func (s *site) wantExactlyOnce() {
 
 // A relay carries the connections from other nsqds to one nsqd.
 type relay struct {
-	flag      string       // makes an nsqd advertise the relay
 	slow      atomic.Bool  // limits each connection to about 500 KB/s
 	forwarded atomic.Int64 // bytes to the nsqd
 	resets    atomic.Int64 // raising it closes the connections
@@ -223,9 +231,9 @@ type relay struct {
 func (s *site) addRelayed(slow bool, flags ...string) (*broker, *relay) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	s.must(err)
-	r := &relay{flag: "--broadcast-tcp-port=" + harness.PortOf(listener.Addr().String())}
+	r := new(relay)
 	r.slow.Store(slow)
-	b := s.prepare(append(flags, r.flag)...)
+	b := s.prepare(append(flags, "--broadcast-tcp-port="+harness.PortOf(listener.Addr().String()))...)
 	target := b.TCP
 	var running sync.WaitGroup
 	running.Go(func() {

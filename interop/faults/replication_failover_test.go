@@ -20,12 +20,15 @@ func TestReplicationSurvivesAddressChanges(t *testing.T) {
 		"three rotate": func(_ *site, a, b, c *broker) { rotateAddresses(a, b, c) },
 		"all move":     func(_ *site, a, b, c *broker) { a.move(); b.move(); c.move() },
 		"an unreplicated nsqd inherits an address": func(s *site, a, _, _ *broker) {
-			heir := s.prepare("--copies=1")
+			heir := s.prepare("--copies=1", "--copies-required=1")
 			rotateAddresses(a, heir)
 			heir.start()
 		},
 		"an upstream nsqd inherits an address": func(s *site, a, _, _ *broker) {
-			harness.StartNSQDWith(s.t, "stock", []string{"--tcp-address=" + a.TCP, "--http-address=" + a.HTTP}, harness.TCPAddrs(s.registry.Nodes)...)
+			heir := harness.NewProcess(s.t, "upstream", harness.StockBin("nsqd"), "--tcp-address="+a.TCP, "--http-address="+a.HTTP,
+				"--broadcast-address=127.0.0.1", "--data-path="+s.t.TempDir(), "--lookupd-tcp-address="+s.registry.Nodes[0].TCP)
+			heir.MustStart()
+			harness.AwaitPing(s.t, heir, a.HTTP)
 			a.move()
 		},
 	} {
@@ -101,6 +104,40 @@ func TestReplicationUnrecordedReplicaKeepsItsCopy(t *testing.T) {
 	}
 }
 
+// A replica that the registry has not recorded would not fail over, so it does not satisfy
+// --copies-required=2.
+func TestReplicationRequiredNeedsARecordedReplica(t *testing.T) {
+	s := newQuorumSite(t, "--copies-required=2")
+	a, b, c := s.trio()
+	s.registry.Nodes[1].Kill()
+	s.registry.Nodes[2].Kill()
+	s.publish(a, 100) // the recorded replica needs no quorum
+	b.MustStop()
+	s.awaitCopies(a, "the primary explains its state", func(now copiesStatus) bool { return now.Own.KeeperID == c.id && now.Own.Problem != "" })
+	if refused, err := harness.Request("POST", a.HTTP, "/pub?topic=t", "refused"); err != nil || refused.Status < 500 {
+		t.Errorf("a publish returns %d %s, %v", refused.Status, refused.Body, err)
+	}
+	s.startRegistry()
+	s.awaitReplica(a, c)
+	s.publish(a, 100)
+	s.wantExactlyOnce()
+}
+
+// A manual failover needs no quorum. The registry records it later, and the primary learns of it.
+func TestReplicationManualFailoverWithoutQuorum(t *testing.T) {
+	s := newSite(t, "--takeover-after=0")
+	a, b := s.pair("--copies=1")
+	s.publish(a, 500)
+	s.registry.Nodes[0].Kill()
+	a.Kill()
+	s.awaitCopies(b, "the primary is disconnected", func(c copiesStatus) bool { return !c.copyOf(a).Connected })
+	b.post("/copies/take?id=" + a.id)
+	s.startRegistry()
+	s.awaitFailover(a)
+	a.start()
+	s.wantExactlyOnce()
+}
+
 // nsqctl has the newest copy delivered, not the one whose holder has started last.
 func TestReplicationManualFailoverUsesTheNewestCopy(t *testing.T) {
 	s := newSite(t, "--takeover-after=0")
@@ -120,7 +157,7 @@ func TestReplicationManualFailoverUsesTheNewestCopy(t *testing.T) {
 	s.wantExactlyOnce()
 }
 
-// The replica has topic t, but not channel y. Channels and pauses are part of the failover.
+// Channels and pauses are part of a failover, also to a replica that already has the topic.
 func TestReplicationFailoverKeepsChannelsAndPauses(t *testing.T) {
 	t.Parallel()
 	for name, pause := range map[string]string{"topic": "/topic/%s?topic=t", "channel": "/channel/%s?topic=t&channel=y"} {
@@ -128,8 +165,10 @@ func TestReplicationFailoverKeepsChannelsAndPauses(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, in the registry %v", name, inRegistry), func(t *testing.T) {
 				s := newSite(t)
 				b := s.add("--copies=1")
-				b.CreateTopic("t")
-				b.CreateChannel("t", "x")
+				if inRegistry { // a pause on the primary alone does not apply to the replica's own queues
+					b.CreateTopic("t")
+					b.CreateChannel("t", "x")
+				}
 				a := s.add()
 				a.createQueues()
 				s.settle()
@@ -142,9 +181,7 @@ func TestReplicationFailoverKeepsChannelsAndPauses(t *testing.T) {
 				s.publish(a, 500)
 				a.lose()
 				s.awaitFailover(a)
-				if inRegistry || name == "channel" { // a pause on the primary alone does not stop the replica's own topic
-					s.await("the replica is paused", func() error { return wantPaused(b, name) })
-				}
+				s.await("the replica is paused", func() error { return wantPaused(b, name) })
 				harness.MustSend(t, "POST", unset, fmt.Sprintf(pause, "unpause"), "")
 				s.awaitBacklog(1000) // before a subscription can create a channel
 				s.wantExactlyOnce()
@@ -220,7 +257,10 @@ func TestReplicationStaleCopyAddsNothing(t *testing.T) {
 			s.wantExactlyOnce()
 			s.publish(a, 100)
 			if moves {
-				s.awaitReplica(a, s.add("--copies=1"))
+				next := s.prepare("--copies=1")
+				rotateAddresses(b, next) // the stale copy must not pass for the one at its old address
+				next.start()
+				s.awaitReplica(a, next)
 			}
 			b.start()
 			s.settle()

@@ -1,0 +1,163 @@
+package faults
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// authFlag starts an auth server and returns the flag that uses it. The secret "writer" may publish
+// to topic t, "other" to another topic, and "reader" may only subscribe.
+func authFlag(t *testing.T) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		grant := map[string][2]string{"writer": {"^t$", "publish"}, "other": {"^other$", "publish"}, "reader": {".*", "subscribe"}}[r.FormValue("secret")]
+		fmt.Fprintf(w, `{"ttl":3600,"authorizations":[{"topic":%q,"channels":[".*"],"permissions":[%q]}]}`, grant[0], grant[1])
+	}))
+	t.Cleanup(server.Close)
+	return "--auth-http-address=" + server.Listener.Addr().String()
+}
+
+// respond returns the nsqd's response to a command, after AUTH unless the secret is empty.
+func (s *site) respond(b *broker, secret, command string) string {
+	s.t.Helper()
+	c, err := harness.DialV2(b.TCP)
+	s.must(err)
+	defer c.Close()
+	commands := []string{command}
+	if secret != "" {
+		commands = []string{harness.Measured("AUTH", secret), command}
+	}
+	var f harness.Frame
+	for _, command := range commands {
+		_, err := io.WriteString(c, command)
+		s.must(err)
+		f, err = c.Next(settleTimeout)
+		s.must(err)
+	}
+	return string(f.Data)
+}
+
+// A replica refuses a request by its size or its sender before the body arrives.
+func TestReplicationAuthorizesBeforeBuffering(t *testing.T) {
+	s := newSite(t)
+	b := s.add(authFlag(t))
+	const large = 80 << 20
+	for _, c := range []struct{ secret, command, want string }{
+		{"", harness.WithSize("REPLICATE", large, ""), "E_AUTH_FIRST"},
+		{"", harness.WithSize("KEEP A", large, ""), "E_AUTH_FIRST"},
+		{"reader", harness.WithSize("REPLICATE", 100, ""), "E_UNAUTHORIZED"},
+		{"reader", harness.WithSize("KEEP A", 100, ""), "E_UNAUTHORIZED"},
+		{"reader", "TAKE A\n", "E_UNAUTHORIZED"},
+		{"reader", "TAKEN A\n", "E_UNAUTHORIZED"},
+		{"reader", "LOAD\n", "E_UNAUTHORIZED"},
+		{"writer", harness.WithSize("REPLICATE", 1<<20, ""), "E_BAD_BODY"}, // too large for a greeting
+		{"writer", harness.WithSize("KEEP A", large, ""), "E_BAD_BODY"},
+		{"writer", "LOAD\n", "0"},
+	} {
+		if got := s.respond(b, c.secret, c.command); !strings.HasPrefix(got, c.want) {
+			t.Errorf("with secret %q, the response to %q is %q, want %s", c.secret, c.command, got, c.want)
+		}
+	}
+}
+
+// An empty nsqd with the ID of a primary that is down cannot erase that primary's copy.
+func TestReplicationKeepsTheCopyFromAnEmptyNamesake(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		secret string
+		files  []string // of the primary
+	}{
+		"a secret that may only subscribe": {"reader", []string{"copies.id", "copies.key"}},
+		"a secret for another topic":       {"other", []string{"copies.id", "copies.key"}},
+		"the primary's secret":             {"writer", []string{"copies.id"}},
+		"the primary's secret and key":     {"writer", []string{"copies.id", "copies.key"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, noFailover, "--copies-auth-secret=writer")
+			auth := authFlag(t)
+			a, b := s.pair("--copies=1", auth)
+			s.publish(a, 100)
+			a.Kill()
+			namesake := s.prepare("--copies-auth-secret=" + c.secret)
+			for _, file := range c.files {
+				content, err := os.ReadFile(filepath.Join(a.data, file))
+				s.must(err)
+				s.must(os.WriteFile(filepath.Join(namesake.data, file), content, 0o600))
+			}
+			namesake.start()
+			s.awaitCopies(namesake, "it has contacted the replica", func(now copiesStatus) bool {
+				return now.Own.Complete || c.secret != "writer" && strings.Contains(now.Own.Problem, "E_UNAUTHORIZED")
+			})
+			if c.secret != "writer" {
+				s.awaitHeld(b, a, 200)
+				namesake.Kill()
+				s.takeOver(a, b)
+			}
+			s.awaitBacklog(200)
+			b.MustStop()
+			b.Args = slices.DeleteFunc(b.Args, func(arg string) bool { return arg == auth }) // the consumers have no secret
+			b.start()
+			s.wantExactlyOnce()
+		})
+	}
+}
+
+// issue returns the flags of an nsqd with a new certificate from the CA in dir.
+func issue(t *testing.T, dir, name string) []string {
+	t.Helper()
+	mustNSQCtl(t, "tls", "issue", name, "127.0.0.1", "--dir="+dir)
+	return []string{
+		"--tls-cert=" + filepath.Join(dir, name+".pem"), "--tls-key=" + filepath.Join(dir, name+".key"),
+		"--tls-root-ca-file=" + filepath.Join(dir, "ca.pem"), "--https-address=" + harness.FreeAddr(t),
+	}
+}
+
+func mustNSQCtl(t *testing.T, args ...string) {
+	t.Helper()
+	if out, code := harness.RunToEnd(t, harness.OurBin("nsqctl"), args...); code != 0 {
+		t.Fatalf("nsqctl %s exits with %d:\n%s", strings.Join(args, " "), code, out)
+	}
+}
+
+// A primary that requires TLS sends nothing to an nsqd without a certificate.
+func TestReplicationDoesNotDowngradeTLS(t *testing.T) {
+	s, dir := newSite(t), t.TempDir()
+	mustNSQCtl(t, "tls", "init", "--dir="+dir)
+	plain := s.add("--copies=1")
+	a := s.add(append(issue(t, dir, "a"), "--tls-required=tcp-https")...)
+	a.Publish("t", "secret")
+	s.awaitCopies(a, "the primary refuses the nsqd", func(c copiesStatus) bool { return strings.Contains(c.Own.Problem, "offers no TLS") })
+	s.awaitReplica(a, s.add(append(issue(t, dir, "b"), "--copies=1")...))
+	if files := plain.files("replicas/*"); len(files) > 0 {
+		t.Errorf("the nsqd without TLS has %v", files)
+	}
+}
+
+// After a reload, a primary leaves a replica whose certificate is revoked.
+func TestReplicationDropsARevokedReplica(t *testing.T) {
+	s, dir := newSite(t), t.TempDir()
+	mustNSQCtl(t, "tls", "init", "--dir="+dir)
+	b := s.add(append(issue(t, dir, "b"), "--copies=1")...)
+	a := s.add(issue(t, dir, "a")...)
+	a.createQueues()
+	s.awaitReplica(a, b)
+	s.publish(a, 100)
+	c := s.add(append(issue(t, dir, "c"), "--copies=1")...)
+	mustNSQCtl(t, "tls", "revoke", filepath.Join(dir, "b.pem"), "--dir="+dir)
+	a.MustSignal(syscall.SIGHUP)
+	s.awaitReplica(a, c)
+	s.publish(a, 100)
+	s.awaitHeld(b, a, 200)
+	b.lose()
+	a.lose()
+	s.wantExactlyOnce()
+}
