@@ -139,6 +139,11 @@ func (r *replicationRig) queue(s *Server, topic, channel string) (*Topic, *Chann
 	r.must(err)
 	c, err := t.Channel(channel)
 	r.must(err)
+	r.await("the topic passes messages straight to its channels", func() bool {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return t.starting == 0
+	})
 	return t, c
 }
 

@@ -77,8 +77,8 @@ func TestKeeperWithAFullDisk(t *testing.T) {
 	}
 }
 
-// TestOwnersOfOneAddress has two nsqds announce the same address, as clones of a host do. Each has copies of
-// its own, and what one had that is lost is delivered when somebody says so: nobody can see that it is gone.
+// TestOwnersOfOneAddress has two primaries advertise the same address, as clones of a host do. Each
+// has its own copy, and the loss of one causes the failover of that one only.
 func TestOwnersOfOneAddress(t *testing.T) {
 	harness.SkipWithoutOurs(t)
 	t.Parallel()
@@ -96,10 +96,6 @@ func TestOwnersOfOneAddress(t *testing.T) {
 		harness.MustSend(t, "POST", d.HTTP, "/pub?topic=t", fmt.Sprint("of ", i))
 	}
 	second.Kill()
-	harness.Eventually(t, 20*time.Second, "the keeper says why it waits", keeper.ReportsCopies("if a different nsqd uses that address, run nsqctl nsqd takeover"))
-	if code, said, _ := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes), "nsqd", "takeover", first.HTTP, "--yes"); code != 0 {
-		t.Errorf("nsqctl nsqd takeover: %d\n%s", code, said)
-	}
 	for d, want := range map[*harness.NSQD]string{first: "of 0", keeper: "of 1"} {
 		if got := harness.Consume(t, d.TCP, "t", "c", 1, 20*time.Second); got[want] != 1 || len(got) != 1 {
 			t.Errorf("%s delivers %v, want %q", d.HTTP, got, want)

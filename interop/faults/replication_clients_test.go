@@ -1,9 +1,12 @@
 package faults
 
 import (
+	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"strconv"
 	"strings"
@@ -78,8 +81,8 @@ func (l *ledger) acknowledged() int {
 	return len(l.acked)
 }
 
-// missing returns an error if an acknowledged message was not finished in some channel.
-func (l *ledger) missing() error {
+// missing counts the acknowledged messages that a channel has not finished. The error describes them.
+func (l *ledger) missing() (total int, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, channel := range channels {
@@ -89,11 +92,11 @@ func (l *ledger) missing() error {
 				lost, first, last = lost+1, min(first, number), max(last, number)
 			}
 		}
-		if lost > 0 {
-			return fmt.Errorf("channel %s lacks %d of %d messages, between numbers %d and %d", channel, lost, len(l.acked), first, last)
+		if total += lost; lost > 0 {
+			err = errors.Join(err, fmt.Errorf("channel %s lacks %d of %d messages, between numbers %d and %d", channel, lost, len(l.acked), first, last))
 		}
 	}
-	return nil
+	return total, err
 }
 
 // duplicates returns how often a message was finished again, in all channels.
@@ -159,7 +162,11 @@ func finishAll(context.Context, int, int) time.Duration { return finish }
 // consume consumes a channel of topic t at address.
 func (s *site) consume(address, channel string, handle handler) (stop func()) {
 	return s.connect(address, func(ctx context.Context, c *harness.V2Client) {
+		out := bufio.NewWriter(c)
 		for err := c.Do("SUB t " + channel + "\nRDY 200\n"); err == nil; {
+			if c.R.Buffered() == 0 && out.Flush() != nil {
+				return
+			}
 			var f harness.Frame
 			if f, err = c.Next(time.Hour); err != nil || f.Kind != harness.FrameMessage {
 				continue
@@ -167,11 +174,11 @@ func (s *site) consume(address, channel string, handle handler) (stop func()) {
 			_, attempts, id, body, _ := f.Message()
 			number := s.numberOf(body)
 			if delay := handle(ctx, number, int(attempts)); delay != finish {
-				_, err = fmt.Fprintf(c, "REQ %s %d\n", id, delay.Milliseconds())
+				_, err = fmt.Fprintf(out, "REQ %s %d\n", id, delay.Milliseconds())
 				continue
 			}
 			s.recordFinish(channel, number)
-			_, err = io.WriteString(c, "FIN "+id+"\n")
+			_, err = io.WriteString(out, "FIN "+id+"\n")
 		}
 	})
 }
@@ -207,7 +214,18 @@ func (s *site) wantNoLoss() {
 		s.t.Fatal("no message was acknowledged")
 	}
 	defer s.consumeChannels(finishAll, s.running()...)()
-	s.await("every acknowledged message is delivered", s.missing)
+	// There is no overall timeout, because the speed depends on the machine.
+	for left := math.MaxInt; left > 0; {
+		s.await("more of the acknowledged messages are delivered", func() error {
+			before := left
+			var err error
+			if left, err = s.missing(); left == before {
+				return err
+			}
+			time.Sleep(50 * time.Millisecond)
+			return nil
+		})
+	}
 	s.awaitBacklog(0)
 }
 

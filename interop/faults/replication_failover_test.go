@@ -404,13 +404,7 @@ func TestReplicationStatusOfAStrandedCopy(t *testing.T) {
 	s.must(os.RemoveAll(member.Data))
 	s.startRegistry()
 	s.awaitCopies(b, "the holder reports a problem", func(c copiesStatus) bool { return c.copyOf(a).Problem != "" && c.copyOf(a).Messages == 1000 })
-	s.await("the holder registers", func() error {
-		var listed struct{ Producers []harness.Producer }
-		if err := harness.Get(member.HTTP, "/nodes", &listed); err != nil || len(listed.Producers) == 0 {
-			return fmt.Errorf("GET /nodes returns %v, %v", listed, err)
-		}
-		return nil
-	})
+	s.awaitRegistered(b)
 	s.wantUnhealthy()
 	b.post("/copies/take?id=" + a.id)
 	s.wantExactlyOnce()
@@ -439,7 +433,10 @@ func TestReplicationPlacementUsesFailureDomains(t *testing.T) {
 	if s.awaitReplica(a, near); !a.own().SameDomain {
 		t.Error("the primary does not report that its replica is in its failure domain")
 	}
+	a.MustStop()
 	far := s.add("--copies=1", "--failure-domain=node2")
+	s.awaitRegistered(far)
+	a.start()
 	if s.awaitReplica(a, far); a.own().SameDomain {
 		t.Error("the primary reports that its replica is in its failure domain")
 	}

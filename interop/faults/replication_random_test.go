@@ -60,7 +60,7 @@ func TestReplicationRandomFaults(t *testing.T) {
 		seed = rand.Uint64()
 	}
 	c := &chaos{
-		site: newQuorumSite(t, "--copies-required=2", "--max-bytes-per-file=200000"),
+		site: newQuorumSite(t, "--copies-required=2", "--max-bytes-per-file=200000", "--msg-timeout=5s"),
 		rng:  rand.New(rand.NewPCG(seed, 0)), clients: make(map[*broker]func()), backups: make(map[*broker]string),
 	}
 	t.Logf("-replication-seed=%d", seed)

@@ -159,6 +159,18 @@ func (s *site) awaitFailover(primary *broker) replicationRecord {
 	return s.awaitRecord(primary, "the failover ends", func(r replicationRecord) bool { return r.State == "failed_over" && r.Failover.Imported })
 }
 
+func (s *site) awaitRegistered(b *broker) {
+	s.t.Helper()
+	s.await(b.Name+" is registered", func() error {
+		var listed struct{ Nodes []struct{ ID string } }
+		err := harness.Get(s.registry.Running()[0].HTTP, "/replication/nodes", &listed)
+		if err == nil && !slices.Contains(listed.Nodes, struct{ ID string }{b.id}) {
+			err = fmt.Errorf("the registry lists %v", listed.Nodes)
+		}
+		return err
+	})
+}
+
 // A clusterStatus is the part of an nsqlookupd's response to GET /cluster that concerns nsqds.
 type clusterStatus struct {
 	Absent, Taken, Kept []struct {
