@@ -2,6 +2,7 @@ package nsqd
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -104,7 +105,7 @@ func (r *replicationRig) awaitProblem(want string) {
 	r.t.Helper()
 	api := apiOf(r.t, r.primary)
 	r.await("the primary reports "+want, func() bool {
-		text, err := api.readyz(nil)
+		text, err := api.readyz(httptest.NewRequest("GET", "/readyz", nil))
 		return (err == nil) == (r.primary.opts.CopiesRequired == 1) && strings.Contains(fmt.Sprint(text, err), want)
 	})
 }

@@ -110,12 +110,13 @@ func TestReplicationReclaimsSpaceBehindDeferredMessages(t *testing.T) {
 	s := newSite(t, noFailover, "--max-bytes-per-file=1000000")
 	a, b := s.pair("--copies=1")
 	a.post("/channel/delete?topic=t&channel=y")
-	stop := s.consume(a.TCP, "x", func(_ context.Context, number, _ int) time.Duration {
+	deferSome := func(_ context.Context, number, _ int) time.Duration {
 		if number%(messages/deferred) == 0 {
 			return time.Hour
 		}
 		return finish
-	})
+	}
+	stop := s.consume(a.TCP, "x", deferSome)
 	s.publish(a, messages)
 	s.awaitHeld(b, a, deferred)
 	stop()
@@ -128,8 +129,8 @@ func TestReplicationReclaimsSpaceBehindDeferredMessages(t *testing.T) {
 	a.Kill()
 	a.start()
 	s.settle()
-	s.consume(a.TCP, "x", finishAll)
-	s.awaitBacklog(deferred)
+	s.consume(a.TCP, "x", deferSome)
+	s.awaitDeferred(a, "x", deferred)
 	if n := s.duplicates(); n > 0 {
 		t.Errorf("%d finished messages were delivered again", n)
 	}

@@ -433,10 +433,11 @@ func TestReplicationPlacementUsesFailureDomains(t *testing.T) {
 	if s.awaitReplica(a, near); !a.own().SameDomain {
 		t.Error("the primary does not report that its replica is in its failure domain")
 	}
-	a.MustStop()
+	s.awaitRegistered(s.add("--copies=1", "--failure-domain=node1"))
 	far := s.add("--copies=1", "--failure-domain=node2")
+	far.Publish("own", "makes it the more loaded one")
 	s.awaitRegistered(far)
-	a.start()
+	near.MustStop()
 	if s.awaitReplica(a, far); a.own().SameDomain {
 		t.Error("the primary reports that its replica is in its failure domain")
 	}
