@@ -135,6 +135,9 @@ func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
 	b := &t.backlog
 	if c != nil {
 		b = &c.backlog
+	} else if b.store != nil {
+		// After a crash, the ledger drops a channel's messages again, but not a topic's.
+		defer b.store.queue.Sync() // the store reports a failure
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
