@@ -25,7 +25,7 @@ type Absence struct {
 	NSQD  string    `json:"nsqd"` // its HTTP address
 	Since time.Time `json:"since"`
 	Over  bool      `json:"over,omitempty"`
-	ID    string    `json:"id,omitempty"` // its data directory; empty for version 0.4.0 and earlier
+	ID    string    `json:"nsqd_id,omitempty"` // its data directory; the entry may also hold an Event, which has "id"; empty for version 0.4.0 and earlier
 
 	// Messages is the nsqd's message count as last observed by an nsqadmin, or 0 if there was no
 	// observation.
