@@ -104,7 +104,7 @@ func (p *pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 		Delivery: chart.StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
 	}
 	data.State = verdict.channel(t.Name, c.Name)
-	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused, verdict.pausedAt(t.Name, c.Name))
+	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused || c.PausedInRegistry, verdict.pausedAt(t.Name, c.Name))
 	data.Drain, data.DrainWhy = drainTime(c.Depth, data.Pub, data.Fin)
 	var length time.Duration
 	data.Span, length = chartSpan(r)

@@ -43,6 +43,10 @@ var nodeColumns = []column[nodeRow]{
 	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.InFlight, b.InFlight) }},
 	{Key: "pub", Title: "Pub/s", Number: true, compare: func(a, b nodeRow) int { return byFloat(a.Pub, b.Pub) }},
 	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.Clients, b.Clients) }},
+	{Key: "replication", Title: "Replication", compare: func(a, b nodeRow) int {
+		return cmp.Compare(b.ReplicationState().Level.rank(), a.ReplicationState().Level.rank())
+	}},
+	{Key: "lag", Title: "Lag", Number: true, Help: "messages that the replica has not acknowledged", compare: func(a, b nodeRow) int { return cmp.Compare(a.Lag(), b.Lag()) }},
 	{Key: "disk", Title: "Disk free", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.DiskFreeBytes, b.DiskFreeBytes) }},
 	{Key: "uptime", Title: "Uptime", Number: true, compare: func(a, b nodeRow) int { return cmp.Compare(a.Uptime, b.Uptime) }},
 	{Key: "version", Title: "Version", compare: func(a, b nodeRow) int { return compareVersions(a.Version, b.Version) }},

@@ -3,9 +3,11 @@ package nsqadmin
 import (
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"nsqraft/internal/httpapi"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
 	"nsqraft/nsqadmin/internal/auth"
@@ -30,6 +32,26 @@ var silenceDurations = []struct {
 		return time.Date(now.Year(), now.Month(), now.Day()+days, 6, 0, 0, 0, time.UTC)
 	}},
 	{"for good: it is meant to be so", "indefinitely", func(time.Time) time.Time { return time.Time{} }},
+}
+
+var (
+	errSilenceLimit  = httpapi.NewError(http.StatusBadRequest, "INVALID_LIMIT: give a number of messages such as 5000, or an age such as 26h")
+	errLimitExceeded = httpapi.NewError(http.StatusBadRequest, "INVALID_LIMIT: the problem already exceeds this limit")
+)
+
+// setLimits parses the optional limits of a silence into n.
+func setLimits(n *judge.Notice, messages, age string) (err error) {
+	if messages = strings.TrimSpace(messages); messages != "" {
+		if n.MaxMessages, err = strconv.ParseInt(messages, 10, 64); err != nil || n.MaxMessages < 0 {
+			return errSilenceLimit
+		}
+	}
+	if age = strings.TrimSpace(age); age != "" {
+		if n.MaxAge, err = time.ParseDuration(age); err != nil || n.MaxAge < 0 {
+			return errSilenceLimit
+		}
+	}
+	return nil
 }
 
 func (p *pages) problemsOf(id, kind string) []problem {
@@ -70,7 +92,13 @@ func (p *pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error
 		return nil, errInvalidAction
 	}
 	a.silence = &judge.Notice{Until: silenceDurations[i].until(p.now().UTC()), By: user, Why: cutText(300, strings.TrimSpace(f.Get("why")))}
+	if err := setLimits(a.silence, f.Get("max_messages"), f.Get("max_age")); err != nil {
+		return nil, err
+	}
 	for _, x := range problems {
+		if a.silence.Exceeded(&x.Problem, p.now()) {
+			return nil, errLimitExceeded
+		}
 		a.problems = append(a.problems, x.ID())
 		a.silence.Cover([]judge.Problem{x.Problem})
 	}

@@ -19,7 +19,7 @@ func TestTheOverviewLeadsToAllThatNeedsSomebody(t *testing.T) {
 		m.FsyncP99MS, m.ClockSkewMS = 900, 90_000
 	}
 	got := newSite(t, f, "").get("/")
-	got.want(t, 200, "11 channels have messages and no consumer. Since 15:09:26 . slow / b, z0 / c, z1 / c and 8 more.",
+	got.want(t, 200, "11 channels have messages and no consumer. slow / b, z0 / c, z1 / c and 8 more. First seen 15:09:26",
 		"3 more. See all problems: topics , nsqds , the cluster .")
 	if !strings.Contains(got.body, `href="/topics?f=attention" aria-label="Open: 11 channels`) {
 		t.Error("the eleven are not led to")

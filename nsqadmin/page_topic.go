@@ -149,6 +149,8 @@ var channelColumns = []column[channelRow]{
 	{Key: "name", Title: "Channel", compare: func(a, b channelRow) int { return strings.Compare(a.Name, b.Name) }},
 	{Key: "state", Title: "State", compare: func(a, b channelRow) int { return cmp.Compare(b.State.Level.rank(), a.State.Level.rank()) }},
 	{Key: "depth", Title: "Depth", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.Depth, b.Depth) }},
+	{Key: "oldest", Title: "Oldest", Number: true, Help: "how long the oldest ready message has waited", compare: func(a, b channelRow) int { return cmp.Compare(a.Backlog().OldestAge, b.Backlog().OldestAge) }},
+	{Key: "size", Title: "Size", Number: true, Help: "size of the unfinished messages", compare: func(a, b channelRow) int { return cmp.Compare(a.Backlog().Bytes, b.Backlog().Bytes) }},
 	{Key: "in", Title: "In/s", Number: true, compare: func(a, b channelRow) int { return byFloat(a.Pub, b.Pub) }},
 	{Key: "fin", Title: "Fin/s", Number: true, compare: func(a, b channelRow) int { return byFloat(a.Fin, b.Fin) }},
 	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.InFlight, b.InFlight) }},
@@ -181,7 +183,7 @@ func (p *pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 	if i, ok := slices.BinarySearchFunc(verdict.topics, t.Name, func(j topicHealth, name string) int { return strings.Compare(j.Name, name) }); ok {
 		data.topicHealth = &verdict.topics[i]
 	}
-	data.Pause = p.pauseOf(t.Name, "", t.Paused, verdict.pausedAt(t.Name, ""))
+	data.Pause = p.pauseOf(t.Name, "", t.Paused || t.PausedInRegistry, verdict.pausedAt(t.Name, ""))
 	data.Pub, data.Fin, data.Growth, data.P99 = data.pub, data.fin, data.growth, p99(t.E2ELatency)
 	for _, n := range t.Nodes {
 		if n.Node.Stale() {

@@ -424,6 +424,10 @@ var functions = template.FuncMap{
 	"address":  address,
 	"old":      staleStatsNotes,
 	"cut":      cutText,
+	"code":     withCode,
+	"check":    checkStatus,
+	"oldest":   oldestAge,
+	"bytes":    backlogSize,
 }
 
 // address formats host:port so that a line break can occur before the port but not within it.

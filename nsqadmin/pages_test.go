@@ -361,7 +361,7 @@ func TestNumbersOfNodesThatDoNotAnswerHaveTheirAge(t *testing.T) {
 	s.get("/topics/slow/a").want(t, 200, "2 of 3 nsqds", "41 s ago")
 	s.get("/topics/stuck").want(t, 200, "no answer", "5,040", "0 of 1 nsqds")
 	s.get("/nodes").want(t, 200, "15,246", "41 s ago", "has not responded since it was first polled")
-	s.get("/").want(t, 200, "3 of 5 nsqds reporting", "nsqd 10.0.0.5:4151 is registered, but does not respond.", "Details and 4 more")
+	s.get("/").want(t, 200, "3 of 5 nsqds reporting", "nsqd 10.0.0.5:4151 is registered, but does not respond.", "View all 5 problems")
 	s.get("/topics").want(t, 200, "1 of 3 nsqds do not respond")
 
 	dead := newSite(t, deadFake(), "")
@@ -438,14 +438,14 @@ func TestTheClusterPage(t *testing.T) {
 	s := newSite(t, leaderlessFake(), "")
 	s.get("/cluster").want(t, 200, "The nsqlookupd cluster has lost its quorum. Start n2 and n3 again.",
 		"1 of 3 voters is reachable; a quorum requires 2. No leader for 1m7s (term 7).", "Still works", "Unavailable", "How to recover", "unreachable")
-	s.get("/").want(t, 200, "The nsqlookupd cluster has lost its quorum. Since 15:08:19", "Lookups are served from the stored registry, which is 1m8s old; registrations and changes require a quorum. Start n2 and n3 again.")
+	s.get("/").want(t, 200, "The nsqlookupd cluster has lost its quorum. 1 of 3 voters respond", "Lookups are served from the stored registry, which is 1m8s old; registrations and changes require a quorum. Since 15:08:19", "Start n2 and n3 again.")
 	newSite(t, stockFake(), "").get("/cluster").want(t, 200, "None of the 2 nsqlookupds is replicated.", "not replicated")
 
-	newSite(t, nsqdsFake(), "").get("/cluster").want(t, 200, "All is well. 3 nsqds up.", "No nsqlookupd is configured.")
+	newSite(t, nsqdsFake(), "").get("/cluster").want(t, 200, "No problems found; not fully checked: publishing, discovery, channel progress, resources. 3 nsqds up.", "No nsqlookupd is configured.")
 
 	f := healthyFake()
 	f.v.Lookupds[0].Cluster.Members[0].RegistryHash = "ffffffffffffffff"
-	newSite(t, f, "").get("/cluster").want(t, 200, "The registries of the members differ.", "REGISTRIES DIFFER at index 48211.", "Run `nsqctl debug bundle` to collect data for a bug report")
+	newSite(t, f, "").get("/cluster").want(t, 200, "The registries of the members differ.", "REGISTRIES DIFFER at index 48211.", "Run nsqctl debug bundle to collect data for a bug report")
 }
 
 // What is about to be lost while everything still looks well.

@@ -73,6 +73,7 @@ type verdict struct {
 	Path      []string
 	Query     string
 	LinkText  string
+	Checks    []judge.Check
 	Problems  []problem           // not silenced; worst first, and grouped by kind
 	Known     []silencedProblem   // silenced
 	NSQDs     []*clusterinfo.Node // as in judge.Verdict
@@ -151,7 +152,7 @@ func pauses(src healthSource) (done []cluster.Event) {
 }
 
 func newVerdict(src healthSource, v *clusterinfo.View, found *judge.Verdict, notices map[string]judge.Notice) *verdict {
-	w := &verdict{At: found.At, NSQDs: found.NSQDs, topics: make([]topicHealth, len(found.Topics))}
+	w := &verdict{At: found.At, Checks: found.Checks, NSQDs: found.NSQDs, topics: make([]topicHealth, len(found.Topics))}
 	for i, t := range found.Topics {
 		k := series.Key{Topic: v.Topics[i].Name}
 		w.topics[i] = topicHealth{Topic: v.Topics[i], status: statusOf(t.State), pub: rateOf(src, k, series.Published), fin: rateOf(src, k, series.Finished),
@@ -170,7 +171,7 @@ func newVerdict(src healthSource, v *clusterinfo.View, found *judge.Verdict, not
 			w.topics[i].hasProblem = true
 		}
 	}
-	w.setBanner(v, aside)
+	w.setBanner(v, found, aside)
 	return w
 }
 
@@ -208,7 +209,7 @@ func newProblem(src healthSource, v *clusterinfo.View, g judge.Group) problem {
 	}
 	if one.Kind == "no-leader" { // the leader log has a more exact start time
 		if periods := src.leaderPeriods(time.Hour); len(periods) > 0 && periods[len(periods)-1].Node == "" {
-			p.Since = periods[len(periods)-1].From
+			p.Since, p.Older = periods[len(periods)-1].From, false
 		}
 	}
 	return p
@@ -274,13 +275,13 @@ func (w *verdict) channel(topic, channel string) status {
 }
 
 // setBanner sets the health banner of every page from the worst problem.
-func (w *verdict) setBanner(v *clusterinfo.View, known []judge.Known) {
+func (w *verdict) setBanner(v *clusterinfo.View, found *judge.Verdict, known []judge.Known) {
 	switch {
 	case v.At.IsZero():
 		w.Level, w.Text, w.Do = neutral, "Starting.", "Waiting for the first response from a daemon."
 		return
 	case len(w.Problems) == 0 || w.Problems[0].Level == notice:
-		calm, well := judge.Calm(known)
+		calm, well := found.Headline(known)
 		w.Level, w.Text, w.Do = good, calm+".", w.healthySummary(v)
 		if !well {
 			w.Level, w.LinkText = notice, "Details"
@@ -293,7 +294,7 @@ func (w *verdict) setBanner(v *clusterinfo.View, known []judge.Known) {
 	first := w.Problems[0]
 	w.Level, w.Text, w.Do, w.Path, w.Query, w.LinkText = first.Level, first.What, first.Do, first.Path, first.Query, "Details"
 	if more := len(w.Problems) - 1; more > 0 {
-		w.LinkText = fmt.Sprintf("Details and %d more", more)
+		w.LinkText = fmt.Sprintf("View all %d problems", more+1)
 		w.Path = nil
 	}
 }
@@ -335,6 +336,7 @@ type verdictJSON struct {
 	Text     string        `json:"text"`
 	Do       string        `json:"do"`
 	Problems []problemJSON `json:"problems"` // worst first
+	Checks   []judge.Check `json:"checks"`
 }
 
 type problemJSON struct {
@@ -349,16 +351,18 @@ type problemJSON struct {
 	Node    string    `json:"node,omitempty"` // an nsqd
 	Lookupd string    `json:"nsqlookupd,omitempty"`
 	Known   bool      `json:"known,omitempty"` // the problem is silenced
+	Command string    `json:"command"`         // fixes the problem or shows its details
+	Check   string    `json:"check"`
 }
 
 func (w *verdict) json() *verdictJSON {
-	out := &verdictJSON{w.Level, w.Text, w.Do, make([]problemJSON, len(w.ungrouped))}
+	out := &verdictJSON{w.Level, w.Text, w.Do, make([]problemJSON, len(w.ungrouped)), w.Checks}
 	if w.Level == notice {
 		out.Level = good
 	}
 	for i, p := range w.ungrouped {
 		known := slices.ContainsFunc(w.Known, func(k silencedProblem) bool { return k.ID() == p.ID() })
-		out.Problems[i] = problemJSON{p.Kind, p.Level, p.What, p.Why, p.Do, p.Since, p.Topic, p.Channel, p.NSQD, p.Lookupd, known}
+		out.Problems[i] = problemJSON{p.Kind, p.Level, p.What, p.Why, p.Do, p.Since, p.Topic, p.Channel, p.NSQD, p.Lookupd, known, p.Command, p.Check()}
 	}
 	return out
 }

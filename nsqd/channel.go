@@ -482,7 +482,7 @@ func (c *Channel) subscribe(co *consumer, limit int) error {
 	}
 	c.consumers = append(c.consumers, co)
 	co.flightList = c.flights.join(co.timeout)
-	co.distance = c.env.distance(co)
+	co.distance, co.subscribed = c.env.distance(co), c.env.clock()
 	c.noteService()
 	return nil
 }

@@ -11,6 +11,7 @@ type consumer struct {
 	evict      func()             // disconnects the client when the channel is deleted; does not block
 	describe   func() ClientStats // client statistics without the counts below; may be nil without StatsFilter.Clients; must not lock the channel
 	distance   distance           // from the server; set by Channel.subscribe
+	subscribed int64              // by queueEnv.clock; set by Channel.subscribe
 
 	// wake signals that the channel may have messages for this consumer. Its capacity is 1.
 	wake chan struct{}

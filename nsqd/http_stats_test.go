@@ -155,7 +155,7 @@ func TestMetricsAreBounded(t *testing.T) {
 		slices.Sort(descs)
 		return series, strings.Join(descs, "\n")
 	}
-	for most, want := range map[int]int{0: 7, 1: 7 + 7, 2: 7 + 7 + 21, 100: 7 + 7 + 21} {
+	for most, want := range map[int]int{0: 7, 1: 7 + 7, 2: 7 + 7 + 22, 100: 7 + 7 + 22} {
 		if got, text := collect(most); got != want {
 			t.Errorf("at most %d queues: %d series, want %d\n%s", most, got, want, text)
 		}

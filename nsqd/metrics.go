@@ -18,7 +18,7 @@ import (
 // in name order, get their own series. Ephemeral ones never do, because their names are
 // short-lived. nsqd_queues_left_out counts the omitted ones, which /stats still reports.
 //
-// A topic has 7 series. A channel has 20, plus one for each --e2e-processing-latency-percentile. In
+// A topic has 7 series. A channel has 21, plus one for each --e2e-processing-latency-percentile. In
 // addition, there is a fixed number of series, and one histogram per route, method and status.
 const maxMetricQueues = 5000
 
@@ -145,6 +145,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	}
 	stats := s.stats.snapshot(StatsFilter{})
 	g.refusals(stats.Refusals)
+	g.gauge(descCrashLoop, boolValue(stats.Crashes.Looping()))
 	g.queues(stats.Topics, maxMetricQueues)
 }
 

@@ -19,6 +19,7 @@ type queueEnv struct {
 	opts        *Options
 	log         hclog.Logger
 	started     time.Time
+	crashes     crashRecord
 	zoneAware   bool
 	health      *health
 	reserve     *reserve // nil if no message is kept in memory only

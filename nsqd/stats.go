@@ -22,6 +22,7 @@ type Stats struct {
 	Copies   *cluster.OwnCopies `json:"copies,omitempty"`   // with --copies=2
 	Kept     []cluster.Kept     `json:"kept,omitempty"`     // the copies that this nsqd holds as a replica
 	Refusals *progress.Refusals `json:"refusals,omitempty"` // always set by the server; tells clients that it reports Progress
+	Crashes  progress.Crashes   `json:"crashes,omitzero"`
 }
 
 // TopicStats holds the statistics of one topic and its channels, which are sorted by name.
@@ -140,6 +141,7 @@ type statsSource struct {
 func (s *statsSource) snapshot(f StatsFilter) Stats {
 	stats := Stats{Version: Version, Health: s.health.text(), StartTime: s.started.Unix(), Copies: s.replication.status(), Kept: s.replication.stored()}
 	stats.Topics, stats.Refusals = s.topics.stats(f), s.topics.env.refused()
+	stats.Crashes = s.topics.env.crashes.measure(time.Now())
 	if f.Clients {
 		stats.Producers = s.clients.producers()
 	}

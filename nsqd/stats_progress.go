@@ -33,8 +33,8 @@ func (c *Channel) noteService() {
 // noteDeparture records that co has unsubscribed. mu is held.
 func (c *Channel) noteDeparture(co *consumer) {
 	c.noteService()
-	if co.inFlight > 0 && co.finished == 0 {
-		c.meter.Abandoned()
+	if now := c.env.clock(); co.inFlight > 0 && now-co.subscribed < int64(progress.Window) {
+		c.meter.Abandoned(time.Duration(now))
 	}
 }
 

@@ -100,13 +100,13 @@ func TestRefusedPublishesAreCounted(t *testing.T) {
 		}
 		synctest.Wait()
 		r := l.Stats(StatsFilter{}).Refusals
-		if large := r.Publishes[progress.TooLarge]; large.Recent != 4 || large.Topic != "t" || r.Publishes[progress.Invalid].Count != 2 || r.Consecutive != 6 {
+		if large := r.Publishes[progress.TooLarge]; large.Run != 4 || large.Topic != "t" || r.Publishes[progress.Invalid].Count != 2 || r.Consecutive != 6 {
 			t.Errorf("%+v", r)
 		}
 		l.publish("t", "m")
 		time.Sleep(progress.Window)
 		r = l.Stats(StatsFilter{}).Refusals
-		if large := r.Publishes[progress.TooLarge]; large.Recent != 0 || large.Count != 4 || r.Consecutive != 0 {
+		if large := r.Publishes[progress.TooLarge]; large.Run != 0 || large.Count != 4 || r.Consecutive != 0 {
 			t.Errorf("a minute after an accepted publish: %+v", r)
 		}
 	})

@@ -51,6 +51,11 @@ func (tt *topicTable) close() error {
 		return t.flush()
 	}))
 	errs = append(errs, forEachConcurrently(topics, (*Topic).close))
+	if tt.env.metadata.loaded.Load() {
+		if err := recordExit(tt.env.opts.DataPath); err != nil {
+			tt.env.log.Warn("cannot record the graceful exit; the next start will report a crash", "err", err)
+		}
+	}
 	return errors.Join(errs...)
 }
 
@@ -328,6 +333,9 @@ func (tt *topicTable) load() error {
 		}
 	}
 	tt.env.metadata.loaded.Store(true)
+	if tt.env.crashes, err = recordStart(tt.env.opts.DataPath, time.Now()); err != nil {
+		tt.env.log.Warn("cannot record the start; a crash of this process may not be reported", "err", err)
+	}
 	return nil
 }
 

@@ -24,17 +24,20 @@ func newKnownCommand(p *program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "known [SUBJECT]", Short: "Silence the problems of a subject, or list silenced problems",
 		Long: "Silences the current problems of SUBJECT for all users of nsqctl and nsqadmin,\n" +
-			"until the silence expires or the problems get worse. Without SUBJECT, lists the\n" +
-			"silenced problems.\n\n" +
+			"until the silence expires, a problem becomes more severe, or it exceeds\n" +
+			"--max-messages or --max-age. Without SUBJECT, lists the silenced problems.\n\n" +
 			"SUBJECT is the subject of a problem in nsqctl status, such as \"nsqd\n" +
 			"queue1:4151\", \"topic orders\", \"channel orders/archive\", \"nsqlookupd\n" +
 			"lookup1:4161\" or \"cluster\".",
 		Example: examples(
 			"nsqctl known",
 			"nsqctl known channel orders/archive --for=2h --why='consumer upgrade'",
+			"nsqctl known channel orders/nightly --for=0 --max-age=26h",
 			"nsqctl known channel orders/archive --withdraw",
 		),
-		Args: between(0, "KIND", "NAME"),
+		Args: func(cmd *cobra.Command, args []string) error {
+			return between(0, "KIND", "NAME")(cmd, joinChannel(args))
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return p.console.show(cmd.Context(), p.silencesPage)
@@ -42,17 +45,41 @@ func newKnownCommand(p *program) *cobra.Command {
 			if span < 0 {
 				return usageError("use --for=0 for a silence that never expires", "--for must be 0 or greater, not %v", span)
 			}
+			if n.MaxMessages < 0 || n.MaxAge < 0 {
+				return usageError("use 0 for no limit", "--max-messages and --max-age must be 0 or greater")
+			}
 			if span > 0 {
 				n.Until = time.Now().Add(span).UTC().Truncate(time.Second)
 			}
 			n.By, n.Why = operatorName(), strings.TrimSpace(n.Why)
-			return p.silence(cmd.Context(), strings.Join(args, " "), n, withdraw)
+			return p.silence(cmd.Context(), subjectOf(args), n, withdraw)
 		},
 	}
 	cmd.Flags().DurationVar(&span, "for", 24*time.Hour, "how long the silence lasts; 0 means that it never expires")
+	cmd.Flags().Int64Var(&n.MaxMessages, "max-messages", 0, "report the problem again while it affects more than this `number` of messages; 0 means no limit")
+	cmd.Flags().DurationVar(&n.MaxAge, "max-age", 0, "report the problem again while its oldest message is older than this; 0 means no limit")
 	cmd.Flags().StringVar(&n.Why, "why", "", "`text` that explains the silence to other users")
 	cmd.Flags().BoolVar(&withdraw, "withdraw", false, "remove the silence")
 	return cmd
+}
+
+// joinChannel joins the arguments around a lone slash, because problem titles spell a channel as
+// "orders / billing".
+func joinChannel(args []string) []string {
+	if i := slices.Index(args, "/"); i > 0 && i < len(args)-1 {
+		return slices.Concat(args[:i-1], []string{args[i-1] + "/" + args[i+1]}, args[i+2:])
+	}
+	return args
+}
+
+// subjectOf returns the subject that args name, in the spelling of judge.Problem.Subject. The word
+// "channel" is optional.
+func subjectOf(args []string) string {
+	subject := strings.ReplaceAll(strings.Join(args, " "), " / ", "/")
+	if strings.Contains(subject, "/") && !strings.Contains(subject, " ") {
+		return "channel " + subject
+	}
+	return subject
 }
 
 // problems returns the current problems, split into unsilenced and silenced ones.
@@ -81,10 +108,11 @@ func (p *program) silencesPage(ctx context.Context) (*render.Page, error) {
 var silenceColumns = []render.Column[silencedProblem]{
 	{Name: "SUBJECT", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: k.Subject} }},
 	{Name: "UNTIL", Cell: func(k silencedProblem) render.Cell {
-		if k.Until.IsZero() {
-			return render.Cell{Text: "indefinitely"}
+		until := "indefinitely"
+		if !k.Until.IsZero() {
+			until = k.Until.UTC().Format("2006-01-02 15:04 MST")
 		}
-		return render.Cell{Text: k.Until.UTC().Format("2006-01-02 15:04 MST")}
+		return render.Cell{Text: strings.TrimSpace(until + " " + k.text)}
 	}},
 	{Name: "BY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: render.OrDash(k.By)} }},
 	{Name: "WHY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: render.OrDash(k.Why)} }},
@@ -108,6 +136,9 @@ func (p *program) silence(ctx context.Context, subject string, n judge.Notice, w
 	all = slices.DeleteFunc(all, func(x judge.Problem) bool { return x.Subject() != subject })
 	if len(all) == 0 {
 		return &failure{exitFailed, fmt.Errorf("%s has no %s problem", subject, map[bool]string{false: "unsilenced", true: "silenced"}[withdraw]), "see nsqctl status"}
+	}
+	if i := slices.IndexFunc(all, func(x judge.Problem) bool { return n.Exceeded(&x, v.At) }); i >= 0 && !withdraw {
+		return &failure{exitFailed, fmt.Errorf("the problem already exceeds the limit: %s %s", all[i].What, all[i].Why), "raise --max-messages or --max-age"}
 	}
 	n.Cover(all)
 	text, err := json.Marshal(n)

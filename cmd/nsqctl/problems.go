@@ -25,13 +25,23 @@ type problem struct {
 	Hint     string         `json:"hint"`
 	Kind     string         `json:"kind"`  // stable identifier, such as no-consumer
 	Since    time.Time      `json:"since"` // start time or, if that is unknown, when it was first seen
+
+	problemParts `csv:"-"`
 }
 
-// age formats the problem's age, as in " for 2h". It returns "" if the age is unknown or
-// under a minute.
-func (p *problem) age(now time.Time) string {
-	if d := now.Sub(p.Since); !p.Since.IsZero() && d >= time.Minute {
-		return " for " + phrase.Span(d)
+// problemParts are the elements of a problem that the CSV output omits, to keep its columns stable.
+type problemParts struct {
+	Title    string `json:"title"`    // the first part of Text
+	Evidence string `json:"evidence"` // the rest of Text
+	Command  string `json:"command"`  // fixes the problem or shows its details
+	Check    string `json:"check"`    // name of the check that it belongs to
+}
+
+// start formats the problem's start time and age. It returns "" if the problem began or was first seen
+// less than a second ago, because its start is then unknown.
+func (p *problem) start(now time.Time) string {
+	if d := now.Sub(p.Since); !p.Since.IsZero() && d >= time.Second {
+		return p.Since.UTC().Format("2006-01-02 15:04:05 MST") + " (" + phrase.Span(d.Round(time.Second)) + " ago)"
 	}
 	return ""
 }
@@ -42,6 +52,16 @@ type silencedProblem struct {
 	Until time.Time `json:"until,omitzero"` // absent if the silence never expires
 	By    string    `json:"by,omitempty"`
 	Why   string    `json:"why,omitempty"`
+
+	silenceLimits `csv:"-"`
+}
+
+// silenceLimits are the limits of a silence. The CSV output omits them.
+type silenceLimits struct {
+	MaxMessages int64   `json:"max_messages,omitempty"`
+	MaxAge      float64 `json:"max_age_seconds,omitempty"`
+
+	text string // see judge.Notice.Limits
 }
 
 // describeSilence formats the silence's author, expiry and reason.
@@ -52,6 +72,9 @@ func (k *silencedProblem) describeSilence() string {
 	}
 	if !k.Until.IsZero() {
 		text += " until " + k.Until.UTC().Format("2006-01-02 15:04 MST")
+	}
+	if k.text != "" {
+		text += " " + k.text
 	}
 	if k.Why != "" {
 		text += " (" + k.Why + ")"
@@ -65,7 +88,7 @@ func newProblem(g judge.Group) problem {
 		subject, _, _ = strings.Cut(g.Members[0].Subject(), " ")
 		subject += "s"
 	}
-	return problem{g.Severity, subject, strings.TrimSpace(g.What + " " + g.Why), g.Do, g.Kind, g.Since}
+	return problem{g.Severity, subject, strings.TrimSpace(g.What + " " + g.Why), g.Do, g.Kind, g.Since, problemParts{g.What, g.Why, g.Command, g.Check()}}
 }
 
 // loadSilences loads the silences and passes them to the judge. It ignores errors, because
@@ -90,7 +113,8 @@ func reportedProblems(open []judge.Problem) []problem {
 func silencedProblems(known []judge.Known) []silencedProblem {
 	list := []silencedProblem{}
 	for _, k := range known {
-		list = append(list, silencedProblem{newProblem(judge.Group{Problem: k.Problem}), k.Notice.Until, k.Notice.By, k.Notice.Why})
+		list = append(list, silencedProblem{newProblem(judge.Group{Problem: k.Problem}), k.Notice.Until, k.Notice.By, k.Notice.Why,
+			silenceLimits{k.Notice.MaxMessages, k.Notice.MaxAge.Seconds(), k.Notice.Limits()}})
 	}
 	return list
 }

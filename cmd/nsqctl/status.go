@@ -43,6 +43,7 @@ func newStatusCommand(p *program) *cobra.Command {
 // A statusReport is the output of status.
 type statusReport struct {
 	State    string               `json:"state"` // ok, degraded or down, derived from Problems
+	Checks   []judge.Check        `json:"checks"`
 	Problems []problem            `json:"problems"`
 	Known    []silencedProblem    `json:"known"`   // silenced problems
 	Cluster  *clusterinfo.Cluster `json:"cluster"` // null: not replicated
@@ -50,8 +51,9 @@ type statusReport struct {
 	Nodes    []nsqdRow            `json:"nodes"`
 	Totals   totals               `json:"totals"`
 
-	summary string // summary line if State is ok
-	healthy bool   // whether calm reports full health
+	summary string    // summary line if State is ok
+	healthy bool      // whether summary reports full health
+	at      time.Time // of the View
 
 	independent bool // several nsqlookupds run, none of them in a cluster
 }
@@ -128,12 +130,23 @@ var lookupdColumns = []render.Column[lookupdRow]{
 	{Name: "VERSION", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Version)} }},
 }
 
+var checkColumns = []render.Column[judge.Check]{
+	{Name: "CHECK", Cell: func(c judge.Check) render.Cell { return render.Cell{Text: c.Title} }},
+	{Name: "STATE", Cell: func(c judge.Check) render.Cell {
+		tones := map[judge.Answer]render.Tone{judge.Healthy: render.Good, judge.Impaired: render.Warning, judge.Failing: render.Bad, judge.Unknown: render.Plain}
+		return render.Cell{Text: string(c.Answer), Tone: tones[c.Answer]}
+	}},
+	{Name: "EVIDENCE", Cell: func(c judge.Check) render.Cell { return render.Cell{Text: c.Evidence} }},
+}
+
 // statusPage returns the output of status.
 func (hc *healthChecker) statusPage(v *clusterinfo.View) *render.Page {
 	r := statusReport{State: "ok", Lookupds: []lookupdRow{}, Nodes: nsqdRows(v), Totals: hc.totals(v)}
-	open, known := hc.judge.Look(v).Aside(hc.silences)
+	verdict := hc.judge.Look(v)
+	open, known := verdict.Aside(hc.silences)
+	r.Checks, r.at = verdict.Checks, v.At
 	r.Problems, r.Known = reportedProblems(open), silencedProblems(known)
-	r.summary, r.healthy = judge.Calm(known)
+	r.summary, r.healthy = verdict.Headline(known)
 	for _, l := range v.Lookupds {
 		r.Lookupds = append(r.Lookupds, newLookupdRow(l))
 	}
@@ -175,6 +188,9 @@ func writeStatus(t *render.Writer, r *statusReport) {
 	sum := r.Totals
 	numbers := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", render.Plural(sum.Topics, "topic"), render.Plural(sum.Channels, "channel"),
 		render.Count(sum.Depth), render.Count(sum.InFlight), render.Plural(int(sum.Clients), "consumer"))
+	if sum.Deferred > 0 {
+		numbers += ", " + render.Count(sum.Deferred) + " deferred"
+	}
 	if sum.Stale > 0 {
 		numbers += fmt.Sprintf(" (statistics of %d of %s are missing or stale)", sum.Stale, render.Plural(sum.Nodes, "nsqd"))
 	}
@@ -185,14 +201,20 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		t.Blank()
 		render.Table(t, nsqdColumns, r.Nodes)
 	}
+	if !r.healthy || r.State != "ok" {
+		t.Blank()
+		render.Table(t, checkColumns, r.Checks)
+	}
 	for i, problem := range r.Problems {
 		if i == 0 {
 			t.Blank()
 		}
 		mood := map[judge.Severity]render.Tone{judge.Down: render.Bad, judge.Degraded: render.Warning, judge.Note: render.Plain}[problem.Severity]
-		t.Line(mood, "%s%s: %s", problem.Severity, problem.age(time.Now()), problem.Text)
-		if problem.Hint != "" {
-			t.Line(render.Faint, "  -> %s", problem.Hint)
+		t.Line(mood, "%s: %s", problem.Severity, problem.Title)
+		for _, part := range [][2]string{{"evidence:", problem.Evidence}, {"since:", problem.start(r.at)}, {"hint:", problem.Hint}, {"run:", problem.Command}} {
+			if part[1] != "" {
+				t.Line(render.Plain, "  %-9s %s", part[0], part[1])
+			}
 		}
 	}
 	for i, k := range r.Known {

@@ -394,9 +394,12 @@ func TestCondition(t *testing.T) {
 			top := &clusterinfo.Topic{Name: "t", Channels: []*clusterinfo.Channel{c}}
 			for _, n := range v.Nodes {
 				top.Nodes = append(top.Nodes, &clusterinfo.TopicOnNode{Node: n, Stats: new(clusterinfo.TopicStats)})
-				c.Nodes = append(c.Nodes, &clusterinfo.ChannelOnNode{Node: n, Stats: &clusterinfo.ChannelStats{Depth: 5}})
+				c.Nodes = append(c.Nodes, &clusterinfo.ChannelOnNode{Node: n, Stats: new(clusterinfo.ChannelStats)})
 			}
 			tt.change(top, c)
+			for _, on := range c.Nodes {
+				on.Stats.Depth, on.Stats.ClientCount = c.Depth, c.Clients
+			}
 			v.Topics = []*clusterinfo.Topic{top}
 			judged := new(healthChecker).topicHealth(v, top)
 			row, below := newTopicRow(top, judged), newChannelRow(c, judged.Channels[0])

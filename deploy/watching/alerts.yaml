@@ -10,7 +10,9 @@ groups:
   - name: nsqlookupd
     rules:
       - alert: NSQNoLookupd
-        expr: max by (job) (up{job=~"nsqlookupd.*"}) == 0
+        expr: | # also if service discovery has removed all targets
+          max by (job) (up{job=~"nsqlookupd.*"}) == 0
+            or (0 * max by (job) (last_over_time(up{job=~"nsqlookupd.*"}[1d])) unless on (job) up)
         for: 1m
         labels: {severity: down, problem: no-lookupd}
         annotations:
@@ -64,7 +66,7 @@ groups:
 
       - alert: NSQElections
         expr: |
-          max by (job) (nsqlookupd_raft_term - min_over_time(nsqlookupd_raft_term[10m])) >= 5
+          max by (job) (nsqlookupd_raft_term - min_over_time((nsqlookupd_raft_term > 0)[10m:1m])) >= 5
             > max by (job) (nsqlookupd_raft_voters)
         labels: {severity: degraded, problem: elections}
         annotations:
@@ -97,15 +99,28 @@ groups:
 
   - name: nsqd
     rules:
-      - alert: NSQDGone
+      - alert: NSQNoNSQD # also if service discovery has removed all targets
         expr: |
-          sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|in_flight|deferred)_messages"}[1d])) > 0
-            and on (job, instance) up{job=~"nsqd.*"} == 0
+          max by (job) (up{job=~"nsqd.*"}) == 0
+            or (0 * max by (job) (last_over_time(up{job=~"nsqd.*"}[1d])) unless on (job) up)
+        for: 1m
+        labels: {severity: down, problem: no-nsqd}
+        annotations:
+          summary: No nsqd responds. Messages can be neither published nor consumed.
+          description: >-
+            Restore the nsqds. See the problem reported for each of them.
+
+      - alert: NSQDGone # also if service discovery has removed the target, unless the nsqd was draining
+        expr: |
+          (sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|in_flight|deferred)_messages"}[1d])) > 0
+            and on (job, instance) up{job=~"nsqd.*"} == 0)
+          or (sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|deferred)_messages"}[1d])) > 0
+            unless on (job, instance) (up or last_over_time(nsqd_draining[1d]) == 1))
         for: 1m
         labels: {severity: down, problem: nsqd-gone}
         annotations:
           summary: nsqd {{ $labels.instance }} is down and holds undelivered messages. {{ $value }} messages (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost.
-          description: Start it again to deliver its messages. If it is permanently lost, remove its scrape target from Prometheus, or silence this alert in Alertmanager.
+          description: Start it again to deliver its messages. If it is permanently lost, silence this alert in Alertmanager.
 
       - alert: NSQDSilent # it held no messages when it was last scraped
         expr: |
@@ -123,6 +138,38 @@ groups:
         annotations:
           summary: nsqd {{ $labels.instance }} is unhealthy.
           description: The usual cause is a failed write to its --data-path. Check its disk and its log.
+
+      - alert: NSQDRefusesAllPublishes
+        expr: nsqd_publishes_failing == 2
+        labels: {severity: down, problem: publishes-refused}
+        annotations:
+          summary: nsqd {{ $labels.instance }} is refusing publishes.
+          description: >-
+            The label reason gives the cause; nsqctl status names the producer and the topic.
+
+      - alert: NSQDRefusesPublishes
+        expr: nsqd_publishes_failing == 1
+        labels: {severity: degraded, problem: publishes-refused}
+        annotations:
+          summary: nsqd {{ $labels.instance }} is refusing publishes.
+          description: >-
+            The label reason gives the cause; nsqctl status names the producer and the topic.
+
+      - alert: NSQDAuthFails
+        expr: nsqd_auth_failing == 1
+        labels: {severity: degraded, problem: auth-fails}
+        annotations:
+          summary: Clients of nsqd {{ $labels.instance }} fail to authenticate.
+          description: >-
+            The label reason gives the cause; nsqctl status names the client.
+
+      - alert: NSQDCrashLoop # scrapes fail while it restarts
+        expr: max_over_time(nsqd_crash_loop[2m]) == 1
+        labels: {severity: degraded, problem: nsqd-crashes}
+        annotations:
+          summary: nsqd {{ $labels.instance }} keeps crashing.
+          description: >-
+            Check its log, and check whether a memory limit or a liveness probe kills it.
 
       - alert: NSQDNotListed
         expr: nsqd_listed == 0
@@ -182,6 +229,7 @@ groups:
         expr: |
           sum by (job, topic, channel) (nsqd_channel_depth_messages) > 0
             and sum by (job, topic, channel) (nsqd_channel_consumers) == 0
+            unless on (job, topic, channel) nsqd_channel_problem{kind="consumers-crash"}
             unless max by (job, topic, channel) (nsqd_channel_paused) == 1
         for: 2m
         labels: {severity: degraded, problem: no-consumer}
@@ -202,47 +250,55 @@ groups:
           description: >-
             The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address.
 
-      - alert: NSQConsumersFail # at least 10 requeues per minute, and more requeues than finishes
-        expr: |
-          sum by (job, topic, channel) (60 * rate(nsqd_channel_requeues_total[5m])) >= 10
-            > sum by (job, topic, channel) (60 * rate(nsqd_channel_finished_total[5m]))
+      # nsqd applies the same rule as nsqctl to its own measurements, and exports the result.
+      - alert: NSQConsumersCrash
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="consumers-crash"})
+        labels: {severity: degraded, problem: consumers-crash}
+        annotations:
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} keep disconnecting.
+          description: >-
+            The consumers are probably in a crash loop. Check their logs; one of the queued messages may cause the crash.
+
+      - alert: NSQConsumersFail
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="consumers-fail"})
         labels: {severity: degraded, problem: consumers-fail}
         annotations:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are failing.
-          description: The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.
+          description: >-
+            The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.
 
-      - alert: NSQTimeouts # at least 10 timeouts per minute, and more than 10% of the finish rate
-        expr: |
-          sum by (job, topic, channel) (60 * rate(nsqd_channel_timeouts_total[5m])) >= 10
-            > sum by (job, topic, channel) (60 * rate(nsqd_channel_finished_total[5m])) / 10
+      - alert: NSQTimeouts
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="time-outs"})
         labels: {severity: degraded, problem: time-outs}
         annotations:
           summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} are timing out.
           description: >-
             The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.
 
-      - alert: NSQConsumersTakeNothing
-        expr: |
-          sum by (job, topic, channel) (nsqd_channel_depth_messages and nsqd_channel_consumers > 0) > 0
-            and sum by (job, topic, channel) (nsqd_channel_in_flight_messages + rate(nsqd_channel_finished_total[5m])) == 0
-            unless max by (job, topic, channel) (nsqd_channel_paused) == 1
-        for: 1m
+      - alert: NSQConsumersTakeNothing # a consumer with a low max-in-flight serves its nsqds in turn
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="not-ready"})
+        for: 2m
         labels: {severity: degraded, problem: not-ready}
         annotations:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are not ready to receive messages.
-          description: The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.
+          description: >-
+            The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.
 
-      - alert: NSQChannelGrows # growth per 5 minutes stays above 100 messages and 10% of the depth
-        expr: |
-          sum by (job, topic, channel) (delta(nsqd_channel_depth_messages[5m])) > 100
-            > sum by (job, topic, channel) (nsqd_channel_depth_messages) / 10
-            and sum by (job, topic, channel) (nsqd_channel_consumers) > 0
-            unless max by (job, topic, channel) (nsqd_channel_paused) == 1
-        for: 5m
+      - alert: NSQPoisonMessages
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="poison"})
+        labels: {severity: degraded, problem: poison}
+        annotations:
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has messages that fail repeatedly.
+          description: >-
+            Inspect the messages with the most attempts, then fix the consumer or move them to another topic. Set an attempt limit in the consumer.
+
+      - alert: NSQChannelGrows
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="grows"})
         labels: {severity: degraded, problem: grows}
         annotations:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has a growing backlog.
-          description: "Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting."
+          description: >-
+            Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.
 
       - alert: NSQTopicPaused
         expr: max by (job, topic) (nsqd_topic_paused) == 1

@@ -213,7 +213,7 @@ func sumsOf(s *NodeStats) (sum sums) {
 			sum.depth += c.Depth
 			sum.inFlight += c.InFlightCount
 			sum.clients += c.ClientCount
-			sum.finished += max(0, c.Departed())
+			sum.finished += max(0, c.Finished())
 		}
 	}
 	return sum
@@ -222,6 +222,8 @@ func sumsOf(s *NodeStats) (sum sums) {
 // NewView builds a View for the time at, and aggregates its topics. nodes must be sorted by address.
 // The caller must not modify the arguments afterwards.
 func NewView(at time.Time, lookupds []*Lookupd, nodes []*Node) *View {
+	c, _ := (&View{Lookupds: lookupds}).Cluster()
+	nodes = withoutObsolete(nodes, c)
 	on := make([][]*TopicStats, len(nodes)) // the topics of each node
 	all := 0
 	for i, n := range nodes {
@@ -273,8 +275,11 @@ func (b *builder) entry(name string) *entry {
 }
 
 // topicsOn returns the topics in n's stats or, if n has never responded, the topics that it is
-// registered with.
+// registered with. After a failover, n has none.
 func topicsOn(n *Node) []*TopicStats {
+	if n.failedOver {
+		return nil
+	}
 	if n.Stats != nil {
 		return n.Stats.Topics
 	}
@@ -349,12 +354,12 @@ func (b *builder) addChannels(t *Topic, n *Node, channels []*ChannelStats) {
 		*on = ChannelOnNode{n, s}
 		c.Nodes = append(c.Nodes, on)
 		c.add(n, s)
-		t.Clients += s.ClientCount
+		t.Clients += n.consumers(s)
 		t.InFlight += s.InFlightCount
 		t.Deferred += s.DeferredCount
 		t.Requeued += s.RequeueCount
 		t.TimedOut += s.TimeoutCount
-		t.Finished += max(0, s.Departed())
+		t.Finished += max(0, s.Finished())
 	}
 }
 
@@ -376,9 +381,9 @@ func (c *Channel) add(n *Node, s *ChannelStats) {
 	c.MessageCount += s.MessageCount
 	c.Requeued += s.RequeueCount
 	c.TimedOut += s.TimeoutCount
-	c.Clients += s.ClientCount
+	c.Clients += n.consumers(s)
 	c.Unready += s.UnreadyCount
-	c.Finished += max(0, s.Departed())
+	c.Finished += max(0, s.Finished())
 	c.ZoneLocal += s.ZoneLocalCount
 	c.RegionLocal += s.RegionLocalCount
 	c.Global += s.GlobalCount

@@ -14,6 +14,8 @@ import (
 	"time"
 	"unique"
 
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/progress"
 	"nsqraft/internal/wire"
 )
 
@@ -27,6 +29,11 @@ type NodeStats struct {
 	Topics    []*TopicStats  `json:"topics"`
 	Memory    *MemoryStats   `json:"memory,omitempty"`
 	Producers []*ClientStats `json:"producers,omitempty"`
+
+	// Reported by nsqraft only.
+	Copies   *cluster.OwnCopies `json:"copies,omitempty"`
+	Refusals *progress.Refusals `json:"refusals,omitempty"`
+	Crashes  progress.Crashes   `json:"crashes,omitzero"`
 }
 
 // Left returns the number of messages that become unavailable without this nsqd. A message counts once
@@ -56,24 +63,26 @@ type TopicStats struct {
 	MessageBytes int64           `json:"message_bytes"`
 	Paused       bool            `json:"paused"`
 	E2ELatency   *LatencyStats   `json:"e2e_processing_latency"`
+	Progress     *progress.Queue `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
 }
 
 // ChannelStats holds the stats of one channel on one nsqd.
 type ChannelStats struct {
-	Name          string         `json:"channel_name"`
-	Depth         int64          `json:"depth"`
-	BackendDepth  int64          `json:"backend_depth"`
-	InFlightCount int64          `json:"in_flight_count"`
-	DeferredCount int64          `json:"deferred_count"`
-	MessageCount  int64          `json:"message_count"`
-	RequeueCount  int64          `json:"requeue_count"`
-	TimeoutCount  int64          `json:"timeout_count"`
-	ClientCount   int64          `json:"client_count"`
-	UnreadyCount  int64          `json:"unready_client_count"`   // nsqraft only
-	FinishCount   *int64         `json:"finish_count,omitempty"` // nsqraft only; nil unless requested
-	Clients       []*ClientStats `json:"clients"`                // nil unless requested
-	Paused        bool           `json:"paused"`
-	E2ELatency    *LatencyStats  `json:"e2e_processing_latency"`
+	Name          string            `json:"channel_name"`
+	Depth         int64             `json:"depth"`
+	BackendDepth  int64             `json:"backend_depth"`
+	InFlightCount int64             `json:"in_flight_count"`
+	DeferredCount int64             `json:"deferred_count"`
+	MessageCount  int64             `json:"message_count"`
+	RequeueCount  int64             `json:"requeue_count"`
+	TimeoutCount  int64             `json:"timeout_count"`
+	ClientCount   int64             `json:"client_count"`
+	UnreadyCount  int64             `json:"unready_client_count"`   // nsqraft only
+	FinishCount   *int64            `json:"finish_count,omitempty"` // nsqraft only; nil unless requested
+	Clients       []*ClientStats    `json:"clients"`                // nil unless requested
+	Paused        bool              `json:"paused"`
+	E2ELatency    *LatencyStats     `json:"e2e_processing_latency"`
+	Progress      *progress.Channel `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
 
 	ZoneLocalCount   int64 `json:"zone_local_msg_count,omitempty"`
 	RegionLocalCount int64 `json:"region_local_msg_count,omitempty"`
@@ -92,7 +101,8 @@ type ClientStats struct {
 	MessageCount    int64  `json:"message_count"`
 	FinishCount     int64  `json:"finish_count"`
 	RequeueCount    int64  `json:"requeue_count"`
-	ConnectTime     int64  `json:"connect_ts"` // unix seconds
+	LastFinishTime  int64  `json:"last_finish_ts,omitempty"` // unix seconds; nsqraft only
+	ConnectTime     int64  `json:"connect_ts"`               // unix seconds
 	SampleRate      int32  `json:"sample_rate"`
 	Deflate         bool   `json:"deflate"`
 	Snappy          bool   `json:"snappy"`
@@ -219,6 +229,12 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 			err = dec.Decode(&s.StartTime)
 		case "memory":
 			err = dec.Decode(&s.Memory)
+		case "copies":
+			err = dec.Decode(&s.Copies)
+		case "refusals":
+			err = dec.Decode(&s.Refusals)
+		case "crashes":
+			err = dec.Decode(&s.Crashes)
 		case "topics":
 			err = decodeEach(dec, s.addTopic)
 		case "producers":

@@ -412,7 +412,7 @@ func (c *Client) draining(ctx context.Context, nsqd string) (yes, ours bool, err
 	return yes, err == nil, err
 }
 
-// metricsLimit is the maximum size of /metrics: 5,000 topics and channels with nine series each.
+// metricsLimit is the maximum size of /metrics: 5,000 topics and channels with about 20 series each.
 const metricsLimit = 32 << 20
 
 // gauges holds the values read from /metrics and /copies of an nsqraft nsqd.

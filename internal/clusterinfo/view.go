@@ -140,6 +140,8 @@ type Node struct {
 	Deaf               bool            // its advertised TCP address refuses connections
 	Alone              bool            // it runs with --copies=2, but no replica has all of its messages
 	Copies             *cluster.Copies // nil if unknown, or if its version has no message replication
+
+	failedOver bool // a replica delivers its messages, so Stats is left out of all sums
 }
 
 // Stale reports whether the nsqd is not responding, so that its numbers are the last known values.
@@ -188,7 +190,7 @@ type Channel struct {
 	Depth, MemoryDepth, BackendDepth, InFlight, Deferred int64
 	MessageCount, Requeued, TimedOut, Clients            int64
 	Unready                                              int64 // number of Clients at RDY 0; upstream nsqd does not report it
-	Finished                                             int64 // finished or dropped messages: per nsqd, MessageCount minus the queued, in-flight and deferred messages, clamped at 0 because nsqd may have started with a backlog
+	Finished                                             int64 // see ChannelStats.Finished; clamped at 0 for each nsqd
 	ZoneLocal, RegionLocal, Global                       int64
 	Paused                                               bool
 	PausedOn                                             int

@@ -21,7 +21,7 @@ func TestAlertsSayTheSame(t *testing.T) {
 	}
 	said := string(text)
 	const (
-		silenceAlert   = "remove its scrape target from Prometheus, or silence this alert in Alertmanager."
+		silenceAlert   = "silence this alert in Alertmanager."
 		silenceProblem = "silence this problem in nsqadmin or with `nsqctl known`."
 	)
 	for name, a := range alerts(t) {
@@ -29,6 +29,9 @@ func TestAlertsSayTheSame(t *testing.T) {
 			t.Errorf("%s advises nsqctl known, which cannot resolve an alert", name)
 		}
 		advice := strings.Replace(a.Annotations["description"], silenceAlert, silenceProblem, 1)
+		if strings.HasPrefix(advice, "The label reason") { // the advice depends on the reason
+			advice = "{{}}"
+		}
 		told := fmt.Sprintf(`(?m)^%s %s: %s( .*)?\n  -> %s$`, a.Labels["severity"], a.Labels["problem"], pattern(a.Annotations["summary"]), pattern(advice))
 		if !regexp.MustCompile(told).MatchString(said) {
 			t.Errorf("%s: in no situation it is said\n%s", name, told)
@@ -53,16 +56,13 @@ func TestAlertsHaveTheSameLimits(t *testing.T) {
 	span := func(d time.Duration) string { return regexp.MustCompile(`^\d+[hm]`).FindString(d.String()) } // of whole ones
 	all := alerts(t)
 	for name, limits := range map[string][]string{
-		"NSQElections":              {fmt.Sprint(">= ", manyElections), "[" + span(electionSpan) + "]"},
+		"NSQElections":              {fmt.Sprint(">= ", manyElections), "[" + span(electionSpan) + ":"},
 		"NSQLookupdSlowDisk":        {">= " + seconds(fatalFsync)},
 		"NSQLookupdDiskNearlyFull":  {fmt.Sprintf("%d * clamp_min(nsqlookupd_data_path_bytes, %d), %d)", memberDiskFactor, minDataBytes, lowDiskBytes)},
 		"NSQDDiskNearlyFull":        {fmt.Sprintf("< %d >= %.1f", lowDiskBytes, lowDiskBytes/10.)},
 		"NSQDDiskFull":              {fmt.Sprintf("< %.1f", lowDiskBytes/10.)},
 		"NSQDDiskFills":             {fmt.Sprintf("%d * (", diskSoon/diskTrend), "offset " + span(diskTrend), fmt.Sprint(">= ", lowDiskBytes)},
 		"NSQConsumersElsewhere":     {"for " + span(discoveryGrace)},
-		"NSQConsumersFail":          {fmt.Sprint(">= ", manyFailures)},
-		"NSQTimeouts":               {fmt.Sprint(">= ", manyFailures)},
-		"NSQChannelGrows":           {"[" + span(growthSpan) + "]"},
 		"NSQTopicPaused":            {"for " + span(longPause)},
 		"NSQChannelPaused":          {"for " + span(longPause)},
 		"NSQCertificateExpiresSoon": {"< " + days(certificateSoon) + " >= " + days(certificateLate)},

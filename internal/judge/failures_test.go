@@ -38,8 +38,11 @@ func TestFailuresHoldSteady(t *testing.T) {
 				}
 			}
 			w.channel("t", "c", []string{"flying=0", "deferred=0", fmt.Sprint("finished=", tt.messages)})
-			if fails(); w.told() != "ok" {
-				t.Errorf("once they finish all it says %q", w.told())
+			for range 30 { // hysteresis
+				fails()
+			}
+			if w.told() != "ok" {
+				t.Errorf("30 seconds after all messages were finished: %q", w.told())
 			}
 		})
 	}

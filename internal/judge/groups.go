@@ -12,6 +12,10 @@ var groupSummaries = map[string]string{
 	"no-channel":            "topics have messages and no channel",
 	"no-room":               "topics lack the disk space to copy their messages to their channels",
 	"no-consumer":           "channels have messages and no consumer",
+	"consumers-crash":       "channels have consumers that keep disconnecting",
+	"poison":                "channels have messages that fail repeatedly",
+	"publishes-refused":     "nsqds are refusing publishes",
+	"auth-fails":            "nsqds have clients that fail to authenticate",
 	"consumers-fail":        "channels have failing consumers",
 	"time-outs":             "channels have messages that time out",
 	"not-ready":             "channels have consumers that are not ready to receive messages",
@@ -69,7 +73,7 @@ type Group struct {
 
 func together(list []Problem) Group {
 	first := list[0]
-	g := Group{Members: list, Problem: Problem{Kind: first.Kind, Severity: first.Severity, Do: first.Do, Since: first.Since, Older: first.Older}}
+	g := Group{Members: list, Problem: Problem{Kind: first.Kind, Severity: first.Severity, Do: first.Do, Command: first.Command, Since: first.Since, Older: first.Older}}
 	var names []string
 	for _, p := range list {
 		g.Size += p.Size

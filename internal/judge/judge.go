@@ -2,18 +2,20 @@
 // wrong, since when, why it matters and how to fix it. nsqadmin and nsqctl display these results, also
 // as JSON, and have no health rules of their own.
 //
-// A Judge receives Views in chronological order. It keeps the history needed for statements such as
-// "for an hour" and "in the last minute". Given a single View, it reports only the problems that can
-// be detected without history.
+// The problems answer five general questions, the Checks. Most follow from the measurements that nsqd
+// reports (see package progress), so a single View gives the same verdict as a long series. A Judge keeps
+// history only for what no daemon reports: the progress of upstream nsqds, disk trends, elections and
+// messages lost across a restart.
 //
 // Files:
 //
-//	limits.go    thresholds and their rationale
-//	cluster.go   members of the lookup cluster; lookupds.go: their reachability from this host
-//	nsqds.go     nsqds; losses.go: messages lost across a restart
-//	topics.go    topics and channels; history.go: their recent history;
-//	             failures.go: failing consumers; pauses.go: paused queues
-//	groups.go    grouping of similar problems; silences.go: silences
+//	checks.go       the five questions; limits.go: thresholds and their rationale
+//	cluster.go      members of the lookup cluster; lookupds.go: their reachability from this host
+//	nsqds.go        nsqds; publishing.go: refusals and crashes; replication.go: replicas and failovers;
+//	                losses.go: messages lost across a restart
+//	topics.go       topics; channels.go: channels; estimate.go: channels on upstream nsqds;
+//	                pauses.go: paused queues
+//	groups.go       grouping of similar problems; silences.go: silences; commands.go: suggested commands
 package judge
 
 import (
@@ -49,12 +51,15 @@ type Problem struct {
 	NSQD           string // HTTP address
 	Lookupd        string // member ID or HTTP address
 
-	What  string    // summary: one sentence that does not change while the problem lasts
-	Why   string    // current evidence and consequences; may be empty
-	Do    string    // suggested fix
-	Since time.Time // when the problem began, or was first seen
-	Older bool      // the problem existed in the first View, so it may have begun before Since
-	Size  int64     // number of affected messages; among equally ranked problems, larger ones sort first
+	What    string        // summary: one sentence that does not change while the problem lasts
+	Why     string        // current evidence and consequences; may be empty
+	Do      string        // suggested fix
+	Command string        // complete shell command that fixes the problem or shows its details
+	Since   time.Time     // when the problem began, or was first seen
+	Older   bool          // the problem existed in the first View, so it may have begun before Since
+	Size    int64         // number of affected messages; among equally ranked problems, larger ones sort first
+	Bytes   int64         // size of the affected backlog, which ranks before Size; 0 if unknown
+	Age     time.Duration // of the oldest affected message; 0 if unknown
 }
 
 // ID returns a key that is stable while the problem lasts. Silences are stored under this key.
@@ -92,9 +97,10 @@ type State struct {
 type Verdict struct {
 	At       time.Time
 	Problems []Problem // most severe first
-	Topics   []Topic   // parallel to View.Topics
+	Checks   []Check
+	Topics   []Topic // parallel to View.Topics
 	// NSQDs are the entries of View.Nodes that are running or expected to run. It omits nsqds that
-	// left without remaining messages, and nsqds that returned at another address.
+	// left as planned, returned at another address, or are silenced as permanently lost.
 	NSQDs []*clusterinfo.Node
 }
 
@@ -111,6 +117,7 @@ type Judge struct {
 	mu        sync.Mutex
 	view      *clusterinfo.View // the View that verdict was computed from
 	verdict   *Verdict
+	firstAt   time.Time               // time of the first View
 	began     map[string]problemStart // start of each problem, by problem ID
 	histories map[queueKey]*queueHistory
 	disks     map[string]disk
@@ -142,21 +149,6 @@ func (j *Judge) Noticed(notices map[string]Notice) {
 	j.silences = notices
 }
 
-// Remember sets the start time of the problem with the given ID from an external source. It has no
-// effect if the Judge has already seen the problem. The next Look discards the time unless it finds
-// the problem.
-func (j *Judge) Remember(problem string, since time.Time) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if _, seen := j.began[problem]; seen {
-		return
-	}
-	if j.began == nil {
-		j.began = make(map[string]problemStart)
-	}
-	j.began[problem] = problemStart{since, false}
-}
-
 // Look returns the verdict for v. If v is the previous View or an older one, it returns the cached
 // verdict.
 func (j *Judge) Look(v *clusterinfo.View) *Verdict {
@@ -166,6 +158,9 @@ func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 		return j.verdict
 	}
 	l := &evaluation{judge: j, view: v, verdict: &Verdict{At: v.At}}
+	if j.firstAt.IsZero() {
+		j.firstAt = v.At
+	}
 	l.cluster, _ = v.Cluster()
 	l.lookupds()
 	l.members()
@@ -173,8 +168,9 @@ func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 	l.topics()
 	l.setStartTimes()
 	slices.SortStableFunc(l.verdict.Problems, func(a, b Problem) int {
-		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.subjectRank(), b.subjectRank()), cmp.Compare(b.Size, a.Size))
+		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.subjectRank(), b.subjectRank()), cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Size, a.Size))
 	})
+	l.verdict.Checks = l.checks()
 	j.view, j.verdict = v, l.verdict
 	return l.verdict
 }
@@ -185,6 +181,8 @@ func (p *Problem) subjectRank() int {
 	switch {
 	case p.Topic != "":
 		return 2
+	case p.Kind == "no-nsqd":
+		return -1
 	case p.NSQD != "":
 		return 1
 	}
@@ -197,10 +195,16 @@ type evaluation struct {
 	view         *clusterinfo.View
 	cluster      *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
 	verdict      *Verdict
-	unknownNSQDs []string // cached result of evaluation.unknown
+	unknownNSQDs []string                   // cached result of evaluation.unknown
+	histories    map[queueKey]*queueHistory // of the queues in view
 }
 
-func (l *evaluation) add(p Problem) { l.verdict.Problems = append(l.verdict.Problems, p) }
+func (l *evaluation) add(p Problem) {
+	if p.Command == "" {
+		p.Command = l.defaultCommand(&p)
+	}
+	l.verdict.Problems = append(l.verdict.Problems, p)
+}
 
 // A problemStart holds the Since and Older values of a problem.
 type problemStart struct {

@@ -2,7 +2,7 @@ package judge
 
 import "time"
 
-// Thresholds of the health checks.
+// Thresholds of the health checks. Those that nsqd also applies are in package progress.
 const (
 	// behindEntries is the lag, in log entries, at which a member counts as behind. It exceeds the
 	// number of entries in transit in a busy cluster.
@@ -63,35 +63,21 @@ const (
 	// enough, because a pause for a quick inspection would have ended by then.
 	manyPaused = 100
 	shortPause = 2 * time.Minute
-	// manyFailures is the number of requeues or timeouts per minute that occasional bad messages do
-	// not explain.
-	manyFailures = 10
-	// noneFinished is how long a channel with failed or queued messages may finish nothing before it
-	// is reported, however low its failure rate is. It is twice the usual message timeout.
-	noneFinished = 2 * time.Minute
-	// longestDelay is the longest requeue delay: the default of nsqd's --max-req-timeout.
-	longestDelay = time.Hour
 	// lossReportedFor is how long a message loss is reported.
 	lossReportedFor = 24 * time.Hour
 	// drainReportedFor is how long an nsqd that probably completed its drain is reported: long enough for the
 	// operator to see it, and short enough that such notes do not accumulate.
 	drainReportedFor = time.Hour
-	// idleFor is how long consumers may receive nothing from a non-empty channel before they are
-	// reported. It exceeds the time needed to subscribe and send RDY.
-	idleFor = 15 * time.Second
-	// stuckFor is how long consumers may hold messages without finishing any. It exceeds the usual
-	// message timeout.
-	stuckFor = 5 * time.Minute
+	// restartGrace is how long a consumer may take to restart before its absence is a problem.
+	restartGrace = 15 * time.Second
 	// discoveryGrace is how long consumers may take to discover an nsqd that has messages for them. Most
 	// clients poll the nsqlookupds once a minute.
 	discoveryGrace = 2 * time.Minute
-	// growthSpan is the window over which queue growth is measured. minGrowthHistory is the minimum history
-	// required.
-	growthSpan       = 5 * time.Minute
-	minGrowthHistory = time.Minute
-	// fallingFor is how long a growing queue must shrink before it no longer counts as growing. It
-	// covers a few polls.
-	fallingFor = 15 * time.Second
+	// estimateAfter is how long upstream nsqds must be polled before their channels count as checked.
+	estimateAfter = time.Minute
+	// notableAge and notableBytes are the age and size from which a backlog's description mentions them.
+	notableAge   = 10 * time.Second
+	notableBytes = 1 << 20
 	// backlogDepth is the depth above which a queue counts as a backlog, because consumers cannot
 	// clear it in a moment.
 	backlogDepth = 1000

@@ -3,7 +3,6 @@ package judge
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"nsqraft/internal/cluster"
@@ -14,6 +13,7 @@ import (
 // A nsqdCounters holds the counters of an nsqd from one stats response.
 type nsqdCounters struct {
 	start, finished int64 // start time in Unix seconds; number of finished messages
+	dropped         int64 // messages that were removed without being finished
 	left            int64 // messages that should survive a restart, which excludes ephemeral queues
 	calm            bool  // no message was finished since the previous response
 }
@@ -52,10 +52,10 @@ func (l *evaluation) losses() {
 			}
 			continue
 		}
-		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: durableMessages(n)}
+		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: n.Stats.Left(), dropped: droppedMessages(n)}
 		now.calm = known && now.start == before.start && now.finished == before.finished
 		accounts[n.Address] = now
-		if missing := before.left - now.left - now.finished; now.start > before.start && before.calm && missing > 0 {
+		if missing := before.left - now.left - now.finished - now.dropped; now.start > before.start && before.calm && missing > 0 {
 			lost[n.Address] = loss{time.Unix(now.start, 0), time.Unix(before.start, 0), missing}
 		}
 		if other, ok := told[n.Address]; ok && !other.at.Before(lost[n.Address].at) {
@@ -79,19 +79,12 @@ func (l *evaluation) failedOverSince(address string, since time.Time) bool {
 	})
 }
 
-// durableMessages returns the number of messages on n that should survive a restart.
-func durableMessages(n *clusterinfo.Node) (messages int64) {
-	if n.Stats.Left() == 0 {
-		return 0
-	}
+// droppedMessages returns the number of messages that n reports as dropped since it started.
+func droppedMessages(n *clusterinfo.Node) (messages int64) {
 	for _, t := range n.Stats.Topics {
-		if strings.HasSuffix(t.Name, "#ephemeral") {
-			continue
-		}
-		messages += t.Depth
 		for _, c := range t.Channels {
-			if !strings.HasSuffix(c.Name, "#ephemeral") {
-				messages += c.Depth + c.InFlightCount + c.DeferredCount
+			if c.Progress != nil {
+				messages += int64(c.Progress.Dropped)
 			}
 		}
 	}

@@ -74,17 +74,13 @@ func remainingMessages(n *clusterinfo.Node) (messages int64, known bool) {
 
 // nsqds runs the checks of all nsqds and fills Verdict.NSQDs.
 func (l *evaluation) nsqds() {
-	up := 0
 	versions := make(map[string]int)
 	disks := make(map[string]disk)
 	l.drains()
 	l.losses()
 	for _, n := range l.view.Nodes {
-		if !n.Stale() {
-			up++
-			if n.Version != "" {
-				versions[n.Version]++
-			}
+		if !n.Stale() && n.Version != "" {
+			versions[n.Version]++
 		}
 		l.nsqd(n)
 		l.filling(n, disks)
@@ -94,14 +90,8 @@ func (l *evaluation) nsqds() {
 	}
 	l.undeliveredReplicas()
 	l.judge.disks = disks
-	expected := slices.ContainsFunc(l.view.Nodes, func(n *clusterinfo.Node) bool { return n.GoneSince.IsZero() })
-	lost := slices.ContainsFunc(l.view.Nodes, func(n *clusterinfo.Node) bool { return n.Stale() && NSQDState(n, l.view.At).Severity == Down })
-	switch {
-	case expected && up == 0 && lost:
-		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.", Why: "Messages can be neither published nor consumed.", Do: "Restore the nsqds. See the problem reported for each of them."})
-	case !expected && up == 0 && slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }):
-		l.add(Problem{Kind: "no-nsqd-yet", Severity: Note, What: "No nsqd is registered.", Do: "Start nsqd with --lookupd-tcp-address."})
-	}
+	l.noNSQD()
+	l.clones()
 	if l.cluster != nil {
 		for _, n := range l.cluster.Namesakes {
 			l.add(Problem{Kind: "namesakes", Severity: Degraded, NSQD: n.Address,
@@ -119,14 +109,47 @@ func (l *evaluation) nsqds() {
 	}
 }
 
-// departed reports whether n is no longer expected: it left without remaining messages, or returned at
-// another address.
+// departed reports whether n is no longer expected: it left gracefully without remaining messages, handed
+// them over, returned at another address, or is silenced as permanently lost.
 func (l *evaluation) departed(n *clusterinfo.Node) bool {
 	if n.GoneSince.IsZero() {
 		return false
 	}
 	left, known := remainingMessages(n)
-	return l.moved(n) || n.Stale() && known && (left == 0 || l.drained(n, left))
+	switch notice := l.judge.silences[(&Problem{Kind: "nsqd-gone", NSQD: n.Address}).ID()]; {
+	case l.moved(n), notice.permanent() && l.isSilenced(n):
+		return true
+	case l.delivered(n):
+		return latestCopy(n.Address, l.cluster.Taken).HandedOver
+	}
+	return n.Stale() && known && !l.absent(n) && (left == 0 || l.drained(n, left))
+}
+
+// absent reports whether the registry records that n disconnected without announcing an empty exit.
+func (l *evaluation) absent(n *clusterinfo.Node) bool {
+	return l.cluster != nil && slices.ContainsFunc(l.cluster.Absent, func(a cluster.Absence) bool { return a.NSQD == n.Address })
+}
+
+// nameLargestQueue adds to p, a problem of the disk of n, the topic or channel that uses most of it.
+func (l *evaluation) nameLargestQueue(p *Problem, n *clusterinfo.Node) {
+	if !n.Measures() {
+		return
+	}
+	var largest Problem
+	for _, t := range n.Stats.Topics {
+		if t.Progress != nil && t.Progress.DiskBytes > largest.Bytes {
+			largest = Problem{Topic: t.Name, Bytes: t.Progress.DiskBytes}
+		}
+		for _, c := range t.Channels {
+			if c.Progress != nil && c.Progress.DiskBytes > largest.Bytes {
+				largest = Problem{Topic: t.Name, Channel: c.Name, Bytes: c.Progress.DiskBytes}
+			}
+		}
+	}
+	if largest.Bytes >= notableBytes {
+		p.Why += fmt.Sprintf(" Its largest queue is %s, with %s.", largest.Subject(), phrase.Size(largest.Bytes))
+		p.Command = l.defaultCommand(&largest)
+	}
 }
 
 func (l *evaluation) moved(n *clusterinfo.Node) bool {
@@ -174,16 +197,18 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 	if n.Deaf {
 		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.", "Consumers are directed to "+n.TCPAddress()+".", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	}
-	young := n.Stats != nil && l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) < replicationGrace
-	if n.Alone && !young && (l.cluster == nil || l.cluster.Leader != "") { // without a leader no failover is possible, which is reported separately
-		add("no-copies", "has messages that are not replicated.", "It runs with --copies=2, but no replica has all of its messages.", "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary.")
-	}
+	l.unreplicated(n)
+	l.refusals(n)
+	l.crashLoop(n)
 	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, lowDiskBytes)
+	if last := len(l.verdict.Problems) - 1; n.DiskFreeBytes >= 0 && n.DiskFreeBytes < lowDiskBytes {
+		l.nameLargestQueue(&l.verdict.Problems[last], n)
+	}
 	l.certificate(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.CertificateExpires)
 }
 
 // undeliveredReplicas reports replicated messages that are not being delivered because a different nsqd now
-// uses their primary's address.
+// uses their primary's address, or because the registry does not know their primary.
 func (l *evaluation) undeliveredReplicas() {
 	keepers, messages := make(map[string][]string), make(map[string]int64) // by the primary's address
 	for _, n := range l.view.Nodes {
@@ -191,7 +216,12 @@ func (l *evaluation) undeliveredReplicas() {
 			continue
 		}
 		for _, k := range n.Copies.Kept {
-			if l.unclaimed(&k, n) {
+			if l.stranded(&k) {
+				l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: k.Owner, Size: int64(k.Messages), Since: k.Heard,
+					What: fmt.Sprintf("The replicated messages of nsqd %s are not being delivered.", k.Owner),
+					Why:  fmt.Sprintf("nsqd %s stores %s and does not fail over automatically: %s.", n.Address, phrase.Count(k.Messages, "message"), k.Problem),
+					Do:   "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages.", Command: l.nsqctl("nsqd takeover", k.Owner)})
+			} else if l.unclaimed(&k, n) {
 				keepers[k.Owner] = append(keepers[k.Owner], n.Address)
 				messages[k.Owner] += int64(k.Messages)
 			}
@@ -202,7 +232,7 @@ func (l *evaluation) undeliveredReplicas() {
 		if messages[owner] > 0 {
 			copies += " of " + phrase.Count(messages[owner], "message")
 		}
-		l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner],
+		l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner], Command: l.nsqctl("nsqd takeover", owner),
 			What: fmt.Sprintf("The messages of the previous nsqd at %s are not being delivered.", owner),
 			Why:  fmt.Sprintf("%s are stored on nsqd %s. It is unknown whether the new nsqd at that address also has these messages.", copies, phrase.List(slices.Compact(keepers[owner]))),
 			Do:   "To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`."})
@@ -312,8 +342,8 @@ func (l *evaluation) holdsReplica(n *clusterinfo.Node) bool {
 	return l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.Keeper == n.Address })
 }
 
-// gone reports the consequences of an nsqd that is neither registered nor responding. An nsqd without
-// remaining messages is not a problem.
+// gone reports the consequences of an nsqd that is neither registered nor responding. An nsqd that left
+// without messages is not a problem, unless the registry records that it did not exit gracefully.
 func (l *evaluation) gone(n *clusterinfo.Node) {
 	left, known := remainingMessages(n)
 	if !known {
@@ -326,13 +356,12 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 	case succeeded && (!l.isRegistered(heir) || l.holdsReplica(n)): // reported for the failover target, or for the primaries that n is the replica of
 		return
 	case succeeded:
-		p.Severity = Note
-		p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over its messages.", n.Address, heir)
-		p.Why = "The replica delivers the messages that were replicated to it."
-		p.Do = "No action is needed. If the primary returns, it delivers only the messages that the replica never received."
-	case known && left == 0:
+		if !l.failedOver(&p, n, heir) {
+			return
+		}
+	case known && left == 0 && !l.absent(n):
 		return
-	case known && l.drained(n, left):
+	case known && l.drained(n, left) && !l.absent(n):
 		if l.view.At.Sub(n.GoneSince) > drainReportedFor {
 			return
 		}
@@ -346,11 +375,8 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 		p.Why = "No other nsqd has all of its messages."
 		p.Do = "Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
 	case keeper != "":
-		p.Severity = Down
-		p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
-		p.Why = fmt.Sprintf("Its replica, nsqd %s, takes over after the primary's --takeover-after delay, unless the primary was stopped gracefully.", keeper)
-		p.Do = "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages."
-	case known:
+		l.awaitingFailover(&p, n, keeper)
+	case known && left > 0:
 		p.Severity = Down
 		p.What = fmt.Sprintf("nsqd %s is down and holds undelivered messages.", n.Address)
 		p.Why = phrase.Count(left, "message") + " (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost."
@@ -359,6 +385,9 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 		p.Severity = Degraded
 		p.What = fmt.Sprintf("nsqd %s disconnected unexpectedly.", n.Address)
 		p.Why = "The number of messages on it is unknown."
+		if known {
+			p.Why = "It held no messages at its last response, but may have accepted some since."
+		}
 		p.Do = "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
 	}
 	l.add(p)
@@ -492,9 +521,11 @@ func (l *evaluation) filling(n *clusterinfo.Node, disks map[string]disk) {
 	}
 	perSecond := float64(first.free-n.DiskFreeBytes) / over.Seconds()
 	if full := time.Duration(float64(n.DiskFreeBytes) / perSecond * float64(time.Second)); full < diskSoon {
-		l.add(Problem{Kind: "disk-fills", Severity: Degraded, NSQD: n.Address,
+		p := Problem{Kind: "disk-fills", Severity: Degraded, NSQD: n.Address,
 			What: fmt.Sprintf("The queues of nsqd %s are filling its disk.", n.Address),
 			Why:  fmt.Sprintf("The disk will be full in about %s (%s free), and nsqd will then reject messages.", phrase.Span(full.Round(time.Minute)), phrase.Size(n.DiskFreeBytes)),
-			Do:   "Let consumers reduce the backlog, or add disk space."})
+			Do:   "Let consumers reduce the backlog, or add disk space."}
+		l.nameLargestQueue(&p, n)
+		l.add(p)
 	}
 }

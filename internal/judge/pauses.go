@@ -2,6 +2,7 @@ package judge
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"nsqraft/internal/cluster"
@@ -32,19 +33,52 @@ func (j *Judge) PausedBy(events []cluster.Event) {
 	j.pauses = pauses
 }
 
-// pause records in t, the history of p, whether p is paused at the given time, and since when.
-func (j *Judge) pause(t *queueHistory, p queueKey, paused bool, at time.Time) {
+// A queueKey identifies a topic, or a channel if channel is not empty.
+type queueKey struct{ topic, channel string }
+
+// A queueHistory is what the Judge remembers of a topic or channel.
+type queueHistory struct {
+	paused    time.Time  // when the pause was first observed; zero if not paused
+	seen      bool       // the transition to paused was observed, so paused is the actual time
+	told      time.Time  // time of the pause from the audit log, if the transition was not observed
+	estimator *estimator // nil unless the channel is on an upstream nsqd
+}
+
+// history returns the history of q, keeps it for the next evaluation, and records whether q is paused.
+func (l *evaluation) history(q queueKey, paused bool) *queueHistory {
+	t, known := l.judge.histories[q]
+	if !known {
+		t = new(queueHistory)
+	}
+	l.histories[q] = t
 	t.told = time.Time{}
 	switch {
 	case !paused:
 		t.paused, t.seen = time.Time{}, false
-		return
+		return t
 	case t.paused.IsZero():
-		t.paused, t.seen = at, len(t.past) > 0
+		t.paused, t.seen = l.view.At, known
 	}
-	if told := j.pauses[p]; !t.seen && told.Before(at) {
+	if told := l.judge.pauses[q]; !t.seen && told.Before(l.view.At) {
 		t.told = told
 	}
+	return t
+}
+
+// pausedChannel completes p if the pause of c deserves a report, and returns the channel's state word.
+func (l *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *queueHistory) string {
+	p.What, p.Do = "Channel "+p.name()+" is paused.", unpauseChannel
+	switch paused, older := past.pausedSince(); {
+	case c.PausedOn < len(c.Nodes):
+		p.Kind, p.What, p.Do = "partly-paused", "Channel "+p.name()+" is paused on only some nsqds.", "Pause or unpause it on all nsqds."
+		p.Why = fmt.Sprintf("its consumers receive no messages from %d of %d nsqds", c.PausedOn, len(c.Nodes))
+	case l.view.At.Sub(paused) > longPause:
+		p.Kind, p.Since, p.Older, p.Why = "paused", paused, older, "its consumers have received no messages for over an hour"
+	case past.accumulates(c.Depth, l.view.At):
+		p.Kind, p.Severity, p.Since = "paused", Note, past.pausedAt()
+		p.Why = queued(c.Depth, p.Age) + past.pauseAgeClause(l.view.At)
+	}
+	return "paused"
 }
 
 // pausedAt returns when the topic or channel was paused, accurate to one poll. It returns the zero
@@ -65,11 +99,11 @@ func (t *queueHistory) pausedSince() (at time.Time, older bool) {
 	return t.paused, true
 }
 
-// accumulates reports whether a paused queue deserves a note: it is growing, holds at least manyPaused
-// messages, or has messages and has been paused for shortPause.
-func (t *queueHistory) accumulates(depth int64, growth float64, at time.Time) bool {
+// accumulates reports whether a paused queue deserves a note: it holds at least manyPaused messages,
+// or has messages and has been paused for shortPause.
+func (t *queueHistory) accumulates(depth int64, at time.Time) bool {
 	since, _ := t.pausedSince()
-	return growth > 0 || depth >= manyPaused || depth > 0 && at.Sub(since) >= shortPause
+	return depth >= manyPaused || depth > 0 && at.Sub(since) >= shortPause
 }
 
 // pauseAgeClause returns a clause with the age of the pause, to follow the message count. It returns "" if
@@ -87,18 +121,18 @@ func (l *evaluation) registryPauses(t *clusterinfo.Topic) {
 	if !t.Inactive() && t.StaleNodes == len(t.Nodes) {
 		return // the state on its nsqds is unknown
 	}
-	add := func(channel, kind, name, args string) {
+	add := func(channel, kind, name string) {
 		l.add(Problem{Kind: "paused-in-registry", Severity: Note, Topic: t.Name, Channel: channel,
 			What: fmt.Sprintf("%s %s is paused in the registry, but not on any nsqd.", capitalize(kind), name),
 			Why:  "It will start paused on the next nsqd that creates it.",
-			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, args)})
+			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, strings.Replace(name, " / ", " ", 1))})
 	}
 	if t.PausedInRegistry && !t.Paused {
-		add("", "topic", t.Name, t.Name)
+		add("", "topic", t.Name)
 	}
 	for _, c := range t.Channels {
 		if c.PausedInRegistry && !c.Paused {
-			add(c.Name, "channel", t.Name+" / "+c.Name, t.Name+" "+c.Name)
+			add(c.Name, "channel", t.Name+" / "+c.Name)
 		}
 	}
 }

@@ -19,13 +19,45 @@ type Notice struct {
 	By       string    `json:"by,omitempty"`
 	Why      string    `json:"why,omitempty"`
 	Since    time.Time `json:"since,omitzero"` // start of the silenced problem; zero if not recorded
+
+	// The silence does not apply while a problem exceeds one of these limits. 0 means no limit.
+	MaxMessages int64         `json:"max_messages,omitempty"` // Problem.Size
+	MaxAge      time.Duration `json:"max_age,omitempty"`      // Problem.Age, in nanoseconds
+}
+
+// permanent reports whether the silence has neither an expiry nor a limit.
+func (n *Notice) permanent() bool { return n.Until.IsZero() && n.MaxMessages == 0 && n.MaxAge == 0 }
+
+// Exceeded reports whether p exceeds a limit of the silence. If the age of its messages is unknown, as
+// on upstream nsqd, the age of the problem counts.
+func (n *Notice) Exceeded(p *Problem, at time.Time) bool {
+	age := p.Age
+	if age == 0 {
+		age = at.Sub(p.Since)
+	}
+	return n.MaxMessages > 0 && p.Size > n.MaxMessages || n.MaxAge > 0 && age > n.MaxAge
+}
+
+// Limits describes the limits of the silence, such as "up to 5,000 messages". It returns "" if there are none.
+func (n Notice) Limits() string {
+	var limits []string
+	if n.MaxMessages > 0 {
+		limits = append(limits, phrase.Count(n.MaxMessages, "message"))
+	}
+	if n.MaxAge > 0 {
+		limits = append(limits, "an age of "+phrase.Span(n.MaxAge))
+	}
+	if limits == nil {
+		return ""
+	}
+	return "up to " + phrase.List(limits)
 }
 
 // covers reports whether the silence applies to p at the given time. It does not apply if the same
 // nsqd has disappeared again or lost messages again.
 func (n *Notice) covers(p *Problem, at time.Time) bool {
 	again := (p.Kind == "nsqd-gone" || p.Kind == "messages-lost") && !n.Since.IsZero() && p.Since.Sub(n.Since) > sameDeparture
-	return !again && p.Severity.Rank() <= n.Severity.Rank() && (n.Until.IsZero() || at.Before(n.Until))
+	return !again && !n.Exceeded(p, at) && p.Severity.Rank() <= n.Severity.Rank() && (n.Until.IsZero() || at.Before(n.Until))
 }
 
 // Cover raises the silence's Since and Severity so that it covers the problems in their current state.
@@ -88,13 +120,13 @@ func (g *Group) brief() string {
 	return strings.TrimSuffix(g.What, ".")
 }
 
-// Calm returns the overall status line for the case that no open problem needs attention. well is true
-// if no silenced problem is worse than a Note; otherwise the text lists the silenced problems. The
-// text has no final period.
-func Calm(known []Known) (text string, well bool) {
+// calm returns the overall status line for the case that no open problem needs attention. well is true
+// if no silenced problem is worse than a Note; otherwise the text lists the silenced problems. An
+// nsqd that is permanently silenced as lost no longer counts.
+func calm(known []Known) (text string, well bool) {
 	var wrong []Problem
 	for _, k := range known {
-		if k.Severity != Note {
+		if k.Severity != Note && !(k.Kind == "nsqd-gone" && k.Notice.permanent()) {
 			wrong = append(wrong, k.Problem)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 func TestNotices(t *testing.T) {
 	at := time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
 	p := Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: "c"}
+	large := Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: "c", Size: 5001, Age: 2 * time.Hour}
 	worse := p
 	worse.Severity = Down
 	gone := Problem{Kind: "nsqd-gone", Severity: Down, NSQD: "a:4151", Since: at}
@@ -24,6 +25,9 @@ func TestNotices(t *testing.T) {
 		"until later":                     {`{"severity":"degraded","until":"2026-03-14T16:00:00Z"}`, p, true},
 		"until now":                       {`{"severity":"degraded","until":"2026-03-14T15:00:00Z"}`, p, false},
 		"it gets worse":                   {`{"severity":"degraded"}`, worse, false},
+		"within its limits":               {`{"severity":"degraded","max_messages":5001,"max_age":7200000000000}`, large, true},
+		"too many messages":               {`{"severity":"degraded","max_messages":5000}`, large, false},
+		"too old":                         {`{"severity":"degraded","max_age":3600000000000}`, large, false},
 		"it gets better":                  {`{"severity":"down"}`, p, true},
 		"of a later version, or nobody's": {`{"severity":"grave"}`, p, false},
 		"the nsqd is still gone":          {`{"severity":"down","since":"2026-03-14T14:59:58Z"}`, gone, true},
@@ -42,7 +46,7 @@ func TestNotices(t *testing.T) {
 
 func TestCalm(t *testing.T) {
 	gone := func(nsqd string) Known {
-		return Known{Problem: Problem{Kind: "nsqd-gone", Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is down and holds undelivered messages."}}
+		return Known{Problem: Problem{Kind: "nsqd-gone", Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is down and holds undelivered messages."}, Notice: Notice{Until: time.Unix(1, 0)}}
 	}
 	hint := Known{Problem: Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions."}}
 	tests := []struct {
@@ -51,12 +55,13 @@ func TestCalm(t *testing.T) {
 	}{
 		{nil, "All is well"},
 		{[]Known{hint}, "All is well"},
+		{[]Known{{Problem: gone("a").Problem}}, "All is well"},
 		{[]Known{gone("a"), hint}, "Nothing new is wrong, and 1 problem is silenced: nsqd a is down"},
 		{[]Known{gone("a"), gone("b")}, "Nothing new is wrong, and 2 problems are silenced: nsqd a is down; nsqd b is down"},
 		{[]Known{gone("a"), gone("b"), gone("c"), gone("d")}, "Nothing new is wrong, and 4 problems are silenced: 4 nsqds are down and may hold undelivered messages"},
 	}
 	for _, tt := range tests {
-		if got, well := Calm(tt.known); got != tt.want || well != (tt.want == "All is well") {
+		if got, well := calm(tt.known); got != tt.want || well != (tt.want == "All is well") {
 			t.Errorf("%q, well %v; want %q", got, well, tt.want)
 		}
 	}

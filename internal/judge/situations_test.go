@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -128,6 +129,7 @@ type world struct {
 	pausedOn map[string]string                  // the only nsqd that has a topic, or topic/channel, paused
 	drained  map[string]string                  // the nsqd on which nothing waits in a topic/channel
 	serving  map[string]string                  // the only nsqd on which a topic has channels, or a topic/channel consumers
+	reports  map[string]string                  // see the word "reports"
 	handed   []time.Time
 	done     []cluster.Event
 	last     *Verdict
@@ -135,7 +137,7 @@ type world struct {
 
 func newWorld() *world {
 	w := &world{now: time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC), nsqds: make(map[string]*clusterinfo.Node),
-		topics: make(map[string]*clusterinfo.TopicStats), on: make(map[string][]string), pausedOn: make(map[string]string), serving: make(map[string]string), drained: make(map[string]string)}
+		topics: make(map[string]*clusterinfo.TopicStats), on: make(map[string][]string), pausedOn: make(map[string]string), serving: make(map[string]string), drained: make(map[string]string), reports: make(map[string]string)}
 	w.cluster = &clusterinfo.Cluster{ClusterID: "c1", NodeID: "n1", Role: "leader", Leader: "n1", Term: 7, Ready: true, Voters: 3, FailureTolerance: 1}
 	for i := range 3 {
 		id := fmt.Sprintf("n%d", i+1)
@@ -174,10 +176,6 @@ func (w *world) run(words []string) error {
 		}
 		w.done = append(w.done, e)
 		w.judge.PausedBy(w.done)
-		return err
-	case "remembered": // is a problem, for so long
-		ago, err := time.ParseDuration(words[1])
-		w.judge.Remember(words[2], w.now.Add(-ago))
 		return err
 	case "after":
 		d, err := time.ParseDuration(words[1])
@@ -290,12 +288,28 @@ func (w *world) clusterAs(what []string) error {
 		c.Absent = append(c.Absent, cluster.Absence{NSQD: what[1], Since: w.now, Messages: int64(number(what[2]))})
 	case "lost": // an nsqd, so many messages a minute ago, as the registry remembers
 		c.Lost = append(c.Lost, cluster.Loss{NSQD: what[1], Since: w.now.Add(-time.Minute), Messages: int64(number(what[2]))})
-	case "taken": // what the first nsqd had is delivered by the second
-		c.Taken = append(c.Taken, cluster.Copy{NSQD: what[1], Keeper: what[2], Since: w.now, Taken: true})
+	case "taken": // PRIMARY REPLICA [COMPLETENESS TAKEN BACKLOG [handed-over]]
+		f := cluster.Copy{NSQD: what[1], Keeper: what[2], Since: w.now, Taken: true, Completeness: "complete"}
+		if len(what) > 3 {
+			f.Completeness, f.Imported, f.Messages, f.Backlog = what[3], true, int64(number(what[4])), int64(number(what[5]))
+			f.HandedOver = len(what) > 6
+		}
+		c.Taken = append(c.Taken, f)
+	case "clones":
+		c.Clones = []cluster.Clones{{ID: "d1", NSQDs: what[1:]}}
 	case "returned": // the first nsqd is back, and has copies again
 		c.Taken, c.Returned = nil, c.Taken
 	case "kept": // the second has copies of what the first had
-		c.Kept = append(c.Kept, cluster.Copy{NSQD: what[1], Keeper: what[2]})
+		f := cluster.Copy{NSQD: what[1], Keeper: what[2]}
+		if len(what) > 3 { // COMPLETENESS DELAY, or COMPLETENESS stopped
+			f.Completeness, f.Stopped = what[3], what[4] == "stopped"
+			f.TakeoverAfter = time.Duration(number(what[4])) * time.Second
+		}
+		c.Kept = append(c.Kept, f)
+	case "topics": // in the registry
+		for _, l := range w.lookupds {
+			l.Topics = what[1:]
+		}
 	case "namesakes":
 		c.Namesakes = []clusterinfo.Namesakes{{Address: "a:4151", NSQDs: []string{"h1 (10.0.0.1:5000)", "h2 (10.0.0.2:5000)"}}}
 	default:
@@ -401,6 +415,8 @@ func (w *world) nsqd(name string, what []string) error {
 	case "keeps": // so many messages of another, which it has not heard for a minute, for the reason that follows
 		messages := int(number(what[2]))
 		n.Copies = &cluster.Copies{Kept: []cluster.Kept{{Owner: what[1], Messages: messages, Heard: w.now.Add(-time.Minute), Problem: strings.Join(what[3:], " ")}}}
+	case "reports": // further keys of its /stats, as JSON
+		w.reports[name] = strings.Join(what[1:], " ")
 	case "copied":
 		n.Copies = &cluster.Copies{Own: &cluster.OwnCopies{Complete: true}}
 	case "started": // anew
@@ -466,6 +482,11 @@ func (w *world) channel(topic, name string, settings []string) error {
 			c.DeferredCount = n
 		case "consumers":
 			c.ClientCount = n
+		case "progress": // as JSON
+			c.Progress = nil
+			if err := json.Unmarshal([]byte(value), &c.Progress); err != nil {
+				return err
+			}
 		case "unready":
 			c.UnreadyCount = n
 		case "finished":
@@ -516,6 +537,9 @@ func (w *world) look() {
 		if !n.Stale() {
 			last := cmp.Or(n.Stats, new(clusterinfo.NodeStats))
 			n.StatsAt, n.Stats = w.now, &clusterinfo.NodeStats{Health: cmp.Or(last.Health, "OK"), StartTime: last.StartTime}
+			if err := json.Unmarshal([]byte(cmp.Or(w.reports[name], "{}")), n.Stats); err != nil {
+				panic(err)
+			}
 			for _, topic := range slices.Sorted(maps.Keys(w.topics)) {
 				if slices.Contains(w.on[topic], name) {
 					n.Stats.Topics = append(n.Stats.Topics, w.copyOf(topic, name))

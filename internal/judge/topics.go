@@ -3,61 +3,50 @@ package judge
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/phrase"
+	"nsqraft/internal/progress"
 )
 
 // A Topic is the health of a topic. Its State is that of the topic or of its worst channel.
 type Topic struct {
 	State
 	Channels   []Channel // parallel to those of the clusterinfo.Topic
-	Growth     float64   // growth in messages/s, including its channels; 0 if insignificant
 	NoConsumer bool      // some channel has messages and no consumer
 	Backlog    bool      // the topic or a channel has a backlog, see HasBacklog
 	SomePaused bool      // the topic or one of its channels is paused
 	PausedAt   time.Time // accurate to one poll; zero if not paused, or if the time is unknown
 }
 
-// A Channel is the health of a channel.
-type Channel struct {
-	State
-	Growth   float64   // growth in messages/s; 0 if insignificant
-	PausedAt time.Time // see Topic.PausedAt
-}
-
 func (l *evaluation) topics() {
 	l.unknownNSQDs = l.unknown()
-	kept := make(map[queueKey]*queueHistory, len(l.judge.histories))
+	l.histories = make(map[queueKey]*queueHistory, len(l.judge.histories))
 	l.verdict.Topics = make([]Topic, len(l.view.Topics))
 	for i, t := range l.view.Topics {
-		l.verdict.Topics[i] = l.topic(t, kept)
+		l.verdict.Topics[i] = l.topic(t)
 		l.registryPauses(t)
 	}
-	l.judge.histories = kept
+	l.judge.histories = l.histories
 }
 
-func (l *evaluation) topic(t *clusterinfo.Topic, kept map[queueKey]*queueHistory) Topic {
-	now := queueSample{at: l.view.At, depth: t.Depth}
-	for _, c := range t.Channels {
-		now.depth += c.Depth
-	}
-	past := l.recordSample(queueKey{t.Name, ""}, now, t.Paused, kept)
-	out := Topic{Growth: past.growth(now), PausedAt: past.pausedAt(), SomePaused: t.Paused, Backlog: HasBacklog(t), Channels: make([]Channel, len(t.Channels))}
+func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
+	past := l.history(queueKey{t.Name, ""}, t.Paused)
+	out := Topic{PausedAt: past.pausedAt(), SomePaused: t.Paused || t.PausedInRegistry, Backlog: HasBacklog(t), Channels: make([]Channel, len(t.Channels))}
 	out.State = l.adjustForUnknown(topicState(t), t)
 	for i, c := range t.Channels {
-		ch := l.channel(c, kept)
+		ch := l.channel(c)
 		ch.State = l.adjustForUnknown(ch.State, t)
 		out.Channels[i] = ch
 		out.NoConsumer = out.NoConsumer || ch.Word == "no consumer"
-		out.SomePaused = out.SomePaused || c.Paused
+		out.SomePaused = out.SomePaused || c.Paused || c.PausedInRegistry
 		if ch.Severity.Rank() > out.Severity.Rank() {
 			out.State = State{ch.Severity, false, ch.Word, "channel " + c.Name + ": " + ch.Why}
 		}
 	}
-	p := Problem{Severity: Degraded, Topic: t.Name, Size: t.Depth}
+	oldest, served := topicAges(t)
+	p := Problem{Severity: Degraded, Topic: t.Name, Size: t.Depth, Age: oldest}
 	paused, older := past.pausedSince()
 	full, stuck := nsqdsLacking(t.Nodes, func(on *clusterinfo.TopicOnNode) (*clusterinfo.Node, int64, bool) {
 		return on.Node, on.Stats.Depth, on.Node.DiskFreeBytes >= 0 && on.Node.DiskFreeBytes < fanOutBytes
@@ -67,15 +56,16 @@ func (l *evaluation) topic(t *clusterinfo.Topic, kept map[queueKey]*queueHistory
 		p.Kind, p.Since, p.Older, p.What = "topic-paused", paused, older, fmt.Sprintf("Topic %s is paused.", t.Name)
 		p.Why, p.Do = "It has been paused for over an hour. Its messages stay in the topic and are not copied to its channels.", unpauseTopic
 		l.add(p)
-	case t.Paused && t.PausedOn == len(t.Nodes) && past.accumulates(t.Depth, out.Growth, l.view.At):
+	case t.Paused && t.PausedOn == len(t.Nodes) && past.accumulates(t.Depth, l.view.At):
 		p.Kind, p.Severity, p.Since, p.What = "topic-paused", Note, out.PausedAt, fmt.Sprintf("Topic %s is paused.", t.Name)
-		p.Why, p.Do = phrase.Count(t.Depth, "message")+" queued"+growthClause(out.Growth)+past.pauseAgeClause(l.view.At)+". Messages are not copied to its channels.", unpauseTopic
+		p.Why, p.Do = phrase.Count(t.Depth, "message")+" queued"+past.pauseAgeClause(l.view.At)+". Messages are not copied to its channels.", unpauseTopic
 		l.add(p)
 	case t.Paused && t.PausedOn < len(t.Nodes):
 		p.Kind, p.What = "topic-partly-paused", fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
 		p.Why, p.Do = "Messages published to those nsqds stay in the topic.", "Pause or unpause it on all nsqds."
 		l.add(p)
 	case len(t.Channels) == 0 && t.Depth > 0 && !t.Paused:
+		p.Since = l.ago(oldest)
 		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
 		p.Why, p.Do = queuedSentence(t.Depth)+" Messages are not delivered until the topic has a channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes."
 		if full != nil {
@@ -93,10 +83,8 @@ func (l *evaluation) topic(t *clusterinfo.Topic, kept map[queueKey]*queueHistory
 			return on.Node, on.Stats.Depth, len(on.Stats.Channels) == 0 && !on.Stats.Paused
 		})
 		if nsqds != nil {
-			p.Kind, p.What, p.Why, p.Do = "channel-elsewhere", fmt.Sprintf("Topic %s has no channel on nsqd %s.", t.Name, phrase.List(nsqds)), queuedSentence(depth), findIt
-			if p.Severity = l.severityAfter(&p, discoveryGrace); p.Severity != Note {
-				p.Do = notFound
-			}
+			p.Kind, p.What, p.Why = "channel-elsewhere", fmt.Sprintf("Topic %s has no channel on nsqd %s.", t.Name, phrase.List(nsqds)), queuedSentence(depth)
+			l.undiscovered(&p, min(oldest, served))
 			l.add(p)
 		}
 	}
@@ -168,26 +156,39 @@ func nsqdsLacking[T any](on []T, lacks func(T) (n *clusterinfo.Node, depth int64
 	return nsqds, waiting
 }
 
-// severityAfter returns Degraded if p has existed for at least span, and Note before that.
-func (l *evaluation) severityAfter(p *Problem, span time.Duration) Severity {
-	if first, ok := l.judge.began[p.ID()]; ok && l.view.At.Sub(first.at) >= span {
-		return Degraded
+// undiscovered completes p, a problem of messages on an nsqd that the consumers have not discovered. It
+// is a note until it has lasted for discoveryGrace. lasted is its measured duration, or 0.
+func (l *evaluation) undiscovered(p *Problem, lasted time.Duration) {
+	if first, ok := l.judge.began[p.ID()]; ok && lasted == 0 {
+		lasted = l.view.At.Sub(first.at)
+	} else {
+		p.Since = l.ago(lasted)
 	}
-	return Note
+	p.Severity, p.Do = Note, findIt
+	if lasted >= discoveryGrace {
+		p.Severity, p.Do = Degraded, notFound
+	}
+}
+
+// topicAges returns the age of the oldest message queued in t itself, and for how long one of its channels
+// has had a consumer. Each is 0 if it is unknown.
+func topicAges(t *clusterinfo.Topic) (oldest, served time.Duration) {
+	for _, on := range t.Nodes {
+		if p := on.Stats.Progress; p != nil {
+			oldest = max(oldest, progress.Duration(p.OldestAge))
+		}
+		for _, c := range on.Stats.Channels {
+			if c.Progress != nil {
+				served = max(served, progress.Duration(c.Progress.ServedFor))
+			}
+		}
+	}
+	return oldest, served
 }
 
 // queuedSentence returns a sentence with the number of queued messages.
 func queuedSentence(n int64) string {
 	return phrase.Count(n, "message") + " " + phrase.Verb(n, "is", "are") + " queued."
-}
-
-// growthClause returns a clause with the growth rate, to follow the message count. It returns "" if the queue
-// is not growing.
-func growthClause(growth float64) string {
-	if growth <= 0 {
-		return ""
-	}
-	return fmt.Sprintf(", growing by %.0f per second", max(1, growth))
 }
 
 // HasBacklog reports whether the depth of the topic or of any of its channels exceeds backlogDepth.
@@ -214,129 +215,4 @@ func topicState(t *clusterinfo.Topic) State {
 		return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not respond", t.StaleNodes, len(t.Nodes))}
 	}
 	return State{Fine, false, "ok", "no problems detected"}
-}
-
-// channel evaluates a channel from its depth, its consumers and its recent activity, and reports at
-// most one problem. It stores the channel's history in kept.
-func (l *evaluation) channel(c *clusterinfo.Channel, kept map[queueKey]*queueHistory) Channel {
-	now := sampleOf(c, l.view.At)
-	past := l.recordSample(queueKey{c.Topic, c.Name}, now, c.Paused, kept)
-	if c.Clients > 0 {
-		past.served = now
-	}
-	out := Channel{Growth: past.growth(now), PausedAt: past.pausedAt()}
-	name := c.Topic + " / " + c.Name
-	p := Problem{Severity: Degraded, Topic: c.Topic, Channel: c.Name, Size: c.Depth}
-	tell := func(kind, word, what, why, do string) Channel {
-		p.Kind, p.What, p.Why, p.Do = kind, what, capitalize(why)+".", do
-		l.add(p)
-		out.State = State{p.Severity, false, word, why}
-		return out
-	}
-	waiting := phrase.Count(c.Depth, "message") + " queued"
-	_, within := nsqdsLacking(c.Nodes, func(on *clusterinfo.ChannelOnNode) (*clusterinfo.Node, int64, bool) { // messages on responding nsqds
-		return on.Node, on.Stats.Depth, true
-	})
-	var unserved []string // nsqds
-	var there int64
-	if c.Clients > 0 && c.Depth > 0 {
-		unserved, there = nsqdsLacking(c.Nodes, func(on *clusterinfo.ChannelOnNode) (*clusterinfo.Node, int64, bool) {
-			return on.Node, on.Stats.Depth, on.Stats.ClientCount == 0 && !on.Stats.Paused
-		})
-	}
-	elsewhere := func() Channel {
-		p.Kind = "consumers-elsewhere"
-		do := findIt
-		if p.Severity = l.severityAfter(&p, discoveryGrace); p.Severity != Note {
-			do = notFound
-		}
-		return tell(p.Kind, "consumers elsewhere", fmt.Sprintf("Channel %s has no consumer on nsqd %s.", name, phrase.List(unserved)), strings.TrimSuffix(queuedSentence(there), "."), do)
-	}
-	failing, how := failures(c, past, now)
-	paused, older := past.pausedSince()
-	switch {
-	case c.Paused && c.PausedOn < len(c.Nodes):
-		return tell("partly-paused", "paused", "Channel "+name+" is paused on only some nsqds.", fmt.Sprintf("its consumers receive no messages from %d of %d nsqds", c.PausedOn, len(c.Nodes)), "Pause or unpause it on all nsqds.")
-	case c.Paused && l.view.At.Sub(paused) > longPause:
-		p.Since, p.Older = paused, older
-		return tell("paused", "paused", "Channel "+name+" is paused.", "its consumers have received no messages for over an hour", unpauseChannel)
-	case c.Paused && past.accumulates(c.Depth, out.Growth, l.view.At):
-		p.Severity, p.Since = Note, out.PausedAt
-		return tell("paused", "paused", "Channel "+name+" is paused.", waiting+growthClause(out.Growth)+past.pauseAgeClause(l.view.At), unpauseChannel)
-	case c.Paused:
-		out.State = State{Note, false, "paused", "its consumers receive no messages"}
-	case len(c.Nodes) == 0:
-		out.State = State{Fine, true, "inactive", "not on any nsqd"}
-	case c.StaleNodes == len(c.Nodes):
-		out.State = State{Down, false, "no answer", "none of its nsqds responds; the last known values are shown"}
-	case c.Clients == 0 && within > 0 && hung(past) > 0:
-		return tell("no-consumer", "no consumer", "Channel "+name+" has messages and no consumer.",
-			fmt.Sprintf("%s; the last consumers let %s time out and finished none afterwards", waiting, phrase.Count(hung(past), "message")),
-			"The consumers are probably hung: nsqd disconnects an unresponsive consumer even if its process is running. Check their logs and restart them.")
-	case c.Clients == 0 && within > 0:
-		return tell("no-consumer", "no consumer", "Channel "+name+" has messages and no consumer.", waiting,
-			"Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
-	case c.Clients == 0 && c.Depth > 0:
-		out.State = partialState(c)
-	case failing == "requeue":
-		return tell("consumers-fail", "consumers fail", "The consumers of channel "+name+" are failing.", how,
-			"The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.")
-	case failing == "held":
-		return tell("stuck", "stuck", "The consumers of channel "+name+" are not finishing any messages.", how,
-			"The consumers are hung, or take this long to process each message. Check their logs.")
-	case failing == "time-out":
-		return tell("time-outs", "time-outs", "Messages of channel "+name+" are timing out.", how,
-			"The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.")
-	case unserved != nil && there == within: // the nsqds with consumers have no queued messages
-		return elsewhere()
-	case within > there && (idle(past, now) || unready(c, past, now)):
-		return tell("not-ready", "not ready", "The consumers of channel "+name+" are not ready to receive messages.", fmt.Sprintf("%s, and %s at RDY 0", waiting, phrase.Count(c.Clients, "consumer")),
-			"The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.")
-	case within > there && stuck(past, now):
-		p.Severity = Note // hung consumers cause timeouts, which are reported above; these keep touching their messages
-		return tell("stuck", "stuck", "The consumers of channel "+name+" are not finishing any messages.", fmt.Sprintf("for %s they have held %s in flight, with %s", phrase.Span(stuckFor), phrase.Count(c.InFlight, "message"), waiting),
-			"This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.")
-	case out.Growth > 0:
-		return tell("grows", "growing", "Channel "+name+" has a growing backlog.", waiting+growthClause(out.Growth),
-			"Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.")
-	case unserved != nil:
-		return elsewhere()
-	case c.StaleNodes > 0:
-		out.State = partialState(c)
-	case c.Depth > backlogDepth:
-		out.State = State{Note, false, "backlog", waiting}
-	case c.Clients == 0:
-		out.State = State{Fine, true, "idle", "no consumers and no queued messages"}
-	default:
-		out.State = State{Fine, false, "ok", "no problems detected"}
-	}
-	return out
-}
-
-// partialState returns the state of a channel when some of its nsqds do not respond.
-func partialState(c *clusterinfo.Channel) State {
-	return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not respond", c.StaleNodes, len(c.Nodes))}
-}
-
-// idle reports whether messages have been queued for idleFor without any being delivered.
-func idle(past *queueHistory, now queueSample) bool {
-	d := past.change(now, idleFor)
-	return d.over >= idleFor && now.depth > 0 && now.inFlight == 0 && d.from.depth > 0 && d.from.inFlight == 0 && d.finished+d.requeued+d.timedOut == 0
-}
-
-// unready replaces idle when there is no history: it reports whether messages are queued and all
-// consumers are at RDY 0. Only nsqraft's nsqd reports that count. The condition can be transient, as
-// during a subscription, so idle is preferred once there is history.
-func unready(c *clusterinfo.Channel, past *queueHistory, now queueSample) bool {
-	return past.change(now, idleFor).over == 0 && now.depth > 0 && now.inFlight == 0 && c.Clients > 0 && c.Unready == c.Clients
-}
-
-// stuck reports whether consumers hold messages without finishing any, while more messages are queued.
-func stuck(past *queueHistory, now queueSample) bool { return now.depth > 0 && held(past, now) }
-
-// held reports whether messages have been in flight for stuckFor without any finish, requeue or
-// timeout.
-func held(past *queueHistory, now queueSample) bool {
-	d := past.change(now, stuckFor)
-	return d.over >= stuckFor && now.inFlight > 0 && d.from.inFlight > 0 && d.finished+d.requeued+d.timedOut == 0
 }

@@ -12,8 +12,13 @@ const (
 	steps = int64(Window / step)
 
 	// The backlog's trend is measured over at least minTrend and at most maxTrend steps.
-	minTrend = 6
+	minTrend = 9
 	maxTrend = 60
+
+	// attemptSteps is how long a failed delivery counts towards MaxAttempts, and quietSteps how long failures
+	// must stop to end RequeuingFor and TimingOutFor. Both include the current step.
+	attemptSteps = 4
+	quietSteps   = 6
 
 	// interruption is the longest time without service that does not restart the measurements. It covers
 	// the restart of a consumer.
@@ -22,8 +27,8 @@ const (
 
 // counts holds the events of one step.
 type counts struct {
-	published, finished, requeued, timedOut, dropped, abandons uint32
-	attempts                                                   uint16
+	published, finished, requeued, timedOut, dropped uint32
+	attempts                                         uint16
 }
 
 // A Meter keeps the recent history of one channel. It has no timer: each event advances it.
@@ -45,6 +50,9 @@ type Meter struct {
 	lastFinish, failingSince time.Duration
 	requeues, timeouts       uint64 // since lastFinish
 
+	requeuing, timingOut latch
+	abandons             run
+
 	served, wasServed          bool
 	servedSince, unservedSince time.Duration
 }
@@ -62,6 +70,7 @@ func (m *Meter) Due(now time.Duration) bool { return now >= m.next }
 // Advance completes the steps that ended before now. backlog is the number of ready and in-flight
 // messages after the previous event.
 func (m *Meter) Advance(now time.Duration, backlog int64) {
+	m.updateLatches(m.next)
 	index := int64((now - m.began) / step)
 	for i := max(m.index+1, index-maxTrend); i <= index; i++ {
 		m.recent[i%steps] = counts{}
@@ -72,7 +81,7 @@ func (m *Meter) Advance(now time.Duration, backlog int64) {
 
 // sample adds the backlog at one step boundary and updates the trend. A burst raises the peak of the
 // backlog but not its minimum, so growth begins when the minimum rises from each third of the history
-// to the next. Growth ends only when the last minimum is no longer above the first.
+// to the next. Growth ends when the minimum of the last third no longer exceeds both others.
 func (m *Meter) sample(at time.Duration, backlog int64) {
 	if backlog <= 0 {
 		m.resetTrend()
@@ -95,7 +104,9 @@ func (m *Meter) sample(at time.Duration, backlog int64) {
 		}
 		m.growingSince = at - 3*span + step
 	}
-	m.growth = float64(max(0, last-first)) / (2 * span.Seconds())
+	if m.growth = 0; last > max(first, middle) {
+		m.growth = float64(last-first) / (2 * span.Seconds())
+	}
 }
 
 func (m *Meter) resetTrend() { m.backlogs, m.growth = nil, 0 }
@@ -134,8 +145,51 @@ func (m *Meter) Failed(now time.Duration, requeued, timedOut int, attempts uint1
 	m.now.attempts = max(m.now.attempts, attempts)
 }
 
-// Abandoned records a consumer that disconnected with messages in flight and finished none.
-func (m *Meter) Abandoned() { m.now.abandons++ }
+// Abandoned records a consumer that disconnected with messages in flight less than Window after it
+// subscribed.
+func (m *Meter) Abandoned(now time.Duration) { m.abandons.add(now) }
+
+// A latch is a condition with separate thresholds for its beginning and its end.
+type latch struct {
+	on    bool
+	since time.Duration
+}
+
+// seconds returns for how long the latch has been on, or 0 if it is off.
+func (l latch) seconds(now time.Duration) float64 {
+	if !l.on {
+		return 0
+	}
+	return Seconds(max(time.Millisecond, now-l.since))
+}
+
+// ago returns the counts of the nth step before the current one. n is less than steps.
+func (m *Meter) ago(n int64) *counts { return &m.recent[(m.index-n+steps)%steps] }
+
+func (m *Meter) updateLatches(now time.Duration) {
+	m.updateLatch(&m.requeuing, now, 1, func(c *counts) uint32 { return c.requeued })
+	m.updateLatch(&m.timingOut, now, 10, func(c *counts) uint32 { return c.timedOut })
+}
+
+// updateLatch turns l on if the failures, multiplied by weight, outnumber the finishes. They must span
+// three steps, because the exit of one consumer causes a single burst.
+func (m *Meter) updateLatch(l *latch, now time.Duration, weight int64, failures func(*counts) uint32) {
+	var failed, finished int64
+	newest, oldest := steps, int64(0)
+	for n := range steps {
+		c := m.ago(n)
+		finished += int64(c.finished)
+		if f := failures(c); f > 0 {
+			failed, newest, oldest = failed+int64(f), min(newest, n), n
+		}
+	}
+	switch {
+	case newest >= quietSteps || 2*weight*failed <= finished:
+		l.on = false
+	case !l.on && failed >= manyFailures && weight*failed > finished && oldest-newest >= 2:
+		*l = latch{true, now - time.Duration(oldest)*step}
+	}
+}
 
 // SetServed records whether the channel is unpaused and has a consumer. When service begins after more
 // than a short interruption, the trend restarts: the earlier growth was not the consumers' fault.
@@ -155,14 +209,21 @@ func (m *Meter) SetServed(now time.Duration, served bool) {
 // corresponds to now.
 func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 	var published, finished, requeued, timedOut, dropped float64
-	for _, s := range m.recent {
+	for n := range steps {
+		s := m.ago(n)
 		published += float64(s.published)
 		finished += float64(s.finished)
 		requeued += float64(s.requeued)
 		timedOut += float64(s.timedOut)
 		dropped += float64(s.dropped)
-		c.Abandons += int(s.abandons)
-		c.MaxAttempts = max(c.MaxAttempts, int(s.attempts))
+		if n < attemptSteps {
+			c.MaxAttempts = max(c.MaxAttempts, int(s.attempts))
+		}
+	}
+	m.updateLatches(now)
+	c.RequeuingFor, c.TimingOutFor = m.requeuing.seconds(now), m.timingOut.seconds(now)
+	if c.Abandons = int(m.abandons.at(now)); c.Abandons > 0 {
+		c.AbandonsFor = Seconds(now - m.abandons.first)
 	}
 	if published+finished+requeued+timedOut+dropped > 0 {
 		c.Span = Seconds(max(time.Second, now-max(m.began, m.next-Window)))

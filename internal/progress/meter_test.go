@@ -33,6 +33,7 @@ func TestGrowth(t *testing.T) {
 		{"draining", func(s int) int64 { return int64(max(0, 30000-50*s)) }, 0},
 		{"one large burst", func(s int) int64 { return int64(min(s/100, 1) * max(0, 100000-100*s)) }, 0},
 		{"bursts that are worked off", func(s int) int64 { return int64(max(0, 1000-10*(s%120))) }, 0},
+		{"a long burst, then draining", func(s int) int64 { return int64(max(0, min(1000*s, 22000-100*s))) }, 0},
 		{"grows, then shrinks", func(s int) int64 { return int64(min(10*s, 12000-2*s)) }, 2},
 	} {
 		changes, growing := 0, false
@@ -79,13 +80,13 @@ func TestTally(t *testing.T) {
 	for s := range 100 {
 		tally.Add(time.Duration(s)*time.Second, "t", "c")
 	}
-	for at, recent := range map[time.Duration]uint64{99 * time.Second: 60, 130 * time.Second: 25, time.Hour: 0} {
-		if r := tally.Read(at); r.Count != 100 || r.Recent != recent {
-			t.Errorf("at %v: %+v, want %d recent", at, r, recent)
+	for at, run := range map[time.Duration]uint64{99 * time.Second: 100, 158 * time.Second: 100, time.Hour: 0} {
+		if r := tally.Read(at); r.Count != 100 || r.Run != run {
+			t.Errorf("at %v: %+v, want a run of %d", at, r, run)
 		}
 	}
 	tally.Add(time.Hour, "t", "c")
-	if r := tally.Read(time.Hour + time.Second); r.Recent != 1 || r.For != 1 {
+	if r := tally.Read(time.Hour + time.Second); r.Run != 1 || r.For != 1 {
 		t.Errorf("a new run: %+v", r)
 	}
 }

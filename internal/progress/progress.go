@@ -1,8 +1,8 @@
-// Package progress measures whether a channel makes progress, and defines the measurements that nsqd
-// reports in /stats.
+// Package progress defines the measurements that nsqd reports in /stats, and the rules that interpret
+// them. nsqd applies the rules for /metrics, and package judge applies them for nsqctl and nsqadmin.
 //
 // The history is kept in nsqd, so that one response is enough for a health check, and every client
-// reaches the same result. For upstream nsqds, the poller feeds the same Meter from successive responses.
+// reaches the same result. For upstream nsqds, package judge feeds the same Meter from successive responses.
 //
 // Durations are seconds before the response, so they do not depend on the client's clock.
 package progress
@@ -36,7 +36,7 @@ type Channel struct {
 	SinceFinish float64 `json:"since_finish_seconds,omitempty"` // valid if LastFinish is set
 
 	// MaxAttempts is the highest attempt count of the unfinished messages in memory, and of the
-	// deliveries that failed within Window.
+	// deliveries that failed in the last 15 seconds.
 	MaxAttempts int `json:"max_attempts,omitempty"`
 
 	// Events per second during the last Span seconds, which is at most Window.
@@ -52,9 +52,15 @@ type Channel struct {
 	TimeoutsSinceFinish uint64  `json:"timeouts_since_finish,omitempty"`
 	FailingFor          float64 `json:"failing_seconds,omitempty"`
 
-	// Abandons counts the consumers that disconnected within Window with messages in flight and
-	// without having finished any.
-	Abandons int `json:"recent_abandons,omitempty"`
+	// RequeuingFor is how long requeues have outnumbered finishes, and TimingOutFor how long timeouts have
+	// exceeded a tenth of them. Each returns to 0 when its share has halved or its failures have stopped.
+	RequeuingFor float64 `json:"requeuing_seconds,omitempty"`
+	TimingOutFor float64 `json:"timing_out_seconds,omitempty"`
+
+	// Abandons counts the consumers that disconnected with messages in flight less than Window after
+	// subscribing, until Window passes without any. AbandonsFor is the time since the first.
+	Abandons    int     `json:"abandon_count,omitempty"`
+	AbandonsFor float64 `json:"abandon_seconds,omitempty"`
 	// HungConsumers counts the connected consumers that finished nothing during a whole message timeout
 	// or since. HungConsumer is the address of one of them.
 	HungConsumers int    `json:"hung_consumers,omitempty"`
@@ -99,10 +105,19 @@ type Refusals struct {
 // Refused describes the requests that were refused for one reason.
 type Refused struct {
 	Count  uint64  `json:"count"`                     // since nsqd started
-	Recent uint64  `json:"recent_count"`              // within Window
-	For    float64 `json:"ongoing_seconds,omitempty"` // since the first refusal after a whole Window without any
+	Run    uint64  `json:"ongoing_count"`             // since the last Window without any; 0 after another such Window
+	For    float64 `json:"ongoing_seconds,omitempty"` // since the first of Run
+	Since  float64 `json:"since_last_seconds"`
 	Topic  string  `json:"last_topic,omitempty"`
 	Client string  `json:"last_client,omitempty"` // address
+}
+
+// Crashes describes the restarts of an nsqd after it was killed or crashed, since its last graceful exit.
+// A gap of more than CrashGap restarts the count.
+type Crashes struct {
+	Count int     `json:"count"`
+	For   float64 `json:"ongoing_seconds"`    // since the first restart
+	Since float64 `json:"since_last_seconds"` // since the last restart
 }
 
 // Seconds converts d to seconds with a resolution of one millisecond. A negative d yields 0.

@@ -29,6 +29,8 @@ func TestAlerts(t *testing.T) {
 		"members":      alertsOnMembers,
 		"nsqds":        alertsOnNSQDs,
 		"consumers":    alertsOnConsumers,
+		"growth":       alertsOnGrowth,
+		"clients":      alertsOnClients,
 		"certificates": alertsOnCertificates,
 		"disks":        alertsOnDisks,
 	}
@@ -55,14 +57,18 @@ type drill struct {
 	heard *sync.Map
 }
 
+// alertLimit exceeds the real time that nsqd needs to measure a growing backlog.
+const alertLimit = 2 * time.Minute
+
 // hears waits until exactly those alerts fire after so much time, and nothing else.
 func (d *drill) hears(after time.Duration, alerts ...string) []firing {
 	d.t.Helper()
 	var fire []firing
 	want := strings.Join(alerts, " ")
-	harness.Eventually(d.t, harness.AdviceLimit, fmt.Sprintf("alerts: %q", want), func() error {
+	harness.Eventually(d.t, alertLimit, fmt.Sprintf("alerts: %q", want), func() error {
 		fire = d.pass(after)
 		if got := alertNames(fire); got != want {
+			time.Sleep(200 * time.Millisecond) // nsqd measures in real time
 			return fmt.Errorf("%q fire", fire)
 		}
 		return nil
@@ -100,6 +106,9 @@ func alertsOnMembers(d *drill) {
 	}
 	n1.Kill()
 	d.hears(2*time.Minute, "NSQNoLookupd")
+	clear(d.targets) // as service discovery does
+	d.hears(time.Hour, "NSQNoLookupd")
+	d.watch("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
 
 	// Members that do not believe each other.
 	for _, n := range c.Nodes {
@@ -142,7 +151,7 @@ func alertsOnNSQDs(d *drill) {
 	d.quiet()
 
 	q.Kill()
-	d.hears(2*time.Minute, "NSQDSilent")
+	d.hears(2*time.Minute, "NSQDSilent", "NSQNoNSQD")
 	q.MustStart()
 	d.quiet()
 
@@ -161,8 +170,8 @@ func alertsOnNSQDs(d *drill) {
 	})
 	d.quiet()
 	q.Kill()
-	d.hears(2*time.Minute, "NSQDGone")
-	d.hears(2*time.Hour, "NSQDGone") // it is not forgotten
+	d.hears(2*time.Minute, "NSQDGone", "NSQNoNSQD")
+	d.hears(2*time.Hour, "NSQDGone", "NSQNoNSQD") // it is not forgotten
 	q.MustStart()
 	close(goOn)
 	harness.Eventually(d.t, harness.ReadyTimeout, "its consumer is back", q.Channel("orders", "c", "worked off", func(c harness.ChannelState) bool { return c.Clients == 1 && c.Depth+c.InFlight == 0 }))
@@ -259,15 +268,7 @@ func alertsOnConsumers(d *drill) {
 	idle.ChangeMaxInFlight(1)
 	d.quiet()
 
-	connect(harness.Consumer(d.t, "growing", func(*nsq.Message) error { time.Sleep(5 * time.Millisecond); return nil }))
-	d.meanwhile = func() {
-		time.Sleep(20 * time.Millisecond)
-		harness.MustSend(d.t, "POST", first.HTTP, "/mpub?topic=growing", strings.Repeat("x\n", 200))
-	}
-	d.hears(15*time.Minute, "NSQChannelGrows")
 	d.meanwhile = nil
-	harness.MustSend(d.t, "POST", first.HTTP, "/channel/empty?topic=growing&channel=c", "")
-	d.quiet()
 
 	harness.MustSend(d.t, "POST", first.HTTP, "/topic/pause?topic=orders", "")
 	harness.MustSend(d.t, "POST", first.HTTP, "/channel/pause?topic=idle&channel=c", "")
@@ -280,6 +281,97 @@ func alertsOnConsumers(d *drill) {
 	harness.MustSend(d.t, "POST", first.HTTP, "/topic/unpause?topic=orders", "")
 	harness.MustSend(d.t, "POST", first.HTTP, "/channel/unpause?topic=idle&channel=c", "")
 	d.quiet()
+}
+
+func alertsOnGrowth(d *drill) {
+	q := harness.StartNSQDOf(d.t, "ours")
+	d.watch("nsqd", q.HTTP)
+	slow := harness.Consumer(d.t, "growing", func(*nsq.Message) error { time.Sleep(time.Second); return nil })
+	if err := slow.ConnectToNSQD(q.TCP); err != nil {
+		d.t.Fatal(err)
+	}
+	d.meanwhile = func() { harness.MustSend(d.t, "POST", q.HTTP, "/mpub?topic=growing", strings.Repeat("x\n", 20)) }
+	d.hears(time.Minute, "NSQChannelGrows")
+	d.meanwhile = nil
+
+	q.Kill()
+	clear(d.targets) // as service discovery does
+	d.hears(time.Hour, "NSQDGone", "NSQNoNSQD")
+}
+
+// crashOnce subscribes to the channel c, and disconnects a while after it has received a message.
+func crashOnce(d *harness.NSQD, topic string, after time.Duration) {
+	c, err := harness.DialV2(d.TCP)
+	if err != nil {
+		return
+	}
+	defer c.Close()
+	if c.Do("SUB "+topic+" c\nRDY 1\n") == nil {
+		c.Next(harness.ReplyTimeout)
+		time.Sleep(after)
+	}
+}
+
+// authenticate sends AUTH on a new connection and ignores the result.
+func authenticate(d *harness.NSQD) {
+	if c, err := harness.DialV2(d.TCP); err == nil {
+		defer c.Close()
+		c.Do("AUTH\n\x00\x00\x00\x06secret")
+	}
+}
+
+func alertsOnClients(d *drill) {
+	// Each case gets its own nsqd, because its alert ends only after a minute of real time.
+	start := func(flags ...string) *harness.NSQD {
+		q := harness.StartNSQDWith(d.t, "ours", flags)
+		clear(d.targets)
+		clear(d.series)
+		d.watch("nsqd", q.HTTP)
+		return q
+	}
+	q := start("--max-msg-size=1")
+	for range 5 {
+		harness.Request("POST", q.HTTP, "/pub?topic=t", "too large")
+	}
+	d.hears(time.Minute, "NSQDRefusesAllPublishes")
+	q.Publish("t", "x")
+	d.hears(time.Minute, "NSQDRefusesPublishes")
+
+	q = start("--auth-http-address=" + harness.FreeAddr(d.t))
+	for range 5 {
+		authenticate(q)
+	}
+	d.hears(time.Minute, "NSQDAuthFails")
+
+	q = start()
+	harness.MustSend(d.t, "POST", q.HTTP, "/mpub?topic=t", "1\n2\n3\n4")
+	for range 3 {
+		crashOnce(q, "t", 0)
+	}
+	d.hears(5*time.Minute, "NSQConsumersCrash")
+
+	q = start()
+	poisoned := harness.Consumer(d.t, "t", func(m *nsq.Message) error {
+		if string(m.Body) == "poison" {
+			m.RequeueWithoutBackoff(10 * time.Millisecond)
+		}
+		return nil
+	})
+	if err := poisoned.ConnectToNSQD(q.TCP); err != nil {
+		d.t.Fatal(err)
+	}
+	q.Publish("t", "poison")
+	d.meanwhile = func() { q.Publish("t", "x") }
+	d.hears(time.Minute, "NSQPoisonMessages")
+	d.meanwhile = nil
+
+	q = start()
+	for range 3 {
+		q.Kill()
+		q.MustStart()
+		harness.AwaitPing(d.t, q.Process, q.HTTP)
+	}
+	d.hears(time.Minute, "NSQDCrashLoop")
 }
 
 func alertsOnCertificates(d *drill) {

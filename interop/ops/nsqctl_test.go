@@ -24,7 +24,7 @@ func TestNsqctlOnStock(t *testing.T) {
 		code           int
 		stdout, stderr string // regular expressions
 	}{
-		{"status", 0, `(?s)^All is well\nThe nsqlookupds are not replicated.*` + d.HTTP + ` .* up `, `^$`},
+		{"status", 0, `(?s)^No problems found; not fully checked: publishing, channel progress, resources\nThe nsqlookupds are not replicated.*` + d.HTTP + ` .* up `, `^$`},
 		{"channel create orders billing", 0, `done on 3 daemons`, `^$`},
 		{"pub orders -m hello --count 5", 0, `^$`, `published 5 messages to orders`},
 		{"topic ls -o csv", 0, `\norders,ok,0,0,0,0,0,0,0,5,25,1,5,0,1,0,no consumer\n`, `^$`},

@@ -45,6 +45,7 @@ func (w *Observer) Observe(v *clusterinfo.View, now time.Time) {
 		}
 	}
 	w.observeRegistries(v, now)
+	w.observeFailovers(v)
 	w.sawNSQDs = w.sawNSQDs || len(listed) > 0
 }
 

@@ -102,7 +102,7 @@ func block(n *yaml.Node) {
 }
 
 // writeCSV writes the scalar and string-slice fields of rows, with their JSON names as the
-// header.
+// header. It omits the fields of an embedded struct with the tag csv:"-".
 func writeCSV(w io.Writer, rows any) error {
 	v := reflect.ValueOf(rows)
 	if v.Kind() != reflect.Slice {
@@ -132,6 +132,9 @@ func csvFields(t reflect.Type) []reflect.StructField {
 	}
 	var fields []reflect.StructField
 	for _, f := range reflect.VisibleFields(t) {
+		if len(f.Index) > 1 && t.FieldByIndex(f.Index[:len(f.Index)-1]).Tag.Get("csv") == "-" {
+			continue
+		}
 		switch f.Type.Kind() {
 		case reflect.String, reflect.Bool, reflect.Float64, reflect.Int, reflect.Int32, reflect.Int64, reflect.Uint64:
 		case reflect.Slice:

@@ -1,0 +1,108 @@
+package judge
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/phrase"
+	"nsqraft/internal/progress"
+)
+
+// A cause explains one reason for refusals.
+type cause struct{ because, do string }
+
+var publishCauses = map[string]cause{
+	progress.TooLarge:      {"they were too large", "Publish smaller messages, or raise nsqd's --max-msg-size and --max-body-size."},
+	progress.Invalid:       {"they were invalid", "Check the producer's log for the error. Common causes are an invalid topic name, an empty message and a connection without TLS."},
+	progress.Unauthorized:  {"the producer was not authorized", "Check the producer's secret, and its permissions on the auth server."},
+	progress.NotReplicated: {"no replica confirmed them, which --copies-required=2 demands", "Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica."},
+	progress.WriteFailed:   {"they could not be written", "Check the free space and the health of the disk that holds its --data-path."},
+}
+
+var authCauses = map[string]cause{
+	progress.QueryFailed:  {"the auth server rejected the secret or did not respond", "Check that the server at nsqd's --auth-http-address is running and accepts the clients' secrets. nsqd logs its responses."},
+	progress.NoAuth:       {"the client did not send AUTH", "Configure the client with its auth secret."},
+	progress.Unauthorized: {"the client lacked the permission", "Check the client's permissions on the auth server."},
+}
+
+// refusals reports the publishes and authentications that n keeps refusing, each for its most frequent
+// reason.
+func (l *evaluation) refusals(n *clusterinfo.Node) {
+	if !n.Measures() {
+		return
+	}
+	all := n.Stats.Refusals
+	report := func(p Problem, r progress.Refused, noun, verb string, c cause) {
+		p.NSQD, p.Since, p.Size, p.Do = n.Address, l.ago(progress.Duration(r.For)), int64(r.Run), c.do
+		p.Why = fmt.Sprintf("%s %s because %s. The last came from %s", phrase.Count(p.Size, noun), verb, c.because, r.Client)
+		if r.Topic != "" {
+			p.Why += " for topic " + r.Topic
+		}
+		p.Why += "."
+		l.add(p)
+	}
+	var worst string
+	for _, reason := range slices.Sorted(maps.Keys(publishCauses)) {
+		if problem, _ := all.PublishProblem(reason); problem && all.Publishes[reason].Run > all.Publishes[worst].Run {
+			worst = reason
+		}
+	}
+	p := Problem{Kind: "publishes-refused", Severity: Degraded, What: fmt.Sprintf("nsqd %s is refusing publishes.", n.Address)}
+	if _, total := all.PublishProblem(worst); total {
+		p.Severity = Down
+	}
+	if worst != "" {
+		report(p, all.Publishes[worst], "publish request", "failed", publishCauses[worst])
+	} else if own := n.Replication(); own != nil && own.Refusing && !l.young(n) {
+		c := publishCauses[progress.NotReplicated]
+		p.Severity, p.NSQD, p.Why, p.Do = Down, n.Address, "It runs with --copies-required=2, and no replica has all of its messages.", c.do
+		l.add(p)
+	}
+
+	worst = ""
+	for _, reason := range slices.Sorted(maps.Keys(authCauses)) {
+		if r := all.Auths[reason]; r.Persistent() && r.Run > all.Auths[worst].Run {
+			worst = reason
+		}
+	}
+	if worst != "" {
+		p := Problem{Kind: "auth-fails", Severity: Degraded, What: fmt.Sprintf("Clients of nsqd %s fail to authenticate.", n.Address)}
+		report(p, all.Auths[worst], "attempt", "failed", authCauses[worst])
+	}
+}
+
+// crashLoop reports an nsqd that keeps restarting without having exited gracefully.
+func (l *evaluation) crashLoop(n *clusterinfo.Node) {
+	if n.Stats == nil || !n.Stats.Crashes.Looping() {
+		return
+	}
+	c := n.Stats.Crashes
+	l.add(Problem{Kind: "nsqd-crashes", Severity: Degraded, NSQD: n.Address, Since: l.ago(progress.Duration(c.For)),
+		What: fmt.Sprintf("nsqd %s keeps crashing.", n.Address),
+		Why:  fmt.Sprintf("It restarted %d times in %s without a graceful exit. Each crash loses the messages that are only in memory.", c.Count, phrase.Span(progress.Duration(c.For).Round(time.Second))),
+		Do:   "Check its log, and check whether a memory limit or a liveness probe kills it."})
+}
+
+// noNSQD reports that nothing can be published. Without any trace of an nsqd, the cluster is new.
+func (l *evaluation) noNSQD() {
+	var lost, listed bool
+	for _, n := range l.view.Nodes {
+		if !n.Stale() || n.State == clusterinfo.Unknown {
+			return
+		}
+		listed = listed || n.GoneSince.IsZero()
+		lost = lost || n.GoneSince.IsZero() && NSQDState(n, l.view.At).Severity == Down || l.absent(n) && !l.isSilenced(n)
+	}
+	switch {
+	case lost:
+		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.", Why: "Messages can be neither published nor consumed.", Do: "Restore the nsqds. See the problem reported for each of them."})
+	case listed || !slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }):
+	case slices.ContainsFunc(l.view.Topics, func(t *clusterinfo.Topic) bool { return t.Registered }):
+		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.", Why: "The registry has topics, but no nsqd is registered. Messages can be neither published nor consumed.", Do: "Start nsqd with --lookupd-tcp-address."})
+	default:
+		l.add(Problem{Kind: "no-nsqd-yet", Severity: Note, What: "No nsqd is registered.", Do: "Start nsqd with --lookupd-tcp-address."})
+	}
+}

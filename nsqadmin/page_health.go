@@ -1,0 +1,61 @@
+package nsqadmin
+
+import (
+	"html/template"
+	"strings"
+	"time"
+
+	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/judge"
+	"nsqraft/internal/phrase"
+	"nsqraft/nsqadmin/internal/format"
+)
+
+// checkStatus returns the answer of a health check as a status.
+func checkStatus(c judge.Check) status {
+	levels := map[judge.Answer]level{judge.Healthy: good, judge.Impaired: caution, judge.Failing: bad, judge.Unknown: neutral}
+	return status{levels[c.Answer], string(c.Answer), c.Evidence}
+}
+
+// withCode escapes text and renders the parts between backticks as code.
+func withCode(text string) template.HTML {
+	parts := strings.Split(template.HTMLEscapeString(text), "`")
+	if len(parts)%2 == 0 { // unbalanced
+		return template.HTML(template.HTMLEscapeString(text))
+	}
+	for i := 1; i < len(parts); i += 2 {
+		parts[i] = "<code>" + parts[i] + "</code>"
+	}
+	return template.HTML(strings.Join(parts, ""))
+}
+
+// oldestAge formats the age of the oldest ready message of a backlog.
+func oldestAge(b clusterinfo.Backlog) string {
+	switch {
+	case !b.Known:
+		return format.Unknown
+	case b.OldestAge < time.Second:
+		return "0 s"
+	}
+	return phrase.Span(b.OldestAge.Round(time.Second))
+}
+
+// backlogSize formats the size of a backlog.
+func backlogSize(b clusterinfo.Backlog) string {
+	if !b.Known {
+		return format.Unknown
+	}
+	return phrase.Size(b.Bytes)
+}
+
+// ReplicationState returns the state of the replication of the nsqd's own messages.
+func (n nodeRow) ReplicationState() status { return statusOf(judge.ReplicationState(n.Node)) }
+
+// Lag returns the number of messages that the nsqd's replica has yet to acknowledge, or -1 if it is
+// unknown or there is no replication.
+func (n nodeRow) Lag() int64 {
+	if own := n.Replication(); own != nil && own.Lag != nil && !n.Stale() {
+		return *own.Lag
+	}
+	return -1
+}
