@@ -45,6 +45,7 @@ type Channel struct {
 	armed          int64 // when the timer fires, by queueEnv.clock; 0 if it is not armed
 	latency        *latency
 	meter          *progress.Meter // nil until the first event; see meterAt
+	metered        int64           // see notePublished
 
 	round        int   // deliveries left in the current round; see rounds.go
 	readAfter    int64 // earliest retry of a failed disk read, by queueEnv.clock
@@ -114,7 +115,7 @@ func (c *Channel) put(batch []chunk, stored bool) error {
 			c.deferUntil(p.single, now+p.single.notBefore-wall)
 		}
 	}
-	c.countQueued(countOf(batch))
+	c.countQueued(batch, countOf(batch))
 	c.meter.Published(len(later))
 	if c.ephemeral {
 		c.noteDropped(countOf(batch) - countOf(inMemory))
@@ -148,14 +149,15 @@ func (c *Channel) putInMemory(batch []chunk) bool {
 	}
 	c.backlog.memory.pushAll(batch)
 	c.backlog.account(diskSize(batch))
-	c.countQueued(n)
+	c.countQueued(batch, n)
 	return true
 }
 
-// countQueued counts n newly queued messages and wakes consumers for them. mu is held.
-func (c *Channel) countQueued(n int) {
+// countQueued counts n newly queued messages and wakes consumers for them. For batch, see notePublished.
+// mu is held.
+func (c *Channel) countQueued(batch []chunk, n int) {
 	c.messages += uint64(n)
-	c.meterAt(c.env.clock(), n).Published(n)
+	c.notePublished(batch, n)
 	if c.backlog.memory.chunks > packAfter && !c.topic.packer.backlogged.Load() {
 		c.topic.packer.backlogged.Store(true)
 	}

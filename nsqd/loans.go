@@ -173,7 +173,7 @@ func (c *Channel) borrow(lent []*loan) {
 			c.topic.repay(l)
 		}
 	}
-	c.countQueued(len(lent))
+	c.countQueued(nil, len(lent))
 	c.arm(now + int64(readRetry))
 }
 

@@ -24,6 +24,24 @@ func (c *Channel) meterAt(now int64, added int) *progress.Meter {
 	return c.meter
 }
 
+// meterResolution is how far apart, in nanoseconds, publishes may be and still share one clock reading.
+const meterResolution = int64(10 * time.Millisecond)
+
+// notePublished records that n messages were queued; batch holds them, or is nil. Reading the clock would cost 3% of a
+// pipelined PUB, so it is skipped while the publish times stay close to c.metered, that of the last
+// batch that read it. mu is held.
+func (c *Channel) notePublished(batch []chunk, n int) {
+	var published int64
+	if len(batch) > 0 {
+		published = batch[0].readySince()
+	}
+	if since := published - c.metered; published == 0 || since < 0 || since >= meterResolution || c.meter == nil {
+		c.metered = published
+		c.meterAt(c.env.clock(), n)
+	}
+	c.meter.Published(n)
+}
+
 // noteService records a change of the consumers or of the pause. mu is held.
 func (c *Channel) noteService() {
 	now := c.env.clock()

@@ -384,7 +384,7 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 	default:
 		p.Severity = Degraded
 		p.What = fmt.Sprintf("nsqd %s disconnected unexpectedly.", n.Address)
-		p.Why = "The number of messages on it is unknown."
+		p.Why = "It crashed, or exited with messages left. The number of messages on it is unknown."
 		if known {
 			p.Why = "It held no messages at its last response, but may have accepted some since."
 		}

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/nsqio/go-nsq"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"nsqraft/interop/internal/harness"
@@ -89,7 +91,9 @@ func (p *prometheus) look(expr string, miss func(format string, args ...any)) {
 	parser.Inspect(tree, func(node parser.Node, _ []parser.Node) error {
 		switch n := node.(type) {
 		case *parser.VectorSelector:
-			alone := parser.VectorSelector{Name: n.Name, LabelMatchers: n.LabelMatchers}
+			// A kind exists only during its problem. TestAlerts raises each.
+			matchers := slices.DeleteFunc(slices.Clone(n.LabelMatchers), func(m *labels.Matcher) bool { return m.Name == "kind" })
+			alone := parser.VectorSelector{Name: n.Name, LabelMatchers: matchers}
 			found := p.query(alone.String())
 			if len(found) == 0 {
 				miss("no metric %s", &alone)

@@ -296,11 +296,9 @@ func scaleIn(s *scene) {
 func drainLeavesDeferred(s *scene) {
 	d := s.served(2)[0]
 	harness.MustSend(s.t, "POST", d.HTTP, "/pub?topic=orders&defer=3000000", "x")
-	harness.MustSend(s.t, "PUT", d.HTTP, "/config/drain", "true")
 	s.holds(3 * time.Second)
-	if d.Started() {
-		d.MustStop()
-	}
+	harness.MustSend(s.t, "PUT", d.HTTP, "/config/drain", "true")
+	d.WantExit(0)
 	s.expect("1 message (as last reported)", "down nsqd-gone")
 	s.nsqctl("known nsqd " + d.HTTP)
 	s.expect("")
@@ -340,6 +338,7 @@ func incompleteFailover(s *scene) {
 func completeFailover(s *scene) {
 	primary, replica := s.replicated("--takeover-after=1s")
 	primary.Kill()
+	harness.Eventually(s.t, harness.ReadyTimeout, "the failover", replica.Channel("orders", "c", "taken over", func(c harness.ChannelState) bool { return c.Depth == 100 }))
 	s.expect("100 messages queued", "degraded no-consumer")
 	s.consume(replica, succeed)
 	s.expect("")
