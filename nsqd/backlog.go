@@ -27,6 +27,7 @@ type backlog struct {
 	readyCount int64 // messages that consumers are ready for; raises the limit if there is no store
 	memory     ring
 	reserved   int        // memory slots reserved by calls of put in progress
+	moving     int64      // messages that flush is writing; statistics count them, so that the queue does not look empty
 	diskInUse  bool       // see lockDisk
 	diskFree   *sync.Cond // broadcast when diskInUse becomes false
 	held       held       // records that were read from disk and not yet released

@@ -638,6 +638,7 @@ func (c *Channel) flush() error {
 	flying := slices.DeleteFunc(c.flights.all(), (*Message).stored)
 	copies := cloneForDisk(flying, c.deferralDeadline)
 	b.forgetKnown(waiting, c.deferralDeadline)
+	b.moving = int64(countOf(waiting))
 	c.mu.Unlock()
 	// Write the copies of in-flight messages first, so that they are soon read and recognized.
 	left, err := b.writeWith(b.store.put, singles(copies))
@@ -645,6 +646,7 @@ func (c *Channel) flush() error {
 		waiting, err = b.write(waiting)
 	}
 	c.mu.Lock()
+	b.moving = 0
 	b.markRewritten(flying, copies[:len(copies)-len(left)])
 	for _, p := range waiting {
 		if p.single != nil && p.single.due != 0 {

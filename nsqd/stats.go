@@ -208,7 +208,7 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 	later := c.backlog.deferredOnDisk(wall.UnixNano()) // deferred messages on disk count as deferred, not as depth
 	stats := ChannelStats{
 		Name:             c.name,
-		Depth:            c.backlog.depth() - later,
+		Depth:            c.backlog.depth() + c.backlog.moving - later,
 		BackendDepth:     c.backlog.backendDepth() - later,
 		InFlightCount:    c.flights.count,
 		DeferredCount:    len(c.deferred) + int(later),

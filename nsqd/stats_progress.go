@@ -73,9 +73,9 @@ func (c *Channel) noteDropped(n int) {
 }
 
 // hung reports whether the consumer recently let a message time out, and has finished nothing since
-// that message was sent.
+// that message was sent. A consumer that takes no more messages does no harm.
 func (co *consumer) hung(now int64) bool {
-	return co.hungAt > co.lastFinish && now-co.hungAt < co.timeout+int64(progress.Window)
+	return co.ready+co.inFlight > 0 && co.hungAt > co.lastFinish && now-co.hungAt < co.timeout+int64(progress.Window)
 }
 
 // measure returns the channel's measurements. mu is held.

@@ -61,7 +61,7 @@ func (l *evaluation) checks() (all []Check) {
 			answer, evidence = map[Severity]Answer{Degraded: Impaired, Down: Failing}[found[0].Severity], found[0].What
 		}
 		if len(found) > 1 {
-			evidence += fmt.Sprintf(" (%d more)", len(found)-1)
+			evidence += " " + phrase.Count(len(found)-1, "more problem") + "."
 		}
 		all = append(all, Check{c.name, c.title, answer, evidence})
 	}

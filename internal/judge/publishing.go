@@ -15,11 +15,11 @@ import (
 type cause struct{ because, do string }
 
 var publishCauses = map[string]cause{
-	progress.TooLarge:      {"they were too large", "Publish smaller messages, or raise nsqd's --max-msg-size and --max-body-size."},
-	progress.Invalid:       {"they were invalid", "Check the producer's log for the error. Common causes are an invalid topic name, an empty message and a connection without TLS."},
+	progress.TooLarge:      {"a message or batch was too large", "Publish smaller messages, or raise nsqd's --max-msg-size and --max-body-size."},
+	progress.Invalid:       {"the request was invalid", "Check the producer's log for the error. Common causes are an invalid topic name, an empty message and a connection without TLS."},
 	progress.Unauthorized:  {"the producer was not authorized", "Check the producer's secret, and its permissions on the auth server."},
-	progress.NotReplicated: {"no replica confirmed them, which --copies-required=2 demands", "Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica."},
-	progress.WriteFailed:   {"they could not be written", "Check the free space and the health of the disk that holds its --data-path."},
+	progress.NotReplicated: {"no replica confirmed the messages, which --copies-required=2 demands", "Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica."},
+	progress.WriteFailed:   {"the messages could not be written", "Check the free space and the health of the disk that holds its --data-path."},
 }
 
 var authCauses = map[string]cause{

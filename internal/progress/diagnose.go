@@ -128,7 +128,7 @@ func (s *State) stalledFor() float64 {
 const (
 	// manyRefusals in a row are more than a client's occasional mistake or broken connection.
 	manyRefusals = 5
-	// recoveredFor is how many seconds a server must accept publishes to have recovered from its own fault.
+	// recoveredFor is how many seconds a server must refuse nothing to have recovered from its own fault.
 	recoveredFor = 10
 )
 
@@ -146,7 +146,8 @@ func (r *Refusals) PublishProblem(reason string) (problem, total bool) {
 	case refused.Run == 0 || reason == Closing:
 		return false, false
 	case ServerFault(reason):
-		return r.Consecutive > 0 || refused.Since < recoveredFor, r.Consecutive > 0
+		problem = refused.Since < recoveredFor || r.Consecutive >= manyRefusals
+		return problem, problem && r.Consecutive > 0
 	}
 	return refused.Persistent(), refused.Persistent() && r.Consecutive >= refused.Run
 }

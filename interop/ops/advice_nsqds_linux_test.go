@@ -224,6 +224,7 @@ func adviceOnGone(o *harness.Operator) {
 	o.Lookupds = []string{l.HTTP}
 	o.Admin = harness.StartOurAdmin(o.T, l.HTTP)
 
+	harness.StartNSQDOf(o.T, "ours", l.TCP) // keeps publishing possible
 	forgets := harness.StartNSQDOf(o.T, "ours", l.TCP)
 	forgets.Publish("memory", "x")
 	forgets.CreateChannel("memory", "c")

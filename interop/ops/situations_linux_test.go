@@ -505,7 +505,7 @@ func batchConsumer(s *scene) {
 func refused(s *scene) {
 	d := s.nsqd("--max-msg-size=10")
 	s.traffic(d, 200*time.Millisecond, strings.Repeat("x", 11))
-	s.expect("because they were too large", "down publishes-refused")
+	s.expect("because a message or batch was too large", "down publishes-refused")
 	s.alerts(d, "down publishes-refused")
 
 	auth := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) }))
