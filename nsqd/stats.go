@@ -188,7 +188,7 @@ func (t *Topic) stats(f StatsFilter) TopicStats {
 		Progress:     queue,
 		Name:         t.name,
 		Channels:     channels,
-		Depth:        t.backlog.depth(),
+		Depth:        t.backlog.depth() + t.backlog.moving,
 		BackendDepth: t.backlog.backendDepth(),
 		MessageCount: t.messages.Load(),
 		MessageBytes: t.bytes.Load(),

@@ -609,9 +609,11 @@ func (t *Topic) flush() error {
 		b.lockDisk()
 		t.recallLoans(false)
 		waiting := b.takeVolatile()
+		b.moving = int64(countOf(waiting))
 		t.mu.Unlock()
 		left, err := b.write(waiting)
 		t.mu.Lock()
+		b.moving = 0
 		b.memory.pushAll(left)
 		b.unlockDisk()
 		errs = append(errs, err)

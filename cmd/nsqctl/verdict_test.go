@@ -333,7 +333,7 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	gone := v.Nodes[0]
 	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, v.At.Add(-time.Hour), errors.New("connection refused"), nil
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
-	hc := &healthChecker{silences: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down, By: "ann", Why: "a new disk comes"}}}
+	hc := &healthChecker{silences: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down, Until: time.Date(2999, 1, 1, 0, 0, 0, 0, time.UTC), By: "ann", Why: "a new disk comes"}}}
 	pg := hc.statusPage(v)
 	report := pg.Value.(statusReport)
 	if pg.Err != nil || report.State != "ok" || len(report.Problems) != 0 || len(report.Known) != 1 {
@@ -352,21 +352,28 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	}
 	var out strings.Builder
 	pg.Text(&render.Writer{Out: &out})
-	for _, want := range []string{"Nothing new is wrong, and 1 problem is silenced: nsqd a:4151 is down\n", "\nsilenced by ann (a new disk comes): nsqd a:4151 is down and holds undelivered messages. 100 messages"} {
+	for _, want := range []string{"Nothing new is wrong, and 1 problem is silenced: nsqd a:4151 is down\n", "\nsilenced by ann until 2999-01-01 00:00 UTC (a new disk comes): nsqd a:4151 is down and holds undelivered messages. 100 messages"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())
 		}
+	}
+
+	// Without an expiry, the nsqd is permanently lost and no longer expected.
+	hc = &healthChecker{silences: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down}}}
+	hc.judge.Noticed(hc.silences)
+	if report = hc.statusPage(v).Value.(statusReport); report.Totals.Nodes != 1 || strings.Contains(report.summary, "a:4151") || len(report.Known) != 1 {
+		t.Errorf("%q, %+v", report.summary, report.Totals)
 	}
 }
 
 func TestStatusSaysForHowLong(t *testing.T) {
 	v := healthy()
 	gone := v.Nodes[0]
-	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, time.Now().Add(-2*time.Hour), errors.New("connection refused"), nil
+	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, v.At.Add(-2*time.Hour), errors.New("connection refused"), nil
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
 	var out strings.Builder
 	new(healthChecker).statusPage(v).Text(&render.Writer{Out: &out})
-	if want := "\ndown for 2h: nsqd a:4151 is down"; !strings.Contains(out.String(), want) {
+	if want := "\n  since:    " + gone.GoneSince.UTC().Format("2006-01-02 15:04:05 MST") + " (2h ago)\n"; !strings.Contains(out.String(), want) {
 		t.Errorf("no %q in\n%s", want, out.String())
 	}
 }
