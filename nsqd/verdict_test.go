@@ -66,7 +66,7 @@ func (w *workload) setConsumers(n int) {
 		w.consumers = w.consumers[1:]
 	}
 	for len(w.consumers) < n {
-		co := &consumer{timeout: int64(10 * time.Second), wake: make(chan struct{}, 1)}
+		co := &consumer{timeout: int64(10 * time.Second), wake: make(chan struct{}, 1), describe: func() ClientStats { return ClientStats{} }}
 		if err := w.target.subscribe(co, 0); err != nil {
 			w.t.Fatal(err)
 		}

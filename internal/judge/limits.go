@@ -68,6 +68,8 @@ const (
 	// drainReportedFor is how long an nsqd that probably completed its drain is reported: long enough for the
 	// operator to see it, and short enough that such notes do not accumulate.
 	drainReportedFor = time.Hour
+	// exitGrace covers the polls that may fall on either side of an nsqd's exit.
+	exitGrace = 3 * time.Second
 	// restartGrace is how long a consumer may take to restart before its absence is a problem.
 	restartGrace = 15 * time.Second
 	// discoveryGrace is how long consumers may take to discover an nsqd that has messages for them. Most

@@ -125,6 +125,15 @@ func (l *evaluation) departed(n *clusterinfo.Node) bool {
 	return n.Stale() && known && !l.absent(n) && (left == 0 || l.drained(n, left))
 }
 
+// exiting reports whether n may be in the middle of a graceful exit. It and the nsqlookupds are polled at
+// different times, so for a moment it can appear unregistered but running, or registered but stopped.
+func (l *evaluation) exiting(n *clusterinfo.Node) bool {
+	if n.GoneSince.IsZero() {
+		return len(n.Lookupds) > 0 && n.Stats != nil && errors.Is(n.Err, syscall.ECONNREFUSED) && l.view.At.Sub(n.StatsAt) < exitGrace
+	}
+	return !n.Stale() && n.TCPPort != 0 && l.view.At.Sub(n.GoneSince) < exitGrace // the port is known if it was listed
+}
+
 // absent reports whether the registry records that n disconnected without announcing an empty exit.
 func (l *evaluation) absent(n *clusterinfo.Node) bool {
 	return l.cluster != nil && slices.ContainsFunc(l.cluster.Absent, func(a cluster.Absence) bool { return a.NSQD == n.Address })
@@ -158,7 +167,7 @@ func (l *evaluation) moved(n *clusterinfo.Node) bool {
 
 func (l *evaluation) nsqd(n *clusterinfo.Node) {
 	switch {
-	case l.moved(n):
+	case l.moved(n), l.exiting(n):
 		return
 	case !n.GoneSince.IsZero() && n.Stale():
 		l.gone(n)

@@ -370,6 +370,10 @@ func (w *world) nsqd(name string, what []string) error {
 		w.nsqds[name] = newNSQD(name)
 	case "gone":
 		n.State, n.GoneSince, n.Lookupds, n.Err = clusterinfo.Down, w.now, nil, syscall.ECONNREFUSED
+	case "unregisters":
+		n.GoneSince, n.Lookupds = w.now, nil
+	case "refuses":
+		n.State, n.Err = clusterinfo.Down, syscall.ECONNREFUSED
 	case "silent":
 		n.State, n.Err = clusterinfo.Down, errors.New("no response within 2s")
 	case "slow":
