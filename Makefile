@@ -7,7 +7,7 @@ FUZZTIME ?= 10s
 # The directory for generated code. CI generates into a temporary one and compares.
 OUT      ?= .
 
-.PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-race bench generate fuzz-short deploy-test install package help clean
+.PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-production interop-race bench generate fuzz-short deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -31,13 +31,13 @@ race: ## run the same tests with the race detector (needs a C compiler)
 	CGO_ENABLED=1 go test $(TESTFLAGS) -race -timeout 15m -p 3 $(PACKAGES)
 
 vet: ## run go vet on all modules
-	for dir in $(GO_DIRS); do go vet -C $$dir ./... || exit 1; done
+	for dir in $(GO_DIRS); do go vet -C $$dir -tags long ./... || exit 1; done
 
 fmt: ## fail if gofmt would change a file
 	@files=$$(git ls-files '*.go' | xargs gofmt -l) && if [ -n "$$files" ]; then echo "not gofmt'ed:" $$files; exit 1; fi
 
 lint: ## run the staticcheck version that tools/go.mod pins
-	for dir in $(GO_DIRS); do (cd $$dir && go tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...) || exit 1; done
+	for dir in $(GO_DIRS); do (cd $$dir && go tool -modfile=$(CURDIR)/tools/go.mod staticcheck -tags long ./...) || exit 1; done
 
 browser: ## test nsqadmin in a browser, with screenshots in artefacts/browser (needs Chromium)
 	go test $(TESTFLAGS) -count=1 -timeout 10m ./nsqadmin/browser -must
@@ -87,6 +87,13 @@ endef
 
 interop: ## test real processes with and against upstream NSQ
 	$(call interop-tests)
+
+interop-long: ## run the health situations and the upgrade of message replication (five minutes)
+	$(INTEROP) -tags long -parallel 8 -run '^TestSituations$$' ./ops
+	$(INTEROP) -tags long -parallel 4 -run '^TestReplicationUpgrade' ./compat
+
+interop-production: ## run the manual's procedures on secured hosts in network namespaces (needs root)
+	$(INTEROP) ./production
 
 # The race detector does not change the interfaces, so TestSurface is omitted.
 interop-race: ## run the interop tests with race-enabled daemons (needs a C compiler)

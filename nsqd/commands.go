@@ -54,6 +54,7 @@ func (c *client) serve() error {
 		response, err := c.run(bytes.Split(line, []byte{' '}))
 		c.lastCommand = time.Now()
 		if refused, ok := errors.AsType[*wire.Error](err); ok {
+			c.countAuthFailure(refused.Code)
 			c.respond(frameError, []byte(refused.Error()))
 			if isNonFatal(refused.Code) {
 				c.logProtocolError(refused)
@@ -89,7 +90,11 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 		return c.identify()
 	}
 	if c.srv.opts.TLSRequired != tlsNotRequired && c.info.tls == nil {
-		return nil, invalid("cannot %s in current state (TLS required)", command)
+		err := invalid("cannot %s in current state (TLS required)", command)
+		if command == "PUB" || command == "MPUB" || command == "DPUB" {
+			return c.countRefusal(nil, err)
+		}
+		return nil, err
 	}
 	if err := c.checkRole(params[0]); err != nil {
 		return nil, err

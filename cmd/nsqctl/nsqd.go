@@ -238,7 +238,7 @@ func onlyChannel(topic string, c *clusterinfo.ChannelStats, node *clusterinfo.No
 	return &clusterinfo.Channel{
 		Name: c.Name, Topic: topic, Depth: c.Depth, BackendDepth: c.BackendDepth, MemoryDepth: c.Depth - c.BackendDepth,
 		InFlight: c.InFlightCount, Deferred: c.DeferredCount, MessageCount: c.MessageCount, Requeued: c.RequeueCount, TimedOut: c.TimeoutCount,
-		Finished: c.Departed(), Clients: c.ClientCount, Unready: c.UnreadyCount, Paused: c.Paused, PausedOn: one(c.Paused),
+		Finished: c.Finished(), Clients: c.ClientCount, Unready: c.UnreadyCount, Paused: c.Paused, PausedOn: one(c.Paused),
 		Nodes: []*clusterinfo.ChannelOnNode{{Node: node, Stats: c}},
 	}
 }

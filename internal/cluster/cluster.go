@@ -48,12 +48,6 @@ type Status struct {
 	ServesUncommitted bool `json:"serves_uncommitted,omitempty"`
 }
 
-// Clones lists registered nsqds whose data directories have the same ID.
-type Clones struct {
-	ID    string   `json:"id"`
-	NSQDs []string `json:"nsqds"` // HTTP addresses
-}
-
 // Whole reports whether there is a leader and every member is a healthy voter. A member that is
 // joining, or that returned without its data, makes it false. Only a whole cluster has its full fault
 // tolerance, so the next member may be replaced only then.

@@ -71,14 +71,14 @@ func (o *Operator) AwaitProblem(problem, advice string) {
 	o.T.Helper()
 	o.Advice = advice
 	o.Followed.Store(advice, true)
-	told := regexp.MustCompile(regexp.QuoteMeta(problem) + `.*\n *(->|hint:) ` + regexp.QuoteMeta(advice) + `\n`)
+	told := regexp.MustCompile(regexp.QuoteMeta(problem) + `.*\n(  since: .*\n)? *(->|hint:) +` + regexp.QuoteMeta(advice) + `\n`)
 	o.Await(problem+"\n-> "+advice, func() (said string, ok bool) {
 		if o.Admin != "" {
 			_, said = o.remembered()
 		} else {
 			_, said = o.Status()
 		}
-		return said, told.MatchString(said)
+		return said, told.MatchString(strings.ReplaceAll(said, "\n  evidence:", ""))
 	})
 }
 
@@ -87,7 +87,7 @@ func (o *Operator) AwaitHealthy() {
 	o.T.Helper()
 	o.Await("all is well", func() (string, bool) {
 		code, said := o.Status()
-		ok := code == 0 && strings.HasPrefix(said, "All is well\n") && (o.Advice == "" || !strings.Contains(said, o.Advice))
+		ok := code == 0 && (strings.HasPrefix(said, "All is well\n") || strings.HasPrefix(said, "No problems found;")) && (o.Advice == "" || !strings.Contains(said, o.Advice))
 		if o.Admin != "" {
 			level, more := o.remembered()
 			ok = ok && level == "ok"
