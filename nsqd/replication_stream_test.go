@@ -126,6 +126,9 @@ func TestEmptyAndDeleteAreReplicated(t *testing.T) {
 		r.replica = r.start(inDir(r.replica.opts.DataPath))
 		r.await("the copies are merged", func() bool { k := r.held(); return k.Connected && k.Complete })
 		r.awaitHeld(c.left)
+		r.must(r.primary.Close())
+		r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
+		r.awaitSync()
 		r.wantUnfinished(r.primary, c.left)
 		if topic, _ := r.primary.replication.queues.find(c.gone); topic != nil {
 			t.Errorf("the merge has created %s again", c.gone)
