@@ -60,7 +60,7 @@ func TestReplicationAuthorizesBeforeBuffering(t *testing.T) {
 		{"reader", "TAKEN A\n", "E_UNAUTHORIZED"},
 		{"reader", "LOAD\n", "E_UNAUTHORIZED"},
 		{"writer", harness.WithSize("REPLICATE", 1<<20, ""), "E_BAD_BODY"}, // too large for a greeting
-		{"writer", harness.WithSize("KEEP A", large, ""), "E_BAD_BODY"},
+		{"writer", harness.WithSize("KEEP A", large+1, ""), "E_BAD_BODY"},  // more than version 0.4.0 sends
 		{"writer", "LOAD\n", "0"},
 	} {
 		if got := s.respond(b, c.secret, c.command); !strings.HasPrefix(got, c.want) {
