@@ -74,10 +74,22 @@ func (s *Server) openReplication() (err error) {
 	if p := node.Primary; p != nil {
 		s.queues.replication, s.health.damaged = p, p.Damaged
 		s.queues.held.Store(true)
-		s.queues.ids.last.Store(p.HighestNumber())
+		// If the clock was set back, the ledger may lack the last IDs that a replica knows. A random
+		// leap of about one to two hours avoids them, also after a repeated restore.
+		if highest := p.HighestNumber(); highest >= s.queues.ids.take(time.Now(), 1)+clockSlack {
+			s.queues.ids.last.Store(highest + idLeap + randomNumber()%idLeap)
+		} else {
+			s.queues.ids.last.Store(highest)
+		}
 	}
 	return nil
 }
+
+// Distances between message ID numbers, which advance by about 4 million per second.
+const (
+	clockSlack = 2 * maxIDBlock // reserved blocks run ahead of a correct clock
+	idLeap     = 1 << 34
+)
 
 // node describes this nsqd as the registry lists it.
 func (s *Server) node() replicaset.Node {

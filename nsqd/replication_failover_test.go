@@ -197,3 +197,25 @@ func TestDisablingReplicationDeletesTheCopy(t *testing.T) {
 	r.wantUnfinished(r.replica, 0)
 	r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
 }
+
+// A primary that restarts with an earlier clock and an older ledger does not reuse the IDs of
+// finished messages. Its replica would take the new messages for finished.
+func TestPrimaryWithAnEarlierClockReusesNoID(t *testing.T) {
+	t.Parallel()
+	r := newReplicatedPair(t)
+	r.primary.queues.ids.take(time.Now().Add(time.Hour), 1)
+	topic, _ := r.queue(r.primary, "t", "c")
+	r.publish(topic, 0, 10, 0)
+	r.primary.replication.node.Primary.Save()
+	ledger, err := os.ReadFile(r.primary.opts.DataPath + "/copies.ledger")
+	r.must(err)
+	r.publish(topic, 10, 100, 0)
+	r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
+	r.must(r.primary.Close())
+	r.must(os.WriteFile(r.primary.opts.DataPath+"/copies.ledger", ledger, 0o600))
+	r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
+	r.awaitSync()
+	topic, _ = r.queue(r.primary, "t", "c")
+	r.publish(topic, 100, 110, 0)
+	r.failOver(10)
+}

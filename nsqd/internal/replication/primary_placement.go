@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"hash/fnv"
 	"maps"
 	"math"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"nsqraft/internal/replicaset"
 	"nsqraft/internal/wire"
@@ -228,9 +229,7 @@ func (p *Primary) preference(self, n replicaset.Node) int {
 
 // rank is a pseudo-random order of candidates that is specific to this nsqd.
 func (p *Primary) rank(n replicaset.Node) uint64 {
-	h := fnv.New64a()
-	h.Write([]byte(p.o.ID + " " + n.ID + " " + n.TCP))
-	return h.Sum64()
+	return xxhash.Sum64String(p.o.ID + " " + n.ID + " " + n.TCP)
 }
 
 func (p *Primary) inGrace() bool {

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -315,6 +316,26 @@ func TestPrimaryLeavesItsFailureDomain(t *testing.T) {
 	far := s.addHost("far")
 	s.boot(far)
 	s.until("it has moved its only copy", func() bool { return s.record(s.a.id).Replica.ID == far.id && s.copies(s.a) == 1 })
+}
+
+func TestPrimariesSampleDifferentCandidates(t *testing.T) {
+	var nodes []replicaset.Node
+	for i := range 40 {
+		nodes = append(nodes, replicaset.Node{ID: fmt.Sprint("N", i), TCP: fmt.Sprint("10.0.0.", i), Hostname: fmt.Sprint(i)})
+	}
+	sampled := make(map[string]int)
+	for i := range 500 {
+		p := &Primary{o: &Options{ID: fmt.Sprint("P", i), Now: time.Now}}
+		best, _ := p.candidates(replicaset.Node{}, nodes, false)
+		for _, n := range best {
+			sampled[n.ID]++
+		}
+	}
+	for _, n := range nodes {
+		if sampled[n.ID] < 60 || sampled[n.ID] > 140 {
+			t.Errorf("%s is among the candidates of %d primaries, want about 100", n.ID, sampled[n.ID])
+		}
+	}
 }
 
 func TestPlacement(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -52,6 +53,9 @@ func sendKeep(conn *replication.Conn, command []byte) error {
 func (p *Primary) keepAssigned(ctx context.Context, l *replication.Link) {
 	for assigned := false; ; {
 		err := p.assign(ctx, l.Holder())
+		if refused, ok := errors.AsType[*lookup.StatusError](err); ok && refused.UnknownPath() {
+			err = replication.ErrUnsupported
+		}
 		if ctx.Err() != nil {
 			return
 		}
