@@ -207,8 +207,12 @@ func (s *session) handlePing(now time.Time, state string) error {
 		s.hasOtherSessions = len(p.Sessions()) > 1
 	}
 	if state != s.state || p != nil && p.State != state {
-		if m := fsm.SetState(s.id.Serial, state); s.deferring() || s.reg.CommandSet() >= fsm.CommandSetOf(m) {
-			s.state = state
+		s.state = state
+		m := fsm.SetState(s.id.Serial, state)
+		if s.tracked != nil {
+			s.tracked.RecordState(m)
+		}
+		if s.deferring() || s.reg.CommandSet() >= fsm.CommandSetOf(m) {
 			s.background(m) // the next PING repeats a lost one
 		}
 	}

@@ -1,6 +1,7 @@
 package overlay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -138,6 +139,9 @@ func (p *pass) addSession(s *Session, exists bool, commandSet uint32) {
 	s.account()
 	sent := min(len(s.sent), maxPassMutations-len(p.mutations))
 	for _, m := range s.sent[:sent] {
+		if m.GetSetState() != nil && fsm.CommandSetOf(m) > commandSet {
+			s.state, s.overlay.postponed[s] = cmp.Or(s.state, m), true
+		}
 		p.add(m, commandSet)
 	}
 	p.shares = append(p.shares, share{s, s.restores, sent, from, len(p.mutations)})
@@ -160,7 +164,7 @@ func (s *Session) dropCommittedAttempts(exists bool) {
 }
 
 // add appends m, or its closest equivalent in the command set that all members know. A
-// SetState has none; the next PING repeats it.
+// SetState has none; see state.go.
 func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {
 	if fsm.CommandSetOf(m) <= commandSet {
 		p.mutations = append(p.mutations, m)

@@ -78,6 +78,7 @@ type Overlay struct {
 	mu          sync.Mutex
 	sessions    map[*Session]bool // all open ones
 	backlogged  map[*Session]bool // those with deferred changes
+	postponed   map[*Session]bool // those whose state waits for the command set
 	deferred    int               // the sum of their sizes
 	disconnects map[disconnectKey]*disconnect
 	shown       int           // disconnects that merged views include
@@ -99,7 +100,7 @@ type Overlay struct {
 func New(member Member, config Config) *Overlay {
 	o := &Overlay{
 		member: member, config: config, started: time.Now(),
-		sessions: make(map[*Session]bool), backlogged: make(map[*Session]bool),
+		sessions: make(map[*Session]bool), backlogged: make(map[*Session]bool), postponed: make(map[*Session]bool),
 		disconnects: make(map[disconnectKey]*disconnect), names: make(map[name]bool),
 	}
 	o.expectReconnects()
@@ -144,8 +145,9 @@ func (o *Overlay) Run(ctx context.Context) {
 }
 
 // maintain updates the state that depends on time or on the progress of the registry: whether the
-// member is leaderless, the replay of overdue batches, lost sessions, the checkpoint, disconnects
-// and the nsqds expected after a restart. It then records whether reads must merge the overlay.
+// member is leaderless, the replay of overdue batches, lost sessions, postponed states, the
+// checkpoint, disconnects and the nsqds expected after a restart. It then records whether reads must
+// merge the overlay.
 func (o *Overlay) maintain() {
 	fresh := o.member.Freshness()
 	o.leaderless.Store(o.leaderlessAt(fresh))
@@ -160,6 +162,7 @@ func (o *Overlay) maintain() {
 		o.replayUntil = 0
 	}
 	o.restoreLost(view)
+	o.resumeStates()
 	o.updateCheckpoint(view, fresh)
 	o.reviewDisconnects(view)
 	o.expireExpected(fresh)
