@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
@@ -24,7 +25,11 @@ import (
 // once. While some members do not support SetCopy, these records go to the audit log, and older
 // records remain there. Of audit log entries with the same ID, the first is kept.
 
+// maxCopyID is the maximum length of a primary's ID in bytes.
+const maxCopyID = 64
+
 var (
+	errInvalidCopyID   = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to "+strconv.Itoa(maxCopyID)+" bytes of UTF-8 without a slash")
 	errMissingReplica  = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
 	errMissingNSQD     = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
 	errNoCopies        = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
@@ -261,9 +266,22 @@ func copyArgs(r *http.Request) (params url.Values, id string, err error) {
 	if params, err = httpapi.Query(r); err != nil {
 		return nil, "", err
 	}
-	id, err = idArg(params)
-	if err == nil && (len(id) > 64 || strings.Contains(id, "/") || len(params.Get("nsqd")) > maxField || len(params.Get("keeper")) > maxField) {
-		err = errInvalidID
+	id = params.Get("id")
+	switch {
+	case !params.Has("id"):
+		err = errMissingID
+	case id == "" || len(id) > maxCopyID || strings.Contains(id, "/") || !utf8.ValidString(id):
+		err = errInvalidCopyID
+	case len(params.Get("nsqd")) > maxField:
+		err = errLongAddress("nsqd")
+	case len(params.Get("keeper")) > maxField:
+		err = errLongAddress("keeper")
 	}
 	return params, id, err
+}
+
+// errLongAddress rejects the address in the parameter name. Clients know it by the code of an
+// invalid ID.
+func errLongAddress(name string) error {
+	return httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the address in the parameter "+name+" must be at most "+strconv.Itoa(maxField)+" bytes")
 }
