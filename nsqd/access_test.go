@@ -179,6 +179,47 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 	}
 }
 
+func TestRevocationClosesConnectionsToNSQLookupds(t *testing.T) {
+	t.Parallel()
+	listeners := make(map[string]*net.TCPListener)
+	s, ca := openSecured(t, func(o *Options) {
+		o.LookupdTLS = true
+		for _, name := range []string{"admin", "member"} {
+			l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { l.Close() })
+			listeners[name], o.LookupdTCPAddresses = l, append(o.LookupdTCPAddresses, l.Addr().String())
+		}
+	})
+	conns := make(map[string]net.Conn)
+	for name, l := range listeners {
+		l.SetDeadline(time.Now().Add(30 * time.Second))
+		for conns[name] == nil { // nsqd abandons a connection whose handshake is late
+			raw, err := l.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer raw.Close()
+			conn := tls.Server(raw, presenting(ca, name))
+			if _, err := conn.Read(make([]byte, 1)); err == nil {
+				conns[name] = conn
+			}
+		}
+	}
+	ca.Revoke("admin")
+	if err := s.Reload(); err != nil {
+		t.Fatal(err)
+	}
+	for name, conn := range conns {
+		conn.SetDeadline(time.Now().Add(time.Second)) // less than nsqd waits for a response
+		if _, err := io.ReadAll(conn); os.IsTimeout(err) != (name == "member") {
+			t.Errorf("reading from the connection to %s: %v; only the revoked one must close", name, err)
+		}
+	}
+}
+
 func TestCheckPeerUsesTheCurrentCAFile(t *testing.T) {
 	for name, change := range map[string]func(*nsqtest.Authority) error{
 		"was revoked": func(ca *nsqtest.Authority) error { ca.Revoke("server"); return nil },

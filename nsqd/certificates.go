@@ -9,7 +9,7 @@ import (
 )
 
 // certificates holds the certificate that this nsqd presents and the CAs that it trusts. They can
-// be reloaded at any time; only later connections use the new ones.
+// be reloaded at any time; security.reload closes the connections of revoked peers.
 type certificates struct {
 	*tlsconfig.Reloader
 	listening *tls.Config // delegates to Current; nil without a certificate

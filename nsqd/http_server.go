@@ -119,7 +119,7 @@ func (h *httpServers) track(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// closeRejected implements tlsListener.
+// closeRejected is a tlsHolder.
 func (h *httpServers) closeRejected(check func(tls.ConnectionState) error) {
 	h.check.Store(&check)
 	h.mu.Lock()

@@ -20,19 +20,16 @@ type security struct {
 	files *filewatch.Watcher
 	log   hclog.Logger
 
-	// listeners hold the connections that a revocation closes.
-	listeners []tlsListener
+	// holders have the connections that a revocation closes.
+	holders []tlsHolder
 }
 
-// A tlsListener is a server whose clients may have presented certificates.
-type tlsListener interface {
-	// closeRejected closes each TLS connection for which check returns an error.
-	closeRejected(check func(tls.ConnectionState) error)
-}
+// A tlsHolder closes each of its TLS connections for which check returns an error.
+type tlsHolder func(check func(tls.ConnectionState) error)
 
 // loadSecurity reads the files that o names; o must be valid.
-func loadSecurity(o *Options, log hclog.Logger, listeners ...tlsListener) (_ *security, err error) {
-	s := &security{files: filewatch.New(o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile), log: log, listeners: listeners}
+func loadSecurity(o *Options, log hclog.Logger, holders ...tlsHolder) (_ *security, err error) {
+	s := &security{files: filewatch.New(o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile), log: log, holders: holders}
 	if s.certs, err = loadCertificates(o); err != nil {
 		return nil, err
 	}
@@ -41,15 +38,15 @@ func loadSecurity(o *Options, log hclog.Logger, listeners ...tlsListener) (_ *se
 	return s, err
 }
 
-// reload reads the files again and disconnects the clients whose certificates are now revoked. A
+// reload reads the files again and disconnects the peers whose certificates are now revoked. A
 // file that cannot be read keeps its previous content.
 func (s *security) reload() error {
 	err := s.certs.Reload()
 	if err == nil {
 		s.certs.warn(s.log)
 	}
-	for _, l := range s.listeners {
-		l.closeRejected(s.certs.Current().Trust.Verify)
+	for _, closeRejected := range s.holders {
+		closeRejected(s.certs.Current().Trust.Verify)
 	}
 	return errors.Join(err, s.guard.Reload())
 }
@@ -57,7 +54,7 @@ func (s *security) reload() error {
 // watch calls reload whenever a file changes, until ctx is done.
 func (s *security) watch(ctx context.Context) { s.files.Run(ctx, s.log, s.reload) }
 
-// closeRejected implements tlsListener.
+// closeRejected is a tlsHolder.
 func (s *tcpServer) closeRejected(check func(tls.ConnectionState) error) {
 	for _, c := range s.clients.list() {
 		c.mu.Lock()

@@ -3,6 +3,7 @@ package nsqd
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -174,12 +175,13 @@ func (s *Server) openDataPath() (err error) {
 	if err != nil {
 		return err
 	}
-	if s.security, err = loadSecurity(s.opts, s.log, s.tcp, s.http); err != nil {
+	redialAuth := func(func(tls.ConnectionState) error) { s.auth.HTTP.CloseIdleConnections() } // the next handshake checks the server
+	if s.security, err = loadSecurity(s.opts, s.log, s.tcp.closeRejected, s.http.closeRejected, s.lookupd.CloseRejected, redialAuth); err != nil {
 		return err
 	}
 	s.certs, s.tcp.guard = s.security.certs, s.security.guard
-	s.background.Go(func() { s.security.watch(s.stopping) })
 	s.auth = newAuthClient(s.opts, s.certs)
+	s.background.Go(func() { s.security.watch(s.stopping) })
 	s.tcp.certs, s.tcp.auth = s.certs, s.auth
 	if err := s.openReplication(); err != nil {
 		return err

@@ -45,11 +45,12 @@ type Client struct {
 	HTTP *http.Client
 
 	// Read-only after New.
-	config Config
-	log    hclog.Logger
-	topics *topics
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
+	config  Config
+	log     hclog.Logger
+	topics  *topics
+	secured *securedConns
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
 
 	mu         sync.Mutex
 	configured []string       // by SetAddresses
@@ -66,7 +67,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: t
 // New returns a Client that starts no goroutine before Open. The caller closes dialer
 // after Close and Farewell.
 func New(config Config, dialer *dial.Dialer, log hclog.Logger) *Client {
-	l := &Client{config: config, log: log, topics: newTopics(config, log)}
+	l := &Client{config: config, log: log, topics: newTopics(config, log), secured: newSecuredConns()}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := dialer.DialContext(ctx, "tcp", addr)
@@ -77,22 +78,6 @@ func New(config Config, dialer *dial.Dialer, log hclog.Logger) *Client {
 	}
 	l.HTTP = l.newHTTPClient()
 	return l
-}
-
-// connect dials an nsqlookupd, with TLS if that is configured.
-func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
-	conn, err := l.Dial(ctx, addr)
-	if err != nil || l.config.TLS == nil {
-		return conn, err
-	}
-	config := l.config.TLS().Clone()
-	config.ServerName, _, _ = net.SplitHostPort(addr)
-	secured := tls.Client(conn, config)
-	if err := secured.HandshakeContext(ctx); err != nil {
-		conn.Close()
-		return nil, err
-	}
-	return secured, nil
 }
 
 // Open starts connecting to the nsqlookupds. It does not block.

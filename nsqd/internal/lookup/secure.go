@@ -1,0 +1,84 @@
+package lookup
+
+import (
+	"context"
+	"crypto/tls"
+	"maps"
+	"net"
+	"sync"
+)
+
+// connect dials an nsqlookupd, with TLS if that is configured.
+func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := l.Dial(ctx, addr)
+	if err != nil || l.config.TLS == nil {
+		return conn, err
+	}
+	config := l.config.TLS().Clone()
+	config.ServerName, _, _ = net.SplitHostPort(addr)
+	tracked := &trackedConn{conn, l.secured}
+	secured := tls.Client(tracked, config)
+	if err = secured.HandshakeContext(ctx); err == nil {
+		state := secured.ConnectionState()
+		l.secured.add(tracked, state)
+		// CloseRejected misses a connection whose handshake overlaps the reload.
+		if verify := l.config.TLS().VerifyConnection; verify != nil {
+			err = verify(state)
+		}
+	}
+	if err != nil {
+		tracked.Close()
+		return nil, err
+	}
+	return secured, nil
+}
+
+// CloseRejected closes each TLS connection to an nsqlookupd for which check returns an error. That
+// includes subscriptions and HTTP connections. Call it after Config.TLS has changed its result.
+func (l *Client) CloseRejected(check func(tls.ConnectionState) error) {
+	for conn, state := range l.secured.snapshot() {
+		if err := check(state); err != nil {
+			l.log.Warn("closing a TLS connection to an nsqlookupd", "remote", conn.RemoteAddr(), "why", err)
+			conn.Close()
+		}
+	}
+}
+
+// securedConns holds the open TLS connections with the results of their handshakes.
+type securedConns struct {
+	mu   sync.Mutex
+	open map[*trackedConn]tls.ConnectionState
+}
+
+func newSecuredConns() *securedConns {
+	return &securedConns{open: make(map[*trackedConn]tls.ConnectionState)}
+}
+
+func (s *securedConns) add(c *trackedConn, state tls.ConnectionState) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open[c] = state
+}
+
+func (s *securedConns) remove(c *trackedConn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.open, c)
+}
+
+func (s *securedConns) snapshot() map[*trackedConn]tls.ConnectionState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.open)
+}
+
+// A trackedConn is the transport of a TLS connection. Closing it removes it from its set.
+type trackedConn struct {
+	net.Conn
+	set *securedConns
+}
+
+func (c *trackedConn) Close() error {
+	c.set.remove(c)
+	return c.Conn.Close()
+}
