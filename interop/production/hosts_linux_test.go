@@ -67,6 +67,7 @@ type site struct {
 	t        *testing.T
 	dir      string
 	machines map[string]*machine // by each of their names
+	followed []string            // the sections that follow has run, as PAGE#HEADING
 }
 
 // A machine is one host.
@@ -78,11 +79,15 @@ type machine struct {
 	services map[string]*host.Process
 }
 
-// scp replaces the program of that name for "scp FILE... HOST:".
-const scp = `#!/bin/bash
-destination=${!#}
-exec cp "${@:1:$#-1}" "$SITE/${destination%:}/root/"
-`
+// tools holds the scripts that precede the programs of the same name in each host's PATH.
+var tools = map[string]string{
+	// Only for "scp FILE... HOST:".
+	"scp": `destination=${!#}; exec cp "${@:1:$#-1}" "$SITE/${destination%:}/root/"`,
+	// The hosts already have the programs, so an upgrade restarts the same version.
+	"dpkg": `test "$1" = -i`,
+	// Records each successful command for checkCoverage.
+	"nsqctl": `/usr/local/bin/nsqctl "$@" && echo "$*" >> "$SITE/` + commandLog + `"`,
+}
 
 // newSite starts an unsecured cluster of three members, three nsqds with replication, and nsqadmin.
 func newSite(t *testing.T) *site {
@@ -94,7 +99,9 @@ func newSite(t *testing.T) *site {
 		}
 	}
 	s.write("hosts", hosts)
-	s.write("tools/scp", scp)
+	for name, script := range tools {
+		s.write("tools/"+name, "#!/bin/bash\n"+script+"\n")
+	}
 	s.shell(`mount --bind "$SITE/hosts" /etc/hosts
 		ip link set lo up
 		ip link add site type bridge && ip addr add 10.0.0.254/24 dev site && ip link set site up`)
@@ -106,6 +113,7 @@ func newSite(t *testing.T) *site {
 		m := s.machines[fmt.Sprint("lookup", n)]
 		m.appendTo("/etc/default/nsqlookupd", own.Replace(s.read("../deploy/systemd/nsqlookupd.default")))
 		m.appendTo("/etc/default/nsqd", own.Replace(s.read("../deploy/systemd/nsqd.default"))+"NSQD_COPIES=2\n")
+		m.appendTo("/etc/default/nsqd", fmt.Sprintf("NSQD_FAILURE_DOMAIN=host%d\n", n)) // the hosts share a kernel
 		m.run("systemctl start nsqlookupd")
 		m.run("systemctl start nsqd")
 	}

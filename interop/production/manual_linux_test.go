@@ -46,6 +46,7 @@ func (s *site) blocks(page, heading string) (found []block) {
 func (s *site) follow(page, heading string) {
 	s.t.Helper()
 	s.t.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), page, heading)
+	s.followed = append(s.followed, page+"#"+heading)
 	for blocks := s.blocks(page, heading); len(blocks) > 0; {
 		repeated := 0
 		for repeated < len(blocks) && blocks[repeated].isNumbered() {

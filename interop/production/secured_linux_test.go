@@ -9,16 +9,24 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+
+	"nsqraft/interop/internal/harness"
 )
 
 // TestSecuredCluster runs the tools, probes and runbooks on a cluster that was secured by following
-// the manual. Each part leaves a complete cluster for the next.
+// the manual. Each part leaves a complete cluster for the next, until revokedDaemons.
 func TestSecuredCluster(t *testing.T) {
 	isolated(t, func(s *site) {
+		for n := 1; n <= 3; n++ { // an automatic failover would precede nsqctl nsqd takeover
+			s.machines[fmt.Sprint("queue", n)].appendTo("/etc/default/nsqd", "NSQD_TAKEOVER_AFTER=0\n")
+		}
 		s.enableTLS()
 		s.requireTLS()
 		s.follow("tls.md", "8. Check the result")
-		for _, part := range []func(*site){probes, nsqctlCommands, nsqadminActions, failover, roles, revocation, runbooks} {
+		for _, part := range []func(*site){
+			probes, nsqctlCommands, queuedMessages, silences, importRegistry, nsqadminActions, failover, roles, revocation,
+			runbooks, addWaitingMember, checkCoverage, revokedDaemons,
+		} {
 			part(s)
 		}
 	})
@@ -66,7 +74,10 @@ func nsqctlCommands(s *site) {
 		{"nsqctl nsqd ls", "queue3.example.com:4151"},
 		{"nsqctl nsqd describe queue1.example.com:4151", "queue1"},
 		{"nsqctl nsqd drain queue1.example.com:4151 --dry-run", "nothing was changed"},
-		{"nsqctl known", ""},
+		{"nsqctl top --count=1", `orders`},
+		{"nsqctl config example nsqd > nsqd.cfg && echo 'mem_queue_size = 77' >> nsqd.cfg && nsqctl config check nsqd.cfg", ""},
+		{"nsqctl config show nsqd.cfg", `mem.queue.size +77`},
+		{"nsqctl completion bash", "nsqctl"},
 		{"nsqctl topic pause orders", ""},
 		{"nsqctl topic unpause orders", ""},
 		{"nsqctl channel pause orders billing", ""},
@@ -95,21 +106,77 @@ func failover(s *site) {
 	admin.run("nsqctl pub invoices -m unpaid --nsqd-http-address=queue3.example.com:4151")
 	lost.await("curl -s http://127.0.0.1:4151/readyz", "^OK$") // the text mentions incomplete replication
 	lost.services["nsqd"].Kill()
-	admin.await("nsqctl nsqd takeover queue3.example.com:4151 --yes || true; nsqctl peek invoices --channel=print", "unpaid")
+	admin.await("nsqctl nsqd takeover queue3.example.com:4151 --yes && echo succeeded", "succeeded") // refused while queue3 is registered
+	admin.await("nsqctl peek invoices --channel=print", "unpaid")
 	lost.run("systemctl start nsqd")
 	lost.await("curl -s http://127.0.0.1:4151/readyz", "^OK")
 }
 
+// request returns a command that sends a request to nsqadmin. A body that is not JSON is a form.
+func request(method, path, body string) string {
+	return fmt.Sprintf("curl -s --fail-with-body -X %s -d '%s' 'http://127.0.0.1:4171%s'", method, body, path)
+}
+
+// queuedMessages lists, prioritizes, moves and deletes messages with nsqctl and with nsqadmin.
+func queuedMessages(s *site) {
+	admin := s.machines["admin"]
+	admin.run("nsqctl channel create jobs work && nsqctl channel create failed retry")
+	admin.run("seq -f job%g 0 5 | nsqctl pub jobs --nsqd-http-address=queue1.example.com:4151")
+	admin.await("nsqctl message ls jobs work", `(?s)(job\d.*){6}`)
+	ids := s.names("", `\b([0-9a-f]{16})\b.*job\d`, admin.run("nsqctl message ls jobs work"))
+	admin.await(request("GET", "/waiting?topic=jobs&channel=work", ""), "job5")
+	const changedOne = `queue1\S+ +1 +1\n`
+	form := func(action, id string) string {
+		return request("POST", "/waiting", "topic=jobs&channel=work&confirmed=1&to=failed&action="+action+"&message=queue1.example.com:4151+"+id)
+	}
+	admin.expect(true, []expectation{
+		{"nsqctl message get jobs work " + ids[0], "^job0$"},
+		{"nsqctl message move jobs work --to=failed --yes " + ids[0], changedOne},
+		{"nsqctl message delete jobs work --yes " + ids[1], changedOne},
+		{form("move", ids[2]), ""},
+		{form("delete", ids[3]), ""},
+		{"nsqctl message hurry jobs work " + ids[4], changedOne},
+		{form("hurry", ids[5]), ""},
+		{"nsqctl peek jobs --channel=work --waiting | grep ^job | sort | xargs", "^job4 job5\n$"},
+	})
+	admin.await("nsqctl peek failed --channel=retry --waiting | grep ^job | sort | xargs", "^job0 job2\n$")
+	admin.run("nsqctl topic delete jobs failed --yes")
+}
+
+// silences adds and removes a silence with each tool, and looks at it with the other.
+func silences(s *site) {
+	admin := s.machines["admin"]
+	const problem = "id=no-channel|stray|||"
+	admin.run("nsqctl pub stray -m unread")
+	admin.await("nsqctl status", "Topic stray has messages and no channel")
+	admin.run("nsqctl known topic stray --why=expected-by-nsqctl")
+	admin.await(request("GET", "/", ""), "expected-by-nsqctl")
+	admin.run(request("POST", "/known", "action=withdraw&"+problem))
+	admin.await("nsqctl known | grep -c stray", "(?m)^0$")
+	admin.run(request("POST", "/known", "for=a+day&why=expected-by-nsqadmin&"+problem))
+	admin.await("nsqctl known", "expected-by-nsqadmin")
+	admin.run("nsqctl known topic stray --withdraw && nsqctl topic delete stray --yes")
+}
+
+// importRegistry copies a channel from an upstream nsqlookupd, which has no TLS.
+func importRegistry(s *site) {
+	s.shell(`cp ` + harness.StockBin("nsqlookupd") + ` "$SITE/tools/upstream-nsqlookupd"`)
+	s.machines["admin"].expect(true, []expectation{
+		{`upstream-nsqlookupd --tcp-address=127.0.0.1:5160 --http-address=127.0.0.1:5161 >upstream.log 2>&1 & trap 'kill $!; wait' EXIT
+			until curl -sf -X POST 'http://127.0.0.1:5161/channel/create?topic=legacy&channel=early'; do sleep 0.2; done
+			nsqctl cluster import 127.0.0.1:5161 --yes`, "imported"},
+		{"curl -sf --cacert tls/ca.pem 'https://lookup2.example.com:4161/channels?topic=legacy&consistent=true'", "early"},
+	})
+}
+
 func nsqadminActions(s *site) {
 	admin := s.machines["admin"]
-	request := func(method, path, body string) string {
-		return fmt.Sprintf("curl -s --fail-with-body -X %s -d '%s' 'http://127.0.0.1:4171%s'", method, body, path)
-	}
 	done := func(method, path, body string) expectation {
 		return expectation{request(method, path, body), `^\{"message":""`}
 	}
 	admin.await(request("GET", "/api/nodes", ""), `(?s)queue1.*queue2.*queue3.*"message":""`)
 	admin.expect(true, []expectation{
+		done("POST", "/api/topics", `{"topic":"drafts"}`),
 		done("POST", "/api/topics", `{"topic":"mail","channel":"send","nodes":["queue1.example.com:4151"]}`),
 		done("POST", "/api/topics/mail", `{"action":"publish","body":"first letter"}`),
 	})
@@ -197,7 +264,7 @@ func runbooks(s *site) {
 		s.machines[fmt.Sprint("lookup", n)].run(fmt.Sprintf("export NSQ_TLS_ROOT_CA_FILE=/etc/nsq/ca.pem NSQ_TLS_CERT=/etc/nsq/lookup%d.pem NSQ_TLS_KEY=/etc/nsq/lookup%[1]d.key", n))
 	}
 	s.prepareMember(4)
-	for _, heading := range []string{"Rolling restart", "Replace a member", "Add or remove a member", "Backup and restore"} {
+	for _, heading := range []string{"Rolling restart", "Upgrade", "Replace a member", "Add or remove a member", "Backup and restore"} {
 		s.follow("operate.md", heading)
 	}
 	s.machines["lookup2"].services["nsqlookupd"].Kill()
@@ -206,6 +273,47 @@ func runbooks(s *site) {
 	s.follow("operate.md", "Disaster recovery")
 	s.follow("operate.md", "Change a member's address")
 	s.machines["admin"].await("nsqctl nsqd ls", `(?s)queue1.*queue2.*queue3`)
+}
+
+// addWaitingMember adds lookup4 again with nsqctl, and removes it with nsqadmin.
+func addWaitingMember(s *site) {
+	admin, added := s.machines["admin"], s.machines["lookup4"]
+	added.appendTo("/etc/default/nsqlookupd", `NSQLOOKUPD_ARGS="--node-id=n5 --broadcast-address=lookup4.example.com --join=wait"`+"\n")
+	added.run("rm -rf /var/lib/nsqlookupd/*")
+	added.run("systemctl start nsqlookupd")
+	added.await("curl -s http://127.0.0.1:4161/livez", "^OK")
+	admin.run("nsqctl cluster add lookup4.example.com:4162 && nsqctl cluster wait --members=4")
+	admin.await(request("GET", "/api/cluster", ""), `"n5"`)
+	admin.expect(true, []expectation{{request("POST", "/api/cluster", `{"action":"remove_member","node":"n5"}`), `^\{"message":""`}})
+	admin.await("nsqctl cluster status", "3 of 3 voters")
+	added.run("systemctl stop nsqlookupd")
+}
+
+// revokedDaemons revokes the nsqd and the member on the host of queue1's replica. That host keeps
+// its old CA file, so the others must close the connections.
+func revokedDaemons(s *site) {
+	admin, primary := s.machines["admin"], s.machines["queue1"]
+	const row = `(?m)^queue1\S+ +queue(%s)\S+ .* complete`
+	admin.run("nsqctl channel create secrets vault")
+	admin.await("nsqctl nsqd copies", fmt.Sprintf(row, "[23]"))
+	revoked := s.names("", fmt.Sprintf(row, "[23]"), admin.run("nsqctl nsqd copies"))[0]
+	other := map[string]string{"2": "3", "3": "2"}[revoked]
+	const stored = "grep -rqs %s /var/lib/nsqd && echo stored || echo absent"
+	publish := func(body, replica string) {
+		admin.run("nsqctl pub secrets --nsqd-http-address=queue1.example.com:4151 -m " + body)
+		s.machines["queue"+replica].await(fmt.Sprintf(stored, body), "stored")
+	}
+	publish("before-revocation", revoked)
+
+	admin.run(fmt.Sprintf("nsqctl tls revoke tls/queue%s.pem tls/lookup%[1]s.pem --dir=tls", revoked))
+	for _, name := range []string{"admin", "queue" + other, "queue1"} {
+		s.machines[name].run("install -o nsq -m 400 -t /etc/nsq $SITE/admin/root/tls/ca.pem")
+	}
+	primary.await("cat $SITE/queue1/nsqd.log", "closing a TLS connection to an nsqlookupd.*lookup"+revoked+" was revoked")
+	admin.await("nsqctl nsqd copies", fmt.Sprintf(row, other))
+	publish("after-revocation", other)
+	s.machines["queue"+revoked].expect(true, []expectation{{fmt.Sprintf(stored, "after-revocation"), "absent"}})
+	admin.await(request("GET", "/api/overview", ""), "lookup"+revoked+" was revoked")
 }
 
 // prepareMember gives the host lookupN the certificate and settings of a secured member, and
