@@ -57,6 +57,7 @@ func probes(s *site) {
 
 func nsqctlCommands(s *site) {
 	admin := s.machines["admin"]
+	admin.await("nsqctl status && echo exit code 0", "exit code 0") // before a channel lacks a consumer
 	admin.expect(true, []expectation{
 		{"nsqctl topic create orders", ""},
 		{"nsqctl channel create orders billing", ""},
@@ -77,7 +78,7 @@ func nsqctlCommands(s *site) {
 		{"nsqctl top --count=1", `orders`},
 		{"nsqctl config example nsqd > nsqd.cfg && echo 'mem_queue_size = 77' >> nsqd.cfg && nsqctl config check nsqd.cfg", ""},
 		{"nsqctl config show nsqd.cfg", `mem.queue.size +77`},
-		{"nsqctl completion bash", "nsqctl"},
+		{"for shell in bash fish powershell zsh; do nsqctl completion $shell; done", "nsqctl"},
 		{"nsqctl topic pause orders", ""},
 		{"nsqctl topic unpause orders", ""},
 		{"nsqctl channel pause orders billing", ""},
