@@ -30,6 +30,7 @@ var rules = []rule{
 	{folder: "fsm"},
 	{folder: "nsqd/diskqueue", may: []string{"internal/durable"}}, // which imports nothing
 	{folder: "lookupd", may: []string{"fsm", "internal"}, tests: []string{"internal/nsqtest", "cmd/nsqdrill/drill/history"}},
+	{folder: "nsqd/internal/replication", may: []string{"nsqd", "internal"}, tests: []string{"internal/nsqtest", "fsm"}}, // the simulation
 	{folder: "nsqd", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
 	{folder: "nsqadmin", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
 	{folder: "cmd", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}, tests: []string{"internal/nsqtest"}},

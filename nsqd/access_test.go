@@ -80,7 +80,7 @@ func TestEveryRouteAndCommandHasARole(t *testing.T) {
 	accesstest.Declared(t, commandRoles, append(accesstest.Commands(t, "commands.go", "run"), "IDENTIFY"))
 	for command, required := range commandRoles {
 		for role := access.Public; required != access.Public && role <= access.Member; role++ {
-			got := exchange(t, dialTLS(t, s, presenting(ca, role.String())), command+"\n")
+			got := exchange(t, dialTLS(t, s, presenting(ca, role.String())), command+"\n\x00\x00\x00\x00") // REPLICATE needs a body size
 			if strings.HasPrefix(got, "E_UNAUTHORIZED") != (role < required) {
 				t.Errorf("%s with %s: %q", command, role, got)
 			}

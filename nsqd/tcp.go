@@ -106,8 +106,10 @@ func (s *tcpServer) serve(conn net.Conn) {
 	c.in = bufio.NewReaderSize(c.layer, readBuffer)
 	s.clients.add(c)
 	defer s.clients.remove(c)
-	err := c.serve()
-	defer c.end(err)
+	var err error
+	defer func() { c.end(err) }()
+
+	err = c.serve()
 	c.flushResponses() // a failure means that the client has already disconnected
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
