@@ -132,7 +132,7 @@ func sessionLine(s Session, held, aside []string) string {
 	return line
 }
 
-func described(p *fsmpb.Producer) string { return p.GetVersion() + p.GetInstance() }
+func described(p *fsmpb.Producer) string { return p.GetVersion() + p.GetInstance() + p.GetDataId() }
 
 func stateMark(state string) string {
 	if state == "" {
