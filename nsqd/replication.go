@@ -111,6 +111,7 @@ func (r *replicator) queuesLoaded() {
 	r.legacy.Start()
 	if p := r.node.Primary; p != nil {
 		p.Start()
+		r.queues.env.background.Go(func() { r.queues.skipFinished(p.Listed) })
 	}
 	r.queues.serving.Store(true)
 }

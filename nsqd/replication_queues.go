@@ -148,17 +148,36 @@ func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
 		keys.AddAll(b.discarded)
 	}
 	b.discarded = keys
-	// The messages are dropped as they are read. Reading up to the first other message corrects the
-	// depth at once, but would slow down the start of a server with many channels.
-	for unfinished := b.held.unfinished; q.serving.Load() && b.discarded != nil && b.held.unfinished <= unfinished && b.onDisk() > 0; {
-		var err error
-		if c != nil {
-			err = c.readAhead()
-		} else {
-			err = t.readAhead()
-		}
-		if err != nil { // the store has reported it
+	if q.serving.Load() { // otherwise see skipFinished
+		skipDiscarded(t, c)
+	}
+}
+
+// skipDiscarded reads a channel, or the topic if c is nil, up to its first message that is not
+// discarded. That corrects the depth without a consumer. The queue's mutex is held, and released
+// during I/O.
+func skipDiscarded(t *Topic, c *Channel) {
+	b, read := &t.backlog, t.readAhead
+	if c != nil {
+		b, read = &c.backlog, c.readAhead
+	}
+	for unfinished := b.held.unfinished; b.discarded != nil && b.held.unfinished <= unfinished && b.onDisk() > 0; {
+		if read() != nil { // the store has reported it
 			return
+		}
+	}
+}
+
+// skipFinished calls skipDiscarded for the channels in which a crash has left finished messages.
+// listed returns the number of unfinished messages in a queue.
+func (q *replicationQueues) skipFinished(listed func(queue string) int64) {
+	for _, t := range q.topics.sorted() {
+		for _, c := range t.sorted() {
+			c.mu.Lock()
+			if !c.closing && c.backlog.onDisk() > listed(c.backlog.replication.queue) {
+				skipDiscarded(t, c)
+			}
+			c.mu.Unlock()
 		}
 	}
 }

@@ -62,6 +62,9 @@ type OwnCopies struct {
 	Refusing bool `json:"refusing,omitempty"`
 	// SameDomain is set if the replica is in this nsqd's failure domain.
 	SameDomain bool `json:"same_failure_domain,omitempty"`
+
+	Missing   int64    `json:"missing,omitempty"`    // messages, per channel, that are not in this nsqd's queues and that only an unreachable nsqd may have
+	MissingOn []string `json:"missing_on,omitempty"` // HTTP addresses of those nsqds
 }
 
 // The replication states of a primary.

@@ -80,5 +80,5 @@ var patches = []patch{
 		`if kind == requestRecords && c.completeness == replicaset.Complete && defect.OneIn(5, defect.ForgetCopies) { return nil }`),
 	before("nsqd/internal/replication", `l.out.add(putRecord(b))
 			signal(l.urgent)`,
-		`if defect.On(defect.NewCopiesOnly) { own.unfinished.RemoveAll(keys[i]); continue }`),
+		`if defect.On(defect.NewCopiesOnly) { for _, q := range b.Queues { p.ledger.account(q).unfinished.RemoveAll(keys[i]) }; continue }`),
 }

@@ -18,7 +18,7 @@ type account struct {
 	deliveries           map[uint64]delivery // of requeued messages that are not finished
 	flags                byte
 
-	// lost lists the messages that a primary's channel has lost. A holder may still have them in the
+	// lost lists the messages that a primary's queue has lost. A holder may have a channel's in the
 	// topic, where they count as finished. It may include messages that were restored since.
 	lost idset.Set
 }
@@ -60,6 +60,17 @@ func (l ledger) apply(r record) {
 			a.lost.AddAll(idset.Of(r.keys...))
 		}
 	}
+}
+
+// repeats reports whether r adds only messages that are unfinished already.
+func (l ledger) repeats(r record) bool {
+	if r.kind != recordPut || len(r.keys) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(r.queues, func(queue string) bool {
+		a := l[queue]
+		return a == nil || !a.unfinished.Overlaps(r.keys[0]) || !idset.Of(r.keys...).Without(&a.unfinished).Empty()
+	})
 }
 
 // add marks messages as unfinished, unless they are finished.
@@ -110,7 +121,7 @@ func (a *account) unknown(keys *idset.Set) *idset.Set {
 func (l ledger) lostIn(topic string) map[string]*idset.Set {
 	lost := make(map[string]*idset.Set)
 	for queue, a := range l {
-		if !a.lost.Empty() && !a.deleted() && topicOf(queue) == topic {
+		if !a.lost.Empty() && !a.deleted() && topicOf(queue) == topic && !isTopic(queue) {
 			lost[queue] = a.unknown(&a.lost)
 		}
 	}

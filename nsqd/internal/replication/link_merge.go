@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +23,8 @@ type merge struct {
 	repaired bool    // this nsqd has fetched everything that it lacked
 	verifies bool    // the scan also compares this nsqd's queues with its ledger
 
+	shared bool // the scan has sent messages on behalf of other channels
+
 	need     map[string]*idset.Set // messages that the holder lacks, by queue
 	toScan   []string
 	scan     *scan  // of toScan[0]; nil before its snapshot is taken
@@ -34,7 +37,8 @@ type scan struct {
 	cursor   Cursor
 	expected *idset.Set // unfinished before the snapshot was taken
 	seen     idset.Set
-	empties  int // Primary.empties of the queue at that time
+	siblings []string // the channels of the same topic that are scanned later
+	empties  int      // Primary.empties of the queue at that time
 }
 
 // Work does one step of the merge, which may wait for the disk. It reports whether there may be
@@ -183,6 +187,12 @@ func (l *Link) scanSome() error {
 		s := &scan{expected: p.ledger.account(queue).unfinished.Clone(), empties: p.empties[queue]}
 		recent := !l.verifies && l.need[queue].Count() < s.expected.Count()/2
 		p.mu.Unlock()
+		for _, other := range l.toScan[1:] {
+			if isTopic(queue) || topicOf(other) != topicOf(queue) { // the list is sorted
+				break
+			}
+			s.siblings = append(s.siblings, other)
+		}
 		s.cursor = p.o.Queues.Snapshot(queue, recent)
 		l.scan = s
 	}
@@ -226,7 +236,9 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		if need == nil {
 			continue
 		}
-		if b.Frames = selectFrames(b.Frames, keys[i], keys[i].Intersect(need).Intersect(&own.unfinished)); len(b.Frames) > 0 {
+		wanted := keys[i].Intersect(need).Intersect(&own.unfinished)
+		if b.Frames = selectFrames(b.Frames, keys[i], wanted); len(b.Frames) > 0 {
+			b.Queues = append([]string{queue}, l.share(b.Frames, wanted)...)
 			l.out.add(putRecord(b))
 			signal(l.urgent)
 		}
@@ -243,6 +255,29 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 	}
 	return over
 }
+
+// share returns the other channels that need all the messages in frames, whose keys are given, and
+// counts them as sent. A message that was delivered has a state of its own. p.mu is held.
+func (l *Link) share(frames []byte, keys *idset.Set) (channels []string) {
+	if len(l.scan.siblings) == 0 {
+		return nil
+	}
+	for _, frame := range eachFrame(frames) {
+		if binary.BigEndian.Uint16(frame[attemptsOffset:]) > 0 {
+			return nil
+		}
+	}
+	for _, other := range l.scan.siblings {
+		if need := l.need[other]; len(channels) < maxShared && keys.Intersect(need).Intersect(&l.p.ledger.account(other).unfinished).Count() == keys.Count() {
+			need.RemoveAll(keys)
+			channels, l.shared = append(channels, other), true
+		}
+	}
+	return channels
+}
+
+// maxShared bounds the names in a record that a scan sends.
+const maxShared = 1000
 
 // endScan determines the messages that only the holder has.
 func (l *Link) endScan() {

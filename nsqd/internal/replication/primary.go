@@ -236,10 +236,12 @@ func (p *Primary) Damaged() {
 // finished, so any holder that has them restores them. mu is held.
 func (p *Primary) lose(finder *Link, queue string, keys *idset.Set) {
 	p.o.Log.Warn("messages are missing from a disk queue, because it is damaged or they were finished just before a crash; they will be restored if another nsqd has them", "queue", queue, "messages", keys.Count())
-	if p.ledger[queue].unfinished.RemoveAll(keys); !isTopic(queue) {
-		p.ledger[queue].lost.AddAll(keys)
-	}
+	p.ledger[queue].unfinished.RemoveAll(keys)
+	p.ledger[queue].lost.AddAll(keys)
 	p.dirty, p.intact = true, p.o.Random()
+	if finder.shared { // its replica may have received them through another channel
+		finder = nil
+	}
 	p.invalidateMerges(finder)
 }
 
@@ -308,6 +310,34 @@ func (p *Primary) Leave() Receipt {
 	return Receipt{}
 }
 
+// missing returns the number of lost messages that an unmerged holder may have, and the addresses
+// of those holders. mu is held.
+func (p *Primary) missing() (messages int64, holders []string) {
+	unmerged := p.unmerged()
+	if len(unmerged) == 0 {
+		return 0, nil
+	}
+	for _, a := range p.ledger {
+		if !a.lost.Empty() {
+			messages += a.unknown(&a.lost).Count()
+		}
+	}
+	for i := 0; messages > 0 && i < len(unmerged); i++ {
+		holders = append(holders, unmerged[i].Address)
+	}
+	return messages, holders
+}
+
+// Listed returns the number of unfinished messages that the ledger lists for a queue.
+func (p *Primary) Listed(queue string) int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if a := p.ledger[queue]; a != nil {
+		return a.unfinished.Count()
+	}
+	return 0
+}
+
 // Status returns the state of replication, or nil with --copies=1.
 func (p *Primary) Status() *cluster.OwnCopies {
 	if p.o.Copies < 2 {
@@ -316,6 +346,7 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := &cluster.OwnCopies{ID: p.o.ID, State: cluster.ReplicationNoReplica, Epoch: p.config.Epoch, Refusing: p.refusing()}
+	s.Missing, s.MissingOn = p.missing()
 	l := p.streaming()
 	if l == nil {
 		s.Problem = p.linkProblem

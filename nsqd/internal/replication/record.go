@@ -21,7 +21,7 @@ const (
 	recordRequeue    recordKind = 3 // a message has new attempts and a new deadline
 	recordQueue      recordKind = 4 // a queue exists, is paused or was deleted
 	recordUnfinished recordKind = 5 // lists unfinished messages of a queue without their bodies
-	recordLost       recordKind = 6 // lists lost messages of a channel; only in a primary's ledger
+	recordLost       recordKind = 6 // lists lost messages of a queue; only in a primary's ledger
 )
 
 const (
@@ -95,6 +95,13 @@ func keyRecords(kind recordKind, queue string, keys []idset.Range) iter.Seq[reco
 			}
 		}
 	}
+}
+
+func encodeRecords(records []record) (b []byte) {
+	for _, r := range records {
+		b = r.appendTo(b)
+	}
+	return b
 }
 
 // decodeRecords decodes and validates all records in b. Their frames alias b.

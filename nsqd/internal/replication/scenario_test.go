@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -256,6 +257,45 @@ func TestInterruptedCatchUpResumes(t *testing.T) {
 	if once := 2000 * len(putRecord(numbered(0).batch("t:x")).appendTo(nil)); s.sent > once*3/2 {
 		t.Errorf("sent %d bytes for a backlog of %d", s.sent, once)
 	}
+}
+
+func TestReplicaStoresEachBodyOnce(t *testing.T) {
+	s := newScenario(t, 2)
+	s.shutDown(s.b)
+	s.fill(s.a, 200)
+	s.boot(s.b)
+	for _, after := range []string{"the snapshot", "a repair"} {
+		s.until("the nsqds are in sync", s.settled)
+		bodies := 0
+		for _, f := range s.b.disk.files {
+			for records := range entries(f.data) {
+				for _, r := range records {
+					bodies += len(unpackBatch(Batch{Frames: r.frames}))
+				}
+			}
+		}
+		if bodies != 200 || s.a.process.queues.Unfinished() != 400 {
+			t.Errorf("after %s, the replica stores %d bodies and the primary %d, want 200 and 400", after, bodies, s.a.process.queues.Unfinished())
+		}
+		s.kill(s.a.process, false)
+		clear(s.a.storage)
+		s.boot(s.a)
+	}
+}
+
+func TestStatusNamesTheHolderOfMissingMessages(t *testing.T) {
+	s := newScenario(t, 3)
+	s.fill(s.a, 10)
+	s.shutDown(s.a)
+	s.shutDown(s.b)
+	s.a.storage["t:x"].current = nil
+	s.boot(s.a)
+	status := s.a.process.primary.Status
+	if s.until("it has another replica", func() bool { return status().Complete }); status().Missing != 10 || !slices.Equal(status().MissingOn, []string{s.b.address}) {
+		t.Errorf("status %+v, want 10 messages on %s", status(), s.b.address)
+	}
+	s.boot(s.b)
+	s.until("they are restored", func() bool { return status().Missing == 0 && s.queued() == 10 })
 }
 
 func TestCloneIsRefused(t *testing.T) {

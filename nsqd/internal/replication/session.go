@@ -233,11 +233,7 @@ func (s *Session) authorize(payload []byte, records []record) ([]byte, []record,
 	if refused != nil || len(kept) == len(records) {
 		return payload, records, refused
 	}
-	payload = nil
-	for _, r := range kept {
-		payload = r.appendTo(payload)
-	}
-	return payload, kept, nil
+	return encodeRecords(kept), kept, nil
 }
 
 // write handles a request that changes the copy. copy.mu is held.
@@ -245,6 +241,10 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	c := s.copy
 	if kind != requestRecords && kind != requestSync && kind != requestLeave && kind != requestHandOff {
 		return fmt.Errorf("unknown request type %d: the primary runs a later version", kind)
+	}
+	if slices.ContainsFunc(records, c.store.ledger.repeats) { // the primary has restored them from this copy
+		records = slices.DeleteFunc(records, c.store.ledger.repeats)
+		payload = encodeRecords(records)
 	}
 	if err := c.store.append(payload, records); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"errors"
 	"path"
 	"slices"
@@ -71,7 +72,11 @@ func (s *store) rewrite(seg *segment) error {
 		}
 		var records []record
 		for _, b := range batches {
-			records = append(records, putRecord(b))
+			if n := len(records) - 1; n >= 0 && records[n].until == b.Until && bytes.Equal(records[n].frames, b.Frames) {
+				records[n].queues = append(slices.Clip(records[n].queues), b.Queues...)
+			} else {
+				records = append(records, putRecord(b))
+			}
 		}
 		if err := s.write(records...); err != nil {
 			return err
