@@ -53,7 +53,8 @@ func (r Remarks) Log(log hclog.Logger) {
 // called app. args excludes the program name, env is os.LookupEnv or a substitute, and help
 // and usage errors go to stderr. Load adds the flags --config, --strict-config and --version.
 // Arguments after the flags are ignored as in upstream NSQ, with a warning. An ignored flag is
-// an error if it controls access or if --strict-config is set.
+// an error if it controls access or if --strict-config is set. So is a misspelled security
+// variable; Load looks for those among the names in os.Environ, with the values from env.
 //
 // Load returns flag.ErrHelp after printing the help; the caller should exit with 0. It may
 // also return ErrVersion or an error that wraps ErrUsage. Any other error describes a problem
@@ -90,6 +91,11 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	if observer, ok := opts.(defaultObserver); ok {
 		noteDefaults(observer, options)
 	}
+	if err != nil {
+		return remarks, err
+	}
+	unknown, err := misspelledVariables(app, options, env)
+	remarks.Warnings = append(remarks.Warnings, unknown...)
 	return remarks, err
 }
 
@@ -133,14 +139,17 @@ func dashed(arg string) bool {
 }
 
 // overlay sets each option from its flag or, failing that, from its environment variable. It
-// returns a note for each variable that it used or that the file overrode.
+// returns a note for each variable that it used or that a flag or the file overrode.
 func overlay(options []*option, env func(string) (string, bool)) (notes []string, err error) {
 	for _, o := range options {
+		name, text := o.variable(env)
 		if o.flagged.IsValid() {
 			o.field.Set(o.flagged)
+			if text != "" {
+				notes = append(notes, fmt.Sprintf("ignoring environment variable %s because the flag --%s is set", name, o.flag))
+			}
 			continue
 		}
-		name, text := o.variable(env)
 		if text == "" {
 			continue
 		}

@@ -448,7 +448,7 @@ func TestNotes(t *testing.T) {
 	env := func(name string) (string, bool) { v, ok := variables[name]; return v, ok }
 	got := defaults()
 	remarks, err := Load("nsqlookupd", &got, []string{"--config=" + file, "--port=4"}, env, io.Discard)
-	want := []string{"--join is a,b, from environment variable NSQLOOKUPD_JOIN", "ignoring environment variable NSQLOOKUPD_HTTP_ADDRESS because the configuration file sets http_address"}
+	want := []string{"--join is a,b, from environment variable NSQLOOKUPD_JOIN", "ignoring environment variable NSQLOOKUPD_PORT because the flag --port is set", "ignoring environment variable NSQLOOKUPD_HTTP_ADDRESS because the configuration file sets http_address"}
 	if err != nil || !slices.Equal(remarks.Notes, want) {
 		t.Errorf("got %q, %v; want %q", remarks.Notes, err, want)
 	}

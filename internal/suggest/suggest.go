@@ -13,6 +13,17 @@ func Nearest(word string, names []string) string {
 	return best
 }
 
+// Typo reports whether a and b are equal, or differ by one inserted, deleted or replaced byte or by
+// two adjacent bytes in reverse order.
+func Typo(a, b string) bool {
+	for i := 0; i+1 < len(a); i++ {
+		if a[:i]+a[i+1:i+2]+a[i:i+1]+a[i+2:] == b {
+			return true
+		}
+	}
+	return editDistance(a, b) <= 1
+}
+
 // editDistance returns the Levenshtein distance in bytes: the number of insertions, deletions
 // and substitutions that turn a into b.
 func editDistance(a, b string) int {
