@@ -93,3 +93,20 @@ func write(t *testing.T, text string) string {
 	}
 	return name
 }
+
+func TestCAFileWithoutACertificateIsExplained(t *testing.T) {
+	certificate, key := pair(t)
+	block, _ := pem.Decode([]byte(certificate))
+	for _, tt := range []struct{ text, want string }{
+		{string(block.Bytes), ": it looks like DER; convert it to PEM with: openssl x509 -inform DER -in NAME -out FILE"},
+		{" \n", ": the file is empty"},
+		{"0 is also the first byte of DER", ""},
+		{key, ""},
+	} {
+		name := write(t, tt.text)
+		want := strings.ReplaceAll("NAME contains no valid certificate"+tt.want, "NAME", name)
+		if _, err := Bundle(name); err == nil || err.Error() != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
