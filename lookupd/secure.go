@@ -36,18 +36,15 @@ func loadClientCertificates(cert, key, ca string) (*clientCertificates, error) {
 	return &clientCertificates{Reloader: reloader, known: make(map[*securedConn]struct{})}, err
 }
 
-// closeRevoked closes the connections whose client certificate has been revoked, and calls
-// refused for each.
+// closeRevoked closes the connections whose client certificate has been revoked or whose CA is no
+// longer trusted, and calls refused for each.
 func (c *clientCertificates) closeRevoked(refused func(net.Addr, error)) {
-	config := c.Current().Server
-	if config.VerifyConnection == nil {
-		return
-	}
+	trust := c.Current().Trust
 	c.mu.Lock()
 	open := slices.Collect(maps.Keys(c.known))
 	c.mu.Unlock()
 	for _, conn := range open {
-		if err := config.VerifyConnection(conn.tls.Load().ConnectionState()); err != nil {
+		if err := trust.Recheck(conn.tls.Load().ConnectionState()); err != nil {
 			refused(conn.RemoteAddr(), err)
 			conn.Conn.Close() // close the raw connection, because another goroutine is using the TLS layer
 		}
@@ -141,7 +138,7 @@ func (c *securedConn) begin() error {
 			c.certificates.mu.Unlock()
 		}
 		// A revocation since Accept has missed this client.
-		if err := c.certificates.Current().Trust.Verify(secure.ConnectionState()); err != nil {
+		if err := c.certificates.Current().Trust.Recheck(secure.ConnectionState()); err != nil {
 			c.Conn.Close()
 			return err
 		}

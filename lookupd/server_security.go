@@ -66,7 +66,7 @@ func (s *Server) raftTLS() (server, client *tls.Config) {
 	configs := s.tls.Current()
 	server, client = configs.Server.Clone(), configs.Client.Clone()
 	server.VerifyConnection = func(state tls.ConnectionState) error {
-		if err := configs.Trust.Verify(state); err != nil {
+		if err := configs.Trust.Recheck(state); err != nil {
 			return err
 		}
 		return s.rules.guard.CheckMember(state.PeerCertificates[0]) // both configurations require and verify it

@@ -162,3 +162,61 @@ func TestRevocationReachesAConnectionBeforeItsHandshake(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestRevocationAfterARenewalDisconnectsTheMember(t *testing.T) {
+	t.Parallel()
+	c := newRaftCluster(t)
+	n1 := c.start("n1", nil)
+	n2 := c.start("n2", func(o *Options) { o.TLSCA = copyOf(t, o.TLSCA) }) // never learns of the revocation
+	n1.await("/cluster", `"voters":2`)
+	c.ca.Leaf("n2")
+	if err := n2.srv.Reload(); err != nil {
+		t.Fatal(err)
+	}
+	n2.log.Await(t, "reconnecting on the raft port with the new certificate")
+	n2.await("/topics?consistent=true", `"topics"`)
+	c.ca.Revoke("n2")
+	n1.await("/cluster", `"role":"unreachable"`)
+}
+
+func TestRemovingACAClosesItsConnections(t *testing.T) {
+	t.Parallel()
+	c := newRaftCluster(t)
+	trusted := copyOf(t, c.ca.File("ca.pem"))
+	n1 := c.start("n1", func(o *Options) { o.TLSCA, o.ClientTLSCA = trusted, trusted })
+	c.start("n2", nil)
+	n1.await("/cluster", `"voters":2`)
+	config := n1.config("guest")
+	config.ServerName = "n1"
+	client, err := tls.Dial("tcp", n1.srv.TCPAddr().String(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	client.SetDeadline(time.Now().Add(30 * time.Second))
+	fmt.Fprint(client, "  V1PING\n")
+	if _, err := client.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(nsqtest.NewAuthority(t).File("ca.pem"), trusted); err != nil {
+		t.Fatal(err)
+	}
+	n1.log.Await(t, `closing a connection on the raft port.*the CA of the certificate of n2 is no longer trusted`)
+	n1.log.Await(t, `the CA of the certificate of guest is no longer trusted`)
+	if _, err := io.ReadAll(client); os.IsTimeout(err) {
+		t.Error("the client's connection stays open")
+	}
+}
+
+// copyOf returns the path of a new copy of a file.
+func copyOf(t *testing.T, name string) string {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	copied := filepath.Join(t.TempDir(), filepath.Base(name))
+	if err := os.WriteFile(copied, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return copied
+}

@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/internal/access"
 	"nsqraft/internal/filewatch"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // security loads and reloads the certificates and --auth-file. Its fields are read-only.
@@ -22,14 +23,16 @@ type security struct {
 
 	// holders have the connections that a revocation closes.
 	holders []tlsHolder
+	// registrations also replaces its connections after a renewal or a CA rotation.
+	registrations *lookup.Client
 }
 
 // A tlsHolder closes each of its TLS connections for which check returns an error.
 type tlsHolder func(check func(tls.ConnectionState) error)
 
 // loadSecurity reads the files that o names; o must be valid.
-func loadSecurity(o *Options, log hclog.Logger, holders ...tlsHolder) (_ *security, err error) {
-	s := &security{files: filewatch.New(o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile), log: log, holders: holders}
+func loadSecurity(o *Options, log hclog.Logger, registrations *lookup.Client, holders ...tlsHolder) (_ *security, err error) {
+	s := &security{files: filewatch.New(o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile), log: log, holders: holders, registrations: registrations}
 	if s.certs, err = loadCertificates(o); err != nil {
 		return nil, err
 	}
@@ -45,9 +48,12 @@ func (s *security) reload() error {
 	if err == nil {
 		s.certs.warn(s.log)
 	}
+	trust := s.certs.Current().Trust
 	for _, closeRejected := range s.holders {
-		closeRejected(s.certs.Current().Trust.Verify)
+		closeRejected(trust.Verify)
 	}
+	s.registrations.CloseRejected(trust.Verify)
+	s.registrations.Renew(trust.Recheck)
 	return errors.Join(err, s.guard.Reload())
 }
 

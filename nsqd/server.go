@@ -176,7 +176,7 @@ func (s *Server) openDataPath() (err error) {
 		return err
 	}
 	redialAuth := func(func(tls.ConnectionState) error) { s.auth.HTTP.CloseIdleConnections() } // the next handshake checks the server
-	if s.security, err = loadSecurity(s.opts, s.log, s.tcp.closeRejected, s.http.closeRejected, s.lookupd.CloseRejected, redialAuth); err != nil {
+	if s.security, err = loadSecurity(s.opts, s.log, s.lookupd, s.tcp.closeRejected, s.http.closeRejected, redialAuth); err != nil {
 		return err
 	}
 	s.certs, s.tcp.guard = s.security.certs, s.security.guard

@@ -58,6 +58,10 @@ func TestRollout(t *testing.T) {
 			s.t.Errorf("doctor reports on the secured cluster:\n%s", report)
 		}
 
+		term := func() string {
+			return admin.run(`curl -sf --cacert /etc/nsq/ca.pem https://lookup1.example.com:4161/cluster | grep -oE '"term":[0-9]+' | head -1`)
+		}
+		before := term()
 		s.followWithReload("1. Trust both CAs")
 		redeploy(s.clientTLS("both.pem", "tls/app"), 3)
 		s.followWithReload("2. Replace the certificates")
@@ -70,6 +74,9 @@ func TestRollout(t *testing.T) {
 				s.t.Errorf("%s accepts a certificate from the old CA: %s", url, out)
 			}
 		}
+		if after := term(); after != before || !strings.Contains(after, "term") {
+			s.t.Errorf("the rotation caused an election: %s, then %s", before, after)
+		}
 
 		admin.run("nsqctl nsqd drain --hand-over --wait --yes queue3.example.com:4151")
 		redeploy(current.tls, 2)
@@ -79,6 +86,12 @@ func TestRollout(t *testing.T) {
 		admin.run("nsqctl cluster wait --members=2")
 		stop()
 		current.verify()
+
+		// No daemon has restarted since the rotation, but a revocation must reach its connections.
+		admin.run("nsqctl tls revoke tls/queue2.pem tls/lookup2.pem --dir=tls")
+		first.run("install -o nsq -m 400 -t /etc/nsq $SITE/admin/root/tls/ca.pem")
+		admin.await("cat $SITE/lookup1/nsqlookupd.log", "closing a connection on the raft port.*lookup2 was revoked")
+		admin.await("cat $SITE/lookup1/nsqlookupd.log", "queue2 was revoked")
 	})
 }
 

@@ -81,13 +81,13 @@ type port struct {
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
-	conns  map[net.Conn]*tls.ConnectionState // accepted or dialled, not yet closed; nil until a TLS handshake completes
+	conns  map[net.Conn]*tlsSession // accepted or dialled, not yet closed; nil until a TLS handshake completes
 	closed bool
 	wg     sync.WaitGroup
 }
 
 func newPort(ln net.Listener, advertise string, dial dialer, log hclog.Logger) *port {
-	p := &port{ln: ln, advertise: advertise, dial: dial, log: newRateLimitedLogger(log), conns: make(map[net.Conn]*tls.ConnectionState), lost: make(chan string, maxLost)}
+	p := &port{ln: ln, advertise: advertise, dial: dial, log: newRateLimitedLogger(log), conns: make(map[net.Conn]*tlsSession), lost: make(chan string, maxLost)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.raft, p.peer, p.introduction = newSubListener(p), newSubListener(p), newSubListener(p)
 	return p

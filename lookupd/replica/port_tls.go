@@ -11,6 +11,12 @@ import (
 	"nsqraft/internal/tlsconfig"
 )
 
+// A tlsSession describes the handshake of a connection.
+type tlsSession struct {
+	state tls.ConnectionState
+	own   *tls.Config // the client configuration at that time, which has this member's certificate
+}
+
 // acceptKind performs the TLS handshake of an accepted connection, if there is one, and returns
 // the connection type.
 func (p *port) acceptKind(conn *portConn) (byte, error) {
@@ -18,8 +24,8 @@ func (p *port) acceptKind(conn *portConn) (byte, error) {
 	if err != nil || p.tls == nil || p.allowPlaintext && first != tlsconfig.HandshakeByte {
 		return first, err
 	}
-	server, _ := p.tls()
-	if err := p.secure(conn, tls.Server(tlsconfig.Unread(conn.Conn, first), typedRejections(server))); err != nil {
+	server, client := p.tls()
+	if err := p.secure(conn, client, tls.Server(tlsconfig.Unread(conn.Conn, first), typedRejections(server))); err != nil {
 		return 0, err
 	}
 	return readByte(conn)
@@ -36,7 +42,7 @@ func (p *port) dialTLS(conn *portConn, addr string) error {
 	_, client := p.tls()
 	client = typedRejections(client)
 	client.ServerName, _, _ = net.SplitHostPort(addr)
-	return p.secure(conn, tls.Client(conn.Conn, client))
+	return p.secure(conn, client, tls.Client(conn.Conn, client))
 }
 
 // typedRejections returns a copy of config whose VerifyConnection fails with the same error type as
@@ -55,9 +61,9 @@ func typedRejections(config *tls.Config) *tls.Config {
 	return config
 }
 
-// secure makes layer the TLS layer of conn, performs its handshake and records the peer's
-// certificate for RecheckPeers.
-func (p *port) secure(conn *portConn, layer *tls.Conn) error {
+// secure makes layer the TLS layer of conn, performs its handshake and records both
+// certificates for RecheckPeers.
+func (p *port) secure(conn *portConn, own *tls.Config, layer *tls.Conn) error {
 	conn.Conn = layer
 	if err := layer.Handshake(); err != nil {
 		return err
@@ -65,7 +71,7 @@ func (p *port) secure(conn *portConn, layer *tls.Conn) error {
 	state := layer.ConnectionState()
 	p.mu.Lock()
 	if _, live := p.conns[conn.raw]; live {
-		p.conns[conn.raw] = &state
+		p.conns[conn.raw] = &tlsSession{state, own}
 	}
 	p.mu.Unlock()
 	return p.recheck(&state) // a reload during the handshake has missed this connection
@@ -87,19 +93,24 @@ func lacksTLS(err error) bool {
 }
 
 // RecheckPeers closes the connections with other members that the VerifyConnection function of
-// Environment.TLS now rejects. Call it after revocations or roles have changed.
+// Environment.TLS now rejects, and those that present a previous certificate of this member. Call
+// it after certificates, revocations or roles have changed.
 func (m *Member) RecheckPeers() { m.port.closeRejected() }
 
 func (p *port) closeRejected() {
 	p.mu.Lock()
 	conns := maps.Clone(p.conns)
 	p.mu.Unlock()
-	for raw, state := range conns {
-		if state == nil {
+	for raw, session := range conns {
+		if session == nil {
 			continue
 		}
-		if err := p.recheck(state); err != nil {
+		if err := p.recheck(&session.state); err != nil {
 			p.log.Warn("closing a connection on the raft port", "remote", raw.RemoteAddr(), "err", err)
+			raw.Close()
+		} else if _, current := p.tls(); tlsconfig.Renewed(session.own, current) {
+			// Otherwise, revoking the new certificate would not disconnect this member.
+			p.log.Info("reconnecting on the raft port with the new certificate", "remote", raw.RemoteAddr())
 			raw.Close()
 		}
 	}

@@ -92,6 +92,9 @@ func (l *Client) Open() {
 	if !l.closed {
 		l.wg.Go(l.watch)
 		l.wg.Go(func() { l.topics.run(l.ctx) })
+		if l.config.TLS != nil {
+			l.wg.Go(l.renew)
+		}
 		if l.config.Follow {
 			l.wg.Go(l.follow)
 		}

@@ -8,6 +8,7 @@
 //	members.go       --lookupd-follow
 //	http.go          HTTP requests to one nsqlookupd
 //	secure.go        TLS connections, and closing those of revoked nsqlookupds
+//	renew.go         replaces the connections that use previous certificates
 //	feed.go          receives settings: by stream, or by polling older nsqlookupds
 //	topics.go        routes questions and answers, and decides when a hold ends
 //	subscription.go  Subscription: the interface to one topic

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 // connect dials an nsqlookupd, with TLS if that is configured.
@@ -20,7 +21,7 @@ func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
 	secured := tls.Client(tracked, config)
 	if err = secured.HandshakeContext(ctx); err == nil {
 		state := secured.ConnectionState()
-		l.secured.add(tracked, state)
+		l.secured.add(tracked, handshake{addr, config, state})
 		// CloseRejected misses a connection whose handshake overlaps the reload.
 		if verify := l.config.TLS().VerifyConnection; verify != nil {
 			err = verify(state)
@@ -36,28 +37,38 @@ func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
 // CloseRejected closes each TLS connection to an nsqlookupd for which check returns an error. That
 // includes subscriptions and HTTP connections. Call it after Config.TLS has changed its result.
 func (l *Client) CloseRejected(check func(tls.ConnectionState) error) {
-	for conn, state := range l.secured.snapshot() {
-		if err := check(state); err != nil {
+	for conn, h := range l.secured.snapshot() {
+		if err := check(h.state); err != nil {
 			l.log.Warn("closing a TLS connection to an nsqlookupd", "remote", conn.RemoteAddr(), "why", err)
 			conn.Close()
 		}
 	}
 }
 
+// A handshake describes how a TLS connection was established.
+type handshake struct {
+	addr   string // as dialled
+	config *tls.Config
+	state  tls.ConnectionState
+}
+
 // securedConns holds the open TLS connections with the results of their handshakes.
 type securedConns struct {
+	check    atomic.Pointer[func(tls.ConnectionState) error] // of the latest Renew
+	reloaded chan struct{}                                   // holds one element after Renew
+
 	mu   sync.Mutex
-	open map[*trackedConn]tls.ConnectionState
+	open map[*trackedConn]handshake
 }
 
 func newSecuredConns() *securedConns {
-	return &securedConns{open: make(map[*trackedConn]tls.ConnectionState)}
+	return &securedConns{reloaded: make(chan struct{}, 1), open: make(map[*trackedConn]handshake)}
 }
 
-func (s *securedConns) add(c *trackedConn, state tls.ConnectionState) {
+func (s *securedConns) add(c *trackedConn, h handshake) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.open[c] = state
+	s.open[c] = h
 }
 
 func (s *securedConns) remove(c *trackedConn) {
@@ -66,7 +77,7 @@ func (s *securedConns) remove(c *trackedConn) {
 	delete(s.open, c)
 }
 
-func (s *securedConns) snapshot() map[*trackedConn]tls.ConnectionState {
+func (s *securedConns) snapshot() map[*trackedConn]handshake {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.open)
