@@ -51,7 +51,7 @@ func (t *Trust) Verify(state tls.ConnectionState) error {
 	}
 	for _, c := range slices.Concat(state.PeerCertificates, slices.Concat(state.VerifiedChains...)) {
 		if t.revoked[revocation(c.RawIssuer, c.SerialNumber)] {
-			return fmt.Errorf("the certificate of %s was revoked", NameOf(c))
+			return &RevokedError{NameOf(c)}
 		}
 	}
 	return nil

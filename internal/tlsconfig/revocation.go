@@ -46,3 +46,9 @@ func (t *Trust) addRevocations(der []byte) error {
 
 // revocation returns the key of a certificate in Trust.revoked.
 func revocation(issuer []byte, serial *big.Int) string { return string(issuer) + serial.String() }
+
+// A RevokedError reports that the certificate with the subject Name, as NameOf returns it, was
+// revoked.
+type RevokedError struct{ Name string }
+
+func (e *RevokedError) Error() string { return "the certificate of " + e.Name + " was revoked" }
