@@ -39,6 +39,8 @@ type messageQueue struct {
 	view   *clusterinfo.View
 	query  clusterinfo.MessageQuery
 	nodes  []*clusterinfo.Node
+
+	listed bool // set by each if any nsqd has returned a page
 }
 
 // messageQueue returns the channel, or the topic itself if channel is empty.
@@ -91,6 +93,7 @@ type messageStream struct {
 	node    *clusterinfo.Node
 	query   clusterinfo.MessageQuery
 	pending []wire.Message
+	listed  bool // the nsqd has returned a page
 	ended   bool
 	err     error // the first reason why messages are missing
 }
@@ -100,6 +103,7 @@ func (s *messageStream) fill(ctx context.Context, client *clusterinfo.Client) {
 	for len(s.pending) == 0 && !s.ended {
 		page, err := client.MessagePage(ctx, s.node.Address, s.query)
 		s.pending, s.query.Cursor, s.ended = page.Messages, page.Next, page.Next == ""
+		s.listed = s.listed || err == nil
 		if s.err == nil {
 			s.err = errors.Join(err, page.Incomplete)
 		}
@@ -133,6 +137,7 @@ func (q *messageQueue) each(ctx context.Context, most int, visit func(locatedMes
 		}
 	}
 	for _, s := range streams {
+		q.listed = q.listed || s.listed
 		more, incomplete = more || len(s.pending) > 0 || !s.ended, errors.Join(incomplete, s.err)
 	}
 	return more, incomplete
@@ -189,8 +194,12 @@ func (con *console) finishListing(q *messageQueue, shown int, more bool, incompl
 			con.note("channel %s has %s; see nsqctl message ls %s %s", c.Name, render.Plural(int(n), "message"), q.query.Topic, c.Name)
 		}
 	}
-	if incomplete != nil {
-		return &failure{exitPartial, fmt.Errorf("the output is incomplete: %w", incomplete), ""}
+	if incomplete == nil {
+		return nil
 	}
-	return nil
+	reasons := strings.ReplaceAll(incomplete.Error(), "\n", "; ") // errors.Join separates them with newlines
+	if !q.listed {
+		return &failure{exitFailed, fmt.Errorf("list the messages in %s: %s", q, reasons), ""}
+	}
+	return &failure{exitPartial, fmt.Errorf("the output is incomplete: %s", reasons), ""}
 }

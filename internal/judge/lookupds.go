@@ -15,6 +15,7 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/phrase"
+	"nsqraft/internal/tlsconfig"
 )
 
 // LookupdState returns the health of an nsqlookupd as seen from this host at the given time.
@@ -179,6 +180,7 @@ func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 	case errors.Is(u.Err, clusterinfo.ErrRemoved):
 		p.Kind, p.What = "removed", fmt.Sprintf("nsqlookupd %s was removed from its cluster, but is still running.", u.Address)
 		p.Why, p.Do = "It rejects nsqd connections and lookups.", "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path and --join."
+	case errors.As(u.Err, new(*tlsconfig.RevokedError)): // whatever the other members report
 	case m != nil && m.Healthy:
 		p.Kind, p.Severity = "not-reached-here", Note
 		p.What = fmt.Sprintf("nsqlookupd %s is healthy, but is unreachable from this host.", u.Address)
@@ -213,11 +215,17 @@ func memberAt(c *clusterinfo.Cluster, address string) *clusterinfo.Member {
 func explainFailure(err error, otherwise string) (why, do string) {
 	var dns *net.DNSError
 	var certificate *tls.CertificateVerificationError
+	var revoked *tlsconfig.RevokedError
 	var waiting *clusterinfo.WaitingError
 	var notReady *clusterinfo.NotReadyError
 	switch {
 	case err == nil:
 		return "", otherwise
+	case errors.As(err, &revoked):
+		return revoked.Error(), "If the daemon is still trusted, issue and install a new certificate. Otherwise, stop it and remove it from the cluster."
+	case tlsconfig.RejectedByPeer(err):
+		return "it is running, but requires a client certificate that it trusts (" + reason(err) + ")",
+			"Specify a valid client certificate: use --tls-cert and --tls-key for nsqctl, and --http-client-tls-cert and --http-client-tls-key for nsqadmin."
 	case errors.As(err, &certificate):
 		do = "The daemon may be running normally. Give it a certificate that is currently valid and includes this host name."
 		if errors.As(err, new(x509.UnknownAuthorityError)) {
