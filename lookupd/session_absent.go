@@ -72,8 +72,8 @@ func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer) {
 
 // recordIdentify handles an nsqd that has just identified. It cancels a pending absence of the same
 // data directory. Without both IDs, it cancels one with the same address, and marks one with the
-// same host and ports as moved.
-func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) {
+// same host and ports as moved. It reports whether it cancelled an absence.
+func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) (cancelled bool) {
 	host := func(p *fsmpb.Producer) string {
 		host, _, _ := net.SplitHostPort(p.RemoteAddress)
 		return host
@@ -84,11 +84,13 @@ func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) {
 		if m.ID != "" && info.DataId != "" {
 			if m.ID == info.DataId {
 				delete(a.missed, instance)
+				cancelled = true
 			}
 			continue
 		}
 		if fsm.ProducerID(m.info) == fsm.ProducerID(info) {
 			delete(a.missed, instance)
+			cancelled = true
 			continue
 		}
 		if o := m.info; o.Hostname == info.Hostname && o.TcpPort == info.TcpPort && o.HttpPort == info.HttpPort &&
@@ -97,6 +99,7 @@ func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) {
 			a.missed[instance] = m
 		}
 	}
+	return cancelled
 }
 
 func (a *absenceTracker) recordBye(instance string) {

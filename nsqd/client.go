@@ -148,6 +148,7 @@ func (c *client) end(reason error) {
 	}
 	c.conn.Close() // interrupts a write in deliver
 	c.delivering.Wait()
+	c.consumer.closing = c.state() == stateClosing
 	c.channel.unsubscribe(c.consumer)
 }
 

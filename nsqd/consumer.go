@@ -13,6 +13,9 @@ type consumer struct {
 	distance   distance           // from the server; set by Channel.subscribe
 	subscribed int64              // by queueEnv.clock; set by Channel.subscribe
 
+	// closing is true if the client sent CLS. Its goroutine sets it just before it unsubscribes.
+	closing bool
+
 	// wake signals that the channel may have messages for this consumer. Its capacity is 1.
 	wake chan struct{}
 

@@ -48,10 +48,12 @@ func (c *Channel) noteService() {
 	c.meterAt(now, 0).SetServed(time.Duration(now), len(c.consumers) > 0 && !c.paused)
 }
 
-// noteDeparture records that co has unsubscribed. mu is held.
+// noteDeparture records that co has unsubscribed. A consumer that finished messages and then sent CLS
+// has not crashed, even if it leaves prefetched messages in flight. mu is held.
 func (c *Channel) noteDeparture(co *consumer) {
 	c.noteService()
-	if now := c.env.clock(); co.inFlight > 0 && now-co.subscribed < int64(progress.Window) {
+	graceful := co.closing && co.finished > 0
+	if now := c.env.clock(); !graceful && co.inFlight > 0 && now-co.subscribed < int64(progress.Window) {
 		c.meter.Abandoned(time.Duration(now))
 	}
 }

@@ -74,6 +74,30 @@ func TestHungAndCrashedConsumers(t *testing.T) {
 	})
 }
 
+func TestGracefulCloseIsNoCrash(t *testing.T) {
+	for _, c := range []struct {
+		finishes, closes, abandons bool
+	}{{true, true, false}, {true, false, true}, {false, true, true}} {
+		inLab(t, func(*Options) {}, func(l *lab) {
+			co := l.consumer("t", "c", 2)
+			l.publish("t", "one", "two")
+			first, _ := co.message(), co.message()
+			if c.finishes {
+				co.fin(first)
+			}
+			if c.closes {
+				co.say("CLS\n")
+				co.frame()
+			}
+			co.conn.Close()
+			time.Sleep(time.Second)
+			if p := l.channel("t", "c").Progress; p.Abandons > 0 != c.abandons {
+				t.Errorf("%+v: %+v", c, p)
+			}
+		})
+	}
+}
+
 func TestOldestAgeSurvivesRestart(t *testing.T) {
 	o := testOptions(t)
 	s := openServer(t, o)

@@ -25,7 +25,7 @@ func newKnownCommand(p *program) *cobra.Command {
 		Use: "known [SUBJECT]", Short: "Silence the problems of a subject, or list silenced problems",
 		Long: "Silences the current problems of SUBJECT for all users of nsqctl and nsqadmin,\n" +
 			"until the silence expires, a problem becomes more severe, or it exceeds\n" +
-			"--max-messages or --max-age. Without SUBJECT, lists the silenced problems.\n\n" +
+			"--max-messages or --max-age. Without SUBJECT, lists all unexpired silences.\n\n" +
 			"SUBJECT is the subject of a problem in nsqctl status, such as \"nsqd\n" +
 			"queue1:4151\", \"topic orders\", \"channel orders/archive\", \"nsqlookupd\n" +
 			"lookup1:4161\" or \"cluster\".",
@@ -82,7 +82,8 @@ func subjectOf(args []string) string {
 	return subject
 }
 
-// problems returns the current problems, split into unsilenced and silenced ones.
+// problems returns the current problems, split into unsilenced and silenced ones. known also has the
+// silences that do not currently apply.
 func (p *program) problems(ctx context.Context) (open []judge.Problem, known []judge.Known, v *clusterinfo.View, err error) {
 	if v, err = p.healthView(ctx, nil); err != nil {
 		return nil, nil, nil, err
@@ -90,7 +91,7 @@ func (p *program) problems(ctx context.Context) (open []judge.Problem, known []j
 	p.health.loadSilences(ctx)
 	p.health.loadHistory(ctx, v)
 	open, known = p.health.judge.Look(v).Aside(p.health.silences)
-	return open, known, v, nil
+	return open, append(known, judge.Dormant(p.health.silences, known, v.At)...), v, nil
 }
 
 func (p *program) silencesPage(ctx context.Context) (*render.Page, error) {

@@ -110,6 +110,14 @@ groups:
           description: >-
             Restore the nsqds. See the problem reported for each of them.
 
+      - alert: NSQAllDraining
+        expr: min by (job) (nsqd_draining) == 1
+        for: 1m
+        labels: {severity: down, problem: all-draining}
+        annotations:
+          summary: No nsqd accepts publishes. All responding nsqds are draining.
+          description: Start another nsqd, unless the whole deployment is being shut down.
+
       - alert: NSQDGone # also if service discovery has removed the target, unless the nsqd was draining
         expr: |
           (sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|in_flight|deferred)_messages"}[1d])) > 0

@@ -35,10 +35,10 @@ var checks = []struct {
 	kinds       []string
 	basis       func(*evaluation) (Answer, string)
 }{
-	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill nsqd-crashes publishes-refused auth-fails draining versions"), (*evaluation).publishBasis},
+	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill nsqd-crashes publishes-refused auth-fails draining versions"), (*evaluation).publishBasis},
 	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis}, // all other kinds
 	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready poison grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry"), (*evaluation).progressBasis},
-	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies copies-left clones messages-lost"), (*evaluation).durabilityBasis},
+	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies copies-left clones messages-lost nsqd-crashed"), (*evaluation).durabilityBasis},
 	{"resources", "Resources", strings.Fields("little-disk disk-fills no-room nsqd-full certificate"), (*evaluation).resourceBasis},
 }
 
@@ -103,7 +103,7 @@ func (l *evaluation) publishBasis() (Answer, string) {
 	}
 	n := l.countNSQDs(func(n *clusterinfo.Node) bool { return n.State == clusterinfo.Up })
 	if n == 0 {
-		return Failing, "All nsqds are draining."
+		return Unknown, "The last nsqd is exiting."
 	}
 	return Healthy, fmt.Sprintf("%s %s publishes.", phrase.Count(n, "nsqd"), phrase.Verb(n, "accepts", "accept"))
 }

@@ -78,7 +78,7 @@ func (p *Problem) Subject() string {
 		return "nsqd " + p.NSQD
 	case p.Lookupd != "":
 		return "nsqlookupd " + p.Lookupd
-	case slices.Contains([]string{"no-nsqd", "no-nsqd-yet", "versions"}, p.Kind):
+	case slices.Contains([]string{"no-nsqd", "no-nsqd-yet", "all-draining", "versions"}, p.Kind):
 		return "nsqds"
 	}
 	return "cluster"
@@ -181,7 +181,7 @@ func (p *Problem) subjectRank() int {
 	switch {
 	case p.Topic != "":
 		return 2
-	case p.Kind == "no-nsqd":
+	case p.Kind == "no-nsqd", p.Kind == "all-draining":
 		return -1
 	case p.NSQD != "":
 		return 1

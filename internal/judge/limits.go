@@ -65,6 +65,8 @@ const (
 	shortPause = 2 * time.Minute
 	// lossReportedFor is how long a message loss is reported.
 	lossReportedFor = 24 * time.Hour
+	// crashReportedFor is how long a single crash is reported.
+	crashReportedFor = time.Hour
 	// drainReportedFor is how long an nsqd that probably completed its drain is reported: long enough for the
 	// operator to see it, and short enough that such notes do not accumulate.
 	drainReportedFor = time.Hour

@@ -91,6 +91,7 @@ func (l *evaluation) nsqds() {
 	l.undeliveredReplicas()
 	l.judge.disks = disks
 	l.noNSQD()
+	l.allDraining()
 	l.clones()
 	if l.cluster != nil {
 		for _, n := range l.cluster.Namesakes {
@@ -208,7 +209,7 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 	}
 	l.unreplicated(n)
 	l.refusals(n)
-	l.crashLoop(n)
+	l.crashes(n)
 	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, lowDiskBytes)
 	if last := len(l.verdict.Problems) - 1; n.DiskFreeBytes >= 0 && n.DiskFreeBytes < lowDiskBytes {
 		l.nameLargestQueue(&l.verdict.Problems[last], n)

@@ -74,16 +74,53 @@ func (l *evaluation) refusals(n *clusterinfo.Node) {
 	}
 }
 
-// crashLoop reports an nsqd that keeps restarting without having exited gracefully.
-func (l *evaluation) crashLoop(n *clusterinfo.Node) {
-	if n.Stats == nil || !n.Stats.Crashes.Looping() {
+// crashes reports an nsqd that restarted without having exited gracefully. Outside a crash loop this is a
+// note, because it is unknown whether any message was lost. There is no note if the loss was counted, or if
+// the messages are replicated.
+func (l *evaluation) crashes(n *clusterinfo.Node) {
+	if n.Stats == nil || n.Stats.Crashes.Count == 0 {
 		return
 	}
 	c := n.Stats.Crashes
+	if !c.Looping() {
+		restart := l.ago(progress.Duration(c.Since))
+		counted := l.judge.lost[n.Address].at.After(restart.Add(-startTolerance))
+		if progress.Duration(c.Since) < crashReportedFor && !counted && n.Replication() == nil {
+			l.add(Problem{Kind: "nsqd-crashed", Severity: Note, NSQD: n.Address, Since: restart,
+				What: fmt.Sprintf("nsqd %s restarted after a crash.", n.Address),
+				Why:  "Any messages that were only in memory are lost. Their number is unknown.",
+				Do:   "Check its log for the cause. To keep messages across a crash, set --mem-queue-size=0 or --copies=2."})
+		}
+		return
+	}
 	l.add(Problem{Kind: "nsqd-crashes", Severity: Degraded, NSQD: n.Address, Since: l.ago(progress.Duration(c.For)),
 		What: fmt.Sprintf("nsqd %s keeps crashing.", n.Address),
 		Why:  fmt.Sprintf("It restarted %d times in %s without a graceful exit. Each crash loses the messages that are only in memory.", c.Count, phrase.Span(progress.Duration(c.For).Round(time.Second))),
 		Do:   "Check its log, and check whether a memory limit or a liveness probe kills it."})
+}
+
+// allDraining reports that every responding nsqd is draining, so that none accepts publishes. An nsqd that
+// may be unreachable only from this host might accept them.
+func (l *evaluation) allDraining() {
+	draining := false
+	for _, n := range l.view.Nodes {
+		_, local := failedLocally(n)
+		if n.State == clusterinfo.Up || n.State == clusterinfo.Unknown || local && n.GoneSince.IsZero() {
+			return
+		}
+		draining = draining || n.State == clusterinfo.Draining && !l.exiting(n)
+	}
+	if draining {
+		l.add(Problem{Kind: "all-draining", Severity: Down, What: "No nsqd accepts publishes.", Why: "All responding nsqds are draining.",
+			Do: "Start another nsqd, unless the whole deployment is being shut down."})
+	}
+}
+
+// silentSinceStart reports whether the requests to n have all failed, with no sign that the cause is local to
+// this host. A new observer cannot wait for more polls, which would make n Down.
+func silentSinceStart(n *clusterinfo.Node) bool {
+	_, local := failedLocally(n)
+	return n.State == clusterinfo.Suspect && n.StatsAt.IsZero() && !local && !clusterinfo.Answered(n.Err)
 }
 
 // noNSQD reports that nothing can be published. Without any trace of an nsqd, the cluster is new.
@@ -94,7 +131,7 @@ func (l *evaluation) noNSQD() {
 			return
 		}
 		listed = listed || n.GoneSince.IsZero()
-		lost = lost || n.GoneSince.IsZero() && NSQDState(n, l.view.At).Severity == Down || l.absent(n) && !l.isSilenced(n)
+		lost = lost || n.GoneSince.IsZero() && (NSQDState(n, l.view.At).Severity == Down || silentSinceStart(n)) || l.absent(n) && !l.isSilenced(n)
 	}
 	switch {
 	case lost:

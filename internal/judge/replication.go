@@ -93,8 +93,10 @@ func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 		p.Do = "No action is needed. If the primary returns, it delivers only the messages that the replica never received."
 		return !f.HandedOver
 	}
-	if p.Size = cmp.Or(f.Backlog, p.Size); p.Size > 0 {
+	if p.Size = cmp.Or(f.Backlog, p.Size); p.Size > f.Messages {
 		counts += " The primary last reported " + phrase.Count(p.Size, "message") + "."
+	} else { // the last report may predate the missing messages
+		counts += " The number of missing messages is unknown."
 	}
 	p.Severity, p.Why = Degraded, "It is unknown whether the replica had all messages."+counts
 	if f.Completeness == "incomplete" {
@@ -158,9 +160,12 @@ func latestCopy(nsqd string, all []cluster.Copy) (latest cluster.Copy) {
 // stranded reports whether a replica stores messages that it will not deliver by itself, of a primary
 // that the registry does not know, as after the registry was rebuilt.
 func (l *evaluation) stranded(k *cluster.Kept) bool {
-	if k.Connected || k.Messages == 0 || k.Problem == "" || l.view.At.Sub(k.Heard) < replicationGrace {
+	if k.Connected || k.Messages == 0 || k.Problem == "" {
 		return false
 	}
 	n := l.view.Node(k.Owner)
-	return n == nil || n.Stale() && l.replica(n) == ""
+	if n == nil { // no other problem would mention these messages, so there is no grace period
+		return true
+	}
+	return n.Stale() && l.replica(n) == "" && l.view.At.Sub(k.Heard) >= replicationGrace
 }

@@ -3,6 +3,7 @@ package judge
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -105,6 +106,21 @@ func (v *Verdict) Aside(notices map[string]Notice) (open []Problem, known []Know
 		return true
 	})
 	return open, known
+}
+
+// Dormant returns the unexpired silences that cover none of the problems in known, sorted by problem ID.
+// Such a silence applies again when its problem returns or falls below its limit. Each result has only the
+// kind, subject and severity of the problem, and a summary that says so.
+func Dormant(notices map[string]Notice, known []Known, at time.Time) (dormant []Known) {
+	for _, id := range slices.Sorted(maps.Keys(notices)) {
+		n, key := notices[id], strings.SplitN(id, "|", 5)
+		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) || slices.ContainsFunc(known, func(k Known) bool { return k.ID() == id }) {
+			continue
+		}
+		dormant = append(dormant, Known{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3], Lookupd: key[4],
+			Severity: n.Severity, Since: n.Since, What: "The silence of " + key[0] + " does not currently apply."}, n})
+	}
+	return dormant
 }
 
 // brief returns the summary without details that require having observed the problem begin, so that

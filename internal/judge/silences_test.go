@@ -66,3 +66,21 @@ func TestCalm(t *testing.T) {
 		}
 	}
 }
+
+func TestDormantSilences(t *testing.T) {
+	now := time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
+	problem := func(channel string, size int64) Problem {
+		return Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: channel, Size: size}
+	}
+	v := &Verdict{At: now, Problems: []Problem{problem("applies", 100), problem("exceeded", 300)}}
+	limited := Notice{Severity: Degraded, MaxMessages: 200}
+	notices := map[string]Notice{
+		"no-consumer|t|applies||": limited, "no-consumer|t|exceeded||": limited, "no-consumer|t|resolved||": limited,
+		"no-consumer|t|expired||": {Severity: Degraded, Until: now}, "malformed": limited,
+	}
+	_, known := v.Aside(notices)
+	got := Dormant(notices, known, now)
+	if len(got) != 2 || got[0].ID() != "no-consumer|t|exceeded||" || got[1].Subject() != "channel t/resolved" || got[1].Notice != limited {
+		t.Errorf("got %+v, want the silences of the channels exceeded and resolved", got)
+	}
+}

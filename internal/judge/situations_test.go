@@ -390,6 +390,8 @@ func (w *world) nsqd(name string, what []string) error {
 		n.State, n.Err, n.GoneSince, n.Lookupds = clusterinfo.Down, syscall.ECONNREFUSED, w.now, nil
 	case "never-in-time":
 		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Down, errors.New("no response within 2s"), time.Time{}, nil
+	case "first-poll-fails":
+		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Suspect, errors.New("no response within 2s"), time.Time{}, nil
 	case "unknown-name":
 		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Down, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}, time.Time{}, nil
 	case "up":

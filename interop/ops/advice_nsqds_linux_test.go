@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -170,7 +171,9 @@ func adviceOnCopies(o *harness.Operator) {
 		"Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl known`.")
 	keeper.MustStart()
 	harness.AwaitPing(o.T, keeper.Process, keeper.HTTP)
-	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and nsqd "+keeper.HTTP+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
+	// The replica was down, so it cannot know whether the primary continued alone.
+	const keepDisk = "Keep the primary's disk, which may hold the only copy of some messages. Start nsqd with that --data-path to deliver them."
+	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and nsqd "+keeper.HTTP+" has taken over its messages.", keepDisk)
 	o.Connect(harness.Consumer(o.T, "last", fine), keeper)
 	owner.Restart("--takeover-after=5s")
 	harness.AwaitPing(o.T, owner.Process, owner.HTTP)
@@ -314,6 +317,40 @@ func adviceOnGone(o *harness.Operator) {
 	close(goOn)
 	d.WantExit(0)
 	o.AwaitHealthy()
+}
+
+// drainSlowly starts a drain of d, which lasts until finish is called or the test ends.
+func drainSlowly(t *testing.T, d *harness.NSQD) (finish func()) {
+	t.Helper()
+	ctx, finish := context.WithCancel(t.Context())
+	worker := harness.Consumer(t, "slow", func(*nsq.Message) error { <-ctx.Done(); return nil })
+	if err := worker.ConnectToNSQD(d.TCP); err != nil {
+		t.Fatal(err)
+	}
+	d.Publish("slow", "x")
+	harness.Eventually(t, harness.SeenTimeout, "the message is in flight", d.Channel("slow", "c", "in flight", func(c harness.ChannelState) bool { return c.InFlight == 1 }))
+	harness.MustSend(t, "PUT", d.HTTP, "/config/drain", "true")
+	return finish
+}
+
+func adviceOnCrashAndDrain(o *harness.Operator) {
+	o.T.Parallel()
+	l := harness.StartSubject(o.T, "ours", harness.Reachable)
+	o.Lookupds = []string{l.HTTP}
+	d := harness.StartNSQDOf(o.T, "ours", l.TCP)
+	d.Kill()
+	d.MustStart()
+	o.AwaitProblem("nsqd "+d.HTTP+" restarted after a crash.", "Check its log for the cause. To keep messages across a crash, set --mem-queue-size=0 or --copies=2.")
+	d.Restart("--mem-queue-size=0")
+	harness.AwaitPing(o.T, d.Process, d.HTTP)
+	o.AwaitHealthy()
+
+	finish := drainSlowly(o.T, d)
+	o.AwaitProblem("No nsqd accepts publishes.", "Start another nsqd, unless the whole deployment is being shut down.")
+	harness.StartNSQDOf(o.T, "ours", l.TCP)
+	o.AwaitHealthy()
+	finish()
+	d.WantExit(0)
 }
 
 func adviceOnConsumers(o *harness.Operator) {

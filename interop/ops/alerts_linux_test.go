@@ -29,6 +29,7 @@ func TestAlerts(t *testing.T) {
 		"members":      alertsOnMembers,
 		"nsqds":        alertsOnNSQDs,
 		"consumers":    alertsOnConsumers,
+		"drains":       alertsOnDrains,
 		"growth":       alertsOnGrowth,
 		"clients":      alertsOnClients,
 		"certificates": alertsOnCertificates,
@@ -281,6 +282,16 @@ func alertsOnConsumers(d *drill) {
 	harness.MustSend(d.t, "POST", first.HTTP, "/topic/unpause?topic=orders", "")
 	harness.MustSend(d.t, "POST", first.HTTP, "/channel/unpause?topic=idle&channel=c", "")
 	d.quiet()
+}
+
+func alertsOnDrains(d *drill) {
+	first, second := harness.StartNSQDOf(d.t, "ours"), harness.StartNSQDOf(d.t, "ours")
+	d.watch("nsqd", first.HTTP)
+	d.watch("nsqd", second.HTTP)
+	drainSlowly(d.t, first)
+	d.hears(2 * time.Minute)
+	drainSlowly(d.t, second)
+	d.hears(2*time.Minute, "NSQAllDraining")
 }
 
 func alertsOnGrowth(d *drill) {

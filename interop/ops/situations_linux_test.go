@@ -39,6 +39,7 @@ func TestSituations(t *testing.T) {
 		"replication/complete failover":     completeFailover,
 		"replication/manual failover":       manualFailover,
 		"replication/only an upstream peer": upstreamPeer,
+		"all nsqds draining":                allDraining,
 		"bad deployment":                    badDeployment,
 		"consumer hangs":                    consumerHangs,
 		"consumer crash loop":               consumerCrashLoop,
@@ -302,6 +303,26 @@ func drainLeavesDeferred(s *scene) {
 	s.expect("1 message (as last reported)", "down nsqd-gone")
 	s.nsqctl("known nsqd " + d.HTTP)
 	s.expect("")
+
+	d.MustStart()
+	harness.AwaitPing(s.t, d.Process, d.HTTP)
+	list := "nsqctl known --lookupd-http-address=" + s.lookupd.HTTP
+	if out := s.run(list); !strings.Contains(out, "nsqd "+d.HTTP) {
+		s.t.Errorf("the silence of a resolved problem is not listed:\n%s", out)
+	}
+	s.nsqctl("known nsqd " + d.HTTP + " --withdraw")
+	if out := s.run(list); strings.Contains(out, d.HTTP) {
+		s.t.Errorf("the withdrawn silence is still listed:\n%s", out)
+	}
+}
+
+func allDraining(s *scene) {
+	all := []*harness.NSQD{s.nsqd(), s.nsqd()}
+	drainSlowly(s.t, all[0])
+	s.holds(3 * time.Second)
+	drainSlowly(s.t, all[1])
+	s.expect("No nsqd accepts publishes.", "down all-draining")
+	s.alerts(all[1], "down all-draining")
 }
 
 // replicated starts a primary with 100 messages that are replicated, and its replica.
