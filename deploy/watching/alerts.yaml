@@ -267,6 +267,14 @@ groups:
           description: >-
             The consumers are probably in a crash loop. Check their logs; one of the queued messages may cause the crash.
 
+      - alert: NSQChannelStuck
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="stuck"})
+        labels: {severity: degraded, problem: stuck}
+        annotations:
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are not finishing any messages.
+          description: >-
+            This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.
+
       - alert: NSQConsumersFail
         expr: max by (job, topic, channel) (nsqd_channel_problem{kind="consumers-fail"})
         labels: {severity: degraded, problem: consumers-fail}

@@ -219,7 +219,7 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		p.Why = fmt.Sprintf("%s, growing by %.*f per second", queued(p.Size, p.Age), decimals(d.Growth), d.Growth)
 		p.Do = "Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting."
 	case progress.Stuck:
-		word, p.What, p.Severity = "stuck", "The consumers of channel "+name+" are not finishing any messages.", Note
+		word, p.What = "stuck", "The consumers of channel "+name+" are not finishing any messages."
 		p.Why = fmt.Sprintf("for %s they have held %s in flight, with %s", phrase.Span(d.lasted.Round(time.Second)), phrase.Count(d.InFlight, "message"), queued(p.Size, p.Age))
 		p.Do = "This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung."
 	}

@@ -38,7 +38,7 @@ var checks = []struct {
 	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill nsqd-crashes publishes-refused auth-fails draining versions"), (*evaluation).publishBasis},
 	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis}, // all other kinds
 	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready poison grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry"), (*evaluation).progressBasis},
-	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies copies-left clones messages-lost nsqd-crashed"), (*evaluation).durabilityBasis},
+	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies copies-left clones messages-lost messages-missing nsqd-crashed"), (*evaluation).durabilityBasis},
 	{"resources", "Resources", strings.Fields("little-disk disk-fills no-room nsqd-full certificate"), (*evaluation).resourceBasis},
 }
 
@@ -71,7 +71,7 @@ func (l *evaluation) checks() (all []Check) {
 // countNSQDs returns the number of expected nsqds for which is returns true.
 func (l *evaluation) countNSQDs(is func(*clusterinfo.Node) bool) (count int) {
 	for _, n := range l.verdict.NSQDs {
-		if is(n) && !l.delivered(n) {
+		if is(n) && (responds(n) || !l.delivered(n)) {
 			count++
 		}
 	}
@@ -150,7 +150,7 @@ func (l *evaluation) durabilityBasis() (Answer, string) {
 		return Unknown, why
 	}
 	if l.countNSQDs(func(n *clusterinfo.Node) bool { return ReplicationState(n).Severity == Degraded }) > 0 {
-		return Unknown, "Replication has not been established yet."
+		return Unknown, "Not every replicating nsqd has a replica in sync."
 	}
 	if n := l.countNSQDs(func(n *clusterinfo.Node) bool { return n.Replication() != nil }); n > 0 {
 		return Healthy, fmt.Sprintf("%d of %s %s a replica in sync.", n, phrase.Count(l.countNSQDs(responds), "nsqd"), phrase.Verb(n, "has", "have"))

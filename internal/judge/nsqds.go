@@ -208,6 +208,7 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.", "Consumers are directed to "+n.TCPAddress()+".", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	}
 	l.unreplicated(n)
+	l.missingMessages(n)
 	l.refusals(n)
 	l.crashes(n)
 	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, lowDiskBytes)
@@ -264,7 +265,9 @@ func (l *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 		return false
 	}
 	patience := outdatedTime
-	if k.Problem != "" {
+	// If the registry lists the stopped primary's ID as absent, the nsqd at its address is another one.
+	replaced := k.Left && l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.ID != "" && c.ID == k.ID })
+	if k.Problem != "" || replaced {
 		patience = replicationGrace
 	}
 	return l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > patience
@@ -298,7 +301,13 @@ func (l *evaluation) failoverTarget(n *clusterinfo.Node) (address string, ok boo
 	if l.cluster == nil || l.replica(n) != "" { // any recorded failover concerned an earlier nsqd at this address, or did not complete
 		return "", false
 	}
-	address, ok = replicaOf(n.Address, l.cluster.Taken)
+	f := latestCopy(n.Address, l.cluster.Taken)
+	if f.ID != "" && slices.ContainsFunc(l.cluster.Absent, func(a cluster.Absence) bool {
+		return a.NSQD == n.Address && a.ID != "" && a.ID != f.ID && a.Since.After(f.Since)
+	}) {
+		return "", false // a replacement at the same address has disappeared since
+	}
+	address, ok = f.Keeper, f.Keeper != ""
 	for range l.cluster.Taken {
 		if next, more := replicaOf(address, l.cluster.Taken); more && !l.isRegistered(address) {
 			address = next

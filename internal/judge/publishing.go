@@ -93,9 +93,13 @@ func (l *evaluation) crashes(n *clusterinfo.Node) {
 		}
 		return
 	}
+	why := fmt.Sprintf("It restarted %d times in %s without a graceful exit.", c.Count, phrase.Span(progress.Duration(c.For).Round(time.Second)))
+	if n.Replication() == nil {
+		why += " Each crash loses the messages that are only in memory."
+	}
 	l.add(Problem{Kind: "nsqd-crashes", Severity: Degraded, NSQD: n.Address, Since: l.ago(progress.Duration(c.For)),
 		What: fmt.Sprintf("nsqd %s keeps crashing.", n.Address),
-		Why:  fmt.Sprintf("It restarted %d times in %s without a graceful exit. Each crash loses the messages that are only in memory.", c.Count, phrase.Span(progress.Duration(c.For).Round(time.Second))),
+		Why:  why,
 		Do:   "Check its log, and check whether a memory limit or a liveness probe kills it."})
 }
 

@@ -57,9 +57,28 @@ func (l *evaluation) unreplicated(n *clusterinfo.Node) {
 		}
 		if own.Problem != "" {
 			p.Why += " " + capitalize(own.Problem) + "."
+			if slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool { return o != n && o.State == clusterinfo.Up && o.Measures() }) {
+				p.Do = "Fix the cause that the primary reports. Its log has the details."
+			}
 		}
 	}
 	l.add(p)
+}
+
+// missingMessages reports a primary whose queues lack messages that only unreachable nsqds may have.
+func (l *evaluation) missingMessages(n *clusterinfo.Node) {
+	own := n.Replication()
+	if own == nil || own.Missing == 0 {
+		return
+	}
+	holders := "an unreachable nsqd"
+	if len(own.MissingOn) > 0 {
+		holders = "nsqd " + phrase.List(own.MissingOn)
+	}
+	l.add(Problem{Kind: "messages-missing", Severity: Degraded, NSQD: n.Address, Size: own.Missing, Command: l.nsqctl("nsqd copies"),
+		What: fmt.Sprintf("Messages of nsqd %s are missing from its queues.", n.Address),
+		Why:  fmt.Sprintf("Only %s may still have %s, counted per channel.", holders, phrase.Count(own.Missing, "message")),
+		Do:   "Start the unreachable nsqds, and keep their disks. The primary then restores the messages from them."})
 }
 
 // clones reports running nsqds that were started from copies of one data directory.

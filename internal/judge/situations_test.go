@@ -632,3 +632,20 @@ func TestSince(t *testing.T) {
 		t.Errorf("%+v", w.last.Problems)
 	}
 }
+
+// A failover concerns one data directory, not every later nsqd at the same address.
+func TestReplacementAfterAFailover(t *testing.T) {
+	w := newWorld()
+	w.cluster.Taken = []cluster.Copy{{ID: "old", NSQD: "a:4151", Keeper: "b:4151", Since: w.now, Taken: true, Completeness: "complete"}}
+	w.now = w.now.Add(time.Minute)
+	w.look()
+	if got := w.last.Checks[1].Evidence; !strings.Contains(got, "list 2 nsqds") {
+		t.Errorf("the running replacement is not counted: %s", got)
+	}
+	w.nsqd("a", []string{"gone"})
+	w.cluster.Absent = []cluster.Absence{{ID: "new", NSQD: "a:4151", Since: w.now}}
+	w.look()
+	if got := w.told(); !strings.HasPrefix(got, "degraded nsqd-gone: nsqd a:4151 disconnected unexpectedly.") {
+		t.Errorf("after the loss of the replacement: %s", got)
+	}
+}

@@ -15,7 +15,7 @@ const (
 	NotReady   Trouble = "not-ready"
 	Poison     Trouble = "poison"
 	Growing    Trouble = "grows"
-	Stuck      Trouble = "stuck" // may be intended, so it is only a note
+	Stuck      Trouble = "stuck"
 )
 
 // Troubles lists the troubles in the order in which Diagnose checks them: causes before their effects.

@@ -182,7 +182,7 @@ func adviceOnCopies(o *harness.Operator) {
 	harness.Eventually(o.T, harness.ReadyTimeout, "there are copies again", owner.ReportsCopies("Complete:true"))
 	owner.Publish("left", "x")
 	owner.CreateChannel("left", "c")
-	owner.Kill()
+	owner.MustStop() // after a crash, the replica would fail over automatically
 	owner.Restart("--copies=1", "--data-path="+o.T.TempDir())
 	o.AwaitProblem("The messages of the previous nsqd at "+owner.HTTP+" are not being delivered. Copies of "+keptMessages(o.T, keeper, owner)+" are stored on nsqd "+keeper.HTTP+".",
 		"To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`.")

@@ -40,6 +40,8 @@ func TestSituations(t *testing.T) {
 		"replication/manual failover":       manualFailover,
 		"replication/only an upstream peer": upstreamPeer,
 		"all nsqds draining":                allDraining,
+		"replication/replacement lost":      replacementLost,
+		"stuck consumer":                    stuckConsumer,
 		"bad deployment":                    badDeployment,
 		"consumer hangs":                    consumerHangs,
 		"consumer crash loop":               consumerCrashLoop,
@@ -341,6 +343,32 @@ func replicaStopped(s *scene) {
 	s.expect(primary.HTTP+" has messages that are not replicated", "degraded no-copies")
 	replica.MustStart()
 	s.expect("")
+}
+
+// The failover of an nsqd does not cover a later nsqd at the same address.
+func replacementLost(s *scene) {
+	primary, replica := s.replicated("--takeover-after=1s")
+	primary.Kill()
+	s.consume(replica, succeed)
+	s.expect("")
+	primary.Restart("--copies=1", "--data-path="+s.t.TempDir())
+	harness.AwaitPing(s.t, primary.Process, primary.HTTP)
+	harness.MustSend(s.t, "POST", primary.HTTP, "/mpub?topic=other", strings.Repeat("x\n", 1000))
+	s.expect("1,000 messages are queued", "degraded no-channel")
+	if out := s.run("nsqctl status --lookupd-http-address=" + s.lookupd.HTTP + " || true"); !strings.Contains(out, "2 nsqds accept publishes") {
+		s.t.Errorf("the replacement is not counted:\n%s", out)
+	}
+	primary.Kill()
+	s.expect("1,000 messages (as last reported)", "down nsqd-gone")
+}
+
+func stuckConsumer(s *scene) {
+	d := s.nsqd("--msg-timeout=15m")
+	s.consume(d, func(*nsq.Message) error { <-s.t.Context().Done(); return nil })
+	s.preload(d, 100)
+	time.Sleep(2 * time.Minute) // the rule needs five minutes, which exceeds situationLimit
+	s.expect("are not finishing any messages", "degraded stuck")
+	s.alerts(d, "degraded stuck")
 }
 
 func incompleteFailover(s *scene) {
