@@ -414,15 +414,8 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 
 // recordedMessages returns the message count that the registry recorded for the departed nsqd n.
 func (l *evaluation) recordedMessages(n *clusterinfo.Node) (messages int64, known bool) {
-	if l.cluster == nil {
-		return 0, false
-	}
-	for _, a := range l.cluster.Absent {
-		if a.NSQD == n.Address {
-			return a.Messages, a.Messages > 0
-		}
-	}
-	return 0, false
+	a, _ := clusterinfo.LatestAbsence(l.cluster, n.Address)
+	return a.Messages, a.Messages > 0
 }
 
 // unresponsive reports an nsqd that is registered or explicitly configured, but does not respond.

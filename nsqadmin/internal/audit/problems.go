@@ -56,9 +56,9 @@ func lossEvent(p *judge.Problem, c *clusterinfo.Cluster) *Event {
 // nil if the cluster already has the record, or if the absence is not certain. For an nsqraft
 // nsqd, the nsqlookupds decide whether it is absent, because they receive its shutdown notice.
 func absenceEvent(p *judge.Problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time.Time) *Event {
-	i := slices.IndexFunc(c.Absent, func(a cluster.Absence) bool { return a.NSQD == p.NSQD })
+	known, found := clusterinfo.LatestAbsence(c, p.NSQD)
 	ours := n != nil && strings.Contains(n.Version, "+raft")
-	if i >= 0 && c.Absent[i].Messages > 0 || ours && (i < 0 || now.Sub(c.Absent[i].Since) < absenceDelay) {
+	if known.Messages > 0 || ours && (!found || now.Sub(known.Since) < absenceDelay) {
 		return nil
 	}
 	absence := cluster.Absence{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}
