@@ -240,6 +240,8 @@ func (v *v1) commitAbsence(ctx context.Context, instance string, m *pendingAbsen
 		if slices.ContainsFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Instance == instance && i.Address == m.NSQD }) {
 			break
 		}
+		text, _ := json.Marshal(cluster.Absence{NSQD: m.NSQD, Since: m.Since}) // cannot fail
+		v.reg.Submit(ctx, fsm.Record(disconnectPrefix+m.NSQD+"/"+instance, text))
 		said = v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
 			Kind: fsmpb.Incident_ABSENCE, DataId: m.ID, Address: m.NSQD, Instance: instance, Since: m.Since.UnixNano(),
 		}}}))
@@ -253,6 +255,10 @@ func (v *v1) commitAbsence(ctx context.Context, instance string, m *pendingAbsen
 	_, err := said.Wait()
 	return errors.Is(err, replica.ErrRejected)
 }
+
+// disconnectPrefix is the ID prefix of the audit log entry that accompanies a typed absence. Unlike
+// an entry with cluster.AbsencePrefix, it is only a log, from which no state is derived.
+const disconnectPrefix = "nsqd-disconnect/"
 
 // absenceID returns the ID of an absence in the audit log. It is the same on all members, so
 // there is only one entry.

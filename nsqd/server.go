@@ -183,6 +183,9 @@ func (s *Server) openDataPath() (err error) {
 	s.auth = newAuthClient(s.opts, s.certs)
 	s.background.Go(func() { s.security.watch(s.stopping) })
 	s.tcp.certs, s.tcp.auth = s.certs, s.auth
+	if _, err := s.metadata.read(); err != nil { // first, so that a directory of a later version stays unchanged
+		return err
+	}
 	if err := s.openReplication(); err != nil {
 		return err
 	}

@@ -154,7 +154,11 @@ func TestNSQDFileNames(t *testing.T) {
 			names[which] = append(names[which], e.Name())
 		}
 	}
-	if diff := cmp.Diff(names["stock"], names[harness.NSQDUnderTest()]); diff != "" {
+	want := names["stock"]
+	if harness.NSQDUnderTest() != "stock" { // the ID of the data directory, which upstream ignores
+		want = append([]string{"copies.id"}, want...)
+	}
+	if diff := cmp.Diff(want, names[harness.NSQDUnderTest()]); diff != "" {
 		t.Errorf("files of stock (-) and of ours (+):\n%s", diff)
 	}
 }

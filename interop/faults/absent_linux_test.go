@@ -27,7 +27,7 @@ func TestAbsentStockNSQD(t *testing.T) {
 	})
 	d.Kill()
 	harness.Eventually(t, 2*harness.ReadyTimeout, "nsqctl knows of it", func() error {
-		if _, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes[:1]), "status"); !strings.Contains(stdout, "nsqd "+d.HTTP+" is down and holds undelivered messages. 1 message (as last reported) ") {
+		if _, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes[:1]), "status"); !strings.Contains(stdout, "nsqd "+d.HTTP+" is down and holds undelivered messages.\n  evidence: 1 message (as last reported) ") {
 			return fmt.Errorf("%s%s", stdout, stderr)
 		}
 		return nil

@@ -51,6 +51,7 @@ type facts struct {
 	assigned cluster.Copy      // zero if there is no assignment
 	record   replicaset.Status // its Epoch is 0 unless the primary has been upgraded
 	other    bool              // assigned.Keeper is the address of another registered nsqd
+	older    bool              // the nsqlookupds have no replication records
 }
 
 // decide applies the rules in the package comment. due means that a failover should be attempted.
@@ -67,6 +68,8 @@ func decide(k cluster.Kept, f facts, due bool) (verdict, error) {
 		return convert, nil
 	case !due && a.Owner != cluster.OwnerReplaced:
 		return wait, nil
+	case a.Keeper == "" && f.older:
+		return wait, fmt.Errorf("%w, and %w", replication.ErrUnsupported, errNoAssignment)
 	case a.Keeper == "":
 		return wait, errNoAssignment
 	case running && !a.Taken:
@@ -124,6 +127,7 @@ func (r *Replica) ask(ctx context.Context, primary string) (f facts, err error) 
 	if f.record, err = r.o.Registry.Get(ctx, primary); err != nil && !errors.Is(err, replication.ErrUnsupported) {
 		return f, err
 	}
+	f.older = err != nil
 	f.assigned, err = r.o.assignment(ctx, primary)
 	if keeper := f.assigned.Keeper; err != nil || keeper == "" || keeper == r.o.Self().HTTP {
 		return f, err
