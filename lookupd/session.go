@@ -167,6 +167,8 @@ type session struct {
 
 	info  *fsmpb.Producer // read-only once the session is live
 	token string          // from IDENTIFY, for CloseRefused
+	// cancelledAbsence is true if IDENTIFY cancelled a pending absence of the nsqd.
+	cancelledAbsence bool
 	// sendsBye is true if the nsqd sends BYE when it exits without messages.
 	sendsBye         bool
 	rival            atomic.Pointer[rival] // a newer connection with the same address; nil if none, or after recordActivity
@@ -412,6 +414,8 @@ func (s *session) recordDeparture() {
 	v := s.reg.View()
 	own := v.Session(s.id)
 	mayHoldMessages := s.registered && s.deferring() || own != nil && (own.Topics > 0 || v.Producer(own.Producer).State == cluster.Draining)
+	// The registry may lack the nsqd's state: it arrives with the first PING and commits in the background.
+	mayHoldMessages = mayHoldMessages || s.state == cluster.Draining || s.cancelledAbsence && s.replayed == nil
 	if s.sendsBye && mayHoldMessages {
 		s.absent.recordDisconnect(s.info)
 	}

@@ -93,6 +93,19 @@ func TestWhoDrainsAndLeavesMessagesIsMissed(t *testing.T) {
 	})
 }
 
+// A drain reconnects, and may complete before the new session has sent the nsqd's state.
+func TestExitDuringAReconnectIsAnAbsence(t *testing.T) {
+	inMembers(t, func(t *testing.T, c *members, connect func(int, string) *client) {
+		nsqd := identifyBody(`{"broadcast_address":"drained","tcp_port":4150,"http_port":4151,"version":"1","instance":"i","farewell":true}`)
+		s := connect(0, nsqd)
+		s.say("REGISTER t\nPING\n", 2)
+		s.close()
+		time.Sleep(100 * time.Millisecond)
+		connect(0, nsqd).close()
+		c.eventually(10*time.Second, "it is absent", func() bool { return len(replica.Absences(c.leader().View(), time.Now())) == 1 })
+	})
+}
+
 // One that is started again with another address is not missed at the old one; one is that had
 // another beside it.
 func TestMovedNSQDIsNotMissed(t *testing.T) {

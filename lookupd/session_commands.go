@@ -70,7 +70,7 @@ func (s *session) identify() (response, error) {
 	}
 	p.RemoteAddress = s.remote
 	s.info, s.sendsBye, s.token = p, peer.Farewell, peer.Token
-	s.absent.recordIdentify(p)
+	s.cancelledAbsence = s.absent.recordIdentify(p)
 	s.sessions.probePredecessors(p)
 	s.logger.Info(fmt.Sprintf("CLIENT(%s): IDENTIFY Address:%s TCP:%d HTTP:%d Version:%s",
 		s.remote, p.BroadcastAddress, p.TcpPort, p.HttpPort, p.Version))
