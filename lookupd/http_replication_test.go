@@ -113,8 +113,9 @@ func TestAbsenceFollowsTheDataDirectory(t *testing.T) {
 		bye.say("  V1BYE a:4151 other\n", 1) // from a new disk at the same address
 		bye.close()
 		time.Sleep(time.Second)
-		if got := absent(); len(got) != 1 || got[0].ID != "A" || len(c.leader().View().Journal()) != 0 {
-			t.Errorf("absent: %v, audit log: %v; want A and no entry", got, c.leader().View().Journal())
+		log := c.leader().View().Journal()
+		if got := absent(); len(got) != 1 || got[0].ID != "A" || len(log) != 1 || log[0].ID != disconnectPrefix+"a:4151/a1" {
+			t.Errorf("absent: %v, audit log: %v; want A, and only the entry that logs its disconnect", got, log)
 		}
 		connect(1, identifyWithID("A", "moved", "a2")).close()
 		time.Sleep(10 * time.Second)

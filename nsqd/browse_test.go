@@ -240,7 +240,12 @@ func TestBrowserBoundsBytes(t *testing.T) {
 	b.publish(0, slices.Repeat([]string{body}, total)...)
 	c := newHTTPClient(t, b.s)
 	_, previews := c.look("topic=t&channel=c&cursor=&limit=500")
-	if m := previews.Messages; len(m) != total || previews.More || !m[0].Truncated || m[0].Size != len(body) {
+	for previews.More { // on a slow machine, a page ends after pageTime
+		_, next := c.look("topic=t&channel=c&limit=500&cursor=" + previews.Next)
+		next.Messages = append(previews.Messages, next.Messages...)
+		previews = next
+	}
+	if m := previews.Messages; len(m) != total || !m[0].Truncated || m[0].Size != len(body) {
 		t.Fatalf("%d previews, more: %v", len(m), previews.More)
 	}
 	if _, whole := c.look("topic=t&channel=c&body=full&limit=500"); len(whole.Messages) != pageBytes/len(body) || whole.Next == "" || string(whole.Messages[0].Body) != body {

@@ -107,7 +107,9 @@ func (w *workload) step(b behaviour) {
 // consume lets co handle up to capacity messages, and returns the unused capacity.
 func (w *workload) consume(co *consumer, b behaviour, capacity int) int {
 	for ; capacity > 0; capacity-- {
+		w.target.mu.Lock()
 		ready := co.inFlight + 1
+		w.target.mu.Unlock()
 		if b == backingOff {
 			ready = 0
 		} else if b == hanging {

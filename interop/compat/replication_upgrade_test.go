@@ -132,6 +132,15 @@ func inNewFormat(s copiesStatus) bool  { return s.Own.Complete && s.Own.KeeperID
 func servesOne(s copiesStatus) bool    { return len(s.Kept) == 1 && s.Kept[0].Connected }
 func storesNoCopy(s copiesStatus) bool { return len(s.Kept) == 0 }
 
+func onlyCurrent(s copiesStatus) bool {
+	for _, k := range s.Kept {
+		if !k.Connected {
+			return false
+		}
+	}
+	return true
+}
+
 func (c *mixedCluster) running() []*mixedNSQD {
 	return slices.DeleteFunc(slices.Clone(c.nsqds), func(d *mixedNSQD) bool { return !d.Started() })
 }
@@ -301,6 +310,9 @@ func TestReplicationUpgrade(t *testing.T) {
 			}
 			for _, d := range c.nsqds {
 				d.await("is replicated in the new format", inNewFormat)
+			}
+			for _, d := range c.nsqds { // a former replica would deliver its copy too
+				d.await("has deleted its outdated copies", onlyCurrent)
 			}
 			c.destroy(c.nsqds[1])
 			stopPublishing()
