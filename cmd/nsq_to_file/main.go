@@ -7,10 +7,10 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
-	_ "time/tzdata" // file names use local time, and container images have no time zone files
 
 	"nsqraft/internal/command"
 	"nsqraft/internal/consume"
+	_ "nsqraft/internal/localtime" // file names use local time
 	"nsqraft/internal/logline"
 	"nsqraft/internal/permission"
 	"nsqraft/internal/typed"

@@ -98,7 +98,7 @@ follow() {
         @*) file= ;;
         *) if [[ $file ]]; then
             on "${file%%:*}" "cat >>'${file#*:}' <<<'$line'"
-        elif [[ $line =~ ^([a-z0-9]+)#\ (.*) ]]; then
+        elif [[ ${line/#queueN#/queue1#} =~ ^([a-z0-9]+)#\ (.*) ]]; then
             on "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]}" >"$work/log" 2>&1 || die "$line: $(cat "$work/log")"
         else
             die "the line has no host prompt: $line"

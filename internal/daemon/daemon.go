@@ -10,7 +10,8 @@ import (
 	"os"
 	"runtime"
 	"time"
-	_ "time/tzdata" // makes TZ work in container images, which have no time zone files
+
+	_ "nsqraft/internal/localtime" // log lines use local time
 )
 
 // ballastSize is the size in bytes of the heap ballast; see Main.
