@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"encoding/binary"
 	"iter"
 	"maps"
 	"slices"
@@ -110,6 +111,19 @@ func (a *account) requeue(key uint64, d delivery) {
 		a.deliveries = make(map[uint64]delivery)
 	}
 	a.deliveries[key] = d
+}
+
+// noteAttempts records the delivery states of the batch's messages that were delivered before, unless
+// newer ones are recorded. A primary does not save them, and a holder may get a body from another
+// channel.
+func (a *account) noteAttempts(b Batch) {
+	for rest := b.Frames; len(rest) > 0; rest = rest[4+binary.BigEndian.Uint32(rest):] {
+		if attempts := binary.BigEndian.Uint16(rest[attemptsOffset:]); attempts > 0 {
+			if _, recorded := a.deliveries[frameKey(rest)]; !recorded {
+				a.requeue(frameKey(rest), delivery{attempts, b.Until})
+			}
+		}
+	}
 }
 
 // unknown returns the keys that are neither unfinished nor finished.

@@ -233,6 +233,9 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 				need.AddAll(l.remote.ledger.account(queue).unknown(found))
 			}
 		}
+		if l.verifies {
+			own.noteAttempts(b)
+		}
 		if need == nil {
 			continue
 		}

@@ -152,7 +152,7 @@ func (p *Primary) StepLedger() time.Duration {
 	p.resumeIfReady()
 	p.mu.Lock()
 	limit, holding := memoryDegraded, p.holding
-	if p.inSync() != nil && len(p.config.Holders()) == 1 && p.config.State == replicaset.InSync {
+	if l := p.inSync(); l != nil && l.holder.ID == p.config.Replica.ID && len(p.config.Holders()) == 1 && p.config.State == replicaset.InSync {
 		limit = memoryInSync
 		for _, a := range p.ledger {
 			a.lost = idset.Set{}

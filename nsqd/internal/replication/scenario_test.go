@@ -188,6 +188,19 @@ func TestMessagesSurvive(t *testing.T) {
 			s.soon(func() bool { return p.replica.Settled() && p.primary.HandOver() })
 			s.kill(p, false)
 		}},
+		"damage to a channel while the replica is down and the registry cannot record its successor": {3, func(s *scenario) {
+			s.noQuorum = true
+			s.shutDown(s.b)
+			s.setPaused(s.a.process, false)
+			for range 300 {
+				s.a.process.queues.pump(func(simMessage) {})
+			}
+			s.a.storage["t:x"].current = nil
+			s.a.process.primary.Damaged()
+			s.advance(20 * time.Second)
+			s.noQuorum = false
+			s.boot(s.b)
+		}},
 		"damage while the replica is down and being replaced": {3, func(s *scenario) {
 			s.shutDown(s.b)
 			s.a.storage[simTopic].current = nil

@@ -331,11 +331,11 @@ func (s *simulation) settled() bool {
 			return false
 		}
 		status := p.primary.Status()
-		if !status.Complete || !p.queues.resumed || s.record(h.id).State != replicaset.InSync || p.primary.main.heard.Before(s.wounded) {
+		if !status.Complete || status.Missing > 0 || !p.queues.resumed || s.record(h.id).State != replicaset.InSync || p.primary.main.heard.Before(s.wounded) {
 			return false
 		}
 		for _, c := range p.replica.sorted() {
-			if !c.hidden && (!c.status.Connected || s.host(c.primary).gone) || c.facts.Provisional {
+			if !c.hidden && (!c.status.Connected || s.host(c.primary).gone || c.facts.Instance != s.record(c.primary).Instance) || c.facts.Provisional {
 				return false
 			}
 		}
