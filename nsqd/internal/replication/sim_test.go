@@ -331,7 +331,8 @@ func (s *simulation) settled() bool {
 			return false
 		}
 		status := p.primary.Status()
-		if !status.Complete || status.Missing > 0 || !p.queues.resumed || s.record(h.id).State != replicaset.InSync || p.primary.main.heard.Before(s.wounded) {
+		recoverable := status.Missing > 0 && slices.ContainsFunc(p.primary.unmerged(), func(m replicaset.Member) bool { return !s.host(m.ID).gone })
+		if !status.Complete || recoverable || !p.queues.resumed || s.record(h.id).State != replicaset.InSync || p.primary.main.heard.Before(s.wounded) {
 			return false
 		}
 		for _, c := range p.replica.sorted() {
