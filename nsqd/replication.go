@@ -110,8 +110,8 @@ func randomNumber() uint64 {
 func (r *replicator) queuesLoaded() {
 	r.legacy.Start()
 	if p := r.node.Primary; p != nil {
+		r.queues.listed = p.Listed
 		p.Start()
-		r.queues.env.background.Go(func() { r.queues.skipFinished(p.Listed) })
 	}
 	r.queues.serving.Store(true)
 }

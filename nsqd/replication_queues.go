@@ -16,7 +16,8 @@ import (
 type replicationQueues struct {
 	env     *queueEnv
 	topics  *topicTable
-	serving atomic.Bool // the server has finished loading
+	listed  func(queue string) int64 // the unfinished messages in the ledger; set before Resume
+	serving atomic.Bool              // the server has finished loading
 }
 
 // find returns the named topic or channel. c is nil for a topic, and both are nil if the queue does
@@ -169,12 +170,12 @@ func skipDiscarded(t *Topic, c *Channel) {
 }
 
 // skipFinished calls skipDiscarded for the channels in which a crash has left finished messages.
-// listed returns the number of unfinished messages in a queue.
-func (q *replicationQueues) skipFinished(listed func(queue string) int64) {
+// It must not precede Resume, because Discard does not reach the messages that it has read.
+func (q *replicationQueues) skipFinished() {
 	for _, t := range q.topics.sorted() {
 		for _, c := range t.sorted() {
 			c.mu.Lock()
-			if !c.closing && c.backlog.onDisk() > listed(c.backlog.replication.queue) {
+			if !c.closing && c.backlog.onDisk() > q.listed(c.backlog.replication.queue) {
 				skipDiscarded(t, c)
 			}
 			c.mu.Unlock()
@@ -185,6 +186,7 @@ func (q *replicationQueues) skipFinished(listed func(queue string) int64) {
 // Resume implements replication.Queues.
 func (q *replicationQueues) Resume() {
 	q.env.held.Store(false)
+	q.env.background.Go(q.skipFinished)
 	for _, t := range q.topics.sorted() {
 		t.mu.Lock()
 		t.startPump()
