@@ -16,6 +16,8 @@ func TestMessagesArePagedFilteredAndMoved(t *testing.T) {
 	s.post(s.NSQDs()[1], "/pub?topic=orders&defer=3600000", body)
 	tb := newTab(t, s.base)
 	const list = "/waiting?topic=orders&channel=billing"
+	tb.open("/topics") // the channel's page has status 503 until nsqadmin has polled the nsqds
+	tb.see("orders")
 	tb.open("/topics/orders/billing")
 	tb.see("Reporting 2 of 2 nsqds")
 
