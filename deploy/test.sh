@@ -29,7 +29,8 @@ fi
 
 # --- the Kubernetes manifests --------------------------------------------------
 
-output=$(timeout 300 go test -C kubernetes/check -count=1 -run '^Test(Manifests|Rollout)' . 2>&1) || die "the manifests: $output"
+output=$(timeout 300 go test -C kubernetes/check -count=1 -v -run '^Test(Manifests|Rollout)' . 2>&1) || die "the manifests: $output"
+[[ $output != *"--- SKIP"* ]] || die "a test of the manifests was skipped; the rollout test needs kubectl: $output"
 say "ok: the manifests follow the schema, and a rollout keeps the quorum"
 
 # --- containers ---------------------------------------------------------------
