@@ -51,7 +51,7 @@ type Options struct {
 	Copies           int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 to replicate messages to another nsqd, which delivers them if this host is lost"`
 	CopiesRequired   int           `flag:"copies-required" usage:"number of nsqds that must store a message for its publish to succeed: with 1, publishes succeed even without a replica; with 2, they fail"`
 	TakeoverAfter    time.Duration `flag:"takeover-after" usage:"failover delay: how long after this nsqd disconnects unexpectedly its replica starts delivering its messages; 0 disables automatic failover, which then requires nsqctl nsqd takeover"`
-	FailureDomain    string        `flag:"failure-domain" usage:"name of what fails together with this nsqd, such as its Kubernetes node or its rack; a replica is placed in another one (default: the machine, which containers share)"`
+	FailureDomain    string        `flag:"failure-domain" usage:"failure domain of this nsqd, such as its Kubernetes node or its rack; replicas are placed in a different failure domain (default: the machine, which containers share)"`
 	CopiesAuthSecret string        `flag:"copies-auth-secret" usage:"secret with which this nsqd authenticates for replication to other nsqds that use an auth server; prefer setting it in the environment or the configuration file"`
 
 	// Messages and commands.

@@ -38,7 +38,7 @@ var errMerged = errors.New("the copy was merged")
 // A Link is a primary's connection to one holder. A read-only link merges the copy of a former
 // replica and then ends.
 //
-// Its driver sends what Next returns, passes responses to Receive, calls Tick a few times per
+// The Network writes the commands from Next, passes responses to Receive, calls Tick a few times per
 // second, and calls Work from one goroutine. It calls Fail if the connection breaks, and Release
 // after the last Work.
 type Link struct {
@@ -47,7 +47,7 @@ type Link struct {
 	node     replicaset.Node
 	readOnly bool
 	relayed  bool          // Options.Legacy translates the link for an earlier version
-	urgent   chan struct{} // signals that Next has a request that somebody waits for
+	urgent   chan struct{} // signals that Next has a request to send immediately
 	lazy     chan struct{} // signals that Next has records that may wait a moment
 	workable chan struct{} // signals that Work may make progress
 	done     chan struct{} // closed when the link has ended

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// linger is how long records that nobody waits for are held back, to be batched with others.
+	// linger is how long finishes, requeues and queue changes are delayed, so that they are batched.
 	linger = 5 * time.Millisecond
 	// tickInterval is the interval between calls of Link.Tick.
 	tickInterval = 250 * time.Millisecond

@@ -24,7 +24,7 @@ type Node struct {
 	steps   sync.WaitGroup
 }
 
-// Open loads the replication state. It sets o.Network to one that uses peers.
+// Open loads the replication state. It sets o.Network to a TCP network that dials through peers.
 func Open(o *Options, peers Peers) (n *Node, err error) {
 	ctx, stop := context.WithCancel(context.Background())
 	n = &Node{stop: stop, network: &tcpNetwork{ctx: ctx, peers: peers}}

@@ -147,7 +147,7 @@ func (p *Primary) Requeue(queue string, key uint64, attempts uint16, until int64
 	p.record(requeueRecord(queue, key, delivery{attempts, until}))
 }
 
-// record applies and streams a record that nobody waits for. mu is held.
+// record applies r to the ledger, and streams it with the next batch. mu is held.
 func (p *Primary) record(r record) {
 	if p.retired {
 		return

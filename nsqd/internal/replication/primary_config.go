@@ -181,8 +181,8 @@ func (p *Primary) superseded(covered map[string]uint64) (all []replicaset.Obsole
 	return all[:min(len(all), replicaset.MaxListed)]
 }
 
-// Stop has the registry record a graceful exit, so that no holder fails over, not even one that is
-// down now. It does not block, and reports whether that is done or cannot be done soon.
+// Stop asks the registry to record a graceful exit, which prevents an automatic failover. It does not
+// block. It returns true once the exit is recorded, or if the registry cannot record it now.
 func (p *Primary) Stop() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

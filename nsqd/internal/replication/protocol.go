@@ -64,7 +64,7 @@ func appendWithHeader[T any](b []byte, header T) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(text))), text...)
 }
 
-// decodeWithHeader decodes what appendWithHeader wrote, and the ledger that follows it.
+// decodeWithHeader decodes a length-prefixed JSON header and the ledger that follows it.
 func decodeWithHeader[T any](b []byte, header *T) (ledger, error) {
 	if len(b) < 4 || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-4) {
 		return nil, errRecord

@@ -31,7 +31,7 @@ type Session struct {
 	last  uint64    // number of the last request
 	heard time.Time // guarded by copy.mu
 
-	informed bool // the greeting told the primary about a failover for good
+	informed bool // the greeting was not provisional, so the primary applies its finishes
 }
 
 // NewSession returns a session for a new connection. allow returns an error unless the client may

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// A store frees disk space in three steps: prepareReclaim appends what must outlive some segments,
-// the caller syncs the store, and drop removes those segments.
+// A store frees disk space in three steps: prepareReclaim appends the records that are still needed
+// from some segments, the caller syncs the store, and drop removes those segments.
 
 // prepareReclaim returns segments that can be dropped after the next sync. These are the segments
 // without unfinished messages. If finished messages still take more space than unfinished ones, it

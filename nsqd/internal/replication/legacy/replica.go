@@ -186,7 +186,7 @@ func (r *Replica) Taken(primary string, allow func(topic string) error) ([]byte,
 		return nil, err
 	}
 	list, err := r.keeper.Taken(primary)
-	if len(list) > 0 && !r.replicated() { // the only other copy is the one that the primary would drop
+	if len(list) > 0 && !r.replicated() { // the primary must keep its copies until then
 		return nil, errors.New("the messages taken over in the failover are not replicated yet")
 	}
 	return list, err

@@ -42,7 +42,7 @@ type keepStream struct {
 
 	records    []byte
 	command    []byte
-	unfinished map[string]*idset.Set // what the replica has, by queue
+	unfinished map[string]*idset.Set // the keys of the replica's messages, by queue
 	irregular  map[uint64]copies.ID  // the IDs that idset.ID cannot restore from their keys
 	complete   bool
 	announced  bool
