@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/policy"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -31,8 +32,9 @@ type queueEnv struct {
 
 	ids      idGenerator
 	refusals refusals
-	draining atomic.Bool // new topics and messages are rejected
-	held     atomic.Bool // delivery waits until replication knows which messages a failover took
+	policies atomic.Pointer[policy.Set] // see topicTable.applyPolicies
+	draining atomic.Bool                // new topics and messages are rejected
+	held     atomic.Bool                // delivery waits until replication knows which messages a failover took
 }
 
 // clock returns the monotonic time since the server was created, in nanoseconds.

@@ -6,6 +6,7 @@ import (
 	"github.com/beorn7/perks/quantile"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/policy"
 	"nsqraft/internal/progress"
 )
 
@@ -37,6 +38,7 @@ type TopicStats struct {
 	E2ELatency   LatencyStats   `json:"e2e_processing_latency"`
 
 	Progress progress.Queue `json:"progress,omitzero"` // of the messages counted in Depth
+	Policy   *policy.Status `json:"policy,omitempty"`  // nil if no policy has applied to the topic's own queue
 }
 
 // ChannelStats holds the statistics of one channel.
@@ -61,6 +63,7 @@ type ChannelStats struct {
 	GlobalCount      uint64 `json:"global_msg_count,omitempty"`
 
 	Progress progress.Channel `json:"progress,omitzero"`
+	Policy   *policy.Status   `json:"policy,omitempty"` // nil if no policy has applied to the channel
 }
 
 // ClientStats holds the statistics of one consumer or producer.

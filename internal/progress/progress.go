@@ -85,6 +85,7 @@ const (
 	NotReplicated = "not_replicated" // --copies-required was not met
 	WriteFailed   = "write_failed"   // the disk is full or failing
 	Closing       = "closing"        // nsqd is draining or exiting
+	QueueFull     = "queue_full"     // a policy's size limit was reached
 )
 
 // Further reasons for failed authentications.
