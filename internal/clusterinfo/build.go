@@ -335,6 +335,7 @@ func (t *Topic) add(n *Node, s *TopicStats) {
 	if n.Stale() {
 		t.StaleNodes++
 	}
+	t.Policy = addStatus(t.Policy, s.Policy)
 	t.E2ELatency = maxLatency(t.E2ELatency, s.E2ELatency)
 }
 
@@ -394,6 +395,7 @@ func (c *Channel) add(n *Node, s *ChannelStats) {
 	if n.Stale() {
 		c.StaleNodes++
 	}
+	c.Policy = addStatus(c.Policy, s.Policy)
 	c.E2ELatency = maxLatency(c.E2ELatency, s.E2ELatency)
 }
 

@@ -10,10 +10,20 @@ func Rate(before, now int64, elapsed time.Duration) float64 {
 	return float64(Increase(before, now)) / elapsed.Seconds()
 }
 
+// Unfinished returns the number of messages that the channel holds: ready, in flight, deferred, or
+// waiting for the dead-letter topic.
+func (c *ChannelStats) Unfinished() int64 {
+	n := c.Depth + c.InFlightCount + c.DeferredCount
+	if c.Policy != nil {
+		n += c.Policy.Pending
+	}
+	return n
+}
+
 // Departed returns the number of messages that have entered the channel and left it again, either
 // finished or dropped. It is negative if the nsqd started with a backlog that is still queued.
 func (c *ChannelStats) Departed() int64 {
-	return c.MessageCount - c.Depth - c.InFlightCount - c.DeferredCount
+	return c.MessageCount - c.Unfinished()
 }
 
 // Finished returns the counter from which to compute the rate of finished messages. If the nsqd

@@ -15,6 +15,7 @@ import (
 	"unique"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/policy"
 	"nsqraft/internal/progress"
 	"nsqraft/internal/wire"
 )
@@ -46,7 +47,7 @@ func (s *NodeStats) Left() (messages int64) {
 		messages += t.Depth
 		for _, c := range t.Channels {
 			if !wire.Ephemeral(c.Name) {
-				messages += c.Depth + c.InFlightCount + c.DeferredCount
+				messages += c.Unfinished()
 			}
 		}
 	}
@@ -64,6 +65,7 @@ type TopicStats struct {
 	Paused       bool            `json:"paused"`
 	E2ELatency   *LatencyStats   `json:"e2e_processing_latency"`
 	Progress     *progress.Queue `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
+	Policy       *policy.Status  `json:"policy,omitempty"`   // of the topic's own queue; nil if it never had a policy
 }
 
 // ChannelStats holds the stats of one channel on one nsqd.
@@ -83,6 +85,7 @@ type ChannelStats struct {
 	Paused        bool              `json:"paused"`
 	E2ELatency    *LatencyStats     `json:"e2e_processing_latency"`
 	Progress      *progress.Channel `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
+	Policy        *policy.Status    `json:"policy,omitempty"`   // nil if it never had a policy
 
 	ZoneLocalCount   int64 `json:"zone_local_msg_count,omitempty"`
 	RegionLocalCount int64 `json:"region_local_msg_count,omitempty"`

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/policy"
 )
 
 // A View is a snapshot of everything that a Poller knows. A published View and the data that it points
@@ -162,6 +163,7 @@ type Topic struct {
 	StaleNodes                                       int            // number of Nodes that are not responding
 	Registered                                       bool           // an nsqlookupd lists the topic
 	E2ELatency                                       *LatencyStats  // maximum over the nsqds for each percentile; nil if not tracked
+	Policy                                           *policy.Status // of its own queue, summed as for a Channel
 }
 
 // Inactive reports whether no nsqd has the topic.
@@ -198,6 +200,10 @@ type Channel struct {
 	Nodes                                                []*ChannelOnNode
 	StaleNodes                                           int
 	E2ELatency                                           *LatencyStats
+
+	// Policy is the sum over the nsqds that report one, or nil. Applied and Blocked are those of the first
+	// nsqd that has any, and Full is true if it is true on any.
+	Policy *policy.Status
 }
 
 // A ChannelOnNode is a channel on one nsqd.
