@@ -55,6 +55,9 @@ func (c *Client) ApplyPolicyChange(ctx context.Context, lookupds []string, chang
 		}
 	}
 	query.Set("if_revision", strconv.FormatUint(change.Revision, 10))
+	if change.User != "" {
+		query.Set("user", change.User)
+	}
 	if dry {
 		query.Set("dry_run", "true")
 	}

@@ -16,6 +16,7 @@ type PolicyChange struct {
 	policy.Selector
 	Old, New *policy.Policy // nil if the selector has no policy before, or after, the change
 	Revision uint64         // of the policies that the plan is based on
+	User     string         // for the audit log entry, which nsqlookupd writes; set by the caller
 
 	before, after *policy.Set
 }
@@ -41,7 +42,7 @@ func planPolicyChange(doc *policy.Document, selector policy.Selector, edit func(
 	if err != nil {
 		return nil, err
 	}
-	return &PolicyChange{selector, before.Get(selector), after.Get(selector), doc.Revision, before, after}, nil
+	return &PolicyChange{Selector: selector, Old: before.Get(selector), New: after.Get(selector), Revision: doc.Revision, before: before, after: after}, nil
 }
 
 // Unchanged reports whether the change sets a policy that already has these settings.

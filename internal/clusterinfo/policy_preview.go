@@ -85,6 +85,7 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 	mayDiscard := c.mayDiscard()
 	for _, n := range v.Nodes {
 		switch {
+		case v.FailedOver(n):
 		case n.Stale() || n.Stats == nil:
 			if mayDiscard {
 				preview.Unknown = append(preview.Unknown, n.Address)

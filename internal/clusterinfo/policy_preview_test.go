@@ -127,6 +127,7 @@ func TestEnforcementOf(t *testing.T) {
 	}{
 		{doc("a", 5, some), doc("a", 5, some), nil, Enforcing},
 		{doc("a", 5, some), doc("a", 6, nil), nil, Enforcing},
+		{doc("recovered", 5, some), doc("a", 5, some), nil, Enforcing},
 		{doc("a", 5, nil), doc("", 0, nil), nil, Enforcing},
 		{doc("a", 5, some), doc("", 0, nil), nil, Outdated},
 		{doc("a", 5, nil), doc("a", 4, some), nil, Outdated},
