@@ -19,6 +19,8 @@
 //	fetch.go         raw GET requests for endpoints that package clusterinfo does not cover
 //	confirm.go       --yes, --dry-run and the confirmation prompt
 //	action.go        actions shared by topics and channels; results.go: their results
+//	policy_edit.go   the preview, confirmation and commit of policy set and rm
+//	redrive_plan.go  the source and the message counts of a redrive
 //	cluster_page.go  the cluster's health summary and member table
 //	problems.go      problems reported by package judge, with suggested fixes
 //	doctor_nsqds.go  doctor's checks of broadcast addresses, clocks and fsync latency

@@ -161,6 +161,8 @@ func commands(p *program) []*cobra.Command {
 		newTailCommand(p),
 		newPeekCommand(p),
 		newMessageCommand(p),
+		newPolicyCommand(p),
+		newRedriveCommand(p),
 		newDoctorCommand(p),
 		newDebugCommand(p),
 		newConfigCommand(&configCommands{console: p.console}),

@@ -1,0 +1,232 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/phrase"
+	"nsqraft/internal/policy"
+)
+
+// enforcementWait is how long nsqds get to apply the current policies, unless --timeout is shorter.
+// They normally need less than a second.
+const enforcementWait = 3 * time.Second
+
+func newPolicyCommand(p *program) *cobra.Command {
+	return group("policy", "Manage queue policies: dead letters, size limits and expiry",
+		newPolicySetCommand(p), newPolicyListCommand(p), newPolicyShowCommand(p), newPolicyRemoveCommand(p))
+}
+
+// oneSelector is the argument validator of the commands that take a topic or pattern.
+func oneSelector(cmd *cobra.Command, args []string) error {
+	if len(args) > 1 {
+		return usageError("quote a pattern, as in 'logs.*', so that the shell does not replace it with file names; name a channel with --channel",
+			"expected one topic or pattern, but got %s", phrase.List(args))
+	}
+	return exactly("TOPIC")(cmd, args)
+}
+
+// addSelectorFlag adds --channel to a command that takes a topic or pattern.
+func (p *program) addSelectorFlag(cmd *cobra.Command, usage string) {
+	cmd.Flags().String("channel", "", usage)
+	cmd.RegisterFlagCompletionFunc("channel", func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+		if len(args) == 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return p.completeChannels(cmd, args[:1], word)
+	})
+}
+
+// completeOneTopic completes the only argument of a command with the names of the topics.
+func (p *program) completeOneTopic(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return p.completeTopics(cmd, args, word)
+}
+
+// selectorOf returns the valid selector that consists of topic and the command's --channel.
+func selectorOf(cmd *cobra.Command, topic string) (policy.Selector, error) {
+	s := policy.Selector{Topic: topic, Channel: cmd.Flag("channel").Value.String()}
+	if s.Channel == "" && cmd.Flags().Changed("channel") { // probably an unset shell variable
+		return s, usageError("omit --channel to select all channels", "--channel is empty")
+	}
+	if err := s.Validate(); err != nil {
+		hint := ""
+		if topic, channel, found := strings.Cut(topic, "/"); found && (policy.Selector{Topic: topic, Channel: channel}).Validate() == nil {
+			hint = "write " + selectorArguments(policy.Selector{Topic: topic, Channel: channel})
+		} else if s.Channel == "*" {
+			hint = "omit --channel to select all channels"
+		}
+		return s, usageError(hint, "%w", err)
+	}
+	return s, nil
+}
+
+// selectorArguments returns s as it is typed in a shell.
+func selectorArguments(s policy.Selector) string {
+	if s.Channel == "" {
+		return phrase.Word(s.Topic)
+	}
+	return phrase.Word(s.Topic) + " --channel=" + s.Channel
+}
+
+// clusterPolicies is the state that the policy commands work on.
+type clusterPolicies struct {
+	view     *clusterinfo.View
+	lookupds []string // the member that doc is from
+	doc      *policy.Document
+	set      *policy.Set
+}
+
+// policies reads the cluster's policies and the state of its nsqds.
+func (p *program) policies(ctx context.Context) (*clusterPolicies, error) {
+	v, err := p.view(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cp := &clusterPolicies{view: v, lookupds: targets(v)}
+	if _, from := v.Cluster(); from != nil {
+		if len(cp.lookupds) > 1 {
+			p.console.note("warning: using the policies of %s; they are not shared with %s, outside its cluster", from.Address, phrase.List(cp.lookupds[1:]))
+		}
+		cp.lookupds = []string{from.Address}
+	}
+	if cp.doc, err = p.daemons.client.Policies(ctx, cp.lookupds); err != nil {
+		return nil, policyFailure("read the policies", interrupted(ctx, err))
+	}
+	if cp.set, err = policy.NewSet(cp.doc.Policies); err != nil {
+		return nil, &failure{exitFailed, fmt.Errorf("read the policies: %w", err), "nsqctl may be older than the cluster; upgrade it"}
+	}
+	return cp, nil
+}
+
+// policyFailure returns the failure for a request about policies that an nsqlookupd did not fulfil.
+func policyFailure(what string, err error) error {
+	f := &failure{code: exitFailed, err: fmt.Errorf("%s: %w", what, err)}
+	status, answered := errors.AsType[*clusterinfo.StatusError](err)
+	switch {
+	case errors.Is(err, clusterinfo.ErrNoPolicies):
+		f.hint = "policies are stored in nsqlookupd; upgrade all members to this version of nsqraft"
+	case errors.Is(err, clusterinfo.ErrPolicyConflict):
+		f.hint = "nothing was changed; run the command again to preview the change against the current policies"
+	case errors.Is(err, clusterinfo.ErrUnknownOutcome):
+		f.hint = "run nsqctl policy ls to see whether the change took effect"
+	case clusterinfo.DeniedRole(err):
+		f.hint = "use a different --tls-cert or --lookupd-token; the nsqlookupd's --auth-file defines the users and their roles"
+	case errors.Is(err, errInterrupted), answered && status.Status < 500:
+	default:
+		return clusterFailure(what, err)
+	}
+	return f
+}
+
+// enforcement returns for each nsqd of v whether it enforces doc.
+func (p *program) enforcement(ctx context.Context, v *clusterinfo.View, doc *policy.Document) []clusterinfo.Enforcement {
+	nodes := slices.DeleteFunc(slices.Clone(v.Nodes), v.FailedOver)
+	return p.daemons.client.PolicyEnforcement(ctx, doc, nodes, min(enforcementWait, p.daemons.timeout))
+}
+
+// notEnforcing returns the entries of all whose state is not Enforcing. It is never nil.
+func notEnforcing(all []clusterinfo.Enforcement) []clusterinfo.Enforcement {
+	return slices.DeleteFunc(append([]clusterinfo.Enforcement{}, all...), func(e clusterinfo.Enforcement) bool { return e.State == clusterinfo.Enforcing })
+}
+
+var enforcementColumns = []render.Column[clusterinfo.Enforcement]{
+	{Name: "NSQD", Cell: func(e clusterinfo.Enforcement) render.Cell { return render.Cell{Text: e.NSQD} }},
+	{Name: "STATE", Cell: func(e clusterinfo.Enforcement) render.Cell {
+		return render.Cell{Text: string(e.State), Tone: render.Bad}
+	}},
+	{Name: "REASON", Cell: func(e clusterinfo.Enforcement) render.Cell { return render.Cell{Text: e.Reason} }},
+}
+
+// writeEnforcement writes how many nsqds enforce the current policies, and lists the others.
+func writeEnforcement(out *render.Writer, all []clusterinfo.Enforcement) {
+	switch others := notEnforcing(all); {
+	case len(all) == 0:
+		out.Line(render.Faint, "No nsqd is registered. An nsqd applies the policies when it connects.")
+	case len(others) == 0:
+		out.Line(render.Good, "In effect on %d of %s.", len(all), render.Plural(len(all), "nsqd"))
+	default:
+		out.Line(render.Warning, "In effect on %d of %s. The others:", len(all)-len(others), render.Plural(len(all), "nsqd"))
+		render.Table(out, enforcementColumns, others)
+	}
+}
+
+// A queue is a channel, or a topic's own queue if its Channel is empty.
+type queue struct {
+	policy.Selector
+	depth  int64          // ready and deferred messages
+	status *policy.Status // summed over the nsqds; nil if none reports one
+}
+
+// queuesOf returns the channels of t, preceded by its own queue if that is or was in use.
+func queuesOf(t *clusterinfo.Topic) (queues []queue) {
+	counted := t.Policy != nil && t.Policy.Expired.Total+t.Policy.Dropped.Total+t.Policy.Rejected.Total > 0
+	if len(t.Channels) == 0 || t.Paused || t.Depth > 0 || counted {
+		queues = append(queues, queue{policy.Selector{Topic: t.Name}, t.Depth, t.Policy})
+	}
+	for _, c := range t.Channels {
+		queues = append(queues, queue{policy.Selector{Topic: t.Name, Channel: c.Name}, c.Depth + c.Deferred, c.Policy})
+	}
+	return queues
+}
+
+// A policyRow is a policy with the number of existing queues that it applies to.
+type policyRow struct {
+	policy.Policy
+	Queues int64 `json:"queues"`
+}
+
+var policyColumns = []render.Column[policyRow]{
+	{Name: "TOPIC", Cell: func(r policyRow) render.Cell { return render.Cell{Text: r.Topic} }},
+	{Name: "CHANNEL", Cell: func(r policyRow) render.Cell { return render.Cell{Text: render.OrDash(r.Channel)} }},
+	{Name: "QUEUES", Right: true, Cell: number(func(r policyRow) int64 { return r.Queues })},
+	{Name: "SETTINGS", Cell: func(r policyRow) render.Cell { return render.Cell{Text: clusterinfo.PolicySettings(&r.Policy)} }},
+}
+
+func newPolicyListCommand(p *program) *cobra.Command {
+	return &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List the policies",
+		Example: examples("nsqctl policy ls", "nsqctl policy ls -o json"),
+		Long: "Lists the policies. QUEUES is the number of existing channels, and of topics that\n" +
+			"queue messages themselves, to which a policy applies. A warning names each nsqd\n" +
+			"that does not enforce the policies.",
+		Args: exactly(), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error { return p.console.show(cmd.Context(), p.policiesPage) },
+	}
+}
+
+// policiesPage returns the output of policy ls.
+func (p *program) policiesPage(ctx context.Context) (*render.Page, error) {
+	cp, err := p.policies(ctx)
+	if err != nil {
+		return nil, err
+	}
+	queues := make(map[policy.Selector]int64)
+	for _, t := range cp.view.Topics {
+		for _, q := range queuesOf(t) {
+			if applied := cp.set.Resolve(q.Topic, q.Channel); applied != nil {
+				queues[applied.Selector]++
+			}
+		}
+	}
+	rows := []policyRow{}
+	for _, one := range cp.set.All() {
+		rows = append(rows, policyRow{one, queues[one.Selector]})
+	}
+	for _, e := range notEnforcing(p.enforcement(ctx, cp.view, cp.doc)) {
+		if len(rows) > 0 || e.State == clusterinfo.Outdated || e.State == clusterinfo.OtherCluster {
+			p.console.note("warning: nsqd %s may not enforce these policies: %s", e.NSQD, e.Reason)
+		}
+	}
+	return &render.Page{Value: rows, Err: incompleteError(cp.view), Text: func(out *render.Writer) { render.Table(out, policyColumns, rows) }}, nil
+}

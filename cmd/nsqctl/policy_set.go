@@ -1,0 +1,169 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/phrase"
+	"nsqraft/internal/policy"
+	"nsqraft/internal/suggest"
+)
+
+// policyFlags holds the settings of policy set.
+type policyFlags struct {
+	policy.Policy
+	maxBytes, maxAge string // not parsed yet
+}
+
+func newPolicySetCommand(p *program) *cobra.Command {
+	var f policyFlags
+	var edit policyEdit
+	cmd := &cobra.Command{
+		Use: "set TOPIC", Short: "Create or replace the policy of a topic, pattern or channel",
+		Example: examples(
+			"nsqctl policy set orders --channel=billing --max-attempts=5 --dead-letter-topic=orders.dead",
+			"nsqctl policy set 'logs.*' --max-bytes=10GiB --overflow=drop-oldest --max-age=24h",
+			"nsqctl policy set jobs --max-depth=100000 --overflow=reject",
+			"nsqctl policy set logs.audit --exempt"),
+		Long: "Sets the policy of TOPIC, which is a name or a quoted prefix pattern such as\n" +
+			"'logs.*'. It replaces all settings of an earlier policy with the same TOPIC and\n" +
+			"--channel. Size limits apply to each channel on each nsqd separately.\n\n" +
+			"Only the most specific policy applies to a queue: a topic name precedes patterns,\n" +
+			"a longer pattern precedes a shorter one, and then a policy with --channel\n" +
+			"precedes one without. Settings of different policies are not combined.\n\n" +
+			"The command asks for confirmation if the policy may discard existing messages.\n" +
+			"It exits with 4 if the policy is stored but a registered nsqd does not enforce it.",
+		Args: oneSelector, ValidArgsFunction: p.completeOneTopic,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if f.Selector, err = selectorOf(cmd, args[0]); err != nil {
+				return err
+			}
+			if err := f.parse(cmd); err != nil {
+				return err
+			}
+			edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
+				return clusterinfo.PlanPolicySet(cp.doc, f.Policy)
+			}
+			return p.editPolicy(cmd.Context(), edit)
+		},
+	}
+	p.addSelectorFlag(cmd, "apply the policy only to the channel with this `name`")
+	flags := cmd.Flags()
+	flags.IntVar(&f.MaxAttempts, "max-attempts", 0, "move a message to the dead-letter topic after this `number` of failed deliveries")
+	flags.StringVar(&f.DeadLetterTopic, "dead-letter-topic", "", "`topic` that receives the messages that reach --max-attempts or --max-age")
+	flags.Int64Var(&f.MaxDepth, "max-depth", 0, "maximum `number` of ready and deferred messages")
+	flags.StringVar(&f.maxBytes, "max-bytes", "", "maximum `size` of the ready and deferred messages, such as 10GiB or 500MB")
+	flags.StringVar((*string)(&f.Overflow), "overflow", "", "`action` at a size limit: reject (the default) or drop-oldest")
+	flags.StringVar(&f.maxAge, "max-age", "", "expire messages this `duration` after their publish, such as 90s, 24h or 7d")
+	flags.BoolVar(&f.Exempt, "exempt", false, "set no limits, and exclude the queues from less specific policies")
+	addConfirmFlags(cmd, &edit.yes, &edit.dry)
+	cmd.RegisterFlagCompletionFunc("overflow", cobra.FixedCompletions([]string{string(policy.Reject), string(policy.DropOldest)}, cobra.ShellCompDirectiveNoFileComp))
+	cmd.RegisterFlagCompletionFunc("dead-letter-topic", p.completeTopics)
+	return cmd
+}
+
+// parse completes and validates f.Policy. A flag that is given as zero or empty is an error, because
+// the policy would silently lack that setting.
+func (f *policyFlags) parse(cmd *cobra.Command) (err error) {
+	const omit = "omit the flag for no limit; nsqctl policy rm removes a policy"
+	given := cmd.Flags().Changed
+	for _, name := range []string{"dead-letter-topic", "max-bytes", "overflow", "max-age"} {
+		if given(name) && cmd.Flag(name).Value.String() == "" {
+			return usageError("", "--%s is empty", name)
+		}
+	}
+	if given("max-attempts") && f.MaxAttempts <= 0 {
+		return usageError(omit, "--max-attempts must be at least 1, not %d", f.MaxAttempts)
+	}
+	if given("max-depth") && f.MaxDepth <= 0 {
+		return usageError(omit, "--max-depth must be at least 1, not %d", f.MaxDepth)
+	}
+	if given("max-bytes") {
+		if f.MaxBytes, err = phrase.ParseSize(f.maxBytes); err != nil {
+			return usageError(omit, "--max-bytes: %w", err)
+		}
+	}
+	if given("max-age") && (f.MaxAge.UnmarshalText([]byte(f.maxAge)) != nil || f.MaxAge == 0) {
+		return usageError(omit, "--max-age must be a positive duration such as 90s, 24h or 7d, not %q", f.maxAge)
+	}
+	if err := f.Validate(); err != nil {
+		return usageError("see nsqctl policy set --help", "%w", err)
+	}
+	return nil
+}
+
+// looksExpanded reports whether a new policy names a file instead of a known topic. A shell
+// replaces an unquoted pattern in that way if exactly one file matches.
+func looksExpanded(v *clusterinfo.View, c *clusterinfo.PolicyChange) bool {
+	if c.Old != nil || v.Topic(c.Topic) != nil {
+		return false
+	}
+	_, err := os.Lstat(c.Topic)
+	return err == nil
+}
+
+func newPolicyRemoveCommand(p *program) *cobra.Command {
+	var edit policyEdit
+	cmd := &cobra.Command{
+		Use: "rm TOPIC", Aliases: []string{"delete"}, Short: "Remove the policy of a topic, pattern or channel",
+		Example: examples("nsqctl policy rm orders --channel=billing", "nsqctl policy rm 'logs.*' --dry-run"),
+		Long: "Removes the policy with exactly this TOPIC and --channel. A less specific policy\n" +
+			"may then apply to its queues. The command asks for confirmation if that policy\n" +
+			"may discard existing messages.",
+		Args: oneSelector, ValidArgsFunction: p.completePolicies,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			selector, err := selectorOf(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
+				change, err := clusterinfo.PlanPolicyDelete(cp.doc, selector)
+				if errors.Is(err, policy.ErrNotFound) {
+					err = noPolicyError(cp.doc, selector)
+				}
+				return change, err
+			}
+			return p.editPolicy(cmd.Context(), edit)
+		},
+	}
+	p.addSelectorFlag(cmd, "remove the policy of the channel with this `name`")
+	addConfirmFlags(cmd, &edit.yes, &edit.dry)
+	return cmd
+}
+
+// noPolicyError returns the error for a selector without a policy. Its hint suggests a similar one.
+func noPolicyError(doc *policy.Document, selector policy.Selector) error {
+	f := &failure{exitFailed, fmt.Errorf("there is no policy for %s", selector), "see nsqctl policy ls"}
+	var names []string
+	for _, one := range doc.Policies {
+		names = append(names, one.String())
+	}
+	i := slices.Index(names, suggest.Nearest(selector.String(), names))
+	if i < 0 {
+		i = slices.IndexFunc(doc.Policies, func(one policy.Policy) bool { return one.Topic == selector.Topic })
+	}
+	if i >= 0 {
+		f.hint = "did you mean " + selectorArguments(doc.Policies[i].Selector) + "?"
+	}
+	return f
+}
+
+// completePolicies completes the only argument of a command with the topics and patterns of the policies.
+func (p *program) completePolicies(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	return p.complete(cmd, func(ctx context.Context) (topics []string) {
+		doc, err := p.daemons.client.Policies(ctx, p.daemons.lookupds)
+		if err != nil || len(args) > 0 {
+			return nil
+		}
+		for _, one := range doc.Policies {
+			topics = append(topics, one.Topic)
+		}
+		return slices.Compact(topics)
+	})
+}
