@@ -368,11 +368,7 @@ func (b *backlog) writeUnreserved(put func([]chunk) error, batch []chunk) (left 
 // not held.
 func (b *backlog) writeWith(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
 	for len(batch) > 0 {
-		n, size := 0, 0
-		for n < len(batch) && size < writeSizeLimit {
-			size += batch[n].size()
-			n++
-		}
+		n := partLength(batch)
 		if err := put(batch[:n]); err != nil {
 			b.store.forget(batch[:n])
 			return batch, err
@@ -380,6 +376,18 @@ func (b *backlog) writeWith(put func([]chunk) error, batch []chunk) (left []chun
 		batch = batch[n:]
 	}
 	return nil, nil
+}
+
+// partLength returns how many chunks of the batch to write together. A large packed chunk is written
+// alone, because store.put then need not copy it.
+func partLength(batch []chunk) (n int) {
+	if len(batch[0].frames) > bodyChunk {
+		return 1
+	}
+	for size := 0; n < len(batch) && size < writeSizeLimit; n++ {
+		size += batch[n].size()
+	}
+	return n
 }
 
 // empty drops all queued messages. mu is not held. If meanwhile is not nil, it is called with mu

@@ -90,8 +90,14 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 // put queues a batch. stored means that the messages come from a disk queue; a durable channel then
 // writes them all to disk. After an error, none of the batch is queued.
 func (c *Channel) put(batch []chunk, stored bool) error {
+	_, err := c.enqueue(batch, stored)
+	return err
+}
+
+// enqueue is put, and also reports whether the channel keeps a reference to any of the messages.
+func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	if !stored && c.putInMemory(batch) {
-		return nil
+		return true, nil
 	}
 	now, wall := c.env.clock(), time.Now().UnixNano()
 	var later []chunk
@@ -103,9 +109,9 @@ func (c *Channel) put(batch []chunk, stored bool) error {
 	defer c.mu.Unlock()
 	if err != nil {
 		if c.deleted {
-			return nil // the messages would have been deleted anyway
+			return false, nil // the messages would have been deleted anyway
 		}
-		return err
+		return false, err
 	}
 	c.messages += uint64(len(later))
 	if !c.deleted {
@@ -120,16 +126,15 @@ func (c *Channel) put(batch []chunk, stored bool) error {
 	if c.ephemeral {
 		c.noteDropped(countOf(batch) - countOf(inMemory))
 	}
-	return nil
+	return len(inMemory)+len(later) > 0, nil
 }
 
-// putNew is put for newly published messages.
-func (c *Channel) putNew(batch []chunk) error {
-	err := c.put(batch, false)
-	if err != nil {
+// putNew is enqueue for newly published messages.
+func (c *Channel) putNew(batch []chunk) (kept bool, err error) {
+	if kept, err = c.enqueue(batch, false); err != nil {
 		c.backlog.replication.withdraw(batch)
 	}
-	return err
+	return kept, err
 }
 
 // putInMemory is the fast path of put, for a batch of packed, and therefore not deferred, messages

@@ -139,7 +139,8 @@ func cloneForChannel(batch []chunk) []chunk {
 type publishBatch struct {
 	chunks []chunk
 	count  int
-	size   int64 // total bytes of the bodies
+	size   int64     // total bytes of the bodies
+	pooled []*[]byte // see newBuffer
 }
 
 // reserve appends a message and returns the n bytes into which the caller copies its body. others is
@@ -153,12 +154,13 @@ func (s *publishBatch) reserve(n, others int) []byte {
 		if need <= bodyChunk/8 { // larger ones would leave much of a chunk empty
 			size = min(need*(1+others), bodyChunk)
 		}
-		s.chunks = append(s.chunks, chunk{frames: make([]byte, 0, size)})
+		s.chunks = append(s.chunks, chunk{frames: s.newBuffer(size)})
 		last++
 	}
 	p := &s.chunks[last]
 	at := len(p.frames)
 	p.frames = p.frames[:at+need]
+	clear(p.frames[at : at+frameHeader])
 	binary.BigEndian.PutUint32(p.frames[at:], uint32(headerSize+n))
 	p.count++
 	s.count++

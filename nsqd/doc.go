@@ -99,6 +99,7 @@
 //	deferred.go       deferred messages; deadlines.go persists their deadlines
 //	message.go        Message, its encoding and its ID
 //	chunk.go          packed, undelivered messages; packer.go packs single publishes
+//	chunk_pool.go     reuse of the chunks that were written to disk
 //	zone.go           topology-aware consumption
 //	latency.go        end-to-end latency percentiles
 //	tcp.go            the TCP server; clients.go the set of connected clients

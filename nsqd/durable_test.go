@@ -227,7 +227,7 @@ func TestDeletedChannelIsNotIll(t *testing.T) {
 	if err := topic.DeleteChannel("c"); err != nil {
 		t.Fatal(err)
 	}
-	if err := topic.fanOut([]*Channel{c}, packed("m")); err != nil {
+	if _, err := topic.fanOut([]*Channel{c}, packed("m")); err != nil {
 		t.Errorf("publish to a deleted channel: %v", err)
 	}
 	if err := s.Health(); err != nil {

@@ -101,7 +101,7 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 		if err != nil {
 			return nil, err
 		}
-		b, put, channels = &c.backlog, c.put, []*Channel{c}
+		b, put, channels = &c.backlog, c.enqueue, []*Channel{c}
 	}
 	if foreign {
 		number := t.takeIDs(time.Now(), len(messages))
@@ -121,7 +121,7 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 		return nil, ErrClosing
 	}
 	t.replicate(t.replicatedQueues(channels), batch)
-	if err = put(batch, true); err != nil && foreign {
+	if _, err = put(batch, true); err != nil && foreign {
 		b.replication.withdraw(batch)
 	}
 	return b.store, err

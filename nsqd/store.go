@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -73,8 +74,9 @@ func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log
 
 var frames = sync.Pool{New: func() any { return new([]byte) }}
 
-// maxPooled is the capacity in bytes of the largest buffer that is kept for reuse.
-const maxPooled = 1 << 20
+// maxPooled is the capacity in bytes of the largest buffer that is kept for reuse. It admits
+// the parts of backlog.writeWith, and an MPUB of the default maximum size.
+const maxPooled = 2 * writeSizeLimit
 
 // put appends all of the messages or none. A failure makes the server unhealthy until a put to the
 // same store succeeds.
@@ -106,7 +108,7 @@ func (s *store) put(batch []chunk) (err error) {
 			frames.Put(buf)
 		}
 	}()
-	b := (*buf)[:0]
+	b := slices.Grow((*buf)[:0], int(diskSize(batch)))
 	for i := range batch {
 		b = batch[i].appendTo(b)
 	}

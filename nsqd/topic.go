@@ -152,11 +152,9 @@ func (t *Topic) store(s *publishBatch, delay time.Duration) (receipt *replicatio
 	if len(queues) > 0 {
 		receipt = new(t.replicate(queues, batch))
 	}
-	if channels != nil {
-		return receipt, t.fanOut(channels, batch)
-	}
-	if err = t.enqueue(batch, false); err != nil {
-		t.backlog.replication.withdraw(batch)
+	kept, err := t.fanOut(channels, batch)
+	if err == nil && !kept && receipt == nil { // the replication log keeps a reference too
+		s.recycle()
 	}
 	return receipt, err
 }
@@ -174,29 +172,36 @@ func (t *Topic) beginPublish(s *publishBatch) ([]*Channel, error) {
 	return t.destinations, nil
 }
 
-// fanOut queues newly published messages in each of the channels.
-func (t *Topic) fanOut(channels []*Channel, batch []chunk) error {
-	if len(channels) == 1 {
+// fanOut queues newly published messages in each of the channels, or in the topic if channels is
+// nil. It reports whether any queue keeps a reference to them.
+func (t *Topic) fanOut(channels []*Channel, batch []chunk) (kept bool, err error) {
+	switch len(channels) {
+	case 0:
+		if kept, err = t.enqueue(batch, false); err != nil {
+			t.backlog.replication.withdraw(batch)
+		}
+		return kept, err
+	case 1:
 		return channels[0].putNew(batch)
 	}
-	errs := make([]error, len(channels))
+	keeps, errs := make([]bool, len(channels)), make([]error, len(channels))
 	t.env.opts.durability().forEachChannel(len(channels), func(i int) {
-		errs[i] = channels[i].putNew(cloneForChannel(batch))
+		keeps[i], errs[i] = channels[i].putNew(cloneForChannel(batch))
 	})
-	return errors.Join(errs...)
+	return slices.Contains(keeps, true), errors.Join(errs...)
 }
 
-// enqueue queues messages in the topic itself. For stored, see Channel.put.
-func (t *Topic) enqueue(batch []chunk, stored bool) error {
+// enqueue queues messages in the topic itself. It is like Channel.enqueue.
+func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	inMemory, err := t.backlog.put(batch, stored)
 	if err != nil {
-		return err
+		return false, err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.backlog.commitPut(inMemory)
 	t.startPump() // the first channel may have been created in the meantime
-	return nil
+	return len(inMemory) > 0, nil
 }
 
 // updateDestinations recomputes t.destinations after a change of the topic's channels or state, and

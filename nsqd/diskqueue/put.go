@@ -106,9 +106,12 @@ func (q *Queue) put(frames []byte, n int64) error {
 	case every > 0 && unsynced >= 2*every:
 		// Wait for the sync, but do not fail this Put if it fails. The round reports the error.
 		q.wait(batch)
-	case every > 0 && unsynced >= every:
+	case every > 0:
+		// A few large messages can fill a segment. Its fsync then overlaps the next writes.
 		q.mu.Lock()
-		q.armLocked(0)
+		if unsynced >= every || len(q.rolled) > 0 {
+			q.armLocked(0)
+		}
 		q.mu.Unlock()
 	}
 	return err
