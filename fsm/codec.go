@@ -20,10 +20,11 @@ import (
 //	5  no new kinds; members can read data directories of format 2, see lookupd/replica
 //	6  SetCopy
 //	7  SetReplicaSet, UpdateIncidents, RemoveCopy
-const CommandSet = 7
+//	8  UpdatePolicies
+const CommandSet = 8
 
 // newestKinds holds the highest field number of each command set.
-var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24, 27}
+var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24, 27, 28}
 
 // mutationKinds are the kinds of mutations in command.proto.
 var mutationKinds = new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByName("kind")
@@ -135,6 +136,10 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		}
 	case *fsmpb.Mutation_UpdateIncidents:
 		if err := checkIncidents(k.UpdateIncidents.GetSet()); err != nil {
+			return fmt.Errorf("%w: %w", ErrMalformed, err)
+		}
+	case *fsmpb.Mutation_UpdatePolicies:
+		if err := checkPolicyUpdate(k.UpdatePolicies); err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 	case *fsmpb.Mutation_Acknowledge:

@@ -69,6 +69,9 @@ func TestDecode(t *testing.T) {
 		{"replica set under another ID", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{SetReplicaSet("A", 0, &fsmpb.ReplicaSet{Epoch: 1})}}, ErrMalformed, `stored under ID "A"`},
 		{"long replica set", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{replicaSetAt(long(maxReplicaSetSize), 0, 1)}}, ErrMalformed, "more than 32768"},
 		{"incident without a kind", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{Address: "a"}}})}}, ErrMalformed, "no kind"},
+		{"policy without a topic", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{UpdatePolicies(&fsmpb.UpdatePolicies{Set: []*fsmpb.Policy{{}}})}}, ErrMalformed, "no topic"},
+		{"long policy", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{UpdatePolicies(&fsmpb.UpdatePolicies{Set: []*fsmpb.Policy{{Topic: long(maxPolicySize)}}})}}, ErrMalformed, "more than 1024"},
+		{"policy change with an empty entry", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{UpdatePolicies(&fsmpb.UpdatePolicies{Audit: &fsmpb.Record{Id: "e"}})}}, ErrMalformed, "has no text"},
 		{"long notice", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Acknowledge("p", []byte(long(MaxNotice+1)))}}, ErrMalformed, "1025 bytes, more than 1024"},
 	} {
 		_, err := Decode(marshal(t, tt.batch))

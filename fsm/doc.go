@@ -38,6 +38,7 @@
 //	replicasets.go  the records of message replication
 //	copies.go     the replica assignments of older nsqds
 //	incidents.go  absences and message losses of nsqds
+//	policies.go   queue policies
 //	deletions.go  channel deletion, and the record of recent deletions
 //	strays.go     nsqds whose sessions expired but which may still be running
 //	journal.go    the audit log (journal) and silences (notices)

@@ -24,6 +24,7 @@ type picture struct {
 	Sets       []string
 	Incidents  []string
 	Imported   uint64
+	Policies   []string
 	Journal    []string
 	Notices    []string
 	Counts     Counts
@@ -96,6 +97,7 @@ func pictureOf(v *View) picture {
 		pic.Sets = append(pic.Sets, setLine(v.ReplicaSet(s.Primary.Id)))
 	}
 	pic.Incidents, pic.Imported = incidentLines(v.Incidents()), v.ImportedThrough()
+	pic.Policies = policyLines(v.PolicyRevision(), v.PoliciesChanged(), v.Policies())
 	for _, n := range v.Journal() {
 		pic.Journal = append(pic.Journal, noteLine("entry", n))
 	}
@@ -206,6 +208,16 @@ func incidentLines(all []*fsmpb.Incident) (lines []string) {
 	return lines
 }
 
+func policyLines(revision uint64, changed int64, all []*fsmpb.Policy) (lines []string) {
+	if revision > 0 {
+		lines = append(lines, fmt.Sprintf("policy revision %d, changed at %v", revision, time.Duration(changed)))
+	}
+	for _, p := range all {
+		lines = append(lines, fmt.Sprintf("policy %s/%s, depth %d", p.Topic, p.Channel, p.MaxDepth))
+	}
+	return lines
+}
+
 func noteLine(kind string, n Note) string {
 	return fmt.Sprintf("%s %s at %d: %s", kind, n.ID, n.Index, n.Text)
 }
@@ -222,7 +234,7 @@ func (p picture) lines() []string {
 	c := p.Counts
 	counts := fmt.Sprintf("%d topics, %d channels, %d producers, %d sessions, %d registrations, %d tombstones",
 		c.Topics, c.Channels, c.Producers, c.Sessions, c.Registrations, c.Tombstones)
-	return slices.Concat(lines, p.Sessions, p.Producers, p.Topics, p.Tombstones, p.Deletions, p.Paused, p.Strays, p.Copies, p.Sets, p.Incidents, p.Journal, p.Notices, []string{counts})
+	return slices.Concat(lines, p.Sessions, p.Producers, p.Topics, p.Tombstones, p.Deletions, p.Paused, p.Strays, p.Copies, p.Sets, p.Incidents, p.Policies, p.Journal, p.Notices, []string{counts})
 }
 
 func (p picture) String() string { return strings.Join(p.lines(), "\n") + "\n" }

@@ -51,6 +51,9 @@ func FuzzDecode(f *testing.F) {
 		{Mutations: []*fsmpb.Mutation{SetCopy(&fsmpb.Copy{Owner: "o", Nsqd: "a", Keeper: "b"}, 0), SetCopy(&fsmpb.Copy{Owner: "o", Nsqd: "a", Keeper: "b", Taken: true}, 1)}},
 		{Mutations: []*fsmpb.Mutation{replicaSetAt("A", 0, 1), replicaSetAt("A", 1, 0), RemoveCopy("o", 1),
 			UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{Kind: fsmpb.Incident_ABSENCE, Address: "a"}}, ImportedThrough: 1})}},
+		{Mutations: []*fsmpb.Mutation{UpdatePolicies(&fsmpb.UpdatePolicies{
+			Remove: []*fsmpb.Policy{{Topic: "u"}}, Set: []*fsmpb.Policy{{Topic: "t", MaxDepth: 1}}, Audit: &fsmpb.Record{Id: "e", Entry: []byte("{}")},
+		})}},
 		{Mutations: []*fsmpb.Mutation{laterKind()}},
 	} {
 		f.Add(marshal(f, b))

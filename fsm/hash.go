@@ -100,6 +100,19 @@ func incidentFact(i *fsmpb.Incident) uint64 {
 	return xxhash.Sum64(appendMessage(append(make([]byte, 0, factSize), 'i'), i))
 }
 
+func policyFact(p *fsmpb.Policy) uint64 {
+	return xxhash.Sum64(appendMessage(append(make([]byte, 0, factSize), 'q'), p))
+}
+
+// policyRevisionFact hashes the revision and its time. It is 0 before the first change, as in older
+// versions.
+func policyRevisionFact(all *fsmpb.SnapshotPolicies) uint64 {
+	if all == nil {
+		return 0
+	}
+	return xxhash.Sum64(appendUint(appendUint([]byte{'v'}, all.Revision), uint64(all.Changed)))
+}
+
 // importFact hashes state.importedThrough. It is 0 before the first import, as in older versions.
 func importFact(through uint64) uint64 {
 	if through == 0 {

@@ -32,6 +32,10 @@ type twin struct {
 	incidents   []*fsmpb.Incident
 	imported    uint64
 
+	policies        []*fsmpb.Policy
+	policyRevision  uint64
+	policiesChanged int64
+
 	// The index of the last mutation that changed an answer.
 	topicsChanged, nodesChanged, journalChanged, noticesChanged uint64
 	changed                                                     map[string]uint64
@@ -297,6 +301,21 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		}
 	case *fsmpb.Mutation_UpdateIncidents:
 		return w.updateIncidents(k.UpdateIncidents)
+	case *fsmpb.Mutation_UpdatePolicies:
+		u := k.UpdatePolicies
+		if u.Before != w.policyRevision {
+			return ResultStale
+		}
+		for i, p := range slices.Concat(u.Remove, u.Set) {
+			w.policies = slices.DeleteFunc(w.policies, func(q *fsmpb.Policy) bool { return q.Topic == p.Topic && q.Channel == p.Channel })
+			if i >= len(u.Remove) {
+				w.policies = append(w.policies, p)
+			}
+		}
+		w.policyRevision, w.policiesChanged = w.index, max(b.Time, w.policiesChanged+1)
+		if u.Audit != nil {
+			w.mutateOne(b, Record(u.Audit.Id, u.Audit.Entry))
+		}
 	case *fsmpb.Mutation_CreateTopic:
 		w.know(k.CreateTopic.Topic, "")
 	case *fsmpb.Mutation_CreateChannel:
@@ -787,6 +806,8 @@ func (w *twin) picture() picture {
 	}
 	slices.Sort(pic.Sets)
 	pic.Incidents, pic.Imported = incidentLines(w.incidents), w.imported
+	slices.SortFunc(w.policies, func(a, b *fsmpb.Policy) int { return strings.Compare(a.Topic+" "+a.Channel, b.Topic+" "+b.Channel) })
+	pic.Policies = policyLines(w.policyRevision, w.policiesChanged, w.policies)
 	for _, n := range w.journal {
 		pic.Journal = append(pic.Journal, noteLine("entry", n))
 	}

@@ -99,6 +99,11 @@ func UpdateIncidents(u *fsmpb.UpdateIncidents) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_UpdateIncidents{UpdateIncidents: u}}
 }
 
+// UpdatePolicies removes and sets queue policies, provided that their revision is u.Before.
+func UpdatePolicies(u *fsmpb.UpdatePolicies) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_UpdatePolicies{UpdatePolicies: u}}
+}
+
 // SetTombstone hides an nsqd from lookups of topic. node is its broadcast_address:http_port.
 func SetTombstone(topic, node string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Tombstone{Tombstone: &fsmpb.Tombstone{Topic: topic, Node: node}}}

@@ -48,6 +48,7 @@ func compareWithTwin(t *rapid.T) {
 		want := w.apply(index, term, b)
 		got := r.Apply(index, term, b)
 		g.note(b, got)
+		g.revision = w.policyRevision
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("entry %d: %v\noutcome %+v\nthe twin says %+v", index, b, got, want)
 		}
@@ -143,6 +144,7 @@ type logGenerator struct {
 	t         *rapid.T
 	epochs    map[string]uint64 // by writer, as far as it got
 	sequences map[string]uint64
+	revision  uint64 // of the policies
 }
 
 // note learns where a writer got to.
@@ -185,7 +187,7 @@ func (g *logGenerator) batch() *fsmpb.Batch {
 }
 
 func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
-	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27}
+	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27, 28, 28}
 	if b.Writer != "" {
 		// Those that build something up more often than those that tear down.
 		kinds = append(kinds, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3, 4, 5, 6, 6, 10, 10, 16, 17, 17, 17, 19, 22)
@@ -266,6 +268,18 @@ func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 		})
 	case 27:
 		return RemoveCopy(node, rapid.Uint64Range(0, 30).Draw(g.t, "after"))
+	case 28:
+		policies := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) *fsmpb.Policy {
+			return &fsmpb.Policy{
+				Topic: rapid.SampledFrom([]string{"t", "t*", "*"}).Draw(t, "topic"), Channel: rapid.SampledFrom([]string{"", "c"}).Draw(t, "channel"),
+				MaxDepth: rapid.Int64Range(1, 2).Draw(t, "depth"),
+			}
+		}), 0, 2)
+		return UpdatePolicies(&fsmpb.UpdatePolicies{
+			Before: rapid.SampledFrom([]uint64{g.revision, g.revision, epoch}).Draw(g.t, "before"),
+			Remove: policies.Draw(g.t, "remove"), Set: policies.Draw(g.t, "set"),
+			Audit: rapid.SampledFrom([]*fsmpb.Record{nil, {Id: topic + node, Entry: []byte("{}")}}).Draw(g.t, "audit"),
+		})
 	default:
 		return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ClearTombstone{ClearTombstone: &fsmpb.ClearTombstone{
 			Topic:    topic,

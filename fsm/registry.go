@@ -51,6 +51,8 @@ type state struct {
 	incidents       []*fsmpb.Incident                     // replaced as a whole on every change
 	importedThrough uint64
 
+	policies *fsmpb.SnapshotPolicies // replaced as a whole on every change; nil before the first
+
 	journal        []Note // oldest first, like notices
 	journalBytes   int
 	notices        []Note
@@ -272,6 +274,8 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		return r.setReplicaSet(k.SetReplicaSet)
 	case *fsmpb.Mutation_UpdateIncidents:
 		return r.updateIncidents(k.UpdateIncidents)
+	case *fsmpb.Mutation_UpdatePolicies:
+		return r.updatePolicies(b, k.UpdatePolicies)
 	case *fsmpb.Mutation_CreateTopic:
 		return r.createTopic(k.CreateTopic.GetTopic())
 	case *fsmpb.Mutation_DeleteTopic:

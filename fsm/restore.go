@@ -374,6 +374,9 @@ func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if err := b.addIncidents(rec); err != nil {
 		return err
 	}
+	if err := b.addPolicies(rec.GetPolicies()); err != nil {
+		return err
+	}
 	if hash := mix(b.facts); rec.GetHash() != hash {
 		return fmt.Errorf("the restored registry has hash %016x, but the trailer reports %016x", hash, rec.GetHash())
 	}

@@ -27,7 +27,7 @@ const (
 	snapshotMagic = "NSQRAFT1"
 	// snapshotVersion is the newest format version. Each snapshot uses the oldest version that
 	// can represent it; see View.snapshotVersion.
-	snapshotVersion = 6
+	snapshotVersion = 7
 
 	// maxRecord is the maximum size of a record in bytes. The largest record is a topic with
 	// all its registrations; 64 MiB holds about 30 million of them.
@@ -86,6 +86,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 
 		Incidents:       v.incidents,
 		ImportedThrough: v.importedThrough,
+		Policies:        v.policies,
 	}}})
 	return sw.flush()
 }
@@ -93,8 +94,12 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 // snapshotVersion returns the oldest format version that can represent v. Version 2 adds
 // set-aside registrations and several sessions of one producer in one incarnation. Version 3 adds the
 // audit log and notices. Version 4 adds pauses and nsqd states. Version 5 adds replica
-// assignments. Version 6 adds replica sets and incidents.
+// assignments. Version 6 adds replica sets and incidents. Version 7 adds queue policies and their
+// revision, which remains after the last policy is removed.
 func (v *View) snapshotVersion() uint32 {
+	if v.policies != nil {
+		return 7
+	}
 	if v.replicaSets.Len() > 0 || len(v.incidents) > 0 || v.importedThrough > 0 {
 		return 6
 	}

@@ -121,9 +121,21 @@ func replicated(t testing.TB) *Registry {
 	return r
 }
 
+// withPolicies returns a sample with queue policies.
+func withPolicies(t testing.TB) *Registry {
+	t.Helper()
+	r := sample(t)
+	r.Apply(40, 3, &fsmpb.Batch{Time: 7e9, Mutations: []*fsmpb.Mutation{UpdatePolicies(&fsmpb.UpdatePolicies{Set: []*fsmpb.Policy{
+		{Topic: "orders", Channel: "billing", MaxAttempts: 5, DeadLetterTopic: "orders.dead"},
+		{Topic: "logs.*", MaxDepth: 1000, MaxBytes: 1 << 30, Overflow: "drop-oldest", MaxAge: 60e9},
+		{Topic: "logs.audit", Exempt: true},
+	}})}})
+	return r
+}
+
 // TestGoldenSnapshot holds the format: snapshots of earlier builds stay readable.
 func TestGoldenSnapshot(t *testing.T) {
-	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": noted(t), "testdata/snapshot-4.golden": paused(t), "testdata/snapshot-5.golden": copied(t), "testdata/snapshot-6.golden": replicated(t)} {
+	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": noted(t), "testdata/snapshot-4.golden": paused(t), "testdata/snapshot-5.golden": copied(t), "testdata/snapshot-6.golden": replicated(t), "testdata/snapshot-7.golden": withPolicies(t)} {
 		written := snapshotOf(t, r.View())
 		if *update {
 			if err := os.WriteFile(path, written, 0o644); err != nil {
@@ -296,11 +308,21 @@ func TestImpossibleSnapshot(t *testing.T) {
 		return []*fsmpb.SnapshotNote{{Index: index, Id: id, Text: []byte("{}")}}
 	}
 	type records []*fsmpb.SnapshotRecord
+	policies := func(version uint32, revision uint64, all ...*fsmpb.Policy) records {
+		return records{
+			{Kind: &fsmpb.SnapshotRecord_Header{Header: &fsmpb.SnapshotHeader{Version: version, Index: 10, Term: 1}}},
+			{Kind: &fsmpb.SnapshotRecord_Trailer{Trailer: &fsmpb.SnapshotTrailer{Records: 1, Policies: &fsmpb.SnapshotPolicies{Revision: revision, Policies: all}}}},
+		}
+	}
 	for _, tt := range []struct {
 		name    string
 		records records
 		want    string
 	}{
+		{"policies in version 6", policies(6, 1), "policy revision 1 is invalid in a snapshot of version 6"},
+		{"policies from the future", policies(7, 11), "policy revision 11 is invalid"},
+		{"policy without a topic", policies(7, 1, &fsmpb.Policy{}), "policy has no topic"},
+		{"one policy twice", policies(7, 1, &fsmpb.Policy{Topic: "t"}, &fsmpb.Policy{Topic: "t"}), "out of order"},
 		{"no header", records{life("a", 1, false)}, "record 1 at offset 8: corrupt snapshot: missing header"},
 		{"version 0", records{{Kind: &fsmpb.SnapshotRecord_Header{Header: &fsmpb.SnapshotHeader{}}}}, "missing header"},
 		{"two headers", records{header, header}, "unexpected record type"},

@@ -181,6 +181,11 @@ func (s *story) mutation(fields []string) *fsmpb.Mutation {
 		return RemoveCopy(arg(1), s.number(arg(2)))
 	case "set":
 		return replicaSetAt(arg(1), s.number(arg(2)), s.number(arg(3)))
+	case "set-policy": // REVISION TOPIC DEPTH
+		p := &fsmpb.Policy{Topic: arg(2), MaxDepth: int64(s.number(arg(3)))}
+		return UpdatePolicies(&fsmpb.UpdatePolicies{Before: s.number(arg(1)), Set: []*fsmpb.Policy{p}, Audit: &fsmpb.Record{Id: arg(2) + "=" + arg(3), Entry: []byte("{}")}})
+	case "delete-policy": // REVISION TOPIC
+		return UpdatePolicies(&fsmpb.UpdatePolicies{Before: s.number(arg(1)), Remove: []*fsmpb.Policy{{Topic: arg(2)}}})
 	case "end":
 		return EndSession(s.number(arg(1)))
 	case "replayed":

@@ -295,6 +295,7 @@ type Mutation struct {
 	//	*Mutation_SetReplicaSet
 	//	*Mutation_UpdateIncidents
 	//	*Mutation_RemoveCopy
+	//	*Mutation_UpdatePolicies
 	Kind          isMutation_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -580,6 +581,15 @@ func (x *Mutation) GetRemoveCopy() *RemoveCopy {
 	return nil
 }
 
+func (x *Mutation) GetUpdatePolicies() *UpdatePolicies {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_UpdatePolicies); ok {
+			return x.UpdatePolicies
+		}
+	}
+	return nil
+}
+
 type isMutation_Kind interface {
 	isMutation_Kind()
 }
@@ -697,6 +707,11 @@ type Mutation_RemoveCopy struct {
 	RemoveCopy *RemoveCopy `protobuf:"bytes,27,opt,name=remove_copy,json=removeCopy,proto3,oneof"`
 }
 
+type Mutation_UpdatePolicies struct {
+	// Command set 8:
+	UpdatePolicies *UpdatePolicies `protobuf:"bytes,28,opt,name=update_policies,json=updatePolicies,proto3,oneof"`
+}
+
 func (*Mutation_OpenSession) isMutation_Kind() {}
 
 func (*Mutation_Register) isMutation_Kind() {}
@@ -750,6 +765,8 @@ func (*Mutation_SetReplicaSet) isMutation_Kind() {}
 func (*Mutation_UpdateIncidents) isMutation_Kind() {}
 
 func (*Mutation_RemoveCopy) isMutation_Kind() {}
+
+func (*Mutation_UpdatePolicies) isMutation_Kind() {}
 
 // A Producer is an nsqd as it described itself in IDENTIFY. Lookups identify it by
 // (broadcast_address, tcp_port, http_port).
@@ -2687,6 +2704,186 @@ func (x *UpdateIncidents) GetImportedThrough() uint64 {
 	return 0
 }
 
+// A Policy is the stored form of policy.Policy, which documents the fields. Its key is topic with
+// channel. As in Producer, a new field must get the next higher number.
+type Policy struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Topic           string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Channel         string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
+	MaxAttempts     uint32                 `protobuf:"varint,3,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
+	DeadLetterTopic string                 `protobuf:"bytes,4,opt,name=dead_letter_topic,json=deadLetterTopic,proto3" json:"dead_letter_topic,omitempty"`
+	MaxDepth        int64                  `protobuf:"varint,5,opt,name=max_depth,json=maxDepth,proto3" json:"max_depth,omitempty"`
+	MaxBytes        int64                  `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	Overflow        string                 `protobuf:"bytes,7,opt,name=overflow,proto3" json:"overflow,omitempty"`
+	MaxAge          int64                  `protobuf:"varint,8,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"` // nanoseconds
+	Exempt          bool                   `protobuf:"varint,9,opt,name=exempt,proto3" json:"exempt,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Policy) Reset() {
+	*x = Policy{}
+	mi := &file_command_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Policy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Policy) ProtoMessage() {}
+
+func (x *Policy) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Policy.ProtoReflect.Descriptor instead.
+func (*Policy) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *Policy) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *Policy) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *Policy) GetMaxAttempts() uint32 {
+	if x != nil {
+		return x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *Policy) GetDeadLetterTopic() string {
+	if x != nil {
+		return x.DeadLetterTopic
+	}
+	return ""
+}
+
+func (x *Policy) GetMaxDepth() int64 {
+	if x != nil {
+		return x.MaxDepth
+	}
+	return 0
+}
+
+func (x *Policy) GetMaxBytes() int64 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+func (x *Policy) GetOverflow() string {
+	if x != nil {
+		return x.Overflow
+	}
+	return ""
+}
+
+func (x *Policy) GetMaxAge() int64 {
+	if x != nil {
+		return x.MaxAge
+	}
+	return 0
+}
+
+func (x *Policy) GetExempt() bool {
+	if x != nil {
+		return x.Exempt
+	}
+	return false
+}
+
+// UpdatePolicies removes queue policies and then sets others, by compare-and-set on the revision of
+// all policies. The entry's index becomes the new revision, even if no policy differs.
+type UpdatePolicies struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Before        uint64                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"` // the current revision; 0: there was no change yet
+	Remove        []*Policy              `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`  // only the keys are used
+	Set           []*Policy              `protobuf:"bytes,3,rep,name=set,proto3" json:"set,omitempty"`
+	Audit         *Record                `protobuf:"bytes,4,opt,name=audit,proto3" json:"audit,omitempty"` // if present, it is recorded together with the change
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdatePolicies) Reset() {
+	*x = UpdatePolicies{}
+	mi := &file_command_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdatePolicies) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdatePolicies) ProtoMessage() {}
+
+func (x *UpdatePolicies) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdatePolicies.ProtoReflect.Descriptor instead.
+func (*UpdatePolicies) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *UpdatePolicies) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+func (x *UpdatePolicies) GetRemove() []*Policy {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+func (x *UpdatePolicies) GetSet() []*Policy {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *UpdatePolicies) GetAudit() *Record {
+	if x != nil {
+		return x.Audit
+	}
+	return nil
+}
+
 type ReplicaSet_Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2697,7 +2894,7 @@ type ReplicaSet_Member struct {
 
 func (x *ReplicaSet_Member) Reset() {
 	*x = ReplicaSet_Member{}
-	mi := &file_command_proto_msgTypes[33]
+	mi := &file_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2709,7 +2906,7 @@ func (x *ReplicaSet_Member) String() string {
 func (*ReplicaSet_Member) ProtoMessage() {}
 
 func (x *ReplicaSet_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[33]
+	mi := &file_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +2946,7 @@ type ReplicaSet_Former struct {
 
 func (x *ReplicaSet_Former) Reset() {
 	*x = ReplicaSet_Former{}
-	mi := &file_command_proto_msgTypes[34]
+	mi := &file_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2958,7 @@ func (x *ReplicaSet_Former) String() string {
 func (*ReplicaSet_Former) ProtoMessage() {}
 
 func (x *ReplicaSet_Former) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[34]
+	mi := &file_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +2998,7 @@ type ReplicaSet_Obsolete struct {
 
 func (x *ReplicaSet_Obsolete) Reset() {
 	*x = ReplicaSet_Obsolete{}
-	mi := &file_command_proto_msgTypes[35]
+	mi := &file_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +3010,7 @@ func (x *ReplicaSet_Obsolete) String() string {
 func (*ReplicaSet_Obsolete) ProtoMessage() {}
 
 func (x *ReplicaSet_Obsolete) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[35]
+	mi := &file_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +3055,7 @@ type ReplicaSet_Failover struct {
 
 func (x *ReplicaSet_Failover) Reset() {
 	*x = ReplicaSet_Failover{}
-	mi := &file_command_proto_msgTypes[36]
+	mi := &file_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2870,7 +3067,7 @@ func (x *ReplicaSet_Failover) String() string {
 func (*ReplicaSet_Failover) ProtoMessage() {}
 
 func (x *ReplicaSet_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[36]
+	mi := &file_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3142,7 @@ const file_command_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x123\n" +
-	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xf0\f\n" +
+	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xb8\r\n" +
 	"\bMutation\x12=\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x18.nsqraft.fsm.OpenSessionH\x00R\vopenSession\x123\n" +
 	"\bregister\x18\x02 \x01(\v2\x15.nsqraft.fsm.RegisterH\x00R\bregister\x129\n" +
@@ -2982,7 +3179,8 @@ const file_command_proto_rawDesc = "" +
 	"\x0fset_replica_set\x18\x19 \x01(\v2\x1a.nsqraft.fsm.SetReplicaSetH\x00R\rsetReplicaSet\x12I\n" +
 	"\x10update_incidents\x18\x1a \x01(\v2\x1c.nsqraft.fsm.UpdateIncidentsH\x00R\x0fupdateIncidents\x12:\n" +
 	"\vremove_copy\x18\x1b \x01(\v2\x17.nsqraft.fsm.RemoveCopyH\x00R\n" +
-	"removeCopyB\x06\n" +
+	"removeCopy\x12F\n" +
+	"\x0fupdate_policies\x18\x1c \x01(\v2\x1b.nsqraft.fsm.UpdatePoliciesH\x00R\x0eupdatePoliciesB\x06\n" +
 	"\x04kind\"\xf6\x02\n" +
 	"\bProducer\x12+\n" +
 	"\x11broadcast_address\x18\x01 \x01(\tR\x10broadcastAddress\x12\x19\n" +
@@ -3166,7 +3364,22 @@ const file_command_proto_rawDesc = "" +
 	"\x06remove\x18\x01 \x03(\v2\x15.nsqraft.fsm.IncidentR\x06remove\x12'\n" +
 	"\x03set\x18\x02 \x03(\v2\x15.nsqraft.fsm.IncidentR\x03set\x12%\n" +
 	"\x0eimported_after\x18\x03 \x01(\x04R\rimportedAfter\x12)\n" +
-	"\x10imported_through\x18\x04 \x01(\x04R\x0fimportedThroughB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
+	"\x10imported_through\x18\x04 \x01(\x04R\x0fimportedThrough\"\x8e\x02\n" +
+	"\x06Policy\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\achannel\x18\x02 \x01(\tR\achannel\x12!\n" +
+	"\fmax_attempts\x18\x03 \x01(\rR\vmaxAttempts\x12*\n" +
+	"\x11dead_letter_topic\x18\x04 \x01(\tR\x0fdeadLetterTopic\x12\x1b\n" +
+	"\tmax_depth\x18\x05 \x01(\x03R\bmaxDepth\x12\x1b\n" +
+	"\tmax_bytes\x18\x06 \x01(\x03R\bmaxBytes\x12\x1a\n" +
+	"\boverflow\x18\a \x01(\tR\boverflow\x12\x17\n" +
+	"\amax_age\x18\b \x01(\x03R\x06maxAge\x12\x16\n" +
+	"\x06exempt\x18\t \x01(\bR\x06exempt\"\xa7\x01\n" +
+	"\x0eUpdatePolicies\x12\x16\n" +
+	"\x06before\x18\x01 \x01(\x04R\x06before\x12+\n" +
+	"\x06remove\x18\x02 \x03(\v2\x13.nsqraft.fsm.PolicyR\x06remove\x12%\n" +
+	"\x03set\x18\x03 \x03(\v2\x13.nsqraft.fsm.PolicyR\x03set\x12)\n" +
+	"\x05audit\x18\x04 \x01(\v2\x13.nsqraft.fsm.RecordR\x05auditB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
 
 var (
 	file_command_proto_rawDescOnce sync.Once
@@ -3181,7 +3394,7 @@ func file_command_proto_rawDescGZIP() []byte {
 }
 
 var file_command_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_command_proto_goTypes = []any{
 	(ReplicaSet_State)(0),        // 0: nsqraft.fsm.ReplicaSet.State
 	(ReplicaSet_Completeness)(0), // 1: nsqraft.fsm.ReplicaSet.Completeness
@@ -3219,10 +3432,12 @@ var file_command_proto_goTypes = []any{
 	(*ReplicaSet)(nil),           // 33: nsqraft.fsm.ReplicaSet
 	(*Incident)(nil),             // 34: nsqraft.fsm.Incident
 	(*UpdateIncidents)(nil),      // 35: nsqraft.fsm.UpdateIncidents
-	(*ReplicaSet_Member)(nil),    // 36: nsqraft.fsm.ReplicaSet.Member
-	(*ReplicaSet_Former)(nil),    // 37: nsqraft.fsm.ReplicaSet.Former
-	(*ReplicaSet_Obsolete)(nil),  // 38: nsqraft.fsm.ReplicaSet.Obsolete
-	(*ReplicaSet_Failover)(nil),  // 39: nsqraft.fsm.ReplicaSet.Failover
+	(*Policy)(nil),               // 36: nsqraft.fsm.Policy
+	(*UpdatePolicies)(nil),       // 37: nsqraft.fsm.UpdatePolicies
+	(*ReplicaSet_Member)(nil),    // 38: nsqraft.fsm.ReplicaSet.Member
+	(*ReplicaSet_Former)(nil),    // 39: nsqraft.fsm.ReplicaSet.Former
+	(*ReplicaSet_Obsolete)(nil),  // 40: nsqraft.fsm.ReplicaSet.Obsolete
+	(*ReplicaSet_Failover)(nil),  // 41: nsqraft.fsm.ReplicaSet.Failover
 }
 var file_command_proto_depIdxs = []int32{
 	4,  // 0: nsqraft.fsm.Batch.mutations:type_name -> nsqraft.fsm.Mutation
@@ -3253,28 +3468,32 @@ var file_command_proto_depIdxs = []int32{
 	32, // 25: nsqraft.fsm.Mutation.set_replica_set:type_name -> nsqraft.fsm.SetReplicaSet
 	35, // 26: nsqraft.fsm.Mutation.update_incidents:type_name -> nsqraft.fsm.UpdateIncidents
 	30, // 27: nsqraft.fsm.Mutation.remove_copy:type_name -> nsqraft.fsm.RemoveCopy
-	5,  // 28: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
-	5,  // 29: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
-	31, // 30: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
-	33, // 31: nsqraft.fsm.SetReplicaSet.next:type_name -> nsqraft.fsm.ReplicaSet
-	36, // 32: nsqraft.fsm.ReplicaSet.primary:type_name -> nsqraft.fsm.ReplicaSet.Member
-	0,  // 33: nsqraft.fsm.ReplicaSet.state:type_name -> nsqraft.fsm.ReplicaSet.State
-	36, // 34: nsqraft.fsm.ReplicaSet.replica:type_name -> nsqraft.fsm.ReplicaSet.Member
-	36, // 35: nsqraft.fsm.ReplicaSet.joining:type_name -> nsqraft.fsm.ReplicaSet.Member
-	37, // 36: nsqraft.fsm.ReplicaSet.former:type_name -> nsqraft.fsm.ReplicaSet.Former
-	38, // 37: nsqraft.fsm.ReplicaSet.obsolete:type_name -> nsqraft.fsm.ReplicaSet.Obsolete
-	39, // 38: nsqraft.fsm.ReplicaSet.failover:type_name -> nsqraft.fsm.ReplicaSet.Failover
-	2,  // 39: nsqraft.fsm.Incident.kind:type_name -> nsqraft.fsm.Incident.Kind
-	34, // 40: nsqraft.fsm.UpdateIncidents.remove:type_name -> nsqraft.fsm.Incident
-	34, // 41: nsqraft.fsm.UpdateIncidents.set:type_name -> nsqraft.fsm.Incident
-	36, // 42: nsqraft.fsm.ReplicaSet.Former.member:type_name -> nsqraft.fsm.ReplicaSet.Member
-	36, // 43: nsqraft.fsm.ReplicaSet.Failover.by:type_name -> nsqraft.fsm.ReplicaSet.Member
-	1,  // 44: nsqraft.fsm.ReplicaSet.Failover.completeness:type_name -> nsqraft.fsm.ReplicaSet.Completeness
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	37, // 28: nsqraft.fsm.Mutation.update_policies:type_name -> nsqraft.fsm.UpdatePolicies
+	5,  // 29: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
+	5,  // 30: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
+	31, // 31: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
+	33, // 32: nsqraft.fsm.SetReplicaSet.next:type_name -> nsqraft.fsm.ReplicaSet
+	38, // 33: nsqraft.fsm.ReplicaSet.primary:type_name -> nsqraft.fsm.ReplicaSet.Member
+	0,  // 34: nsqraft.fsm.ReplicaSet.state:type_name -> nsqraft.fsm.ReplicaSet.State
+	38, // 35: nsqraft.fsm.ReplicaSet.replica:type_name -> nsqraft.fsm.ReplicaSet.Member
+	38, // 36: nsqraft.fsm.ReplicaSet.joining:type_name -> nsqraft.fsm.ReplicaSet.Member
+	39, // 37: nsqraft.fsm.ReplicaSet.former:type_name -> nsqraft.fsm.ReplicaSet.Former
+	40, // 38: nsqraft.fsm.ReplicaSet.obsolete:type_name -> nsqraft.fsm.ReplicaSet.Obsolete
+	41, // 39: nsqraft.fsm.ReplicaSet.failover:type_name -> nsqraft.fsm.ReplicaSet.Failover
+	2,  // 40: nsqraft.fsm.Incident.kind:type_name -> nsqraft.fsm.Incident.Kind
+	34, // 41: nsqraft.fsm.UpdateIncidents.remove:type_name -> nsqraft.fsm.Incident
+	34, // 42: nsqraft.fsm.UpdateIncidents.set:type_name -> nsqraft.fsm.Incident
+	36, // 43: nsqraft.fsm.UpdatePolicies.remove:type_name -> nsqraft.fsm.Policy
+	36, // 44: nsqraft.fsm.UpdatePolicies.set:type_name -> nsqraft.fsm.Policy
+	27, // 45: nsqraft.fsm.UpdatePolicies.audit:type_name -> nsqraft.fsm.Record
+	38, // 46: nsqraft.fsm.ReplicaSet.Former.member:type_name -> nsqraft.fsm.ReplicaSet.Member
+	38, // 47: nsqraft.fsm.ReplicaSet.Failover.by:type_name -> nsqraft.fsm.ReplicaSet.Member
+	1,  // 48: nsqraft.fsm.ReplicaSet.Failover.completeness:type_name -> nsqraft.fsm.ReplicaSet.Completeness
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -3310,17 +3529,18 @@ func file_command_proto_init() {
 		(*Mutation_SetReplicaSet)(nil),
 		(*Mutation_UpdateIncidents)(nil),
 		(*Mutation_RemoveCopy)(nil),
+		(*Mutation_UpdatePolicies)(nil),
 	}
 	file_command_proto_msgTypes[30].OneofWrappers = []any{}
-	file_command_proto_msgTypes[34].OneofWrappers = []any{}
 	file_command_proto_msgTypes[36].OneofWrappers = []any{}
+	file_command_proto_msgTypes[38].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

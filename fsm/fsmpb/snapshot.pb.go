@@ -749,6 +749,7 @@ type SnapshotTrailer struct {
 	Copies          []*SnapshotCopy        `protobuf:"bytes,8,rep,name=copies,proto3" json:"copies,omitempty"`                                            // since version 5; sorted by owner
 	Incidents       []*Incident            `protobuf:"bytes,9,rep,name=incidents,proto3" json:"incidents,omitempty"`                                      // since version 6, like imported_through; oldest first
 	ImportedThrough uint64                 `protobuf:"varint,10,opt,name=imported_through,json=importedThrough,proto3" json:"imported_through,omitempty"` // see UpdateIncidents
+	Policies        *SnapshotPolicies      `protobuf:"bytes,11,opt,name=policies,proto3" json:"policies,omitempty"`                                       // since version 7; absent before the first UpdatePolicies
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -853,6 +854,74 @@ func (x *SnapshotTrailer) GetImportedThrough() uint64 {
 	return 0
 }
 
+func (x *SnapshotTrailer) GetPolicies() *SnapshotPolicies {
+	if x != nil {
+		return x.Policies
+	}
+	return nil
+}
+
+// SnapshotPolicies holds the queue policies; see fsm/policies.go.
+type SnapshotPolicies struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Changed       int64                  `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`  // Unix nanoseconds
+	Policies      []*Policy              `protobuf:"bytes,3,rep,name=policies,proto3" json:"policies,omitempty"` // sorted by topic, then channel
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotPolicies) Reset() {
+	*x = SnapshotPolicies{}
+	mi := &file_snapshot_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotPolicies) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotPolicies) ProtoMessage() {}
+
+func (x *SnapshotPolicies) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotPolicies.ProtoReflect.Descriptor instead.
+func (*SnapshotPolicies) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SnapshotPolicies) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SnapshotPolicies) GetChanged() int64 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
+func (x *SnapshotPolicies) GetPolicies() []*Policy {
+	if x != nil {
+		return x.Policies
+	}
+	return nil
+}
+
 // SnapshotState is the state that a producer has reported, unless that is empty.
 type SnapshotState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -864,7 +933,7 @@ type SnapshotState struct {
 
 func (x *SnapshotState) Reset() {
 	*x = SnapshotState{}
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +945,7 @@ func (x *SnapshotState) String() string {
 func (*SnapshotState) ProtoMessage() {}
 
 func (x *SnapshotState) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +958,7 @@ func (x *SnapshotState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotState.ProtoReflect.Descriptor instead.
 func (*SnapshotState) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SnapshotState) GetProducer() string {
@@ -917,7 +986,7 @@ type SnapshotPaused struct {
 
 func (x *SnapshotPaused) Reset() {
 	*x = SnapshotPaused{}
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -929,7 +998,7 @@ func (x *SnapshotPaused) String() string {
 func (*SnapshotPaused) ProtoMessage() {}
 
 func (x *SnapshotPaused) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -942,7 +1011,7 @@ func (x *SnapshotPaused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPaused.ProtoReflect.Descriptor instead.
 func (*SnapshotPaused) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SnapshotPaused) GetTopic() string {
@@ -970,7 +1039,7 @@ type SnapshotCopy struct {
 
 func (x *SnapshotCopy) Reset() {
 	*x = SnapshotCopy{}
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -982,7 +1051,7 @@ func (x *SnapshotCopy) String() string {
 func (*SnapshotCopy) ProtoMessage() {}
 
 func (x *SnapshotCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -995,7 +1064,7 @@ func (x *SnapshotCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCopy.ProtoReflect.Descriptor instead.
 func (*SnapshotCopy) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotCopy) GetIndex() uint64 {
@@ -1024,7 +1093,7 @@ type SnapshotNote struct {
 
 func (x *SnapshotNote) Reset() {
 	*x = SnapshotNote{}
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1105,7 @@ func (x *SnapshotNote) String() string {
 func (*SnapshotNote) ProtoMessage() {}
 
 func (x *SnapshotNote) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1118,7 @@ func (x *SnapshotNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotNote.ProtoReflect.Descriptor instead.
 func (*SnapshotNote) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotNote) GetIndex() uint64 {
@@ -1085,7 +1154,7 @@ type SnapshotStray struct {
 
 func (x *SnapshotStray) Reset() {
 	*x = SnapshotStray{}
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1166,7 @@ func (x *SnapshotStray) String() string {
 func (*SnapshotStray) ProtoMessage() {}
 
 func (x *SnapshotStray) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1179,7 @@ func (x *SnapshotStray) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotStray.ProtoReflect.Descriptor instead.
 func (*SnapshotStray) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotStray) GetProducer() *Producer {
@@ -1184,7 +1253,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x12\n" +
 	"\x04time\x18\x03 \x01(\x03R\x04time\x12\x14\n" +
-	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\xd9\x03\n" +
+	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\x94\x04\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\x04R\x04hash\x122\n" +
@@ -1196,7 +1265,12 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x06copies\x18\b \x03(\v2\x19.nsqraft.fsm.SnapshotCopyR\x06copies\x123\n" +
 	"\tincidents\x18\t \x03(\v2\x15.nsqraft.fsm.IncidentR\tincidents\x12)\n" +
 	"\x10imported_through\x18\n" +
-	" \x01(\x04R\x0fimportedThrough\"A\n" +
+	" \x01(\x04R\x0fimportedThrough\x129\n" +
+	"\bpolicies\x18\v \x01(\v2\x1d.nsqraft.fsm.SnapshotPoliciesR\bpolicies\"y\n" +
+	"\x10SnapshotPolicies\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
+	"\achanged\x18\x02 \x01(\x03R\achanged\x12/\n" +
+	"\bpolicies\x18\x03 \x03(\v2\x13.nsqraft.fsm.PolicyR\bpolicies\"A\n" +
 	"\rSnapshotState\x12\x1a\n" +
 	"\bproducer\x18\x01 \x01(\tR\bproducer\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\"@\n" +
@@ -1226,7 +1300,7 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_snapshot_proto_goTypes = []any{
 	(*SnapshotRecord)(nil),    // 0: nsqraft.fsm.SnapshotRecord
 	(*SnapshotHeader)(nil),    // 1: nsqraft.fsm.SnapshotHeader
@@ -1238,15 +1312,17 @@ var file_snapshot_proto_goTypes = []any{
 	(*SnapshotTombstone)(nil), // 7: nsqraft.fsm.SnapshotTombstone
 	(*SnapshotDeletion)(nil),  // 8: nsqraft.fsm.SnapshotDeletion
 	(*SnapshotTrailer)(nil),   // 9: nsqraft.fsm.SnapshotTrailer
-	(*SnapshotState)(nil),     // 10: nsqraft.fsm.SnapshotState
-	(*SnapshotPaused)(nil),    // 11: nsqraft.fsm.SnapshotPaused
-	(*SnapshotCopy)(nil),      // 12: nsqraft.fsm.SnapshotCopy
-	(*SnapshotNote)(nil),      // 13: nsqraft.fsm.SnapshotNote
-	(*SnapshotStray)(nil),     // 14: nsqraft.fsm.SnapshotStray
-	(*ReplicaSet)(nil),        // 15: nsqraft.fsm.ReplicaSet
-	(*Producer)(nil),          // 16: nsqraft.fsm.Producer
-	(*Incident)(nil),          // 17: nsqraft.fsm.Incident
-	(*Copy)(nil),              // 18: nsqraft.fsm.Copy
+	(*SnapshotPolicies)(nil),  // 10: nsqraft.fsm.SnapshotPolicies
+	(*SnapshotState)(nil),     // 11: nsqraft.fsm.SnapshotState
+	(*SnapshotPaused)(nil),    // 12: nsqraft.fsm.SnapshotPaused
+	(*SnapshotCopy)(nil),      // 13: nsqraft.fsm.SnapshotCopy
+	(*SnapshotNote)(nil),      // 14: nsqraft.fsm.SnapshotNote
+	(*SnapshotStray)(nil),     // 15: nsqraft.fsm.SnapshotStray
+	(*ReplicaSet)(nil),        // 16: nsqraft.fsm.ReplicaSet
+	(*Producer)(nil),          // 17: nsqraft.fsm.Producer
+	(*Incident)(nil),          // 18: nsqraft.fsm.Incident
+	(*Policy)(nil),            // 19: nsqraft.fsm.Policy
+	(*Copy)(nil),              // 20: nsqraft.fsm.Copy
 }
 var file_snapshot_proto_depIdxs = []int32{
 	1,  // 0: nsqraft.fsm.SnapshotRecord.header:type_name -> nsqraft.fsm.SnapshotHeader
@@ -1255,25 +1331,27 @@ var file_snapshot_proto_depIdxs = []int32{
 	5,  // 3: nsqraft.fsm.SnapshotRecord.topic:type_name -> nsqraft.fsm.SnapshotTopic
 	8,  // 4: nsqraft.fsm.SnapshotRecord.deletion:type_name -> nsqraft.fsm.SnapshotDeletion
 	9,  // 5: nsqraft.fsm.SnapshotRecord.trailer:type_name -> nsqraft.fsm.SnapshotTrailer
-	15, // 6: nsqraft.fsm.SnapshotRecord.replica_set:type_name -> nsqraft.fsm.ReplicaSet
-	16, // 7: nsqraft.fsm.SnapshotSession.producer:type_name -> nsqraft.fsm.Producer
+	16, // 6: nsqraft.fsm.SnapshotRecord.replica_set:type_name -> nsqraft.fsm.ReplicaSet
+	17, // 7: nsqraft.fsm.SnapshotSession.producer:type_name -> nsqraft.fsm.Producer
 	4,  // 8: nsqraft.fsm.SnapshotSession.aside:type_name -> nsqraft.fsm.SnapshotAside
 	6,  // 9: nsqraft.fsm.SnapshotTopic.holdings:type_name -> nsqraft.fsm.SnapshotHolding
 	7,  // 10: nsqraft.fsm.SnapshotTopic.tombstones:type_name -> nsqraft.fsm.SnapshotTombstone
-	14, // 11: nsqraft.fsm.SnapshotTrailer.strays:type_name -> nsqraft.fsm.SnapshotStray
-	13, // 12: nsqraft.fsm.SnapshotTrailer.journal:type_name -> nsqraft.fsm.SnapshotNote
-	13, // 13: nsqraft.fsm.SnapshotTrailer.notices:type_name -> nsqraft.fsm.SnapshotNote
-	10, // 14: nsqraft.fsm.SnapshotTrailer.states:type_name -> nsqraft.fsm.SnapshotState
-	11, // 15: nsqraft.fsm.SnapshotTrailer.paused:type_name -> nsqraft.fsm.SnapshotPaused
-	12, // 16: nsqraft.fsm.SnapshotTrailer.copies:type_name -> nsqraft.fsm.SnapshotCopy
-	17, // 17: nsqraft.fsm.SnapshotTrailer.incidents:type_name -> nsqraft.fsm.Incident
-	18, // 18: nsqraft.fsm.SnapshotCopy.copy:type_name -> nsqraft.fsm.Copy
-	16, // 19: nsqraft.fsm.SnapshotStray.producer:type_name -> nsqraft.fsm.Producer
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	15, // 11: nsqraft.fsm.SnapshotTrailer.strays:type_name -> nsqraft.fsm.SnapshotStray
+	14, // 12: nsqraft.fsm.SnapshotTrailer.journal:type_name -> nsqraft.fsm.SnapshotNote
+	14, // 13: nsqraft.fsm.SnapshotTrailer.notices:type_name -> nsqraft.fsm.SnapshotNote
+	11, // 14: nsqraft.fsm.SnapshotTrailer.states:type_name -> nsqraft.fsm.SnapshotState
+	12, // 15: nsqraft.fsm.SnapshotTrailer.paused:type_name -> nsqraft.fsm.SnapshotPaused
+	13, // 16: nsqraft.fsm.SnapshotTrailer.copies:type_name -> nsqraft.fsm.SnapshotCopy
+	18, // 17: nsqraft.fsm.SnapshotTrailer.incidents:type_name -> nsqraft.fsm.Incident
+	10, // 18: nsqraft.fsm.SnapshotTrailer.policies:type_name -> nsqraft.fsm.SnapshotPolicies
+	19, // 19: nsqraft.fsm.SnapshotPolicies.policies:type_name -> nsqraft.fsm.Policy
+	20, // 20: nsqraft.fsm.SnapshotCopy.copy:type_name -> nsqraft.fsm.Copy
+	17, // 21: nsqraft.fsm.SnapshotStray.producer:type_name -> nsqraft.fsm.Producer
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -1297,7 +1375,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	// maxMessage limits one gRPC message, in bytes. It fits a batch with ample margin.
-	maxMessage = 1 << 20
+	// maxMessage limits one gRPC message, in bytes. The largest batch restores all queue policies at
+	// once, in up to 2.5 MB.
+	maxMessage = 4 << 20
 
 	// connectTimeout limits one connection attempt; see port.connectWithin. It is short so that
 	// the next attempt soon finds a link that has recovered.
