@@ -30,6 +30,7 @@ var routeRoles = access.Table{
 	"GET /metrics":                 access.Viewer,
 	"GET /nodes":                   access.Viewer,
 	"GET /notices":                 access.Viewer,
+	"GET /policies":                access.Viewer,
 	"GET /replication":             access.Viewer,
 	"GET /replication/nodes":       access.Viewer,
 	"GET /topics":                  access.Viewer,
@@ -46,6 +47,8 @@ var routeRoles = access.Table{
 	"POST /journal":          access.Operator,
 	"POST /notices":          access.Operator,
 	"POST /notices/withdraw": access.Operator,
+	"POST /policy/delete":    access.Operator,
+	"POST /policy/set":       access.Operator,
 	"POST /topic/create":     access.Operator,
 	"POST /topic/delete":     access.Operator,
 	"POST /topic/pause":      access.Operator,
@@ -125,6 +128,15 @@ func (r *accessRules) admit(req *http.Request) error {
 		return denial
 	}
 	return nil
+}
+
+// userOf returns the name in --auth-file of the client of req, or "" if it is anonymous. r may be nil.
+func (r *accessRules) userOf(req *http.Request) string {
+	if r == nil {
+		return ""
+	}
+	conn, _ := req.Context().Value(connKey{}).(net.Conn)
+	return r.guard.UserOf(req, certificateOf(conn))
 }
 
 // rejectAdminRoutes rejects requests that require the admin role, with an error that names the

@@ -73,6 +73,9 @@ type httpAPI struct {
 	clusterID   func() string // set before the first subscription
 	subscribers sync.RWMutex  // read-locked by each running subscription
 
+	policyTurns *policyTurns
+	policyCache atomic.Pointer[wire.Policies] // see encodedPolicies
+
 	waiting        atomic.Int64 // blocking queries
 	freshnessCache atomic.Pointer[cachedFreshness]
 	headerCache    atomic.Pointer[cachedHeaders]
@@ -92,6 +95,8 @@ func newHTTPAPI(stopping context.Context, reg replica.Registry, h health, sessio
 		logger:            logger,
 		tombstoneLifetime: tombstoneLifetime,
 		stopping:          stopping,
+		clusterID:         func() string { return "" },
+		policyTurns:       newPolicyTurns(),
 	}
 }
 
@@ -130,6 +135,7 @@ func (a *httpAPI) routes(more func(handle, handleBody handleFunc)) http.Handler 
 	v1("POST", "/channel/unpause", withChannel(a.pauseChannel(false)))
 	a.journalRoutes(rt)
 	a.copyRoutes(rt)
+	a.policyRoutes(rt)
 
 	rt.PlainText("GET", "/livez", a.ping)
 	rt.PlainText("GET", "/readyz", a.readyz)

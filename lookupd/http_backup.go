@@ -122,7 +122,7 @@ func (l *restorePlan) commandSet() (set uint32) {
 }
 
 // planRestore returns the data that the backup then has and the registry now lacks: durable topics
-// and channels, their pauses, the audit log, silences, replication records and incidents.
+// and channels, their pauses, queue policies, the audit log, silences, replication records and incidents.
 // Registrations and ephemeral names are omitted, because the nsqds register them again.
 //
 // A name may already exist because an nsqd has registered it. Its pause is then restored only if
@@ -176,6 +176,7 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 	} else {
 		l.Skipped.Journal, l.Skipped.Notices = len(then.Journal()), len(then.Notices())
 	}
+	l.restorePolicies(now, then, elsewhere, commandSet)
 	l.restoreReplicaSets(now, then, commandSet)
 	l.restoreIncidents(now, then, elsewhere, commandSet)
 	// The assignments of older nsqds are never restored. An outdated one could make the replica
@@ -210,8 +211,12 @@ func commitAll(ctx context.Context, reg replica.Registry, mutations []*fsmpb.Mut
 	for _, m := range mutations {
 		proposals = append(proposals, reg.Submit(ctx, m))
 	}
-	for _, p := range proposals {
-		if _, err := p.Wait(); err != nil {
+	for i, p := range proposals {
+		result, err := p.Wait()
+		if result == fsm.ResultStale && mutations[i].GetUpdatePolicies() != nil {
+			err = errors.New("the policies were changed during the restore; run it again")
+		}
+		if err != nil {
 			return &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "PARTLY_RESTORED: " + err.Error(), Header: retrySoon}
 		}
 	}

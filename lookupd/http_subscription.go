@@ -81,7 +81,7 @@ func (a *httpAPI) awaitSubscribers() {
 	a.subscribers.Lock() // never released, so that no subscription starts later
 }
 
-// A subscriber is the connection over which one nsqd follows its topics.
+// A subscriber is the connection over which one nsqd follows its topics and the policies.
 type subscriber struct {
 	api     *httpAPI
 	request *http.Request
@@ -90,6 +90,10 @@ type subscriber struct {
 	sent    map[string]uint64 // by followed topic: hash of the settings last sent
 
 	starting bool // the member was not ready when the subscription began
+
+	wantsPolicies     bool
+	policiesConfirmed bool           // they were sent as consistent
+	policies          *wire.Policies // last sent; nil: none
 
 	committed, merged       *fsm.View       // merged includes pending registrations
 	changed, overlayChanged <-chan struct{} // closed when the views are outdated
@@ -139,17 +143,17 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 			return err
 		}
 		changed, overlayChanged := s.changed, s.overlayChanged
-		if resting != nil || len(s.sent) == 0 {
+		if resting != nil || len(s.sent) == 0 && !s.wantsPolicies {
 			changed, overlayChanged = nil, nil
 		}
 		select {
 		case r := <-requests:
 			err = s.answer(ctx, r)
 		case <-changed:
-			err = s.push(ctx)
+			err = s.push(ctx, false)
 			resting = time.After(pushInterval)
 		case <-overlayChanged:
-			err = s.push(ctx)
+			err = s.push(ctx, false)
 			resting = time.After(pushInterval)
 		case <-recheck:
 			err = s.checkReadiness(ctx)
@@ -185,8 +189,9 @@ func (s *subscriber) load(ctx context.Context) error {
 	return nil
 }
 
-// push sends the followed topics whose settings have changed.
-func (s *subscriber) push(ctx context.Context) error {
+// push sends the policies and the followed topics, if they have changed. consistent is the result of a
+// confirm that has just returned.
+func (s *subscriber) push(ctx context.Context, consistent bool) error {
 	if rules := s.api.rules; rules != nil { // --auth-file may have been reloaded
 		if err := rules.admit(s.request); err != nil {
 			return err
@@ -196,6 +201,7 @@ func (s *subscriber) push(ctx context.Context) error {
 	if err := s.load(ctx); err != nil {
 		return err
 	}
+	s.sendPolicies(consistent) // first, so that they apply before a new topic starts
 	topics, ok := s.committed.SettingsChanged(committed)
 	pending, pendingOK := s.merged.SettingsChanged(merged)
 	if topics = append(topics, pending...); !ok || !pendingOK {
@@ -222,8 +228,9 @@ func (s *subscriber) answer(ctx context.Context, r wire.SubscriptionRequest) err
 	if len(s.sent)+len(r.Add) > maxFollowed {
 		return fmt.Errorf("a subscription may follow at most %d topics", maxFollowed)
 	}
-	consistent := len(r.Add) > 0 && !s.starting && s.confirm(ctx)
-	if err := s.push(ctx); err != nil {
+	s.wantsPolicies = s.wantsPolicies || r.Policies
+	consistent := (len(r.Add) > 0 || s.wantsPolicies && !s.policiesConfirmed) && !s.starting && s.confirm(ctx)
+	if err := s.push(ctx, consistent); err != nil {
 		return err
 	}
 	for _, topic := range r.Add {
@@ -248,6 +255,18 @@ func (s *subscriber) send(topic string, e wire.SubscriptionEvent) {
 	if last, ok := s.sent[topic]; !ok || last != sum {
 		s.sent[topic] = sum
 		s.write(e)
+	}
+}
+
+// sendPolicies writes the policies if the subscriber wants them, and either lacks this revision or
+// has never received them as consistent.
+func (s *subscriber) sendPolicies(consistent bool) {
+	if !s.wantsPolicies {
+		return
+	}
+	if !s.api.describesPolicies(s.policies, s.committed) || consistent && !s.policiesConfirmed {
+		s.policies, s.policiesConfirmed = s.api.encodedPolicies(s.committed), s.policiesConfirmed || consistent
+		s.write(wire.SubscriptionEvent{Policies: s.policies, Consistent: consistent})
 	}
 }
 

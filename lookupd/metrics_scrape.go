@@ -24,6 +24,9 @@ var (
 	descTombstones  = describe("tombstones", "Tombstones in the registry.")
 	descConnections = describe("sessions", "nsqd connections to this member that have sent IDENTIFY.")
 
+	descPolicies       = describe("policies", "Queue policies in the registry.")
+	descPolicyRevision = describe("policy_revision", "Log index of the last change of the queue policies; 0 if there was none.")
+
 	descDataBytes = describe("data_path_bytes", "Size of this member's data directory in bytes.")
 	descDiskFree  = describe("disk_free_bytes", "Free bytes on the file system of the data directory.")
 
@@ -44,6 +47,7 @@ var (
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descTopics, descChannels, descProducers, descTombstones, descConnections, descDataBytes, descDiskFree,
+		descPolicies, descPolicyRevision,
 		descHasLeader, descIsLeader, descTerm, descCommitIndex, descAppliedIndex, descLastLogIndex,
 		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges,
 	} {
@@ -62,12 +66,15 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 		}
 		return 0
 	}
-	counts := s.reg.View().Counts()
+	view := s.reg.View()
+	counts := view.Counts()
 	gauge(descTopics, float64(counts.Topics))
 	gauge(descChannels, float64(counts.Channels))
 	gauge(descProducers, float64(counts.Producers))
 	gauge(descTombstones, float64(counts.Tombstones))
 	gauge(descConnections, float64(s.sessions.Len()))
+	gauge(descPolicies, float64(len(view.Policies())))
+	gauge(descPolicyRevision, float64(view.PolicyRevision()))
 
 	stats := s.stats()
 	if stats.DataBytes > 0 {

@@ -93,6 +93,31 @@ type Credentials struct {
 	Certificate *x509.Certificate // must have been verified; nil: none
 }
 
+// identify returns the user that the credentials belong to.
+func (c Credentials) identify(users *Users[Role]) (name string, role Role, known bool) {
+	if name, role, known = users.ByToken(c.Token); !known && c.Certificate != nil {
+		return users.ByCertificate(c.Certificate)
+	}
+	return name, role, known
+}
+
+func credentialsOf(r *http.Request, c *x509.Certificate) Credentials {
+	token, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	return Credentials{strings.TrimSpace(token), c}
+}
+
+// UserOf returns the name of the user who sent r and presented the verified certificate c, which may
+// be nil. It returns "" for an anonymous client.
+func (g *Guard) UserOf(r *http.Request, c *x509.Certificate) string {
+	if g == nil {
+		return ""
+	}
+	if name, _, known := credentialsOf(r, c).identify(g.users.Load()); known {
+		return name
+	}
+	return ""
+}
+
 // Check returns an error that explains why the client lacks the required role, or nil. A known
 // token takes precedence over the certificate. A client whose credentials are all unknown is
 // anonymous, because go-nsq sends nsqlookupd the secret that is meant for nsqd's auth server.
@@ -101,10 +126,7 @@ func (g *Guard) Check(c Credentials, required Role) error {
 		return nil
 	}
 	users := g.users.Load()
-	name, role, known := users.ByToken(c.Token)
-	if !known && c.Certificate != nil {
-		name, role, known = users.ByCertificate(c.Certificate)
-	}
+	name, role, known := c.identify(users)
 	if !known && users.Anonymous != nil {
 		name, role = "an anonymous client", *users.Anonymous
 	}
@@ -129,8 +151,7 @@ func errUnknownCertificate(c *x509.Certificate) error {
 // which may be nil. It logs a denial, and returns it as 401 if the client presented no
 // credentials and as 403 otherwise.
 func (g *Guard) CheckRequest(r *http.Request, c *x509.Certificate, required Role) *httpapi.Error {
-	token, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	presented := Credentials{strings.TrimSpace(token), c}
+	presented := credentialsOf(r, c)
 	err := g.Check(presented, required)
 	if err == nil {
 		return nil

@@ -44,6 +44,8 @@ type Restored struct {
 	ReplicaSets int `json:"replica_sets,omitempty"` // replication records
 	Incidents   int `json:"incidents,omitempty"`    // absences and message losses
 
+	Policies []string `json:"policies,omitempty"` // selectors of queue policies, sorted
+
 	Skipped Skipped `json:"skipped,omitzero"`
 }
 
@@ -56,6 +58,7 @@ type Skipped struct {
 
 	ReplicaSets int `json:"replica_sets,omitempty"`
 	Incidents   int `json:"incidents,omitempty"`
+	Policies    int `json:"policies,omitempty"`
 }
 
 const (

@@ -2,8 +2,8 @@ package cluster
 
 import "time"
 
-// An Event is an audit log entry: an operator's action or an observed cluster event. nsqadmin and
-// nsqctl write events, and nsqadmin displays them.
+// An Event is an audit log entry: an operator's action or an observed cluster event. nsqadmin,
+// nsqctl and nsqlookupd write events, and nsqadmin displays them.
 type Event struct {
 	ID      uint64        `json:"id"` // sort key: Unix milliseconds, or slightly more
 	At      time.Time     `json:"at"`

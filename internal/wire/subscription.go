@@ -29,17 +29,32 @@ const (
 type SubscriptionRequest struct {
 	Remove []string `json:"remove,omitempty"` // applied before Add
 	Add    []string `json:"add,omitempty"`
+
+	// Policies subscribes to the queue policies for the rest of the connection. The nsqlookupd sends
+	// them before it answers Add, after each change, and when it can first mark them as Consistent.
+	// An older nsqlookupd never sends them.
+	Policies bool `json:"policies,omitempty"`
 }
 
-// A SubscriptionEvent carries the settings of one topic, an acknowledgement or an error.
+// A SubscriptionEvent carries the settings of one topic, the policies, an acknowledgement or an error.
 type SubscriptionEvent struct {
 	Cluster    string         `json:"cluster_id,omitempty"`
 	Index      uint64         `json:"index,omitempty"`      // of the committed state; comparable within Cluster
 	Requested  bool           `json:"requested,omitempty"`  // answers the current request, rather than reporting a change
 	Consistent bool           `json:"consistent,omitempty"` // includes everything committed before the request
 	Topic      *TopicSettings `json:"topic,omitempty"`
+	Policies   *Policies      `json:"policies,omitempty"`
 	Ack        bool           `json:"ack,omitempty"`
 	Error      string         `json:"error,omitempty"` // the nsqlookupd closes the connection next
+}
+
+// Policies is a policy.Document whose policies are still encoded, so that the settings of a later
+// version are preserved.
+type Policies struct {
+	Cluster  string          `json:"cluster_id,omitempty"`
+	Revision uint64          `json:"revision"`
+	Changed  int64           `json:"changed_ns,omitempty"` // increases with every change in a cluster
+	List     json.RawMessage `json:"policies"`             // an array
 }
 
 // TopicSettings is the complete state of a topic that nsqds follow.
