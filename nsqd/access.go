@@ -22,6 +22,7 @@ var routeRoles = access.Table{
 	"GET /copies":       access.Viewer,
 	"GET /info":         access.Viewer,
 	"GET /metrics":      access.Viewer,
+	"GET /policies":     access.Viewer,
 	"GET /stats":        access.Viewer,
 
 	"POST /pub":  access.Publisher,

@@ -38,6 +38,7 @@ type httpAPI struct {
 	log         hclog.Logger
 	topics      *topicTable
 	statistics  *statsSource
+	policies    *policyFile
 	health      *health
 	drain       *drainer
 	lookupd     *lookup.Client
@@ -91,6 +92,7 @@ func (a *httpAPI) routes() *httpapi.Router {
 	v1("GET", "/info", a.info)
 	v1("GET", "/access", a.accessReport)
 	v1("GET", "/stats", a.stats)
+	v1("GET", "/policies", func(*http.Request) (any, error) { return a.policies.enforced(), nil })
 	v1Body("POST", "/pub", a.publish)
 	v1Body("POST", "/mpub", a.publishMany)
 

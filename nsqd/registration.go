@@ -21,6 +21,7 @@ func (s *Server) newLookupClient() *lookup.Client {
 		Identity:       s.identity,
 		Registrations:  s.topics.registrations,
 		State:          s.state,
+		Policies:       s.policies,
 	}
 	if s.opts.LookupdTLS {
 		config.TLS = func() *tls.Config { return s.certs.lookupd() } // Open loads them

@@ -49,6 +49,7 @@ type Server struct {
 	queues      *queueEnv
 	topics      *topicTable
 	metadata    *metadataFile
+	policies    *policyFile
 	disk        *diskMonitor
 	drain       *drainer
 	stats       *statsSource
@@ -94,6 +95,7 @@ func New(opts *Options, log hclog.Logger) *Server {
 		background: &s.background, stopping: s.stopping,
 	}
 	s.topics = newTopicTable(s.queues)
+	s.policies = &policyFile{opts: opts, log: log, health: &s.health, apply: s.topics.applyPolicies, wake: make(chan struct{}, 1)}
 	s.lookupd = s.newLookupClient()
 	s.metadata = &metadataFile{
 		opts: opts, log: log, health: &s.health, topics: s.topics.saved, notify: s.register,
@@ -126,7 +128,7 @@ func (s *Server) newHTTPAPI() (*httpAPI, error) {
 	return &httpAPI{
 		opts: s.opts, log: s.log, topics: s.topics, statistics: s.stats, health: &s.health, drain: s.drain,
 		lookupd: s.lookupd, tcp: s.tcp, listeners: s.http, replication: replication, stopping: s.stopping, admins: admins,
-		guard: s.tcp.guard,
+		guard: s.tcp.guard, policies: s.policies,
 		metrics: newMetrics(&scraper{
 			stats: s.stats, health: &s.health, disk: s.disk, drain: s.drain,
 			lookupd: s.lookupd, tcp: s.tcp, certs: s.certs, replication: replication,
@@ -186,6 +188,7 @@ func (s *Server) openDataPath() (err error) {
 	if _, err := s.metadata.read(); err != nil { // first, so that a directory of a later version stays unchanged
 		return err
 	}
+	s.policies.load()
 	if err := s.openReplication(); err != nil {
 		return err
 	}
@@ -197,6 +200,7 @@ func (s *Server) openDataPath() (err error) {
 	}
 	s.replication.queuesLoaded()
 	s.background.Go(func() { s.metadata.run(s.stopping) })
+	s.background.Go(func() { s.policies.run(s.stopping) })
 	s.background.Go(func() { s.disk.watchHealth(s.stopping) })
 	s.background.Go(func() { s.disk.watchDisk(s.stopping, folder, s.stateReporter()) })
 	return nil
@@ -243,6 +247,7 @@ func (s *Server) close() error {
 	s.log.Info("NSQ: stopping subsystems")
 	s.auth.Close()
 	s.background.Wait()
+	s.policies.save() // a change that arrived during the shutdown
 	s.dialer.Close()
 	if s.lock != nil {
 		errs = append(errs, s.lock.Close())

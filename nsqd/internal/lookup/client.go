@@ -19,7 +19,8 @@ import (
 // A Registration names a channel of this nsqd, or a topic if Channel is empty.
 type Registration struct{ Topic, Channel string }
 
-// Config configures a Client. The Client holds no lock while it calls the functions.
+// Config configures a Client. The Client holds no lock while it calls the functions, except for
+// one that orders the calls of Policies.
 type Config struct {
 	Addresses []string           // TCP addresses of the nsqlookupds
 	Follow    bool               // also connect to the other members of their cluster
@@ -32,6 +33,8 @@ type Config struct {
 	Identity      func() wire.Identity  // called for each connection
 	Registrations func() []Registration // in any order; a topic with channels may be omitted
 	State         func() string         // "", cluster.Draining or cluster.Failing
+
+	Policies PolicyStore // nil: policies are not requested
 }
 
 // A Client keeps an nsqd registered with its nsqlookupds and follows the settings of its
@@ -45,12 +48,13 @@ type Client struct {
 	HTTP *http.Client
 
 	// Read-only after New.
-	config  Config
-	log     hclog.Logger
-	topics  *topics
-	secured *securedConns
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
+	config   Config
+	log      hclog.Logger
+	topics   *topics
+	policies *policyFeed
+	secured  *securedConns
+	ctx      context.Context // ends with Close
+	cancel   context.CancelFunc
 
 	mu         sync.Mutex
 	configured []string       // by SetAddresses
@@ -68,6 +72,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: t
 // after Close and Farewell.
 func New(config Config, dialer *dial.Dialer, log hclog.Logger) *Client {
 	l := &Client{config: config, log: log, topics: newTopics(config, log), secured: newSecuredConns()}
+	l.policies = &policyFeed{store: config.Policies, links: l.list, log: log}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := dialer.DialContext(ctx, "tcp", addr)
@@ -143,6 +148,9 @@ func (l *Client) connectTo(addrs []string) {
 	}
 	for _, addr := range removed {
 		l.log.Info("LOOKUP(" + addr + "): removing peer")
+	}
+	if len(removed) > 0 {
+		l.policies.reconsider()
 	}
 }
 

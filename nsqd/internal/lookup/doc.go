@@ -10,6 +10,7 @@
 //	secure.go        TLS connections, and closing those of revoked nsqlookupds
 //	renew.go         replaces the connections that use previous certificates
 //	feed.go          receives settings: by stream, or by polling older nsqlookupds
+//	policies.go      decides which registry's queue policies apply
 //	topics.go        routes questions and answers, and decides when a hold ends
 //	subscription.go  Subscription: the interface to one topic
 //	reconcile.go     which answers count and what they change; no I/O and no clock
@@ -17,6 +18,6 @@
 // To follow another setting, add it to wire.TopicSettings and to Update, and copy it in
 // reconciler.apply.
 //
-// Client.Close waits for all goroutines. The locks are ordered Client.mu, then link.mu or
-// topics.mu. None is held while a Topic is called.
+// Client.Close waits for all goroutines. The locks are ordered policyFeed.mu, Client.mu, then
+// link.mu or topics.mu. None is held while a Topic is called.
 package lookup

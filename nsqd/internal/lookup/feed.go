@@ -49,6 +49,7 @@ func (k *link) subscribe() {
 			return
 		}
 		k.client.topics.failed(k.source)
+		k.client.policies.disconnected(k)
 		level := hclog.Debug
 		if backoff >= maxBackoff && time.Since(warned) >= repeatInterval {
 			level, warned = hclog.Warn, time.Now()
@@ -118,7 +119,7 @@ func (k *link) stream() error {
 		return err
 	}
 	ctx, end := context.WithCancelCause(k.ctx)
-	s := &stream{topics: k.client.topics, source: k.source, out: json.NewEncoder(conn), events: make(chan wire.SubscriptionEvent), timeout: timeout}
+	s := &stream{link: k, topics: k.client.topics, source: k.source, out: json.NewEncoder(conn), events: make(chan wire.SubscriptionEvent), timeout: timeout}
 	s.overdue = time.AfterFunc(timeout, func() { end(fmt.Errorf("no response within %v", timeout)) })
 	defer s.overdue.Stop()
 	var others sync.WaitGroup
@@ -135,12 +136,27 @@ func (k *link) stream() error {
 
 // A stream is one subscription connection. It has at most one request in flight.
 type stream struct {
+	link    *link
 	topics  *topics
 	source  *source
 	out     *json.Encoder
 	events  chan wire.SubscriptionEvent
 	timeout time.Duration
 	overdue *time.Timer // ends the connection; runs while a request is in flight
+
+	offered bool // the nsqlookupd has sent policies, or has shown that it does not support them
+}
+
+// handle passes on an event. q is the question that it answers, or zero.
+func (s *stream) handle(e wire.SubscriptionEvent, q question) {
+	if e.Ack && !s.offered {
+		e.Policies = &wire.Policies{Cluster: e.Cluster}
+	}
+	if e.Policies != nil {
+		s.offered = true
+		s.link.client.policies.received(s.link, e.Policies, e.Consistent)
+	}
+	s.topics.received(s.source, e, q)
 }
 
 func (s *stream) read(ctx context.Context, r io.Reader) error {
@@ -164,7 +180,7 @@ func (s *stream) run(ctx context.Context) error {
 	for err == nil {
 		select {
 		case e := <-s.events:
-			s.topics.received(s.source, e, question{})
+			s.handle(e, question{})
 		case <-s.source.wake:
 			err = s.exchange(ctx)
 		case <-heartbeat.C:
@@ -180,7 +196,7 @@ func (s *stream) run(ctx context.Context) error {
 // exchange sends one request and handles events until it is acknowledged.
 func (s *stream) exchange(ctx context.Context) error {
 	questions, removed := s.topics.take(s.source, maxBatch)
-	request := wire.SubscriptionRequest{Remove: removed}
+	request := wire.SubscriptionRequest{Remove: removed, Policies: !s.offered && s.link.client.config.Policies != nil}
 	asked := make(map[string]question)
 	for _, q := range questions {
 		request.Add = append(request.Add, q.sub.name)
@@ -199,7 +215,7 @@ func (s *stream) exchange(ctx context.Context) error {
 				q = asked[e.Topic.Name]
 				s.overdue.Reset(s.timeout)
 			}
-			if s.topics.received(s.source, e, q); e.Ack {
+			if s.handle(e, q); e.Ack {
 				return nil
 			}
 		case <-ctx.Done():
@@ -213,6 +229,7 @@ func (s *stream) exchange(ctx context.Context) error {
 func (k *link) poll() error {
 	sweep := time.NewTicker(sweepInterval)
 	defer sweep.Stop()
+	k.pollPolicies()
 	for {
 		questions, _ := k.client.topics.take(k.source, maxQueries)
 		errs := make([]error, len(questions))
@@ -227,6 +244,7 @@ func (k *link) poll() error {
 		select {
 		case <-k.source.wake:
 		case <-sweep.C:
+			k.pollPolicies()
 			k.client.topics.sweep(k.source)
 		case <-k.identified:
 			return nil
@@ -234,6 +252,23 @@ func (k *link) poll() error {
 			return k.ctx.Err()
 		}
 	}
+}
+
+// pollPolicies asks GET /policies, which works through a proxy that refuses subscriptions. After a
+// failure, the next sweep asks again.
+func (k *link) pollPolicies() {
+	if k.client.config.Policies == nil {
+		return
+	}
+	offered := new(wire.Policies)
+	if k.isNsqraft() {
+		err := k.ask(http.MethodGet, "/policies", url.Values{"consistent": {"true"}}, offered)
+		if e, ok := errors.AsType[*StatusError](err); err != nil && (!ok || e.Status != http.StatusNotFound) {
+			k.log.Debug("LOOKUPD("+k.addr+"): failed to query the queue policies", "err", err)
+			return
+		}
+	}
+	k.client.policies.received(k, offered, true)
 }
 
 // query asks about one topic.

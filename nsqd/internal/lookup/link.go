@@ -85,6 +85,8 @@ type notice struct {
 
 // A link keeps this nsqd registered with one nsqlookupd until its context is cancelled.
 type link struct {
+	offer offer // guarded by policyFeed.mu
+
 	// Read-only after newLink.
 	client     *Client
 	addr       string

@@ -1,0 +1,126 @@
+package lookup
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/wire"
+)
+
+// A PolicyStore holds the queue policies that the nsqd follows. The Client's calls do not overlap.
+type PolicyStore interface {
+	// Current returns the argument of the last Replace, or the stored policies. Their revision is 0 if
+	// there are none.
+	Current() *wire.Policies
+	// Replace applies p before it returns. It must not modify p or wait for the Client.
+	Replace(p *wire.Policies)
+}
+
+// An offer is the last answer of one nsqlookupd about policies.
+type offer struct {
+	policies  *wire.Policies // nil: no answer yet; revision 0: its registry has never had a policy
+	confirmed bool           // its cluster has had a quorum during the current connection
+}
+
+// A policyFeed passes the policies that choosePolicies selects to the PolicyStore.
+type policyFeed struct {
+	// Read-only.
+	store PolicyStore // may be nil
+	links func() []*link
+	log   hclog.Logger
+
+	// mu is held while the store applies policies. No stream can therefore end the hold of a topic while
+	// another is still applying the policies that both have received.
+	mu sync.Mutex
+}
+
+// received takes the policies that k offers. consistent reports a linearizable read.
+func (f *policyFeed) received(k *link, p *wire.Policies, consistent bool) {
+	if f.store == nil {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	previous := k.offer
+	k.offer = offer{p, previous.confirmed || consistent}
+	current := f.choose()
+	repeated := previous.confirmed && compareChanges(previous.policies, p) == 0
+	if consistent && !repeated && p.Cluster != "" && compareChanges(p, current) < 0 && (p.Cluster != current.Cluster || !f.offeredByAny(current)) {
+		f.log.Warn("LOOKUPD("+k.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; to replace them with the registry's, run nsqctl policy set or nsqctl cluster restore",
+			"cluster", current.Cluster, "revision", current.Revision, "registry_cluster", p.Cluster, "registry_revision", p.Revision)
+	}
+}
+
+// offeredByAny reports whether an nsqlookupd has sent p. mu is held.
+func (f *policyFeed) offeredByAny(p *wire.Policies) bool {
+	return slices.ContainsFunc(f.links(), func(k *link) bool { return k.offer.policies == p })
+}
+
+// disconnected records that k no longer receives changes.
+func (f *policyFeed) disconnected(k *link) {
+	f.mu.Lock()
+	k.offer.confirmed = false
+	f.mu.Unlock()
+	f.reconsider()
+}
+
+// reconsider chooses again after an nsqlookupd was lost or removed.
+func (f *policyFeed) reconsider() {
+	if f.store == nil {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.choose()
+}
+
+// choose updates the store and returns its policies. mu is held.
+func (f *policyFeed) choose() *wire.Policies {
+	var offers []offer
+	for _, k := range f.links() {
+		offers = append(offers, k.offer)
+	}
+	current := f.store.Current()
+	chosen := choosePolicies(current, offers)
+	if chosen != current {
+		f.store.Replace(chosen)
+	}
+	return chosen
+}
+
+// choosePolicies returns current or one of the offered policies. It has one offer for each
+// nsqlookupd. The rules are:
+//
+//   - A registry that has never had a policy is ignored.
+//   - The most recent change wins, in whichever cluster it was made. This order is the same on all
+//     nsqds and does not depend on which nsqlookupds are reachable.
+//   - If all nsqlookupds have answered and none belongs to the cluster of current, the nsqd has moved.
+//     It then follows a cluster that has a quorum, even if that cluster's last change is older.
+//   - After a forced recovery, two clusters have the same change. The one with a quorum wins.
+func choosePolicies(current *wire.Policies, offers []offer) *wire.Policies {
+	moved := !slices.ContainsFunc(offers, func(o offer) bool { return o.policies == nil || o.policies.Cluster == current.Cluster })
+	served := slices.ContainsFunc(offers, func(o offer) bool { return o.confirmed && o.policies.Cluster == current.Cluster })
+	offers = slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return o.policies == nil || o.policies.Revision == 0 })
+	chosen := current
+	for _, o := range offers {
+		if o.confirmed && (moved || !served && compareChanges(o.policies, current) == 0) {
+			chosen = o.policies
+			break
+		}
+	}
+	for _, o := range offers {
+		if compareChanges(o.policies, chosen) > 0 {
+			chosen = o.policies
+		}
+	}
+	return chosen
+}
+
+// compareChanges orders policies by their last change. The time comes first, because a cluster that
+// was started from old copies of its data directories reuses revisions.
+func compareChanges(a, b *wire.Policies) int {
+	return cmp.Or(cmp.Compare(a.Changed, b.Changed), cmp.Compare(a.Revision, b.Revision))
+}
