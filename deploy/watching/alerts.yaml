@@ -226,7 +226,7 @@ groups:
       - alert: NSQTopicWithoutChannel
         expr: |
           sum by (job, topic) (nsqd_topic_depth_messages) > 0
-            unless on (job, topic) (nsqd_channel_depth_messages or nsqd_topic_paused == 1)
+            unless on (job, topic) (nsqd_channel_depth_messages or nsqd_topic_paused == 1 or nsqd_policy_dead_letter_topic)
         for: 2m
         labels: {severity: degraded, problem: no-channel}
         annotations:
@@ -306,7 +306,7 @@ groups:
         annotations:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has messages that fail repeatedly.
           description: >-
-            Inspect the messages with the most attempts, then fix the consumer or move them to another topic. Set an attempt limit in the consumer.
+            Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic.
 
       - alert: NSQChannelGrows
         expr: max by (job, topic, channel) (nsqd_channel_problem{kind="grows"})
@@ -331,6 +331,62 @@ groups:
         annotations:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} is paused. Its consumers have received no messages for over an hour.
           description: If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.
+
+  - name: nsq-policies # the label channel is absent for a topic's own queue
+    rules:
+      - alert: NSQQueueFull
+        expr: |
+          max by (job, topic, channel) (nsqd_policy_full == 1
+            or nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m)
+        labels: {severity: degraded, problem: queue-full}
+        annotations:
+          summary: '{{ with index $labels "channel" }}Channel {{ $labels.topic }} / {{ . }}{{ else }}Topic {{ $labels.topic }}{{ end }} is rejecting publishes.'
+          description: >-
+            While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy set`.
+
+      - alert: NSQDeadLettersBlocked
+        expr: max by (job, topic, channel) (nsqd_policy_dead_letter_blocked) == 1
+        labels: {severity: degraded, problem: dead-letters-blocked}
+        annotations:
+          summary: 'The dead-letter topic of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }} accepts no messages.'
+          description: >-
+            No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space.
+
+      - alert: NSQPoliciesNotEnforced # matches the jobs by their suffix; versions without policies lack the metric
+        expr: |
+          label_replace(nsqd_policy_revision, "suffix", "$1", "job", "nsqd(.*)")
+            < on (suffix) group_left max by (suffix) (label_replace(nsqlookupd_policy_revision, "suffix", "$1", "job", "nsqlookupd(.*)"))
+          or (label_replace(nsqd_healthy unless nsqd_policy_revision, "suffix", "$1", "job", "nsqd(.*)")
+            and on (suffix) label_replace(nsqlookupd_policies > 0, "suffix", "$1", "job", "nsqlookupd(.*)"))
+        for: 2m
+        labels: {severity: degraded, problem: policies-not-enforced}
+        annotations:
+          summary: nsqd {{ $labels.instance }} does not enforce the current policies.
+          description: >-
+            Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster.
+
+      - alert: NSQDeadLetters
+        expr: |
+          sum by (job, topic) (nsqd_topic_depth_messages) > 0
+            and on (job, topic) nsqd_policy_dead_letter_topic
+            unless on (job, topic) (nsqd_channel_depth_messages or nsqd_topic_paused == 1)
+        labels: {severity: note, problem: dead-letters}
+        annotations:
+          summary: Topic {{ $labels.topic }} holds dead letters.
+          description: >-
+            Fix the cause, then return them to their channel with `nsqctl redrive DEAD_LETTER_TOPIC --to=TOPIC --channel=CHANNEL`. To discard them, empty the topic.
+
+      - alert: NSQPolicyRemovals
+        expr: |
+          max by (job, topic, channel) (increase(nsqd_policy_dead_lettered_total[1h]) > 0
+            or increase(nsqd_policy_expired_total[1h]) > 0
+            or increase(nsqd_policy_dropped_total[1h]) > 0
+            or (increase(nsqd_policy_rejected_total[1h]) > 0
+              unless (nsqd_policy_full == 1 or nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m)))
+        labels: {severity: note, problem: policy-removals}
+        annotations:
+          summary: 'A policy has removed or rejected messages of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }}.'
+          description: No action is needed if this is intended. Otherwise, check the consumers or change the policy.
 
   - name: nsq-certificates
     rules:

@@ -157,6 +157,7 @@ func (l *lookupdPoll) lookupd() *Lookupd {
 
 		ChannelsUnread: l.answer.unread,
 		Paused:         l.answer.paused,
+		Policies:       l.answer.policies,
 	}
 }
 
@@ -174,6 +175,8 @@ func (n *nodePoll) node() *Node {
 		Clients:   n.sums.clients,
 		Messages:  n.sums.messages,
 		Finished:  n.sums.finished,
+
+		Enforcement: n.enforcement,
 
 		DiskFreeBytes: n.gauges.diskFree, CertificateExpires: n.gauges.expiry, Full: n.gauges.full == 1, Alone: n.gauges.copied == 0, Copies: n.gauges.copies,
 		Deaf: n.gauges.refusedAt != "" && n.gauges.refusedAt == n.tcpAddress(),

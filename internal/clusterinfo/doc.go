@@ -23,6 +23,7 @@
 //	view.go     View, Node, Topic, Channel: the Poller's merged results
 //	poller.go   Poller: scheduling
 //	rounds.go   the requests of one polling round
+//	enforcement.go polling the policies and their enforcement
 //	build.go    the set of polled nsqds, and building a View
 //
 // Goroutines: a Client call starts one per daemon and waits for them. Poller.Run starts and waits for

@@ -2,9 +2,80 @@ package clusterinfo
 
 import (
 	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"time"
 
 	"nsqraft/internal/policy"
 )
+
+// RegistryPolicies are the policies that an nsqlookupd stores.
+type RegistryPolicies struct {
+	policy.Document
+	Set *policy.Set // nil if this version cannot interpret them
+}
+
+// Policies returns the policies of the nsqlookupd that Cluster selects, or nil if it has none to report.
+func (v *View) Policies() *RegistryPolicies {
+	if _, from := v.Cluster(); from != nil {
+		return from.Policies
+	}
+	return nil
+}
+
+// pollPolicies returns the policies of l, or nil if it does not support them. A failed request does not
+// fail the round; the previous policies then remain.
+func (p *Poller) pollPolicies(ctx context.Context, l *lookupdPoll, cost *time.Duration) *RegistryPolicies {
+	_, _, err := fetchCached(ctx, p.client, l.address, "/policies", &l.policies, cost, func(text []byte, h http.Header) (*RegistryPolicies, error) {
+		stored := new(RegistryPolicies)
+		if err := decodeText(text, h, &stored.Document); err != nil {
+			return nil, err
+		}
+		stored.Set, _ = policy.NewSet(stored.Policies) // a newer version may have further settings
+		return stored, nil
+	})
+	if errorCode(err) == "NOT_FOUND" {
+		l.policies = responseCache[*RegistryPolicies]{}
+	}
+	return l.policies.value
+}
+
+// policiesForLocked returns the newest policies of the nsqlookupds that list n or last listed it, or nil.
+func (p *Poller) policiesForLocked(n *nodePoll) (newest *RegistryPolicies) {
+	for _, l := range p.lookupds {
+		stored := l.answer.policies
+		if stored != nil && l.state == Up && n.listed != nil && slices.Contains(n.listed.lookupds, l.address) && (newest == nil || stored.Revision > newest.Revision) {
+			newest = stored
+		}
+	}
+	return newest
+}
+
+// syncedPolicies identifies the policies that an nsqd process was last seen to enforce.
+type syncedPolicies struct {
+	cluster  string
+	revision uint64
+	started  int64
+}
+
+// pollEnforcement compares the policies of n with want, which must have been read before. Once they
+// match, it sends no request until want changes or the nsqd restarts.
+func (p *Poller) pollEnforcement(ctx context.Context, n *nodePoll, want *RegistryPolicies, started int64, cost *time.Duration) Enforcement {
+	if want == nil || want.Revision == 0 {
+		return Enforcement{}
+	}
+	synced := syncedPolicies{want.Cluster, want.Revision, started}
+	if n.synced == synced {
+		return Enforcement{NSQD: n.address, State: Enforcing}
+	}
+	has, err := p.client.policyRequest(ctx, n.address, &request{path: "/policies", cost: cost})
+	e := EnforcementOf(&want.Document, n.address, has, err)
+	if e.State == Enforcing {
+		n.synced = synced
+	}
+	return e
+}
 
 // addStatus adds one nsqd's status of a queue to sum and returns the result. Either may be nil. It may
 // modify sum.

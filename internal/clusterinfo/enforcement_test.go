@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"nsqraft/internal/policy"
@@ -40,4 +41,37 @@ func TestPolicyStatusIsSummed(t *testing.T) {
 	if got := nodes[2].Stats.Left(); got != 3 {
 		t.Errorf("Left() = %d, want 1 queued message and 2 pending dead letters", got)
 	}
+}
+
+func TestPollerComparesPolicies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const first = `{"cluster_id":"c","revision":5,"policies":[{"topic":"t","exempt":true}]}`
+		network := newFakeNet()
+		network.daemons["l:4161"] = daemon{"/topics": `{"topics":[]}`, "/info": `{"version":"1"}`, "/policies": first,
+			"/cluster": `{"cluster_id":"c","node_id":"n1","role":"leader","voters":1,"members":[{"id":"n1"}]}`,
+			"/nodes":   `{"producers":[{"broadcast_address":"new","http_port":4151},{"broadcast_address":"old","http_port":4151}]}`}
+		network.daemons["new:4151"] = daemon{"/stats": `{"topics":[]}`, "/policies": first}
+		network.daemons["old:4151"] = daemon{"/stats": `{"topics":[]}`}
+		p := poll(t, network, PollerOptions{Lookupds: []string{"l:4161"}})
+		want := func(onNew EnforcementState) {
+			t.Helper()
+			time.Sleep(5 * time.Second)
+			v := p.View()
+			if v.Policies() == nil || v.Policies().Set.Resolve("t", "c") == nil {
+				t.Fatalf("the View has the policies %+v", v.Policies())
+			}
+			if a, b := v.Node("new:4151").Enforcement, v.Node("old:4151").Enforcement; a.State != onNew || b.State != Unsupported {
+				t.Errorf("got %+v and %+v, want %s and %s", a, b, onNew, Unsupported)
+			}
+		}
+		want(Enforcing)
+		if n := network.count("new:4151/policies"); n != 1 {
+			t.Errorf("%d requests for unchanged policies, want 1", n)
+		}
+		second := strings.Replace(first, "5", "8", 1)
+		network.set("l:4161", "/policies", second)
+		want(Outdated)
+		network.set("new:4151", "/policies", second)
+		want(Enforcing)
+	})
 }

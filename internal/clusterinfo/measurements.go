@@ -12,6 +12,15 @@ import (
 // upstream nsqd and of nsqraft 0.4.0 do not.
 func (n *Node) Measures() bool { return n.Stats != nil && n.Stats.Refusals != nil }
 
+// Clock returns the nsqd's own time at its last response, in Unix seconds. The times in a policy.Status
+// must be compared with it, because the clock of this host may differ.
+func (n *Node) Clock() int64 {
+	if n.Stats != nil && !n.Stats.clock.IsZero() {
+		return n.Stats.clock.Unix()
+	}
+	return n.StatsAt.Unix()
+}
+
 // Replication returns the replication state of the nsqd's own messages at its last response, or nil if
 // it does not replicate them.
 func (n *Node) Replication() *cluster.OwnCopies {
@@ -21,7 +30,7 @@ func (n *Node) Replication() *cluster.OwnCopies {
 	return n.Stats.Copies
 }
 
-// State returns the input of the progress rule. It is complete only if the nsqd Measures.
+// State returns the input of the progress rule, apart from Capped. It is complete only if the nsqd Measures.
 func (c *ChannelStats) State() progress.State {
 	s := progress.State{Depth: c.Depth, InFlight: c.InFlightCount, Deferred: c.DeferredCount, Consumers: c.ClientCount, Paused: c.Paused}
 	if c.Progress != nil {

@@ -35,6 +35,8 @@ type NodeStats struct {
 	Copies   *cluster.OwnCopies `json:"copies,omitempty"`
 	Refusals *progress.Refusals `json:"refusals,omitempty"`
 	Crashes  progress.Crashes   `json:"crashes,omitzero"`
+
+	clock time.Time // the response's Date header; zero if it had none
 }
 
 // Left returns the number of messages that become unavailable without this nsqd. A message counts once
@@ -188,7 +190,8 @@ func (c *Client) statsOf(ctx context.Context, nsqd string, f StatsFilter, cost *
 		query.Set("channel", f.Channel)
 	}
 	stats := new(NodeStats)
-	err := c.do(ctx, nsqd, &request{path: "/stats", query: query, limit: statsLimit, cost: cost, read: func(body io.Reader, _ http.Header) error {
+	err := c.do(ctx, nsqd, &request{path: "/stats", query: query, limit: statsLimit, cost: cost, read: func(body io.Reader, h http.Header) error {
+		stats.clock, _ = http.ParseTime(h.Get("Date"))
 		return decodeStats(json.NewDecoder(body), stats, false)
 	}})
 	if err != nil {

@@ -48,6 +48,7 @@ type lookupdPoll struct {
 	// Owned by the polling goroutine.
 	nodes      responseCache[[]*Producer]
 	topics     responseCache[[]string]
+	policies   responseCache[*RegistryPolicies]
 	inactive   []string // the topics that have no producer in nodes
 	channels   map[string]channelsResponse
 	versionAt  time.Time // zero: due now
@@ -68,6 +69,7 @@ type lookupdResponse struct {
 	channels  map[string][]string
 	unread    []string // see Lookupd.ChannelsUnread
 	paused    []string
+	policies  *RegistryPolicies
 }
 
 type channelsResponse struct {
@@ -171,6 +173,7 @@ func (p *Poller) pollLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dur
 	}
 	if a.cluster != nil {
 		a.paused, a.cluster.Paused = a.cluster.Paused, nil
+		a.policies = p.pollPolicies(ctx, l, cost)
 	}
 	if a.version, err = p.pollVersion(ctx, l); err != nil {
 		return a, 0, err
@@ -295,26 +298,29 @@ type nodePoll struct {
 	infoAt     time.Time // time of the last /info request; zero: due now; static nsqds only
 	gaugesAt   time.Time
 	probed     string // the TCP address that was checked at gaugesAt
+	synced     syncedPolicies
 
 	// Guarded by Poller.mu.
-	self      *Producer       // from its /info; static nsqds only
-	topics    []ProducerTopic // static nsqds only
-	stats     *NodeStats
-	sums      sums
-	gauges    gauges
-	goneSince time.Time
-	listed    *listed // nil if no nsqlookupd has ever listed it
+	self        *Producer       // from its /info; static nsqds only
+	topics      []ProducerTopic // static nsqds only
+	stats       *NodeStats
+	sums        sums
+	gauges      gauges
+	enforcement Enforcement
+	goneSince   time.Time
+	listed      *listed // nil if no nsqlookupd has ever listed it
 }
 
 // A nodeResponse holds an nsqd's responses from one round.
 type nodeResponse struct {
-	self      *Producer // nil if not requested in this round
-	topics    []ProducerTopic
-	stats     *NodeStats
-	sums      sums
-	roundTrip time.Duration
-	draining  bool
-	gauges    *gauges // nil if not requested in this round
+	self        *Producer // nil if not requested in this round
+	topics      []ProducerTopic
+	stats       *NodeStats
+	sums        sums
+	roundTrip   time.Duration
+	draining    bool
+	enforcement Enforcement
+	gauges      *gauges // nil if not requested in this round
 }
 
 // startNode starts polling n. p.mu must be held.
@@ -322,11 +328,13 @@ func (p *Poller) startNode(n *nodePoll) {
 	p.start(&n.pollState, func(ctx context.Context) (func(), time.Duration, error) {
 		var cost time.Duration
 		p.mu.Lock()
-		consumers := n.tcpAddress()
+		consumers, policies := n.tcpAddress(), p.policiesForLocked(n)
 		p.mu.Unlock()
 		a, err := p.pollNode(ctx, n, consumers, &cost)
 		if err != nil {
 			n.upstreamAt, n.infoAt, n.gaugesAt = time.Time{}, time.Time{}, time.Time{}
+		} else {
+			a.enforcement = p.pollEnforcement(ctx, n, policies, a.stats.StartTime, &cost)
 		}
 		return func() { n.apply(a) }, cost, err
 	})
@@ -345,6 +353,7 @@ func (n *nodePoll) tcpAddress() string {
 // none, and sets the state to Draining if the nsqd is draining. Poller.mu must be held.
 func (n *nodePoll) apply(a nodeResponse) {
 	n.stats, n.sums, n.topics, n.roundTrip = a.stats, a.sums, a.topics, a.roundTrip
+	n.enforcement = a.enforcement
 	if a.self != nil {
 		n.self = a.self
 	}

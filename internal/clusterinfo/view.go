@@ -106,6 +106,8 @@ type Lookupd struct {
 
 	ChannelsUnread []string // keys of Channels whose channels were not read yet
 	Paused         []string // in its registry: "topic" or "topic/channel"
+
+	Policies *RegistryPolicies // nil if it does not support policies
 }
 
 // Status returns the cluster status that l reported in the last poll, even if l rejected lookups. It
@@ -141,6 +143,8 @@ type Node struct {
 	Deaf               bool            // its advertised TCP address refuses connections
 	Alone              bool            // it runs with --copies=2, but no replica has all of its messages
 	Copies             *cluster.Copies // nil if unknown, or if its version has no message replication
+
+	Enforcement Enforcement // at StatsAt; zero if its nsqlookupds never had a policy
 
 	failedOver bool // a replica delivers its messages, so Stats is left out of all sums
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"nsqraft/internal/policy"
 )
 
 // The alerts for Prometheus are no second judge: each says what this one says in one of its
@@ -42,6 +44,7 @@ func TestAlertsSayTheSame(t *testing.T) {
 // pattern matches what an annotation may become.
 func pattern(annotation string) string {
 	loops := regexp.MustCompile(`\{\{ range .*\{\{ end \}\}`).ReplaceAllString(annotation, "{{}} ")
+	loops = regexp.MustCompile(`\{\{ with .*\{\{ end \}\}`).ReplaceAllString(loops, "{{}}")
 	fixed := regexp.MustCompile(`\{\{.*?\}\}`).Split(loops, -1)
 	for i := range fixed {
 		fixed[i] = regexp.QuoteMeta(fixed[i])
@@ -65,6 +68,8 @@ func TestAlertsHaveTheSameLimits(t *testing.T) {
 		"NSQConsumersElsewhere":     {"for " + span(discoveryGrace)},
 		"NSQTopicPaused":            {"for " + span(longPause)},
 		"NSQChannelPaused":          {"for " + span(longPause)},
+		"NSQPolicyRemovals":         {"[" + span(removalReportedFor) + "]"},
+		"NSQQueueFull":              {"offset " + span(policy.BurstGap*time.Second)},
 		"NSQCertificateExpiresSoon": {"< " + days(certificateSoon) + " >= " + days(certificateLate)},
 		"NSQCertificateExpires":     {"< " + days(certificateLate)},
 	} {

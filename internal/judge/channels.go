@@ -81,7 +81,9 @@ func (l *evaluation) survey(c *clusterinfo.Channel, past *queueHistory) (s surve
 		case on.Node.Stale() || on.Stats.Paused:
 			continue
 		case on.Node.Measures():
-			s.add(diagnosis{State: on.Stats.State(), nsqd: on.Node.Address})
+			state := on.Stats.State()
+			state.Capped = progress.Capped(on.Stats.Policy, on.Node.Clock())
+			s.add(diagnosis{State: state, nsqd: on.Node.Address})
 		default:
 			upstream.add(on.Node, on.Stats)
 		}
@@ -128,6 +130,7 @@ func (l *evaluation) channel(c *clusterinfo.Channel) Channel {
 		p.Why = capitalize(p.Why) + "."
 		l.add(p)
 	}
+	out.State = l.channelPolicy(c, out.State)
 	return out
 }
 
@@ -212,7 +215,7 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 	case progress.Poison:
 		word, p.What = "poison", "Channel "+name+" has messages that fail repeatedly."
 		p.Why = fmt.Sprintf("a message has been delivered %d times; %s", d.MaxAttempts, d.failures("requeued", 0, d.RequeueRate))
-		p.Do = "Inspect the messages with the most attempts, then fix the consumer or move them to another topic. Set an attempt limit in the consumer."
+		p.Do = "Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic."
 		p.Command = l.nsqctl("peek --waiting --channel="+phrase.Word(c.Name), c.Topic)
 	case progress.Growing:
 		word, p.What = "growing", "Channel "+name+" has a growing backlog."

@@ -35,11 +35,11 @@ var checks = []struct {
 	kinds       []string
 	basis       func(*evaluation) (Answer, string)
 }{
-	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill nsqd-crashes publishes-refused auth-fails draining versions"), (*evaluation).publishBasis},
+	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill nsqd-crashes publishes-refused queue-full auth-fails draining versions"), (*evaluation).publishBasis},
 	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis}, // all other kinds
-	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready poison grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry"), (*evaluation).progressBasis},
-	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies copies-left clones messages-lost messages-missing nsqd-crashed"), (*evaluation).durabilityBasis},
-	{"resources", "Resources", strings.Fields("little-disk disk-fills no-room nsqd-full certificate"), (*evaluation).resourceBasis},
+	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready poison grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry dead-letters dead-letters-blocked"), (*evaluation).progressBasis},
+	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies copies-left clones messages-lost messages-missing nsqd-crashed policy-removals"), (*evaluation).durabilityBasis},
+	{"resources", "Resources", strings.Fields("little-disk disk-fills no-room nsqd-full certificate policies-not-enforced"), (*evaluation).resourceBasis},
 }
 
 // Check returns the name of the check that p belongs to.

@@ -14,7 +14,7 @@
 //	nsqds.go        nsqds; publishing.go: refusals and crashes; replication.go: replicas and failovers;
 //	                losses.go: messages lost across a restart
 //	topics.go       topics; channels.go: channels; estimate.go: channels on upstream nsqds;
-//	                pauses.go: paused queues
+//	                pauses.go: paused queues; policies.go: queue policies
 //	groups.go       grouping of similar problems; silences.go: silences; commands.go: suggested commands
 package judge
 
@@ -191,12 +191,13 @@ func (p *Problem) subjectRank() int {
 
 // An evaluation holds the state of one evaluation of a View.
 type evaluation struct {
-	judge        *Judge
-	view         *clusterinfo.View
-	cluster      *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
-	verdict      *Verdict
-	unknownNSQDs []string                   // cached result of evaluation.unknown
-	histories    map[queueKey]*queueHistory // of the queues in view
+	judge            *Judge
+	view             *clusterinfo.View
+	cluster          *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
+	verdict          *Verdict
+	unknownNSQDs     []string                      // cached result of evaluation.unknown
+	histories        map[queueKey]*queueHistory    // of the queues in view
+	deadLetterTopics map[string][]deadLetterSource // see findDeadLetterTopics
 }
 
 func (l *evaluation) add(p Problem) {

@@ -67,6 +67,11 @@ const (
 	lossReportedFor = 24 * time.Hour
 	// crashReportedFor is how long a single crash is reported.
 	crashReportedFor = time.Hour
+	// removalReportedFor is how long the messages that a policy removed or rejected are reported.
+	removalReportedFor = time.Hour
+	// policyGrace is how long an nsqd may take to apply a change of the policies. It normally takes less
+	// than a second.
+	policyGrace = 5 * time.Second
 	// drainReportedFor is how long an nsqd that probably completed its drain is reported: long enough for the
 	// operator to see it, and short enough that such notes do not accumulate.
 	drainReportedFor = time.Hour

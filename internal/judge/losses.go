@@ -14,8 +14,9 @@ import (
 type nsqdCounters struct {
 	start, finished int64 // start time in Unix seconds; number of finished messages
 	dropped         int64 // messages that were removed without being finished
+	removed         int64 // messages that a policy removed
 	left            int64 // messages that should survive a restart, which excludes ephemeral queues
-	calm            bool  // no message was finished since the previous response
+	calm            bool  // no message was finished or removed by a policy since the previous response
 }
 
 // A loss records messages that were missing after an nsqd restarted.
@@ -38,7 +39,7 @@ func (l *evaluation) recordedLosses() map[string]loss {
 
 // losses reports nsqds that have fewer messages after a restart. It detects a loss only if the nsqd
 // finished no message between its last two responses before the restart. Otherwise consumers may have
-// finished the missing messages.
+// finished the missing messages. The same holds for messages that a policy removes.
 func (l *evaluation) losses() {
 	accounts, lost, told := make(map[string]nsqdCounters), make(map[string]loss), l.recordedLosses()
 	for _, n := range l.view.Nodes {
@@ -52,8 +53,9 @@ func (l *evaluation) losses() {
 			}
 			continue
 		}
-		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: n.Stats.Left(), dropped: droppedMessages(n)}
-		now.calm = known && now.start == before.start && now.finished == before.finished
+		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: n.Stats.Left()}
+		now.dropped, now.removed = droppedMessages(n)
+		now.calm = known && now.start == before.start && now.finished == before.finished && now.removed == before.removed
 		accounts[n.Address] = now
 		if missing := before.left - now.left - now.finished - now.dropped; now.start > before.start && before.calm && missing > 0 {
 			lost[n.Address] = loss{time.Unix(now.start, 0), time.Unix(before.start, 0), missing}
@@ -79,14 +81,18 @@ func (l *evaluation) failedOverSince(address string, since time.Time) bool {
 	})
 }
 
-// droppedMessages returns the number of messages that n reports as dropped since it started.
-func droppedMessages(n *clusterinfo.Node) (messages int64) {
+// droppedMessages returns the number of messages that left the queues of n without being finished since
+// it started, and how many of them a policy removed.
+func droppedMessages(n *clusterinfo.Node) (dropped, byPolicy int64) {
 	for _, t := range n.Stats.Topics {
+		dropped += removedBy(t.Policy)
+		byPolicy += removedBy(t.Policy)
 		for _, c := range t.Channels {
+			byPolicy += removedBy(c.Policy)
 			if c.Progress != nil {
-				messages += int64(c.Progress.Dropped)
+				dropped += int64(c.Progress.Dropped) // includes the policy's
 			}
 		}
 	}
-	return messages
+	return dropped, byPolicy
 }

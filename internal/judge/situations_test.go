@@ -20,6 +20,7 @@ import (
 
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/policy"
 )
 
 var update = flag.Bool("update", false, "write what the judge says into testdata/situations.txt")
@@ -130,6 +131,7 @@ type world struct {
 	drained  map[string]string                  // the nsqd on which nothing waits in a topic/channel
 	serving  map[string]string                  // the only nsqd on which a topic has channels, or a topic/channel consumers
 	reports  map[string]string                  // see the word "reports"
+	policies *clusterinfo.RegistryPolicies
 	handed   []time.Time
 	done     []cluster.Event
 	last     *Verdict
@@ -184,6 +186,9 @@ func (w *world) run(words []string) error {
 		return err
 	case "member":
 		return w.member(words[1], words[2:])
+	case "policies": // of the registry, as JSON; they were changed now
+		w.policies = &clusterinfo.RegistryPolicies{Document: policy.Document{Revision: 9, Changed: w.now.UnixNano()}}
+		return json.Unmarshal([]byte(words[1]), &w.policies.Policies)
 	case "cluster":
 		return w.clusterAs(words[1:])
 	case "lookupd":
@@ -414,6 +419,12 @@ func (w *world) nsqd(name string, what []string) error {
 		n.DiskFreeBytes = int64(number(what[1])) << 20
 	case "full":
 		n.Full = true
+	case "policies": // their revision, or "unsupported"
+		var err error
+		if what[1] == "unsupported" {
+			err = clusterinfo.ErrNoPolicies
+		}
+		n.Enforcement = clusterinfo.EnforcementOf(&w.policies.Document, n.Address, &policy.Document{Revision: uint64(number(what[1]))}, err)
 	case "deaf":
 		n.Deaf = true
 	case "alone":
@@ -455,6 +466,10 @@ func (w *world) topic(name string, settings []string) error {
 			t.Paused = value != "no"
 		case "paused-on":
 			w.pausedOn[name] = value
+		case "policy":
+			if err := w.policyStatus(value, &t.Policy); err != nil {
+				return err
+			}
 		case "channels-on":
 			w.serving[name] = value
 		case "on":
@@ -493,6 +508,10 @@ func (w *world) channel(topic, name string, settings []string) error {
 			if err := json.Unmarshal([]byte(value), &c.Progress); err != nil {
 				return err
 			}
+		case "policy":
+			if err := w.policyStatus(value, &c.Policy); err != nil {
+				return err
+			}
 		case "unready":
 			c.UnreadyCount = n
 		case "finished":
@@ -517,6 +536,12 @@ func (w *world) channel(topic, name string, settings []string) error {
 	return nil
 }
 
+// policyStatus decodes a policy.Status in whose JSON text NOW stands for the current time.
+func (w *world) policyStatus(text string, s **policy.Status) error {
+	*s = nil
+	return json.Unmarshal([]byte(strings.ReplaceAll(text, "NOW", fmt.Sprint(w.now.Unix()))), s)
+}
+
 func number(text string) float64 {
 	n, _ := strconv.ParseFloat(text, 64)
 	return n
@@ -534,7 +559,7 @@ func (w *world) look() {
 			if i < len(c.Members) && c.Voters > 0 {
 				c.NodeID = c.Members[i].ID
 			}
-			u.Cluster = &c
+			u.Cluster, u.Policies = &c, w.policies
 		}
 		lookupds = append(lookupds, &u)
 	}

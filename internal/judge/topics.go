@@ -22,6 +22,7 @@ type Topic struct {
 
 func (l *evaluation) topics() {
 	l.unknownNSQDs = l.unknown()
+	l.deadLetterTopics = l.findDeadLetterTopics()
 	l.histories = make(map[queueKey]*queueHistory, len(l.judge.histories))
 	l.verdict.Topics = make([]Topic, len(l.view.Topics))
 	for i, t := range l.view.Topics {
@@ -34,7 +35,12 @@ func (l *evaluation) topics() {
 func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 	past := l.history(queueKey{t.Name, ""}, t.Paused)
 	out := Topic{PausedAt: past.pausedAt(), SomePaused: t.Paused || t.PausedInRegistry, Backlog: HasBacklog(t), Channels: make([]Channel, len(t.Channels))}
-	out.State = l.adjustForUnknown(topicState(t), t)
+	deadLetters := l.holdsDeadLetters(t)
+	out.State = topicState(t)
+	if deadLetters && t.StaleNodes < len(t.Nodes) {
+		out.State = State{Note, false, "dead letters", "its messages stay until they are redriven or consumed"}
+	}
+	out.State = l.topicPolicy(t, l.adjustForUnknown(out.State, t))
 	for i, c := range t.Channels {
 		ch := l.channel(c)
 		ch.State = l.adjustForUnknown(ch.State, t)
@@ -64,6 +70,8 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 		p.Kind, p.What = "topic-partly-paused", fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
 		p.Why, p.Do = "Messages published to those nsqds stay in the topic.", "Pause or unpause it on all nsqds."
 		l.add(p)
+	case deadLetters:
+		l.deadLetters(p, t)
 	case len(t.Channels) == 0 && t.Depth > 0 && !t.Paused:
 		p.Since = l.ago(oldest)
 		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)

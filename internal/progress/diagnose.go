@@ -1,6 +1,10 @@
 package progress
 
-import "time"
+import (
+	"time"
+
+	"nsqraft/internal/policy"
+)
 
 // A Trouble is the reason why a channel makes no progress. Its value is the problem kind that nsqctl,
 // nsqadmin and the label of nsqd_channel_problem use.
@@ -48,7 +52,18 @@ type State struct {
 	Channel
 	Depth, InFlight, Deferred, Consumers int64
 	Paused                               bool
+	Capped                               bool // see Capped
 }
+
+// Capped reports whether a policy currently keeps a queue from growing, by rejecting, dropping or
+// expiring messages. s may be nil. now is in Unix seconds of nsqd's clock.
+func Capped(s *policy.Status, now int64) bool {
+	return s != nil && (Rejecting(s, now) || s.Dropped.Recent(now) || s.Expired.Recent(now))
+}
+
+// Rejecting reports whether a queue's size limit is a current problem for producers. It stays true while
+// consumers make room for some publishes and others are rejected.
+func Rejecting(s *policy.Status, now int64) bool { return s.Full || s.Rejected.Recent(now) }
 
 // Diagnose returns why the channel makes no progress, and for how long that has been so. The duration
 // is 0 if it is unknown. Diagnose needs no history, because the measurements contain the hysteresis.
@@ -81,7 +96,7 @@ func (s *State) diagnose() (Trouble, float64) {
 		return NotReady, s.stalledFor()
 	case s.MaxAttempts >= poisonAttempts:
 		return Poison, s.RequeuingFor
-	case s.Growth > 0 && (s.OldestAge >= lateAge || s.GrowingFor >= longGrowth && s.OldestAge >= noticeableAge):
+	case s.Growth > 0 && !s.Capped && (s.OldestAge >= lateAge || s.GrowingFor >= longGrowth && s.OldestAge >= noticeableAge):
 		return Growing, s.GrowingFor
 	case s.Depth > 0 && s.stalledFor() >= stuckFor:
 		return Stuck, s.stalledFor()
@@ -118,7 +133,10 @@ func (s *State) mostlyRequeues() bool {
 
 // stalledFor returns for how many seconds a ready message has had consumers without any finish.
 func (s *State) stalledFor() float64 {
-	stalled := min(s.OldestAge, s.ServedFor)
+	stalled := s.ServedFor
+	if !s.Capped { // a policy that removes the oldest messages keeps their age low during a stall
+		stalled = min(stalled, s.OldestAge)
+	}
 	if s.LastFinish != 0 {
 		return min(stalled, s.SinceFinish)
 	}
@@ -139,11 +157,12 @@ func ServerFault(reason string) bool { return reason == NotReplicated || reason 
 func (r Refused) Persistent() bool { return r.Run >= manyRefusals }
 
 // PublishProblem reports whether the publishes refused for reason are a current problem, and whether
-// nsqd has accepted none meanwhile. Refusals during a drain or shutdown are planned.
+// nsqd has accepted none meanwhile. Refusals during a drain or shutdown are planned. A full queue is
+// a problem of that queue; see Rejecting.
 func (r *Refusals) PublishProblem(reason string) (problem, total bool) {
 	refused := r.Publishes[reason]
 	switch {
-	case refused.Run == 0 || reason == Closing:
+	case refused.Run == 0 || reason == Closing || reason == QueueFull:
 		return false, false
 	case ServerFault(reason):
 		problem = refused.Since < recoveredFor || r.Consecutive >= manyRefusals

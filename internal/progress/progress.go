@@ -28,8 +28,8 @@ type Channel struct {
 	OldestInFlight float64 `json:"oldest_in_flight_seconds,omitempty"` // since the earliest outstanding delivery
 
 	Finished uint64 `json:"finish_count,omitempty"`
-	// Dropped counts the messages that were emptied, deleted, moved or skipped by sampling, or that did
-	// not fit in an ephemeral channel.
+	// Dropped counts the messages that were emptied, deleted, moved or skipped by sampling, that did
+	// not fit in an ephemeral channel, or that a policy removed.
 	Dropped uint64 `json:"drop_count,omitempty"`
 
 	LastFinish  int64   `json:"last_finish_ts,omitempty"`       // Unix seconds; 0 if nothing was finished since nsqd started
