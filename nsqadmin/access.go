@@ -32,6 +32,7 @@ var routeRoles = map[string]auth.Role{
 	"GET /api/nodes":                    auth.Viewer,
 	"GET /api/nodes/{node}":             auth.Viewer,
 	"GET /api/overview":                 auth.Viewer,
+	"GET /api/policies":                 auth.Viewer,
 	"GET /api/topics":                   auth.Viewer,
 	"GET /api/topics/{topic}":           auth.Viewer,
 	"GET /api/topics/{topic}/{channel}": auth.Viewer,
@@ -59,6 +60,7 @@ var routeRoles = map[string]auth.Role{
 	"GET /lookup":                   auth.Viewer,
 	"GET /nodes":                    auth.Viewer,
 	"GET /nodes/{node}":             auth.Viewer,
+	"GET /policies":                 auth.Viewer,
 	"GET /static/{file}":            auth.Viewer,
 	"GET /topics":                   auth.Viewer,
 	"GET /topics/{topic}":           auth.Viewer,
@@ -75,6 +77,7 @@ var routeRoles = map[string]auth.Role{
 
 	"POST /cluster":      auth.Admin,
 	"POST /nodes/{node}": auth.Admin,
+	"POST /policies":     auth.Admin,
 }
 
 // putConfigRoute requires its role only with --auth-file. Upstream nsqadmin restricts it by address

@@ -49,6 +49,7 @@ type action struct {
 	to             string   // destination topic of move_messages
 	problems       []string // IDs of the problems to silence or unsilence
 	silence        *judge.Notice
+	policy         *clusterinfo.PolicyChange
 }
 
 // An actionKind describes one type of action: its required role, its object and its
@@ -74,6 +75,7 @@ const (
 	aMember
 	aMemberOrNone
 	aProblem
+	aPolicy
 )
 
 var actions = map[string]actionKind{
@@ -94,6 +96,8 @@ var actions = map[string]actionKind{
 	"move_messages":            {auth.Admin, aChannel, "moved %s", (*executor).changeMessages},
 	"acknowledge_problem":      {auth.Operator, aProblem, "silenced %s", (*executor).changeSilences},
 	"withdraw_notice":          {auth.Operator, aProblem, "removed the silence on %s", (*executor).changeSilences},
+	"set_policy":               {auth.Admin, aPolicy, "set policy %s", (*executor).changePolicy},
+	"delete_policy":            {auth.Admin, aPolicy, "deleted policy %s", (*executor).changePolicy},
 	"drain_nsqd":               {auth.Admin, anNsqd, "started draining nsqd %s", (*executor).drain},
 	"transfer_leadership":      {auth.Admin, aMemberOrNone, "transferred leadership to %s", (*executor).transfer},
 	"remove_member":            {auth.Admin, aMember, "removed member %s", (*executor).removeMember},
@@ -159,7 +163,9 @@ func (x *executor) execute(r *http.Request, a action) ([]clusterinfo.Result, err
 		User: user, Remote: r.RemoteAddr, Text: a.auditText(kind, user, results), Results: rows,
 	}}
 	done.LogAction(x.log)
-	x.activity.Add(done)
+	if kind.object != aPolicy || results[0].Err != nil { // nsqlookupd records a policy change atomically with it
+		x.activity.Add(done)
+	}
 	if a.name == "create_channel" { // upstream sends a notification for the topic too
 		x.notifier.notify(r, user, &action{name: "create_topic", topic: a.topic}, rows, now)
 	}
@@ -260,6 +266,14 @@ func (a *action) auditText(kind actionKind, user string, results []clusterinfo.R
 		name = a.topic + " on " + a.node
 	case anNsqd, aMember, aMemberOrNone:
 		name = a.node
+	case aPolicy:
+		name = a.policy.String()
+		if a.policy.New != nil {
+			name += " to " + clusterinfo.PolicySettings(a.policy.New)
+		}
+		if a.policy.Old != nil {
+			name += " (was " + clusterinfo.PolicySettings(a.policy.Old) + ")"
+		}
 	case aProblem:
 		name = phrase.Count(len(a.problems), "problem")
 		if a.silence != nil && a.silence.Why != "" {
@@ -532,6 +546,17 @@ func (x *executor) changeSilences(ctx context.Context, a *action, _ *clusterinfo
 	}
 	x.silences.fetch(ctx)
 	return []clusterinfo.Result{{Address: "all", Kind: "nsqlookupd", Err: errors.Join(errs...), Took: time.Since(start)}}
+}
+
+func (x *executor) changePolicy(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
+	lookupds := x.monitor.lookupds()
+	if _, from := v.Cluster(); from != nil { // the change is based on its policies, and it responds
+		lookupds = append([]string{from.Address}, lookupds...)
+	}
+	return timed("cluster", "nsqlookupd", func() error {
+		_, err := x.client.ApplyPolicyChange(ctx, lookupds, a.policy, false)
+		return err
+	})
 }
 
 // errTopicNotOnNSQD is the result for an address that does not belong to an nsqd with the topic.

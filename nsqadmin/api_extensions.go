@@ -27,6 +27,7 @@ func (h *api) extensionRoutes(rt *httpapi.Router) {
 	rt.V1("GET", h.base+"/api/cluster", h.cluster)
 	rt.V1Body("POST", h.base+"/api/cluster", h.postCluster)
 	rt.V1Body("POST", h.base+"/api/nodes/{node}", h.postNode)
+	rt.V1("GET", h.base+"/api/policies", h.listPolicies)
 	rt.V1("GET", h.base+"/api/activity", h.listActivity)
 	rt.V1("GET", h.base+"/api/history", h.showHistory)
 	rt.V1("GET", h.base+"/api/topics/{topic}/peek", h.showMessages)

@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
+	"nsqraft/internal/policy"
 )
 
 // A topicJSON is a topic, either aggregated over all nsqds or on one of its Nodes. A
@@ -28,9 +29,10 @@ type topicJSON struct {
 	E2ELatency   *latencyJSON   `json:"e2e_processing_latency"`
 
 	// nsqraft extensions.
-	MessageBytes int64      `json:"message_bytes"`
-	Tombstoned   bool       `json:"tombstoned,omitempty"`
-	StatsAt      *time.Time `json:"stats_at,omitempty"` // when one nsqd's statistics were read, if they are stale
+	MessageBytes int64          `json:"message_bytes"`
+	Tombstoned   bool           `json:"tombstoned,omitempty"`
+	StatsAt      *time.Time     `json:"stats_at,omitempty"` // when one nsqd's statistics were read, if they are stale
+	Policy       *policy.Status `json:"policy,omitempty"`
 }
 
 type channelJSON struct {
@@ -58,7 +60,8 @@ type channelJSON struct {
 	GlobalCount      int64 `json:"global_msg_count,omitempty"`
 
 	// nsqraft extensions.
-	StatsAt *time.Time `json:"stats_at,omitempty"`
+	StatsAt *time.Time     `json:"stats_at,omitempty"`
+	Policy  *policy.Status `json:"policy,omitempty"`
 }
 
 type clientJSON struct {
@@ -188,6 +191,7 @@ func newTopic(t *clusterinfo.Topic) *topicJSON {
 		Nodes:        []*topicJSON{},
 		Channels:     []*channelJSON{},
 		Paused:       t.Paused,
+		Policy:       t.Policy,
 		E2ELatency:   &latencyJSON{Topic: t.Name, Host: "*"},
 	}
 	for _, on := range t.Nodes {
@@ -207,7 +211,7 @@ func newTopicOnNode(n *clusterinfo.Node, stats *clusterinfo.TopicStats, tombston
 	t.TopicName = stats.Name
 	t.Depth, t.BackendDepth, t.MemoryDepth = stats.Depth, stats.BackendDepth, stats.Depth-stats.BackendDepth
 	t.MessageCount, t.MessageBytes, t.Paused = stats.MessageCount, stats.MessageBytes, stats.Paused
-	t.E2ELatency = newLatency(stats.E2ELatency)
+	t.E2ELatency, t.Policy = newLatency(stats.E2ELatency), stats.Policy
 	for _, c := range stats.Channels {
 		t.Channels = append(t.Channels, newChannelOnNode(n, stats.Name, c))
 	}
@@ -230,6 +234,7 @@ func newChannel(c *clusterinfo.Channel) *channelJSON {
 		ClientCount:      c.Clients,
 		Clients:          []*clientJSON{},
 		Paused:           c.Paused,
+		Policy:           c.Policy,
 		E2ELatency:       &latencyJSON{Topic: c.Topic, Channel: c.Name, Host: "*"},
 		ZoneLocalCount:   c.ZoneLocal,
 		RegionLocalCount: c.RegionLocal,
@@ -260,6 +265,7 @@ func newChannelOnNode(n *clusterinfo.Node, topic string, c *clusterinfo.ChannelS
 		ClientCount:      c.ClientCount,
 		Clients:          []*clientJSON{},
 		Paused:           c.Paused,
+		Policy:           c.Policy,
 		E2ELatency:       newLatency(c.E2ELatency),
 		ZoneLocalCount:   c.ZoneLocalCount,
 		RegionLocalCount: c.RegionLocalCount,

@@ -406,6 +406,6 @@ func nsqdsFake() *fake {
 func emptyFake() *fake { return &fake{v: &clusterinfo.View{}, role: auth.Admin} }
 
 var fakes = map[string]func() *fake{
-	"healthy": healthyFake, "hung": hungFake, "leaderless": leaderlessFake, "stock": stockFake, "dead": deadFake, "empty": emptyFake, "nsqds": nsqdsFake,
+	"healthy": healthyFake, "hung": hungFake, "leaderless": leaderlessFake, "stock": stockFake, "dead": deadFake, "empty": emptyFake, "nsqds": nsqdsFake, "policies": policiesFake,
 	"big": func() *fake { return bigFake(300, 12) },
 }

@@ -39,8 +39,10 @@ type channelPage struct {
 	ClientCount int64
 	ClientHeads []heading
 	Missing     []string
-	Backoff     string // hint; "": none
-	Last        bool   // it is the only channel of its topic
+	Backoff     string        // hint; "": none
+	Last        bool          // it is the only channel of its topic
+	Policies    []queuePolicy // at most one
+	SetPolicy   string        // see newPolicyQuery
 }
 
 type channelNode struct {
@@ -103,6 +105,7 @@ func (p *pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 		Latency:  newLatencies(c.E2ELatency, channelLatencies(c)),
 		Delivery: chart.StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
 	}
+	data.Policies, data.SetPolicy = appendQueuePolicy(nil, v, t.Name, c.Name, c.Policy), newPolicyQuery(v, t.Name, c.Name)
 	data.State = verdict.channel(t.Name, c.Name)
 	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused || c.PausedInRegistry, verdict.pausedAt(t.Name, c.Name))
 	data.Drain, data.DrainWhy = drainTime(c.Depth, data.Pub, data.Fin)

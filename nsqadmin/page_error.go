@@ -133,7 +133,7 @@ const noResponseText = "No daemon has responded since nsqadmin started."
 
 // unknownPath handles every path that matches no page.
 func (p *pages) unknownPath(w http.ResponseWriter, r *http.Request) (*page, error) {
-	all := []string{"topics", "nodes", "cluster", "lookup", "counter", "activity", "find", "config"}
+	all := []string{"topics", "policies", "nodes", "cluster", "lookup", "counter", "activity", "find", "config"}
 	first, _, _ := strings.Cut(strings.Trim(strings.TrimPrefix(r.URL.Path, p.base), "/"), "/")
 	pg := p.notFound("page", r.URL.Path, nil, nil)
 	f := pg.Data.(*errorPage)

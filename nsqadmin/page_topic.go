@@ -44,9 +44,11 @@ type topicPage struct {
 	Messages     *messages
 	Consumers    []clientRow
 	ClientHeads  []heading
-	Missing      []string // nsqds whose consumers are not known
-	Gone         []string // nsqds that left before their statistics were ever read
-	Where        []string // addresses of nsqds to publish to
+	Missing      []string      // nsqds whose consumers are not known
+	Gone         []string      // nsqds that left before their statistics were ever read
+	Where        []string      // addresses of nsqds to publish to
+	Policies     []queuePolicy // of its own queue and of Channels
+	SetPolicy    string        // see newPolicyQuery
 }
 
 type topicNode struct {
@@ -214,6 +216,7 @@ func (p *pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		data.ClientHeads = sortTable(q, "sort", "channel", clientColumns, data.Consumers)
 		data.List, data.Consumers = partOf(q, data.Consumers, clientRow.texts)
 	case "settings":
+		data.SetPolicy = newPolicyQuery(v, t.Name, "")
 	default:
 		var length time.Duration
 		data.Tab = ""
@@ -230,6 +233,10 @@ func (p *pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		}
 		data.ChannelHeads = sortTable(q, "sort", "name", channelColumns, data.Channels)
 		data.List, data.Channels = partOf(q, data.Channels, func(c channelRow) []string { return []string{c.Name} })
+		data.Policies = appendQueuePolicy(nil, v, t.Name, "", t.Policy)
+		for _, c := range data.Channels {
+			data.Policies = appendQueuePolicy(data.Policies, v, t.Name, c.Name, c.Policy)
+		}
 	}
 	return &page{
 		Template: "topic", Title: t.Name, Nav: "topics", JSON: "/api" + link("topics", t.Name),

@@ -90,6 +90,7 @@ func (p *pages) routes(mux chi.Router) {
 	both("/topics", p.topics, p.topicsAct)
 	both("/topics/{topic}", p.topic, p.topicAct)
 	both("/topics/{topic}/{channel}", p.channel, p.channelAct)
+	both("/policies", p.policies, p.policiesAct)
 	get("/nodes", p.nodes)
 	both("/nodes/{node}", p.node, p.nodeAct)
 	both("/cluster", p.cluster, p.clusterAct)
@@ -428,6 +429,7 @@ var functions = template.FuncMap{
 	"check":    checkStatus,
 	"oldest":   oldestAge,
 	"bytes":    backlogSize,
+	"settings": policySettings,
 }
 
 // address formats host:port so that a line break can occur before the port but not within it.

@@ -191,6 +191,7 @@ func TestFaultsAreSeen(t *testing.T) {
 // allPaths are those of all pages, as far as there is what they are about.
 func allPaths(f *fake) []string {
 	paths := []string{"/", "/topics", "/topics?q=o&f=paused&sort=-depth&page=2", "/topics?q=/(/", "/nodes", "/nodes?sort=-depth", "/cluster", "/lookup", "/counter",
+		"/policies", "/policies?q=/(/", "/policies?edit=1", "/policies?edit=1&topic=orders&channel=billing",
 		"/activity", "/activity?kind=leader&q=n2", "/config", "/nowhere", "/topics/absent", "/topics/orders/absent", "/nodes/absent:1"}
 	for _, t := range f.v.Topics[:min(len(f.v.Topics), 8)] {
 		p := link("topics", t.Name)

@@ -40,7 +40,7 @@ func pagePaths(s *stack, topic, channel string) []string {
 	return []string{
 		"/", "/topics", of, of + "?tab=messages", of + "?tab=consumers", of + "?tab=settings", of + "/" + channel, "/nodes", node,
 		"/cluster", "/lookup", "/counter", "/activity", "/config", "/find", "/find?kind=channels", "/find?kind=consumers", "/known?kind=no-consumer",
-		"/waiting?topic=" + topic + "&channel=" + channel,
+		"/policies", "/policies?edit=1", "/waiting?topic=" + topic + "&channel=" + channel,
 	}
 }
 
