@@ -45,6 +45,7 @@ var routeRoles = access.Table{
 
 	"POST /messages/delete":         access.Admin,
 	"POST /messages/move":           access.Admin,
+	"POST /messages/redrive":        access.Admin,
 	"POST /copies/take":             access.Admin,
 	"PUT /config/{opt}":             access.Admin,
 	"POST /debug/freememory":        access.Admin,

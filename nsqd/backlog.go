@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"nsqraft/nsqd/internal/idset"
@@ -29,7 +30,7 @@ type backlog struct {
 	reserved   int        // memory slots reserved by calls of put in progress
 	moving     int64      // messages that flush is writing; statistics count them, so that the queue does not look empty
 	diskInUse  bool       // see lockDisk
-	diskFree   *sync.Cond // broadcast when diskInUse becomes false
+	diskFree   *sync.Cond // broadcast when diskInUse becomes false, and when a move, an admission or enforcer.run ends
 	held       held       // records that were read from disk and not yet released
 	releasable int64      // records that the next releaseFinished releases
 
@@ -39,15 +40,24 @@ type backlog struct {
 	// known indexes a channel's unfinished messages that were delivered, borrowed or read from disk,
 	// and the messages that have an unread copy on disk (see cloneForDisk). It is nil in a topic, which
 	// writes no such copies.
-	known          map[MessageID]*Message
-	knownPeak      int // see shrunk
-	replication    queueLog
-	unreadCopies   int // unread copies on disk
-	obsoleteCopies int // unread copies whose messages are finished
+	known           map[MessageID]*Message
+	knownPeak       int // see shrunk
+	replication     queueLog
+	unreadCopies    int   // unread copies on disk
+	unreadCopyBytes int64 // their size
+	obsoleteCopies  int   // unread copies whose messages are finished
 
 	borrowed borrowed // empty in a topic
 
 	discarded *idset.Set // unread messages that were finished elsewhere or before a crash; may be nil
+
+	// Policies and moves to other queues; see policy.go and move.go.
+	enforcer    atomic.Pointer[enforcer] // nil until a policy applies; may be read without mu
+	outgoing    queueSize                // ready messages that are being moved
+	moves       int                      // in progress
+	movesPaused int                      // see pauseMoves
+	emptied     int                      // how often empty was called
+	readRetryAt int64                    // earliest retry of a failed readOldest, in Unix nanoseconds
 }
 
 func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
@@ -183,6 +193,8 @@ func (b *backlog) hold(messages []*Message) []*Message {
 		if known.hasUnreadCopy {
 			known.hasUnreadCopy = false
 			b.unreadCopies--
+			// The size of a record that was obsolete before the last restart is unknown.
+			b.unreadCopyBytes = max(0, b.unreadCopyBytes-m.frameSize())
 			if known.finished {
 				b.obsoleteCopies--
 				b.done(known)
@@ -223,6 +235,7 @@ func (b *backlog) markRewritten(messages, copies []*Message) {
 		}
 		m.ticket, m.hasUnreadCopy = 0, true
 		b.unreadCopies++
+		b.unreadCopyBytes += copies[i].frameSize()
 		b.known[m.ID] = m
 	}
 	b.releaseFinished()
@@ -402,12 +415,13 @@ func (b *backlog) empty(meanwhile func()) error {
 		meanwhile()
 	}
 	b.memory.clear()
+	b.emptied++
 	b.held.forget() // emptying the disk queue drops its held records too
 	clear(b.known)
 	b.borrowed.repayAll()
 	b.volatileBytes = 0
 	b.releaseFinished()
-	b.unreadCopies, b.obsoleteCopies = 0, 0
+	b.unreadCopies, b.unreadCopyBytes, b.obsoleteCopies = 0, 0, 0
 	if b.store == nil {
 		return nil
 	}

@@ -100,6 +100,7 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 func (b *backlog) indexUnread(m *Message) {
 	m.hasUnreadCopy = true
 	b.unreadCopies++
+	b.unreadCopyBytes += m.frameSize()
 	b.known[m.ID] = m
 }
 

@@ -35,6 +35,7 @@ type Channel struct {
 	backlog        backlog
 	flights        flights
 	deferred       deferred
+	deferredBytes  int64                      // in the disk queue format
 	consumers      []*consumer                // subscribed
 	idle           [elsewhere + 1][]*consumer // consumers waiting for messages, by distance, longest wait first
 	readyConsumers [elsewhere + 1]int         // number of consumers that can accept a message, by distance
@@ -100,6 +101,7 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 		return true, nil
 	}
 	now, wall := c.env.clock(), time.Now().UnixNano()
+	all := batch
 	var later []chunk
 	if !c.backlog.bypassesMemory(stored) { // otherwise they go to disk, and are deferred when they are read
 		batch, later = splitDeferred(batch, wall)
@@ -126,6 +128,7 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	if c.ephemeral {
 		c.noteDropped(countOf(batch) - countOf(inMemory))
 	}
+	c.backlog.enforce(all)
 	return len(inMemory)+len(later) > 0, nil
 }
 
@@ -155,6 +158,7 @@ func (c *Channel) putInMemory(batch []chunk) bool {
 	c.backlog.memory.pushAll(batch)
 	c.backlog.account(diskSize(batch))
 	c.countQueued(batch, n)
+	c.backlog.enforce(batch)
 	return true
 }
 
@@ -191,7 +195,18 @@ func (c *Channel) deferUntil(m *Message, due int64) {
 	m.detachBody()
 	m.due = due
 	c.deferred.push(m)
+	c.deferredBytes += m.frameSize()
 	c.arm(due)
+}
+
+// popDeferred removes and returns the earliest deferred message if it is due at now, by queueEnv.clock,
+// and returns nil otherwise. mu is held.
+func (c *Channel) popDeferred(now int64) *Message {
+	m := c.deferred.popDue(now)
+	if m != nil {
+		c.deferredBytes -= m.frameSize()
+	}
+	return m
 }
 
 // A delivery holds the fields of a message that are sent to a consumer. They are copied because the
@@ -212,7 +227,8 @@ func (c *Channel) take(co *consumer, batch []delivery) []delivery {
 	defer c.mu.Unlock()
 	co.sending = 0
 	for {
-		if c.closing || c.paused || co.unsubscribed || c.env.held.Load() {
+		e := c.backlog.enforcer.Load()
+		if c.closing || c.paused || co.unsubscribed || c.env.held.Load() || e != nil && e.saturated() {
 			c.waitForMessages(co)
 			return batch
 		}
@@ -231,9 +247,12 @@ func (c *Channel) take(co *consumer, batch []delivery) []delivery {
 			c.waitForMessages(co)
 			return batch
 		}
-		if batch = c.deliver(co, batch); len(batch) > 0 { // sampling may drop them all
+		if batch = c.deliver(co, batch); len(batch) > 0 {
 			return batch
 		}
+		// Sampling or a policy took all of them, and may take millions more.
+		c.mu.Unlock()
+		c.mu.Lock()
 	}
 }
 
@@ -258,8 +277,15 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 	}
 	now := c.env.clock()
 	due := now + co.timeout
+	e, wall := c.backlog.enforcer.Load(), int64(0)
+	if e != nil && e.policy.MaxAge > 0 {
+		wall = time.Now().UnixNano()
+	}
 	for range n {
 		m := memory.pop()
+		if e != nil && e.divert(m, wall) {
+			continue
+		}
 		if co.sampleRate > 0 && rand.Int32N(100) >= co.sampleRate {
 			c.backlog.done(m)
 			c.noteDropped(1)
@@ -401,14 +427,19 @@ func (c *Channel) requeue(co *consumer, id MessageID, delay time.Duration) error
 	m.detachBody()
 	co.requeued++
 	c.requeues++
+	var until int64
 	if delay > 0 {
-		c.backlog.replication.returned(m, time.Now().Add(delay).UnixNano())
-		c.deferUntil(m, now+int64(delay))
-		return nil
+		until = time.Now().Add(delay).UnixNano()
 	}
-	c.backlog.replication.returned(m, 0)
-	c.backlog.pushBack(m)
-	c.wakeConsumers(1)
+	c.backlog.replication.returned(m, until)
+	switch {
+	case !c.retain(m):
+	case delay > 0:
+		c.deferUntil(m, now+int64(delay))
+	default:
+		c.backlog.pushBack(m)
+		c.wakeConsumers(1)
+	}
 	return nil
 }
 
@@ -460,14 +491,18 @@ func (c *Channel) onTimer() {
 			m.detachBody()
 			c.backlog.replication.returned(m, 0)
 			c.timeouts++
-			c.backlog.pushBack(m)
+			if c.retain(m) {
+				c.backlog.pushBack(m)
+			}
 		}
 		if l.first != nil {
 			c.arm(l.first.due)
 		}
 	}
-	for m := c.deferred.popDue(now); m != nil; m = c.deferred.popDue(now) {
-		c.backlog.pushBack(m)
+	for m := c.popDeferred(now); m != nil; m = c.popDeferred(now) {
+		if c.retain(m) {
+			c.backlog.pushBack(m)
+		}
 	}
 	if len(c.deferred) > 0 {
 		c.arm(c.deferred[0].due)
@@ -576,8 +611,9 @@ func (c *Channel) empty() error {
 
 // dropUnqueued counts all messages as dropped, and drops the deferred and in-flight ones. mu is held.
 func (c *Channel) dropUnqueued() {
+	c.backlog.recallPending()
 	c.noteDropped(int(c.backlog.depth()) + len(c.deferred) + c.flights.count)
-	c.deferred, c.round = nil, 0
+	c.deferred, c.deferredBytes, c.round = nil, 0, 0
 	for _, m := range c.flights.all() {
 		c.endFlight(m)
 	}
@@ -609,6 +645,7 @@ func (c *Channel) remove() error {
 	}
 	err := c.empty()
 	c.mu.Lock()
+	c.backlog.stopEnforcing()
 	c.backlog.replication.deleted()
 	c.mu.Unlock()
 	if c.backlog.store != nil {
@@ -627,9 +664,12 @@ func (c *Channel) flush() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	b.pauseMoves()
+	defer b.resumeMoves()
 	b.lockDisk()
 	defer b.unlockDisk()
 	c.storeBorrowed()
+	b.recallPending()
 	waiting := b.takeVolatile()
 	var rest deferred
 	for _, m := range c.deferred {
@@ -637,6 +677,7 @@ func (c *Channel) flush() error {
 			rest.push(m)
 		} else {
 			waiting = append(waiting, chunk{count: 1, single: m})
+			c.deferredBytes -= m.frameSize()
 		}
 	}
 	c.deferred = rest
@@ -680,8 +721,11 @@ func (c *Channel) close() error {
 	c.beginClose(false)
 	b := &c.backlog
 	c.mu.Lock()
+	b.stopEnforcing()
+	b.pauseMoves()
 	b.lockDisk() // waits for a read in progress
 	b.unlockDisk()
+	b.recallPending()
 	c.skipObsolete()
 	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred))
 	for _, p := range left {

@@ -56,7 +56,7 @@ func (c *client) serve() error {
 		if refused, ok := errors.AsType[*wire.Error](err); ok {
 			c.countAuthFailure(refused.Code)
 			c.respond(frameError, []byte(refused.Error()))
-			if isNonFatal(refused.Code) {
+			if isNonFatal(refused.Code) || isQueueFull(err) { // the client may publish to other topics too
 				c.logProtocolError(refused)
 				continue
 			}

@@ -111,6 +111,7 @@ func (a *httpAPI) routes() *httpapi.Router {
 	v1("POST", "/messages/delete", a.changeMessages((*Channel).deletion))
 	v1("POST", "/messages/hurry", a.changeMessages((*Channel).hurrying))
 	v1("POST", "/messages/move", a.moveMessages)
+	v1("POST", "/messages/redrive", a.redrive)
 
 	v1("GET", "/copies", a.replication.copies)
 	v1("POST", "/copies/take", a.replication.takeCopies)
@@ -311,6 +312,8 @@ func httpError(err error) error {
 		return errTopicNotFound
 	case errors.Is(err, ErrChannelNotFound):
 		return errChannelNotFound
+	case errors.Is(err, errQueueFull):
+		return &httpapi.Error{Status: http.StatusTooManyRequests, Text: "QUEUE_FULL", Header: http.Header{"X-Nsq-Reason": {err.Error()}}}
 	}
 	return err
 }

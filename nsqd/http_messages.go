@@ -71,6 +71,7 @@ func (a *httpAPI) messages(r *http.Request) (any, error) {
 type browsable interface {
 	Messages(most int) ([]WaitingMessage, error)
 	browser() browser
+	queue() queueRef
 }
 
 // browsedQueue returns the channel that r names, or else its topic.

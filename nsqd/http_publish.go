@@ -152,7 +152,7 @@ func (a *httpAPI) createReason() string {
 // publishError maps a publish error to an HTTP error. A failed disk write is a 503, as in upstream
 // nsqd, which reports it as EXITING. The publisher can retry on this or another nsqd.
 func (a *httpAPI) publishError(err error) error {
-	if errors.Is(err, ErrClosing) || errors.Is(err, errEmptyBody) {
+	if errors.Is(err, ErrClosing) || errors.Is(err, errEmptyBody) || errors.Is(err, errQueueFull) {
 		return httpError(err)
 	}
 	if errors.Is(err, errNotCopied) {

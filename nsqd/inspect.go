@@ -164,9 +164,10 @@ func (w idSelection) found(ids []MessageID) (found []*Message) {
 func (c *Channel) removeByID(ids []MessageID) []*Message {
 	w := selectIDs(ids)
 	later := c.deferred
-	c.deferred = nil
+	c.deferred, c.deferredBytes = nil, 0
 	for _, p := range w.extract(singles(later)) {
 		c.deferred.push(p.single)
+		c.deferredBytes += p.single.frameSize()
 	}
 	waiting := w.extract(c.backlog.memory.take())
 	c.backlog.memory.pushAll(waiting)

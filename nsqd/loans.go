@@ -174,6 +174,9 @@ func (c *Channel) borrow(lent []*loan) {
 		}
 	}
 	c.countQueued(nil, len(lent))
+	if e := b.enforcer.Load(); e != nil {
+		e.arm(0)
+	}
 	c.arm(now + int64(readRetry))
 }
 

@@ -119,6 +119,7 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 		ch <- d
 	}
 	describeProgress(ch)
+	describePolicies(ch)
 }
 
 // Collect implements prometheus.Collector.
@@ -210,6 +211,7 @@ func (g gatherer) topic(t *TopicStats) {
 	g.gauge(descTopicPaused, boolValue(t.Paused), t.Name)
 	g.gauge(descTopicAge, t.Progress.OldestAge, t.Name)
 	g.gauge(descTopicQueued, float64(t.Progress.Bytes), t.Name)
+	g.policy(t.Policy, t.Name, "")
 }
 
 func (g gatherer) channel(topic string, c *ChannelStats) {
@@ -224,6 +226,7 @@ func (g gatherer) channel(topic string, c *ChannelStats) {
 	g.gauge(descChannelClients, float64(c.ClientCount), topic, c.Name)
 	g.gauge(descChannelPaused, boolValue(c.Paused), topic, c.Name)
 	g.channelProgress(topic, c)
+	g.policy(c.Policy, topic, c.Name)
 	for _, p := range c.E2ELatency.Percentiles {
 		quantile := strconv.FormatFloat(p["quantile"], 'g', -1, 64)
 		g.gauge(descChannelLatency, p["value"]/1e9, topic, c.Name, quantile)

@@ -19,7 +19,7 @@ var (
 	descTopicQueued = describe("topic_queued_bytes", "Size of the messages queued in the topic, in bytes.", "topic")
 
 	descChannelProblem = describe("channel_problem", "1 while the channel has a problem on this nsqd. The label kind is the kind that nsqctl status reports, or none.", "topic", "channel", "kind")
-	descChannelDropped = describe("channel_dropped_total", "Messages that were emptied, deleted, moved or skipped by sampling.", "topic", "channel")
+	descChannelDropped = describe("channel_dropped_total", "Messages that were emptied, deleted, moved, removed by a policy or skipped by sampling.", "topic", "channel")
 )
 
 // progressGauges are the gauges of each channel that come from its progress measurements.
@@ -53,7 +53,7 @@ func describeProgress(ch chan<- *prometheus.Desc) {
 
 // refusals emits a series for every reason, so that the first refusal is an increase.
 func (g gatherer) refusals(r *progress.Refusals) {
-	for _, reason := range []string{progress.TooLarge, progress.Invalid, progress.Unauthorized, progress.NotReplicated, progress.WriteFailed, progress.Closing} {
+	for _, reason := range []string{progress.TooLarge, progress.Invalid, progress.Unauthorized, progress.NotReplicated, progress.WriteFailed, progress.Closing, progress.QueueFull} {
 		g.counter(descRefused, r.Publishes[reason].Count, reason)
 		problem, total := r.PublishProblem(reason)
 		g.gauge(descRefusing, boolValue(problem)+boolValue(total), reason)

@@ -77,6 +77,12 @@ type refusal struct {
 
 func (r refusal) Unwrap() error { return r.error }
 
+// isQueueFull reports whether err is the refusal of a publish by a size limit.
+func isQueueFull(err error) bool {
+	marked, ok := errors.AsType[refusal](err)
+	return ok && marked.reason == progress.QueueFull
+}
+
 // tooLarge marks err as the refusal of an oversized message or body.
 func tooLarge(err error) error { return refusal{err, progress.TooLarge} }
 
@@ -85,6 +91,8 @@ func storeReason(err error) string {
 	switch {
 	case errors.Is(err, ErrClosing):
 		return progress.Closing
+	case errors.Is(err, errQueueFull):
+		return progress.QueueFull
 	case errors.Is(err, errNotCopied), errors.Is(err, replication.ErrNoReplica):
 		return progress.NotReplicated
 	}

@@ -11,7 +11,8 @@ type ring struct {
 	buf    []chunk // its length is a power of two, or 0
 	head   int     // index of the first parcel
 	chunks int
-	count  int // of messages
+	count  int   // of messages
+	bytes  int64 // of the messages, in the disk queue format
 }
 
 const minRing = 16
@@ -21,6 +22,7 @@ func (r *ring) len() int { return r.count }
 // push appends a parcel, which must hold at least one message.
 func (r *ring) push(p chunk) {
 	r.count += p.count
+	r.bytes += int64(p.size())
 	if r.chunks > 0 && r.buf[(r.head+r.chunks-1)&(len(r.buf)-1)].join(&p) {
 		return
 	}
@@ -48,6 +50,7 @@ func (r *ring) insert(n int, messages []*Message) {
 		r.buf[r.head] = p
 		r.chunks++
 		r.count += p.count
+		r.bytes += int64(p.size())
 	}
 	for _, m := range slices.Backward(messages) {
 		prepend(chunk{count: 1, single: m})
@@ -70,6 +73,7 @@ func (r *ring) popLast(n int) (batch []chunk) {
 			r.shrink()
 		}
 		r.count -= p.count
+		r.bytes -= int64(p.size())
 		n -= p.count
 		batch = append(batch, p)
 	}
@@ -89,6 +93,7 @@ func (r *ring) pop() *Message {
 		p.frames = m.unpack(p.frames)
 	}
 	r.count--
+	r.bytes -= m.frameSize()
 	if p.count--; p.count == 0 {
 		r.drop()
 	}
@@ -102,9 +107,11 @@ func (r *ring) popSome(n int) (batch []chunk) {
 		if p.count > n {
 			p, r.buf[r.head] = p.cut(n)
 			r.count -= n
+			r.bytes -= int64(p.size())
 			return append(batch, p)
 		}
 		r.count -= p.count
+		r.bytes -= int64(p.size())
 		n -= p.count
 		r.drop()
 		batch = append(batch, p)

@@ -189,9 +189,10 @@ func (t *Topic) stats(f StatsFilter) TopicStats {
 	queue, _ := t.backlog.measure(time.Now(), t.env.clock(), t.backlog.backendDepth() > 0)
 	return TopicStats{
 		Progress:     queue,
+		Policy:       t.backlog.policyStatus(),
 		Name:         t.name,
 		Channels:     channels,
-		Depth:        t.backlog.depth() + t.backlog.moving,
+		Depth:        t.backlog.depth() + t.backlog.moving + t.backlog.outgoing.messages,
 		BackendDepth: t.backlog.backendDepth(),
 		MessageCount: t.messages.Load(),
 		MessageBytes: t.bytes.Load(),
@@ -211,7 +212,7 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 	later := c.backlog.deferredOnDisk(wall.UnixNano()) // deferred messages on disk count as deferred, not as depth
 	stats := ChannelStats{
 		Name:             c.name,
-		Depth:            c.backlog.depth() + c.backlog.moving - later,
+		Depth:            c.backlog.depth() + c.backlog.moving + c.backlog.outgoing.messages - later,
 		BackendDepth:     c.backlog.backendDepth() - later,
 		InFlightCount:    c.flights.count,
 		DeferredCount:    len(c.deferred) + int(later),
@@ -225,6 +226,7 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 		ZoneLocalCount:   c.zoneLocal,
 		RegionLocalCount: c.regionLocal,
 		GlobalCount:      c.global,
+		Policy:           c.backlog.policyStatus(),
 	}
 	stats.Progress = c.measure(wall, stats.BackendDepth > 0)
 	for _, co := range c.consumers {

@@ -46,8 +46,9 @@ type Topic struct {
 	starting     int  // holds that keep messages in the topic until its channels are created
 	flushing     bool // see flush
 	closing      bool
-	pumping      bool // runPump is running
-	pumpStopped  *sync.Cond
+	pumping      bool          // runPump is running
+	receiving    int           // moves into the topic or its channels that are in progress
+	pumpStopped  *sync.Cond    // broadcast when the pump or such a move ends
 	pumpWake     chan struct{} // signals the pump to check the channels' capacity again
 }
 
@@ -88,7 +89,7 @@ const startingCapacity = 10_000
 // Publish creates a message from each body and queues it in every channel, to be delivered after
 // delay.
 //
-// After ErrClosing, nothing was published. The same holds after a disk error, unless the topic has
+// After ErrClosing or a refusal by a policy's size limit, nothing was published. The same holds after a disk error, unless the topic has
 // several channels: some of them may then have the messages.
 func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
 	var s publishBatch
@@ -137,6 +138,14 @@ func (t *Topic) store(s *publishBatch, delay time.Duration) (receipt *replicatio
 		if err := t.env.replication.Admit(); err != nil {
 			return nil, err
 		}
+	}
+	var buffer [4]*enforcer
+	if limited := t.rejecting(buffer[:0], channels); len(limited) > 0 {
+		granted, err := admitSize(limited, queueSize{int64(s.count), s.size + int64(s.count*frameHeader)}, true)
+		if err != nil {
+			return nil, err
+		}
+		defer granted.release()
 	}
 	claim, err := t.admit(channels, s.chunks)
 	if err != nil {
@@ -201,6 +210,7 @@ func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	defer t.mu.Unlock()
 	t.backlog.commitPut(inMemory)
 	t.startPump() // the first channel may have been created in the meantime
+	t.backlog.enforce(batch)
 	return len(inMemory) > 0, nil
 }
 
@@ -407,6 +417,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	}
 	t.env.metadata.version.Add(1)
 	t.channels[name] = c
+	c.queue().followPolicy()
 	if t.subscription.ChannelCreated(name) {
 		t.followPause(name, true)
 	}
@@ -565,7 +576,7 @@ func (t *Topic) beginClose() []*Channel {
 	for len(t.busy) > 0 {
 		t.busyChanged.Wait()
 	}
-	for t.pumping {
+	for t.pumping || t.receiving > 0 {
 		t.pumpStopped.Wait()
 	}
 	channels := slices.Collect(maps.Values(t.channels))
@@ -583,6 +594,7 @@ func (t *Topic) remove() error {
 	}
 	errs = append(errs, t.backlog.empty(t.cancelLoans))
 	t.mu.Lock()
+	t.backlog.stopEnforcing()
 	t.backlog.replication.deleted()
 	t.mu.Unlock()
 	t.backlog.replication.save()
@@ -611,6 +623,8 @@ func (t *Topic) flush() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if b := &t.backlog; b.store != nil {
+		b.pauseMoves()
+		defer b.resumeMoves()
 		b.lockDisk()
 		t.recallLoans(false)
 		waiting := b.takeVolatile()
@@ -635,6 +649,10 @@ func (t *Topic) close() error {
 		return c.close()
 	})
 	t.mu.Lock()
+	t.backlog.stopEnforcing()
+	t.backlog.pauseMoves()
+	t.backlog.lockDisk() // waits for a read in progress
+	t.backlog.unlockDisk()
 	t.recallLoans(true)
 	left := t.backlog.memory.take()
 	t.mu.Unlock()

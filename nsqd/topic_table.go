@@ -174,6 +174,7 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 	if !loading {
 		t.subscribe(nil)
 	}
+	t.queue().followPolicy()
 	tt.topics[name] = t
 	return t, true, nil
 }
@@ -284,6 +285,9 @@ func (tt *topicTable) unfinishedCount() (messages int) {
 		for _, c := range t.Channels {
 			if !wire.Ephemeral(c.Name) {
 				messages += int(c.Depth) + c.InFlightCount + c.DeferredCount
+			}
+			if c.Policy != nil {
+				messages += int(c.Policy.Pending)
 			}
 		}
 	}

@@ -1,13 +1,17 @@
 package diskqueue
 
 // Bytes returns the size of the unread and held messages, with their length prefixes. It does no I/O.
-func (q *Queue) Bytes() (n int64) {
+func (q *Queue) Bytes() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	from := q.head
 	if len(q.held) > 0 {
 		from = q.held[0].at
 	}
+	return q.bytesFromLocked(from)
+}
+
+func (q *Queue) bytesFromLocked(from position) (n int64) {
 	for _, s := range q.segments {
 		switch {
 		case s.number > from.segment:
@@ -17,4 +21,12 @@ func (q *Queue) Bytes() (n int64) {
 		}
 	}
 	return n
+}
+
+// UnreadSize returns the number of messages that Next has not returned yet, and their size in bytes
+// including the length prefixes.
+func (q *Queue) UnreadSize() (messages, bytes int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.depthLocked(), q.bytesFromLocked(q.head)
 }

@@ -218,6 +218,10 @@ func (q *Queue) meta() string { return q.name + ".diskqueue.meta.dat" }
 func (q *Queue) Depth() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	return q.depthLocked()
+}
+
+func (q *Queue) depthLocked() int64 {
 	q.advanceLocked()
 	if q.head == q.tailLocked() {
 		return 0

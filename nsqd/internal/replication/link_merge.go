@@ -138,9 +138,10 @@ func (l *Link) accept(reply []byte) (err error) {
 var errMergeLater = errors.New("another copy is being merged")
 
 // finish streams finishes. A topic finishes a message when it has passed it to its channels, and
-// the replica may lack it there until the scan is over. Such finishes wait for mark. p.mu is held.
+// the replica may lack it there until the scan is over. The same holds for a channel that forwards
+// messages. Such finishes wait for mark. p.mu is held.
 func (l *Link) finish(queue string, keys []idset.Range) {
-	if l.phase >= verifying || !isTopic(queue) {
+	if l.phase >= verifying || !isTopic(queue) && l.p.ledger.account(queue).flags&flagForwards == 0 {
 		l.out.finish(queue, keys)
 		signal(l.lazy)
 	}

@@ -140,6 +140,15 @@ func (p *Primary) finish(queue string, keys []idset.Range) {
 	}
 }
 
+// Forward implements Log.
+func (p *Primary) Forward(queue string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.retired {
+		p.ledger.account(queue).flags |= flagForwards // saved with the finishes that follow
+	}
+}
+
 // Requeue implements Log.
 func (p *Primary) Requeue(queue string, key uint64, attempts uint16, until int64) {
 	p.mu.Lock()
@@ -163,11 +172,15 @@ func (p *Primary) record(r record) {
 func (p *Primary) Open(q Queue) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var flags byte
-	if q.Paused {
-		flags = flagPaused
+	if p.retired {
+		return
 	}
-	if !p.retired && (!p.open[q.Name] || p.ledger.account(q.Name).flags != flags) {
+	known := p.ledger.account(q.Name).flags
+	flags := known & flagForwards
+	if q.Paused {
+		flags |= flagPaused
+	}
+	if !p.open[q.Name] || known != flags {
 		p.open[q.Name], p.dirty = true, true
 		p.record(record{kind: recordQueue, queues: []string{q.Name}, flags: flags})
 	}
