@@ -54,7 +54,9 @@ func (e *queueEnv) refusedPublish(reason, topic, client string) {
 		topic = ""
 	}
 	r := &e.refusals
-	r.consecutive.Add(1)
+	if reason != progress.QueueFull { // says nothing about other queues
+		r.consecutive.Add(1)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.publishes.add(e.clock(), reason, topic, client)

@@ -172,6 +172,29 @@ func TestMessagesSurvive(t *testing.T) {
 			s.advance(50 * time.Millisecond)
 			s.kill(s.a.process, false)
 		}},
+		"the primary's loss while it sends what a channel has forwarded": {2, func(s *scenario) {
+			s.setPaused(s.a.process, false)
+			q := s.a.process.queues
+			for range 300 {
+				q.pump(func(simMessage) {})
+			}
+			s.advance(time.Second)
+			s.shutDown(s.b)
+			x := q.storage["t:x"]
+			for _, m := range slices.Clone(x.current) { // to the same queue, where the oracle looks for them
+				old := m.keys()
+				m.id = q.newID()
+				q.add(m, "t:x")
+				x.current = x.current[1:]
+				q.primary.Forward("t:x")
+				q.primary.Finish("t:x", old)
+			}
+			q.primary.Open(Queue{Name: "t:x"})
+			s.boot(s.b)
+			s.soon(func() bool { return s.a.process.primary.Status().Keeper != "" })
+			s.advance(50 * time.Millisecond)
+			s.kill(s.a.process, false)
+		}},
 		"a power cut of a new replica that is just in sync": {3, func(s *scenario) {
 			s.kill(s.b.process, false)
 			s.soon(func() bool { return s.a.process.primary.Status().Complete && s.record(s.a.id).Replica.ID != s.b.id })

@@ -1,0 +1,410 @@
+package nsqd
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/internal/policy"
+	"nsqraft/internal/progress"
+)
+
+func on(topic, channel string) policy.Selector {
+	return policy.Selector{Topic: topic, Channel: channel}
+}
+
+func setPolicies(t testing.TB, s *Server, policies ...policy.Policy) {
+	t.Helper()
+	set, err := policy.NewSet(policies)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.topics.applyPolicies(set)
+}
+
+func (l *lab) setPolicies(policies ...policy.Policy) {
+	l.t.Helper()
+	setPolicies(l.t, l.Server, policies...)
+	synctest.Wait()
+}
+
+// queueOf returns a queue, which it creates if necessary. An empty channel selects the topic's own.
+func queueOf(t testing.TB, s *Server, topic, channel string) queueRef {
+	t.Helper()
+	found, err := s.Topic(topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if channel == "" {
+		return found.queue()
+	}
+	c, err := found.Channel(channel)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.queue()
+}
+
+func (l *lab) status(topic, channel string) policy.Status {
+	l.t.Helper()
+	synctest.Wait()
+	return statusOf(queueOf(l.t, l.Server, topic, channel))
+}
+
+func statusOf(q queueRef) policy.Status {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if s := q.policyStatus(); s != nil {
+		return *s
+	}
+	return policy.Status{}
+}
+
+// publishEach publishes the numbers from up to to, a millisecond apart.
+func (l *lab) publishEach(topic string, from, to int) (bodies []string) {
+	l.t.Helper()
+	q := queueOf(l.t, l.Server, topic, "")
+	for i := from; i < to; i++ {
+		bodies = append(bodies, fmt.Sprintf("%05d", i))
+		if err := q.topic.Publish([][]byte{[]byte(bodies[i-from])}, 0); err != nil {
+			l.t.Fatal(err)
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return bodies
+}
+
+func (l *lab) wantBodies(topic, channel string, want ...string) {
+	l.t.Helper()
+	got := l.bodies(topic, channel)
+	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+		l.t.Errorf("%s/%s has %d messages, want %d: %q", topic, channel, len(got), len(want), got[:min(len(got), 20)])
+	}
+}
+
+// inEachStorage runs a scenario with messages in memory, on disk and in both.
+func inEachStorage(t *testing.T, scenario func(l *lab)) {
+	for _, memory := range []int64{10_000, 7, 0} {
+		t.Run(fmt.Sprint("mem-queue-size=", memory), func(t *testing.T) {
+			inLab(t, func(o *Options) { o.MemQueueSize, o.MaxBytesPerFile = memory, 8<<10 }, scenario)
+		})
+	}
+}
+
+func (l *lab) diskUse(queue string) (bytes int64) {
+	time.Sleep(2 * l.opts.SyncTimeout)
+	synctest.Wait()
+	files, _ := filepath.Glob(filepath.Join(l.opts.DataPath, queue+".diskqueue.0*"))
+	return int64(len(files)) * l.opts.MaxBytesPerFile
+}
+
+var twoAttempts = policy.Policy{Selector: on("t", "c"), MaxAttempts: 2, DeadLetterTopic: "dead"}
+
+func TestDeadLetterAfterTheLastAttempt(t *testing.T) {
+	for name, fail := range map[string]func(*peer, *Message){
+		"requeue":         func(p *peer, m *Message) { p.say(fmt.Sprintf("REQ %s 0\n", m.ID)) },
+		"delayed requeue": func(p *peer, m *Message) { p.say(fmt.Sprintf("REQ %s 3600000\n", m.ID)) },
+		"timeout":         func(*peer, *Message) { time.Sleep(time.Minute) },
+		"disconnect":      func(p *peer, _ *Message) { p.conn.Close(); time.Sleep(time.Minute) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, nil, func(l *lab) {
+				l.setPolicies(twoAttempts)
+				queueOf(t, l.Server, "t", "other")
+				c := l.consumer("t", "c", 1)
+				l.publish("t", "poison\x00\n")
+				c.say(fmt.Sprintf("REQ %s 0\n", c.wantMessage("poison\x00\n", 1).ID))
+				fail(c, c.wantMessage("poison\x00\n", 2))
+				s := l.channel("t", "c")
+				if s.Depth+int64(s.InFlightCount+s.DeferredCount) != 0 || s.Policy.DeadLettered.Total != 1 || s.Policy.Pending != 0 {
+					t.Errorf("the source reports %+v and %+v", s, s.Policy)
+				}
+				l.killed().consumer("dead", "c", 1).wantMessage("poison\x00\n", 1)
+				l.wantBodies("t", "other", "poison\x00\n")
+			})
+		})
+	}
+}
+
+func TestExhaustedMessageIsNotDeliveredAfterARestart(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		c := l.consumer("t", "c", 1)
+		l.publish("t", "m")
+		c.wantMessage("m", 1)
+		c.wantMessage("m", 2)
+		l.close()
+		l = newLab(l.t, inDir(l.opts.DataPath))
+		l.setPolicies(twoAttempts)
+		l.wantBodies("t", "c")
+		l.wantBodies("dead", "c", "m")
+	})
+}
+
+func TestFullDeadLetterTopicBlocksNothing(t *testing.T) {
+	inEachStorage(t, func(l *lab) {
+		policies := []policy.Policy{{Selector: on("t", ""), MaxAttempts: 1, DeadLetterTopic: "dead"}, {Selector: on("dead", ""), MaxDepth: 3}}
+		l.setPolicies(policies...)
+		c := l.consumer("t", "c", 1)
+		poison := l.publishEach("t", 0, 10)
+		for range poison {
+			c.say(fmt.Sprintf("REQ %s 0\n", c.message().ID))
+		}
+		l.publish("t", "good")
+		c.fin(c.wantMessage("good", 1))
+		c.wantNone(70 * time.Second)
+		s := l.status("t", "c")
+		if dead := l.status("dead", ""); s.Pending != 7 || !strings.Contains(s.Blocked, "max-depth 3") || dead.Depth != 3 || dead.Rejected.Total != 0 {
+			l.t.Errorf("the source reports %+v, and the target %+v", s, dead)
+		}
+		l.close()
+		l = newLab(l.t, inDir(l.opts.DataPath))
+		l.setPolicies(policies...)
+		l.wantBodies("t", "c")
+		l.wantBodies("dead", "c", poison...)
+		if s := l.status("t", "c"); s.Pending != 0 || s.Blocked != "" {
+			l.t.Errorf("after the target was consumed, the source reports %+v", s)
+		}
+	})
+}
+
+func TestPendingDeadLettersAreBounded(t *testing.T) {
+	inLab(t, func(o *Options) { o.MaxMsgSize = maxPendingBytes / 4 }, func(l *lab) {
+		l.setPolicies(policy.Policy{Selector: on("t", ""), MaxAttempts: 1, DeadLetterTopic: "dead"}, policy.Policy{Selector: on("dead", ""), MaxBytes: 1})
+		c := queueOf(t, l.Server, "t", "c").channel
+		co := &consumer{timeout: int64(time.Second), wake: make(chan struct{}, 1), evict: func() {}}
+		c.subscribe(co, 0)
+		c.setReady(co, 1)
+		for range 4 {
+			c.topic.Publish([][]byte{make([]byte, l.opts.MaxMsgSize)}, 0)
+			c.take(co, nil)
+			time.Sleep(2 * time.Second)
+		}
+		if s, dead := l.status("t", "c"), l.status("dead", ""); s.Pending != 3 || dead.Depth != 1 {
+			t.Errorf("%d dead letters are pending and %d were moved, want 3 and 1", s.Pending, dead.Depth)
+		}
+		c.unsubscribe(co)
+		l.DeleteTopic("t")
+	})
+}
+
+func TestRemovingThePolicyDeliversPendingDeadLetters(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		l.setPolicies(twoAttempts, policy.Policy{Selector: on("dead", ""), MaxBytes: 1})
+		c := l.consumer("t", "c", 1)
+		l.publish("t", "m")
+		c.wantMessage("m", 1)
+		c.wantMessage("m", 2)
+		c.wantNone(70 * time.Second)
+		l.setPolicies()
+		c.wantMessage("m", 3)
+	})
+}
+
+func TestRejectRefusesTheWholePublish(t *testing.T) {
+	inEachStorage(t, func(l *lab) {
+		l.setPolicies(policy.Policy{Selector: on("t", "c"), MaxDepth: 10})
+		queueOf(l.t, l.Server, "t", "c")
+		queueOf(l.t, l.Server, "t", "other")
+		want := append(l.publishEach("t", 0, 8), "later", "last")
+		const full = " failed queue is full: channel t/c would exceed max-depth 10 of policy t/c"
+		l.dial(dpub("t", "500", "later"), multi("t", "x", "y"), pub("t", "last"), pub("t", "x"), dpub("t", "1", "x"), pub("u", "m")).
+			want("OK", "E_MPUB_FAILED MPUB"+full, "OK", "E_PUB_FAILED PUB"+full, "E_DPUB_FAILED DPUB"+full, "OK")
+		refused := l.Stats(StatsFilter{}).Refusals.Publishes[progress.QueueFull].Count
+		if s := l.status("t", "c"); s.Depth != 10 || s.Rejected.Total != 4 || !s.Full || refused != 3 {
+			l.t.Errorf("the status is %+v after %d refusals", s, refused)
+		}
+		l.wantBodies("t", "c", want...)
+		l.wantBodies("t", "other", want...)
+		if l.status("t", "c").Full {
+			l.t.Error("the empty channel is reported as full")
+		}
+	})
+}
+
+func TestLimitAppliesToATopicWithoutChannelsButNotToEphemeralChannels(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		l.setPolicies(policy.Policy{Selector: on("*", ""), MaxBytes: 2 * (int64(frameHeader) + 3)})
+		l.dial(pub("t", "one"), pub("t", "four"), pub("t", "two")).
+			want("OK", "E_PUB_FAILED PUB failed queue is full: topic t would exceed max-bytes 66 of policy *", "OK")
+		l.consumer("u", "tail#ephemeral", 0)
+		l.publishEach("u", 0, 5)
+	})
+}
+
+func TestConcurrentPublishersFillTheLimitExactly(t *testing.T) {
+	const limit = 400
+	o := testOptions(t)
+	o.MemQueueSize = 50
+	s := openServer(t, o)
+	setPolicies(t, s, policy.Policy{Selector: on("t", ""), MaxDepth: limit})
+	a, b := queueOf(t, s, "t", "a"), queueOf(t, s, "t", "b")
+	var accepted atomic.Int64
+	var all sync.WaitGroup
+	for range 8 {
+		all.Go(func() {
+			for a.topic.Publish([][]byte{{1}, {2}}, 0) == nil {
+				accepted.Add(2)
+			}
+			if depth := max(statusOf(a).Depth, statusOf(b).Depth); depth != limit {
+				t.Errorf("a publish was refused at depth %d", depth)
+			}
+		})
+	}
+	if all.Wait(); accepted.Load() != limit {
+		t.Errorf("%d messages were accepted, want %d", accepted.Load(), limit)
+	}
+}
+
+func TestDropOldestKeepsTheNewestAndFreesDiskSpace(t *testing.T) {
+	for _, channel := range []string{"c", ""} {
+		inEachStorage(t, func(l *lab) {
+			queue := queueOf(l.t, l.Server, "t", channel).store.name
+			all := l.publishEach("t", 0, 1500)
+			l.setPolicies(policy.Policy{Selector: on("t", ""), MaxDepth: 300, Overflow: policy.DropOldest})
+			if s := l.status("t", channel); s.Depth != 300 || s.Dropped.Total != 1200 {
+				l.t.Errorf("after the policy was set: %+v", s)
+			}
+			all = append(all, l.publishEach("t", 1500, 2500)...)
+			if s, used := l.status("t", channel), l.diskUse(queue); s.Depth != 300 || s.Bytes != 300*35 || s.Dropped.Total != 2200 || used > 32<<10 {
+				l.t.Errorf("with %d bytes on disk: %+v", used, s)
+			}
+			l.wantBodies("t", "c", all[2200:]...)
+		})
+	}
+}
+
+func TestDropOldestDropsDeferredButNotInFlightMessages(t *testing.T) {
+	inEachStorage(t, func(l *lab) {
+		l.setPolicies(policy.Policy{Selector: on("t", ""), MaxDepth: 2, Overflow: policy.DropOldest})
+		c := l.consumer("t", "c", 1)
+		l.publish("t", "in flight")
+		m := c.wantMessage("in flight", 1)
+		c.say("RDY 0\n")
+		l.dial(dpub("t", "500", "deferred")).want("OK")
+		time.Sleep(time.Millisecond)
+		kept := l.publishEach("t", 0, 2)
+		c.fin(m)
+		c.wantNone(time.Millisecond)
+		l.wantBodies("t", "c", kept...)
+	})
+}
+
+func TestExpiryWithoutConsumers(t *testing.T) {
+	for _, tt := range []struct{ channel, deadLetters string }{{"c", ""}, {"", ""}, {"c", "dead"}, {"", "dead"}} {
+		inEachStorage(t, func(l *lab) {
+			l.setPolicies(policy.Policy{Selector: on("t", ""), MaxAge: policy.Duration(20 * time.Second), DeadLetterTopic: tt.deadLetters})
+			q := queueOf(l.t, l.Server, "t", tt.channel)
+			old := l.publishEach("t", 0, 1500)
+			time.Sleep(10 * time.Second)
+			young := l.publishEach("t", 1500, 1510)
+			if time.Sleep(8 * time.Second); l.status("t", tt.channel).Depth != 1510 {
+				l.t.Errorf("%+v: messages have expired early", tt)
+			}
+			time.Sleep(3 * time.Second)
+			if s, used := l.status("t", tt.channel), l.diskUse(q.store.name); s.Depth != 10 || s.Expired.Total != 1500 || used > 16<<10 {
+				l.t.Errorf("%+v: with %d bytes on disk: %+v", tt, used, s)
+			}
+			if l.wantBodies("t", "c", young...); tt.deadLetters != "" {
+				l.wantBodies("dead", "c", old...)
+			}
+			time.Sleep(20 * time.Second)
+			q.mu.Lock()
+			defer q.mu.Unlock()
+			if q.enforcer.Load().armed != 0 {
+				l.t.Errorf("%+v: the empty queue has a timer", tt)
+			}
+		})
+	}
+}
+
+func TestExpiryOfDeferredAndInFlightMessages(t *testing.T) {
+	inEachStorage(t, func(l *lab) {
+		l.setPolicies(policy.Policy{Selector: on("t", ""), MaxAge: policy.Duration(10 * time.Second)})
+		c := l.consumer("t", "c", 10)
+		l.publish("t", "finished", "requeued", "timed out")
+		l.dial(dpub("t", "20000", "deferred")).want("OK")
+		finished, requeued := c.wantMessage("finished", 1), c.wantMessage("requeued", 1)
+		c.wantMessage("timed out", 1)
+		time.Sleep(15 * time.Second)
+		c.fin(finished)
+		c.say(fmt.Sprintf("REQ %s 0\n", requeued.ID))
+		c.wantNone(70 * time.Second)
+		if s := l.channel("t", "c"); s.FinishCount != 1 || s.Policy.Expired.Total != 3 || s.Policy.Depth != 0 {
+			l.t.Errorf("%d messages were finished, and the status is %+v", s.FinishCount, s.Policy)
+		}
+	})
+}
+
+func TestExpiredMessagesWaitForAFullDeadLetterTopic(t *testing.T) {
+	inEachStorage(t, func(l *lab) {
+		l.setPolicies(policy.Policy{Selector: on("t", ""), MaxAge: policy.Duration(time.Minute), DeadLetterTopic: "dead"}, policy.Policy{Selector: on("dead", ""), MaxDepth: 5})
+		queueOf(l.t, l.Server, "t", "c")
+		old := l.publishEach("t", 0, 20)
+		time.Sleep(2 * time.Minute)
+		if s := l.status("t", "c"); s.Depth != 15 || s.Blocked == "" || s.ExpiredMoved != 5 {
+			l.t.Errorf("the status is %+v", s)
+		}
+		l.publish("t", "young")
+		l.wantBodies("t", "c", "young")
+		l.wantBodies("dead", "c", old...)
+	})
+}
+
+func TestPolicyOverHTTP(t *testing.T) {
+	s := openServer(t, testOptions(t))
+	c := newHTTPClient(t, s)
+	setPolicies(t, s, policy.Policy{Selector: on("t", "c"), MaxDepth: 3})
+	queueOf(t, s, "t", "c")
+	queueOf(t, s, "t", "other")
+	const redrive = "POST /messages/redrive?topic=dead&to=t&to_channel=c"
+	for _, step := range []struct{ request, body, want string }{
+		{"POST /mpub?topic=t", "1\n2\n3\n4", `429 {"message":"QUEUE_FULL"}`},
+		{redrive, "", `404 {"message":"TOPIC_NOT_FOUND"}`},
+		{"POST /mpub?topic=dead", "1\n2\n3\n4\n5", "200 OK"},
+		{redrive + "&channel=none", "", `404 {"message":"CHANNEL_NOT_FOUND"}`},
+		{redrive + "&limit=0", "", `400 {"message":"INVALID_LIMIT"}`},
+		{redrive + "%23ephemeral", "", `400 {"message":"INVALID_ARG_CHANNEL"}`},
+		{"POST /messages/redrive?topic=dead&to_channel=c", "", `400 {"message":"INVALID_ARG_TOPIC"}`},
+		{"POST /messages/redrive?topic=t&channel=c&to=t&to_channel=c", "", `400 {"message":"INVALID_ARG_CHANNEL"}`},
+		{redrive + "&limit=2", "", `200 {"moved":2,"remaining":3}`},
+		{redrive, "", `200 {"moved":1,"remaining":2,"blocked":"queue is full: channel t/c would exceed max-depth 3 of policy t/c"}`},
+		{"POST /pub?topic=t", "m", `429 {"message":"QUEUE_FULL"}`},
+		{"POST /messages/redrive?topic=t&channel=other&to=u&to_channel=c", "", `200 {"moved":0,"remaining":0}`},
+		{"POST /messages/redrive?topic=t&channel=c&to=t&to_channel=other", "", `200 {"moved":3,"remaining":0}`},
+	} {
+		if got := strings.TrimSpace(c.ask(step.request, strings.NewReader(step.body))); got != step.want {
+			t.Errorf("%s: %s, want %s", step.request, got, step.want)
+		}
+	}
+	metrics := c.ask(http.MethodGet+" /metrics", nil)
+	for _, want := range []string{`nsqd_policy_rejected_total{channel="c",topic="t"} 5`, `nsqd_publishes_refused_total{reason="queue_full"} 2`} {
+		if !strings.Contains(metrics, want) {
+			t.Errorf("/metrics lacks %s", want)
+		}
+	}
+}
+
+func TestDeadLettersSurviveAFailover(t *testing.T) {
+	t.Parallel()
+	r := newReplicatedPair(t)
+	setPolicies(t, r.primary, policy.Policy{Selector: on("t", ""), MaxAttempts: 1, DeadLetterTopic: "dead"})
+	topic, c := r.queue(r.primary, "t", "c")
+	r.publish(topic, 0, 100, 0)
+	co := r.subscribe(c)
+	r.await("all messages are dead letters", func() bool {
+		for _, d := range c.take(co, nil) {
+			r.must(c.requeue(co, d.id, 0))
+		}
+		return statusOf(c.queue()).DeadLettered.Total == 100
+	})
+	r.awaitHeld(100)
+	r.failOver(100)
+	r.wantDelivered(r.replica, "dead", "c", sortedNumbers(0, 100))
+}
