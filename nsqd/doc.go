@@ -77,6 +77,8 @@
 //	Channel.onTimer                run by a timer that is armed while a message is in
 //	                               flight or deferred, or compaction is due; closing the
 //	                               channel waits for its disk lock
+//	enforcer.run                   run by a timer that is armed while a policy has work;
+//	                               stopEnforcing waits
 //
 // # Files
 //
@@ -96,6 +98,10 @@
 //	inspect.go        inspecting, deleting and moving queued messages
 //	browse*.go        paging through, finding and changing messages without loading the backlog
 //	obsolete.go       keeping the IDs of deleted but unread records across a restart
+//	policy.go         the enforcer of a queue's policy; policy_limits.go size limits,
+//	                  dead_letters.go attempts and expiry, policy_file.go the stored policies
+//	policy_queue.go   the size and the oldest messages of a topic or channel
+//	move.go           durable moves between queues; redrive.go moves on request
 //	deferred.go       deferred messages; deadlines.go persists their deadlines
 //	message.go        Message, its encoding and its ID
 //	chunk.go          packed, undelivered messages; packer.go packs single publishes

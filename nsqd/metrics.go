@@ -18,8 +18,8 @@ import (
 // in name order, get their own series. Ephemeral ones never do, because their names are
 // short-lived. nsqd_queues_left_out counts the omitted ones, which /stats still reports.
 //
-// A topic has 7 series. A channel has 21, plus one for each --e2e-processing-latency-percentile. In
-// addition, there is a fixed number of series, and one histogram per route, method and status.
+// A topic has 7 series. A channel has 21, plus one for each --e2e-processing-latency-percentile. A
+// policy adds 7 to either. In addition, there is a fixed number of series, and one histogram per route, method and status.
 const maxMetricQueues = 5000
 
 // metrics holds the Prometheus registry behind /metrics. Each Server has its own.
@@ -57,6 +57,7 @@ func (m *metrics) handler() http.Handler {
 
 // A scraper collects the metrics that are read from the server's state at scrape time.
 type scraper struct {
+	policies    *policyFile
 	stats       *statsSource
 	health      *health
 	disk        *diskMonitor
@@ -146,6 +147,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	}
 	stats := s.stats.snapshot(StatsFilter{})
 	g.refusals(stats.Refusals)
+	g.policies(s.policies.enforced(), s.stats.topics)
 	g.gauge(descCrashLoop, boolValue(stats.Crashes.Looping()))
 	g.queues(stats.Topics, maxMetricQueues)
 }

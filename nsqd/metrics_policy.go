@@ -22,13 +22,32 @@ var policyMetrics = []struct {
 	{policyDesc("dead_letter_blocked", "1 while the dead-letter topic is full or cannot be written."), prometheus.GaugeValue, func(s *policy.Status) float64 { return boolValue(s.Blocked != "") }},
 }
 
+var (
+	descPolicyRevision  = describe("policy_revision", "Revision of the policies that nsqd enforces; 0 if it has none. Compare it with nsqlookupd_policy_revision.")
+	descDeadLetterTopic = describe("policy_dead_letter_topic", "1 for each topic that is the dead-letter topic of a policy.", "topic")
+)
+
 func policyDesc(name, help string) *prometheus.Desc {
 	return describe("policy_"+name, help, "topic", "channel")
 }
 
 func describePolicies(ch chan<- *prometheus.Desc) {
+	ch <- descPolicyRevision
+	ch <- descDeadLetterTopic
 	for _, m := range policyMetrics {
 		ch <- m.desc
+	}
+}
+
+// policies emits the series of the enforced document. Of the dead-letter topics, it emits those that exist.
+func (g gatherer) policies(doc *policy.Document, topics *topicTable) {
+	g.gauge(descPolicyRevision, float64(doc.Revision))
+	emitted := make(map[string]bool)
+	for _, p := range doc.Policies {
+		if name := p.DeadLetterTopic; !emitted[name] && topics.find(name) != nil {
+			emitted[name] = true
+			g.gauge(descDeadLetterTopic, 1, name)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package nsqd
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -66,6 +67,7 @@ func (g gatherer) refusals(r *progress.Refusals) {
 
 func (g gatherer) channelProgress(topic string, c *ChannelStats) {
 	state := progress.State{Channel: c.Progress, Depth: c.Depth, InFlight: int64(c.InFlightCount), Deferred: int64(c.DeferredCount), Consumers: int64(c.ClientCount), Paused: c.Paused}
+	state.Capped = progress.Capped(c.Policy, time.Now().Unix())
 	trouble, _ := state.Diagnose()
 	g.gauge(descChannelProblem, boolValue(trouble != progress.None), topic, c.Name, cmp.Or(string(trouble), "none"))
 	g.counter(descChannelDropped, c.Progress.Dropped, topic, c.Name)

@@ -131,7 +131,7 @@ func (s *Server) newHTTPAPI() (*httpAPI, error) {
 		guard: s.tcp.guard, policies: s.policies,
 		metrics: newMetrics(&scraper{
 			stats: s.stats, health: &s.health, disk: s.disk, drain: s.drain,
-			lookupd: s.lookupd, tcp: s.tcp, certs: s.certs, replication: replication,
+			lookupd: s.lookupd, tcp: s.tcp, certs: s.certs, replication: replication, policies: s.policies,
 		}),
 	}, nil
 }
