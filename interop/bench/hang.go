@@ -25,7 +25,7 @@ func measureHangs(b *bench) error {
 	for range 3 {
 		dir, err := b.mountVolume()
 		if err != nil {
-			b.report.add(row{Group: "hang", What: about, Goal: goal, Verdict: "not measured", Note: err.Error()})
+			b.report.add(row{Group: "hang", What: about, Goal: goal, Verdict: notMeasured, Note: err.Error()})
 			return nil
 		}
 		volumes = append(volumes, dir)

@@ -72,7 +72,7 @@ func parseFlags() *options {
 	flag.IntVar(&o.stops, "stops", 10, "number of times to stop the leader, to freeze it and to hang its disk")
 	flag.IntVar(&o.million, "million", 1_000_000, "number of registrations in the large registry")
 	flag.IntVar(&o.day, "day", 40_000, "number of mutations in the log growth benchmark")
-	flag.StringVar(&o.profiles, "profiles", "", "directory for CPU and allocation profiles of the members in the groups lookup, register and million (default: no profiling)")
+	flag.StringVar(&o.profiles, "profiles", "", "directory for CPU and allocation profiles of the members in the groups lookup, topics, register and million (default: no profiling)")
 	flag.StringVar(&o.bare, "bare", "", "internal: serve the HTTP response read from standard input at this address")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), helpIntro)
@@ -90,7 +90,8 @@ type group struct {
 
 var groups = []group{
 	{"lookup", "/lookup and /nodes on small registries, compared with upstream and a bare handler", measureReads},
-	{"register", "registration throughput of three members, compared with three upstream nsqlookupds and etcd", measureRegistrations},
+	{"topics", "registration throughput when each nsqd has its own topics, compared with three upstream nsqlookupds", measureOwnTopics},
+	{"register", "registration throughput when all nsqds share their topics, compared with three upstream nsqlookupds and etcd", measureSharedTopics},
 	{"latency", "one REGISTER at a time on an idle cluster", measureLatency},
 	{"storm", "all nsqds reconnect at once", measureStorm},
 	{"kill", "leader killed (kill -9)", measureKills},
@@ -182,7 +183,7 @@ func run(o *options) (failed bool, err error) {
 		if err != nil {
 			failed = true
 			fmt.Fprintf(os.Stderr, "%s: %v\n", g.name, err)
-			b.report.add(row{Group: g.name, What: g.about, Verdict: "not measured", Note: err.Error()})
+			b.report.add(row{Group: g.name, What: g.about, Verdict: notMeasured, Note: err.Error()})
 		}
 		fmt.Fprintf(os.Stderr, "%s: done in %v\n", g.name, time.Since(begun).Round(time.Second))
 		if err := b.report.write(o.out); err != nil {

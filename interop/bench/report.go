@@ -23,6 +23,9 @@ type row struct {
 	Note    string `json:"note,omitempty"`
 }
 
+// notMeasured is the verdict of a row without a result.
+const notMeasured = "not measured"
+
 // verdict returns "met" or "missed".
 func verdict(met bool) string {
 	if met {

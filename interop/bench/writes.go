@@ -7,11 +7,38 @@ import (
 	"time"
 )
 
-// measureRegistrations measures registration throughput with one command in flight per nsqd,
+// A layout determines the names that the simulated nsqds register.
+type layout struct {
+	about    string
+	line     func(turn, nsqd, channel int) string // each turn uses new names
+	one, all float64                              // goals: through one member each, and through all three
+	withEtcd bool
+}
+
+var (
+	// With ownTopics, every registration creates a channel, and every second one a topic.
+	ownTopics = layout{
+		about: "on topics of their own, 2 channels per topic", one: 1.2, all: 0.75,
+		line: func(turn, nsqd, channel int) string {
+			return fmt.Sprintf("REGISTER topic-%d-%d-%d channel-%d", turn, nsqd, channel/2, channel%2)
+		},
+	}
+	sharedTopics = layout{
+		about: "on shared topics, 10 channels per topic", one: 2, all: 0.8, withEtcd: true,
+		line: func(turn, _, channel int) string {
+			return fmt.Sprintf("REGISTER topic-%d-%d channel-%d", turn, channel/10, channel%10)
+		},
+	}
+)
+
+func measureOwnTopics(b *bench) error    { return b.registrations("topics", ownTopics) }
+func measureSharedTopics(b *bench) error { return b.registrations("register", sharedTopics) }
+
+// registrations measures registration throughput with one command in flight per nsqd,
 // as upstream nsqd has. Each nsqd registers with one member, with all three members, or with
-// three upstream nsqlookupds, which is how upstream keeps them consistent. If etcd is
-// available, the same number of clients put the same number of keys.
-func measureRegistrations(b *bench) error {
+// three upstream nsqlookupds, which is how upstream keeps them consistent. If the layout asks for
+// it and etcd is available, the same number of clients put the same number of keys.
+func (b *bench) registrations(group string, l layout) error {
 	ours, err := b.startCluster()
 	if err != nil {
 		return err
@@ -20,9 +47,11 @@ func measureRegistrations(b *bench) error {
 	if err != nil {
 		return err
 	}
-	etcd, err := b.startEtcd()
-	if err != nil {
-		return err
+	var etcd cluster
+	if l.withEtcd {
+		if etcd, err = b.startEtcd(); err != nil {
+			return err
+		}
 	}
 	leader, err := ours.leader()
 	if err != nil {
@@ -32,47 +61,55 @@ func measureRegistrations(b *bench) error {
 	for _, addr := range ours.tcpAddrs() {
 		spread = append(spread, []string{addr})
 	}
-	one := &registering{bench: b, nodes: ours, sets: spread}
-	all := &registering{bench: b, nodes: ours, sets: [][]string{ours.tcpAddrs()}}
-	peer := &registering{bench: b, nodes: stock, sets: [][]string{stock.tcpAddrs()}}
+	turns := 0
+	line := func() func(nsqd, channel int) string {
+		turns++
+		turn := turns
+		return func(nsqd, channel int) string { return l.line(turn, nsqd, channel) }
+	}
+	one := &registering{bench: b, nodes: ours, sets: spread, newLines: line}
+	all := &registering{bench: b, nodes: ours, sets: [][]string{ours.tcpAddrs()}, newLines: line}
+	peer := &registering{bench: b, nodes: stock, sets: [][]string{stock.tcpAddrs()}, newLines: line}
 	sides := []func() (float64, error){one.measure, all.measure, peer.measure}
 	puts := []*putting{{bench: b, nodes: etcd, conns: b.nsqds}, {bench: b, nodes: etcd, conns: len(etcd)}}
 	if etcd != nil {
 		sides = append(sides, puts[0].measure, puts[1].measure)
 	}
 	var measured []rates
-	err = b.profile("register", ours, leader, func() (err error) {
+	err = b.profile(group, ours, leader, func() (err error) {
 		measured, err = b.takeTurns(sides...)
 		return err
 	})
 	if err != nil {
 		return err
 	}
+	what := fmt.Sprintf("%d nsqds register %d channels each, %s", b.nsqds, b.channels, l.about)
 	for k, side := range []struct {
 		*registering
 		with string
 		goal float64
-	}{{one, "one member each", 2}, {all, "all three members", 0.8}} {
+	}{{one, "one member each", l.one}, {all, "all three members", l.all}} {
 		ratios := measured[k].over(measured[2])
 		b.report.add(row{
-			Group: "register",
-			What:  fmt.Sprintf("%d nsqds register %d channels each, through %s", b.nsqds, b.channels, side.with),
-			Ours:  measured[k].String(), Peer: "three upstream nsqlookupds, in memory, each nsqd registering with all three, " + measured[2].String(),
+			Group: group, What: what + ", through " + side.with,
+			Ours: measured[k].String(), Peer: "three upstream nsqlookupds " + measured[2].String(),
 			Ratio: ratios.ratioText(), Goal: fmt.Sprintf("≥ %v", side.goal), Verdict: verdict(ratios.median() >= side.goal),
-			Note: fmt.Sprintf("%.1f commands per log entry; total CPU per channel and nsqd: %s, upstream %s; commands retried after the 1 s timeout: %d, upstream %d",
+			Note: fmt.Sprintf("each nsqd registers with all upstream nsqlookupds; %.1f commands per log entry; total CPU per channel and nsqd: %s, upstream %s; commands retried after the 1 s timeout: %d, upstream %d",
 				float64(side.turn*b.nsqds*b.channels*len(side.sets[0]))/side.entries, short(side.each()), short(peer.each()), side.failed.Load(), peer.failed.Load()),
 		})
 	}
+	if !l.withEtcd {
+		return nil
+	}
 	if etcd == nil {
-		b.report.add(row{Group: "register", What: "The same, compared with etcd", Goal: "≥ 4", Verdict: "not measured", Note: "etcd is not installed"})
+		b.report.add(row{Group: group, What: "The same, compared with etcd", Goal: "≥ 4", Verdict: notMeasured, Note: "etcd is not installed"})
 		return nil
 	}
 	for k, with := range []string{"a connection per client", "a connection per member"} {
 		ratios := measured[0].over(measured[3+k])
 		b.report.add(row{
-			Group: "register",
-			What:  fmt.Sprintf("%d nsqds register %d channels each, through one member each, compared with the same number of etcd puts over %s", b.nsqds, b.channels, with),
-			Ours:  measured[0].String(), Peer: "three etcd members, " + measured[3+k].String(),
+			Group: group, What: "The same through one member each, compared with etcd puts over " + with,
+			Ours: measured[0].String(), Peer: "three etcd members " + measured[3+k].String(),
 			Ratio: ratios.ratioText(), Goal: "≥ 4", Verdict: verdict(ratios.median() >= 4),
 			Note: fmt.Sprintf("total CPU per channel and nsqd: %s; total etcd CPU per key: %s", short(one.each()), short(puts[k].each())),
 		})
@@ -86,8 +123,10 @@ type registering struct {
 	*bench
 	nodes cluster
 	sets  [][]string
+	// newLines returns the commands of one run, with names that no earlier run has used.
+	newLines func() func(nsqd, channel int) string
 
-	turn    int           // run number; each run uses new channels
+	turn    int           // number of runs
 	cpu     time.Duration // of all nodes
 	entries float64       // Raft log entries written; 0 for upstream
 	failed  atomic.Int64  // commands that were tried again
@@ -98,8 +137,30 @@ func (r *registering) each() time.Duration {
 	return r.cpu / time.Duration(r.turn*r.nsqds*r.channels)
 }
 
+// presenceTopic is registered by every nsqd before a run. Its lookup shows which nsqds are left;
+// upstream's /nodes would take minutes on a large registry.
+const presenceTopic = "presence"
+
+// measure does one run. It then waits until the nodes have removed the nsqds, so that the next run
+// does not pay for that.
 func (r *registering) measure() (float64, error) {
+	rate, err := r.run()
+	if err != nil {
+		return 0, err
+	}
+	return rate, eventually("the nsqds are removed", func() error {
+		for _, n := range r.nodes {
+			if left, err := producers(n.http, "/lookup?topic="+presenceTopic); err != nil || left > 0 {
+				return fmt.Errorf("%s lists %d nsqds: %v", n.id, left, err)
+			}
+		}
+		return nil
+	})
+}
+
+func (r *registering) run() (float64, error) {
 	r.turn++
+	lineOf := r.newLines()
 	conns := make([][]*nsqd, r.nsqds)
 	defer func() {
 		for _, c := range conns {
@@ -113,6 +174,9 @@ func (r *registering) measure() (float64, error) {
 				return err
 			}
 			conns[i] = append(conns[i], d)
+			if _, err := d.insist("REGISTER " + presenceTopic); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
@@ -127,7 +191,7 @@ func (r *registering) measure() (float64, error) {
 	begun := time.Now()
 	err = each(r.nsqds, r.nsqds, func(i int) error {
 		for channel := range r.channels {
-			line := fmt.Sprintf("REGISTER topic-%d-%d channel-%d", r.turn, channel/10, channel%10)
+			line := lineOf(i, channel)
 			for _, d := range conns[i] {
 				n, err := d.insist(line)
 				r.failed.Add(int64(n))
