@@ -221,15 +221,10 @@ func (r *Registry) restoreAside(s *session) *session {
 		if _, known := r.topics.Get(topic); !known && !ephemeral(topic) {
 			return true
 		}
-		r.createTopic(topic)
-		if !s.topics.Contains(topic) {
-			r.addHolding(topic, s.id)
-		}
+		t := r.addHolding(r.createTopic(topic), s)
 		for _, name := range names {
-			t, _ := r.topics.Get(topic)
 			if _, known := t.channels.Get(name); name != "" && (known || ephemeral(name) || ephemeral(topic)) {
-				r.createChannel(topic, name)
-				r.addHeldChannel(topic, name, s)
+				t = r.addHeldChannel(r.createChannel(t, name), name, s)
 			}
 		}
 		return true

@@ -203,3 +203,47 @@ func BenchmarkNodes(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(topics), "ns/topic")
 }
+
+// BenchmarkApplyOwnTopics applies the log of 200 nsqds that each register 50 topics of their own
+// with 2 channels. Each nsqd has one command in flight, so the batches are small and their
+// mutations concern different topics. With several members, each nsqd registers with all of them.
+func BenchmarkApplyOwnTopics(b *testing.B) {
+	const nsqds, channels, perBatch = 200, 100, 32
+	for _, members := range []int{1, 3} {
+		var log []*fsmpb.Batch
+		open := make([]*fsmpb.Batch, members)
+		add := func(member int, m *fsmpb.Mutation) {
+			if last := open[member]; last == nil || len(last.Mutations) == perBatch {
+				open[member] = &fsmpb.Batch{Writer: fmt.Sprint("n", member), Epoch: 1, Sequence: last.GetSequence() + 1}
+				log = append(log, open[member])
+			}
+			open[member].Mutations = append(open[member].Mutations, m)
+		}
+		for channel := -1; channel < channels; channel++ {
+			for member := range members {
+				for i := range nsqds {
+					n := i * 77 % nsqds // commands do not arrive in the order of their names
+					if channel < 0 {
+						add(member, OpenSession(uint64(n+1), &fsmpb.Producer{BroadcastAddress: fmt.Sprintf("nsqd-%04d.example.net", n), TcpPort: 4150, HttpPort: 4151}))
+						continue
+					}
+					add(member, Register(uint64(n+1), fmt.Sprintf("topic-%d-%d", n, channel/2), fmt.Sprint("channel-", channel%2)))
+				}
+			}
+		}
+		b.Run(fmt.Sprintf("members=%d", members), func(b *testing.B) {
+			b.ReportAllocs()
+			var r *Registry
+			for b.Loop() {
+				r = New()
+				for i, batch := range log {
+					r.Apply(uint64(i+1), 1, batch)
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*nsqds*channels*members), "ns/command")
+			with, registrations := liveBytes(), r.View().Counts().Registrations
+			r = nil
+			b.ReportMetric(float64(with-liveBytes())/float64(registrations), "live-B/registration")
+		})
+	}
+}

@@ -43,6 +43,7 @@
 //	strays.go     nsqds whose sessions expired but which may still be running
 //	journal.go    the audit log (journal) and silences (notices)
 //	nodes.go      incarnations of members, and the leader's decisions about them
+//	tree.go       the persistent map that holds topics, sessions and registrations
 //	view.go       queries
 //	fork.go       writable copies of a View, for a member without a quorum
 //	hash.go       the incrementally updated hash of the state

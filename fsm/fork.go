@@ -33,7 +33,7 @@ func (v *View) Fork(node string, epoch uint64, revisions *atomic.Uint64) *Fork {
 	f := &Fork{base: v.index, writer: &fsmpb.Batch{Writer: node, Epoch: epoch}, revisions: revisions}
 	r := &f.registry
 	r.state = v.state
-	r.nodes, r.topics, r.producers, r.copies = cloneMap(v.nodes), cloneMap(v.topics), cloneMap(v.producers), cloneMap(v.copies)
+	r.nodes, r.producers, r.copies = cloneMap(v.nodes), cloneMap(v.producers), cloneMap(v.copies)
 	r.tombstoned, r.paused, r.replicaSets = cloneSet(v.tombstoned), cloneSet(v.paused), cloneMap(v.replicaSets)
 	r.deletions = deletions{cloneMap(v.deletions.byName), cloneSet(v.deletions.byTime)}
 	f.nextRevision()
@@ -53,7 +53,7 @@ func (f *Fork) Apply(m *fsmpb.Mutation) {
 	switch k := m.GetKind().(type) {
 	case *fsmpb.Mutation_CreateChannel:
 		// Topic.Declared reports log indexes, which a Fork does not have.
-		f.registry.createChannel(k.CreateChannel.Topic, k.CreateChannel.Channel)
+		f.registry.createChannel(f.registry.createTopic(k.CreateChannel.Topic), k.CreateChannel.Channel)
 	case *fsmpb.Mutation_OpenSession, *fsmpb.Mutation_OpenBeside, *fsmpb.Mutation_EndSession, *fsmpb.Mutation_EndProducer,
 		*fsmpb.Mutation_Register, *fsmpb.Mutation_Unregister, *fsmpb.Mutation_Withdraw, *fsmpb.Mutation_SetAside,
 		*fsmpb.Mutation_FinishReplay, *fsmpb.Mutation_SetActive, *fsmpb.Mutation_SetState,

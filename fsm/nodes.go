@@ -3,8 +3,6 @@ package fsm
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"nsqraft/fsm/fsmpb"
 )
 
@@ -30,7 +28,7 @@ type incarnation struct {
 	// orphaning. It is 0 after restoring a snapshot from a version that did not store it. It
 	// is therefore excluded from the hash, so that such a replica does not appear to diverge.
 	orphanedAt uint64
-	sessions   *btree.Map[uint64, *session] // by serial
+	sessions   tree[uint64, *session] // by serial
 
 	// The last batch of the writer and its outcome.
 	sequence uint64
@@ -104,7 +102,6 @@ func (r *Registry) mutableIncarnation(id string, epoch uint64) *incarnation {
 	i := slices.IndexFunc(n.incarnations, func(l *incarnation) bool { return l.epoch == epoch })
 	l := *n.incarnations[i]
 	l.owner = r.index
-	l.sessions = cloneMap(l.sessions)
 	n.incarnations[i] = &l
 	return &l
 }
@@ -123,7 +120,7 @@ func (r *Registry) beginIncarnation(id string, epoch uint64) {
 	for _, l := range n.incarnations {
 		r.setOrphaned(l, true)
 	}
-	l := &incarnation{owner: r.index, node: id, epoch: epoch, sessions: new(btree.Map[uint64, *session])}
+	l := &incarnation{owner: r.index, node: id, epoch: epoch}
 	r.facts += l.fact()
 	n.incarnations = append(n.incarnations, l)
 	r.dropEmptyIncarnations(n)

@@ -27,8 +27,8 @@ type Registry struct {
 // copy-on-write. The state in a View is immutable.
 //
 // The maps are persistent: copying one is O(1), and a change of the copy leaves
-// the original as it was. Only the applier copies, because copying writes to
-// the original's header.
+// the original as it was. Only the applier copies a btree.Map, because copying
+// writes to the original's header.
 //
 // Each object in the maps has an owner field: the index of the batch that created this copy,
 // or 0 if it was restored from a snapshot. An object is owned if that batch is the one being
@@ -38,7 +38,7 @@ type state struct {
 	index, term uint64
 
 	nodes      *btree.Map[string, *node]     // by node id
-	topics     *btree.Map[string, *Topic]    // by name
+	topics     tree[string, *Topic]          // by name
 	producers  *btree.Map[string, *producer] // by ProducerID
 	tombstoned *btree.Set[string]            // names of the topics that have tombstones
 	deletions  deletions
@@ -76,7 +76,6 @@ func New() *Registry {
 func emptyState() state {
 	return state{
 		nodes:       new(btree.Map[string, *node]),
-		topics:      new(btree.Map[string, *Topic]),
 		producers:   new(btree.Map[string, *producer]),
 		tombstoned:  new(btree.Set[string]),
 		deletions:   newDeletions(),
@@ -96,7 +95,6 @@ func (r *Registry) View() *View { return r.view.Load() }
 func (r *Registry) publish() {
 	v := &View{state: r.state}
 	v.nodes = r.nodes.Copy()
-	v.topics = r.topics.Copy()
 	v.producers = r.producers.Copy()
 	v.tombstoned = r.tombstoned.Copy()
 	v.deletions = r.deletions.clone()
@@ -277,7 +275,8 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	case *fsmpb.Mutation_UpdatePolicies:
 		return r.updatePolicies(b, k.UpdatePolicies)
 	case *fsmpb.Mutation_CreateTopic:
-		return r.createTopic(k.CreateTopic.GetTopic())
+		r.createTopic(k.CreateTopic.GetTopic())
+		return ResultOK
 	case *fsmpb.Mutation_DeleteTopic:
 		return r.deleteTopic(k.DeleteTopic.GetTopic())
 	case *fsmpb.Mutation_CreateChannel:
@@ -309,14 +308,10 @@ type nameList struct {
 	names []string
 }
 
-// insertSorted returns a copy of sorted with v inserted. sorted must not contain v. The result
-// has no spare capacity, because most of these slices never change again.
+// insertSorted returns a copy of sorted with v inserted. sorted must not contain v.
 func insertSorted(sorted []string, v string) []string {
 	i, _ := slices.BinarySearch(sorted, v)
-	out := make([]string, 0, len(sorted)+1)
-	out = append(out, sorted[:i]...)
-	out = append(out, v)
-	return append(out, sorted[i:]...)
+	return inserted(sorted, i, v)
 }
 
 // removeSorted returns a copy of sorted without v. sorted must contain v.
@@ -325,9 +320,7 @@ func removeSorted(sorted []string, v string) []string {
 	if len(sorted) == 1 {
 		return nil
 	}
-	out := make([]string, 0, len(sorted)-1)
-	out = append(out, sorted[:i]...)
-	return append(out, sorted[i+1:]...)
+	return removed(sorted, i)
 }
 
 func containsSorted(sorted []string, v string) bool {

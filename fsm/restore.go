@@ -6,8 +6,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"nsqraft/fsm/fsmpb"
 )
 
@@ -152,7 +150,6 @@ func (b *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 		epoch:      rec.GetEpoch(),
 		orphaned:   rec.GetOrphaned(),
 		orphanedAt: rec.GetOrphanedAt(),
-		sessions:   new(btree.Map[uint64, *session]),
 		sequence:   rec.GetSequence(),
 		results:    make([]Result, len(rec.GetResults())),
 		applied:    rec.GetIndex(),
@@ -206,13 +203,12 @@ func (b *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 		info:     rec.GetProducer(),
 		inactive: rec.GetInactive(),
 		replayed: rec.GetReplayed(),
-		topics:   new(btree.Set[string]),
 	}
 	if err := s.aside.restore(rec.GetAside()); err != nil {
 		return fmt.Errorf("session %v: %w", id, err)
 	}
 	b.facts += s.aside.facts(id)
-	l.sessions.Load(id.Serial, s)
+	l.sessions.Set(restored, id.Serial, s)
 	if !s.inactive {
 		p.active++
 	}
@@ -256,6 +252,9 @@ func (b *restorer) finishSessions() error {
 	return err
 }
 
+// restored is the owner of the objects that a snapshot creates. No batch has this index.
+const restored = 0
+
 func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	if b.topics.Len() > 0 && rec.GetName() <= b.lastName {
 		return fmt.Errorf("out of order after topic %q", b.lastName)
@@ -278,13 +277,13 @@ func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 		}
 		p, _ := b.producers.Get(producer)
 		p.tombstones++
-		t.tombstones.Load(p.id, tomb.GetTime())
+		t.tombstones.Set(restored, p.id, tomb.GetTime())
 		b.facts += tombstoneFact(t.name, p.id, tomb.GetTime())
 	}
 	if t.tombstones.Len() > 0 {
 		b.tombstoned.Load(t.name)
 	}
-	b.topics.Load(t.name, t)
+	b.topics.Set(restored, t.name, t)
 	b.facts += topicFact(t.name)
 	b.counts.Topics++
 	b.counts.Channels += t.channels.Len()
@@ -319,15 +318,19 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 		l, listed := t.listings.Get(s.producer)
 		if !listed {
 			l = &listing{info: s.of.info}
-			t.listings.Set(s.producer, l)
+			t.listings.Set(restored, s.producer, l)
 		}
 		l.holdings = append(l.holdings, h)
-		s.topics.Load(t.name)
+		s.topics.Set(restored, t.name, struct{}{})
 		b.facts += registrationFact(t.name, "", s.id)
 		b.counts.Registrations += 1 + len(h.channels)
 	}
 	for i, name := range rec.GetChannels() {
-		t.channels.Load(name, channel{name: name, holders: holders[i]})
+		c := channel{name: name}
+		if ephemeral(name) {
+			c.holders = holders[i]
+		}
+		t.channels.Set(restored, name, c)
 		b.facts += channelFact(t.name, name)
 	}
 	return nil

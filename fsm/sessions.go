@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/proto"
 
 	"nsqraft/fsm/fsmpb"
@@ -77,7 +76,7 @@ type session struct {
 	info     *fsmpb.Producer
 	inactive bool
 	replayed bool
-	topics   *btree.Set[string] // the topics in which it has a holding
+	topics   tree[string, struct{}] // the topics in which it has a holding
 	aside    aside
 }
 
@@ -115,9 +114,8 @@ func (r *Registry) mutableSession(id *SessionID) *session {
 	}
 	c := *s
 	c.owner = r.index
-	c.topics = cloneSet(s.topics)
 	c.aside = s.aside.clone()
-	l.sessions.Set(id.Serial, &c)
+	l.sessions.Set(r.index, id.Serial, &c)
 	return &c
 }
 
@@ -176,9 +174,8 @@ func (r *Registry) openSession(b *fsmpb.Batch, m openRequest, beside bool) Resul
 		id:       id,
 		producer: p.id,
 		info:     m.GetProducer(),
-		topics:   new(btree.Set[string]),
 	}
-	r.mutableIncarnation(id.Node, id.Epoch).sessions.Set(id.Serial, s)
+	r.mutableIncarnation(id.Node, id.Epoch).sessions.Set(r.index, id.Serial, s)
 	r.counts.Sessions++
 	r.facts += s.fact()
 
@@ -209,7 +206,7 @@ func (r *Registry) dropSession(id *SessionID) {
 
 	n := r.mutableNode(id.Node)
 	l := r.mutableIncarnation(id.Node, id.Epoch)
-	s, _ = l.sessions.Delete(id.Serial)
+	s, _ = l.sessions.Delete(r.index, id.Serial)
 	r.counts.Sessions--
 	r.facts -= s.fact() + s.aside.facts(s.id)
 	r.dropEmptyIncarnations(n)
@@ -314,7 +311,7 @@ func (r *Registry) setActive(b *fsmpb.Batch, m *fsmpb.SetActive) Result {
 		change = -1
 	}
 	r.addActive(r.mutableProducer(s.producer), change)
-	s.topics.Scan(func(topic string) bool {
+	s.topics.Scan(func(topic string, _ struct{}) bool {
 		t := r.mutableTopic(topic)
 		l := r.mutableListing(t, s.producer)
 		before := l.active()
@@ -389,7 +386,7 @@ func (v *View) Registered(id SessionID) iter.Seq2[string, string] {
 		if s == nil {
 			return
 		}
-		s.topics.Scan(func(topic string) bool {
+		s.topics.Scan(func(topic string, _ struct{}) bool {
 			if !yield(topic, "") {
 				return false
 			}

@@ -48,11 +48,11 @@ func (v *View) SettingsChanged(other *View) (topics []string, ok bool) {
 // declareChannel applies CreateChannel. Unlike a registration, it records the index.
 func (r *Registry) declareChannel(topic, name string) Result {
 	before := r.counts.Channels
-	result := r.createChannel(topic, name)
+	t := r.createChannel(r.createTopic(topic), name)
 	if r.counts.Channels > before {
-		r.mutableTopic(topic).channels.Set(name, channel{name: name, declared: r.index})
+		t.channels.Set(r.index, name, channel{name: name, declared: r.index})
 	}
-	return result
+	return ResultOK
 }
 
 // Declared returns the index of the CreateChannel mutation that added the channel. It

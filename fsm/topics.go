@@ -5,8 +5,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"nsqraft/fsm/fsmpb"
 )
 
@@ -19,7 +17,7 @@ func ephemeral(name string) bool { return strings.HasSuffix(name, ephemeralSuffi
 // A channel is a known channel of a topic.
 type channel struct {
 	name     string // its holdings share this string's memory
-	holders  int    // number of holdings that contain it
+	holders  int    // number of holdings that contain it; counted only if it is ephemeral
 	declared uint64 // see Topic.Declared
 }
 
@@ -51,15 +49,17 @@ func (l *listing) active() bool {
 // mutableTopic returns an owned copy of the topic, which must exist.
 func (r *Registry) mutableTopic(name string) *Topic {
 	t, _ := r.topics.Get(name)
+	return r.ownTopic(t)
+}
+
+// ownTopic returns an owned copy of t, which must be the current version of its topic.
+func (r *Registry) ownTopic(t *Topic) *Topic {
 	if t.owner == r.index {
 		return t
 	}
 	c := *t
 	c.owner = r.index
-	c.channels = cloneMap(t.channels)
-	c.listings = cloneMap(t.listings)
-	c.tombstones = cloneMap(t.tombstones)
-	r.topics.Set(c.name, &c)
+	r.topics.Set(r.index, c.name, &c)
 	return &c
 }
 
@@ -71,7 +71,7 @@ func (r *Registry) mutableListing(t *Topic, producer string) *listing {
 		return l
 	}
 	l = &listing{owner: r.index, info: l.info, holdings: slices.Clone(l.holdings)}
-	t.listings.Set(producer, l)
+	t.listings.Set(r.index, producer, l)
 	return l
 }
 
@@ -84,34 +84,23 @@ func (r *Registry) invalidateQueries(t *Topic) {
 	}
 }
 
-// listingsDegree is smaller than the default B-tree degree. When an nsqd connects, each batch
-// adds one listing to each of many topics, and the main cost is copying the tree nodes on the
-// path to that listing.
-const listingsDegree = 8
-
 // newTopic returns an empty topic that no batch owns.
 func newTopic(name string, changed uint64) *Topic {
-	return &Topic{
-		name:       name,
-		changed:    changed,
-		channels:   new(btree.Map[string, channel]),
-		listings:   btree.NewMap[string, *listing](listingsDegree),
-		tombstones: new(btree.Map[string, int64]),
-		cache:      new(queryCache),
-	}
+	return &Topic{name: name, changed: changed, cache: new(queryCache)}
 }
 
-func (r *Registry) createTopic(name string) Result {
-	if _, known := r.topics.Get(name); known {
-		return ResultOK
+// createTopic returns the topic, which it creates if necessary.
+func (r *Registry) createTopic(name string) *Topic {
+	if t, known := r.topics.Get(name); known {
+		return t
 	}
 	t := newTopic(name, r.index)
 	t.owner = r.index
-	r.topics.Set(name, t)
+	r.topics.Set(r.index, name, t)
 	r.facts += topicFact(name)
 	r.counts.Topics++
 	r.topicSetChanged()
-	return ResultOK
+	return t
 }
 
 func (r *Registry) topicSetChanged() {
@@ -119,22 +108,20 @@ func (r *Registry) topicSetChanged() {
 	r.topicsChanged = r.index
 }
 
-// createChannel creates a channel and its topic if they do not exist. With an empty name it
-// creates only the topic.
-func (r *Registry) createChannel(topic, name string) Result {
-	r.createTopic(topic)
-	t, _ := r.topics.Get(topic)
-	if _, known := t.channels.Get(name); known || name == "" {
-		return ResultOK
+// createChannel creates a channel of t, unless it exists or name is empty. Like addHolding and
+// addHeldChannel, it requires the current version of the topic, and returns the new one.
+func (r *Registry) createChannel(t *Topic, name string) *Topic {
+	if name == "" || t.channels.Contains(name) {
+		return t
 	}
-	t = r.mutableTopic(topic)
-	t.channels.Set(name, channel{name: name})
-	r.facts += channelFact(topic, name)
+	t = r.ownTopic(t)
+	t.channels.Set(r.index, name, channel{name: name})
+	r.facts += channelFact(t.name, name)
 	r.counts.Channels++
 	r.invalidateQueries(t)
-	r.forgetDeletion(topic, name)
-	r.settingsChanged(topic, name)
-	return ResultOK
+	r.forgetDeletion(t.name, name)
+	r.settingsChanged(t.name, name)
+	return t
 }
 
 // deleteTopic removes a topic and all its registrations. The sessions remain and may register
@@ -147,7 +134,7 @@ func (r *Registry) deleteTopic(name string) Result {
 	t.listings.Scan(func(producer string, l *listing) bool {
 		for _, h := range l.holdings {
 			r.retractHolding(t, h)
-			r.mutableSession(h.session).topics.Delete(name)
+			r.mutableSession(h.session).topics.Delete(r.index, name)
 		}
 		r.dropTombstone(t, producer)
 		r.nodesChanged = r.index
@@ -166,7 +153,7 @@ func (r *Registry) dropTopic(t *Topic) {
 		r.counts.Channels--
 		return true
 	})
-	r.topics.Delete(t.name)
+	r.topics.Delete(r.index, t.name)
 	r.settingsChanged(t.name, "")
 	r.facts -= topicFact(t.name)
 	r.counts.Topics--
@@ -177,7 +164,7 @@ func (r *Registry) dropTopic(t *Topic) {
 // channel.
 func (r *Registry) dropChannel(t *Topic, name string) {
 	r.forgetPaused(t.name, name)
-	t.channels.Delete(name)
+	t.channels.Delete(r.index, name)
 	r.settingsChanged(t.name, name)
 	r.facts -= channelFact(t.name, name)
 	r.counts.Channels--
@@ -191,61 +178,67 @@ func (r *Registry) register(b *fsmpb.Batch, m *fsmpb.Register) Result {
 	if s == nil {
 		return ResultNoSession
 	}
-	r.createChannel(m.GetTopic(), m.GetChannel())
-	if !s.topics.Contains(m.GetTopic()) {
-		r.addHolding(m.GetTopic(), s.id)
-	}
+	t := r.createChannel(r.createTopic(m.GetTopic()), m.GetChannel())
+	t = r.addHolding(t, s)
 	if m.GetChannel() != "" {
-		r.addHeldChannel(m.GetTopic(), m.GetChannel(), s)
+		r.addHeldChannel(t, m.GetChannel(), s)
 	}
-	r.dropAside(s.id, m.GetTopic(), "")
-	r.dropAside(s.id, m.GetTopic(), m.GetChannel())
+	if s.aside.len() > 0 {
+		r.dropAside(s.id, m.GetTopic(), "")
+		r.dropAside(s.id, m.GetTopic(), m.GetChannel())
+	}
 	return ResultOK
 }
 
-// addHolding adds a holding of topic for a session that does not have one yet.
-func (r *Registry) addHolding(topic string, id *SessionID) {
-	s := r.mutableSession(id)
-	t := r.mutableTopic(topic)
-	s.topics.Insert(t.name)
+// addHolding adds a holding of t for the session, unless it has one.
+func (r *Registry) addHolding(t *Topic, s *session) *Topic {
+	l, listed := t.listings.Get(s.producer)
+	if listed && l.find(s.id) >= 0 {
+		return t
+	}
+	t = r.ownTopic(t)
+	r.mutableSession(s.id).topics.Set(r.index, t.name, struct{}{})
 
 	h := holding{session: s.id, inactive: s.inactive}
-	if _, listed := t.listings.Get(s.producer); listed {
-		l := r.mutableListing(t, s.producer)
+	if listed {
 		before := l.active()
-		i, _ := slices.BinarySearchFunc(l.holdings, *id, func(h holding, id SessionID) int {
+		i, _ := slices.BinarySearchFunc(l.holdings, *s.id, func(h holding, id SessionID) int {
 			return h.session.compare(id)
 		})
-		l.holdings = slices.Insert(l.holdings, i, h)
+		l = &listing{owner: r.index, info: l.info, holdings: inserted(l.holdings, i, h)}
+		t.listings.Set(r.index, s.producer, l)
 		if l.active() != before {
 			r.invalidateQueries(t)
 		}
 	} else {
 		p, _ := r.producers.Get(s.producer)
-		t.listings.Set(p.id, &listing{owner: r.index, info: p.info, holdings: []holding{h}})
+		t.listings.Set(r.index, p.id, &listing{owner: r.index, info: p.info, holdings: []holding{h}})
 		r.invalidateQueries(t)
 		r.nodesChanged = r.index
 	}
 	r.facts += registrationFact(t.name, "", s.id)
 	r.counts.Registrations++
+	return t
 }
 
-// addHeldChannel adds a channel to the session's holding. Both must exist.
-func (r *Registry) addHeldChannel(topic, name string, s *session) {
-	t, _ := r.topics.Get(topic)
+// addHeldChannel adds a channel of t to the session's holding. Both must exist.
+func (r *Registry) addHeldChannel(t *Topic, name string, s *session) *Topic {
 	l, _ := t.listings.Get(s.producer)
 	i := l.find(s.id)
 	if containsSorted(l.holdings[i].channels, name) {
-		return
+		return t
 	}
-	t = r.mutableTopic(topic)
+	t = r.ownTopic(t)
 	h := &r.mutableListing(t, s.producer).holdings[i]
 	c, _ := t.channels.Get(name)
-	c.holders++
-	t.channels.Set(c.name, c)
+	if ephemeral(name) {
+		c.holders++
+		t.channels.Set(r.index, c.name, c)
+	}
 	h.channels = insertSorted(h.channels, c.name)
-	r.facts += registrationFact(topic, name, s.id)
+	r.facts += registrationFact(t.name, name, s.id)
 	r.counts.Registrations++
+	return t
 }
 
 // unregister removes a channel, or the topic and all its channels, from the session's holding.
@@ -285,7 +278,7 @@ func (r *Registry) release(topic, name, producer string, h holding) {
 		r.dropChannelOf(topic, name, producer, h)
 		return
 	}
-	r.mutableSession(h.session).topics.Delete(topic)
+	r.mutableSession(h.session).topics.Delete(r.index, topic)
 	r.dropHolding(topic, producer, h.session)
 }
 
@@ -314,7 +307,7 @@ func (r *Registry) dropHolding(topic, producer string, id *SessionID) {
 	r.retractHolding(t, h)
 
 	if len(l.holdings) == 0 {
-		t.listings.Delete(producer)
+		t.listings.Delete(r.index, producer)
 		r.dropTombstone(t, producer)
 		r.nodesChanged = r.index
 		r.invalidateQueries(t)
@@ -341,10 +334,13 @@ func (r *Registry) retractHolding(t *Topic, h holding) {
 func (r *Registry) retractChannel(t *Topic, name string, id *SessionID) {
 	r.facts -= registrationFact(t.name, name, id)
 	r.counts.Registrations--
+	if !ephemeral(name) {
+		return
+	}
 	c, _ := t.channels.Get(name)
 	c.holders--
-	t.channels.Set(c.name, c)
-	if c.holders == 0 && ephemeral(name) {
+	t.channels.Set(r.index, c.name, c)
+	if c.holders == 0 {
 		r.dropChannel(t, name)
 	}
 }
@@ -384,7 +380,7 @@ func (r *Registry) setTombstone(topic, producer string, time int64) {
 	r.dropTombstone(t, producer)
 	p := r.mutableProducer(producer)
 	p.tombstones++
-	t.tombstones.Set(p.id, time)
+	t.tombstones.Set(r.index, p.id, time)
 	r.tombstoned.Insert(t.name)
 	r.facts += tombstoneFact(topic, producer, time)
 	r.counts.Tombstones++
@@ -406,7 +402,7 @@ func (r *Registry) clearTombstone(m *fsmpb.ClearTombstone) Result {
 
 // dropTombstone removes the producer's tombstone from t, if there is one. t must be owned.
 func (r *Registry) dropTombstone(t *Topic, producer string) {
-	time, set := t.tombstones.Delete(producer)
+	time, set := t.tombstones.Delete(r.index, producer)
 	if !set {
 		return
 	}

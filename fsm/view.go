@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"nsqraft/fsm/fsmpb"
 )
 
@@ -86,9 +84,9 @@ type Topic struct {
 	owner      uint64
 	name       string
 	changed    uint64
-	channels   *btree.Map[string, channel]  // by name
-	listings   *btree.Map[string, *listing] // by ProducerID
-	tombstones *btree.Map[string, int64]    // by ProducerID, of listed producers only
+	channels   tree[string, channel]  // by name
+	listings   tree[string, *listing] // by ProducerID
+	tombstones tree[string, int64]    // by ProducerID, of listed producers only
 	cache      *queryCache
 }
 
@@ -171,8 +169,8 @@ func (t *Topic) Registrations() iter.Seq2[string, []TopicProducer] {
 				byChannel[name] = append(byChannel[name], p)
 			}
 		}
-		t.channels.Scan(func(name string, c channel) bool {
-			return c.holders == 0 || yield(name, byChannel[name])
+		t.channels.Scan(func(name string, _ channel) bool {
+			return len(byChannel[name]) == 0 || yield(name, byChannel[name])
 		})
 	}
 }
@@ -230,7 +228,7 @@ func (v *View) Outdated(id SessionID) bool {
 			return false
 		}
 		s, missing := v.session(*other), false
-		s.topics.Scan(func(topic string) bool {
+		s.topics.Scan(func(topic string, _ struct{}) bool {
 			missing = !own.topics.Contains(topic)
 			return !missing
 		})
