@@ -119,7 +119,7 @@ func measureResync(b *bench) error {
 		}
 		median, backlog := took.quantile(.5), int64(queued)*messageSize
 		b.report.add(row{
-			Group: "resync", What: fmt.Sprintf("Time until in sync after %s, %d queued", r.what, queued),
+			Group: "resync", What: fmt.Sprintf("Time until in sync after %s, %s queued", r.what, count(queued)),
 			Ours: short(median), Goal: "≤ " + short(goal), Verdict: verdict(median <= goal), Note: "median, from the start of the process",
 		})
 		b.report.add(row{

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -103,13 +102,8 @@ func (d *daemon) topic(name string, channels int) error {
 		targets = append(targets, fmt.Sprintf("/channel/create?topic=%s&channel=c%d", name, i))
 	}
 	for _, target := range targets {
-		resp, err := client.Post("http://"+d.http+target, "", nil)
-		if err != nil {
-			return err
-		}
-		resp.Body.Close()
-		if resp.StatusCode != 200 {
-			return fmt.Errorf("%s: %s", target, resp.Status)
+		if err := wantOK(post(d.http, target, "")); err != nil {
+			return fmt.Errorf("%s: %w", target, err)
 		}
 	}
 	return nil
@@ -126,27 +120,34 @@ func (b *bench) startWithTopic(s side, channels int, flags ...string) (*daemon, 
 
 // settled waits until the topic is empty and each of its channels has the given depth.
 func (d *daemon) settled(topic string, messages int) error {
+	return d.awaitChannels(topic, channelStats{Depth: messages})
+}
+
+// channelStats holds the message counts of a channel in /stats.
+type channelStats struct {
+	Depth    int `json:"depth"`
+	Deferred int `json:"deferred_count"`
+}
+
+// awaitChannels waits until the topic is empty and each of its channels has the given counts.
+func (d *daemon) awaitChannels(topic string, want channelStats) error {
 	return eventually("all messages are in the channels", func() error {
-		a, err := get(d.http, "/stats?format=json&include_mem=false&include_clients=false&topic="+topic)
-		if err := wantOK(a, err); err != nil {
-			return err
-		}
 		var v struct {
 			Topics []struct {
-				Depth    int `json:"depth"`
-				Channels []struct {
-					Depth int `json:"depth"`
-				} `json:"channels"`
+				Depth    int            `json:"depth"`
+				Channels []channelStats `json:"channels"`
 			} `json:"topics"`
 		}
-		if err := json.Unmarshal(a.body, &v); err != nil {
+		if err := getJSON(d.http, "/stats?format=json&include_mem=false&include_clients=false&topic="+topic, &v); err != nil {
 			return err
 		}
-		for _, t := range v.Topics {
-			for _, c := range t.Channels {
-				if t.Depth != 0 || c.Depth != messages {
-					return fmt.Errorf("%s", a.body)
-				}
+		if len(v.Topics) != 1 || len(v.Topics[0].Channels) == 0 {
+			return fmt.Errorf("topic %s has no channels", topic)
+		}
+		t := v.Topics[0]
+		for _, c := range t.Channels {
+			if t.Depth != 0 || c != want {
+				return fmt.Errorf("the topic has depth %d and a channel has %+v; want 0 and %+v", t.Depth, c, want)
 			}
 		}
 		return nil

@@ -2,9 +2,10 @@
 // prints a table with each case, both results, their ratio, the goal and whether the goal was
 // met.
 //
-//	make bench                                  all groups: about 15 minutes on two cores
+//	make bench                                  all groups: 15 to 20 minutes on two cores
 //	go run -C interop ./bench -rows=lookup      one group of rows
 //	go run -C interop ./bench -list             the groups
+//	go run -C interop ./bench -publish          copy the last results into docs/figures.md
 //
 // Bench is not a test: on a slow machine it prints worse numbers but does not fail. It exits
 // with status 1 only if a measurement could not be taken.
@@ -21,6 +22,7 @@
 //
 //	main.go        flags, the groups in order
 //	report.go      rows, medians, the table in Markdown and JSON
+//	page.go        the tables of docs/figures.md
 //	process.go     daemons, ports, directories
 //	usage*.go      resource usage of a process: CPU, memory, I/O
 //	cluster.go     three nsqraft members, or three upstream nsqlookupds
@@ -35,10 +37,14 @@
 //	million.go     rows: a million registrations: lookup, memory, restart, unit costs
 //	v2.go          connections to an nsqd
 //	daemon.go      nsqds as processes, nsqraft's and upstream's
+//	certificate.go a TLS certificate for nsqd
 //	duel.go        a row that compares two sides in alternating runs
 //	messages.go    rows: nsqd throughput compared with upstream
 //	latencies.go   rows: from PUB to delivery
 //	waiting.go     rows: the cost of queued messages and idle topics
+//	workloads.go   rows: a large memory queue, deferred messages, shutdown
+//	gonsq.go       rows: an application that uses go-nsq
+//	policies.go    rows: queue policies that are not triggered
 //	nats.go        rows: nsqd compared with NATS JetStream
 //	copies.go      rows: --copies=2
 //	growth.go      rows: connections and PINGs; log and snapshots under a day's mutations

@@ -33,9 +33,9 @@ func measureKills(b *bench) error {
 	}
 	p50, p99 := o.took.quantile(.5), o.took.quantile(.99)
 	b.report.add(row{
-		Group: "kill", What: fmt.Sprintf("Leader killed (kill -9): time until the next committed registration, %d runs", len(o.took)),
+		Group: "kill", What: fmt.Sprintf("Leader process killed (`kill -9`): time until the next committed registration, %d runs", len(o.took)),
 		Ours: o.took.String(), Goal: "p50 ≤ 30 ms, p99 ≤ 250 ms, no command or lookup fails on a surviving member",
-		Verdict: verdict(p50 <= 30*time.Millisecond && p99 <= 250*time.Millisecond && o.clean()), Note: o.note(),
+		Verdict: verdict(p50 <= 30*time.Millisecond && p99 <= 250*time.Millisecond && o.clean()), Note: o.note(), Failures: o.failures(),
 	})
 	return nil
 }
@@ -75,7 +75,7 @@ func measureStops(b *bench) error {
 	b.report.add(row{
 		Group: "stop", What: fmt.Sprintf("Leader stopped (SIGTERM): longest registration stall on a surviving member, %d runs", len(o.took)),
 		Ours: o.took.String(), Goal: "≤ 100 ms, no command or lookup fails",
-		Verdict: verdict(worst <= 100*time.Millisecond && o.clean()), Note: o.note(),
+		Verdict: verdict(worst <= 100*time.Millisecond && o.clean()), Note: o.note(), Failures: o.failures(),
 	})
 	return nil
 }
@@ -104,8 +104,8 @@ func measurePauses(b *bench) error {
 	}
 	p99 := o.took.quantile(.99)
 	b.report.add(row{
-		Group: "pause", What: fmt.Sprintf("Leader frozen (SIGSTOP): time until the next committed registration, %d runs", len(o.took)),
-		Ours: o.took.String(), Goal: "p99 ≤ 700 ms", Verdict: verdict(p99 <= 700*time.Millisecond), Note: o.note(),
+		Group: "pause", What: fmt.Sprintf("Leader's host dead (simulated with SIGSTOP): time until the next committed registration, %d runs", len(o.took)),
+		Ours: o.took.String(), Goal: "p99 ≤ 700 ms", Verdict: verdict(p99 <= 700*time.Millisecond), Note: o.note(), Failures: o.failures(),
 	})
 	return nil
 }
@@ -121,8 +121,10 @@ func (o *outages) next(p *prober, begun time.Time) error {
 
 func (o *outages) clean() bool { return o.failed == 0 && o.lookups.failed == 0 }
 
-func (o *outages) note() string {
-	return fmt.Sprintf("%d commands and %d of %d lookups failed", o.failed, o.lookups.failed, o.asked)
+func (o *outages) note() string { return o.failures() + " failed" }
+
+func (o *outages) failures() string {
+	return fmt.Sprintf("%d commands and %d of %s lookups", o.failed, o.lookups.failed, count(o.asked))
 }
 
 // A failure function makes the leader fail, records what a client of a surviving member

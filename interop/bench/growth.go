@@ -179,10 +179,10 @@ func measureDay(b *bench) error {
 		return fmt.Sprintf("%s CPU, %.0f bytes written", short(used.cpu/time.Duration(entries-firstEntry)), float64(used.written)/(entries-firstEntry))
 	}
 	b.report.add(row{
-		Group: "growth", What: "Cost per unbatched mutation: follower, leader",
+		Group: "growth", Detail: true, What: "Cost per unbatched mutation: follower, leader",
 		Ours: ofEntry(0) + "; " + ofEntry(1),
 	}, row{
-		Group: "growth", What: fmt.Sprintf("%d mutations in %s, about one per log entry, with 20,000 existing registrations", b.day, short(took)),
+		Group: "growth", Detail: true, What: fmt.Sprintf("%d mutations in %s, about one per log entry, with 20,000 existing registrations", b.day, short(took)),
 		Ours: fmt.Sprintf("%.0f entries; %.0f snapshots taking %s each; peak log size %s, peak snapshot size %s",
 			entries-firstEntry, count, duration, mebibytes(log), mebibytes(snapshots)),
 	})

@@ -54,7 +54,7 @@ func measureHangs(b *bench) error {
 	p99 := o.took.quantile(.99)
 	b.report.add(row{
 		Group: "hang", What: fmt.Sprintf("%s, %d runs", about, len(o.took)),
-		Ours: o.took.String(), Goal: goal, Verdict: verdict(p99 <= 1600*time.Millisecond), Note: o.note(),
+		Ours: o.took.String(), Goal: goal, Verdict: verdict(p99 <= 1600*time.Millisecond), Note: o.note(), Failures: o.failures(),
 	})
 	return nil
 }

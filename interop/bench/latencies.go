@@ -54,7 +54,7 @@ func (b *bench) latencies() error {
 		ratio := p99[0].over(p99[1])
 		b.report.add(row{
 			Group: "nsqd", What: "Publish-to-delivery latency, p99, " + load.name, Ours: milliseconds(p99[0]), Peer: "upstream " + milliseconds(p99[1]),
-			Ratio: ratio.ratioText(), Goal: fmt.Sprintf("≤ %g", notWorse), Verdict: verdict(ratio.median() <= notWorse),
+			Ratio: ratio.ratioText(), Worse: worse(ratio.median(), true), Goal: fmt.Sprintf("≤ %g", notWorse), Verdict: verdict(ratio.median() <= notWorse),
 		})
 	}
 	return nil

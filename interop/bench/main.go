@@ -19,6 +19,7 @@ import (
 type options struct {
 	rows       string
 	list       bool
+	publish    bool
 	out        string
 	dir        string
 	binary     string
@@ -54,6 +55,7 @@ func parseFlags() *options {
 	o := new(options)
 	flag.StringVar(&o.rows, "rows", "", "comma-separated benchmark groups to run (default: all)")
 	flag.BoolVar(&o.list, "list", false, "list the benchmark groups and exit")
+	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/figures.md and exit")
 	flag.StringVar(&o.out, "out", "../artefacts", "directory for bench.md and bench.json")
 	flag.StringVar(&o.dir, "dir", "", "directory for data and logs, on the disk to measure (default: a temporary directory)")
 	flag.StringVar(&o.binary, "nsqlookupd", "", "path to nsqraft's nsqlookupd (default: built from the parent directory)")
@@ -96,12 +98,14 @@ var groups = []group{
 	{"storm", "all nsqds reconnect at once", measureStorm},
 	{"kill", "leader killed (kill -9)", measureKills},
 	{"stop", "leader stopped (SIGTERM)", measureStops},
-	{"pause", "leader frozen (SIGSTOP)", measurePauses},
+	{"pause", "leader unresponsive, as on a dead host (SIGSTOP)", measurePauses},
 	{"hang", "the leader's disk hangs", measureHangs},
 	{"million", "a million registrations: lookup, memory, restart, unit costs", measureMillion},
 	{"connections", "cost of an idle cluster, an idle connection and a PING", measureConnections},
+	{"workloads", "nsqd: go-nsq end to end, a large memory queue, deferred messages and shutdown, compared with upstream", measureWorkloads},
 	{"nsqd", "nsqd: throughput, latency, memory and CPU, compared with upstream", measureNSQD},
 	{"singles", "nsqd: throughput and CPU cost of single publishes", measureSingles},
+	{"policies", "nsqd: throughput with queue policies that are not triggered, compared with no policies", measurePolicies},
 	{"nats", "nsqd compared with NATS JetStream, using each project's Go client", measureNATS},
 	{"copies", "message replication: --copies=2 compared with --copies=1 and with three JetStream replicas", measureCopies},
 	{"resync", "message replication: time and bytes until in sync after a restart, with twice -million messages queued", measureResync},
@@ -129,6 +133,13 @@ func main() {
 	if o.list {
 		for _, g := range groups {
 			fmt.Printf("%-12s %s\n", g.name, g.about)
+		}
+		return
+	}
+	if o.publish {
+		if err := publishResults(o.out); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
 		}
 		return
 	}
@@ -184,6 +195,8 @@ func run(o *options) (failed bool, err error) {
 			failed = true
 			fmt.Fprintf(os.Stderr, "%s: %v\n", g.name, err)
 			b.report.add(row{Group: g.name, What: g.about, Verdict: notMeasured, Note: err.Error()})
+		} else {
+			b.report.Complete = append(b.report.Complete, g.name)
 		}
 		fmt.Fprintf(os.Stderr, "%s: done in %v\n", g.name, time.Since(begun).Round(time.Second))
 		if err := b.report.write(o.out); err != nil {

@@ -71,17 +71,17 @@ func measureMillion(b *bench) error {
 	}
 
 	registrations := nsqds * perNSQD
-	what := fmt.Sprintf("%d registrations", registrations)
+	what := count(registrations) + " registrations"
 	b.report.add(row{
 		Group: "million", What: what + " loaded through one follower, pipelined", Ours: rates{perSecond(registrations, loaded)}.String(),
 		Peer:  "one upstream nsqlookupd, in memory, " + rates{perSecond(registrations, stockLoaded)}.String(),
-		Ratio: fmt.Sprintf("%.2f", float64(stockLoaded)/float64(loaded)),
-		Note:  fmt.Sprintf("%d nsqd retries", retries),
+		Ratio: fmt.Sprintf("%.2f", float64(stockLoaded)/float64(loaded)), Worse: worse(float64(stockLoaded)/float64(loaded), false),
+		Note: fmt.Sprintf("%d nsqd retries", retries),
 	})
 	for k, role := range []string{"the follower connected to the nsqds", "the leader", "the other follower", "upstream"} {
 		used := after[k].since(before[k])
 		b.report.add(row{
-			Group: "million", What: "Cost per pipelined registration: " + role,
+			Group: "million", Detail: true, What: "Cost per pipelined registration: " + role,
 			Ours: fmt.Sprintf("%s CPU, %d bytes read, %d written", short(used.cpu/time.Duration(registrations)), used.read/int64(registrations), used.written/int64(registrations)),
 		})
 	}
@@ -207,7 +207,7 @@ func (b *bench) restart(c cluster, one *node, registrations int) error {
 			}
 		}
 		b.report.add(row{
-			Group: "million", What: fmt.Sprintf("Restart with %d registrations after kill -9, %s: time to the first correct lookup", registrations, down.what),
+			Group: "million", What: fmt.Sprintf("Restart with %s registrations after `kill -9`, %s: time to the first correct lookup", count(registrations), down.what),
 			Ours: fmt.Sprintf("median %s, max %s", short(took.quantile(.5)), short(took.quantile(1))),
 			Goal: "≤ 2 s", Verdict: verdict(took.quantile(.5) <= 2*time.Second), Note: disk,
 		})

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -19,7 +20,7 @@ import (
 // httpTimeout limits one request. Some requests take upstream several seconds.
 const httpTimeout = 20 * time.Second
 
-// An answer is the response to a GET.
+// An answer is the response to a request.
 type answer struct {
 	status int
 	header http.Header
@@ -29,7 +30,23 @@ type answer struct {
 var client = &http.Client{Timeout: httpTimeout}
 
 func get(addr, target string) (answer, error) {
-	resp, err := client.Get("http://" + addr + target)
+	return readAnswer(client.Get("http://" + addr + target))
+}
+
+func post(addr, target, body string) (answer, error) {
+	return readAnswer(client.Post("http://"+addr+target, "application/json", strings.NewReader(body)))
+}
+
+// getJSON decodes the response to a successful GET into v.
+func getJSON[T any](addr, target string, v *T) error {
+	a, err := get(addr, target)
+	if err := wantOK(a, err); err != nil {
+		return err
+	}
+	return json.Unmarshal(a.body, v)
+}
+
+func readAnswer(resp *http.Response, err error) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
@@ -40,14 +57,10 @@ func get(addr, target string) (answer, error) {
 
 // producers returns how many producers addr lists in its answer to a lookup.
 func producers(addr, target string) (int, error) {
-	a, err := get(addr, target)
-	if err := wantOK(a, err); err != nil {
-		return 0, err
-	}
 	var v struct {
 		Producers []json.RawMessage `json:"producers"`
 	}
-	err = json.Unmarshal(a.body, &v)
+	err := getJSON(addr, target, &v)
 	return len(v.Producers), err
 }
 

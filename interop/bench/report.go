@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -21,6 +22,22 @@ type row struct {
 	Goal    string `json:"goal,omitempty"`
 	Verdict string `json:"verdict,omitempty"` // met, missed, not measured
 	Note    string `json:"note,omitempty"`
+	Load    string `json:"load,omitempty"` // load average when the row was added
+
+	// For the benchmark page, which shows neither goals nor notes.
+	CPURatio string `json:"cpu_ratio,omitempty"` // of the CPU time per message
+	Failures string `json:"failures,omitempty"`  // requests that failed during a failover
+	Worse    bool   `json:"worse,omitempty"`     // than the peer
+	Detail   bool   `json:"detail,omitempty"`    // omitted from the page
+}
+
+// worse reports whether a ratio is on the losing side of 1 by more than the usual variation between
+// runs. smaller is true if the smaller number is the better one.
+func worse(ratio float64, smaller bool) bool {
+	if smaller {
+		return ratio > notWorse
+	}
+	return ratio < 1/notWorse
 }
 
 // notMeasured is the verdict of a row without a result.
@@ -36,11 +53,12 @@ func verdict(met bool) string {
 
 // A report gathers the rows of one run.
 type report struct {
-	Begun   time.Time `json:"begun"`
-	Machine string    `json:"machine"`
-	Sync    string    `json:"sync"` // sync latency of the disk
-	Load    []string  `json:"load"` // load averages, sampled as rows are added
-	Rows    []row     `json:"rows"`
+	Begun    time.Time `json:"begun"`
+	Machine  string    `json:"machine"`
+	Sync     string    `json:"sync"`     // sync latency of the disk
+	Load     []string  `json:"load"`     // load averages, sampled as rows are added
+	Complete []string  `json:"complete"` // groups that were measured without an error
+	Rows     []row     `json:"rows"`
 }
 
 func newReport() *report { return &report{Begun: time.Now().UTC().Truncate(time.Second)} }
@@ -81,6 +99,7 @@ func timeSyncs(dir string, n int) (samples, error) {
 // add appends rows to the report and prints them to stderr.
 func (r *report) add(rows ...row) {
 	for _, row := range rows {
+		row.Load = loadAverage()
 		r.Rows = append(r.Rows, row)
 		fmt.Fprintf(os.Stderr, "  %s: %s\n", row.What, strings.Join(nonEmpty(row.Ours, row.Peer, row.Ratio, row.Goal, row.Verdict, row.Note), " | "))
 	}
@@ -168,6 +187,8 @@ func (r rates) median() float64 {
 func (r rates) String() string {
 	m := r.median()
 	switch {
+	case m >= 1_000_000:
+		return fmt.Sprintf("%.2fM/s", m/1e6)
 	case m >= 10_000:
 		return fmt.Sprintf("%.1fk/s", m/1000)
 	case m >= 100:
@@ -195,7 +216,18 @@ func (r rates) ratioText() string {
 	case m < .05:
 		digits = 4
 	}
+	if len(r) == 1 {
+		return fmt.Sprintf("%.*f", digits, r[0])
+	}
 	return fmt.Sprintf("%.*f (%.*f to %.*f)", digits, r.median(), digits, slices.Min(r), digits, slices.Max(r))
+}
+
+// count renders a non-negative number with thousands separators.
+func count(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", count(n/1000), n%1000)
 }
 
 // perSecond returns the rate of n events in d.

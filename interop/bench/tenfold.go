@@ -47,8 +47,8 @@ func (b *bench) tenfold(t tenfold) error {
 		}
 	}
 	b.report.add(row{
-		Group: "growth", What: fmt.Sprintf("%s; N = %d, %d, %d", t.what, t.numbers[0], t.numbers[1], t.numbers[2]),
-		Ours: strings.Join(took[0], ", "), Peer: "upstream " + strings.Join(took[1], ", "),
+		Group: "growth", What: fmt.Sprintf("%s; N = %s / %s / %s", t.what, count(t.numbers[0]), count(t.numbers[1]), count(t.numbers[2])),
+		Ours: strings.Join(took[0], " / "), Peer: "upstream " + strings.Join(took[1], " / "),
 		Goal: fmt.Sprintf("at most %d × the cost for 10 × the size", maxGrowth), Verdict: verdict(growth[0] <= maxGrowth),
 	})
 	return nil
@@ -126,8 +126,8 @@ func (b *bench) joining() error {
 		times, bytes = append(times, short(took)), append(bytes, mebibytes(read))
 	}
 	b.report.add(row{
-		Group: "growth", What: "A member joins with N registrations: time until ready, and bytes read; N = 10000, 100000, 1000000",
-		Ours: strings.Join(times, ", ") + "; " + strings.Join(bytes, ", "),
+		Group: "growth", What: "A member joins with N registrations: time until ready, and bytes read; N = 10,000 / 100,000 / 1,000,000",
+		Ours: strings.Join(times, " / ") + "; " + strings.Join(bytes, " / "),
 		Goal: fmt.Sprintf("at most %d × the cost for 10 × the size", maxGrowth), Verdict: verdict(growth <= maxGrowth),
 	})
 	return nil

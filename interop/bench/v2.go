@@ -81,12 +81,15 @@ func (c *v2Client) next() (kind uint32, err error) {
 }
 
 // do sends a command that is answered with OK.
-func (c *v2Client) do(command []byte) error {
+func (c *v2Client) do(command []byte) error { return c.doAll(command, 1) }
+
+// doAll sends n commands in one write. Each must be answered with OK.
+func (c *v2Client) doAll(commands []byte, n int) error {
 	c.conn.SetDeadline(time.Now().Add(answerTimeout))
-	if _, err := c.conn.Write(command); err != nil {
+	if _, err := c.conn.Write(commands); err != nil {
 		return err
 	}
-	for {
+	for n > 0 {
 		kind, err := c.next()
 		switch {
 		case err != nil:
@@ -94,11 +97,12 @@ func (c *v2Client) do(command []byte) error {
 		case kind != frameResponse:
 			return errors.New(string(c.body))
 		case string(c.body) == "OK":
-			return nil
+			n--
 		case string(c.body) != "_heartbeat_":
 			return errors.New(string(c.body))
 		}
 	}
+	return nil
 }
 
 // subscribe subscribes to the channel and sets the RDY count.
@@ -149,6 +153,12 @@ func (c *v2Client) consume(seen func(body []byte) bool) error {
 // publish sends command repeatedly from n clients, each waiting for its response. It returns
 // the total number of commands and the elapsed time.
 func publish(addr string, n int, command []byte, during time.Duration) (times int, took time.Duration, err error) {
+	return publishInTurn(addr, n, [][]byte{command}, during)
+}
+
+// publishInTurn is publish with several commands. The clients cycle through them from different
+// starting points.
+func publishInTurn(addr string, n int, commands [][]byte, during time.Duration) (times int, took time.Duration, err error) {
 	clients, err := dialAllV2(addr, n)
 	if err != nil {
 		return 0, 0, err
@@ -162,7 +172,7 @@ func publish(addr string, n int, command []byte, during time.Duration) (times in
 	for i, c := range clients {
 		senders.Go(func() {
 			for errs[i] == nil && time.Now().Before(until) {
-				errs[i] = c.do(command)
+				errs[i] = c.do(commands[(i*len(commands)/n+counts[i])%len(commands)])
 				counts[i]++
 			}
 		})

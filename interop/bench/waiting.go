@@ -16,7 +16,7 @@ func (b *bench) queued() error {
 	for _, channels := range []int{1, 5} {
 		err := b.duel(duel{
 			what: fmt.Sprintf("Memory (RSS) per message of 200 B with a million queued, %d channels", channels), goal: notWorse, smaller: true, turns: 1,
-			show: func(r rates) string { return fmt.Sprintf("%.0f B", r.median()) },
+			show: byteCount,
 			measure: func(s side) (float64, error) {
 				bytes, err := b.waiting(s, messages, channels)
 				return bytes / messages, err

@@ -93,7 +93,7 @@ func (b *bench) registrations(group string, l layout) error {
 		b.report.add(row{
 			Group: group, What: what + ", through " + side.with,
 			Ours: measured[k].String(), Peer: "three upstream nsqlookupds " + measured[2].String(),
-			Ratio: ratios.ratioText(), Goal: fmt.Sprintf("≥ %v", side.goal), Verdict: verdict(ratios.median() >= side.goal),
+			Ratio: ratios.ratioText(), Goal: fmt.Sprintf("≥ %v", side.goal), Verdict: verdict(ratios.median() >= side.goal), Worse: worse(ratios.median(), false),
 			Note: fmt.Sprintf("each nsqd registers with all upstream nsqlookupds; %.1f commands per log entry; total CPU per channel and nsqd: %s, upstream %s; commands retried after the 1 s timeout: %d, upstream %d",
 				float64(side.turn*b.nsqds*b.channels*len(side.sets[0]))/side.entries, short(side.each()), short(peer.each()), side.failed.Load(), peer.failed.Load()),
 		})
@@ -110,7 +110,7 @@ func (b *bench) registrations(group string, l layout) error {
 		b.report.add(row{
 			Group: group, What: "The same through one member each, compared with etcd puts over " + with,
 			Ours: measured[0].String(), Peer: "three etcd members " + measured[3+k].String(),
-			Ratio: ratios.ratioText(), Goal: "≥ 4", Verdict: verdict(ratios.median() >= 4),
+			Ratio: ratios.ratioText(), Goal: "≥ 4", Verdict: verdict(ratios.median() >= 4), Worse: worse(ratios.median(), false),
 			Note: fmt.Sprintf("total CPU per channel and nsqd: %s; total etcd CPU per key: %s", short(one.each()), short(puts[k].each())),
 		})
 	}
@@ -254,8 +254,8 @@ func measureLatency(b *bench) error {
 		b.report.add(row{
 			Group: "latency", What: fmt.Sprintf("One REGISTER on an idle cluster, through %s, %d commands", through, latencyCommands),
 			Ours: took[k].String(), Peer: "upstream " + took[2].String(),
-			Ratio: fmt.Sprintf("%.1f at p50", float64(p50)/float64(took[2].quantile(.5))),
-			Goal:  "p50 ≤ 3 ms, p99 ≤ 10 ms", Verdict: verdict(p50 <= 3*time.Millisecond && p99 <= 10*time.Millisecond),
+			Ratio: fmt.Sprintf("%.1f at p50", float64(p50)/float64(took[2].quantile(.5))), Worse: worse(float64(p50)/float64(took[2].quantile(.5)), true),
+			Goal: "p50 ≤ 3 ms, p99 ≤ 10 ms", Verdict: verdict(p50 <= 3*time.Millisecond && p99 <= 10*time.Millisecond),
 		})
 	}
 	return nil
@@ -295,6 +295,7 @@ func measureStorm(b *bench) error {
 		Group: "storm", What: fmt.Sprintf("%d nsqds × %d topics reconnect at once, 3 runs; a command is late after 1 s", b.storm, stormTopics),
 		Ours: text(0), Peer: "three upstream nsqlookupds, each with a third of the nsqds: " + text(1),
 		Ratio: fmt.Sprintf("%.1f (time until all are listed)", float64(until[0].quantile(.5))/float64(until[1].quantile(.5))),
+		Worse: worse(float64(until[0].quantile(.5))/float64(until[1].quantile(.5)), true),
 		Goal:  "no late command", Verdict: verdict(late[0] == 0),
 		Note: "after a late command, an upstream nsqd disconnects and reconnects up to 30 s later; the simulated nsqds retry immediately",
 	})

@@ -1,0 +1,116 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// pagePath is the manual's benchmark page, relative to the interop module.
+const pagePath = "../docs/figures.md"
+
+// generated matches a generated block of the page. Its opening comment lists the groups whose rows
+// form the table, or holds the word "machine".
+var generated = regexp.MustCompile(`(?s)<!-- bench: ([a-z,]+) -->\n.*?<!-- end -->`)
+
+// publishResults copies the results in dir's bench.json into the benchmark page.
+func publishResults(dir string) error {
+	path := filepath.Join(dir, "bench.json")
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return fmt.Errorf("read the results; run make bench first: %w", err)
+	}
+	var r report
+	if err := json.Unmarshal(data, &r); err != nil {
+		return fmt.Errorf("read %s: %w", path, err)
+	}
+	page, err := os.ReadFile(pagePath)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(pagePath, []byte(r.fill(string(page), os.Stderr)), 0o644)
+}
+
+// fill returns page with its generated blocks replaced. A table stays unchanged unless all its
+// groups were measured. Such tables and omitted rows are reported to warnings.
+func (r *report) fill(page string, warnings io.Writer) string {
+	return generated.ReplaceAllStringFunc(page, func(block string) string {
+		names := generated.FindStringSubmatch(block)[1]
+		text := fmt.Sprintf("Machine: %s. %s.\n", r.Machine, r.Sync)
+		if names != "machine" {
+			var rows []row
+			for name := range strings.SplitSeq(names, ",") {
+				if !slices.Contains(r.Complete, name) {
+					fmt.Fprintf(warnings, "a table is unchanged because group %s has no complete result; measure it with make bench BENCH=-rows=%s\n", name, names)
+					return block
+				}
+				rows = append(rows, r.published(name, warnings)...)
+			}
+			text = r.table(rows)
+		}
+		return fmt.Sprintf("<!-- bench: %s -->\n\n%s\n<!-- end -->", names, text)
+	})
+}
+
+// published returns the rows of a group that belong on the page.
+func (r *report) published(group string, warnings io.Writer) []row {
+	var rows []row
+	for _, row := range r.Rows {
+		switch {
+		case row.Group != group || row.Detail:
+		case row.Verdict == notMeasured:
+			fmt.Fprintf(warnings, "omitted %q: %s\n", row.What, row.Note)
+		default:
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+// table formats rows as a Markdown table without empty columns, followed by the conditions of the
+// run.
+func (r *report) table(rows []row) string {
+	lines := make([]string, 2+len(rows))
+	for _, column := range []struct {
+		title string
+		cell  func(row) string
+	}{
+		{"Case", func(r row) string { return r.What }},
+		{"nsqraft", func(r row) string { return r.Ours }},
+		{"Comparison", func(r row) string { return r.Peer }},
+		{"Ratio", func(r row) string {
+			if r.Worse {
+				return "**Worse**: " + r.Ratio
+			}
+			return r.Ratio
+		}},
+		{"CPU ratio", func(r row) string { return r.CPURatio }},
+		{"Failed requests", func(r row) string { return r.Failures }},
+	} {
+		if !slices.ContainsFunc(rows, func(r row) bool { return column.cell(r) != "" }) {
+			continue
+		}
+		lines[0] += "| " + column.title + " "
+		lines[1] += "|---"
+		for i, row := range rows {
+			lines[2+i] += "| " + column.cell(row) + " "
+		}
+	}
+	text := strings.Join(lines, "|\n") + "|\n\nMeasured on " + r.Begun.Format("2006-01-02")
+	var loads []float64
+	for _, row := range rows {
+		if load, err := strconv.ParseFloat(row.Load, 64); err == nil {
+			loads = append(loads, load)
+		}
+	}
+	if len(loads) > 0 {
+		text += fmt.Sprintf(", at a load average of up to %.1f", slices.Max(loads))
+	}
+	return text + ".\n"
+}

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestFill(t *testing.T) {
+	r := &report{
+		Begun: time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC), Machine: "2 cores", Sync: "Sync 1 ms", Complete: []string{"a", "b"},
+		Rows: []row{
+			{Group: "a", What: "first", Ours: "1/s", Ratio: "0.5", Worse: true, Load: "1.50"},
+			{Group: "a", What: "detail", Detail: true},
+			{Group: "a", What: "skipped", Verdict: notMeasured, Note: "no etcd"},
+			{Group: "b", What: "second", Ours: "$1", Load: "3.00"},
+			{Group: "c", What: "from a failed group", Ours: "3/s"},
+		},
+	}
+	const kept = "<!-- bench: a,c -->\nold\n<!-- end -->\n"
+	const page = "# Title\n<!-- bench: machine -->\n<!-- end -->\n<!-- bench: b,a -->\nold\n<!-- end -->\ntext\n" + kept
+	const want = `# Title
+<!-- bench: machine -->
+
+Machine: 2 cores. Sync 1 ms.
+
+<!-- end -->
+<!-- bench: b,a -->
+
+| Case | nsqraft | Ratio |
+|---|---|---|
+| second | $1 |  |
+| first | 1/s | **Worse**: 0.5 |
+
+Measured on 2026-01-02, at a load average of up to 3.0.
+
+<!-- end -->
+text
+` + kept
+	for _, input := range []string{page, want} {
+		var warnings strings.Builder
+		if got := r.fill(input, &warnings); got != want {
+			t.Errorf("got:\n%s\nwant:\n%s", got, want)
+		}
+		for _, text := range []string{"no etcd", "BENCH=-rows=a,c"} {
+			if !strings.Contains(warnings.String(), text) {
+				t.Errorf("the warnings lack %q:\n%s", text, &warnings)
+			}
+		}
+	}
+}
+
+func TestPageHasEveryGroup(t *testing.T) {
+	page, err := os.ReadFile("../" + pagePath)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, block := range generated.FindAllStringSubmatch(string(page), -1) {
+		got = append(got, strings.Split(block[1], ",")...)
+	}
+	want := []string{"machine"}
+	for _, g := range groups {
+		want = append(want, g.name)
+	}
+	slices.Sort(got)
+	if slices.Sort(want); !slices.Equal(got, want) {
+		t.Errorf("the page has blocks for %v; want %v", got, want)
+	}
+}
