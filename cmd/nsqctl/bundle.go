@@ -198,6 +198,7 @@ var (
 		{"metrics.txt", "/metrics", false},
 		{"ready.txt", "/readyz", false},
 		{"info.json", "/info", false},
+		{"policies.json", "/policies", false},
 	}
 	lookupdPapers = append(slices.Clone(profiles),
 		bundleSource{"cluster.json", "/cluster", false},

@@ -270,6 +270,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, render.Count(c.Depth), render.Count(c.InFlight), render.Plural(int(c.Clients), "consumer"))
 		writeRegistryPause(out, c.PausedInRegistry, c.Paused)
+		writeAppliedPolicy(out, c.Policy)
 		if out.Blank(); len(value.Nodes) > 0 {
 			render.Table(out, channelNSQDColumns, value.Nodes)
 			out.Blank()

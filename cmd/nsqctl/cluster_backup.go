@@ -26,8 +26,8 @@ func newClusterBackupCommand(cc *clusterCommands) *cobra.Command {
 	return &cobra.Command{
 		Use: "backup FILE", Short: "Back up the registry to a new FILE, or to stdout if FILE is -",
 		Example: examples("nsqctl cluster backup nsq-$(date +%F).backup"),
-		Long: "Writes the topics, channels, audit log and silences to FILE, with a checksum.\n" +
-			"FILE must not exist; - writes to stdout.\n\n" +
+		Long: "Writes the topics, channels, policies, audit log and silences to FILE, with a\n" +
+			"checksum. FILE must not exist; - writes to stdout.\n\n" +
 			"If the cluster has a leader, the backup contains every acknowledged change.\n" +
 			"Otherwise it contains the state of the most up-to-date member, and the command\n" +
 			"prints a warning.",
@@ -138,10 +138,10 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Restore missing registry entries from FILE, or from stdin if FILE is -",
 		Example: examples("nsqctl cluster restore nsq.backup --dry-run", "nsqctl cluster restore nsq.backup --other-cluster --yes"),
-		Long: "Creates the topics and channels that are in the backup but not in the registry,\n" +
-			"and merges the audit log and silences by ID. It removes nothing and lists the\n" +
-			"records that it skips. nsqds are not restored, because they register again\n" +
-			"automatically.\n\n" +
+		Long: "Creates the topics, channels and policies that are in the backup but not in the\n" +
+			"registry, and merges the audit log and silences by ID. It removes no entry and\n" +
+			"lists the records that it skips. nsqds are not restored, because they register\n" +
+			"again automatically.\n\n" +
 			"Use --other-cluster if the cluster was created or recovered after the backup.\n" +
 			"With that flag, the command also restores the pause setting of topics and\n" +
 			"channels that nsqds have registered again.",
@@ -163,11 +163,14 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 			cc.console.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), render.Duration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
 			cc.console.note("to restore: %s", summarizeRestored(plan))
 			cc.noteSkipped(plan.Skipped)
+			if len(plan.Policies) > 0 {
+				cc.console.note("warning: restored policies apply to queued messages at once; max-age and drop-oldest may discard some")
+			}
 			if dry {
 				cc.console.note("nothing was changed (--dry-run)")
 				return cc.showRestored(plan)
 			}
-			if len(plan.Topics)+len(plan.Channels)+len(plan.Paused)+plan.Journal+plan.Notices+plan.ReplicaSets+plan.Incidents == 0 {
+			if len(plan.Topics)+len(plan.Channels)+len(plan.Paused)+len(plan.Policies)+plan.Journal+plan.Notices+plan.ReplicaSets+plan.Incidents == 0 {
 				return cc.showRestored(plan)
 			}
 			if err := cc.console.confirm(ctx, yes, "Restore the backup?"); err != nil {
@@ -231,7 +234,7 @@ func summarizeRestored(r *cluster.Restored) string {
 	for _, of := range []struct {
 		names []string
 		word  string
-	}{{r.Topics, "topic"}, {r.Channels, "channel"}, {r.Paused, "pause"}} {
+	}{{r.Topics, "topic"}, {r.Channels, "channel"}, {r.Paused, "pause"}, {r.Policies, "policy"}} {
 		if n := len(of.names); n > 0 {
 			part := render.Plural(n, of.word) + " (" + strings.Join(of.names[:min(n, 5)], ", ")
 			if n > 5 {
@@ -270,6 +273,7 @@ func (cc *clusterCommands) noteSkipped(s cluster.Skipped) {
 		{s.Journal, "audit log record", "superseded by newer records, or the cluster cannot store more"},
 		{s.Notices, "silence", "withdrawn since the backup, or the cluster cannot store more"},
 		{s.Pauses, "pause", "unpaused since the backup, or a member is too old to store pauses"},
+		{s.Policies, "policy", "removed since the backup, in conflict with the current policies, or a member is too old to store policies"},
 		{s.Copies, "replica assignment", "running nsqds report their replicas again; for a lost nsqd, use nsqctl nsqd takeover"},
 		{s.ReplicaSets, "replication record", "the primary has created a new one, or a member is too old to store it"},
 		{s.Incidents, "absence or loss record", "ended since the backup, or a member is too old to store it"},

@@ -161,6 +161,13 @@ func writeEnforcement(out *render.Writer, all []clusterinfo.Enforcement) {
 	}
 }
 
+// writeAppliedPolicy writes the policy that the nsqds enforce in a queue, if any. status may be nil.
+func writeAppliedPolicy(out *render.Writer, status *policy.Status) {
+	if status != nil && status.Applied != nil {
+		out.Line(render.Plain, "Policy %s: %s", status.Applied.Selector, clusterinfo.PolicySettings(status.Applied))
+	}
+}
+
 // A queue is a channel, or a topic's own queue if its Channel is empty.
 type queue struct {
 	policy.Selector

@@ -291,6 +291,7 @@ func (p *program) topicPage(ctx context.Context, name string) (*render.Page, err
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, render.Count(t.Depth), render.Count(t.MessageCount), render.Size(t.MessageBytes))
 		writeRegistryPause(out, t.PausedInRegistry, t.Paused)
+		writeAppliedPolicy(out, t.Policy)
 		if t.Inactive() {
 			out.Line(render.Faint, "no nsqd has this topic: nothing was published to it, or the nsqds that had it are gone")
 		}

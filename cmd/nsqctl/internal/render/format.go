@@ -73,10 +73,13 @@ func OrDash(s string) string {
 	return s
 }
 
-// Plural formats a count with its noun, as in "1 topic" or "2 topics".
+// Plural formats a count with its noun, as in "1 topic", "2 topics" or "2 policies".
 func Plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
+	}
+	if stem, found := strings.CutSuffix(noun, "y"); found && strings.TrimRight(stem, "aeiou") == stem {
+		noun = stem + "ie"
 	}
 	return fmt.Sprintf("%s %ss", humanize.Comma(int64(n)), noun)
 }
