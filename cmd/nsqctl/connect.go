@@ -29,6 +29,7 @@ const pollTimeout = 2 * time.Second
 // A daemonClient discovers the daemons and sends requests to them.
 type daemonClient struct {
 	lookupds []string      // addresses from the flag or the environment
+	assumed  bool          // lookupds is the default, because the user gave none
 	timeout  time.Duration // limit for requests to the daemons
 
 	// Set by program.configure.

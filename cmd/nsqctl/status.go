@@ -21,7 +21,8 @@ func newStatusCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl status", "nsqctl status --watch=5s", "nsqctl status -o json"),
 		Long: "Shows the health of the cluster and the nsqds, and lists their problems. Exits\n" +
 			"with code 0 if everything is healthy, 1 if there is a problem, and 3 if no\n" +
-			"nsqlookupd answers.",
+			"nsqlookupd answers. If no nsqlookupd is given, and the nsqds named with\n" +
+			"--nsqd-http-address are configured without one, it checks only those nsqds.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
@@ -182,7 +183,7 @@ func writeStatus(t *render.Writer, r *statusReport) {
 	if r.Cluster != nil && !r.independent {
 		_, verdict := clusterSummary(r.Cluster)
 		t.Line(render.Plain, "%s", strings.TrimSpace(verdict))
-	} else {
+	} else if len(r.Lookupds) > 0 {
 		t.Line(render.Plain, "The nsqlookupds are not replicated: each has only its own registrations")
 	}
 	sum := r.Totals
@@ -195,8 +196,10 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		numbers += fmt.Sprintf(" (statistics of %d of %s are missing or stale)", sum.Stale, render.Plural(sum.Nodes, "nsqd"))
 	}
 	t.Line(render.Plain, "%s", numbers)
-	t.Blank()
-	render.Table(t, lookupdColumns, r.Lookupds)
+	if len(r.Lookupds) > 0 {
+		t.Blank()
+		render.Table(t, lookupdColumns, r.Lookupds)
+	}
 	if len(r.Nodes) > 0 {
 		t.Blank()
 		render.Table(t, nsqdColumns, r.Nodes)

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -97,6 +98,9 @@ func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.
 		return nil, err
 	}
 	v, err := p.viewAll(ctx)
+	if errors.Is(err, errNoLookupd) && p.daemons.assumed && p.daemons.useNoLookupd(ctx, nsqds) {
+		return p.daemons.viewOfNSQDs(ctx, nsqds)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -120,14 +124,39 @@ func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.
 	return &settled, nil
 }
 
-// unlisted polls nsqds and returns those that v does not contain under any address.
-func (dc *daemonClient) unlisted(ctx context.Context, v *clusterinfo.View, nsqds []string) ([]*clusterinfo.Node, error) {
+// useNoLookupd reports whether there are nsqds and each reports that it has no nsqlookupd configured.
+// Only then is a missing nsqlookupd not a fault.
+func (dc *daemonClient) useNoLookupd(ctx context.Context, nsqds []string) bool {
+	const most = 64 << 10
+	ctx, cancel := context.WithTimeout(ctx, dc.timeout)
+	defer cancel()
+	return len(nsqds) > 0 && !slices.ContainsFunc(nsqds, func(nsqd string) bool {
+		if _, err := dc.client.Advertised(ctx, nsqd); err != nil { // also discovers its TLS port and token for fetch
+			return true
+		}
+		var lookupds []string
+		f, err := dc.fetch(ctx, nsqd, "/config/nsqlookupd_tcp_addresses", most)
+		return err != nil || json.Unmarshal(f.body, &lookupds) != nil || len(lookupds) > 0
+	})
+}
+
+// viewOfNSQDs returns the current state of nsqds, without asking any nsqlookupd.
+func (dc *daemonClient) viewOfNSQDs(ctx context.Context, nsqds []string) (*clusterinfo.View, error) {
 	poller, stop, err := dc.startPoller(ctx, clusterinfo.PollerOptions{NSQDs: nsqds, Interval: time.Minute})
 	if err != nil {
 		return nil, err
 	}
 	stop()
-	return slices.DeleteFunc(slices.Clone(poller.View().Nodes), func(n *clusterinfo.Node) bool {
+	return poller.View(), nil
+}
+
+// unlisted polls nsqds and returns those that v does not contain under any address.
+func (dc *daemonClient) unlisted(ctx context.Context, v *clusterinfo.View, nsqds []string) ([]*clusterinfo.Node, error) {
+	polled, err := dc.viewOfNSQDs(ctx, nsqds)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(polled.Nodes), func(n *clusterinfo.Node) bool {
 		return v.Node(n.Address) != nil || v.Node(n.HTTPAddress()) != nil
 	}), nil
 }
