@@ -46,6 +46,14 @@ type policyPlan struct {
 	change   *clusterinfo.PolicyChange
 	result   policyResult
 	expanded bool // see looksExpanded
+	// orphaned lists the nsqds that still have the policies of a lost registry. The first change in a new
+	// registry replaces those.
+	orphaned []string
+}
+
+// needsConfirmation reports whether the change may lose messages or policies, or may be a mistake.
+func (plan *policyPlan) needsConfirmation() bool {
+	return plan.result.Preview.Discards() || plan.expanded || plan.orphaned != nil
 }
 
 func (p *program) planPolicy(ctx context.Context, edit policyEdit) (*policyPlan, error) {
@@ -73,7 +81,15 @@ func (p *program) planPolicy(ctx context.Context, edit policyEdit) (*policyPlan,
 	if change.New == nil {
 		result.Action = "delete"
 	}
-	return &policyPlan{cp, change, result, looksExpanded(cp.view, change)}, nil
+	plan := &policyPlan{clusterPolicies: cp, change: change, result: result, expanded: looksExpanded(cp.view, change)}
+	if cp.doc.Revision == 0 {
+		for _, e := range p.daemons.client.PolicyEnforcement(ctx, cp.doc, cp.view.Nodes, 0) {
+			if e.State == clusterinfo.OtherCluster {
+				plan.orphaned = append(plan.orphaned, e.NSQD)
+			}
+		}
+	}
+	return plan, nil
 }
 
 // editPolicy plans, confirms and commits a change, and reports which nsqds enforce it. After a concurrent
@@ -84,7 +100,7 @@ func (p *program) editPolicy(ctx context.Context, edit policyEdit) error {
 		if err != nil {
 			return err
 		}
-		ask := !edit.yes && !edit.dry && (plan.result.Preview.Discards() || plan.expanded)
+		ask := !edit.yes && !edit.dry && plan.needsConfirmation()
 		if ask {
 			if err := p.confirmPolicy(ctx, plan); err != nil {
 				return err
@@ -156,6 +172,9 @@ func (con *console) showPolicyPlan(plan *policyPlan) error {
 		con.note("warning: %s is a file in this directory, and no such topic exists. If you typed a pattern, the shell has replaced it; quote it, as in 'logs.*'.", c.Topic)
 	} else if c.New != nil && !slices.ContainsFunc(plan.queuePolicyRows(c.Selector), func(r queuePolicyRow) bool { return r.Exists }) {
 		con.note("note: No existing queue matches %s. The policy applies once one is created.", c.Selector)
+	}
+	if plan.orphaned != nil {
+		con.note("warning: This change removes the policies of another registry from %s. To keep them, first run nsqctl cluster restore.", phrase.List(plan.orphaned))
 	}
 	if warning := clusterinfo.AttemptsWarning(c.New); warning != "" {
 		con.note("warning: %s", warning)

@@ -224,7 +224,7 @@ func (p *program) recordRedrive(ctx context.Context, v *clusterinfo.View, plan *
 
 // showRedrive prints the results. It returns a failure if the redrive is incomplete on any nsqd.
 func (con *console) showRedrive(plan *redrivePlan) error {
-	f := &failure{code: exitFailed, hint: "no message was lost; run the same command again to move the rest"}
+	f := &failure{code: exitFailed, hint: "no message was lost; the rest is still in " + plan.Topic + ", so you can run the same command again"}
 	incomplete := 0
 	for _, r := range plan.results {
 		if r.err == nil || r.Moved > 0 {
@@ -239,9 +239,6 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 			continue
 		}
 		con.note("nsqd %s: %s", r.NSQD, r.Error)
-		if _, blocked := errors.AsType[*clusterinfo.RedriveBlockedError](r.err); blocked {
-			f.hint = "no message was lost; run the same command again when " + plan.destination() + " accepts messages"
-		}
 	}
 	err := con.write(&render.Page{Value: plan.results, Text: func(out *render.Writer) { render.Table(out, redriveColumns, plan.results) }})
 	if err != nil || incomplete == 0 {

@@ -43,7 +43,7 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 	case len(registry.Policies) == 0 && len(enforced.Policies) == 0:
 	case enforced.Revision == registry.Revision && enforced.Changed == registry.Changed: // a recovery changes only the cluster ID
 	case enforced.Cluster != "" && enforced.Cluster != registry.Cluster:
-		return Enforcement{nsqd, OtherCluster, fmt.Sprintf("it has the policies of cluster %s; check its --lookupd-tcp-address", enforced.Cluster)}
+		return Enforcement{nsqd, OtherCluster, fmt.Sprintf("it has the policies of cluster %s; check its --lookupd-tcp-address, or restore a backup if the registry was rebuilt", enforced.Cluster)}
 	case enforced.Revision <= registry.Revision:
 		return Enforcement{nsqd, Outdated, fmt.Sprintf("it has revision %d of the policies instead of %d; check its connection to nsqlookupd", enforced.Revision, registry.Revision)}
 	}

@@ -28,13 +28,6 @@ const (
 // ErrNoRedrive is returned for an nsqd that cannot redrive: upstream NSQ or an older nsqraft.
 var ErrNoRedrive = errors.New("this version does not support redrive; upgrade it")
 
-// A RedriveBlockedError reports that the destination of a redrive accepts no more messages.
-type RedriveBlockedError struct{ Reason string }
-
-func (e *RedriveBlockedError) Error() string {
-	return "the destination accepts no more messages: " + e.Reason
-}
-
 // A Redrive moves ready messages from the queues of one topic into one channel on the same nsqd.
 type Redrive struct {
 	Topic         string
@@ -63,7 +56,7 @@ func (c *Client) Redrive(ctx context.Context, nsqd string, r Redrive, limit int6
 			moved(batch.Moved)
 			limit, remaining = limit-batch.Moved, remaining+batch.Remaining
 			if batch.Blocked != "" && limit > 0 {
-				return &RedriveBlockedError{batch.Blocked}
+				return fmt.Errorf("stopped moving messages: %s", batch.Blocked)
 			}
 			if batch.Moved > 0 {
 				break // the earlier queue has the older messages
