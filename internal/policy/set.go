@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"strings"
 
@@ -121,7 +120,7 @@ func (s *Set) Matching(topic, channel string) iter.Seq[*Policy] {
 		if wire.Ephemeral(channel) {
 			return
 		}
-		for byChannel := range s.matchingTopic(topic) {
+		for _, byChannel := range s.matchingTopic(topic) {
 			if p := byChannel[channel]; p != nil && channel != "" && !yield(p) {
 				return
 			}
@@ -132,39 +131,40 @@ func (s *Set) Matching(topic, channel string) iter.Seq[*Policy] {
 	}
 }
 
-// matchingTopic yields the policies of each name or pattern that matches the topic, the most specific
-// first.
-func (s *Set) matchingTopic(topic string) iter.Seq[map[string]*Policy] {
-	return func(yield func(map[string]*Policy) bool) {
+// matchingTopic yields each name or pattern that matches the topic, with its policies by channel, the
+// most specific first.
+func (s *Set) matchingTopic(topic string) iter.Seq2[string, map[string]*Policy] {
+	return func(yield func(string, map[string]*Policy) bool) {
 		if s.Len() == 0 || wire.Ephemeral(topic) {
 			return
 		}
-		if byChannel := s.byTopic[topic]; byChannel != nil && !yield(byChannel) {
+		if byChannel := s.byTopic[topic]; byChannel != nil && !yield(topic, byChannel) {
 			return
 		}
 		pattern := append(append(make([]byte, 0, 72), topic...), 0)
 		for n := len(topic); n >= 0; n-- {
 			pattern[n] = '*'
-			if byChannel := s.byTopic[string(pattern[:n+1])]; byChannel != nil && !yield(byChannel) {
+			if byChannel := s.byTopic[string(pattern[:n+1])]; byChannel != nil && !yield(string(pattern[:n+1]), byChannel) {
 				return
 			}
 		}
 	}
 }
 
-// effective returns the policies that apply to the topic or to any channel that it could have.
-func (s *Set) effective(topic string) (policies []*Policy) {
-	decided := make(map[string]bool)
-	for byChannel := range s.matchingTopic(topic) {
-		for _, channel := range slices.Sorted(maps.Keys(byChannel)) {
-			if !decided[channel] {
-				decided[channel] = true
-				policies = append(policies, byChannel[channel])
+// deadLettering returns the policies with a dead-letter topic that apply to the topic or to any channel
+// that it could have. candidates holds all policies with a dead-letter topic, by Selector.Topic.
+func (s *Set) deadLettering(topic string, candidates map[string][]*Policy) (policies []*Policy) {
+	var moreSpecific []map[string]*Policy
+	for name, byChannel := range s.matchingTopic(topic) {
+		for _, p := range candidates[name] {
+			if !slices.ContainsFunc(moreSpecific, func(other map[string]*Policy) bool { return other[p.Channel] != nil }) {
+				policies = append(policies, p)
 			}
 		}
-		if decided[""] {
+		if byChannel[""] != nil {
 			break
 		}
+		moreSpecific = append(moreSpecific, byChannel)
 	}
 	return policies
 }
@@ -172,6 +172,12 @@ func (s *Set) effective(topic string) (policies []*Policy) {
 // findCycle returns a cycle of dead-letter topics, or nil. Every topic in a cycle is the dead-letter
 // topic of some policy, so the search is finite although patterns match topics without limit.
 func (s *Set) findCycle() *CycleError {
+	all, candidates := s.All(), make(map[string][]*Policy)
+	for i, p := range all {
+		if p.DeadLetterTopic != "" {
+			candidates[p.Topic] = append(candidates[p.Topic], &all[i])
+		}
+	}
 	var path []string
 	var via []Selector
 	position := make(map[string]int) // in path
@@ -185,7 +191,7 @@ func (s *Set) findCycle() *CycleError {
 			return &CycleError{Topics: append(path[i:], topic), Policy: via[i]}
 		}
 		position[topic] = len(path)
-		for _, p := range s.effective(topic) {
+		for _, p := range s.deadLettering(topic, candidates) {
 			path, via = append(path, topic), append(via, p.Selector)
 			if cycle := visit(p.DeadLetterTopic); cycle != nil {
 				return cycle
@@ -195,7 +201,7 @@ func (s *Set) findCycle() *CycleError {
 		acyclic[topic] = true
 		return nil
 	}
-	for _, p := range s.All() {
+	for _, p := range all {
 		if cycle := visit(p.DeadLetterTopic); cycle != nil {
 			return cycle
 		}
