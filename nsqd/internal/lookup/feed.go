@@ -196,7 +196,7 @@ func (s *stream) run(ctx context.Context) error {
 // exchange sends one request and handles events until it is acknowledged.
 func (s *stream) exchange(ctx context.Context) error {
 	questions, removed := s.topics.take(s.source, maxBatch)
-	request := wire.SubscriptionRequest{Remove: removed, Policies: !s.offered && s.link.client.config.Policies != nil}
+	request := wire.SubscriptionRequest{Remove: removed, Policies: !s.offered && s.link.client.policies.store != nil}
 	asked := make(map[string]question)
 	for _, q := range questions {
 		request.Add = append(request.Add, q.sub.name)
@@ -257,7 +257,7 @@ func (k *link) poll() error {
 // pollPolicies asks GET /policies, which works through a proxy that refuses subscriptions. After a
 // failure, the next sweep asks again.
 func (k *link) pollPolicies() {
-	if k.client.config.Policies == nil {
+	if k.client.policies.store == nil {
 		return
 	}
 	offered := new(wire.Policies)

@@ -56,7 +56,7 @@ func (f *policyFeed) received(k *link, p *wire.Policies, consistent bool) {
 
 // offeredByAny reports whether an nsqlookupd has sent p. mu is held.
 func (f *policyFeed) offeredByAny(p *wire.Policies) bool {
-	return slices.ContainsFunc(f.links(), func(k *link) bool { return k.offer.policies == p })
+	return slices.ContainsFunc(f.links(), func(k *link) bool { return k.offer.policies != nil && compareChanges(k.offer.policies, p) == 0 })
 }
 
 // disconnected records that k no longer receives changes.
@@ -102,19 +102,19 @@ func (f *policyFeed) choose() *wire.Policies {
 //   - After a forced recovery, two clusters have the same change. The one with a quorum wins.
 func choosePolicies(current *wire.Policies, offers []offer) *wire.Policies {
 	moved := !slices.ContainsFunc(offers, func(o offer) bool { return o.policies == nil || o.policies.Cluster == current.Cluster })
-	served := slices.ContainsFunc(offers, func(o offer) bool { return o.confirmed && o.policies.Cluster == current.Cluster })
 	offers = slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return o.policies == nil || o.policies.Revision == 0 })
 	chosen := current
-	for _, o := range offers {
-		if o.confirmed && (moved || !served && compareChanges(o.policies, current) == 0) {
-			chosen = o.policies
-			break
-		}
+	if i := slices.IndexFunc(offers, func(o offer) bool { return o.confirmed }); moved && i >= 0 {
+		chosen = offers[i].policies
 	}
 	for _, o := range offers {
 		if compareChanges(o.policies, chosen) > 0 {
 			chosen = o.policies
 		}
+	}
+	same := slices.DeleteFunc(offers, func(o offer) bool { return !o.confirmed || compareChanges(o.policies, chosen) != 0 })
+	if len(same) > 0 && !slices.ContainsFunc(same, func(o offer) bool { return o.policies.Cluster == chosen.Cluster }) {
+		return same[0].policies
 	}
 	return chosen
 }
