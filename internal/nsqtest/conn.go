@@ -22,15 +22,20 @@ type conn struct {
 	peer          *conn
 
 	// Guarded by net.mu.
-	changed *sync.Cond // signals a change of the fields below or of the peer's write window
-	arrived inbox      // data available to Read
-	transit inbox      // data in transit or held back by a cut link
-	due     int        // number of bytes in transit whose delay has elapsed
-	writing bool       // a Write is in progress; others wait, so that writes do not interleave
+	arrived inbox // data available to Read
+	transit inbox // data in transit or held back by a cut link
+	due     int   // number of bytes in transit whose delay has elapsed
+	writing bool  // a Write is in progress; others wait, so that writes do not interleave
 	closed  bool
 	deaf    bool // CloseRead was called
-	readBy  deadline
-	writeBy deadline
+	reads   waiters
+	writes  waiters
+}
+
+func newConn(n *Network, local, remote addr) *conn {
+	c := &conn{net: n, local: local, remote: remote}
+	c.reads.L, c.writes.L = &n.mu, &n.mu
+	return c
 }
 
 // inbox holds data from the peer, optionally followed by EOF or a reset.
@@ -49,19 +54,19 @@ func (c *conn) Read(b []byte) (int, error) {
 			return 0, c.opError("read", net.ErrClosed)
 		case c.arrived.reset:
 			return 0, c.opError("read", os.NewSyscallError("read", syscall.ECONNRESET))
-		case c.readBy.passed():
+		case c.reads.expired():
 			return 0, c.opError("read", os.ErrDeadlineExceeded)
 		case len(b) == 0:
 			return 0, nil
 		case len(c.arrived.bytes) > 0:
 			n := copy(b, c.arrived.bytes)
 			c.arrived.bytes = c.arrived.bytes[n:]
-			c.peer.changed.Broadcast()
+			c.peer.writes.Broadcast()
 			return n, nil
 		case c.arrived.eof, c.deaf:
 			return 0, io.EOF
 		}
-		c.changed.Wait()
+		c.reads.wait()
 	}
 }
 
@@ -71,7 +76,7 @@ func (c *conn) CloseRead() error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	c.deaf = true
-	c.changed.Broadcast()
+	c.reads.Broadcast()
 	return nil
 }
 
@@ -82,7 +87,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 	defer func() {
 		if mine {
 			c.writing = false
-			c.changed.Broadcast()
+			c.writes.Broadcast()
 		}
 	}()
 	for {
@@ -91,7 +96,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			return n, c.opError("write", net.ErrClosed)
 		case c.arrived.reset:
 			return n, c.opError("write", os.NewSyscallError("write", syscall.ECONNRESET))
-		case c.writeBy.passed():
+		case c.writes.expired():
 			return n, c.opError("write", os.ErrDeadlineExceeded)
 		case c.arrived.eof: // the peer has closed fully; half-close is not supported
 			return n, c.opError("write", os.NewSyscallError("write", syscall.EPIPE))
@@ -111,7 +116,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 				continue
 			}
 		}
-		c.changed.Wait()
+		c.writes.wait()
 	}
 }
 
@@ -144,7 +149,7 @@ func (c *conn) arriveLocked() {
 		c.arrived.reset = c.arrived.reset || c.transit.reset
 		c.transit = inbox{}
 	}
-	c.changed.Broadcast()
+	c.wakeLocked()
 }
 
 func (c *conn) Close() error {
@@ -154,10 +159,10 @@ func (c *conn) Close() error {
 		return c.opError("close", net.ErrClosed)
 	}
 	c.closed = true
-	c.readBy.stop()
-	c.writeBy.stop()
+	c.reads.stopTimer()
+	c.writes.stopTimer()
 	delete(c.net.conns, c)
-	c.changed.Broadcast()
+	c.wakeLocked()
 	c.peer.transit.eof = true
 	c.peer.sentLocked(0)
 	return nil
@@ -166,7 +171,7 @@ func (c *conn) Close() error {
 // resetLocked resets c immediately, and the peer as soon as the link is up.
 func (c *conn) resetLocked() {
 	c.arrived.reset = true
-	c.changed.Broadcast()
+	c.wakeLocked()
 	c.peer.transit.reset = true
 	c.peer.sentLocked(0)
 }
@@ -175,55 +180,66 @@ func (c *conn) LocalAddr() net.Addr  { return c.local }
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
 func (c *conn) SetDeadline(t time.Time) error {
-	return c.setDeadlines(t, &c.readBy, &c.writeBy)
+	return c.setDeadlines(t, &c.reads, &c.writes)
 }
 
 func (c *conn) SetReadDeadline(t time.Time) error {
-	return c.setDeadlines(t, &c.readBy)
+	return c.setDeadlines(t, &c.reads)
 }
 
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	return c.setDeadlines(t, &c.writeBy)
+	return c.setDeadlines(t, &c.writes)
 }
 
-func (c *conn) setDeadlines(t time.Time, ds ...*deadline) error {
+func (c *conn) setDeadlines(t time.Time, directions ...*waiters) error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	if c.closed {
 		return c.opError("set", net.ErrClosed)
 	}
-	for _, d := range ds {
-		d.stop()
-		d.at = t
-		if !t.IsZero() {
-			d.timer = time.AfterFunc(time.Until(t), c.wake)
-		}
+	for _, w := range directions {
+		w.stopTimer()
+		w.deadline = t
+		w.Broadcast()
 	}
-	c.changed.Broadcast()
 	return nil
 }
 
-// wake lets blocked calls notice that their deadline has passed.
-func (c *conn) wake() {
-	c.net.mu.Lock()
-	defer c.net.mu.Unlock()
-	c.changed.Broadcast()
+// wakeLocked wakes the blocked calls of both directions.
+func (c *conn) wakeLocked() {
+	c.reads.Broadcast()
+	c.writes.Broadcast()
 }
 
 func (c *conn) opError(op string, err error) error {
 	return &net.OpError{Op: op, Net: c.local.Network(), Source: c.local, Addr: c.remote, Err: err}
 }
 
-// deadline limits how long calls may block. The zero value means no limit.
-type deadline struct {
-	at    time.Time
-	timer *time.Timer // wakes blocked calls at the deadline; nil if none was ever set
+// waiters holds the blocked calls of one direction of a conn. Its methods require the lock L.
+type waiters struct {
+	sync.Cond
+	deadline time.Time   // zero means no limit
+	timer    *time.Timer // wakes the calls at the deadline; nil until a call blocks
 }
 
-func (d *deadline) passed() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
+func (w *waiters) expired() bool { return !w.deadline.IsZero() && !time.Now().Before(w.deadline) }
 
-func (d *deadline) stop() {
-	if d.timer != nil {
-		d.timer.Stop()
+// wait blocks until the next Broadcast or the deadline. Most calls never block, so the timer is
+// only started here.
+func (w *waiters) wait() {
+	if w.timer == nil && !w.deadline.IsZero() {
+		w.timer = time.AfterFunc(time.Until(w.deadline), func() {
+			w.L.Lock()
+			defer w.L.Unlock()
+			w.Broadcast()
+		})
+	}
+	w.Wait()
+}
+
+func (w *waiters) stopTimer() {
+	if w.timer != nil {
+		w.timer.Stop()
+		w.timer = nil
 	}
 }

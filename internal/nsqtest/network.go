@@ -106,9 +106,8 @@ func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
 
 func (n *Network) connectLocked(from string, l *listener) net.Conn {
 	n.lastPort++
-	client := &conn{net: n, changed: sync.NewCond(&n.mu), remote: l.addr}
-	client.local = addr(net.JoinHostPort(from, fmt.Sprint(n.lastPort)))
-	server := &conn{net: n, changed: sync.NewCond(&n.mu), local: l.addr, remote: client.local}
+	client := newConn(n, addr(net.JoinHostPort(from, fmt.Sprint(n.lastPort))), l.addr)
+	server := newConn(n, l.addr, client.local)
 	client.peer, server.peer = server, client
 	n.conns[client], n.conns[server] = struct{}{}, struct{}{}
 	l.backlog = append(l.backlog, server)
