@@ -44,7 +44,8 @@ func buildPrograms(names []string) (dir string, err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
-	args := []string{"build", "-o", dir + string(filepath.Separator)}
+	// Omitting the debug information halves the link time. Stack traces do not need it.
+	args := []string{"build", "-ldflags=-s -w", "-o", dir + string(filepath.Separator)}
 	for _, name := range names {
 		args = append(args, "nsqraft/cmd/"+name)
 	}
