@@ -37,6 +37,7 @@ lines:
 }
 
 func TestSilentNodeIsAnnouncedOnceAndItsReturnToo(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		cut := c.followers()[0]
 		c.register(c.connect(cut, "nsqd"), "orders", "")
@@ -58,6 +59,7 @@ func TestSilentNodeIsAnnouncedOnceAndItsReturnToo(t *testing.T) {
 // A leader whose disk hangs hears nobody renew, for all have gone to the next
 // one, and can do nothing about it.
 func TestLeaderWhoseDiskHangsAnnouncesNothing(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
 		for i, n := range c.followers() {

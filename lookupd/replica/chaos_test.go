@@ -39,6 +39,7 @@ func (h *chaosLog) missing(v *fsm.View, by time.Time, last int) string {
 // TestChaosLosesNothing cuts, kills, restarts and deposes nodes at random, one
 // seed after the other: NSQRAFT_CHAOS_SEEDS says how many, from 1 on.
 func TestChaosLosesNothing(t *testing.T) {
+	t.Parallel()
 	seeds, _ := strconv.Atoi(os.Getenv("NSQRAFT_CHAOS_SEEDS"))
 	for seed := range max(1, seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -331,6 +331,7 @@ func (c *testCluster) seen(limit time.Duration, topic, want string) {
 }
 
 func TestClusterFormsOnceAndRegistersThroughAnyNode(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		for i, id := range c.ids {
 			s := c.connect(c.nodes[id], "nsqd-"+id)
@@ -348,6 +349,7 @@ func TestClusterFormsOnceAndRegistersThroughAnyNode(t *testing.T) {
 }
 
 func TestOneProducerWithThreeSessionsIsListedOnce(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		var sessions []testSession
 		for _, id := range c.ids {
@@ -362,6 +364,7 @@ func TestOneProducerWithThreeSessionsIsListedOnce(t *testing.T) {
 }
 
 func TestLeaderKilledRegistrationsGoOn(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		follower := c.followers()[0]
 		s := c.connect(follower, "nsqd")
@@ -374,6 +377,7 @@ func TestLeaderKilledRegistrationsGoOn(t *testing.T) {
 }
 
 func TestNoQuorumLookupsGoOnAndWritesAreRefused(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		s := c.connect(leader, "nsqd")
@@ -409,6 +413,7 @@ func TestNoQuorumLookupsGoOnAndWritesAreRefused(t *testing.T) {
 }
 
 func TestUnknownOutcomeIsSettledByTheNextLeader(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, follower := c.leader(), c.followers()[0]
 		s := c.connect(follower, "nsqd")
@@ -420,6 +425,7 @@ func TestUnknownOutcomeIsSettledByTheNextLeader(t *testing.T) {
 }
 
 func TestProducersOfADeadNodeStayForTheGraceAndNoLonger(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner := c.followers()[0]
 		s := c.connect(owner, "nsqd")
@@ -438,6 +444,7 @@ func TestProducersOfADeadNodeStayForTheGraceAndNoLonger(t *testing.T) {
 }
 
 func TestProducerThatMovedToAnotherNodeNeverVanishes(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner, other := c.followers()[0], c.leader()
 		s := c.connect(owner, "nsqd")
@@ -457,6 +464,7 @@ func TestProducerThatMovedToAnotherNodeNeverVanishes(t *testing.T) {
 }
 
 func TestAllNodesKilledAtOnceComeBackWithEverything(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		c.register(s, "orders", "billing")
@@ -481,6 +489,7 @@ func TestAllNodesKilledAtOnceComeBackWithEverything(t *testing.T) {
 }
 
 func TestAloneAfterARestartServesItsDiskMarkedStale(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		c.register(s, "orders", "")
@@ -506,6 +515,7 @@ func TestAloneAfterARestartServesItsDiskMarkedStale(t *testing.T) {
 
 // An empty disk that was being filled when the leader was lost holds a part of the registry.
 func TestAloneBeforeItWasEverReadyServesNothing(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		c.register(s, "orders", "")
@@ -545,6 +555,7 @@ func (m *tallMark) Store(index uint64) error {
 }
 
 func TestWhatANodeAnswersNeverGoesBackOverARestart(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		for i := range 20 {
@@ -591,6 +602,7 @@ func (m *slowMark) Store(index uint64) error {
 }
 
 func TestNodeThatIsSlowToCatchUpDoesNotAnswerMeanwhile(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		c.kill(n.id)
@@ -608,6 +620,7 @@ func TestNodeThatIsSlowToCatchUpDoesNotAnswerMeanwhile(t *testing.T) {
 }
 
 func TestWipedNodeComesBackAsAnotherInstance(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		victim := c.followers()[0]
 		old := victim.quorum.self
@@ -633,6 +646,7 @@ func TestWipedNodeComesBackAsAnotherInstance(t *testing.T) {
 }
 
 func TestWipedNodeDoesNotVoteWhileAnotherIsBehind(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		behind, victim := c.followers()[0], c.followers()[1]
@@ -660,6 +674,7 @@ func TestWipedNodeDoesNotVoteWhileAnotherIsBehind(t *testing.T) {
 }
 
 func TestGracefulStopHandsOverAndOrphans(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		s := c.connect(leader, "nsqd")
@@ -685,6 +700,7 @@ func TestGracefulStopHandsOverAndOrphans(t *testing.T) {
 }
 
 func TestGracefulStopEndsNoSessionWhileItDrains(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		s := c.connect(n, "nsqd")
@@ -710,6 +726,7 @@ func (d *hangingDisk) StoreLogs(logs []*raft.Log) error {
 }
 
 func TestGracefulStopOfALeaderWhoseDiskHangsIsBounded(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.inBubble(func() {
 		disks := make(map[string]*hangingDisk)
@@ -742,6 +759,7 @@ func TestGracefulStopOfALeaderWhoseDiskHangsIsBounded(t *testing.T) {
 }
 
 func TestMissedObservationOfALeaderIsMadeUpFor(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		changed := n.quorum.leading.wait()
@@ -757,6 +775,7 @@ func TestMissedObservationOfALeaderIsMadeUpFor(t *testing.T) {
 }
 
 func TestPausedClusterEndsNothing(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.followers()[0], "nsqd")
 		c.register(s, "orders", "")
@@ -772,6 +791,7 @@ func TestPausedClusterEndsNothing(t *testing.T) {
 }
 
 func TestNodeCutOffForLongerThanTheGraceStartsOver(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		s := c.connect(n, "nsqd")
@@ -800,6 +820,7 @@ func TestNodeCutOffForLongerThanTheGraceStartsOver(t *testing.T) {
 }
 
 func TestStrayOfANodeIsEnded(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		s := c.connect(n, "nsqd")
@@ -810,6 +831,7 @@ func TestStrayOfANodeIsEnded(t *testing.T) {
 }
 
 func TestConsistentReadSeesWhatAnotherNodeAcknowledged(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		nodes := append(c.followers(), c.leader())
 		for i := range 30 {
@@ -832,6 +854,7 @@ func TestConsistentReadSeesWhatAnotherNodeAcknowledged(t *testing.T) {
 }
 
 func TestStaleNeverSaysLessThanTheTruth(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, cut := c.leader(), c.followers()[0]
 		c.net.Isolate(cut.id)
@@ -847,6 +870,7 @@ func TestStaleNeverSaysLessThanTheTruth(t *testing.T) {
 }
 
 func TestCopyThatNobodyReadsStaysFresh(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		time.Sleep(30 * time.Second)
@@ -857,6 +881,7 @@ func TestCopyThatNobodyReadsStaysFresh(t *testing.T) {
 }
 
 func TestNodeThatLagsIsNotReadyForTheLoadBalancer(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		cut, leader := c.followers()[0], c.leader()
 		// A follower learns with its lease how many live.
@@ -880,6 +905,7 @@ func TestNodeThatLagsIsNotReadyForTheLoadBalancer(t *testing.T) {
 }
 
 func TestSessionsOfADeadNodeEndTogether(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner := c.followers()[0]
 		const nsqds = 4*endChunk + 1

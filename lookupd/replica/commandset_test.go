@@ -9,6 +9,7 @@ import (
 )
 
 func TestCommandSetIsWhatAllMembersKnow(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		everywhere := func(want uint32) {
 			t.Helper()
@@ -55,6 +56,7 @@ func TestNewestKinds(t *testing.T) {
 
 // One that is too old for what the others may have written cannot cost them their majority.
 func TestAnOlderMemberGetsNoVoteAmongNewerOnes(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.eventually(2*time.Second, "all have told", func() bool { return c.leader().CommandSet() == fsm.CommandSet })
 		c.waiting()

@@ -22,6 +22,7 @@ func (c *testCluster) onFiles() (folders map[string]string) {
 // Each node's data is copied while writes go on, the leader's last. Put back, the cluster goes
 // on from the older two, and the newest has applied what they then replace.
 func TestOldCopiesMakeNoOtherTruth(t *testing.T) {
+	t.Parallel()
 	t.Run("with older terms", func(t *testing.T) { oldCopies(t, false, true) })
 	t.Run("with the terms that come again", func(t *testing.T) { oldCopies(t, true, true) })
 	t.Run("with the terms that come again, and nothing new", func(t *testing.T) { oldCopies(t, false, false) })
@@ -113,6 +114,7 @@ func (n *testNode) snapshotAlone(t *testing.T) {
 // A node that was restarted and lags behind gets a snapshot. What its log had is gone then:
 // should it lead one day, it must not send others what the cluster never committed.
 func TestSnapshotReplacesTheLog(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
 		c.net.Isolate(old.id)

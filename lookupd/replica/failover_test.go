@@ -68,6 +68,7 @@ func (c *testCluster) writable(n *testNode) time.Duration {
 }
 
 func TestLeaderWhoseDiskHangsIsSucceeded(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old, follower := c.leader(), c.followers()[0]
 		term := old.raft.CurrentTerm()
@@ -107,6 +108,7 @@ func TestLeaderWhoseDiskHangsIsSucceeded(t *testing.T) {
 
 // A disk that hangs will do so again, and not wait for a minute.
 func TestDiskThatHangsAgainMovesLeadershipAgain(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
 		lead := func() {
@@ -162,6 +164,7 @@ func (c *testCluster) registering(lasts, settled time.Duration) (slowest time.Du
 }
 
 func TestLeaderWithASlowDiskLeavesLeadershipToAFasterOne(t *testing.T) {
+	t.Parallel()
 	const handed = "transferring leadership to a member with a faster disk"
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
@@ -188,6 +191,7 @@ func TestLeaderWithASlowDiskLeavesLeadershipToAFasterOne(t *testing.T) {
 // A crash is noticed by the fast path; what looks like one to all but the
 // kernel is left to the heartbeat time-outs.
 func TestLeaderGone(t *testing.T) {
+	t.Parallel()
 	tests := []struct {
 		name string
 		gone func(c *testCluster, leader *testNode) (ended func())
@@ -231,6 +235,7 @@ func TestLeaderGone(t *testing.T) {
 // Both followers see the crash at once, and neither the first nor the second may
 // get in the other's way, whoever has more of the log.
 func TestFollowersDoNotFightForSuccession(t *testing.T) {
+	t.Parallel()
 	for round := range 20 {
 		inCluster(t, 3, func(t *testing.T, c *testCluster) {
 			leader := c.leader()
@@ -255,6 +260,7 @@ func TestFollowersDoNotFightForSuccession(t *testing.T) {
 }
 
 func TestLeaderThatRestartsQuicklyIsSucceededOnce(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		term := leader.raft.CurrentTerm()
@@ -269,6 +275,7 @@ func TestLeaderThatRestartsQuicklyIsSucceededOnce(t *testing.T) {
 }
 
 func TestLostConnectionsAloneElectNobody(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		term := leader.raft.CurrentTerm()
@@ -287,6 +294,7 @@ func TestLostConnectionsAloneElectNobody(t *testing.T) {
 }
 
 func TestLagOfAFollowerIsTold(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		away := c.followersOf(leader)[0]

@@ -39,6 +39,7 @@ func (c *testCluster) staysListed(until time.Time) {
 }
 
 func TestGraceGoesOnUnderTheNextLeader(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name   string
 		change func(c *testCluster, leader *testNode)
@@ -80,6 +81,7 @@ func TestGraceGoesOnUnderTheNextLeader(t *testing.T) {
 }
 
 func TestGraceDoesNotPassWithoutALeader(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		since := c.orphan(c.followers()[0])
 		c.staysListed(since.Add(30 * time.Second))
@@ -96,6 +98,7 @@ func TestGraceDoesNotPassWithoutALeader(t *testing.T) {
 }
 
 func TestLifeOrphanedAgainHasAllOfItsGrace(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner := c.followers()[0]
 		c.register(c.connect(owner, "nsqd"), "orders", "")
@@ -126,6 +129,7 @@ func TestLifeOrphanedAgainHasAllOfItsGrace(t *testing.T) {
 }
 
 func TestNodeThatOnlyTheNextLeaderHearsIsReclaimed(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, owner := c.leader(), c.followers()[0]
 		c.register(c.connect(owner, "nsqd"), "orders", "")

@@ -30,6 +30,7 @@ func (c *testCluster) recoverAndGrow(survivor string, joining ...string) {
 }
 
 func TestSplitIsReportedWithoutTheRecoveredMember(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(*testCluster){
 		"it is down":        func(c *testCluster) { c.kill("n3") },
 		"a second recovery": func(c *testCluster) { c.recoverAndGrow("n4") },
@@ -70,6 +71,7 @@ func TestSplitIsReportedWithoutTheRecoveredMember(t *testing.T) {
 
 // Discovery must work while any one member runs.
 func TestLeftBehindMemberServesWhenTheRecoveredClusterIsGone(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.recoverAndGrow("n3")
 		old := c.start("n1")

@@ -630,6 +630,7 @@ func (d *drill) upToDate() bool {
 var drillSeeds = flag.Uint64("drill.seeds", 2, "how many drills of all faults TestHistoriesAreLinearizable runs")
 
 func TestHistoriesAreLinearizable(t *testing.T) {
+	t.Parallel()
 	type test struct {
 		name  string
 		drill drill
@@ -712,6 +713,7 @@ func every(n int64) func() bool {
 // Each is a cluster with one defect, which the checks must find: a check that
 // nothing fails proves nothing.
 func TestChecksFindDefects(t *testing.T) {
+	t.Parallel()
 	if raceDetector {
 		t.Skip("the checks see nothing of the race detector")
 	}

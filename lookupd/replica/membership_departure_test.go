@@ -16,14 +16,17 @@ import (
 )
 
 // whole reports what `nsqctl cluster wait` waits for: every member votes and is well.
-func (n *testNode) whole(voters int) bool {
-	st := n.ClusterStatus(n.ctx)
+func (n *testNode) whole(voters int) bool { return isWhole(n.ClusterStatus(n.ctx), voters) }
+
+// isWhole reports whether st has exactly that many members, all of them healthy voters.
+func isWhole(st *cluster.Status, voters int) bool {
 	return st.Voters == voters && len(st.Members) == voters && !slices.ContainsFunc(st.Members, func(m *cluster.Member) bool {
 		return !m.Voter || !m.Healthy || m.Role == "nonvoter"
 	})
 }
 
 func TestNodesReplacedOneAfterTheOther(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
 		for round := range 6 {
@@ -32,12 +35,12 @@ func TestNodesReplacedOneAfterTheOther(t *testing.T) {
 			c.wipe(id)
 			c.start(id)
 			leader := c.leader()
-			for !leader.whole(3) {
+			for st := leader.ClusterStatus(t.Context()); !isWhole(st, 3); st = leader.ClusterStatus(t.Context()) {
 				if n := c.nodes[id]; n.report.healthy() && !slices.Contains(leader.quorum.voterIDs(), n.quorum.self) {
 					t.Fatalf("%s is ready without its vote", id)
 				}
 				// A smaller cluster that looks whole is what loses the majority by the next loss.
-				if st := leader.ClusterStatus(t.Context()); st.FailureTolerance > 0 && len(leader.quorum.voterIDs()) < 3 {
+				if st.FailureTolerance > 0 && len(leader.quorum.voterIDs()) < 3 {
 					t.Fatalf("%s is being replaced, and status says %+v", id, st)
 				}
 				time.Sleep(time.Millisecond)
@@ -53,6 +56,7 @@ func TestNodesReplacedOneAfterTheOther(t *testing.T) {
 // One node comes back by --join, and does not know how the cluster was formed. The others
 // do, for the next one that comes back by --initial-cluster.
 func TestNodesReplacedInBothWays(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.tweak = func(o *Options) {
 			if o.NodeID == "n1" {
@@ -69,6 +73,7 @@ func TestNodesReplacedInBothWays(t *testing.T) {
 }
 
 func TestVoteOfALostNodeIsKeptUntilAnotherInstanceHasCaughtUp(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, lost := c.leader(), c.followers()[0]
 		c.kill(lost.id)
@@ -110,6 +115,7 @@ func TestVoteOfALostNodeIsKeptUntilAnotherInstanceHasCaughtUp(t *testing.T) {
 }
 
 func TestLeaderOfAnOlderVersionLeavesALostVoter(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, lost := c.leader(), c.followers()[0]
 		c.kill(lost.id)
@@ -154,6 +160,7 @@ func (c *testCluster) out(n *testNode, why string) {
 }
 
 func TestRemovedMemberLearnsIt(t *testing.T) {
+	t.Parallel()
 	tests := map[string]func(c *testCluster, n *testNode, remove func()){
 		"while it runs": func(c *testCluster, n *testNode, remove func()) {
 			remove()
@@ -233,6 +240,7 @@ func TestRemovedMemberLearnsIt(t *testing.T) {
 }
 
 func TestRemovalThatWouldLeaveNoQuorumIsRefused(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, dead, other := c.leader(), c.followers()[0], c.followers()[1]
 		c.kill(dead.id)
@@ -259,6 +267,7 @@ func TestRemovalThatWouldLeaveNoQuorumIsRefused(t *testing.T) {
 }
 
 func TestRemovalByALeaderThatHasJustBegun(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old, next := c.leader(), c.followers()[0]
 		if err := old.Transfer(t.Context(), next.id); err != nil {
@@ -272,6 +281,7 @@ func TestRemovalByALeaderThatHasJustBegun(t *testing.T) {
 }
 
 func TestNobodyIsOutByTheWordOfALeaderWithoutAMajority(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		if out, err := leader.membership.checkMembership(t.Context(), leader.store.ClusterID(), "n9/of-nobody"); out != removedByRequest || err != nil {
@@ -296,6 +306,7 @@ func TestNobodyIsOutByTheWordOfALeaderWithoutAMajority(t *testing.T) {
 }
 
 func TestInstanceThatWasReplacedLearnsIt(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		old := n.store
@@ -311,6 +322,7 @@ func TestInstanceThatWasReplacedLearnsIt(t *testing.T) {
 }
 
 func TestDependentsOfANode(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n, other := c.followers()[0], c.followers()[1]
 		c.connect(n, "lonely")

@@ -31,6 +31,7 @@ func (c *testCluster) votes(n *testNode) {
 }
 
 func TestWaitingNodeIsTakenInThroughAnyMember(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.register(c.connect(c.leader(), "nsqd"), "orders", "")
 		c.waiting()
@@ -61,6 +62,7 @@ func TestWaitingNodeIsTakenInThroughAnyMember(t *testing.T) {
 }
 
 func TestNodesThatAreNotTakenIn(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.waiting()
 		waiting := c.tweak
@@ -120,6 +122,7 @@ func TestNodesThatAreNotTakenIn(t *testing.T) {
 }
 
 func TestNobodyIsTakenInWithoutALeader(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.waiting()
 		c.start("n4")
@@ -139,6 +142,7 @@ func TestNobodyIsTakenInWithoutALeader(t *testing.T) {
 
 // The leader replicates to a new member before that has noted its cluster.
 func TestWaitingNodeThatMissedTheAnswerAsksWhomItKnows(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.waiting()
 		store := storage.Memory("n4")
@@ -161,6 +165,7 @@ func TestWaitingNodeThatMissedTheAnswerAsksWhomItKnows(t *testing.T) {
 }
 
 func TestInviteIsForThoseWhoWait(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		if err := c.followers()[0].membership.acceptInvite(t.Context(), &peerpb.InviteRequest{Via: leader.opts.address()}); !errors.Is(err, ErrRejected) {

@@ -119,6 +119,7 @@ func (c *testCluster) joining(via string) {
 }
 
 func TestNewNodeJoinsCatchesUpAndVotes(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		c.register(s, "orders", "")
@@ -141,6 +142,7 @@ func TestNewNodeJoinsCatchesUpAndVotes(t *testing.T) {
 // The leader replicates to a new member before the new member has the answer
 // to its Join.
 func TestJoinerThatMissedTheAnswerAsksAgain(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.joining("n1")
 		store := storage.Memory("n4")
@@ -161,6 +163,7 @@ func TestJoinerThatMissedTheAnswerAsksAgain(t *testing.T) {
 }
 
 func TestJoinerKilledBeforeItHadTheAnswerAsksAgain(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.joining("n1")
 		store := storage.Memory("n4")
@@ -179,6 +182,7 @@ func TestJoinerKilledBeforeItHadTheAnswerAsksAgain(t *testing.T) {
 }
 
 func TestJoinUnderALiveNodesNameOrAddressIsRefused(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		for name, req := range map[string]*peerpb.JoinRequest{
@@ -206,6 +210,7 @@ func TestJoinUnderALiveNodesNameOrAddressIsRefused(t *testing.T) {
 }
 
 func TestJoinDoesNotReplaceAMemberThatTheLeaderHears(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, other := c.leader(), c.followers()[0]
 		// Nobody can connect to them any more, as when a name in DNS has moved;
@@ -226,6 +231,7 @@ func TestJoinDoesNotReplaceAMemberThatTheLeaderHears(t *testing.T) {
 }
 
 func TestFormIsRefusedByWhoBelongsToACluster(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		before := n.store.ClusterID()
@@ -241,6 +247,7 @@ func TestFormIsRefusedByWhoBelongsToACluster(t *testing.T) {
 }
 
 func TestTransferThroughAFollower(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		target := c.followers()[0]
 		asked := c.followers()[1]
@@ -257,6 +264,7 @@ func TestTransferThroughAFollower(t *testing.T) {
 // A vote has to be on disk before it counts, the successor's own too; another may be
 // elected meanwhile.
 func TestTransferToANodeWhoseDiskIsBusy(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old, next := c.leader(), c.followers()[0]
 		busy := 2 * old.opts.ElectionTimeout
@@ -273,6 +281,7 @@ func TestTransferToANodeWhoseDiskIsBusy(t *testing.T) {
 }
 
 func TestNodesThatDisagreeOnTheClusterDoNotFormOne(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.tweak = func(o *Options) {
 		if o.NodeID == "n2" {
@@ -293,6 +302,7 @@ func TestNodesThatDisagreeOnTheClusterDoNotFormOne(t *testing.T) {
 }
 
 func TestHalfAClusterDoesNotFormOne(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.inBubble(func() {
 		c.start("n1")
@@ -309,6 +319,7 @@ func TestHalfAClusterDoesNotFormOne(t *testing.T) {
 }
 
 func TestRemovedMemberIsOutForGood(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		gone, asked := c.followers()[0], c.followers()[1]
 		c.kill(gone.id)
@@ -327,6 +338,7 @@ func TestRemovedMemberIsOutForGood(t *testing.T) {
 }
 
 func TestStrangerDoesNotEnterByInitialCluster(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.tweak = func(o *Options) {
 			if o.NodeID == "a0" {
@@ -342,6 +354,7 @@ func TestStrangerDoesNotEnterByInitialCluster(t *testing.T) {
 }
 
 func TestDataOfAnotherClusterEndsTheNode(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.joining("n1")
 		joining := c.tweak
@@ -368,6 +381,7 @@ func TestDataOfAnotherClusterEndsTheNode(t *testing.T) {
 }
 
 func TestStrangerAmongTheNamedEndsNobodyElse(t *testing.T) {
+	t.Parallel()
 	var foreign *storage.Store
 	inCluster(t, 3, func(t *testing.T, c *testCluster) { foreign = c.nodes["n2"].store })
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {

@@ -9,6 +9,7 @@ import (
 )
 
 func TestFollowersDialANewMemberBeforeAnElection(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		ln, err := c.net.Listen("n9:4162")
 		if err != nil {

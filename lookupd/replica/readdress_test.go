@@ -28,6 +28,7 @@ func (c *testCluster) movedTo(port string, ids ...string) {
 
 // One member after the other moves, with its data and its vote, and nothing is lost.
 func TestMembersMove(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
 		for i, id := range c.ids {
@@ -47,6 +48,7 @@ func TestMembersMove(t *testing.T) {
 
 // One that was alone moves and grows: the others find it where it is.
 func TestAMemberThatWasAloneMovesAndGrows(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 1, func(t *testing.T, c *testCluster) {
 		c.stop("n1")
 		c.movedTo("5162", "n1")
@@ -66,6 +68,7 @@ func TestAMemberThatWasAloneMovesAndGrows(t *testing.T) {
 
 // A copy of its data that is started elsewhere does not take the place of a member that lives.
 func TestACopyDoesNotMoveAMember(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, lives := c.leader(), c.followers()[0]
 		join := &peerpb.JoinRequest{Node: lives.id, Instance: lives.quorum.instance, Address: "elsewhere:4162"}
@@ -77,6 +80,7 @@ func TestACopyDoesNotMoveAMember(t *testing.T) {
 
 // A copy exits, even if the flags of the other members confirm its address.
 func TestACopyExits(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		original := c.nodes["n1"]
 		c.at("copy:4162")
@@ -104,6 +108,7 @@ func TestACopyExits(t *testing.T) {
 
 // The address of another member is refused for good, and that is heard as such.
 func TestAMemberDoesNotMoveToAnother(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, moves := c.leader(), c.followers()[0]
 		opts := *moves.opts
@@ -117,6 +122,7 @@ func TestAMemberDoesNotMoveToAnother(t *testing.T) {
 
 // Who cannot move for want of a leader hears of that, whoever else is asked too.
 func TestAMemberDoesNotMoveWithoutALeader(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.waiting()
 		c.start("n4")

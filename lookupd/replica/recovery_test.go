@@ -37,6 +37,7 @@ func (c *testCluster) wantConflict(n *testNode, begin string) {
 // One of three goes on with all it knew, also after a crash in between, and the others join it
 // with empty disks.
 func TestRecoverAndJoinAgain(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		c.must(leader.do(t.Context(), fsm.CreateChannel("orders", "billing")))
@@ -99,6 +100,7 @@ func TestRecoverAndJoinAgain(t *testing.T) {
 // A log may end with what is no command: after a recovery the snapshot ends there, and the log begins
 // behind it. All start from that again, and again.
 func TestStartAgainAfterRecovery(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
 		replaced := c.followers()[0].id
@@ -135,6 +137,7 @@ func TestStartAgainAfterRecovery(t *testing.T) {
 
 // Of two survivors of five, the one that knows less refuses.
 func TestRecoverOneOfTwoSurvivors(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 5, func(t *testing.T, c *testCluster) {
 		leader, others := c.leader(), c.followers()
 		behind, ahead := others[0], others[1]
@@ -171,6 +174,7 @@ func TestRecoverOneOfTwoSurvivors(t *testing.T) {
 
 // A member that was only cut off is recovered by mistake: the others go on, and neither ends.
 func TestRecoverWhatWasNotLost(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		cut := c.followers()[0]
 		c.net.Isolate(cut.id)
@@ -205,6 +209,7 @@ func TestRecoverWhatWasNotLost(t *testing.T) {
 // A lost member that is back with its data knows that it was left behind, and cannot be recovered
 // too; nor do those end the survivor that were started anew and formed a cluster without it.
 func TestSurvivorIsTheOnlyOne(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
 		last, lost, back := c.leader(), c.followers()[0], c.followers()[1]
@@ -245,6 +250,7 @@ func TestSurvivorIsTheOnlyOne(t *testing.T) {
 // The lost members are back with their data, and are a majority of the old cluster: whoever is asked of
 // either one tells of the other, for as long as there are two.
 func TestTwoClustersTellOfEachOther(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		last, one, two := c.leader(), c.followers()[0], c.followers()[1]
 		c.kill(one.id)
@@ -295,6 +301,7 @@ func TestTwoClustersTellOfEachOther(t *testing.T) {
 
 // Two survivors were recovered, one while the other was down: each tells of the other, until one has joined.
 func TestTwoRecoveredClustersTellOfEachOther(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		one, two, lost := c.ids[0], c.ids[1], c.ids[2]
 		c.kill(two)
@@ -318,6 +325,7 @@ func TestTwoRecoveredClustersTellOfEachOther(t *testing.T) {
 
 // Of two survivors that are asked at once, or while the other begins anew, one at most goes on alone.
 func TestSurvivorsAreNotRecoveredTwice(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 5, func(t *testing.T, c *testCluster) {
 		one, two := c.followers()[0], c.followers()[1]
 		for _, n := range c.nodes {

@@ -18,6 +18,7 @@ func (c *testCluster) at(addresses ...string) {
 }
 
 func TestAllMembersMove(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name      string
 		addresses []string
@@ -62,6 +63,7 @@ func TestAllMembersMove(t *testing.T) {
 
 // The flags of n2 do not confirm the move, so n1 could be a copy of a partitioned member.
 func TestMovedMemberServesStaleReadsAndCanBeRecovered(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
 		c.seen(time.Second, "orders", "")
@@ -88,6 +90,7 @@ func TestMovedMemberServesStaleReadsAndCanBeRecovered(t *testing.T) {
 }
 
 func TestRemovedMemberDoesNotRejoinByMoving(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.stop("n1")
 		if err := c.leader().Remove(t.Context(), "n1"); err != nil {

@@ -14,6 +14,7 @@ import (
 )
 
 func TestSnapshotOnRequest(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		create := func(topic string) {
@@ -49,6 +50,7 @@ func TestSnapshotOnRequest(t *testing.T) {
 }
 
 func TestOneSnapshotAtATime(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		c.must(n.do(t.Context(), fsm.CreateTopic("orders")))
@@ -60,6 +62,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 }
 
 func TestClusterTellsWhatAWatcherAsks(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		c.register(c.connect(leader, "nsqd"), "orders", "billing")
@@ -89,6 +92,7 @@ func TestClusterTellsWhatAWatcherAsks(t *testing.T) {
 }
 
 func TestClusterTellsOfDiskAndFsync(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	m := NewMetrics()
 	folder := filepath.Join(t.TempDir(), "n1")
@@ -131,6 +135,7 @@ func TestClusterTellsOfDiskAndFsync(t *testing.T) {
 }
 
 func TestContactIsNotThatOfAnEarlierTerm(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		first := c.leader()
 		second := c.followers()[0]

@@ -45,6 +45,7 @@ func (c *testCluster) same(limit time.Duration) {
 }
 
 func TestPartitionShorterThanTheGraceEndsNothing(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner, leader := c.followers()[0], c.leader()
 		s := c.connect(owner, "nsqd")
@@ -67,6 +68,7 @@ func TestPartitionShorterThanTheGraceEndsNothing(t *testing.T) {
 }
 
 func TestPartitionLongerThanTheGraceEndsTheSessions(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner, leader := c.followers()[0], c.leader()
 		s := c.connect(owner, "nsqd")
@@ -91,6 +93,7 @@ func TestPartitionLongerThanTheGraceEndsTheSessions(t *testing.T) {
 }
 
 func TestUnknownOutcomeOverTwoLeaderChangesIsCommittedOnce(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 5, func(t *testing.T, c *testCluster) {
 		first := c.leader()
 		writer := c.followers()[0]
@@ -143,6 +146,7 @@ func TestUnknownOutcomeOverTwoLeaderChangesIsCommittedOnce(t *testing.T) {
 }
 
 func TestOrphansOfALargeNodeArePruned(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner, leader := c.followers()[0], c.leader()
 		const many = 3*endChunk + 7
@@ -180,6 +184,7 @@ func TestOrphansOfALargeNodeArePruned(t *testing.T) {
 }
 
 func TestRestartFromSnapshotAndLog(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.followers()[0], "nsqd")
 		for i := range 50 {
@@ -214,6 +219,7 @@ func TestRestartFromSnapshotAndLog(t *testing.T) {
 }
 
 func TestFollowerCatchesUpBySnapshot(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, away := c.leader(), c.followers()[0]
 		s := c.connect(leader, "nsqd")
@@ -252,6 +258,7 @@ func TestFollowerCatchesUpBySnapshot(t *testing.T) {
 // A node comes up with the disk it had in another cluster whose members have the
 // same names and addresses: a backup put back in the wrong place.
 func TestDiskOfAnotherClusterIsNoMember(t *testing.T) {
+	t.Parallel()
 	var foreign *storage.Store
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("foreign")))
@@ -294,6 +301,7 @@ func TestDiskOfAnotherClusterIsNoMember(t *testing.T) {
 
 // A stalled read must not be the price of a dead leader: a bounded context is kept.
 func TestReadsKeepTheirTimeWithoutLeader(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		c.net.Isolate(n.id)
@@ -318,6 +326,7 @@ func TestReadsKeepTheirTimeWithoutLeader(t *testing.T) {
 // The index that a node has shown must not go back either when the last entry
 // before the restart changed the members and nothing else.
 func TestIndexDoesNotGoBackOverAChangeOfMembers(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
 		c.same(time.Second)
@@ -355,6 +364,7 @@ func (m *risingMark) Store(index uint64) error {
 // After a restart Raft hands over again what the node has applied already. Were
 // that noted as the newest, a second restart would forget what was served before.
 func TestCommitMarkDoesNotFallOverARestart(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.disk = func(id string) *storage.Store {
 		s := storage.Memory(id)
@@ -386,6 +396,7 @@ func TestCommitMarkDoesNotFallOverARestart(t *testing.T) {
 }
 
 func TestLeaderStopsAtOnceBesideAPeerThatIsGone(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, gone := c.leader(), c.followers()[0]
 		s := c.connect(leader, "nsqd")
@@ -414,6 +425,7 @@ func (m *unhurriedMark) Store(index uint64) error {
 // it shuts down; left alone, those who wait for them wait for ever, and the bubble
 // finds them.
 func TestEveryEntryIsAnsweredAtAStop(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.disk = func(id string) *storage.Store {
 		s := storage.Memory(id)

@@ -34,6 +34,7 @@ var slowWorlds = []world{
 // A cluster forms in a slow world, takes writes through each node, goes on after the death
 // of its leader, and has a node join that has lost its disk and is sent a snapshot.
 func TestSlowWorlds(t *testing.T) {
+	t.Parallel()
 	for _, w := range slowWorlds {
 		t.Run(w.name, func(t *testing.T) {
 			c := newTestCluster(t, 3)

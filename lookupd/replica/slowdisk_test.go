@@ -6,6 +6,7 @@ import (
 )
 
 func TestSlowDiskIsReportedWithoutALeader(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		check := func(wantMS float64, line string) {

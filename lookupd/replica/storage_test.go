@@ -92,6 +92,7 @@ func formatOf(t *testing.T, dir string) (said, is int) {
 // A first start may be killed when Raft has written a term and not yet who the members
 // are. The same command then begins the cluster, alone or with others.
 func TestFirstStartKilledWhileItBeginsTheCluster(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		c := newTestCluster(t, nodes)
 		c.disk = func(id string) *storage.Store {
@@ -173,6 +174,7 @@ func (b cutBackend) StoreLogs(logs []*raft.Log) error {
 // A folder of format 1 stays one until all members have had this version. The start after that
 // moves its log.
 func TestOlderFolderWaitsForAllMembers(t *testing.T) {
+	t.Parallel()
 	dir := olderFolder(t, intactFolder(t))
 	state, err := openFolder(copyFolder(t, dir))
 	if err != nil {

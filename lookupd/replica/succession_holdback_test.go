@@ -19,6 +19,7 @@ func (c *testCluster) losesLease(leader *testNode) {
 
 // A link that loses packets does this every few seconds, and to nobody else.
 func TestLeaderThatLostItsLeaseIsFollowedByAnother(t *testing.T) {
+	t.Parallel()
 	for _, timing := range []string{"lan", "wan"} {
 		t.Run(timing, func(t *testing.T) {
 			c := newTestCluster(t, 3)
@@ -63,6 +64,7 @@ func (n *testNode) holdsBack() bool {
 }
 
 func TestLeaderThatIsNeededStandsAgain(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.kill(c.followers()[0].id)
 		again := 0
@@ -89,6 +91,7 @@ func TestLeaderThatIsNeededStandsAgain(t *testing.T) {
 }
 
 func TestLeadershipThatEndsOtherwiseHoldsNobodyBack(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		for range 5 {
 			leader := c.leader()
@@ -109,6 +112,7 @@ func TestLeadershipThatEndsOtherwiseHoldsNobodyBack(t *testing.T) {
 }
 
 func TestLeaderOfATermThatIsOverDoesNotHoldBack(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
 		time.Sleep(time.Second)

@@ -50,6 +50,7 @@ func onBoltDisks(t *testing.T, scenario func(c *testCluster, disks map[string]*b
 }
 
 func TestTimeoutsAdapt(t *testing.T) {
+	t.Parallel()
 	const ms = time.Millisecond
 	kill, stop := (*testCluster).kill, (*testCluster).stop
 	freeze := func(c *testCluster, id string) { c.net.Isolate(id) }
@@ -121,6 +122,7 @@ func TestTimeoutsAdapt(t *testing.T) {
 }
 
 func TestPartitionDoesNotExtendTimeouts(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		c.net.Isolate(n.id)
@@ -134,6 +136,7 @@ func TestPartitionDoesNotExtendTimeouts(t *testing.T) {
 }
 
 func TestExtendedLeaseConfirmsNoReadAndExpires(t *testing.T) {
+	t.Parallel()
 	onBoltDisks(t, func(c *testCluster, disks map[string]*boltDisk) {
 		leader := c.leader()
 		for _, d := range disks {
@@ -152,6 +155,7 @@ func TestExtendedLeaseConfirmsNoReadAndExpires(t *testing.T) {
 }
 
 func TestFullDiskWhileSavingTheTerm(t *testing.T) {
+	t.Parallel()
 	for name, restart := range map[string]bool{"space is freed": false, "stopped while full": true} {
 		t.Run(name, func(t *testing.T) {
 			onBoltDisks(t, func(c *testCluster, disks map[string]*boltDisk) {
@@ -181,6 +185,7 @@ func TestFullDiskWhileSavingTheTerm(t *testing.T) {
 
 // A bbolt append takes two syncs. When they turn slow, that must not count as a stalled disk.
 func TestSlowBoltAppendKeepsTheLeader(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	var disks []*testDisk
 	c.disk = func(id string) *storage.Store {

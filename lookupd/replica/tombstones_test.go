@@ -11,6 +11,7 @@ import (
 // A tombstone that came through a node whose clock is an hour off, as one that was
 // started before its clock was set, hides its nsqd for as long as any other.
 func TestTombstoneOfAWrongClockLastsItsLifetime(t *testing.T) {
+	t.Parallel()
 	for _, off := range []time.Duration{-time.Hour, 0, time.Hour} {
 		inCluster(t, 3, func(t *testing.T, c *testCluster) {
 			leader := c.leader()

@@ -27,6 +27,7 @@ func (c *testCluster) gaveUp(n *testNode, limit time.Duration, want string) {
 // hashicorp/raft#696, by the way that is open to an operator of Raft alone:
 // transfers, again and again, to a server that is away.
 func TestStuckTransferEndsTheProcess(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		others := c.followersOf(leader)
@@ -65,6 +66,7 @@ func TestStuckTransferEndsTheProcess(t *testing.T) {
 
 // A transfer that takes long but comes to an end is none of that.
 func TestSlowTransferIsBorne(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		away := c.followersOf(leader)[0]
@@ -122,6 +124,7 @@ func TestTransferWatch(t *testing.T) {
 // hashicorp/raft#697: a former leader whose log has a tail that nobody else has,
 // and whose successor no longer has the entries to mend it with.
 func TestSnapshotThatReplacesALongerLogEndsTheProcess(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
 		for i := range 3 {
