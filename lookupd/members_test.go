@@ -143,5 +143,8 @@ func (c *members) followers() (all []*served) {
 
 func (c *members) eventually(limit time.Duration, what string, ok func() bool) {
 	c.t.Helper()
-	nsqtest.Poll{Timeout: limit, Interval: time.Millisecond}.Until(c.t, what, ok)
+	// Many conditions query all members, which is too expensive to do every millisecond. Poll checks
+	// once more after its timeout, so the last check is at the limit.
+	interval := max(time.Millisecond, limit/500)
+	nsqtest.Poll{Timeout: limit - interval, Interval: interval}.Until(c.t, what, ok)
 }

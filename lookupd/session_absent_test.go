@@ -149,8 +149,9 @@ func TestTheJournalKeepsWhoIsMissed(t *testing.T) {
 		missed := func() int { return len(c.leader().ClusterStatus(t.Context()).Absent) }
 		write := func(what string) {
 			for round := range 5 { // 2,500 entries: the journal holds 2,000
+				leader := c.leader()
 				for i := range 500 {
-					if _, err := c.leader().Submit(t.Context(), fsm.Record(fmt.Sprintf("%s-%d-%d", what, round, i), []byte("{}"))).Wait(); err != nil {
+					if _, err := leader.Submit(t.Context(), fsm.Record(fmt.Sprintf("%s-%d-%d", what, round, i), []byte("{}"))).Wait(); err != nil {
 						t.Fatal(err)
 					}
 				}
