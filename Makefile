@@ -18,17 +18,26 @@ build: ## build static binaries into bin/
 
 test race: export GOFLAGS := -trimpath $(GOFLAGS)
 
-# Most tests wait most of the time, so four packages run at once, the slowest first. The browser
-# tests have their own target.
-SLOWEST  := ./lookupd/replica ./lookupd ./nsqd ./nsqadmin ./cmd/nsqctl ./cmd/nsqdrill/drill/env
+# Many tests wait, so several packages run at once, the slowest first. The browser tests have
+# their own target.
+SLOWEST  := ./lookupd/replica ./nsqd ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
 PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
 
-# These settings match 'make build', so that nothing is compiled twice.
+# CGO_ENABLED and -trimpath match 'make build', so that nothing is compiled twice. Vet has its own
+# target. The tests have small heaps, so a larger GOGC saves CPU time for little memory.
+UNIT := CGO_ENABLED=0 GOGC=$${GOGC:-400} go test -vet=off -timeout 15m -p 6
+
+# go test links every test binary on every run, unless -o names a current copy. It names a copy
+# after the last element of the package path, so a package whose name is taken runs without one.
 test: ## run the unit tests and simulated clusters (PACKAGES, TESTFLAGS)
-	CGO_ENABLED=0 go test $(TESTFLAGS) -timeout 15m -p 4 $(PACKAGES)
+	@all=$$(go list -find $(PACKAGES)) || exit 1; status=0; \
+	$(UNIT) -ldflags='-s -w' -o bin/test/packages/ $(TESTFLAGS) $$(echo "$$all" | awk -F/ '!seen[$$NF]++') || status=1; \
+	rest=$$(echo "$$all" | awk -F/ 'seen[$$NF]++'); \
+	[ -z "$$rest" ] || $(UNIT) $(TESTFLAGS) $$rest || status=1; \
+	exit $$status
 
 race: ## run the same tests with the race detector (needs a C compiler)
-	CGO_ENABLED=1 go test $(TESTFLAGS) -race -timeout 15m -p 3 $(PACKAGES)
+	CGO_ENABLED=1 go test $(TESTFLAGS) -race -vet=off -timeout 15m -p 3 $(PACKAGES)
 
 vet: ## run go vet on all modules
 	for dir in $(GO_DIRS); do go vet -C $$dir -tags long ./... || exit 1; done
