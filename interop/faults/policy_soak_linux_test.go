@@ -1,0 +1,254 @@
+//go:build long
+
+package faults
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"text/tabwriter"
+	"time"
+
+	"nsqraft/interop/internal/harness"
+)
+
+var (
+	soakDuration = flag.Duration("soak", 30*time.Minute, "duration of the load in TestSoak; -timeout must be longer")
+	soakSeed     = flag.Uint64("soak-seed", 0, "seed that selects the faults of TestSoak (default: a random one)")
+)
+
+// A soak is a shop with consumer churn and faults. Its first nsqd and its first member are never
+// restarted, so that their leaks accumulate.
+type soak struct {
+	*shop
+	rng     *rand.Rand
+	samples []map[series]float64
+	churns  int
+}
+
+// A soakFault returns when the affected processes run again, or are replaced.
+type soakFault struct {
+	name  string
+	apply func(*soak)
+}
+
+var soakFaults = []soakFault{
+	{"host loss", func(s *soak) { b := s.mortal(); s.loseHost(b); s.replaceHost(b) }},
+	{"nsqd crash", func(s *soak) { b := s.mortal(); s.end(b, b.Kill); s.pause(3 * time.Second); b.start() }},
+	{"nsqd restart", func(s *soak) { b := s.mortal(); s.end(b, b.MustStop); b.start() }},
+	{"nsqd freeze", func(s *soak) {
+		b := s.running()[s.rng.IntN(3)]
+		b.MustSignal(syscall.SIGSTOP)
+		s.pause(6 * time.Second)
+		b.MustSignal(syscall.SIGCONT)
+	}},
+	{"leader kill", func(s *soak) {
+		leader := s.registry.Nodes[1+s.rng.IntN(2)]
+		s.registry.Lead(leader)
+		leader.Kill()
+		s.registry.Leader()
+		s.startRegistry()
+	}},
+	{"quorum loss", func(s *soak) {
+		s.registry.Nodes[1].Kill()
+		s.registry.Nodes[2].Kill()
+		s.awaitProgress()
+		s.startRegistry()
+	}},
+}
+
+// TestSoak runs replication, all policies, consumer churn and a fault every minute. The ledger must
+// balance, and the use of resources must level off. A short run has faults more often, so that each
+// occurs. The seed repeats the faults, but not their timing.
+func TestSoak(t *testing.T) {
+	if deadline, ok := t.Deadline(); ok && time.Until(deadline) < *soakDuration+time.Minute {
+		t.Fatalf("-soak=%v needs a longer -timeout, such as %v", *soakDuration, *soakDuration+10*time.Minute)
+	}
+	seed := cmp.Or(*soakSeed, rand.Uint64())
+	t.Logf("-soak=%v -soak-seed=%d", *soakDuration, seed)
+	s := &soak{shop: newShop(t), rng: rand.New(rand.NewPCG(seed, 0))}
+	s.awaitMore("rejected jobs", jobRejected, 1)
+
+	rounds := max(len(soakFaults), int(*soakDuration/time.Minute))
+	var deck []soakFault // each fault occurs once before any repeats
+	for round, begun := 1, time.Now(); round <= rounds; round++ {
+		if len(deck) == 0 {
+			deck = slices.Clone(soakFaults)
+			s.rng.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+		}
+		t.Logf("%v: fault %d, %s", time.Since(begun).Round(time.Second), round, deck[0].name)
+		s.settle()
+		deck[0].apply(s)
+		deck = deck[1:]
+		s.awaitRecovery()
+		s.awaitProgress()
+		s.changePolicy(round)
+		s.redrive()
+		s.runUntil(begun.Add(*soakDuration * time.Duration(round) / time.Duration(rounds)))
+	}
+	t.Logf("%d faults, %d policy changes, %d consumer changes", rounds, rounds, s.churns)
+	s.wantLevel()
+	s.balance()
+}
+
+// mortal returns a running nsqd other than the first.
+func (s *soak) mortal() *broker { return s.running()[1+s.rng.IntN(2)] }
+
+func (s *soak) pause(longest time.Duration) { time.Sleep(time.Duration(s.rng.Int64N(int64(longest)))) }
+
+// changePolicy makes every nsqd apply a new revision. The policy matches all orders, but its limit is
+// never reached.
+func (s *soak) changePolicy(round int) {
+	s.registry.MustNSQCtl(fmt.Sprintf("policy set orders* --max-depth=%d --yes", 10_000_000+round))
+	for _, b := range s.running() {
+		s.registry.AwaitPolicies(b.NSQD)
+	}
+}
+
+// runUntil changes a consumer and takes a sample every two seconds, and at least once.
+func (s *soak) runUntil(end time.Time) {
+	for again := true; again; again = time.Now().Before(end) {
+		s.churn()
+		time.Sleep(min(2*time.Second, time.Until(end)))
+		s.wantWithinLimit()
+		s.sample()
+	}
+}
+
+// churn replaces one consumer. Meanwhile, another one disconnects with a message in flight.
+func (s *soak) churn() {
+	queues := slices.Sorted(maps.Keys(finishedAs))
+	queue := queues[s.churns%len(queues)]
+	s.churns++
+	if s.consumers[queue] != nil {
+		s.stopConsumer(queue)
+		if queue == "jobs/work" {
+			return // it fills up until its next turn
+		}
+	}
+	c, err := harness.DialV2(s.running()[s.churns/len(queues)%3].TCP)
+	s.must(err)
+	defer c.Close()
+	s.must(c.Do("SUB " + strings.Replace(queue, "/", " ", 1) + "\nRDY 5\n"))
+	c.Next(300 * time.Millisecond) // the channel may stay empty
+	s.startConsumer(queue)
+}
+
+// A resource is something that must level off. The level in the last third of the run may exceed that
+// in the middle third by the factor growth plus slack. The first third is the warm-up.
+type resource struct {
+	name          string
+	metric        string // empty for the size of the data directory
+	unit          float64
+	growth, slack float64
+	warmUp        time.Duration // a run whose first third is shorter only reports the level
+}
+
+var resources = []resource{
+	{"resident MiB", "process_resident_memory_bytes", 1 << 20, 1.1, 16, 5 * time.Minute},
+	{"heap goal MiB", "go_memstats_next_gc_bytes", 1 << 20, 1, 20, 5 * time.Minute}, // twice the live heap, which includes a fixed ballast
+	{"goroutines", "go_goroutines", 1, 1, 8, 30 * time.Second},
+	{"file descriptors", "process_open_fds", 1, 1, 8, 30 * time.Second},
+	{"disk MiB", "", 1 << 20, 1.2, 16, 5 * time.Minute},
+}
+
+// A series is the use of a resource by a group of processes.
+type series struct{ group, resource string }
+
+// Replicas and the leadership move between processes, so only the sums must level off. A leak in a
+// process that is never restarted also raises the sum.
+const (
+	allNSQDs    = "all nsqds"
+	allMembers  = "all members"
+	firstNSQD   = "first nsqd"
+	firstMember = "first member"
+)
+
+func (s *soak) sample() {
+	sample := make(map[series]float64)
+	add := func(address, data string, isFirst bool, all, first string) {
+		metrics := harness.MustSend(s.t, "GET", address, "/metrics", "")
+		for _, r := range resources {
+			value := s.measure(r, metrics, data) / r.unit
+			if sample[series{all, r.name}] += value; isFirst {
+				sample[series{first, r.name}] = value
+			}
+		}
+	}
+	for i, b := range s.running() {
+		add(b.HTTP, b.data, i == 0, allNSQDs, firstNSQD)
+	}
+	for i, n := range s.registry.Nodes {
+		add(n.HTTP, n.Data, i == 0, allMembers, firstMember)
+	}
+	s.samples = append(s.samples, sample)
+}
+
+func (s *soak) measure(r resource, metrics, data string) float64 {
+	if r.metric == "" {
+		return float64(treeSize(data))
+	}
+	_, rest, _ := strings.Cut(metrics, "\n"+r.metric+" ")
+	text, _, _ := strings.Cut(rest, "\n")
+	value, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		s.t.Fatalf("metric %s: %v", r.metric, err)
+	}
+	return value
+}
+
+// treeSize returns the total size of the files under dir. It ignores files that vanish meanwhile.
+func treeSize(dir string) (total int64) {
+	filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			if info, err := entry.Info(); err == nil {
+				total += info.Size()
+			}
+		}
+		return nil
+	})
+	return total
+}
+
+// levels returns the mean of a series in each third of the samples, and its maximum.
+func (s *soak) levels(of series) (thirds [3]float64, peak float64) {
+	for i := range thirds {
+		part := s.samples[i*len(s.samples)/3 : (i+1)*len(s.samples)/3]
+		for _, sample := range part {
+			thirds[i] += sample[of] / float64(len(part))
+			peak = max(peak, sample[of])
+		}
+	}
+	return thirds, peak
+}
+
+// wantLevel logs the use of resources, and fails the test if one keeps growing.
+func (s *soak) wantLevel() {
+	var text strings.Builder
+	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	groups := []string{allNSQDs, firstNSQD, allMembers, firstMember}
+	io.WriteString(table, "\t"+strings.Join(groups, "\t"))
+	for _, r := range resources {
+		io.WriteString(table, "\n"+r.name)
+		for _, group := range groups {
+			level, peak := s.levels(series{group, r.name})
+			fmt.Fprintf(table, "\t%.0f %.0f %.0f (%.0f)", level[0], level[1], level[2], peak)
+			isSum := group == allNSQDs || group == allMembers
+			if limit := level[1]*r.growth + r.slack; isSum && *soakDuration >= 3*r.warmUp && level[2] > limit {
+				s.t.Errorf("%s of %s has not levelled off: %.0f in the last third, limit %.0f", r.name, group, level[2], limit)
+			}
+		}
+	}
+	table.Flush()
+	s.t.Logf("mean in each third of the run (and peak), from %d samples:\n%s", len(s.samples), &text)
+}
