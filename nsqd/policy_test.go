@@ -408,3 +408,65 @@ func TestDeadLettersSurviveAFailover(t *testing.T) {
 	r.failOver(100)
 	r.wantDelivered(r.replica, "dead", "c", sortedNumbers(0, 100))
 }
+
+// Dead letters circulate between two queues while policies change and consumers fail. Each message is
+// finished exactly once.
+func TestConcurrentMovesNeitherLoseNorDuplicate(t *testing.T) {
+	const total = 1500
+	o := testOptions(t)
+	o.MemQueueSize, o.MaxBytesPerFile = 20, 16<<10
+	s := openServer(t, o)
+	source, dead := queueOf(t, s, "t", "c"), queueOf(t, s, "dead", "")
+	c := source.channel
+	var published, finished atomic.Int64
+	var times [total]atomic.Int32
+	var all sync.WaitGroup
+	deadline := time.Now().Add(2 * time.Minute)
+	repeat := func(step func(i int)) {
+		all.Go(func() {
+			for i := 0; finished.Load() < total && time.Now().Before(deadline); i++ {
+				step(i)
+				time.Sleep(200 * time.Microsecond)
+			}
+		})
+	}
+	repeat(func(i int) {
+		setPolicies(t, s, policy.Policy{Selector: on("t", ""), MaxAttempts: 1 + i%2, DeadLetterTopic: "dead", MaxDepth: 400}, policy.Policy{Selector: on("dead", ""), MaxDepth: int64(50 + i%3)})
+		time.Sleep(5 * time.Millisecond)
+	})
+	repeat(func(int) {
+		var bodies [][]byte
+		for n := published.Load(); n < total && len(bodies) < 10; n++ {
+			bodies = append(bodies, fmt.Append(nil, n))
+		}
+		if c.topic.Publish(bodies, 0) == nil {
+			published.Add(int64(len(bodies)))
+		}
+	})
+	for range 2 {
+		repeat(func(int) { dead.redrive(t.Context(), destination{topic: c.topic, channel: c}, 30) })
+		co := &consumer{timeout: int64(time.Hour), wake: make(chan struct{}, 1), evict: func() {}}
+		c.subscribe(co, 0)
+		c.setReady(co, 20)
+		repeat(func(i int) {
+			for j, d := range c.take(co, nil) {
+				if (i+j)%3 == 0 {
+					c.requeue(co, d.id, 0)
+					continue
+				}
+				times[numberOf(d.body)].Add(1)
+				c.finish(co, []MessageID{d.id}, func(_ MessageID, err error) { t.Error(err) })
+				finished.Add(1)
+			}
+		})
+	}
+	all.Wait()
+	for n := range times {
+		if got := times[n].Load(); got != 1 {
+			t.Fatalf("message %d was finished %d times; the source reports %+v", n, got, statusOf(source))
+		}
+	}
+	if left, moved := s.topics.unfinishedCount(), statusOf(source).DeadLettered.Total; left != 0 || moved == 0 {
+		t.Errorf("%d messages are left after %d dead letters", left, moved)
+	}
+}
