@@ -193,6 +193,7 @@ func (q queueRef) discard(messages ...*Message) {
 		q.recycle(m)
 	}
 	q.releaseFinished()
+	q.store.queue.Trim()
 	if c := q.channel; c != nil {
 		c.noteDropped(len(messages))
 		c.compactLater()

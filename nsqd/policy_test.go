@@ -3,6 +3,7 @@ package nsqd
 import (
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -102,7 +103,12 @@ func (l *lab) diskUse(queue string) (bytes int64) {
 	time.Sleep(2 * l.opts.SyncTimeout)
 	synctest.Wait()
 	files, _ := filepath.Glob(filepath.Join(l.opts.DataPath, queue+".diskqueue.0*"))
-	return int64(len(files)) * l.opts.MaxBytesPerFile
+	for _, file := range files {
+		if info, err := os.Stat(file); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
 }
 
 var twoAttempts = policy.Policy{Selector: on("t", "c"), MaxAttempts: 2, DeadLetterTopic: "dead"}
@@ -468,5 +474,34 @@ func TestConcurrentMovesNeitherLoseNorDuplicate(t *testing.T) {
 	}
 	if left, moved := s.topics.unfinishedCount(), statusOf(source).DeadLettered.Total; left != 0 || moved == 0 {
 		t.Errorf("%d messages are left after %d dead letters", left, moved)
+	}
+}
+
+func TestPoliciesFreeDiskSpaceWithinAFile(t *testing.T) {
+	for name, tt := range map[string]struct {
+		policy policy.Policy
+		most   int64
+	}{
+		"expiry":      {policy.Policy{Selector: on("t", ""), MaxAge: policy.Duration(time.Second)}, 1 << 20},
+		"drop-oldest": {policy.Policy{Selector: on("t", ""), MaxBytes: 1 << 20, Overflow: policy.DropOldest}, 4 << 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, func(o *Options) { o.MemQueueSize = 0 }, func(l *lab) {
+				l.setPolicies(tt.policy)
+				q := queueOf(t, l.Server, "t", "c")
+				for range 24 {
+					q.topic.Publish(slices.Repeat([][]byte{make([]byte, 100<<10)}, 5), 0)
+					time.Sleep(time.Second)
+				}
+				if used := l.diskUse("t:c"); used > tt.most {
+					t.Errorf("the queue uses %d bytes after 12 MB were published", used)
+				}
+				kept := l.status("t", "c").Depth
+				l.publish("t", "last")
+				if got := l.killed().bodies("t", "c"); int64(len(got)) < kept+1 || !slices.Contains(got, "last") {
+					t.Errorf("after a kill, %d of %d messages are left", len(got), kept+1)
+				}
+			})
+		})
 	}
 }

@@ -12,14 +12,32 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"nsqraft/internal/policy"
 )
 
 // BenchmarkPipelinedPUB sends pipelined PUBs of 200 bytes to one consumer over TCP, which is the workload
 // with the least system time per message. It reports CPU time, which other processes disturb less than
 // elapsed time.
-func BenchmarkPipelinedPUB(b *testing.B) {
+func BenchmarkPipelinedPUB(b *testing.B) { benchmarkPipelinedPUB(b, openServer(b, testOptions(b))) }
+
+// BenchmarkPolicies is BenchmarkPipelinedPUB with dead letters, size limits and expiry, none of which is
+// reached.
+func BenchmarkPolicies(b *testing.B) {
+	for _, overflow := range []policy.Overflow{policy.Reject, policy.DropOldest} {
+		b.Run(string(overflow), func(b *testing.B) {
+			s := openServer(b, testOptions(b))
+			setPolicies(b, s, policy.Policy{
+				Selector: on("t", ""), MaxAttempts: 5, DeadLetterTopic: "dead", MaxAge: policy.Duration(time.Hour),
+				MaxDepth: 1 << 30, MaxBytes: 1 << 40, Overflow: overflow,
+			})
+			benchmarkPipelinedPUB(b, s)
+		})
+	}
+}
+
+func benchmarkPipelinedPUB(b *testing.B, s *Server) {
 	const batch = 500
-	s := openServer(b, testOptions(b))
 	connect := func(commands string) (net.Conn, *bufio.Reader) {
 		conn, err := net.Dial("tcp", s.TCPAddr().String())
 		if err != nil {

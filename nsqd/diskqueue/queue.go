@@ -165,6 +165,8 @@ type Queue struct {
 	unsynced int64  // number of messages in batch
 	failed   error  // error of the last round; cleared by the next Put
 
+	trimming bool // see Trim
+
 	hasMeta bool // the meta file's directory entry is synced; owned by the round in progress
 
 	timer    *time.Timer // nil until first armed

@@ -166,9 +166,12 @@ func (q *Queue) settle(s state, moved, full bool) error {
 		err = errors.Join(err, errRemove)
 	}
 	if full || isFull(err) {
-		if drained, errDrained := q.removeDrained(); drained {
+		if drained, errDrained := q.removeDrained(nil); drained {
 			return errDrained
 		}
+	}
+	if err == nil {
+		err = q.trim(s.released)
 	}
 	return err
 }
@@ -196,19 +199,22 @@ func (q *Queue) GiveBack() bool {
 }
 
 // removeDrained removes all segments if the queue has no unread or held messages. It returns false
-// if it has such messages or has no segments. It is called in a round.
-func (q *Queue) removeDrained() (bool, error) {
+// if it has such messages or has no segments. It is called in a round. Unless the disk is full, settled
+// is the position that the round has written; Options.LetGo does not cover later releases.
+func (q *Queue) removeDrained(settled *position) (bool, error) {
 	q.writing.Lock()
 	defer q.writing.Unlock()
 	q.reading.Lock()
 	defer q.reading.Unlock()
 	q.mu.Lock()
-	if !q.drainedLocked() {
+	if !q.drainedLocked() || settled != nil && *settled != q.releasedLocked() {
 		q.mu.Unlock()
 		return false, nil
 	}
 	segments, s := q.clear()
-	q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): disk is full, removing consumed segments", q.name), "segments", len(segments))
+	if settled == nil {
+		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): disk is full, removing consumed segments", q.name), "segments", len(segments))
+	}
 	err := q.writeMeta(s)
 	if err != nil {
 		q.forgetMeta()
