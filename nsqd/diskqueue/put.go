@@ -11,6 +11,9 @@ import (
 )
 
 // maxRolled bounds the full segments that are not yet synced, and so the open files. At this limit,
+// largeSegment is the segment size in bytes from which a full segment is worth an fsync of its own.
+const largeSegment = 16 << 20
+
 // Put syncs them before it writes.
 const maxRolled = 8
 
@@ -109,7 +112,7 @@ func (q *Queue) put(frames []byte, n int64) error {
 	case every > 0:
 		// A few large messages can fill a segment. Its fsync then overlaps the next writes.
 		q.mu.Lock()
-		if unsynced >= every || len(q.rolled) > 0 {
+		if unsynced >= every || len(q.rolled) > 0 && q.o.MaxBytesPerFile >= largeSegment {
 			q.armLocked(0)
 		}
 		q.mu.Unlock()
