@@ -11,11 +11,11 @@ import (
 )
 
 // maxRolled bounds the full segments that are not yet synced, and so the open files. At this limit,
-// largeSegment is the segment size in bytes from which a full segment is worth an fsync of its own.
-const largeSegment = 16 << 20
-
 // Put syncs them before it writes.
 const maxRolled = 8
+
+// largeSegment is the segment size in bytes from which a full segment is worth an fsync of its own.
+const largeSegment = 16 << 20
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
