@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,7 +41,7 @@ func newPubCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl pub orders -m hello", "nsqctl pub orders orders.txt --rate=100", "seq 1 1000 | nsqctl pub orders"),
 		Long: "Publishes each line of FILE or stdin as a message, without the line ending.\n" +
 			"Messages are sent round-robin to the nsqds that have the topic, or to all nsqds\n" +
-			"if none has it yet. If an nsqd is unavailable, the next one is tried.",
+			"if none has it yet. If an nsqd is unavailable or full, the next one is tried.",
 		Args: between(1, "TOPIC", "FILE"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.topic = args[0]
@@ -227,7 +228,7 @@ func (b *publisher) send(ctx context.Context, body []byte) error {
 			return fmt.Errorf("interrupted: it is not known whether message %d was published", b.sent+1)
 		case errors.Is(err, clusterinfo.ErrUnknownOutcome):
 			return fmt.Errorf("it is not known whether message %d was published: %w", b.sent+1, err)
-		case notReached(err), errors.As(err, &status) && status.Status >= 500:
+		case notReached(err), errors.As(err, &status) && (status.Status >= 500 || status.Status == http.StatusTooManyRequests): // size limits are per nsqd
 			failed = err
 		case errors.As(err, &status):
 			return fmt.Errorf("message %d: %w", b.sent+1, err)

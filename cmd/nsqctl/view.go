@@ -187,7 +187,7 @@ func (dc *daemonClient) startPoller(ctx context.Context, o clusterinfo.PollerOpt
 	err = poller.Refresh(asking)
 	if ctx.Err() != nil {
 		stop()
-		return nil, nil, err
+		return nil, nil, errInterrupted
 	}
 	// A timeout is not an error: the View shows which daemons did not respond.
 	return poller, stop, nil
