@@ -69,6 +69,30 @@ func TestDocs(t *testing.T) {
 	}
 }
 
+// TestDocsOnPolicies runs the examples of docs/policies.md on the tutorial's cluster.
+func TestDocsOnPolicies(t *testing.T) {
+	r := newReader(t)
+	r.env = "PATH=$PWD/bin:$PATH"
+	page := blocks(t, "docs/policies.md")
+	quickStart, redrive := page[0], page[1]
+	dev := r.background("dev", "exec unshare --pid --fork --kill-child --mount-proc nsqctl dev --no-admin --data-dir=data <keys")
+	harness.Eventually(t, docsLimit, "the cluster is ready", dev.Logs("Ready in", 0))
+	r.follow(quickStart)
+
+	r.run("seq 1 20 | nsqctl pub orders.dead")
+	if out := r.run("nsqctl peek orders.dead --waiting -n 20 -o json"); strings.Count(out, `"body"`) != 20 {
+		t.Errorf("peek prints\n%s", out)
+	}
+	r.follow(redrive)
+	if out := r.run("nsqctl policy show orders -o csv"); !strings.Contains(out, "orders,billing,true,orders/billing,20,") {
+		t.Errorf("after the redrive, policy show prints\n%s", out)
+	}
+	r.press("q")
+	if status, err := dev.Wait(docsLimit); err != nil || status != 0 {
+		t.Errorf("nsqctl dev ends with %d, %v", status, err)
+	}
+}
+
 // quickStart runs the README's commands. They precede the tour, as they do for a reader.
 func (r *reader) quickStart() {
 	r.t.Helper()
