@@ -31,6 +31,9 @@ var mutationKinds = new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByN
 
 // CommandSetOf returns the oldest command set that contains m's kind.
 func CommandSetOf(m *fsmpb.Mutation) uint32 {
+	if m.GetRegister() != nil { // the most frequent kind avoids reflection
+		return 1
+	}
 	kind := m.ProtoReflect().WhichOneof(mutationKinds)
 	for i, newest := range newestKinds {
 		if kind == nil || kind.Number() <= newest {

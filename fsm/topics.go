@@ -299,20 +299,21 @@ func (r *Registry) dropChannelOf(topic, name, producer string, h holding) {
 // caller must update session.topics.
 func (r *Registry) dropHolding(topic, producer string, id *SessionID) {
 	t := r.mutableTopic(topic)
-	l := r.mutableListing(t, producer)
-	before := l.active()
+	l, _ := t.listings.Get(producer)
 	i := l.find(id)
-	h := l.holdings[i]
-	l.holdings = slices.Delete(l.holdings, i, i+1)
-	r.retractHolding(t, h)
+	r.retractHolding(t, l.holdings[i])
 
-	if len(l.holdings) == 0 {
+	if len(l.holdings) == 1 {
 		t.listings.Delete(r.index, producer)
 		r.dropTombstone(t, producer)
 		r.nodesChanged = r.index
 		r.invalidateQueries(t)
-	} else if l.active() != before {
-		r.invalidateQueries(t)
+	} else {
+		rest := &listing{owner: r.index, info: l.info, holdings: removed(l.holdings, i)}
+		t.listings.Set(r.index, producer, rest)
+		if rest.active() != l.active() {
+			r.invalidateQueries(t)
+		}
 	}
 	if t.listings.Len() == 0 && ephemeral(t.name) {
 		r.dropTopic(t)

@@ -12,9 +12,9 @@ import (
 // copies all others. A copy of a tree is therefore immutable once its last owner is no longer used.
 //
 // It is a B+ tree. Most changes replace a value, and the copied nodes then share their keys with
-// the originals. A btree.Map would copy the keys too, and needs an allocated
-// header for each version. Nodes are removed when they are empty but never merged, so the height
-// is logarithmic in the number of insertions.
+// the originals. A btree.Map would copy the keys too, and needs an allocated header for each
+// version. Nodes are removed when they are empty but never merged, so the height is logarithmic in
+// the number of insertions.
 type tree[K cmp.Ordered, V any] struct {
 	root *treeNode[K, V]
 	size int

@@ -168,7 +168,7 @@ func (s *session) logChange(command, topic, channel string) {
 	if channel != "" {
 		category = "channel"
 	}
-	s.logger.Info(fmt.Sprintf("DB: client(%s) %s category:%s key:%s subkey:%s", s.remote, command, category, topic, channel))
+	s.logger.Info("DB: client(" + s.remote + ") " + command + " category:" + category + " key:" + topic + " subkey:" + channel)
 }
 
 // identifiedAt starts the timers for missed PINGs.
