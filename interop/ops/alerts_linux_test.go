@@ -34,6 +34,7 @@ func TestAlerts(t *testing.T) {
 		"growth":       alertsOnGrowth,
 		"clients":      alertsOnClients,
 		"certificates": alertsOnCertificates,
+		"policies":     alertsOnPolicies,
 		"disks":        alertsOnDisks,
 	}
 	for name, play := range stories {

@@ -31,6 +31,9 @@ func TestWatchedMetrics(t *testing.T) {
 	p.watch("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
 	p.watch("nsqd", d.HTTP)
 
+	setPolicy(t, c.Nodes[0].HTTP, `{"topic":"late","max_attempts":1000,"dead_letter_topic":"dead"}`)
+	d.Publish("dead", "x")
+
 	trouble := map[string]nsq.HandlerFunc{
 		"failing": func(*nsq.Message) error { return errors.New("out of order") },
 		"late":    func(*nsq.Message) error { time.Sleep(300 * time.Millisecond); return nil },

@@ -1,0 +1,107 @@
+package ops
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// setPolicy stores a policy, given as JSON. It waits until the members have reported their features.
+func setPolicy(t *testing.T, lookupd, policy string) {
+	t.Helper()
+	harness.Eventually(t, harness.AdviceLimit, "the policy is stored", func() error {
+		a, err := harness.Request("POST", lookupd, "/policy/set", policy)
+		if err == nil && a.Status != http.StatusOK {
+			err = fmt.Errorf("%d %s", a.Status, a.Body)
+		}
+		return err
+	})
+}
+
+// agrees waits until the alerts fire, and until a single nsqctl call reports the same problems with the
+// same severities.
+func (d *drill) agrees(lookupd string, alerts ...string) {
+	d.t.Helper()
+	d.hears(3*time.Minute, alerts...)
+	var want []string
+	for _, rule := range d.rules {
+		if slices.Contains(alerts, rule.Alert) {
+			want = append(want, rule.Labels["severity"]+" "+rule.Labels["problem"])
+		}
+	}
+	slices.Sort(want)
+	harness.Eventually(d.t, alertLimit, "nsqctl status agrees", func() error {
+		var status struct {
+			Problems []struct{ Severity, Kind string }
+		}
+		_, out, _ := harness.NSQCtl(d.t, []string{lookupd}, "status", "-o", "json")
+		if err := json.Unmarshal([]byte(out), &status); err != nil {
+			return err
+		}
+		var got []string
+		for _, p := range status.Problems {
+			if p.Kind != "versions" && p.Kind != "open" { // these notes have no alerts
+				got = append(got, p.Severity+" "+p.Kind)
+			}
+		}
+		if slices.Sort(got); !slices.Equal(slices.Compact(got), want) {
+			return fmt.Errorf("it reports %q, want %q", got, want)
+		}
+		return nil
+	})
+}
+
+func alertsOnPolicies(d *drill) {
+	c := harness.StartMemoryCluster(d.t)
+	lookupd := c.Nodes[0].HTTP
+	q := harness.StartNSQDWith(d.t, "ours", nil, harness.TCPAddrs(c.Nodes)...)
+	d.watch("nsqlookupd-eu", harness.HTTPAddrs(c.Nodes)...)
+	d.watch("nsqd-eu", q.HTTP)
+	enforce := func(policy string) {
+		setPolicy(d.t, lookupd, policy)
+		harness.Eventually(d.t, alertLimit, "nsqd has the policy", func() error {
+			d.pass(time.Minute)
+			if len(d.query("max(nsqd_policy_revision) == max(nsqlookupd_policy_revision)")) == 0 || len(d.query("count(count_values('r', nsqlookupd_policy_revision)) == 1")) == 0 {
+				return fmt.Errorf("the revisions differ")
+			}
+			return nil
+		})
+	}
+	consumer := harness.Consumer(d.t, "t", func(m *nsq.Message) error {
+		m.RequeueWithoutBackoff(0)
+		return nil
+	})
+	if err := consumer.ConnectToNSQD(q.TCP); err != nil {
+		d.t.Fatal(err)
+	}
+	enforce(`{"topic":"t","max_attempts":2,"dead_letter_topic":"dead"}`)
+	d.agrees(lookupd)
+
+	q.Publish("t", "poison")
+	d.agrees(lookupd, "NSQDeadLetters", "NSQPolicyRemovals")
+
+	enforce(`{"topic":"dead","max_depth":1}`)
+	for range 5 {
+		if a, err := harness.Request("POST", q.HTTP, "/pub?topic=dead", "x"); err != nil || a.Status != http.StatusTooManyRequests {
+			d.t.Fatalf("publish to a full topic: %+v, %v", a, err)
+		}
+	}
+	q.Publish("t", "poison")
+	d.agrees(lookupd, "NSQDeadLetters", "NSQDeadLettersBlocked", "NSQPolicyRemovals", "NSQQueueFull")
+
+	// An nsqd that has lost its connection to the cluster misses changes, like one that never had any.
+	clear(d.targets)
+	clear(d.series)
+	d.watch("nsqlookupd-eu", harness.HTTPAddrs(c.Nodes)...)
+	d.watch("nsqd-us", harness.StartNSQDWith(d.t, "ours", nil).HTTP)
+	d.quiet()
+	d.watch("nsqd-eu", harness.StartNSQDWith(d.t, "ours", nil).HTTP)
+	d.hears(3*time.Minute, "NSQPoliciesNotEnforced")
+}
