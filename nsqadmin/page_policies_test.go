@@ -89,6 +89,14 @@ func TestPolicyFormRoundTrip(t *testing.T) {
 	}
 }
 
+func TestUnchangedPolicyIsNotStored(t *testing.T) {
+	f := healthyFake()
+	f.storePolicies(policy.Policy{Selector: policy.Selector{Topic: "t"}, Exempt: true})
+	if got := newSite(t, f, "").post("/policies", "action", "set", "topic", "t", "exempt", "1", "confirmed", "1"); got.status != 303 || f.done != nil {
+		t.Errorf("status %d, actions %+v", got.status, f.done)
+	}
+}
+
 func TestPolicyChanges(t *testing.T) {
 	drop := []string{"action", "set", "topic", "orders", "channel", "search", "max_depth", "12", "overflow", "drop-oldest"}
 	for _, tt := range []struct {
@@ -106,7 +114,7 @@ func TestPolicyChanges(t *testing.T) {
 		{"conflict", slices.Concat(drop, []string{"confirmed", "1"}), clusterinfo.ErrPolicyConflict, 422, `value="12"`, "ann set policy orders/search"},
 		{"refused", slices.Concat(drop, []string{"confirmed", "1"}), errors.New("no leader"), 422, "no leader", "ann set policy orders/search"},
 		{"unknown outcome", slices.Concat(drop, []string{"confirmed", "1"}), clusterinfo.ErrUnknownOutcome, 504, "may still take effect", "ann set policy orders/search"},
-		{"unchanged", []string{"action", "set", "topic", "clicks", "exempt", "1", "confirmed", "1"}, nil, 303, "", ""},
+		{"unchanged, but not enforced everywhere", []string{"action", "set", "topic", "clicks", "exempt", "1", "confirmed", "1"}, nil, 303, "", "ann set policy clicks"},
 		{"bad size", []string{"action", "set", "topic", "t", "max_bytes", `<10">`}, nil, 422, `value="&lt;10&#34;&gt;"`, ""},
 		{"zero depth", []string{"action", "set", "topic", "t", "max_depth", "0", "max_age", "1h", "confirmed", "1"}, nil, 422, "max-depth must be a positive", ""},
 		{"zero age", []string{"action", "set", "topic", "t", "max_depth", "1", "max_age", "0s", "confirmed", "1"}, nil, 422, "max-age must be at least 1s", ""},

@@ -150,7 +150,7 @@ func (p *pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 	case err != nil:
 		text := err.Error()
 		return refuse(http.StatusConflict, sentence(strings.ToUpper(text[:1])+text[1:])), nil
-	case change.Unchanged():
+	case change.Unchanged() && len(unenforced(v)) == 0: // otherwise a new revision makes the nsqds follow the registry
 		return &page{redirect: p.base + "/policies", flash: "Nothing to change: policy " + f.String() + " already has these settings."}, nil
 	case !confirmed:
 		return p.confirmPolicy(v, change, f, ""), nil

@@ -41,11 +41,12 @@ func (p *Poller) pollPolicies(ctx context.Context, l *lookupdPoll, cost *time.Du
 	return l.policies.value
 }
 
-// policiesForLocked returns the newest policies of the nsqlookupds that list n or last listed it, or nil.
+// policiesForLocked returns the policies that n should follow: the most recently changed ones of the
+// nsqlookupds that list it or last listed it. It returns nil if there are none.
 func (p *Poller) policiesForLocked(n *nodePoll) (newest *RegistryPolicies) {
 	for _, l := range p.lookupds {
 		stored := l.answer.policies
-		if stored != nil && l.state == Up && n.listed != nil && slices.Contains(n.listed.lookupds, l.address) && (newest == nil || stored.Revision > newest.Revision) {
+		if stored != nil && l.state == Up && n.listed != nil && slices.Contains(n.listed.lookupds, l.address) && (newest == nil || stored.Changed > newest.Changed) {
 			newest = stored
 		}
 	}
@@ -54,9 +55,9 @@ func (p *Poller) policiesForLocked(n *nodePoll) (newest *RegistryPolicies) {
 
 // syncedPolicies identifies the policies that an nsqd process was last seen to enforce.
 type syncedPolicies struct {
-	cluster  string
-	revision uint64
-	started  int64
+	cluster          string
+	revision         uint64
+	changed, started int64
 }
 
 // pollEnforcement compares the policies of n with want, which must have been read before. Once they
@@ -65,7 +66,7 @@ func (p *Poller) pollEnforcement(ctx context.Context, n *nodePoll, want *Registr
 	if want == nil || want.Revision == 0 {
 		return Enforcement{}
 	}
-	synced := syncedPolicies{want.Cluster, want.Revision, started}
+	synced := syncedPolicies{want.Cluster, want.Revision, want.Changed, started}
 	if n.synced == synced {
 		return Enforcement{NSQD: n.address, State: Enforcing}
 	}
