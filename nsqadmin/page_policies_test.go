@@ -43,7 +43,7 @@ func policiesFake() *fake {
 func TestPoliciesAreShown(t *testing.T) {
 	s := newSite(t, policiesFake(), "")
 	const settings = "max-attempts=5 dead-letter-topic=orders.dead max-depth=1000 max-bytes=1073741825B overflow=drop-oldest max-age=36h"
-	s.get("/policies").want(t, 200, "Policies 3", "orders billing "+settings+" 1", "clicks all exempt 1", "it runs upstream NSQ", "New policy")
+	s.get("/policies").want(t, 200, "Policies 3", "orders billing "+settings+" 1", "clicks all channels exempt 1", "it runs upstream NSQ", "New policy")
 	s.get("/topics/orders").want(t, 200, "billing orders/billing "+settings+" 11 12 13 14")
 	s.get("/topics/orders/billing").want(t, 200, settings+" 11 12 13 14", "Set a policy")
 

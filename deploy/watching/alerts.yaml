@@ -376,11 +376,12 @@ groups:
           description: >-
             Fix the cause, then return them to their channel with `nsqctl redrive DEAD_LETTER_TOPIC --to=TOPIC --channel=CHANNEL`. To discard them, empty the topic.
 
-      - alert: NSQPolicyRemovals
+      - alert: NSQPolicyRemovals # increase misses what a new policy removes before the first scrape
         expr: |
           max by (job, topic, channel) (increase(nsqd_policy_dead_lettered_total[1h]) > 0
             or increase(nsqd_policy_expired_total[1h]) > 0
             or increase(nsqd_policy_dropped_total[1h]) > 0
+            or ({__name__=~"nsqd_policy_(dead_lettered|expired|dropped)_total"} > 0 unless nsqd_policy_full offset 1h)
             or (increase(nsqd_policy_rejected_total[1h]) > 0
               unless (nsqd_policy_full == 1 or nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m)))
         labels: {severity: note, problem: policy-removals}

@@ -96,7 +96,18 @@ func alertsOnPolicies(d *drill) {
 	q.Publish("t", "poison")
 	d.agrees(lookupd, "NSQDeadLetters", "NSQDeadLettersBlocked", "NSQPolicyRemovals", "NSQQueueFull")
 
-	// An nsqd that has lost its connection to the cluster misses changes, like one that never had any.
+	// The counter of a new policy is above 0 in its first sample.
+	dropping := func(a firing) bool { return a.summary == "A policy has removed or rejected messages of topic logs." }
+	harness.MustSend(d.t, "POST", q.HTTP, "/mpub?topic=logs", "1\n2")
+	enforce(`{"topic":"logs","max_depth":1,"overflow":"drop-oldest"}`)
+	harness.Eventually(d.t, alertLimit, "the dropped message is reported", func() error {
+		if fire := d.pass(time.Minute); !slices.ContainsFunc(fire, dropping) {
+			return fmt.Errorf("%q fire", fire)
+		}
+		return nil
+	})
+
+	// An nsqd without nsqlookupds has no policies. That is a problem only in a job of this cluster.
 	clear(d.targets)
 	clear(d.series)
 	d.watch("nsqlookupd-eu", harness.HTTPAddrs(c.Nodes)...)

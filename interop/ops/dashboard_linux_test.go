@@ -31,7 +31,7 @@ func TestWatchedMetrics(t *testing.T) {
 	p.watch("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
 	p.watch("nsqd", d.HTTP)
 
-	setPolicy(t, c.Nodes[0].HTTP, `{"topic":"late","max_attempts":1000,"dead_letter_topic":"dead"}`)
+	setPolicy(t, c.Nodes[0].HTTP, `{"topic":"late","channel":"c","max_attempts":1000,"dead_letter_topic":"dead"}`)
 	d.Publish("dead", "x")
 
 	trouble := map[string]nsq.HandlerFunc{
@@ -105,6 +105,11 @@ func (p *prometheus) look(expr string, miss func(format string, args ...any)) {
 				for name := range sample.Metric.Map() {
 					known[name] = true
 				}
+			}
+		case *parser.Call:
+			if n.Func.Name == "label_replace" {
+				known[n.Args[1].(*parser.StringLiteral).Val] = true
+				wanted = append(wanted, n.Args[3].(*parser.StringLiteral).Val)
 			}
 		case *parser.AggregateExpr:
 			wanted = append(wanted, n.Grouping...)
