@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,8 +27,8 @@ func setPolicy(t *testing.T, lookupd, policy string) {
 }
 
 // agrees waits until the alerts fire, and until a single nsqctl call reports the same problems with the
-// same severities.
-func (d *drill) agrees(lookupd string, alerts ...string) {
+// same severities. It returns the commands that nsqctl suggests, by kind.
+func (d *drill) agrees(lookupd string, alerts ...string) map[string]string {
 	d.t.Helper()
 	d.hears(3*time.Minute, alerts...)
 	var want []string
@@ -37,9 +38,10 @@ func (d *drill) agrees(lookupd string, alerts ...string) {
 		}
 	}
 	slices.Sort(want)
+	commands := make(map[string]string)
 	harness.Eventually(d.t, alertLimit, "nsqctl status agrees", func() error {
 		var status struct {
-			Problems []struct{ Severity, Kind string }
+			Problems []struct{ Severity, Kind, Command string }
 		}
 		_, out, _ := harness.NSQCtl(d.t, []string{lookupd}, "status", "-o", "json")
 		if err := json.Unmarshal([]byte(out), &status); err != nil {
@@ -47,15 +49,14 @@ func (d *drill) agrees(lookupd string, alerts ...string) {
 		}
 		var got []string
 		for _, p := range status.Problems {
-			if p.Kind != "versions" && p.Kind != "open" { // these notes have no alerts
-				got = append(got, p.Severity+" "+p.Kind)
-			}
+			got, commands[p.Kind] = append(got, p.Severity+" "+p.Kind), p.Command
 		}
 		if slices.Sort(got); !slices.Equal(slices.Compact(got), want) {
 			return fmt.Errorf("it reports %q, want %q", got, want)
 		}
 		return nil
 	})
+	return commands
 }
 
 func alertsOnPolicies(d *drill) {
@@ -94,7 +95,16 @@ func alertsOnPolicies(d *drill) {
 		}
 	}
 	q.Publish("t", "poison")
-	d.agrees(lookupd, "NSQDeadLetters", "NSQDeadLettersBlocked", "NSQPolicyRemovals", "NSQQueueFull")
+	commands := d.agrees(lookupd, "NSQDeadLetters", "NSQDeadLettersBlocked", "NSQPolicyRemovals", "NSQQueueFull")
+	if want := "nsqctl redrive --to=t --channel="; !strings.HasPrefix(commands["dead-letters"], want) {
+		d.t.Errorf("the command for dead letters is %q, want %q", commands["dead-letters"], want)
+	}
+	commands["dead-letters"] += " --yes"
+	for kind, command := range commands {
+		if code, out, errs := harness.NSQCtl(d.t, nil, strings.Fields(command)[1:]...); code != 0 {
+			d.t.Errorf("%s: %s exits with %d: %s%s", kind, command, code, out, errs)
+		}
+	}
 
 	// The counter of a new policy is above 0 in its first sample.
 	dropping := func(a firing) bool { return a.summary == "A policy has removed or rejected messages of topic logs." }
