@@ -10,5 +10,6 @@
 //	load_linux_test.go      publishers, consumers and lookups, and the check that none failed
 //	rollout_linux_test.go   securing a cluster under load, rotating its CA and scaling it in
 //	secured_linux_test.go   runbooks, nsqctl, nsqadmin and probes on a secured cluster
+//	policy_linux_test.go    queue policies and their roles on that cluster
 //	coverage_linux_test.go  the check that every command, action and runbook was run or is excused
 package production

@@ -24,7 +24,7 @@ func TestSecuredCluster(t *testing.T) {
 		s.requireTLS()
 		s.follow("tls.md", "8. Check the result")
 		for _, part := range []func(*site){
-			probes, nsqctlCommands, queuedMessages, silences, importRegistry, nsqadminActions, failover, roles, revocation,
+			probes, nsqctlCommands, queuedMessages, policies, silences, importRegistry, nsqadminActions, failover, roles, revocation,
 			runbooks, addWaitingMember, checkCoverage, revokedDaemons,
 		} {
 			part(s)

@@ -1,0 +1,88 @@
+package production
+
+import "fmt"
+
+// viewerCurl starts a request with the certificate that addViewer issues.
+const viewerCurl = "curl -s --fail-with-body --cacert tls/ca.pem --cert tls/auditor.pem --key tls/auditor.key "
+
+// addViewer issues a certificate with the role viewer, and waits until all daemons accept it.
+func addViewer(s *site) {
+	admin := s.machines["admin"]
+	admin.run("nsqctl tls issue auditor --role=viewer --dir=tls")
+	for n := 1; n <= 3; n++ {
+		for _, name := range []string{"lookup", "queue"} {
+			s.machines[fmt.Sprint(name, n)].run("install -o nsq -m 400 -t /etc/nsq $SITE/admin/root/tls/users.toml")
+		}
+	}
+	for n := 1; n <= 3; n++ {
+		admin.await(viewerCurl+fmt.Sprintf("https://lookup%d.example.com:4161/policies", n), `"policies"`)
+		admin.await(viewerCurl+fmt.Sprintf("https://queue%d.example.com:4152/policies", n), `"policies"`)
+	}
+}
+
+// policies sets, enforces and removes policies with nsqctl and with nsqadmin, and redrives the
+// messages that have expired on two hosts.
+func policies(s *site) {
+	admin := s.machines["admin"]
+	const (
+		onQueue1 = " --nsqd-http-address=queue1.example.com:4151"
+		onQueue2 = " --nsqd-http-address=queue2.example.com:4151"
+	)
+	addViewer(s)
+	admin.run("nsqctl channel create tasks work && nsqctl channel create tasks log")
+	admin.expect(true, []expectation{
+		{"nsqctl policy set tasks --channel=work --max-age=1s --dead-letter-topic=tasks.dead --dry-run", ""},
+		{"nsqctl policy ls | grep -c tasks || true", "(?m)^0$"},
+		{"nsqctl policy set tasks --channel=work --max-age=1s --dead-letter-topic=tasks.dead --yes", ""},
+		{"nsqctl policy ls", `tasks.*work.*tasks\.dead`},
+		{"nsqctl policy show tasks --channel=work", `tasks\.dead`},
+		{"nsqctl pub tasks -m task1" + onQueue1 + " && nsqctl pub tasks -m task2" + onQueue2, ""},
+	})
+	const queued = " --waiting | grep ^task | sort | xargs"
+	admin.await("nsqctl peek tasks.dead"+queued, "^task1 task2\n$")
+	admin.await(request("GET", "/policies", ""), `tasks\.dead`)
+	policyRoles(s)
+	admin.expect(true, []expectation{
+		{"nsqctl policy rm tasks --channel=work --yes", ""},
+		{"nsqctl redrive tasks.dead --to=tasks --channel=work --yes", "2 messages"},
+		{"nsqctl peek tasks --channel=work" + queued, "^task1 task2\n$"},
+		{"nsqctl peek tasks --channel=log" + queued, "^task1 task2\n$"},
+	})
+
+	const enforced = viewerCurl + "https://queue1.example.com:4152/policies"
+	admin.run(request("POST", "/policies", "action=set&topic=tasks&channel=log&max_depth=1&overflow=reject&confirmed=1"))
+	admin.await(enforced, `"max_depth":1\b`)
+	admin.expect(false, []expectation{{"nsqctl pub tasks -m refused" + onQueue1, "QUEUE_FULL"}})
+	admin.await(request("GET", "/api/policies", ""), `"max_depth":1\b`)
+	admin.run(request("POST", "/policies", "action=delete&topic=tasks&channel=log&confirmed=1"))
+	admin.await(enforced, `"policies":\[\]`)
+	admin.run("nsqctl pub tasks -m accepted" + onQueue1)
+	admin.run("nsqctl topic delete tasks tasks.dead --yes")
+}
+
+// policyRoles checks that a viewer can read the policy of tasks/work, but can neither change it nor
+// redrive its dead letters.
+func policyRoles(s *site) {
+	const (
+		asViewer = "NSQ_TLS_CERT=tls/auditor.pem NSQ_TLS_KEY=tls/auditor.key "
+		curl     = viewerCurl + "-X POST "
+		refused  = `role \w+ is required, but auditor has role viewer`
+	)
+	admin := s.machines["admin"]
+	admin.expect(false, []expectation{
+		{asViewer + "nsqctl policy set tasks --max-depth=1 --yes", refused},
+		{asViewer + "nsqctl policy rm tasks --channel=work --yes", refused},
+		{asViewer + "nsqctl redrive tasks.dead --to=tasks --channel=work --yes", refused},
+		{curl + `-d '{"topic":"tasks","max_depth":1}' https://lookup2.example.com:4161/policy/set`, refused},
+		{curl + "'https://lookup2.example.com:4161/policy/delete?topic=tasks&channel=work'", refused},
+		{curl + "'https://queue1.example.com:4152/messages/redrive?topic=tasks.dead&to=tasks&to_channel=log'", refused},
+	})
+	admin.expect(true, []expectation{
+		{`nsqadmin --http-address=127.0.0.1:5171 --lookupd-http-address=https://lookup1.example.com:4161 --http-client-tls-root-ca-file=tls/ca.pem \
+			--http-client-tls-cert=tls/auditor.pem --http-client-tls-key=tls/auditor.key >viewer.log 2>&1 & trap 'kill $!; wait' EXIT
+			until curl -s http://127.0.0.1:5171/api/policies | grep -q tasks.dead; do sleep 0.2; done
+			curl -s -d 'action=delete&topic=tasks&channel=work&confirmed=1' http://127.0.0.1:5171/policies`, refused},
+		{asViewer + "nsqctl policy ls | grep -c ^tasks", "(?m)^1$"},
+		{asViewer + "nsqctl policy show tasks --channel=work", `tasks\.dead`},
+	})
+}
