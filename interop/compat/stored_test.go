@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -16,6 +18,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"nsqraft/interop/internal/harness"
 )
@@ -26,7 +29,7 @@ import (
 // An archive is never made anew. A release that stores something otherwise adds one: let
 // its programs write the data into an empty folder, end them, pack what is in it with
 // "tar -C FOLDER -czf testdata/stored/NAME.tar.gz .", and say in expected.json what has to
-// be there. Apart from Made and Replication, only one field is set.
+// be there. Apart from Made, Replication and Policies, only one field is set.
 type stored struct {
 	Made    string // by which version, and how its program ended
 	Cluster *storedCluster
@@ -36,6 +39,30 @@ type stored struct {
 	Backup  []string // of the registry: its channels, as TOPIC/CHANNEL
 
 	Replication storedReplication // of a Cluster or a Backup
+	Policies    storedPolicies    // of a Cluster, a Backup or Queues
+}
+
+// storedPolicies are the policies as GET /policies lists them.
+type storedPolicies []struct {
+	Topic, Channel, Overflow string
+	MaxAttempts              int    `json:"max_attempts"`
+	DeadLetterTopic          string `json:"dead_letter_topic"`
+	MaxDepth                 int64  `json:"max_depth"`
+	MaxBytes                 int64  `json:"max_bytes"`
+	MaxAge                   string `json:"max_age"`
+	Exempt                   bool
+}
+
+// check compares the policies of the nsqlookupd or nsqd at the HTTP address.
+func (want storedPolicies) check(t *testing.T, addr string) {
+	t.Helper()
+	var got struct{ Policies storedPolicies }
+	if err := harness.Get(addr, "/policies", &got); err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff(want, got.Policies, cmpopts.EquateEmpty()); diff != "" {
+		t.Errorf("policies of %s, stored (-) and opened (+):\n%s", addr, diff)
+	}
 }
 
 // storedReplication summarizes the replication records, by the primary's ID.
@@ -80,13 +107,13 @@ func TestStoredData(t *testing.T) {
 			t.Logf("made by %s", want.Made)
 			switch {
 			case want.Cluster != nil:
-				want.Cluster.open(t, name, want.Replication)
+				want.Cluster.open(t, name, want.Replication, want.Policies)
 			case want.Queues != nil:
-				want.Queues.open(t, name)
+				want.Queues.open(t, name, want.Policies)
 			case want.Lines != nil:
 				openArchive(t, name, want.Lines)
 			case want.Backup != nil:
-				openBackup(t, name, want.Backup, want.Replication)
+				openBackup(t, name, want.Backup, want.Replication, want.Policies)
 			case want.Drill != nil:
 				want.Drill.open(t, name)
 			default:
@@ -137,7 +164,7 @@ const storedPort = 29160
 
 // open opens each node alone, where it answers from its own disk, and then all together,
 // which go on from there.
-func (want *storedCluster) open(t *testing.T, name string, records storedReplication) {
+func (want *storedCluster) open(t *testing.T, name string, records storedReplication, policies storedPolicies) {
 	var turn net.Listener
 	harness.Eventually(t, 3*time.Minute, "no other test has stored nodes run", func() (err error) {
 		turn, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", storedPort))
@@ -167,6 +194,7 @@ func (want *storedCluster) open(t *testing.T, name string, records storedReplica
 		for _, n := range c.Nodes {
 			harness.Eventually(t, harness.ReadyTimeout, n.ID+" answers from its disk", func() error { _, err := harness.Names(n.HTTP, "/topics"); return err })
 			want.wantAnswers(t, n)
+			policies.check(t, n.HTTP)
 			var got struct {
 				ID string `json:"cluster_id"`
 				storedNode
@@ -204,6 +232,7 @@ func (want *storedCluster) open(t *testing.T, name string, records storedReplica
 		for _, n := range c.Nodes {
 			want.wantAnswers(t, n)
 			records.check(t, n)
+			policies.check(t, n.HTTP)
 		}
 		harness.MustSend(t, "POST", c.Nodes[1].HTTP, "/topic/create?topic=new", "")
 		for _, n := range c.Nodes {
@@ -218,6 +247,7 @@ func (want *storedCluster) open(t *testing.T, name string, records storedReplica
 		more.Topics["new"] = storedTopic{Channels: []string{}, Producers: []string{}}
 		for _, n := range c.Nodes {
 			more.wantAnswers(t, n)
+			policies.check(t, n.HTTP)
 		}
 		harness.Eventually(t, harness.ReadyTimeout, "all copies are alike", c.Agree)
 	})
@@ -302,6 +332,16 @@ type storedQueues struct {
 	Killed bool      // what was finished last may come again
 	Due    time.Time // when all that is deferred falls due
 	Topics map[string]storedMessages
+
+	Crashes      int               // the count in nsqd.crashes.json; 0 skips the check
+	Full         []string          // topics whose policy rejects the next publish
+	DeadLettered *storedDeadLetter `json:"dead_lettered"`
+}
+
+// A storedDeadLetter is a channel whose policy moves a message after one failed attempt.
+type storedDeadLetter struct {
+	Topic, Channel string
+	To             string // a topic without channels
 }
 
 // A storedMessages is what a topic or a channel has. Each character of a body is a byte.
@@ -315,7 +355,13 @@ type storedMessages struct {
 }
 
 // open takes out all that is not deferred, and then, from another copy, all.
-func (want *storedQueues) open(t *testing.T, name string) {
+func (want *storedQueues) open(t *testing.T, name string, policies storedPolicies) {
+	if policies != nil {
+		t.Run("policies", func(t *testing.T) { want.enforce(t, harness.Unpack(t, name), policies) })
+	}
+	if want.Crashes > 0 {
+		t.Run("crashes", func(t *testing.T) { want.countCrashes(t, harness.Unpack(t, name)) })
+	}
 	t.Run("now", func(t *testing.T) { want.takeAll(t, harness.Unpack(t, name), time.Now().After(want.Due)) })
 	if want.Due.IsZero() {
 		return
@@ -340,6 +386,67 @@ func (want *storedQueues) open(t *testing.T, name string) {
 		}
 		want.takeAll(t, data, true)
 	})
+}
+
+// enforce checks that an nsqd without any nsqlookupd enforces the stored policies.
+func (want *storedQueues) enforce(t *testing.T, data string, policies storedPolicies) {
+	s := harness.StartNSQDIn(t, "ours", data, want.Flags...)
+	policies.check(t, s.HTTP)
+	for _, topic := range want.Full {
+		if a, err := harness.Request("POST", s.HTTP, "/pub?topic="+topic, "one too many"); err != nil || a.Status != http.StatusTooManyRequests {
+			t.Errorf("publish to %s: %+v, %v; want status 429", topic, a, err)
+		}
+	}
+	source := want.DeadLettered
+	if source == nil {
+		return
+	}
+	c, err := harness.DialV2(s.TCP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	// The consumer finishes nothing, so each queued message times out.
+	for _, command := range []string{harness.Measured("IDENTIFY", `{"msg_timeout":1000}`), "SUB " + source.Topic + " " + source.Channel + "\n"} {
+		if err := c.Do(command); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := fmt.Fprint(c, "RDY 100\n"); err != nil {
+		t.Fatal(err)
+	}
+	depth := len(want.Topics[source.To].Messages) + len(want.Topics[source.Topic].Channels[source.Channel].Messages)
+	harness.Eventually(t, harness.ReadyTimeout, "the failed messages join the stored dead letters", func() error {
+		var stats struct{ Topics []struct{ Depth int } }
+		if err := harness.Get(s.HTTP, "/stats?format=json&topic="+source.To, &stats); err != nil {
+			return err
+		}
+		if len(stats.Topics) != 1 || stats.Topics[0].Depth != depth {
+			return fmt.Errorf("%s has %+v, want depth %d", source.To, stats.Topics, depth)
+		}
+		return nil
+	})
+}
+
+// countCrashes checks that nsqd adds the archived kill to the stored count. The count restarts
+// after ten minutes, so the test moves the time of the last crash to the present.
+func (want *storedQueues) countCrashes(t *testing.T, data string) {
+	file := filepath.Join(data, "nsqd.crashes.json")
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text = regexp.MustCompile(`"last":\d+`).ReplaceAll(text, fmt.Appendf(nil, `"last":%d`, time.Now().Unix()))
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var stats struct{ Crashes struct{ Count int } }
+	if err := harness.Get(harness.StartNSQDIn(t, "ours", data, want.Flags...).HTTP, "/stats?format=json", &stats); err != nil {
+		t.Fatal(err)
+	}
+	if stats.Crashes.Count != want.Crashes+1 {
+		t.Errorf("nsqd counts %d crashes, want %d", stats.Crashes.Count, want.Crashes+1)
+	}
 }
 
 // takeAll consumes all messages, with those that were deferred if they are due, and wants
@@ -504,7 +611,7 @@ func (want *storedDrill) open(t *testing.T, name string) {
 }
 
 // openBackup restores a backup into a new cluster, and looks for its channels.
-func openBackup(t *testing.T, name string, want []string, records storedReplication) {
+func openBackup(t *testing.T, name string, want []string, records storedReplication, policies storedPolicies) {
 	c := harness.NewJoiningCluster(t, 1)
 	c.Nodes[0].MustStart()
 	c.WaitReady(c.Nodes...)
@@ -512,6 +619,7 @@ func openBackup(t *testing.T, name string, want []string, records storedReplicat
 		t.Fatalf("code %d: %s", code, said)
 	}
 	records.check(t, c.Nodes[0])
+	policies.check(t, c.Nodes[0].HTTP)
 	for _, channel := range want {
 		topic, name, _ := strings.Cut(channel, "/")
 		var answer struct{ Channels []string }
