@@ -208,6 +208,9 @@ func startShow(t *testing.T) *show {
 		harness.MustSend(t, "POST", d.HTTP, "/channel/create?topic=orders&channel="+channel, "")
 	}
 	harness.Eventually(t, harness.SeenTimeout, "it is registered", harness.Listed([]string{n.HTTP}, "orders", d.HTTP))
+	// The policy has every setting, and removes nothing.
+	harness.MustSend(t, "POST", d.HTTP, "/topic/create?topic=failed_orders", "")
+	harness.MustSend(t, "POST", n.HTTP, "/policy/set", `{"topic":"orders","max_attempts":1000,"dead_letter_topic":"failed_orders","max_depth":1000,"max_bytes":1000000,"max_age":"24h"}`)
 	harness.MustSend(t, "POST", d.HTTP, "/pub?topic=orders&defer=3600000", "later")
 	// A producer and a consumer that stay, with a message in flight.
 	for command, next := range map[string]string{harness.Pub("orders", "a"): "NOP\n", "SUB orders billing\n": "RDY 1\n"} {
@@ -320,7 +323,7 @@ func (s *show) answers(t *testing.T, released []string) (lines []string) {
 
 // names that are data, not keys, in the answers of a show.
 var (
-	dataNames     = regexp.MustCompile(`\b(orders|billing|shipping|made_by_nsqadmin|nobody_has_it|nsqadmin-peek-\w+#ephemeral)\b`)
+	dataNames     = regexp.MustCompile(`\b(orders|failed_orders|billing|shipping|made_by_nsqadmin|nobody_has_it|nsqadmin-peek-\w+#ephemeral)\b`)
 	dataAddresses = regexp.MustCompile(`[\w.-]+:\d+$`)
 )
 
@@ -382,6 +385,7 @@ func (s *show) printed(t *testing.T, _ []string) (lines []string) {
 	for _, command := range []string{
 		"status", "doctor", "cluster status", "cluster members", "topic ls", "topic describe orders", "channel ls orders", "channel describe orders billing",
 		"node ls", "node describe {node}", "version", "config show --app=nsqd " + harness.WriteFile(t, "empty.toml", ""), "topic create made_by_nsqctl", "topic delete made_by_nsqctl --yes",
+		"policy ls", "policy show orders",
 	} {
 		_, stdout, stderr := harness.NSQCtl(t, []string{s.http["nsqlookupd"]}, strings.Fields(s.filled(command)+" -o json")...)
 		var value any
