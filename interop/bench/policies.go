@@ -72,7 +72,7 @@ func measurePolicies(b *bench) error {
 			}
 		}
 		for _, l := range setup.loads {
-			err := b.costly(duel{group: "policies", sides: policySides, what: setup.what + ": " + l.what, goal: policyGoal, turns: b.turns},
+			err := b.costly(duel{group: "policies", sides: policySides, what: setup.what + ": " + l.what, goal: policyGoal},
 				func(s side) (*daemon, error) {
 					if s != policySides[0] {
 						return b.startEnforcing(registries[s], 0, setup.topics, l.flag)
@@ -106,7 +106,8 @@ func (n *node) setPolicy(topic string) error {
 }
 
 // startEnforcing starts an nsqd with topic t and the given number of other topics, each with one
-// channel. It waits until the nsqd has registered them and enforces the given number of policies.
+// channel. It waits until the nsqd has registered them, enforces the given number of policies
+// and is idle.
 func (b *bench) startEnforcing(registry *node, policies, topics int, flag string) (*daemon, error) {
 	data := b.path("policies-data")
 	if err := os.Mkdir(data, 0o755); err != nil {
@@ -122,7 +123,7 @@ func (b *bench) startEnforcing(registry *node, policies, topics int, flag string
 	if err := d.topic("t", 1); err != nil {
 		return nil, err
 	}
-	return d, eventually("the nsqd is registered and enforces the policies", func() error {
+	err = eventually("the nsqd is registered and enforces the policies", func() error {
 		type producer struct {
 			TCPPort int `json:"tcp_port"`
 			Topics  []string
@@ -144,5 +145,27 @@ func (b *bench) startEnforcing(registry *node, policies, topics int, flag string
 			return fmt.Errorf("it enforces %d of %d policies", len(enforced.Policies), policies)
 		}
 		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return d, d.awaitIdle()
+}
+
+// awaitIdle waits until the nsqd uses almost no CPU time. With many topics, it applies the
+// registry's settings and saves its metadata for some time after it has registered.
+func (d *daemon) awaitIdle() error {
+	const interval, allowed = 400 * time.Millisecond, 10 * time.Millisecond
+	return eventually("the nsqd is idle", func() error {
+		before, err := d.cpu()
+		if err != nil {
+			return err
+		}
+		time.Sleep(interval)
+		after, err := d.cpu()
+		if err == nil && after-before > allowed {
+			err = fmt.Errorf("it used %v of CPU time in %v", after-before, interval)
+		}
+		return err
 	})
 }
