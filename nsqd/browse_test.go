@@ -17,7 +17,7 @@ import (
 
 // A browsedChannel is the channel t/c of a server that can be restarted.
 type browsedChannel struct {
-	t *testing.T
+	t testing.TB
 	o *Options
 	s *Server
 	*Channel
@@ -25,9 +25,14 @@ type browsedChannel struct {
 
 func newBrowsedChannel(t *testing.T, memory int64) *browsedChannel {
 	b := &browsedChannel{t: t, o: testOptions(t)}
-	b.o.MemQueueSize, b.o.MaxBytesPerFile, b.o.SyncEvery = memory, 128<<10, 1<<20
+	browsedStorage(memory)(b.o)
 	b.open()
 	return b
+}
+
+// browsedStorage sets the size of the memory queue, small files and rare syncs.
+func browsedStorage(memory int64) func(*Options) {
+	return func(o *Options) { o.MemQueueSize, o.MaxBytesPerFile, o.SyncEvery = memory, 128<<10, 1<<20 }
 }
 
 func (b *browsedChannel) must(err error) {
@@ -37,8 +42,11 @@ func (b *browsedChannel) must(err error) {
 	}
 }
 
-func (b *browsedChannel) open() {
-	b.s = openServer(b.t, b.o)
+func (b *browsedChannel) open() { b.attach(openServer(b.t, b.o)) }
+
+// attach makes b the channel t/c of s, and creates it if necessary.
+func (b *browsedChannel) attach(s *Server) {
+	b.s = s
 	topic, err := b.s.Topic("t")
 	b.must(err)
 	b.Channel, err = topic.Channel("c")
@@ -233,19 +241,19 @@ func TestChangeOfMessageReadMeanwhile(t *testing.T) {
 	}
 }
 
-func TestBrowserBoundsBytes(t *testing.T) {
+// The clock is simulated, because a slow machine would end a page after pageTime.
+func TestBrowserBoundsBytes(t *testing.T) { inLab(t, browsedStorage(0), checkBrowserBoundsBytes) }
+
+func checkBrowserBoundsBytes(l *lab) {
 	const total = 32
-	b := newBrowsedChannel(t, 0)
+	t := l.t
+	b := &browsedChannel{t: t}
+	b.attach(l.Server)
 	body := strings.Repeat("x", 1<<20)
 	b.publish(0, slices.Repeat([]string{body}, total)...)
-	c := newHTTPClient(t, b.s)
+	c := l.httpClient()
 	_, previews := c.look("topic=t&channel=c&cursor=&limit=500")
-	for previews.More { // on a slow machine, a page ends after pageTime
-		_, next := c.look("topic=t&channel=c&limit=500&cursor=" + previews.Next)
-		next.Messages = append(previews.Messages, next.Messages...)
-		previews = next
-	}
-	if m := previews.Messages; len(m) != total || !m[0].Truncated || m[0].Size != len(body) {
+	if m := previews.Messages; len(m) != total || previews.More || !m[0].Truncated || m[0].Size != len(body) {
 		t.Fatalf("%d previews, more: %v", len(m), previews.More)
 	}
 	if _, whole := c.look("topic=t&channel=c&body=full&limit=500"); len(whole.Messages) != pageBytes/len(body) || whole.Next == "" || string(whole.Messages[0].Body) != body {

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -60,6 +61,20 @@ func newHTTPClient(t testing.TB, s *Server) *httpClient {
 	c := &httpClient{t, "http://" + s.HTTPAddr().String(), &http.Client{Transport: &http.Transport{}, Timeout: 30 * time.Second}}
 	t.Cleanup(c.CloseIdleConnections)
 	return c
+}
+
+// httpClient returns a client that calls the lab's routes directly, as if from loopback.
+func (l *lab) httpClient() *httpClient {
+	return &httpClient{l.t, "http://nsqd", &http.Client{Transport: directTransport{apiOf(l.t, l.Server).routes()}}}
+}
+
+type directTransport struct{ http.Handler }
+
+func (d directTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	received, w := httptest.NewRequest(r.Method, r.URL.RequestURI(), r.Body), httptest.NewRecorder()
+	received.RemoteAddr, received.Header = "127.0.0.1:49152", r.Header
+	d.ServeHTTP(w, received)
+	return w.Result(), nil
 }
 
 // ask sends a request such as "GET /ping", without redirects, and returns the answer as
