@@ -7,7 +7,7 @@ FUZZTIME ?= 10s
 # The directory for generated code. CI generates into a temporary one and compares.
 OUT      ?= .
 
-.PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-production interop-race bench generate fuzz-short deploy-test install package help clean
+.PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-production interop-race soak bench generate fuzz-short deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -97,9 +97,14 @@ endef
 interop: ## test real processes with and against upstream NSQ
 	$(call interop-tests)
 
-interop-long: ## run the health situations and the upgrade of message replication (five minutes)
+interop-long: ## run the health situations, the upgrades of replication and policies, and a short soak test
 	$(INTEROP) -tags long -parallel 8 -run '^TestSituations$$' ./ops
-	$(INTEROP) -tags long -parallel 4 -run '^TestReplicationUpgrade' ./compat
+	$(INTEROP) -tags long -parallel 4 -run '^Test(Replication|Policy)Upgrade' ./compat
+	$(INTEROP) -tags long -run '^TestSoak$$' ./faults -soak=1m
+
+SOAK ?= 30m
+soak: ## run replication, policies and a fault every minute, and check for leaks (Linux; SOAK=30m)
+	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -tags long -v -run '^TestSoak$$' ./faults -soak=$(SOAK)
 
 interop-production: ## run the manual's procedures on secured hosts in network namespaces (needs root)
 	$(INTEROP) ./production
