@@ -210,7 +210,7 @@ func startShow(t *testing.T) *show {
 	harness.Eventually(t, harness.SeenTimeout, "it is registered", harness.Listed([]string{n.HTTP}, "orders", d.HTTP))
 	// The policy has every setting, and removes nothing.
 	harness.MustSend(t, "POST", d.HTTP, "/topic/create?topic=failed_orders", "")
-	harness.MustSend(t, "POST", n.HTTP, "/policy/set", `{"topic":"orders","max_attempts":1000,"dead_letter_topic":"failed_orders","max_depth":1000,"max_bytes":1000000,"max_age":"24h"}`)
+	harness.MustSend(t, "POST", n.HTTP, "/policy/set", `{"topic":"orders","max_attempts":1000,"dead_letter_topic":"failed_orders","max_depth":1000000,"max_bytes":1000000000,"max_age":"24h"}`)
 	harness.MustSend(t, "POST", d.HTTP, "/pub?topic=orders&defer=3600000", "later")
 	// A producer and a consumer that stay, with a message in flight.
 	for command, next := range map[string]string{harness.Pub("orders", "a"): "NOP\n", "SUB orders billing\n": "RDY 1\n"} {
@@ -295,6 +295,8 @@ func (s *show) routes(t *testing.T, released []string) (lines []string) {
 // answers returns each key of the JSON that GETs answer, with its type: of the requests
 // that were released, and of all routes.
 func (s *show) answers(t *testing.T, released []string) (lines []string) {
+	// nsqd omits a channel's publish rate a minute after the last publish.
+	harness.MustSend(t, "POST", s.http["nsqd"], "/pub?topic=orders", "recent")
 	requests := make(map[string]bool) // "program path?query"
 	for _, line := range released {
 		item := strings.Fields(line)
