@@ -22,24 +22,29 @@ type backlog struct {
 	mu               *sync.Mutex // the owner's
 	store            *store      // nil if ephemeral: messages that do not fit in memory are dropped
 	compactThreshold int         // see held.needsCompaction
+	parkThreshold    int         // see parked.go
 
 	// Guarded by mu.
 	limit      int   // maximum of memory-only messages; 0 with a store: even deferred messages go to disk
 	readyCount int64 // messages that consumers are ready for; raises the limit if there is no store
 	memory     ring
 	reserved   int        // memory slots reserved by calls of put in progress
-	moving     int64      // messages that flush is writing; statistics count them, so that the queue does not look empty
+	moving     int64      // messages that flush or evictParked is writing; statistics count them, so that the queue does not look empty
 	diskInUse  bool       // see lockDisk
 	diskFree   *sync.Cond // broadcast when diskInUse becomes false, and when a move, an admission or enforcer.run ends
 	held       held       // records that were read from disk and not yet released
 	releasable int64      // records that the next releaseFinished releases
 
+	parked      parkedIndex // empty in a topic
+	parkedBytes int64       // their size in the disk queue format
+	compacting  int64       // messages with tickets up to this one are being copied, and must not be parked
+
 	volatileBytes int64 // diskSize of the memory-only messages, including deferred and in-flight ones
 	reservedBytes int64 // share of the disk reserve; see account
 
 	// known indexes a channel's unfinished messages that were delivered, borrowed or read from disk,
-	// and the messages that have an unread copy on disk (see cloneForDisk). It is nil in a topic, which
-	// writes no such copies.
+	// unless they are parked, and the messages that have an unread copy on disk (see cloneForDisk). It is
+	// nil in a topic, which writes no such copies.
 	known           map[MessageID]*Message
 	knownPeak       int // see shrunk
 	replication     queueLog
@@ -62,6 +67,7 @@ type backlog struct {
 
 func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
 	b.mu, b.store, b.limit, b.compactThreshold = mu, s, int(limit), compactThreshold
+	b.parkThreshold = parkThreshold
 	b.diskFree = sync.NewCond(mu)
 }
 
@@ -174,6 +180,10 @@ func (b *backlog) hold(messages []*Message) []*Message {
 		if known == nil && b.discarded != nil && b.discarded.Has(idset.Key(m.ID)) {
 			m.ticket = b.held.add(m)
 			b.done(m)
+			continue
+		}
+		if known == nil && b.isParked(m.ID) { // its earlier record stays
+			b.releasable += b.held.finish(b.held.add(m))
 			continue
 		}
 		if known == nil {
@@ -417,6 +427,8 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.memory.clear()
 	b.emptied++
 	b.held.forget() // emptying the disk queue drops its held records too
+	b.parked.clear()
+	b.parkedBytes = 0
 	clear(b.known)
 	b.borrowed.repayAll()
 	b.volatileBytes = 0
@@ -453,8 +465,11 @@ func (b *backlog) close(messages []chunk) error {
 	lost := b.salvage(volatile)
 	// Messages that were read are written again to record their attempts. On a full disk they
 	// stay where they are.
-	left, err := b.writeUnreserved(b.store.put, read)
-	if err == nil {
+	left, err := read, error(nil)
+	if b.parked.count == 0 { // otherwise evictAllParked has failed
+		left, err = b.writeUnreserved(b.store.put, read)
+	}
+	if err == nil && b.parked.count == 0 {
 		if release := b.held.forget(); release > 0 {
 			b.store.queue.Release(release)
 		}

@@ -39,7 +39,7 @@ func (br browser) counts() (depth, unfinished int64) {
 	defer br.backlog.mu.Unlock()
 	depth = br.backlog.depth()
 	if c := br.channel; c != nil {
-		return depth, depth + int64(len(c.deferred)+c.flights.count)
+		return depth, depth + c.deferredSize().messages + int64(c.flights.count)
 	}
 	return depth, depth
 }
@@ -184,9 +184,18 @@ func (br browser) page(q pageQuery) (*page, error) {
 		return p, nil
 	}
 	var err error
-	p.damaged, err = br.eachOnDisk(q.from.at, func(at diskqueue.Position, m *WaitingMessage) bool {
+	if state := q.filter.State; state == "" || state == stateDeferred {
+		p.damaged, err = br.eachParked(q.from.at, func(at diskqueue.Position, m *WaitingMessage) bool {
+			return p.offer(cursor{onDisk: true, at: at}, m, p.matches(m) && !p.listed[m.ID])
+		})
+	}
+	if err != nil || p.next != nil {
+		return p, err
+	}
+	damaged, err := br.eachOnDisk(q.from.at, func(at diskqueue.Position, m *WaitingMessage) bool {
 		return p.offer(cursor{onDisk: true, at: at}, m, p.matches(m) && !p.listed[m.ID] && !br.superseded(m.ID))
 	})
+	p.damaged = p.damaged || damaged
 	return p, err
 }
 

@@ -12,7 +12,7 @@ import (
 // changeBytes is the approximate size of the bodies that a change holds at a time.
 const changeBytes = 4 << 20
 
-// An unreadMessage is a private copy of a record that the channel had not read when it was found.
+// An unreadMessage is a private copy of a record that was unread or parked when it was found.
 type unreadMessage struct {
 	*Message
 	at diskqueue.Position
@@ -74,7 +74,7 @@ func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange)
 
 // withAdopted adds the messages to the memory queue, unless the channel has read them by now, and
 // returns the result of calling apply with mu held and the IDs of the batch. The records stay on disk
-// as unread copies, like those that compaction writes.
+// as unread copies, like those that compaction writes. Parked messages join the deferred heap instead.
 func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,7 +87,9 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 	ids := make([]MessageID, len(batch))
 	for i, m := range batch {
 		ids[i] = m.ID
-		if b.known[m.ID] == nil && b.store.queue.IsUnread(m.at) {
+		if !b.store.queue.IsUnread(m.at) {
+			c.adoptParked(m)
+		} else if b.known[m.ID] == nil {
 			m.notBefore = b.store.deadlines.of(m.ID)
 			b.indexUnread(m.Message)
 			b.pushBack(m.Message)

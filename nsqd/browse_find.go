@@ -38,6 +38,18 @@ func (br browser) findInMemory(wanted idSet) (found []WaitingMessage) {
 // wanted. The message is valid during the call. The search ends with the first error of found, or
 // when ctx is done.
 func (br browser) findOnDisk(ctx context.Context, wanted idSet, found func(diskqueue.Position, *WaitingMessage) error) error {
+	err := br.findParked(wanted, found)
+	if err == nil {
+		err = br.findUnread(ctx, wanted, found)
+	}
+	if err == nil {
+		err = br.findParked(wanted, found) // a consumer may have read some during the search
+	}
+	return err
+}
+
+// findUnread is findOnDisk for the unread records.
+func (br browser) findUnread(ctx context.Context, wanted idSet, found func(diskqueue.Position, *WaitingMessage) error) error {
 	if len(wanted) == 0 {
 		return nil
 	}

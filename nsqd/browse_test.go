@@ -112,6 +112,17 @@ func (b *browsedChannel) consume(n int, requeue bool) (bodies []string) {
 	return bodies
 }
 
+// completeCompaction leaves the timer no parked messages to move, which a listing would see twice.
+func (b *browsedChannel) completeCompaction() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.backlog.lockDisk()
+	defer b.backlog.unlockDisk()
+	for b.backlog.held.needsCompaction(b.backlog.compactThreshold) {
+		b.compact()
+	}
+}
+
 // The listing equals a ledger after any mix of publishes, deliveries, changes and restarts, and
 // consumers receive exactly the messages in the ledger.
 func TestBrowserMatchesLedger(t *testing.T) {
@@ -119,7 +130,7 @@ func TestBrowserMatchesLedger(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			b := newBrowsedChannel(t, []int64{0, 40, 2500}[seed%3])
-			b.backlog.compactThreshold = 64
+			b.backlog.compactThreshold, b.backlog.parkThreshold = 64, 5
 			ledger, published, moved := make(map[string]bool), 0, 0 // by body: whether it is deferred
 			publish := func(n int, delay time.Duration) {
 				bodies := numberedBodies(published, n)
@@ -129,8 +140,10 @@ func TestBrowserMatchesLedger(t *testing.T) {
 				}
 				published += n
 			}
+			publish(100, time.Hour)
 			publish([]int{3000, compactThreshold + 2000}[seed%2], 0)
 			for step := range 24 {
+				b.completeCompaction()
 				listed := listAll(t, b.browser(), unhurried(300+r.IntN(200), wire.MessageFilter{}))
 				got := make(map[string]bool)
 				for _, m := range listed {
@@ -179,6 +192,7 @@ func TestBrowserMatchesLedger(t *testing.T) {
 				case 7:
 					b.must(b.s.Close())
 					b.open()
+					b.backlog.parkThreshold = 5
 				}
 				for _, body := range gone {
 					delete(ledger, body)

@@ -40,6 +40,7 @@ type Channel struct {
 	idle           [elsewhere + 1][]*consumer // consumers waiting for messages, by distance, longest wait first
 	readyConsumers [elsewhere + 1]int         // number of consumers that can accept a message, by distance
 	paused         bool
+	unparking      bool // unparkOnTimer waits for the disk or uses it
 	closing        bool
 	deleted        bool
 	timer          *time.Timer
@@ -190,17 +191,26 @@ func splitDeferred(batch []chunk, wall int64) (now, later []chunk) {
 	return now, later
 }
 
-// deferUntil defers the message until due, by queueEnv.clock. mu is held.
+// deferUntil defers the message until due, by queueEnv.clock. It may park the message, so the caller
+// must not use m afterwards. mu is held.
 func (c *Channel) deferUntil(m *Message, due int64) {
-	m.detachBody()
-	m.due = due
-	c.deferred.push(m)
-	c.deferredBytes += m.frameSize()
-	c.arm(due)
+	if m.due = due; c.shouldPark(m) {
+		c.park(m)
+	} else {
+		c.pushDeferred(m)
+	}
 }
 
-// popDeferred removes and returns the earliest deferred message if it is due at now, by queueEnv.clock,
-// and returns nil otherwise. mu is held.
+// pushDeferred keeps the message in memory until m.due. mu is held.
+func (c *Channel) pushDeferred(m *Message) {
+	m.detachBody()
+	c.deferred.push(m)
+	c.deferredBytes += m.frameSize()
+	c.arm(m.due)
+}
+
+// popDeferred removes and returns the earliest deferred message in memory if it is due at now, by
+// queueEnv.clock, and returns nil otherwise. mu is held.
 func (c *Channel) popDeferred(now int64) *Message {
 	m := c.deferred.popDue(now)
 	if m != nil {
@@ -301,6 +311,7 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 		batch = append(batch, delivery{m.ID, m.Timestamp, m.Attempts, m.Body})
 	}
 	c.backlog.releaseFinished()
+	c.armForParked() // memory may have room for them now
 	c.setCounts(co, co.ready, co.inFlight+int64(len(batch)))
 	if len(batch) > 0 {
 		co.sending = now
@@ -510,6 +521,7 @@ func (c *Channel) onTimer() {
 	c.wakeForBacklog()
 	c.compactOnTimer()
 	c.storeBorrowedOnTimer()
+	c.unparkOnTimer()
 }
 
 // subscribe adds a consumer. It fails if the channel already has limit consumers; 0 means no limit.
@@ -612,7 +624,7 @@ func (c *Channel) empty() error {
 // dropUnqueued counts all messages as dropped, and drops the deferred and in-flight ones. mu is held.
 func (c *Channel) dropUnqueued() {
 	c.backlog.recallPending()
-	c.noteDropped(int(c.backlog.depth()) + len(c.deferred) + c.flights.count)
+	c.noteDropped(int(c.backlog.depth()+c.deferredSize().messages) + c.flights.count)
 	c.deferred, c.deferredBytes, c.round = nil, 0, 0
 	for _, m := range c.flights.all() {
 		c.endFlight(m)
@@ -727,6 +739,7 @@ func (c *Channel) close() error {
 	b.unlockDisk()
 	b.recallPending()
 	c.skipObsolete()
+	c.evictAllParked()
 	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred))
 	for _, p := range left {
 		if p.single != nil {

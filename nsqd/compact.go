@@ -16,12 +16,21 @@ func (c *Channel) compact() {
 	if !b.held.needsCompaction(b.compactThreshold) || !c.mayRewrite() {
 		return
 	}
-	stuck := b.held.oldestUnfinished(b.compactThreshold)
+	stuck, tickets := b.held.oldestUnfinished(b.compactThreshold)
 	for _, m := range stuck {
 		m.detachBody()
+		b.compacting = m.ticket
 	}
 	copies := cloneForDisk(stuck, c.deferralDeadline)
 	b.markRewritten(stuck, copies[:c.rewrite(singles(copies))])
+	b.compacting = 0
+	if c.mayRewrite() {
+		parked := make([]parkedMessage, len(tickets))
+		for i, ticket := range tickets {
+			parked[i], _ = b.parked.get(ticket)
+		}
+		c.evictParked(parked)
+	}
 }
 
 // compactLater arms the timer if compaction is necessary, because an idle channel starts no

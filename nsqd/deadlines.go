@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+
+	"nsqraft/nsqd/internal/idset"
 )
 
 // deadlines stores the deferral deadlines of the messages in a disk queue, whose format has no
@@ -22,8 +24,7 @@ type deadlines struct {
 	durability durability
 
 	mu     sync.Mutex
-	byID   map[MessageID]int64
-	peak   int             // of byID; see shrunk
+	byID   keyMap          // deadlines in Unix nanoseconds; negated while the message is parked
 	unread map[int64]int64 // number of unread messages that are due in each Unix second
 
 	// writing is held while the file is written, and is acquired before mu. Lookups do not need it.
@@ -38,7 +39,7 @@ const deadlineSize = len(MessageID{}) + 8
 const maxObsoleteDeadlines = 4096
 
 func openDeadlines(path string, durability durability) (*deadlines, error) {
-	d := &deadlines{path: path, durability: durability, byID: make(map[MessageID]int64), unread: make(map[int64]int64)}
+	d := &deadlines{path: path, durability: durability, unread: make(map[int64]int64)}
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return d, nil
@@ -48,9 +49,11 @@ func openDeadlines(path string, durability durability) (*deadlines, error) {
 	}
 	// A partial record at the end was left by a crash. Its message was not acknowledged.
 	for ; len(b) >= deadlineSize; b = b[deadlineSize:] {
-		d.byID[MessageID(b)] = int64(binary.BigEndian.Uint64(b[len(MessageID{}):]))
+		if key := idset.Key(MessageID(b)); idset.ID(key) == MessageID(b) { // otherwise no message has this ID
+			d.byID.set(key, max(0, int64(binary.BigEndian.Uint64(b[len(MessageID{}):]))))
+		}
 	}
-	for _, until := range d.byID {
+	for _, until := range d.byID.all() {
 		d.unread[until/1e9]++
 	}
 	return d, nil
@@ -70,7 +73,11 @@ func (d *deadlines) add(batch []chunk) error {
 	d.mu.Lock()
 	for _, p := range batch {
 		if m := p.single; m != nil && m.notBefore != 0 {
-			d.byID[m.ID] = m.notBefore
+			if key := idset.Key(m.ID); d.byID.get(key) < 0 {
+				d.byID.set(key, -m.notBefore)
+			} else {
+				d.byID.set(key, m.notBefore)
+			}
 			d.unread[m.notBefore/1e9]++
 		}
 	}
@@ -126,14 +133,14 @@ func (d *deadlines) rewrite() error {
 		d.file.Close() // an error does not matter, because the content is rewritten
 		d.file = nil
 	}
-	var records []byte
 	d.mu.Lock()
-	for id, until := range d.byID {
-		records = appendDeadline(records, id, until)
+	records := make([]byte, 0, d.byID.count*deadlineSize)
+	for key, until := range d.byID.all() {
+		records = appendDeadline(records, idset.ID(key), max(until, -until))
 	}
 	d.mu.Unlock()
 	d.records = len(records) / deadlineSize
-	if records != nil {
+	if len(records) > 0 {
 		return writeFile(d.path, records)
 	}
 	if err := os.Remove(d.path); !errors.Is(err, fs.ErrNotExist) {
@@ -145,14 +152,44 @@ func (d *deadlines) rewrite() error {
 func (d *deadlines) len() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.byID)
+	return d.byID.count
 }
 
 // of returns the deadline of a message in Unix nanoseconds, or 0 if it is not deferred.
 func (d *deadlines) of(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.byID[id]
+	return d.get(id)
+}
+
+// get is of with mu held.
+func (d *deadlines) get(id MessageID) int64 {
+	until := d.byID.get(idset.Key(id))
+	return max(until, -until)
+}
+
+// park sets the deadline of a message, and marks the message as parked. The file receives the deadline
+// when it is next rewritten.
+func (d *deadlines) park(id MessageID, until int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.byID.set(idset.Key(id), -until)
+}
+
+// unpark is like of, but also removes the mark that park has set.
+func (d *deadlines) unpark(id MessageID) int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	until := d.get(id)
+	d.byID.set(idset.Key(id), until)
+	return until
+}
+
+// isParked reports whether the message has the mark that park sets.
+func (d *deadlines) isParked(id MessageID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.byID.get(idset.Key(id)) < 0
 }
 
 // read is like of, but also stops counting the message as unread. It is called for a message that
@@ -160,7 +197,7 @@ func (d *deadlines) of(id MessageID) int64 {
 func (d *deadlines) read(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	until := d.byID[id]
+	until := d.get(id)
 	if second := until / 1e9; d.unread[second] > 1 {
 		d.unread[second]--
 	} else if until != 0 {
@@ -188,11 +225,8 @@ func (d *deadlines) countAfter(now int64) (n int64) {
 func (d *deadlines) take(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	until := d.byID[id]
-	if until != 0 {
-		delete(d.byID, id)
-		d.byID = shrunk(d.byID, &d.peak)
-	}
+	until := d.get(id)
+	d.byID.set(idset.Key(id), 0)
 	return until
 }
 
@@ -200,7 +234,7 @@ func (d *deadlines) take(id MessageID) int64 {
 func (d *deadlines) clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.byID, d.peak = make(map[MessageID]int64), 0
+	d.byID = keyMap{}
 	clear(d.unread)
 }
 

@@ -1,6 +1,9 @@
 package nsqd
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // deferred holds a channel's deferred messages. It is a binary min-heap ordered by due time,
 // because delays are arbitrary.
@@ -19,6 +22,14 @@ func (d *deferred) push(m *Message) {
 	}
 	h[i] = m
 	*d = h
+}
+
+// firstDue returns the earliest due time, or math.MaxInt64 if the heap is empty.
+func (d deferred) firstDue() int64 {
+	if len(d) == 0 {
+		return math.MaxInt64
+	}
+	return d[0].due
 }
 
 // popDue removes and returns the earliest message if it is due at now, and returns nil otherwise.

@@ -102,7 +102,8 @@
 //	                  dead_letters.go attempts and expiry, policy_file.go the stored policies
 //	policy_queue.go   the size and the oldest messages of a topic or channel
 //	move.go           durable moves between queues; redrive.go moves on request
-//	deferred.go       deferred messages; deadlines.go persists their deadlines
+//	deferred.go       deferred messages; deadlines.go persists their deadlines, in a keymap.go
+//	parked*.go        deferred messages whose bodies are only on disk
 //	message.go        Message, its encoding and its ID
 //	chunk.go          packed, undelivered messages; packer.go packs single publishes
 //	chunk_pool.go     reuse of the chunks that were written to disk

@@ -15,6 +15,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/klauspost/compress/s2"
+
+	"nsqraft/nsqd/internal/idset"
 )
 
 // Whatever a client says, it is answered with whole frames, in proportion, and when it
@@ -197,18 +199,18 @@ func FuzzDeadlines(f *testing.F) {
 		if d.len() > len(content)/deadlineSize {
 			t.Errorf("%d deadlines in %d bytes", d.len(), len(content))
 		}
-		read := maps.Clone(d.byID)
+		read := maps.Collect(d.byID.all())
 		if err := d.close(); err != nil {
 			t.Fatal(err)
 		}
 		if d, err = openDeadlines(path, buffered{}); err != nil {
 			t.Fatal(err)
 		}
-		if !maps.Equal(d.byID, read) {
-			t.Errorf("read %v, and then %v", read, d.byID)
+		if again := maps.Collect(d.byID.all()); !maps.Equal(again, read) {
+			t.Errorf("read %v, and then %v", read, again)
 		}
-		for id, until := range read {
-			if got := d.take(id); got != until {
+		for key, until := range read {
+			if got := d.take(idset.ID(key)); got != until {
 				t.Errorf("until %d, want %d", got, until)
 			}
 		}

@@ -40,10 +40,10 @@ const (
 // mayFetch reports whether a listing of most messages should read another batch from disk. later
 // are the owner's deferred messages. mu is held.
 func (b *backlog) mayFetch(most int, later []*Message) bool {
-	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later) >= maxFetched {
+	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later)+b.parked.count >= maxFetched {
 		return false
 	}
-	return b.loadedBytes(later) < maxFetchedBytes
+	return b.loadedBytes(later)+b.parkedBytes < maxFetchedBytes
 }
 
 // loadedBytes returns the size of the messages in the memory queue and in later that were read from
@@ -67,6 +67,10 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 			return nil, err
 		}
 	}
+	parked, _, err := c.viewParked(b.earliestParked(most-b.memory.len(), math.MaxInt64, maxFetchedBytes/weightUnit))
+	if err != nil {
+		return nil, err
+	}
 	now, wall := c.env.clock(), time.Now()
 	var seen []WaitingMessage
 	add := func(m *Message, state string) {
@@ -79,9 +83,15 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	for _, m := range b.memory.first(most) {
 		seen = append(seen, viewOf(m, stateWaiting))
 	}
+	ready := len(seen)
 	for later := slices.Clone(c.deferred); len(later) > 0 && len(seen) < most; {
 		add(later.popDue(math.MaxInt64), stateDeferred)
 	}
+	for _, p := range parked {
+		seen = append(seen, p.WaitingMessage)
+	}
+	slices.SortStableFunc(seen[ready:], func(a, b WaitingMessage) int { return a.Due.Compare(b.Due) })
+	seen = seen[:min(len(seen), most)]
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && len(seen) < most; m = m.next {
 			add(m, stateInFlight)

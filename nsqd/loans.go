@@ -157,6 +157,8 @@ func (c *Channel) borrow(lent []*loan) {
 	for _, l := range lent {
 		// After a restart or a drain, the channel may already have the message.
 		switch m := b.known[l.message.ID]; {
+		case m == nil && b.isParked(l.message.ID):
+			c.topic.repay(l)
 		case m == nil:
 			m = l.message.forChannel()
 			b.borrowed.add(m, l)

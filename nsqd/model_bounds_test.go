@@ -77,12 +77,12 @@ func (m *model) checkResources() error {
 	records := func() (finished, unfinished int) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		for _, r := range b.held.records {
-			if r.message == nil {
+		for _, r := range b.held.from(0) {
+			if r.finished {
 				finished++
 			}
 		}
-		return finished, len(b.held.records) - finished
+		return finished, int(b.held.count) - finished
 	}
 	if finished, unfinished := records(); finished > max(m.pins, unfinished) {
 		m.wait(compactDelay)
@@ -99,6 +99,9 @@ func (m *model) checkResources() error {
 	if len(b.known) > countOf(loaded)+b.obsoleteCopies {
 		return fmt.Errorf("%d messages are indexed, but only %d are in memory", len(b.known), countOf(loaded))
 	}
+	if err := checkParked(b); err != nil {
+		return err
+	}
 	var need int64
 	for _, batch := range [][]chunk{loaded, c.topic.backlog.memory.all()} {
 		if size := volatileSize(batch); size > 0 {
@@ -107,6 +110,37 @@ func (m *model) checkResources() error {
 	}
 	if r := m.server.reserve; r != nil && r.reserved.Load() != need {
 		return fmt.Errorf("%d bytes of disk space are reserved, want %d", r.reserved.Load(), need)
+	}
+	return nil
+}
+
+// checkParked checks that the index, the held records and the deadlines agree on the parked messages. mu
+// is held.
+func checkParked(b *backlog) error {
+	var count int
+	var bytes int64
+	for ticket, r := range b.held.from(0) {
+		if !r.parked() {
+			continue
+		}
+		if _, ok := b.parked.get(ticket); !ok {
+			return fmt.Errorf("parked record %d is not in the index", ticket)
+		}
+		count, bytes = count+1, bytes+int64(4+b.recordOf(ticket).Length)
+	}
+	if count != b.parked.count || bytes != b.parkedBytes {
+		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.count, b.parkedBytes)
+	}
+	keys := make(map[uint64]bool)
+	for p := range b.parked.all() {
+		keys[p.key] = true
+	}
+	b.store.deadlines.mu.Lock()
+	defer b.store.deadlines.mu.Unlock()
+	for key, until := range b.store.deadlines.byID.all() {
+		if keys[key] != (until < 0) {
+			return fmt.Errorf("message %x has the deadline %d, and parked is %v", key, until, keys[key])
+		}
 	}
 	return nil
 }
@@ -122,8 +156,8 @@ func (m *model) checkReleased() error {
 	b := &m.channel.backlog
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.held.records) > 0 || len(b.known) > 0 {
-		return fmt.Errorf("%d records and %d indexed messages remain", len(b.held.records), len(b.known))
+	if b.held.count > 0 || len(b.known) > 0 {
+		return fmt.Errorf("%d records and %d indexed messages remain", b.held.count, len(b.known))
 	}
 	return nil
 }

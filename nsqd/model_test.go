@@ -51,6 +51,7 @@ type model struct {
 	rt        *rapid.T
 	opts      *Options
 	pins      int // of the backlog
+	parkFrom  int // its parkThreshold
 	server    *Server
 	channel   *Channel
 	consumers []*modelConsumer
@@ -88,6 +89,7 @@ func playModel(t *testing.T, rt *rapid.T) error {
 	m.opts.MaxBytesPerFile = rapid.SampledFrom([]int64{200, 1 << 20}).Draw(rt, "max-bytes-per-file")
 	m.opts.SyncEvery = rapid.SampledFrom([]int64{1, 5, 2500}).Draw(rt, "sync-every")
 	m.pins = rapid.SampledFrom([]int{3, compactThreshold}).Draw(rt, "pins")
+	m.parkFrom = rapid.SampledFrom([]int{0, 2, parkThreshold}).Draw(rt, "park from")
 	if err := m.start(); err != nil {
 		return err
 	}
@@ -133,7 +135,7 @@ func (m *model) start() error {
 	}
 	m.channel.mu.Lock()
 	defer m.channel.mu.Unlock()
-	m.channel.backlog.compactThreshold = m.pins
+	m.channel.backlog.compactThreshold, m.channel.backlog.parkThreshold = m.pins, m.parkFrom
 	return nil
 }
 

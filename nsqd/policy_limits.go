@@ -126,6 +126,13 @@ func (e *enforcer) dropOldest(n int) {
 		if e.suspended() || !e.overflows() {
 			break
 		}
+		if c := e.channel; c != nil && c.firstDeferredIsParked() {
+			if n -= readMessages / 2; !c.unparkFirst() {
+				e.readRetryAt = time.Now().Add(readRetry).UnixNano()
+				break
+			}
+			continue
+		}
 		if e.oldestIsOnDisk(e.deferredPublished()) {
 			if n -= readMessages / 2; !e.readOldest() { // a read may yield only deferred messages
 				break
@@ -165,6 +172,9 @@ func (e *enforcer) deferredPublished() int64 {
 // popOldestOrDeferred removes the oldest ready message or the deferred one that is due first,
 // whichever is older. It returns nil if that requires reading the disk. mu is held.
 func (e *enforcer) popOldestOrDeferred() *Message {
+	if c := e.channel; c != nil && c.firstDeferredIsParked() {
+		return nil
+	}
 	limit := e.deferredPublished()
 	if m := e.popOldest(limit); m != nil || limit == math.MaxInt64 || e.oldestIsOnDisk(limit) {
 		return m

@@ -86,7 +86,7 @@ func (m *policyModel) start() {
 	queueOf(m.t, m.server, "t", "other")
 	m.must(m.server.metadata.persist())
 	m.source.mu.Lock()
-	m.source.compactThreshold = 3
+	m.source.compactThreshold, m.source.parkThreshold = 3, rapid.SampledFrom([]int{0, 2, parkThreshold}).Draw(m.rt, "park from")
 	m.source.mu.Unlock()
 	m.consumer, m.flying = &consumer{timeout: int64(modelTimeout), wake: make(chan struct{}, 1), evict: func() {}}, make(map[int]MessageID)
 	m.must(m.source.channel.subscribe(m.consumer, 0))
@@ -243,6 +243,10 @@ func unfinished(q queueRef) (numbers []int, size queueSize) {
 	}
 	q.mu.Unlock()
 	br.eachInMemory(add)
+	br.eachParked(diskqueue.Position{}, func(_ diskqueue.Position, w *WaitingMessage) bool {
+		add(w)
+		return true
+	})
 	br.eachOnDisk(diskqueue.Position{}, func(_ diskqueue.Position, w *WaitingMessage) bool {
 		if !br.superseded(w.ID) {
 			add(w)

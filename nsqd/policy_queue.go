@@ -67,7 +67,7 @@ func (q queueRef) size() queueSize {
 		}
 	}
 	if c := q.channel; c != nil {
-		size = size.plus(queueSize{int64(len(c.deferred)), c.deferredBytes})
+		size = size.plus(c.deferredSize())
 	}
 	return size
 }

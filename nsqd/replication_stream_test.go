@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/wire"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -83,6 +84,34 @@ func TestRequeueIsReplicated(t *testing.T) {
 		}
 		r.wantUnfinished(r.replica, 1)
 	})
+}
+
+func TestNewReplicaReceivesParkedMessages(t *testing.T) {
+	t.Parallel()
+	r := newReplicationRig(t)
+	r.primary = r.start(withReplica)
+	topic, c := r.queue(r.primary, "t", "c")
+	c.mu.Lock()
+	c.backlog.parkThreshold = 0
+	c.mu.Unlock()
+	r.publish(topic, 0, 40, 0)
+	co := r.subscribe(c)
+	var received []delivery
+	r.await("all messages are in flight", func() bool { received = c.take(co, received); return len(received) == 40 })
+	for i, d := range received {
+		if i%2 == 0 {
+			r.must(c.requeue(co, d.id, time.Hour))
+		} else {
+			c.finish(co, []MessageID{d.id}, func(_ MessageID, err error) { t.Error(err) })
+		}
+	}
+	r.replica = r.start()
+	r.awaitSync()
+	r.failOver(20)
+	_, c = r.queue(r.replica, "t", "c")
+	if got := listAll(t, c.browser(), unhurried(100, wire.MessageFilter{State: stateDeferred, MinAttempts: 1})); len(got) != 20 {
+		t.Errorf("%d messages kept their deadlines and attempts, want 20", len(got))
+	}
 }
 
 // Neither a failover nor a merge brings back messages or queues that were removed.

@@ -83,6 +83,38 @@ func TestShutdownOnAFullDiskLosesNothing(t *testing.T) {
 	}
 }
 
+func TestParkedMessagesSurviveAFullDisk(t *testing.T) {
+	for name, restart := range map[string]bool{"running": false, "restarted": true} {
+		t.Run(name, func(t *testing.T) {
+			volume := onTmpfs(t, smallVolumeSize, 0)
+			inLab(t, volume, func(l *lab) {
+				r := newParkingRig(l, 100)
+				other := filepath.Join(l.opts.DataPath, "other")
+				r.check(os.WriteFile(other, make([]byte, 256<<10), 0o600))
+				total := l.fillDisk(10 * time.Second)
+				r.consume(1, r.unexpected)
+				if restart {
+					r.check(os.Remove(other)) // enough for the deadlines, but not for the messages
+					l.close()
+					r = newParkingRig(newLab(l.t, volume), 100)
+					r.consume(1, r.unexpected)
+				}
+				r.sleep(15 * time.Second)
+				if n := r.resident(); n > 400 {
+					l.t.Errorf("%d of %d due messages are in memory", n, total)
+				}
+				for before := -1; before < int(r.counts().FinishCount); r.sleep(0) {
+					before = int(r.counts().FinishCount)
+					r.consume(total, r.fin)
+				}
+				if s := r.counts(); int(s.FinishCount) != total || s.DeferredCount != 0 {
+					l.t.Errorf("%d of %d messages were delivered, and %d are deferred", s.FinishCount, total, s.DeferredCount)
+				}
+			})
+		})
+	}
+}
+
 func TestPublishingResumesAfterAFullDisk(t *testing.T) {
 	inLab(t, onTmpfs(t, smallVolumeSize, 1000), func(l *lab) {
 		r := newDeliveryRig(l, 100)

@@ -215,7 +215,7 @@ func (c *Channel) stats(f StatsFilter, topic *quantile.Stream) ChannelStats {
 		Depth:            c.backlog.depth() + c.backlog.moving + c.backlog.outgoing.messages - later,
 		BackendDepth:     c.backlog.backendDepth() - later,
 		InFlightCount:    c.flights.count,
-		DeferredCount:    len(c.deferred) + int(later),
+		DeferredCount:    int(c.deferredSize().messages + later),
 		MessageCount:     c.messages,
 		RequeueCount:     c.requeues,
 		TimeoutCount:     c.timeouts,

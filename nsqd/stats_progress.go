@@ -88,6 +88,13 @@ func (c *Channel) measure(wall time.Time, readyOnDisk bool) progress.Channel {
 	for _, m := range c.deferred[:min(len(c.deferred), maxScanned)] {
 		p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
 	}
+	scanned := 0
+	for m := range c.backlog.parked.all() {
+		p.MaxAttempts = max(p.MaxAttempts, int(m.attempts))
+		if scanned++; scanned == maxScanned {
+			break
+		}
+	}
 	for _, l := range c.flights.lists {
 		for m, n := l.first, 0; m != nil && n < maxScanned; m, n = m.next, n+1 {
 			p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
@@ -103,7 +110,7 @@ func (c *Channel) measure(wall time.Time, readyOnDisk bool) progress.Channel {
 	}
 	if c.meter != nil {
 		m := c.meterAt(now, 0)
-		if c.backlog.depth() == 0 && c.flights.count == 0 && len(c.deferred) == 0 {
+		if c.backlog.depth() == 0 && c.flights.count == 0 && c.deferredSize().messages == 0 {
 			m.Cleared()
 		}
 		m.Read(time.Duration(now), wall, &p)

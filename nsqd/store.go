@@ -168,6 +168,25 @@ func (s *store) next() ([]*Message, error) {
 	return batch, nil
 }
 
+// reread returns the messages at records that next has returned, with nil for each damaged one.
+func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
+	bodies, err := s.queue.Reread(records)
+	if err != nil {
+		err = fmt.Errorf("read deferred messages from the disk queue of %s: %w", s.name, err)
+		s.health.failed(s.name, err)
+		return nil, err
+	}
+	messages := make([]*Message, len(bodies))
+	for i, b := range bodies {
+		if b != nil {
+			messages[i] = newMessage()
+			messages[i].decode(b) // cannot fail: the queue enforces a minimum length
+			messages[i].ownsBody = true
+		}
+	}
+	return messages, nil
+}
+
 // empty drops all messages.
 func (s *store) empty() error {
 	s.deadlines.clear()

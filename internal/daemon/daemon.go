@@ -12,6 +12,7 @@ import (
 	"time"
 
 	_ "nsqraft/internal/localtime" // log lines use local time
+	"nsqraft/internal/pacing"
 )
 
 // ballastSize is the size in bytes of the heap ballast; see Main.
@@ -26,9 +27,13 @@ const healthTimeout = 3 * time.Second
 // Main keeps a heap ballast that is never accessed, so it uses address space but no physical
 // memory. The garbage collector counts it as live and therefore runs less often. Without it, a
 // small heap under load is collected dozens of times per second. Resident memory grows by at
-// most ballastSize, and GOMEMLIMIT still applies.
+// most ballastSize, and GOMEMLIMIT still applies. Unless GOGC is set, package pacing lowers
+// the collector's headroom while the process has large indexes.
 func Main(run func(args []string, env func(string) (string, bool), stdout, stderr io.Writer) int) {
 	ballast := make([]byte, ballastSize)
+	if os.Getenv("GOGC") == "" {
+		pacing.Start(ballastSize)
+	}
 	code := run(os.Args[1:], os.LookupEnv, os.Stdout, os.Stderr)
 	runtime.KeepAlive(ballast)
 	os.Exit(code)

@@ -34,6 +34,7 @@
 //	queue.go    Options, Queue and its state; Open, Close, Empty, Delete, Depth
 //	put.go      appending: Put, PutFrames
 //	next.go     reading: Next, Release; handling of corrupt data
+//	held.go     locating and reading again the messages that are not released
 //	sync.go     sync rounds: group commit, positions, segment removal; the timer
 //	recover.go  the meta file; recovery in Open
 //	scan.go     parsing frames, and finding the next one after corrupt data

@@ -111,8 +111,7 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 			s.left -= n
 		}
 		if q.o.Hold {
-			q.held = append(q.held, held{at: head, lengths: slices.Clone(q.lengths)})
-			q.holding += n
+			q.holdLocked(head, to, q.lengths)
 		}
 		q.advanceLocked()
 		damage = q.appendMissedLocked(damage)
@@ -354,7 +353,7 @@ func (q *Queue) Release(n int64) {
 		for _, length := range first.lengths[:n] {
 			first.at.offset += prefix + int64(length)
 		}
-		first.lengths = first.lengths[n:]
+		first.lengths, first.number = first.lengths[n:], first.number+n
 		q.holding -= n
 		n = 0
 	}

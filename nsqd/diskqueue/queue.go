@@ -100,11 +100,12 @@ const unknown = -1
 
 // A segment is one data file.
 type segment struct {
-	number int64
-	size   int64 // bytes that belong to the queue; decreases only if the file was truncated
-	left   int64 // messages that Next has not returned, or unknown
-	kept   bool  // it was preserved as a .bad file
-	keep   bool  // to be renamed to .bad instead of removed
+	number  int64
+	size    int64 // bytes that belong to the queue; decreases only if the file was truncated
+	left    int64 // messages that Next has not returned, or unknown
+	kept    bool  // it was preserved as a .bad file
+	keep    bool  // to be renamed to .bad instead of removed
+	strikes int   // I/O errors of Reread since it last gave up a message
 
 	extents []*extent // of the snapshots that still have to read it
 }
@@ -112,12 +113,6 @@ type segment struct {
 // A position is a location in the queue. A position at the end of a segment, or in a missing
 // segment, denotes the start of the next segment.
 type position struct{ segment, offset int64 }
-
-// A held is a run of unreleased messages that one call of Next returned.
-type held struct {
-	at      position // start of the first message
-	lengths []int32
-}
 
 // A Queue is a FIFO of byte slices on disk, in the file format of
 // nsqio/go-diskqueue 1.1.

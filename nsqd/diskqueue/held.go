@@ -1,0 +1,198 @@
+package diskqueue
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"sort"
+	"syscall"
+)
+
+// A held is a run of adjacent messages that Next has returned and that are not released.
+type held struct {
+	at      position // start of the first message
+	end     int64    // offset after the last message
+	number  int64    // of the first message; consecutive across the runs of a queue
+	lengths []int32
+}
+
+// maxRun is the number of messages up to which holdLocked extends a run. A reader that keeps up with
+// the writer would otherwise need one run for each message.
+const maxRun = 256
+
+// holdLocked records that Next returns messages of the given lengths, which lie between at and the
+// offset end.
+func (q *Queue) holdLocked(at position, end int64, lengths []int32) {
+	q.holding += int64(len(lengths))
+	var number int64
+	if len(q.held) > 0 {
+		last := &q.held[len(q.held)-1]
+		if at == (position{last.at.segment, last.end}) && len(last.lengths)+len(lengths) <= maxRun {
+			last.lengths, last.end = append(last.lengths, lengths...), end
+			return
+		}
+		number = last.number + int64(len(last.lengths))
+	}
+	q.held = append(q.held, held{at: at, end: end, number: number, lengths: slices.Clone(lengths)})
+}
+
+// A Record is the location of a held message.
+type Record struct {
+	Position
+	Length int // of the message, in bytes
+}
+
+// Held returns the location of the held message that has i held messages before it. That message must
+// exist. Held does no I/O.
+func (q *Queue) Held(i int64) Record {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	number := q.held[0].number + i
+	run := &q.held[sort.Search(len(q.held), func(i int) bool { return q.held[i].number > number })-1]
+	offset, before := run.at.offset, number-run.number
+	for _, length := range run.lengths[:before] {
+		offset += prefix + int64(length)
+	}
+	return Record{Position{run.at.segment, offset}, int(run.lengths[before])}
+}
+
+// HeldBefore returns the number of held messages that start before p. It does no I/O.
+func (q *Queue) HeldBefore(p Position) int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	limit := position{p.Segment, p.Offset}
+	runs := sort.Search(len(q.held), func(i int) bool { return !q.held[i].at.before(limit) })
+	if runs == 0 {
+		return 0
+	}
+	run := &q.held[runs-1]
+	at, n := run.at, 0
+	for ; n < len(run.lengths) && at.before(limit); n++ {
+		at.offset += prefix + int64(run.lengths[n])
+	}
+	return run.number + int64(n) - q.held[0].number
+}
+
+// SnapshotHeld is Snapshot for the held messages.
+func (q *Queue) SnapshotHeld() *Snapshot {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	s, from := &Snapshot{q: q, depth: q.holding}, q.releasedLocked()
+	for _, segment := range q.segments[q.indexLocked(from.segment):q.indexLocked(q.head.segment+1)] {
+		e := &extent{segment: segment, to: segment.size}
+		if segment.number == from.segment {
+			e.from = from.offset
+		}
+		if segment.number == q.head.segment {
+			e.to = q.head.offset
+		}
+		if e.from < e.to {
+			s.extents, segment.extents = append(s.extents, e), append(segment.extents, e)
+		}
+	}
+	return s
+}
+
+// Reread returns the messages at the given records, each in an allocation of its own. A message is nil
+// if it is corrupt or its file is gone; unless it was released meanwhile, that is reported as in Next.
+// After an error, Reread may be called again. It blocks no other operation.
+func (q *Queue) Reread(records []Record) ([][]byte, error) {
+	r := rereader{q: q}
+	defer r.close()
+	messages, reported := make([][]byte, len(records)), make(map[int64]bool)
+	for i, record := range records {
+		message, reason, err := r.read(record)
+		if errors.Is(err, syscall.EIO) && q.strikeHeld(record.Segment) {
+			reason, err = err.Error(), nil
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read from disk queue %s: %w", q.name, err)
+		}
+		if messages[i] = message; reason != "" && !reported[record.Segment] {
+			reported[record.Segment] = true
+			q.reportHeld(record, reason)
+		}
+	}
+	return messages, nil
+}
+
+// A rereader reads records, and keeps the last segment open.
+type rereader struct {
+	q      *Queue
+	file   file // nil: closed
+	number int64
+}
+
+// read returns the message at the record, or the reason why it is lost.
+func (r *rereader) read(record Record) (message []byte, reason string, err error) {
+	if r.file == nil || r.number != record.Segment {
+		r.close()
+		r.number = record.Segment
+		r.file, err = r.q.dir.Open(r.q.file(record.Segment), os.O_RDONLY)
+	}
+	frame := make([]byte, prefix+record.Length)
+	if err == nil {
+		var got int
+		if got, err = r.file.ReadAt(frame, record.Offset); got == len(frame) {
+			err = nil
+		}
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, io.EOF):
+		return nil, "the file was truncated or deleted", nil
+	case err != nil:
+		return nil, "", err
+	}
+	if n, ok := r.q.format.length(frame); !ok || n != int64(record.Length) {
+		return nil, fmt.Sprintf("invalid message header: the length field is %d, and was %d", binary.BigEndian.Uint32(frame), record.Length), nil
+	}
+	return frame[prefix:], "", nil
+}
+
+func (r *rereader) close() {
+	if r.file != nil {
+		r.file.Close()
+		r.file = nil
+	}
+}
+
+// strikeHeld counts an I/O error of Reread in a segment, and reports whether the message must be given
+// up. See maxStrikes.
+func (q *Queue) strikeHeld(number int64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := q.indexLocked(number)
+	if i == len(q.segments) || q.segments[i].number != number {
+		return true // released meanwhile
+	}
+	s := q.segments[i]
+	if s.strikes++; s.strikes < maxStrikes {
+		return false
+	}
+	s.strikes = 0
+	return true
+}
+
+// reportHeld reports that the record is lost and preserves its segment, unless it was released.
+func (q *Queue) reportHeld(record Record, reason string) {
+	q.mu.Lock()
+	if len(q.held) == 0 || (position{record.Segment, record.Offset}).before(q.held[0].at) {
+		q.mu.Unlock()
+		return
+	}
+	s := q.segments[q.indexLocked(record.Segment)]
+	kept := s.kept
+	s.kept = true
+	if q.segments[len(q.segments)-1] == s {
+		q.sealed = true // new messages must not be appended to a corrupt segment
+	}
+	q.mu.Unlock()
+	if !kept {
+		q.keep(s)
+	}
+	q.report(&Damage{File: q.file(s.number), From: record.Offset, To: record.Offset + prefix + int64(record.Length), Reason: reason})
+}
