@@ -216,7 +216,10 @@ func (c *Channel) hurryLoaded(ids []MessageID) int {
 	waiting := c.backlog.memory.take()
 	c.backlog.memory.pushAll(slices.Concat(singles(found), waiting))
 	for _, m := range found {
-		m.due = 0
+		if m.due = 0; m.ticket != 0 && m.notBefore != 0 { // otherwise a restart would defer it again
+			c.backlog.store.deadlines.take(m.ID)
+			m.notBefore = 0
+		}
 		c.backlog.replication.returned(m, 0)
 	}
 	c.round += len(found)

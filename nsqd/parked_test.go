@@ -95,6 +95,24 @@ func TestParkedMessagesAreListedByDeadline(t *testing.T) {
 	})
 }
 
+func TestHurriedMessagesStayReadyAfterARestart(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		r := newParkingRig(l, 1)
+		r.put(1, 'd', 1, time.Hour)
+		r.put(1, 'r', 1, 0)
+		r.consume(1, func(d delivery) { r.req(d, time.Hour) })
+		listed, err := r.c.Messages(2)
+		r.check(err)
+		_, err = r.c.change(l.t.Context(), []MessageID{listed[0].ID, listed[1].ID}, r.c.hurrying())
+		r.check(err)
+		l.close()
+		r = newDeliveryRig(newLab(l.t, func(o *Options) { *o = *l.opts }), 2)
+		if r.consume(2, r.fin); r.counts().FinishCount != 2 {
+			l.t.Errorf("%d of 2 hurried messages were delivered", r.counts().FinishCount)
+		}
+	})
+}
+
 func TestDamageLosesOnlyTheDamagedParkedMessage(t *testing.T) {
 	inLab(t, withoutMemoryQueue, func(l *lab) {
 		r := newParkingRig(l, 0)
