@@ -2,6 +2,7 @@ package nsqd
 
 import (
 	"errors"
+	"math"
 	"time"
 
 	"nsqraft/internal/policy"
@@ -62,6 +63,25 @@ func (e *enforcer) noteReturning(m *Message) {
 	if e.policy.Overflow == policy.DropOldest && e.exceeds(e.size().plus(queueSize{1, m.frameSize()})) {
 		e.arm(0)
 	}
+}
+
+// divertHead diverts the messages at the head of the channel that have used their attempts, one batch at
+// a time until it finds none. Dead letters that were pending before a restart or failover thus need no
+// consumer to move. mu is held, and released during I/O.
+func (e *enforcer) divertHead() {
+	if !e.checkHead || e.suspended() || e.saturated() {
+		return
+	}
+	e.checkHead = false
+	var others []*Message
+	for _, m := range e.takeOldest(readMessages, math.MaxInt64) {
+		if e.policy.Exhausted(m.Attempts) && e.divert(m, 0) {
+			e.checkHead = true
+		} else {
+			others = append(others, m)
+		}
+	}
+	e.putBack(others)
 }
 
 // saturated reports whether the pending dead letters have reached their bound. mu is held.

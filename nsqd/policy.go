@@ -38,6 +38,7 @@ func (q queueRef) followPolicy() {
 	e.rejects.Store(p.Overflow == policy.Reject)
 	e.setBlocked(nil)
 	e.reconsider(e.takePending())
+	e.checkHead = q.channel != nil && p.MaxAttempts > 0
 	e.arm(0)
 }
 
@@ -57,6 +58,7 @@ type enforcer struct {
 	refused  queueSize     // the last publish, if it was rejected
 
 	pending    ring           // messages that wait for the dead-letter topic
+	checkHead  bool           // see divertHead
 	sending    int            // messages from pending that are being moved
 	retryAt    int64          // earliest next move after a failed one
 	targetFull bool           // that move failed because of a size limit
@@ -98,6 +100,7 @@ func (e *enforcer) run() {
 	e.armed, e.running = 0, true
 	e.dropOldest(moveMessages)
 	e.expire()
+	e.divertHead()
 	e.movePending()
 	e.logWarnings()
 	e.running = false
@@ -115,7 +118,7 @@ func (e *enforcer) schedule() {
 	if e.suspended() {
 		earliest = now + int64(readRetry)
 	}
-	if e.overflows() {
+	if e.overflows() || e.checkHead && !e.saturated() {
 		e.arm(earliest)
 	}
 	if e.pending.len() > 0 {
@@ -148,6 +151,10 @@ func (b *backlog) enforce(batch []chunk) {
 		e.refused = queueSize{}
 		if e.policy.MaxAge > 0 {
 			e.arm(batch[0].published() + int64(e.policy.MaxAge))
+		}
+		if m := batch[0].single; m != nil && e.channel != nil && e.policy.Exhausted(m.Attempts) {
+			e.checkHead = true
+			e.arm(0)
 		}
 		if e.overflows() { // last, because it may recycle the batch's messages
 			e.dropOldest(countOf(batch) + moveMessages)

@@ -172,8 +172,11 @@ func TestFullDeadLetterTopicBlocksNothing(t *testing.T) {
 		l.close()
 		l = newLab(l.t, inDir(l.opts.DataPath))
 		l.setPolicies(policies...)
-		l.wantBodies("t", "c")
+		if s := l.status("t", "c"); s.Pending != 7 || s.Blocked == "" {
+			l.t.Errorf("after a restart, the source reports %+v", s)
+		}
 		l.wantBodies("dead", "c", poison...)
+		l.wantBodies("t", "c")
 		if s := l.status("t", "c"); s.Pending != 0 || s.Blocked != "" {
 			l.t.Errorf("after the target was consumed, the source reports %+v", s)
 		}
@@ -481,9 +484,11 @@ func TestPoliciesFreeDiskSpaceWithinAFile(t *testing.T) {
 	for name, tt := range map[string]struct {
 		policy policy.Policy
 		most   int64
+		pause  time.Duration
 	}{
-		"expiry":      {policy.Policy{Selector: on("t", ""), MaxAge: policy.Duration(time.Second)}, 1 << 20},
-		"drop-oldest": {policy.Policy{Selector: on("t", ""), MaxBytes: 1 << 20, Overflow: policy.DropOldest}, 4 << 20},
+		"expiry":      {policy.Policy{Selector: on("t", ""), MaxAge: policy.Duration(time.Second)}, 1 << 20, time.Second},
+		"drop-oldest": {policy.Policy{Selector: on("t", ""), MaxBytes: 1 << 20, Overflow: policy.DropOldest}, 4 << 20, time.Second},
+		"burst":       {policy.Policy{Selector: on("t", ""), MaxBytes: 1 << 20, Overflow: policy.DropOldest}, 4 << 20, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, func(o *Options) { o.MemQueueSize = 0 }, func(l *lab) {
@@ -491,7 +496,7 @@ func TestPoliciesFreeDiskSpaceWithinAFile(t *testing.T) {
 				q := queueOf(t, l.Server, "t", "c")
 				for range 24 {
 					q.topic.Publish(slices.Repeat([][]byte{make([]byte, 100<<10)}, 5), 0)
-					time.Sleep(time.Second)
+					time.Sleep(tt.pause)
 				}
 				if used := l.diskUse("t:c"); used > tt.most {
 					t.Errorf("the queue uses %d bytes after 12 MB were published", used)
