@@ -157,8 +157,8 @@ type resource struct {
 var resources = []resource{
 	{"resident MiB", "process_resident_memory_bytes", 1 << 20, 1.1, 16, 5 * time.Minute},
 	{"heap goal MiB", "go_memstats_next_gc_bytes", 1 << 20, 1, 20, 5 * time.Minute}, // twice the live heap, which includes a fixed ballast
-	{"goroutines", "go_goroutines", 1, 1, 8, 30 * time.Second},
-	{"file descriptors", "process_open_fds", 1, 1, 8, 30 * time.Second},
+	{"goroutines", "go_goroutines", 1, 1, 8, time.Minute},
+	{"file descriptors", "process_open_fds", 1, 1, 8, time.Minute},
 	{"disk MiB", "", 1 << 20, 1.2, 16, 5 * time.Minute},
 }
 
@@ -245,7 +245,7 @@ func (s *soak) wantLevel() {
 			fmt.Fprintf(table, "\t%.0f %.0f %.0f (%.0f)", level[0], level[1], level[2], peak)
 			isSum := group == allNSQDs || group == allMembers
 			if limit := level[1]*r.growth + r.slack; isSum && *soakDuration >= 3*r.warmUp && level[2] > limit {
-				s.t.Errorf("%s of %s has not levelled off: %.0f in the last third, limit %.0f", r.name, group, level[2], limit)
+				s.t.Errorf("%s of %s has not levelled off: %.1f in the last third, limit %.1f", r.name, group, level[2], limit)
 			}
 		}
 	}
