@@ -122,10 +122,10 @@ func (s *shop) startPublisher(b *broker) {
 			case <-ctx.Done():
 				return
 			}
-			s.publishOrders(producer, 20)
-			s.publishJobs(address, 5)
+			s.publishOrders(producer, 40)
+			s.publishJobs(address, 10)
 			<-p.turn
-			time.Sleep(250 * time.Millisecond)
+			time.Sleep(500 * time.Millisecond)
 		}
 	})
 	s.t.Cleanup(p.stop)
