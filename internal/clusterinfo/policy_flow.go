@@ -19,8 +19,10 @@ import (
 type policyFlow struct {
 	change      *PolicyChange
 	view        *View
+	node        *Node
 	deadLetters map[string][]messageGroup       // by the topic that receives them
 	effects     map[policy.Selector]QueueEffect // added to; shared by the flows of all nsqds
+	affected    bool                            // this flow has added an effect
 }
 
 // A messageGroup is a number of messages that a policyFlow treats alike.
@@ -35,6 +37,9 @@ const (
 	unknownAge = time.Duration(math.MaxInt64)
 	// maxGroup keeps sums from overflowing, because each channel in a chain multiplies the messages.
 	maxGroup = 1 << 40
+
+	messageOverhead = 30      // bytes that a size limit counts in addition to a body
+	defaultMaxBody  = 1 << 20 // nsqd's default --max-msg-size
 )
 
 // mergeGroups returns the sum of the groups' counts, with their average size.
@@ -47,8 +52,9 @@ func mergeGroups(groups []messageGroup) (all messageGroup) {
 	return all
 }
 
-// follow adds the effects on the topics of one nsqd.
-func (f *policyFlow) follow(topics []*TopicStats) {
+// follow adds the effects on the nsqd's topics.
+func (f *policyFlow) follow() {
+	topics := f.node.Stats.Topics
 	byName := make(map[string]*TopicStats, len(topics))
 	for _, t := range topics {
 		byName[t.Name] = t
@@ -117,12 +123,12 @@ func (f *policyFlow) followTopic(t *TopicStats) {
 		own.Progress = &progress.Channel{Queue: *t.Progress}
 	}
 	if keepsMessages {
-		arriving = f.followQueue(t.Name, own, arriving)
+		arriving = f.followQueue(t, own, arriving)
 	} else {
-		arriving = append(arriving, readyMessages(own))
+		arriving = append(arriving, f.readyMessages(t, own))
 	}
 	for _, c := range channels {
-		f.followQueue(t.Name, c, arriving)
+		f.followQueue(t, c, arriving)
 	}
 }
 
@@ -133,7 +139,15 @@ func pendingDeadLetters(q *ChannelStats) int64 {
 	return q.Policy.Pending
 }
 
-func readyMessages(q *ChannelStats) messageGroup {
+// readyMessages returns the ready messages of q, which is a queue of t.
+func (f *policyFlow) readyMessages(t *TopicStats, q *ChannelStats) messageGroup {
+	if !f.node.Measures() { // upstream NSQ reports neither the age nor the size of a backlog
+		body := float64(defaultMaxBody)
+		if t.MessageCount > 0 && t.MessageBytes > 0 {
+			body = float64(t.MessageBytes) / float64(t.MessageCount)
+		}
+		return messageGroup{count: max(q.Depth, 0), size: body + messageOverhead, age: unknownAge}
+	}
 	s := q.State()
 	unfinished := s.Depth + s.Deferred + max(s.InFlight, 0) + pendingDeadLetters(q)
 	return messageGroup{count: max(s.Depth, 0), size: float64(s.Bytes) / float64(max(unfinished, 1)), age: progress.Duration(s.OldestAge)}
@@ -141,12 +155,13 @@ func readyMessages(q *ChannelStats) messageGroup {
 
 // followQueue applies the new policy to the messages of q and to those that arrive there. It returns the
 // messages that may remain. A topic's own queue has no name.
-func (f *policyFlow) followQueue(topic string, q *ChannelStats, arriving []messageGroup) []messageGroup {
-	change, queue := f.change.at(topic, q.Name), policy.Selector{Topic: topic, Channel: q.Name}
+func (f *policyFlow) followQueue(t *TopicStats, q *ChannelStats, arriving []messageGroup) []messageGroup {
+	change, queue := f.change.at(t.Name, q.Name), policy.Selector{Topic: t.Name, Channel: q.Name}
 	now, effect := change.now, f.effects[queue]
-	ready := readyMessages(q)
+	before := effect
+	ready := f.readyMessages(t, q)
 	groups := []messageGroup{ready, {count: max(q.DeferredCount, 0), size: ready.size, age: unknownAge}}
-	if held := mergeGroups(groups); change.old != now && now.Overflow == policy.Reject && held.count > 0 && held.count >= capacity(now, held) {
+	if held := mergeGroups(groups); f.node.Measures() && change.old != now && now.Overflow == policy.Reject && held.count > 0 && held.count >= capacity(now, held) {
 		effect.FullOn++
 	}
 
@@ -186,8 +201,8 @@ func (f *policyFlow) followQueue(topic string, q *ChannelStats, arriving []messa
 	}
 	f.send(now.DeadLetterTopic, waiting, change.redirects())
 	f.send(now.DeadLetterTopic, diverted, true)
-	if effect != (QueueEffect{}) {
-		f.effects[queue] = effect
+	if effect != before {
+		f.effects[queue], f.affected = effect, true
 	}
 	return groups
 }

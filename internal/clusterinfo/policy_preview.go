@@ -15,6 +15,8 @@ type PolicyPreview struct {
 	Effects []QueueEffect `json:"effects"` // the queues whose messages are affected, sorted; their own policy may be unchanged
 	// Unknown lists the nsqds that could not be asked, if the change can discard messages on them.
 	Unknown []string `json:"unknown_nsqds"`
+	// AfterUpgrade lists the upstream nsqds that Effects includes. Their messages are affected once they are upgraded.
+	AfterUpgrade []string `json:"after_upgrade_nsqds"`
 }
 
 // A QueueEffect is the estimated effect of a PolicyChange on one queue, summed over the nsqds.
@@ -63,6 +65,9 @@ func (p *PolicyPreview) Sentences() (sentences []string) {
 	if _, queues := sum(func(e QueueEffect) int64 { return int64(e.FullOn) }); queues != "" {
 		sentences = append(sentences, fmt.Sprintf("The size limit is already reached in %s, so publishes are rejected until the backlog shrinks.", queues))
 	}
+	if len(p.AfterUpgrade) > 0 {
+		sentences = append(sentences, fmt.Sprintf("This includes the messages on %s, where the policy applies after an upgrade.", phrase.List(p.AfterUpgrade)))
+	}
 	if len(p.Unknown) > 0 {
 		sentences = append(sentences, fmt.Sprintf("An unknown number of messages may be discarded on %s, which did not respond.", phrase.List(p.Unknown)))
 	}
@@ -70,10 +75,10 @@ func (p *PolicyPreview) Sentences() (sentences []string) {
 }
 
 // Preview estimates the effect of the change from the nsqds' stats in v. It follows the messages into
-// the channels and dead-letter topics that they will reach. It skips upstream nsqds, which enforce no
-// policy.
+// the channels and dead-letter topics that they will reach. It includes upstream nsqds, because they
+// apply the policies to their backlog when they are upgraded.
 func (c *PolicyChange) Preview(v *View) *PolicyPreview {
-	preview := &PolicyPreview{Effects: []QueueEffect{}, Unknown: []string{}}
+	preview := &PolicyPreview{Effects: []QueueEffect{}, Unknown: []string{}, AfterUpgrade: []string{}}
 	changed, effects := make(map[policy.Selector]bool), make(map[policy.Selector]QueueEffect)
 	count := func(topic, channel string) {
 		if q := c.at(topic, channel); q.old != q.now {
@@ -88,7 +93,7 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 			if mayDiscard {
 				preview.Unknown = append(preview.Unknown, n.Address)
 			}
-		case n.Measures():
+		default:
 			for _, t := range n.Stats.Topics {
 				if len(t.Channels) == 0 || t.Paused || t.Depth > 0 {
 					count(t.Name, "")
@@ -97,8 +102,10 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 					count(t.Name, ch.Name)
 				}
 			}
-			flow := policyFlow{change: c, view: v, deadLetters: make(map[string][]messageGroup), effects: effects}
-			flow.follow(n.Stats.Topics)
+			flow := policyFlow{change: c, view: v, node: n, deadLetters: make(map[string][]messageGroup), effects: effects}
+			if flow.follow(); flow.affected && !n.Measures() {
+				preview.AfterUpgrade = append(preview.AfterUpgrade, n.Address)
+			}
 		}
 	}
 	preview.Queues = len(changed)

@@ -19,9 +19,7 @@ func TestPolicyPreview(t *testing.T) {
 		return &Node{Address: address, State: state, Stats: &NodeStats{Refusals: new(progress.Refusals),
 			Topics: []*TopicStats{{Name: "logs", Channels: []*ChannelStats{channel}}}}}
 	}
-	upstream := node("upstream", Up)
-	upstream.Stats.Refusals = nil
-	view := &View{Nodes: []*Node{node("a", Up), node("b", Up), node("down", Down), upstream}}
+	view := &View{Nodes: []*Node{node("a", Up), node("b", Up), node("down", Down)}}
 
 	logs, all := policy.Selector{Topic: "logs"}, policy.Selector{Topic: "*"}
 	drop := func(s policy.Selector, depth, bytes int64) policy.Policy {
@@ -74,6 +72,39 @@ func TestPolicyPreview(t *testing.T) {
 				t.Errorf("Discards() = %v, want %v", got.Discards(), want)
 			}
 		})
+	}
+}
+
+// An upstream nsqd applies the policies to its backlog when it is upgraded.
+func TestPolicyPreviewOfUpstreamNSQD(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		published int64 // messages of 70 bytes since nsqd started
+		set       policy.Policy
+		want      QueueEffect
+	}{
+		{"depth", 100, policy.Policy{MaxDepth: 10, Overflow: policy.DropOldest}, QueueEffect{Dropped: 90}},
+		{"within the limit", 100, policy.Policy{MaxDepth: 100, MaxBytes: 10_000, Overflow: policy.DropOldest}, QueueEffect{}},
+		{"bytes", 100, policy.Policy{MaxBytes: 2000, Overflow: policy.DropOldest}, QueueEffect{Dropped: 80}},
+		{"unknown size", 0, policy.Policy{MaxBytes: 10_000, Overflow: policy.DropOldest}, QueueEffect{Dropped: 100}},
+		{"unknown age", 100, policy.Policy{MaxAge: policy.Duration(time.Hour)}, QueueEffect{Expired: 100}},
+		{"reject", 100, policy.Policy{MaxDepth: 10}, QueueEffect{}},
+	} {
+		topic := &TopicStats{Name: "t", MessageCount: tt.published, MessageBytes: 70 * tt.published, Channels: []*ChannelStats{{Name: "c", Depth: 100}}}
+		tt.set.Topic = "t"
+		change, err := PlanPolicySet(new(policy.Document), tt.set)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var want []QueueEffect
+		if tt.want != (QueueEffect{}) {
+			tt.want.Topic, tt.want.Channel = "t", "c"
+			want = append(want, tt.want)
+		}
+		got := change.Preview(&View{Nodes: []*Node{{Address: "upstream", State: Up, Stats: &NodeStats{Topics: []*TopicStats{topic}}}}})
+		if !slices.Equal(got.Effects, want) || got.Discards() != (want != nil) || len(got.AfterUpgrade) != len(want) {
+			t.Errorf("%s: got %+v, want %+v", tt.name, got, want)
+		}
 	}
 }
 
