@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -145,13 +146,29 @@ func readPolicy(body io.Reader) (p policy.Policy, err error) {
 	decoder.DisallowUnknownFields()
 	err = decoder.Decode(&p)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return p, fmt.Errorf("%w: %s must not be the JSON %s", policy.ErrInvalid, strings.TrimPrefix(wrong.Field, "Selector."), wrong.Value)
+		return p, fmt.Errorf("%w: %s must be %s, not the JSON %s", policy.ErrInvalid, strings.TrimPrefix(wrong.Field, "Selector."), jsonForm(wrong.Type), wrong.Value)
 	} else if errors.Is(err, policy.ErrInvalid) {
 		return p, err
 	} else if err != nil {
 		return p, fmt.Errorf("%w: %s", policy.ErrInvalid, strings.TrimPrefix(err.Error(), "json: "))
 	}
 	return p, p.Validate()
+}
+
+// jsonForm describes the JSON value that a field of policy.Policy requires.
+func jsonForm(t reflect.Type) string {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	switch {
+	case t == reflect.TypeFor[policy.Duration]():
+		return `a duration string such as "90s" or "7d"`
+	case t.Kind() == reflect.String:
+		return "a string"
+	case t.Kind() == reflect.Bool:
+		return "true or false"
+	}
+	return "a whole number such as 100"
 }
 
 // policyError converts an error of package policy to an HTTP error, and returns others unchanged.
