@@ -74,7 +74,7 @@ func unenforced(v *clusterinfo.View) []clusterinfo.Enforcement {
 		}
 		switch {
 		case e.State == "" || e.State == clusterinfo.Enforcing || n.State == clusterinfo.Unknown || n.Stale() && !n.GoneSince.IsZero():
-		case len(stored.Policies) > 0 || e.State == clusterinfo.Outdated:
+		case len(stored.Policies) > 0 || e.State == clusterinfo.Outdated || e.State == clusterinfo.OtherCluster:
 			list = append(list, e)
 		}
 	}
@@ -133,13 +133,14 @@ type queuePolicy struct {
 }
 
 // appendQueuePolicy appends the policy of a queue to list, unless it has neither a policy nor counts. The
-// registry decides which policy is effective. Without it, the nsqds' report in s does, which may be nil.
+// registry decides which policy is effective. Without it, or if it never had a policy, the nsqds' report in
+// s does, which may be nil.
 func appendQueuePolicy(list []queuePolicy, v *clusterinfo.View, topic, channel string, s *policy.Status) []queuePolicy {
 	q := queuePolicy{Channel: channel}
 	if s != nil {
 		q.Status, q.Effective = *s, s.Applied
 	}
-	if stored := v.Policies(); stored != nil && stored.Set != nil {
+	if stored := v.Policies(); stored != nil && stored.Set != nil && stored.Revision > 0 {
 		q.Effective = stored.Set.Resolve(topic, channel)
 	}
 	if q.Effective == nil && q.DeadLettered.Total+q.Expired.Total+q.Dropped.Total+q.Rejected.Total == 0 && q.Pending == 0 {

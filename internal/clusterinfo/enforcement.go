@@ -62,11 +62,11 @@ type syncedPolicies struct {
 
 // pollEnforcement compares the policies of n with want, which must have been read before. Once they
 // match, it sends no request until want changes or the nsqd restarts.
-func (p *Poller) pollEnforcement(ctx context.Context, n *nodePoll, want *RegistryPolicies, started int64, cost *time.Duration) Enforcement {
-	if want == nil || want.Revision == 0 {
+func (p *Poller) pollEnforcement(ctx context.Context, n *nodePoll, want *RegistryPolicies, stats *NodeStats, cost *time.Duration) Enforcement {
+	if want == nil || want.Revision == 0 && !stats.appliesPolicies() { // a rebuilt registry has revision 0 too
 		return Enforcement{}
 	}
-	synced := syncedPolicies{want.Cluster, want.Revision, want.Changed, started}
+	synced := syncedPolicies{want.Cluster, want.Revision, want.Changed, stats.StartTime}
 	if n.synced == synced {
 		return Enforcement{NSQD: n.address, State: Enforcing}
 	}
@@ -76,6 +76,14 @@ func (p *Poller) pollEnforcement(ctx context.Context, n *nodePoll, want *Registr
 		n.synced = synced
 	}
 	return e
+}
+
+// appliesPolicies reports whether a policy applies to any queue of the nsqd.
+func (s *NodeStats) appliesPolicies() bool {
+	applies := func(status *policy.Status) bool { return status != nil && status.Applied != nil }
+	return slices.ContainsFunc(s.Topics, func(t *TopicStats) bool {
+		return applies(t.Policy) || slices.ContainsFunc(t.Channels, func(c *ChannelStats) bool { return applies(c.Policy) })
+	})
 }
 
 // addStatus adds one nsqd's status of a queue to sum and returns the result. Either may be nil. It may

@@ -73,5 +73,12 @@ func TestPollerComparesPolicies(t *testing.T) {
 		want(Outdated)
 		network.set("new:4151", "/policies", second)
 		want(Enforcing)
+
+		network.set("new:4151", "/stats", `{"topics":[{"topic_name":"t","policy":{"applied":{"topic":"t","exempt":true}}}]}`)
+		network.set("l:4161", "/policies", `{"cluster_id":"rebuilt","revision":0,"policies":[]}`)
+		time.Sleep(5 * time.Second)
+		if a, b := p.View().Node("new:4151").Enforcement, p.View().Node("old:4151").Enforcement; a.State != OtherCluster || b.State != "" {
+			t.Errorf("after a rebuild, got %+v and %+v, want %s and no state", a, b, OtherCluster)
+		}
 	})
 }

@@ -334,7 +334,7 @@ func (p *Poller) startNode(n *nodePoll) {
 		if err != nil {
 			n.upstreamAt, n.infoAt, n.gaugesAt = time.Time{}, time.Time{}, time.Time{}
 		} else {
-			a.enforcement = p.pollEnforcement(ctx, n, policies, a.stats.StartTime, &cost)
+			a.enforcement = p.pollEnforcement(ctx, n, policies, a.stats, &cost)
 		}
 		return func() { n.apply(a) }, cost, err
 	})
