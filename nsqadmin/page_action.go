@@ -174,7 +174,7 @@ func holdings(t *clusterinfo.Topic, channel string, nodes []string) (out []holdi
 	if c := t.Channel(channel); c != nil {
 		for _, n := range c.Nodes {
 			if keep(n.Node) {
-				out = append(out, holding{n.Node, n.Stats.Depth + n.Stats.InFlightCount + n.Stats.DeferredCount})
+				out = append(out, holding{n.Node, n.Stats.Unfinished()})
 			}
 		}
 	}

@@ -245,6 +245,9 @@ func (p *pages) confirmDrain(r *http.Request, n *clusterinfo.Node) (*page, error
 		},
 		Beware: []string{"To cancel the drain, restart the nsqd."},
 	}
+	if pending := n.PendingDeadLetters(); pending > 0 {
+		c.Beware = append(c.Beware, "The nsqd also has "+phrase.Count(pending, "pending dead letter")+", which a drain does not deliver.")
+	}
 	if n.Clients == 0 && n.Depth > 0 {
 		c.Beware = append(c.Beware, "The nsqd has no consumers. The drain cannot finish until a consumer connects.")
 	}

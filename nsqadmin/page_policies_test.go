@@ -65,6 +65,29 @@ func TestPoliciesAreShown(t *testing.T) {
 	s.get("/policies?confirm=delete&topic=t000").want(t, 403)
 }
 
+func TestPoliciesOfALostRegistry(t *testing.T) {
+	f := healthyFake()
+	f.storePolicies()
+	stored := f.v.Policies()
+	stored.Cluster, stored.Revision = "new", 0
+	lost := &policy.Document{Cluster: "lost", Revision: 7, Policies: []policy.Policy{billingPolicy}}
+	f.v.Nodes[0].Enforcement = clusterinfo.EnforcementOf(&stored.Document, f.v.Nodes[0].Address, lost, nil)
+	f.v.Topic("orders").Channel("billing").Policy = &policy.Status{Applied: &billingPolicy}
+	s := newSite(t, f, "")
+	s.get("/policies").want(t, 200, "it has the policies of cluster lost", "The registry has no policies")
+	s.get("/topics/orders/billing").want(t, 200, "max-attempts=5")
+}
+
+func TestConfirmationsCountPendingDeadLetters(t *testing.T) {
+	f := healthyFake()
+	on := f.v.Topic("orders").Channel("search").Nodes[0]
+	on.Stats.Depth, on.Stats.InFlightCount, on.Stats.DeferredCount, on.Stats.Policy = 0, 0, 0, &policy.Status{Pending: 45}
+	if got := total(holdings(f.v.Topic("orders"), "search", []string{on.Node.Address})); got != 45 {
+		t.Errorf("emptying the channel drops %d messages, want 45", got)
+	}
+	newSite(t, f, "").get("/nodes/"+on.Node.Address+"?confirm=drain").want(t, 200, "45 pending dead letters")
+}
+
 func TestPoliciesUnavailable(t *testing.T) {
 	for want, f := range map[string]*fake{
 		"Upstream nsqlookupd cannot store policies": stockFake(), "Upgrade all members": healthyFake(),
@@ -107,7 +130,7 @@ func TestPolicyChanges(t *testing.T) {
 		want   string // in the body
 		audit  string // empty if no action runs
 	}{
-		{"preview", drop, nil, 200, "discards about 400 messages from orders/search", ""},
+		{"preview", drop, nil, 200, "discards about 600 messages from orders/search", ""},
 		{"harmless preview", []string{"action", "set", "topic", "cl*", "max_depth", "5"}, nil, 200, "More specific policies take precedence: clicks.", ""},
 		{"set", slices.Concat(drop, []string{"confirmed", "1", "revision", "7"}), nil, 303, "", "ann set policy orders/search to --max-depth=12 --overflow=drop-oldest"},
 		{"outdated preview", slices.Concat(drop, []string{"confirmed", "1", "revision", "6"}), nil, 422, "changed by someone else", ""},

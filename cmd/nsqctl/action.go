@@ -88,7 +88,7 @@ func topicObject(a action, t *clusterinfo.Topic) object {
 	if a.name != emptyAction.name {
 		o.Clients = t.Clients
 		for _, c := range t.Channels {
-			o.Messages += unfinished(c)
+			o.Messages += c.Unfinished()
 		}
 	}
 	for _, n := range t.Nodes {
@@ -97,21 +97,12 @@ func topicObject(a action, t *clusterinfo.Topic) object {
 	return o
 }
 
-// unfinished returns the number of messages that c holds, including its pending dead letters.
-func unfinished(c *clusterinfo.Channel) int64 {
-	n := c.Depth + c.InFlight + c.Deferred
-	if c.Policy != nil {
-		n += c.Policy.Pending
-	}
-	return n
-}
-
 // channelObject returns the object for c. Its nsqds are those that report the channel, plus
 // the topic's unresponsive nsqds, which may also have it.
 func channelObject(a action, t *clusterinfo.Topic, c *clusterinfo.Channel) object {
 	o := object{
 		Action: a.name, Topic: c.Topic, Channel: c.Name,
-		Messages: unfinished(c), Clients: c.Clients, Nodes: []string{}, stale: c.StaleNodes,
+		Messages: c.Unfinished(), Clients: c.Clients, Nodes: []string{}, stale: c.StaleNodes,
 	}
 	for _, n := range c.Nodes {
 		o.Nodes = append(o.Nodes, n.Node.Address)

@@ -259,8 +259,9 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 		Nodes   []channelNSQDRow `json:"nodes"`
 		Clients []clientRow      `json:"clients"`
 
-		PausedInRegistry bool `json:"paused_in_registry,omitempty"`
-	}{newChannelRow(c, judged), []channelNSQDRow{}, []clientRow{}, c.PausedInRegistry}
+		PausedInRegistry bool  `json:"paused_in_registry,omitempty"`
+		Pending          int64 `json:"pending_dead_letters,omitempty"`
+	}{newChannelRow(c, judged), []channelNSQDRow{}, []clientRow{}, c.PausedInRegistry, clusterinfo.PendingDeadLetters(c.Policy)}
 	var nsqds []*clusterinfo.Node
 	for _, n := range c.Nodes {
 		value.Nodes = append(value.Nodes, newChannelNSQDRow(n))
@@ -270,7 +271,9 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, render.Count(c.Depth), render.Count(c.InFlight), render.Plural(int(c.Clients), "consumer"))
 		writeRegistryPause(out, c.PausedInRegistry, c.Paused)
-		writeAppliedPolicy(out, c.Policy)
+		if writeAppliedPolicy(out, c.Policy); c.Policy != nil {
+			writePendingDeadLetters(out, c.Topic+"/"+c.Name, c.Policy.Pending, c.Policy.Blocked)
+		}
 		if out.Blank(); len(value.Nodes) > 0 {
 			render.Table(out, channelNSQDColumns, value.Nodes)
 			out.Blank()

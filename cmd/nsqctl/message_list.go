@@ -82,6 +82,19 @@ func (q *messageQueue) String() string {
 	return strings.TrimSuffix(q.query.Topic+"/"+q.query.Channel, "/")
 }
 
+// pendingDeadLetters returns the number of messages that wait for the dead-letter topic on the selected
+// nsqds. nsqd does not list them.
+func (q *messageQueue) pendingDeadLetters() (pending int64) {
+	if c := q.view.Topic(q.query.Topic).Channel(q.query.Channel); c != nil {
+		for _, on := range c.Nodes {
+			if slices.Contains(q.nodes, on.Node) {
+				pending += clusterinfo.PendingDeadLetters(on.Stats.Policy)
+			}
+		}
+	}
+	return pending
+}
+
 // A locatedMessage is an unfinished message with its nsqd.
 type locatedMessage struct {
 	wire.Message
@@ -178,19 +191,24 @@ func (q *messageQueue) find(ctx context.Context, ids []string) ([]locatedMessage
 // finishListing reports on stderr what a listing of shown messages has left out, and returns a
 // failure if incomplete is not nil.
 func (con *console) finishListing(q *messageQueue, shown int, more bool, incomplete error) error {
+	pending := q.pendingDeadLetters()
 	switch {
 	case more:
 		con.note("stopped after %s; raise -n to see more", render.Plural(shown, "message"))
 	case shown > 0 || incomplete != nil:
 	case q.query.Filter != wire.MessageFilter{}:
 		con.note("no message in %s matches the filters", q)
+	case pending > 0:
 	case q.query.Channel == "" && len(q.view.Topic(q.query.Topic).Channels) > 0:
 		con.note("no messages are queued in topic %s itself", q)
 	default:
 		con.note("no messages are queued in %s", q)
 	}
+	if pending > 0 {
+		con.note("the listing omits %s of %s; see nsqctl policy show %s", render.Plural(int(pending), "pending dead letter"), q, q.query.Topic)
+	}
 	for _, c := range q.view.Topic(q.query.Topic).Channels {
-		if n := c.Depth + c.InFlight + c.Deferred; q.query.Channel == "" && n > 0 {
+		if n := c.Unfinished(); q.query.Channel == "" && n > 0 {
 			con.note("channel %s has %s; see nsqctl message ls %s %s", c.Name, render.Plural(int(n), "message"), q.query.Topic, c.Name)
 		}
 	}

@@ -2,9 +2,14 @@ package main
 
 import (
 	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -17,6 +22,30 @@ func bigFile(_ *world, ts *testscript.TestScript, args []string) {
 	n, err := strconv.Atoi(args[1])
 	ts.Check(err)
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(strings.Repeat("x", n)), 0o600))
+}
+
+// requeue is the script command "requeue NSQD TOPIC CHANNEL N".
+func (w *world) requeue(ts *testscript.TestScript, args []string) {
+	n, err := strconv.Atoi(args[3])
+	ts.Check(err)
+	conn, err := net.Dial("tcp", w.nsqds[args[0]].TCP)
+	ts.Check(err)
+	ts.Defer(func() { conn.Close() })
+	ts.Check(conn.SetDeadline(time.Now().Add(patience)))
+	_, err = fmt.Fprintf(conn, "  V2SUB %s %s\nRDY %d\n", args[1], args[2], n)
+	ts.Check(err)
+	commands := "RDY 0\n"
+	for n > 0 {
+		var header struct{ Size, Type uint32 }
+		ts.Check(binary.Read(conn, binary.BigEndian, &header))
+		frame := make([]byte, header.Size-4)
+		_, err := io.ReadFull(conn, frame)
+		if ts.Check(err); header.Type == 2 { // a message: its ID follows the timestamp and the attempts
+			commands, n = commands+"REQ "+string(frame[10:26])+" 0\n", n-1
+		}
+	}
+	_, err = io.WriteString(conn, commands)
+	ts.Check(err)
 }
 
 // messageID is the script command "messageid NSQD TOPIC CHANNEL TEXT".

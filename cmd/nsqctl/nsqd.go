@@ -318,7 +318,10 @@ func newDrainCommand(p *program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.", n.Address, render.Plural(int(n.Depth), "message"), render.Count(n.InFlight), render.Plural(int(n.Clients), "consumer"))
+			plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.", n.Address, render.Plural(int(n.Unfinished()), "message"), render.Count(n.InFlight), render.Plural(int(n.Clients), "consumer"))
+			if pending := n.PendingDeadLetters(); pending > 0 {
+				plan += fmt.Sprintf(" This includes %s, which a drain does not deliver.", render.Plural(int(pending), "pending dead letter"))
+			}
 			if dry {
 				if err := p.daemons.client.MayDrain(ctx, n.Address); err != nil {
 					return drainFailure(err)
@@ -381,7 +384,7 @@ func (p *program) awaitDrained(ctx context.Context, address string) error {
 			left := int64(0)
 			for _, t := range stats.Topics {
 				for _, c := range t.Channels {
-					left += c.Depth + c.InFlightCount
+					left += c.Unfinished()
 				}
 			}
 			if left != last {

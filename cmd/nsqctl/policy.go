@@ -135,6 +135,11 @@ func (p *program) enforcement(ctx context.Context, v *clusterinfo.View, doc *pol
 	return p.daemons.client.PolicyEnforcement(ctx, doc, nodes, min(enforcementWait, p.daemons.timeout))
 }
 
+// hasOtherPolicies reports whether the nsqd is known to enforce other policies than the registry's.
+func hasOtherPolicies(e clusterinfo.Enforcement) bool {
+	return e.State == clusterinfo.Outdated || e.State == clusterinfo.OtherCluster
+}
+
 // notEnforcing returns the entries of all whose state is not Enforcing. It is never nil.
 func notEnforcing(all []clusterinfo.Enforcement) []clusterinfo.Enforcement {
 	return slices.DeleteFunc(append([]clusterinfo.Enforcement{}, all...), func(e clusterinfo.Enforcement) bool { return e.State == clusterinfo.Enforcing })
@@ -165,6 +170,17 @@ func writeEnforcement(out *render.Writer, all []clusterinfo.Enforcement) {
 func writeAppliedPolicy(out *render.Writer, status *policy.Status) {
 	if status != nil && status.Applied != nil {
 		out.Line(render.Plain, "Policy %s: %s", status.Applied.Selector, clusterinfo.PolicySettings(status.Applied))
+	}
+}
+
+// writePendingDeadLetters writes how many dead letters wait in the named queue, and why. reason may be
+// empty.
+func writePendingDeadLetters(out *render.Writer, name string, pending int64, reason string) {
+	if pending > 0 {
+		out.Line(render.Warning, "%s has %s in addition to its depth.", name, render.Plural(int(pending), "pending dead letter"))
+	}
+	if reason != "" {
+		out.Line(render.Bad, "The dead letters of %s cannot be moved: %s", name, reason)
 	}
 }
 
@@ -231,7 +247,7 @@ func (p *program) policiesPage(ctx context.Context) (*render.Page, error) {
 		rows = append(rows, policyRow{one, queues[one.Selector]})
 	}
 	for _, e := range notEnforcing(p.enforcement(ctx, cp.view, cp.doc)) {
-		if len(rows) > 0 || e.State == clusterinfo.Outdated || e.State == clusterinfo.OtherCluster {
+		if len(rows) > 0 || hasOtherPolicies(e) {
 			p.console.note("warning: nsqd %s may not enforce these policies: %s", e.NSQD, e.Reason)
 		}
 	}

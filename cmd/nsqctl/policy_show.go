@@ -53,6 +53,8 @@ type queuePolicyRow struct {
 	Full         bool   `json:"full"`
 	Pending      int64  `json:"pending"`
 	Blocked      string `json:"blocked"`
+
+	applied *policy.Policy // as an nsqd reports it
 }
 
 func newQueuePolicyRow(set *policy.Set, q queue, exists bool) queuePolicyRow {
@@ -65,7 +67,7 @@ func newQueuePolicyRow(set *policy.Set, q queue, exists bool) queuePolicyRow {
 		}
 	}
 	if s := q.status; s != nil {
-		r.Bytes, r.Full, r.Pending, r.Blocked = s.Bytes, s.Full, s.Pending, s.Blocked
+		r.Bytes, r.Full, r.Pending, r.Blocked, r.applied = s.Bytes, s.Full, s.Pending, s.Blocked, s.Applied
 		r.DeadLettered, r.Expired, r.ExpiredMoved = int64(s.DeadLettered.Total), int64(s.Expired.Total), int64(s.ExpiredMoved)
 		r.Dropped, r.Rejected = int64(s.Dropped.Total), int64(s.Rejected.Total)
 	}
@@ -150,15 +152,22 @@ func (p *program) policyPage(ctx context.Context, selector policy.Selector) (*re
 		render.Table(out, queuePolicyColumns, rows)
 		out.Blank()
 		for _, r := range rows {
-			if r.Blocked != "" {
-				out.Line(render.Bad, "The dead letters of %s cannot be moved: %s", r.name(), r.Blocked)
+			writePendingDeadLetters(out, r.name(), r.Pending, r.Blocked)
+		}
+		applies, differs := writeEffectivePolicies(out, rows), slices.ContainsFunc(enforcement, hasOtherPolicies)
+		if !applies && !differs {
+			out.Line(render.Faint, "No policy applies.")
+			return
+		}
+		if !applies {
+			out.Line(render.Plain, "No policy in the registry applies.")
+		}
+		for _, r := range rows {
+			if a := r.applied; differs && a != nil && (r.Policy == nil || *a != *r.Policy) {
+				out.Line(render.Warning, "An nsqd still applies policy %s to %s: %s", a.Selector, r.name(), clusterinfo.PolicySettings(a))
 			}
 		}
-		if writeEffectivePolicies(out, rows) {
-			writeEnforcement(out, enforcement)
-		} else {
-			out.Line(render.Faint, "No policy applies.")
-		}
+		writeEnforcement(out, enforcement)
 	}}, nil
 }
 

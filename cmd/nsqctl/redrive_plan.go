@@ -108,7 +108,11 @@ func (pl *redrivePlan) noteOtherOrigins(v *clusterinfo.View) {
 	var others []string
 	for _, t := range v.Topics {
 		for _, q := range queuesOf(t) {
-			if q.status != nil && q.status.Applied != nil && q.status.Applied.DeadLetterTopic == pl.Topic && q.String() != pl.destination() {
+			if q.status == nil || q.status.Applied == nil || q.String() == pl.destination() {
+				continue
+			}
+			// A topic's own queue delivers nothing, so only expiry moves its messages.
+			if p := q.status.Applied; p.DeadLetterTopic == pl.Topic && (q.Channel != "" || p.MaxAge > 0 || q.status.ExpiredMoved > 0) {
 				others = append(others, q.String())
 			}
 		}

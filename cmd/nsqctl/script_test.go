@@ -50,6 +50,8 @@ const patience = 30 * time.Second
 //	loner NAME [LOOKUPD] start an nsqd that registers with that one alone, or with none
 //	down NAME...         end one of them
 //	publish NAME TOPIC N publish N messages at an nsqd
+//	requeue NAME TOPIC CHANNEL N
+//	                     receive N messages at an nsqd, and requeue them
 //	bigfile NAME BYTES   write a file of that many x
 //	messageid NAME TOPIC CHANNEL TEXT
 //	                     set $ID to the first message at an nsqd that contains TEXT
@@ -81,6 +83,7 @@ func TestScripts(t *testing.T) {
 			"loner":     worldly((*world).loner),
 			"down":      worldly((*world).down),
 			"publish":   worldly((*world).publish),
+			"requeue":   worldly((*world).requeue),
 			"bigfile":   worldly(bigFile),
 			"messageid": worldly(messageID),
 			"code":      worldly((*world).code),

@@ -1,6 +1,10 @@
 package clusterinfo
 
-import "time"
+import (
+	"time"
+
+	"nsqraft/internal/policy"
+)
 
 // Increase returns how much a counter grew between two readings, or 0 if it decreased.
 func Increase(before, now int64) int64 { return max(0, now-before) }
@@ -13,11 +17,46 @@ func Rate(before, now int64, elapsed time.Duration) float64 {
 // Unfinished returns the number of messages that the channel holds: ready, in flight, deferred, or
 // waiting for the dead-letter topic.
 func (c *ChannelStats) Unfinished() int64 {
-	n := c.Depth + c.InFlightCount + c.DeferredCount
-	if c.Policy != nil {
-		n += c.Policy.Pending
+	return c.Depth + c.InFlightCount + c.DeferredCount + PendingDeadLetters(c.Policy)
+}
+
+// Unfinished is the sum of ChannelStats.Unfinished over the channel's nsqds.
+func (c *Channel) Unfinished() int64 {
+	return c.Depth + c.InFlight + c.Deferred + PendingDeadLetters(c.Policy)
+}
+
+// PendingDeadLetters returns the number of a queue's messages that wait for the dead-letter topic. s may
+// be nil.
+func PendingDeadLetters(s *policy.Status) int64 {
+	if s == nil {
+		return 0
 	}
-	return n
+	return s.Pending
+}
+
+// PendingDeadLetters returns the number of messages that wait for a dead-letter topic on the nsqd.
+func (n *Node) PendingDeadLetters() (pending int64) {
+	if n.Stats != nil {
+		for _, t := range n.Stats.Topics {
+			for _, c := range t.Channels {
+				pending += PendingDeadLetters(c.Policy)
+			}
+		}
+	}
+	return pending
+}
+
+// Unfinished returns the number of messages that the nsqd holds in any state.
+func (n *Node) Unfinished() (messages int64) {
+	if n.Stats != nil {
+		for _, t := range n.Stats.Topics {
+			messages += t.Depth
+			for _, c := range t.Channels {
+				messages += c.Unfinished()
+			}
+		}
+	}
+	return messages
 }
 
 // Departed returns the number of messages that have entered the channel and left it again, either

@@ -132,13 +132,6 @@ func (f *policyFlow) followTopic(t *TopicStats) {
 	}
 }
 
-func pendingDeadLetters(q *ChannelStats) int64 {
-	if q.Policy == nil {
-		return 0
-	}
-	return q.Policy.Pending
-}
-
 // readyMessages returns the ready messages of q, which is a queue of t.
 func (f *policyFlow) readyMessages(t *TopicStats, q *ChannelStats) messageGroup {
 	if !f.node.Measures() { // upstream NSQ reports neither the age nor the size of a backlog
@@ -149,7 +142,7 @@ func (f *policyFlow) readyMessages(t *TopicStats, q *ChannelStats) messageGroup 
 		return messageGroup{count: max(q.Depth, 0), size: body + messageOverhead, age: unknownAge}
 	}
 	s := q.State()
-	unfinished := s.Depth + s.Deferred + max(s.InFlight, 0) + pendingDeadLetters(q)
+	unfinished := s.Depth + s.Deferred + max(s.InFlight, 0) + PendingDeadLetters(q.Policy)
 	return messageGroup{count: max(s.Depth, 0), size: float64(s.Bytes) / float64(max(unfinished, 1)), age: progress.Duration(s.OldestAge)}
 }
 
@@ -166,7 +159,7 @@ func (f *policyFlow) followQueue(t *TopicStats, q *ChannelStats, arriving []mess
 	}
 
 	var waiting, diverted []messageGroup // for the dead-letter topic, regardless of the change and because of it
-	pending := messageGroup{count: pendingDeadLetters(q), size: ready.size, age: unknownAge, diverted: true}
+	pending := messageGroup{count: PendingDeadLetters(q.Policy), size: ready.size, age: unknownAge, diverted: true}
 	if change.mayKeepPending() {
 		waiting = append(waiting, pending)
 	}
