@@ -92,7 +92,7 @@ func (p *pages) previewBulk(r *http.Request, name string, rows []*topicHealth, w
 	var waiting, inTopics, consumers int64
 	for _, t := range rows {
 		names = append(names, t.Name)
-		waiting, inTopics, consumers = waiting+t.Total(), inTopics+t.Depth, consumers+t.Clients
+		waiting, inTopics, consumers = waiting+total(everything(t.Topic, nil)), inTopics+t.Depth, consumers+t.Clients
 	}
 	for _, n := range r.Form["name"] {
 		c.Fields = append(c.Fields, field{"name", n})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/phrase"
 	"nsqraft/internal/policy"
 	"nsqraft/internal/progress"
 	"nsqraft/nsqadmin/internal/auth"
@@ -86,6 +87,9 @@ func TestConfirmationsCountPendingDeadLetters(t *testing.T) {
 		t.Errorf("emptying the channel drops %d messages, want 45", got)
 	}
 	newSite(t, f, "").get("/nodes/"+on.Node.Address+"?confirm=drain").want(t, 200, "45 pending dead letters")
+
+	drops := "Drops " + phrase.Count(total(everything(f.v.Topic("orders"), nil)), "message")
+	newSite(t, f, "").post("/topics", "action", "delete", "name", "orders").want(t, 200, drops+", including the messages in all channels")
 }
 
 func TestPoliciesUnavailable(t *testing.T) {

@@ -633,7 +633,7 @@ func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
 
 func TestBulk(t *testing.T) {
 	s := newSite(t, hungFake(), "")
-	s.get("/topics?confirm=delete&name=audit&name=clicks").want(t, 200, "Delete 2 topics?", "Topics: audit and clicks.", "Drops 369 messages", "Type 2 to confirm")
+	s.get("/topics?confirm=delete&name=audit&name=clicks").want(t, 200, "Delete 2 topics?", "Topics: audit and clicks.", "Drops 477 messages", "Type 2 to confirm")
 	s.get("/topics?confirm=delete&name=audit").want(t, 200, "Delete 1 topic?", "Type audit to confirm")
 	s.post("/topics", "action", "delete", "confirmed", "1", "expect", fingerprint([]*topicHealth{{Topic: s.v.Topic("audit")}}), "typed", "1", "name", "audit").want(t, 422, "The confirmation does not match audit.")
 	s.get("/topics?confirm=pause&f=noconsumer").want(t, 200, "No topic is selected.", "All 1")
