@@ -221,11 +221,3 @@ func (e *enforcer) setBlocked(err error) {
 		e.retryAt = now.Add(fullRetry).UnixNano()
 	}
 }
-
-// pendingCount returns the number of dead letters that wait in the queue's memory. mu is held.
-func (b *backlog) pendingCount() int {
-	if e := b.enforcer.Load(); e != nil {
-		return e.pending.len() + e.sending
-	}
-	return 0
-}
