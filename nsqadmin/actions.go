@@ -19,6 +19,7 @@ import (
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/judge"
 	"nsqraft/internal/phrase"
+	"nsqraft/internal/policy"
 	"nsqraft/internal/wire"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
@@ -549,14 +550,30 @@ func (x *executor) changeSilences(ctx context.Context, a *action, _ *clusterinfo
 }
 
 func (x *executor) changePolicy(ctx context.Context, a *action, v *clusterinfo.View) []clusterinfo.Result {
-	lookupds := x.monitor.lookupds()
-	if _, from := v.Cluster(); from != nil { // the change is based on its policies, and it responds
-		lookupds = append([]string{from.Address}, lookupds...)
-	}
 	return timed("cluster", "nsqlookupd", func() error {
-		_, err := x.client.ApplyPolicyChange(ctx, lookupds, a.policy, false)
+		_, err := x.client.ApplyPolicyChange(ctx, x.policySources(v), a.policy, false)
 		return err
 	})
+}
+
+// policySources returns the nsqlookupds to ask about policies. The one that v's policies came from is first.
+func (x *executor) policySources(v *clusterinfo.View) []string {
+	lookupds := x.monitor.lookupds()
+	if _, from := v.Cluster(); from != nil {
+		return append([]string{from.Address}, lookupds...)
+	}
+	return lookupds
+}
+
+// currentPolicies reads the policies from the registry, because v may predate a change. If that fails, it
+// returns those of v, which must have some; the registry refuses a change that is based on outdated ones.
+func (x *executor) currentPolicies(ctx context.Context, v *clusterinfo.View) *policy.Document {
+	ctx, cancel := context.WithTimeout(ctx, x.requestTimeout)
+	defer cancel()
+	if doc, err := x.client.Policies(ctx, x.policySources(v)); err == nil {
+		return doc
+	}
+	return &v.Policies().Document
 }
 
 // errTopicNotOnNSQD is the result for an address that does not belong to an nsqd with the topic.

@@ -33,6 +33,26 @@ func TestPolicyIsStoredAndAuditedOnce(t *testing.T) {
 	}
 }
 
+func TestPolicyChangeFollowsAChangeSinceTheLastPoll(t *testing.T) {
+	t.Parallel()
+	l := lookupdtest.Start(t)
+	in := start(t, func(o *Options) { o.LookupdHTTPAddresses = []string{l.HTTP} })
+	in.await("/api/policies", "no policies", has(`"policies":[]`))
+	for range 3 {
+		resp, err := http.Post("http://"+l.HTTP+"/policy/set", "application/json", strings.NewReader(`{"topic":"jobs","max_depth":1}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		got := in.ask("POST", "/policies", "action=delete&topic=jobs&confirmed=1", func(r *http.Request) {
+			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		})
+		if resp.StatusCode != http.StatusOK || got.status != http.StatusSeeOther {
+			t.Fatalf("status %d for the new policy, and %d for its deletion", resp.StatusCode, got.status)
+		}
+	}
+}
+
 func TestPoliciesAPIWithoutLookupd(t *testing.T) {
 	in := start(t, func(o *Options) { o.LookupdHTTPAddresses = []string{nsqtest.FreeAddress(t)} })
 	if got := in.get("/api/policies"); got.status != http.StatusBadGateway {

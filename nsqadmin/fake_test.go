@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/judge"
+	"nsqraft/internal/policy"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/series"
@@ -123,6 +124,10 @@ func (f *fake) clients(_ context.Context, topic, channel, node string) (map[stri
 }
 
 func (f *fake) identity(*http.Request) (string, auth.Role) { return f.user, f.role }
+
+func (f *fake) currentPolicies(_ context.Context, v *clusterinfo.View) *policy.Document {
+	return &v.Policies().Document
+}
 
 func (f *fake) execute(_ *http.Request, a action) ([]clusterinfo.Result, error) {
 	needs := map[string]auth.Role{"publish": auth.Operator, "create_topic": auth.Operator, "create_channel": auth.Operator, "pause_topic": auth.Operator,

@@ -143,7 +143,7 @@ func (p *pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 	if why := policiesUnavailable(v); why != "" {
 		return refuse(http.StatusConflict, why), nil
 	}
-	change, err := planPolicyChange(&v.Policies().Document, verb, f)
+	change, err := planPolicyChange(p.src.currentPolicies(r.Context(), v), verb, f)
 	switch {
 	case errors.Is(err, policy.ErrNotFound):
 		return refuse(http.StatusNotFound, "There is no such policy."), nil

@@ -28,6 +28,7 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/phrase"
+	"nsqraft/internal/policy"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/format"
 	"nsqraft/nsqadmin/internal/series"
@@ -44,6 +45,7 @@ type source interface {
 	clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string)
 	identity(r *http.Request) (user string, role auth.Role)
 	execute(r *http.Request, a action) ([]clusterinfo.Result, error)
+	currentPolicies(ctx context.Context, v *clusterinfo.View) *policy.Document
 	peek(r *http.Request, topic string, count int, wait time.Duration) ([]*peekedMessage, error)
 	queuedSource
 	config() *pageConfig
