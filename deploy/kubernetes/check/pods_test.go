@@ -39,6 +39,7 @@ type cluster struct {
 	free      []string   // released addresses, oldest first
 	pods      map[string]*pod
 	api       *api
+	resolver  []string          // flags of docker run
 	secrets   map[string]string // directories by name
 	transport *http.Transport
 }
@@ -72,7 +73,7 @@ func newCluster(t *testing.T, services map[string]*corev1.Service) *cluster {
 	c.docker("network", "create", "--subnet", subnet.String(), c.id)
 	t.Cleanup(c.remove)
 	c.newest = subnet.Addr().Next() // the gateway, which is this host
-	c.api = newAPI(t, c.newest)
+	c.api, c.resolver = newAPI(t, c.newest), denyUnknownNames(t, c.newest)
 	return c
 }
 
@@ -169,7 +170,7 @@ func (p *pod) network() []string {
 	for _, domain := range []string{p.namespace + ".svc." + domain, "svc." + domain, domain} {
 		args = append(args, "--dns-search", domain)
 	}
-	return args
+	return append(args, p.resolver...)
 }
 
 // privileges returns the flags of docker run for the pod's security context and volumes.
