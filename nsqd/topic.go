@@ -147,6 +147,12 @@ func (t *Topic) store(s *publishBatch, delay time.Duration) (receipt *replicatio
 		}
 		defer granted.release()
 	}
+	return t.storeAdmitted(s, delay, channels, queues)
+}
+
+// storeAdmitted is the part of store after the size limits. It is a separate function because the
+// compiler inlines deferred calls only in a function with few of them.
+func (t *Topic) storeAdmitted(s *publishBatch, delay time.Duration, channels []*Channel, queues []string) (receipt *replication.Receipt, err error) {
 	claim, err := t.admit(channels, s.chunks)
 	if err != nil {
 		return nil, err
