@@ -74,7 +74,7 @@ func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange)
 
 // withAdopted adds the messages to the memory queue, unless the channel has read them by now, and
 // returns the result of calling apply with mu held and the IDs of the batch. The records stay on disk
-// as unread copies, like those that compaction writes. Parked messages join the deferred heap instead.
+// as unread copies, like the copies that compaction writes. Parked messages join the deferred heap instead.
 func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,8 +13,8 @@ type parkedView struct {
 	at diskqueue.Position
 }
 
-// viewParked reads parked messages without changing the channel. It omits those that are damaged, and
-// those that have left the index meanwhile. mu is held, and released during I/O.
+// viewParked reads parked messages without changing the channel. It omits damaged messages, and
+// messages that have left the index meanwhile. mu is held, and released during I/O.
 func (c *Channel) viewParked(list []parkedMessage) (views []parkedView, damaged bool, err error) {
 	messages, records, err := c.backlog.readParked(list)
 	now, wall := c.env.clock(), time.Now()

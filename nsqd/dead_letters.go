@@ -114,7 +114,7 @@ func (e *enforcer) discardExpired(messages ...*Message) {
 	e.discard(messages...)
 }
 
-// expire removes one batch of expired messages from the head of the queue. Those that the dead-letter
+// expire removes one batch of expired messages from the head of the queue. Messages that the dead-letter
 // topic does not accept stay there. mu is held, and released during I/O.
 func (e *enforcer) expire() {
 	p, now := e.policy, time.Now().UnixNano()

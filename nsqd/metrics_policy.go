@@ -39,7 +39,7 @@ func describePolicies(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// policies emits the series of the enforced document. Of the dead-letter topics, it emits those that exist.
+// policies emits the series of the enforced document. It omits dead-letter topics that do not exist.
 func (g gatherer) policies(doc *policy.Document, topics *topicTable) {
 	g.gauge(descPolicyRevision, float64(doc.Revision))
 	emitted := make(map[string]bool)

@@ -20,7 +20,7 @@ type destination struct {
 }
 
 // move moves as many as possible of the messages, which the caller has taken from the queue. It calls
-// moved, if not nil, just before it finishes them. The caller must queue those that are left again; err
+// moved, if not nil, just before it finishes them. The caller must requeue the messages in left; err
 // is not nil if the destination accepted none. mayRemove is true. mu is held, and released during I/O.
 func (q queueRef) move(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
 	bodies := make([][]byte, len(messages))

@@ -8,7 +8,7 @@ import (
 	"nsqraft/internal/pacing"
 )
 
-// A parkedMessage is what memory holds of a deferred message whose body is only on disk.
+// A parkedMessage is the in-memory entry of a deferred message whose body is only on disk.
 type parkedMessage struct {
 	ticket   int64  // of its record; see held
 	key      uint64 // of its ID; see idset.Key

@@ -174,7 +174,7 @@ func (e *enforcer) count(counter *policy.Counter, n int, action string) {
 // maxWarnings bounds the warnings that wait to be logged.
 const maxWarnings = 8
 
-// warn makes run log what the policy does. mu is held.
+// warn queues a warning about an action of the policy, for run to log. mu is held.
 func (e *enforcer) warn(action string) {
 	if len(e.warnings) < maxWarnings {
 		e.warnings = append(e.warnings, "policy "+e.policy.Selector.String()+" "+action)
@@ -195,7 +195,7 @@ func (e *enforcer) logWarnings() {
 	}
 }
 
-// stopEnforcing ends the enforcer's work for good. mu is held, and released while waiting.
+// stopEnforcing stops the enforcer permanently. mu is held, and released while waiting.
 func (b *backlog) stopEnforcing() {
 	e := b.enforcer.Load()
 	if e == nil {

@@ -169,7 +169,7 @@ func (e *enforcer) deferredPublished() int64 {
 	return math.MaxInt64
 }
 
-// popOldestOrDeferred removes the oldest ready message or the deferred one that is due first,
+// popOldestOrDeferred removes the oldest ready message or the deferred message that is due first,
 // whichever is older. It returns nil if that requires reading the disk. mu is held.
 func (e *enforcer) popOldestOrDeferred() *Message {
 	if c := e.channel; c != nil && c.firstDeferredIsParked() {

@@ -45,7 +45,7 @@ func (q *queueLog) returned(m *Message, until int64) {
 	}
 }
 
-// forwarding reports that the next finishes are those of messages that were moved to another queue.
+// forwarding reports that the next finishes are for messages that were moved to another queue.
 func (q *queueLog) forwarding() {
 	if q.log != nil {
 		q.log.Forward(q.queue)
