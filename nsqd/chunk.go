@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// frameHeader is the number of bytes before a body in a disk queue or a parcel.
+// frameHeader is the number of bytes before a body in a disk queue or a chunk.
 const frameHeader = 4 + headerSize
 
 // A chunk holds messages that are queued or about to be queued. Messages that were never delivered
@@ -20,7 +20,7 @@ type chunk struct {
 	single *Message // set instead of frames: one message, which belongs to one topic or channel
 }
 
-// singles returns one parcel for each message.
+// singles returns one chunk for each message.
 func singles(messages []*Message) []chunk {
 	batch := make([]chunk, len(messages))
 	for i, m := range messages {
@@ -53,7 +53,7 @@ func split(batch []chunk, n int) (first, rest []chunk) {
 	return batch, nil
 }
 
-// cut divides the parcel after its first n messages. n must be less than p.count.
+// cut divides the chunk after its first n messages. n must be less than p.count.
 func (p chunk) cut(n int) (head, tail chunk) {
 	at := 0
 	for range n {
@@ -72,7 +72,7 @@ func (m *Message) unpack(frames []byte) (rest []byte) {
 	return frames[n:]
 }
 
-// appendTo appends the parcel to b in the disk queue format.
+// appendTo appends the chunk to b in the disk queue format.
 func (p *chunk) appendTo(b []byte) []byte {
 	if p.single != nil {
 		return p.single.appendFrame(b)
@@ -80,7 +80,7 @@ func (p *chunk) appendTo(b []byte) []byte {
 	return append(b, p.frames...)
 }
 
-// stored reports whether the parcel's messages have a record on disk.
+// stored reports whether the chunk's messages have a record on disk.
 func (p *chunk) stored() bool { return p.single != nil && p.single.stored() }
 
 // size returns the number of bytes that appendTo appends.
@@ -91,7 +91,7 @@ func (p *chunk) size() int {
 	return len(p.frames)
 }
 
-// unpacked returns the parcel's messages. It creates a new Message for each packed one.
+// unpacked returns the chunk's messages. It creates a new Message for each packed one.
 func (p chunk) unpacked() []*Message {
 	if p.single != nil {
 		return []*Message{p.single}
@@ -104,7 +104,7 @@ func (p chunk) unpacked() []*Message {
 	return messages
 }
 
-// holds reports whether the parcel contains any of the IDs in w.
+// holds reports whether the chunk contains any of the IDs in w.
 func (p chunk) holds(w idSelection) bool {
 	if p.single != nil {
 		_, ok := w[p.single.ID]
@@ -198,7 +198,7 @@ func (s *publishBatch) assignIDs(g *idGenerator, number uint64, now time.Time) {
 	}
 }
 
-// deferred returns one parcel for each message, deferred until the given time in Unix nanoseconds.
+// deferred returns one chunk for each message, deferred until the given time in Unix nanoseconds.
 func (s *publishBatch) deferred(until int64) []chunk {
 	batch := make([]chunk, 0, s.count)
 	for _, p := range s.chunks {

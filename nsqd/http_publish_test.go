@@ -138,7 +138,7 @@ func TestSplitLines(t *testing.T) {
 }
 
 // However long the body, a line that stays keeps a small part of it alive, and the memory
-// of a parcel is in use.
+// of a chunk is in use.
 func TestLinesShareChunks(t *testing.T) {
 	for _, line := range []int{1, 100, 5000, bodyChunk - 1, bodyChunk, bodyChunk + 1, 3 * bodyChunk} {
 		var body []byte

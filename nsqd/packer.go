@@ -16,7 +16,7 @@ type packBuffer struct {
 }
 
 // A packer stores singly published messages contiguously while a channel has a backlog. Otherwise
-// each message needs its own parcel in every channel, which is larger than the message header. The
+// each message needs its own chunk in every channel, which is larger than the message header. The
 // zero value is ready to use.
 type packer struct {
 	backlogged atomic.Bool // a channel has more than packAfter chunks

@@ -123,7 +123,7 @@ func (r *reserve) admitWrite(size int64) (done func(), err error) {
 // because a consumer can defer any message.
 func (m *Message) diskSize() int64 { return int64(frameHeader + len(m.Body) + deadlineSize) }
 
-// diskSize returns the sum of Message.diskSize over the parcel.
+// diskSize returns the sum of Message.diskSize over the chunk.
 func (p *chunk) diskSize() int64 { return int64(p.size() + p.count*deadlineSize) }
 
 // diskSize returns the sum of Message.diskSize over the batch.

@@ -9,7 +9,7 @@ import (
 // chunks that it holds. The zero value is empty.
 type ring struct {
 	buf    []chunk // its length is a power of two, or 0
-	head   int     // index of the first parcel
+	head   int     // index of the first chunk
 	chunks int
 	count  int   // of messages
 	bytes  int64 // of the messages, in the disk queue format
@@ -19,7 +19,7 @@ const minRing = 16
 
 func (r *ring) len() int { return r.count }
 
-// push appends a parcel, which must hold at least one message.
+// push appends a chunk, which must hold at least one message.
 func (r *ring) push(p chunk) {
 	r.count += p.count
 	r.bytes += int64(p.size())
@@ -119,7 +119,7 @@ func (r *ring) popSome(n int) (batch []chunk) {
 	return batch
 }
 
-// drop removes the first parcel.
+// drop removes the first chunk.
 func (r *ring) drop() {
 	r.buf[r.head] = chunk{}
 	r.head = (r.head + 1) & (len(r.buf) - 1)
