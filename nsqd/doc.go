@@ -85,7 +85,8 @@
 //	server.go         Server: Open, Close and the exported methods
 //	topic_table.go    creating, finding and deleting topics; queue_env.go what they share
 //	topic.go          Topic: publish, channels, pause
-//	channel.go        Channel: put, take, finish, timeouts
+//	channel.go        Channel: put, timeouts, subscriptions; channel_delivery.go take and finish,
+//	                  channel_close.go flush, close and delete
 //	consumer.go       a client's subscription to a channel
 //	flights.go        in-flight messages
 //	backlog.go        queued messages; ring.go in memory, store.go on disk
