@@ -475,6 +475,11 @@ func TestConcurrentMovesNeitherLoseNorDuplicate(t *testing.T) {
 			t.Fatalf("message %d was finished %d times; the source reports %+v", n, got, statusOf(source))
 		}
 	}
+	// A dead letter can be redriven and finished before the move that copied it releases the original.
+	c.mu.Lock()
+	c.backlog.pauseMoves()
+	c.backlog.resumeMoves()
+	c.mu.Unlock()
 	if left, moved := s.topics.unfinishedCount(), statusOf(source).DeadLettered.Total; left != 0 || moved == 0 {
 		t.Errorf("%d messages are left after %d dead letters", left, moved)
 	}
