@@ -83,6 +83,7 @@ func (p *proxy) refuse() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ln != nil {
+		stopListening(p.ln)
 		p.ln.Close()
 		p.ln = nil
 	}
