@@ -28,7 +28,7 @@ const healthTimeout = 3 * time.Second
 // memory. The garbage collector counts it as live and therefore runs less often. Without it, a
 // small heap under load is collected dozens of times per second. Resident memory grows by at
 // most ballastSize, and GOMEMLIMIT still applies. Unless GOGC is set, package pacing lowers
-// the collector's headroom while the process has large indexes.
+// the collector's headroom while the process allocates slowly or has large indexes.
 func Main(run func(args []string, env func(string) (string, bool), stdout, stderr io.Writer) int) {
 	ballast := make([]byte, ballastSize)
 	if os.Getenv("GOGC") == "" {
