@@ -13,6 +13,9 @@ const (
 
 	// minPooledChunk is the size in bytes below which a buffer is cheaper to allocate.
 	minPooledChunk = 4 << 10
+
+	// minPrefault is the size in bytes from which a new buffer is worth a call of prefault.
+	minPrefault = 32 << 10
 )
 
 // chunkPools[i] holds unused buffers of i*chunkStep bytes.
@@ -27,6 +30,9 @@ func (s *publishBatch) newBuffer(size int) []byte {
 	buffer, ok := chunkPools[steps].Get().(*[]byte)
 	if !ok {
 		buffer = new(make([]byte, 0, steps*chunkStep))
+		if size >= minPrefault {
+			prefault((*buffer)[:size])
+		}
 	}
 	s.pooled = append(s.pooled, buffer)
 	return *buffer
