@@ -25,13 +25,17 @@ type delivery struct {
 }
 
 // take marks the consumer's next messages as in flight and appends them to batch. If it appends
-// none, the consumer must wait on its wake channel before calling again.
+// none, the consumer must wait on its wake channel, or for co.retryAfter if that is set, before calling
+// again.
 //
 // Calls for the same consumer must not overlap.
 func (c *Channel) take(co *consumer, batch []delivery) []delivery {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	co.sending = 0
+	co.sending, co.retryAfter = 0, 0
+	if co.waits == waitCoalesce {
+		co.waits = waitNone
+	}
 	for {
 		e := c.backlog.enforcer.Load()
 		if c.closing || c.paused || co.unsubscribed || c.env.held.Load() || e != nil && e.saturated() {
@@ -42,6 +46,13 @@ func (c *Channel) take(co *consumer, batch []delivery) []delivery {
 			co.waits = waitReady
 			if len(c.consumers) > 1 {
 				c.wakeForBacklog() // another consumer may have capacity
+			}
+			return batch
+		}
+		if co.retryAfter = c.coalesceDelay(co); co.retryAfter > 0 {
+			co.waits = waitCoalesce
+			if len(c.consumers) > 1 {
+				c.wakeForBacklog() // another consumer may be idle
 			}
 			return batch
 		}
@@ -111,6 +122,9 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 	c.setCounts(co, co.ready, co.inFlight+int64(len(batch)))
 	if len(batch) > 0 {
 		co.sending = now
+		if memory.len() == 0 {
+			co.caughtUp = now
+		}
 		co.delivered += uint64(len(batch))
 		c.countLocality(co, uint64(len(batch)))
 		c.arm(due)
@@ -164,13 +178,13 @@ func (c *Channel) setCounts(co *consumer, ready, inFlight int64) {
 }
 
 // endFlight removes the message from the in-flight set, and wakes its consumer if that was at its RDY
-// limit. mu is held.
+// limit or is no longer busy. mu is held.
 func (c *Channel) endFlight(m *Message) {
 	co := m.consumer
 	c.flights.remove(m)
 	m.consumer, m.due = nil, 0
 	c.setCounts(co, co.ready, co.inFlight-1)
-	if co.waits == waitReady {
+	if co.waits == waitReady || co.waits == waitCoalesce && co.inFlight < coalesceInFlight {
 		co.wakeUp()
 	}
 }

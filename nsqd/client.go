@@ -78,6 +78,7 @@ type client struct {
 	lastErrorLog   time.Time // when logProtocolError last logged
 	sampleRate     int32
 	timeout        time.Duration       // message timeout
+	coalesce       time.Duration       // see consumer.coalesce
 	replica        *replicationSession // nil until REPLICATE
 	legacy         legacySession
 
@@ -285,11 +286,20 @@ func (c *client) flushResponses() {
 func (c *client) deliver() {
 	defer close(c.idle)
 	batch := make([]delivery, 0, takeMessages)
+	retry := time.NewTimer(0)
+	defer retry.Stop()
 	for c.disconnecting.Load() == nil {
 		batch = c.channel.take(c.consumer, batch[:0])
 		if len(batch) == 0 {
+			var due <-chan time.Time
+			if d := c.consumer.retryAfter; d > 0 {
+				retry.Reset(d)
+				due = retry.C
+			}
 			select {
 			case <-c.consumer.wake:
+				retry.Stop()
+			case <-due:
 			case c.idle <- struct{}{}:
 			case <-c.done:
 				return

@@ -172,6 +172,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	}
 	consumer := &consumer{
 		timeout:    int64(c.timeout),
+		coalesce:   int64(c.coalesce),
 		sampleRate: c.sampleRate,
 		zone:       c.info.zone,
 		region:     c.info.region,

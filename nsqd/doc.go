@@ -10,7 +10,7 @@
 //	Channel.put           queues messages in memory up to the limit and the rest on
 //	                      disk, and wakes idle consumers
 //	client.deliver        takes a share of the queued messages (Channel.take), marks
-//	                      them in flight and writes them immediately (client.send)
+//	                      them in flight and writes them (client.send)
 //	client.finish         collects the FINs that arrived together
 //	Channel.finish        removes the finished messages
 //
@@ -88,6 +88,7 @@
 //	channel.go        Channel: put, timeouts, subscriptions; channel_delivery.go take and finish,
 //	                  channel_close.go flush, close and delete
 //	consumer.go       a client's subscription to a channel
+//	coalesce.go       fewer writes to a busy consumer
 //	flights.go        in-flight messages
 //	backlog.go        queued messages; ring.go in memory, store.go on disk
 //	durability.go     the guarantee behind an acknowledged publish
@@ -107,7 +108,7 @@
 //	parked*.go        deferred messages whose bodies are only on disk
 //	message.go        Message, its encoding and its ID
 //	chunk.go          packed, undelivered messages; packer.go packs single publishes
-//	chunk_pool.go     reuse of the chunks that were written to disk
+//	chunk_pool.go     reuse of the chunks that were written to disk; prefault*.go prepares new ones
 //	zone.go           topology-aware consumption
 //	latency.go        end-to-end latency percentiles
 //	tcp.go            the TCP server; clients.go the set of connected clients

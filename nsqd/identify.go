@@ -150,7 +150,7 @@ func (c *client) applyIdentify(f *features) {
 	if f.MsgTimeout != 0 {
 		c.timeout = time.Duration(f.MsgTimeout) * time.Millisecond
 	}
-	c.sampleRate = f.SampleRate
+	c.sampleRate, c.coalesce = f.SampleRate, f.coalesceLimit(c.srv.opts)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.info.id, c.info.hostname, c.info.agent = f.ClientID, f.Hostname, f.UserAgent

@@ -714,6 +714,7 @@ func TestConsumersShareFairly(t *testing.T) {
 		}
 		for range rounds {
 			l.publish("t", slices.Repeat([]string{"m"}, each)...)
+			time.Sleep(maxCoalesce)
 			synctest.Wait()
 			for i, p := range peers {
 				for range l.channel("t", "c").Clients[i].InFlightCount {

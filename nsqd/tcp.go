@@ -96,6 +96,7 @@ func (s *tcpServer) serve(conn net.Conn) {
 		connected:   time.Now(),
 		lastCommand: time.Now(),
 		timeout:     s.opts.MsgTimeout,
+		coalesce:    new(features).coalesceLimit(s.opts),
 		done:        make(chan struct{}),
 	}
 	host := hostOf(remote)

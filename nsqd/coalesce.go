@@ -1,0 +1,43 @@
+package nsqd
+
+import "time"
+
+// Single publishes would cost a busy consumer one write for every message or two, and system calls
+// dominate the CPU time of such a workload. As in Nagle's algorithm, a small write therefore waits
+// while the consumer still has enough unfinished messages. A consumer that keeps up never waits.
+
+const (
+	// maxCoalesce is the longest pause between two writes that coalescing may cause.
+	maxCoalesce = time.Millisecond
+
+	// coalesceInFlight is the number of in-flight messages from which a consumer counts as busy.
+	coalesceInFlight = 4
+
+	// A write is small if it is below both of these limits.
+	coalesceMessages = 32
+	coalesceBytes    = 16 << 10
+)
+
+// coalesceLimit returns the longest pause for a client with these settings. It is 0 if the client has
+// disabled output buffering.
+func (f *features) coalesceLimit(o *Options) time.Duration {
+	switch {
+	case f.OutputBufferSize == -1 || f.OutputBufferTimeout == -1:
+		return 0
+	case f.OutputBufferTimeout == 0:
+		return min(maxCoalesce, o.OutputBufferTimeout)
+	}
+	return maxCoalesce // a requested timeout is at least one millisecond
+}
+
+// coalesceDelay returns how long the consumer should wait for more messages before its next write, or 0.
+// mu is held.
+func (c *Channel) coalesceDelay(co *consumer) time.Duration {
+	if co.coalesce == 0 || co.inFlight < coalesceInFlight || c.backlog.memory.bytes >= coalesceBytes {
+		return 0
+	}
+	if queued := c.backlog.depth(); queued == 0 || queued >= min(coalesceMessages, co.freeSlots()) {
+		return 0
+	}
+	return time.Duration(max(0, co.caughtUp+co.coalesce-c.env.clock()))
+}
