@@ -211,6 +211,7 @@ func TestRemovingThePolicyDeliversPendingDeadLetters(t *testing.T) {
 		c.wantMessage("m", 1)
 		c.wantMessage("m", 2)
 		c.wantNone(70 * time.Second)
+		synctest.Wait() // a retry of the move is due now, and would succeed without the target's limit
 		l.setPolicies()
 		c.wantMessage("m", 3)
 	})

@@ -73,7 +73,8 @@ func TestRenewReplacesOneRegistrationAtATime(t *testing.T) {
 				}
 				defer l.Close()
 				l.Open()
-				time.Sleep(time.Second)
+				// The fakes answer only IDENTIFY, so the test must end before the links time out.
+				time.Sleep((answerTimeout - 4*renewInterval) / 2)
 
 				id := func(state tls.ConnectionState) string {
 					material, _ := state.ExportKeyingMaterial("id", nil, 16)
