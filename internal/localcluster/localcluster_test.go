@@ -176,7 +176,10 @@ func TestOneWayCut(t *testing.T) {
 // One pair of followers that does not reach each other hurts nobody.
 func TestPairCut(t *testing.T) {
 	t.Parallel()
-	c := start(t, nil)
+	// The test needs a stable leader, which the default lease of 200 ms does not ensure on a busy machine.
+	c := start(t, func(cfg *Config) {
+		cfg.Programs = map[string]Program{"nsqlookupd": {Args: []string{"--raft-timing=wan"}}}
+	})
 	l := leader(t, c)
 	followers := without(c.Lookupds(), l)
 	one, other := followers[0].Name, followers[1].Name
