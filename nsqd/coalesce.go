@@ -4,7 +4,7 @@ import "time"
 
 // Single publishes would cost a busy consumer one write for every message or two, and system calls
 // dominate the CPU time of such a workload. As in Nagle's algorithm, a small write therefore waits
-// while the consumer still has enough unfinished messages. A consumer that keeps up never waits.
+// while the consumer still has enough unfinished messages. With fewer, it never waits.
 
 const (
 	// maxCoalesce is the longest pause between two writes that coalescing may cause.
@@ -34,6 +34,10 @@ func (f *features) coalesceLimit(o *Options) time.Duration {
 // mu is held.
 func (c *Channel) coalesceDelay(co *consumer) time.Duration {
 	if co.coalesce == 0 || co.inFlight < coalesceInFlight || c.backlog.memory.bytes >= coalesceBytes {
+		return 0
+	}
+	// A pause must not fill a bounded queue, which would then drop or reject messages.
+	if e := c.backlog.enforcer.Load(); c.ephemeral || c.topic.ephemeral || e != nil && e.policy.Limited() {
 		return 0
 	}
 	if queued := c.backlog.depth(); queued == 0 || queued >= min(coalesceMessages, co.freeSlots()) {

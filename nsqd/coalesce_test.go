@@ -1,12 +1,15 @@
 package nsqd
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"nsqraft/internal/policy"
 )
 
 func TestOnlySmallWritesToABusyConsumerWait(t *testing.T) {
@@ -14,6 +17,8 @@ func TestOnlySmallWritesToABusyConsumerWait(t *testing.T) {
 	for name, tt := range map[string]struct {
 		options    func(*Options)
 		identify   string
+		channel    string // default c
+		policies   []policy.Policy
 		unfinished int
 		ready      int
 		pause      time.Duration // between the previous write and the publish
@@ -31,12 +36,16 @@ func TestOnlySmallWritesToABusyConsumerWait(t *testing.T) {
 		"reaches its RDY count": {unfinished: coalesceInFlight, ready: coalesceInFlight + 1, publish: one},
 		"many messages":         {unfinished: coalesceInFlight, ready: 100, publish: slices.Repeat(one, coalesceMessages)},
 		"large message":         {unfinished: coalesceInFlight, ready: 100, publish: []string{strings.Repeat("m", coalesceBytes)}},
+		"ephemeral channel":     {channel: "c#ephemeral", unfinished: coalesceInFlight, ready: 100, publish: one},
+		"depth limit":           {policies: []policy.Policy{{Selector: on("t", ""), MaxDepth: 10}}, unfinished: coalesceInFlight, ready: 100, publish: one},
+		"size limit":            {policies: []policy.Policy{{Selector: on("t", ""), MaxBytes: 1000}}, unfinished: coalesceInFlight, ready: 100, publish: one},
 		"no output buffer":      {identify: `"output_buffer_size":-1`, unfinished: coalesceInFlight, ready: 100, publish: one},
 		"no buffer timeout":     {identify: `"output_buffer_timeout":-1`, unfinished: coalesceInFlight, ready: 100, publish: one},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, tt.options, func(l *lab) {
-				c := l.dial(identify(tt.identify), sub("t", "c"), fmt.Sprintf("RDY %d\n", tt.ready))
+				l.setPolicies(tt.policies...)
+				c := l.dial(identify(tt.identify), sub("t", cmp.Or(tt.channel, "c")), fmt.Sprintf("RDY %d\n", tt.ready))
 				c.want("OK", "OK")
 				last := occupy(l, c, tt.unfinished)
 				time.Sleep(tt.pause)
