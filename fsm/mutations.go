@@ -5,139 +5,163 @@ import "nsqraft/fsm/fsmpb"
 // This file has the constructors of the mutations, which command.proto documents. A session
 // argument is the serial number of a session of the batch's writer.
 
+// OpenSession returns a mutation that begins a session, and ends the producer's older session in the
+// same incarnation.
 func OpenSession(session uint64, p *fsmpb.Producer) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_OpenSession{OpenSession: &fsmpb.OpenSession{Session: session, Producer: p}}}
 }
 
+// OpenBeside returns a mutation that begins a session and keeps the producer's older sessions.
 func OpenBeside(session uint64, p *fsmpb.Producer) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_OpenBeside{OpenBeside: &fsmpb.OpenBeside{Session: session, Producer: p}}}
 }
 
-// Register registers a channel of topic, or the topic alone if channel is empty.
+// Register returns a mutation that registers a channel of topic, or the topic alone if channel is
+// empty.
 func Register(session uint64, topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Register{Register: &fsmpb.Register{Session: session, Topic: topic, Channel: channel}}}
 }
 
-// Unregister removes the registration of a channel, or of the topic and all its channels if
-// channel is empty. Withdraw interprets its arguments in the same way.
+// Unregister returns a mutation that removes the registration of a channel, or of the topic and all
+// its channels if channel is empty.
 func Unregister(session uint64, topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Unregister{Unregister: &fsmpb.Unregister{Session: session, Topic: topic, Channel: channel}}}
 }
 
+// Withdraw returns a mutation that acts like Unregister, and also hides the same registrations in the
+// nsqd's other sessions.
 func Withdraw(session uint64, topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Withdraw{Withdraw: &fsmpb.Withdraw{Session: session, Topic: topic, Channel: channel}}}
 }
 
+// EndSession returns a mutation that removes the session and its registrations.
 func EndSession(session uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_EndSession{EndSession: &fsmpb.EndSession{Session: session}}}
 }
 
+// FinishReplay returns a mutation that records that the session has sent its initial registrations,
+// and ends the producer's orphaned sessions.
 func FinishReplay(session uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_FinishReplay{FinishReplay: &fsmpb.FinishReplay{Session: session}}}
 }
 
+// SetActive returns a mutation that marks the session as active, or as silent for longer than the
+// inactive producer timeout.
 func SetActive(session uint64, active bool) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetActive{SetActive: &fsmpb.SetActive{Session: session, Active: active}}}
 }
 
+// SetAside returns a mutation that hides the session's registrations until SetActive, because its
+// connection may be half-open.
 func SetAside(session uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetAside{SetAside: &fsmpb.SetAside{Session: session}}}
 }
 
-// SetState records the state that the session's nsqd reports, in at most MaxState bytes. An
-// empty state means that the nsqd accepts messages.
+// SetState returns a mutation that records the state that the session's nsqd reports, in at most
+// MaxState bytes. An empty state means that the nsqd accepts messages.
 func SetState(session uint64, state string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetState{SetState: &fsmpb.SetState{Session: session, State: state}}}
 }
 
-// EndProducer ends the orphaned sessions of the nsqd with that ProducerID.
+// EndProducer returns a mutation that ends the orphaned sessions of the nsqd with that ProducerID.
 func EndProducer(producer string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_EndProducer{EndProducer: &fsmpb.EndProducer{Producer: producer}}}
 }
 
+// CreateTopic returns a mutation that creates the topic.
 func CreateTopic(topic string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_CreateTopic{CreateTopic: &fsmpb.CreateTopic{Topic: topic}}}
 }
 
+// DeleteTopic returns a mutation that deletes the topic and its channels.
 func DeleteTopic(topic string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_DeleteTopic{DeleteTopic: &fsmpb.DeleteTopic{Topic: topic}}}
 }
 
+// CreateChannel returns a mutation that creates the channel and its topic.
 func CreateChannel(topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_CreateChannel{CreateChannel: &fsmpb.CreateChannel{Topic: topic, Channel: channel}}}
 }
 
+// DeleteChannel returns a mutation that deletes the channel.
 func DeleteChannel(topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_DeleteChannel{DeleteChannel: &fsmpb.DeleteChannel{Topic: topic, Channel: channel}}}
 }
 
-// SetPaused pauses or unpauses a channel, or the topic if channel is empty.
+// SetPaused returns a mutation that pauses or unpauses a channel, or the topic if channel is empty.
 func SetPaused(topic, channel string, paused bool) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetPaused{SetPaused: &fsmpb.SetPaused{Topic: topic, Channel: channel, Paused: paused}}}
 }
 
-// SetCopy records the replica of a primary. It applies only if the current record was written
-// at index after, or if after is 0 and there is no record.
+// SetCopy returns a mutation that records the replica of a primary. It applies only if the current
+// record was written at index after, or if after is 0 and there is no record.
 func SetCopy(c *fsmpb.Copy, after uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetCopy{SetCopy: &fsmpb.SetCopy{Copy: c, After: after}}}
 }
 
-// RemoveCopy removes the primary's Copy, provided that it was written at index after.
+// RemoveCopy returns a mutation that removes the primary's Copy, provided that it was written at index
+// after.
 func RemoveCopy(owner string, after uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_RemoveCopy{RemoveCopy: &fsmpb.RemoveCopy{Owner: owner, After: after}}}
 }
 
-// SetReplicaSet replaces the primary's record, or removes it if next is nil. It applies only if the
-// current record has the epoch before, or if before is 0 and there is no record.
+// SetReplicaSet returns a mutation that replaces the primary's record, or removes it if next is nil.
+// It applies only if the current record has the epoch before, or if before is 0 and there is no
+// record.
 func SetReplicaSet(primary string, before uint64, next *fsmpb.ReplicaSet) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_SetReplicaSet{SetReplicaSet: &fsmpb.SetReplicaSet{Primary: primary, Before: before, Next: next}}}
 }
 
-// UpdateIncidents removes and sets absences and losses. It skips the absence of a data directory
-// that is registered.
+// UpdateIncidents returns a mutation that removes and sets absences and losses. It skips the absence
+// of a data directory that is registered.
 func UpdateIncidents(u *fsmpb.UpdateIncidents) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_UpdateIncidents{UpdateIncidents: u}}
 }
 
-// UpdatePolicies removes and sets queue policies, provided that their revision is u.Before.
+// UpdatePolicies returns a mutation that removes and sets queue policies, provided that their revision
+// is u.Before.
 func UpdatePolicies(u *fsmpb.UpdatePolicies) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_UpdatePolicies{UpdatePolicies: u}}
 }
 
-// SetTombstone hides an nsqd from lookups of topic. node is its broadcast_address:http_port.
+// SetTombstone returns a mutation that hides an nsqd from lookups of topic. node is its
+// broadcast_address:http_port.
 func SetTombstone(topic, node string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Tombstone{Tombstone: &fsmpb.Tombstone{Topic: topic, Node: node}}}
 }
 
-// ClearTombstone removes t, unless it has been set again since.
+// ClearTombstone returns a mutation that removes t, unless it has been set again since.
 func ClearTombstone(t Tombstone) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ClearTombstone{ClearTombstone: &fsmpb.ClearTombstone{
 		Topic: t.Topic, Producer: t.Producer, Time: t.Time.UnixNano(),
 	}}}
 }
 
-// OrphanNode marks an incarnation as orphaned. term is the term in which the leader decided this,
-// or 0 if the member orphans its own incarnation.
+// OrphanNode returns a mutation that marks an incarnation as orphaned. term is the term in which the
+// leader decided this, or 0 if the member orphans its own incarnation.
 func OrphanNode(node string, epoch, term uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_OrphanNode{OrphanNode: &fsmpb.OrphanNode{Node: node, Epoch: epoch, Term: term}}}
 }
 
+// ReclaimNode returns a mutation that reverses OrphanNode for a member that was only unreachable.
 func ReclaimNode(node string, epoch, term uint64) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ReclaimNode{ReclaimNode: &fsmpb.ReclaimNode{Node: node, Epoch: epoch, Term: term}}}
 }
 
-// EndNode ends up to limit sessions of an orphaned incarnation, or all of them if limit is 0.
+// EndNode returns a mutation that ends up to limit sessions of an orphaned incarnation, or all of them
+// if limit is 0.
 func EndNode(node string, epoch, term uint64, limit uint32) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_EndNode{EndNode: &fsmpb.EndNode{Node: node, Epoch: epoch, Term: term, Limit: limit}}}
 }
 
-// Record adds an entry to the audit log. MaxNoteID and MaxEntry limit the arguments.
+// Record returns a mutation that adds an entry to the audit log. MaxNoteID and MaxEntry limit the
+// arguments.
 func Record(id string, entry []byte) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Record{Record: &fsmpb.Record{Id: id, Entry: entry}}}
 }
 
-// Acknowledge sets the notice of a problem, or removes it if notice is empty. MaxNoteID and
-// MaxNotice limit the arguments.
+// Acknowledge returns a mutation that sets the notice of a problem, or removes it if notice is empty.
+// MaxNoteID and MaxNotice limit the arguments.
 func Acknowledge(problem string, notice []byte) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Acknowledge{Acknowledge: &fsmpb.Acknowledge{Problem: problem, Notice: notice}}}
 }

@@ -15,51 +15,50 @@ import (
 
 const module = "nsqraft"
 
-// A rule is what the packages in one folder, and below it, may import of this
-// module. An entry allows a folder and all below it. Every package may import
-// what is below the folder of its own rule.
+// A rule lists the directories of this module that the packages in dir and its
+// subdirectories may import. An entry includes its subdirectories. Imports within
+// dir are always allowed.
 type rule struct {
-	folder string
-	may    []string
-	tests  []string // what its tests may import besides
+	dir   string
+	may   []string
+	tests []string // additional imports allowed in tests
 }
 
-// rules are in order of precedence: of a folder and one below it, the lower one
-// comes first.
+// rules are in order of precedence: a subdirectory comes before its parent.
 var rules = []rule{
-	{folder: "fsm"},
-	{folder: "nsqd/diskqueue", may: []string{"internal/durable"}}, // which imports nothing
-	{folder: "lookupd", may: []string{"fsm", "internal"}, tests: []string{"internal/nsqtest", "cmd/nsqdrill/drill/history"}},
-	{folder: "nsqd/internal/replication", may: []string{"nsqd", "internal"}, tests: []string{"internal/nsqtest", "fsm"}}, // the simulation
-	{folder: "nsqd", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
-	{folder: "nsqadmin", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
-	{folder: "cmd", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}, tests: []string{"internal/nsqtest"}},
-	{folder: "internal/nsqtest", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}},
-	{folder: "internal/replicaset/stored", may: []string{"fsm", "internal/replicaset"}},
-	{folder: "internal", tests: []string{"internal/nsqtest"}},
-	{folder: "deploy"},
+	{dir: "fsm"},
+	{dir: "nsqd/diskqueue", may: []string{"internal/durable"}}, // durable imports nothing
+	{dir: "lookupd", may: []string{"fsm", "internal"}, tests: []string{"internal/nsqtest", "cmd/nsqdrill/drill/history"}},
+	{dir: "nsqd/internal/replication", may: []string{"nsqd", "internal"}, tests: []string{"internal/nsqtest", "fsm"}}, // the simulation
+	{dir: "nsqd", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
+	{dir: "nsqadmin", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
+	{dir: "cmd", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}, tests: []string{"internal/nsqtest"}},
+	{dir: "internal/nsqtest", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}},
+	{dir: "internal/replicaset/stored", may: []string{"fsm", "internal/replicaset"}},
+	{dir: "internal", tests: []string{"internal/nsqtest"}},
+	{dir: "deploy"},
 }
 
-// testsOnly is imported by nothing that is shipped.
+// testsOnly must not be imported by released programs.
 const testsOnly = "internal/nsqtest"
 
 // raftUsers may import hashicorp/raft and its stores.
 var raftUsers = []string{"lookupd/replica", "lookupd/raftguard", "lookupd/wal", "fsm"}
 
-// outsideWorld may not be imported by the state machine: a replica that asks it
-// differs from the others.
+// outsideWorld lists the packages that the state machine must not import, because
+// their results differ between members.
 var outsideWorld = []string{"crypto/rand", "math/rand", "net", "os", "syscall", "github.com/hashicorp/go-hclog"}
 
-// refusal returns why the package in folder from may not import path, "" if it
-// may. test is true for an import by a test file.
+// refusal returns why the package in directory from may not import path, or "" if
+// it may. test is true for an import by a test file.
 func refusal(from, path string, test bool) string {
-	i := slices.IndexFunc(rules, func(r rule) bool { return within(from, r.folder) })
+	i := slices.IndexFunc(rules, func(r rule) bool { return within(from, r.dir) })
 	if i < 0 {
-		return "no rule for folder " + from
+		return "no rule for directory " + from
 	}
 	r := rules[i]
 	if local, ok := strings.CutPrefix(path, module+"/"); ok {
-		allowed := func(folder string) bool { return within(local, folder) }
+		allowed := func(dir string) bool { return within(local, dir) }
 		switch {
 		case test && slices.ContainsFunc(r.tests, allowed):
 			return ""
@@ -70,8 +69,8 @@ func refusal(from, path string, test bool) string {
 				return "belongs to another command"
 			}
 			return ""
-		case within(local, r.folder) || slices.ContainsFunc(r.may, allowed):
-			// nsqd may import what is below it, but nothing may jump over it.
+		case within(local, r.dir) || slices.ContainsFunc(r.may, allowed):
+			// Only nsqd may import its disk queue.
 			if local == "nsqd/diskqueue" && !within(from, "nsqd") {
 				return "is reached through nsqd"
 			}
@@ -80,7 +79,7 @@ func refusal(from, path string, test bool) string {
 		return "is against the direction of imports"
 	}
 	if within(path, "github.com/hashicorp/raft") || within(path, "github.com/hashicorp/raft-boltdb") {
-		if !slices.ContainsFunc(raftUsers, func(folder string) bool { return within(from, folder) }) {
+		if !slices.ContainsFunc(raftUsers, func(dir string) bool { return within(from, dir) }) {
 			return "is for lookupd/replica and fsm only"
 		}
 	}
@@ -90,12 +89,12 @@ func refusal(from, path string, test bool) string {
 	return ""
 }
 
-// command returns the command that a folder below cmd belongs to.
-func command(folder string) string { return strings.Split(folder, "/")[1] }
+// command returns the command to which a subdirectory of cmd belongs.
+func command(dir string) string { return strings.Split(dir, "/")[1] }
 
-// within says whether folder is dir or below it.
-func within(folder, dir string) bool {
-	return folder == dir || strings.HasPrefix(folder, dir+"/")
+// within reports whether path is dir or one of its subdirectories.
+func within(path, dir string) bool {
+	return path == dir || strings.HasPrefix(path, dir+"/")
 }
 
 func TestImportRules(t *testing.T) {
@@ -118,7 +117,7 @@ func TestImportRules(t *testing.T) {
 			return nil
 		}
 		files++
-		folder, err := filepath.Rel(root, filepath.Dir(name))
+		dir, err := filepath.Rel(root, filepath.Dir(name))
 		if err != nil {
 			return err
 		}
@@ -131,7 +130,7 @@ func TestImportRules(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if why := refusal(filepath.ToSlash(folder), path, strings.HasSuffix(name, "_test.go")); why != "" {
+			if why := refusal(filepath.ToSlash(dir), path, strings.HasSuffix(name, "_test.go")); why != "" {
 				t.Errorf("%s imports %s, which %s", strings.TrimPrefix(name, root+"/"), path, why)
 			}
 		}
@@ -141,11 +140,11 @@ func TestImportRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	if files < 2 {
-		t.Errorf("found %d Go files: this looks at the wrong place", files)
+		t.Errorf("found %d Go files: the module root is wrong", files)
 	}
 }
 
-// The rules themselves, on imports that need not exist.
+// The rules are checked against hypothetical imports.
 func TestRefusal(t *testing.T) {
 	tests := []struct {
 		from, path string

@@ -106,7 +106,8 @@ func randomNumber() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// queuesLoaded is called before clients can connect.
+// queuesLoaded starts legacy replication and the primary, if any, and marks the queues as serving.
+// It must be called after the queues are loaded and before clients can connect.
 func (r *replicator) queuesLoaded() {
 	r.legacy.Start()
 	if p := r.node.Primary; p != nil {

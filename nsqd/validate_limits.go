@@ -48,7 +48,8 @@ func (o *Options) validateLimits() error {
 	)
 }
 
-// clampLimits replaces the out-of-range numbers and durations with which upstream nsqd works.
+// clampLimits replaces out-of-range numbers and durations with a limit or the default, and adds a
+// warning to w for each. They are not errors, because upstream nsqd accepts them.
 func (o *Options) clampLimits(w *typed.Warnings) {
 	const ms, day = time.Millisecond, 24 * time.Hour
 	defaults := DefaultOptions()

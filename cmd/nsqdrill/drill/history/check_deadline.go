@@ -17,7 +17,8 @@ const (
 	closesAfter = 600 * time.Millisecond
 )
 
-// checkDeadline checks that upstream nsqds stay connected to surviving members.
+// checkDeadline checks that surviving members respond to each nsqd command, or close the connection,
+// within deadline, and that no nsqd loses its session unless a fault explains the loss.
 func checkDeadline(e *evidence) []*finding {
 	inTime := newFinding("deadline/commands", false, "A surviving member responds to every nsqd command, or closes the connection, within 1 s.")
 	inTime.Bound = seconds(deadline)
