@@ -124,7 +124,7 @@ func (o *outages) clean() bool { return o.failed == 0 && o.lookups.failed == 0 }
 func (o *outages) note() string { return o.failures() + " failed" }
 
 func (o *outages) failures() string {
-	return fmt.Sprintf("%d commands and %d of %s lookups", o.failed, o.lookups.failed, count(o.asked))
+	return fmt.Sprintf("%s and %d of %s lookups", counted(o.failed, "command"), o.lookups.failed, count(o.asked))
 }
 
 // A failure function makes the leader fail, records what a client of a surviving member

@@ -56,7 +56,7 @@ func (b *bench) publishing() error {
 	for _, q := range queues {
 		for _, producers := range []int{1, 8} {
 			err := b.duel(duel{
-				what: fmt.Sprintf("MPUB (bench_writer) 200 × 200 B, %s, %d publishers, 1 channel", q.name, producers), goal: q.goal,
+				what: fmt.Sprintf("MPUB (bench_writer) 200 × 200 B, %s, %s, 1 channel", q.name, counted(producers, "publisher")), goal: q.goal,
 				measure: func(s side) (float64, error) {
 					d, err := b.startWithTopic(s, 1, q.flag)
 					if err != nil {
@@ -96,7 +96,7 @@ func measureSingles(b *bench) error {
 		{"Single DPUB 200 B, deferred by one hour, memory", inMemory, "DPUB t 3600000", 16, 1},
 	} {
 		err := b.costly(duel{
-			group: "singles", what: fmt.Sprintf("%s, %d publishers, %d channels", load.what, load.producers, load.channels), goal: 1.5, cpu: halfCPU,
+			group: "singles", what: fmt.Sprintf("%s, %s, %s", load.what, counted(load.producers, "publisher"), counted(load.channels, "channel")), goal: 1.5, cpu: halfCPU,
 		}, func(s side) (*daemon, error) { return b.startWithTopic(s, load.channels, load.flag) }, func(d *daemon) (int, time.Duration, error) {
 			return publish(d.tcp, load.producers, withBody(load.command, body), b.window/2)
 		})
@@ -122,7 +122,7 @@ func (b *bench) consuming() error {
 				continue // bench_reader is the limit
 			}
 			err := b.duel(duel{
-				what: fmt.Sprintf("SUB with RDY 2500 (bench_reader), %s, %d consumers on each of %d channels", q.name, load.consumers, load.channels), goal: q.goal,
+				what: fmt.Sprintf("SUB with RDY 2500 (bench_reader), %s, %s", q.name, consumersOn(load.consumers, load.channels)), goal: q.goal,
 				note: "the client, upstream's bench_reader, can be the bottleneck",
 				measure: func(s side) (float64, error) {
 					d, err := b.startWithTopic(s, load.channels, q.flag)
@@ -163,7 +163,7 @@ func (b *bench) passing() error {
 	for _, q := range queues {
 		for _, load := range []struct{ clients, channels int }{{1, 1}, {8, 1}, {8, 3}} {
 			err := b.costly(duel{
-				what: fmt.Sprintf("MPUB to FIN, %s, %d publishers, %d consumers on each of %d channels", q.name, load.clients, load.clients, load.channels), goal: q.goal, cpu: halfCPU,
+				what: fmt.Sprintf("MPUB to FIN, %s, %s, %s", q.name, counted(load.clients, "publisher"), consumersOn(load.clients, load.channels)), goal: q.goal, cpu: halfCPU,
 			}, func(s side) (*daemon, error) { return b.startWithTopic(s, load.channels, q.flag) }, func(d *daemon) (int, time.Duration, error) {
 				return pass(d.tcp, load.clients, load.channels, b.window)
 			})
@@ -240,7 +240,7 @@ func (b *bench) syncing() error {
 		{"MPUB 200 × 200 B", 8, mpubOf("t", batchSize, messageSize), batchSize},
 	} {
 		err := b.duel(duel{
-			what: fmt.Sprintf("%s, --sync-every=1, disk, %d publishers, no channel", load.what, load.producers), goal: 4,
+			what: fmt.Sprintf("%s, --sync-every=1, disk, %s, no channel", load.what, counted(load.producers, "publisher")), goal: 4,
 			note: "nsqraft acknowledges after the sync; upstream may acknowledge before it",
 			measure: func(s side) (float64, error) {
 				d, err := b.startWithTopic(s, 0, onDisk, "--sync-every=1")
@@ -276,4 +276,12 @@ func (b *bench) stockBench(name string, connections int, args ...string) (float6
 		return 0, fmt.Errorf("%s printed no rate: %q", name, out)
 	}
 	return strconv.ParseFloat(string(match[1]), 64)
+}
+
+// consumersOn describes a number of consumers on each of a number of channels.
+func consumersOn(consumers, channels int) string {
+	if channels == 1 {
+		return counted(consumers, "consumer") + " on 1 channel"
+	}
+	return fmt.Sprintf("%s on each of %d channels", counted(consumers, "consumer"), channels)
 }

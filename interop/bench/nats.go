@@ -73,7 +73,7 @@ func (b *bench) besideJetStream(group string, storages []storage, replicas int, 
 		} {
 			err := b.duel(duel{
 				group: group, sides: sides, turns: 2, note: note,
-				what: fmt.Sprintf("%s, %s, %d publishers", load.what, where.name, load.producers), goal: 1,
+				what: fmt.Sprintf("%s, %s, %s", load.what, where.name, counted(load.producers, "publisher")), goal: 1,
 				measure: func(s side) (float64, error) {
 					if s == sides[0] {
 						d, err := start(where.flag)

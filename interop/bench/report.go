@@ -232,3 +232,11 @@ func count(n int) string {
 
 // perSecond returns the rate of n events in d.
 func perSecond(n int, d time.Duration) float64 { return float64(n) / d.Seconds() }
+
+// counted formats a number with its noun: "1 channel", "3 channels".
+func counted(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return count(n) + " " + noun + "s"
+}

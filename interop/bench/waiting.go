@@ -15,7 +15,7 @@ func (b *bench) queued() error {
 	const messages = 1_000_000
 	for _, channels := range []int{1, 5} {
 		err := b.duel(duel{
-			what: fmt.Sprintf("Memory (RSS) per message of 200 B with a million queued, %d channels", channels), goal: notWorse, smaller: true, turns: 1,
+			what: fmt.Sprintf("Memory (RSS) per message of 200 B with a million queued, %s", counted(channels, "channel")), goal: notWorse, smaller: true, turns: 1,
 			show: byteCount,
 			measure: func(s side) (float64, error) {
 				bytes, err := b.waiting(s, messages, channels)
