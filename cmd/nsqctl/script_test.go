@@ -395,8 +395,8 @@ var unsteady = []struct {
 	re      *regexp.Regexp
 	instead string
 }{
-	// How fast a disk is, is none of a script's business.
-	{regexp.MustCompile(`(?m)^(?:note|degraded): The disk of member n\d is slow.*\n.*\n`), ""},
+	// The scripts must not depend on the speed of the disk. A problem's details are indented.
+	{regexp.MustCompile(`(?m)^(?:note|degraded): The disk of member n\d is slow.*\n(?:  .*\n)*`), ""},
 	{regexp.MustCompile(`\n\n\z`), "\n"},
 	{regexp.MustCompile(`slow disk`), "up"},
 	{regexp.MustCompile(regexp.QuoteMeta(version.Version)), "VERSION"},
