@@ -498,8 +498,8 @@ func blocks(t *testing.T, page string) [][]string {
 var (
 	varying = regexp.MustCompile(`\([0-9a-f]{8}\)|(([0-9]+[dhm])*[0-9][0-9.,:]*( ?(ns|µs|ms|s|m|h|[KMGT]?iB|B)\b)?)+|(^| )-( |$)`)
 	spaces  = regexp.MustCompile(` +`)
-	// slowDisk is what nsqctl status says of a machine that does other things too.
-	slowDisk = regexp.MustCompile(`The disk of member n\d is slow|-> Move its --data-path to a dedicated disk`)
+	// slowDisk matches the problem that nsqctl status reports on a busy machine, with its details.
+	slowDisk = regexp.MustCompile(`(?m)^.*The disk of member n\d is slow.*(?:\n +(?:evidence|since|hint|run):.*)*`)
 )
 
 // shape returns what of the lines is the same in every run, in order of the alphabet:
@@ -507,10 +507,7 @@ var (
 func shape(lines []string) []string {
 	host, _ := os.Hostname()
 	var shapes []string
-	for _, line := range lines {
-		if slowDisk.MatchString(line) {
-			continue
-		}
+	for line := range strings.SplitSeq(slowDisk.ReplaceAllString(strings.Join(lines, "\n"), ""), "\n") {
 		line = strings.ReplaceAll(line, " "+host+" ", " vm ")
 		line = spaces.ReplaceAllString(line, " ")
 		line = strings.ReplaceAll(line, " slow disk ", " up ")
