@@ -180,3 +180,25 @@ func TestInviteIsForThoseWhoWait(t *testing.T) {
 		}
 	})
 }
+
+func TestAddWaitsForAnElection(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		c.waiting()
+		joining := c.start("n4")
+		last := c.leader()
+		var killed string
+		for _, id := range []string{"n1", "n2", "n3"} {
+			if id != last.id {
+				c.kill(id)
+				killed = id
+			}
+		}
+		time.Sleep(5 * time.Second)
+		c.start(killed)
+		if id, refusal, err := last.Add(t.Context(), "n4:4162"); id != "n4" || refusal != "" || err != nil {
+			t.Fatalf("got node %q, refusal %q and error %v, want n4 to be added", id, refusal, err)
+		}
+		c.eventually(20*time.Second, "n4 joins", func() bool { return joining.store.ClusterID() != "" })
+	})
+}

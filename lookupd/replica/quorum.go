@@ -115,11 +115,28 @@ func (q *quorum) confirmLeadership(ctx context.Context, term uint64, since time.
 	return nil
 }
 
+// electionWait is how long a leader-only operation waits for an election in progress.
+const electionWait = time.Second
+
+// awaitElection returns once this member knows a leader, or after electionWait.
+func (q *quorum) awaitElection(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, electionWait)
+	defer cancel()
+	for known, changed := q.knownLeader(); !known; known, changed = q.knownLeader() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
 // atLeader runs a leader-only operation within changeTimeout. It calls here if this member is the
 // leader, and otherwise calls there with a client for the leader.
 func (q *quorum) atLeader(ctx context.Context, here func(context.Context) error, there func(context.Context, peerpb.PeerClient) error) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+	q.awaitElection(ctx)
 	if q.leads() {
 		return here(ctx)
 	}
