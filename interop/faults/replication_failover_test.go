@@ -149,8 +149,10 @@ func TestReplicationManualFailoverUsesTheNewestCopy(t *testing.T) {
 	s.publish(a, 250)
 	s.awaitHeld(c, a, 500)
 	a.MustStop()
+	s.registry.Nodes[0].Kill() // otherwise b may delete its obsolete copy before the test has seen it
 	b.start()
 	s.awaitHeld(b, a, 1000)
+	s.startRegistry()
 	if code, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(s.registry.Nodes), "nsqd", "takeover", a.HTTP, "--yes"); code != 0 {
 		t.Fatalf("nsqctl nsqd takeover exits with %d:\n%s%s", code, stdout, stderr)
 	}
