@@ -43,10 +43,13 @@ func (a admission) release() {
 }
 
 // rejecting appends the enforcers with a reject limit among the destinations of a publish: the
-// channels, or the topic itself if channels is nil.
+// channels, or the topic itself if channels is nil. No mutex is held.
 func (t *Topic) rejecting(limited []*enforcer, channels []*Channel) []*enforcer {
-	if e := t.backlog.enforcer.Load(); e != nil && channels == nil && e.rejects.Load() {
-		return append(limited, e)
+	if channels == nil {
+		if e := t.backlog.enforcer.Load(); e != nil && e.rejects.Load() {
+			limited = append(limited, e)
+		}
+		channels = t.awaitedChannels()
 	}
 	for _, c := range channels {
 		if e := c.backlog.enforcer.Load(); e != nil && e.rejects.Load() {
@@ -54,6 +57,19 @@ func (t *Topic) rejecting(limited []*enforcer, channels []*Channel) []*enforcer 
 		}
 	}
 	return limited
+}
+
+// awaitedChannels returns the channels that will receive the topic's own queue without an operator's
+// action. A topic that waits for the registry must not accept messages for a channel that is full.
+func (t *Topic) awaitedChannels() (channels []*Channel) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.paused {
+		for _, c := range t.channels {
+			channels = append(channels, c)
+		}
+	}
+	return channels
 }
 
 // admitSize reserves space for messages in all of the queues, or in none. The error wraps errQueueFull.

@@ -217,6 +217,20 @@ func TestRemovingThePolicyDeliversPendingDeadLetters(t *testing.T) {
 	})
 }
 
+func TestFullChannelRejectsWhileItsTopicWaitsForTheRegistry(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		l.setPolicies(policy.Policy{Selector: on("t", ""), MaxDepth: 2})
+		topic := queueOf(t, l.Server, "t", "c").topic
+		l.publish("t", "a", "b")
+		topic.mu.Lock()
+		topic.starting++
+		topic.updateDestinations()
+		topic.mu.Unlock()
+		defer topic.start()
+		l.dial(pub("t", "x")).want("E_PUB_FAILED PUB failed queue is full: channel t/c would exceed max-depth 2 of policy t")
+	})
+}
+
 func TestRejectRefusesTheWholePublish(t *testing.T) {
 	inEachStorage(t, func(l *lab) {
 		l.setPolicies(policy.Policy{Selector: on("t", "c"), MaxDepth: 10})
