@@ -14,7 +14,9 @@ type drainer struct {
 	done   chan struct{} // closed when the drain has completed or timed out
 }
 
-// start implements Server.Drain.
+// start marks this nsqd as draining, writes the in-memory messages to disk and reconnects to the
+// nsqlookupds. It does not wait for consumers: d.done is closed when the drain completes or times out.
+// Later calls return immediately. See Server.Drain.
 func (d *drainer) start() {
 	if d.env.draining.Swap(true) {
 		return

@@ -155,7 +155,7 @@ func (r *replicator) beginDrain() {
 	r.legacy.Drain(r.leaving.Load())
 }
 
-// handOver implements Server.HandOver.
+// handOver drains this nsqd and passes its remaining messages to its replica. See Server.HandOver.
 func (r *replicator) handOver() {
 	r.leaving.Store(true)
 	r.beginDrain()

@@ -296,7 +296,8 @@ func (s *Server) Stats(f StatsFilter) Stats { return s.stats.snapshot(f) }
 // list this nsqd as draining, and rejects new messages, topics and subscriptions. Connected
 // consumers continue until no message is in flight or queued for them.
 //
-// Drain returns when every message is on disk, so that killing the process loses nothing. It does
+// The first call returns when every message is on disk, so that killing the process loses nothing. If
+// that write fails, it logs an error and the drain continues. Later calls return immediately. Drain does
 // not wait for consumers: Drained is closed when they are done or Options.DrainTimeout expires.
 // Close preserves the remaining messages, such as deferred ones and those in channels without
 // consumers.

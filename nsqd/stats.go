@@ -140,7 +140,7 @@ type statsSource struct {
 	replication *replicator
 }
 
-// snapshot implements Server.Stats.
+// snapshot returns the selected statistics, with topics and channels sorted by name. See Server.Stats.
 func (s *statsSource) snapshot(f StatsFilter) Stats {
 	stats := Stats{Version: Version, Health: s.health.text(), StartTime: s.started.Unix(), Copies: s.replication.status(), Kept: s.replication.stored()}
 	stats.Topics, stats.Refusals = s.topics.stats(f), s.topics.env.refused()

@@ -125,7 +125,7 @@ func (tt *topicTable) find(name string) *Topic {
 	return tt.topics[name]
 }
 
-// getOrCreate implements Server.Topic.
+// getOrCreate returns the named topic, and creates it if necessary. See Server.Topic.
 func (tt *topicTable) getOrCreate(name string) (*Topic, error) {
 	if t := tt.find(name); t != nil {
 		return t, nil
@@ -184,7 +184,8 @@ func (tt *topicTable) isBusy(name string) bool {
 	return busy
 }
 
-// delete implements Server.DeleteTopic.
+// delete deletes the topic with its channels and messages, and disconnects its consumers. See
+// Server.DeleteTopic.
 func (tt *topicTable) delete(name string) error {
 	tt.mu.Lock()
 	t, ok := tt.topics[name]

@@ -37,8 +37,8 @@ func (p *PolicyPreview) Discards() bool {
 	return len(p.Unknown) > 0 || slices.ContainsFunc(p.Effects, func(e QueueEffect) bool { return e.Dropped+e.Expired+e.ExpiredLater > 0 })
 }
 
-// Sentences describes the preview with one sentence for each kind of effect. It returns nil if no
-// queued message is affected.
+// Sentences describes the preview with one sentence for each kind of effect, and one each for the
+// nsqds in AfterUpgrade and Unknown. It returns nil if there is nothing to report.
 func (p *PolicyPreview) Sentences() (sentences []string) {
 	sum := func(count func(QueueEffect) int64) (messages, queues string) {
 		var total int64

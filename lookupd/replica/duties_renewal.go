@@ -106,7 +106,7 @@ func (d *duties) handleRenewal(ctx context.Context, req *peerpb.RenewRequest) (*
 	}, nil
 }
 
-// commandSet implements Registry.CommandSet.
+// commandSet returns the newest command set that every member supports. See Registry.CommandSet.
 func (d *duties) commandSet() uint32 {
 	if d.term.Load() != nil {
 		return d.commandSets.supportedByAll(d.quorum.self, d.quorum.servers())

@@ -58,7 +58,7 @@ func (u *maintenance) tick() {
 // ErrSnapshotting means that a previously requested snapshot is still being written.
 var ErrSnapshotting = errors.New("a snapshot is being written")
 
-// snapshot implements Member.Snapshot.
+// snapshot writes a snapshot and returns the index of the newest one. See Member.Snapshot.
 func (u *maintenance) snapshot(ctx context.Context) (uint64, error) {
 	if !u.snapshotting.CompareAndSwap(false, true) {
 		return 0, ErrSnapshotting

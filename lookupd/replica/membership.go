@@ -249,7 +249,7 @@ func (m *membership) removePlaceholders(ctx context.Context, s raft.Server, serv
 	return nil
 }
 
-// remove implements Member.Remove.
+// remove has the leader remove a member from the cluster. See Member.Remove.
 func (m *membership) remove(ctx context.Context, id string) error {
 	return m.quorum.atLeader(ctx,
 		func(ctx context.Context) error { return m.removeLocally(ctx, id) },

@@ -29,7 +29,8 @@ const (
 // waiting reports whether this node runs with --join=wait and has not been added yet.
 func (m *membership) waiting() bool { return m.opts.Join == joinWait && !m.joined() }
 
-// add implements Member.Add.
+// add has the leader add the node at address, and returns its ID or the reason for a refusal. See
+// Member.Add.
 func (m *membership) add(ctx context.Context, address string) (id, refusal string, err error) {
 	err = m.quorum.atLeader(ctx,
 		func(ctx context.Context) error {

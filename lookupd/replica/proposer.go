@@ -53,7 +53,7 @@ func newProposer(q *quorum, c *localRegistry, sessions Sessions, epoch uint64, l
 	return p
 }
 
-// submit implements Registry.Submit.
+// submit queues a mutation for the next batch and returns immediately. See Registry.Submit.
 func (p *proposer) submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 	proposal := NewProposal(ctx, m)
 	if why := p.departed(); why != "" {
@@ -84,7 +84,7 @@ func (p *proposer) congested() bool {
 	return known
 }
 
-// newSession implements Registry.NewSession.
+// newSession returns the ID of a new session of this member. See Registry.NewSession.
 func (p *proposer) newSession() fsm.SessionID {
 	return fsm.SessionID{Node: p.quorum.node, Epoch: p.epoch(), Serial: p.serial.Add(1)}
 }

@@ -45,7 +45,8 @@ type reads struct {
 	settling settling
 }
 
-// readable implements Registry.Readable.
+// readable returns the view, after a brief wait for this member's acknowledged writes. See
+// Registry.Readable.
 func (r *reads) readable(ctx context.Context) (*fsm.View, error) {
 	if !r.ready.Load() {
 		if r.departed() != "" || r.store.ClusterID() == "" {
@@ -90,7 +91,7 @@ func (r *reads) awaitIndex(ctx context.Context, index uint64) error {
 	}
 }
 
-// consistent implements Registry.Consistent.
+// consistent performs a linearizable read. See Registry.Consistent.
 func (r *reads) consistent(ctx context.Context) (*fsm.View, error) {
 	ctx, cancel := context.WithTimeout(ctx, consistentWait)
 	defer cancel()

@@ -8,7 +8,7 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// freshness implements Registry.Freshness.
+// freshness returns the staleness of this member's view. See Registry.Freshness.
 func (r *reads) freshness() Freshness {
 	now := time.Now()
 	if r.quorum.leads() {

@@ -21,7 +21,7 @@ import (
 // this value while they are slow.
 const memberTimeout = 500 * time.Millisecond
 
-// cluster implements Member.ClusterStatus.
+// cluster queries all members and returns the response to GET /cluster. See Member.ClusterStatus.
 func (r *report) cluster(ctx context.Context) *cluster.Status {
 	_, leader := r.quorum.raft.LeaderWithID()
 	own := r.status()

@@ -15,7 +15,7 @@ type Check struct {
 	Err  error
 }
 
-// health implements Member.Health.
+// health returns the results of this member's readiness checks. See Member.Health.
 func (r *report) health() []Check {
 	failing := func(bad bool, text string) error {
 		if bad {
@@ -66,7 +66,7 @@ type Stats struct {
 	DataBytes, DiskFreeBytes                      int64             // of the data path; 0: not known
 }
 
-// stats implements Member.Stats.
+// stats returns the Raft statistics for one metrics scrape. See Member.Stats.
 func (r *report) stats() Stats {
 	f := r.reads.freshness()
 	st := Stats{

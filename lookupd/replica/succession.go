@@ -36,7 +36,8 @@ type succession struct {
 	peerLatencies map[string]time.Duration // log write latency by node ID, as reported in this term
 }
 
-// transfer implements Member.Transfer.
+// transfer has the leader move its leadership to member to, or to the most up-to-date voter if to is
+// empty. See Member.Transfer.
 func (s *succession) transfer(ctx context.Context, to string) error {
 	return s.quorum.atLeader(ctx,
 		func(ctx context.Context) error { return s.transferOnLeader(ctx, to) },
