@@ -556,7 +556,8 @@ func (x *executor) changePolicy(ctx context.Context, a *action, v *clusterinfo.V
 	})
 }
 
-// policySources returns the nsqlookupds to ask about policies. The one that v's policies came from is first.
+// policySources returns the nsqlookupds to ask about policies, starting with the member that
+// supplied v's policies.
 func (x *executor) policySources(v *clusterinfo.View) []string {
 	lookupds := x.monitor.lookupds()
 	if _, from := v.Cluster(); from != nil {
@@ -566,7 +567,8 @@ func (x *executor) policySources(v *clusterinfo.View) []string {
 }
 
 // currentPolicies reads the policies from the registry, because v may predate a change. If that fails, it
-// returns those of v, which must have some; the registry refuses a change that is based on outdated ones.
+// returns v's policies, so v.Policies() must not be nil. The registry refuses a change that is based on
+// outdated policies.
 func (x *executor) currentPolicies(ctx context.Context, v *clusterinfo.View) *policy.Document {
 	ctx, cancel := context.WithTimeout(ctx, x.requestTimeout)
 	defer cancel()
