@@ -114,6 +114,7 @@ func (c *Channel) measure(wall time.Time, readyOnDisk bool) progress.Channel {
 			m.Cleared()
 		}
 		m.Read(time.Duration(now), wall, &p)
+		m.ReadLagging(&p)
 	}
 	return p
 }

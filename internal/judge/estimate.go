@@ -99,5 +99,6 @@ func (e *estimator) observe(at time.Time, r reading) progress.State {
 			s.OldestAge = min(s.OldestAge, float64(r.depth)/s.FinishRate)
 		}
 	}
+	e.meter.ReadLagging(&s.Channel)
 	return s
 }

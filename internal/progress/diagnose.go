@@ -96,12 +96,17 @@ func (s *State) diagnose() (Trouble, float64) {
 		return NotReady, s.stalledFor()
 	case s.MaxAttempts >= poisonAttempts:
 		return Poison, s.RequeuingFor
-	case s.Growth > 0 && !s.Capped && (s.OldestAge >= lateAge || s.GrowingFor >= longGrowth && s.OldestAge >= noticeableAge):
+	case s.Growth > 0 && !s.Capped && (s.Lagging && s.Depth > 0 || s.growthDelays()): // older nsqds do not report Lagging
 		return Growing, s.GrowingFor
 	case s.Depth > 0 && s.stalledFor() >= stuckFor:
 		return Stuck, s.stalledFor()
 	}
 	return None, 0
+}
+
+// growthDelays reports whether the oldest message has waited long enough to make a growing backlog a problem.
+func (c *Channel) growthDelays() bool {
+	return c.OldestAge >= lateAge || c.GrowingFor >= longGrowth && c.OldestAge >= noticeableAge
 }
 
 // UnattendedFor returns for how many seconds messages have been ready without a consumer.

@@ -45,6 +45,7 @@ type Meter struct {
 	backlogs     []int64 // at the start of each step since the backlog was last empty, oldest first
 	growth       float64
 	growingSince time.Duration
+	lagging      bool // the current growth has delayed messages
 
 	finished, failing        bool
 	lastFinish, failingSince time.Duration
@@ -102,7 +103,7 @@ func (m *Meter) sample(at time.Duration, backlog int64) {
 		if first >= middle || middle >= last {
 			return
 		}
-		m.growingSince = at - 3*span + step
+		m.growingSince, m.lagging = at-3*span+step, false
 	}
 	if m.growth = 0; last > max(first, middle) {
 		m.growth = float64(last-first) / (2 * span.Seconds())
@@ -243,6 +244,15 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 		c.ServedFor = Seconds(max(time.Millisecond, now-m.servedSince))
 	} else if m.wasServed {
 		c.UnservedFor = Seconds(max(time.Millisecond, now-m.unservedSince))
+	}
+}
+
+// ReadLagging sets c.Lagging. c must hold the result of Read and the current OldestAge. That age falls
+// with every delivery, so it crosses a threshold many times while it rises; the latch hides this.
+func (m *Meter) ReadLagging(c *Channel) {
+	if m.growth > 0 {
+		m.lagging = m.lagging || c.growthDelays()
+		c.Lagging = m.lagging
 	}
 }
 

@@ -51,6 +51,62 @@ func TestGrowth(t *testing.T) {
 	}
 }
 
+// The age of the oldest message is a sawtooth, which crosses each threshold repeatedly.
+func TestGrowthIsReportedWithoutFlapping(t *testing.T) {
+	const tick = 100 * time.Millisecond
+	for _, c := range []struct {
+		name                      string
+		publishEvery, finishEvery time.Duration
+		batch                     int
+	}{
+		{"the age reaches 30 s", time.Second, 1400 * time.Millisecond, 1},
+		{"batch consumer", tick, 10 * time.Second, 60},
+		{"the age reaches 2 s after long growth", tick, 10 * time.Second, 99},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			const period = 10 * time.Minute
+			m := NewMeter(0)
+			m.SetServed(0, true)
+			var queue []time.Duration // publish times
+			var changes []time.Duration
+			growing := false
+			// The consumer falls behind in the first and third periods, and keeps up in the second and fourth.
+			for now := tick; now < 4*period; now += tick {
+				if m.Due(now) {
+					m.Advance(now, int64(len(queue)))
+				}
+				if now%c.publishEvery == 0 {
+					queue = append(queue, now)
+				}
+				finished := 0
+				if now/period%2 == 1 {
+					finished = len(queue)
+				} else if now%c.finishEvery == 0 {
+					finished = min(c.batch, len(queue))
+				}
+				queue = queue[finished:]
+				m.Finished(now, finished)
+
+				s := State{Depth: int64(len(queue)), InFlight: 1, Consumers: 1}
+				if len(queue) > 0 {
+					s.OldestAge = Seconds(now - queue[0])
+				}
+				m.Read(now, time.Unix(1, 0).Add(now), &s.Channel)
+				m.ReadLagging(&s.Channel)
+				if trouble, _ := s.Diagnose(); trouble == Growing != growing {
+					changes, growing = append(changes, now), !growing
+					if growing && !s.growthDelays() {
+						t.Errorf("at %v: reported with an age of %v s after %v s of growth", now, s.OldestAge, s.GrowingFor)
+					}
+				}
+			}
+			if len(changes) != 4 || changes[1] != period || changes[3] != 3*period {
+				t.Errorf("the problem began or ended at %v; want it to begin twice, and to end at %v and %v", changes, period, 3*period)
+			}
+		})
+	}
+}
+
 func TestRatesCoverTheWindow(t *testing.T) {
 	m := NewMeter(0)
 	read := func(now time.Duration) (c Channel) {

@@ -70,6 +70,8 @@ type Channel struct {
 	// Both are 0 from the time that the backlog shrinks. Bursts that consumers work off do not count.
 	Growth     float64 `json:"growth_rate,omitempty"`
 	GrowingFor float64 `json:"growing_seconds,omitempty"`
+	// Lagging is true from the first reading at which the growth delays messages, until the growth ends.
+	Lagging bool `json:"lagging,omitempty"`
 
 	// ServedFor is how long the channel has been unpaused with a consumer, ignoring short interruptions.
 	// UnservedFor is the length of the current interruption. Both are 0 if it was never served.
