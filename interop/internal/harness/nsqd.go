@@ -229,7 +229,21 @@ func PortOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1
 
 // Backlog returns the number of unfinished messages of a channel: its queued, in-flight and
 // deferred messages, plus the depth of the topic.
+//
+// A /stats response is not a snapshot. Upstream nsqd reads the in-flight count, the channel's depth
+// and the topic's depth in that order, so it misses messages that move on between the readings.
+// Backlog therefore returns 0 only after one empty response for each of those three stages.
 func Backlog(d *NSQD, topic, channel string) (n int, err error) {
+	for range 3 {
+		if n, err = reportedBacklog(d, topic, channel); n > 0 || err != nil {
+			break
+		}
+	}
+	return n, err
+}
+
+// reportedBacklog returns the Backlog according to one /stats response.
+func reportedBacklog(d *NSQD, topic, channel string) (n int, err error) {
 	var stats struct {
 		Topics []struct {
 			Depth    int
