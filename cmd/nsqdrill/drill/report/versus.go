@@ -103,5 +103,5 @@ func (r *Report) versusSentence() string {
 	case len(results) == 0 || incomplete(r) || incomplete(r.Baseline):
 		return "The comparison with upstream NSQ is incomplete: a drill or a run did not finish."
 	}
-	return fmt.Sprintf("None of %d availability and delivery results is worse than upstream NSQ's. A waiting time within its bound counts as equal.", len(results))
+	return fmt.Sprintf("None of %d availability and delivery results is worse than upstream NSQ’s. A waiting time within its bound counts as equal.", len(results))
 }
