@@ -193,7 +193,7 @@ type session struct {
 	missedAt         time.Time         // when handleMissedPings is due; zero before IDENTIFY
 	hasOtherSessions bool              // at the last PING, the nsqd had other sessions too
 	missing          bool              // at the last PING, some of its registrations were set aside
-	closedByPeer     bool              // the nsqd closed the connection
+	exited           bool              // see closedByExit
 	replayed         *replica.Proposal // the FinishReplay; nil: none yet
 	deactivation     *replica.Proposal // the SetActive{false}; nil: active
 }
@@ -259,7 +259,7 @@ func (s *session) awaitCommand() error {
 		case err == nil:
 			return nil
 		case !errors.Is(err, os.ErrDeadlineExceeded):
-			s.closedByPeer = errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) && s.deferring()
+			s.exited = s.closedByExit(err)
 			return fmt.Errorf("%w: %w", errBrokenConn, err)
 		case wake.Equal(hangUp):
 			return err
@@ -419,7 +419,7 @@ func (s *session) recordDeparture() {
 	if s.sendsBye && mayHoldMessages {
 		s.absent.recordDisconnect(s.info)
 	}
-	if s.closedByPeer {
+	if s.exited {
 		s.departures.record(fsm.ProducerID(s.info))
 	}
 }

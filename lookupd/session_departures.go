@@ -2,10 +2,14 @@ package lookupd
 
 import (
 	"context"
+	"errors"
+	"io"
 	"sync"
+	"syscall"
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/internal/wire"
 	"nsqraft/lookupd/replica"
 )
 
@@ -20,6 +24,20 @@ const (
 	// orphaned.
 	departureTime = 10 * time.Second
 )
+
+// closedByExit reports whether the read error err, on an idle connection, is evidence that the nsqd
+// has exited.
+//
+// An upstream nsqd also closes a connection when a response times out, and then needs up to 15 s to
+// reconnect. This member's clock cannot show that timeout, because either side may have been
+// stalled. The socket does: an nsqd that gave up never read the last response.
+func (s *session) closedByExit(err error) bool {
+	if isNsqraft(s.info) || s.acceptsPending { // reconnects before the first check if it is running
+		return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) && s.deferring()
+	}
+	// A close with an unread response is a reset, not io.EOF.
+	return errors.Is(err, io.EOF) && !wire.Unacknowledged(acceptedConn(s.conn))
+}
 
 // departures are the nsqds that have closed a connection to this member in the last
 // departureTime. The zero value is empty and ready to use.
