@@ -36,6 +36,8 @@ type Options struct {
 	LookupdFollow       bool          `flag:"lookupd-follow" usage:"register with every member of the cluster that the configured nsqlookupds belong to, and follow membership changes"`
 	LookupdTLS          bool          `flag:"lookupd-tls" usage:"connect to nsqlookupds over TLS, verifying them with --tls-root-ca-file and presenting --tls-cert if it is set"`
 	LookupdToken        string        `flag:"lookupd-token" usage:"token that authenticates this nsqd to nsqlookupds that use --auth-file; prefer setting it in the environment or the configuration file"`
+	LookupdTrust        bool          `flag:"lookupd-trust-unauthenticated" usage:"accept queue policies and pauses from nsqlookupds that let anyone change them, although this nsqd uses --auth-http-address or --auth-file"`
+	FollowChannels      string        `flag:"follow-channels" usage:"which channels of the registry are created on a topic that this nsqd already has: all, declared (only those that an operator created), or none (as in upstream NSQ); a new topic always starts with all of them"`
 	HTTPConnectTimeout  time.Duration `flag:"http-client-connect-timeout" usage:"timeout for opening an HTTP connection to an auth server or nsqlookupd"`
 	HTTPRequestTimeout  time.Duration `flag:"http-client-request-timeout" usage:"timeout for an HTTP request to an auth server or nsqlookupd"`
 	AllowConfigFromCIDR string        `flag:"allow-config-from-cidr" usage:"comma-separated networks (CIDR) whose clients may use PUT /config and /messages, which lets them reconfigure and drain nsqd, and read, delete, expedite and move queued messages; empty denies all clients"`
@@ -46,6 +48,7 @@ type Options struct {
 	MaxBytesPerFile int64         `flag:"max-bytes-per-file" usage:"maximum size of a disk queue file, in bytes, before a new file is started"`
 	SyncEvery       int64         `flag:"sync-every" usage:"number of messages written per fsync; with 1, a publish is acknowledged only after its messages are synced to disk"`
 	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time between a write and its fsync"`
+	DiskReserve     int64         `flag:"disk-reserve" usage:"disk space to preallocate, in bytes, so that publishes succeed on a full disk while their messages can still be written at shutdown; with 0, nsqd reserves no space, and a shutdown on a full disk loses the messages in memory, as in upstream NSQ"`
 
 	// Message replication.
 	Copies           int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 to replicate messages to another nsqd, which delivers them if this host is lost"`
@@ -72,6 +75,7 @@ type Options struct {
 	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"default output buffer timeout reported to clients in the IDENTIFY response; nsqd buffers only for a busy consumer, and never for more than 1ms"`
 	MaxChannelConsumers    int           `flag:"max-channel-consumers" usage:"maximum number of consumers per channel on this nsqd; 0 means no limit"`
 	MaxConnections         int           `flag:"max-connections" usage:"maximum number of concurrent TCP clients; further connections wait to be accepted"`
+	NonfatalPublishErrors  bool          `flag:"nonfatal-publish-errors" usage:"keep the connection of every client open after a publish to a full queue; only safe if all publishers match responses to commands in order, which pynsq does not"`
 
 	// Accepted for compatibility: timeouts use timers, so queues are not scanned.
 	QueueScanSelectionCount int `flag:"queue-scan-selection-count" usage:"accepted for compatibility; has no effect, because queues are not scanned"`
@@ -123,6 +127,7 @@ func DefaultOptions() *Options {
 		HTTPSAddress:        "0.0.0.0:4152",
 		BroadcastAddress:    host,
 		AuthHTTPMethod:      "get",
+		FollowChannels:      "all",
 		HTTPConnectTimeout:  2 * time.Second,
 		HTTPRequestTimeout:  5 * time.Second,
 		AllowConfigFromCIDR: "127.0.0.1/8",
@@ -131,6 +136,7 @@ func DefaultOptions() *Options {
 		MaxBytesPerFile: 100 << 20,
 		SyncEvery:       2500,
 		SyncTimeout:     2 * time.Second,
+		DiskReserve:     8 << 20,
 
 		Copies:         1,
 		CopiesRequired: 1,
