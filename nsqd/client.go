@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"nsqraft/internal/wire"
 	"nsqraft/nsqd/internal/auth"
 )
 
@@ -32,12 +33,18 @@ const (
 	// maxResponses bounds the bytes of responses that are buffered while more commands are read.
 	maxResponses = 16 << 10
 
+	// maxResponseDelay is the time after which buffered responses are written between two commands.
+	maxResponseDelay = 10 * time.Millisecond
+
 	// maxWrite is the approximate number of message bytes per write.
 	maxWrite = 64 << 10
 
 	// disconnectTimeout bounds the time for processing the remaining commands of a client that is being
 	// disconnected.
 	disconnectTimeout = time.Second
+
+	// lingerTimeout bounds the time for which input is discarded after a fatal error.
+	lingerTimeout = 2 * time.Second
 
 	// unlimitedWrite is the write timeout for a client that has disabled heartbeats.
 	unlimitedWrite = time.Minute
@@ -65,6 +72,9 @@ type client struct {
 	in             *bufio.Reader // reads from layer, through a decompressor if one was negotiated
 	responses      []byte        // buffered, see read
 	lastCommand    time.Time
+	lastFlush      time.Time // the value of lastCommand when responses were last written
+	interrupted    error     // why nsqd stopped reading, unless the client timed out; see read
+	matchesInOrder bool      // see features.matchesInOrder
 	nextBeat       time.Time
 	deadline       time.Time // conn's current read deadline
 	upgrading      bool      // a TLS handshake is in progress, so heartbeats must not be sent
@@ -137,7 +147,7 @@ func (c *client) disconnect(why error) {
 }
 
 // end releases the client's replication session and subscription, and waits for deliver to exit.
-// reason is the result of serve.
+// reason is the result of serve. closeWrite must have been called.
 func (c *client) end(reason error) {
 	close(c.done)
 	c.legacy.close()
@@ -147,10 +157,35 @@ func (c *client) end(reason error) {
 	if c.consumer == nil {
 		return
 	}
-	c.conn.Close() // interrupts a write in deliver
 	c.delivering.Wait()
 	c.consumer.closing = c.state() == stateClosing
 	c.channel.unsubscribe(c.consumer)
+}
+
+// closeWrite ends the stream of frames, and interrupts a write in deliver. After an error frame, it
+// leaves the connection open for reading if possible, and then returns true: see discardInput.
+func (c *client) closeWrite(reason error) (lingers bool) {
+	_, refused := errors.AsType[*wire.Error](reason)
+	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && refused {
+		// The interrupted write calls disconnect, which must not stop the reading.
+		c.disconnecting.CompareAndSwap(nil, &disconnection{reason, time.Now()})
+		if half.CloseWrite() == nil {
+			return true
+		}
+	}
+	if c.consumer != nil {
+		c.conn.Close()
+	}
+	return false
+}
+
+// discardInput reads from conn until the client closes it, for at most lingerTimeout. Closing a
+// socket with unread input resets the connection, and a client that is still sending commands could
+// then lose the error frame and the responses before it.
+func discardInput(conn net.Conn) {
+	if conn.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
+		io.Copy(io.Discard, conn)
+	}
 }
 
 func hostOf(address string) string {
@@ -181,6 +216,9 @@ func (c *client) read(p []byte) (int, error) {
 			return n, err
 		}
 		if last := c.disconnecting.Load(); last != nil {
+			if !errors.Is(last.reason, os.ErrDeadlineExceeded) {
+				c.interrupted = last.reason
+			}
 			return 0, last.reason
 		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) || c.upgrading {
@@ -277,7 +315,16 @@ func (c *client) respond(kind uint32, payload []byte) {
 func (c *client) flushResponses() {
 	if len(c.responses) > 0 {
 		c.write(c.responses)
-		c.responses = c.responses[:0]
+		c.responses, c.lastFlush = c.responses[:0], c.lastCommand
+	}
+}
+
+// flushOverdue writes the buffered responses if none were written for maxResponseDelay. One read can
+// hold hundreds of publishes that each wait for a disk or a replica. Without responses or heartbeats
+// during that time, the client would time out.
+func (c *client) flushOverdue() {
+	if len(c.responses) > 0 && c.lastCommand.Sub(c.lastFlush) >= maxResponseDelay {
+		c.flushResponses()
 	}
 }
 

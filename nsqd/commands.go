@@ -33,8 +33,16 @@ func isNonFatal(code string) bool {
 	return code == "E_FIN_FAILED" || code == "E_REQ_FAILED" || code == "E_TOUCH_FAILED"
 }
 
+// toleratesFullQueue reports whether the connection stays open after a publish to a full queue.
+// That is only safe for a client that matches each response to one command. pynsq fails all of its
+// outstanding publishes at an error, and would match their responses to later publishes.
+func (c *client) toleratesFullQueue() bool {
+	return c.matchesInOrder || c.srv.opts.NonfatalPublishErrors
+}
+
 // serve reads and runs commands until the client disconnects or causes a fatal error. It always
-// returns a non-nil error that gives the reason.
+// returns a non-nil error that gives the reason. If that error wraps a *wire.Error, the last buffered
+// response reports it to the client.
 func (c *client) serve() error {
 	var magic [4]byte
 	if n, err := io.ReadFull(c.in, magic[:]); n == 0 {
@@ -47,16 +55,20 @@ func (c *client) serve() error {
 		return fmt.Errorf("bad protocol magic %q", magic)
 	}
 	for {
+		c.flushOverdue()
 		line, err := wire.ReadLine(c.in, maxLine)
 		if err != nil {
 			return err
 		}
 		response, err := c.run(bytes.Split(line, []byte{' '}))
 		c.lastCommand = time.Now()
+		if err != nil && c.interrupted != nil {
+			return c.interrupted // E_BAD_MESSAGE would tell the client not to retry a valid message
+		}
 		if refused, ok := errors.AsType[*wire.Error](err); ok {
 			c.countAuthFailure(refused.Code)
 			c.respond(frameError, []byte(refused.Error()))
-			if isNonFatal(refused.Code) || isQueueFull(err) { // the client may publish to other topics too
+			if isNonFatal(refused.Code) || isQueueFull(err) && c.toleratesFullQueue() {
 				c.logProtocolError(refused)
 				continue
 			}

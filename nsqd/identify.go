@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/klauspost/compress/flate"
@@ -34,6 +36,17 @@ type features struct {
 	MsgTimeout          int    `json:"msg_timeout"`
 	TopologyZone        string `json:"topology_zone"`
 	TopologyRegion      string `json:"topology_region"`
+
+	// NonfatalPublishErrors asks nsqd to keep the connection open after a publish to a full queue.
+	NonfatalPublishErrors bool `json:"nonfatal_publish_errors"`
+}
+
+// matchesInOrder reports whether the client is known to match each response, including an error, to
+// its oldest unanswered command. Every version of go-nsq does. Programs put their own name before
+// the library's, as in "to_nsq/1.3.0 go-nsq/1.1.0".
+func (f *features) matchesInOrder() bool {
+	isGoNSQ := func(product string) bool { return strings.HasPrefix(product, "go-nsq/") }
+	return f.NonfatalPublishErrors || slices.ContainsFunc(strings.Fields(f.UserAgent), isGoNSQ)
 }
 
 // negotiated is the response to an IDENTIFY with feature negotiation.
@@ -53,6 +66,9 @@ type negotiated struct {
 	OutputBufferTimeout int64  `json:"output_buffer_timeout"`
 	TopologyRegion      string `json:"topology_region"`
 	TopologyZone        string `json:"topology_zone"`
+
+	// NonfatalPublishErrors is only sent to a client that asked for it.
+	NonfatalPublishErrors bool `json:"nonfatal_publish_errors,omitempty"`
 }
 
 // defaultOutputBuffer is the output_buffer_size of a client that requests none.
@@ -151,6 +167,7 @@ func (c *client) applyIdentify(f *features) {
 		c.timeout = time.Duration(f.MsgTimeout) * time.Millisecond
 	}
 	c.sampleRate, c.coalesce = f.SampleRate, f.coalesceLimit(c.srv.opts)
+	c.matchesInOrder = f.matchesInOrder()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.info.id, c.info.hostname, c.info.agent = f.ClientID, f.Hostname, f.UserAgent
@@ -194,6 +211,8 @@ func (c *client) negotiate(f *features) negotiated {
 		OutputBufferTimeout: timeout,
 		TopologyRegion:      o.TopologyRegion,
 		TopologyZone:        o.TopologyZone,
+
+		NonfatalPublishErrors: f.NonfatalPublishErrors,
 	}
 }
 

@@ -238,8 +238,8 @@ func TestRejectRefusesTheWholePublish(t *testing.T) {
 		queueOf(l.t, l.Server, "t", "other")
 		want := append(l.publishEach("t", 0, 8), "later", "last")
 		const full = " failed queue is full: channel t/c would exceed max-depth 10 of policy t/c"
-		l.dial(dpub("t", "500", "later"), multi("t", "x", "y"), pub("t", "last"), pub("t", "x"), dpub("t", "1", "x"), pub("u", "m")).
-			want("OK", "E_MPUB_FAILED MPUB"+full, "OK", "E_PUB_FAILED PUB"+full, "E_DPUB_FAILED DPUB"+full, "OK")
+		l.dial(nonfatalErrors, dpub("t", "500", "later"), multi("t", "x", "y"), pub("t", "last"), pub("t", "x"), dpub("t", "1", "x"), pub("u", "m")).
+			want("OK", "OK", "E_MPUB_FAILED MPUB"+full, "OK", "E_PUB_FAILED PUB"+full, "E_DPUB_FAILED DPUB"+full, "OK")
 		refused := l.Stats(StatsFilter{}).Refusals.Publishes[progress.QueueFull].Count
 		if s := l.status("t", "c"); s.Depth != 10 || s.Rejected.Total != 4 || !s.Full || refused != 3 {
 			l.t.Errorf("the status is %+v after %d refusals", s, refused)
@@ -255,8 +255,8 @@ func TestRejectRefusesTheWholePublish(t *testing.T) {
 func TestLimitAppliesToATopicWithoutChannelsButNotToEphemeralChannels(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		l.setPolicies(policy.Policy{Selector: on("*", ""), MaxBytes: 2 * (int64(frameHeader) + 3)})
-		l.dial(pub("t", "one"), pub("t", "four"), pub("t", "two")).
-			want("OK", "E_PUB_FAILED PUB failed queue is full: topic t would exceed max-bytes 66 of policy *", "OK")
+		l.dial(nonfatalErrors, pub("t", "one"), pub("t", "four"), pub("t", "two")).
+			want("OK", "OK", "E_PUB_FAILED PUB failed queue is full: topic t would exceed max-bytes 66 of policy *", "OK")
 		l.consumer("u", "tail#ephemeral", 0)
 		l.publishEach("u", 0, 5)
 	})

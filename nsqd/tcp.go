@@ -88,6 +88,14 @@ func (s *tcpServer) close() error {
 
 // serve serves one connection. The caller closes the connection when it returns.
 func (s *tcpServer) serve(conn net.Conn) {
+	if lingers := s.serveClient(conn); lingers {
+		discardInput(conn)
+	}
+}
+
+// serveClient runs the commands of a connection and releases the client's state. It returns the
+// result of client.closeWrite.
+func (s *tcpServer) serveClient(conn net.Conn) (lingers bool) {
 	remote := conn.RemoteAddr().String()
 	s.log.Info("TCP: new client(" + remote + ")")
 	c := &client{
@@ -99,6 +107,7 @@ func (s *tcpServer) serve(conn net.Conn) {
 		coalesce:    new(features).coalesceLimit(s.opts),
 		done:        make(chan struct{}),
 	}
+	c.lastFlush = c.lastCommand
 	host := hostOf(remote)
 	c.info = clientInfo{id: host, hostname: host}
 	c.layer = baseConn{c}
@@ -108,7 +117,10 @@ func (s *tcpServer) serve(conn net.Conn) {
 	s.clients.add(c)
 	defer s.clients.remove(c)
 	var err error
-	defer func() { c.end(err) }()
+	defer func() {
+		lingers = c.closeWrite(err)
+		c.end(err)
+	}()
 
 	err = c.serve()
 	c.flushResponses() // a failure means that the client has already disconnected
@@ -118,4 +130,5 @@ func (s *tcpServer) serve(conn net.Conn) {
 	default:
 		s.log.Error("PROTOCOL(V2): ["+remote+"] exiting ioloop", "err", err)
 	}
+	return
 }
