@@ -144,7 +144,7 @@ func (c *Channel) hurrying() messageChange {
 	}
 }
 
-// moving returns the change that MoveMessages makes. to must not be the channel's topic.
+// moving returns the change that MoveMessages makes. to must have passed checkMoveTo.
 func (c *Channel) moving(to *Topic) messageChange {
 	return messageChange{
 		inMemory: func(ids []MessageID, result *wire.Changed) error {
@@ -157,11 +157,14 @@ func (c *Channel) moving(to *Topic) messageChange {
 			for i, m := range batch {
 				bodies[i] = m.Body
 			}
-			if err := to.Publish(bodies, 0); err != nil {
+			c.mu.Lock()
+			err := c.transferAll(bodies, to)
+			c.mu.Unlock()
+			if err != nil {
 				return err
 			}
 			result.Done += len(batch)
-			_, err := c.withAdopted(batch, c.deleteLoaded)
+			_, err = c.withAdopted(batch, c.deleteLoaded)
 			return err
 		},
 	}

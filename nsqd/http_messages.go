@@ -228,8 +228,11 @@ func (a *httpAPI) moveMessages(r *http.Request) (any, error) {
 		return nil, err
 	}
 	name := r.URL.Query().Get("to")
-	if !wire.ValidTopic(name) || name == channel.topic.name {
+	if !wire.ValidTopic(name) {
 		return nil, errInvalidArgTopic
+	}
+	if err := channel.checkMoveTo(name); err != nil {
+		return nil, invalidParameter("INVALID_ARG_TOPIC", err.Error())
 	}
 	to, err := a.topics.getOrCreate(name)
 	if err != nil {

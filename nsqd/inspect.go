@@ -227,37 +227,59 @@ func (c *Channel) hurryLoaded(ids []MessageID) int {
 	return len(found)
 }
 
-// errSameTopic is returned for an attempt to move messages to their own topic.
-var errSameTopic = errors.New("the messages are already in this topic")
+var (
+	errSameTopic   = errors.New("the messages are already in this topic")
+	errLessDurable = errors.New("an ephemeral topic cannot receive the messages of a durable channel")
+)
+
+// checkMoveTo returns an error if the channel's messages must not move to the named topic.
+func (c *Channel) checkMoveTo(topic string) error {
+	switch {
+	case topic == c.topic.name:
+		return errSameTopic
+	case wire.Ephemeral(topic) && !c.ephemeral && !c.topic.ephemeral:
+		return errLessDurable
+	}
+	return nil
+}
 
 // MoveMessages publishes the queued or deferred messages with the given IDs to another topic of the
-// server, deletes them from the channel, and returns their number. A message that a consumer takes
-// in the meantime ends up in both places. After an error, the number is that of the messages moved
+// server, deletes them from the channel, and returns their number. They are synced to disk before they are
+// deleted. The topic may be ephemeral only if the channel or its topic is. A message that a consumer
+// takes in the meantime ends up in both places. After an error, the number is that of the messages moved
 // before it.
 func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
-	if to == c.topic {
-		return 0, errSameTopic
+	if err := c.checkMoveTo(to.name); err != nil {
+		return 0, err
 	}
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	w := selectIDs(ids)
 	w.extract(slices.Concat(singles(c.deferred), c.backlog.memory.all()))
 	found := w.found(ids)
-	bodies := make([][]byte, len(found))
-	moved := make([]MessageID, len(found))
+	bodies, moved := bodiesOf(found), make([]MessageID, len(found))
 	for i, m := range found {
-		bodies[i], moved[i] = m.Body, m.ID
+		moved[i] = m.ID
 	}
-	c.mu.Unlock()
 	for done := 0; done < len(moved); {
 		end, size := done, 0
-		for ; end < len(moved) && size < changeBytes; end++ { // Publish copies the bodies
+		for ; end < len(moved) && size < changeBytes; end++ { // the destination copies the bodies
 			size += len(bodies[end])
 		}
-		if err := to.Publish(bodies[done:end], 0); err != nil {
+		if err := c.transferAll(bodies[done:end], to); err != nil {
 			return done, err
 		}
-		c.DeleteMessages(moved[done:end])
+		c.deleteLoaded(moved[done:end])
 		done = end
 	}
 	return len(moved), nil
+}
+
+// transferAll is queueRef.transfer for all of the bodies or none. mu is held, and released during I/O.
+func (c *Channel) transferAll(bodies [][]byte, to *Topic) error {
+	if c.closing {
+		return ErrClosing
+	}
+	_, err := c.queue().transfer(bodies, destination{topic: to, likePublish: true})
+	return err
 }

@@ -17,23 +17,18 @@ type destination struct {
 	topic     *Topic
 	channel   *Channel // nil for all channels of the topic
 	overLimit bool     // a size limit does not refuse the messages
+
+	// likePublish applies the rules of a publish: a drain, --copies-required and a size limit refuse all
+	// of the messages.
+	likePublish bool
 }
 
 // move moves as many as possible of the messages, which the caller has taken from the queue. It calls
 // moved, if not nil, just before it finishes them. The caller must requeue the messages in left; err
 // is not nil if the destination accepted none. mayRemove is true. mu is held, and released during I/O.
 func (q queueRef) move(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
-	bodies := make([][]byte, len(messages))
-	for i, m := range messages {
-		bodies[i] = m.Body
-	}
 	emptied := q.emptied
-	q.moves++
-	q.mu.Unlock()
-	n, err = to.receive(bodies)
-	q.mu.Lock()
-	q.moves--
-	q.diskFree.Broadcast()
+	n, err = q.transfer(bodiesOf(messages), to)
 	if n > 0 && moved != nil {
 		moved(messages[:n])
 	}
@@ -41,10 +36,32 @@ func (q queueRef) move(messages []*Message, to destination, moved func([]*Messag
 		return n, nil, err
 	}
 	if n > 0 {
-		q.replication.forwarding()
 		q.discard(messages[:n]...)
 	}
 	return n, messages[n:], err
+}
+
+// transfer is the first half of every move. It stores the first n bodies in the destination, and the
+// caller must then finish their messages. See destination.receive for n. mu is held, and released during I/O.
+func (q queueRef) transfer(bodies [][]byte, to destination) (n int, err error) {
+	q.moves++
+	q.mu.Unlock()
+	n, err = to.receive(bodies)
+	q.mu.Lock()
+	q.moves--
+	q.diskFree.Broadcast()
+	if n > 0 {
+		q.replication.forwarding()
+	}
+	return n, err
+}
+
+func bodiesOf(messages []*Message) [][]byte {
+	bodies := make([][]byte, len(messages))
+	for i, m := range messages {
+		bodies[i] = m.Body
+	}
+	return bodies
 }
 
 // moveQueued is move for ready messages, which count towards the queue's size meanwhile.
@@ -83,6 +100,9 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	if err := t.env.health.dataPathError(); err != nil {
 		return 0, err
 	}
+	if d.likePublish && t.env.draining.Load() {
+		return 0, ErrClosing
+	}
 	channels, err := t.beginReceive(d.channel)
 	if err != nil {
 		return 0, err
@@ -97,12 +117,20 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	if err := errors.Join(errs...); err != nil {
 		return 0, err
 	}
-	receipt.Wait() // keeps a long series of moves from outrunning the replica
+	copied := receipt.Wait() // also keeps a long series of moves from outrunning the replica
 	if d.channel == nil {
 		t.messages.Add(uint64(s.count))
 		t.bytes.Add(uint64(s.size))
 	}
+	if !copied && d.needsReplica(channels) {
+		return 0, errNotCopied
+	}
 	return s.count, nil
+}
+
+// needsReplica reports whether the move fails unless a replica confirms the messages.
+func (d destination) needsReplica(channels []*Channel) bool {
+	return d.likePublish && d.topic.env.opts.CopiesRequired > 1 && len(d.topic.replicatedQueues(channels)) > 0
 }
 
 func sizeOfBodies(bodies [][]byte) queueSize {
@@ -113,8 +141,8 @@ func sizeOfBodies(bodies [][]byte) queueSize {
 	return size
 }
 
-// beginReceive is beginPublish for moved messages, which a draining nsqd still accepts. They go to the
-// topic's own queue unless a durable channel receives them, because an ephemeral one could drop them.
+// beginReceive is beginPublish for moved messages, which a draining nsqd still accepts. They go to a
+// durable topic's own queue unless a durable channel receives them, because an ephemeral one could drop them.
 // After success, the caller must call endReceive.
 func (t *Topic) beginReceive(only *Channel) ([]*Channel, error) {
 	t.mu.Lock()
@@ -126,7 +154,7 @@ func (t *Topic) beginReceive(only *Channel) ([]*Channel, error) {
 	switch {
 	case only != nil:
 		return []*Channel{only}, nil
-	case slices.ContainsFunc(t.destinations, func(c *Channel) bool { return !c.ephemeral }):
+	case t.ephemeral, slices.ContainsFunc(t.destinations, func(c *Channel) bool { return !c.ephemeral }):
 		return t.destinations, nil
 	}
 	return nil, nil
@@ -147,12 +175,17 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s publishBatch
 	if slices.ContainsFunc(channels, (*Channel).isDeleted) {
 		return s, receipt, ErrClosing
 	}
+	if d.needsReplica(channels) {
+		if err := t.env.replication.Admit(); err != nil {
+			return s, receipt, err
+		}
+	}
 	var limited []*enforcer
 	if !d.overLimit {
 		limited = t.rejecting(nil, channels)
 	}
-	granted, err := admitSize(limited, sizeOfBodies(bodies), false)
-	for err != nil && len(bodies) > 1 {
+	granted, err := admitSize(limited, sizeOfBodies(bodies), d.likePublish)
+	for err != nil && !d.likePublish && len(bodies) > 1 {
 		bodies = bodies[:len(bodies)/2]
 		granted, err = admitSize(limited, sizeOfBodies(bodies), false)
 	}
