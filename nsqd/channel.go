@@ -25,6 +25,10 @@ type Channel struct {
 	env       *queueEnv
 	ephemeral bool
 
+	// listedFrom is the first version of nsqd.dat that lists the channel. It is set before the topic
+	// has the channel.
+	listedFrom int64
+
 	mu             sync.Mutex
 	backlog        backlog
 	flights        flights

@@ -59,8 +59,11 @@ func (d *drainer) awaitIdle() {
 // idle reports whether no message is in flight or queued for a connected consumer.
 func (d *drainer) idle() bool {
 	for _, t := range d.topics.sorted() {
+		t.mu.Lock()
+		feeding := t.pumping && t.mayLend()
+		t.mu.Unlock()
 		for _, c := range t.sorted() {
-			if c.active() {
+			if c.active(feeding) {
 				return false
 			}
 		}
@@ -69,9 +72,9 @@ func (d *drainer) idle() bool {
 }
 
 // active reports whether a message is in flight, or is queued and can be delivered to a connected
-// consumer.
-func (c *Channel) active() bool {
+// consumer. feeding means that the topic is passing its backlog to the channel.
+func (c *Channel) active(feeding bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.flights.count > 0 || len(c.consumers) > 0 && !c.paused && (c.backlog.depth() > 0 || c.backlog.diskInUse)
+	return c.flights.count > 0 || len(c.consumers) > 0 && !c.paused && (feeding || c.backlog.depth() > 0 || c.backlog.diskInUse)
 }

@@ -48,6 +48,7 @@ func (q queueRef) transfer(bodies [][]byte, to destination) (n int, err error) {
 	q.mu.Unlock()
 	n, err = to.receive(bodies)
 	q.mu.Lock()
+	q.topic.env.moves.Add(1)
 	q.moves--
 	q.diskFree.Broadcast()
 	if n > 0 {

@@ -33,6 +33,7 @@ type queueEnv struct {
 	ids      idGenerator
 	refusals refusals
 	policies atomic.Pointer[policy.Set] // see topicTable.applyPolicies
+	moves    atomic.Uint64              // counts the moves between queues, before their sources finish the messages
 	draining atomic.Bool                // new topics and messages are rejected
 	held     atomic.Bool                // delivery waits until replication knows which messages a failover took
 }
@@ -54,6 +55,6 @@ func (e *queueEnv) memoryFor(store *store) int64 {
 
 // openStore opens the store of the named topic or channel. For letGo, see the function
 // openStore.
-func (e *queueEnv) openStore(name string, letGo func()) (*store, error) {
+func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	return openStore(e.opts, name, letGo, e.health, e.reserve, e.log)
 }

@@ -192,7 +192,7 @@ func (t *Topic) stats(f StatsFilter) TopicStats {
 		Policy:       t.backlog.policyStatus(),
 		Name:         t.name,
 		Channels:     channels,
-		Depth:        t.backlog.depth() + t.backlog.moving + t.backlog.outgoing.messages,
+		Depth:        t.backlog.depth() + t.passing + t.backlog.moving + t.backlog.outgoing.messages,
 		BackendDepth: t.backlog.backendDepth(),
 		MessageCount: t.messages.Load(),
 		MessageBytes: t.bytes.Load(),

@@ -38,8 +38,8 @@ type store struct {
 }
 
 // openStore opens the named store in the data directory. If letGo is not nil, it is
-// called before the disk queue permanently releases finished messages.
-func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log hclog.Logger) (*store, error) {
+// called before the disk queue permanently releases finished messages, and its error prevents that.
+func openStore(o *Options, name string, letGo func() error, h *health, r *reserve, log hclog.Logger) (*store, error) {
 	s := &store{name: name, health: h, reserve: r}
 	var err error
 	if s.deadlines, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), o.durability()); err != nil {
@@ -52,7 +52,7 @@ func openStore(o *Options, name string, letGo func(), h *health, r *reserve, log
 		SyncEvery:       o.SyncEvery,
 		SyncTimeout:     o.SyncTimeout,
 		Hold:            true,
-		LetGo:           letGo,
+		MayLetGo:        letGo,
 		Plausible:       plausible,
 		Log:             log,
 		Failed: func(err error) {

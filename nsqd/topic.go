@@ -2,6 +2,7 @@ package nsqd
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -47,6 +48,7 @@ type Topic struct {
 	flushing     bool // see flush
 	closing      bool
 	pumping      bool          // runPump is running
+	passing      int64         // messages that the pump has taken from the backlog and not finished yet
 	receiving    int           // moves into the topic or its channels that are in progress
 	pumpStopped  *sync.Cond    // broadcast when the pump or such a move ends
 	pumpWake     chan struct{} // signals the pump to check the channels' capacity again
@@ -284,10 +286,11 @@ func (t *Topic) runPump() {
 			err = t.readAhead()
 		default:
 			batch, channels := b.memory.popSome(min(room, readMessages)), t.destinations
+			t.passing = int64(countOf(batch))
 			t.mu.Unlock()
 			err = t.moveToChannels(channels, batch)
 			t.mu.Lock()
-			if err != nil {
+			if t.passing = 0; err != nil {
 				b.memory.pushAll(batch)
 			}
 		}
@@ -351,6 +354,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.passing = 0
 	if borrowers != nil {
 		t.lend(borrowers, batch)
 	} else {
@@ -360,17 +364,26 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
 }
 
 // syncChannels writes nsqd.dat and syncs the channels' disk queues. The topic's disk queue calls it
-// before releasing messages that were moved to the channels. A channel reports its own sync
-// failure.
-func (t *Topic) syncChannels() {
-	if t.env.metadata.loaded.Load() {
-		t.env.metadata.persist()
+// before releasing messages that were moved to the channels, and keeps them after an error. A channel
+// whose messages are all finished causes no error, so that consumers can free a full disk.
+func (t *Topic) syncChannels() error {
+	metadata := t.env.metadata
+	var unsaved error
+	if metadata.loaded.Load() {
+		unsaved = metadata.persist()
 	}
+	var errs []error
 	for _, c := range t.sorted() {
-		if c.backlog.store != nil {
-			c.backlog.store.queue.Sync()
+		if c.backlog.store == nil {
+			continue
+		}
+		queue := c.backlog.store.queue
+		errs = append(errs, queue.Durable())
+		if unsaved != nil && metadata.saved.Load() < c.listedFrom && !queue.Drained() {
+			errs = append(errs, fmt.Errorf("nsqd.dat does not list channel %s yet: %w", c.name, unsaved))
 		}
 	}
+	return errors.Join(errs...)
 }
 
 // Channel returns the named channel, and creates it if necessary. name must be valid.
@@ -421,7 +434,9 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if err != nil {
 		return nil, false, err
 	}
-	t.env.metadata.version.Add(1)
+	if version := t.env.metadata.version.Add(1); t.env.metadata.loaded.Load() {
+		c.listedFrom = version
+	}
 	t.channels[name] = c
 	c.queue().followPolicy()
 	if t.subscription.ChannelCreated(name) {

@@ -276,25 +276,6 @@ func (tt *topicTable) reclaimSpace() {
 // flush writes all memory-only messages to disk. New publishes must already be rejected.
 func (tt *topicTable) flush() error { return forEachConcurrently(tt.sorted(), (*Topic).flush) }
 
-// unfinishedCount returns the number of unfinished messages, summed over all durable topics and
-// channels.
-func (tt *topicTable) unfinishedCount() (messages int) {
-	for _, t := range tt.stats(StatsFilter{}) {
-		if !wire.Ephemeral(t.Name) {
-			messages += int(t.Depth)
-		}
-		for _, c := range t.Channels {
-			if !wire.Ephemeral(c.Name) {
-				messages += int(c.Depth) + c.InFlightCount + c.DeferredCount
-			}
-			if c.Policy != nil {
-				messages += int(c.Policy.Pending)
-			}
-		}
-	}
-	return messages
-}
-
 // subscribeTries bounds how often SUB recreates a topic or channel that is deleted concurrently. An
 // ephemeral one is deleted whenever its last consumer leaves.
 const subscribeTries = 10

@@ -42,6 +42,10 @@ type Options struct {
 	// when LetGo returns. It must not call the queue.
 	LetGo func()
 
+	// MayLetGo is like LetGo, but can refuse. After an error, the queue keeps its saved position and its
+	// files, and asks again within SyncTimeout. The next Open would return those messages again.
+	MayLetGo func() error
+
 	// Admit, if not nil, is called before size bytes are appended. An error fails the Put like a
 	// failed write. Otherwise done is called after the write. Neither may call the queue.
 	Admit func(size int64) (done func(), err error)
@@ -160,9 +164,12 @@ type Queue struct {
 	unsynced int64  // number of messages in batch
 	failed   error  // error of the last round; cleared by the next Put
 
+	unsafe *failedSync // see Durable; nil if no fsync has failed
+
 	trimming bool // see Trim
 
 	hasMeta bool // the meta file's directory entry is synced; owned by the round in progress
+	keeping bool // Options.MayLetGo has refused; owned by the round in progress
 
 	timer    *time.Timer // nil until first armed
 	armed    bool        // the timer is pending or tick is running; counted in background
@@ -251,6 +258,7 @@ func (q *Queue) Delete() error {
 func (q *Queue) drop(meta bool) error {
 	q.mu.Lock()
 	round := q.beginLocked()
+	q.unsafe = nil
 	q.mu.Unlock()
 	q.writing.Lock()
 	q.reading.Lock()
@@ -437,6 +445,13 @@ func (q *Queue) releasedLocked() position {
 func (q *Queue) report(err error) {
 	if err == nil {
 		return
+	}
+	if _, damage := errors.AsType[*Damage](err); damage {
+		q.mu.Lock()
+		if q.unsafe != nil {
+			q.unsafe.damaged = true
+		}
+		q.mu.Unlock()
 	}
 	q.o.Log.Error(fmt.Sprintf("DISKQUEUE(%s) failed", q.name), "err", err)
 	if q.o.Failed != nil {

@@ -128,17 +128,22 @@ func (q *Queue) round(b *batch, positions, shut bool) error {
 	}
 	var errMeta error
 	if positions {
-		if moved && q.o.LetGo != nil {
-			q.o.LetGo()
+		if moved {
+			errMeta = q.letGo()
 		}
-		errMeta = q.settle(state, moved, full)
-		q.report(errMeta)
+		if errMeta == nil {
+			errMeta = q.settle(state, moved, full)
+			q.report(errMeta)
+		}
 	}
 	if shut {
 		q.shut()
 	}
 
 	q.mu.Lock()
+	if earlier := q.unsafeLocked(); err != nil {
+		q.unsafe = &failedSync{err: err, end: q.tailLocked(), damaged: earlier != nil && q.unsafe.damaged}
+	}
 	q.endLocked(b, err)
 	q.mu.Unlock()
 	return errors.Join(err, errMeta)
@@ -166,7 +171,7 @@ func (q *Queue) settle(s state, moved, full bool) error {
 		err = errors.Join(err, errRemove)
 	}
 	if full || isFull(err) {
-		if drained, errDrained := q.removeDrained(nil); drained {
+		if drained, errDrained := q.removeDrained(s.released, true); drained {
 			return errDrained
 		}
 	}
@@ -199,20 +204,20 @@ func (q *Queue) GiveBack() bool {
 }
 
 // removeDrained removes all segments if the queue has no unread or held messages. It returns false
-// if it has such messages or has no segments. It is called in a round. Unless the disk is full, settled
-// is the position that the round has written; Options.LetGo does not cover later releases.
-func (q *Queue) removeDrained(settled *position) (bool, error) {
+// if it has such messages or has no segments. It is called in a round. settled is the position of that
+// round; Options.LetGo does not cover later releases.
+func (q *Queue) removeDrained(settled position, full bool) (bool, error) {
 	q.writing.Lock()
 	defer q.writing.Unlock()
 	q.reading.Lock()
 	defer q.reading.Unlock()
 	q.mu.Lock()
-	if !q.drainedLocked() || settled != nil && *settled != q.releasedLocked() {
+	if !q.drainedLocked() || settled != q.releasedLocked() {
 		q.mu.Unlock()
 		return false, nil
 	}
 	segments, s := q.clear()
-	if settled == nil {
+	if full {
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): disk is full, removing consumed segments", q.name), "segments", len(segments))
 	}
 	err := q.writeMeta(s)

@@ -25,6 +25,6 @@ func (q *Queue) trim(released position) error {
 	if !wanted {
 		return nil
 	}
-	_, err := q.removeDrained(&released)
+	_, err := q.removeDrained(released, false)
 	return err
 }

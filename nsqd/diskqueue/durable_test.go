@@ -1,0 +1,58 @@
+package diskqueue
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+)
+
+func TestDurableReportsAFailedSyncUntilItsMessagesAreConsumed(t *testing.T) {
+	for name, damaged := range map[string]bool{"intact": false, "damaged": true} {
+		t.Run(name, func(t *testing.T) {
+			q, d, dir := openFaulty(t, Options{})
+			mustPut(t, q, "a", "b")
+			d.set("sync", syscall.EIO)
+			q.Sync()
+			d.set("sync", nil)
+			mustPut(t, q, "c")
+			if err := q.Durable(); !errors.Is(err, syscall.EIO) {
+				t.Fatalf("after a later successful fsync: got %v, want EIO", err)
+			}
+			if damaged {
+				os.Truncate(filepath.Join(dir, segmentName(0)), 0)
+			}
+			drain(t, q)
+			if err := q.Durable(); (err != nil) != damaged {
+				t.Fatalf("after consuming the queue: got %v, want an error: %t", err, damaged)
+			}
+			if err := errors.Join(q.Empty(), q.Durable()); err != nil {
+				t.Fatalf("after Empty: %v", err)
+			}
+		})
+	}
+}
+
+func TestConsumedMessagesStayWhileTheirHolderRefuses(t *testing.T) {
+	var refusal error = syscall.EIO
+	dir := t.TempDir()
+	q := mustOpen(t, dir, Options{MaxBytesPerFile: 16, SyncEvery: -1, SyncTimeout: 1 << 50, MayLetGo: func() error { return refusal }})
+	mustPut(t, q, "a", "b", "c", "d", "e")
+	drain(t, q)
+	q.GiveBack()
+	if err := q.flush(false); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("got %v, want EIO", err)
+	}
+	want(t, drain(t, mustOpen(t, crash(t, dir), Options{})), []string{"a", "b", "c", "d", "e"})
+
+	q.mu.Lock()
+	round := q.beginLocked() // excludes a background round
+	refusal = nil
+	q.endLocked(round, nil)
+	q.mu.Unlock()
+	if err := q.flush(false); err != nil {
+		t.Fatal(err)
+	}
+	want(t, drain(t, mustOpen(t, crash(t, dir), Options{})), nil)
+}
