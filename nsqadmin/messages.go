@@ -253,7 +253,7 @@ func (mr *messageReader) skipReason(ctx context.Context, on *clusterinfo.TopicOn
 func hasChannel(stats *clusterinfo.NodeStats, topic string) bool {
 	for _, t := range stats.Topics {
 		if t.Name == topic {
-			return len(t.Channels) > 0
+			return t.HasOrdinaryChannel()
 		}
 	}
 	return false

@@ -29,6 +29,10 @@ type Channel struct {
 	// has the channel.
 	listedFrom int64
 
+	// copied is set while the channel exists only because the registry lists it; see
+	// topic_subscription.go. It is guarded by the topic's mutex.
+	copied bool
+
 	mu             sync.Mutex
 	backlog        backlog
 	flights        flights

@@ -61,6 +61,7 @@ type savedTopic struct {
 type savedChannel struct {
 	Name   string `json:"name"`
 	Paused bool   `json:"paused"`
+	Copied bool   `json:"copied,omitempty"` // upstream nsqd and older versions ignore and drop it
 }
 
 type savedMetadata struct {
@@ -173,15 +174,14 @@ func (f *metadataFile) save() error {
 
 func (t *Topic) saved() savedTopic {
 	t.mu.Lock()
-	channels := byName(t.channels)
+	defer t.mu.Unlock()
 	saved := savedTopic{Name: t.name, Paused: t.paused, Subscription: t.subscription.State()}
-	t.mu.Unlock()
-	for _, c := range channels {
+	for _, c := range byName(t.channels) {
 		if c.ephemeral {
 			continue
 		}
 		c.mu.Lock()
-		saved.Channels = append(saved.Channels, savedChannel{Name: c.name, Paused: c.paused})
+		saved.Channels = append(saved.Channels, savedChannel{Name: c.name, Paused: c.paused, Copied: c.copied})
 		c.mu.Unlock()
 	}
 	return saved

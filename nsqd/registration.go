@@ -14,6 +14,7 @@ func (s *Server) newLookupClient() *lookup.Client {
 	config := lookup.Config{
 		Addresses:      s.opts.LookupdTCPAddresses,
 		Follow:         s.opts.LookupdFollow,
+		Channels:       lookup.ChannelModes[s.opts.FollowChannels],
 		DataPath:       s.opts.DataPath,
 		Token:          s.opts.LookupdToken,
 		ConnectTimeout: s.opts.HTTPConnectTimeout,

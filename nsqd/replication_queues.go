@@ -39,7 +39,7 @@ func (q *replicationQueues) Create(queues []replication.Queue) error {
 	for _, queue := range queues {
 		topic, channel, isChannel := strings.Cut(queue.Name, ":")
 		if topics[topic] = topics[topic] || !isChannel && queue.Paused; isChannel {
-			channels[topic] = append(channels[topic], savedChannel{channel, queue.Paused})
+			channels[topic] = append(channels[topic], savedChannel{Name: channel, Paused: queue.Paused})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
@@ -97,9 +97,11 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 	b, put := &t.backlog, t.enqueue
 	var channels []*Channel
 	if isChannel {
-		c, err := t.Channel(channel)
-		if err != nil {
-			return nil, err
+		c := t.FindChannel(channel)
+		if c == nil || foreign { // a copy must not be removed with the messages of a failover
+			if c, err = t.Channel(channel); err != nil {
+				return nil, err
+			}
 		}
 		b, put, channels = &c.backlog, c.enqueue, []*Channel{c}
 	}

@@ -64,6 +64,12 @@ type ChannelStats struct {
 
 	Progress progress.Channel `json:"progress,omitzero"`
 	Policy   *policy.Status   `json:"policy,omitempty"` // nil if no policy has applied to the channel
+
+	// Copied is set while the channel exists only because the registry lists it. If the topic has no other
+	// kind of channel, it keeps its messages. Depth then includes them, because autoscalers start consumers
+	// by it, and TopicDepth is their number.
+	Copied     bool  `json:"copied,omitempty"`
+	TopicDepth int64 `json:"topic_depth,omitempty"`
 }
 
 // ClientStats holds the statistics of one consumer or producer.
@@ -187,12 +193,22 @@ func (t *Topic) stats(f StatsFilter) TopicStats {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	queue, _ := t.backlog.measure(time.Now(), t.env.clock(), t.backlog.backendDepth() > 0)
+	depth := t.backlog.depth() + t.passing + t.backlog.moving + t.backlog.outgoing.messages
+	keeps := !t.paused && !t.hasOrdinaryChannel()
+	for i := range channels {
+		stats := &channels[i]
+		if c := t.channels[stats.Name]; c != nil && c.copied {
+			if stats.Copied = true; keeps {
+				stats.Depth, stats.TopicDepth = stats.Depth+depth, depth
+			}
+		}
+	}
 	return TopicStats{
 		Progress:     queue,
 		Policy:       t.backlog.policyStatus(),
 		Name:         t.name,
 		Channels:     channels,
-		Depth:        t.backlog.depth() + t.passing + t.backlog.moving + t.backlog.outgoing.messages,
+		Depth:        depth,
 		BackendDepth: t.backlog.backendDepth(),
 		MessageCount: t.messages.Load(),
 		MessageBytes: t.bytes.Load(),

@@ -15,8 +15,8 @@ import (
 	"nsqraft/nsqd/internal/replication"
 )
 
-// A Topic copies each published message to all of its channels. While it has no channels or is
-// paused, it queues the messages itself.
+// A Topic copies each published message to all of its channels. While it has no ordinary
+// channel or is paused, it queues the messages itself.
 type Topic struct {
 	// Read-only.
 	name         string
@@ -226,7 +226,7 @@ func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 // starts the pump if possible. mu is held.
 func (t *Topic) updateDestinations() {
 	t.destinations = nil
-	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && len(t.channels) > 0 {
+	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && t.hasOrdinaryChannel() {
 		t.destinations = slices.Collect(maps.Values(t.channels))
 		t.startPump()
 	}
@@ -241,10 +241,14 @@ func (t *Topic) wakePump() {
 	}
 }
 
-// capacityOf returns how many messages can move to the channels without being dropped by all of them.
-// That is unlimited if any channel is durable, and otherwise the largest free capacity.
+// capacityOf returns how many messages can move to the channels without being dropped by all ordinary
+// ones. That is unlimited if any of those is durable, and otherwise the largest free capacity. The
+// topic's mutex is held.
 func capacityOf(channels []*Channel) (most int) {
 	for _, c := range channels {
+		if c.copied {
+			continue
+		}
 		if !c.ephemeral {
 			return math.MaxInt
 		}
@@ -386,7 +390,8 @@ func (t *Topic) syncChannels() error {
 	return errors.Join(errs...)
 }
 
-// Channel returns the named channel, and creates it if necessary. name must be valid.
+// Channel returns the named channel, and creates it if necessary. name must be valid. A channel that
+// was copied from the registry becomes an ordinary one.
 func (t *Topic) Channel(name string) (*Channel, error) {
 	c, made, err := t.channel(name, false, byRequest)
 	if made {
@@ -395,7 +400,7 @@ func (t *Topic) Channel(name string) (*Channel, error) {
 	return c, err
 }
 
-// announce logs, stores and registers a new channel.
+// announce logs, stores and registers a new ordinary channel.
 func (t *Topic) announce(channel string) {
 	t.env.log.Info("TOPIC(" + t.name + "): new channel(" + channel + ")")
 	t.env.metadata.changed(t.name, channel, true)
@@ -405,11 +410,12 @@ func (t *Topic) announce(channel string) {
 type channelOrigin int
 
 const (
-	byRequest  channelOrigin = iota // overrides an earlier deletion
-	byRegistry                      // fails with ErrClosing after a deletion
+	byRequest  channelOrigin = iota // overrides an earlier deletion, and makes a copy ordinary
+	byRegistry                      // fails with ErrClosing after a deletion; the subscription decides whether it is a copy
+	savedCopy                       // nsqd.dat lists it as a copy
 )
 
-// channel is Channel without announce.
+// channel is Channel without announce. made reports that the topic has a new ordinary channel.
 func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Channel, made bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -420,10 +426,17 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		return nil, false, ErrClosing
 	}
 	if c, ok := t.channels[name]; ok {
-		return c, false, nil
+		if made = c.copied && origin == byRequest; made {
+			t.adopt(c)
+		}
+		return c, made, nil
 	}
-	if origin == byRegistry && !t.subscription.Wants(name) {
-		return nil, false, ErrClosing
+	copied := origin == savedCopy
+	if origin == byRegistry {
+		var wanted bool
+		if wanted, copied = t.subscription.Wants(name); !wanted {
+			return nil, false, ErrClosing
+		}
 	}
 	t.busy[name] = struct{}{}
 	t.mu.Unlock()
@@ -437,14 +450,14 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if version := t.env.metadata.version.Add(1); t.env.metadata.loaded.Load() {
 		c.listedFrom = version
 	}
-	t.channels[name] = c
+	t.channels[name], c.copied = c, copied
 	c.queue().followPolicy()
-	if t.subscription.ChannelCreated(name) {
+	if t.subscription.ChannelCreated(name, copied) {
 		t.followPause(name, true)
 	}
 	t.reportQueue(c)
 	t.updateDestinations()
-	return c, true, nil
+	return c, !copied, nil
 }
 
 func (t *Topic) isBusy(name string) bool {
@@ -460,7 +473,7 @@ func (t *Topic) FindChannel(name string) *Channel {
 }
 
 // DeleteChannel deletes the channel with its messages and disconnects its consumers. An ephemeral
-// topic is deleted with its last channel. The deletion is saved in nsqd.dat before DeleteChannel
+// topic is deleted with its last ordinary channel. The deletion is saved in nsqd.dat before DeleteChannel
 // returns; a failed write is retried in the background. It returns ErrChannelNotFound if the
 // channel does not exist.
 func (t *Topic) DeleteChannel(name string) error {
@@ -520,6 +533,10 @@ func (t *Topic) discard(c *Channel) error {
 	delete(t.busy, c.name)
 	t.busyChanged.Broadcast()
 	t.mu.Unlock()
+	if c.copied { // no longer changes, because c is detached
+		t.env.metadata.saveSoon()
+		return err
+	}
 	t.env.metadata.changed(t.name, c.name, false)
 	if t.ephemeral {
 		err = errors.Join(err, t.table.deleteIfUnused(t))
@@ -527,11 +544,11 @@ func (t *Topic) discard(c *Channel) error {
 	return err
 }
 
-// closeUnused marks the topic as closing unless it has channels, and reports whether it did.
+// closeUnused marks the topic as closing unless it has ordinary channels, and reports whether it did.
 func (t *Topic) closeUnused() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.channels) > 0 || len(t.busy) > 0 {
+	if t.hasOrdinaryChannel() || len(t.busy) > 0 {
 		return false
 	}
 	t.closing = true
@@ -611,7 +628,9 @@ func (t *Topic) remove() error {
 	var errs []error
 	for _, c := range t.beginClose() {
 		errs = append(errs, c.remove())
-		t.env.metadata.changed(t.name, c.name, false)
+		if !c.copied {
+			t.env.metadata.changed(t.name, c.name, false)
+		}
 	}
 	errs = append(errs, t.backlog.empty(t.cancelLoans))
 	t.mu.Lock()

@@ -8,6 +8,29 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 )
 
+// A channel that the registry adds to an existing topic is a copy: upstream nsqd would not have it. A
+// copy must take nothing from the other channels. It therefore receives messages only together with an
+// ordinary channel, and until the topic has one, the topic keeps its backlog. A subscription or a
+// request to create the channel makes it ordinary. Otherwise it is removed with its name in the registry.
+
+// hasOrdinaryChannel reports whether any channel is not a copy. mu is held.
+func (t *Topic) hasOrdinaryChannel() bool {
+	for _, c := range t.channels {
+		if !c.copied {
+			return true
+		}
+	}
+	return false
+}
+
+// adopt makes a copy an ordinary channel. mu is held.
+func (t *Topic) adopt(c *Channel) {
+	c.copied = false
+	t.env.metadata.version.Add(1)
+	t.subscription.ChannelCreated(c.name, false)
+	t.updateDestinations()
+}
+
 // subscribe makes the topic follow the registry. saved is nil for a new topic.
 func (t *Topic) subscribe(saved *savedTopic) {
 	t.mu.Lock()
@@ -40,6 +63,13 @@ func (f follower) Apply(next func() lookup.Update) error {
 		t.starting++
 		defer t.start()
 	}
+	var unlisted []*Channel
+	for _, name := range u.Remove {
+		if c := t.channels[name]; c != nil && !t.closing {
+			t.detach(c)
+			unlisted = append(unlisted, c)
+		}
+	}
 	for name, paused := range u.Paused {
 		if !t.followPause(name, paused) {
 			delete(u.Paused, name)
@@ -60,22 +90,52 @@ func (f follower) Apply(next func() lookup.Update) error {
 		t.env.log.Warn("TOPIC("+t.name+"): the registry lists channels that may have been deleted on this nsqd; create them here if they are needed",
 			"channels", strings.Join(u.Skipped, ","))
 	}
+	for _, c := range unlisted {
+		t.removeCopy(c)
+	}
 	var errs []error
 	for _, name := range u.Create {
-		_, made, err := t.channel(name, false, byRegistry)
-		if made {
-			t.announce(name)
-			if t.subscription.Paused(name) {
-				t.logPause(name, true)
-			}
-		} else if !errors.Is(err, ErrClosing) {
-			errs = append(errs, err)
-		}
+		errs = append(errs, t.createListed(name))
 	}
-	if !t.ephemeral && (u.Save || len(u.Paused) > 0) {
+	if !t.ephemeral && (u.Save || len(u.Paused) > 0 || len(u.Create) > 0) {
 		t.env.metadata.saveSoon()
 	}
 	return errors.Join(errs...)
+}
+
+// createListed creates a channel of the registry, unless it was deleted in the meantime.
+func (t *Topic) createListed(name string) error {
+	c, ordinary, err := t.channel(name, false, byRegistry)
+	if errors.Is(err, ErrClosing) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	t.mu.Lock()
+	copied := c.copied
+	t.mu.Unlock()
+	switch {
+	case ordinary:
+		t.announce(name)
+	case copied:
+		t.env.log.Info("TOPIC(" + t.name + "): channel(" + name + ") is copied from the registry")
+	default: // a client has created it first
+		return nil
+	}
+	if t.subscription.Paused(name) {
+		t.logPause(name, true)
+	}
+	return nil
+}
+
+// removeCopy deletes a detached copy that the registry no longer lists.
+func (t *Topic) removeCopy(c *Channel) {
+	t.env.log.Info("TOPIC("+t.name+"): removing channel("+c.name+"), because the registry no longer lists it and it never had a consumer on this nsqd",
+		"messages", c.unfinished())
+	if err := t.discard(c); err != nil {
+		t.env.log.Error(err.Error(), "topic", t.name, "channel", c.name)
+	}
 }
 
 // followPause sets the pause of a channel, or of the topic if channel is empty, and reports

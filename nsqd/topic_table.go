@@ -89,9 +89,13 @@ func (tt *topicTable) registrations() []lookup.Registration {
 	var all []lookup.Registration
 	for _, t := range tt.sorted() {
 		all = append(all, lookup.Registration{Topic: t.name})
-		for _, c := range t.sorted() {
-			all = append(all, lookup.Registration{Topic: t.name, Channel: c.name})
+		t.mu.Lock()
+		for _, c := range byName(t.channels) {
+			if !c.copied {
+				all = append(all, lookup.Registration{Topic: t.name, Channel: c.name})
+			}
 		}
+		t.mu.Unlock()
 	}
 	return all
 }
@@ -343,7 +347,11 @@ func (tt *topicTable) loadTopic(saved savedTopic) error {
 			tt.env.log.Warn("skipping creation of invalid channel " + sc.Name)
 			continue
 		}
-		if _, _, err := t.channel(sc.Name, sc.Paused, byRequest); err != nil {
+		origin := byRequest
+		if sc.Copied {
+			origin = savedCopy
+		}
+		if _, _, err := t.channel(sc.Name, sc.Paused, origin); err != nil {
 			return err
 		}
 	}

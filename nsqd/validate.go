@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/access"
 	"nsqraft/internal/mask"
 	"nsqraft/internal/typed"
+	"nsqraft/nsqd/internal/lookup"
 )
 
 // TLSRequired is the value of --tls-required, which selects the clients that must use TLS.
@@ -287,6 +288,9 @@ func (o *Options) validateStrings(w *typed.Warnings) error {
 	}
 	if o.LogFormat != "" && o.LogFormat != "stock" && o.LogFormat != "json" {
 		return fmt.Errorf("--log-format must be stock or json, not %q", o.LogFormat)
+	}
+	if _, known := lookup.ChannelModes[o.FollowChannels]; !known {
+		return fmt.Errorf("--follow-channels must be all, declared or none, not %q", o.FollowChannels)
 	}
 	if o.SigtermMode != "shutdown" && o.SigtermMode != "drain" {
 		return fmt.Errorf("--sigterm-mode must be shutdown or drain, not %q", o.SigtermMode)

@@ -167,7 +167,7 @@ func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, er
 // total backlog on those nsqds.
 func firstOn(t *clusterinfo.Topic) (waiting int64, first bool) {
 	for _, n := range t.Nodes {
-		if n.Node.Stats != nil && len(n.Stats.Channels) == 0 {
+		if n.Node.Stats != nil && !n.Stats.HasOrdinaryChannel() {
 			waiting += n.Stats.Depth
 			first = true
 		}

@@ -70,6 +70,12 @@ type TopicStats struct {
 	Policy       *policy.Status  `json:"policy,omitempty"`   // of the topic's own queue; nil if it never had a policy
 }
 
+// HasOrdinaryChannel reports whether the topic has a channel that is not a copy from the registry.
+// Otherwise it keeps its messages, and the next subscription takes them.
+func (t *TopicStats) HasOrdinaryChannel() bool {
+	return slices.ContainsFunc(t.Channels, func(c *ChannelStats) bool { return !c.Copied })
+}
+
 // ChannelStats holds the stats of one channel on one nsqd.
 type ChannelStats struct {
 	Name          string            `json:"channel_name"`
@@ -88,6 +94,11 @@ type ChannelStats struct {
 	E2ELatency    *LatencyStats     `json:"e2e_processing_latency"`
 	Progress      *progress.Channel `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
 	Policy        *policy.Status    `json:"policy,omitempty"`   // nil if it never had a policy
+
+	// Copied is set if the nsqd has the channel only because the registry lists it. TopicDepth counts the
+	// messages that the topic keeps for it. Unlike in /stats, Depth excludes them, so that sums are right.
+	Copied     bool  `json:"copied,omitempty"`
+	TopicDepth int64 `json:"topic_depth,omitempty"`
 
 	ZoneLocalCount   int64 `json:"zone_local_msg_count,omitempty"`
 	RegionLocalCount int64 `json:"region_local_msg_count,omitempty"`
@@ -317,6 +328,7 @@ func (s *NodeStats) addTopic(t *TopicStats) {
 	t.Name = unique.Make(t.Name).Value()
 	for _, ch := range t.Channels {
 		ch.Name = unique.Make(ch.Name).Value()
+		ch.Depth -= ch.TopicDepth
 		ch.E2ELatency = latencyOrNil(ch.E2ELatency)
 		ch.Clients = slices.DeleteFunc(ch.Clients, func(cl *ClientStats) bool { return cl == nil })
 		ch.ClientCount = max(ch.ClientCount, int64(len(ch.Clients))) // older versions do not report client_count

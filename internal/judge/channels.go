@@ -42,6 +42,7 @@ type survey struct {
 	unattendedFor time.Duration // 0 if unknown
 	leftFor       time.Duration // since the last consumer left; 0 if there was none
 	timedOut      uint64        // since the last finish
+	copied        copiedChannels
 }
 
 func (s *survey) add(d diagnosis) {
@@ -87,8 +88,10 @@ func (l *evaluation) survey(c *clusterinfo.Channel, past *queueHistory) (s surve
 		default:
 			upstream.add(on.Node, on.Stats)
 		}
-		if on.Stats.ClientCount == 0 && on.Stats.Depth > 0 {
-			s.unattended, s.waiting = append(s.unattended, on.Node.Address), s.waiting+on.Stats.Depth
+		if depth := on.Stats.Depth + on.Stats.TopicDepth; on.Stats.ClientCount == 0 && depth > 0 {
+			s.unattended, s.waiting = append(s.unattended, on.Node.Address), s.waiting+depth
+			s.copied.add(c.Topic, on)
+			s.unattendedFor = max(s.unattendedFor, s.copied.oldest)
 			if !on.Node.Measures() && c.Clients > 0 {
 				upstream.depth -= on.Stats.Depth // the consumers of other nsqds cannot take these
 			}
@@ -109,7 +112,7 @@ func (l *evaluation) survey(c *clusterinfo.Channel, past *queueHistory) (s surve
 func (l *evaluation) channel(c *clusterinfo.Channel) Channel {
 	past := l.history(queueKey{c.Topic, c.Name}, c.Paused)
 	s, backlog := l.survey(c, past), c.Backlog()
-	p := Problem{Severity: Degraded, Topic: c.Topic, Channel: c.Name, Size: c.Depth, Age: backlog.OldestAge, Bytes: backlog.Bytes}
+	p := Problem{Severity: Degraded, Topic: c.Topic, Channel: c.Name, Size: c.Depth + s.copied.inTopic, Age: max(backlog.OldestAge, s.copied.oldest), Bytes: backlog.Bytes}
 	var word string
 	switch {
 	case c.Paused:
@@ -118,11 +121,13 @@ func (l *evaluation) channel(c *clusterinfo.Channel) Channel {
 		word = l.troubled(&p, c, &s)
 	case s.unattended != nil && s.consumers == 0:
 		word = l.noConsumer(&p, &s)
+		s.copied.explain(&p)
 	case s.unattended != nil:
 		word, p.Kind = "consumers elsewhere", "consumers-elsewhere"
 		p.What = fmt.Sprintf("Channel %s has no consumer on nsqd %s.", p.name(), phrase.List(s.unattended))
 		p.Why = phrase.Count(s.waiting, "message") + " " + phrase.Verb(s.waiting, "is", "are") + " queued"
 		l.undiscovered(&p, min(s.unattendedFor, s.servedFor))
+		s.copied.explain(&p)
 	}
 	out := Channel{State: calmState(c, &s, backlog), PausedAt: past.pausedAt()}
 	if p.Kind != "" {

@@ -512,6 +512,8 @@ func (w *world) channel(topic, name string, settings []string) error {
 			if err := w.policyStatus(value, &c.Policy); err != nil {
 				return err
 			}
+		case "copied": // with the messages that the topic keeps for it
+			c.Copied, c.TopicDepth, t.Depth = true, n, n
 		case "unready":
 			c.UnreadyCount = n
 		case "finished":

@@ -55,7 +55,8 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 	p := Problem{Severity: Degraded, Topic: t.Name, Size: t.Depth, Age: oldest}
 	paused, older := past.pausedSince()
 	full, stuck := nsqdsLacking(t.Nodes, func(on *clusterinfo.TopicOnNode) (*clusterinfo.Node, int64, bool) {
-		return on.Node, on.Stats.Depth, on.Node.DiskFreeBytes >= 0 && on.Node.DiskFreeBytes < fanOutBytes
+		onlyCopies := len(on.Stats.Channels) > 0 && !on.Stats.HasOrdinaryChannel()
+		return on.Node, on.Stats.Depth, !onlyCopies && on.Node.DiskFreeBytes >= 0 && on.Node.DiskFreeBytes < fanOutBytes
 	})
 	switch {
 	case t.Paused && l.view.At.Sub(paused) > longPause:

@@ -24,6 +24,7 @@ type Registration struct{ Topic, Channel string }
 type Config struct {
 	Addresses []string           // TCP addresses of the nsqlookupds
 	Follow    bool               // also connect to the other members of their cluster
+	Channels  ChannelMode        // which of the registry's channels are copied
 	DataPath  string             // directory in which Follow stores the members
 	Token     string             // presented with HTTP requests and BYE
 	TLS       func() *tls.Config // called for each connection; nil: no TLS

@@ -14,6 +14,8 @@
 //	topics.go        routes questions and answers, and decides when a hold ends
 //	subscription.go  Subscription: the interface to one topic
 //	reconcile.go     which answers count and what they change; no I/O and no clock
+//	pauses.go        its rules for pauses
+//	copies.go        its rules for removing copied channels
 //
 // To follow another setting, add it to wire.TopicSettings and to Update, and copy it in
 // reconciler.apply.

@@ -40,6 +40,7 @@ func (k *link) subscribe() {
 		select {
 		case <-k.identified:
 		case <-retry:
+		case <-k.source.retry:
 		case <-k.ctx.Done():
 			return
 		}

@@ -116,7 +116,7 @@ type link struct {
 func newLink(l *Client, addr string) *link {
 	ctx, cancel := context.WithCancel(l.ctx)
 	return &link{client: l, addr: addr, log: l.log, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), hurry: make(chan struct{}),
-		identified: make(chan struct{}, 1), source: newSource()}
+		identified: make(chan struct{}, 1), source: newSource(addr)}
 }
 
 // notify queues a notice. It never blocks.
@@ -211,6 +211,7 @@ func (k *link) run() {
 		}
 		k.log.Log(level, "LOOKUP connecting to "+k.addr)
 		err := k.runConnection()
+		k.client.topics.disconnected(k.source)
 		if k.httpAddress() == "" {
 			k.client.topics.failed(k.source)
 		}

@@ -37,7 +37,21 @@ type State struct {
 	Phase    phase          `json:"phase,omitempty"`
 	Deleted  []string       `json:"deleted,omitempty"`  // channels, oldest deletion first
 	Clusters []clusterState `json:"clusters,omitempty"` // least recently heard first
+
+	Listings map[string][]listing `json:"listings,omitempty"` // by copied channel
 }
+
+// An answer is an event about one topic, with the facts about its source.
+type answer struct {
+	wire.SubscriptionEvent
+	address    string // of the nsqlookupd
+	connection uint64 // counts from 1, and changes whenever the nsqlookupd may have restarted
+	settled    bool   // that connection has lasted for settleTime
+	initial    bool   // upstream nsqd's single query for a new topic would have received it
+}
+
+// current reports whether a includes everything that its registry had when it was asked.
+func (a answer) current() bool { return a.Consistent || a.Cluster == "" }
 
 // A clusterState is the newest answer of one cluster about a topic.
 type clusterState struct {
@@ -55,17 +69,19 @@ type clusterState struct {
 // An Update lists the changes that a topic must apply to match the registry.
 type Update struct {
 	Create  []string        // missing channels
+	Remove  []string        // copies that the registry no longer lists
 	Paused  map[string]bool // new pause state by existing channel; "" is the topic
 	Skipped []string        // channels that are newly assumed to have been deleted here
 	Save    bool            // State has changed and must be stored
 }
 
-// A reconciler turns the answers about one topic into Updates. It never deletes a channel.
+// A reconciler turns the answers about one topic into Updates. It deletes no channel except a copy.
 //
 // The registry keeps a channel's name after an nsqd deletes the channel, and any nsqd that
 // still has the channel registers it again. Neither the presence of a name nor its return
 // therefore shows that the channel is wanted, and local deletions are recorded instead.
 type reconciler struct {
+	mode      ChannelMode
 	phase     phase
 	clusters  []clusterState
 	local     map[string]bool   // the topic's durable channels
@@ -75,15 +91,26 @@ type reconciler struct {
 	former    []string // channels of a deleted topic of the same name
 	unsaved   bool
 
+	copies  map[string][]listing // the local and missing channels that are copies; the slices are never modified
+	doubted map[string]bool      // by address; see doubt
+	latest  map[string]listed    // by address; kept only while there are deletions to prune
+
 	// An event that was in transit during a local pause or unpause may be older than that
 	// request. The registry's pause of the name is ignored until a later question is answered.
 	overridden map[string]uint64 // by channel, "" for the topic: the value of overrides at that time
 	overrides  uint64
 }
 
-func newReconciler(s State) *reconciler {
-	r := &reconciler{phase: s.Phase, clusters: slices.Clone(s.Clusters),
+// listed holds the channels of one answer, and the value of reconciler.deletions at that time.
+type listed struct {
+	channels  []wire.ChannelSettings
+	deletions uint64
+}
+
+func newReconciler(s State, mode ChannelMode) *reconciler {
+	r := &reconciler{mode: mode, phase: s.Phase, clusters: slices.Clone(s.Clusters), copies: make(map[string][]listing),
 		local: make(map[string]bool), missing: make(map[string]bool), deleted: make(map[string]uint64)}
+	maps.Copy(r.copies, s.Listings)
 	for _, name := range s.Deleted {
 		r.exclude(name)
 	}
@@ -91,15 +118,23 @@ func newReconciler(s State) *reconciler {
 }
 
 func (r *reconciler) state() *State {
-	return &State{Phase: r.phase, Deleted: r.deletedByAge(), Clusters: slices.Clone(r.clusters)}
+	s := &State{Phase: r.phase, Deleted: r.deletedByAge(), Clusters: slices.Clone(r.clusters), Listings: maps.Clone(r.copies)}
+	maps.DeleteFunc(s.Listings, func(name string, _ []listing) bool { return !r.local[name] })
+	return s
 }
 
 func (r *reconciler) deletedByAge() []string {
 	return slices.SortedFunc(maps.Keys(r.deleted), func(a, b string) int { return cmp.Compare(r.deleted[a], r.deleted[b]) })
 }
 
-// created records that the channel exists, and reports whether it starts paused.
-func (r *reconciler) created(name string) (paused bool) {
+// created records that the channel exists, or that it is no longer a copy, and reports whether it
+// starts paused.
+func (r *reconciler) created(name string, copied bool) (paused bool) {
+	if !copied {
+		delete(r.copies, name)
+	} else if r.copies[name] == nil {
+		r.copies[name] = []listing{}
+	}
 	paused = r.missing[name]
 	r.local[name] = true
 	delete(r.missing, name)
@@ -116,14 +151,20 @@ func (r *reconciler) remove(name string) {
 	}
 }
 
-func (r *reconciler) exclude(name string) {
+// forget records that the topic neither has nor needs the channel.
+func (r *reconciler) forget(name string) {
 	delete(r.local, name)
 	delete(r.missing, name)
+	delete(r.copies, name)
 	delete(r.overridden, name)
+}
+
+func (r *reconciler) exclude(name string) {
+	r.forget(name)
 	r.deletions++
 	r.deleted[name] = r.deletions
 	if len(r.deleted) > maxDeletions {
-		r.prune(maxDeletions-keptDeletions, nil)
+		r.prune(maxDeletions-keptDeletions, func(string) bool { return false })
 	}
 }
 
@@ -136,12 +177,38 @@ func (r *reconciler) override(name string) {
 	r.overridden[name] = r.overrides
 }
 
-// prune forgets all but the newest keep deletions of channels that are not listed.
-func (r *reconciler) prune(keep int, listed map[string]bool) {
-	if len(r.deleted) <= keep {
+// pruneUnlisted forgets old deletions of the channels that no nsqlookupd lists. That requires an answer
+// from each of the addresses since the deletion.
+func (r *reconciler) pruneUnlisted(answers []answer, addresses []string) {
+	if len(r.deleted) <= keptDeletions {
+		r.latest = nil
 		return
 	}
-	names := slices.DeleteFunc(r.deletedByAge(), func(name string) bool { return listed[name] })
+	if r.latest == nil {
+		r.latest = make(map[string]listed)
+	}
+	for _, a := range answers {
+		if a.current() {
+			r.latest[a.address] = listed{a.Topic.Channels, r.deletions}
+		}
+	}
+	maps.DeleteFunc(r.latest, func(address string, _ listed) bool { return !slices.Contains(addresses, address) })
+	if len(addresses) == 0 || len(r.latest) < len(addresses) {
+		return
+	}
+	needed, answered := make(map[string]bool), r.deletions
+	for _, l := range r.latest {
+		answered = min(answered, l.deletions)
+		for _, c := range l.channels {
+			needed[c.Name] = true
+		}
+	}
+	r.prune(keptDeletions, func(name string) bool { return needed[name] || r.deleted[name] > answered })
+}
+
+// prune forgets all but the newest keep deletions that are not needed.
+func (r *reconciler) prune(keep int, needed func(name string) bool) {
+	names := slices.DeleteFunc(r.deletedByAge(), needed)
 	for _, name := range names[:max(0, len(names)-keep)] {
 		delete(r.deleted, name)
 	}
@@ -185,24 +252,22 @@ func (r *reconciler) confirmed(cluster string, index uint64, m mark) {
 	}
 }
 
-// reconcile applies answers, which it may reorder, and returns the changes.
-func (r *reconciler) reconcile(answers []wire.SubscriptionEvent) Update {
+// reconcile applies answers, which it may reorder, and returns the changes. addresses are those of all
+// current nsqlookupds.
+func (r *reconciler) reconcile(answers []answer, addresses []string) Update {
 	u := Update{Paused: make(map[string]bool)}
-	listed := make(map[string]bool)
 	current := false
-	slices.SortFunc(answers, func(a, b wire.SubscriptionEvent) int { return cmp.Compare(b.Index, a.Index) })
+	slices.SortFunc(answers, func(a, b answer) int { return cmp.Compare(b.Index, a.Index) })
 	for _, a := range answers {
 		r.apply(a, &u)
-		current = current || a.Consistent || a.Cluster == ""
-		for _, c := range a.Topic.Channels {
-			listed[c.Name] = true
-		}
+		current = current || a.current()
 	}
+	u.Remove = r.reviewCopies(answers, addresses)
 	if r.phase == phaseNew && len(answers) > 0 || r.phase == phaseAdopting && current {
 		r.startFollowing()
 	}
 	if current {
-		r.prune(keptDeletions, listed)
+		r.pruneUnlisted(answers, addresses)
 	}
 	u.Create = slices.Sorted(maps.Keys(r.missing))
 	u.Save, r.unsaved = r.unsaved, false
@@ -221,14 +286,15 @@ func (r *reconciler) startFollowing() {
 }
 
 // apply applies one answer. Of a lagging member's answer, only pending channels count.
-func (r *reconciler) apply(a wire.SubscriptionEvent, u *Update) {
+func (r *reconciler) apply(a answer, u *Update) {
 	known := r.cluster(a.Cluster)
 	lagging := known != nil && a.Index < known.Index
 	if !lagging {
-		known = r.record(a, r.applyPauses(a, known, u))
+		known = r.record(a.SubscriptionEvent, r.applyPauses(a.SubscriptionEvent, known, u))
 	}
+	ordinary := a.initial && r.phase == phaseNew
 	for _, c := range a.Topic.Channels {
-		if r.local[c.Name] || lagging && !c.Pending {
+		if r.local[c.Name] || lagging && !c.Pending || !ordinary && !r.mode.copies(c, r.phase) {
 			continue
 		}
 		switch deleted := r.deleted[c.Name] > 0; {
@@ -237,6 +303,11 @@ func (r *reconciler) apply(a wire.SubscriptionEvent, u *Update) {
 			r.remove(c.Name)
 			u.Skipped = append(u.Skipped, c.Name)
 		default:
+			if _, wanted := r.missing[c.Name]; ordinary {
+				delete(r.copies, c.Name)
+			} else if !wanted {
+				r.copies[c.Name] = []listing{}
+			}
 			delete(r.deleted, c.Name)
 			r.missing[c.Name] = r.missing[c.Name] || c.Paused
 		}
@@ -256,8 +327,9 @@ func (r *reconciler) record(a wire.SubscriptionEvent, paused []string) *clusterS
 	return &r.clusters[len(r.clusters)-1]
 }
 
-// unconfirmed reports whether the topic needs a consistent answer from the cluster.
-func (r *reconciler) unconfirmed(cluster string) bool {
+// unconfirmed reports whether the topic needs a consistent answer from the nsqlookupd at address, a
+// member of the cluster.
+func (r *reconciler) unconfirmed(address, cluster string) bool {
 	c := r.cluster(cluster)
-	return r.phase == phaseAdopting || c != nil && c.NeedsFence
+	return r.phase == phaseAdopting || c != nil && c.NeedsFence || r.doubted[address]
 }

@@ -33,16 +33,26 @@ func event(cluster string, index uint64, channels ...string) wire.SubscriptionEv
 // A model is a topic that follows a reconciler.
 type model struct {
 	*reconciler
-	paused map[string]bool // by existing channel; "" is the topic
+	paused    map[string]bool // by existing channel; "" is the topic
+	addresses []string        // of the nsqlookupds
 }
 
-func newModel() *model { return &model{newReconciler(State{Phase: phaseNew}), map[string]bool{}} }
+func newModel() *model {
+	return &model{newReconciler(State{Phase: phaseNew}, CopyAll), map[string]bool{}, []string{"l1"}}
+}
 
 func (m *model) hear(e wire.SubscriptionEvent) {
-	u := m.reconcile([]wire.SubscriptionEvent{e})
+	m.receive(answer{SubscriptionEvent: e, address: "l1", connection: 1, initial: true})
+}
+
+func (m *model) receive(a answer) {
+	u := m.reconcile([]answer{a}, m.addresses)
 	maps.Copy(m.paused, u.Paused)
+	for _, name := range u.Remove {
+		delete(m.paused, name)
+	}
 	for _, name := range u.Create {
-		m.paused[name] = m.created(name)
+		m.paused[name] = m.created(name, m.copies[name] != nil)
 	}
 }
 
@@ -50,10 +60,10 @@ func (m *model) restart(s *State) {
 	var loaded State
 	stored, _ := json.Marshal(s)
 	json.Unmarshal(stored, &loaded)
-	local := m.local
-	m.reconciler = newReconciler(loaded)
-	for name := range local {
-		m.created(name)
+	before := m.reconciler
+	m.reconciler = newReconciler(loaded, before.mode)
+	for name := range before.local {
+		m.created(name, before.copies[name] != nil)
 	}
 }
 
@@ -71,7 +81,7 @@ func (m *model) do(step string) {
 	case "poll":
 		m.hear(event("", 0, w[1:]...))
 	case "create":
-		m.paused[w[1]] = m.created(w[1])
+		m.paused[w[1]] = m.created(w[1], false)
 	case "delete":
 		m.remove(w[1])
 		delete(m.paused, w[1])
@@ -102,7 +112,7 @@ func (m *model) String() string {
 func TestReconcile(t *testing.T) {
 	for _, tt := range []struct{ name, steps, want string }{
 		{"later channel", "ask x 1 a; hear x 2 a b", "a b"},
-		{"the registry deletes no messages", "ask x 1 a; hear x 2", "a"},
+		{"the registry deletes no ordinary channel", "ask x 1 a; hear x 2", "a"},
 		{"deletion survives a restart", "ask x 1 a@1; delete a; restart; ask x 2 a@1 b; poll a", "b"},
 		{"another nsqd registers it again", "ask x 1 a; hear x 2; delete a; ask x 2; hear x 2 a?; hear x 3 a", ""},
 		{"deletion overtakes creation", "ask x 1; delete a; hear x 2 a@2; ask x 3", ""},

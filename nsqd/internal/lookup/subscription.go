@@ -10,8 +10,9 @@ import (
 
 // A Topic is the nsqd's side of a Subscription. One goroutine calls all Topics.
 type Topic interface {
-	// Apply calls next once and carries out the Update. It must call next and set the pauses
-	// under the lock that it holds for Subscription.State. After an error, Apply is called again.
+	// Apply calls next once and carries out the Update. It must call next, set the pauses and
+	// detach the removed copies under the lock that it holds for Subscription.State and
+	// ChannelCreated. After an error, Apply is called again.
 	Apply(next func() Update) error
 	// Release ends the hold on the topic's messages. It is called at most once.
 	Release()
@@ -23,21 +24,22 @@ type Subscription struct {
 	topics *topics
 	name   string
 	topic  Topic
+	number uint64 // the value of topics.created for a new topic; 0 for one that was loaded
 
 	// Guarded by topics.mu.
 	rules   *reconciler
-	heard   map[*source]bool                   // sources that have answered a question
-	answers map[*source]wire.SubscriptionEvent // the newest of each, not applied yet
-	stored  map[*source]wire.SubscriptionEvent // as answers, from starting members; see useStored
-	since   time.Time                          // start of the wait for the first answers
-	held    bool                               // Release is still to be called
-	timer   *time.Timer                        // for the next step of the wait, or a retry
+	heard   map[*source]bool   // sources that have answered a question
+	answers map[*source]answer // the newest of each, not applied yet
+	stored  map[*source]answer // as answers, from starting members; see useStored
+	since   time.Time          // start of the wait for the first answers
+	held    bool               // Release is still to be called
+	timer   *time.Timer        // for the next step of the wait, or a retry
 }
 
 // Subscribe follows a topic that was just created. If held is true, the topic must keep its
 // messages from its channels until Release. A name may have one open Subscription.
 func (l *Client) Subscribe(name string, topic Topic) (s *Subscription, held bool) {
-	return l.topics.add(name, topic, State{Phase: phaseNew})
+	return l.topics.add(name, topic, State{Phase: phaseNew}, true)
 }
 
 // Resume is Subscribe for a topic that was loaded from disk, with its stored State or nil.
@@ -46,7 +48,7 @@ func (l *Client) Resume(name string, topic Topic, stored *State) (s *Subscriptio
 	if stored == nil {
 		stored = &State{Phase: phaseAdopting}
 	}
-	return l.topics.add(name, topic, *stored)
+	return l.topics.add(name, topic, *stored, false)
 }
 
 // State returns the state to store. It is nil if the nsqd has no nsqlookupd.
@@ -59,13 +61,14 @@ func (s *Subscription) State() *State {
 	return s.rules.state()
 }
 
-// Wants reports whether a channel of Update.Create must still be created. It is false if the
-// channel was deleted in the meantime.
-func (s *Subscription) Wants(channel string) bool {
+// Wants reports whether a channel of Update.Create must still be created, and whether as a copy.
+// wanted is false if the channel was deleted in the meantime.
+func (s *Subscription) Wants(channel string) (wanted, copied bool) {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
-	_, wanted := s.rules.missing[channel]
-	return wanted
+	_, wanted = s.rules.missing[channel]
+	_, copied = s.rules.copies[channel]
+	return wanted, copied
 }
 
 // Paused reports whether the newest answer has a pause for the channel, or for the topic if
@@ -78,13 +81,14 @@ func (s *Subscription) Paused(channel string) bool {
 }
 
 // ChannelCreated records that the topic has the channel, and reports whether it starts paused.
-func (s *Subscription) ChannelCreated(channel string) (paused bool) {
+// It is called again, without copied, when a copy becomes an ordinary channel.
+func (s *Subscription) ChannelCreated(channel string, copied bool) (paused bool) {
 	if wire.Ephemeral(channel) {
 		return false
 	}
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
-	return s.rules.created(channel)
+	return s.rules.created(channel, copied)
 }
 
 // ChannelDeleted records a request to delete the channel, whether or not the topic had it.
@@ -146,7 +150,7 @@ func (s *Subscription) next() Update {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
 	before := s.rules.deletions
-	u := s.rules.reconcile(slices.Collect(maps.Values(s.answers)))
+	u := s.rules.reconcile(slices.Collect(maps.Values(s.answers)), s.topics.addresses)
 	s.answers = nil
 	if s.rules.deletions != before {
 		s.topics.confirm(s)

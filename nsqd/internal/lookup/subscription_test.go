@@ -47,11 +47,14 @@ func subscribe(l *Client, name string) *fakeTopic {
 func (f *fakeTopic) Apply(next func() Update) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, name := range next().Create {
+	u := next()
+	f.channels = slices.DeleteFunc(f.channels, func(name string) bool { return slices.Contains(u.Remove, name) })
+	for _, name := range u.Create {
 		if f.failures.Add(-1) >= 0 {
 			return errors.New("too many open files")
 		}
-		f.sub.ChannelCreated(name)
+		_, copied := f.sub.Wants(name)
+		f.sub.ChannelCreated(name, copied)
 		f.channels = append(f.channels, name)
 	}
 	return nil

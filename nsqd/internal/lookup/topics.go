@@ -3,6 +3,7 @@ package lookup
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -13,8 +14,8 @@ import (
 )
 
 const (
-	// minHold is how long a new topic without any answer waits for retries. It exceeds
-	// upstream's default request timeout.
+	// minHold is how long a new topic without any answer waits for retries, counted from the start
+	// of the outage. It exceeds upstream's default request timeout.
 	minHold = 7 * time.Second
 	// shortHold bounds the wait for an answer that is unlikely to add a channel.
 	shortHold = time.Second
@@ -24,6 +25,8 @@ const (
 
 // A source is one nsqlookupd as a provider of settings. topics.mu guards its fields.
 type source struct {
+	address        string          // read-only
+	retry          chan struct{}   // holds one element if a new topic needs an attempt without the backoff
 	wake           chan struct{}   // holds one element if topics are queued
 	urgent, queued map[string]bool // topics to ask about or to remove; new topics are urgent
 	followed       map[string]bool // topics that the stream follows; nil without a stream
@@ -33,11 +36,20 @@ type source struct {
 	failing    bool   // its last attempt failed
 	starting   bool   // its stream is that of a member that is not ready
 	cluster    string // "": unknown
+
+	failingSince time.Time // valid while failing
+	missed       uint64    // the value of topics.created at its last failure
+	connection   uint64    // see answer.connection
+	connected    time.Time // when connection last changed
 }
 
-func newSource() *source {
-	return &source{wake: make(chan struct{}, 1), urgent: make(map[string]bool), queued: make(map[string]bool)}
+func newSource(address string) *source {
+	return &source{address: address, retry: make(chan struct{}, 1), wake: make(chan struct{}, 1),
+		urgent: make(map[string]bool), queued: make(map[string]bool)}
 }
+
+// interrupt records that the nsqlookupd may have restarted.
+func (src *source) interrupt() { src.connection, src.connected = src.connection+1, time.Now() }
 
 func (src *source) ask(topic string, urgent bool) {
 	if urgent {
@@ -64,12 +76,15 @@ type deletedTopic struct {
 // topics connects all Subscriptions to all sources.
 type topics struct {
 	log  hclog.Logger
+	mode ChannelMode
 	hold time.Duration // limit of a hold while a request is in flight
 	wake chan struct{} // holds one element if Subscriptions are due
 
 	mu         sync.Mutex
 	configured bool // there are sources, or Open will add them
 	sources    []*source
+	addresses  []string // of the sources
+	created    uint64   // counts the new topics
 	all        map[string]*Subscription
 	waiting    map[*Subscription]bool // collecting their first answers, to apply them together
 	due        map[*Subscription]bool // to be examined by run
@@ -78,16 +93,20 @@ type topics struct {
 
 func newTopics(c Config, log hclog.Logger) *topics {
 	return &topics{
-		log: log, hold: max(minHold, c.RequestTimeout), wake: make(chan struct{}, 1), configured: len(c.Addresses) > 0,
+		log: log, mode: c.Channels, hold: max(minHold, c.RequestTimeout), wake: make(chan struct{}, 1), configured: len(c.Addresses) > 0,
 		all: make(map[string]*Subscription), waiting: make(map[*Subscription]bool), due: make(map[*Subscription]bool),
 	}
 }
 
-func (t *topics) add(name string, topic Topic, state State) (s *Subscription, held bool) {
-	s = &Subscription{topics: t, name: name, topic: topic, rules: newReconciler(state), heard: make(map[*source]bool)}
+func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subscription, held bool) {
+	s = &Subscription{topics: t, name: name, topic: topic, rules: newReconciler(state, t.mode), heard: make(map[*source]bool)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.all[name] = s
+	if isNew {
+		t.created++
+		s.number = t.created
+	}
 	if i := slices.IndexFunc(t.deleted, func(d deletedTopic) bool { return d.name == name }); i >= 0 {
 		s.rules.former = t.deleted[i].channels
 		t.deleted = slices.Delete(t.deleted, i, i+1)
@@ -97,7 +116,9 @@ func (t *topics) add(name string, topic Topic, state State) (s *Subscription, he
 		t.schedule(s)
 	}
 	for _, src := range t.sources {
-		src.ask(name, true)
+		if src.ask(name, true); isNew && src.failing {
+			signal(src.retry)
+		}
 	}
 	return s, s.held
 }
@@ -106,7 +127,9 @@ func (t *topics) add(name string, topic Topic, state State) (s *Subscription, he
 func (t *topics) setSources(sources []*source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.addresses = nil
 	for _, src := range sources {
+		t.addresses = append(t.addresses, src.address)
 		if !slices.Contains(t.sources, src) {
 			t.askAll(src)
 		}
@@ -116,6 +139,9 @@ func (t *topics) setSources(sources []*source) {
 			for _, s := range t.all {
 				delete(s.heard, src)
 				delete(s.stored, src)
+				if len(s.rules.copies) > 0 { // src may have been the last to list one
+					t.confirm(s)
+				}
 			}
 		}
 	}
@@ -130,10 +156,18 @@ func (t *topics) askAll(src *source) {
 	}
 }
 
-// identified records that the HTTP address of src is known.
+// disconnected records that the registration connection to src has ended.
+func (t *topics) disconnected(src *source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	src.interrupt()
+}
+
+// identified records that the HTTP address of src is known, and that it is about to be asked.
 func (t *topics) identified(src *source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	src.interrupt()
 	if !src.identified {
 		src.identified, src.failing = true, false
 	}
@@ -152,10 +186,13 @@ func (t *topics) failed(src *source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	src.followed, src.starting = nil, false
-	if !src.failing {
-		src.failing = true
+	if !src.failing || src.missed < t.created {
 		t.scheduleWaiting()
 	}
+	if !src.failing {
+		src.failing, src.failingSince = true, time.Now()
+	}
+	src.missed = t.created
 }
 
 // take dequeues up to limit topics: questions, and topics that the stream must stop following.
@@ -220,7 +257,7 @@ func (t *topics) reconfirm(src *source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for name, s := range t.all {
-		if s.rules.unconfirmed(src.cluster) {
+		if s.rules.unconfirmed(src.address, src.cluster) {
 			src.ask(name, false)
 		}
 	}
@@ -241,11 +278,13 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question) {
 	e.Topic.Channels = slices.DeleteFunc(e.Topic.Channels, func(c wire.ChannelSettings) bool {
 		return !wire.ValidChannel(c.Name) || wire.Ephemeral(c.Name)
 	})
+	a := answer{SubscriptionEvent: e, address: src.address, connection: src.connection,
+		settled: time.Since(src.connected) >= settleTime, initial: s.number > src.missed}
 	if src.starting {
 		if s.stored == nil {
-			s.stored = make(map[*source]wire.SubscriptionEvent)
+			s.stored = make(map[*source]answer)
 		}
-		s.stored[src] = e
+		s.stored[src] = a
 		t.schedule(s)
 		return
 	}
@@ -257,11 +296,11 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question) {
 	if e.Consistent {
 		s.rules.confirmed(e.Cluster, e.Index, q.mark)
 	}
-	e.Consistent = e.Consistent || !e.Requested && s.answers[src].Consistent // it is newer still
+	a.Consistent = e.Consistent || !e.Requested && s.answers[src].Consistent // it is newer still
 	if s.answers == nil {
-		s.answers = make(map[*source]wire.SubscriptionEvent)
+		s.answers = make(map[*source]answer)
 	}
-	s.answers[src] = e
+	s.answers[src] = a
 	t.schedule(s)
 }
 
@@ -346,9 +385,10 @@ func (t *topics) useStored(s *Subscription) {
 
 // waitLimit returns how long s waits for its first answers, given those it has. mu is held.
 func (t *topics) waitLimit(s *Subscription) (limit time.Duration) {
-	// An ephemeral topic drops the messages that exceed its memory, so it does not wait for retries.
-	if len(s.answers) == 0 && s.rules.phase == phaseNew && t.configured && !wire.Ephemeral(s.name) {
-		limit = minHold
+	unanswered := len(s.answers) == 0 && s.rules.phase == phaseNew
+	// A retry can only add copies. An ephemeral topic would drop the messages that exceed its memory.
+	if unanswered && t.configured && t.mode != CopyNone && !wire.Ephemeral(s.name) {
+		limit = minHold - t.outageAt(s.since)
 	}
 	for _, src := range t.sources {
 		represented, consistent := false, false // by another member of its cluster
@@ -359,6 +399,8 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration) {
 		}
 		_, stored := s.stored[src] // does not shorten minHold: the member may soon know more
 		switch {
+		case unanswered && src.failing && s.number > src.missed: // it may have recovered
+			limit = max(limit, shortHold)
 		case s.heard[src] || stored || src.failing || consistent:
 		case represented || !src.identified || s.rules.phase == phaseFollowing:
 			limit = max(limit, shortHold)
@@ -367,6 +409,22 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration) {
 		}
 	}
 	return limit
+}
+
+// outageAt returns for how long all sources had been failing at the given time. It is 0 if any of them
+// has worked since. mu is held.
+func (t *topics) outageAt(when time.Time) time.Duration {
+	if len(t.sources) == 0 {
+		return 0
+	}
+	outage := time.Duration(math.MaxInt64)
+	for _, src := range t.sources {
+		if !src.failing {
+			return 0
+		}
+		outage = min(outage, when.Sub(src.failingSince))
+	}
+	return max(0, outage)
 }
 
 // apply updates the topic and ends its hold.
@@ -387,7 +445,7 @@ func (t *topics) apply(s *Subscription) {
 		return
 	}
 	if unanswered {
-		t.log.Warn("failed to query nsqlookupd for channels to pre-create for topic " + s.name + " - no response; the topic starts without them and adds them when an nsqlookupd responds")
+		t.log.Warn("failed to query nsqlookupd for channels to pre-create for topic " + s.name + " - no response; the topic starts without them")
 	}
 	s.topic.Release()
 }
