@@ -262,6 +262,9 @@ func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	if !ascending(rec.GetChannels()) || len(rec.Channels) > 0 && rec.Channels[0] == "" {
 		return fmt.Errorf("channels are not in order")
 	}
+	if n := len(rec.GetDeclared()); n > 0 && (n != len(rec.Channels) || slices.Max(rec.Declared) == 0) {
+		return fmt.Errorf("the declarations do not match the channels")
+	}
 	b.lastName = rec.GetName()
 	t := newTopic(rec.GetName(), b.index)
 	if err := b.addHoldings(t, rec); err != nil {
@@ -327,6 +330,9 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 	}
 	for i, name := range rec.GetChannels() {
 		c := channel{name: name}
+		if len(rec.Declared) > 0 {
+			c.declared = rec.Declared[i]
+		}
 		if ephemeral(name) {
 			c.holders = holders[i]
 		}

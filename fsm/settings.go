@@ -56,7 +56,7 @@ func (r *Registry) declareChannel(topic, name string) Result {
 }
 
 // Declared returns the index of the CreateChannel mutation that added the channel. It
-// returns 0 if a registration added the channel, or if it was restored from a snapshot.
+// returns 0 if a registration added the channel, or if a snapshot of version 0.5.0 or earlier held it.
 func (t *Topic) Declared(channel string) uint64 {
 	c, _ := t.channels.Get(channel)
 	return c.declared

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"bytes"
+	"os"
 	"slices"
 	"strconv"
 	"testing"
@@ -39,6 +41,13 @@ func TestSettingsChanged(t *testing.T) {
 		if topic := r.View().Topic("t"); topic != nil && topic.Declared("c") != step.declared {
 			t.Errorf("%v: declared at %d, want %d", step.m, topic.Declared("c"), step.declared)
 		}
+		restored := New()
+		if err := restored.Restore(bytes.NewReader(snapshotOf(t, r.View()))); err != nil {
+			t.Fatal(err)
+		}
+		if topic := restored.View().Topic("t"); topic != nil && topic.Declared("c") != step.declared {
+			t.Errorf("%v: declared at %d after a restore, want %d", step.m, topic.Declared("c"), step.declared)
+		}
 	}
 
 	before := r.View()
@@ -50,5 +59,29 @@ func TestSettingsChanged(t *testing.T) {
 	}
 	if _, ok := r.View().SettingsChanged(before); ok {
 		t.Error("the history is not bounded")
+	}
+}
+
+func TestStoredSnapshotHasDeclarations(t *testing.T) {
+	const path = "testdata/snapshot-declared.golden"
+	r := New()
+	for _, m := range []*fsmpb.Mutation{OpenSession(1, &fsmpb.Producer{BroadcastAddress: "nsqd"}), Register(1, "t", "registered"), CreateChannel("t", "declared")} {
+		r.Apply(r.index+1, 1, &fsmpb.Batch{Writer: "a", Epoch: 1, Sequence: r.index + 1, Mutations: []*fsmpb.Mutation{m}})
+	}
+	if *update {
+		if err := os.WriteFile(path, snapshotOf(t, r.View()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stored, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	restored := New()
+	if err := restored.Restore(bytes.NewReader(stored)); err != nil {
+		t.Fatal(err)
+	}
+	if topic := restored.View().Topic("t"); topic.Declared("declared") != 3 || topic.Declared("registered") != 0 {
+		t.Errorf("declared at %d and %d, want 3 and 0", topic.Declared("declared"), topic.Declared("registered"))
 	}
 }

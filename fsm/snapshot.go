@@ -231,6 +231,14 @@ func (sw *snapshotWriter) writeIncarnations(v *View) map[*SessionID]uint32 {
 
 func topicRecord(t *Topic, places map[*SessionID]uint32) *fsmpb.SnapshotTopic {
 	rec := &fsmpb.SnapshotTopic{Name: t.name, Channels: t.channels.Keys()}
+	for i, name := range rec.Channels {
+		if index := t.Declared(name); index > 0 {
+			if rec.Declared == nil {
+				rec.Declared = make([]uint64, len(rec.Channels))
+			}
+			rec.Declared[i] = index
+		}
+	}
 	t.listings.Scan(func(_ string, l *listing) bool {
 		for _, h := range l.holdings {
 			held := make([]uint32, len(h.channels))

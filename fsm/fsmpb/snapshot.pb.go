@@ -501,6 +501,7 @@ type SnapshotTopic struct {
 	Channels      []string               `protobuf:"bytes,2,rep,name=channels,proto3" json:"channels,omitempty"`
 	Holdings      []*SnapshotHolding     `protobuf:"bytes,3,rep,name=holdings,proto3" json:"holdings,omitempty"`
 	Tombstones    []*SnapshotTombstone   `protobuf:"bytes,4,rep,name=tombstones,proto3" json:"tombstones,omitempty"`
+	Declared      []uint64               `protobuf:"varint,5,rep,packed,name=declared,proto3" json:"declared,omitempty"` // see Topic.Declared; parallel to channels, or empty if all are 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -559,6 +560,13 @@ func (x *SnapshotTopic) GetHoldings() []*SnapshotHolding {
 func (x *SnapshotTopic) GetTombstones() []*SnapshotTombstone {
 	if x != nil {
 		return x.Tombstones
+	}
+	return nil
+}
+
+func (x *SnapshotTopic) GetDeclared() []uint64 {
+	if x != nil {
+		return x.Declared
 	}
 	return nil
 }
@@ -1235,14 +1243,15 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05aside\x18\b \x03(\v2\x1a.nsqraft.fsm.SnapshotAsideR\x05aside\"A\n" +
 	"\rSnapshotAside\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
-	"\bchannels\x18\x02 \x03(\tR\bchannels\"\xb9\x01\n" +
+	"\bchannels\x18\x02 \x03(\tR\bchannels\"\xd5\x01\n" +
 	"\rSnapshotTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bchannels\x18\x02 \x03(\tR\bchannels\x128\n" +
 	"\bholdings\x18\x03 \x03(\v2\x1c.nsqraft.fsm.SnapshotHoldingR\bholdings\x12>\n" +
 	"\n" +
 	"tombstones\x18\x04 \x03(\v2\x1e.nsqraft.fsm.SnapshotTombstoneR\n" +
-	"tombstones\"G\n" +
+	"tombstones\x12\x1a\n" +
+	"\bdeclared\x18\x05 \x03(\x04R\bdeclared\"G\n" +
 	"\x0fSnapshotHolding\x12\x18\n" +
 	"\asession\x18\x01 \x01(\rR\asession\x12\x1a\n" +
 	"\bchannels\x18\x02 \x03(\rR\bchannels\"C\n" +
