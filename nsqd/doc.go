@@ -20,9 +20,9 @@
 // round. A consumer that finds no message sleeps on its wake channel. An idle topic or channel
 // has no goroutine, no timer and no open file.
 //
-// A topic queues messages itself while it has no channels, is paused, or is still waiting for
-// the nsqlookupds to report its channels. A pump goroutine later moves these messages to the
-// channels, and exits when the topic is empty.
+// A topic queues messages itself while it has no channels other than copies from the registry,
+// is paused, or is still waiting for the nsqlookupds to report its channels. A pump goroutine
+// later moves these messages to the channels, and exits when the topic is empty.
 //
 // # Memory and disk
 //
@@ -122,7 +122,7 @@
 //	replication.go    starts and stops message replication; replication_log.go reports changes to
 //	                  it, and the other replication_*.go implement its interfaces and commands
 //	identity.go       the ID of the data directory, and the failure domain
-//	drain.go          draining before shutdown
+//	drain.go          draining before shutdown; unfinished.go counts the remaining messages
 //	health.go         current failures; disk_monitor.go checks the disk
 //	options.go        the options; validate.go checks them
 //	certificates.go   TLS

@@ -86,7 +86,7 @@ func TestKnownChannelsWithTLSAndRoles(t *testing.T) {
 	second.CreateChannel("orders", "a")
 	first.AwaitOrders(1, "a")
 	second.CreateChannel("orders", "b")
-	first.AwaitOrders(0, "b")
+	first.AwaitOrders(1, "a", "b") // both are copies, so the topic has kept the message
 }
 
 func TestFollowingIgnoresAMemberThatWasLeftBehind(t *testing.T) {
