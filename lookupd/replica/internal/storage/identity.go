@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/hashicorp/raft"
+
 	"nsqraft/internal/durable"
 	"nsqraft/lookupd/raftguard"
 )
@@ -83,8 +85,8 @@ func (s *Store) ChangeIdentity(change func(*Identity)) error {
 	return nil
 }
 
-// loadIdentity reads the identity in dir and checks that it belongs to node. If dir has no member
-// data, it creates an identity and sets fresh.
+// loadIdentity reads the identity in dir and checks that it belongs to node, unless it has no cluster
+// yet; see Store.rename. If dir has no member data, it creates an identity and sets fresh.
 func loadIdentity(dir, node string) (id Identity, fresh bool, err error) {
 	id, err = ReadIdentity(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -96,10 +98,31 @@ func loadIdentity(dir, node string) (id Identity, fresh bool, err error) {
 		id = newIdentity(node)
 		return id, true, writeIdentity(dir, id)
 	}
-	if err == nil && id.Node != node {
-		err = fmt.Errorf("data directory %s belongs to member %s, but --node-id is %s", dir, id.Node, node)
+	if err == nil && id.Node != node && id.Cluster != "" {
+		err = otherMemberError(dir, id, node)
 	}
 	return id, false, err
+}
+
+func otherMemberError(dir string, id Identity, node string) error {
+	return fmt.Errorf("data directory %s belongs to member %s, but --node-id is %s; start with --node-id=%[2]s, or with an empty --data-path", dir, id.Node, node)
+}
+
+// rename gives the identity another member ID, so that a first start with a wrong one leaves nothing
+// permanent. It fails if the member has any Raft state, because a cluster then knows its ID.
+func (s *Store) rename(dir, node string) error {
+	id := s.Identity()
+	if id.Node == node {
+		return nil
+	}
+	started, err := raft.HasExistingState(s.Log, s.Log, s.Snapshots)
+	if err != nil {
+		return fmt.Errorf("read the Raft state in %s: %w", dir, err)
+	}
+	if started {
+		return otherMemberError(dir, id, node)
+	}
+	return s.ChangeIdentity(func(id *Identity) { id.Node = node })
 }
 
 // ReadIdentity reads the identity in dir. It fails if this version does not support the

@@ -103,7 +103,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if opener.postponed != nil {
 		log.Warn("cannot migrate the raft log; keeping the current log store until the next start", "store", inUse, "err", opener.postponed)
 	}
-	log.Info("opened the raft log", "store", inUse, "member", id.Node, "path", dir)
+	log.Info("opened the raft log", "store", inUse, "member", node, "path", dir)
 	onFailure := func(err error) {
 		if errors.Is(err, raftguard.ErrLaterVersion) {
 			fail(Unusable("a replicated Raft log entry", err))
@@ -134,6 +134,9 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	closers = append(closers, mark.Close)
 	s.Mark = mark
 	if s.Dir, err = watchDirectory(dir, inUse, snapshots, log); err != nil {
+		return nil, err
+	}
+	if err := s.rename(dir, node); err != nil {
 		return nil, err
 	}
 	return s, nil

@@ -96,6 +96,37 @@ func TestStorageRefusesWhatIsNotItsOwn(t *testing.T) {
 	}
 }
 
+func TestMemberIDCanChangeUntilTheMemberHasRaftState(t *testing.T) {
+	for name, tt := range map[string]struct {
+		use     func(*Store) error
+		refused bool
+	}{
+		"never joined": {func(*Store) error { return nil }, false},
+		"has voted":    {func(s *Store) error { return s.Log.SetUint64(currentTermKey, 2) }, true},
+		"has entries":  {func(s *Store) error { return s.Log.StoreLog(&raft.Log{Index: 1, Term: 1}) }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			s := mustOpenStorage(t, dir, "n1")
+			if err := tt.use(s); err != nil {
+				t.Fatal(err)
+			}
+			s.Close()
+			s, err := open(LogStoreWAL, dir, "n2", func(error) {})
+			if err == nil {
+				s.Close()
+			}
+			want := "n2"
+			if tt.refused {
+				want = "n1"
+			}
+			if id, _ := ReadIdentity(dir); (err != nil) != tt.refused || id.Node != want {
+				t.Errorf("got error %v and ID %s, want a refusal: %t, and ID %s", err, id.Node, tt.refused, want)
+			}
+		})
+	}
+}
+
 func TestStorageOfTwoProcessesIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpenStorage(t, dir, "n1")
