@@ -36,7 +36,7 @@ type Options struct {
 	RaftAddress    string   `flag:"raft-address" usage:"<addr>:<port> to listen on for Raft traffic from the other members"`
 	RaftAdvertise  string   `flag:"raft-advertise" usage:"<host>:<port> at which the other members reach this one; a host name is resolved again for each connection (default: this member's entry in --initial-cluster, else --broadcast-address with the port of --raft-address)"`
 	InitialCluster []string `flag:"initial-cluster" usage:"<id>=<host>:<port>,... of all initial members, used to form a new cluster; must be the same on each member"`
-	Join           string   `flag:"join" usage:"Raft <host>:<port> of any member of a running cluster to join, or 'wait' to wait until a member receives POST /cluster/add"`
+	Join           string   `flag:"join" usage:"comma-separated Raft <host>:<port> of members of a running cluster to join, of which one must be reachable (may be given several times), or 'wait' to wait until a member receives POST /cluster/add"`
 
 	RaftLogStore string `flag:"raft-log-store" usage:"where the Raft log is stored: wal or boltdb; an existing log is migrated at startup"`
 

@@ -102,9 +102,17 @@ func (o *option) Set(text string) error {
 	if v.Kind() == reflect.Slice && o.flagged.IsValid() {
 		v = reflect.AppendSlice(o.flagged, v)
 	}
+	if o.repeats && holdsAddresses(o.flagged) && holdsAddresses(v) {
+		v.SetString(o.flagged.String() + "," + v.String())
+	}
 	sortList(v)
 	o.flagged = v
 	return nil
+}
+
+// holdsAddresses reports whether v is a string of addresses, rather than unset, empty or a keyword.
+func holdsAddresses(v reflect.Value) bool {
+	return v.Kind() == reflect.String && strings.Contains(v.String(), ":")
 }
 
 // sortList sorts v if it implements sort.Interface. It is applied to flags and variables.

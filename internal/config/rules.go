@@ -10,6 +10,7 @@ import (
 type rules struct {
 	verbatim bool // surrounding spaces are part of the value
 	filled   bool // an empty value is an error, because it would disable access control
+	repeats  bool // a string of comma-separated addresses, to which a repeated flag adds
 	shared   bool // client libraries read the variable too, so the file takes precedence
 
 	// Upstream NSQ runs with these mistakes in a configuration file, so they are warnings.
@@ -26,6 +27,7 @@ var rulesOf = map[string]rules{
 	"auth-http-address": {filled: true, split: splitURLs},
 	"auth-file":         {filled: true},
 	"admin-user":        {filled: true, split: splitUsers},
+	"join":              {repeats: true},
 	"tcp-address":       {shared: true},
 	"http-address":      {shared: true},
 

@@ -152,8 +152,10 @@ func (m *membership) queryRemoval(ctx context.Context) string {
 			return why
 		}
 	}
-	if m.opts.Join != joinWait {
-		return ask(m.opts.Join)
+	for _, addr := range m.opts.joinAddresses() {
+		if why := ask(addr); why != "" {
+			return why
+		}
 	}
 	return ""
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"sync"
 	"time"
@@ -72,7 +73,7 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 	case joinWait:
 		return m.awaitInvite(ctx)
 	default:
-		return m.joinVia(ctx, m.opts.Join)
+		return m.joinVia(ctx, m.opts.joinAddresses()...)
 	}
 	if len(m.initial) == 0 {
 		// A cluster added this node, but the node stopped before it stored the cluster ID.
@@ -122,7 +123,7 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 // in the new cluster. It polls until every listed member has responded once.
 //
 // A single foreign member is probably misconfigured itself, and is only logged. The error is
-// fatal if the --join target or a majority of --initial-cluster is foreign, and awaitLeader is
+// fatal if a majority of --join or of --initial-cluster is foreign, and awaitLeader is
 // false. It is never fatal for a recovered member: that member has the surviving data, and the
 // cluster that was formed without it is the mistake.
 func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
@@ -165,12 +166,13 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 // many of them must agree to identify the intended cluster.
 func (m *membership) seedAddresses() (addresses map[string]bool, need int) {
 	addresses = make(map[string]bool)
-	if m.opts.Join == joinWait {
-		return addresses, 1
-	}
 	if m.opts.Join != "" {
-		addresses[m.opts.Join] = true
-		return addresses, 1
+		for _, addr := range m.opts.joinAddresses() {
+			if addr != m.opts.address() {
+				addresses[addr] = true
+			}
+		}
+		return addresses, len(addresses)/2 + 1
 	}
 	for id, addr := range m.initial {
 		if id != m.quorum.node {
@@ -285,20 +287,67 @@ func (m *membership) acceptBootstrap(req *peerpb.FormRequest) error {
 	return m.store.SetClusterID(req.Cluster)
 }
 
-// joinVia finds the leader through the member at addr, and asks it to add this node.
-func (m *membership) joinVia(ctx context.Context, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*joinTimeout)
-	defer cancel()
+// askForLeader returns the status of the member at addr, which must know a leader.
+func (m *membership) askForLeader(ctx context.Context, addr string) (*peerpb.StatusResponse, error) {
 	// The name may also resolve to this node, or to others that are still joining.
 	st, err := m.peers.askStatus(dial.RandomOrder(ctx), addr)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("join via %s: %s", addr, explainUnreachable(err))
+	case st.Out != "":
+		return nil, fmt.Errorf("join via %s: %s is no longer a member: %s; use the address of another member", addr, st.Node, st.Out)
+	case st.LeaderAddress == "":
+		return nil, fmt.Errorf("join via %s: the cluster currently has no leader", addr)
+	case st.Cluster == "":
+		return nil, fmt.Errorf("join via %s: %s is still joining the cluster itself", addr, st.Node)
+	}
+	return st, nil
+}
+
+// findLeader asks the members at all addresses at once, and returns the status with the newest
+// knowledge of a leader. After the first such status, it waits for the others for introTimeout. It
+// fails if they belong to different clusters, because the choice would depend on timing.
+func (m *membership) findLeader(ctx context.Context, addresses []string) (*peerpb.StatusResponse, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	statuses, errs := make([]*peerpb.StatusResponse, len(addresses)), make([]error, len(addresses))
+	stragglers := time.AfterFunc(math.MaxInt64, cancel)
+	defer stragglers.Stop()
+	var first sync.Once
+	var wg sync.WaitGroup
+	for i, addr := range addresses {
+		wg.Go(func() {
+			if statuses[i], errs[i] = m.askForLeader(ctx, addr); errs[i] == nil {
+				first.Do(func() { stragglers.Reset(introTimeout) })
+			}
+		})
+	}
+	wg.Wait()
+	best := -1
+	var problems []string
+	for i, st := range statuses {
+		switch {
+		case st == nil:
+			problems = append(problems, errs[i].Error())
+		case best >= 0 && st.Cluster != statuses[best].Cluster:
+			return nil, fmt.Errorf("%s and %s belong to different clusters; remove one of them from --join", addresses[best], addresses[i])
+		case best < 0 || st.Term > statuses[best].Term:
+			best = i
+		}
+	}
+	if best < 0 {
+		return nil, errors.New(strings.Join(problems, "; "))
+	}
+	return statuses[best], nil
+}
+
+// joinVia finds the leader through the members at the addresses, and asks it to add this node.
+func (m *membership) joinVia(ctx context.Context, addresses ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*joinTimeout)
+	defer cancel()
+	st, err := m.findLeader(ctx, addresses)
 	if err != nil {
-		return fmt.Errorf("join via %s: %s", addr, explainUnreachable(err))
-	}
-	if st.Out != "" {
-		return fmt.Errorf("join via %s: %s is no longer a member: %s; use the address of another member", addr, st.Node, st.Out)
-	}
-	if st.LeaderAddress == "" {
-		return fmt.Errorf("join via %s: the cluster currently has no leader", addr)
+		return err
 	}
 	var resp *peerpb.JoinResponse
 	err = m.peers.introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {

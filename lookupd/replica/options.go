@@ -18,7 +18,7 @@ type Options struct {
 	RaftAdvertise  string   // advertised Raft address; empty: from InitialCluster, else Fallback
 	Fallback       string   // default of RaftAdvertise
 	InitialCluster []string // id=host:port
-	Join           string   // host:port, or joinWait
+	Join           string   // comma-separated host:port, or joinWait
 
 	RaftTiming         string // a key of timings
 	HeartbeatTimeout   time.Duration
@@ -141,12 +141,23 @@ func (o *Options) validateCluster() error {
 	if err := typed.Reachable(o.RaftAdvertise); err != nil {
 		return fmt.Errorf("--raft-advertise %w", err)
 	}
-	if o.Join != "" && o.Join != joinWait {
-		if err := typed.Reachable(o.Join); err != nil {
+	if o.Join != "" && o.Join != joinWait && len(o.joinAddresses()) == 0 {
+		return fmt.Errorf("--join %q has no address", o.Join)
+	}
+	for _, addr := range o.joinAddresses() {
+		if err := typed.Reachable(addr); err != nil {
 			return fmt.Errorf("--join %w", err)
 		}
 	}
 	return nil
+}
+
+// joinAddresses returns the addresses in Join. There are none for joinWait.
+func (o *Options) joinAddresses() []string {
+	if o.Join == joinWait {
+		return nil
+	}
+	return typed.List(o.Join)
 }
 
 func validNodeID(id string) bool {
