@@ -7,7 +7,7 @@ FUZZTIME ?= 10s
 # The directory for generated code. CI generates into a temporary one and compares.
 OUT      ?= .
 
-.PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-production interop-race soak bench generate fuzz-short deploy-test install package help clean
+.PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -89,7 +89,7 @@ drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
 INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 14m
 define interop-tests
 status=0; \
-$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./internal/harness $(1) || status=1; \
+$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./compare ./internal/harness $(1) || status=1; \
 $(INTEROP) ./timing $(1) || status=1; \
 exit $$status
 endef
@@ -101,6 +101,10 @@ interop-long: ## run the health situations, the upgrades of replication and poli
 	$(INTEROP) -tags long -parallel 8 -run '^TestSituations$$' ./ops
 	$(INTEROP) -tags long -parallel 4 -run '^Test(Replication|Policy)Upgrade' ./compat
 	$(INTEROP) -tags long -run '^TestSoak$$' ./faults -soak=1m
+
+SEEDS ?= 300
+interop-compare: ## run random sequences of operations against upstream NSQ and nsqraft, and compare the results (SEEDS=300)
+	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -parallel 10 -run '^TestSeeds$$' ./compare -seeds=$(SEEDS)
 
 SOAK ?= 30m
 soak: ## run replication, policies and a fault every minute, and check for leaks (Linux; SOAK=30m)

@@ -3,6 +3,7 @@
 // upstream NSQ. It imports no nsqraft package, so the tests see only what a user can see.
 //
 //	conformance       protocols, APIs and command lines, compared with upstream
+//	compare           random sequences of operations, compared with upstream
 //	faults            kills, partitions, full disks and power cuts
 //	compat            stored data, interfaces and upgrades of released versions; docs/reference
 //	ops               advice, alerts, the dashboard and the commands in the manual

@@ -1,0 +1,24 @@
+// Package compare runs random sequences of operations against upstream NSQ and nsqraft, and
+// compares the results. Each system is two nsqds and an nsqlookupd, driven through upstream's API.
+//
+// A run applies one operation to both systems, waits until upstream is idle, and then waits until
+// nsqraft passes a check against upstream's state. A check that does not pass in time is a failure.
+// The failing sequence is shrunk and printed. From the repository's root:
+//
+//	go test -C interop -count=1 ./compare -seeds=60 -parallel 8
+//	go test -C interop -count=1 ./compare -run TestSeeds -seed=17 -v   also prints the sequence
+//	go test -C interop -count=1 ./compare -run TestSequences           compare/testdata/*.txt
+//	go test -C interop -count=1 ./compare -against=stock               checks the test's determinism
+//
+// The sequences avoid the cases in which upstream's result depends on chance. A channel has at most
+// one consumer, whose RDY count is 0 or exceeds the backlog. Messages do not time out, ephemeral
+// queues do not overflow, and nsqd stops gracefully.
+package compare
+
+import (
+	"testing"
+
+	"nsqraft/interop/internal/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
