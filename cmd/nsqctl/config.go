@@ -164,11 +164,11 @@ func appOf(file, name string) (*app, error) {
 	var best *app
 	fewest, tie := 0, false
 	for i, a := range apps {
-		settings, warnings, err := config.Describe(a.name, a.options(), file, noEnvironment)
-		if settings == nil {
-			return nil, err // the file is unreadable
+		n, err := config.CountUnknownKeys(a.options(), file)
+		if err != nil {
+			return nil, err
 		}
-		switch n := len(warnings); {
+		switch {
 		case best == nil || n < fewest:
 			best, fewest, tie = &apps[i], n, false
 		case n == fewest:

@@ -35,7 +35,7 @@ type common struct {
 
 // Remarks are the messages from Load that the program should log.
 type Remarks struct {
-	Warnings []string // ignored keys, values and arguments; with --strict-config, those from the file are errors
+	Warnings []string // ignored keys, values and arguments, and durations without a unit
 	Notes    []string // values from the environment, which are not visible in the flags or the file
 }
 
@@ -94,6 +94,7 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	if err != nil {
 		return remarks, err
 	}
+	remarks.Warnings = append(remarks.Warnings, unitWarnings(options, c.Config, env)...)
 	unknown, err := misspelledVariables(app, options, env)
 	remarks.Warnings = append(remarks.Warnings, unknown...)
 	return remarks, err

@@ -156,7 +156,7 @@ func TestLoad(t *testing.T) {
 		{"spaces in quotes", run{env: map[string]string{"NSQLOOKUPD_LOG_PREFIX": `"[x] "`}}, func(o *options) { o.Prefix = "[x] " }},
 		{"lists without elements", run{file: "join = ''\nauth_http_address = []"}, func(o *options) { o.Join, o.Guards = []string{}, []string{} }},
 		{"milliseconds", run{file: "tombstone_lifetime = 1500"}, func(o *options) { o.Lifetime = 1500 * time.Millisecond }},
-		{"milliseconds in text", run{args: []string{"--tombstone-lifetime=1500"}}, func(o *options) { o.Lifetime = 1500 * time.Millisecond }},
+		{"milliseconds in text", run{file: `tombstone_lifetime = "1500"`}, func(o *options) { o.Lifetime = 1500 * time.Millisecond }},
 		{"a variable of others gives way to the file", run{file: "http_address = 'file'", env: map[string]string{"NSQLOOKUPD_HTTP_ADDRESS": "env"}}, func(o *options) { o.Home = "file" }},
 		{"and sets it else", run{env: map[string]string{"NSQLOOKUPD_HTTP_ADDRESS": "env"}}, func(o *options) { o.Home = "env" }},
 		{"an argument of a variable that is not set", run{args: []string{"--port=3", ""}}, func(o *options) { o.Port = 3 }},

@@ -61,7 +61,14 @@ func Describe(app string, opts any, file string, env func(string) (string, bool)
 		}
 		settings = append(settings, s)
 	}
-	return settings, append(unknownKeys(keys, file, options), tolerated...), errors.Join(errs...)
+	return settings, slices.Concat(unknownKeys(keys, file, options), tolerated, unitWarnings(options, file, env)), errors.Join(errs...)
+}
+
+// CountUnknownKeys returns the number of keys in file that are not options of the struct that opts
+// points to. It fails if the file cannot be read or parsed.
+func CountUnknownKeys(opts any, file string) (int, error) {
+	keys, err := readFile(file)
+	return len(unknownKeys(keys, file, optionsOf("", reflect.ValueOf(opts).Elem()))), err
 }
 
 // Keys returns the configuration file keys of the struct that opts points to, in field order.

@@ -25,7 +25,7 @@
 // A list can be given as comma-separated text, as a repeated flag or as a TOML array. A list
 // type may implement its own unmarshalling. A list replaces the list from a source of lower
 // precedence; it does not extend it. A duration without a unit is in milliseconds, as in
-// upstream NSQ.
+// upstream NSQ's files, and may cause a warning.
 //
 // Package typed strips whitespace and quotes around values; rulesOf lists the exceptions. An
 // empty environment variable counts as unset, because Compose files and manifests often pass
@@ -34,6 +34,7 @@
 //	config.go       Load and the flags it adds
 //	help.go         the output of --help
 //	option.go       one option: its names, its value
+//	duration.go     durations without a unit
 //	rules.go        exceptions for individual options
 //	file.go         the TOML file
 //	environment.go  misspelled variables

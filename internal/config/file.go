@@ -51,7 +51,7 @@ func (o *option) setFromFile(w *typed.Warnings, file string, value any) error {
 	}
 	switch err := o.setTOML(value); {
 	case err == nil:
-		o.source = FromFile
+		o.source, o.fileText = FromFile, fmt.Sprint(value)
 	case o.anyType || o.flagged.IsValid():
 		w.Addf("%v; ignoring this key", keyError(o.key, file, err))
 	default:

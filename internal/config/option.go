@@ -4,7 +4,6 @@ import (
 	"encoding"
 	"errors"
 	"fmt"
-	"math"
 	"reflect"
 	"sort"
 	"strconv"
@@ -28,6 +27,9 @@ type option struct {
 	// The value from the command line; the zero Value if the flag was not given.
 	flagged reflect.Value
 	source  Source // origin of the value in field, ignoring flags
+
+	// The values as the user wrote them, for unitWarning.
+	flagText, fileText string
 }
 
 var (
@@ -55,7 +57,7 @@ func optionsOf(app string, v reflect.Value) []*option {
 		if key == "" {
 			key = strings.ReplaceAll(name, "-", "_")
 		}
-		options = append(options, &option{
+		o := &option{
 			flag:   name,
 			env:    strings.ToUpper(strings.ReplaceAll(app+"_"+name, "-", "_")),
 			keyEnv: strings.ToUpper(strings.ReplaceAll(app+"_"+key, "-", "_")),
@@ -65,7 +67,11 @@ func optionsOf(app string, v reflect.Value) []*option {
 
 			source: FromDefault,
 			rules:  rulesOf[name],
-		})
+		}
+		if field.Type() == durationType && o.typical == 0 {
+			o.typical = time.Duration(field.Int())
+		}
+		options = append(options, o)
 	}
 	return options
 }
@@ -106,7 +112,7 @@ func (o *option) Set(text string) error {
 		v.SetString(o.flagged.String() + "," + v.String())
 	}
 	sortList(v)
-	o.flagged = v
+	o.flagged, o.flagText = v, text
 	return nil
 }
 
@@ -196,9 +202,6 @@ func (o *option) valueName() string {
 	}
 }
 
-// maxMilliseconds is the largest time.Duration, in milliseconds.
-const maxMilliseconds = math.MaxInt64 / int64(time.Millisecond)
-
 // setText parses text into the option field v.
 func setText(v reflect.Value, text string) error {
 	if isText(v.Type()) {
@@ -206,8 +209,8 @@ func setText(v reflect.Value, text string) error {
 	}
 	switch {
 	case v.Type() == durationType:
-		if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms <= maxMilliseconds && ms >= -maxMilliseconds { // as in upstream NSQ
-			v.SetInt(ms * int64(time.Millisecond))
+		if d, ok := bareDuration(text); ok {
+			v.SetInt(int64(d))
 			return nil
 		}
 		d, err := time.ParseDuration(text)

@@ -2,6 +2,7 @@ package config
 
 import (
 	"strings"
+	"time"
 
 	"nsqraft/internal/typed"
 )
@@ -18,6 +19,10 @@ type rules struct {
 	inverted bool // an integer is a bool: 0 is true, and every other number is false
 
 	split func(string) []string // divides one text into list elements; nil: typed.List
+
+	// typical is the usual magnitude of a duration; see unitWarning. If it is 0, optionsOf sets it to
+	// the default, so only durations whose default is 0 need a rule.
+	typical time.Duration
 }
 
 // rulesOf holds the rules of all programs by flag name. They are not struct tags, because
@@ -30,6 +35,12 @@ var rulesOf = map[string]rules{
 	"join":              {repeats: true},
 	"tcp-address":       {shared: true},
 	"http-address":      {shared: true},
+
+	"drain-timeout":             {typical: time.Minute},
+	"max-defer-timeout":         {typical: time.Hour},
+	"raft-heartbeat-timeout":    {typical: time.Second},
+	"raft-election-timeout":     {typical: time.Second},
+	"raft-leader-lease-timeout": {typical: time.Second},
 
 	"deflate":                  {inverted: true},
 	"snappy":                   {inverted: true},
