@@ -12,28 +12,15 @@ import (
 	"time"
 
 	_ "nsqraft/internal/localtime" // log lines use local time
-	"nsqraft/internal/pacing"
 )
-
-// ballastSize is the size in bytes of the heap ballast; see Main.
-const ballastSize = 32 << 20
 
 // healthTimeout bounds CheckHealth.
 const healthTimeout = 3 * time.Second
 
-// Main calls run with the process's arguments and environment, and exits with the returned
-// code. The caller's deferred functions do not run.
-//
-// Main keeps a heap ballast that is never accessed, so it uses address space but no physical
-// memory. The garbage collector counts it as live and therefore runs less often. Without it, a
-// small heap under load is collected dozens of times per second. Resident memory grows by at
-// most ballastSize, and GOMEMLIMIT still applies. Unless GOGC is set, package pacing lowers
-// the collector's headroom while the process allocates slowly or has large indexes.
+// Main tunes the garbage collector, calls run with the process's arguments and environment, and
+// exits with the returned code. The caller's deferred functions do not run.
 func Main(run func(args []string, env func(string) (string, bool), stdout, stderr io.Writer) int) {
-	ballast := make([]byte, ballastSize)
-	if os.Getenv("GOGC") == "" {
-		pacing.Start(ballastSize)
-	}
+	ballast := tuneCollector()
 	code := run(os.Args[1:], os.LookupEnv, os.Stdout, os.Stderr)
 	runtime.KeepAlive(ballast)
 	os.Exit(code)

@@ -24,7 +24,7 @@ var indexBytes atomic.Int64
 func AddIndex(n int64) { indexBytes.Add(n) }
 
 // Start adjusts the garbage collector after each cycle, for the rest of the process. ballast is the
-// size of the heap ballast in bytes, and the largest allowance.
+// size of the heap ballast in bytes, and the largest allowance. It may be 0.
 func Start(ballast int64) {
 	p := &pacer{ballast: ballast, lastCycle: time.Now()}
 	p.allowance = p.minAllowance()

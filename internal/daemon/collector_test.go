@@ -1,0 +1,59 @@
+package daemon
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"os/exec"
+	"runtime"
+	"runtime/metrics"
+	"testing"
+)
+
+const reportHeapVariable = "DAEMON_TEST_REPORT_HEAP"
+
+// reportHeap prints the memory limit, the live heap and the heap goal, in bytes.
+func reportHeap(_ []string, _ func(string) (string, bool), stdout, _ io.Writer) int {
+	runtime.GC()
+	samples := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/goal:bytes"}}
+	metrics.Read(samples)
+	for _, s := range samples {
+		fmt.Fprint(stdout, s.Value.Uint64(), " ")
+	}
+	fmt.Fprintln(stdout)
+	return 0
+}
+
+func TestMainRespectsTheCollectorSettings(t *testing.T) {
+	if os.Getenv(reportHeapVariable) != "" {
+		Main(reportHeap)
+	}
+	const mib = 1 << 20
+	heap := func(gogc, gomemlimit string) (limit, live, goal int64) {
+		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), reportHeapVariable+"=1", "GOGC="+gogc, "GOMEMLIMIT="+gomemlimit)
+		out, err := cmd.Output()
+		if err == nil {
+			_, err = fmt.Sscan(string(out), &limit, &live, &goal)
+		}
+		if err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return limit, live, goal
+	}
+	for _, gogc := range []string{"", "100", "off"} {
+		if limit, live, _ := heap(gogc, "64MiB"); limit-live < 60*mib || limit-live > 64*mib {
+			t.Errorf("GOGC=%s GOMEMLIMIT=64MiB leaves %d MiB for an idle daemon", gogc, (limit-live)/mib)
+		}
+	}
+	if _, live, goal := heap("400", ""); goal-live > 20*mib { // the runtime's minimum goal is 16 MiB
+		t.Errorf("GOGC=400 lets the heap of an idle daemon grow by %d MiB", (goal-live)/mib)
+	}
+	if _, live, goal := heap("", "1GiB"); goal-live > 8*mib || goal-live < mib {
+		t.Errorf("GOMEMLIMIT=1GiB lets the heap of an idle daemon grow by %d bytes, want about 4 MiB", goal-live)
+	}
+	if limit, live, _ := heap("", ""); limit != math.MaxInt64 || live < ballastSize {
+		t.Errorf("by default, the limit is %d and the live heap is %d bytes; want no limit and a ballast", limit, live)
+	}
+}
