@@ -42,7 +42,7 @@ func TestSignalWhileItStarts(t *testing.T) {
 					t.Error(err)
 				}
 			}}
-			args := []string{"--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0", "--broadcast-address=127.0.0.1"}
+			args := []string{"--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0", "--broadcast-address=127.0.0.1", "--log-level=debug"}
 			code := make(chan int, 1)
 			go func() { code <- program.Run(args, noEnv, out, out) }()
 			select {

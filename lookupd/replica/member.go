@@ -58,6 +58,7 @@ type Member struct {
 	transport  *raftguard.Transport
 	logs       *raftLog
 	raft       *raft.Raft
+	solitude   solitude
 	lineage    *lineage
 	movedFrom  string // the configured address at startup, if it is not the current one
 	grpc       []*grpc.Server

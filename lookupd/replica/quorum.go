@@ -285,7 +285,11 @@ func (q *quorum) recordLeader() {
 		} else {
 			q.leaderChanges.Add(1)
 			q.transport.HoldBack(0) // a leader exists, so the delay is no longer needed
-			q.log.Info("leader elected", "node", nodeOf(leader), "term", q.raft.CurrentTerm())
+			level := hclog.Info
+			if isSoleMember(q.configured(), q.self) {
+				level = hclog.Debug
+			}
+			q.log.Log(level, "leader elected", "node", nodeOf(leader), "term", q.raft.CurrentTerm())
 		}
 	}
 	q.leading.notify()

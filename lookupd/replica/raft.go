@@ -30,6 +30,7 @@ var maxEntries = map[string]int{"lan": 64, "wan": 256}
 func (m *Member) openRaft(env Environment, only bool) error {
 	stream := &raftStream{m.port.raft, &m.quorum.addresses}
 	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.Log, newRateLimitedLogger(m.log.Named("raft-net")))
+	m.solitude.atStart = only
 	cfg := m.raftConfig()
 	m.transport.ExtendLease(cfg.LeaderLeaseTimeout)
 	if only {
@@ -57,6 +58,7 @@ func (m *Member) openRaft(env Environment, only bool) error {
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
+	m.solitude.raft.Store(m.raft)
 	m.transport.Attach(m.raft)
 	return nil
 }
@@ -83,7 +85,7 @@ func (m *Member) raftConfig() *raft.Config {
 	c.ShutdownOnRemove = false // a removed member keeps running; see membership.depart
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
-	c.Logger = newRateLimitedLogger(m.log.Named("raft"))
+	c.Logger = &soleMemberLogger{newRateLimitedLogger(m.log.Named("raft")), func() bool { return m.solitude.alone(m.quorum.self) }}
 	return c
 }
 

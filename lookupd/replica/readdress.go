@@ -43,6 +43,7 @@ func (m *Member) detectMove(machine raft.FSM) error {
 	if err != nil {
 		return fmt.Errorf("read the Raft configuration: %w", err)
 	}
+	m.solitude.atStart = isSoleMember(configuration.Servers, m.quorum.self)
 	self, ok := findServer(m.quorum.addresses.locateAll(configuration.Servers), m.quorum.self)
 	if ok && len(configuration.Servers) > 1 && string(self.Address) != m.opts.address() {
 		m.movedFrom = string(self.Address)

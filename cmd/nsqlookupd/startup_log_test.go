@@ -1,0 +1,35 @@
+//go:build unix
+
+package main
+
+import (
+	"regexp"
+	"syscall"
+	"testing"
+
+	"nsqraft/internal/ports"
+)
+
+func TestStandaloneStartLogsNoRaftMessageOrWarning(t *testing.T) {
+	unwanted := regexp.MustCompile(`WARNING|ERROR|raft: |leader`)
+	raftAddress, err := ports.Free()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, flags := range map[string][]string{
+		"in memory": nil,
+		"data path": {"--data-path=" + t.TempDir(), "--raft-address=" + raftAddress},
+	} {
+		for _, start := range []string{"start", "restart"} {
+			out := &trigger{text: "INFO: ready", do: func() {
+				if err := syscall.Kill(syscall.Getpid(), syscall.SIGTERM); err != nil {
+					t.Error(err)
+				}
+			}}
+			args := append([]string{"--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0", "--broadcast-address=127.0.0.1"}, flags...)
+			if code := program.Run(args, noEnv, out, out); code != 0 || unwanted.Match(out.buf.Bytes()) {
+				t.Errorf("%s, %s: exit code %d:\n%s", name, start, code, &out.buf)
+			}
+		}
+	}
+}
