@@ -145,6 +145,13 @@ func TestNSQDDeviations(t *testing.T) {
 			ours:  `no handshake$`,
 		},
 		{
+			name:  "an IDENTIFY that asks for nonfatal_publish_errors",
+			why:   "one full queue would interrupt the client's publishes to all other topics",
+			ask:   last("a", harness.Hello(`{"feature_negotiation":true,"nonfatal_publish_errors":true}`)),
+			stock: `msg_timeout\\?":60000,\\?"output_buffer_size`,
+			ours:  `nonfatal_publish_errors\\?":true`,
+		},
+		{
 			name:  "health checks with required TLS",
 			why:   "load balancers and container probes have no client certificate, so they would take a healthy nsqd out of service",
 			flags: []string{"--tls-cert=" + cert, "--tls-key=" + key, "--https-address=127.0.0.1:0", "--tls-required"},
