@@ -55,6 +55,7 @@ type backlog struct {
 	borrowed borrowed // empty in a topic
 
 	discarded *idset.Set // unread messages that were finished elsewhere or before a crash; may be nil
+	recovered recovered
 
 	// Policies and moves to other queues; see policy.go and move.go.
 	enforcer    atomic.Pointer[enforcer] // nil until a policy applies; may be read without mu
@@ -69,6 +70,10 @@ func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
 	b.mu, b.store, b.limit, b.compactThreshold = mu, s, int(limit), compactThreshold
 	b.parkThreshold = parkThreshold
 	b.diskFree = sync.NewCond(mu)
+	if s != nil {
+		b.recovered.upTo.Store(s.mark.load())
+		b.recovered.stale = b.recovered.upTo.Load() != 0 && b.onDisk() > 0
+	}
 }
 
 // bypassesMemory reports whether put would write all messages to disk and keep none in memory. mu
@@ -96,7 +101,7 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 	b.mu.Unlock()
 	inMemory, rest := split(batch, room)
 	if room < n && b.store != nil {
-		put := b.store.put
+		put := b.putStored
 		if !stored {
 			put = b.store.accept
 		}
@@ -178,12 +183,16 @@ func (b *backlog) hold(messages []*Message) []*Message {
 	for _, m := range messages {
 		known := b.known[m.ID]
 		if known == nil && b.discarded != nil && b.discarded.Has(idset.Key(m.ID)) {
+			if !b.recovered.includes(m.ID) { // otherwise done subtracts it
+				b.recovered.subtract(m)
+			}
 			m.ticket = b.held.add(m)
 			b.done(m)
 			continue
 		}
 		if known == nil && b.isParked(m.ID) { // its earlier record stays
 			b.releasable += b.held.finish(b.held.add(m))
+			b.recovered.remove(m)
 			continue
 		}
 		if known == nil {
@@ -209,6 +218,8 @@ func (b *backlog) hold(messages []*Message) []*Message {
 				b.obsoleteCopies--
 				b.done(known)
 			}
+		} else {
+			b.recovered.remove(m)
 		}
 	}
 	if b.discarded != nil && b.onDisk() == 0 {
@@ -306,6 +317,9 @@ func (b *backlog) unreserve(m *Message) {
 // releaseFinished. mu is held.
 func (b *backlog) done(m *Message) {
 	b.unreserve(m)
+	if !m.finished {
+		b.recovered.remove(m)
+	}
 	m.finished = true
 	b.replication.finished(m.ID)
 	if m.hasUnreadCopy {
@@ -341,6 +355,9 @@ func (b *backlog) finished(batch []chunk) {
 			continue
 		}
 		b.volatileBytes -= p.diskSize()
+		if b.recovered.size.messages > 0 {
+			eachMessage([]chunk{p}, b.recovered.remove)
+		}
 		if b.replication.log != nil {
 			for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
 				b.replication.finished(MessageID(rest[frameHeader-len(MessageID{}):]))
@@ -356,6 +373,9 @@ func (b *backlog) releaseFinished() {
 	b.replication.flush()
 	b.account(0)
 	b.known = shrunk(b.known, &b.knownPeak)
+	if r := &b.recovered; (r.stale || r.size != queueSize{}) && !b.diskInUse && b.held.count == 0 && len(b.known) == 0 && b.depth() == 0 {
+		r.size, r.stale = queueSize{}, false
+	}
 	if b.releasable > 0 {
 		b.store.queue.Release(b.releasable)
 		b.releasable = 0
@@ -434,6 +454,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.volatileBytes = 0
 	b.releaseFinished()
 	b.unreadCopies, b.unreadCopyBytes, b.obsoleteCopies = 0, 0, 0
+	b.recovered.size = queueSize{}
 	if b.store == nil {
 		return nil
 	}
@@ -479,7 +500,11 @@ func (b *backlog) close(messages []chunk) error {
 	for _, p := range left {
 		unmoved = append(unmoved, p.single)
 	}
-	return errors.Join(lost, err, b.store.deadlines.replace(unmoved), b.store.close())
+	err = errors.Join(err, b.store.deadlines.replace(unmoved), b.store.close())
+	if err == nil && b.held.count == 0 { // otherwise finished records remain, as after a crash
+		b.store.mark.reset(b.recovered.remaining())
+	}
+	return errors.Join(lost, err)
 }
 
 // salvage is the last attempt to write memory-only messages. If they do not all fit, it writes as

@@ -76,9 +76,14 @@ func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange)
 // returns the result of calling apply with mu held and the IDs of the batch. The records stay on disk
 // as unread copies, like the copies that compaction writes. Parked messages join the deferred heap instead.
 func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int) (int, error) {
+	b := &c.backlog
+	var highest uint64
+	for _, m := range batch {
+		highest = max(highest, idNumber(m.ID))
+	}
+	b.store.mark.cover(highest)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := &c.backlog
 	b.lockDisk() // waits for a read in progress, whose messages are not indexed yet
 	b.unlockDisk()
 	if c.closing {

@@ -77,7 +77,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 		}
 	}
 	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
-	c.backlog.borrowed.lender = t
+	c.backlog.borrowed.lender, c.backlog.recovered.topic = t, &t.backlog.recovered.upTo
 	c.backlog.known = make(map[MessageID]*Message)
 	if s != nil && !t.ephemeral {
 		c.backlog.replication = queueLog{log: t.env.replication, queue: s.name}

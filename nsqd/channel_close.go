@@ -73,6 +73,7 @@ func (c *Channel) flush() error {
 	b.forgetKnown(waiting, c.deferralDeadline)
 	b.moving = int64(countOf(waiting))
 	c.mu.Unlock()
+	b.store.mark.cover(highestNumber(copies))
 	// Write the copies of in-flight messages first, so that they are soon read and recognized.
 	left, err := b.writeWith(b.store.put, singles(copies))
 	if err == nil {

@@ -60,7 +60,7 @@ func (e *enforcer) noteReturning(m *Message) {
 	if e.policy.MaxAge > 0 {
 		e.arm(m.Timestamp + int64(e.policy.MaxAge))
 	}
-	if e.policy.Overflow == policy.DropOldest && e.exceeds(e.size().plus(queueSize{1, m.frameSize()})) {
+	if e.dropsOldest() && e.exceeds(e.counted().plus(queueSize{1, m.frameSize()})) {
 		e.arm(0)
 	}
 }

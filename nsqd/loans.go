@@ -161,6 +161,9 @@ func (c *Channel) borrow(lent []*loan) {
 			c.topic.repay(l)
 		case m == nil:
 			m = l.message.forChannel()
+			if b.recovered.inherit(m.ID); b.recovered.includes(m.ID) {
+				b.recovered.size = b.recovered.size.plus(queueSize{1, m.frameSize()})
+			}
 			b.borrowed.add(m, l)
 			b.known[m.ID] = m
 			if m.notBefore > wall {
@@ -193,6 +196,9 @@ func (c *Channel) storeBorrowed() {
 		return slices.Compare(x.ID[:], y.ID[:])
 	})
 	copies := cloneForDisk(messages, c.deferralDeadline)
+	c.mu.Unlock()
+	b.store.mark.cover(max(highestNumber(copies), b.recovered.upTo.Load()))
+	c.mu.Lock()
 	b.markRewritten(messages, copies[:c.rewrite(singles(copies))])
 }
 

@@ -21,6 +21,8 @@ type destination struct {
 	// likePublish applies the rules of a publish: a drain, --copies-required and a size limit refuse all
 	// of the messages.
 	likePublish bool
+
+	recovered bool // some of the messages may be duplicates from a crash; see recovered.go
 }
 
 // move moves as many as possible of the messages, which the caller has taken from the queue. It calls
@@ -28,6 +30,7 @@ type destination struct {
 // is not nil if the destination accepted none. mayRemove is true. mu is held, and released during I/O.
 func (q queueRef) move(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
 	emptied := q.emptied
+	to.recovered = to.channel == nil && slices.ContainsFunc(messages, func(m *Message) bool { return q.recovered.includes(m.ID) })
 	n, err = q.transfer(bodiesOf(messages), to)
 	if n > 0 && moved != nil {
 		moved(messages[:n])
@@ -203,7 +206,16 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s publishBatch
 	}
 	defer t.env.reserve.release(claim)
 	now := time.Now()
-	s.assignIDs(&t.env.ids, t.takeIDs(now, s.count), now)
+	first := t.takeIDs(now, s.count)
+	s.assignIDs(&t.env.ids, first, now)
+	if last := first + uint64(s.count) - 1; d.recovered {
+		if channels == nil {
+			t.queue().recoverUpTo(last)
+		}
+		for _, c := range channels {
+			c.queue().recoverUpTo(last)
+		}
+	}
 	receipt = t.replicate(t.replicatedQueues(channels), s.chunks)
 	if channels == nil {
 		if _, err = t.enqueue(s.chunks, true); err != nil {

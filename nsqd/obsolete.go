@@ -98,6 +98,8 @@ func (c *Channel) loadObsolete() {
 	}
 	b := &c.backlog
 	for id := range ids {
+		b.store.mark.cover(idNumber(id))
+		b.recovered.stale = true // the sizes of the records are unknown
 		b.indexUnread(&Message{ID: id, finished: true, notBefore: b.store.deadlines.of(id)})
 		b.obsoleteCopies++
 	}

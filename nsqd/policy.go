@@ -36,6 +36,11 @@ func (q queueRef) followPolicy() {
 	}
 	e.policy, e.refused, e.retryAt = p, queueSize{}, 0
 	e.rejects.Store(p.Overflow == policy.Reject)
+	if p.Limited() || p.DeadLetterTopic != "" { // that topic may have a limit
+		q.store.mark.enabled.Store(true)
+		q.topic.backlog.store.mark.enabled.Store(true) // after a crash, it passes messages on again
+		e.unmarked = true
+	}
 	e.setBlocked(nil)
 	e.reconsider(e.takePending())
 	e.checkHead = q.channel != nil && p.MaxAttempts > 0
@@ -56,6 +61,7 @@ type enforcer struct {
 	counts   policy.Status // only its counters and Blocked
 	admitted queueSize     // publishes that have passed the size limit and are still in progress
 	refused  queueSize     // the last publish, if it was rejected
+	unmarked bool          // the read mark may not cover the reads before the limit applied
 
 	pending    ring           // messages that wait for the dead-letter topic
 	checkHead  bool           // see divertHead
@@ -98,6 +104,12 @@ func (e *enforcer) run() {
 		return
 	}
 	e.armed, e.running = 0, true
+	if e.unmarked {
+		e.unmarked = false
+		e.mu.Unlock()
+		e.store.mark.cover(0)
+		e.mu.Lock()
+	}
 	e.dropOldest(moveMessages)
 	e.expire()
 	e.divertHead()
@@ -111,7 +123,7 @@ func (e *enforcer) run() {
 // schedule arms the timer for the next work. mu is held.
 func (e *enforcer) schedule() {
 	now := time.Now().UnixNano()
-	if len(e.warnings) > 0 {
+	if len(e.warnings) > 0 || e.unmarked {
 		e.arm(0)
 	}
 	earliest := e.readRetryAt
@@ -216,7 +228,7 @@ func (b *backlog) policyStatus() *policy.Status {
 		return nil
 	}
 	status, size := e.counts, e.size()
-	status.Depth, status.Bytes, status.Full = size.messages, size.bytes, e.full(size)
+	status.Depth, status.Bytes, status.Full = size.messages, size.bytes, e.full(e.counted())
 	status.Pending = int64(e.pending.len() + e.sending)
 	if e.policy != (policy.Policy{}) {
 		status.Applied = new(e.policy)

@@ -17,13 +17,19 @@ var diskMargin = queueSize{2 * compactWeight, 2 * maxStoredBody}
 
 func (e *enforcer) exceeds(size queueSize) bool { return e.policy.Exceeds(size.messages, size.bytes) }
 
-// exactSize returns the queue's size, which is exact if that decides whether adding extra exceeds a
-// limit. mu is held, and released while waiting for the disk.
+// exactSize returns the size that the limit counts, which is exact if that decides whether adding extra
+// exceeds a limit. mu is held, and released during I/O.
 func (e *enforcer) exactSize(extra queueSize) queueSize {
-	for e.diskInUse && e.exceeds(e.size().plus(extra).plus(diskMargin)) {
-		e.diskFree.Wait()
+	for {
+		switch after := e.counted().plus(extra); {
+		case e.diskInUse && e.exceeds(after.plus(diskMargin)):
+			e.diskFree.Wait()
+		case e.recovered.stale && e.exceeds(after):
+			e.recount()
+		default:
+			return e.counted()
+		}
 	}
-	return e.size()
 }
 
 // An admission is the space that one publish has reserved in the queues that have a reject limit.
@@ -129,9 +135,12 @@ func (e *enforcer) full(size queueSize) bool {
 	return !e.exceeds(e.refused) || e.counts.Rejected.Recent(time.Now().Unix())
 }
 
+// dropsOldest reports whether the queue has a drop-oldest limit. mu is held.
+func (e *enforcer) dropsOldest() bool { return e.policy.Overflow == policy.DropOldest }
+
 // overflows reports whether the queue exceeds a drop-oldest limit. mu is held.
 func (e *enforcer) overflows() bool {
-	return e.policy.Overflow == policy.DropOldest && e.exceeds(e.size().minus(e.outgoing))
+	return e.dropsOldest() && e.exceeds(e.counted().minus(e.outgoing))
 }
 
 // dropOldest discards about n messages at most while the queue exceeds a drop-oldest limit, and leaves
@@ -162,7 +171,9 @@ func (e *enforcer) dropOldest(n int) {
 			if m == nil {
 				break
 			}
-			dropped, size = append(dropped, m), size.minus(queueSize{1, m.frameSize()})
+			if dropped = append(dropped, m); e.recovered.size.messages == 0 || !e.recovered.includes(m.ID) {
+				size = size.minus(queueSize{1, m.frameSize()})
+			}
 		}
 		if len(dropped) == 0 {
 			break

@@ -22,12 +22,17 @@ import (
 // expired, whatever the policies, consumers, redrives, drains, restarts and kills do. Only a kill causes
 // duplicates. No message is delivered beyond its attempts or its age, the limits are exact, and a
 // channel without a policy receives exactly the acknowledged messages.
-func TestPoliciesAccountForEveryMessage(t *testing.T) {
+func TestPoliciesAccountForEveryMessage(t *testing.T) { checkPolicies(t, false) }
+
+// After a kill, a limit acts only if the unfinished messages exceed it, and it still bounds the new ones.
+func TestLimitsIgnoreMessagesThatAKillBringsBack(t *testing.T) { checkPolicies(t, true) }
+
+func checkPolicies(t *testing.T, crashing bool) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var thrown any
 		synctest.Test(t, func(t *testing.T) {
 			defer func() { thrown = recover() }() // rapid catches its panics only on its own goroutine
-			playPolicies(t, rt)
+			playPolicies(t, rt, crashing)
 		})
 		if thrown != nil {
 			panic(thrown)
@@ -46,22 +51,32 @@ type policyModel struct {
 	consumer       *consumer
 	policy, target policy.Policy
 
+	crashing     bool // the run has one policy, with a size limit, and many kills
 	acknowledged int
 	flying       map[int]MessageID
 	settled      map[int]int // finished, or consumed from the dead-letter topic
 	discarded    int         // according to the counters of earlier processes
 	killed       bool
+	gone         map[int]bool // have left the source; a kill or a redrive can bring them back
+	fresh        map[int]bool // were published after the last kill
+	offset       queueSize    // see boundedSize
 }
 
-func playPolicies(t *testing.T, rt *rapid.T) {
-	m := &policyModel{t: t, rt: rt, opts: DefaultOptions(), settled: make(map[int]int)}
+func playPolicies(t *testing.T, rt *rapid.T, crashing bool) {
+	m := &policyModel{t: t, rt: rt, opts: DefaultOptions(), settled: make(map[int]int), gone: make(map[int]bool), fresh: make(map[int]bool)}
 	m.opts.DataPath = t.TempDir()
 	m.opts.MemQueueSize = rapid.SampledFrom([]int64{0, 3, 1000}).Draw(rt, "mem-queue-size")
 	m.opts.MaxBytesPerFile = rapid.SampledFrom([]int64{500, 1 << 20}).Draw(rt, "max-bytes-per-file")
+	if m.crashing = crashing; crashing {
+		m.opts.MemQueueSize = 0
+	}
 	m.start()
 	defer func() { m.stop() }()
-	m.changePolicy()
 	steps := []func(){m.publish, m.publish, m.publish, m.take, m.take, m.answer, m.answer, m.wait, m.wait, m.changePolicy, m.redrive, m.consumeDeadLetters, m.restart}
+	m.changePolicy()
+	if m.crashing {
+		steps = []func(){m.publish, m.publish, m.take, m.take, m.answer, m.answer, m.wait, m.restart}
+	}
 	for range rapid.IntRange(5, 50).Draw(rt, "steps") {
 		steps[rapid.IntRange(0, len(steps)-1).Draw(rt, "step")]()
 		synctest.Wait()
@@ -85,8 +100,9 @@ func (m *policyModel) start() {
 	m.source, m.dead = queueOf(m.t, m.server, "t", "c"), queueOf(m.t, m.server, "dead", "")
 	queueOf(m.t, m.server, "t", "other")
 	m.must(m.server.metadata.persist())
+	parkFrom := rapid.SampledFrom([]int{0, 2, parkThreshold}).Draw(m.rt, "park from") // may panic, so not under mu
 	m.source.mu.Lock()
-	m.source.compactThreshold, m.source.parkThreshold = 3, rapid.SampledFrom([]int{0, 2, parkThreshold}).Draw(m.rt, "park from")
+	m.source.compactThreshold, m.source.parkThreshold = 3, parkFrom
 	m.source.mu.Unlock()
 	m.consumer, m.flying = &consumer{timeout: int64(modelTimeout), wake: make(chan struct{}, 1), evict: func() {}}, make(map[int]MessageID)
 	m.must(m.source.channel.subscribe(m.consumer, 0))
@@ -113,6 +129,9 @@ func (m *policyModel) changePolicy() {
 	if p.MaxAttempts > 0 || p.MaxAge > 0 && rapid.Bool().Draw(m.rt, "dead letters") {
 		p.DeadLetterTopic = "dead"
 	}
+	if m.crashing && !p.Limited() {
+		p.MaxDepth = 9
+	}
 	if p.Limited() {
 		p.Overflow = rapid.SampledFrom([]policy.Overflow{policy.Reject, policy.DropOldest}).Draw(m.rt, "overflow")
 	}
@@ -133,9 +152,19 @@ func (m *policyModel) publish() {
 	_, before := unfinished(m.source)
 	after := before.plus(sizeOfBodies(bodies))
 	full := m.policy.Overflow == policy.Reject && m.policy.Exceeds(after.messages, after.bytes)
+	live, dropped := m.sizeOf(func(n int) bool { return !m.gone[n] }, true).plus(sizeOfBodies(bodies)), statusOf(m.source).Dropped.Total
 	err := m.source.topic.Publish(bodies, rapid.SampledFrom([]time.Duration{0, 0, 7 * time.Second}).Draw(m.rt, "delay"))
 	if err == nil {
+		for _, body := range bodies {
+			m.fresh[numberOf(body)] = true
+		}
 		m.acknowledged += len(bodies)
+	}
+	if acted := err != nil || statusOf(m.source).Dropped.Total > dropped; acted && m.crashing && !m.policy.Exceeds(live.messages, live.bytes) {
+		m.rt.Fatalf("the limit of %+v acted on %+v of unfinished messages; error %v", m.policy, live, err)
+	}
+	if fresh := m.boundedSize(); err == nil && m.crashing && m.policy.Exceeds(fresh.messages, fresh.bytes) {
+		m.rt.Fatalf("a publish was accepted, and the channel has %+v of new messages under %+v", fresh, m.policy)
 	}
 	if !errors.Is(err, errQueueFull) {
 		m.must(err)
@@ -144,6 +173,27 @@ func (m *policyModel) publish() {
 		m.rt.Fatalf("a publish that leads to %+v under %+v returned %v", after, m.policy, err)
 	}
 	time.Sleep(time.Millisecond)
+}
+
+// boundedSize returns the size that the limit bounds after a kill: that of the messages published since,
+// less the most that older messages in flight have offset.
+func (m *policyModel) boundedSize() queueSize {
+	isOld := func(n int) bool { return !m.fresh[n] }
+	away := m.sizeOf(isOld, true).minus(m.sizeOf(isOld, false))
+	if m.killed {
+		m.offset = queueSize{max(m.offset.messages, away.messages), max(m.offset.bytes, away.bytes)}
+	}
+	return m.sizeOf(func(n int) bool { return m.fresh[n] }, false).minus(m.offset)
+}
+
+// sizeOf returns the size of the source's distinct messages that keep selects.
+func (m *policyModel) sizeOf(keep func(int) bool, inFlight bool) (size queueSize) {
+	visitUnfinished(m.source, func(w *WaitingMessage, pending bool) {
+		if keep(numberOf(w.Body)) && (inFlight || !pending && w.State != stateInFlight) {
+			size = size.plus(sizeOfBodies([][]byte{w.Body}))
+		}
+	})
+	return size
 }
 
 // exact reports whether the source knows its size. A kill leaves duplicate records, and a restart
@@ -199,7 +249,7 @@ func (m *policyModel) consumeDeadLetters() {
 }
 
 func (m *policyModel) restart() {
-	how := rapid.SampledFrom([]string{"stop", "drain", "kill"}).Draw(m.rt, "exit")
+	how := rapid.SampledFrom([]string{"stop", "drain", "kill", "kill"}).Draw(m.rt, "exit")
 	if how == "drain" {
 		m.server.queues.draining.Store(true)
 		m.must(m.server.topics.flush())
@@ -208,14 +258,19 @@ func (m *policyModel) restart() {
 	synctest.Wait()
 	m.discarded = m.counted()
 	opts := *m.opts
-	if how == "kill" && m.opts.MemQueueSize == 0 {
+	kill := how == "kill" && m.opts.MemQueueSize == 0
+	if kill {
 		opts.DataPath, m.killed = m.t.TempDir(), true
+		clear(m.fresh)
 		m.must(os.CopyFS(opts.DataPath, os.DirFS(m.opts.DataPath)))
 	}
 	m.stop()
-	m.opts = &opts
+	m.opts, m.offset = &opts, queueSize{}
 	time.Sleep(5 * time.Millisecond) // so that message IDs differ
 	m.start()
+	if dropped := statusOf(m.source).Dropped.Total; kill && m.crashing && dropped > 0 {
+		m.rt.Fatalf("%d messages were dropped after a kill under %+v", dropped, m.policy)
+	}
 }
 
 // counted returns the number of messages that policies have discarded.
@@ -226,19 +281,28 @@ func (m *policyModel) counted() int {
 
 // unfinished returns the numbers of all messages in a queue, and the size of the ready and deferred ones.
 func unfinished(q queueRef) (numbers []int, size queueSize) {
+	visitUnfinished(q, func(w *WaitingMessage, pending bool) {
+		if numbers = append(numbers, numberOf(w.Body)); !pending && w.State != stateInFlight {
+			size = size.plus(sizeOfBodies([][]byte{w.Body}))
+		}
+	})
+	return numbers, size
+}
+
+// visitUnfinished calls visit once for each message in a queue. pending marks a waiting dead letter.
+func visitUnfinished(q queueRef, visit func(w *WaitingMessage, pending bool)) {
 	br, seen := browser{q.backlog, q.channel}, make(map[MessageID]bool)
 	add := func(w *WaitingMessage) {
-		if seen[w.ID] {
-			return
-		}
-		if numbers, seen[w.ID] = append(numbers, numberOf(w.Body)), true; w.State != stateInFlight {
-			size = size.plus(sizeOfBodies([][]byte{w.Body}))
+		if !seen[w.ID] {
+			seen[w.ID] = true
+			visit(w, false)
 		}
 	}
 	q.mu.Lock()
 	if e := q.enforcer.Load(); e != nil {
 		for _, p := range e.pending.all() {
-			numbers, seen[p.single.ID] = append(numbers, numberOf(p.single.Body)), true
+			seen[p.single.ID] = true
+			visit(new(viewOf(p.single, stateWaiting)), true)
 		}
 	}
 	q.mu.Unlock()
@@ -253,7 +317,6 @@ func unfinished(q queueRef) (numbers []int, size queueSize) {
 		}
 		return true
 	})
-	return numbers, size
 }
 
 func (m *policyModel) check() {
@@ -265,6 +328,7 @@ func (m *policyModel) check() {
 	}
 	missing := 0
 	for n := range m.acknowledged {
+		m.gone[n] = m.gone[n] || !slices.Contains(queued, n)
 		if places[n] == 0 {
 			missing++
 		} else if places[n] > 1 && !m.killed {
@@ -276,6 +340,9 @@ func (m *policyModel) check() {
 	}
 	if s := statusOf(m.source); s.Applied != nil && m.exact() && (queueSize{s.Depth, s.Bytes}) != size {
 		m.rt.Fatalf("the channel reports %d messages and %d bytes, want %+v", s.Depth, s.Bytes, size)
+	}
+	if m.killed { // a limit does not count the messages that a kill may have brought back
+		size = m.boundedSize()
 	}
 	if m.policy.Overflow == policy.DropOldest && m.policy.Exceeds(size.messages, size.bytes) {
 		m.rt.Fatalf("the channel has %+v under %+v", size, m.policy)

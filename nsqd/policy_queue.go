@@ -45,6 +45,9 @@ func (s queueSize) minus(other queueSize) queueSize {
 	return queueSize{s.messages - other.messages, s.bytes - other.bytes}
 }
 
+// orZero replaces negative values with 0.
+func (s queueSize) orZero() queueSize { return queueSize{max(0, s.messages), max(0, s.bytes)} }
+
 // frameSize returns the size of the message in the disk queue format.
 func (m *Message) frameSize() int64 { return int64(frameHeader + len(m.Body)) }
 
@@ -59,17 +62,23 @@ func (p *chunk) published() int64 {
 // size returns the size of the ready and deferred messages. It is exact unless diskInUse is true. mu
 // is held.
 func (q queueRef) size() queueSize {
-	size := queueSize{int64(q.memory.len()), q.memory.bytes}.plus(q.outgoing)
-	if q.store != nil {
-		messages, bytes := q.store.queue.UnreadSize()
-		if messages -= int64(q.unreadCopies); messages > 0 {
-			size = size.plus(queueSize{messages, max(0, bytes-q.unreadCopyBytes)})
-		}
-	}
+	size := queueSize{int64(q.memory.len()), q.memory.bytes}.plus(q.outgoing).plus(q.unreadSize())
 	if c := q.channel; c != nil {
 		size = size.plus(c.deferredSize())
 	}
 	return size
+}
+
+// unreadSize returns the size of the unread messages on disk, excluding copies. mu is held.
+func (b *backlog) unreadSize() queueSize {
+	if b.store == nil {
+		return queueSize{}
+	}
+	messages, bytes := b.store.queue.UnreadSize()
+	if messages -= int64(b.unreadCopies); messages <= 0 {
+		return queueSize{}
+	}
+	return queueSize{messages, max(0, bytes-b.unreadCopyBytes)}
 }
 
 // mayRemove reports whether queued messages may be dropped or moved. That requires the server to have

@@ -52,9 +52,3 @@ func (e *queueEnv) memoryFor(store *store) int64 {
 	}
 	return e.opts.durability().inMemory(e.opts.MemQueueSize)
 }
-
-// openStore opens the store of the named topic or channel. For letGo, see the function
-// openStore.
-func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
-	return openStore(e.opts, name, letGo, e.health, e.reserve, e.log)
-}

@@ -94,7 +94,7 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 	if err != nil {
 		return nil, err
 	}
-	b, put := &t.backlog, t.enqueue
+	b, put := t.queue(), t.enqueue
 	var channels []*Channel
 	if isChannel {
 		c := t.FindChannel(channel)
@@ -103,13 +103,14 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 				return nil, err
 			}
 		}
-		b, put, channels = &c.backlog, c.enqueue, []*Channel{c}
+		b, put, channels = c.queue(), c.enqueue, []*Channel{c}
 	}
 	if foreign {
 		number := t.takeIDs(time.Now(), len(messages))
 		for i, m := range messages {
 			m.ID = q.env.ids.id(number + uint64(i))
 		}
+		b.recoverUpTo(highestNumber(messages))
 	}
 	batch := singles(messages)
 	size := diskSize(batch)
@@ -150,7 +151,7 @@ func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
 	if b.discarded != nil {
 		keys.AddAll(b.discarded)
 	}
-	b.discarded = keys
+	b.discarded, b.recovered.stale = keys, true
 	if q.serving.Load() { // otherwise see skipFinished
 		skipDiscarded(t, c)
 	}

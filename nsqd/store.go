@@ -8,8 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/hashicorp/go-hclog"
-
 	"nsqraft/nsqd/diskqueue"
 )
 
@@ -29,6 +27,7 @@ type store struct {
 	name      string
 	queue     *diskqueue.Queue
 	deadlines *deadlines
+	mark      readMark
 	health    *health
 	reserve   *reserve // may be nil
 
@@ -37,10 +36,12 @@ type store struct {
 	headSince atomic.Int64
 }
 
-// openStore opens the named store in the data directory. If letGo is not nil, it is
+// openStore opens the store of the named topic or channel. If letGo is not nil, it is
 // called before the disk queue permanently releases finished messages, and its error prevents that.
-func openStore(o *Options, name string, letGo func() error, h *health, r *reserve, log hclog.Logger) (*store, error) {
-	s := &store{name: name, health: h, reserve: r}
+func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
+	o, h := e.opts, e.health
+	s := &store{name: name, health: h, reserve: e.reserve}
+	s.mark.path, s.mark.ids = filepath.Join(o.DataPath, name+readMarkSuffix), &e.ids
 	var err error
 	if s.deadlines, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), o.durability()); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
@@ -54,7 +55,7 @@ func openStore(o *Options, name string, letGo func() error, h *health, r *reserv
 		Hold:            true,
 		MayLetGo:        letGo,
 		Plausible:       plausible,
-		Log:             log,
+		Log:             e.log,
 		Failed: func(err error) {
 			// Corrupt data was logged and is skipped, so the queue remains healthy.
 			if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
@@ -162,6 +163,7 @@ func (s *store) next() ([]*Message, error) {
 		}
 		batch[i] = m
 	}
+	s.mark.cover(highestNumber(batch))
 	if len(batch) > 0 && s.queue.Depth() > 0 {
 		s.headSince.Store((&chunk{count: 1, single: batch[len(batch)-1]}).readySince())
 	}
@@ -197,6 +199,7 @@ func (s *store) empty() error {
 func (s *store) remove() error {
 	s.health.succeeded(s.name) // a deleted store must not keep the server unhealthy
 	err := s.queue.Delete()
+	s.mark.reset(0)
 	s.deadlines.clear()
 	if closed := s.deadlines.close(); err == nil {
 		err = closed
