@@ -66,8 +66,9 @@ func (c comparison) run(s sequence) result {
 func (r *run) execute(s sequence, dir string) *failure {
 	subjectBin, subjectFlags := cmp.Or(*binDir, harness.OurBin("")), slices.Concat(s.Flags, r.check.flags)
 	if *harness.Against == "stock" {
-		subjectBin, subjectFlags, r.subject.upstream = harness.StockBin(""), s.Flags, true
+		subjectBin, subjectFlags, r.subject.isUpstream = harness.StockBin(""), s.Flags, true
 	}
+	r.upstream.isUpstream = true
 	if err := r.upstream.start(harness.StockBin(""), filepath.Join(dir, "upstream"), s.Flags); err != nil {
 		return &failure{upstreamFailed, err.Error()}
 	}
@@ -85,27 +86,11 @@ func (r *run) execute(s sequence, dir string) *failure {
 
 func (r *run) steps(operations []operation) *failure {
 	for _, o := range operations {
-		if o.Verb == restart {
-			if f := r.steps(r.ephemeralDisconnects(o.Queue.Daemon)); f != nil {
-				return f
-			}
-		}
 		if f := r.step(o); f != nil {
 			return f
 		}
 	}
 	return nil
-}
-
-// ephemeralDisconnects returns the operations that precede the restart of an nsqd. Whether upstream
-// unregisters the ephemeral channel of a connected consumer during its exit depends on chance.
-func (r *run) ephemeralDisconnects(nsqd string) (operations []operation) {
-	for _, q := range sortedQueues(r.want.consumers) {
-		if q.Daemon == nsqd && ephemeral(q.Channel) && r.want.consumers[q].connected {
-			operations = append(operations, operation{Verb: disconnect, Queue: q})
-		}
-	}
-	return operations
 }
 
 // drainOperations returns the operations that deliver all messages that are queued in upstream.
@@ -225,7 +210,7 @@ func (r *run) awaitCheck(name string, before state) (f *failure) {
 }
 
 func (r *run) observeSubject(name string) (state, error) {
-	if r.subject.upstream {
+	if r.subject.isUpstream {
 		return r.subject.settled(name, r.topics, r.want.delaysExpire)
 	}
 	return r.subject.observe(r.topics)

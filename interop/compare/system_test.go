@@ -19,10 +19,10 @@ import (
 
 // A system is two nsqds, an nsqlookupd and their consumers.
 type system struct {
-	upstream  bool
-	daemons   map[string]*daemon
-	consumers map[queue]*consumer // the latest consumer of each channel
-	probes    int
+	isUpstream bool
+	daemons    map[string]*daemon
+	consumers  map[queue]*consumer // the latest consumer of each channel
+	probes     int
 }
 
 // start starts the programs in binDir, with their files in dir. flags are passed to the nsqds. The
@@ -118,7 +118,34 @@ func publish(d *daemon, command string) (response string, err error) {
 	return string(f.Data), err
 }
 
+// deleteEphemeralQueues deletes the ephemeral topics and channels of an upstream nsqd that is about
+// to exit. nsqraft's nsqlookupd removes their names when the nsqd disconnects, and upstream's only
+// when the nsqd unregisters them.
+func (d *daemon) deleteEphemeralQueues() error {
+	queues, err := d.queues("")
+	if err != nil {
+		return err
+	}
+	for q := range queues {
+		switch {
+		case q.Channel == "" && ephemeral(q.Topic):
+			err = d.mustPost(deleteTopic, q)
+		case ephemeral(q.Channel) && !ephemeral(q.Topic):
+			err = d.mustPost(deleteChannel, q)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return await(stepTimeout, d.idle)
+}
+
 func (s *system) restartNSQD(d *daemon) error {
+	if s.isUpstream {
+		if err := d.deleteEphemeralQueues(); err != nil {
+			return err
+		}
+	}
 	if err := d.Stop(); err != nil {
 		return err
 	}
