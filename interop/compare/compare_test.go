@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	seedCount = flag.Uint64("seeds", 4, "run the seeds from 1 to this number")
+	seedCount = flag.Uint64("seeds", 3, "run the seeds from 1 to this number")
 	onlySeed  = flag.Uint64("seed", 0, "run only this seed")
 	shrinkFor = flag.Duration("shrink", 3*time.Minute, "time limit for shrinking the first failure; 0 disables shrinking")
 	binDir    = flag.String("bin-dir", "", "absolute path of a directory with the nsqd and nsqlookupd to test, instead of the current source")

@@ -13,6 +13,15 @@
 // The sequences avoid the cases in which upstream's result depends on chance. A channel has at most
 // one consumer, whose RDY count is 0 or exceeds the backlog. Messages do not time out, ephemeral
 // queues do not overflow, and nsqd stops gracefully.
+//
+// A run allows for these deviations, which package conformance lists:
+//
+//   - nsqraft's registry removes ephemeral names when their last nsqd disconnects. The run deletes
+//     them from upstream's nsqlookupd.
+//   - nsqraft's registry removes an ephemeral topic's channels with the topic. The run deletes them
+//     from upstream's nsqlookupd.
+//   - nsqraft keeps the delay of a message that it writes to disk. A sequence with long delays
+//     therefore has no nsqd restart and the default --mem-queue-size.
 package compare
 
 import (

@@ -162,22 +162,6 @@ func (s *system) settled(name string, topics []string, expire bool) (st state, e
 	return st, err
 }
 
-// deleteOrphanedChannels deletes the channels of the ephemeral topics that an upstream nsqlookupd no
-// longer lists. nsqraft removes them with the topic, and upstream keeps them until it restarts.
-func (s *system) deleteOrphanedChannels(topics []string) error {
-	if !s.lookupdRuns() || !slices.ContainsFunc(topics, ephemeral) {
-		return nil
-	}
-	registry := s.daemons[lookupd]
-	listed, err := harness.Names(registry.http, "/topics")
-	for _, topic := range topics {
-		if err == nil && ephemeral(topic) && !slices.Contains(listed, topic) {
-			err = registry.mustPost(deleteTopic, queue{lookupd, topic, ""})
-		}
-	}
-	return err
-}
-
 // awaitIdle waits until an upstream nsqd is idle and, with expire, has no deferred messages.
 func (d *daemon) awaitIdle(expire bool) error {
 	if err := await(stepTimeout, d.idle); err != nil || !expire {

@@ -118,53 +118,32 @@ func publish(d *daemon, command string) (response string, err error) {
 	return string(f.Data), err
 }
 
-// deleteEphemeralQueues deletes the ephemeral topics and channels of an upstream nsqd that is about
-// to exit. nsqraft's nsqlookupd removes their names when the nsqd disconnects, and upstream's only
-// when the nsqd unregisters them.
-func (d *daemon) deleteEphemeralQueues() error {
-	queues, err := d.queues("")
-	if err != nil {
-		return err
-	}
-	for q := range queues {
-		switch {
-		case q.Channel == "" && ephemeral(q.Topic):
-			err = d.mustPost(deleteTopic, q)
-		case ephemeral(q.Channel) && !ephemeral(q.Topic):
-			err = d.mustPost(deleteChannel, q)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return await(stepTimeout, d.idle)
-}
-
 func (s *system) restartNSQD(d *daemon) error {
+	stop := s.stopNSQD
 	if s.isUpstream {
-		if err := d.deleteEphemeralQueues(); err != nil {
-			return err
-		}
+		stop = s.stopUpstreamNSQD
 	}
-	if err := d.Stop(); err != nil {
-		return err
-	}
-	if !s.lookupdRuns() {
-		return d.start()
-	}
-	if err := await(stepTimeout, func() error {
-		nodes, err := harness.NodesOf(s.daemons[lookupd].http)
-		if _, listed := nodes[d.http]; listed {
-			return fmt.Errorf("/nodes lists %s after its exit", d.Name)
-		}
-		return err
-	}); err != nil {
+	if err := stop(d); err != nil {
 		return err
 	}
 	if err := d.start(); err != nil {
 		return err
 	}
 	return s.synchronize(d.Name)
+}
+
+// stopNSQD stops an nsqd and waits until the nsqlookupd has removed its registrations.
+func (s *system) stopNSQD(d *daemon) error {
+	if err := d.Stop(); err != nil || !s.lookupdRuns() {
+		return err
+	}
+	return await(stepTimeout, func() error {
+		nodes, err := harness.NodesOf(s.daemons[lookupd].http)
+		if _, listed := nodes[d.http]; listed {
+			return fmt.Errorf("/nodes lists %s after its exit", d.Name)
+		}
+		return err
+	})
 }
 
 // stopLookupd ignores the exit status, because upstream responds before it handles signals.

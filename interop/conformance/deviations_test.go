@@ -61,6 +61,22 @@ func TestDeviations(t *testing.T) {
 			ours:   "POST /topic/delete?topic=: 400; POST /topic/delete?topic=or!ders: 400; POST /topic/tombstone?topic=*&node=one.example:4151: 400; GET /lookup?topic=orders: 200",
 		},
 		{
+			name:   "ephemeral names of an nsqd that disconnects",
+			why:    "upstream keeps them until it restarts; a durable registry would keep them permanently",
+			before: registered(say("a", "REGISTER t#ephemeral\n"), say("a", "REGISTER orders c#ephemeral\n"), hangUp("a", "")),
+			ask:    status("GET /lookup?topic=t%23ephemeral", "POST /channel/delete?topic=orders&channel=c%23ephemeral"),
+			stock:  "GET /lookup?topic=t%23ephemeral: 200; POST /channel/delete?topic=orders&channel=c%23ephemeral: 200",
+			ours:   "GET /lookup?topic=t%23ephemeral: 404; POST /channel/delete?topic=orders&channel=c%23ephemeral: 404",
+		},
+		{
+			name:   "the channels of an ephemeral topic that is unregistered",
+			why:    "upstream keeps them until it restarts; a durable registry would keep them permanently",
+			before: registered(say("a", "REGISTER t#ephemeral c\n"), say("a", "UNREGISTER t#ephemeral\n")),
+			ask:    status("POST /channel/delete?topic=t%23ephemeral&channel=c"),
+			stock:  "POST /channel/delete?topic=t%23ephemeral&channel=c: 200",
+			ours:   "POST /channel/delete?topic=t%23ephemeral&channel=c: 404",
+		},
+		{
 			name:  "a query that cannot be parsed",
 			why:   "who mistypes ?consistent=true would be given an old answer for a consistent one",
 			ask:   status("GET /topics?consistent=true;x", "GET /nodes?%"),
