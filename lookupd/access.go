@@ -90,6 +90,9 @@ var commandRoles = access.Table{
 type accessRules struct {
 	guard  *access.Guard   // nil without the file
 	router *httpapi.Router // set by httpAPI.routes
+
+	raftOpen bool // any host that reaches the Raft port can change the registry
+	reloads  reloads
 }
 
 // producer is the role that a session requires.

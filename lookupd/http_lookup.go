@@ -195,7 +195,7 @@ func (a *httpAPI) listChannels(r *http.Request) (any, error) {
 		}
 	}
 	answer.Channels = nonNil(answer.Channels)
-	return &httpapi.Response{Value: answer, Header: header}, nil
+	return &httpapi.Response{Value: answer, Header: a.rules.withProtection(header)}, nil
 }
 
 func (a *httpAPI) listTopics(r *http.Request) (any, error) {

@@ -60,7 +60,7 @@ func (a *httpAPI) listPolicies(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &httpapi.Response{Value: a.encodedPolicies(view), Header: header}, nil
+	return &httpapi.Response{Value: a.encodedPolicies(view), Header: a.rules.withProtection(header)}, nil
 }
 
 // A policyChange is a request to set or delete one policy.

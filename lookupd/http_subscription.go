@@ -91,6 +91,9 @@ type subscriber struct {
 
 	starting bool // the member was not ready when the subscription began
 
+	protection wire.Protection // last sent; "": none
+	reloaded   <-chan struct{} // closed by the next reload of --auth-file
+
 	wantsPolicies     bool
 	policiesConfirmed bool           // they were sent as consistent
 	policies          *wire.Policies // last sent; nil: none
@@ -138,6 +141,9 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 	if s.starting {
 		recheck = time.Tick(readyPoll)
 	}
+	if rules := s.api.rules; rules != nil {
+		s.reloaded = rules.reloads.wait()
+	}
 	for err == nil {
 		if err := s.out.Flush(); err != nil {
 			return err
@@ -155,6 +161,8 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 		case <-overlayChanged:
 			err = s.push(ctx, false)
 			resting = time.After(pushInterval)
+		case <-s.reloaded:
+			err = s.restate(ctx)
 		case <-recheck:
 			err = s.checkReadiness(ctx)
 		case <-resting:
@@ -164,6 +172,19 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 		}
 	}
 	return err
+}
+
+// restate sends the protection if a reload has changed it. Pending changes go first, so that the nsqd
+// does not start to trust outdated settings.
+func (s *subscriber) restate(ctx context.Context) error {
+	s.reloaded = s.api.rules.reloads.wait()
+	if err := s.push(ctx, false); err != nil {
+		return err
+	}
+	if s.protection != "" && s.protection != s.api.rules.protection() {
+		s.write(wire.SubscriptionEvent{})
+	}
+	return nil
 }
 
 // checkReadiness returns an error unless the member is as ready as s.starting announces.
@@ -272,7 +293,8 @@ func (s *subscriber) sendPolicies(consistent bool) {
 
 // write buffers e. The next Flush reports a failure.
 func (s *subscriber) write(e wire.SubscriptionEvent) {
-	e.Cluster, e.Index = s.api.clusterID(), s.committed.Index()
+	s.protection = s.api.rules.protection()
+	e.Cluster, e.Index, e.Protection = s.api.clusterID(), s.committed.Index(), s.protection
 	json.NewEncoder(s.out).Encode(e)
 }
 

@@ -259,7 +259,7 @@ func (s *Server) completeStatus(st *cluster.Status) {
 	s.absent.fillStatus(st, view)
 	st.Clones = s.sessions.responsive(view).clones()
 	st.Open = s.rules.guard == nil && s.operatorHTTP == nil
-	st.MembersOpen = (s.tls == nil || s.opts.RaftAllowPlaintext) && s.opts.member().Clustered()
+	st.MembersOpen = s.rules.raftOpen
 	st.ServesUncommitted = !s.opts.CommittedReadsOnly
 }
 

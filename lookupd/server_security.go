@@ -28,7 +28,7 @@ func (s *Server) loadSecurity() (err error) {
 		}
 		config.RaftCertificate = func() *x509.Certificate { return s.tls.Current().Certificates[0].Leaf }
 	}
-	s.rules = new(accessRules)
+	s.rules = &accessRules{raftOpen: o.member().Clustered() && (s.tls == nil || o.RaftAllowPlaintext)}
 	if s.rules.guard, err = access.NewGuard(config); err != nil {
 		return err
 	}
@@ -53,6 +53,7 @@ func (s *Server) Reload() (err error) {
 		err = errors.Join(err, s.tls.Reload())
 	}
 	err = errors.Join(err, s.rules.guard.Reload())
+	s.rules.reloads.announce()
 	s.sessions.CloseRefused()
 	s.member.RecheckPeers()
 	if err == nil {

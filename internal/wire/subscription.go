@@ -37,6 +37,7 @@ type SubscriptionRequest struct {
 }
 
 // A SubscriptionEvent carries the settings of one topic, the policies, an acknowledgement or an error.
+// An event with none of these reports a change of the Protection.
 type SubscriptionEvent struct {
 	Cluster    string         `json:"cluster_id,omitempty"`
 	Index      uint64         `json:"index,omitempty"`      // of the committed state; comparable within Cluster
@@ -46,6 +47,8 @@ type SubscriptionEvent struct {
 	Policies   *Policies      `json:"policies,omitempty"`
 	Ack        bool           `json:"ack,omitempty"`
 	Error      string         `json:"error,omitempty"` // the nsqlookupd closes the connection next
+
+	Protection Protection `json:"protection,omitempty"` // of the sender, at a time after Index was read
 }
 
 // Policies is a policy.Document whose policies are still encoded, so that the settings of a later
