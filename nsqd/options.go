@@ -36,7 +36,7 @@ type Options struct {
 	LookupdFollow       bool          `flag:"lookupd-follow" usage:"register with every member of the cluster that the configured nsqlookupds belong to, and follow membership changes"`
 	LookupdTLS          bool          `flag:"lookupd-tls" usage:"connect to nsqlookupds over TLS, verifying them with --tls-root-ca-file and presenting --tls-cert if it is set"`
 	LookupdToken        string        `flag:"lookupd-token" usage:"token that authenticates this nsqd to nsqlookupds that use --auth-file; prefer setting it in the environment or the configuration file"`
-	LookupdTrust        bool          `flag:"lookupd-trust-unauthenticated" usage:"accept queue policies and pauses from nsqlookupds that let anyone change them, although this nsqd uses --auth-http-address or --auth-file"`
+	LookupdTrust        bool          `flag:"lookupd-trust-unauthenticated" usage:"accept queue policies, pauses and replication decisions from nsqlookupds that let anyone change them, although this nsqd uses --auth-http-address or --auth-file"`
 	FollowChannels      string        `flag:"follow-channels" usage:"which channels of the registry are created on a topic that this nsqd already has: all, declared (only those that an operator created), or none (as in upstream NSQ); a new topic always starts with all of them"`
 	HTTPConnectTimeout  time.Duration `flag:"http-client-connect-timeout" usage:"timeout for opening an HTTP connection to an auth server or nsqlookupd"`
 	HTTPRequestTimeout  time.Duration `flag:"http-client-request-timeout" usage:"timeout for an HTTP request to an auth server or nsqlookupd"`

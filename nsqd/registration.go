@@ -23,6 +23,7 @@ func (s *Server) newLookupClient() *lookup.Client {
 		Registrations:  s.topics.registrations,
 		State:          s.state,
 		Policies:       s.policies,
+		Guarded:        !s.opts.LookupdTrust && (len(s.opts.AuthHTTPAddresses) > 0 || s.opts.AuthFile != ""),
 	}
 	if s.opts.LookupdTLS {
 		config.TLS = func() *tls.Config { return s.certs.lookupd() } // Open loads them

@@ -63,7 +63,7 @@ func TestPrimaryKeepsMessagesUntilFailoverIsReplicated(t *testing.T) {
 	t.Parallel()
 	r := newReplicationRig(t)
 	r.replica = r.start(withReplica)
-	refusing := func(o *Options) { o.AuthHTTPAddresses = []string{replicationAuthServer(t)} } // is nobody's replica
+	refusing := func(o *Options) { o.AuthHTTPAddresses, o.LookupdTrust = []string{replicationAuthServer(t)}, true } // is nobody's replica
 	r.primary = r.start(withReplica, refusing)
 	r.awaitSync()
 	topic, _ := r.queue(r.primary, "t", "c")

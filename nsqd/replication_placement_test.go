@@ -116,7 +116,7 @@ func TestReplicationSecurityOptions(t *testing.T) {
 	secret := func(text string) func(*Options) { return func(o *Options) { o.CopiesAuthSecret = text } }
 	required := func(o *Options) { o.TLSRequired = tlsRequiredTCPOnly }
 	verify := func(o *Options) { o.TLSClientAuthPolicy, o.TLSRootCAFile = "require-verify", ca.File("ca.pem") }
-	auth := func(o *Options) { o.AuthHTTPAddresses = []string{server} }
+	auth := func(o *Options) { o.AuthHTTPAddresses, o.LookupdTrust = []string{server}, true }
 	secure, mutual := options{cert(ca, "replica"), required}, options{cert(ca, "replica"), required, verify}
 	type setup struct {
 		replica, primary options

@@ -24,6 +24,9 @@ type Stats struct {
 	Kept     []cluster.Kept     `json:"kept,omitempty"`     // the copies that this nsqd holds as a replica
 	Refusals *progress.Refusals `json:"refusals,omitempty"` // always set by the server; tells clients that it reports Progress
 	Crashes  progress.Crashes   `json:"crashes,omitzero"`
+
+	// UntrustedLookupds are the nsqlookupds whose policies, pauses or replication records this nsqd ignores.
+	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
 }
 
 // TopicStats holds the statistics of one topic and its channels, which are sorted by name.
@@ -151,6 +154,7 @@ func (s *statsSource) snapshot(f StatsFilter) Stats {
 	stats := Stats{Version: Version, Health: s.health.text(), StartTime: s.started.Unix(), Copies: s.replication.status(), Kept: s.replication.stored()}
 	stats.Topics, stats.Refusals = s.topics.stats(f), s.topics.env.refused()
 	stats.Crashes = s.topics.env.crashes.measure(time.Now())
+	stats.UntrustedLookupds = s.topics.env.lookupd.Untrusted()
 	if f.Clients {
 		stats.Producers = s.clients.producers()
 	}

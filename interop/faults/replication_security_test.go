@@ -84,7 +84,7 @@ func TestReplicationKeepsTheCopyFromAnEmptyNamesake(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, noFailover, "--copies-auth-secret=writer")
 			auth := authFlag(t)
-			a, b := s.pair("--copies=1", auth)
+			a, b := s.pair("--copies=1", auth, trustFlag)
 			s.publish(a, 100)
 			a.Kill()
 			namesake := s.prepare("--copies-auth-secret=" + c.secret)

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"nsqraft/internal/wire"
 )
 
 // callTimeout bounds one attempt of Call, so that a hung nsqlookupd leaves time for the next.
@@ -30,7 +32,13 @@ var ErrUnreachable = errors.New("no nsqlookupd is reachable")
 // Call sends the request to one nsqlookupd after another, beginning with the last one that
 // answered, and decodes the JSON response into v. It moves on after a network error, a server
 // error or an unknown path. If an nsqlookupd refuses the request, the error is a *StatusError.
+//
+// With Config.Guarded, Call skips the nsqlookupds with which anyone can register as a replica. If
+// there are no others, the error is an *UntrustedError.
 func (l *Client) Call(ctx context.Context, r Request, v any) error {
+	if l.config.Guarded {
+		l.trust.await(ctx)
+	}
 	links := slices.Clone(l.list())
 	if i := slices.Index(links, l.answered.Load()); i > 0 {
 		links = slices.Concat(links[i:], links[:i])
@@ -38,6 +46,12 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 	result := ErrUnreachable
 	for i, k := range links {
 		if k.httpAddress() == "" {
+			continue
+		}
+		if err := l.trust.check(k, wire.Protection.CoversReplication); err != nil {
+			if result == ErrUnreachable {
+				result = err
+			}
 			continue
 		}
 		err := k.call(ctx, r, v)

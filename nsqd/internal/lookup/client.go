@@ -36,6 +36,8 @@ type Config struct {
 	State         func() string         // "", cluster.Draining or cluster.Failing
 
 	Policies PolicyStore // nil: policies are not requested
+	// Guarded restricts policies, pauses and Call to the nsqlookupds that authenticate changes.
+	Guarded bool
 }
 
 // A Client keeps an nsqd registered with its nsqlookupds and follows the settings of its
@@ -53,6 +55,7 @@ type Client struct {
 	log      hclog.Logger
 	topics   *topics
 	policies *policyFeed
+	trust    *trust
 	secured  *securedConns
 	ctx      context.Context // ends with Close
 	cancel   context.CancelFunc
@@ -74,6 +77,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: t
 func New(config Config, dialer *dial.Dialer, log hclog.Logger) *Client {
 	l := &Client{config: config, log: log, topics: newTopics(config, log), secured: newSecuredConns()}
 	l.policies = &policyFeed{store: config.Policies, links: l.list, log: log}
+	l.trust = &trust{client: l, ignored: make(map[ignoredSetting]bool)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := dialer.DialContext(ctx, "tcp", addr)
@@ -139,6 +143,14 @@ func (l *Client) SetAddresses(addrs []string) {
 	l.configured = addrs
 	l.mu.Unlock()
 	l.connectTo(addrs)
+	l.reconsiderTrust() // a discovered member may now be configured
+}
+
+// configuredAddresses returns the argument of the last SetAddresses. The caller must not modify it.
+func (l *Client) configuredAddresses() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.configured
 }
 
 // connectTo replaces the links without changing the configured addresses.
@@ -151,7 +163,7 @@ func (l *Client) connectTo(addrs []string) {
 		l.log.Info("LOOKUP(" + addr + "): removing peer")
 	}
 	if len(removed) > 0 {
-		l.policies.reconsider()
+		l.reconsiderTrust()
 	}
 }
 

@@ -11,6 +11,7 @@
 //	renew.go         replaces the connections that use previous certificates
 //	feed.go          receives settings: by stream, or by polling older nsqlookupds
 //	policies.go      decides which registry's queue policies apply
+//	trust.go         decides which nsqlookupds an nsqd with access control obeys
 //	topics.go        routes questions and answers, and decides when a hold ends
 //	subscription.go  Subscription: the interface to one topic
 //	reconcile.go     which answers count and what they change; no I/O and no clock
@@ -20,6 +21,6 @@
 // To follow another setting, add it to wire.TopicSettings and to Update, and copy it in
 // reconciler.apply.
 //
-// Client.Close waits for all goroutines. The locks are ordered policyFeed.mu, Client.mu, then
-// link.mu or topics.mu. None is held while a Topic is called.
+// Client.Close waits for all goroutines. The locks are ordered policyFeed.mu, trust.mu, Client.mu,
+// then link.mu or topics.mu. None is held while a Topic is called.
 package lookup

@@ -50,6 +50,7 @@ func (k *link) subscribe() {
 			return
 		}
 		k.client.topics.failed(k.source)
+		k.standing.decide()
 		k.client.policies.disconnected(k)
 		level := hclog.Debug
 		if backoff >= maxBackoff && time.Since(warned) >= repeatInterval {
@@ -150,14 +151,19 @@ type stream struct {
 
 // handle passes on an event. q is the question that it answers, or zero.
 func (s *stream) handle(e wire.SubscriptionEvent, q question) {
+	client := s.link.client
+	restated := client.trust.hear(s.link, statement{e.Cluster, e.Protection})
 	if e.Ack && !s.offered {
 		e.Policies = &wire.Policies{Cluster: e.Cluster}
 	}
 	if e.Policies != nil {
 		s.offered = true
-		s.link.client.policies.received(s.link, e.Policies, e.Consistent)
+		client.policies.received(s.link, e.Policies, e.Consistent)
 	}
-	s.topics.received(s.source, e, q)
+	if restated { // after the policies, because the link's previous ones may be outdated
+		client.reconsiderTrust()
+	}
+	s.link.forward(e, q)
 }
 
 func (s *stream) read(ctx context.Context, r io.Reader) error {
@@ -262,14 +268,26 @@ func (k *link) pollPolicies() {
 		return
 	}
 	offered := new(wire.Policies)
+	var protection wire.Protection
 	if k.isNsqraft() {
-		err := k.ask(http.MethodGet, "/policies", url.Values{"consistent": {"true"}}, offered)
+		var err error
+		protection, err = k.askSettings("/policies", url.Values{"consistent": {"true"}}, offered)
 		if e, ok := errors.AsType[*StatusError](err); err != nil && (!ok || e.Status != http.StatusNotFound) {
 			k.log.Debug("LOOKUPD("+k.addr+"): failed to query the queue policies", "err", err)
 			return
 		}
 	}
+	restated := k.client.trust.hear(k, statement{offered.Cluster, protection})
 	k.client.policies.received(k, offered, true)
+	if restated {
+		k.client.reconsiderTrust()
+	}
+}
+
+// askSettings decodes the response to a GET request into v, and returns the protection that it states.
+func (k *link) askSettings(path string, query url.Values, v any) (wire.Protection, error) {
+	header, err := k.askWithHeader(http.MethodGet, path, query, v)
+	return wire.Protection(header.Get(wire.ProtectionHeader)), err
 }
 
 // query asks about one topic.
@@ -280,7 +298,8 @@ func (k *link) query(q question) error {
 		params.Set("consistent", "true")
 	}
 	var known cluster.Channels
-	if err := k.ask(http.MethodGet, "/channels", params, &known); err != nil {
+	protection, err := k.askSettings("/channels", params, &known)
+	if err != nil {
 		if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusServiceUnavailable && !q.first {
 			return nil // no quorum; the rotation returns to this topic
 		}
@@ -293,6 +312,7 @@ func (k *link) query(q question) error {
 		_, paused := slices.BinarySearch(known.PausedChannels, name)
 		settings.Channels = append(settings.Channels, wire.ChannelSettings{Name: name, Paused: paused})
 	}
-	k.client.topics.received(k.source, wire.SubscriptionEvent{Topic: settings}, q)
+	k.client.trust.weaken(k, protection)
+	k.forward(wire.SubscriptionEvent{Topic: settings}, q)
 	return nil
 }

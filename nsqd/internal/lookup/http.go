@@ -136,14 +136,20 @@ func (k *link) do(send func(*http.Request) (*http.Response, error), req *http.Re
 
 // ask decodes the nsqlookupd's JSON response into v.
 func (k *link) ask(method, path string, query url.Values, v any) error {
+	_, err := k.askWithHeader(method, path, query, v)
+	return err
+}
+
+// askWithHeader is ask, and also returns the header of a successful response.
+func (k *link) askWithHeader(method, path string, query url.Values, v any) (http.Header, error) {
 	req := k.newRequest(k.ctx, method, path, query)
 	resp, err := k.do(k.client.HTTP.Do, req, http.StatusOK)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer resp.Body.Close()
 	if err := json.NewDecoder(io.LimitReader(resp.Body, MaxAnswerBody)).Decode(v); err != nil {
-		return fmt.Errorf("decode the response of nsqlookupd at %s: %w", req.URL.Host, err)
+		return nil, fmt.Errorf("decode the response of nsqlookupd at %s: %w", req.URL.Host, err)
 	}
-	return nil
+	return resp.Header, nil
 }

@@ -85,7 +85,8 @@ type notice struct {
 
 // A link keeps this nsqd registered with one nsqlookupd until its context is cancelled.
 type link struct {
-	offer offer // guarded by policyFeed.mu
+	offer    offer // guarded by policyFeed.mu
+	standing standing
 
 	// Read-only after newLink.
 	client     *Client
@@ -116,7 +117,7 @@ type link struct {
 func newLink(l *Client, addr string) *link {
 	ctx, cancel := context.WithCancel(l.ctx)
 	return &link{client: l, addr: addr, log: l.log, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), hurry: make(chan struct{}),
-		identified: make(chan struct{}, 1), source: newSource(addr)}
+		identified: make(chan struct{}, 1), source: newSource(addr), standing: newStanding(ctx)}
 }
 
 // notify queues a notice. It never blocks.
@@ -214,6 +215,7 @@ func (k *link) run() {
 		k.client.topics.disconnected(k.source)
 		if k.httpAddress() == "" {
 			k.client.topics.failed(k.source)
+			k.standing.decide()
 		}
 		if k.ctx.Err() != nil {
 			return

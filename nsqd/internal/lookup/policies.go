@@ -47,11 +47,21 @@ func (f *policyFeed) received(k *link, p *wire.Policies, consistent bool) {
 	previous := k.offer
 	k.offer = offer{p, previous.confirmed || consistent}
 	current := f.choose()
+	if !k.trustedWithSettings() {
+		if p.Revision > 0 && compareChanges(p, current) != 0 {
+			k.client.trust.ignore(k, "policies")
+		}
+		return
+	}
 	repeated := previous.confirmed && compareChanges(previous.policies, p) == 0
 	if consistent && !repeated && p.Cluster != "" && compareChanges(p, current) < 0 && (p.Cluster != current.Cluster || !f.offeredByAny(current)) {
 		f.log.Warn("LOOKUPD("+k.addr+"): this nsqd keeps its queue policies, because the registry has older ones or none; to replace them with the registry's, run nsqctl policy set or nsqctl cluster restore",
 			"cluster", current.Cluster, "revision", current.Revision, "registry_cluster", p.Cluster, "registry_revision", p.Revision)
 	}
+}
+
+func (k *link) trustedWithSettings() bool {
+	return k.client.trust.check(k, wire.Protection.CoversSettings) == nil
 }
 
 // offeredByAny reports whether an nsqlookupd has sent p. mu is held.
@@ -81,7 +91,11 @@ func (f *policyFeed) reconsider() {
 func (f *policyFeed) choose() *wire.Policies {
 	var offers []offer
 	for _, k := range f.links() {
-		offers = append(offers, k.offer)
+		o := k.offer
+		if o.policies != nil && !k.trustedWithSettings() {
+			o.policies = &wire.Policies{Cluster: o.policies.Cluster} // still shows that the nsqd has not moved
+		}
+		offers = append(offers, o)
 	}
 	current := f.store.Current()
 	chosen := choosePolicies(current, offers)

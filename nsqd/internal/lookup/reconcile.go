@@ -48,6 +48,7 @@ type answer struct {
 	connection uint64 // counts from 1, and changes whenever the nsqlookupd may have restarted
 	settled    bool   // that connection has lasted for settleTime
 	initial    bool   // upstream nsqd's single query for a new topic would have received it
+	untrusted  bool   // its pauses must be ignored
 }
 
 // current reports whether a includes everything that its registry had when it was asked.
@@ -58,6 +59,8 @@ type clusterState struct {
 	ID     string   `json:"id"` // "": all nsqlookupds that are polled
 	Index  uint64   `json:"index,omitempty"`
 	Paused []string `json:"paused,omitempty"` // sorted channels; "" is the topic; never modified
+	// Ignored is like Paused, for the names whose pause has changed while the cluster was not trusted.
+	Ignored []string `json:"ignored,omitempty"`
 
 	// Fence is an index that was current after the topic's last local deletion; 0: none. A
 	// channel declared after Fence was recreated on purpose. A cluster first heard after the
@@ -290,7 +293,7 @@ func (r *reconciler) apply(a answer, u *Update) {
 	known := r.cluster(a.Cluster)
 	lagging := known != nil && a.Index < known.Index
 	if !lagging {
-		known = r.record(a.SubscriptionEvent, r.applyPauses(a.SubscriptionEvent, known, u))
+		known = r.followPauses(a, known, u)
 	}
 	ordinary := a.initial && r.phase == phaseNew
 	for _, c := range a.Topic.Channels {

@@ -263,8 +263,9 @@ func (t *topics) reconfirm(src *source) {
 	}
 }
 
-// received takes an event from src. q is the question that it answers, or zero.
-func (t *topics) received(src *source, e wire.SubscriptionEvent, q question) {
+// received takes an event from src. q is the question that it answers, or zero. With untrusted, its
+// pauses are ignored.
+func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, untrusted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	src.failing, src.cluster = false, e.Cluster
@@ -279,7 +280,7 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question) {
 		return !wire.ValidChannel(c.Name) || wire.Ephemeral(c.Name)
 	})
 	a := answer{SubscriptionEvent: e, address: src.address, connection: src.connection,
-		settled: time.Since(src.connected) >= settleTime, initial: s.number > src.missed}
+		settled: time.Since(src.connected) >= settleTime, initial: s.number > src.missed, untrusted: untrusted}
 	if src.starting {
 		if s.stored == nil {
 			s.stored = make(map[*source]answer)

@@ -1,0 +1,252 @@
+package lookup
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"nsqraft/internal/wire"
+)
+
+// doOrIgnore is model.do, with the steps "ignore CLUSTER INDEX CHANNEL..." and "ignore-poll
+// CHANNEL..." for untrusted answers.
+func (m *model) doOrIgnore(step string) {
+	var e wire.SubscriptionEvent
+	switch w := strings.Fields(step); w[0] {
+	case "ignore":
+		index, _ := strconv.ParseUint(w[2], 10, 64)
+		e = event(w[1], index, w[3:]...)
+		m.answered(m.mark(e.Cluster))
+	case "ignore-poll":
+		e = event("", 0, w[1:]...)
+	default:
+		m.do(step)
+		return
+	}
+	m.receive(answer{SubscriptionEvent: e, address: "l1", connection: 1, initial: true, untrusted: true})
+}
+
+func TestPausesOfAnUntrustedRegistry(t *testing.T) {
+	for _, tt := range []struct{ name, steps, want string }{
+		{"new topic", "create a; ignore x 1 ! a! b!", "a b"},
+		{"new topic, polled", "create a; ignore-poll ! a! b!", "a b"},
+		{"pause and new channel", "ask x 1 a; ignore x 2 ! a! b!", "a b"},
+		{"unpause", "ask x 1 ! a!; ignore x 2 a; restart; ignore x 2 a", "! a!"},
+		{"pause applies after the opt-in", "ignore x 1 ! a! b; restart; ask x 1 ! a! b", "! a! b"},
+		{"polled pause applies after the opt-in", "ignore-poll ! a! b; restart; poll ! a! b", "! a! b"},
+		{"unpause applies after the opt-in", "ask x 1 a!; ignore x 2 a; restart; ask x 2 a", "a"},
+		{"withdrawn pause leaves a local one", "ask x 1 a; pause a; ignore x 2 a!; ignore x 3 a; ask x 3 a", "a!"},
+		{"local unpause stays", "ask x 1 a!; unpause a; ignore x 1 a!; ask x 1 a!", "a"},
+		{"renewed pause", "ask x 1 a!; unpause a; ignore x 2 a; ignore x 3 a!; ask x 3 a!", "a!"},
+		{"ignored pause applies once", "ignore x 1 a!; ask x 1 a!; unpause a; ask x 1 a!", "a"},
+		{"local request in transit", "ignore x 1 a!; unpause a; hear x 1 a!", "a"},
+		{"deletion from the registry", "ask x 1 a!; ignore x 2; ignore x 3 a; ask x 3 a", "a!"},
+		{"another registry unpauses", "ask x 1 a!; ignore y 1 a!; ignore y 2 a", "a!"},
+		{"another registry pauses", "ask x 1 a; ignore y 1 a!; ask x 2 a", "a"},
+		{"polled registries of both kinds", "poll a!; unpause a; ignore-poll; poll a!; ignore-poll a!; poll a!; ignore-poll a; poll a!", "a"},
+	} {
+		m := newModel()
+		for step := range strings.SplitSeq(tt.steps, ";") {
+			m.doOrIgnore(step)
+		}
+		if got := m.String(); got != tt.want {
+			t.Errorf("%s: %s: got %q, want %q", tt.name, tt.steps, got, tt.want)
+		}
+	}
+}
+
+// Without local requests, the topic has the pauses of the last trusted answer.
+func TestPausesFollowOnlyTrustedAnswers(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		m, want, index := newModel(), map[string]bool{}, 0
+		t.Repeat(map[string]func(*rapid.T){
+			"restart": func(*rapid.T) { m.do("restart") },
+			"answer": func(t *rapid.T) {
+				index++
+				verb := rapid.SampledFrom([]string{"ask", "hear", "ignore"}).Draw(t, "verb")
+				step := fmt.Sprint(verb, " x ", index)
+				for _, name := range []string{"", "a", "b"} {
+					paused := rapid.Bool().Draw(t, "paused")
+					if step += " " + name; paused {
+						step += "!"
+					}
+					if verb != "ignore" {
+						want[name] = paused
+					}
+				}
+				m.doOrIgnore(step)
+			},
+			"": func(t *rapid.T) {
+				for _, name := range []string{"", "a", "b"} {
+					if m.paused[name] != want[name] {
+						t.Fatalf("the pauses are %v, want %v", m.paused, want)
+					}
+				}
+			},
+		})
+	})
+}
+
+// guardedClient returns a Client with links that do not connect. An address that starts with "found"
+// was discovered.
+func guardedClient(t *testing.T, addrs ...string) (*Client, *logged, *fakePolicyStore) {
+	l, lines := newTestLinks(t, nil, new(having))
+	store := new(fakePolicyStore)
+	l.config.Guarded, l.policies.store = true, store
+	for _, addr := range addrs {
+		k := newLink(l, addr)
+		k.peer.Version = "1.3.0+raft"
+		if l.links = append(l.links, k); !strings.HasPrefix(addr, "found") {
+			l.configured = append(l.configured, addr)
+		}
+	}
+	return l, lines, store
+}
+
+func TestTrustInSeveralLookupds(t *testing.T) {
+	type statements = map[string]statement
+	secure, open := statement{"x", wire.Protected}, statement{"x", wire.NoAuthFile}
+	for _, tt := range []struct {
+		name                  string
+		statements            statements
+		settings, replication string // the trusted addresses
+	}{
+		{"secured cluster", statements{"a": secure, "b": secure}, "a b", "a b"},
+		{"one open member", statements{"a": secure, "b": open}, "", ""},
+		{"one older member", statements{"a": secure, "b": {"x", ""}}, "", ""},
+		{"unknown protection", statements{"a": {"x", "future"}}, "", ""},
+		{"open Raft port", statements{"a": {"x", wire.OpenRaftPort}}, "", ""},
+		{"anonymous nsqds", statements{"a": secure, "b": {"x", wire.AnonymousNSQD}}, "a b", ""},
+		{"another registry is open", statements{"a": secure, "b": {"y", wire.AnonymousOperator}, "c": {}}, "a", "a"},
+		{"discovered member", statements{"a": secure, "found": secure}, "a found", "a found"},
+		{"discovered member of an open cluster", statements{"a": open, "found": {"y", wire.Protected}}, "", ""},
+	} {
+		l, _, _ := guardedClient(t, slices.Sorted(maps.Keys(tt.statements))...)
+		for _, k := range l.links {
+			k.standing.statement = new(tt.statements[k.addr])
+		}
+		trusted := func(covers func(wire.Protection) bool) string {
+			var addrs []string
+			for _, k := range l.links {
+				if l.trust.check(k, covers) == nil {
+					addrs = append(addrs, k.addr)
+				}
+			}
+			return strings.Join(addrs, " ")
+		}
+		if settings, replication := trusted(wire.Protection.CoversSettings), trusted(wire.Protection.CoversReplication); settings != tt.settings || replication != tt.replication {
+			t.Errorf("%s: trusts %q with settings and %q with replication, want %q and %q", tt.name, settings, replication, tt.settings, tt.replication)
+		}
+	}
+}
+
+// offerPolicies passes an event with policies to k, as its stream would.
+func offerPolicies(k *link, s statement, changed int64) {
+	policies := &wire.Policies{Cluster: s.cluster, Revision: 1, Changed: changed}
+	(&stream{link: k}).handle(wire.SubscriptionEvent{Cluster: s.cluster, Protection: s.protection, Policies: policies, Consistent: true}, question{})
+}
+
+func TestSecuredMemberWaitsForTheOtherMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, lines, store := guardedClient(t, "secured", "open")
+		go offerPolicies(l.links[0], statement{"x", wire.Protected}, 5)
+		time.Sleep(statementWait / 2)
+		offerPolicies(l.links[1], statement{"x", wire.NoAuthFile}, 5)
+		synctest.Wait()
+		if got := store.Current(); got.Revision != 0 || strings.Count(lines.String(), "ignoring changes of policies") != 1 {
+			t.Errorf("the policies are %+v, and the log is:\n%s", got, lines)
+		}
+		if u := l.Untrusted(); len(u) != 2 || u[0].Reason != "nsqlookupd open has no --auth-file" || !slices.Equal(u[0].Ignored, []string{"policies"}) {
+			t.Errorf("the report is %+v", u)
+		}
+
+		offerPolicies(l.links[1], statement{"x", wire.Protected}, 5)
+		if got := store.Current(); got.Changed != 5 || l.Untrusted() != nil {
+			t.Errorf("with both secured, the policies are %+v and the report is %+v", got, l.Untrusted())
+		}
+	})
+}
+
+func TestSilentLookupdDelaysTrustOnlyBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _, store := guardedClient(t, "secured", "silent")
+		begun := time.Now()
+		if offerPolicies(l.links[0], statement{"x", wire.Protected}, 5); store.Current().Changed != 5 || time.Since(begun) != statementWait {
+			t.Errorf("the policies are %+v after %v", store.Current(), time.Since(begun))
+		}
+	})
+}
+
+func TestUntrustedRegistryDoesNotDisplacePolicies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _, store := guardedClient(t, "open", "secured")
+		store.Replace(&wire.Policies{Cluster: "x", Revision: 1, Changed: 5})
+		offerPolicies(l.links[0], statement{"x", wire.NoAuthFile}, 9)
+		if offerPolicies(l.links[1], statement{"y", wire.Protected}, 3); store.Current().Changed != 5 {
+			t.Errorf("the stored policies were replaced by %+v", store.Current())
+		}
+		if offerPolicies(l.links[1], statement{"y", wire.Protected}, 7); store.Current().Changed != 7 {
+			t.Errorf("after a trusted change, the policies are %+v", store.Current())
+		}
+	})
+}
+
+func TestStoredPausesOfAStartingMemberRequireTrust(t *testing.T) {
+	for protection, want := range map[wire.Protection]bool{wire.Protected: true, wire.NoAuthFile: false} {
+		l, _, _ := guardedClient(t, "starting")
+		k, sub := l.links[0], subscribe(l, "t").sub
+		l.topics.streaming(k.source, true)
+		e := event("x", 1, "!")
+		e.Topic.Name, e.Protection = "t", protection
+		(&stream{link: k}).handle(e, question{sub: sub})
+		if l.topics.ready(sub); sub.next().Paused[""] != want {
+			t.Errorf("with protection %s, the topic does not start with paused=%t", protection, want)
+		}
+	}
+}
+
+func TestPolledLookupdMustStateItsProtection(t *testing.T) {
+	var protection atomic.Pointer[wire.Protection]
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(wire.ProtectionHeader, string(*protection.Load()))
+		fmt.Fprint(w, `{"cluster_id":"x","revision":7,"changed_ns":1,"policies":[],"channels":[],"paused":true}`)
+	}))
+	defer server.Close()
+	l, _, store := guardedClient(t, server.Listener.Addr().String())
+	k := l.links[0]
+	k.peer.HTTPPort = server.Listener.Addr().(*net.TCPAddr).Port
+	startsPaused := func(name string) bool {
+		sub := subscribe(l, name).sub
+		if err := k.query(question{sub: sub, first: true}); err != nil {
+			t.Fatal(err)
+		}
+		return sub.next().Paused[""]
+	}
+	call := func() error {
+		return l.Call(t.Context(), Request{Method: http.MethodGet, Path: "/replication/nodes"}, new(struct{}))
+	}
+
+	protection.Store(new(wire.Protection))
+	if k.pollPolicies(); store.Current().Revision != 0 || startsPaused("a") || !errors.As(call(), new(*UntrustedError)) {
+		t.Errorf("an older nsqlookupd is trusted: policies %+v, call %v", store.Current(), call())
+	}
+	protection.Store(new(wire.Protected))
+	if k.pollPolicies(); store.Current().Revision != 7 || !k.source.queued["a"] || !startsPaused("b") || call() != nil {
+		t.Errorf("a secured nsqlookupd is not trusted: policies %+v, questions %v, call %v", store.Current(), k.source.queued, call())
+	}
+	if protection.Store(new(wire.AnonymousOperator)); startsPaused("c") {
+		t.Error("a pause is accepted between a reload and the next sweep")
+	}
+}
