@@ -36,7 +36,8 @@ type api struct {
 //   - An unknown name yields 404 TOPIC_NOT_FOUND or CHANNEL_NOT_FOUND. A topic without
 //     producers is returned with no nsqds.
 //   - Responses come from the newest View. Totals keep the last statistics of a daemon that
-//     does not respond, and "message" reports this.
+//     does not respond, and "message" reports this. Statistics yield 502 only if none of their
+//     nsqds has ever responded.
 //   - If no nsqlookupd responds, the last known nsqds are returned, with a message.
 //   - An action yields 502 only if it failed everywhere. It yields 504 UNKNOWN_OUTCOME if no
 //     daemon confirmed it, but it may still take effect on a daemon that did not respond.

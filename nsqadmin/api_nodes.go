@@ -117,6 +117,9 @@ func (h *api) showNode(r *http.Request) (any, error) {
 	if n == nil {
 		return nil, errNodeNotFound
 	}
+	if err := requireStatistics([]*clusterinfo.Node{n}); err != nil {
+		return nil, err
+	}
 	stats, missing := h.nodeStats(r.Context(), n)
 	answer := struct {
 		Node          string       `json:"node"`

@@ -1,6 +1,8 @@
 package nsqadmin
 
 import (
+	"cmp"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/policy"
+	"nsqraft/nsqadmin/internal/format"
 )
 
 // A topicJSON is a topic, either aggregated over all nsqds or on one of its Nodes. A
@@ -27,6 +30,10 @@ type topicJSON struct {
 	Channels     []*channelJSON `json:"channels"`
 	Paused       bool           `json:"paused"`
 	E2ELatency   *latencyJSON   `json:"e2e_processing_latency"`
+
+	// Added to upstream NSQ after v1.3.0. It is always 0 there too, because nsqd counts deliveries by
+	// locality only for channels.
+	DeliveryCount int64 `json:"delivery_msg_count"`
 
 	// nsqraft extensions.
 	MessageBytes int64          `json:"message_bytes"`
@@ -55,6 +62,7 @@ type channelJSON struct {
 	E2ELatency    *latencyJSON   `json:"e2e_processing_latency"`
 
 	// Added to upstream NSQ after v1.3.0.
+	DeliveryCount    int64 `json:"delivery_msg_count,omitempty"` // the sum of the next three
 	ZoneLocalCount   int64 `json:"zone_local_msg_count,omitempty"`
 	RegionLocalCount int64 `json:"region_local_msg_count,omitempty"`
 	GlobalCount      int64 `json:"global_msg_count,omitempty"`
@@ -68,6 +76,10 @@ type clientJSON struct {
 	Node string `json:"node"`
 	*clusterinfo.ClientStats
 	Connected time.Duration `json:"connected"` // nanoseconds
+
+	// The location of the client's nsqd. Added to upstream NSQ after v1.3.0.
+	NodeRegion string `json:"node_topology_region,omitempty"`
+	NodeZone   string `json:"node_topology_zone,omitempty"`
 }
 
 // latencyJSON uses upstream's field names. Each percentile has its "quantile", and the "min",
@@ -160,8 +172,42 @@ func channelNames(t *clusterinfo.Topic) []string {
 	return names
 }
 
+// requireStatistics returns a 502 error if there are nodes and none has ever returned its statistics.
+// A response would report a depth of 0, which scripts cannot tell from an empty queue.
+func requireStatistics(nodes []*clusterinfo.Node) error {
+	var warnings []string
+	for _, n := range nodes {
+		if hasResponded(n) {
+			return nil
+		}
+		warnings = append(warnings, "nsqd "+n.Address+": "+format.Cause(cmp.Or(n.Err, errNotPolled)))
+	}
+	if warnings == nil {
+		return nil
+	}
+	return upstreamError(warnings)
+}
+
+var errNotPolled = errors.New("no response yet")
+
+// statisticsOf is monitor.viewWith, with requireStatistics for the topic's nsqds. That error precedes
+// a 404, because an nsqd that was never read may have the channel.
+func (h *api) statisticsOf(r *http.Request, topic, channel string) (*clusterinfo.View, string, error) {
+	v, message, err := h.monitor.viewWith(r, topic, channel)
+	if v == nil {
+		return nil, "", err
+	}
+	var nodes []*clusterinfo.Node
+	if t := v.Topic(topic); t != nil {
+		for _, on := range t.Nodes {
+			nodes = append(nodes, on.Node)
+		}
+	}
+	return v, message, cmp.Or(requireStatistics(nodes), err)
+}
+
 func (h *api) showTopic(r *http.Request) (any, error) {
-	v, message, err := h.monitor.viewWith(r, chi.URLParam(r, "topic"), "")
+	v, message, err := h.statisticsOf(r, chi.URLParam(r, "topic"), "")
 	if err != nil {
 		return nil, err
 	}
@@ -236,6 +282,7 @@ func newChannel(c *clusterinfo.Channel) *channelJSON {
 		Paused:           c.Paused,
 		Policy:           c.Policy,
 		E2ELatency:       &latencyJSON{Topic: c.Topic, Channel: c.Name, Host: "*"},
+		DeliveryCount:    c.ZoneLocal + c.RegionLocal + c.Global,
 		ZoneLocalCount:   c.ZoneLocal,
 		RegionLocalCount: c.RegionLocal,
 		GlobalCount:      c.Global,
@@ -267,6 +314,7 @@ func newChannelOnNode(n *clusterinfo.Node, topic string, c *clusterinfo.ChannelS
 		Paused:           c.Paused,
 		Policy:           c.Policy,
 		E2ELatency:       newLatency(c.E2ELatency),
+		DeliveryCount:    c.ZoneLocalCount + c.RegionLocalCount + c.GlobalCount,
 		ZoneLocalCount:   c.ZoneLocalCount,
 		RegionLocalCount: c.RegionLocalCount,
 		GlobalCount:      c.GlobalCount,
@@ -274,14 +322,14 @@ func newChannelOnNode(n *clusterinfo.Node, topic string, c *clusterinfo.ChannelS
 	}
 	for _, client := range c.Clients {
 		connected := time.Since(time.Unix(client.ConnectTime, 0)).Truncate(time.Second)
-		on.Clients = append(on.Clients, &clientJSON{n.Address, client, connected})
+		on.Clients = append(on.Clients, &clientJSON{n.Address, client, connected, n.TopologyRegion, n.TopologyZone})
 	}
 	return on
 }
 
 func (h *api) showChannel(r *http.Request) (any, error) {
 	topic, channel := chi.URLParam(r, "topic"), chi.URLParam(r, "channel")
-	v, message, err := h.monitor.viewWith(r, topic, channel)
+	v, message, err := h.statisticsOf(r, topic, channel)
 	if err != nil {
 		return nil, err
 	}
@@ -339,6 +387,9 @@ func withMissing(message string, nodes []string) string {
 func (h *api) counter(r *http.Request) (any, error) {
 	v, message, err := h.monitor.current(r)
 	if err != nil {
+		return nil, err
+	}
+	if err := requireStatistics(slices.DeleteFunc(slices.Clone(v.Nodes), func(n *clusterinfo.Node) bool { return !n.GoneSince.IsZero() })); err != nil {
 		return nil, err
 	}
 	type count struct {

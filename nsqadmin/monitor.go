@@ -87,6 +87,9 @@ func allPolled(v *clusterinfo.View) bool {
 	return !v.At.IsZero()
 }
 
+// hasResponded reports whether n has ever returned its statistics.
+func hasResponded(n *clusterinfo.Node) bool { return !n.StatsAt.IsZero() }
+
 var errNoAnswer = errors.New("no daemon has responded yet")
 
 // current returns the newest View and a warning about daemons that do not respond. It returns a
@@ -94,7 +97,11 @@ var errNoAnswer = errors.New("no daemon has responded yet")
 func (m *monitor) current(r *http.Request) (*clusterinfo.View, string, error) {
 	v := m.firstView(r.Context())
 	warnings, answered := daemonWarnings(v)
-	if !answered && len(v.Nodes) == 0 {
+	known := len(v.Nodes) > 0
+	if len(v.Lookupds) == 0 { // the nsqds are only configured addresses until one has responded
+		known = slices.ContainsFunc(v.Nodes, hasResponded)
+	}
+	if !answered && !known {
 		if len(warnings) == 0 {
 			warnings = []string{errNoAnswer.Error()}
 		}
@@ -114,11 +121,16 @@ func (m *monitor) viewWith(r *http.Request, topic, channel string) (*clusterinfo
 	if channel != "" {
 		about = aChannel
 	}
-	if checkExists(v, a, about) != nil && wire.ValidTopic(topic) && m.mayRefresh() { // it may be newer than the View
+	if (checkExists(v, a, about) != nil || awaitsFirstPoll(v.Topic(topic))) && wire.ValidTopic(topic) && m.mayRefresh() { // it may be newer than the View
 		m.refresh(r.Context(), topic)
 		v = m.view()
 	}
 	return v, message, checkExists(v, a, about)
+}
+
+// awaitsFirstPoll reports whether t has nsqds, and none has been polled yet.
+func awaitsFirstPoll(t *clusterinfo.Topic) bool {
+	return !t.Inactive() && !slices.ContainsFunc(t.Nodes, func(on *clusterinfo.TopicOnNode) bool { return hasResponded(on.Node) || on.Node.Err != nil })
 }
 
 // mayRefresh reports whether the daemons may be polled now to look for a missing topic or channel.

@@ -413,12 +413,13 @@ func TestAHungNsqdHoldsUpNobody(t *testing.T) {
 	})
 	started := time.Now()
 	in.await("/api/topics/t/c", "the channel", func(a reply) bool { return a.status == 200 })
-	for _, path := range []string{"/api/topics", "/api/topics/t", "/api/topics/t/c", "/api/nodes", "/api/nodes/" + hung.Addr().String(),
+	for _, path := range []string{"/api/topics", "/api/topics/t", "/api/topics/t/c", "/api/nodes",
 		"/api/counter", "/api/overview", "/topics", "/topics/t", "/topics/t/c", "/nodes", "/nodes/" + hung.Addr().String(), "/"} {
 		if got := in.get(path); got.status != 200 {
 			t.Errorf("%s: %d %s", path, got.status, got.body)
 		}
 	}
+	in.wantStatus(http.StatusBadGateway, "/api/nodes/"+hung.Addr().String())
 	if took := time.Since(started); took > 30*time.Second {
 		t.Errorf("it took %v", took)
 	}

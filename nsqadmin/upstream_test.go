@@ -84,7 +84,9 @@ func TestNsqdsThatLie(t *testing.T) {
 			return len(nodes) == 2 && in.monitor.view().Node(lying) != nil && allPolled(in.monitor.view())
 		})
 		for _, path := range []string{"/api/topics/t", "/api/topics/t/c", "/api/nodes/" + lying, "/api/counter", "/api/overview", "/topics/t", "/nodes/" + lying} {
-			if got := in.get(path); got.status != 200 && got.status != 404 {
+			if path == "/api/nodes/"+lying && !strings.HasPrefix(stats, `{"topics":[`) {
+				in.wantStatus(http.StatusBadGateway, path)
+			} else if got := in.get(path); got.status != 200 && got.status != 404 {
 				t.Errorf("%s with %s: %d %.300s", path, stats, got.status, got.body)
 			}
 		}
