@@ -74,7 +74,7 @@ func unenforced(v *clusterinfo.View) []clusterinfo.Enforcement {
 		}
 		switch {
 		case e.State == "" || e.State == clusterinfo.Enforcing || n.State == clusterinfo.Unknown || n.Stale() && !n.GoneSince.IsZero():
-		case len(stored.Policies) > 0 || e.State == clusterinfo.Outdated || e.State == clusterinfo.OtherCluster:
+		case len(stored.Policies) > 0 || e.HasOtherPolicies():
 			list = append(list, e)
 		}
 	}

@@ -257,6 +257,9 @@ func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo
 		}
 	}
 	p.audit.recordResults(ctx, v, all)
+	if warning := v.Distrust(v.Nodes).Warning("the registry's pauses"); warning != "" && a.name == pauseAction.name {
+		p.console.note("note: The pause is sent to each nsqd that has the queue now. It may not reach an nsqd that creates the queue later: %s.", warning)
+	}
 	return p.console.showResults(all)
 }
 

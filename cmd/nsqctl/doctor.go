@@ -150,7 +150,7 @@ var checks = map[string]string{
 	"member-down": "member", "member-behind": "member", "member-moving": "member", "removed": "member", "left-behind": "member", "registries-differ": "registry",
 	"certificate": "certificates", "data-path-lost": "disk", "little-disk": "disk", "disk-fills": "disk", "slow-disk": "fsync", "clock": "clocks", "versions": "versions",
 	"unregistered": "registered", "orphaned": "registered", "partly-registered": "registered", "no-nsqd-yet": "registered",
-	"namesakes": "broadcast", "nsqd-ill": "health", "nsqd-full": "health",
+	"replication-untrusted": "access", "namesakes": "broadcast", "nsqd-ill": "health", "nsqd-full": "health",
 }
 
 // addProblems adds the judge's problems as findings. Notes and silenced problems are warnings, and

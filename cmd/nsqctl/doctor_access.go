@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"nsqraft/internal/access"
+	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 )
 
@@ -20,7 +21,8 @@ type daemonPorts struct {
 	err              error
 }
 
-// checkAccess reports the ports that do not authenticate their clients.
+// checkAccess reports the ports that do not authenticate their clients, and the nsqds that distrust
+// the registry because of such a port.
 func (d *doctor) checkAccess(ctx context.Context, v *clusterinfo.View, nsqadmins []string) {
 	var daemons []*daemonPorts
 	for _, l := range v.Lookupds {
@@ -39,6 +41,10 @@ func (d *doctor) checkAccess(ctx context.Context, v *clusterinfo.View, nsqadmins
 	forEachConcurrently(len(daemons), func(i int) { daemons[i].fetch(ctx, d.daemons.client) })
 	for _, daemon := range daemons {
 		d.addAccess(daemon)
+	}
+	if distrust := v.Distrust(v.Nodes); len(distrust.NSQDs) > 0 {
+		d.warn("access", "nsqds", "to use policies, pauses in the registry or message replication, "+cluster.TrustAdvice,
+			"%s", distrust.Ignores("the registry's policies and pauses"))
 	}
 }
 

@@ -135,11 +135,6 @@ func (p *program) enforcement(ctx context.Context, v *clusterinfo.View, doc *pol
 	return p.daemons.client.PolicyEnforcement(ctx, doc, nodes, min(enforcementWait, p.daemons.timeout))
 }
 
-// hasOtherPolicies reports whether the nsqd is known to enforce other policies than the registry's.
-func hasOtherPolicies(e clusterinfo.Enforcement) bool {
-	return e.State == clusterinfo.Outdated || e.State == clusterinfo.OtherCluster
-}
-
 // notEnforcing returns the entries of all whose state is not Enforcing. It is never nil.
 func notEnforcing(all []clusterinfo.Enforcement) []clusterinfo.Enforcement {
 	return slices.DeleteFunc(append([]clusterinfo.Enforcement{}, all...), func(e clusterinfo.Enforcement) bool { return e.State == clusterinfo.Enforcing })
@@ -247,7 +242,7 @@ func (p *program) policiesPage(ctx context.Context) (*render.Page, error) {
 		rows = append(rows, policyRow{one, queues[one.Selector]})
 	}
 	for _, e := range notEnforcing(p.enforcement(ctx, cp.view, cp.doc)) {
-		if len(rows) > 0 || hasOtherPolicies(e) {
+		if len(rows) > 0 || e.HasOtherPolicies() {
 			p.console.note("warning: nsqd %s may not enforce these policies: %s", e.NSQD, e.Reason)
 		}
 	}

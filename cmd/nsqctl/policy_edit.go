@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/phrase"
@@ -84,7 +85,7 @@ func (p *program) planPolicy(ctx context.Context, edit policyEdit) (*policyPlan,
 	plan := &policyPlan{clusterPolicies: cp, change: change, result: result, expanded: looksExpanded(cp.view, change)}
 	if cp.doc.Revision == 0 {
 		for _, e := range p.daemons.client.PolicyEnforcement(ctx, cp.doc, cp.view.Nodes, 0) {
-			if e.State == clusterinfo.OtherCluster {
+			if e.State == clusterinfo.OtherCluster || e.State == clusterinfo.Untrusted {
 				plan.orphaned = append(plan.orphaned, e.NSQD)
 			}
 		}
@@ -205,15 +206,18 @@ func (con *console) showPolicyResult(plan *policyPlan) error {
 		return err
 	}
 	var failed []string
+	hint := "an nsqd applies it automatically once it is upgraded and connected; check with nsqctl policy ls"
 	for _, e := range others {
 		// An absent nsqd gets the policies when it registers again, and an old one has none to delete.
 		if plan.view.Node(e.NSQD).GoneSince.IsZero() && (e.State != clusterinfo.Unsupported || r.New != nil) {
 			failed = append(failed, e.NSQD)
 		}
+		if e.State == clusterinfo.Untrusted {
+			hint = cluster.TrustAdvice + "; the change then applies automatically"
+		}
 	}
 	if failed == nil {
 		return nil
 	}
-	return &failure{exitPartial, fmt.Errorf("the change is stored, but is not confirmed on %s", strings.Join(failed, ", ")),
-		"an nsqd applies it automatically once it is upgraded and connected; check with nsqctl policy ls"}
+	return &failure{exitPartial, fmt.Errorf("the change is stored, but is not confirmed on %s", strings.Join(failed, ", ")), hint}
 }

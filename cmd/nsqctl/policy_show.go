@@ -154,7 +154,7 @@ func (p *program) policyPage(ctx context.Context, selector policy.Selector) (*re
 		for _, r := range rows {
 			writePendingDeadLetters(out, r.name(), r.Pending, r.Blocked)
 		}
-		applies, differs := writeEffectivePolicies(out, rows), slices.ContainsFunc(enforcement, hasOtherPolicies)
+		applies, differs := writeEffectivePolicies(out, rows), slices.ContainsFunc(enforcement, clusterinfo.Enforcement.HasOtherPolicies)
 		if !applies && !differs {
 			out.Line(render.Faint, "No policy applies.")
 			return

@@ -158,8 +158,10 @@ func conditionCell(condition, pause string, inRegistry bool) render.Cell {
 }
 
 // writeRegistryPause writes a line if a topic or channel is paused in the registry.
-func writeRegistryPause(out *render.Writer, inRegistry, onNSQD bool) {
-	switch {
+func writeRegistryPause(out *render.Writer, v *clusterinfo.View, inRegistry, onNSQD bool) {
+	switch warning := v.Distrust(v.Nodes).Warning("the registry's pauses"); {
+	case inRegistry && warning != "":
+		out.Line(render.Warning, "paused in the registry, but %s", warning)
 	case inRegistry && onNSQD:
 		out.Line(render.Faint, "paused in the registry: the next nsqd that creates it starts it paused")
 	case inRegistry:
@@ -290,7 +292,7 @@ func (p *program) topicPage(ctx context.Context, name string) (*render.Page, err
 	}
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, render.Count(t.Depth), render.Count(t.MessageCount), render.Size(t.MessageBytes))
-		writeRegistryPause(out, t.PausedInRegistry, t.Paused)
+		writeRegistryPause(out, v, t.PausedInRegistry, t.Paused)
 		writeAppliedPolicy(out, t.Policy)
 		if t.Inactive() {
 			out.Line(render.Faint, "no nsqd has this topic: nothing was published to it, or the nsqds that had it are gone")

@@ -354,16 +354,16 @@ groups:
 
       - alert: NSQPoliciesNotEnforced # matches the jobs by their suffix; versions without policies lack the metric
         expr: |
-          label_replace(nsqd_policy_revision, "suffix", "$1", "job", "nsqd(.*)")
+          label_replace(nsqd_policy_revision > 0, "suffix", "$1", "job", "nsqd(.*)")
             < on (suffix) group_left max by (suffix) (label_replace(nsqlookupd_policy_revision, "suffix", "$1", "job", "nsqlookupd(.*)"))
-          or (label_replace(nsqd_healthy unless nsqd_policy_revision, "suffix", "$1", "job", "nsqd(.*)")
+          or (label_replace(nsqd_healthy unless nsqd_policy_revision > 0, "suffix", "$1", "job", "nsqd(.*)")
             and on (suffix) label_replace(nsqlookupd_policies > 0, "suffix", "$1", "job", "nsqlookupd(.*)"))
         for: 2m
         labels: {severity: degraded, problem: policies-not-enforced}
         annotations:
           summary: nsqd {{ $labels.instance }} does not enforce the current policies.
           description: >-
-            Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster.
+            Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster. With an auth server or roles, it also needs secured nsqlookupds or --lookupd-trust-unauthenticated.
 
       - alert: NSQDeadLetters
         expr: |

@@ -71,7 +71,7 @@ func (p *Poller) pollEnforcement(ctx context.Context, n *nodePoll, want *Registr
 		return Enforcement{NSQD: n.address, State: Enforcing}
 	}
 	has, err := p.client.policyRequest(ctx, n.address, &request{path: "/policies", cost: cost})
-	e := EnforcementOf(&want.Document, n.address, has, err)
+	e := EnforcementOf(&want.Document, n.address, has, err).explainedBy(stats, want.Cluster)
 	if e.State == Enforcing {
 		n.synced = synced
 	}

@@ -36,6 +36,8 @@ type NodeStats struct {
 	Refusals *progress.Refusals `json:"refusals,omitempty"`
 	Crashes  progress.Crashes   `json:"crashes,omitzero"`
 
+	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
+
 	clock time.Time // the response's Date header; zero if it had none
 }
 
@@ -252,6 +254,8 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 			err = dec.Decode(&s.Refusals)
 		case "crashes":
 			err = dec.Decode(&s.Crashes)
+		case "untrusted_lookupds":
+			err = dec.Decode(&s.UntrustedLookupds)
 		case "topics":
 			err = decodeEach(dec, s.addTopic)
 		case "producers":

@@ -20,6 +20,7 @@ const (
 	Unreachable  EnforcementState = "unreachable"   // the request failed, so the state is unknown
 	Outdated     EnforcementState = "outdated"      // it enforces an earlier revision
 	OtherCluster EnforcementState = "other-cluster" // it enforces the policies of another cluster
+	Untrusted    EnforcementState = "untrusted"     // it has other policies, and ignores those of this unauthenticated registry
 )
 
 // An Enforcement is the EnforcementState of one nsqd.
@@ -27,6 +28,11 @@ type Enforcement struct {
 	NSQD   string           `json:"nsqd"` // HTTP address
 	State  EnforcementState `json:"state"`
 	Reason string           `json:"reason,omitempty"` // empty for Enforcing
+}
+
+// HasOtherPolicies reports whether the nsqd is known to enforce other policies than the registry's.
+func (e Enforcement) HasOtherPolicies() bool {
+	return e.State == Outdated || e.State == OtherCluster || e.State == Untrusted
 }
 
 // EnforcementOf compares the registry's policies with the results of NSQDPolicies. An nsqd with a later
@@ -68,8 +74,8 @@ func (c *Client) PolicyEnforcement(ctx context.Context, registry *policy.Documen
 		wg.Go(func() {
 			for {
 				enforced, err := c.NSQDPolicies(ctx, n.Address)
-				results[i] = EnforcementOf(registry, n.Address, enforced, err)
-				if err != nil || results[i].State == Enforcing || !time.Now().Before(deadline) || !ctxtime.Sleep(ctx, enforcementRetry) {
+				results[i] = EnforcementOf(registry, n.Address, enforced, err).explainedBy(n.Stats, registry.Cluster)
+				if state := results[i].State; err != nil || state == Enforcing || state == Untrusted || !time.Now().Before(deadline) || !ctxtime.Sleep(ctx, enforcementRetry) {
 					return
 				}
 			}

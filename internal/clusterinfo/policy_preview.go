@@ -17,6 +17,10 @@ type PolicyPreview struct {
 	Unknown []string `json:"unknown_nsqds"`
 	// AfterUpgrade lists the upstream nsqds that Effects includes. Their messages are affected once they are upgraded.
 	AfterUpgrade []string `json:"after_upgrade_nsqds"`
+	// Untrusted lists the nsqds that ignore the change until they trust the registry. Effects includes them.
+	Untrusted []string `json:"untrusted_nsqds,omitempty"`
+
+	distrust string // the reason for Untrusted
 }
 
 // A QueueEffect is the estimated effect of a PolicyChange on one queue, summed over the nsqds.
@@ -38,7 +42,7 @@ func (p *PolicyPreview) Discards() bool {
 }
 
 // Sentences describes the preview with one sentence for each kind of effect, and one each for the
-// nsqds in AfterUpgrade and Unknown. It returns nil if there is nothing to report.
+// nsqds in AfterUpgrade, Untrusted and Unknown. It returns nil if there is nothing to report.
 func (p *PolicyPreview) Sentences() (sentences []string) {
 	sum := func(count func(QueueEffect) int64) (messages, queues string) {
 		var total int64
@@ -67,6 +71,9 @@ func (p *PolicyPreview) Sentences() (sentences []string) {
 	}
 	if len(p.AfterUpgrade) > 0 {
 		sentences = append(sentences, fmt.Sprintf("This includes the messages on %s, where the policy applies after an upgrade.", phrase.List(p.AfterUpgrade)))
+	}
+	if warning := (Distrust{p.Untrusted, p.distrust}).Warning("this change"); warning != "" {
+		sentences = append(sentences, warning+".")
 	}
 	if len(p.Unknown) > 0 {
 		sentences = append(sentences, fmt.Sprintf("An unknown number of messages may be discarded on %s, which did not respond.", phrase.List(p.Unknown)))
@@ -108,7 +115,8 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 			}
 		}
 	}
-	preview.Queues = len(changed)
+	distrust := v.Distrust(v.Nodes)
+	preview.Queues, preview.Untrusted, preview.distrust = len(changed), distrust.NSQDs, distrust.Reason
 	for _, queue := range slices.SortedFunc(maps.Keys(effects), policy.Selector.Compare) {
 		effect := effects[queue]
 		effect.Topic, effect.Channel = queue.Topic, queue.Channel

@@ -159,7 +159,7 @@ type Topic struct {
 	MessageCount, MessageBytes                       int64
 	Paused                                           bool           // on at least one nsqd
 	PausedOn                                         int            // number of nsqds on which it is paused
-	PausedInRegistry                                 bool           // an nsqd that creates the topic starts it paused
+	PausedInRegistry                                 bool           // an nsqd that creates the topic starts it paused; see View.Distrust
 	Nodes                                            []*TopicOnNode // sorted by address
 	Channels                                         []*Channel     // sorted by name; includes channels that exist only in the registry
 	Clients                                          int64          // consumers of all channels

@@ -20,6 +20,7 @@ var groupSummaries = map[string]string{
 	"dead-letters-blocked":  "queues cannot move their dead letters",
 	"policy-removals":       "queues had messages removed or rejected by a policy",
 	"policies-not-enforced": "nsqds do not enforce the current policies",
+	"replication-untrusted": "nsqds do not use the registry for message replication",
 	"auth-fails":            "nsqds have clients that fail to authenticate",
 	"consumers-fail":        "channels have failing consumers",
 	"time-outs":             "channels have messages that time out",

@@ -14,7 +14,7 @@
 //	nsqds.go        nsqds; publishing.go: refusals and crashes; replication.go: replicas and failovers;
 //	                losses.go: messages lost across a restart
 //	topics.go       topics; channels.go: channels; estimate.go: channels on upstream nsqds;
-//	                pauses.go: paused queues; policies.go: queue policies
+//	                pauses.go: paused queues; policies.go: queue policies; trust.go: nsqds that distrust the registry
 //	groups.go       grouping of similar problems; silences.go: silences; commands.go: suggested commands
 package judge
 

@@ -85,6 +85,7 @@ func (l *evaluation) nsqds() {
 		l.nsqd(n)
 		l.filling(n, disks)
 		l.unenforced(n)
+		l.untrustedReplication(n)
 		if !l.departed(n) {
 			l.verdict.NSQDs = append(l.verdict.NSQDs, n)
 		}

@@ -127,14 +127,38 @@ func (l *evaluation) registryPauses(t *clusterinfo.Topic) {
 			Why:  "It will start paused on the next nsqd that creates it.",
 			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, strings.Replace(name, " / ", " ", 1))})
 	}
-	if t.PausedInRegistry && !t.Paused {
+	if t.PausedInRegistry && !l.ignoredPause(t.Name, "", l.unpausedOn(t, "")) && !t.Paused {
 		add("", "topic", t.Name)
 	}
 	for _, c := range t.Channels {
-		if c.PausedInRegistry && !c.Paused {
+		if c.PausedInRegistry && !l.ignoredPause(t.Name, c.Name, l.unpausedOn(t, c.Name)) && !c.Paused {
 			add(c.Name, "channel", t.Name+" / "+c.Name)
 		}
 	}
+}
+
+// unpausedOn returns the nsqds on which t, or its channel if that is not empty, is not paused. If no
+// nsqd has that queue, it returns all nsqds, because any of them may create it.
+func (l *evaluation) unpausedOn(t *clusterinfo.Topic, channel string) (nodes []*clusterinfo.Node) {
+	exists := false
+	add := func(n *clusterinfo.Node, paused bool) {
+		if exists = true; !paused && !n.Stale() {
+			nodes = append(nodes, n)
+		}
+	}
+	if channel == "" {
+		for _, on := range t.Nodes {
+			add(on.Node, on.Stats.Paused)
+		}
+	} else {
+		for _, on := range t.Channel(channel).Nodes {
+			add(on.Node, on.Stats.Paused)
+		}
+	}
+	if !exists {
+		return l.view.Nodes
+	}
+	return nodes
 }
 
 // Advice for paused topics and channels.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/phrase"
 	"nsqraft/internal/policy"
@@ -243,7 +244,11 @@ func (l *evaluation) unenforced(n *clusterinfo.Node) {
 	if stored == nil || n.Stale() {
 		return
 	}
+	do := "Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster. " +
+		"With an auth server or roles, it also needs secured nsqlookupds or --lookupd-trust-unauthenticated."
 	switch n.Enforcement.State {
+	case clusterinfo.Untrusted:
+		do = "It keeps the policies that it has stored. Anyone may have changed the registry's, so check them with `nsqctl policy ls`. Then " + cluster.TrustAdvice + "."
 	case clusterinfo.Unsupported:
 		if len(stored.Policies) == 0 {
 			return
@@ -257,8 +262,8 @@ func (l *evaluation) unenforced(n *clusterinfo.Node) {
 	}
 	l.add(Problem{Kind: "policies-not-enforced", Severity: Degraded, NSQD: n.Address, Command: l.nsqctl("policy ls"),
 		What: "nsqd " + n.Address + " does not enforce the current policies.",
-		Why:  capitalize(n.Enforcement.Reason) + ".",
-		Do:   "Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster."})
+		Why:  capitalize(strings.TrimSuffix(n.Enforcement.Reason, "; "+cluster.TrustAdvice)) + ".",
+		Do:   do})
 }
 
 // removedBy returns the number of messages that a policy has removed from a queue. s may be nil.

@@ -419,7 +419,11 @@ func (w *world) nsqd(name string, what []string) error {
 		n.DiskFreeBytes = int64(number(what[1])) << 20
 	case "full":
 		n.Full = true
-	case "policies": // their revision, or "unsupported"
+	case "policies": // their revision, "unsupported" or "untrusted"
+		if what[1] == "untrusted" {
+			n.Enforcement = clusterinfo.Enforcement{NSQD: n.Address, State: clusterinfo.Untrusted, Reason: "it ignores policy changes, because nsqlookupd n1:4160 has no --auth-file; " + cluster.TrustAdvice}
+			break
+		}
 		var err error
 		if what[1] == "unsupported" {
 			err = clusterinfo.ErrNoPolicies

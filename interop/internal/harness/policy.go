@@ -71,6 +71,7 @@ func (c *Cluster) AwaitPolicies(nsqds ...*NSQD) {
 // A Queue is the entry of a channel, or of a topic's own queue, in nsqd's /stats.
 type Queue struct {
 	ChannelState
+	Paused bool
 	Policy struct {
 		Bytes, Pending             int
 		DeadLettered               PolicyCounter `json:"dead_lettered"`
