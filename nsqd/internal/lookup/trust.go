@@ -24,8 +24,8 @@ import (
 // the trust in the other links.
 const statementWait = 2 * time.Second
 
-// A statement is what an nsqlookupd last reported about itself. It outlasts the connection, so that
-// the restart of an unprotected member does not make its cluster trusted.
+// A statement is an nsqlookupd's last reported cluster and protection. It outlasts the connection, so
+// that the restart of an unprotected member does not make its cluster trusted.
 type statement struct {
 	cluster    string // "": unknown
 	protection wire.Protection
@@ -101,8 +101,8 @@ func (e *UntrustedError) Error() string {
 	return "this nsqd does not trust the registry, because " + e.Reason + "; " + cluster.TrustAdvice
 }
 
-// check returns nil if k can be trusted with what covers tests. The error is ErrUnreachable if k has
-// made no statement, and an *UntrustedError otherwise.
+// check returns nil if the protection of k's cluster satisfies covers. The error is ErrUnreachable if
+// k has made no statement, and an *UntrustedError otherwise.
 func (t *trust) check(k *link, covers func(wire.Protection) bool) error {
 	if !t.client.config.Guarded {
 		return nil
@@ -149,7 +149,7 @@ func describeProtection(p wire.Protection) string {
 	case wire.OpenRaftPort:
 		return "has an unauthenticated Raft port"
 	}
-	return "is too old to report whether it authenticates changes"
+	return "does not report whether it authenticates changes until it is upgraded"
 }
 
 // withholdsPauses reports whether the pauses in the next answer of k must be ignored. If so,
@@ -180,8 +180,8 @@ func (t *trust) ignore(k *link, kind string) {
 	}
 }
 
-// regained returns the links that are trusted now, but whose pauses were withheld. It forgets what
-// was logged about the clusters that are no longer distrusted.
+// regained returns the links that are trusted now, but whose pauses were withheld. It resets the
+// warnings about the clusters that are no longer distrusted.
 func (t *trust) regained() (links []*link) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -208,7 +208,7 @@ func (l *Client) reconsiderTrust() {
 	}
 }
 
-// Untrusted returns the nsqlookupds that the nsqd does not obey. It omits those of upstream NSQ,
+// Untrusted returns the nsqlookupds that the nsqd does not obey. It omits upstream nsqlookupds,
 // which have no policies, pauses or replication records.
 func (l *Client) Untrusted() (all []cluster.UntrustedLookupd) {
 	t := l.trust
