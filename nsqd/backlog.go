@@ -106,6 +106,9 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 			put = b.store.accept
 		}
 		if err := put(rest); err != nil {
+			if !stored && isDiskFull(err) {
+				b.store.reserve.refuse(b.store.health, spaceRequest{[]*backlog{b}, diskSize(rest)}, err)
+			}
 			b.store.forget(rest)
 			b.mu.Lock()
 			b.reserved -= room

@@ -22,6 +22,7 @@ type deadlines struct {
 	// Read-only.
 	path       string
 	durability durability
+	reserve    *reserve // may be nil
 
 	mu     sync.Mutex
 	byID   keyMap          // deadlines in Unix nanoseconds; negated while the message is parked
@@ -84,7 +85,7 @@ func (d *deadlines) add(batch []chunk) error {
 	d.mu.Unlock()
 	d.writing.Lock()
 	defer d.writing.Unlock()
-	return d.append(records)
+	return d.reserve.spend(int64(len(records)), func() error { return d.append(records) })
 }
 
 // replace is like add, but also drops the deadlines of those messages that are no longer deferred.
@@ -242,5 +243,5 @@ func (d *deadlines) clear() {
 func (d *deadlines) close() error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
-	return d.rewrite()
+	return d.reserve.spend(int64(d.len()*deadlineSize), d.rewrite)
 }

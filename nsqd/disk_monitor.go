@@ -26,6 +26,8 @@ type diskMonitor struct {
 	reclaimSpace func() // removes the consumed segments of all disk queues
 
 	free atomic.Pointer[int64] // bytes at the last check; nil if unknown
+
+	reserveFailed bool // the last adjustment of the reserve failed; owned by watchDisk
 }
 
 const (
@@ -54,6 +56,9 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 			}
 			if !d.writable() {
 				d.reclaimSpace()
+				if d.reserve != nil && d.reserve.acceptsAgain() {
+					d.health.succeeded(reserveName)
+				}
 				continue
 			}
 			for _, name := range names {
@@ -73,20 +78,42 @@ func (d *diskMonitor) writable() bool {
 	return probe(d.opts.DataPath) == nil
 }
 
-// full reports whether the last measurement found less than probeSize bytes free.
-func (d *diskMonitor) full() bool {
+// exhausted reports whether the last measurement found less than probeSize bytes free.
+func (d *diskMonitor) exhausted() bool {
 	free := d.free.Load()
 	return free != nil && *free < probeSize
+}
+
+// full reports whether the disk is exhausted, and new messages cannot stay in memory instead.
+func (d *diskMonitor) full() bool {
+	if d.reserve == nil {
+		return d.exhausted() && !d.opts.keepsMessagesInMemory()
+	}
+	_, inMemory := d.reserve.spare()
+	return d.exhausted() && inMemory < publishMargin+queueOverhead
+}
+
+// survivesFullDisk implements health.survivesFullDisk. With a reserve, only a refused publish counts.
+// Without one, failed writes of messages count, as in upstream nsqd.
+func (d *diskMonitor) survivesFullDisk(name string) bool {
+	if d.reserve == nil {
+		return name == metadataName && d.opts.keepsMessagesInMemory()
+	}
+	return name != reserveName
 }
 
 // watchInterval is the interval between checks of the data directory. Messages acknowledged between
 // its loss and the next check are lost too.
 const watchInterval = time.Second
 
-// watchDisk periodically checks that the data directory still exists, measures its free space, and
-// calls reportState before each check. It runs in its own goroutine, because a
-// hung disk blocks the caller of these checks.
+// watchDisk periodically checks that the data directory still exists, maintains the reserve, measures
+// the free space, and calls reportState before each check. It runs in its own goroutine,
+// because a hung disk blocks the caller of these checks.
 func (d *diskMonitor) watchDisk(ctx context.Context, folder *durable.Folder, reportState func()) {
+	var growth <-chan struct{}
+	if d.reserve != nil {
+		growth = d.reserve.file.wake
+	}
 	for {
 		reportState()
 		err := folder.Check()
@@ -101,19 +128,40 @@ func (d *diskMonitor) watchDisk(ctx context.Context, folder *durable.Folder, rep
 			d.health.dataPathRestored()
 			d.log.Info("the data directory is available again", "path", d.opts.DataPath)
 		}
-		d.reserve.measure()
-		if free, err := diskspace.Free(filepath.Clean(d.opts.DataPath)); err == nil {
-			d.free.Store(&free)
-		} else {
-			d.free.Store(nil)
-		}
+		d.checkSpace()
 		select {
 		case <-time.After(watchInterval):
+		case <-growth:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
+
+// checkSpace adjusts the reserve and measures the free space.
+func (d *diskMonitor) checkSpace() {
+	wasExhausted := d.exhausted()
+	if r := d.reserve; r != nil {
+		if r.searched.Store(wasExhausted); wasExhausted {
+			d.reclaimSpace()
+		}
+		err := r.adjust()
+		if err != nil && !d.reserveFailed && d.health.dataPathError() == nil {
+			d.log.Warn(reserveWarning, "err", err)
+		}
+		d.reserveFailed = err != nil
+	}
+	if free, err := diskspace.Free(filepath.Clean(d.opts.DataPath)); err == nil {
+		d.free.Store(&free)
+	} else {
+		d.free.Store(nil)
+	}
+	if d.exhausted() && !wasExhausted && d.reserve != nil {
+		d.log.Warn("the disk is full; publishes succeed only while their messages fit in memory and in the disk reserve", "path", d.opts.DataPath)
+	}
+}
+
+const reserveWarning = "cannot preallocate the disk reserve; other programs can take the space that a shutdown needs"
 
 // probe writes, syncs and removes a test file in dir, or in the working directory if dir is empty.
 func probe(dir string) error {

@@ -94,7 +94,7 @@
 //	durability.go     the guarantee behind an acknowledged publish
 //	rounds.go         fair delivery from memory and disk
 //	compact.go        compaction of a channel's disk queue
-//	reserve.go        disk space reserved for in-memory messages
+//	reserve.go        disk space reserved for in-memory messages; reserve_file.go preallocates it
 //	loans.go          delivery of a topic's backlog on a full disk
 //	held.go           records that were read from disk and not yet released
 //	inspect.go        inspecting, deleting and moving queued messages
@@ -103,6 +103,7 @@
 //	policy.go         the enforcer of a queue's policy; policy_limits.go size limits,
 //	                  dead_letters.go attempts and expiry, policy_file.go the stored policies
 //	policy_queue.go   the size and the oldest messages of a topic or channel
+//	recovered.go      messages that size limits ignore after a crash; read_mark.go identifies them
 //	move.go           durable moves between queues; redrive.go moves on request
 //	deferred.go       deferred messages; deadlines.go persists their deadlines, in a keymap.go
 //	parked*.go        deferred messages whose bodies are only on disk

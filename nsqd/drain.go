@@ -1,6 +1,9 @@
 package nsqd
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 // drainTick is the interval at which a drain checks whether it is complete.
 const drainTick = 50 * time.Millisecond
@@ -23,7 +26,9 @@ func (d *drainer) start() {
 	}
 	d.env.log.Info("draining")
 	d.began()
-	if err := d.topics.flush(); err != nil {
+	endSpending := d.env.reserve.beginSpending()
+	err := errors.Join(d.env.metadata.persist(), d.topics.flush())
+	if endSpending(); err != nil {
 		d.env.log.Error("failed to write in-memory messages to disk; the drain continues with those messages only in memory", "err", err)
 	}
 	d.env.lookupd.Reconnect()

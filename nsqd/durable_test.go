@@ -111,6 +111,7 @@ func TestHealthEndsWithTheWant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := DefaultOptions()
 		o.DataPath = filepath.Join(t.TempDir(), "not there yet")
+		o.MemQueueSize = 0 // with a disk reserve, only a refused publish is a failure
 		s := New(o, hclog.NewNullLogger())
 		s.background.Go(func() { s.disk.watchHealth(s.stopping) })
 		s.health.failed("idle", &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC})

@@ -22,12 +22,19 @@ type health struct {
 	// damaged, if not nil, is called when a disk queue has lost messages. It is set before any queue is opened.
 	damaged func()
 
+	// survivesFullDisk, if not nil, reports whether traffic continues although the named part lacks
+	// disk space. Such a failure is not recorded.
+	survivesFullDisk func(name string) bool
+
 	mu       sync.Mutex
 	failures map[string]error
 	count    atomic.Int32 // len(failures), so that the hot path needs no lock
 }
 
 func (h *health) failed(name string, err error) {
+	if h.survivesFullDisk != nil && isDiskFull(err) && h.survivesFullDisk(name) {
+		return
+	}
 	h.mu.Lock()
 	_, known := h.failures[name]
 	_, lost := h.failures[dataPathName] // explains all later failures, so they are not logged
@@ -91,15 +98,15 @@ func (h *health) err() error {
 	return h.failures[slices.Min(slices.Collect(maps.Keys(h.failures)))]
 }
 
+// isDiskFull reports whether err means that the disk is full or the quota is exceeded.
+func isDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
 // isShortage reports whether err is a shortage that may be temporary: of disk space or of file
 // descriptors.
 func isShortage(err error) bool {
-	for _, want := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE} {
-		if errors.Is(err, want) {
-			return true
-		}
-	}
-	return false
+	return isDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
 // shortages returns the names of the failures that were caused by such a shortage.

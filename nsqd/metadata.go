@@ -23,11 +23,12 @@ import (
 // A metadataFile maintains nsqd.dat, which stores the topics and channels across restarts.
 type metadataFile struct {
 	// Read-only.
-	opts   *Options
-	log    hclog.Logger
-	health *health
-	topics func() []savedTopic // returns the content to write
-	notify func(event)         // called for each event after an attempt to write it
+	opts    *Options
+	log     hclog.Logger
+	health  *health
+	reserve *reserve            // may be nil
+	topics  func() []savedTopic // returns the content to write
+	notify  func(event)         // called for each event after an attempt to write it
 
 	found   bool         // the file existed when the server was opened; read-only afterwards
 	loaded  atomic.Bool  // the file was loaded or is absent, so it may be overwritten
@@ -163,7 +164,7 @@ func (f *metadataFile) save() error {
 	if err != nil {
 		return err
 	}
-	if err := writeFile(path, b); err != nil {
+	if err := f.reserve.spend(int64(len(b)), func() error { return writeFile(path, b) }); err != nil {
 		return permission.Explain(err, f.opts.DataPath)
 	}
 	f.saved.Store(version)

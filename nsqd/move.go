@@ -200,7 +200,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s publishBatch
 	for i, b := range bodies {
 		copy(s.reserve(len(b), len(bodies)-i-1), b)
 	}
-	claim, err := t.claimSpace(channels, diskSize(s.chunks), 0, rewriteMargin)
+	claim, err := t.claimSpace(channels, diskSize(s.chunks), 0, rewriteMargin, straightToDisk)
 	if err != nil {
 		return s, receipt, err
 	}

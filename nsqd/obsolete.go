@@ -81,7 +81,7 @@ func (c *Channel) saveObsolete() {
 	if err == nil {
 		file.Queue = string(meta)
 		text, _ := json.Marshal(file) // strings always have an encoding
-		err = writeFile(c.storeFile(obsoleteSuffix), text)
+		err = c.env.reserve.spend(int64(len(text)), func() error { return writeFile(c.storeFile(obsoleteSuffix), text) })
 	}
 	if err != nil {
 		c.env.log.Warn("cannot save the IDs of deleted and finished messages; they will be delivered again",

@@ -48,7 +48,7 @@ type Options struct {
 	MaxBytesPerFile int64         `flag:"max-bytes-per-file" usage:"maximum size of a disk queue file, in bytes, before a new file is started"`
 	SyncEvery       int64         `flag:"sync-every" usage:"number of messages written per fsync; with 1, a publish is acknowledged only after its messages are synced to disk"`
 	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time between a write and its fsync"`
-	DiskReserve     int64         `flag:"disk-reserve" usage:"disk space to preallocate, in bytes, so that publishes succeed on a full disk while their messages can still be written at shutdown; with 0, nsqd reserves no space, and a shutdown on a full disk loses the messages in memory, as in upstream NSQ"`
+	DiskReserve     int64         `flag:"disk-reserve" usage:"disk space to preallocate beyond the messages in memory, in bytes, so that publishes succeed on a full disk and a shutdown can still write their messages; with 0, nsqd reserves no space, and a shutdown on a full disk loses the messages in memory, as in upstream NSQ"`
 
 	// Message replication.
 	Copies           int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 to replicate messages to another nsqd, which delivers them if this host is lost"`

@@ -23,7 +23,7 @@ type queueEnv struct {
 	crashes     crashRecord
 	zoneAware   bool
 	health      *health
-	reserve     *reserve // nil if no message is kept in memory only
+	reserve     *reserve // may be nil; see newReserve
 	metadata    *metadataFile
 	lookupd     *lookup.Client
 	replication replication.Log // nil without message replication

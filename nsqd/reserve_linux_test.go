@@ -15,14 +15,15 @@ import (
 
 const smallVolumeSize = 4 << 20
 
-// onTmpfs returns options for a data path on a new tmpfs; size 0 means unlimited.
+// onTmpfs returns options for a data path on a new tmpfs; size 0 means unlimited. The reserve has
+// little headroom, so that messages can fill the volume.
 func onTmpfs(t *testing.T, size int, memQueueSize int64) func(*Options) {
 	dir := t.TempDir()
 	if err := syscall.Mount("nsqraft-test", dir, "tmpfs", 0, fmt.Sprint("size=", size)); err != nil {
 		t.Skipf("needs permission to mount: %v", err)
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
-	return func(o *Options) { o.DataPath, o.MemQueueSize = dir, memQueueSize }
+	return func(o *Options) { o.DataPath, o.MemQueueSize, o.DiskReserve = dir, memQueueSize, 64<<10 }
 }
 
 // fillDisk publishes 1,000-byte messages to topic t until one is refused, and returns how many
@@ -139,9 +140,10 @@ func TestVolumeOfUnknownSizeAcceptsPublishes(t *testing.T) {
 	inLab(t, onTmpfs(t, 0, 1000), func(l *lab) { l.publish("t", "accepted") })
 }
 
-func TestShutdownSavesWhatFitsWhenAnotherProcessFillsTheDisk(t *testing.T) {
+func TestShutdownWithoutAReserveSavesWhatFits(t *testing.T) {
 	o := testOptions(t)
 	onTmpfs(t, smallVolumeSize, 10_000)(o)
+	o.DiskReserve = 0
 	s := New(o, nil)
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
@@ -245,9 +247,6 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 		"in memory, three channels": {n, []string{"a", "b", "c"}, false},
 	} {
 		for _, event := range []string{"none", "restart", "drain", "space returns"} {
-			if tt.filler && tt.memQueueSize > 0 && event == "drain" {
-				continue // the other process has taken the reserve
-			}
 			t.Run(name+"/"+event, func(t *testing.T) {
 				options := onTmpfs(t, smallVolumeSize, tt.memQueueSize)
 				inLab(t, options, func(l *lab) {
@@ -267,7 +266,7 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 						l.Drain()
 						fallthrough
 					case "restart":
-						if err := l.Close(); tt.filler && errors.Is(err, syscall.ENOSPC) {
+						if err := l.Close(); tt.filler && tt.memQueueSize == 0 && errors.Is(err, syscall.ENOSPC) {
 							l.closeErr = nil // nsqd.dat and the read position do not fit
 						}
 						l = newLab(l.t, options)

@@ -45,7 +45,7 @@ type Server struct {
 
 	// The components, created by New.
 	health      health
-	reserve     *reserve // nil if no message is kept in memory only
+	reserve     *reserve // may be nil; see newReserve
 	queues      *queueEnv
 	topics      *topicTable
 	metadata    *metadataFile
@@ -98,11 +98,12 @@ func New(opts *Options, log hclog.Logger) *Server {
 	s.policies = &policyFile{opts: opts, log: log, health: &s.health, apply: s.topics.applyPolicies, wake: make(chan struct{}, 1)}
 	s.lookupd = s.newLookupClient()
 	s.metadata = &metadataFile{
-		opts: opts, log: log, health: &s.health, topics: s.topics.saved, notify: s.register,
+		opts: opts, log: log, health: &s.health, reserve: s.reserve, topics: s.topics.saved, notify: s.register,
 		wake: make(chan struct{}, 1),
 	}
 	s.queues.lookupd, s.queues.metadata = s.lookupd, s.metadata
 	s.disk = &diskMonitor{opts: opts, log: log, health: &s.health, reserve: s.reserve, metadata: s.metadata, reclaimSpace: s.topics.reclaimSpace}
+	s.health.survivesFullDisk = s.disk.survivesFullDisk
 	s.replication = &replicator{
 		opts: opts, log: log, queues: &replicationQueues{env: s.queues, topics: s.topics},
 		opened: make(chan struct{}), stopping: s.stopping,
@@ -188,6 +189,10 @@ func (s *Server) openDataPath() (err error) {
 	if _, err := s.metadata.read(); err != nil { // first, so that a directory of a later version stays unchanged
 		return err
 	}
+	if err := s.reserve.open(s.opts); err != nil {
+		s.log.Warn(reserveWarning, "err", err)
+		s.disk.reserveFailed = true
+	}
 	s.policies.load()
 	if err := s.openReplication(); err != nil {
 		return err
@@ -237,6 +242,7 @@ func (s *Server) close() error {
 	s.http.close()
 	handedOver, err := s.replication.stop()
 	errs = append(errs, err)
+	defer s.reserve.beginSpending()()
 	if s.lock != nil {
 		if handedOver || s.topics.unfinishedCount() == 0 {
 			s.lookupd.Farewell()
@@ -248,6 +254,9 @@ func (s *Server) close() error {
 	s.auth.Close()
 	s.background.Wait()
 	s.policies.save() // a change that arrived during the shutdown
+	if err := s.reserve.close(); err != nil {
+		s.log.Warn("cannot release the disk reserve", "err", err)
+	}
 	s.dialer.Close()
 	if s.lock != nil {
 		errs = append(errs, s.lock.Close())

@@ -46,6 +46,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	if s.deadlines, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), o.durability()); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
+	s.deadlines.reserve = s.reserve
 	s.queue, err = diskqueue.Open(o.DataPath, name, diskqueue.Options{
 		MaxBytesPerFile: o.MaxBytesPerFile,
 		MinMessage:      headerSize,
@@ -54,6 +55,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		SyncTimeout:     o.SyncTimeout,
 		Hold:            true,
 		MayLetGo:        letGo,
+		RetryWrite:      s.reserve.spend,
 		Plausible:       plausible,
 		Log:             e.log,
 		Failed: func(err error) {
@@ -70,6 +72,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
 	}
 	s.loadHeadSince()
+	s.reserve.list(name, 1)
 	return s, nil
 }
 
@@ -200,6 +203,7 @@ func (s *store) remove() error {
 	s.health.succeeded(s.name) // a deleted store must not keep the server unhealthy
 	err := s.queue.Delete()
 	s.mark.reset(0)
+	s.reserve.list(s.name, -1)
 	s.deadlines.clear()
 	if closed := s.deadlines.close(); err == nil {
 		err = closed

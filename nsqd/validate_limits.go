@@ -38,6 +38,7 @@ func (o *Options) validateLimits() error {
 		positive("sync-timeout", o.SyncTimeout),
 		positive("output-buffer-timeout", o.OutputBufferTimeout),
 
+		inRange("disk-reserve", o.DiskReserve, 0, 1<<40),
 		inRange("copies", o.Copies, 1, 2),
 		inRange("copies-required", o.CopiesRequired, 1, 2),
 		inRange("max-connections", o.MaxConnections, 1, 1<<24),

@@ -1,4 +1,4 @@
-// Package diskspace reports the free space of a file system.
+// Package diskspace measures and allocates the space of a file system.
 package diskspace
 
 import "errors"

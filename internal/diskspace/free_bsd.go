@@ -16,3 +16,15 @@ func Free(dir string) (int64, error) {
 	}
 	return int64(st.Bavail) * int64(st.Bsize), nil
 }
+
+// Total returns the size in bytes of the file system of dir. It may block if the disk hangs.
+func Total(dir string) (int64, error) {
+	var st syscall.Statfs_t
+	if err := syscall.Statfs(dir, &st); err != nil {
+		return 0, err
+	}
+	if st.Blocks == 0 {
+		return 0, ErrUnknown
+	}
+	return int64(st.Blocks) * int64(st.Bsize), nil
+}

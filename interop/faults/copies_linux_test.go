@@ -49,7 +49,7 @@ func TestKeeperWithAFullDisk(t *testing.T) {
 	harness.SkipWithoutOurs(t)
 	disk := harness.NewTmpfs(t, "8m")
 	c := harness.StartCluster(t)
-	full := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + disk.Dir}, harness.TCPAddrs(c.Nodes)...)
+	full := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + disk.Dir, "--disk-reserve=65536"}, harness.TCPAddrs(c.Nodes)...)
 	owner := harness.StartNSQDWith(t, "ours", []string{"--copies=2", "--takeover-after=1s"}, harness.TCPAddrs(c.Nodes)...)
 	harness.Eventually(t, 20*time.Second, "there are copies", owner.ReportsCopies("Complete:true Problem:}"))
 	harness.MustSend(t, "POST", owner.HTTP, "/topic/create?topic=t", "")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 )
 
@@ -182,7 +183,11 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 				pieces[len(pieces)-1].file = nil
 			}
 			last = piece{created: true}
-			if last.segment, last.file, err = q.create(next); err != nil {
+			err = q.retry(0, func() (err error) {
+				last.segment, last.file, err = q.create(next)
+				return err
+			})
+			if err != nil {
 				break
 			}
 			next = last.segment.number + 1
@@ -190,12 +195,7 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 		}
 		last.start, last.end, last.messages = last.end, last.end+fits, messages
 		pieces = append(pieces, last)
-		var wrote int
-		wrote, err = last.file.WriteAt(frames[:fits], last.start)
-		if err == nil && int64(wrote) < fits {
-			err = io.ErrShortWrite
-		}
-		if err != nil {
+		if err = q.writeAt(last.file, frames[:fits], last.start); err != nil {
 			break
 		}
 		frames = frames[fits:]
@@ -228,6 +228,39 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 	b, unsynced = q.batch, q.unsynced
 	q.mu.Unlock()
 	return b, unsynced, nil
+}
+
+// retry calls write through Options.RetryWrite, if that is set.
+func (q *Queue) retry(size int64, write func() error) error {
+	if q.o.RetryWrite == nil {
+		return write()
+	}
+	return q.o.RetryWrite(size, write)
+}
+
+// retrySize is the number of bytes that writeAt writes at a time on a full disk.
+const retrySize = 64 << 10
+
+// writeAt writes all of b. If the disk is full, it writes b again in parts, for each of which
+// Options.RetryWrite can free space.
+func (q *Queue) writeAt(f file, b []byte, offset int64) error {
+	write := func(part []byte) error {
+		n, err := f.WriteAt(part, offset)
+		if err == nil && n < len(part) {
+			return io.ErrShortWrite
+		}
+		return err
+	}
+	if err := write(b); !isFull(err) || q.o.RetryWrite == nil {
+		return err
+	}
+	for part := range slices.Chunk(b, retrySize) {
+		if err := q.o.RetryWrite(int64(len(part)), func() error { return write(part) }); err != nil {
+			return err
+		}
+		offset += int64(len(part))
+	}
+	return nil
 }
 
 // fit returns how many bytes and messages of frames fit in a segment that already has size bytes.

@@ -50,6 +50,10 @@ type Options struct {
 	// failed write. Otherwise done is called after the write. Neither may call the queue.
 	Admit func(size int64) (done func(), err error)
 
+	// RetryWrite, if not nil, performs writes of about size bytes by calling write. It may free disk space
+	// and repeat a failed call. It must not call the queue.
+	RetryWrite func(size int64, write func() error) error
+
 	// Plausible reports whether a message can start with the given MinMessage bytes. The queue uses
 	// it to find the next message after corrupt data. If it is nil, corruption loses the rest of
 	// the segment.

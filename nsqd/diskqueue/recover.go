@@ -68,7 +68,7 @@ func (p position) before(o position) bool {
 
 // writeMeta atomically replaces the meta file. The caller runs a round, so calls do not overlap.
 func (q *Queue) writeMeta(s state) error {
-	err := q.replaceMeta([]byte(s.String()))
+	err := q.retry(maxMeta, func() error { return q.replaceMeta([]byte(s.String())) })
 	if err != nil {
 		return fmt.Errorf("write positions of disk queue %s: %w", q.name, err)
 	}
