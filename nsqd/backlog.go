@@ -321,6 +321,7 @@ func (b *backlog) unreserve(m *Message) {
 func (b *backlog) done(m *Message) {
 	b.unreserve(m)
 	if !m.finished {
+		b.recovered.comeBack(m)
 		b.recovered.remove(m)
 	}
 	m.finished = true
@@ -457,7 +458,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.volatileBytes = 0
 	b.releaseFinished()
 	b.unreadCopies, b.unreadCopyBytes, b.obsoleteCopies = 0, 0, 0
-	b.recovered.size = queueSize{}
+	b.recovered.size, b.recovered.away = queueSize{}, queueSize{}
 	if b.store == nil {
 		return nil
 	}

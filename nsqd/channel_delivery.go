@@ -115,6 +115,7 @@ func (c *Channel) deliver(co *consumer, batch []delivery) []delivery {
 			c.backlog.known[m.ID] = m
 		}
 		c.flights.add(m)
+		c.backlog.recovered.leave(m)
 		batch = append(batch, delivery{m.ID, m.Timestamp, m.Attempts, m.Body})
 	}
 	c.backlog.releaseFinished()
@@ -182,6 +183,7 @@ func (c *Channel) setCounts(co *consumer, ready, inFlight int64) {
 func (c *Channel) endFlight(m *Message) {
 	co := m.consumer
 	c.flights.remove(m)
+	c.backlog.recovered.comeBack(m)
 	m.consumer, m.due = nil, 0
 	c.setCounts(co, co.ready, co.inFlight-1)
 	if co.waits == waitReady || co.waits == waitCoalesce && co.inFlight < coalesceInFlight {

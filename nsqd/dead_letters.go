@@ -34,6 +34,7 @@ func (e *enforcer) divert(m *Message, wall int64) bool {
 	}
 	m.detachBody()
 	m.due = 0
+	e.recovered.leave(m)
 	if e.pending.push(chunk{count: 1, single: m}); e.saturated() && e.targetFull {
 		e.retryAt = 0
 	}
@@ -92,7 +93,9 @@ func (e *enforcer) saturated() bool {
 // takePending removes and returns the pending dead letters. mu is held.
 func (e *enforcer) takePending() (messages []*Message) {
 	for e.pending.len() > 0 {
-		messages = append(messages, e.pending.pop())
+		m := e.pending.pop()
+		e.recovered.comeBack(m)
+		messages = append(messages, m)
 	}
 	return messages
 }
@@ -102,7 +105,7 @@ func (e *enforcer) reconsider(messages []*Message) {
 	var queued []*Message
 	wall := time.Now().UnixNano()
 	for _, m := range messages {
-		if !e.divert(m, wall) {
+		if e.recovered.comeBack(m); !e.divert(m, wall) {
 			queued = append(queued, m)
 		}
 	}

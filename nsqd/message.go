@@ -35,6 +35,7 @@ type Message struct {
 	finished      bool      // finished or dropped
 	hasUnreadCopy bool      // an unread copy exists on disk
 	borrowed      bool      // the topic keeps the message on behalf of the channel; see loans.go
+	away          bool      // counted in recovered.away
 	ownsBody      bool      // Body shares its allocation with no other body
 	ticket        int64     // identifies its disk record in held; 0 if it has none, or only an unread copy
 	due           int64     // if in flight or deferred: the deadline, by queueEnv.clock

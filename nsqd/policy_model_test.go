@@ -59,7 +59,6 @@ type policyModel struct {
 	killed       bool
 	gone         map[int]bool // have left the source; a kill or a redrive can bring them back
 	fresh        map[int]bool // were published after the last kill
-	offset       queueSize    // see boundedSize
 }
 
 func playPolicies(t *testing.T, rt *rapid.T, crashing bool) {
@@ -163,7 +162,7 @@ func (m *policyModel) publish() {
 	if acted := err != nil || statusOf(m.source).Dropped.Total > dropped; acted && m.crashing && !m.policy.Exceeds(live.messages, live.bytes) {
 		m.rt.Fatalf("the limit of %+v acted on %+v of unfinished messages; error %v", m.policy, live, err)
 	}
-	if fresh := m.boundedSize(); err == nil && m.crashing && m.policy.Exceeds(fresh.messages, fresh.bytes) {
+	if fresh := m.boundedSize(); err == nil && m.crashing && m.policy.Overflow == policy.Reject && m.policy.Exceeds(fresh.messages, fresh.bytes) {
 		m.rt.Fatalf("a publish was accepted, and the channel has %+v of new messages under %+v", fresh, m.policy)
 	}
 	if !errors.Is(err, errQueueFull) {
@@ -175,15 +174,9 @@ func (m *policyModel) publish() {
 	time.Sleep(time.Millisecond)
 }
 
-// boundedSize returns the size that the limit bounds after a kill: that of the messages published since,
-// less the most that older messages in flight have offset.
+// boundedSize returns the size of the ready and deferred messages that were published since the last kill.
 func (m *policyModel) boundedSize() queueSize {
-	isOld := func(n int) bool { return !m.fresh[n] }
-	away := m.sizeOf(isOld, true).minus(m.sizeOf(isOld, false))
-	if m.killed {
-		m.offset = queueSize{max(m.offset.messages, away.messages), max(m.offset.bytes, away.bytes)}
-	}
-	return m.sizeOf(func(n int) bool { return m.fresh[n] }, false).minus(m.offset)
+	return m.sizeOf(func(n int) bool { return m.fresh[n] }, false)
 }
 
 // sizeOf returns the size of the source's distinct messages that keep selects.
@@ -265,7 +258,7 @@ func (m *policyModel) restart() {
 		m.must(os.CopyFS(opts.DataPath, os.DirFS(m.opts.DataPath)))
 	}
 	m.stop()
-	m.opts, m.offset = &opts, queueSize{}
+	m.opts = &opts
 	time.Sleep(5 * time.Millisecond) // so that message IDs differ
 	m.start()
 	if dropped := statusOf(m.source).Dropped.Total; kill && m.crashing && dropped > 0 {

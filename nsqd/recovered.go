@@ -18,7 +18,8 @@ import (
 type recovered struct {
 	upTo     atomic.Uint64  // their highest idNumber; may be read without the mutex
 	topic    *atomic.Uint64 // upTo of a channel's topic, which passes such messages on; read-only
-	size     queueSize      // includes the unread ones in backlog.discarded, and those in flight, which relax the limit
+	size     queueSize      // includes the unread ones in backlog.discarded
+	away     queueSize      // the part of size that is in flight or waits for the dead-letter topic
 	arriving queueSize      // those that are being written
 	stale    bool           // size may be too low; see recount
 }
@@ -33,6 +34,21 @@ func (r *recovered) remove(m *Message) {
 }
 
 func (r *recovered) subtract(m *Message) { r.size = r.size.minus(queueSize{1, m.frameSize()}).orZero() }
+
+// leave is called when a message goes to a consumer or starts to wait for the dead-letter topic. The
+// queue's size then omits it until comeBack.
+func (r *recovered) leave(m *Message) {
+	if !m.away && r.upTo.Load() != 0 && r.includes(m.ID) {
+		m.away, r.away = true, r.away.plus(queueSize{1, m.frameSize()})
+	}
+}
+
+// comeBack undoes leave, if that has applied to the message.
+func (r *recovered) comeBack(m *Message) {
+	if m.away {
+		m.away, r.away = false, r.away.minus(queueSize{1, m.frameSize()}).orZero()
+	}
+}
 
 // inherit includes the recovered messages of the channel's topic, if the message is one of them.
 func (r *recovered) inherit(id MessageID) {
@@ -56,7 +72,8 @@ func (r *recovered) remaining() uint64 {
 // counted returns the part of the queue's size that its limit counts. Only exactSize is sure not to
 // exceed that. mu is held.
 func (q queueRef) counted() queueSize {
-	return q.size().minus(q.recovered.size).minus(q.recovered.arriving).orZero()
+	r := &q.recovered
+	return q.size().minus(r.size.minus(r.away).orZero()).minus(r.arriving).orZero()
 }
 
 // putStored is store.put for a batch from another queue, which may have recovered messages. mu is not held.
