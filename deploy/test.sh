@@ -39,13 +39,7 @@ if ! timeout 10 docker info >/dev/null 2>&1; then
     say "no Docker Engine: skipped"
     exit 77
 fi
-if timeout 10 docker compose version >/dev/null 2>&1; then
-    compose=(docker compose)
-elif command -v docker-compose >/dev/null; then
-    compose=(docker-compose)
-else
-    die "there is a Docker Engine but neither 'docker compose' nor docker-compose"
-fi
+find_compose
 
 project=nsqraft-test-$$
 compat_image=nsqraft-test:$$-compat
@@ -146,9 +140,10 @@ timeout 300 docker/build.sh "$NSQRAFT_IMAGE" >/dev/null
 complete
 
 say "building $compat_image"
-busybox=$(static_busybox)
+busybox=$(compat_busybox)
 BUSYBOX=$busybox timeout 300 docker/build.sh "$compat_image" >/dev/null
 docker/test.sh "$NSQRAFT_IMAGE" "$compat_image"
+docker/test-alpine.sh "$compat_image"
 
 say "running the pods of the Kubernetes manifests"
 output=$(timeout 480 go test -C kubernetes/check -count=1 -timeout 7m -v -run '^TestPods' . 2>&1) || die "TestPods: $output"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # build.sh [NAME:TAG] builds the image and loads it into Docker. The default name is
 # nsqraft:latest. The target is Linux on this machine's architecture, or GOARCH if that is set.
-# If BUSYBOX names a static BusyBox binary, it builds the upstream-compatible variant, whose
+# If BUSYBOX names the result of busybox.sh, it builds the upstream-compatible variant, whose
 # default name is nsqraft:compat.
 set -eu
 name=nsqraft:latest

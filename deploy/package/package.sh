@@ -3,8 +3,9 @@
 # each target and, for Linux, a .deb, an .rpm and an image for "docker load". The output is
 # reproducible. The script requires the GNU tools.
 #
-# BUSYBOX_amd64 and BUSYBOX_arm64 name static BusyBox binaries by absolute path. Each adds the
-# upstream-compatible image for its architecture. MAINTAINER sets the packages' contact address.
+# BUSYBOX_amd64 and BUSYBOX_arm64 name results of deploy/docker/busybox.sh, by absolute path or
+# relative to the repository. Each adds the upstream-compatible image for its architecture.
+# MAINTAINER sets the packages' contact address.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 out=$(mkdir -p "$1" && cd "$1" && pwd)

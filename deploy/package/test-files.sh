@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test-files.sh DIST checks the release files of this machine's architecture in DIST, and "make
-# install". It starts no daemon. It requires root, containerd, lintian and busybox-static.
+# install". It starts no daemon. It requires root, containerd, lintian and musl-tools.
 set -euo pipefail
 dist=$(cd "$1" && pwd)
 cd "$(dirname "$0")/../.."
@@ -41,8 +41,8 @@ say "ok: the package has the files that Debian requires"
 
 # BusyBox has no bash syntax and few GNU extensions, so it stands in for the tools of macOS.
 mkdir "$work/tools" "$work/source"
-for tool in awk basename dirname head mkdir mktemp rm sed sh tr; do ln -s "$(static_busybox)" "$work/tools/$tool"; done
-ln -s "$(command -v install)" "$work/tools/" # Debian's BusyBox lacks it
+busybox=$(compat_busybox)
+for tool in awk basename dirname head install mkdir mktemp rm sed sh tr; do ln -s "$busybox" "$work/tools/$tool"; done
 tar -c --exclude=./{.git,bin,dist,artefacts,interop} . | tar -C "$work/source" -x
 install_without_go() { (umask 077 && PATH=$work/tools sh "$work/source/deploy/package/install.sh" "$work/installed" '/opt/n s&q' 2>&1); }
 [[ $(install_without_go) == *"run 'make build' first"* && ! -e $work/installed ]] || die "without Go and bin/, the installer does not explain the problem"

@@ -33,7 +33,7 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 say "building the packages"
-busybox=$(static_busybox)
+busybox=$(compat_busybox)
 export "BUSYBOX_$(go env GOARCH)=$busybox"
 make --no-print-directory package TARGETS="linux/$(go env GOARCH)" >"$work/log" 2>&1 || die "make package: $(tail -n 5 "$work/log")"
 deploy/package/test-files.sh dist

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -98,11 +99,11 @@ func (img *image) variant() ([][]file, process, error) {
 		// A named volume inherits the owner of the directory that it is first mounted on.
 		return [][]file{programs, {directory("data", 0o755, user), tmp}}, p, nil
 	}
-	p.Env, p.Cmd = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, []string{"/bin/sh"}
+	p.Env, p.Cmd = []string{"PATH=" + alpinePath}, []string{"/bin/sh"}
 	p.ExposedPorts["4170/tcp"] = struct{}{}
 	p.Labels["org.opencontainers.image.licenses"] = "MIT AND GPL-2.0-only"
 	shell, err := busyboxFiles(img.busybox, img.arch)
-	return [][]file{programs, append(shell, directory("data", 0o755, 0), tmp)}, p, err
+	return [][]file{programs, slices.Concat(alpineFiles(), shell, []file{directory("data", 0o755, 0), tmp})}, p, err
 }
 
 // write writes the archive to w.

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,13 +47,21 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// program writes the headers of an ELF program to a new file, and returns its path.
-func program(t *testing.T, machine elf.Machine, segment elf.ProgType) string {
+// program writes the headers of an ELF program and the names of all applets except those in without
+// to a new file, and returns its path.
+func program(t *testing.T, machine elf.Machine, segment elf.ProgType, without ...string) string {
 	var b bytes.Buffer
 	header := elf.Header64{Type: uint16(elf.ET_EXEC), Machine: uint16(machine), Version: 1, Phoff: 64, Ehsize: 64, Phentsize: 56, Phnum: 1}
 	copy(header.Ident[:], elf.ELFMAG+"\x02\x01\x01")
 	path := filepath.Join(t.TempDir(), "busybox")
 	must(t, errors.Join(binary.Write(&b, binary.LittleEndian, header), binary.Write(&b, binary.LittleEndian, elf.Prog64{Type: uint32(segment)})))
+	for _, group := range applets {
+		for name := range strings.FieldsSeq(group.names) {
+			if !slices.Contains(without, name) {
+				b.WriteString(name + "\x00")
+			}
+		}
+	}
 	must(t, os.WriteFile(path, b.Bytes(), 0o700))
 	return path
 }
@@ -136,9 +145,10 @@ func TestVariants(t *testing.T) {
 
 func TestUnusableBusybox(t *testing.T) {
 	for want, path := range map[string]string{
-		"dynamically linked":   program(t, elf.EM_X86_64, elf.PT_INTERP),
-		"built for EM_AARCH64": program(t, elf.EM_AARCH64, elf.PT_LOAD),
-		"not a Linux program":  "image_test.go",
+		"dynamically linked":         program(t, elf.EM_X86_64, elf.PT_INTERP),
+		"built for EM_AARCH64":       program(t, elf.EM_AARCH64, elf.PT_LOAD),
+		"Linux: pgrep, pkill; build": program(t, elf.EM_X86_64, elf.PT_LOAD, "pgrep", "pkill"),
+		"not a Linux program":        "image_test.go",
 	} {
 		if err := newImage(t, 0o755, path).write(io.Discard); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)

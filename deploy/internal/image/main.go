@@ -4,8 +4,9 @@
 //	image [-busybox FILE] -arch GOARCH -version V -revision R ROOT NAME:TAG...
 //
 // ROOT is the root file system that deploy/docker/root.sh creates. By default, the image runs as
-// user 65532 and has no shell. With -busybox, it runs as root and has the commands of that static
-// BusyBox binary, like upstream NSQ's image. SOURCE_DATE_EPOCH sets all timestamps.
+// user 65532 and has no shell. With -busybox, it runs as root and has the users and directories of
+// Alpine Linux and the commands of that static BusyBox binary, like upstream NSQ's image.
+// SOURCE_DATE_EPOCH sets all timestamps.
 package main
 
 import (
