@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"nsqraft/interop/internal/harness"
 )
@@ -111,13 +112,12 @@ func (c *consumer) disconnect() error {
 		return nil
 	}
 	defer c.close()
-	err := c.conn.Conn.(*net.TCPConn).CloseWrite()
-	for err == nil {
-		_, err = c.conn.Next(stepTimeout)
+	if err := c.conn.Conn.(*net.TCPConn).CloseWrite(); err != nil {
+		return err
 	}
-	if errors.Is(err, io.EOF) {
-		return nil
-	}
+	// V2Client.Next would respond to a heartbeat, and fail on the closed side.
+	c.conn.SetReadDeadline(time.Now().Add(stepTimeout))
+	_, err := io.Copy(io.Discard, c.conn.R)
 	return err
 }
 
