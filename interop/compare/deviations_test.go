@@ -1,73 +1,78 @@
 package compare
 
 import (
+	"errors"
+	"net/url"
 	"slices"
-	"strings"
 
 	"nsqraft/interop/internal/harness"
 )
 
-// stopUpstreamNSQD is stopNSQD for upstream. It also deletes the ephemeral names that only this nsqd
-// had registered. nsqraft removes them at the disconnect, and upstream keeps them until it restarts.
-func (s *system) stopUpstreamNSQD(d *daemon) error {
-	// Otherwise the deletion of these channels would race with upstream's exit.
-	for q, c := range s.consumers {
-		if q.Daemon == d.Name && ephemeral(q.Channel) {
-			if err := c.disconnect(); err != nil {
-				return err
+// nsqraft's registry removes an ephemeral name with its last registration, and an ephemeral topic's
+// channels with the topic. Upstream removes an ephemeral name when an UNREGISTER leaves it without
+// registrations. This file applies nsqraft's rule to upstream's nsqlookupd, through its API.
+
+// ephemeralNames holds the ephemeral topics and channels of an nsqlookupd, and whether an nsqd has
+// registered each. The Daemon of each key is lookupd.
+type ephemeralNames map[queue]bool
+
+// ephemeralNames returns the ephemeral names among the given topics and their channels.
+func (d *daemon) ephemeralNames(topics []string) (ephemeralNames, error) {
+	var producers map[string][]harness.Producer // by category:topic:channel
+	if err := harness.Get(d.http, "/debug", &producers); err != nil {
+		return nil, err
+	}
+	listed, err := harness.Names(d.http, "/topics")
+	if err != nil {
+		return nil, err
+	}
+	names := make(ephemeralNames)
+	for _, topic := range topics {
+		if ephemeral(topic) && slices.Contains(listed, topic) {
+			names[queue{lookupd, topic, ""}] = len(producers["topic:"+topic+":"]) > 0
+		}
+		channels, err := harness.Names(d.http, "/channels?topic="+url.QueryEscape(topic))
+		if err != nil {
+			return nil, err
+		}
+		for _, channel := range channels {
+			if ephemeral(channel) {
+				names[queue{lookupd, topic, channel}] = len(producers["channel:"+topic+":"+channel]) > 0
 			}
-			if err := d.awaitIdle(false); err != nil {
-				return err
-			}
 		}
 	}
-	if !s.lookupdRuns() {
-		return s.stopNSQD(d)
-	}
-	registry := s.daemons[lookupd]
-	var registrations map[string][]harness.Producer // by category:topic:channel
-	if err := harness.Get(registry.http, "/debug", &registrations); err != nil {
-		return err
-	}
-	if err := s.stopNSQD(d); err != nil {
-		return err
-	}
-	var topics, channels []queue
-	for key, producers := range registrations {
-		if !ephemeral(strings.TrimSuffix(key, ":")) || len(producers) != 1 || producers[0].Addr() != d.http {
-			continue
-		}
-		if parts := strings.Split(key, ":"); parts[0] == "channel" {
-			channels = append(channels, queue{lookupd, parts[1], parts[2]})
-		} else {
-			topics = append(topics, queue{lookupd, parts[1], ""})
-		}
-	}
-	for _, q := range channels {
-		if err := registry.mustPost(deleteChannel, q); err != nil {
-			return err
-		}
-	}
-	for _, q := range topics {
-		if err := registry.mustPost(deleteTopic, q); err != nil {
-			return err
-		}
-	}
-	return nil
+	return names, nil
 }
 
-// deleteOrphanedChannels deletes the channels of the ephemeral topics that an upstream nsqlookupd no
-// longer lists. nsqraft removes them with the topic, and upstream keeps them until it restarts.
-func (s *system) deleteOrphanedChannels(topics []string) error {
-	if !s.lookupdRuns() || !slices.ContainsFunc(topics, ephemeral) {
+// alignEphemeralNames corrects an upstream nsqlookupd after an operation on the named daemon.
+func (s *system) alignEphemeralNames(name string, topics []string) error {
+	registry, before := s.daemons[lookupd], s.ephemeralNames
+	s.ephemeralNames = nil
+	if !registry.Started() {
 		return nil
 	}
-	registry := s.daemons[lookupd]
-	listed, err := harness.Names(registry.http, "/topics")
-	for _, topic := range topics {
-		if err == nil && ephemeral(topic) && !slices.Contains(listed, topic) {
-			err = registry.mustPost(deleteTopic, queue{lookupd, topic, ""})
+	after, err := registry.ephemeralNames(topics)
+	if s.ephemeralNames = after; err != nil || name == lookupd {
+		return err
+	}
+	var errs []error
+	for _, q := range sortedQueues(before) {
+		registered, listed := after[q]
+		_, topicListed := after[q.topic()]
+		switch {
+		case before[q] && !registered && q.Channel == "":
+			errs = append(errs, registry.mustPost(deleteTopic, q)) // also deletes the channels
+			delete(after, q)
+		case ephemeral(q.Topic) && q.Channel != "" && !topicListed:
+			delete(after, q)
+		case before[q] && !registered && listed:
+			errs = append(errs, registry.mustPost(deleteChannel, q))
+			delete(after, q)
+		case !before[q] && !listed && q.Channel == "":
+			errs, after[q] = append(errs, registry.mustPost(createTopic, q)), false
+		case !before[q] && !listed:
+			errs, after[q] = append(errs, registry.mustPost(createChannel, q)), false
 		}
 	}
-	return err
+	return errors.Join(errs...)
 }

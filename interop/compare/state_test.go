@@ -154,7 +154,7 @@ func (s *system) settled(name string, topics []string, expire bool) (st state, e
 			}
 		}
 	}
-	if err := s.deleteOrphanedChannels(topics); err != nil {
+	if err := s.alignEphemeralNames(name, topics); err != nil {
 		return st, err
 	}
 	st, err = s.observe(topics)
@@ -206,6 +206,6 @@ func (st state) lines() []string {
 }
 
 // sortedQueues returns the keys of m. A topic precedes its channels.
-func sortedQueues[V queueState | consumerState](m map[queue]V) []queue {
+func sortedQueues[V queueState | consumerState | bool](m map[queue]V) []queue {
 	return slices.SortedFunc(maps.Keys(m), func(a, b queue) int { return strings.Compare(a.String(), b.String()) })
 }

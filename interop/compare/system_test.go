@@ -23,6 +23,8 @@ type system struct {
 	daemons    map[string]*daemon
 	consumers  map[queue]*consumer // the latest consumer of each channel
 	probes     int
+
+	ephemeralNames ephemeralNames // after the last operation; only of upstream
 }
 
 // start starts the programs in binDir, with their files in dir. flags are passed to the nsqds. The
@@ -119,17 +121,31 @@ func publish(d *daemon, command string) (response string, err error) {
 }
 
 func (s *system) restartNSQD(d *daemon) error {
-	stop := s.stopNSQD
 	if s.isUpstream {
-		stop = s.stopUpstreamNSQD
+		if err := s.disconnectEphemeralConsumers(d); err != nil {
+			return err
+		}
 	}
-	if err := stop(d); err != nil {
+	if err := s.stopNSQD(d); err != nil {
 		return err
 	}
 	if err := d.start(); err != nil {
 		return err
 	}
 	return s.synchronize(d.Name)
+}
+
+// disconnectEphemeralConsumers prepares the exit of an upstream nsqd, which would otherwise race
+// with the deletion of these consumers' channels.
+func (s *system) disconnectEphemeralConsumers(d *daemon) error {
+	for q, c := range s.consumers {
+		if q.Daemon == d.Name && ephemeral(q.Channel) {
+			if err := errors.Join(c.disconnect(), d.awaitIdle(false)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // stopNSQD stops an nsqd and waits until the nsqlookupd has removed its registrations.

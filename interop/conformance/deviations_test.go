@@ -77,6 +77,14 @@ func TestDeviations(t *testing.T) {
 			ours:   "POST /channel/delete?topic=t%23ephemeral&channel=c: 404",
 		},
 		{
+			name:   "UNREGISTER of an ephemeral name that only an operator created",
+			why:    "upstream lets an nsqd that never registered the name remove it",
+			before: registered(post("/topic/create?topic=t%23ephemeral"), say("a", "UNREGISTER t#ephemeral\n")),
+			ask:    status("GET /lookup?topic=t%23ephemeral"),
+			stock:  "GET /lookup?topic=t%23ephemeral: 404",
+			ours:   "GET /lookup?topic=t%23ephemeral: 200",
+		},
+		{
 			name:  "a query that cannot be parsed",
 			why:   "who mistypes ?consistent=true would be given an old answer for a consistent one",
 			ask:   status("GET /topics?consistent=true;x", "GET /nodes?%"),
