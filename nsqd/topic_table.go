@@ -137,7 +137,11 @@ func (tt *topicTable) getOrCreate(name string) (*Topic, error) {
 	if tt.env.draining.Load() {
 		return nil, ErrClosing
 	}
-	return tt.create(name, false)
+	t, err := tt.create(name, false)
+	if err == nil {
+		t.subscription.AwaitFirstQuery()
+	}
+	return t, err
 }
 
 // create is like getOrCreate, but also works during a drain. paused applies to a new topic.

@@ -202,3 +202,28 @@ func TestUpstreamRuleDoesNotHoldATopicForRetries(t *testing.T) {
 		}
 	})
 }
+
+func TestCreatorOfATopicWaitsBrieflyForTheFirstQuery(t *testing.T) {
+	const latency = 20 * time.Millisecond
+	for name, tt := range map[string]struct {
+		registries []registry
+		want       time.Duration
+	}{
+		"no nsqlookupd":          {nil, 0},
+		"healthy":                {[]registry{{cluster: "x", latency: latency}}, latency},
+		"one member is frozen":   {[]registry{{cluster: "x", latency: latency}, {cluster: "x", stalled: time.Hour}}, latency},
+		"connections are closed": {[]registry{{down: true}}, 0},
+		"hung":                   {[]registry{{stalled: time.Hour}}, queryWait},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, _ := openWith(t, tt.registries...)
+				time.Sleep(time.Second)
+				begun := time.Now()
+				if subscribe(l, "t").sub.AwaitFirstQuery(); time.Since(begun) != tt.want {
+					t.Errorf("waited for %v, want %v", time.Since(begun), tt.want)
+				}
+			})
+		})
+	}
+}

@@ -18,13 +18,15 @@ type Topic interface {
 	Release()
 }
 
-// A Subscription keeps one topic up to date with the registry. Its methods do not block
-// and do not call the Topic. The caller must serialize them with the changes that they report.
+// A Subscription keeps one topic up to date with the registry. Its methods, except for
+// AwaitFirstQuery, do not block. None calls the Topic. The caller must serialize them with the changes that they report.
 type Subscription struct {
 	topics *topics
 	name   string
 	topic  Topic
 	number uint64 // the value of topics.created for a new topic; 0 for one that was loaded
+
+	queried chan struct{} // closed by endFirstQuery
 
 	// Guarded by topics.mu.
 	rules   *reconciler
@@ -49,6 +51,25 @@ func (l *Client) Resume(name string, topic Topic, stored *State) (s *Subscriptio
 		stored = &State{Phase: phaseAdopting}
 	}
 	return l.topics.add(name, topic, *stored, false)
+}
+
+// AwaitFirstQuery returns when the nsqlookupds have answered or failed a new topic's first query, or
+// after queryWait. The request that creates the topic calls it before its response, as in upstream nsqd.
+// A channel that is created elsewhere after that response then counts as a copy. No lock may be held.
+func (s *Subscription) AwaitFirstQuery() {
+	select {
+	case <-s.queried:
+	case <-time.After(queryWait):
+	}
+}
+
+// endFirstQuery ends AwaitFirstQuery. topics.mu is held.
+func (s *Subscription) endFirstQuery() {
+	select {
+	case <-s.queried:
+	default:
+		close(s.queried)
+	}
 }
 
 // State returns the state to store. It is nil if the nsqd has no nsqlookupd.

@@ -19,6 +19,8 @@ const (
 	minHold = 7 * time.Second
 	// shortHold bounds the wait for an answer that is unlikely to add a channel.
 	shortHold = time.Second
+	// queryWait bounds Subscription.AwaitFirstQuery, so that a hung nsqlookupd does not stall a publisher.
+	queryWait = 250 * time.Millisecond
 	// applyRetry is the delay after a topic has failed to create a channel.
 	applyRetry = time.Second
 )
@@ -99,7 +101,7 @@ func newTopics(c Config, log hclog.Logger) *topics {
 }
 
 func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subscription, held bool) {
-	s = &Subscription{topics: t, name: name, topic: topic, rules: newReconciler(state, t.mode), heard: make(map[*source]bool)}
+	s = &Subscription{topics: t, name: name, topic: topic, rules: newReconciler(state, t.mode), heard: make(map[*source]bool), queried: make(chan struct{})}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.all[name] = s
@@ -114,6 +116,8 @@ func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subs
 	if t.configured {
 		t.waiting[s], s.held = true, state.Phase != phaseAdopting
 		t.schedule(s)
+	} else {
+		s.endFirstQuery()
 	}
 	for _, src := range t.sources {
 		if src.ask(name, true); isNew && src.failing {
@@ -359,7 +363,11 @@ func (t *topics) ready(s *Subscription) bool {
 		if s.since.IsZero() { // not in add: loading the other topics may take long
 			s.since = time.Now()
 		}
-		if left := t.waitLimit(s) - time.Since(s.since); left > 0 {
+		limit, querying := t.waitLimit(s)
+		if left := limit - time.Since(s.since); left > 0 {
+			if !querying {
+				s.endFirstQuery()
+			}
 			t.scheduleAfter(s, left)
 			return false
 		}
@@ -384,8 +392,9 @@ func (t *topics) useStored(s *Subscription) {
 	s.answers = stored
 }
 
-// waitLimit returns how long s waits for its first answers, given those it has. mu is held.
-func (t *topics) waitLimit(s *Subscription) (limit time.Duration) {
+// waitLimit returns how long s waits for its first answers, given those it has. querying reports that a
+// source that is not failing has yet to answer. mu is held.
+func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool) {
 	unanswered := len(s.answers) == 0 && s.rules.phase == phaseNew
 	// A retry can only add copies. An ephemeral topic would drop the messages that exceed its memory.
 	if unanswered && t.configured && t.mode != CopyNone && !wire.Ephemeral(s.name) {
@@ -404,12 +413,12 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration) {
 			limit = max(limit, shortHold)
 		case s.heard[src] || stored || src.failing || consistent:
 		case represented || !src.identified || s.rules.phase == phaseFollowing:
-			limit = max(limit, shortHold)
+			limit, querying = max(limit, shortHold), true
 		default:
-			return t.hold
+			return t.hold, true
 		}
 	}
-	return limit
+	return limit, querying
 }
 
 // outageAt returns for how long all sources had been failing at the given time. It is 0 if any of them
@@ -432,6 +441,7 @@ func (t *topics) outageAt(when time.Time) time.Duration {
 func (t *topics) apply(s *Subscription) {
 	err := s.topic.Apply(s.next)
 	t.mu.Lock()
+	s.endFirstQuery()
 	if err != nil {
 		t.scheduleAfter(s, applyRetry)
 	}
