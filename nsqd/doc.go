@@ -84,7 +84,8 @@
 //
 //	server.go         Server: Open, Close and the exported methods
 //	topic_table.go    creating, finding and deleting topics; queue_env.go what they share
-//	topic.go          Topic: publish, channels, pause
+//	topic.go          Topic: publish, pause, close; topic_channels.go creates and deletes its
+//	                  channels, topic_pump.go passes its backlog to them
 //	channel.go        Channel: put, timeouts, subscriptions; channel_delivery.go take and finish,
 //	                  channel_close.go flush, close and delete
 //	consumer.go       a client's subscription to a channel
