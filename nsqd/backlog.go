@@ -393,12 +393,36 @@ const writeSizeLimit = 4 << 20
 // write moves messages that the caller took from memory to disk, using the space reserved for
 // them. It returns the chunks that were not written. mu is not held.
 func (b *backlog) write(batch []chunk) (left []chunk, err error) {
-	left, err = b.writeWith(b.store.put, batch)
-	written := volatileSize(batch[:len(batch)-len(left)])
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.account(-written)
-	return left, err
+	return b.writeReserved(batch, func(size int64) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.account(-size)
+	})
+}
+
+// writeReserved writes a batch for which the reserve holds space. After each part, written must release
+// the given size, so that the next part can use more of the reserve's file. mu is not held.
+func (b *backlog) writeReserved(batch []chunk, written func(size int64)) (left []chunk, err error) {
+	put := func(part []chunk) error {
+		err := b.store.put(part)
+		if err == nil {
+			written(volatileSize(part))
+		}
+		return err
+	}
+	r := b.store.reserve
+	if len(batch) == 0 || !r.lacksFreeSpace() {
+		return b.writeWith(put, batch)
+	}
+	// Only the file's slack can be freed in advance, so one chunk at a time is written.
+	r.scarce.Lock()
+	defer r.scarce.Unlock()
+	for i := range batch {
+		if _, err := b.writeWith(put, batch[i:i+1]); err != nil {
+			return batch[i:], err
+		}
+	}
+	return nil, nil
 }
 
 // writeUnreserved is writeWith for optional writes, which must leave the disk reserve intact.
@@ -487,7 +511,11 @@ func (b *backlog) close(messages []chunk) error {
 			read = append(read, p)
 		}
 	}
-	lost := b.salvage(volatile)
+	salvage := b.salvage
+	if b.store.reserve != nil && len(volatile) > 0 {
+		salvage = b.salvageOrRescue
+	}
+	lost := salvage(volatile)
 	// Messages that were read are written again to record their attempts. On a full disk they
 	// stay where they are.
 	left, err := read, error(nil)

@@ -346,7 +346,7 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.topic.reportQueue(c)
 	c.topic.mu.Unlock()
 	c.env.metadata.version.Add(1)
-	return c.env.metadata.persist()
+	return c.env.metadata.persistSetting()
 }
 
 // Empty drops all queued, deferred and in-flight messages.

@@ -75,7 +75,12 @@ func (c *Channel) flush() error {
 	c.mu.Unlock()
 	b.store.mark.cover(highestNumber(copies))
 	// Write the copies of in-flight messages first, so that they are soon read and recognized.
-	left, err := b.writeWith(b.store.put, singles(copies))
+	var released int64 // in advance; markRewritten releases it for good
+	left, err := b.writeReserved(singles(copies), func(size int64) {
+		b.store.reserve.add(-size)
+		released += size
+	})
+	defer func() { b.store.reserve.add(released) }()
 	if err == nil {
 		waiting, err = b.write(waiting)
 	}

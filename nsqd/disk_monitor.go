@@ -25,6 +25,8 @@ type diskMonitor struct {
 	metadata     *metadataFile
 	reclaimSpace func() // removes the consumed segments of all disk queues
 
+	low *atomic.Bool // receives the value of queueEnv.diskLow
+
 	free atomic.Pointer[int64] // bytes at the last check; nil if unknown
 
 	reserveFailed bool // the last adjustment of the reserve failed; owned by watchDisk
@@ -36,6 +38,9 @@ const (
 
 	// probeSize is the number of bytes that must fit for the disk not to count as full.
 	probeSize = 256 << 10
+
+	// lowSpace is the free space below which copied channels receive no messages.
+	lowSpace = 1 << 20
 )
 
 // watchHealth clears the failures caused by a shortage of disk space or file descriptors once a
@@ -156,6 +161,8 @@ func (d *diskMonitor) checkSpace() {
 	} else {
 		d.free.Store(nil)
 	}
+	free := d.free.Load()
+	d.low.Store(free != nil && *free < lowSpace)
 	if d.exhausted() && !wasExhausted && d.reserve != nil {
 		d.log.Warn("the disk is full; publishes succeed only while their messages fit in memory and in the disk reserve", "path", d.opts.DataPath)
 	}

@@ -96,6 +96,7 @@
 //	rounds.go         fair delivery from memory and disk
 //	compact.go        compaction of a channel's disk queue
 //	reserve.go        disk space reserved for in-memory messages; reserve_file.go preallocates it
+//	rescue.go         the last resort of a shutdown: messages in the reserve's own file
 //	loans.go          delivery of a topic's backlog on a full disk
 //	held.go           records that were read from disk and not yet released
 //	inspect.go        inspecting, deleting and moving queued messages

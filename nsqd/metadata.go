@@ -164,12 +164,27 @@ func (f *metadataFile) save() error {
 	if err != nil {
 		return err
 	}
-	if err := f.reserve.spend(int64(len(b)), func() error { return writeFile(path, b) }); err != nil {
+	if err := f.reserve.spend(int64(len(b)), func() error { return writeFile(path, b) }); err != nil && !(isDiskFull(err) && hasContent(path, b)) {
 		return permission.Explain(err, f.opts.DataPath)
 	}
 	f.saved.Store(version)
 	f.written.Store(true)
 	f.health.succeeded(metadataName)
+	return nil
+}
+
+// hasContent reports whether the file at path holds exactly b.
+func hasContent(path string, b []byte) bool {
+	stored, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(stored, b)
+}
+
+// persistSetting is persist after a pause or unpause, which has already taken effect. A full disk is not
+// an error if it does not stop traffic either: the write is retried, and a shutdown uses the reserve.
+func (f *metadataFile) persistSetting() error {
+	if err := f.persist(); !isDiskFull(err) || !f.opts.keepsMessagesInMemory() {
+		return err
+	}
 	return nil
 }
 

@@ -34,6 +34,7 @@ type queueEnv struct {
 	refusals refusals
 	policies atomic.Pointer[policy.Set] // see topicTable.applyPolicies
 	moves    atomic.Uint64              // counts the moves between queues, before their sources finish the messages
+	diskLow  atomic.Bool                // the last measurement found less than lowSpace bytes free
 	draining atomic.Bool                // new topics and messages are rejected
 	held     atomic.Bool                // delivery waits until replication knows which messages a failover took
 }

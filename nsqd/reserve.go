@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -40,6 +41,8 @@ type reserve struct {
 	free        func() (int64, error) // bytes available in the data path
 	segmentSize int64                 // --max-bytes-per-file
 	file        reserveFile
+	rescue      rescue
+	scarce      sync.Mutex // held while a flush writes on a full disk; see backlog.writeReserved
 
 	reserved atomic.Int64 // bytes for memory-only messages
 	listed   atomic.Int64 // bytes for nsqd.dat
@@ -97,6 +100,11 @@ func (r *reserve) measure() {
 
 // needed returns the bytes that a shutdown would write.
 func (r *reserve) needed() int64 { return r.reserved.Load() + r.listed.Load() }
+
+// lacksFreeSpace reports whether a flush is in progress and depends on the file.
+func (r *reserve) lacksFreeSpace() bool {
+	return r != nil && r.file.spending.Load() > 0 && r.freeBytes() < r.needed()+writeSizeLimit
+}
 
 // spare estimates the bytes that remain after all claims: for writes, which cannot use the file, and for
 // messages that stay in memory.

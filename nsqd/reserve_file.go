@@ -187,15 +187,15 @@ func (r *reserve) beginSpending() (end func()) {
 }
 
 // spend calls write, which needs about size bytes and changes nothing if it fails. If the disk is full
-// during a flush, spend frees that much of the file and tries again at once, until the file is empty.
-// Another program can therefore take only what was freed for one write.
+// during a flush, spend frees that much of the file and tries again at once. Another program can
+// take that space, so spend leaves enough of the file for the messages in memory; see rescue.go.
 func (r *reserve) spend(size int64, write func() error) error {
 	err := write()
 	if r == nil {
 		return err
 	}
 	for more := true; more && isDiskFull(err) && r.file.spending.Load() > 0; {
-		more = r.file.shrinkBy(roundUp(size) + blockSize)
+		more = r.file.shrinkBy(roundUp(size)+blockSize, roundUp(r.reserved.Load()))
 		err = write()
 	}
 	if isDiskFull(err) {
@@ -204,13 +204,16 @@ func (r *reserve) spend(size int64, write func() error) error {
 	return err
 }
 
-// shrinkBy frees up to n bytes, and reports whether there were any.
-func (f *reserveFile) shrinkBy(n int64) bool {
+// shrinkBy frees up to n of the bytes beyond keep, and reports whether there were any.
+func (f *reserveFile) shrinkBy(n, keep int64) bool {
 	f.resizing.Lock()
 	defer f.resizing.Unlock()
 	size := f.stat()
-	f.size.Store(max(0, size-n))
-	return size > 0 && os.Truncate(f.path, max(0, size-n)) == nil
+	if size <= keep {
+		return false
+	}
+	f.size.Store(max(keep, size-n))
+	return os.Truncate(f.path, max(keep, size-n)) == nil
 }
 
 // close removes the file after the last write. On a full disk it keeps the file, so that the next start

@@ -164,6 +164,9 @@ func TestShutdownUsesTheReserve(t *testing.T) {
 					}
 				}
 				l.close()
+				if dataPathBytes(t, l.opts.DataPath, rescueFileName) > 0 {
+					t.Error("some messages are not in upstream's format, although no other program took their space")
+				}
 				takeFreeSpace(t, l.opts.DataPath)
 				r = newDeliveryRig(newLab(l.t, volume), 100)
 				if saved := r.topics.unfinishedCount(); saved != want {

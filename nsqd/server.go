@@ -102,7 +102,7 @@ func New(opts *Options, log hclog.Logger) *Server {
 		wake: make(chan struct{}, 1),
 	}
 	s.queues.lookupd, s.queues.metadata = s.lookupd, s.metadata
-	s.disk = &diskMonitor{opts: opts, log: log, health: &s.health, reserve: s.reserve, metadata: s.metadata, reclaimSpace: s.topics.reclaimSpace}
+	s.disk = &diskMonitor{opts: opts, log: log, health: &s.health, reserve: s.reserve, metadata: s.metadata, reclaimSpace: s.topics.reclaimSpace, low: &s.queues.diskLow}
 	s.health.survivesFullDisk = s.disk.survivesFullDisk
 	s.replication = &replicator{
 		opts: opts, log: log, queues: &replicationQueues{env: s.queues, topics: s.topics},
@@ -198,6 +198,9 @@ func (s *Server) openDataPath() (err error) {
 		return err
 	}
 	if err := s.topics.load(); err != nil {
+		return err
+	}
+	if err := s.topics.loadRescued(); err != nil {
 		return err
 	}
 	if err := s.metadata.persist(); err != nil && !s.metadata.found {

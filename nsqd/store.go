@@ -195,7 +195,10 @@ func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
 // empty drops all messages.
 func (s *store) empty() error {
 	s.deadlines.clear()
-	return s.queue.Empty()
+	if err := s.queue.Empty(); !isDiskFull(err) { // the messages are gone, and only the positions lack space
+		return err
+	}
+	return nil
 }
 
 // remove drops all messages and the files.

@@ -39,6 +39,7 @@ type Topic struct {
 	loans        loans
 	channels     map[string]*Channel
 	destinations []*Channel          // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
+	ordinary     []*Channel          // destinations without the copies; nil if there are none of those
 	busy         map[string]struct{} // channels that are being created or deleted
 	busyChanged  *sync.Cond          // broadcast when busy changes
 	paused       bool
@@ -184,7 +185,7 @@ func (t *Topic) beginPublish(s *publishBatch) ([]*Channel, error) {
 	}
 	t.publishing.Add(1)
 	t.packer.pack(s)
-	return t.destinations, nil
+	return t.receivers(s.count), nil
 }
 
 // fanOut queues newly published messages in each of the channels, or in the topic if channels is
@@ -223,9 +224,12 @@ func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 // updateDestinations recomputes t.destinations after a change of the topic's channels or state, and
 // starts the pump if possible. mu is held.
 func (t *Topic) updateDestinations() {
-	t.destinations = nil
+	t.destinations, t.ordinary = nil, nil
 	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && t.hasOrdinaryChannel() {
 		t.destinations = slices.Collect(maps.Values(t.channels))
+		if slices.ContainsFunc(t.destinations, isCopy) {
+			t.ordinary = slices.DeleteFunc(slices.Clone(t.destinations), isCopy)
+		}
 		t.startPump()
 	}
 	t.wakePump()
@@ -252,7 +256,7 @@ func (t *Topic) SetPaused(paused bool) error {
 	t.updateDestinations()
 	t.mu.Unlock()
 	t.env.metadata.version.Add(1)
-	return t.env.metadata.persist()
+	return t.env.metadata.persistSetting()
 }
 
 // Empty drops the messages queued in the topic itself. Its channels keep their messages.

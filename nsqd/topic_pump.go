@@ -63,7 +63,8 @@ func (t *Topic) runPump() {
 		case b.memory.len() == 0:
 			err = t.readAhead()
 		default:
-			batch, channels := b.memory.popSome(min(room, readMessages)), t.destinations
+			batch := b.memory.popSome(min(room, readMessages))
+			channels := t.receivers(countOf(batch))
 			t.passing = int64(countOf(batch))
 			t.mu.Unlock()
 			err = t.moveToChannels(channels, batch)

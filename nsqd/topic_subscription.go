@@ -23,6 +23,26 @@ func (t *Topic) hasOrdinaryChannel() bool {
 	return false
 }
 
+// isCopy reports whether c is a copy. The topic's mutex is held.
+func isCopy(c *Channel) bool { return c.copied }
+
+// receivers returns the destinations of n messages. On a nearly full disk, the copies do not receive them,
+// and count them as dropped. A copy has no consumer, so it would use up the reserve and stop all
+// publishes. mu is held.
+func (t *Topic) receivers(n int) []*Channel {
+	if t.ordinary == nil || !t.env.diskLow.Load() {
+		return t.destinations
+	}
+	for _, c := range t.destinations {
+		if c.copied {
+			c.mu.Lock()
+			c.noteDropped(n)
+			c.mu.Unlock()
+		}
+	}
+	return t.ordinary
+}
+
 // adopt makes a copy an ordinary channel. mu is held.
 func (t *Topic) adopt(c *Channel) {
 	c.copied = false

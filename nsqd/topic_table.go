@@ -48,9 +48,16 @@ func (tt *topicTable) close() error {
 	// Write all messages before syncing any, so that a kill during the slow fsyncs loses nothing.
 	errs = append(errs, forEachConcurrently(topics, func(t *Topic) error {
 		t.beginClose()
-		return t.flush()
+		if err := t.flush(); !isDiskFull(err) { // otherwise close tries again, and reports any loss
+			return err
+		}
+		return nil
 	}))
 	errs = append(errs, forEachConcurrently(topics, (*Topic).close))
+	rescued, err := tt.env.reserve.saveRescued()
+	if errs = append(errs, err); rescued > 0 {
+		tt.env.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+"; the next start loads them, but upstream nsqd and older versions do not", "messages", rescued)
+	}
 	if tt.env.metadata.loaded.Load() {
 		if err := recordExit(tt.env.opts.DataPath); err != nil {
 			tt.env.log.Warn("cannot record the graceful exit; the next start will report a crash", "err", err)
