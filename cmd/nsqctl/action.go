@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/phrase"
 	"nsqraft/internal/suggest"
 	"nsqraft/internal/wire"
 )
@@ -72,6 +73,7 @@ type object struct {
 	Clients  int64    `json:"clients"`  // connected consumers
 	Nodes    []string `json:"nodes"`
 	stale    int
+	kept     int64 // see clusterinfo.Channel.KeptByTopic
 }
 
 var objectColumns = []render.Column[object]{
@@ -102,7 +104,7 @@ func topicObject(a action, t *clusterinfo.Topic) object {
 func channelObject(a action, t *clusterinfo.Topic, c *clusterinfo.Channel) object {
 	o := object{
 		Action: a.name, Topic: c.Topic, Channel: c.Name,
-		Messages: c.Unfinished(), Clients: c.Clients, Nodes: []string{}, stale: c.StaleNodes,
+		Messages: c.Unfinished(), Clients: c.Clients, Nodes: []string{}, stale: c.StaleNodes, kept: c.KeptByTopic(),
 	}
 	for _, n := range c.Nodes {
 		o.Nodes = append(o.Nodes, n.Node.Address)
@@ -257,6 +259,12 @@ func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo
 		}
 	}
 	p.audit.recordResults(ctx, v, all)
+	for _, o := range objects {
+		if a.takes && o.kept > 0 {
+			p.console.note("note: Topic %s still keeps %s for its first consumer, because %s is only a copy from the registry there. To discard them, run: nsqctl topic empty %s",
+				o.Topic, render.Plural(int(o.kept), "message"), o.Channel, phrase.Word(o.Topic))
+		}
+	}
 	if warning := v.Distrust(v.Nodes).Warning("the registry's pauses"); warning != "" && a.name == pauseAction.name {
 		p.console.note("note: The pause is sent to each nsqd that has the queue now. It may not reach an nsqd that creates the queue later: %s.", warning)
 	}

@@ -204,6 +204,13 @@ func (con *console) finishListing(q *messageQueue, shown int, more bool, incompl
 	default:
 		con.note("no messages are queued in %s", q)
 	}
+	if t := q.view.Topic(q.query.Topic); t != nil {
+		for _, c := range t.Channels {
+			if kept := c.KeptByTopic(); c.Name == q.query.Channel && kept > 0 {
+				con.note("the topic keeps %s for this copied channel; see nsqctl message ls %s", render.Plural(int(kept), "message"), t.Name)
+			}
+		}
+	}
 	if pending > 0 {
 		con.note("the listing omits %s of %s; see nsqctl policy show %s", render.Plural(int(pending), "pending dead letter"), q, q.query.Topic)
 	}

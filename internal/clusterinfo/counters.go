@@ -73,3 +73,12 @@ func (c *ChannelStats) Finished() int64 {
 	}
 	return c.Departed()
 }
+
+// KeptByTopic returns the number of messages that topics keep because the channel is only a copy there.
+// Depth excludes them.
+func (c *Channel) KeptByTopic() (messages int64) {
+	for _, on := range c.Nodes {
+		messages += on.Stats.TopicDepth
+	}
+	return messages
+}

@@ -111,7 +111,7 @@ func (f *policyFlow) destinations(t *TopicStats) (channels []*ChannelStats) {
 
 func (f *policyFlow) followTopic(t *TopicStats) {
 	channels, arriving := f.destinations(t), f.deadLetters[t.Name]
-	keepsMessages := t.Paused || !t.hasDurableChannel() // otherwise nsqd applies no policy to its own queue
+	keepsMessages := t.Paused || !t.hasDurableChannel() || !t.HasOrdinaryChannel() // otherwise nsqd applies no policy to its own queue
 	opens := func(c *ChannelStats) bool { return f.change.at(t.Name, c.Name).admitsMore() }
 	if keepsMessages && f.change.at(t.Name, "").admitsMore() || slices.ContainsFunc(channels, opens) {
 		for i := range arriving {

@@ -121,13 +121,13 @@ func (l *evaluation) channel(c *clusterinfo.Channel) Channel {
 		word = l.troubled(&p, c, &s)
 	case s.unattended != nil && s.consumers == 0:
 		word = l.noConsumer(&p, &s)
-		s.copied.explain(&p)
+		s.copied.explain(&p, len(s.unattended))
 	case s.unattended != nil:
 		word, p.Kind = "consumers elsewhere", "consumers-elsewhere"
 		p.What = fmt.Sprintf("Channel %s has no consumer on nsqd %s.", p.name(), phrase.List(s.unattended))
 		p.Why = phrase.Count(s.waiting, "message") + " " + phrase.Verb(s.waiting, "is", "are") + " queued"
 		l.undiscovered(&p, min(s.unattendedFor, s.servedFor))
-		s.copied.explain(&p)
+		s.copied.explain(&p, len(s.unattended))
 	}
 	out := Channel{State: calmState(c, &s, backlog), PausedAt: past.pausedAt()}
 	if p.Kind != "" {

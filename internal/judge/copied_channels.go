@@ -11,6 +11,9 @@ import (
 	"nsqraft/internal/progress"
 )
 
+// stopCopying is the advice for a copied channel that has no consumer.
+const stopCopying = "If the channel's consumers are not meant to use that nsqd, start it with --follow-channels=declared or --follow-channels=none, and delete the channel there."
+
 // copiedChannels summarizes the nsqds on which a channel is a copy from the registry and has a backlog.
 type copiedChannels struct {
 	nsqds   []string
@@ -37,8 +40,8 @@ func (c *copiedChannels) add(topic string, on *clusterinfo.ChannelOnNode) {
 	}
 }
 
-// explain extends p, a problem of messages without a consumer.
-func (c *copiedChannels) explain(p *Problem) {
+// explain extends p, a problem of messages without a consumer on the given number of nsqds.
+func (c *copiedChannels) explain(p *Problem, unattended int) {
 	if c.nsqds == nil {
 		return
 	}
@@ -46,7 +49,10 @@ func (c *copiedChannels) explain(p *Problem) {
 	if c.inTopic > 0 {
 		p.Why += fmt.Sprintf(", and the topic keeps %s for its first consumer", phrase.Count(c.inTopic, "message"))
 	}
-	p.Do += " If the channel's consumers are not meant to use that nsqd, start it with --follow-channels=declared or --follow-channels=none, and delete the channel there."
+	if p.Kind == string(progress.NoConsumer) && len(c.nsqds) == unattended {
+		p.Do = "No consumer of this channel has connected to that nsqd yet. Start one that discovers it."
+	}
+	p.Do += " " + stopCopying
 	if !c.filling {
 		p.Do += " That does not delete the topic's messages."
 	}

@@ -22,6 +22,7 @@ type enforcement struct {
 	rejecting    []string // addresses of the nsqds
 	rejections   int64    // messages in their latest bursts
 	rejectingFor time.Duration
+	copyRejects  bool // the channel is a copy from the registry on one of those nsqds
 
 	blocked    []string // addresses of the nsqds
 	blockedBy  string
@@ -92,6 +93,7 @@ func (l *evaluation) channelPolicy(c *clusterinfo.Channel, st State) State {
 	var e enforcement
 	for _, on := range c.Nodes {
 		e.add(on.Node, on.Stats.Policy)
+		e.copyRejects = e.copyRejects || on.Stats.Copied && slices.Contains(e.rejecting, on.Node.Address)
 	}
 	return l.enforced(Problem{Topic: c.Topic, Channel: c.Name}, &e, st)
 }
@@ -115,9 +117,12 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		if e.rejections > 0 {
 			why += "; " + phrase.Count(e.rejections, "message") + " rejected"
 		}
+		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy set`."
+		if e.copyRejects {
+			do += " " + stopCopying
+		}
 		report("full", Problem{Kind: "queue-full", Severity: Degraded, Since: l.ago(e.rejectingFor), Size: e.rejections,
-			What: capitalize(name) + " is rejecting publishes.", Why: why,
-			Do: "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy set`."})
+			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do})
 	}
 	if e.blocked != nil {
 		p := Problem{Kind: "dead-letters-blocked", Severity: Degraded, Since: l.ago(e.blockedFor), Size: e.pending,
