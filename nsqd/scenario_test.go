@@ -917,7 +917,7 @@ func TestStatsOfClients(t *testing.T) {
 }
 
 // A new topic begins with the channels that an nsqlookupd knows of it. Its messages
-// wait for them, and who publishes does not.
+// wait for them. The request that creates the topic waits for at most 250 ms.
 func TestPrecreatedChannels(t *testing.T) {
 	inLab(t, func(o *Options) { o.LookupdTCPAddresses = []string{"lookupd:4160"} }, func(l *lab) {
 		answers := make(chan string)
@@ -937,8 +937,8 @@ func TestPrecreatedChannels(t *testing.T) {
 		p.want("OK")
 		own := l.dial(sub("t", "own"), "RDY 1\n")
 		own.want("OK")
-		elapsed(t, begun, 0, "answered")
-		time.Sleep(500 * time.Millisecond)
+		elapsed(t, begun, 250*time.Millisecond, "answered")
+		time.Sleep(250 * time.Millisecond)
 		if c := l.channel("t", "own"); c.MessageCount != 0 {
 			t.Errorf("a channel has messages while others may come")
 		}
@@ -958,7 +958,7 @@ func TestPrecreatedChannels(t *testing.T) {
 		begun = time.Now()
 		c := l.dial(pub("u", "m"), sub("u", "c"), "RDY 1\n")
 		c.want("OK", "OK")
-		elapsed(t, begun, 0, "answered")
+		elapsed(t, begun, 250*time.Millisecond, "answered")
 		c.fin(c.wantMessage("m", 1))
 		elapsed(t, begun, 7*time.Second, "delivered")
 	})

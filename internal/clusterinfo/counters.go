@@ -78,7 +78,9 @@ func (c *ChannelStats) Finished() int64 {
 // Depth excludes them.
 func (c *Channel) KeptByTopic() (messages int64) {
 	for _, on := range c.Nodes {
-		messages += on.Stats.TopicDepth
+		if on.Stats != nil {
+			messages += on.Stats.TopicDepth
+		}
 	}
 	return messages
 }

@@ -1,0 +1,77 @@
+package ops
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+
+	"github.com/nsqio/go-nsq"
+
+	"nsqraft/interop/internal/harness"
+)
+
+func adviceOnCopiedChannels(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	served, other := harness.StartNSQDOf(o.T, "ours", harness.TCPAddrs(c.Nodes)...), harness.StartNSQDOf(o.T, "ours", harness.TCPAddrs(c.Nodes)...)
+	o.AwaitHealthy()
+	const stopCopying = " If the channel's consumers are not meant to use that nsqd, start it with --follow-channels=declared or --follow-channels=none, and delete the channel there."
+	fine := func(*nsq.Message) error { return nil }
+
+	other.Publish("kept", "x")
+	o.AwaitProblem("Topic kept has messages and no channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.")
+	harness.MustSend(o.T, "POST", c.Nodes[0].HTTP, "/channel/create?topic=kept&channel=c", "")
+	o.AwaitProblem("Channel kept / c has messages and no consumer.",
+		"No consumer of this channel has connected to that nsqd yet. Start one that discovers it."+stopCopying+" That does not delete the topic's messages.")
+	if _, _, said := harness.NSQCtl(o.T, o.Lookupds, "channel", "empty", "kept", "c", "--yes"); !strings.Contains(said, "nsqctl topic empty kept") {
+		o.T.Errorf("nsqctl channel empty does not report the topic's message:\n%s", said)
+	}
+	o.Connect(harness.Consumer(o.T, "kept", fine), other)
+	o.AwaitHealthy()
+
+	other.CreateTopic("regional")
+	other.CreateChannel("regional", "local")
+	o.Connect(harness.Consumer(o.T, "regional", fine), served)
+	other.AwaitQueue("regional/c", "is copied", func(q harness.Queue) bool { return q.Name == "c" })
+	other.Publish("regional", "x")
+	o.NSQCtl("channel delete regional local --yes")
+	o.AwaitProblem("Channel regional / c has no consumer on nsqd "+other.HTTP+".",
+		"Consumers normally discover an nsqd within two minutes. If they do not, they query nsqlookupds that do not list it, or cannot reach it at its --broadcast-address."+stopCopying)
+	o.Restart(other.Process, "--follow-channels=none")
+	harness.AwaitPing(o.T, other.Process, other.HTTP)
+	harness.MustSend(o.T, "POST", other.HTTP, "/channel/delete?topic=regional&channel=c", "")
+	o.AwaitHealthy()
+}
+
+func adviceOnUntrustedRegistry(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	auth := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Write([]byte(`{"ttl":3600,"authorizations":[{"topic":".*","channels":[".*"],"permissions":["publish","subscribe"]}]}`))
+	}))
+	defer auth.Close()
+	flags := []string{"--auth-http-address=" + auth.Listener.Addr().String(), "--copies=2", "--copies-auth-secret=secret"}
+	first, second := harness.StartNSQDWith(o.T, "ours", flags, harness.TCPAddrs(c.Nodes)...), harness.StartNSQDWith(o.T, "ours", flags, harness.TCPAddrs(c.Nodes)...)
+	const trust = "ecure all nsqlookupds (see docs/tls.md), or start nsqd with --lookupd-trust-unauthenticated."
+	o.AwaitProblem("does not use the registry for message replication.", "S"+trust)
+
+	first.CreateQueues("t/c")
+	harness.Eventually(o.T, harness.SeenTimeout, "the topic is registered", harness.Listed(o.Lookupds, "t", first.HTTP))
+	for _, target := range []string{"/topic/create?topic=later", "/topic/pause?topic=later", "/channel/create?topic=t&channel=c", "/channel/pause?topic=t&channel=c"} {
+		harness.MustSend(o.T, "POST", c.Nodes[0].HTTP, target, "")
+	}
+	const then = "`; to clear the pause, unpause it. For pauses to reach all nsqds, s" + trust
+	o.AwaitProblem("Topic later is paused in the registry, but not every nsqd accepts that pause.", "To pause it on the nsqds that have it now, run `nsqctl topic pause later"+then)
+	o.AwaitProblem("Channel t / c is paused in the registry, but not every nsqd accepts that pause.", "To pause it on the nsqds that have it now, run `nsqctl channel pause t c"+then)
+	o.NSQCtl("topic unpause later")
+	o.NSQCtl("channel unpause t c")
+
+	harness.NSQCtl(o.T, o.Lookupds, "policy", "set", "t", "--max-depth=5", "--yes") // fails, because no nsqd applies it
+	o.AwaitProblem("nsqd "+first.HTTP+" does not enforce the current policies.",
+		"It keeps the policies that it has stored. Anyone may have changed the registry's, so check them with `nsqctl policy ls`. Then s"+trust)
+	o.Restart(first.Process, "--lookupd-trust-unauthenticated=true")
+	o.Restart(second.Process, "--lookupd-trust-unauthenticated=true")
+	o.AwaitHealthy()
+}
