@@ -105,4 +105,5 @@ func TestShutdownLosesNothingWhileAnotherProgramKeepsWriting(t *testing.T) {
 	if got := startServer(t, volume).topics.unfinishedCount(); got != topics*each {
 		t.Errorf("%d messages after the restart, want %d", got, topics*each)
 	}
+	os.Remove(other.Name()) // the reserve may be gone, and the final shutdown writes the positions
 }
