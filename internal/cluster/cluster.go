@@ -113,6 +113,10 @@ type Member struct {
 	// a leader.
 	SlowWriteMS float64 `json:"slow_write_ms,omitempty"`
 
+	// BrokenLinks lists the member's broken links to other members, sorted by To. It is empty if
+	// the member did not respond to the queried member, or if its version does not report links.
+	BrokenLinks []BrokenLink `json:"broken_links,omitempty"`
+
 	// Behind is set by clients that request the status repeatedly. It is true if the member has still
 	// not applied the entries that another member had applied at the first request.
 	Behind bool `json:"behind,omitempty"`
