@@ -82,6 +82,12 @@ func TestKnownChannelsWithTLSAndRoles(t *testing.T) {
 	flags := []string{"--lookupd-tls", "--tls-root-ca-file=" + cert, "--lookupd-token=queue-token"}
 	first, second := harness.StartNSQDWith(t, "ours", flags, tcp), harness.StartNSQDWith(t, "ours", flags, tcp)
 	first.Publish("orders", "message")
+	// On a starved machine, the response to the publish can precede the answer to the topic's first query.
+	// A later answer on the same subscription shows that it has arrived.
+	second.CreateTopic("marker")
+	second.CreateChannel("marker", "m")
+	first.CreateTopic("marker")
+	harness.Eventually(t, harness.ReadyTimeout, "the subscription works", first.Channel("marker", "m", "", func(harness.ChannelState) bool { return true }))
 	second.CreateTopic("orders")
 	second.CreateChannel("orders", "a")
 	first.AwaitOrders(1, "a")

@@ -213,6 +213,7 @@ func TestCreatorOfATopicWaitsBrieflyForTheFirstQuery(t *testing.T) {
 		"healthy":                {[]registry{{cluster: "x", latency: latency}}, latency},
 		"one member is frozen":   {[]registry{{cluster: "x", latency: latency}, {cluster: "x", stalled: time.Hour}}, latency},
 		"connections are closed": {[]registry{{down: true}}, 0},
+		"recovered just now":     {[]registry{{cluster: "x", latency: latency, refusing: time.Second}}, latency},
 		"hung":                   {[]registry{{stalled: time.Hour}}, queryWait},
 	} {
 		t.Run(name, func(t *testing.T) {

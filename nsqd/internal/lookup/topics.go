@@ -392,8 +392,8 @@ func (t *topics) useStored(s *Subscription) {
 	s.answers = stored
 }
 
-// waitLimit returns how long s waits for its first answers, given those it has. querying reports that a
-// source that is not failing has yet to answer. mu is held.
+// waitLimit returns how long s waits for its first answers, given those it has. querying reports that an
+// attempt is in progress whose answer would give ordinary channels. mu is held.
 func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool) {
 	unanswered := len(s.answers) == 0 && s.rules.phase == phaseNew
 	// A retry can only add copies. An ephemeral topic would drop the messages that exceed its memory.
@@ -409,8 +409,8 @@ func (t *topics) waitLimit(s *Subscription) (limit time.Duration, querying bool)
 		}
 		_, stored := s.stored[src] // does not shorten minHold: the member may soon know more
 		switch {
-		case unanswered && src.failing && s.number > src.missed: // it may have recovered
-			limit = max(limit, shortHold)
+		case unanswered && src.failing && s.number > src.missed: // it may have recovered, and add has started a retry
+			limit, querying = max(limit, shortHold), true
 		case s.heard[src] || stored || src.failing || consistent:
 		case represented || !src.identified || s.rules.phase == phaseFollowing:
 			limit, querying = max(limit, shortHold), true
