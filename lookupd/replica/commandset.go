@@ -1,9 +1,11 @@
 package replica
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -16,11 +18,17 @@ import (
 // with each lease renewal, and the response carries the leader's complete table. The next leader
 // therefore knows the sets too, even those of members that are down. A member that has never
 // reported is assumed to have set 1.
+//
+// Each member also stores the table, because a member may stay down after all have restarted. The
+// stored entry counts only once that member has been silent for a whole lease: if it is running, it
+// may have been rolled back.
 type commandSets struct {
 	mu       sync.Mutex
 	own      uint32            // 0 means fsm.CommandSet; tests set it to simulate an older version
 	byServer map[string]uint32 // by server id
 	common   uint32            // the set that all members support, as last reported by the leader
+	stored   map[string]uint32 // byServer as it was before the restart
+	leading  time.Time         // the first renewal that this member handled since it last followed
 }
 
 // snapshot returns this member's command set and the table of all known sets, including its own.
@@ -45,12 +53,18 @@ func (c *commandSets) ownLocked() uint32 {
 func (c *commandSets) recordRenewal(req *peerpb.RenewRequest, members []raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.leading.IsZero() {
+		c.leading = time.Now()
+	}
 	of := make(map[string]uint32, len(members)) // drops former members
 	for _, m := range members {
 		id := string(m.ID)
 		known, ok := c.byServer[id]
 		if !ok {
 			known, ok = req.CommandSets[id]
+		}
+		if !ok && time.Since(c.leading) >= leaseTTL {
+			known, ok = c.stored[id]
 		}
 		if nodeOf(m.ID) == req.Node {
 			known, ok = 1, true // an older version does not send its server ID
@@ -69,7 +83,23 @@ func (c *commandSets) recordRenewal(req *peerpb.RenewRequest, members []raft.Ser
 func (c *commandSets) replace(resp *peerpb.RenewResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.byServer, c.common = resp.CommandSets, resp.CommandSet
+	c.byServer, c.common, c.leading = resp.CommandSets, resp.CommandSet, time.Time{}
+}
+
+// lastKnown returns the table to store: the last known set of each of the other members.
+func (c *commandSets) lastKnown(self raft.ServerID, members []raft.Server) (of map[string]uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, m := range members {
+		id := string(m.ID)
+		if set := cmp.Or(c.byServer[id], c.stored[id]); set != 0 && m.ID != self {
+			if of == nil {
+				of = make(map[string]uint32, len(members))
+			}
+			of[id] = set
+		}
+	}
+	return of
 }
 
 // supportedByAll returns the newest command set that all members support, including this one.

@@ -48,6 +48,29 @@ func TestCommandSetIsWhatAllMembersKnow(t *testing.T) {
 	})
 }
 
+func TestCommandSetOfAMemberThatStaysDownAfterAFullRestart(t *testing.T) {
+	t.Parallel()
+	for _, set := range []uint32{fsm.CommandSet, 3} {
+		inCluster(t, 3, func(t *testing.T, c *testCluster) {
+			absent := c.nodes["n3"]
+			absent.duties.commandSets.mu.Lock()
+			absent.duties.commandSets.own = set
+			absent.duties.commandSets.mu.Unlock()
+			time.Sleep(3 * maintenanceInterval)
+			for _, id := range c.ids {
+				c.kill(id)
+			}
+			running := []*testNode{c.start("n1"), c.start("n2")}
+			if got := c.leader().CommandSet(); got != 1 {
+				t.Errorf("the new leader uses command set %d before n3 could report a rollback", got)
+			}
+			for _, n := range running {
+				c.eventually(leaseTTL+time.Second, "%s uses command set %d", func() bool { return n.CommandSet() == set }, n.id, set)
+			}
+		})
+	}
+}
+
 func TestNewestKinds(t *testing.T) {
 	if least := fsm.CommandSetOf(fsm.SetPaused("", "", true)); newestKinds < least || newestKinds > fsm.CommandSet {
 		t.Errorf("it is set %d, want one from %d to %d", newestKinds, least, fsm.CommandSet)

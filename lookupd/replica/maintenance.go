@@ -27,7 +27,8 @@ type maintenance struct {
 	raft       *raft.Raft
 	store      *storage.Store
 	log        hclog.Logger
-	commandSet func() uint32 // the newest command set that all members support
+	commandSet func() uint32            // the newest command set that all members support
+	memberSets func() map[string]uint32 // see storage.Identity.CommandSets
 
 	replayed int64 // log bytes replayed at startup and not yet in a snapshot; owned by the caller of tick
 
@@ -44,6 +45,11 @@ func (u *maintenance) tick() {
 	if u.commandSet() >= moveSet {
 		if err := u.store.AllowMigration(); err != nil {
 			u.log.Error("cannot record on disk that all members are upgraded", "err", err)
+		}
+	}
+	if sets := u.memberSets(); len(sets) > 0 {
+		if err := u.store.ChangeIdentity(func(id *storage.Identity) { id.CommandSets = sets }); err != nil {
+			u.log.Debug("cannot record the versions of the other members on disk", "err", err)
 		}
 	}
 	if u.replayed+u.store.Log.LogBytes() > snapshotBytes {

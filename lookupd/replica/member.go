@@ -186,6 +186,8 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 		recordWriteLatency: m.transport.NoteDisk, opts: m.opts, fatal: env.Fatal, log: m.log,
 	}
 	m.maintenance = &maintenance{raft: m.raft, store: m.store, log: m.log, commandSet: m.duties.commandSet}
+	m.duties.commandSets.stored = m.store.Identity().CommandSets
+	m.maintenance.memberSets = func() map[string]uint32 { return m.duties.commandSets.lastKnown(q.self, q.servers()) }
 	m.report = &report{
 		quorum: q, local: m.local, reads: m.reads, membership: m.membership, duties: m.duties, maintenance: m.maintenance,
 		store: m.store, opts: m.opts, metrics: env.Metrics, http: env.HTTP, tcp: env.TCP, expiry: env.Expiry, started: started,

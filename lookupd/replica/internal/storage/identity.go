@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 
 	"github.com/hashicorp/raft"
 
@@ -33,6 +34,9 @@ type Identity struct {
 	// ID of the cluster before the last recovery. See replica.Member.Recover.
 	Recovering string `json:"recovering,omitempty"`
 	Former     string `json:"former_cluster_id,omitempty"`
+	// CommandSets holds the last known command set of each member, by Raft server ID. The map is
+	// replaced, never modified.
+	CommandSets map[string]uint32 `json:"command_sets,omitempty"`
 }
 
 func newIdentity(node string) Identity {
@@ -75,7 +79,7 @@ func (s *Store) ChangeIdentity(change func(*Identity)) error {
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()
 	id := s.identity
-	if change(&id); id == s.identity {
+	if change(&id); reflect.DeepEqual(id, s.identity) {
 		return nil
 	}
 	if err := s.Dir.SaveIdentity(id); err != nil {

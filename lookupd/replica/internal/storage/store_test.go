@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -40,7 +41,7 @@ func TestStorageKeepsIdentityLogAndMark(t *testing.T) {
 	}
 	s = mustOpenStorage(t, dir, "n1")
 	defer s.Close()
-	if s.identity != first {
+	if !reflect.DeepEqual(s.identity, first) {
 		t.Errorf("identity %+v, want %+v", s.identity, first)
 	}
 	if last, err := s.Log.LastIndex(); last != 1 || err != nil {
