@@ -2,6 +2,7 @@ package lookupd
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/internal/overlay"
+	"nsqraft/lookupd/replica"
 )
 
 // maxUncommittedWait caps a blocking query while the overlay is in use. Uncommitted changes have
@@ -20,6 +22,13 @@ const maxUncommittedWait = time.Second
 func (a *httpAPI) readMerged(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
 	q.merged = !q.consistent
 	return a.read(ctx, q, watch)
+}
+
+// servesOwnNSQDs reports whether q is answered although Readable returned err. A member that has never
+// caught up still knows the nsqds that are connected to it, like an upstream nsqlookupd. Without any,
+// it knows nothing, and an empty response would mislead its clients.
+func (a *httpAPI) servesOwnNSQDs(q *query, err error) bool {
+	return q.merged && errors.Is(err, replica.ErrNeverReady) && a.sessions.overlay() != nil && a.sessions.Len() > 0
 }
 
 // stateFor returns the current state for q. It does not wait for the cluster.

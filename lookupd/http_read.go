@@ -115,7 +115,7 @@ func (a *httpAPI) read(ctx context.Context, q *query, watch watch) (*fsm.View, h
 		if err := a.awaitConsistent(ctx); err != nil {
 			return nil, nil, err
 		}
-	} else if _, err := a.reg.Readable(ctx); err != nil {
+	} else if _, err := a.reg.Readable(ctx); err != nil && !a.servesOwnNSQDs(q, err) {
 		return nil, nil, errNodeNotReady
 	}
 

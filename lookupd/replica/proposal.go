@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,9 @@ var (
 	ErrUnknown = errors.New("outcome unknown")
 	// ErrNotReady means that this member has not caught up with the cluster since it started.
 	ErrNotReady = errors.New("not ready")
+	// ErrNeverReady is the ErrNotReady of a member that has waited --serve-stale-after for a leader,
+	// and has never caught up. Its stored registry is empty or incomplete.
+	ErrNeverReady = fmt.Errorf("%w: this member has never caught up with a cluster", ErrNotReady)
 )
 
 // RegisterTimeout limits the commit of one IDENTIFY, REGISTER or UNREGISTER, from the time it was

@@ -38,6 +38,7 @@ type reads struct {
 	log             hclog.Logger
 
 	ready    atomic.Bool   // to answer lookups; see becomeReady
+	stranded atomic.Bool   // see ErrNeverReady
 	readTerm atomic.Uint64 // term whose first entry the leader has applied; 0: does not lead
 	renewals atomic.Uint64 // number of lease renewals that a leader has answered
 	fresh    freshnessClock
@@ -49,10 +50,7 @@ type reads struct {
 // Registry.Readable.
 func (r *reads) readable(ctx context.Context) (*fsm.View, error) {
 	if !r.ready.Load() {
-		if r.departed() != "" || r.store.ClusterID() == "" {
-			return nil, ErrNotReady
-		}
-		return r.local.view(), ErrNotReady
+		return r.unready()
 	}
 	acked := r.acked()
 	if r.confirmedIndex() >= acked {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/fsm"
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
@@ -64,7 +65,7 @@ func (r *reads) recordRenewal(asked time.Time, applied uint64, age time.Duration
 // becomeReady enables reads once the local registry includes every write that the cluster had
 // acknowledged when the member started. After --serve-stale-after without a working leader, it
 // enables reads of the stored state instead. A member that has never been ready keeps waiting,
-// because its stored state may be an arbitrary part of the registry.
+// because its stored state may be an arbitrary part of the registry. It returns ErrNeverReady.
 //
 // A leader works once it has committed an entry, and only then answers renewals. Members with
 // full disks can elect one leader after another that never does.
@@ -103,9 +104,12 @@ func (r *reads) becomeReady(ctx context.Context) {
 		case <-tick.C:
 		case <-patience.C:
 			switch {
-			case !r.quorum.hasConfiguration(), r.departed() != "": // joinOrBootstrap or watchRemoval logs the reason
+			case r.departed() != "": // watchRemoval logs the reason
+			case !r.quorum.hasConfiguration(): // joinOrBootstrap logs the reason
+				r.stranded.Store(true)
 			case !r.store.Identity().WasReady:
-				r.log.Warn("no leader yet; rejecting lookups because this member has never caught up with the cluster")
+				r.log.Warn("no leader yet, and this member has never caught up with the cluster; it serves lookups only while nsqds are connected to it")
+				r.stranded.Store(true)
 			default:
 				r.log.Warn("no leader yet; serving lookups from the registry stored on disk, marked as stale", "index", r.local.view().Index())
 				r.open()
@@ -115,6 +119,22 @@ func (r *reads) becomeReady(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// unready returns the result of readable for a member that is not ready. The view is nil if the
+// member belongs to no cluster.
+func (r *reads) unready() (*fsm.View, error) {
+	if r.departed() != "" {
+		return nil, ErrNotReady
+	}
+	err := ErrNotReady
+	if r.stranded.Load() {
+		err = ErrNeverReady
+	}
+	if r.store.ClusterID() == "" {
+		return nil, err
+	}
+	return r.local.view(), err
 }
 
 // open enables reads, unless this member has left the cluster.
