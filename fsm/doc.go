@@ -46,6 +46,7 @@
 //	tree.go       the persistent map that holds topics, sessions and registrations
 //	view.go       queries
 //	fork.go       writable copies of a View, for a member without a quorum
+//	fork_forget.go  removing a name from a Fork whose registration was never committed
 //	hash.go       the incrementally updated hash of the state
 //	codec.go      encoding and decoding of log entries
 //	snapshot.go   the snapshot format, its writer and its frame reader

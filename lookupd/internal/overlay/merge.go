@@ -89,7 +89,7 @@ func (o *Overlay) plan(cached *fsm.View) plan {
 		}
 	}
 	p.changes += len(p.replayed)
-	if p.rebuild = p.rebuild || len(p.replayed) > 0; !p.rebuild {
+	if p.rebuild = p.rebuild || len(p.replayed) > 0 || o.retainsRemoved(p.mutations); !p.rebuild {
 		return p
 	}
 
@@ -102,6 +102,34 @@ func (o *Overlay) plan(cached *fsm.View) plan {
 	}
 	p.mutations = o.appendRemovals(p.mutations)
 	return p
+}
+
+// retainsRemoved reports whether a durable name that increments remove may stay known without a
+// registration, because a closed session had it or its registration may have been committed. Only a
+// rebuild shows such a name.
+func (o *Overlay) retainsRemoved(increments []*fsmpb.Mutation) bool {
+	topics := make(map[string]bool)
+	for _, m := range increments {
+		if n, registers := registration(m); !registers && !ephemeral(n.channel) {
+			topics[n.topic] = true
+		}
+	}
+	if len(topics) == 0 {
+		return false
+	}
+	for n := range o.names {
+		if topics[n.topic] {
+			return true
+		}
+	}
+	for s := range o.backlogged {
+		for _, m := range s.sent {
+			if n, registers := registration(m); registers && topics[n.topic] {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // appendRemovals appends the effect of the closed sessions to list.
@@ -137,6 +165,9 @@ func (p plan) applyTo(fork *fsm.Fork) {
 	}
 	for _, m := range p.mutations {
 		fork.Apply(m)
+		if n, registers := registration(m); !p.rebuild && !registers && !ephemeral(n.channel) {
+			fork.Forget(p.committed, n.topic, n.channel) // as in the net effect, where the two cancel out
+		}
 		if change := m.GetSetActive(); change != nil && !change.Active {
 			// The sessions on other members must not keep a silent nsqd listed.
 			fork.Apply(fsm.FinishReplay(change.Session))

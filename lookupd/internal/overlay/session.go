@@ -95,7 +95,7 @@ func (s *Session) Defer(m *fsmpb.Mutation, attempt *replica.Proposal) error {
 		s.unsent.add(m, s.mayHold)
 	}
 	s.account()
-	if registers || ephemeral(n.channel) {
+	if n.topic != "" {
 		o.increment(m)
 	} else {
 		o.invalidate()
