@@ -20,11 +20,13 @@ type conn struct {
 	net           *Network
 	local, remote addr
 	peer          *conn
+	dialled       bool // this end opened the connection
 
 	// Guarded by net.mu.
 	arrived inbox // data available to Read
 	transit inbox // data in transit or held back by a cut link
 	due     int   // number of bytes in transit whose delay has elapsed
+	stalled bool  // the data in transit is behind a write that DropLarge holds back
 	writing bool  // a Write is in progress; others wait, so that writes do not interleave
 	closed  bool
 	deaf    bool // CloseRead was called
@@ -110,6 +112,9 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			}
 			room := window - len(c.peer.arrived.bytes) - len(c.peer.transit.bytes)
 			if m := min(room, len(b)-n); m > 0 && !c.peer.deaf {
+				if limit, ok := c.net.maxWrite[[2]string{hostOf(string(c.local)), hostOf(string(c.remote))}]; ok && m > limit {
+					c.peer.stalled = true
+				}
 				c.peer.transit.bytes = append(c.peer.transit.bytes, b[n:n+m]...)
 				c.peer.sentLocked(m)
 				n += m
@@ -138,7 +143,11 @@ func (c *conn) sentLocked(n int) {
 
 // arriveLocked makes the due bytes readable if the link is up.
 func (c *conn) arriveLocked() {
-	if !c.net.linkedLocked(hostOf(string(c.local)), hostOf(string(c.remote))) {
+	from, to := hostOf(string(c.remote)), hostOf(string(c.local))
+	if c.dialled {
+		from, to = to, from
+	}
+	if c.stalled && !c.transit.reset || !c.net.connectsLocked(from, to) {
 		return
 	}
 	c.arrived.bytes = append(c.arrived.bytes, c.transit.bytes[:c.due]...)

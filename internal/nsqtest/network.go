@@ -24,7 +24,9 @@ type Network struct {
 	listeners map[addr]*listener
 	conns     map[*conn]struct{} // ends that are open
 	cut       map[link]bool
-	isolated  map[string]bool // by host
+	isolated  map[string]bool    // by host
+	blocked   map[[2]string]bool // by dialling host and listening host
+	maxWrite  map[[2]string]int  // by sender and receiver; see DropLarge
 	latency   time.Duration
 	rate      int                     // bytes per second; 0 means no limit
 	free      map[[2]string]time.Time // by sender and receiver: when all queued data will have been sent
@@ -49,6 +51,8 @@ func NewNetwork() *Network {
 		conns:     make(map[*conn]struct{}),
 		cut:       make(map[link]bool),
 		isolated:  make(map[string]bool),
+		blocked:   make(map[[2]string]bool),
+		maxWrite:  make(map[[2]string]int),
 		free:      make(map[[2]string]time.Time),
 		lastPort:  49151, // the first dial comes from 49152, the first ephemeral port
 		changed:   make(chan struct{}),
@@ -82,7 +86,7 @@ func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
 			return nil, fail(ctx.Err())
 		}
 		n.mu.Lock()
-		if n.linkedLocked(hostOf(from), hostOf(to)) {
+		if n.connectsLocked(hostOf(from), hostOf(to)) {
 			l := n.listeners[addr(to)]
 			if l == nil {
 				n.mu.Unlock()
@@ -108,7 +112,7 @@ func (n *Network) connectLocked(from string, l *listener) net.Conn {
 	n.lastPort++
 	client := newConn(n, addr(net.JoinHostPort(from, fmt.Sprint(n.lastPort))), l.addr)
 	server := newConn(n, l.addr, client.local)
-	client.peer, server.peer = server, client
+	client.peer, server.peer, client.dialled = server, client, true
 	n.conns[client], n.conns[server] = struct{}{}, struct{}{}
 	l.backlog = append(l.backlog, server)
 	l.arrived.Signal()
@@ -168,13 +172,34 @@ func (n *Network) Isolate(host string) {
 	n.isolated[hostOf(host)] = true
 }
 
-// Heal ends every Cut and Isolate.
+// Block drops the packets of the connections that the host from opens to the host to, like a firewall
+// rule on the destination port. Such connections behave as after Cut, including those already open.
+// Connections that to opens to from still work.
+func (n *Network) Block(from, to string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.blocked[[2]string{hostOf(from), hostOf(to)}] = true
+}
+
+// DropLarge makes the path from one host to another an MTU black hole. A write of more than limit
+// bytes is held back until Heal, and so is all later data in that direction of its connection. It
+// does not matter which host opened the connection.
+func (n *Network) DropLarge(from, to string, limit int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.maxWrite[[2]string{hostOf(from), hostOf(to)}] = limit
+}
+
+// Heal ends every Cut, Isolate, Block and DropLarge.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cut)
 	clear(n.isolated)
+	clear(n.blocked)
+	clear(n.maxWrite)
 	for c := range n.conns {
+		c.stalled = false
 		c.arriveLocked()
 	}
 	n.notifyLocked()
@@ -205,8 +230,9 @@ func (n *Network) notifyLocked() {
 	n.changed = make(chan struct{})
 }
 
-func (n *Network) linkedLocked(a, b string) bool {
-	return a == b || !n.isolated[a] && !n.isolated[b] && !n.cut[linkOf(a, b)]
+// connectsLocked reports whether the connections that the host from opens to the host to work.
+func (n *Network) connectsLocked(from, to string) bool {
+	return from == to || !n.isolated[from] && !n.isolated[to] && !n.cut[linkOf(from, to)] && !n.blocked[[2]string{from, to}]
 }
 
 // addr is "host:port" on a Network.

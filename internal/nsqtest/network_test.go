@@ -281,3 +281,53 @@ func TestFullBacklogMakesDialsWait(t *testing.T) {
 		}
 	})
 }
+
+func TestBlockAffectsOnlyConnectionsOpenedInOneDirection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := nsqtest.NewNetwork()
+		a, b := connect(t, n)
+		defer a.Close()
+		defer b.Close()
+		n.Block("b", "a")
+		send(t, b, "passes")
+		receive(t, a, "passes")
+
+		n.Block("a", "b")
+		send(t, a, "request")
+		send(t, b, "response")
+		silent(t, a)
+		silent(t, b)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := n.Dial(ctx, "a", "b:1"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("dial in the blocked direction: %v, want a timeout", err)
+		}
+		n.Heal()
+		receive(t, b, "request")
+		receive(t, a, "response")
+	})
+}
+
+func TestDropLargeStallsOneDirectionOfOneConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := nsqtest.NewNetwork()
+		n.DropLarge("a", "b", 5)
+		a, b := connect(t, n)
+		otherA, otherB := connect(t, n)
+		send(t, a, "small")
+		receive(t, b, "small")
+		send(t, a, "larger")
+		send(t, a, "next")
+		silent(t, b)
+
+		send(t, b, "the way back")
+		receive(t, a, "the way back")
+		send(t, otherA, "other")
+		receive(t, otherB, "other")
+		n.Heal()
+		receive(t, b, "largernext")
+		for _, c := range []net.Conn{a, b, otherA, otherB} {
+			c.Close()
+		}
+	})
+}
