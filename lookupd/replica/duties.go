@@ -89,9 +89,11 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		now := time.Now()
 		late := now.Sub(last) > lateTick
 		last = now
-		if late { // the time since the last tick does not count towards any grace period
+		if late || !d.hearsQuorum(t, now) { // the time since the last tick does not count towards any lease or grace period
 			d.graceTimers.start(now)
 			t.leases.restart(now)
+		}
+		if late {
 			continue
 		}
 		for more := true; more && ctx.Err() == nil; {
@@ -102,6 +104,19 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		}
 		last = time.Now()
 	}
+}
+
+// hearsQuorum reports whether a quorum of voters, including this leader, is renewing its leases. If it
+// is not, the fault is probably the leader's, and the silence of a member proves nothing.
+func (d *duties) hearsQuorum(t *term, now time.Time) bool {
+	voters, heard := d.quorum.voterIDs(), 0
+	since := now.Add(-max(recentContact, d.quorum.contactTimeout()))
+	for _, id := range voters {
+		if id == d.quorum.self || t.leases.renewedSince(nodeOf(id), since) {
+			heard++
+		}
+	}
+	return heard > len(voters)/2
 }
 
 // begin commits and applies an empty entry in the new term. All entries acknowledged by earlier

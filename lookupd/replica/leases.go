@@ -19,6 +19,7 @@ type incarnation struct {
 type leases struct {
 	mu            sync.Mutex
 	byIncarnation map[incarnation]*lease
+	heard         map[string]time.Time // last renewal by node ID; unlike a lease, never assumed
 }
 
 // lease is the leader's record of one incarnation. Both times are within the current term.
@@ -45,6 +46,17 @@ func (ls *leases) renewed(l incarnation) {
 	defer ls.mu.Unlock()
 	now := time.Now()
 	ls.ofLocked(l, now).renewedAt = now
+	if ls.heard == nil {
+		ls.heard = make(map[string]time.Time)
+	}
+	ls.heard[l.node] = now
+}
+
+// renewedSince reports whether the member node has renewed a lease at or after since.
+func (ls *leases) renewedSince(node string, since time.Time) bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return !ls.heard[node].Before(since)
 }
 
 // ofLocked returns the lease of l. An incarnation that is new to this leader gets a lease that was
