@@ -3,6 +3,7 @@ package lookupd
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"nsqraft/internal/cluster"
 	"nsqraft/lookupd/replica"
 )
 
@@ -30,7 +31,7 @@ var (
 	descDataBytes = describe("data_path_bytes", "Size of this member's data directory in bytes.")
 	descDiskFree  = describe("disk_free_bytes", "Free bytes on the file system of the data directory.")
 
-	descHasLeader        = describe("raft_has_leader", "1 if this member knows a leader.")
+	descHasLeader        = describe("raft_has_leader", "1 if this member knows a leader. A leader that is unusable because of broken links does not count.")
 	descIsLeader         = describe("raft_is_leader", "1 if this member is the leader.")
 	descTerm             = describe("raft_term", "Current Raft term.")
 	descCommitIndex      = describe("raft_commit_index", "Highest log index known to be committed.")
@@ -41,6 +42,8 @@ var (
 	descFollowerLag      = describe("raft_follower_lag_entries", "Log entries not yet replicated to a follower. Only the leader reports this metric.", "peer")
 	descLastContact      = describe("raft_last_contact_seconds", "Seconds since the last contact with the leader; 0 on the leader, -1 if there has been no contact.")
 	descLeaderChanges    = describe("raft_leader_changes_total", "Leader changes observed by this process.")
+
+	descLinkBroken = describe("peer_link_broken", "1 if this member's connections to another member's Raft port are broken. The kind is unreachable (no response) or stalled (only small requests get a response).", "peer", "kind")
 )
 
 // Describe implements prometheus.Collector.
@@ -49,7 +52,7 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 		descTopics, descChannels, descProducers, descTombstones, descConnections, descDataBytes, descDiskFree,
 		descPolicies, descPolicyRevision,
 		descHasLeader, descIsLeader, descTerm, descCommitIndex, descAppliedIndex, descLastLogIndex,
-		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges,
+		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descLinkBroken,
 	} {
 		ch <- d
 	}
@@ -91,6 +94,11 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	gauge(descFailureTolerance, float64(stats.FailureTolerance))
 	for peer, lag := range stats.FollowerLag {
 		gauge(descFollowerLag, float64(lag), peer)
+	}
+	for peer, broken := range stats.Links {
+		for _, kind := range []cluster.LinkKind{cluster.LinkUnreachable, cluster.LinkStalled} {
+			gauge(descLinkBroken, yes(broken == kind), peer, string(kind))
+		}
 	}
 	gauge(descLastContact, max(stats.LastContact.Seconds(), -1))
 	ch <- prometheus.MustNewConstMetric(descLeaderChanges, prometheus.CounterValue, float64(stats.LeaderChanges))

@@ -23,6 +23,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// A LinkState describes the connections that one member opens to another.
+type LinkState int32
+
+const (
+	LinkState_LINK_UNKNOWN     LinkState = 0 // not tested yet, or in doubt
+	LinkState_LINK_STEADY      LinkState = 1 // the recent probes all succeeded
+	LinkState_LINK_UNREACHABLE LinkState = 2 // probes get no response
+	LinkState_LINK_STALLED     LinkState = 3 // only probes without padding get a response
+)
+
+// Enum value maps for LinkState.
+var (
+	LinkState_name = map[int32]string{
+		0: "LINK_UNKNOWN",
+		1: "LINK_STEADY",
+		2: "LINK_UNREACHABLE",
+		3: "LINK_STALLED",
+	}
+	LinkState_value = map[string]int32{
+		"LINK_UNKNOWN":     0,
+		"LINK_STEADY":      1,
+		"LINK_UNREACHABLE": 2,
+		"LINK_STALLED":     3,
+	}
+)
+
+func (x LinkState) Enum() *LinkState {
+	p := new(LinkState)
+	*p = x
+	return p
+}
+
+func (x LinkState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LinkState) Descriptor() protoreflect.EnumDescriptor {
+	return file_peer_proto_enumTypes[0].Descriptor()
+}
+
+func (LinkState) Type() protoreflect.EnumType {
+	return &file_peer_proto_enumTypes[0]
+}
+
+func (x LinkState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LinkState.Descriptor instead.
+func (LinkState) EnumDescriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{0}
+}
+
 // Hello is the first message on a connection to the Raft port. It follows the byte that
 // selects the kind of connection.
 type Hello struct {
@@ -622,6 +675,203 @@ func (x *RenewResponse) GetUnsettled() bool {
 	return false
 }
 
+// A LinkReport is what one member tells another about its links. It must fit in a small packet.
+type LinkReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Server        string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`                             // server ID of the sender
+	Started       int64                  `protobuf:"varint,2,opt,name=started,proto3" json:"started,omitempty"`                          // differs between the sender's processes
+	Link          LinkState              `protobuf:"varint,3,opt,name=link,proto3,enum=nsqraft.lookupd.LinkState" json:"link,omitempty"` // from the sender to the receiver
+	Voters        uint32                 `protobuf:"varint,4,opt,name=voters,proto3" json:"voters,omitempty"`                            // number of voters in the sender's configuration
+	Confirmed     uint32                 `protobuf:"varint,5,opt,name=confirmed,proto3" json:"confirmed,omitempty"`                      // voters with steady links to and from the sender, including the sender
+	Possible      uint32                 `protobuf:"varint,6,opt,name=possible,proto3" json:"possible,omitempty"`                        // voters without a broken link to or from the sender, including the sender
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LinkReport) Reset() {
+	*x = LinkReport{}
+	mi := &file_peer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkReport) ProtoMessage() {}
+
+func (x *LinkReport) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkReport.ProtoReflect.Descriptor instead.
+func (*LinkReport) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *LinkReport) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *LinkReport) GetStarted() int64 {
+	if x != nil {
+		return x.Started
+	}
+	return 0
+}
+
+func (x *LinkReport) GetLink() LinkState {
+	if x != nil {
+		return x.Link
+	}
+	return LinkState_LINK_UNKNOWN
+}
+
+func (x *LinkReport) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
+func (x *LinkReport) GetConfirmed() uint32 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
+}
+
+func (x *LinkReport) GetPossible() uint32 {
+	if x != nil {
+		return x.Possible
+	}
+	return 0
+}
+
+type ProbeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Report        *LinkReport            `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
+	Padding       []byte                 `protobuf:"bytes,2,opt,name=padding,proto3" json:"padding,omitempty"` // makes the request fill whole packets
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeRequest) Reset() {
+	*x = ProbeRequest{}
+	mi := &file_peer_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeRequest) ProtoMessage() {}
+
+func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
+func (*ProbeRequest) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ProbeRequest) GetReport() *LinkReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+func (x *ProbeRequest) GetPadding() []byte {
+	if x != nil {
+		return x.Padding
+	}
+	return nil
+}
+
+type BrokenLink struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // node ID
+	State         LinkState              `protobuf:"varint,2,opt,name=state,proto3,enum=nsqraft.lookupd.LinkState" json:"state,omitempty"`
+	Duration      int64                  `protobuf:"varint,3,opt,name=duration,proto3" json:"duration,omitempty"` // nanoseconds since the first failed probe
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BrokenLink) Reset() {
+	*x = BrokenLink{}
+	mi := &file_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BrokenLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BrokenLink) ProtoMessage() {}
+
+func (x *BrokenLink) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
+func (*BrokenLink) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *BrokenLink) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *BrokenLink) GetState() LinkState {
+	if x != nil {
+		return x.State
+	}
+	return LinkState_LINK_UNKNOWN
+}
+
+func (x *BrokenLink) GetDuration() int64 {
+	if x != nil {
+		return x.Duration
+	}
+	return 0
+}
+
 type TransferRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // node ID of the new leader; empty: the leader selects a voter
@@ -631,7 +881,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -643,7 +893,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -656,7 +906,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TransferRequest) GetNode() string {
@@ -674,7 +924,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +936,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +949,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_proto_rawDescGZIP(), []int{13}
 }
 
 type RemoveRequest struct {
@@ -711,7 +961,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -723,7 +973,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -736,7 +986,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -754,7 +1004,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -766,7 +1016,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -779,7 +1029,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_proto_rawDescGZIP(), []int{15}
 }
 
 type AddRequest struct {
@@ -791,7 +1041,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +1053,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +1066,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AddRequest) GetAddress() string {
@@ -836,7 +1086,7 @@ type AddResponse struct {
 
 func (x *AddResponse) Reset() {
 	*x = AddResponse{}
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +1098,7 @@ func (x *AddResponse) String() string {
 func (*AddResponse) ProtoMessage() {}
 
 func (x *AddResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +1111,7 @@ func (x *AddResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResponse.ProtoReflect.Descriptor instead.
 func (*AddResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AddResponse) GetNode() string {
@@ -891,7 +1141,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1153,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1166,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StatusRequest) GetGoesAlone() string {
@@ -958,7 +1208,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -970,7 +1220,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -983,7 +1233,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Lineage) GetClusters() []string {
@@ -1011,7 +1261,7 @@ type RelocateRequest struct {
 
 func (x *RelocateRequest) Reset() {
 	*x = RelocateRequest{}
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1273,7 @@ func (x *RelocateRequest) String() string {
 func (*RelocateRequest) ProtoMessage() {}
 
 func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1286,7 @@ func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateRequest.ProtoReflect.Descriptor instead.
 func (*RelocateRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{17}
+	return file_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RelocateRequest) GetCluster() string {
@@ -1068,7 +1318,7 @@ type RelocateResponse struct {
 
 func (x *RelocateResponse) Reset() {
 	*x = RelocateResponse{}
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1330,7 @@ func (x *RelocateResponse) String() string {
 func (*RelocateResponse) ProtoMessage() {}
 
 func (x *RelocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1343,7 @@ func (x *RelocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateResponse.ProtoReflect.Descriptor instead.
 func (*RelocateResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{18}
+	return file_peer_proto_rawDescGZIP(), []int{21}
 }
 
 type StatusResponse struct {
@@ -1116,32 +1366,33 @@ type StatusResponse struct {
 	Ready         bool                   `protobuf:"varint,16,opt,name=ready,proto3" json:"ready,omitempty"` // the result of /readyz
 	Role          string                 `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`    // Raft state: Leader, Follower or Candidate
 	// Older versions leave the following fields at zero.
-	Clock              int64    `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // time of the response in Unix nanoseconds
-	Uptime             int64    `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
-	SnapshotIndex      uint64   `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
-	DataBytes          int64    `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // size of the log and snapshots on disk
-	DiskFreeBytes      int64    `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	FsyncP99           int64    `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // 99th percentile of recent fsync latency in nanoseconds
-	CommitP99          int64    `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // 99th percentile of recent commit latency in nanoseconds; 0: not the leader
-	LeaderSince        int64    `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // Unix milliseconds; 0: not the leader
-	Registrations      int64    `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
-	Topics             int64    `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
-	Producers          int64    `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
-	Waiting            bool     `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // the node is empty and waiting to be added
-	Out                string   `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no longer a member; empty: it is a member, or does not know
-	LastLogTerm        uint64   `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
-	Former             string   `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // ID of the cluster that this one replaced in a recovery; empty: none
-	TcpAddress         string   `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // address to which nsqds connect
-	CertificateExpires int64    `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
-	SlowWrite          int64    `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
-	Lineage            *Lineage `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Clock              int64         `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // time of the response in Unix nanoseconds
+	Uptime             int64         `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
+	SnapshotIndex      uint64        `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
+	DataBytes          int64         `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // size of the log and snapshots on disk
+	DiskFreeBytes      int64         `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	FsyncP99           int64         `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // 99th percentile of recent fsync latency in nanoseconds
+	CommitP99          int64         `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // 99th percentile of recent commit latency in nanoseconds; 0: not the leader
+	LeaderSince        int64         `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // Unix milliseconds; 0: not the leader
+	Registrations      int64         `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
+	Topics             int64         `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
+	Producers          int64         `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
+	Waiting            bool          `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // the node is empty and waiting to be added
+	Out                string        `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no longer a member; empty: it is a member, or does not know
+	LastLogTerm        uint64        `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
+	Former             string        `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // ID of the cluster that this one replaced in a recovery; empty: none
+	TcpAddress         string        `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // address to which nsqds connect
+	CertificateExpires int64         `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
+	SlowWrite          int64         `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
+	Lineage            *Lineage      `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	BrokenLinks        []*BrokenLink `protobuf:"bytes,37,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // from this node to other members
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1404,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1417,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{19}
+	return file_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -1421,6 +1672,13 @@ func (x *StatusResponse) GetLineage() *Lineage {
 	return nil
 }
 
+func (x *StatusResponse) GetBrokenLinks() []*BrokenLink {
+	if x != nil {
+		return x.BrokenLinks
+	}
+	return nil
+}
+
 type FormRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -1431,7 +1689,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1701,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1714,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{20}
+	return file_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FormRequest) GetCluster() string {
@@ -1481,7 +1739,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1493,7 +1751,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1506,7 +1764,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{21}
+	return file_peer_proto_rawDescGZIP(), []int{24}
 }
 
 type JoinRequest struct {
@@ -1520,7 +1778,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1532,7 +1790,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1545,7 +1803,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{22}
+	return file_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JoinRequest) GetNode() string {
@@ -1578,7 +1836,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1848,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1861,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{23}
+	return file_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *JoinResponse) GetCluster() string {
@@ -1622,7 +1880,7 @@ type InviteRequest struct {
 
 func (x *InviteRequest) Reset() {
 	*x = InviteRequest{}
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1892,7 @@ func (x *InviteRequest) String() string {
 func (*InviteRequest) ProtoMessage() {}
 
 func (x *InviteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1905,7 @@ func (x *InviteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteRequest.ProtoReflect.Descriptor instead.
 func (*InviteRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{24}
+	return file_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *InviteRequest) GetVia() string {
@@ -1665,7 +1923,7 @@ type InviteResponse struct {
 
 func (x *InviteResponse) Reset() {
 	*x = InviteResponse{}
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1935,7 @@ func (x *InviteResponse) String() string {
 func (*InviteResponse) ProtoMessage() {}
 
 func (x *InviteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1948,7 @@ func (x *InviteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteResponse.ProtoReflect.Descriptor instead.
 func (*InviteResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{25}
+	return file_peer_proto_rawDescGZIP(), []int{28}
 }
 
 type BelongsRequest struct {
@@ -1703,7 +1961,7 @@ type BelongsRequest struct {
 
 func (x *BelongsRequest) Reset() {
 	*x = BelongsRequest{}
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1973,7 @@ func (x *BelongsRequest) String() string {
 func (*BelongsRequest) ProtoMessage() {}
 
 func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1986,7 @@ func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsRequest.ProtoReflect.Descriptor instead.
 func (*BelongsRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{26}
+	return file_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BelongsRequest) GetCluster() string {
@@ -1754,7 +2012,7 @@ type BelongsResponse struct {
 
 func (x *BelongsResponse) Reset() {
 	*x = BelongsResponse{}
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +2024,7 @@ func (x *BelongsResponse) String() string {
 func (*BelongsResponse) ProtoMessage() {}
 
 func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +2037,7 @@ func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsResponse.ProtoReflect.Descriptor instead.
 func (*BelongsResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{27}
+	return file_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BelongsResponse) GetOut() string {
@@ -1848,7 +2106,23 @@ const file_peer_proto_rawDesc = "" +
 	"\tunsettled\x18\a \x01(\bR\tunsettled\x1a>\n" +
 	"\x10CommandSetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"%\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc0\x01\n" +
+	"\n" +
+	"LinkReport\x12\x16\n" +
+	"\x06server\x18\x01 \x01(\tR\x06server\x12\x18\n" +
+	"\astarted\x18\x02 \x01(\x03R\astarted\x12.\n" +
+	"\x04link\x18\x03 \x01(\x0e2\x1a.nsqraft.lookupd.LinkStateR\x04link\x12\x16\n" +
+	"\x06voters\x18\x04 \x01(\rR\x06voters\x12\x1c\n" +
+	"\tconfirmed\x18\x05 \x01(\rR\tconfirmed\x12\x1a\n" +
+	"\bpossible\x18\x06 \x01(\rR\bpossible\"]\n" +
+	"\fProbeRequest\x123\n" +
+	"\x06report\x18\x01 \x01(\v2\x1b.nsqraft.lookupd.LinkReportR\x06report\x12\x18\n" +
+	"\apadding\x18\x02 \x01(\fR\apadding\"j\n" +
+	"\n" +
+	"BrokenLink\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x120\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x1a.nsqraft.lookupd.LinkStateR\x05state\x12\x1a\n" +
+	"\bduration\x18\x03 \x01(\x03R\bduration\"%\n" +
 	"\x0fTransferRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"\x12\n" +
 	"\x10TransferResponse\"#\n" +
@@ -1874,7 +2148,7 @@ const file_peer_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x12\n" +
-	"\x10RelocateResponse\"\xc4\b\n" +
+	"\x10RelocateResponse\"\x84\t\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1a\n" +
@@ -1916,7 +2190,8 @@ const file_peer_proto_rawDesc = "" +
 	"\x13certificate_expires\x18! \x01(\x03R\x12certificateExpires\x12\x1d\n" +
 	"\n" +
 	"slow_write\x18# \x01(\x03R\tslowWrite\x122\n" +
-	"\alineage\x18$ \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\"A\n" +
+	"\alineage\x18$ \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\x12>\n" +
+	"\fbroken_links\x18% \x03(\v2\x1b.nsqraft.lookupd.BrokenLinkR\vbrokenLinks\"A\n" +
 	"\vFormRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
 	"\ainitial\x18\x02 \x01(\tR\ainitial\"\x0e\n" +
@@ -1934,7 +2209,12 @@ const file_peer_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\"#\n" +
 	"\x0fBelongsResponse\x12\x10\n" +
-	"\x03out\x18\x01 \x01(\tR\x03out2\x99\x04\n" +
+	"\x03out\x18\x01 \x01(\tR\x03out*V\n" +
+	"\tLinkState\x12\x10\n" +
+	"\fLINK_UNKNOWN\x10\x00\x12\x0f\n" +
+	"\vLINK_STEADY\x10\x01\x12\x14\n" +
+	"\x10LINK_UNREACHABLE\x10\x02\x12\x10\n" +
+	"\fLINK_STALLED\x10\x032\xde\x04\n" +
 	"\x04Peer\x12L\n" +
 	"\aPropose\x12\x1f.nsqraft.lookupd.ProposeRequest\x1a .nsqraft.lookupd.ProposeResponse\x12R\n" +
 	"\tReadIndex\x12!.nsqraft.lookupd.ReadIndexRequest\x1a\".nsqraft.lookupd.ReadIndexResponse\x12F\n" +
@@ -1942,7 +2222,8 @@ const file_peer_proto_rawDesc = "" +
 	"\bTransfer\x12 .nsqraft.lookupd.TransferRequest\x1a!.nsqraft.lookupd.TransferResponse\x12I\n" +
 	"\x06Remove\x12\x1e.nsqraft.lookupd.RemoveRequest\x1a\x1f.nsqraft.lookupd.RemoveResponse\x12@\n" +
 	"\x03Add\x12\x1b.nsqraft.lookupd.AddRequest\x1a\x1c.nsqraft.lookupd.AddResponse\x12I\n" +
-	"\x06Status\x12\x1e.nsqraft.lookupd.StatusRequest\x1a\x1f.nsqraft.lookupd.StatusResponse2\xcd\x03\n" +
+	"\x06Status\x12\x1e.nsqraft.lookupd.StatusRequest\x1a\x1f.nsqraft.lookupd.StatusResponse\x12C\n" +
+	"\x05Probe\x12\x1d.nsqraft.lookupd.ProbeRequest\x1a\x1b.nsqraft.lookupd.LinkReport2\xcd\x03\n" +
 	"\fIntroduction\x12I\n" +
 	"\x06Status\x12\x1e.nsqraft.lookupd.StatusRequest\x1a\x1f.nsqraft.lookupd.StatusResponse\x12C\n" +
 	"\x04Form\x12\x1c.nsqraft.lookupd.FormRequest\x1a\x1d.nsqraft.lookupd.FormResponse\x12C\n" +
@@ -1963,77 +2244,88 @@ func file_peer_proto_rawDescGZIP() []byte {
 	return file_peer_proto_rawDescData
 }
 
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_peer_proto_goTypes = []any{
-	(*Hello)(nil),             // 0: nsqraft.lookupd.Hello
-	(*HelloReply)(nil),        // 1: nsqraft.lookupd.HelloReply
-	(*ProposeRequest)(nil),    // 2: nsqraft.lookupd.ProposeRequest
-	(*ProposeResponse)(nil),   // 3: nsqraft.lookupd.ProposeResponse
-	(*ReadIndexRequest)(nil),  // 4: nsqraft.lookupd.ReadIndexRequest
-	(*ReadIndexResponse)(nil), // 5: nsqraft.lookupd.ReadIndexResponse
-	(*Wait)(nil),              // 6: nsqraft.lookupd.Wait
-	(*RenewRequest)(nil),      // 7: nsqraft.lookupd.RenewRequest
-	(*RenewResponse)(nil),     // 8: nsqraft.lookupd.RenewResponse
-	(*TransferRequest)(nil),   // 9: nsqraft.lookupd.TransferRequest
-	(*TransferResponse)(nil),  // 10: nsqraft.lookupd.TransferResponse
-	(*RemoveRequest)(nil),     // 11: nsqraft.lookupd.RemoveRequest
-	(*RemoveResponse)(nil),    // 12: nsqraft.lookupd.RemoveResponse
-	(*AddRequest)(nil),        // 13: nsqraft.lookupd.AddRequest
-	(*AddResponse)(nil),       // 14: nsqraft.lookupd.AddResponse
-	(*StatusRequest)(nil),     // 15: nsqraft.lookupd.StatusRequest
-	(*Lineage)(nil),           // 16: nsqraft.lookupd.Lineage
-	(*RelocateRequest)(nil),   // 17: nsqraft.lookupd.RelocateRequest
-	(*RelocateResponse)(nil),  // 18: nsqraft.lookupd.RelocateResponse
-	(*StatusResponse)(nil),    // 19: nsqraft.lookupd.StatusResponse
-	(*FormRequest)(nil),       // 20: nsqraft.lookupd.FormRequest
-	(*FormResponse)(nil),      // 21: nsqraft.lookupd.FormResponse
-	(*JoinRequest)(nil),       // 22: nsqraft.lookupd.JoinRequest
-	(*JoinResponse)(nil),      // 23: nsqraft.lookupd.JoinResponse
-	(*InviteRequest)(nil),     // 24: nsqraft.lookupd.InviteRequest
-	(*InviteResponse)(nil),    // 25: nsqraft.lookupd.InviteResponse
-	(*BelongsRequest)(nil),    // 26: nsqraft.lookupd.BelongsRequest
-	(*BelongsResponse)(nil),   // 27: nsqraft.lookupd.BelongsResponse
-	nil,                       // 28: nsqraft.lookupd.RenewRequest.CommandSetsEntry
-	nil,                       // 29: nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	(LinkState)(0),            // 0: nsqraft.lookupd.LinkState
+	(*Hello)(nil),             // 1: nsqraft.lookupd.Hello
+	(*HelloReply)(nil),        // 2: nsqraft.lookupd.HelloReply
+	(*ProposeRequest)(nil),    // 3: nsqraft.lookupd.ProposeRequest
+	(*ProposeResponse)(nil),   // 4: nsqraft.lookupd.ProposeResponse
+	(*ReadIndexRequest)(nil),  // 5: nsqraft.lookupd.ReadIndexRequest
+	(*ReadIndexResponse)(nil), // 6: nsqraft.lookupd.ReadIndexResponse
+	(*Wait)(nil),              // 7: nsqraft.lookupd.Wait
+	(*RenewRequest)(nil),      // 8: nsqraft.lookupd.RenewRequest
+	(*RenewResponse)(nil),     // 9: nsqraft.lookupd.RenewResponse
+	(*LinkReport)(nil),        // 10: nsqraft.lookupd.LinkReport
+	(*ProbeRequest)(nil),      // 11: nsqraft.lookupd.ProbeRequest
+	(*BrokenLink)(nil),        // 12: nsqraft.lookupd.BrokenLink
+	(*TransferRequest)(nil),   // 13: nsqraft.lookupd.TransferRequest
+	(*TransferResponse)(nil),  // 14: nsqraft.lookupd.TransferResponse
+	(*RemoveRequest)(nil),     // 15: nsqraft.lookupd.RemoveRequest
+	(*RemoveResponse)(nil),    // 16: nsqraft.lookupd.RemoveResponse
+	(*AddRequest)(nil),        // 17: nsqraft.lookupd.AddRequest
+	(*AddResponse)(nil),       // 18: nsqraft.lookupd.AddResponse
+	(*StatusRequest)(nil),     // 19: nsqraft.lookupd.StatusRequest
+	(*Lineage)(nil),           // 20: nsqraft.lookupd.Lineage
+	(*RelocateRequest)(nil),   // 21: nsqraft.lookupd.RelocateRequest
+	(*RelocateResponse)(nil),  // 22: nsqraft.lookupd.RelocateResponse
+	(*StatusResponse)(nil),    // 23: nsqraft.lookupd.StatusResponse
+	(*FormRequest)(nil),       // 24: nsqraft.lookupd.FormRequest
+	(*FormResponse)(nil),      // 25: nsqraft.lookupd.FormResponse
+	(*JoinRequest)(nil),       // 26: nsqraft.lookupd.JoinRequest
+	(*JoinResponse)(nil),      // 27: nsqraft.lookupd.JoinResponse
+	(*InviteRequest)(nil),     // 28: nsqraft.lookupd.InviteRequest
+	(*InviteResponse)(nil),    // 29: nsqraft.lookupd.InviteResponse
+	(*BelongsRequest)(nil),    // 30: nsqraft.lookupd.BelongsRequest
+	(*BelongsResponse)(nil),   // 31: nsqraft.lookupd.BelongsResponse
+	nil,                       // 32: nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	nil,                       // 33: nsqraft.lookupd.RenewResponse.CommandSetsEntry
 }
 var file_peer_proto_depIdxs = []int32{
-	6,  // 0: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
-	28, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
-	6,  // 2: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
-	29, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	16, // 4: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
-	16, // 5: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
-	2,  // 6: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
-	4,  // 7: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
-	7,  // 8: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
-	9,  // 9: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
-	11, // 10: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
-	13, // 11: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
-	15, // 12: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
-	15, // 13: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
-	20, // 14: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
-	22, // 15: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
-	24, // 16: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
-	26, // 17: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
-	17, // 18: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
-	3,  // 19: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
-	5,  // 20: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
-	8,  // 21: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
-	10, // 22: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
-	12, // 23: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
-	14, // 24: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
-	19, // 25: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
-	19, // 26: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
-	21, // 27: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
-	23, // 28: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
-	25, // 29: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
-	27, // 30: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
-	18, // 31: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
-	19, // [19:32] is the sub-list for method output_type
-	6,  // [6:19] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	7,  // 0: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
+	32, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	7,  // 2: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
+	33, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	0,  // 4: nsqraft.lookupd.LinkReport.link:type_name -> nsqraft.lookupd.LinkState
+	10, // 5: nsqraft.lookupd.ProbeRequest.report:type_name -> nsqraft.lookupd.LinkReport
+	0,  // 6: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
+	20, // 7: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
+	20, // 8: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
+	12, // 9: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
+	3,  // 10: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
+	5,  // 11: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
+	8,  // 12: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
+	13, // 13: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
+	15, // 14: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
+	17, // 15: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
+	19, // 16: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
+	11, // 17: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
+	19, // 18: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
+	24, // 19: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
+	26, // 20: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
+	28, // 21: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
+	30, // 22: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
+	21, // 23: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
+	4,  // 24: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
+	6,  // 25: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
+	9,  // 26: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
+	14, // 27: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
+	16, // 28: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
+	18, // 29: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
+	23, // 30: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
+	10, // 31: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
+	23, // 32: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
+	25, // 33: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
+	27, // 34: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
+	29, // 35: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
+	31, // 36: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
+	22, // 37: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
+	24, // [24:38] is the sub-list for method output_type
+	10, // [10:24] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2046,13 +2338,14 @@ func file_peer_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   30,
+			NumEnums:      1,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
 		GoTypes:           file_peer_proto_goTypes,
 		DependencyIndexes: file_peer_proto_depIdxs,
+		EnumInfos:         file_peer_proto_enumTypes,
 		MessageInfos:      file_peer_proto_msgTypes,
 	}.Build()
 	File_peer_proto = out.File

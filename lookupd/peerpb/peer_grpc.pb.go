@@ -28,6 +28,7 @@ const (
 	Peer_Remove_FullMethodName    = "/nsqraft.lookupd.Peer/Remove"
 	Peer_Add_FullMethodName       = "/nsqraft.lookupd.Peer/Add"
 	Peer_Status_FullMethodName    = "/nsqraft.lookupd.Peer/Status"
+	Peer_Probe_FullMethodName     = "/nsqraft.lookupd.Peer/Probe"
 )
 
 // PeerClient is the client API for Peer service.
@@ -53,6 +54,8 @@ type PeerClient interface {
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
 	// Status returns this member's status, like Introduction.Status, over a persistent connection.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
+	// Probe tests the link from the caller to this member, and exchanges their reports.
+	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*LinkReport, error)
 }
 
 type peerClient struct {
@@ -133,6 +136,16 @@ func (c *peerClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *peerClient) Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*LinkReport, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LinkReport)
+	err := c.cc.Invoke(ctx, Peer_Probe_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -156,6 +169,8 @@ type PeerServer interface {
 	Add(context.Context, *AddRequest) (*AddResponse, error)
 	// Status returns this member's status, like Introduction.Status, over a persistent connection.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
+	// Probe tests the link from the caller to this member, and exchanges their reports.
+	Probe(context.Context, *ProbeRequest) (*LinkReport, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -186,6 +201,9 @@ func (UnimplementedPeerServer) Add(context.Context, *AddRequest) (*AddResponse, 
 }
 func (UnimplementedPeerServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedPeerServer) Probe(context.Context, *ProbeRequest) (*LinkReport, error) {
+	return nil, status.Error(codes.Unimplemented, "method Probe not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -334,6 +352,24 @@ func _Peer_Status_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Probe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProbeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Probe(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Probe_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Probe(ctx, req.(*ProbeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -368,6 +404,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Status",
 			Handler:    _Peer_Status_Handler,
+		},
+		{
+			MethodName: "Probe",
+			Handler:    _Peer_Probe_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -48,9 +48,7 @@ func (t *Transport) forwardRPCs() {
 // because heartbeats are handled in order; see SetHeartbeatHandler.
 func (t *Transport) Campaign(ctx context.Context) error {
 	rpc := raft.RPC{
-		Command: &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.self), Addr: []byte(t.LocalAddr()),
-		}},
+		Command:  t.timeoutNowRequest(),
 		RespChan: make(chan raft.RPCResponse, 1), // the response is ignored, but must not block Raft
 	}
 	select {
@@ -61,4 +59,21 @@ func (t *Transport) Campaign(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("start an election: raft is busy: %w", context.Cause(ctx))
 	}
+}
+
+// Nominate makes peer id, which must be a voter, start an election immediately. Unlike a leadership
+// transfer, it does not first replicate the log, so it also works when the log cannot be replicated.
+// The peer may lose, but its new term deposes the leader in either case. Nominate is safe for the same
+// reasons as Campaign.
+func (t *Transport) Nominate(id raft.ServerID, target raft.ServerAddress) error {
+	if err := t.TimeoutNow(id, target, t.timeoutNowRequest(), &raft.TimeoutNowResponse{}); err != nil {
+		return fmt.Errorf("ask %s to start an election: %w", id, err)
+	}
+	return nil
+}
+
+func (t *Transport) timeoutNowRequest() *raft.TimeoutNowRequest {
+	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.self), Addr: []byte(t.LocalAddr()),
+	}}
 }

@@ -19,6 +19,10 @@ func (t *Transport) HoldBack(d time.Duration) {
 	t.holdBackUntil.Store(&until)
 }
 
+// Abstain has the effect of HoldBack from a call with true until a call with false. The two do not
+// end each other.
+func (t *Transport) Abstain(abstain bool) { t.abstains.Store(abstain) }
+
 // RequestPreVote asks the peer id for a pre-vote. A follower refuses until it has noticed the
 // loss of its leader, and Raft asks again only after an election timeout. While a slow disk
 // extends that timeout, the request is repeated here: a pre-vote needs no write.
@@ -62,10 +66,10 @@ func (t *Transport) rejectPreVote(rpc raft.RPC) bool {
 	return true
 }
 
-// requestPreVote sends one pre-vote request to peer id. During HoldBack it sends nothing and
-// returns a refusal. It does not return an error then, because Raft would log a peer failure.
+// requestPreVote sends one pre-vote request to peer id. During HoldBack or Abstain it sends nothing
+// and returns a refusal. It does not return an error then, because Raft would log a peer failure.
 func (t *Transport) requestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if until := t.holdBackUntil.Load(); until != nil && time.Now().Before(*until) {
+	if until := t.holdBackUntil.Load(); t.abstains.Load() || until != nil && time.Now().Before(*until) {
 		*resp = raft.RequestPreVoteResponse{Term: req.Term} // Raft would take a later term for a leader's
 		return nil
 	}

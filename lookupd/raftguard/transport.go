@@ -44,6 +44,7 @@ type Transport struct {
 	acks       ackClock
 	sizeLimits sizeLimiter
 	ackCache   ackCache
+	progress   progressTable
 	gate       stallGate
 	raft       atomic.Pointer[raft.Raft] // nil until Attach
 
@@ -53,6 +54,7 @@ type Transport struct {
 
 	preVote       atomic.Pointer[raft.RequestPreVoteRequest] // of the current round
 	holdBackUntil atomic.Pointer[time.Time]                  // nil until HoldBack is called
+	abstains      atomic.Bool
 
 	checkSnapshot atomic.Pointer[func(*raft.InstallSnapshotRequest) error] // nil accepts all snapshots
 
@@ -71,6 +73,7 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 		acks:       ackClock{peers: make(map[raft.ServerID]*peer)},
 		sizeLimits: sizeLimiter{peers: make(map[raft.ServerID]peerSizeLimit)},
 		ackCache:   ackCache{peers: make(map[raft.ServerID]cachedAck)},
+		progress:   progressTable{peers: make(map[raft.ServerID]Progress)},
 		gate:       stallGate{store: store, log: logger},
 
 		latencies: latencies{peers: make(map[raft.ServerID]peerLatency)},
@@ -172,6 +175,7 @@ func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.
 	}
 	err := by.AppendEntries(id, addressOf(id, target), req, resp)
 	t.sizeLimits.adapt(id, req, time.Since(sent), err)
+	t.progress.record(id, req, err)
 	if err != nil {
 		return err
 	}
@@ -190,7 +194,7 @@ func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.
 func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := t.gate.check()
 	if err == nil {
-		if err = t.bulk.InstallSnapshot(id, addressOf(id, target), req, resp, data); err == nil {
+		if err = t.bulk.InstallSnapshot(id, addressOf(id, target), req, resp, snapshotReader{data, &t.progress, id}); err == nil {
 			return nil
 		}
 	}

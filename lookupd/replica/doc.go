@@ -11,6 +11,8 @@
 //   - An incarnation is one run of a member's process, identified by the node ID and an epoch.
 //   - A session is the registry's record of one nsqd connection. It is orphaned when its incarnation
 //     has stopped or lost its lease, and is removed after --session-grace.
+//   - A link is the set of connections that one member opens to another. Two members are connected if
+//     both links between them work.
 //   - A command set is a version number for the mutations that a member can apply.
 //
 // Member starts and stops the components and delegates all requests to them. Each component owns
@@ -20,6 +22,7 @@
 //	member.go                Member: Open creates and connects the components; Close
 //	local_registry.go        localRegistry: the local registry; hashes.go, tombstones.go
 //	quorum.go                quorum: the voters, the leader and the reachable members
+//	links.go                 links: which links between members work; links_probe.go: testing them
 //	proposer.go              proposer: commits mutations; writer.go: batching, exactly once
 //	writer_unapplied.go      committed batches that the local registry does not show yet
 //	reads.go                 reads: local and linearizable reads
@@ -27,6 +30,7 @@
 //	reads_settled.go         waiting at startup for the uncommitted registrations of other members
 //	succession.go            succession: leadership transfer
 //	succession_yield.go      transferring leadership away from a slow disk
+//	succession_links.go      moving leadership to the best-connected voter
 //	succession_holdback.go   delaying the candidacy of a leader that lost its quorum
 //	succession_fastpath.go   fast election after the leader's process has died
 //	membership.go            membership: adding, promoting and removing members
@@ -40,6 +44,7 @@
 //	commandset.go            the mutations that all members support during an upgrade
 //	maintenance.go           maintenance: commit mark, snapshots and disk usage
 //	report.go                report: member status; report_health.go; report_cluster.go: cluster status
+//	report_links.go          broken links and stalled commits in the status
 //	journal_records.go       audit log records of absent nsqds, lost messages and failovers
 //
 // They build on:
@@ -76,6 +81,8 @@
 //	quorum.watch                    Member.start  the context is done
 //	duties.lead                     quorum.watch  the term ends or the context is done
 //	succession.watchLeaderCrash     Member.start  the context is done
+//	succession.watchLinks           Member.start  the context is done
+//	linkProber.run, 1 per probe     Member.start  the context is done
 //	duties.renew, runMaintenance    Member.start  the context is done
 //	tuner.run, diskMonitor.run      Member.start  the context is done
 //	reads.becomeReady               Member.start  the member is ready

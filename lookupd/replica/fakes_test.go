@@ -58,7 +58,12 @@ func (f *fakeRaft) GetConfiguration() raft.ConfigurationFuture {
 	return fakeFuture{members: f.members}
 }
 
-func (f *fakeRaft) HoldBack(d time.Duration)                        { f.heldBack = d }
+func (f *fakeRaft) HoldBack(d time.Duration)                  { f.heldBack = d }
+func (f *fakeRaft) Abstain(bool)                              {}
+func (f *fakeRaft) Progress(raft.ServerID) raftguard.Progress { return raftguard.Progress{} }
+func (f *fakeRaft) Nominate(id raft.ServerID, _ raft.ServerAddress) error {
+	return f.change("%s starts an election", id).err
+}
 func (f *fakeRaft) MajorityAcked(uint64, []raft.ServerID) time.Time { return f.majority }
 func (f *fakeRaft) Contact(id raft.ServerID) (raftguard.Contact, bool) {
 	contact, ok := f.heard[id]

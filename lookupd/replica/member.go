@@ -65,6 +65,7 @@ type Member struct {
 
 	// Components. Each depends on those before it.
 	quorum      *quorum
+	prober      *linkProber
 	proposer    *proposer
 	reads       *reads
 	succession  *succession
@@ -167,6 +168,8 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	q := m.quorum
 	q.raft, q.transport, q.peers = m.raft, m.transport, m.peers
 
+	m.prober = &linkProber{quorum: q, port: m.port, workFailed: m.workFailed, started: started, log: m.log}
+
 	m.proposer = newProposer(q, m.local, sessions, uint64(started.UnixNano()), m.log)
 	m.proposer.append, m.proposer.inflight, m.proposer.transfers = m.raft.Apply, &m.inflight, newTransferWatch(m.opts.ElectionTimeout)
 	m.proposer.applyDuration, m.proposer.fatal = env.Metrics.Apply, env.Fatal
@@ -202,13 +205,22 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	m.proposer.departed, m.reads.departed = m.membership.departed, m.membership.departed
 }
 
+// workFailed returns when a Raft or gRPC request to the member id last got no response.
+func (m *Member) workFailed(id raft.ServerID) time.Time {
+	replicated, called := m.transport.Progress(id).Failed, m.peers.timedOut(id)
+	if replicated.After(called) {
+		return replicated
+	}
+	return called
+}
+
 // start starts the member's goroutines. Close stops them and waits.
 func (m *Member) start() {
 	m.port.wg.Add(1)
 	go m.port.serve()
 	peerServer, introServer := grpc.NewServer(grpcOptions()...), grpc.NewServer(grpcOptions()...)
 	peerpb.RegisterPeerServer(peerServer, &peerService{
-		proposer: m.proposer, reads: m.reads, duties: m.duties, succession: m.succession, membership: m.membership, report: m.report,
+		proposer: m.proposer, reads: m.reads, duties: m.duties, succession: m.succession, membership: m.membership, report: m.report, prober: m.prober,
 	})
 	peerpb.RegisterIntroductionServer(introServer, &introductionService{membership: m.membership, report: m.report})
 	m.grpc = []*grpc.Server{peerServer, introServer}
@@ -223,6 +235,8 @@ func (m *Member) start() {
 	if m.opts.Clustered() {
 		tuner := &tuner{raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log}
 		m.wg.Go(func() { m.membership.preresolve(m.ctx) })
+		m.wg.Go(func() { m.prober.run(m.ctx) })
+		m.wg.Go(func() { m.succession.watchLinks(m.ctx) })
 		m.wg.Go(func() { tuner.run(m.ctx) })
 		m.wg.Go(func() { m.report.disk.run(m.ctx) })
 	}
@@ -247,6 +261,7 @@ func (m *Member) runMaintenance(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		m.report.commits.sample(m.raft)
 		m.proposer.endStrays(ctx)
 		m.maintenance.tick()
 	}

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/connectivity"
+	grpcstate "google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
@@ -43,9 +43,10 @@ func grpcOptions() []grpc.ServerOption {
 type peers struct {
 	port *port
 
-	mu     sync.Mutex
-	conns  map[raft.ServerID]*peerConn
-	closed bool
+	mu       sync.Mutex
+	conns    map[raft.ServerID]*peerConn
+	timeouts map[raft.ServerID]time.Time // of the last call of reset
+	closed   bool
 }
 
 type peerConn struct {
@@ -55,7 +56,7 @@ type peerConn struct {
 }
 
 func newPeers(p *port) *peers {
-	return &peers{port: p, conns: make(map[raft.ServerID]*peerConn)}
+	return &peers{port: p, conns: make(map[raft.ServerID]*peerConn), timeouts: make(map[raft.ServerID]time.Time)}
 }
 
 // client returns a Peer client for member id at addr. The connection is opened on first use.
@@ -93,10 +94,18 @@ func (p *peers) client(id raft.ServerID, addr raft.ServerAddress) (peerpb.PeerCl
 func (p *peers) reset(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c, ok := p.conns[id]; ok && c.conn.GetState() == connectivity.Ready && !time.Now().Before(*c.settled.Load()) {
+	p.timeouts[id] = time.Now()
+	if c, ok := p.conns[id]; ok && c.conn.GetState() == grpcstate.Ready && !time.Now().Before(*c.settled.Load()) {
 		c.conn.Close()
 		delete(p.conns, id)
 	}
+}
+
+// timedOut returns when a request to id last timed out, or the zero time.
+func (p *peers) timedOut(id raft.ServerID) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.timeouts[id]
 }
 
 // introduce calls f with an Introduction client for whichever node listens at addr. It dials

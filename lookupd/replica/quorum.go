@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -42,6 +43,7 @@ type quorum struct {
 	log       hclog.Logger
 
 	addresses     addressBook
+	links         links
 	neededTimeout atomic.Int64 // nanoseconds that slow disks or links require of a timeout; set by the tuner
 	stopping      atomic.Bool  // shutting down: the member no longer seeks leadership or renews its lease
 
@@ -66,12 +68,15 @@ type consensus interface {
 }
 
 // contacts is the part of *raftguard.Transport that reports the peers' responses to this leader
-// and delays its candidacy.
+// and influences elections.
 type contacts interface {
 	Contact(raft.ServerID) (raftguard.Contact, bool)
 	MajorityAcked(term uint64, voters []raft.ServerID) time.Time
 	WaitAcked(ctx context.Context, term uint64, since time.Time, voters []raft.ServerID) error
+	Progress(raft.ServerID) raftguard.Progress
 	HoldBack(time.Duration)
+	Abstain(bool)
+	Nominate(raft.ServerID, raft.ServerAddress) error
 }
 
 // leads reports whether the local Raft state is Leader. It does not confirm that with a quorum.
@@ -81,6 +86,9 @@ func (q *quorum) leads() bool { return q.raft.State() == raft.Leader }
 func (q *quorum) contactTimeout() time.Duration {
 	return max(q.heartbeat, time.Duration(q.neededTimeout.Load()))
 }
+
+// probeTimeout returns how long a working member may take to answer a probe of its link.
+func (q *quorum) probeTimeout() time.Duration { return max(minProbeTimeout, q.contactTimeout()) }
 
 // lastTerm returns the term of the last entry in this member's log.
 func (q *quorum) lastTerm() uint64 {
@@ -157,6 +165,15 @@ func (q *quorum) atLeader(ctx context.Context, here func(context.Context) error,
 // servers returns the members of the latest known configuration, with the addresses to dial.
 func (q *quorum) servers() []raft.Server { return q.addresses.locateAll(q.configured()) }
 
+// linkPeers returns the other members, without placeholders. There are none unless this instance is a
+// member.
+func (q *quorum) linkPeers() []raft.Server {
+	if !q.isMember() {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(q.servers()), func(s raft.Server) bool { return s.ID == q.self || isVacated(s) })
+}
+
 // configured returns the members as Raft has recorded them. The result must not be modified.
 func (q *quorum) configured() []raft.Server {
 	return q.raft.GetConfiguration().Configuration().Servers
@@ -207,11 +224,12 @@ func (q *quorum) live(s raft.Server) bool {
 	return s.ID == q.self || ok && contact.Within(recentContact)
 }
 
-// liveVoters returns how many voters are live, this leader included.
+// liveVoters returns how many voters are live and have no broken link with this leader, which is
+// included.
 func (q *quorum) liveVoters() int {
 	live := 0
 	for _, s := range q.servers() {
-		if s.Suffrage == raft.Voter && q.live(s) {
+		if s.Suffrage == raft.Voter && q.live(s) && !q.links.broken(s.ID) {
 			live++
 		}
 	}

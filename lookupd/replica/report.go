@@ -30,6 +30,8 @@ type report struct {
 	http, tcp   string       // addresses for HTTP clients and for nsqds
 	expiry      func() int64 // see Environment
 	started     time.Time
+
+	commits commitWatch
 }
 
 // status returns this member's status. It does no disk or network I/O, because every monitoring
@@ -46,6 +48,7 @@ func (r *report) status() *peerpb.StatusResponse {
 		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(),
 		AppliedIndex: v.Index(), LastLogIndex: r.quorum.raft.LastIndex(), LastLogTerm: r.quorum.lastTerm(), Hash: v.Hash(),
 		Ready: r.healthy(), Role: r.quorum.raft.State().String(), Lineage: r.membership.lineage.current.Load(),
+		BrokenLinks: r.quorum.links.brokenOutbound(),
 
 		Clock: time.Now().UnixNano(), Uptime: int64(time.Since(r.started)),
 		SnapshotIndex: r.maintenance.snapshotIndex(), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),

@@ -46,7 +46,8 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	if by := r.membership.recoveredBy.Load(); by != nil {
 		st.RecoveredBy = by.address
 	}
-	healthy, commit := 0, own.CommitIndex
+	var healthy []string
+	commit := own.CommitIndex
 	for _, a := range answers {
 		commit = max(commit, a.GetCommitIndex())
 	}
@@ -62,7 +63,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		case s.Suffrage == raft.Nonvoter && keptFor(s, servers):
 			m.Voter, m.Healthy = true, false
 		case m.Voter && m.Healthy:
-			healthy++
+			healthy = append(healthy, m.ID)
 		}
 		if s.ID == r.quorum.self && s.Suffrage == raft.Nonvoter {
 			st.Role = "nonvoter"
@@ -75,7 +76,8 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	case r.membership.departed() != "":
 		st.Role = "removed"
 	}
-	st.FailureTolerance = max(-1, healthy-(st.Voters/2+1))
+	healthy = slices.DeleteFunc(healthy, func(id string) bool { return linkBroken(st.Members, id, st.Leader) })
+	st.FailureTolerance = max(-1, len(healthy)-(st.Voters/2+1))
 	slices.SortFunc(st.Members, func(a, b *cluster.Member) int { return strings.Compare(a.ID, b.ID) })
 	return st
 }
@@ -107,7 +109,7 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 	}
 	m.HTTPAddress, m.TCPAddress, m.Version, m.Ready, m.Term = st.HttpAddress, st.TcpAddress, st.Version, st.Ready, st.Term
 	m.AppliedIndex, m.LastLogIndex, m.LastLogTerm, m.RegistryHash = st.AppliedIndex, st.LastLogIndex, st.LastLogTerm, hashText(st.Hash)
-	m.Registry = r.compareHash(st.StatusResponse)
+	m.Registry, m.BrokenLinks = r.compareHash(st.StatusResponse), brokenLinks(st.StatusResponse)
 	m.Role = strings.ToLower(st.Role)
 	if !m.Voter {
 		m.Role = "nonvoter"

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"nsqraft/internal/cluster"
 )
 
 // A Check is one readiness condition. It passes if Err is nil.
@@ -33,11 +35,14 @@ func (r *report) health() []Check {
 		member = fmt.Errorf("this nsqlookupd is no longer a member of its cluster: %s; restart it with an empty --data-path to rejoin", why)
 	}
 	fresh := r.reads.freshness()
-	known, behind := fresh.LeaderKnown, fresh.Stale
+	leader, behind := failing(!fresh.LeaderKnown, "no leader is known"), fresh.Stale
+	if leader == nil && r.quorum.leads() && r.commits.stalled() {
+		leader = fmt.Errorf("this leader has not been able to commit for more than %v", readyStale)
+	}
 	return []Check{
 		{"running", failing(r.quorum.stopping.Load(), "this member is stopping")},
 		{"member", member},
-		{"leader", failing(!known, "no leader is known")},
+		{"leader", leader},
 		{"caught-up", failing(!r.reads.ready.Load() || behind < 0 || behind > readyStale, "the registry has not caught up with the leader")},
 	}
 }
@@ -60,20 +65,24 @@ type Stats struct {
 	HasLeader, IsLeader                           bool
 	Term, CommitIndex, AppliedIndex, LastLogIndex uint64
 	Voters, FailureTolerance                      int
-	FollowerLag                                   map[string]uint64 // by member id, on the leader only: entries not yet replicated
-	LastContact                                   time.Duration     // negative: never
-	LeaderChanges                                 uint64            // seen by this process
-	DataBytes, DiskFreeBytes                      int64             // of the data path; 0: not known
+	FollowerLag                                   map[string]uint64           // by member id, on the leader only: entries not yet replicated
+	Links                                         map[string]cluster.LinkKind // by member id: how the link to it is broken; empty if it is not
+	LastContact                                   time.Duration               // negative: never
+	LeaderChanges                                 uint64                      // seen by this process
+	DataBytes, DiskFreeBytes                      int64                       // of the data path; 0: not known
 }
 
 // stats returns the Raft statistics for one metrics scrape. See Member.Stats.
 func (r *report) stats() Stats {
 	f := r.reads.freshness()
 	st := Stats{
-		HasLeader: f.LeaderKnown, IsLeader: r.quorum.leads(),
+		HasLeader: f.LeaderKnown && r.leaderUsable(), IsLeader: r.quorum.leads(),
 		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(), AppliedIndex: r.local.view().Index(), LastLogIndex: r.quorum.raft.LastIndex(),
 		LastContact: f.LastContact, LeaderChanges: r.quorum.leaderChanges.Load(),
-		FollowerLag: make(map[string]uint64),
+		FollowerLag: make(map[string]uint64), Links: make(map[string]cluster.LinkKind),
+	}
+	for _, s := range r.quorum.linkPeers() {
+		st.Links[nodeOf(s.ID)] = linkKind(r.quorum.links.outbound(s.ID))
 	}
 	if used := r.maintenance.used.Load(); used != nil {
 		st.DataBytes, st.DiskFreeBytes = used.Data, used.Free
@@ -86,11 +95,12 @@ func (r *report) stats() Stats {
 			st.FollowerLag[nodeOf(s.ID)] = st.LastLogIndex - min(st.LastLogIndex, contact.LastLog)
 		}
 	}
-	live := 0 // counted by the leader, because a follower has no contact with other followers
+	live := 0 // counted by the leader, because only its links decide about commits
 	switch {
+	case !st.HasLeader:
 	case st.IsLeader:
 		live = r.quorum.liveVoters()
-	case f.LeaderKnown:
+	default:
 		live = int(r.duties.liveVoters.Load())
 	}
 	st.FailureTolerance = max(-1, live-(st.Voters/2+1))

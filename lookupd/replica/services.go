@@ -19,6 +19,7 @@ type peerService struct {
 	succession *succession
 	membership *membership
 	report     *report
+	prober     *linkProber
 }
 
 func (s *peerService) Propose(ctx context.Context, req *peerpb.ProposeRequest) (*peerpb.ProposeResponse, error) {
@@ -79,6 +80,10 @@ func (s *peerService) Add(ctx context.Context, req *peerpb.AddRequest) (*peerpb.
 
 func (s *peerService) Status(context.Context, *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
 	return s.report.status(), nil
+}
+
+func (s *peerService) Probe(_ context.Context, req *peerpb.ProbeRequest) (*peerpb.LinkReport, error) {
+	return s.prober.handleProbe(req), nil
 }
 
 // introductionService serves the RPCs that need no membership: status requests, and forming or

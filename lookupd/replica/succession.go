@@ -13,10 +13,11 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// A succession manages leadership changes. It transfers leadership on request, at shutdown, or
-// when the local disk is slow (succession_yield.go). It also delays this member's candidacy after
-// a loss of quorum (succession_holdback.go), and starts an election immediately when the leader's
-// process has died (succession_fastpath.go).
+// A succession manages leadership changes. It transfers leadership on request, at shutdown,
+// when the local disk is slow (succession_yield.go), or when another voter is better connected
+// (succession_links.go). It also delays this member's candidacy after a loss of quorum
+// (succession_holdback.go), and starts an election immediately when the leader's process has died
+// (succession_fastpath.go).
 type succession struct {
 	// Read-only.
 	quorum       *quorum
@@ -51,6 +52,9 @@ func (s *succession) transfer(ctx context.Context, to string) error {
 func (s *succession) transferOnLeader(ctx context.Context, to string) error {
 	if to == s.quorum.node && s.quorum.leads() {
 		return nil
+	}
+	if err := s.checkLinks(ctx, to); err != nil {
+		return err
 	}
 	next, err := s.transferAndWait(ctx, to)
 	if err == nil && to != "" && nodeOf(next.ID) != to {
@@ -123,15 +127,21 @@ func (s *succession) transferLocally(ctx context.Context, to string) error {
 	return err
 }
 
-// successor returns the reachable voter with the longest log, other than this leader.
+// successor returns the reachable voter with the longest log, other than this leader. It prefers
+// voters that are as well connected as this leader, and omits those that cannot receive the log.
 func (s *succession) successor() (best raft.Server, ok bool) {
 	var most uint64
+	var bestIsWorse bool
 	for _, other := range s.quorum.servers() {
 		if other.Suffrage != raft.Voter || other.ID == s.quorum.self {
 			continue
 		}
-		if last, answers := s.quorum.responding(other); answers && (!ok || last > most) {
-			best, most, ok = other, last, true
+		last, answers := s.quorum.responding(other)
+		if !answers || s.quorum.links.outbound(other.ID) == peerpb.LinkState_LINK_STALLED && last < s.quorum.raft.LastIndex() {
+			continue
+		}
+		if worse := s.worseConnected(other.ID); !ok || bestIsWorse && !worse || worse == bestIsWorse && last > most {
+			best, most, bestIsWorse, ok = other, last, worse, true
 		}
 	}
 	return best, ok

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"nsqraft/lookupd/peerpb"
 )
 
 // When the leader's process dies, its kernel closes the connections and refuses new ones.
@@ -66,6 +68,9 @@ func (s *succession) watchLeaderCrash(ctx context.Context) {
 			l, ok := s.following()
 			if !ok || string(l.id) != id || l == stoodAgainst {
 				continue
+			}
+			if s.quorum.links.outbound(l.id) == peerpb.LinkState_LINK_UNREACHABLE {
+				continue // the leader has been refusing connections while it sent heartbeats
 			}
 			for len(s.lost) > 0 {
 				<-s.lost // the following probe covers these events too

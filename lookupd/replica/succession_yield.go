@@ -46,7 +46,7 @@ func (s *succession) yieldIfSlow(ctx context.Context) {
 }
 
 // fastest returns the reachable voter with the lowest reported write latency, other than this
-// member.
+// member. It omits voters with worse links, because a slow leader is better than an unusable one.
 func (s *succession) fastest() (best raft.Server, took time.Duration, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,7 +55,7 @@ func (s *succession) fastest() (best raft.Server, took time.Duration, ok bool) {
 		if other.Suffrage != raft.Voter || other.ID == s.quorum.self || theirs == 0 || ok && theirs >= took {
 			continue
 		}
-		if _, answers := s.quorum.responding(other); answers {
+		if _, answers := s.quorum.responding(other); answers && !s.worseConnected(other.ID) && !s.quorum.links.broken(other.ID) {
 			best, took, ok = other, theirs, true
 		}
 	}

@@ -1,0 +1,219 @@
+package replica
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"nsqraft/lookupd/peerpb"
+)
+
+const (
+	// Each link is probed every idleProbeInterval, and every linkTick for hurryPeriod after any link
+	// or report has changed.
+	idleProbeInterval = time.Second
+	linkTick          = 250 * time.Millisecond
+	hurryPeriod       = 3 * time.Second
+	// minProbeTimeout allows for two TCP retransmissions. See quorum.probeTimeout.
+	minProbeTimeout = 700 * time.Millisecond
+
+	// routinePadding fills an Ethernet frame, and thoroughPadding a jumbo frame. The first padded
+	// probe on each connection is thorough.
+	routinePadding  = 2 << 10
+	thoroughPadding = 16 << 10
+)
+
+var padding [thoroughPadding]byte
+
+// A linkProber tests the links from this member to all others, and exchanges reports with them.
+//
+// Heartbeats cannot do that: they are small, and only the leader sends them. Probes have their own
+// connections, because a padded request blocks its connection in an MTU black hole. When real work
+// on a link fails, the prober reconnects. Its next probe then needs what the work needs: a new
+// connection and full-sized packets.
+type linkProber struct {
+	// Read-only.
+	quorum     *quorum
+	port       *port
+	workFailed func(raft.ServerID) time.Time // when a request to that member last failed
+	started    time.Time
+	log        hclog.Logger
+}
+
+// A probeTarget is the prober's state for one peer at one address.
+type probeTarget struct {
+	server raft.Server
+	busy   atomic.Bool // a probe is running
+
+	// Owned by linkProber.run.
+	last    time.Time // start of the last probe
+	summary linkSummary
+
+	// Owned by the running probe.
+	conn      *grpc.ClientConn // nil after a failure
+	raw       net.Conn         // carries conn
+	connected time.Time
+	roundTrip time.Duration // duration of the last exchange on conn
+}
+
+// run probes the other members until ctx is done.
+func (p *linkProber) run(ctx context.Context) {
+	targets := make(map[raft.Server]*probeTarget)
+	var probes sync.WaitGroup
+	defer func() {
+		probes.Wait()
+		for _, t := range targets {
+			t.disconnect()
+		}
+	}()
+	tick := time.NewTicker(linkTick)
+	defer tick.Stop()
+	var changed time.Time
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		peers, now := p.quorum.linkPeers(), time.Now()
+		p.quorum.links.track(peers, p.quorum.probeTimeout())
+		for s, t := range targets {
+			if !slices.Contains(peers, s) && !t.busy.Load() {
+				t.disconnect()
+				delete(targets, s)
+			}
+		}
+		for _, s := range peers {
+			if targets[s] == nil {
+				targets[s] = &probeTarget{server: s}
+			}
+			if p.observe(targets[s]) {
+				changed = now
+			}
+		}
+		for _, s := range peers {
+			t := targets[s]
+			due := now.Sub(changed) < hurryPeriod || now.Sub(t.last) > idleProbeInterval-linkTick/2 || p.workFailed(s.ID).After(t.last)
+			if due && t.busy.CompareAndSwap(false, true) {
+				t.last = now
+				probes.Go(func() {
+					defer t.busy.Store(false)
+					p.probe(ctx, t)
+				})
+			}
+		}
+	}
+}
+
+// observe reports whether the link to t has changed since the last call, and logs when it breaks or
+// recovers.
+func (p *linkProber) observe(t *probeTarget) (changed bool) {
+	before, now := t.summary, p.quorum.links.summary(t.server.ID)
+	t.summary = now
+	switch node := nodeOf(t.server.ID); {
+	case now.outbound == before.outbound:
+	case now.outbound == peerpb.LinkState_LINK_UNREACHABLE:
+		p.log.Warn("cannot reach the raft port of another member", "node", node, "address", t.server.Address)
+	case now.outbound == peerpb.LinkState_LINK_STALLED:
+		p.log.Warn("small requests reach another member but large ones do not; check the MTU of the network path", "node", node, "address", t.server.Address)
+	case isBroken(before.outbound):
+		p.log.Info("the link to another member works again", "node", node)
+	}
+	return now != before
+}
+
+// probe tests the link to t once and records the result. On a new connection, an unpadded request
+// comes first. It distinguishes a stalled link from an unreachable member, and carries the reports
+// across a stalled link.
+func (p *linkProber) probe(ctx context.Context, t *probeTarget) {
+	id, began := t.server.ID, time.Now()
+	if p.workFailed(id).After(t.connected) {
+		t.disconnect()
+	}
+	var err error
+	size, failure := routinePadding, peerpb.LinkState_LINK_UNREACHABLE
+	if t.conn == nil {
+		if err = p.connect(ctx, t); err == nil {
+			err = p.exchange(ctx, t, 0)
+		}
+		if err == nil {
+			size, failure = thoroughPadding, peerpb.LinkState_LINK_STALLED
+		}
+	}
+	sent := time.Now()
+	if err == nil {
+		err = p.exchange(ctx, t, size)
+	}
+	if err != nil {
+		t.disconnect()
+		p.quorum.links.recordFailure(id, began, failure)
+		return
+	}
+	p.quorum.links.recordSuccess(id, sent)
+}
+
+func (p *linkProber) connect(ctx context.Context, t *probeTarget) error {
+	began := time.Now()
+	raw, _, err := p.port.connectWithin(ctx, p.quorum.probeTimeout(), kindPeer, string(t.server.Address), string(t.server.ID))
+	if err != nil {
+		return err
+	}
+	conn, err := newClient(string(t.server.Address), func(context.Context) (net.Conn, error) { return raw, nil })
+	if err != nil {
+		raw.Close()
+		return err
+	}
+	t.conn, t.raw, t.connected, t.roundTrip = conn, raw, began, time.Since(began)
+	return nil
+}
+
+func (t *probeTarget) disconnect() {
+	if t.conn != nil {
+		t.raw.Close() // first, or gRPC would wait to send its last frame on a stalled connection
+		t.conn.Close()
+		t.conn, t.raw = nil, nil
+	}
+}
+
+// exchange sends this member's report with size bytes of padding, and records the peer's report.
+func (p *linkProber) exchange(ctx context.Context, t *probeTarget, size int) error {
+	ctx, cancel := context.WithTimeout(ctx, p.quorum.probeTimeout()+2*t.roundTrip)
+	defer cancel()
+	began := time.Now()
+	report, err := peerpb.NewPeerClient(t.conn).Probe(ctx, &peerpb.ProbeRequest{Report: p.reportFor(t.server.ID), Padding: padding[:size]})
+	switch {
+	case err == nil:
+		p.quorum.links.recordReport(report, false)
+	case status.Code(err) != codes.Unimplemented: // an older version is reachable, but reports nothing
+		return err
+	}
+	t.roundTrip = time.Since(began)
+	return nil
+}
+
+// handleProbe answers the probe of another member.
+func (p *linkProber) handleProbe(req *peerpb.ProbeRequest) *peerpb.LinkReport {
+	p.quorum.links.recordReport(req.Report, len(req.Padding) > 0)
+	return p.reportFor(raft.ServerID(req.Report.GetServer()))
+}
+
+// reportFor returns this member's report for the peer id.
+func (p *linkProber) reportFor(id raft.ServerID) *peerpb.LinkReport {
+	own := p.quorum.links.own()
+	if p.quorum.stopping.Load() {
+		own.confirmed = 0 // it must not attract leadership
+	}
+	return &peerpb.LinkReport{
+		Server: string(p.quorum.self), Started: p.started.UnixNano(), Link: p.quorum.links.outbound(id),
+		Voters: uint32(len(p.quorum.voterIDs())), Confirmed: uint32(own.confirmed), Possible: uint32(own.possible),
+	}
+}

@@ -1,0 +1,212 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// moveDelay is how long another voter must be better connected before leadership moves.
+	moveDelay = 500 * time.Millisecond
+	// After each attempt to move leadership, a member pauses for minMovePause. The pause doubles up
+	// to maxMovePause, and is reset when no attempt follows it within moveMemory.
+	minMovePause = 500 * time.Millisecond
+	maxMovePause = time.Minute
+	moveMemory   = 20 * time.Second
+	// abstainTimeouts is the number of probe timeouts without a leader after which a poorly connected
+	// member becomes a candidate again. It may be the only one whose log can win.
+	abstainTimeouts = 4
+)
+
+// A rival is another voter, as the leader sees it.
+type rival struct {
+	server raft.Server
+	connectivity
+	reported   time.Time // when it reported its connectivity
+	responds   bool      // it answers heartbeats
+	replicates bool      // it receives the log and has caught up
+	lastLog    uint64
+}
+
+// A leaderMove is a decision to give up leadership.
+type leaderMove struct {
+	to rival
+	// forced means that the leader cannot bring the rival's log up to date. The rival starts an
+	// election with the log that it has.
+	forced bool
+}
+
+// chooseMove decides whether a leader with connectivity own gives up its leadership.
+//
+// Leadership moves only to a voter that is connected to a quorum and is better connected than the
+// leader. Each move therefore increases the leader's connectivity, and moves end while the links
+// stay the same. A leader that serves a quorum only transfers. A leader that does not also forces an
+// election if it must. It then prefers the longest log, which is the most likely to win.
+func chooseMove(voters int, own connectivity, rivals []rival) (m leaderMove, ok bool) {
+	needed := voters/2 + 1
+	better := slices.DeleteFunc(slices.Clone(rivals), func(r rival) bool {
+		return !r.responds || r.confirmed < needed || !r.betterThan(own)
+	})
+	byLinks := func(a, b rival) int { return cmp.Compare(a.confirmed, b.confirmed) }
+	byLog := func(a, b rival) int { return cmp.Compare(a.lastLog, b.lastLog) }
+	current := slices.DeleteFunc(slices.Clone(better), func(r rival) bool { return !r.replicates })
+	switch {
+	case len(current) > 0:
+		return leaderMove{to: slices.MaxFunc(current, func(a, b rival) int { return cmp.Or(byLinks(a, b), byLog(a, b)) })}, true
+	case len(better) > 0 && own.possible < needed:
+		return leaderMove{to: slices.MaxFunc(better, func(a, b rival) int { return cmp.Or(byLog(a, b), byLinks(a, b)) }), forced: true}, true
+	}
+	return leaderMove{}, false
+}
+
+// outmatched reports whether a member with connectivity own could not serve a quorum while one of
+// its rivals could.
+func outmatched(voters int, own connectivity, rivals []rival) bool {
+	needed := voters/2 + 1
+	return own.possible < needed && slices.ContainsFunc(rivals, func(r rival) bool { return r.confirmed >= needed })
+}
+
+// A movePacer delays moves until their reason has lasted, and spaces out repeated ones.
+type movePacer struct {
+	wanted time.Time     // since when a move has been wanted without interruption; zero: none is
+	next   time.Time     // earliest time of the next attempt
+	pause  time.Duration // that followed the last attempt
+}
+
+// allow reports whether to attempt a wanted move now. reported is the time of the target's latest
+// report, which must confirm the decision.
+func (p *movePacer) allow(now, reported time.Time) bool {
+	if p.wanted.IsZero() {
+		p.wanted = now
+	}
+	if now.Sub(p.wanted) < moveDelay || !reported.After(p.wanted) || now.Before(p.next) {
+		return false
+	}
+	if now.Sub(p.next) > moveMemory {
+		p.pause = 0
+	}
+	p.pause = min(max(minMovePause, 2*p.pause), maxMovePause)
+	p.next = now.Add(p.pause)
+	return true
+}
+
+// withdraw records that no move is wanted.
+func (p *movePacer) withdraw() { p.wanted = time.Time{} }
+
+// watchLinks keeps leadership with the best-connected voter until ctx is done. It is independent of
+// duties.lead, which never starts on a leader that cannot commit.
+func (s *succession) watchLinks(ctx context.Context) {
+	tick := time.NewTicker(linkTick)
+	defer tick.Stop()
+	var pacer movePacer
+	var committed uint64 // at the previous tick
+	hadLeader := time.Now()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		now := time.Now()
+		if known, _ := s.quorum.knownLeader(); known {
+			hadLeader = now
+		}
+		voters, own, rivals := len(s.quorum.voterIDs()), s.quorum.links.own(), s.rivals(committed)
+		committed = s.quorum.raft.CommitIndex()
+		unfit := outmatched(voters, own, rivals)
+		s.quorum.transport.Abstain(unfit && now.Sub(hadLeader) < abstainTimeouts*s.quorum.probeTimeout())
+		if !s.quorum.leads() || s.quorum.stopping.Load() {
+			pacer.withdraw()
+			continue
+		}
+		if unfit {
+			// Raft ignores a later term in the response to an ordinary heartbeat. On stalled links,
+			// this leader would not notice that it has been replaced.
+			s.quorum.raft.VerifyLeader()
+		}
+		own.possible += s.congestedLinks(rivals)
+		if m, ok := chooseMove(voters, own, rivals); !ok {
+			pacer.withdraw()
+		} else if pacer.allow(now, m.to.reported) {
+			s.moveLeadership(ctx, m, own, unfit)
+		}
+	}
+}
+
+// rivals returns the other voters. One has caught up if its log reaches the index committed.
+func (s *succession) rivals(committed uint64) (rivals []rival) {
+	voters := len(s.quorum.voterIDs())
+	for _, other := range s.quorum.linkPeers() {
+		if other.Suffrage != raft.Voter {
+			continue
+		}
+		r := rival{server: other}
+		r.connectivity, r.reported = s.quorum.links.reportedBy(other.ID, voters)
+		r.lastLog, r.responds = s.quorum.responding(other)
+		r.replicates = r.lastLog >= committed && !isBroken(s.quorum.links.outbound(other.ID))
+		rivals = append(rivals, r)
+	}
+	return rivals
+}
+
+// congestedLinks returns the number of rivals whose probes fail while bulk data still flows to them.
+// A snapshot can saturate a slow link, and the next leader would have to start it again.
+func (s *succession) congestedLinks(rivals []rival) (n int) {
+	for _, r := range rivals {
+		id := r.server.ID
+		if isBroken(s.quorum.links.outbound(id)) && time.Since(s.quorum.transport.Progress(id).Bulk) < brokenProbes*s.quorum.probeTimeout() {
+			n++
+		}
+	}
+	return n
+}
+
+// moveLeadership carries out m. If this leader is unfit, it forces an election when the transfer
+// fails.
+func (s *succession) moveLeadership(ctx context.Context, m leaderMove, own connectivity, unfit bool) {
+	ctx, cancel := context.WithTimeout(ctx, dutyTimeout)
+	defer cancel()
+	to, term := m.to.server, s.quorum.raft.CurrentTerm()
+	s.log.Warn("this leader has broken links; moving leadership to a better-connected member",
+		"node", nodeOf(to.ID), "connected_voters", own.possible, "its_connected_voters", m.to.confirmed)
+	var err error
+	if !m.forced {
+		err = s.transferLocally(ctx, nodeOf(to.ID))
+	}
+	if (m.forced || err != nil && unfit) && s.quorum.leads() && s.quorum.raft.CurrentTerm() == term {
+		err = s.quorum.transport.Nominate(to.ID, to.Address)
+	}
+	if err != nil && s.quorum.leads() {
+		s.log.Warn("leadership transfer failed", "err", err)
+	}
+}
+
+// worseConnected reports whether this member is better connected than the voter id. Leadership would
+// return from that voter.
+func (s *succession) worseConnected(id raft.ServerID) bool {
+	theirs, _ := s.quorum.links.reportedBy(id, len(s.quorum.voterIDs()))
+	return s.quorum.links.own().betterThan(theirs)
+}
+
+// checkLinks returns a Conflict if the member with ID to is no suitable leader because of its links.
+// It first waits for the next probes, because an operator may have just repaired them.
+func (s *succession) checkLinks(ctx context.Context, to string) error {
+	target, ok := s.quorum.voter(to)
+	if !ok {
+		return nil // transferLocally explains it
+	}
+	for began := time.Now(); s.quorum.leads(); sleep(ctx, linkTick) {
+		_, responds := s.quorum.responding(target)
+		switch {
+		case !responds, !s.worseConnected(target.ID) && !isBroken(s.quorum.links.outbound(target.ID)):
+			return nil
+		case ctx.Err() != nil, time.Since(began) >= reportLifetime:
+			return Conflict("NO_SUCCESSOR: " + to + " has broken links to other members; run nsqctl status to list them")
+		}
+	}
+	return nil
+}
