@@ -10,6 +10,7 @@
 //	production        the manual, on hosts with their own addresses, names, users and certificates
 //	timing            tests that need an otherwise idle machine
 //	internal/harness  the processes, clusters and clients that these packages share
+//	internal/goapi    the list of a module's exported Go API, for compat
 //	host              processes and addresses, for the harness and for bench
 //	bench             a program that compares performance with upstream
 //	testdata          the interfaces and stored data of released versions
