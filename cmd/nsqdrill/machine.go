@@ -29,6 +29,21 @@ func machine(dir string) map[string]string {
 	return m
 }
 
+// runnable returns the number of threads on the machine that are running or waiting for a CPU, or
+// 0 if that is unknown. Unlike the load average, it has no delay and ignores threads that wait for
+// a disk, such as those of a member in disk-hang.
+func runnable() int {
+	text, err := os.ReadFile("/proc/loadavg")
+	if err != nil {
+		return 0
+	}
+	var average float64
+	var threads int
+	fmt.Sscanf(string(text), "%f %f %f %d", &average, &average, &average, &threads) // stays 0 if the field is missing
+
+	return max(0, threads-1) // without the calling thread
+}
+
 // memory returns the memory limit in bytes for linearizability searches: a third of the
 // available memory. It returns 0 if that is unknown, so that the checkers use their default.
 func memory() int64 {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"runtime"
 	"strings"
 	"text/tabwriter"
@@ -173,21 +172,11 @@ invariants, and write the report again. No cluster is needed.`,
   nsqdrill check report --out=rechecked`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			run, err := history.ReadDir(args[0])
-			if err != nil {
-				return err
-			}
 			if out == "" {
 				out = args[0]
 			}
-			if err := os.MkdirAll(out, 0o755); err != nil {
-				return err
-			}
 			ctx := cmd.Context()
-			r := checkRun(ctx, run, args[0], history.Limits{Dir: out}, nil)
-			if ctx.Err() == nil {
-				r.Baseline, err = recheckBaseline(ctx, args[0], out)
-			}
+			r, err := recheck(ctx, args[0], out)
 			if ctx.Err() != nil { // an incomplete result must not replace the existing report
 				p.say("interrupted; the report was not written")
 				p.code = exitInterrupted

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -29,6 +30,7 @@ type runFlags struct {
 	against string // ours, stock, both
 	out     string
 	opts    drill.Options
+	command string // repeats the whole invocation
 }
 
 func (p *program) runCommand() *cobra.Command {
@@ -57,7 +59,7 @@ missed, 3 inconclusive, 4 no drill was run, 130 interrupted.`,
 	t.place.flags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&t.opts.Profile, "profile", "smoke", "set of drills to run if none is named: smoke (one minute), standard (ten minutes), copies (message replication, two minutes) or long (random drills for --duration)")
-	f.IntVar(&t.opts.Times, "times", 1, "number of times to run each drill")
+	f.IntVar(&t.opts.Times, "times", 1, "number of times to run each drill; rolling-upgrade starts a new cluster each time")
 	f.DurationVar(&t.opts.Duration, "duration", time.Hour, "how long --profile=long runs")
 	f.Uint64Var(&t.opts.Seed, "seed", 0, "seed for the random choices of drills and clients (default: a random seed, shown in the report)")
 	f.StringVar(&t.out, "out", "", "directory to write the report to (default: nsqdrill-<date>-<seed>)")
@@ -88,33 +90,78 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *runFlags) er
 			return err
 		}
 	}
+	t.command = t.repeatCommand(cmd)
 	previous := report.ReadPrevious(t.out)
-	r, err := p.runOnCluster(ctx, cmd, t, t.out, t.against == "stock", nil)
+	kept, err := clearOutput(t.out, previous)
 	if err != nil {
-		return err
+		return fmt.Errorf("clear the earlier run from %s: %w", t.out, err)
+	}
+	if kept != "" {
+		p.say("the earlier run in this directory did not pass; it is kept in " + kept)
+	}
+	r, err := p.runAll(ctx, t)
+	if r == nil {
+		return errors.Join(err, ctx.Err())
 	}
 	r.Previous = previous
-	if t.against == "both" && ctx.Err() == nil {
-		if r.Baseline, err = p.baseline(ctx, cmd, t, r.Run.Faults); err != nil {
-			return errors.Join(err, p.writeVerdict(ctx, r, t.out))
-		}
+	return errors.Join(err, p.writeVerdict(ctx, r, t.out))
+}
+
+// runAll makes the runs that t selects and returns the main report without writing it. If a later
+// run fails, it returns both the report so far and the error.
+func (p *program) runAll(ctx context.Context, t *runFlags) (*report.Report, error) {
+	if t.isSeries() {
+		return p.runSeries(ctx, t)
 	}
-	return p.writeVerdict(ctx, r, t.out)
+	r, err := p.runOnCluster(ctx, t, t.out, t.against == "stock", nil)
+	if err != nil {
+		return nil, err
+	}
+	err = p.repeatNarrowMisses(ctx, t, r)
+	if err == nil && t.against == "both" && ctx.Err() == nil {
+		r.Baseline, err = p.baseline(ctx, t, r.Run.Faults)
+	}
+	return r, err
 }
 
 // baselineDir is the subdirectory of a report that holds the run against upstream NSQ.
 const baselineDir = "stock"
 
-// recheckBaseline checks the upstream run that belongs to the run in dir, and writes its report
-// below out. It returns nil if there is no such run.
-func recheckBaseline(ctx context.Context, dir, out string) (*report.Report, error) {
-	dir, out = filepath.Join(dir, baselineDir), filepath.Join(out, baselineDir)
+// recheck checks the recorded runs in dir and returns the main report without writing it. It
+// writes the reports of the other runs below out.
+func recheck(ctx context.Context, dir, out string) (*report.Report, error) {
+	if r, err := recheckSeries(ctx, dir, out); r != nil || err != nil {
+		return r, err
+	}
+	run, err := history.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(out, 0o755); err != nil {
+		return nil, err
+	}
+	r := checkRun(ctx, run, dir, history.Limits{Dir: out}, nil)
+	again, err := recheckPart(ctx, dir, out, report.RepetitionDir)
+	if err != nil {
+		return nil, err
+	}
+	if again != nil {
+		r.AddRepetition(again)
+	}
+	r.Baseline, err = recheckPart(ctx, dir, out, baselineDir)
+	return r, err
+}
+
+// recheckPart checks the run in the subdirectory name of dir, and writes its report to the same
+// subdirectory of out. It returns nil if there is no such subdirectory.
+func recheckPart(ctx context.Context, dir, out, name string) (*report.Report, error) {
+	dir, out = filepath.Join(dir, name), filepath.Join(out, name)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	run, err := history.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("read the run against upstream NSQ: %w", err)
+		return nil, err
 	}
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return nil, err
@@ -128,10 +175,10 @@ func recheckBaseline(ctx context.Context, dir, out string) (*report.Report, erro
 
 // baseline runs the same drills against upstream NSQ, and writes that report to the stock
 // subdirectory.
-func (p *program) baseline(ctx context.Context, cmd *cobra.Command, t *runFlags, like []history.Fault) (*report.Report, error) {
+func (p *program) baseline(ctx context.Context, t *runFlags, like []history.Fault) (*report.Report, error) {
 	fmt.Fprintln(p.stderr, "running the same drills against upstream NSQ")
 	dir := filepath.Join(t.out, baselineDir)
-	r, err := p.runOnCluster(ctx, cmd, t, dir, true, like)
+	r, err := p.runOnCluster(ctx, t, dir, true, like)
 	if err == nil {
 		err = r.Write(dir)
 	}
@@ -143,7 +190,7 @@ func (p *program) baseline(ctx context.Context, cmd *cobra.Command, t *runFlags,
 
 // runOnCluster runs the drills against one cluster, with its files in dir, and returns the report
 // without writing it. The faults reuse the targets in like, which may be nil.
-func (p *program) runOnCluster(ctx context.Context, cmd *cobra.Command, t *runFlags, dir string, stock bool, like []history.Fault) (*report.Report, error) {
+func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, stock bool, like []history.Fault) (*report.Report, error) {
 	_, err := os.Stat(dir)
 	fresh := errors.Is(err, fs.ErrNotExist)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -165,7 +212,8 @@ func (p *program) runOnCluster(ctx context.Context, cmd *cobra.Command, t *runFl
 	}
 	opts.Watch = opts.GoesOn && !t.place.consent
 	opts.Load.Grace, opts.Load.Tombstone, opts.Like = t.place.grace, t.place.tombstone, like
-	opts.Header = p.header(cmd, t, dir, versions(ctx, e))
+	opts.Header = p.header(t, dir, versions(ctx, e))
+	opts.Runnable = runnable
 	run, err := drill.Run(ctx, e, opts)
 	if closed := e.Close(); closed != nil {
 		err = errors.Join(err, fmt.Errorf("%w: %w", drill.ErrLeft, closed))
@@ -203,14 +251,15 @@ func checkRun(ctx context.Context, run *history.Run, dir string, limits history.
 	return r
 }
 
-func (p *program) header(cmd *cobra.Command, t *runFlags, dir string, versions map[string]string) history.Header {
+func (p *program) header(t *runFlags, dir string, versions map[string]string) history.Header {
 	versions["nsqdrill"] = version.Version
 	return history.Header{
 		ID:        fmt.Sprintf("%s-%d", time.Now().UTC().Format("20060102T150405Z"), t.opts.Seed),
 		Started:   time.Now(),
-		Command:   t.repeatCommand(cmd),
+		Command:   t.command,
 		Versions:  versions,
 		Machine:   machine(dir),
+		Cores:     runtime.NumCPU(),
 		TimeScale: max(1, t.opts.Load.TimeScale),
 		Grace:     t.place.grace,
 		Inactive:  t.place.inactive,

@@ -3,10 +3,12 @@ package drill
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/internal/suggest"
 )
 
@@ -256,6 +258,11 @@ func (d *Drill) missing(kind func(env.Kind) string, files uint64) string {
 		return fmt.Sprintf("%d clients need about %d open files, but the limit is %d; raise it with: ulimit -n %d", d.Clients, need, files, need)
 	}
 	return ""
+}
+
+// rollsBack reports whether d rolls the registry back, which may remove registrations.
+func (d *Drill) rollsBack() bool {
+	return slices.ContainsFunc(d.Needs, func(k env.Kind) bool { return history.RollsBack(string(k)) })
 }
 
 // Named returns the drill with the given name, or nil if there is none.

@@ -17,6 +17,7 @@
 //	preflight.go   safety checks for a cluster that is in use
 //	health.go      finding the leader and checking cluster health
 //	files_*.go     the open file limit, which reconnect-storm depends on
+//	overload.go    measuring the machine's CPU load
 //	screen.go      progress output
 //
 //	env/       fault injection into processes, namespaces, containers and running clusters
@@ -25,6 +26,6 @@
 //	report/    verdict, HTML, JSON, JUnit
 //	selftest/  tests that the checkers detect seeded defects
 //
-// Goroutines: Run starts one for the workload and one for progress output, and waits for
-// both.
+// Goroutines: Run starts one for the workload, one for progress output and one that samples the
+// CPU load, and waits for them.
 package drill

@@ -57,6 +57,7 @@ type Options struct {
 	Watch    bool            // observe only: no faults, registrations or publishes
 	Screen   io.Writer       // destination of progress output; may be nil
 	Terminal bool            // Screen is a terminal, so status lines are overwritten
+	Runnable func() int      // samples the number of runnable threads on the machine; may be nil
 	Header   history.Header  // fields set by the caller: command, versions, machine
 }
 
@@ -113,6 +114,7 @@ type load interface {
 	AwaitProducers(ctx context.Context, member, topic string, want func([]string) bool) error
 	Poison(ctx context.Context, nsqd string) (history.Probe, error)
 	Held(ctx context.Context, nsqd string) ([]history.Held, error)
+	Reconnect()
 	Complete(context.Context) bool
 	LastReads(context.Context) error
 	Remove(context.Context) error
@@ -148,9 +150,10 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	load := newLoad(rec)
 	scr := newScreen(o.Screen, o.Terminal, rec, load, h)
 	announce(ctx, o, p, h, scr)
-	b := &injector{env: breakable, health: h, rec: rec, screen: scr, load: load, like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd)}
+	b := &injector{env: breakable, health: h, rec: rec, screen: scr, load: load, ran: make(map[string]int), like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd)}
 
 	head := o.Header
+	meanRunnable := sampleRunnable(o.Runnable)
 	runErr := underLoad(ctx, load, scr, func(ctx context.Context) error {
 		b.ctx = ctx
 		if o.Watch {
@@ -166,6 +169,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		defer cancel()
 		return load.LastReads(last)
 	})
+	head.Runnable, head.Ran = meanRunnable(), b.ran
 	if o.GoesOn && !o.Watch {
 		runErr = errors.Join(runErr, remove(ctx, load, scr))
 	}
@@ -268,6 +272,7 @@ func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after 
 	for d := p.next(); d != nil && !b.stopped(); d = p.next() {
 		b.drill, b.rng = d.Name, rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
 		b.screen.drill(d)
+		b.ran[d.Name]++
 		d.script(b)
 		if b.stopped() {
 			err := b.err
@@ -284,7 +289,7 @@ func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after 
 			b.screen.failed(d, err)
 		}
 		after()
-		b.awaitUpstreamListing()
+		b.awaitReconnections(d)
 		b.hold(pauseBetweenDrills)
 	}
 	b.hold(quietPeriod)

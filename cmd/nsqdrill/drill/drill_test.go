@@ -36,6 +36,8 @@ type madeUp struct {
 	noNSQDs  bool
 	onBegin  func(env.Fault)
 
+	reconnected time.Time // when all nsqds are listed again
+
 	mu      sync.Mutex
 	broken  []env.Fault
 	begun   []string
@@ -163,7 +165,12 @@ func (m *madeUp) Run(ctx context.Context) error {
 	return nil
 }
 
-func (m *madeUp) Complete(context.Context) bool { return true }
+// reconnectTakes is how long the nsqds of a madeUp cluster take to register again.
+const reconnectTakes = 4 * time.Second
+
+func (m *madeUp) Reconnect() { m.reconnected = time.Now().Add(reconnectTakes) }
+
+func (m *madeUp) Complete(context.Context) bool { return !time.Now().Before(m.reconnected) }
 
 func (m *madeUp) Storm(context.Context, int, int) (func(), error) { return func() {}, nil }
 

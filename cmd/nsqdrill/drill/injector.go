@@ -45,7 +45,8 @@ type injector struct {
 	open  []*injectedFault
 	done  []*injectedFault // ended, but the cluster has not recovered yet
 
-	failed []string // failed drills, in the format of history.Header.Failed
+	ran    map[string]int // how often each drill was started
+	failed []string       // failed drills, in the format of history.Header.Failed
 }
 
 // An injectedFault is an injected fault and its history record.
@@ -316,11 +317,17 @@ func (b *injector) awaitRecoveryWithin(limit time.Duration) {
 	}
 }
 
-// awaitUpstreamListing waits until the upstream nsqlookupds list all nsqds again, so that the effect of one
-// drill is not attributed to the next. It does nothing for nsqraft, which keeps its
-// registrations.
-func (b *injector) awaitUpstreamListing() {
-	if b.health.stock && !b.stopped() && !await(b.ctx, recoveryTimeout, b.load.Complete) {
+// awaitReconnections waits until the nsqlookupds list all nsqds again if d may have removed
+// registrations, so that its effect is not attributed to the next drill. Upstream nsqlookupds lose
+// registrations at every restart, and nsqraft only in a rollback.
+func (b *injector) awaitReconnections(d *Drill) {
+	if b.stopped() || !b.health.stock && !d.rollsBack() {
+		return
+	}
+	if !b.health.stock { // the run against upstream NSQ measures how long its nsqds take
+		b.load.Reconnect()
+	}
+	if !await(b.ctx, recoveryTimeout, b.load.Complete) {
 		b.screen.say("  some nsqds are still missing from lookups %s after %s ended", recoveryTimeout, b.drill)
 	}
 }

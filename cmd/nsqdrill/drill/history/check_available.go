@@ -138,7 +138,10 @@ func (e *evidence) checkLiveNSQDsListed() *finding {
 			}
 		}
 	}
-	kept.Observed = fmt.Sprintf("%d lookups omitted a live nsqd", kept.violations)
+	kept.Observed = fmt.Sprintf("%d lookups omitted a live, previously listed nsqd", kept.violations)
+	if len(e.rollbacks) > 0 {
+		kept.Observed += ", apart from rollbacks of the registry"
+	}
 	kept.setEvidence("%d lookups checked for a live, previously listed nsqd", kept.seen)
 	if !e.ours {
 		kept.Observed = fmt.Sprintf("%d of %d lookups omitted a live, previously listed nsqd", kept.violations, kept.seen)

@@ -54,7 +54,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			gap.markInconclusive("%s: only %d writes were attempted on surviving members", what, fig.Writes)
 		}
 		if b.WriteGap > 0 && fig.WriteGap > b.WriteGap {
-			gap.violate("slow: %s: no write was acknowledged for %s", what, seconds(fig.WriteGap))
+			gap.exceedBound(fig.WriteGap, b.WriteGap, "slow: %s: no write was acknowledged for %s", what, seconds(fig.WriteGap))
 		}
 		recovery.seen++
 		if fig.Writes < minWrites {
@@ -64,7 +64,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			recoveries.add(fig.Recovery)
 		}
 		if b.Recovery > 0 && fig.Recovery > b.Recovery {
-			recovery.violate("slow: %s: writes resumed only %s after the fault ended", what, seconds(fig.Recovery))
+			recovery.exceedBound(fig.Recovery, b.Recovery, "slow: %s: writes resumed only %s after the fault ended", what, seconds(fig.Recovery))
 		}
 		changes.seen++
 		if !e.sampled(what) {
@@ -120,13 +120,22 @@ func (e *evidence) registered(name string, within time.Duration, times []int, ep
 		d := e.elapsedWithoutPauses(what.faults[0].Begin, what.faults[0].End)
 		took.add(d)
 		if d > within {
-			in.violate("slow: %s: registering all nsqds took %s", what, seconds(d))
+			in.exceedBound(d, within, "slow: %s: registering all nsqds took %s", what, seconds(d))
 		}
 	}
 	in.Observed = took.String()
 	in.setEvidence("ran %s%s", numbered(len(times), "time"), e.pauseNote())
 	e.setBound(in, true, bound(within))
 	return in
+}
+
+// narrowFactor is the multiple of a time bound up to which a miss is narrow.
+const narrowFactor = 2
+
+// exceedBound records that a drill took longer than its bound.
+func (f *finding) exceedBound(took, bound time.Duration, format string, args ...any) {
+	f.violate(format, args...)
+	f.Narrow = f.violations == 1 && took <= narrowFactor*bound
 }
 
 // sampled reports whether any member responded to a status sample during ep.
@@ -151,7 +160,7 @@ func (e *evidence) setBound(f *finding, promised bool, bound string) {
 	switch {
 	case !e.ours:
 		f.untested = "upstream NSQ does not guarantee this; the measurements are for comparison"
-		f.violations, f.missed, f.Violations, f.late = 0, 0, nil, nil
+		f.violations, f.missed, f.Violations, f.late, f.Narrow = 0, 0, nil, nil, false
 	case !promised:
 		f.untested = "this drill has no bound for this measurement"
 	default:

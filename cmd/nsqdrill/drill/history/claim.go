@@ -24,4 +24,8 @@ type Claim struct {
 	Violations []string `json:"violations,omitempty"` // a sentence each, at most 20
 	Took       float64  `json:"took_seconds"`
 	Picture    string   `json:"picture,omitempty"` // file name of Porcupine's visualization
+
+	// Narrow reports that a drill exceeded its time bound only once, and took at most twice as
+	// long as the bound allows. A scheduling delay can cause this.
+	Narrow bool `json:"narrow,omitempty"`
 }

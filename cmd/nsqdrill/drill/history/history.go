@@ -220,6 +220,14 @@ type Header struct {
 	Tombstone time.Duration     `json:"tombstone"`
 	Dropped   int64             `json:"dropped,omitempty"` // operations beyond the Recorder's limit; set by the Recorder
 
+	// Ran is how often each drill was started. One run of a drill may have several episodes.
+	Ran map[string]int `json:"ran,omitempty"`
+
+	// Runnable is the mean number of threads that ran or waited for one of the machine's Cores.
+	// Both are 0 if unknown.
+	Runnable float64 `json:"runnable,omitempty"`
+	Cores    int     `json:"cores,omitempty"`
+
 	// Copies reports that message replication was required: an nsqd acknowledges a message only
 	// after a replica has stored it.
 	Copies bool `json:"copies,omitempty"`

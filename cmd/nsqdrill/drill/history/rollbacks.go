@@ -9,7 +9,10 @@ import (
 // directories, to the state of a minority, or to a backup.
 var rollsBack = map[string]bool{"restore": true, "recover": true, "rebuild": true}
 
-// A rollback is a rollback, after which the registry, its indexes and its terms continue from an
+// RollsBack reports whether faults of the given kind roll the registry back.
+func RollsBack(kind string) bool { return rollsBack[kind] }
+
+// A rollback is an event after which the registry, its indexes and its terms continue from an
 // earlier state. Writes acknowledged since that state may be lost. Producers that have left
 // since may reappear until their session grace period expires. Members must still agree with
 // each other.

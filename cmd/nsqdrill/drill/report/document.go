@@ -28,7 +28,7 @@ func (r *Report) document() *JSON {
 	j := &JSON{
 		Schema: schema, Run: conditions(&run.Header), Claims: r.Claims,
 		Episodes: []Episode{}, Faults: []Fault{},
-		Leaders: leadershipsOf(stretches), Calls: callsOf(run, down),
+		Leaders: leadershipsOf(stretches), Calls: callsOf(run, down), Series: r.series,
 	}
 	c := &episodeEffects{run: run, none: leaderless(run, stretches), samples: run.Samples}
 	c.lacking, j.Missing = missing(run, down)
@@ -41,6 +41,9 @@ func (r *Report) document() *JSON {
 			Begin: sec(f.Begin), Began: sec(f.Began), End: sec(f.End), Healed: sec(f.Healed), Verified: f.Verified, Note: f.Note})
 	}
 	j.Drills = drillsOf(j.Episodes)
+	for _, d := range rollbackDrills(j) {
+		j.Missing.AfterRollback += d.LookupsLacking
+	}
 	j.Verdict = Verdict{ExitCode: r.ExitCode(), Outcome: outcome(r.ExitCode()), Broken: r.Broken}
 	j.Verdict.Sentence = sentence(r, j)
 	if r.Baseline != nil {
@@ -63,6 +66,7 @@ func conditions(h *history.Header) Conditions {
 		ID: h.ID, Started: h.Started, Length: sec(h.Length), Quiet: sec(h.Quiet), Seed: h.Seed, Profile: h.Profile, Command: h.Command,
 		Against: h.Against, Env: h.Env, Nodes: h.Nodes, NSQDs: h.NSQDs, Versions: h.Versions, Machine: h.Machine, Skipped: h.Skipped,
 		TimeScale: h.TimeScale, Grace: sec(h.Grace), Inactive: sec(h.Inactive), Tombstone: sec(h.Tombstone), Dropped: h.Dropped,
+		Runnable: math.Round(h.Runnable*10) / 10,
 	}
 }
 

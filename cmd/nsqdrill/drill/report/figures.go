@@ -3,6 +3,7 @@ package report
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -64,25 +65,34 @@ func (c *episodeEffects) episode(fig history.Figure) Episode {
 	return ep
 }
 
-// attributeOmissions attributes each lookup that omitted a live nsqd to the latest episode that started
-// before it. A member that has lost registrations may omit them long after it is otherwise
-// healthy.
+// attributeOmissions attributes each lookup that omitted a live nsqd to the latest episode that
+// started before its streak of omissions did. A member that has lost registrations may omit them
+// long after it is otherwise healthy, even during later drills.
 func (c *episodeEffects) attributeOmissions(episodes []Episode) {
-	next := 0
 	for i, d := range c.lacking {
-		for next < len(episodes) && dur(episodes[next].Begin) <= c.run.Ops[i].Call {
-			next++
+		if d == 0 {
+			continue
 		}
-		if d == 0 || next == 0 {
+		op := &c.run.Ops[i]
+		since := min(op.Call, op.Return-d)
+		next := sort.Search(len(episodes), func(k int) bool { return dur(episodes[k].Begin) > since })
+		if next == 0 {
 			continue
 		}
 		ep := &episodes[next-1]
 		ep.LookupsLacking++
-		if len(c.run.Ops[i].Answer.Producers) == 0 {
+		if len(op.Answer.Producers) == 0 {
 			ep.LookupsEmpty++
 		}
 		ep.LackingFor = max(ep.LackingFor, sec(d))
 	}
+}
+
+// rollbackDrills returns the drills of j that rolled the registry back and have omissions.
+func rollbackDrills(j *JSON) []Drill {
+	return slices.DeleteFunc(slices.Clone(j.Drills), func(d Drill) bool {
+		return d.LookupsLacking == 0 || !slices.ContainsFunc(j.Faults, func(f Fault) bool { return f.Drill == d.Name && history.RollsBack(f.Kind) })
+	})
 }
 
 // detected returns the time from the start of lasted until a surviving member stopped reporting

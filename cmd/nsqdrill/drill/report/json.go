@@ -31,6 +31,7 @@ type JSON struct {
 	Baseline *JSON           `json:"baseline,omitempty"`     // the same drills against upstream NSQ
 	Versus   []Result        `json:"versus_stock,omitempty"` // the comparison with Baseline
 	Changes  []Change        `json:"changes,omitempty"`      // since the last run in the same directory
+	Series   []SeriesRun     `json:"series,omitempty"`       // all runs of a repeated upgrade; the other fields describe the worst
 }
 
 // A Verdict is the overall result of a run.
@@ -61,7 +62,8 @@ type Conditions struct {
 	Grace     float64           `json:"session_grace"`
 	Inactive  float64           `json:"inactive_timeout"`
 	Tombstone float64           `json:"tombstone_lifetime"`
-	Dropped   int64             `json:"dropped"` // operations beyond the recording limit
+	Dropped   int64             `json:"dropped"`                    // operations beyond the recording limit
+	Runnable  float64           `json:"runnable_threads,omitempty"` // mean over the run, on the whole machine
 }
 
 // A Drill aggregates the effects of all episodes of one drill.
@@ -149,6 +151,10 @@ type Missing struct {
 	Lookups int     `json:"lookups"`
 	Empty   int     `json:"empty"`   // those among them that listed no nsqd
 	Longest float64 `json:"longest"` // longest time for which all lookups of a topic on one member omitted one
+
+	// AfterRollback counts those of Lookups that belong to a drill that rolled the registry back.
+	// The restored data may lack an nsqd until it reconnects, so they violate no invariant.
+	AfterRollback int `json:"after_rollback,omitempty"`
 }
 
 // A Reign is a period in which a member reported being the leader.

@@ -20,8 +20,10 @@ type Report struct {
 	Broken   string  // why the run did not finish normally; "": it did
 	Dir      string  // the run's directory, with its history and daemon logs
 
-	doc   *JSON  // cached by document
-	files []file // set by Write
+	series   []SeriesRun // set by Series.Summary
+	repeated bool        // set by AddRepetition
+	doc      *JSON       // cached by document
+	files    []file      // set by Write
 }
 
 // Exit codes of a verdict.

@@ -12,11 +12,29 @@ import (
 // sentence returns the verdict as quotable text: the result and the most important
 // measurements.
 func sentence(r *Report, j *JSON) string {
-	parts := []string{verdictText(r)}
-	if facts := facts(r, j); facts != "" {
-		parts = append(parts, facts)
+	parts := []string{seriesText(r), verdictText(r), repetitionText(r), overloadText(&r.Run.Header), facts(r, j)}
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), " ")
+}
+
+// overloadFactor is the mean number of runnable threads per core above which a machine is
+// overloaded.
+const overloadFactor = 2
+
+// overloadText states that the machine was overloaded, or returns "" if it was not.
+func overloadText(h *history.Header) string {
+	if h.Cores == 0 || h.Runnable <= float64(overloadFactor*h.Cores) {
+		return ""
 	}
-	return strings.Join(parts, " ")
+	return fmt.Sprintf("The machine was overloaded, with an average of %.1f runnable threads on %s; this can cause missed bounds and timeouts.",
+		h.Runnable, plural(h.Cores, "core", "cores"))
+}
+
+// naming returns a clause that names the first of headlines, which must not be empty.
+func naming(headlines []string) string {
+	if len(headlines) == 1 {
+		return fmt.Sprintf(": “%s”", headlines[0])
+	}
+	return fmt.Sprintf(", including “%s”", headlines[0])
 }
 
 // verdictText states the verdict and names the first invariant that caused it.
@@ -34,8 +52,8 @@ func verdictText(r *Report) string {
 	switch r.ExitCode() {
 	case exitViolated:
 		n := len(byStatus[history.Violated])
-		return fmt.Sprintf("%s is violated: of %d tested invariants, %s, including “%s”.",
-			r.violatedProperty(), tested, plural(n, "does not hold", "do not hold"), byStatus[history.Violated][0])
+		return fmt.Sprintf("%s is violated: of %d tested invariants, %s%s.",
+			r.violatedProperty(), tested, plural(n, "does not hold", "do not hold"), naming(byStatus[history.Violated]))
 	case exitMissed:
 		return fmt.Sprintf("No safety invariant is violated, but %s.", missed(byStatus[history.Missed]))
 	case exitInconclusive:
@@ -63,7 +81,7 @@ func rank(c history.Claim) int {
 
 // missed describes the missed bounds. bounds must not be empty.
 func missed(bounds []string) string {
-	return fmt.Sprintf("%s missed, including “%s”", plural(len(bounds), "availability bound was", "availability bounds were"), bounds[0])
+	return fmt.Sprintf("%s missed%s", plural(len(bounds), "availability bound was", "availability bounds were"), naming(bounds))
 }
 
 // undecided explains an inconclusive verdict. claims are the headlines of the inconclusive
@@ -77,7 +95,7 @@ func undecided(r *Report, claims []string) string {
 	case len(claims) == 0:
 		return "Inconclusive: no invariant was tested."
 	}
-	return fmt.Sprintf("Inconclusive: no safety violation was found, but %s could not be verified, including “%s”.", plural(len(claims), "invariant", "invariants"), claims[0])
+	return fmt.Sprintf("Inconclusive: no safety violation was found, but %s could not be verified%s.", plural(len(claims), "invariant", "invariants"), naming(claims))
 }
 
 // headline returns the title of c without its final period and without any details after a
@@ -102,23 +120,46 @@ func facts(r *Report, j *JSON) string {
 	}
 	if made, failed := lookups(j); made > 0 {
 		seen = append(seen, fmt.Sprintf("%s of %s lookups failed on members that were up", count(failed), count(made)))
-		if m := j.Missing; m.Lookups > 0 {
-			seen = append(seen, fmt.Sprintf("%s a live nsqd, for up to %s", plural(m.Lookups, "response omitted", "responses omitted"), short(m.Longest)))
-			if m.Empty > 0 {
-				seen[len(seen)-1] += fmt.Sprintf(", and %s no nsqd at all", plural(m.Empty, "of them listed", "of them listed"))
-			}
-		} else {
-			seen = append(seen, "none omitted a live nsqd")
-		}
+		seen = append(seen, omissions(j))
 	}
 	seen = append(seen, lost(r, "registry/no-lost-registration", acknowledged(j, history.Register), "acknowledged registrations")...)
 	seen = append(seen, lost(r, "messages/delivered", acknowledged(j, history.Publish), "acknowledged messages")...)
 	seen = append(seen, duplicatesPhrase(r)...)
 	what := fmt.Sprintf("%s injected faults %s in %s", plural(len(j.Drills), "drill", "drills"), plural(len(j.Episodes), "time", "times"), short(j.Run.Length))
 	if len(j.Drills) == 1 {
-		what = fmt.Sprintf("%s, %s", oneLine(j.Drills[0].Name), plural(j.Drills[0].Times, "time", "times"))
+		d := j.Drills[0]
+		times := cmp.Or(r.Run.Header.Ran[d.Name], d.Times)
+		what = fmt.Sprintf("%s, %s", oneLine(d.Name), plural(times, "time", "times"))
+		if times != d.Times {
+			what += ", with " + plural(d.Times, "episode", "episodes")
+		}
 	}
 	return what + ": " + strings.Join(seen, "; ") + "."
+}
+
+// omissions describes the responses that omitted a live nsqd. It names the rollbacks that explain
+// some of them, because available/never-loses-live-nsqd does not count those.
+func omissions(j *JSON) string {
+	m := j.Missing
+	if m.Lookups == 0 {
+		return "none omitted a live nsqd"
+	}
+	text := fmt.Sprintf("%s a live nsqd, for up to %s", plural(m.Lookups, "response omitted", "responses omitted"), short(m.Longest))
+	if m.Empty > 0 {
+		text += fmt.Sprintf(", and %s of them listed no nsqd at all", count(m.Empty))
+	}
+	if m.AfterRollback == 0 {
+		return text
+	}
+	share := count(m.AfterRollback)
+	if m.AfterRollback == m.Lookups {
+		share = "all"
+	}
+	var names []string
+	for _, d := range rollbackDrills(j) {
+		names = append(names, oneLine(d.Name))
+	}
+	return fmt.Sprintf("%s (%s while nsqds reconnected after a rollback of the registry in %s)", text, share, strings.Join(names, ", "))
 }
 
 // stockFacts returns the facts of the baseline run. r must have a baseline.

@@ -35,6 +35,8 @@ type simulated struct {
 	ready, tried func()
 	// here is done when the nsqd must disconnect, at the latest when Run ends.
 	here context.Context
+	// reconnect makes an nsqd with upstream behaviour reconnect without waiting. It may be nil.
+	reconnect <-chan struct{}
 }
 
 type registration struct{ topic, channel string }
@@ -44,7 +46,7 @@ type registration struct{ topic, channel string }
 func (w *Workload) startNSQDs() {
 	topics := max(1, w.opts.Sessions*topicsPerNSQD/perTopic)
 	for i := range w.opts.Sessions {
-		n := &simulated{w: w, here: w.run, host: w.names.producer("s", i), nodes: w.membersOf(i), rng: w.rng(kindNSQD, i)}
+		n := &simulated{w: w, here: w.run, host: w.names.producer("s", i), nodes: w.membersOf(i), rng: w.rng(kindNSQD, i), reconnect: w.reconnect[i]}
 		for k := range topicsPerNSQD {
 			n.names = append(n.names, registration{topic: w.names.stay((i + k*(topics/2)) % topics)})
 		}
@@ -54,6 +56,17 @@ func (w *Workload) startNSQDs() {
 				n.start(i%2 == 0)
 			}
 		})
+	}
+}
+
+// Reconnect makes the long-lived simulated nsqds replace their lost connections now. Those with
+// upstream behaviour would otherwise take up to two PING intervals. It does not wait for them.
+func (w *Workload) Reconnect() {
+	for _, wake := range w.reconnect {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
 	}
 }
 
@@ -96,7 +109,7 @@ func (n *simulated) asStock() {
 		connect(i)
 	}
 	n.once(&n.tried)
-	every(n.here, n.w.tick(), func() {
+	pingAll := func() {
 		for i, s := range sessions {
 			if s == nil {
 				if connect(i); sessions[i] == nil {
@@ -108,7 +121,21 @@ func (n *simulated) asStock() {
 				sessions[i] = nil
 			}
 		}
-	})
+	}
+	ticker := time.NewTicker(n.w.tick())
+	defer ticker.Stop()
+	for n.here.Err() == nil {
+		select {
+		case <-n.here.Done():
+		case <-ticker.C:
+			if n.here.Err() == nil { // select chooses randomly when both are ready
+				pingAll()
+			}
+		case <-n.reconnect:
+			pingAll() // detects the lost connections
+			pingAll()
+		}
+	}
 	for _, s := range sessions {
 		if s != nil {
 			s.close()

@@ -75,6 +75,8 @@ type Workload struct {
 	nodes []*daemon
 	nsqds []*daemon // the real nsqds, not the simulated ones
 	names *names
+	// reconnect has a channel of capacity 1 for each long-lived simulated nsqd.
+	reconnect []chan struct{}
 
 	// Read-only once Run has begun.
 	run      context.Context // done when all clients must stop
@@ -118,6 +120,9 @@ func New(e env.Env, r *history.Recorder, opts Options) *Workload { return newWor
 func newWorkload(e env.Env, r recorder, opts Options) *Workload {
 	w := &Workload{opts: opts.withDefaults(), rec: r, started: make(chan struct{})}
 	w.names = newNames(r.Now, strconv.FormatUint(rand.Uint64N(1<<25), 36))
+	for range w.opts.Sessions {
+		w.reconnect = append(w.reconnect, make(chan struct{}, 1))
+	}
 	for _, n := range e.Nodes() {
 		w.nodes = append(w.nodes, &daemon{n, newAPI(n)})
 	}
