@@ -153,6 +153,9 @@ write outages and leader changes.`,
 			if bound.Recovery > 0 {
 				fmt.Fprintf(p.stdout, "Writes must resume within %s after the fault ends.\n", bound.Recovery)
 			}
+			if bound.EachMember > 0 {
+				fmt.Fprintf(p.stdout, "Each member of a connected majority must commit and serve consistent reads within %s.\n", bound.EachMember)
+			}
 			if bound.LeaderChanges >= 0 {
 				fmt.Fprintf(p.stdout, "Maximum leader changes: %d.\n", bound.LeaderChanges)
 			}

@@ -17,6 +17,26 @@ type Shape struct {
 	Delay  time.Duration // one-way latency
 	Jitter time.Duration // maximum random deviation from Delay; order is preserved
 	Rate   int           // bits per second; 0 is unlimited
+
+	// NoConnections is like Cut, but only for the connections that From opens to To. From still
+	// responds on the connections that To opens.
+	NoConnections bool
+	// HoldFrom, if positive, is the size in bytes from which a chunk is held back, with all that
+	// follows it on its connection. TCP behaves like this if large packets are dropped.
+	HoldFrom int
+}
+
+// A transfer is data that is about to cross a Link. The zero size stands for opening or closing
+// a connection.
+type transfer struct {
+	Link
+	request bool // From opened the connection
+	size    int  // in bytes
+}
+
+// holds reports whether s holds t back.
+func (s Shape) holds(t transfer) bool {
+	return s.Cut || s.NoConnections && t.request || s.HoldFrom > 0 && t.size >= s.HoldFrom
 }
 
 // Traffic counts the chunks sent over a Link since the cluster was opened.
@@ -49,28 +69,28 @@ func (n *network) change(f func()) {
 	n.changed = make(chan struct{})
 }
 
-// passes reports whether all links are open. If not, changed is closed at the next change of
+// passes reports whether all transfers can pass. If not, changed is closed at the next change of
 // the network.
-func (n *network) passes(links ...Link) (ok bool, changed <-chan struct{}) {
+func (n *network) passes(transfers ...transfer) (ok bool, changed <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, l := range links {
-		if n.isolated[l.From] || n.isolated[l.To] || n.shaped[l].Cut {
+	for _, t := range transfers {
+		if n.isolated[t.From] || n.isolated[t.To] || n.shaped[t.Link].holds(t) {
 			return false, n.changed
 		}
 	}
 	return true, nil
 }
 
-// await waits until all links are open. It returns false if stop is closed first.
-func (n *network) await(stop <-chan struct{}, links ...Link) bool {
+// await waits until all transfers can pass. It returns false if stop is closed first.
+func (n *network) await(stop <-chan struct{}, transfers ...transfer) bool {
 	for first := true; ; first = false {
-		ok, changed := n.passes(links...)
+		ok, changed := n.passes(transfers...)
 		if ok {
 			return true
 		}
 		if first {
-			n.stopped(links)
+			n.stopped(transfers)
 		}
 		select {
 		case <-changed:
@@ -121,11 +141,11 @@ func (n *network) passed(l Link, late bool) {
 	}
 }
 
-func (n *network) stopped(links []Link) {
+func (n *network) stopped(transfers []transfer) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, l := range links {
-		n.of(l).Stopped++
+	for _, t := range transfers {
+		n.of(t.Link).Stopped++
 	}
 }
 

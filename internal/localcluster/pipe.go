@@ -18,7 +18,7 @@ const (
 type pipe struct {
 	src    net.Conn
 	net    *network
-	link   Link
+	link   transfer        // without a size
 	stop   <-chan struct{} // cancels all waits when closed
 	size   int             // maximum chunk size, in bytes
 	chunks chan chunk
@@ -31,12 +31,12 @@ type chunk struct {
 	due   time.Time
 }
 
-func newPipe(src net.Conn, n *network, l Link, size int, stop <-chan struct{}) *pipe {
+func newPipe(src net.Conn, n *network, l transfer, size int, stop <-chan struct{}) *pipe {
 	return &pipe{src: src, net: n, link: l, size: size, stop: stop, chunks: make(chan chunk, maxChunks), over: make(chan struct{})}
 }
 
 func (p *pipe) push(b []byte) {
-	late := p.net.latency(p.link, len(b))
+	late := p.net.latency(p.link.Link, len(b))
 	select {
 	case p.chunks <- chunk{b, late > 0, time.Now().Add(late)}:
 	case <-p.stop:
@@ -69,16 +69,18 @@ func (p *pipe) drain() {
 // crossed the link after the data, when a write fails, or when stop is closed.
 func (p *pipe) write(dst net.Conn) {
 	for c := range p.chunks {
-		if !wait(time.Until(c.due), p.stop) || !p.net.await(p.stop, p.link) {
+		data := p.link
+		data.size = len(c.bytes)
+		if !wait(time.Until(c.due), p.stop) || !p.net.await(p.stop, data) {
 			return
 		}
-		p.net.passed(p.link, c.late)
+		p.net.passed(p.link.Link, c.late)
 		if _, err := dst.Write(c.bytes); err != nil {
 			return
 		}
 	}
 	// EOF is delayed and held back like data.
-	if wait(p.net.latency(p.link, 0), p.stop) {
+	if wait(p.net.latency(p.link.Link, 0), p.stop) {
 		p.net.await(p.stop, p.link)
 	}
 }

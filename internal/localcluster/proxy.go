@@ -145,7 +145,7 @@ func (p *proxy) serve(caller net.Conn) {
 		}
 		caller.SetDeadline(time.Time{})
 	}
-	there, back := Link{from, p.name}, Link{p.name, from}
+	there, back := transfer{Link: Link{from, p.name}, request: true}, transfer{Link: Link{p.name, from}}
 
 	out := newPipe(caller, p.net, there, p.chunk, p.stop)
 	if len(hello) > 0 {

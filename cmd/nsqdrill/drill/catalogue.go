@@ -65,8 +65,17 @@ var Catalogue = []*Drill{
 		Explain: "block traffic from the other members to a follower; it must not disrupt the cluster with elections",
 		script:  onFollower(env.Fault{Kind: env.Deaf}, long)},
 	{Name: "bridge", Needs: kinds(env.Cut),
-		Explain: "partition the leader from one follower; the third member still reaches both",
+		Explain: "partition the leader from one follower; the third member reaches both and becomes the leader",
 		script:  bridge},
+	{Name: "leader-firewalled", Needs: kinds(env.Inbound),
+		Explain: "drop the connections to the leader's Raft port, but not those that it opens; both other members commit within 5 s",
+		script:  onLeader(env.Fault{Kind: env.Inbound}, partialOutage)},
+	{Name: "one-way-link", Needs: kinds(env.OneWay),
+		Explain: "drop the connections that a follower opens to the leader, or those in the other direction; all members commit within 5 s",
+		script:  oneWayLink},
+	{Name: "mtu-black-hole", Needs: kinds(env.BlackHole),
+		Explain: "drop the leader's packets of 1,400 bytes or more while its heartbeats pass; both other members commit within 5 s",
+		script:  blackHole},
 	{Name: "majority-split", Needs: kinds(env.Split),
 		Explain: "partition the cluster, with the leader on the minority side",
 		script:  onLeader(env.Fault{Kind: env.Split}, long)},
@@ -302,14 +311,6 @@ func onAll(f env.Fault, d time.Duration) func(*injector) {
 
 func onNSQD(f env.Fault, d time.Duration) func(*injector) {
 	return func(b *injector) { b.injectFor(f, d, b.nsqd()) }
-}
-
-func bridge(b *injector) {
-	leader, others := b.leaderAndOthers()
-	there := b.begin(env.Fault{Kind: env.Cut}, leader, others[0])
-	back := b.begin(env.Fault{Kind: env.Cut}, others[0], leader)
-	b.hold(long)
-	b.endAll(there, back)
 }
 
 // eachOf injects a fault of kind k into each named node in turn, pausing after each.

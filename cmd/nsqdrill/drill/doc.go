@@ -9,6 +9,7 @@
 //	profile.go     selecting and repeating drills: profiles, seeded random order
 //	injector.go    the operations of a script: begin, hold, end, wait for recovery
 //	operations.go  drills of operator procedures, slow catch-up and clocks
+//	links.go       drills that break some of the links between members
 //	copies.go      message replication drills
 //	probes.go      drills that measure discovery and delivery beside upstream NSQ
 //	stock.go       faults that cannot affect upstream NSQ

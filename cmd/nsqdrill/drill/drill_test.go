@@ -176,6 +176,8 @@ func (m *madeUp) Storm(context.Context, int, int) (func(), error) { return func(
 
 func (m *madeUp) Crowd(context.Context, int) (func(), error) { return func() {}, nil }
 
+func (m *madeUp) Bursts(context.Context, string) func() { return func() {} }
+
 func (m *madeUp) Slow() func() { return func() {} }
 
 func (m *madeUp) Tombstones(context.Context) error { return nil }

@@ -32,7 +32,7 @@ func newContainerNetwork(whereIs func(string) (int, net.IP, error), guard *guard
 
 func (n *containerNetwork) missing(k Kind) string {
 	switch k {
-	case Isolate, Cut, Deaf, Mute, Split:
+	case Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split:
 		if os.Geteuid() != 0 {
 			return "partitioning containers requires root on the Docker host"
 		}
@@ -49,11 +49,12 @@ func (n *containerNetwork) missing(k Kind) string {
 }
 
 func (n *containerNetwork) set(all map[path]effect) error {
-	cuts := make(map[string][]string)
+	cuts := make(map[string]map[string]effect) // by receiver and sender
 	for p, e := range all {
-		if e.Cut {
-			cuts[p.To] = append(cuts[p.To], p.From)
+		if cuts[p.To] == nil {
+			cuts[p.To] = make(map[string]effect)
 		}
+		cuts[p.To][p.From] = e
 	}
 	var errs []error
 	for to := range n.walls {
@@ -67,9 +68,9 @@ func (n *containerNetwork) set(all map[path]effect) error {
 	return errors.Join(errs...)
 }
 
-// cut drops all packets that node to receives from the nodes in from. A stopped container has
-// no network and needs no firewall.
-func (n *containerNetwork) cut(to string, from []string) error {
+// cut applies to the packets that node to receives the effect of each sender in from. A stopped
+// container has no network and needs no firewall.
+func (n *containerNetwork) cut(to string, from map[string]effect) error {
 	pid, _, err := n.whereIs(to)
 	if err != nil {
 		return err
@@ -94,17 +95,17 @@ func (n *containerNetwork) cut(to string, from []string) error {
 		}
 		n.walls[to] = wall
 	}
-	addrs := make(map[string]net.IP)
-	for _, name := range from {
+	var rules []dropRule
+	for name, e := range from {
 		_, ip, err := n.whereIs(name)
 		if err != nil {
 			return err
 		}
 		if ip != nil { // a stopped container has no address
-			addrs[name] = ip
+			rules = append(rules, dropRules(name, ip, e)...)
 		}
 	}
-	return wall.set(addrs)
+	return wall.set(rules)
 }
 
 func (n *containerNetwork) raise(pid int) (*containerFirewall, error) {

@@ -20,6 +20,9 @@ const (
 	Cut       Kind = "cut"        // block traffic from Targets[0] to Targets[1], in that direction only
 	Deaf      Kind = "deaf"       // block traffic from the other members to the target
 	Mute      Kind = "mute"       // block traffic from the target to the other members
+	Inbound   Kind = "inbound"    // drop the connections to the target's Raft port; those that it opens still work
+	OneWay    Kind = "one_way"    // drop the connections that Targets[0] opens to Targets[1]; the reverse ones still work
+	BlackHole Kind = "black_hole" // drop the target's large packets to other members, as a wrong MTU does
 	Split     Kind = "split"      // partition Targets, as a group, from the other members
 	Delay     Kind = "delay"      // delay traffic between Targets and the other members by Amount, with Jitter
 	Thin      Kind = "thin"       // limit traffic between Targets and the other members to Rate
@@ -48,7 +51,7 @@ const (
 
 // Kinds returns all fault kinds, in declaration order.
 func Kinds() []Kind {
-	return []Kind{Kill, Stop, Drain, Pause, Isolate, Cut, Deaf, Mute, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach,
+	return []Kind{Kill, Stop, Drain, Pause, Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach,
 		DiskFull, Cramped, SlowFsync, DiskHang, TornLog, FlipBit, Wipe, Replace, Remove, Copy, Restore, Recover, Rebuild, Upgrade, ClockJump, LateClock, PowerCut}
 }
 

@@ -109,7 +109,7 @@ func (f Fault) check(nodes, nsqds []string) error {
 		return fmt.Errorf("unknown fault kind %q", f.Kind)
 	case len(f.Targets) == 0:
 		return fmt.Errorf("%s needs a target", f.Kind)
-	case f.Kind == Cut && len(f.Targets) != 2:
+	case f.directed() && len(f.Targets) != 2:
 		return fmt.Errorf("%s: requires two targets, the sender and the receiver", f)
 	case f.Kind == Rebuild && len(f.Targets) < len(nodes):
 		return fmt.Errorf("%s: the targets must include all members", f)
@@ -127,6 +127,9 @@ func (f Fault) check(nodes, nsqds []string) error {
 	return nil
 }
 
+// directed reports whether f affects one link, from Targets[0] to Targets[1].
+func (f Fault) directed() bool { return f.Kind == Cut || f.Kind == OneWay }
+
 // ofClock reports whether f is a clock fault, whose Amount may be negative.
 func (f Fault) ofClock() bool { return f.Kind == ClockJump || f.Kind == LateClock }
 
@@ -134,7 +137,7 @@ func (f Fault) ofClock() bool { return f.Kind == ClockJump || f.Kind == LateCloc
 // or data.
 func (f Fault) betweenNodes() bool {
 	switch f.Kind {
-	case Isolate, Cut, Deaf, Mute, Split, Delay, Thin, Loss, Reorder, TornLog, FlipBit, Replace, Remove, Cramped, Copy, Restore, Recover, Rebuild, Upgrade:
+	case Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder, TornLog, FlipBit, Replace, Remove, Cramped, Copy, Restore, Recover, Rebuild, Upgrade:
 		return true
 	}
 	return false

@@ -1,15 +1,18 @@
 package env
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
+	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
 )
 
 // A firewall drops and counts the packets that one node receives from selected nodes.
@@ -17,9 +20,31 @@ type firewall struct {
 	conn  *nftables.Conn
 	table *nftables.Table
 	chain *nftables.Chain
-	rules []string          // source node of each rule, in rule order
-	from  map[string]net.IP // address of each source node
+	rules []dropRule        // in the chain's order
 	past  map[string]uint64 // packets dropped by deleted rules, by source node
+}
+
+// A dropRule selects packets from one node. Without a condition, it selects all of them.
+type dropRule struct {
+	from        string     // name of the node
+	addr        netip.Addr // its IPv4 address
+	connections bool       // only packets to the Raft port
+	large       bool       // only packets of at least largePacket bytes
+}
+
+// dropRules returns the rules that apply e to the packets of the node from, whose address is ip.
+func dropRules(from string, ip net.IP, e effect) (rules []dropRule) {
+	addr, _ := netip.AddrFromSlice(ip.To4())
+	if e.Cut {
+		rules = append(rules, dropRule{from: from, addr: addr})
+	}
+	if e.NoConnections {
+		rules = append(rules, dropRule{from: from, addr: addr, connections: true})
+	}
+	if e.NoLarge {
+		rules = append(rules, dropRule{from: from, addr: addr, large: true})
+	}
+	return rules
 }
 
 const tableName = "nsqdrill"
@@ -54,19 +79,19 @@ func (w *firewall) remove() error {
 	return nil
 }
 
-// set replaces the rules so that exactly the packets from the given nodes are dropped.
-func (w *firewall) set(from map[string]net.IP) error {
-	if maps.EqualFunc(from, w.from, net.IP.Equal) {
+// set replaces the rules. It may reorder want.
+func (w *firewall) set(want []dropRule) error {
+	slices.SortStableFunc(want, func(a, b dropRule) int { return strings.Compare(a.from, b.from) })
+	if slices.Equal(want, w.rules) {
 		return nil
 	}
-	want := slices.Sorted(maps.Keys(from))
 	dropped, err := w.dropped()
 	if err != nil {
 		return err
 	}
 	w.conn.FlushChain(w.chain)
-	for _, name := range want {
-		w.conn.AddRule(&nftables.Rule{Table: w.table, Chain: w.chain, Exprs: drop(from[name])})
+	for _, r := range want {
+		w.conn.AddRule(&nftables.Rule{Table: w.table, Chain: w.chain, Exprs: r.expressions()})
 	}
 	if err := w.conn.Flush(); err != nil {
 		return fmt.Errorf("nftables: %w", err)
@@ -74,24 +99,34 @@ func (w *firewall) set(from map[string]net.IP) error {
 	for name, n := range dropped {
 		w.past[name] += n
 	}
-	for _, name := range want {
-		w.past[name] += 0 // create the entry
+	for _, r := range want {
+		w.past[r.from] += 0 // create the entry
 	}
-	w.rules, w.from = want, maps.Clone(from)
+	w.rules = want
 	return nil
 }
 
-// drop returns a rule that counts and drops packets from the given address.
-func drop(from net.IP) []expr.Any {
-	return []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: 12, Len: 4}, // source address
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: from.To4()},
-		&expr.Counter{},
-		&expr.Verdict{Kind: expr.VerdictDrop},
+// expressions returns the nftables rule that counts and drops the packets that r selects.
+func (r dropRule) expressions() []expr.Any {
+	var all []expr.Any
+	match := func(base expr.PayloadBase, offset uint32, op expr.CmpOp, value []byte) {
+		all = append(all,
+			&expr.Payload{DestRegister: 1, Base: base, Offset: offset, Len: uint32(len(value))},
+			&expr.Cmp{Op: op, Register: 1, Data: value})
 	}
+	const totalLength, protocol, source, destinationPort = 2, 9, 12, 2 // offsets in the IPv4 and TCP headers
+	match(expr.PayloadBaseNetworkHeader, source, expr.CmpOpEq, r.addr.AsSlice())
+	if r.connections {
+		match(expr.PayloadBaseNetworkHeader, protocol, expr.CmpOpEq, []byte{unix.IPPROTO_TCP})
+		match(expr.PayloadBaseTransportHeader, destinationPort, expr.CmpOpEq, binary.BigEndian.AppendUint16(nil, raftPort))
+	}
+	if r.large {
+		match(expr.PayloadBaseNetworkHeader, totalLength, expr.CmpOpGte, binary.BigEndian.AppendUint16(nil, largePacket))
+	}
+	return append(all, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictDrop})
 }
 
-// dropped returns the packet count of each current rule, by source node.
+// dropped returns the packet count of the current rules, by source node.
 func (w *firewall) dropped() (map[string]uint64, error) {
 	rules, err := w.conn.GetRules(w.table, w.chain)
 	if err != nil {
@@ -104,7 +139,7 @@ func (w *firewall) dropped() (map[string]uint64, error) {
 	for i, r := range rules {
 		for _, e := range r.Exprs {
 			if c, ok := e.(*expr.Counter); ok {
-				all[w.rules[i]] = c.Packets
+				all[w.rules[i].from] += c.Packets
 			}
 		}
 	}

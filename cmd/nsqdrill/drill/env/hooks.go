@@ -27,8 +27,8 @@ type HooksOptions struct {
 	Shown credentials.Credentials
 	// Begin and End are the shell commands that inject and undo each kind of fault. A kind
 	// needs both. In a command, {node} is the node's name, {http} its HTTP address and {tcp}
-	// its TCP address. For Cut, {other} is the name of the node that stops receiving. The
-	// values are shell-quoted, so placeholders must not be inside quotes.
+	// its TCP address. For Cut and OneWay, {other} is the name of the node that stops
+	// receiving. The values are shell-quoted, so placeholders must not be inside quotes.
 	Begin, End map[Kind]string
 	// Dir is an existing directory for the script that undoes faults if this process is
 	// killed.
@@ -174,7 +174,7 @@ func (e *Hooks) Begin(ctx context.Context, f Fault) (verified bool, err error) {
 		return false, fmt.Errorf("%s: %s", f, why)
 	}
 	targets, other := f.Targets, ""
-	if f.Kind == Cut {
+	if f.directed() {
 		targets, other = f.Targets[:1], f.Targets[1]
 	}
 	u, verified, err := each(ctx, targets, func(target string) (undo, bool, error) {
@@ -208,6 +208,8 @@ func (e *Hooks) seen(ctx context.Context, k Kind, n Node) bool {
 		return fallsSilent(ctx, n)
 	case Isolate:
 		return losesLeader(ctx, n)
+	case Inbound, OneWay, BlackHole:
+		return reportsBrokenLink(ctx, e.nodes, n.Name)
 	}
 	return false
 }

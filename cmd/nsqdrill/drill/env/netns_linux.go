@@ -273,10 +273,10 @@ func (n *namespaces) set(all map[path]effect) error {
 func (n *namespaces) cutOff(all map[path]effect) error {
 	var errs []error
 	for name, h := range n.hosts {
-		from := make(map[string]net.IP)
+		var from []dropRule
 		for other, o := range n.hosts {
 			if other != name && (all[path{name, daemons}].Cut || all[path{other, daemons}].Cut) {
-				from[other] = o.client
+				from = append(from, dropRules(other, o.client, effect{Cut: true})...)
 			}
 		}
 		wall := n.walls[name]

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"slices"
 	"time"
+
+	"nsqraft/internal/cluster"
 )
 
 // A network carries the traffic between members, and between members and clients.
@@ -64,6 +67,10 @@ func seen(ctx context.Context, n network, f Fault, nodes []string) bool {
 			passed, since = now.Passed, time.Now()
 		}
 		switch f.Kind {
+		case Inbound, OneWay, BlackHole: // other traffic still passes
+			if now.Stopped > first.Stopped {
+				return true
+			}
 		case Delay, Thin:
 			if now.Late > first.Late {
 				return true
@@ -106,6 +113,25 @@ func losesLeader(ctx context.Context, n Node) bool {
 		}
 		status, err := askJSON(ctx, n, "/cluster", &c)
 		return err == nil && status == http.StatusOK && c.Leader == ""
+	})
+}
+
+// reportsBrokenLink reports whether one of members reports a broken link from or to node within
+// leaderlessWithin plus seenWithin.
+func reportsBrokenLink(ctx context.Context, members []Node, node string) bool {
+	return becomes(ctx, leaderlessWithin+seenWithin, func() bool {
+		for _, n := range members {
+			var c cluster.Status
+			if _, err := askJSON(ctx, n, "/cluster", &c); err != nil {
+				continue
+			}
+			for _, m := range c.Members {
+				if slices.ContainsFunc(m.BrokenLinks, func(l cluster.BrokenLink) bool { return l.From == node || l.To == node }) {
+					return true
+				}
+			}
+		}
+		return false
 	})
 }
 

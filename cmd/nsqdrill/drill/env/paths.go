@@ -10,6 +10,12 @@ import (
 // members send a packet every few milliseconds.
 const reorderDelay = 15 * time.Millisecond
 
+// largePacket is the size in bytes from which a BlackHole drops packets.
+const largePacket = 1400
+
+// raftPort is the Raft port of members that have their own network address.
+const raftPort = 4162
+
 // clients is the path endpoint that represents everything except the members.
 const clients = "clients"
 
@@ -23,6 +29,8 @@ type path struct{ From, To string }
 // An effect describes how traffic on a path is impaired.
 type effect struct {
 	Cut           bool
+	NoConnections bool // drop the sender's packets to the Raft port, but not its responses
+	NoLarge       bool // drop packets of at least largePacket bytes
 	Delay, Jitter time.Duration
 	Rate          int // bits per second; 0 means unlimited
 	// Percentages of packets.
@@ -48,6 +56,10 @@ func (e effect) and(f Fault) effect {
 	case Delay:
 		e.Delay += f.Amount
 		e.Jitter += f.Jitter
+	case Inbound, OneWay:
+		e.NoConnections = true
+	case BlackHole:
+		e.NoLarge = true
 	case Thin:
 		e.Rate = f.Rate
 	case Loss:
@@ -75,11 +87,11 @@ func pathsOf(f Fault, nodes []string) []path {
 		}
 	}
 	switch f.Kind {
-	case Cut:
+	case Cut, OneWay:
 		return []path{{f.Targets[0], f.Targets[1]}}
-	case Deaf:
+	case Deaf, Inbound:
 		between(func(_, to string) bool { return hit(to) })
-	case Mute, Loss, Reorder:
+	case Mute, BlackHole, Loss, Reorder:
 		between(func(from, _ string) bool { return hit(from) })
 	case Split:
 		between(func(from, to string) bool { return hit(from) != hit(to) })
@@ -100,7 +112,7 @@ func pathsOf(f Fault, nodes []string) []path {
 // ofNetwork reports whether k is a network fault.
 func ofNetwork(k Kind) bool {
 	switch k {
-	case Isolate, Cut, Deaf, Mute, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach:
+	case Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach:
 		return true
 	}
 	return false

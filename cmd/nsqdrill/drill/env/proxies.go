@@ -33,7 +33,11 @@ func (n proxies) set(all map[path]effect) error {
 		if e.Loss > 0 || e.Reorder > 0 {
 			return fmt.Errorf("link from %s to %s: a TCP proxy cannot drop or reorder packets", p.From, p.To)
 		}
-		shapes[linkOf(p)] = localcluster.Shape{Cut: e.Cut, Delay: e.Delay, Jitter: e.Jitter, Rate: e.Rate}
+		shape := localcluster.Shape{Cut: e.Cut, NoConnections: e.NoConnections, Delay: e.Delay, Jitter: e.Jitter, Rate: e.Rate}
+		if e.NoLarge {
+			shape.HoldFrom = largePacket
+		}
+		shapes[linkOf(p)] = shape
 	}
 	n.cluster.Shape(shapes)
 	return nil

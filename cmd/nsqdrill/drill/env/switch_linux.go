@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	maxFrame   = 64 << 10
-	maxDelayed = 8 << 10 // queued frames; more are dropped, as in a real switch
+	ethernetHeader = 14 // bytes
+	maxFrame       = 64 << 10
+	maxDelayed     = 8 << 10 // queued frames; more are dropped, as in a real switch
 )
 
 // A packetSwitch forwards Ethernet frames between members. It drops or delays them according
@@ -128,7 +129,7 @@ func (s *packetSwitch) read(from *port) {
 		if err != nil {
 			return // the namespace was removed
 		}
-		if n < 14 || binary.BigEndian.Uint16(buf[12:]) != unix.ETH_P_IP {
+		if n < ethernetHeader || binary.BigEndian.Uint16(buf[12:]) != unix.ETH_P_IP {
 			continue // members use only IPv4 and need no ARP
 		}
 		for _, to := range s.ports {
@@ -151,7 +152,7 @@ func (s *packetSwitch) send(from, to *port, b []byte) {
 	queued, fits := r.leave(now, len(b), e.Rate)
 	passes := false
 	switch {
-	case e.Cut:
+	case e.drops(b[ethernetHeader:]):
 		r.Stopped++
 	case hit(e.Loss), !fits:
 		r.Lost++
@@ -175,6 +176,24 @@ func (s *packetSwitch) send(from, to *port, b []byte) {
 	if passes && direct {
 		s.arrive(f, b)
 	}
+}
+
+// drops reports whether e blocks the given IPv4 packet.
+func (e effect) drops(packet []byte) bool {
+	return e.Cut || e.NoLarge && len(packet) >= largePacket || e.NoConnections && tcpDestination(packet) == raftPort
+}
+
+// tcpDestination returns the destination port of an IPv4 packet, or 0 if it is not TCP.
+func tcpDestination(packet []byte) uint16 {
+	const minHeader, protocol = 20, 9
+	if len(packet) < minHeader || packet[protocol] != unix.IPPROTO_TCP {
+		return 0
+	}
+	tcp := int(packet[0]&0x0f) * 4
+	if len(packet) < tcp+4 {
+		return 0
+	}
+	return binary.BigEndian.Uint16(packet[tcp+2:])
 }
 
 // late returns the delay for one frame, including random jitter.

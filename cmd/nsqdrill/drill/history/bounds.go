@@ -9,6 +9,7 @@ type Bound struct {
 	Recovery      time.Duration
 	LeaderChanges int           // -1: no limit
 	Registered    time.Duration // for a reconnect storm: the time until all nsqds are registered
+	EachMember    time.Duration // for broken links: the longest outage on any member of a connected majority
 }
 
 // BoundOf returns the bounds of a drill. ok is false if the drill has none.
@@ -32,7 +33,10 @@ var bounds = map[string]Bound{
 	"leader-deaf":          {WriteGap: time.Second, LeaderChanges: 1},
 	"leader-mute":          {WriteGap: time.Second, LeaderChanges: 1},
 	"follower-deaf":        {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
-	"bridge":               {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
+	"bridge":               {WriteGap: time.Second, LeaderChanges: 1, EachMember: ConnectedWithin},
+	"leader-firewalled":    {WriteGap: ConnectedWithin, LeaderChanges: 1, EachMember: ConnectedWithin},
+	"one-way-link":         {WriteGap: ConnectedWithin, LeaderChanges: 1, EachMember: ConnectedWithin},
+	"mtu-black-hole":       {WriteGap: ConnectedWithin, LeaderChanges: 1, EachMember: ConnectedWithin},
 	"majority-split":       {WriteGap: 1200 * time.Millisecond, LeaderChanges: 1},
 	"no-quorum":            {Recovery: time.Second, LeaderChanges: anyNumber},
 	"flapping-follower":    {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},

@@ -101,6 +101,9 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	if b.Registered > 0 {
 		all = append(all, e.registered(name, b.Registered, times, episodes))
 	}
+	if b.EachMember > 0 {
+		all = append(all, e.eachMember(name, b.EachMember, times, episodes))
+	}
 	return all
 }
 

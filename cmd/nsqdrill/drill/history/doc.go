@@ -41,6 +41,7 @@
 //	check_refusals.go       daemons without a fault refuse no request
 //	probe.go                Probe: discovery and delivery times, and their bounds
 //	check_bounds.go         each drill's measurements against its bounds
+//	check_links.go          each member of a connected majority commits and reads
 //	bounds.go               the bounds of each drill
 //	figures.go              the measured effects of each fault
 //

@@ -144,7 +144,7 @@ func readRun(run *Run) *evidence {
 
 // cutsOff contains the fault kinds that exclude a running member from the cluster: it cannot
 // receive from its peers, send to them, or write its log.
-var cutsOff = map[string]bool{"isolate": true, "deaf": true, "mute": true, "split": true, "disk_hang": true, "disk_full": true}
+var cutsOff = map[string]bool{"isolate": true, "deaf": true, "mute": true, "split": true, "inbound": true, "black_hole": true, "disk_hang": true, "disk_full": true}
 
 // hides contains the fault kinds that can keep a member from noticing a closed connection.
 var hides = map[string]bool{"unreach": true, "loss": true}
@@ -366,8 +366,8 @@ func (a *Answer) shows(producer string) bool {
 // delayed commands complete.
 const leadershipTransferTime = 2 * time.Second
 
-// leaderHampered returns the intervals in which the leader's packets were dropped, and those in
-// which its disk had just become slow.
+// leaderHampered returns the intervals in which the leader's packets were dropped or its links had
+// just broken, and those in which its disk had just become slow.
 func (e *evidence) leaderHampered() (loses, slowed intervals) {
 	var dropped, slow []interval
 	for i := range e.run.Faults {
@@ -375,10 +375,12 @@ func (e *evidence) leaderHampered() (loses, slowed intervals) {
 		if !slices.ContainsFunc(f.Targets(), func(n string) bool { return e.led(n, f.lasted()) }) {
 			continue
 		}
-		switch f.Kind {
-		case "loss":
+		switch {
+		case f.Kind == "loss":
 			dropped = append(dropped, f.lasted())
-		case "slow_fsync":
+		case breaksLinks[f.Kind] && f.stopsPart():
+			dropped = append(dropped, interval{f.Begin, min(f.lasted().to, f.Begin+ConnectedWithin)})
+		case f.Kind == "slow_fsync":
 			slow = append(slow, interval{f.Begin, min(f.lasted().to, max(f.Begin, f.Began)+leadershipTransferTime)})
 		}
 	}
@@ -405,7 +407,7 @@ func (e *evidence) cutFromLeader() map[string]intervals {
 	apart := make(map[string][]interval)
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
-		if ends := f.Targets(); f.Kind == "cut" && len(ends) == 2 {
+		if ends := f.Targets(); (f.Kind == "cut" || f.Kind == "one_way") && len(ends) == 2 {
 			for k, node := range ends {
 				if e.led(ends[1-k], f.lasted()) {
 					apart[node] = append(apart[node], f.lasted())

@@ -345,6 +345,8 @@ func (e *evidence) goneAfter(s *session, left, wait time.Duration) time.Duration
 			by = max(by, e.afterStalls(span.to, again))
 		case f.hits(s.node) && !died:
 			by = max(by, e.afterStalls(span.to, sessionEndDeadline))
+		case e.hitsLeader(f) && f.stopsPart() && breaksLinks[f.Kind]:
+			by = max(by, e.afterStalls(f.Begin, sessionEndDeadline+ConnectedWithin))
 		case e.hitsLeader(f) && f.stopsPart():
 			by = max(by, e.afterStalls(max(f.Begin, f.Began), sessionEndDeadline+succession))
 		case e.hitsLeader(f):

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -78,19 +79,52 @@ func (w *Workload) connectWithTopics(ctx context.Context, topics int) (*session,
 // crowd registers the given number of topics with random names.
 func (s *session) crowd(ctx context.Context, topics int) error {
 	for ; topics > 0; topics -= crowdPipelineDepth {
-		var lines []byte
-		for range min(topics, crowdPipelineDepth) {
-			lines = append(lines, "REGISTER "...)
-			for range crowdName {
-				lines = append(lines, crowdLetters[rand.IntN(len(crowdLetters))])
-			}
-			lines = append(lines, "#ephemeral\n"...)
-		}
-		if err := s.commitBatch(ctx, lines, min(topics, crowdPipelineDepth)); err != nil {
+		n := min(topics, crowdPipelineDepth)
+		if err := s.commitBatch(ctx, randomRegistrations(n), n); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// randomRegistrations returns n REGISTER commands for ephemeral topics with random names.
+func randomRegistrations(n int) (lines []byte) {
+	for range n {
+		lines = append(lines, "REGISTER "...)
+		for range crowdName {
+			lines = append(lines, crowdLetters[rand.IntN(len(crowdLetters))])
+		}
+		lines = append(lines, "#ephemeral\n"...)
+	}
+	return lines
+}
+
+// burstInterval is the time between two bursts of registrations.
+const burstInterval = 250 * time.Millisecond
+
+// Bursts makes the cluster write log entries of several kilobytes until stop is called. A
+// simulated nsqd repeatedly sends a batch of registrations to member. It ignores the responses,
+// because the cluster may be unable to commit. Only the connection is recorded in the history.
+func (w *Workload) Bursts(ctx context.Context, member string) (stop func()) {
+	var s *session
+	if i := slices.IndexFunc(w.nodes, func(n *daemon) bool { return n.Name == member }); i >= 0 {
+		s = w.connect(ctx, w.rec.Client(), w.nodes[i], w.names.producer("c", int(w.made.Add(1))), ourTimeout)
+	}
+	if s == nil {
+		return func() {} // the drill is inconclusive if its fault has no effect
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		defer s.close()
+		every(ctx, burstInterval, func() {
+			s.conn.SetWriteDeadline(time.Now().Add(burstInterval))
+			if _, err := s.conn.Write(randomRegistrations(crowdPipelineDepth)); err != nil {
+				cancel()
+			}
+		})
+	})
+	return func() { cancel(); sending.Wait() }
 }
 
 // commitBatch sends n commands without recording them. It repeats them while any is

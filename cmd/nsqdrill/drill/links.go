@@ -1,0 +1,50 @@
+package drill
+
+import (
+	"time"
+
+	"nsqraft/cmd/nsqdrill/drill/env"
+	"nsqraft/cmd/nsqdrill/drill/history"
+)
+
+const (
+	// partialOutage is the duration of a fault that breaks some links. It is long enough to show a
+	// missed bound, or a second leader change.
+	partialOutage = history.ConnectedWithin + 2*time.Second
+	// burstsFor is how long large log entries are written after a black hole has begun.
+	burstsFor = time.Second
+)
+
+// bridge partitions the leader from one follower in both directions.
+func bridge(b *injector) {
+	leader, others := b.leaderAndOthers()
+	there := b.begin(env.Fault{Kind: env.Cut}, leader, others[0])
+	back := b.begin(env.Fault{Kind: env.Cut}, others[0], leader)
+	b.hold(partialOutage)
+	b.endAll(there, back)
+}
+
+// oneWayLink drops the connections between the leader and one follower in a random direction.
+func oneWayLink(b *injector) {
+	leader, others := b.leaderAndOthers()
+	ends := []string{leader, others[0]}
+	from := b.rng.IntN(2)
+	b.injectFor(env.Fault{Kind: env.OneWay}, partialOutage, ends[from], ends[1-from])
+}
+
+// blackHole drops the leader's large packets. The normal workload's log entries are too small to
+// be affected, so a simulated nsqd registers many topics at once.
+func blackHole(b *injector) {
+	leader, others := b.leaderAndOthers()
+	if b.stopped() {
+		return
+	}
+	stop := b.load.Bursts(b.ctx, others[0])
+	x := b.begin(env.Fault{Kind: env.BlackHole}, leader)
+	over := time.Now().Add(partialOutage)
+	b.hold(burstsFor)
+	stop()
+	b.awaitNewLeader(x, time.Until(over))
+	b.hold(time.Until(over))
+	b.endAll(x)
+}
